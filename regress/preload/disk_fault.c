@@ -219,6 +219,14 @@ write(int fd, const void *data, size_t n)
     WRITE_BODY(lseek(fd, 0, SEEK_CUR), n, REAL(write)(fd, data, n));
 }
 
+int
+posix_fallocate(int fd, off_t at, off_t n)
+{
+    int refused = refuse_write(fd, at, (size_t)n);
+
+    return refused != 0 ? refused : REAL(posix_fallocate)(fd, at, n);
+}
+
 static int
 sync_call(int fd, int (*call)(int))
 {

@@ -435,6 +435,19 @@ sim_truncate(void *state, struct env_file *file, uint64_t size, struct error *er
 }
 
 static t4_status
+sim_allocate(void *state, struct env_file *file, uint64_t size, struct error *error)
+{
+    struct simdisk *d = state;
+    bool full;
+
+    mutex_lock(&d->lock);
+    full = d->capacity > 0 && used(d) + size - d->inodes[file->inode].size > d->capacity;
+    mutex_unlock(&d->lock);
+    return full ? error_set(error, T4_E_NOSPACE, "cannot extend %s: no space", file->path)
+                : sim_truncate(state, file, size, error);
+}
+
+static t4_status
 sync_inode(struct simdisk *d, struct env_file *file, const char *kind,
            struct error *error)
 {
@@ -679,6 +692,7 @@ make(void)
         .datasync = sim_datasync,
         .sync = sim_sync,
         .truncate = sim_truncate,
+        .allocate = sim_allocate,
         .stat = sim_stat,
         .lock = sim_lock,
         .rename = sim_rename,

@@ -64,6 +64,8 @@ struct env {
     t4_status (*datasync)(void *, struct env_file *, struct error *); /* fdatasync */
     t4_status (*sync)(void *, struct env_file *, struct error *);     /* fsync */
     t4_status (*truncate)(void *, struct env_file *, uint64_t size, struct error *);
+    /* Extends a file to `size` bytes that read as zeros, and reserves their disk space. */
+    t4_status (*allocate)(void *, struct env_file *, uint64_t size, struct error *);
     t4_status (*stat)(void *, const char *path, struct env_stat *, struct error *);
     /* Takes an exclusive lock; BUSY if another process holds it. */
     t4_status (*lock)(void *, struct env_file *, struct error *);

@@ -182,6 +182,18 @@ posix_truncate(void *state, struct env_file *f, uint64_t size, struct error *err
     return r == 0 ? T4_OK : fail(error, errno, "set the size of", f->path);
 }
 
+static t4_status
+posix_allocate(void *state, struct env_file *f, uint64_t size, struct error *error)
+{
+    int number;
+
+    (void)state;
+    do /* glibc writes to every block if the file system cannot preallocate */
+        number = posix_fallocate(f->fd, 0, (off_t)size);
+    while (number == EINTR);
+    return number == 0 ? T4_OK : fail(error, number, "allocate space for", f->path);
+}
+
 static uint64_t
 ns_of(int64_t seconds, int64_t ns)
 {
@@ -369,6 +381,7 @@ env_posix(void)
         .datasync = posix_datasync,
         .sync = posix_sync,
         .truncate = posix_truncate,
+        .allocate = posix_allocate,
         .stat = posix_stat,
         .lock = posix_lock,
         .rename = posix_rename,
