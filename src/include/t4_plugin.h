@@ -21,6 +21,7 @@
  *   1.1  host->read_text()
  *   1.2  the auth table: t4_permission, t4_user, t4_identity and t4_auth_ops, frozen;
  *        the language role: t4_language_ops and the structs that it uses, frozen
+ *   1.3  host->count_request()
  *
  * Types in the ABI are fixed-width integers, size_t and pointers.  Bytes are passed as
  * struct t4_slice; do not expect a NUL behind them.
@@ -38,7 +39,7 @@ extern "C" {
 #endif
 
 #define T4_ABI_MAJOR 1
-#define T4_ABI_MINOR 2
+#define T4_ABI_MINOR 3
 #define T4_PLUGIN_MAGIC 0x54345047u /* "T4PG" */
 
 /* 0 = OK, negative = one of T4_E_*.  Treat an unknown one as INTERNAL: more may come. */
@@ -83,6 +84,13 @@ struct t4_iter;
 #define T4_LOG_INFO 3
 #define T4_LOG_DEBUG 4
 
+/* Kinds of requests to an object store. */
+#define T4_REQUEST_PUT 0u
+#define T4_REQUEST_GET 1u
+#define T4_REQUEST_HEAD 2u
+#define T4_REQUEST_LIST 3u
+#define T4_REQUEST_DELETE 4u
+
 /* What the host offers.  Valid until unload() returns; any thread may call any member. */
 struct t4_host {
     uint32_t size;
@@ -112,6 +120,13 @@ struct t4_host {
      */
     t4_status (*read_text)(const struct t4_host *, struct t4_call *, const char *what,
                            const char *path, char **text);
+    /*
+     * Since 1.3: an object store reports each request that a call makes, for the metrics.
+     * `kind` is a T4_REQUEST_*.  `result` is OK, NOTFOUND, PRECONDITION, BUSY (throttled),
+     * DENIED, UNKNOWN (no response), UNAVAILABLE (not sent) or any other error.  A call
+     * that reports nothing counts as one request.
+     */
+    void (*count_request)(struct t4_call *, uint32_t kind, t4_status result);
 };
 
 #define T4_OPTION_STRING 1u

@@ -215,6 +215,7 @@ struct node_request {
     bool rights_changed;            /* set by admit(): a call must run again */
     const struct node_guard *guard; /* NULL: a script may do everything */
     struct failure_report *failure; /* explains ETCD_FAILURE; may be NULL */
+    struct trace *trace;            /* NULL unless the request is traced */
 
     /* NODE_TXN: store the response under this key, or replay it.  May be NULL. */
     const struct idempotency *idempotency;

@@ -56,6 +56,7 @@ struct publication {
     _Atomic uint64_t stored_index; /* the store holds the log up to here */
     _Atomic int64_t stored_revision;
     _Atomic uint64_t covered; /* a checkpoint holds everything up to this index */
+    _Atomic uint64_t synced_index, traced_index; /* see publication_synced() */
 
     struct accounts *accounts;                     /* [lock] as of `now` */
     _Atomic uint64_t accounts_serial;              /* [written with lock] */
@@ -85,6 +86,8 @@ struct accounts *publication_accounts(struct publication *p); /* as node_account
  */
 void publication_answer(struct publication *p, struct node_request *r, uint64_t index,
                         enum etcd_error error);
+/* Tells traced requests that the disk holds everything up to `index`. [sync thread] */
+void publication_synced(struct publication *p, uint64_t index);
 /* Publishes everything up to `to`. [sync or store thread, by the commit rule] */
 void publication_advance(struct publication *p, struct published to);
 /* Records that the store holds everything up to `index`. [store thread] */

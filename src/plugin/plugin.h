@@ -9,6 +9,8 @@
 #ifndef PLUGIN_PLUGIN_H
 #define PLUGIN_PLUGIN_H
 
+#include <stdbool.h>
+
 #include "base/error.h"
 #include "include/t4_plugin.h"
 
@@ -85,6 +87,7 @@ struct t4_call {
     struct error *error;      /* may be NULL */
     uint64_t deadline_ns;     /* on the boot clock; 0 = none */
     const int32_t *cancelled; /* may be NULL */
+    _Atomic bool is_counted;  /* the plugin has called count_request() */
 };
 
 #endif

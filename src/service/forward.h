@@ -18,6 +18,7 @@
 /* A request from a follower. Everything stays valid until service_forwarded_done(). */
 struct forwarded {
     struct t4_slice method, message;
+    struct t4_slice traceparent; /* empty unless the follower traces the request */
 
     /* The rest is private to the service. */
     struct service *service;
@@ -59,6 +60,8 @@ void service_peer_down(struct service *s, uint64_t peer);
 /* True after three election timeouts without a leader. False on a single server. */
 bool service_is_leaderless(const struct service *s);
 
+/* Continues the follower's trace, if any. `method` is static. Call this first. */
+void service_forwarded_trace(struct forwarded *f, const char *method);
 /* Copies the caller, the deadline and the metadata into a request. */
 void service_forwarded_prepare(const struct forwarded *f, struct service_request *r);
 /* Sends the result to the follower. Frees `f` and the response. */

@@ -47,6 +47,7 @@ struct service_options {
     uint32_t max_long_reads;  /* how many may wait for a worker, or have one */
     const char *call_prefix;  /* --call-key-prefix, or NULL */
     struct audit_file *audit; /* outlives the service; or NULL */
+    struct tracer *tracer;    /* the same */
 
     struct auth_settings auth;
     const struct token_format *jwt; /* NULL: simple tokens */
@@ -157,6 +158,7 @@ struct caller {
     const struct peer *peer; /* address and verified certificate; never NULL */
     struct t4_slice token;   /* data is NULL if it sent none */
     bool is_gateway;         /* it forwards requests, so its certificate names no user */
+    struct trace *trace;     /* of its current request, or NULL */
     /* Private; starts as NULL.  It keeps the name and roles of a foreign token valid. */
     struct foreign_identity *_Atomic foreign;
 };

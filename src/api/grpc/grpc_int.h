@@ -319,6 +319,10 @@ enum etcd_error check_metadata(const grpc_metadata_array *metadata, struct queue
                                bool is_stream, bool *object_durable,
                                struct origin *origin, struct caller *caller);
 
+/* Returns the trace of a new call, or NULL if it is not sampled. Needs a tracer. */
+struct trace *trace_call(const struct queue *q, const struct method *method,
+                         const grpc_metadata_array *metadata);
+
 /* True if the client prefers an error to a server without a leader. */
 bool requires_leader(const grpc_metadata_array *metadata);
 
@@ -456,6 +460,7 @@ struct stream {
     gpr_timespec deadline;
     grpc_metadata_array metadata;
     struct caller caller;
+    struct trace *trace;  /* or NULL */
     grpc_byte_buffer *in; /* of the outstanding receive */
     grpc_byte_buffer out; /* of the outstanding send */
     size_t out_bytes;     /* [lock] */
