@@ -19,6 +19,16 @@ struct client_queue {
     grpc_completion_queue *core;
 };
 
+/*
+ * Abseil measures the CPU's frequency when a thread first waits for a lock, and leaves ENOENT
+ * in errno.  gRPC 1.51 takes a lock between connect() and its look at errno, so a good connection
+ * can fail.  We have the measurement made beforehand, which takes about 5 ms.  The symbol is weak
+ * because other builds of abseil name it differently.
+ */
+extern double
+absl_measure_cpu(void) __asm__("_ZN4absl7debian313base_internal19NominalCPUFrequencyEv")
+    __attribute__((weak));
+
 /* --- the queue --------------------------------------------------------------------------- */
 
 struct client_queue *
@@ -26,6 +36,8 @@ client_queue_new(void)
 {
     struct client_queue *q = mem_zalloc(sizeof *q);
 
+    if (absl_measure_cpu != NULL)
+        absl_measure_cpu();
     core_library_init();
     q->core = grpc_completion_queue_create_for_next(NULL);
     return q;
