@@ -119,8 +119,8 @@ def empty_disk(store):
         server.start()
         client = etcdclient.Client(server.address)
         before = metric(server, RANGES_BEGUN)
-        everything = client.begin("KV/Range", etcdclient.api.RangeRequest(
-            key=b"a", range_end=b"z", count_only=True), timeout=120)
+        count_all = etcdclient.api.RangeRequest(key=b"a", range_end=b"z", count_only=True)
+        everything = client.begin("KV/Range", count_all, timeout=120)
         until(lambda: metric(server, RANGES_BEGUN) > before)
         one = client.begin("KV/Range", etcdclient.api.RangeRequest(key=b"put9"), timeout=120)
         store.control("latency 700")  # hydration must get little further while we look
@@ -129,9 +129,13 @@ def empty_disk(store):
         TAP.ok(done < 0.7, "before the listing that was asked for earlier has all it needs", done)
         store.control("latency 100")
         most = 0
-        while not everything.done():
-            most = max(most, resident(server))
-            time.sleep(0.005)
+        for _ in range(10):  # a read waits 20 s for the store, and then asks the client to retry
+            while not everything.done():
+                most = max(most, resident(server))
+                time.sleep(0.005)
+            if everything.code() != etcdclient.grpc.StatusCode.UNAVAILABLE:
+                break
+            everything = client.begin("KV/Range", count_all, timeout=120)
         TAP.equal(everything.result().count, 50 + LIST_KEYS + 1, "the listing is complete")
         TAP.ok(most < LIMIT // 2 or os.environ.get("T4_SANITIZER"),
                "and did not take the memory for everything", "%d MiB" % (most // MIB))
