@@ -38,6 +38,12 @@
 #define ENTRIES 420
 #define FILES_MAX 16
 #define SECTOR 512
+/* This program has one thread, so a sample of the points is enough for ThreadSanitizer. */
+#ifdef __SANITIZE_THREAD__
+#define STRIDE 13
+#else
+#define STRIDE 1
+#endif
 
 #define REQUIRE(condition)                                                               \
     do {                                                                                 \
@@ -514,8 +520,8 @@ main(int argc, char **argv)
         run_workload(argv[0], worked, log, mutant[i]);
         if (mutant[i] != NULL) /* the children say what is wrong; here that is expected */
             REQUIRE(freopen("/dev/null", "w", stderr) != NULL);
-        bad = all_points(image, mutant[i] != NULL ? 3 : 1, mutant[i] != NULL, &points,
-                         &images);
+        bad = all_points(image, mutant[i] != NULL ? 3 : STRIDE, mutant[i] != NULL,
+                         &points, &images);
         if (mutant[i] == NULL)
             printf("%sok 1 - every crash point of flush and compaction: %u points, %u "
                    "images, "
