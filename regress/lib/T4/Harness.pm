@@ -8,6 +8,7 @@ package T4::Harness;
 
 use strict;
 use warnings;
+use T4::Sanitizers;
 use T4::Scratch;
 use parent 'TAP::Harness';
 
@@ -22,7 +23,8 @@ sub summary {
 
 sub make_parser {
     my ($self, @args) = @_;
-    local $ENV{TMPDIR} = T4::Scratch::folder_for($args[0]->filename);
+    my $test = $args[0]->filename;
+    local %ENV = (%ENV, TMPDIR => T4::Scratch::folder_for($test), T4::Sanitizers::variables_for($test));
     my ($parser, $session) = $self->SUPER::make_parser(@args);
     my $details = 0;
     $parser->callback(test => sub {
@@ -30,6 +32,7 @@ sub make_parser {
         push @failures, $_[0]->as_string if $details;
     });
     $parser->callback(comment => sub { push @failures, $_[0]->as_string if $details-- > 0 });
+    $parser->callback(EOF => sub { $parser->_add_error($_) for T4::Sanitizers::reports_of($test) });
     my $fail = sub {
         my ($result) = @_;
         return unless $result->has_skip;
