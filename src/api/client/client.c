@@ -98,6 +98,7 @@ next_event(struct client_queue *q, gpr_timespec until, struct client_call **call
         return false;
     if ((uintptr_t)e.tag & 1) {
         *call = (struct client_call *)((uintptr_t)e.tag & ~(uintptr_t)1);
+        TAG_ARRIVED(*call);
         (*call)->code = (*call)->status;
         (*call)->done = true;
     } else {
@@ -307,6 +308,7 @@ start(struct client *c, void *method, grpc_byte_buffer *request, uint64_t timeou
     ops[5].data.recv_status_on_client.status = &call->status;
     ops[5].data.recv_status_on_client.status_details = &call->details;
     ops[5].data.recv_status_on_client.error_string = &call->error_text;
+    TAG_STARTS(call);
     grpc_call_start_batch(call->call, ops, 6, tag_of_call(call), NULL);
 }
 

@@ -1,5 +1,5 @@
 /*
- * library.h - starts gRPC's C core, for the server and for clients.
+ * library.h - what both the server and clients need to use gRPC's C core.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -8,5 +8,18 @@
 
 /* Replaces grpc_init().  Match each call with grpc_shutdown_blocking(). */
 void core_library_init(void);
+
+/*
+ * The core's queue makes writes before the start of a batch visible to the thread that
+ * polls its event. ThreadSanitizer cannot see inside the core, so we tell it.
+ */
+#ifdef __SANITIZE_THREAD__
+#include <sanitizer/tsan_interface.h>
+#define TAG_STARTS(tag) __tsan_release(tag)
+#define TAG_ARRIVED(tag) __tsan_acquire(tag)
+#else
+#define TAG_STARTS(tag) ((void)0)
+#define TAG_ARRIVED(tag) ((void)0)
+#endif
 
 #endif

@@ -39,6 +39,7 @@
 #include <grpc/slice_buffer.h>
 #include <protobuf-c/protobuf-c.h>
 
+#include "api/core/library.h"
 #include "api/grpc/grpc.h"
 #include "api/h2/h2.h"
 #include "base/env/thread.h"
@@ -63,19 +64,6 @@
 struct tag {
     void (*run)(struct tag *tag, bool ok);
 };
-
-/*
- * The core's queue makes writes before the start of a batch visible to the thread that
- * polls its event. ThreadSanitizer cannot see inside the core, so we tell it.
- */
-#ifdef __SANITIZE_THREAD__
-#include <sanitizer/tsan_interface.h>
-#define TAG_STARTS(tag) __tsan_release(tag)
-#define TAG_ARRIVED(tag) __tsan_acquire(tag)
-#else
-#define TAG_STARTS(tag) ((void)0)
-#define TAG_ARRIVED(tag) ((void)0)
-#endif
 
 struct call;
 struct method;
