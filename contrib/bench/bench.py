@@ -5,6 +5,8 @@ Each bench is called with the build directory (default: build) as its first argu
 SPDX-License-Identifier: Apache-2.0
 """
 
+import functools
+import glob
 import json
 import os
 import socket
@@ -42,18 +44,11 @@ def want(*programs, client=CLIENT):
 
 # ---- servers --------------------------------------------------------------------------------
 
-class T4(t4test.T4):
-    @property
-    def metrics_url(self):
-        return "http://%s/metrics" % self.metrics_address
+T4 = t4test.T4
 
 
 class Etcd(t4test.Etcd):
     """One that syncs what it writes, as t4 does."""
-
-    @property
-    def metrics_url(self):
-        return "http://%s/metrics" % self.address
 
     def argv(self):
         return [word for word in super().argv() if word != "--unsafe-no-fsync"]
@@ -67,11 +62,18 @@ def versions():
 
 def metric(server, name):
     """The value of a metric without labels."""
-    with urllib.request.urlopen(server.metrics_url, timeout=10) as page:
+    address = server.http_address if isinstance(server, Etcd) else server.metrics_address
+    with urllib.request.urlopen("http://%s/metrics" % address, timeout=60) as page:
         for line in page.read().decode().splitlines():
             if line.startswith(name + " "):
                 return float(line.split()[1])
     raise KeyError(name)
+
+
+def process_figure(server: t4test.Server, file: str, name: str) -> int:
+    """A number from one of the server's files in /proc."""
+    with open("/proc/%d/%s" % (server.process.pid, file)) as text:
+        return int(text.read().split("\n%s:" % name)[1].split()[0])
 
 
 def first_read(server, request):
@@ -96,12 +98,25 @@ def first_read(server, request):
 
 # ---- the load client --------------------------------------------------------------------------
 
+@functools.cache
+def go_client() -> str:
+    """Builds goload/ and returns the program. regress/etcd pins the version of etcd's client."""
+    subprocess.run(["go", "build", "-mod=readonly", "-trimpath", "-ldflags=-s -w", "-o", CLIENT + "-go",
+                    *sorted(glob.glob(os.path.join(HERE, "goload", "*.go")))], check=True,
+                   cwd=os.path.join(t4test.SRC_DIR, "regress", "etcd"),
+                   env=dict(os.environ, CGO_ENABLED="0", GOTOOLCHAIN="auto"))
+    return CLIENT + "-go"
+
+
+def flags(options: dict) -> list[str]:
+    return ["--%s=%s" % (name.replace("_", "-"), value) for name, value in options.items()]
+
+
 def start_load(server, mode, **options):
     """Options by their names with _ for -; they go before what is told of the server."""
     options = dict({"server_pid": server.process.pid}, **options)
     return subprocess.Popen(
-        [CLIENT, "--json"] + ["--%s=%s" % (name.replace("_", "-"), value)
-                              for name, value in options.items()] + [mode, server.address],
+        [CLIENT, "--json", *flags(options), mode, server.address],
         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 

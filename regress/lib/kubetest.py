@@ -23,10 +23,11 @@ def find():
 
 
 class ApiServer:
-    """Use it in a with statement.  `storage` is the host:port of a t4 server."""
+    """Use it in a with statement.  `storage` is the host:port of a t4 server, or URLs."""
 
-    def __init__(self, storage, binary=None):
-        self.storage, self.binary = storage, binary or find()
+    def __init__(self, storage, binary=None, options=()):
+        self.storage = storage if "://" in storage else "http://" + storage
+        self.binary, self.options = binary or find(), options
         self.port, self.token = t4test.free_port(), secrets.token_hex(16)
         self.url = "https://127.0.0.1:%d" % self.port
         self.directory = tempfile.mkdtemp(prefix="t4test-kube-")
@@ -40,12 +41,13 @@ class ApiServer:
             out.write(self.token + ",admin,1,system:masters\n")
         with open(log, "w") as out:
             self.process = subprocess.Popen(
-                [self.binary, "--etcd-servers=http://" + self.storage,
+                [self.binary, "--etcd-servers=" + self.storage,
                  "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1",
                  "--secure-port=%d" % self.port, "--endpoint-reconciler-type=none",
                  "--cert-dir=" + self.directory, "--token-auth-file=" + tokens,
                  "--service-account-key-file=" + key, "--service-account-signing-key-file=" + key,
-                 "--service-account-issuer=" + self.url, "--service-cluster-ip-range=10.0.0.0/24"],
+                 "--service-account-issuer=" + self.url, "--service-cluster-ip-range=10.0.0.0/24",
+                 *self.options],
                 stdout=out, stderr=out)
         until(lambda: self.process.poll() is not None or self.is_ready(), 300)
         if not self.is_ready():

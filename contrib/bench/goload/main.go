@@ -1,10 +1,12 @@
-// main.go - load from etcd's own Go client, for ../transport.
+// main.go - t4-bench-go: load from etcd's own Go client.
 //
-//	goload ENDPOINT get|put CONNECTIONS IN_FLIGHT [CERTIFICATE_DIR]
+// It checks every response, prints its figures as JSON, and exits with status 1 on any error.
 //
-// Opens the connections and makes one call on each.  Then it keeps IN_FLIGHT calls going on each
-// connection, all on one key with a 256-byte value.  For each line on standard input it prints
-// the number of completed calls.  It exits at the end of input, or with status 1 on any error.
+//	requests.go  one kind of request at full speed
+//	plane.go     the load of a Kubernetes control plane
+//	objects.go   its objects
+//	direct.go    sends it to the database, as an API server would
+//	kube.go      sends it through a real API server
 //
 // SPDX-License-Identifier: Apache-2.0
 package main
@@ -12,21 +14,53 @@ package main
 import (
 	"bufio"
 	"context"
+	"encoding/json"
+	"flag"
 	"fmt"
 	"log"
 	"os"
-	"strconv"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/kubernetes"
 	"go.uber.org/zap"
 )
 
-const key = "bench/key"
+const usage = `Usage: t4-bench-go [OPTION]... MODE ENDPOINT[,ENDPOINT]...
 
-var value = strings.Repeat("v", 256)
+Modes:
+  fill      writes each key once, in transactions
+  get, put  one random key
+  range     --range-keys keys with their values
+  page      the first --range-keys keys of a list that runs to the last key
+  plane     a control plane; needs an empty database, and is the only mode that uses all endpoints
+
+Options:
+`
+
+// The run fails if no request completes, or an event is missing, for this long.
+const patience = 2 * time.Minute
+
+var (
+	operations = flag.Int("operations", 2000, "operations per round")
+	stepwise   = flag.Bool("stepwise", false, `print "ready", then run a round for each line of input`)
+	cacert     = flag.String("cacert", "", "use TLS and trust these CAs")
+	cert       = flag.String("cert", "", "the client certificate")
+	certKey    = flag.String("key", "", "its private key")
+	tokenFile  = flag.String("token-file", "", "file with a user's token")
+
+	ctx       = context.Background()
+	endpoints []string
+	completed atomic.Int64
+	paused    atomic.Bool
+)
+
+type figures map[string]float64
 
 func must[T any](result T, err error) T {
 	if err != nil {
@@ -35,51 +69,114 @@ func must[T any](result T, err error) T {
 	return result
 }
 
-func put(client *clientv3.Client) {
-	must(client.Put(context.Background(), key, value))
+func connect(endpoint, tokenFile string) *kubernetes.Client {
+	config := clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop()}
+	if *cacert != "" {
+		config.TLS = must(transport.TLSInfo{TrustedCAFile: *cacert, CertFile: *cert,
+			KeyFile: *certKey}.ClientConfig())
+	}
+	if tokenFile != "" {
+		config.Token = strings.TrimSpace(string(must(os.ReadFile(tokenFile))))
+	}
+	client := must(kubernetes.New(config))
+	must(client.KV.Get(ctx, "/")) // opens the connection
+	completed.Add(1)
+	return client
 }
 
-func get(client *clientv3.Client) {
-	found := must(client.Get(context.Background(), key)).Kvs
-	if len(found) != 1 || string(found[0].Value) != value {
-		log.Fatal("a get returned the wrong value")
+// inParallel calls do(0) to do(n-1), at most `workers` at a time.
+func inParallel(workers, n int, do func(int)) {
+	var group sync.WaitGroup
+	var next atomic.Int64
+	for range workers {
+		group.Go(func() {
+			for i := int(next.Add(1)); i <= n; i = int(next.Add(1)) {
+				do(i - 1)
+				completed.Add(1)
+			}
+		})
 	}
+	group.Wait()
+}
+
+type latencies struct {
+	sync.Mutex
+	all []time.Duration
+}
+
+func (l *latencies) add(d time.Duration) {
+	completed.Add(1)
+	l.Lock()
+	defer l.Unlock()
+	l.all = append(l.all, d)
+}
+
+func (l *latencies) report(prefix string, out figures) {
+	n := len(l.all)
+	out[prefix+"operations"] = float64(n)
+	if n == 0 {
+		return
+	}
+	slices.Sort(l.all)
+	for name, i := range map[string]int{"p50_us": n / 2, "p99_us": n * 99 / 100, "max_us": n - 1} {
+		out[prefix+name] = float64(l.all[i].Microseconds())
+	}
+}
+
+// etcd's client retries forever.  A deadline on each request would add to the measured work.
+func watchdog() {
+	for {
+		before := completed.Load()
+		time.Sleep(patience)
+		if completed.Load() == before && !paused.Load() {
+			log.Fatalf("%s has not responded for %v", endpoints[0], patience)
+		}
+	}
+}
+
+func run(round func() figures) {
+	completed.Add(1)
+	paused.Store(false)
+	began := time.Now()
+	out := round()
+	out["seconds"] = time.Since(began).Seconds()
+	out["ops_per_s"] = out["operations"] / out["seconds"]
+	paused.Store(true)
+	fmt.Printf("%s\n", must(json.Marshal(out)))
 }
 
 func main() {
-	if len(os.Args) < 5 {
-		log.Fatal("usage: goload ENDPOINT get|put CONNECTIONS IN_FLIGHT [CERTIFICATE_DIR]")
+	log.SetFlags(0)
+	log.SetPrefix("t4-bench-go: ")
+	flag.Usage = func() {
+		fmt.Fprint(os.Stderr, usage)
+		flag.PrintDefaults()
+		os.Exit(2)
 	}
-	config := clientv3.Config{Endpoints: os.Args[1:2], Logger: zap.NewNop()}
-	if len(os.Args) > 5 {
-		dir := os.Args[5]
-		config.TLS = must(transport.TLSInfo{TrustedCAFile: dir + "/ca.pem",
-			CertFile: dir + "/client.pem", KeyFile: dir + "/client.key"}.ClientConfig())
+	flag.Parse()
+	if flag.NArg() != 2 {
+		flag.Usage()
 	}
-	call := get
-	if os.Args[2] == "put" {
-		call = put
+	endpoints = strings.Split(flag.Arg(1), ",")
+	go watchdog()
+	var round func() figures
+	switch mode := flag.Arg(0); {
+	case mode == "plane":
+		round = newPlane().round
+	case mode == "fill":
+		round = fill
+	case requests[mode] != nil:
+		round = prepareRequests(requests[mode])
+	default:
+		flag.Usage()
 	}
-	clients := make([]*clientv3.Client, must(strconv.Atoi(os.Args[3])))
-	for i := range clients {
-		clients[i] = must(clientv3.New(config))
-		if i == 0 {
-			put(clients[i])
-		}
-		call(clients[i])
+	if !*stepwise {
+		run(round)
+		return
 	}
-	var completed atomic.Int64
-	for _, client := range clients {
-		for range must(strconv.Atoi(os.Args[4])) {
-			go func() {
-				for {
-					call(client)
-					completed.Add(1)
-				}
-			}()
-		}
-	}
+	paused.Store(true)
+	fmt.Println("ready")
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		fmt.Println(completed.Load())
+		run(round)
 	}
 }

@@ -254,6 +254,18 @@ print(const struct bench *b)
 
 /* --- main -------------------------------------------------------------------------------------------- */
 
+/* Lets a script measure the server without the setup and the cleanup. */
+static void
+wait_for_line(void)
+{
+    int c;
+
+    fflush(stdout);
+    do
+        c = getchar();
+    while (c != '\n' && c != EOF);
+}
+
 static void
 measure(struct bench *b)
 {
@@ -261,6 +273,10 @@ measure(struct bench *b)
     struct measure m = {0};
 
     prepare(b);
+    if (s->stepwise) {
+        puts("ready");
+        wait_for_line();
+    }
     if (s->server_pid != 0 && s->settle > 0)
         m.idle = server_idle_cpu(s->server_pid);
     if (s->metrics != NULL)
@@ -290,11 +306,16 @@ main(int argc, char **argv)
     b.requests = requests_new(&b.settings);
     b.load = load_new(&b.settings, b.requests);
     measure(&b);
+    if (b.settings.stepwise) {
+        print(&b);
+        wait_for_line();
+    }
     if (b.watchers != NULL)
         watchers_end(b.watchers);
     if (b.settings.mode == MODE_KEEPALIVE)
         do_each(&b, REQUEST_REVOKE, b.settings.leases);
-    print(&b);
+    if (!b.settings.stepwise)
+        print(&b);
     load_free(b.load);
     requests_free(b.requests);
     tls_client_free(b.settings.client.tls);

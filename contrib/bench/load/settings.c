@@ -86,6 +86,10 @@ static const struct option_row {
     {"key", "FILE", TEXT, AT(tls.key), 0, 0, "its private key"},
     {"key-password-file", "FILE", TEXT, AT(tls.key_password_file), 0, 0,
      "file with the passphrase of that key"},
+    {"token-file", "FILE", TEXT, AT(client.token_file), 0, 0, "file with a user's token"},
+    {"stepwise", NULL, FLAG, AT(stepwise), 0, 0,
+     "prints \"ready\" and waits for a line of input before the load, and for another "
+     "before it disconnects"},
     {"json", NULL, FLAG, AT(json), 0, 0, "one JSON object instead of lines"},
     {"help", NULL, FLAG, 0, 0, 0, "this text"},
 #undef AT

@@ -43,7 +43,7 @@ struct settings {
     uint64_t server_pid; /* 0: not asked for */
     uint64_t settle;     /* seconds, see server_settle(); 0: does not */
     const char *metrics; /* URL; NULL: not asked for */
-    bool json;
+    bool json, stepwise;
 };
 
 const char *mode_name(enum mode mode);

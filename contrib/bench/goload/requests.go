@@ -1,0 +1,113 @@
+// requests.go - one kind of request at full speed, on the same keys as t4-bench.
+//
+// SPDX-License-Identifier: Apache-2.0
+package main
+
+import (
+	"flag"
+	"fmt"
+	"log"
+	"math/rand"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+var (
+	connections  = flag.Int("connections", 4, "connections")
+	inFlight     = flag.Int("in-flight", 16, "requests in flight on each connection")
+	seconds      = flag.Float64("seconds", 0, "length of a round, instead of --operations; not for plane")
+	keys         = flag.Int("keys", 10000, "number of keys")
+	valueSize    = flag.Int("value-size", 256, "bytes in a value")
+	rangeKeys    = flag.Int("range-keys", 1000, "keys in a range or page")
+	idleWatchers = flag.Int("idle-watchers", 0, "watchers of prefixes that never change")
+
+	value = sync.OnceValue(func() string { return strings.Repeat("v", *valueSize) })
+)
+
+type request func(clientv3.KV, *rand.Rand)
+
+var requests = map[string]request{
+	"put": func(kv clientv3.KV, random *rand.Rand) {
+		must(kv.Put(ctx, key(random.Intn(*keys)), value()))
+	},
+	"get": func(kv clientv3.KV, random *rand.Rand) {
+		read(kv, random.Intn(*keys), 1, 1)
+	},
+	"range": func(kv clientv3.KV, random *rand.Rand) {
+		first := random.Intn(*keys - *rangeKeys + 1)
+		read(kv, first, *rangeKeys, *rangeKeys, clientv3.WithRange(key(first+*rangeKeys)))
+	},
+	// The start varies, so that a server cannot reuse its last count.
+	"page": func(kv clientv3.KV, random *rand.Rand) {
+		first := random.Intn(*keys/10 + 1)
+		read(kv, first, *rangeKeys, *keys-first, clientv3.WithRange(key(*keys)),
+			clientv3.WithLimit(int64(*rangeKeys)))
+	},
+}
+
+func key(number int) string {
+	return fmt.Sprintf("k%063d", number)
+}
+
+func read(kv clientv3.KV, first, n, count int, options ...clientv3.OpOption) {
+	found := must(kv.Get(ctx, key(first), options...))
+	if len(found.Kvs) != n || found.Count != int64(count) || found.More != (count > n) {
+		log.Fatalf("a read returned %d of %d keys, expected %d of %d", len(found.Kvs), found.Count, n, count)
+	}
+	if last := found.Kvs[n-1]; string(last.Key) != key(first+n-1) || string(last.Value) != value() {
+		log.Fatalf("a read from %s returned the wrong key or value", key(first))
+	}
+}
+
+func fill() figures {
+	client := connect(endpoints[0], *tokenFile)
+	batch := min(125, 1+(256<<10)/(*valueSize+1)) // within the default limits of a transaction
+	inParallel(4, (*keys+batch-1)/batch, func(i int) {
+		var puts []clientv3.Op
+		for n := i * batch; n < min(*keys, (i+1)*batch); n++ {
+			puts = append(puts, clientv3.OpPut(key(n), value()))
+		}
+		must(client.Txn(ctx).Then(puts...).Commit())
+	})
+	return figures{"operations": float64(*keys)}
+}
+
+func prepareRequests(send request) func() figures {
+	clients := make([]*clientv3.Client, *connections)
+	for i := range clients {
+		clients[i] = connect(endpoints[0], *tokenFile).Client
+	}
+	for i := range *idleWatchers {
+		startWatch(clients[i%len(clients)], key(i%*keys)+"/")
+	}
+	randoms := make([]*rand.Rand, *connections**inFlight)
+	for i := range randoms {
+		randoms[i] = rand.New(rand.NewSource(int64(i)))
+	}
+	return func() figures {
+		var times latencies
+		var started atomic.Int64
+		began := time.Now()
+		more := func() bool {
+			n := int(started.Add(1))
+			if *seconds > 0 {
+				return n == 1 || time.Since(began).Seconds() < *seconds
+			}
+			return n <= *operations
+		}
+		inParallel(len(randoms), len(randoms), func(i int) {
+			for more() {
+				sent := time.Now()
+				send(clients[i%len(clients)].KV, randoms[i])
+				times.add(time.Since(sent))
+			}
+		})
+		out := figures{}
+		times.report("", out)
+		return out
+	}
+}

@@ -1,0 +1,163 @@
+"""setups.py - a database under measurement: its servers, what they use, and their deferred work.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import collections
+import contextlib
+import ctypes
+import json
+import os
+import pathlib
+import time
+import urllib.request
+
+import bench
+
+import authtest
+import clustertest
+import t4test
+from etcdclient import Client, api, grpc
+
+SETUPS = {"plain": "one server", "tls": "TLS", "users": "users", "three": "three servers"}
+SETTLE = float(os.environ.get("SETTLE", "61"))
+QUOTA = "--quota-backend-bytes=%d" % (16 << 30)
+QUIET_SECONDS = 0.15  # etcd commits to its backend every 0.1 s
+
+
+def cpu_seconds(server: t4test.Server) -> float:
+    clock = ctypes.c_int()
+    if ctypes.CDLL(None).clock_getcpuclockid(server.process.pid, ctypes.byref(clock)) != 0:
+        raise ProcessLookupError(server.name)
+    return time.clock_gettime(clock.value)
+
+
+def device_bytes(path: str) -> int | None:
+    """Bytes that all processes have written to the block device that holds `path`."""
+    device = os.stat(path).st_dev
+    stat = pathlib.Path("/sys/dev/block/%d:%d/stat" % (os.major(device), os.minor(device)))
+    return 512 * int(stat.read_text().split()[6]) if stat.exists() else None
+
+
+class EtcdCluster:
+    def __init__(self, *options: str) -> None:
+        self.servers = [bench.Etcd(options) for _ in range(3)]
+        peers = ",".join("%d=%s" % (server.port, server.peer) for server in self.servers)
+        for server in self.servers:
+            server.options += ["--name=%d" % server.port, "--initial-cluster=" + peers]
+            server.start(wait=False)
+
+    def settle(self) -> list[t4test.Server]:
+        """Returns the servers, the leader first."""
+        for server in self.servers:
+            server.wait_ready()
+        return sorted(self.servers, key=lambda server: -bench.metric(server, "etcd_server_is_leader"))
+
+
+def t4_cluster(*options: str) -> clustertest.Cluster:
+    return clustertest.Cluster("--segment-size=16MiB", *options,
+                               "--plugin-option=fault.latency=" + os.environ.get("LATENCY", "28"))
+
+
+class Database(contextlib.ExitStack):
+    """`name` is t4, etcd, baseline (the program in BASELINE) or core (t4 on gRPC's C core)."""
+
+    def __init__(self, name: str, setup: str) -> None:
+        super().__init__()
+        self.name, self.setup = name, setup
+        self.access: dict[str, str] = {}  # options for the load clients
+
+    def start(self) -> None:
+        self.servers = self.start_etcd() if self.name == "etcd" else self.start_t4()
+        self.leader = self.servers[0]
+        self.endpoints = ["https://127.0.0.1:%d" % server.tls_port if server.tls_port
+                          else "http://" + server.address for server in self.servers]
+        self.admin = self.enable_users() if self.setup == "users" else Client(self.leader.address)
+        self.callback(self.admin.close)
+
+    def start_etcd(self) -> list[t4test.Server]:
+        if self.setup == "three":
+            return [self.enter_context(server) for server in EtcdCluster(QUOTA).settle()]
+        return self.start_single(bench.Etcd([QUOTA]))
+
+    def start_t4(self) -> list[t4test.Server]:
+        def configure(server: t4test.T4) -> t4test.T4:
+            if self.name == "baseline":
+                server.binary = os.path.abspath(os.environ["BASELINE"])
+            elif self.name == "core":
+                server.options.append("--grpc-transport=core")
+            return server
+
+        if self.setup != "three":
+            return self.start_single(configure(bench.T4([QUOTA])))
+        cluster = self.enter_context(t4_cluster(QUOTA))
+        for _ in range(3):
+            configure(cluster.add()).start(wait=False)
+        return cluster.settle()
+
+    def start_single(self, server: t4test.Server) -> list[t4test.Server]:
+        self.enter_context(server)
+        if self.setup == "tls":
+            server.add_tls("--trusted-ca-file=ca.pem", "--client-cert-auth")
+            self.access = {option: os.path.join(server.directory, name) for option, name in (
+                ("cacert", "ca.pem"), ("cert", "client.pem"), ("key", "client.key"))}
+        elif self.setup == "users":
+            server.options += [authtest.FAST, "--auth-token-ttl=86400"]
+        return [server.start()]
+
+    def enable_users(self) -> Client:
+        """The load runs as an ordinary user, because root skips the permission checks."""
+        root = authtest.enable(self.leader)
+        authtest.add_user(root, "load", (authtest.READWRITE, b"/", b"z"))
+        with contextlib.closing(authtest.log_in(self.leader, "load")) as user:
+            for name, client in (("token_file", user), ("root_token_file", root)):
+                pathlib.Path(self.leader.directory, name).write_text(client.token)
+        self.access = {"token_file": os.path.join(self.leader.directory, "token_file")}
+        return root
+
+    def cpu_seconds(self) -> float:
+        return sum(map(cpu_seconds, self.servers))
+
+    def usage(self) -> collections.Counter:
+        """Running totals over all servers."""
+        total = collections.Counter(cpu=self.cpu_seconds())
+        for server in self.servers:
+            total["dirtied"] += bench.process_figure(server, "io", "write_bytes")
+            for task in os.listdir("/proc/%d/task" % server.process.pid):
+                with contextlib.suppress(OSError):  # the thread has ended
+                    total["wakeups"] += bench.process_figure(server, "task/%s/status" % task,
+                                                             "voluntary_ctxt_switches")
+        total["written"] = device_bytes(self.leader.directory) or total["dirtied"]
+        return total
+
+    def finish_work(self) -> collections.Counter:
+        """Makes t4 flush, upload and checkpoint now. Returns the usage once the servers are idle."""
+        if self.name != "etcd":
+            self.flush()
+            try:
+                self.admin.call("Branch/Checkpoint", api.BranchRequest(), timeout=600)
+            except grpc.RpcError as error:
+                if error.code() != grpc.StatusCode.UNIMPLEMENTED:
+                    raise
+                time.sleep(SETTLE)  # 0.1.0 only makes checkpoints on its own schedule
+        while True:
+            clustertest.wait_for("the servers to become idle", self.is_idle, 600)
+            usage = self.usage()  # first, because a scrape takes CPU time too
+            if self.name == "etcd" or not any(bench.metric(s, "t4_memtables_frozen") for s in self.servers):
+                return usage
+
+    def flush(self) -> None:
+        """A physical compaction flushes the memtable. This one drops a single revision."""
+        self.admin.put(b"flush")
+        request = urllib.request.Request("http://%s/status" % self.leader.metrics_address)
+        if self.admin.token:
+            request.add_header("Authorization", self.admin.token)
+        with clustertest.DIRECT.open(request, timeout=60) as page:
+            compacted = int(json.load(page)["compacted_revision"])
+        self.admin.compact(max(compacted, 0) + 1, physical=True)
+
+    def is_idle(self) -> bool:
+        before = self.cpu_seconds()
+        time.sleep(QUIET_SECONDS)
+        return (self.cpu_seconds() - before < 0.04 * QUIET_SECONDS * len(self.servers) and
+                not any(server.is_awake() for server in self.servers))
