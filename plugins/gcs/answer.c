@@ -40,7 +40,7 @@ no_answer(const struct gcs_op *op, t4_status st, const struct http_response *r)
 }
 
 t4_status
-gcs_perform(const struct gcs_op *op, struct http_request *request,
+gcs_perform(const struct gcs_op *op, uint32_t kind, struct http_request *request,
             struct http_response *out)
 {
     const struct gcs *g = op->store->gcs;
@@ -60,6 +60,7 @@ gcs_perform(const struct gcs_op *op, struct http_request *request,
             request->n_headers = n + 1;
         }
         st = http_perform(g->http, op->call, request, out);
+        http_count(g->host, op->call, kind, out);
         if (st != T4_OK) {
             st = no_answer(op, st, out);
             break;
@@ -183,7 +184,7 @@ ask_for_bucket(const struct gcs_op *op)
     if (gcs_url(op->store, "", NULL, &url) &&
         http_bytes_text(&url, "maxResults=1&fields=kind")) {
         request.url = url.data;
-        st = gcs_perform(op, &request, &r);
+        st = gcs_perform(op, T4_REQUEST_LIST, &request, &r);
         if (st == T4_OK && r.status != 200)
             st = r.status == 404
                      ? T4_E_NOTFOUND

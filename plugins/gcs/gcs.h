@@ -80,8 +80,8 @@ struct gcs_op {
  * HTTP status.  Otherwise the failure was reported, and the status is the one that the
  * contract wants.  Uses one more header of the request.
  */
-t4_status gcs_perform(const struct gcs_op *op, struct http_request *request,
-                      struct http_response *out);
+t4_status gcs_perform(const struct gcs_op *op, uint32_t kind,
+                      struct http_request *request, struct http_response *out);
 /* Reports an unexpected answer. */
 t4_status gcs_refused(const struct gcs_op *op, const struct http_response *r);
 t4_status gcs_fail(const struct gcs_op *op, t4_status st, const char *detail,

@@ -136,7 +136,7 @@ get_once(struct reading *g, const char *url, bool *again)
         request.headers[request.n_headers++] = range;
     }
     g->got = g->expected = 0;
-    st = gcs_perform(g->op, &request, &r);
+    st = gcs_perform(g->op, T4_REQUEST_GET, &request, &r);
     *again = st == T4_OK && r.status == 416 && g->ranged;
     if (st == T4_OK && !*again) {
         if (r.status != 200 && r.status != 206)
@@ -206,7 +206,7 @@ gcs_head(struct t4_store *s, struct t4_call *call, struct t4_slice key,
         st = T4_E_NOMEM;
     if (st == T4_OK) {
         request.url = url.data;
-        st = gcs_perform(&op, &request, &r);
+        st = gcs_perform(&op, T4_REQUEST_HEAD, &request, &r);
     }
     if (st == T4_OK && r.status != 200)
         st = gcs_refused(&op, &r);
@@ -233,7 +233,7 @@ remove_one(struct t4_store *s, struct t4_call *call, struct t4_slice key)
         st = T4_E_NOMEM;
     if (st == T4_OK) {
         request.url = url.data;
-        st = gcs_perform(&op, &request, &r);
+        st = gcs_perform(&op, T4_REQUEST_DELETE, &request, &r);
     }
     if (st == T4_OK && r.status / 100 != 2) {
         st = gcs_refused(&op, &r);
@@ -347,7 +347,7 @@ list_page(struct listing *l, struct http_bytes *next_page)
         (next_page->len == 0 ||
          add_query(&url, "&pageToken=", "", gcs_slice(next_page)))) {
         request.url = url.data;
-        st = gcs_perform(l->op, &request, &r);
+        st = gcs_perform(l->op, T4_REQUEST_LIST, &request, &r);
     }
     next_page->len = 0;
     if (st == T4_OK && r.status != 200) {

@@ -83,7 +83,7 @@ put_single(const struct gcs_op *op, const struct t4_put *put, struct t4_object_i
 
     if (st == T4_OK) {
         request.url = url.data;
-        st = gcs_perform(op, &request, &r);
+        st = gcs_perform(op, T4_REQUEST_PUT, &request, &r);
     }
     if (st == T4_OK)
         st = r.status == 200 || r.status == 201 ? written(op, put, &r, info)
@@ -124,7 +124,7 @@ open_session(const struct gcs_op *op, const struct t4_put *put,
         "X-Upload-Content-Type: application/octet-stream";
     if (st == T4_OK) {
         request.url = url.data;
-        st = gcs_perform(&opening, &request, &r);
+        st = gcs_perform(&opening, T4_REQUEST_PUT, &request, &r);
     }
     if (st == T4_OK && r.status != 200 && r.status != 201)
         st = gcs_refused(&opening, &r);
@@ -193,7 +193,7 @@ send_piece(const struct gcs_op *op, const struct t4_put *put, struct session *u,
     request.headers[request.n_headers++] = range;
     u->last_sent = last || was_sent;
     sending.effect = u->last_sent ? GCS_WRITE : GCS_READ;
-    st = gcs_perform(&sending, &request, &r);
+    st = gcs_perform(&sending, T4_REQUEST_PUT, &request, &r);
     if (st != T4_OK)
         goto done;
     if (r.status == 200 || r.status == 201) {

@@ -624,6 +624,32 @@ http_perform(struct http_client *c, struct t4_call *call,
     return st;
 }
 
+static t4_status
+counted_result(const struct http_response *r)
+{
+    switch (r->status) {
+    case 0: return r->sent ? T4_E_UNKNOWN : T4_E_UNAVAILABLE;
+    case 308: /* Google has accepted a part of an upload */
+    case 416: /* a read that starts at the end of its object */ return T4_OK;
+    case 401:
+    case 403: return T4_E_DENIED;
+    case 404: return T4_E_NOTFOUND;
+    case 409:
+    case 412: return T4_E_PRECONDITION;
+    case 429:
+    case 503: return T4_E_BUSY;
+    default: return r->status / 100 == 2 ? T4_OK : T4_E_IO;
+    }
+}
+
+void
+http_count(const struct t4_host *host, struct t4_call *call, uint32_t kind,
+           const struct http_response *r)
+{
+    if (T4_HAS(host, count_request) && (r->sent || !host->cancelled(call)))
+        host->count_request(call, kind, counted_result(r));
+}
+
 void
 http_response_free(struct http_response *r)
 {

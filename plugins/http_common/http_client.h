@@ -111,6 +111,9 @@ void http_client_close(struct http_client *c);
 t4_status http_perform(struct http_client *c, struct t4_call *call,
                        const struct http_request *request, struct http_response *out);
 void http_response_free(struct http_response *r);
+/* Reports a request to the store for the host's metrics. `kind` is a T4_REQUEST_*. */
+void http_count(const struct t4_host *host, struct t4_call *call, uint32_t kind,
+                const struct http_response *r);
 
 /*
  * Returns what http_perform()'s failure means for a write: UNKNOWN if anything was sent.

@@ -257,6 +257,19 @@ read_error(struct t4_store *s, const struct credentials *c, struct reply *reply)
             credentials_refused(s->keeper, c->id);
 }
 
+/* A request without a key lists the bucket or deletes many objects. */
+static uint32_t
+kind_of(const struct request *r)
+{
+    if (strcmp(r->method, "HEAD") == 0)
+        return T4_REQUEST_HEAD;
+    if (strcmp(r->method, "GET") == 0)
+        return r->key.len > 0 ? T4_REQUEST_GET : T4_REQUEST_LIST;
+    if (strcmp(r->method, "DELETE") == 0 || r->key.len == 0)
+        return T4_REQUEST_DELETE;
+    return T4_REQUEST_PUT;
+}
+
 t4_status
 request_run(struct t4_store *s, struct t4_call *call, const struct request *r,
             struct reply *reply)
@@ -287,6 +300,7 @@ request_run(struct t4_store *s, struct t4_call *call, const struct request *r,
             http.headers[http.n_headers++] = form.line[i].data;
         http.headers[http.n_headers++] = form.header.data;
         st = http_perform(s->client, call, &http, &reply->http);
+        http_count(s->host, call, kind_of(r), &reply->http);
         text_head(&reply->head, text_slice(reply->http.head.data, reply->http.head.len));
         if (st == T4_OK && reply->http.status / 100 != 2)
             read_error(s, &c, reply);

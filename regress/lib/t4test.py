@@ -66,7 +66,7 @@ CLOSED_PORT = closed_port()
 
 # No test may reach a real cloud or use the developer's credentials. A plugin that is not given a
 # mock server gets a closed loopback port instead of its default address.
-for _name in [name for name in os.environ if name.startswith(("AWS_", "GOOGLE_", "CLOUDSDK_"))]:
+for _name in [name for name in os.environ if name.startswith(("AWS_", "GOOGLE_", "CLOUDSDK_", "OTEL_"))]:
     del os.environ[_name]
 os.environ.update(AWS_ENDPOINT_URL="http://" + CLOSED_PORT, AWS_EC2_METADATA_DISABLED="true",
                   AWS_EC2_METADATA_SERVICE_ENDPOINT="http://" + CLOSED_PORT,

@@ -224,7 +224,8 @@ def metrics():
          "metrics.md has each metric of the table")
     others = []
     for title, sources in (("## The process", ("http/http.c", "http/process.c", "http/probes.c",
-                                               "listen/listen.c", "tls/server.c")),
+                                               "listen/listen.c", "tls/server.c", "otlp/exporter.c",
+                                               "../plugin/store_requests.c")),
                            ("## Calls", ("grpc/counts.c",))):
         code = "".join(read("src", "api", source) for source in sources)
         found = re.findall(r"# TYPE (\w+) (\w+)", code)

@@ -8,6 +8,7 @@
  *   head KEY           remove KEY ...        list PREFIX|- AFTER|- MAX
  *   sum SIZE SEED OFFSET LENGTH              the checksum that such a get must show
  *   probe PREFIX|-     timeout MILLISECONDS  for the calls that follow; 0: the default
+ *   requests                                 the metric of the requests so far
  *
  * Keys are percent-encoded.  An answer is a line "STATUS words", STATUS being OK, NOTFOUND, ...
  * and the words key=value pairs, or for a failure the store's message and hint; list writes a
@@ -24,6 +25,7 @@
 #include "base/memory.h"
 #include "base/slice.h"
 #include "plugin/object/object.h"
+#include "plugin/store_requests.h"
 
 #define MAX_WORDS 64
 #define MAX_SETTINGS 16
@@ -228,6 +230,16 @@ do_probe(struct object_store *s, char **word)
 }
 
 static void
+do_requests(void)
+{
+    struct buffer text = {0};
+
+    store_requests_render(NULL, &text);
+    printf("%.*sOK\n", (int)text.len, (const char *)text.data);
+    buffer_free(&text);
+}
+
+static void
 run_line(struct object_store *s, char *line)
 {
     char *word[MAX_WORDS], *at = NULL;
@@ -250,6 +262,8 @@ run_line(struct object_store *s, char *line)
         do_remove(s, word, n);
     else if (n == 4 && strcmp(word[0], "list") == 0)
         do_list(s, word);
+    else if (n == 1 && strcmp(word[0], "requests") == 0)
+        do_requests();
     else if (n == 2 && strcmp(word[0], "probe") == 0)
         do_probe(s, word);
     else if (n == 2 && strcmp(word[0], "timeout") == 0)

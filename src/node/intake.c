@@ -12,6 +12,7 @@
 #include "node/intake_int.h"
 
 #include "base/memory.h"
+#include "base/trace/trace.h"
 #include "node/evaluation_int.h"
 
 #define TURN_REQUESTS 256
@@ -178,6 +179,7 @@ turn(struct intake *in, struct evaluation *e, bool worker)
             continue;
         }
         op = r->op; /* evaluate() may free the request */
+        trace_step(r->trace, TRACE_EVALUATE);
         evaluate(e, r);
         now = core_now(in->core);
         evaluate_measured(e, op, now - before, times);
@@ -254,6 +256,7 @@ must_be_proven(struct intake *in, struct node_request *r)
 {
     if (!request_needs_proof(r) || in->core->member != NULL || core_is_proven(in->core))
         return false;
+    trace_step(r->trace, TRACE_CONFIRM_LEADER);
     r->wait.done = proof_came;
     if (!leadership_when_proven(in->core->leadership, &r->wait))
         refuse(in, r, ETCD_NO_LEADER);
@@ -265,6 +268,7 @@ range_came(struct hydration_wait *w, t4_status status)
 {
     struct node_request *r = container_of(w, struct node_request, hydration);
 
+    trace_rename_step(r->trace, TRACE_HYDRATE);
     if (status == T4_OK)
         intake_submit(r->intake, r);
     else
@@ -317,6 +321,7 @@ intake_submit(struct intake *in, struct node_request *r)
 
     r->next = NULL;
     r->intake = in;
+    trace_step(r->trace, TRACE_QUEUE);
     r->hydration.done = range_came; /* evaluation may use it, too */
     r->filling_epoch = atomic_load(&in->filling->epoch);
     r->release_index = 0; /* read by a defragmentation that skips the queue */

@@ -6,6 +6,7 @@
 #include "node/publication_int.h"
 
 #include "base/memory.h"
+#include "base/trace/trace.h"
 #include "node/request_int.h"
 
 #define LEASE_LAG_NS 10000000u /* a publication later than this moves a lease's expiry */
@@ -157,6 +158,37 @@ publication_now(struct publication *p)
     return now;
 }
 
+/* --- traces ------------------------------------------------------------------------- */
+
+/* [lock] Records what a traced request still needs to be committed. */
+static void
+trace_commit(struct publication *p, const struct node_request *r)
+{
+    if (r->release_index > atomic_load(&p->traced_index))
+        atomic_store(&p->traced_index, r->release_index);
+    if (r->release_index > atomic_load(&p->synced_index))
+        trace_step(r->trace, TRACE_SYNC);
+    else if (p->core->member != NULL)
+        trace_step(r->trace, TRACE_REPLICATE);
+    else if (p->core->leadership != NULL && p->core->options.commit_rule != RULE_LOCAL)
+        trace_step(r->trace, TRACE_UPLOAD);
+}
+
+void
+publication_synced(struct publication *p, uint64_t index)
+{
+    uint64_t before = atomic_exchange(&p->synced_index, index);
+
+    if (atomic_load(&p->traced_index) <= before) /* no traced request waits for a sync */
+        return;
+    mutex_lock(&p->lock);
+    for (const struct node_request *r = p->head; r != NULL && r->release_index <= index;
+         r = r->next)
+        if (r->trace != NULL)
+            trace_commit(p, r);
+    mutex_unlock(&p->lock);
+}
+
 /* --- answers -------------------------------------------------------------------------------- */
 
 static void
@@ -176,10 +208,12 @@ finish(struct publication *p, struct node_request *r)
         (r->op == NODE_COMPACT && r->compact.physical) || r->op == NODE_DEFRAGMENT;
 
     if (physical && r->error == ETCD_OK) {
+        trace_step(r->trace, TRACE_RUN);
         engine_work_add(p->engine_work, r);
     } else if (r->wait.term == 0) {
         r->done(r);
     } else {
+        trace_step(r->trace, TRACE_CONFIRM_LEADER);
         r->wait.done = confirmed;
         if (!p->core->confirm(p->core->member, &r->wait))
             confirmed(&r->wait, false);
@@ -193,6 +227,7 @@ waits_for_store(struct publication *p, struct node_request *r)
     ASSERT(mutex_is_held(&p->lock));
     if (!r->object_durable || atomic_load(&p->stored_index) >= r->release_index)
         return false;
+    trace_step(r->trace, TRACE_UPLOAD);
     r->next = NULL;
     *p->durable_tail = r;
     p->durable_tail = &r->next;
@@ -223,6 +258,8 @@ publication_answer(struct publication *p, struct node_request *r, uint64_t index
         now = true;
     } else if (!now) {
         ASSERT(p->head == NULL || newest_answer(p)->release_index <= index);
+        if (r->trace != NULL)
+            trace_commit(p, r);
         *p->tail = r;
         p->tail = &r->next;
     } else if (waits_for_store(p, r)) {

@@ -39,7 +39,11 @@ write_group(struct sync *s, struct log_group *g, struct error *error)
         if (!log_buffer_pause(s->log_buffer) || wal_prepare(wal, NULL) == T4_E_IO)
             break;
     }
-    return status == T4_OK ? wal_sync(wal, &synced, error) : status;
+    if (status == T4_OK)
+        status = wal_sync(wal, &synced, error);
+    if (status == T4_OK)
+        publication_synced(s->publication, g->after.index);
+    return status;
 }
 
 /* Reports a durable group, and publishes it if the local disk is enough to commit. */

@@ -31,6 +31,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "plugin/options.h"
+#include "plugin/store_requests.h"
 
 #ifndef T4_PLUGIN_DIR
 #define T4_PLUGIN_DIR                                                                    \
@@ -222,6 +223,7 @@ static const struct t4_host host_services = {
     .now_ns = host_now_ns,
     .random = host_random,
     .read_text = host_read_text,
+    .count_request = store_requests_count,
 };
 
 /* Gives back what the plugin did not, and says so: it is the plugin's mistake. */

@@ -41,6 +41,7 @@
 #include "api/grpc/grpc.h"
 #include "api/http/http.h"
 #include "api/listen/listen.h"
+#include "api/otlp/otlp.h"
 #include "api/rest/rest.h"
 #include "api/tls/tls.h"
 #include "auth/jwt.h"
@@ -51,6 +52,7 @@
 #include "node/cluster.h"
 #include "node/mirror.h"
 #include "plugin/backends/backends.h"
+#include "plugin/store_requests.h"
 #include "server/descriptors.h"
 #include "server/from_snapshot.h"
 #include "server/memory_plan.h"
@@ -84,6 +86,7 @@ struct server {
     struct token_format *jwt;    /* NULL: simple tokens */
     struct error no_auth_plugin; /* why backends has none */
     struct audit_file *audit;
+    struct tracer *tracer; /* NULL unless tracing is on */
     struct node *node;
     struct service *service;
     struct rest *rest;
@@ -529,12 +532,23 @@ start_http(struct server *s, struct error *error)
     if (st != T4_OK)
         return st;
     http_add_metrics(s->http, listen_render_metrics, s->listen);
+    http_add_metrics(s->http, store_requests_render, NULL);
     listen_serve_http(s->listen, take_http, s);
     st = start_tls(s, error);
     if (st == T4_OK)
         st = open_addresses(s, LISTEN_FOR_PROBES, o->metrics, o->n_metrics,
                             "metrics-addr", error);
     return st == T4_OK ? listen_begin(s->listen, LISTEN_FOR_PROBES, error) : st;
+}
+
+static t4_status
+start_tracing(struct server *s, struct error *error)
+{
+    t4_status st = otlp_start(&s->options.set, s->options.source, &s->tracer, error);
+
+    if (s->tracer != NULL)
+        http_add_metrics(s->http, otlp_render_metrics, s->tracer);
+    return st;
 }
 
 /* A server whose database has authentication off may lack the default plugin. */
@@ -618,6 +632,7 @@ open_service(struct server *s, struct error *error)
     service_options_default(&options);
     options.node = s->node;
     options.audit = s->audit;
+    options.tracer = s->tracer;
     options.set = s->options.set.requests;
     options.auth = s->options.set.auth;
     options.jwt = s->jwt;
@@ -803,6 +818,8 @@ stop(struct server *s)
     }
     listen_stop(s->listen);
     http_stop(s->http);
+    if (s->tracer != NULL)
+        otlp_stop(s->tracer);
 }
 
 static t4_status
@@ -887,6 +904,8 @@ serve(struct server *s)
     struct error error = {0};
     t4_status st = start_http(s, &error);
 
+    if (st == T4_OK)
+        st = start_tracing(s, &error);
     if (st == T4_OK)
         st = start_serving(s, &error);
     while (st == T4_OK && wait_for_stop(s))

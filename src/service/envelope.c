@@ -3,7 +3,7 @@
  *
  *   request    1, id, timeout, flags, via, request id, origin name, token, client host,
  *              client port, common name, gRPC method, message,
- *              [idempotency key, digest]
+ *              [idempotency key, digest], [traceparent]
  *   response   2, id, error (its row in etcd_errors.tbl), gRPC code, message or error text
  *   goodbye    3
  *
@@ -13,6 +13,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "base/trace/trace.h"
 #include "format/wire/decode.h"
 #include "service/forward_int.h"
 
@@ -26,6 +27,7 @@ enum {
     NO_TRIGGERS = 1 << 6,
     DRY_RUN = 1 << 7,
     IS_IDEMPOTENT = 1 << 8,
+    IS_TRACED = 1 << 9,
 };
 
 static void
@@ -129,6 +131,7 @@ flags_of(const struct service_request *r)
     uint64_t flags = (r->object_durable ? OBJECT_DURABLE : 0) |
                      (r->node.no_triggers ? NO_TRIGGERS : 0) |
                      (r->node.dry_run ? DRY_RUN : 0) |
+                     (r->node.trace != NULL ? IS_TRACED : 0) |
                      (r->node.idempotency != NULL ? IS_IDEMPOTENT : 0);
 
     if (c == NULL)
@@ -166,6 +169,12 @@ envelope_write_request(struct buffer *out, struct service_request *r, uint64_t t
     if (r->node.idempotency != NULL) {
         buffer_append_counted(out, r->node.idempotency->key);
         buffer_append_counted(out, r->node.idempotency->digest);
+    }
+    if (r->node.trace != NULL) {
+        char traceparent[TRACEPARENT_LENGTH + 1];
+
+        trace_propagate(r->node.trace, traceparent);
+        buffer_append_counted(out, slice_str(traceparent));
     }
     chain_free(&message);
 }
@@ -214,6 +223,8 @@ envelope_read_request(struct t4_slice bytes)
         f->idempotency.key = reader_counted(&in);
         f->idempotency.digest = reader_counted(&in);
     }
+    if ((f->flags & IS_TRACED) != 0)
+        f->traceparent = reader_counted(&in);
     if (!in.bad)
         return f;
     peer_unref(f->peer);

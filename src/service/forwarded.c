@@ -7,6 +7,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "base/trace/trace.h"
 #include "service/forward_int.h"
 
 static void
@@ -19,6 +20,27 @@ count_down(struct router *t, uint32_t *n)
 }
 
 void
+service_forwarded_trace(struct forwarded *f, const char *method)
+{
+    struct tracer *tracer = f->service->options.tracer;
+
+    if (tracer != NULL && f->traceparent.len > 0)
+        f->caller.trace = trace_begin(tracer, f->traceparent, TRACE_PEER, method);
+}
+
+static void
+end_trace(struct trace *t, const struct node_request *result)
+{
+    if (result->error == ETCD_FAILURE) { /* its text may quote keys */
+        trace_end(t, result->failure->code);
+        return;
+    }
+    if (result->error != ETCD_OK)
+        t->error = etcd_error_text(result->error);
+    trace_end(t, (uint32_t)etcd_error_code(result->error));
+}
+
+void
 service_forwarded_done(struct forwarded *f, struct node_request *result)
 {
     struct router *t = f->service->router;
@@ -26,6 +48,8 @@ service_forwarded_done(struct forwarded *f, struct node_request *result)
 
     envelope_write_response(&message, f->id, result);
     chain_free(&result->response);
+    if (f->caller.trace != NULL)
+        end_trace(f->caller.trace, result);
     /* The follower must learn that a response is lost. */
     if (!t->peers.send(t->peers.arg, f->from, buffer_slice(&message)))
         t->peers.reset(t->peers.arg, f->from);

@@ -6,6 +6,7 @@
 #include "service/mirror.h"
 
 #include "base/memory.h"
+#include "base/trace/trace.h"
 #include "node/mirror.h"
 #include "service/forward_int.h"
 
@@ -58,6 +59,7 @@ service_mirror_takes(struct service_request *r, enum etcd_error refusal)
     if (way == WAY_LOCAL ||
         ((way == WAY_WRITE || way == WAY_REPEAT) && !envelope_can_carry(r)))
         return false;
+    trace_step(r->node.trace, TRACE_MIRROR);
     m->submit(m->arg, r, way);
     return true;
 }

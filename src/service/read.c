@@ -27,6 +27,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "base/trace/trace.h"
 #include "node/cluster.h"
 #include "service/service_int.h"
 
@@ -87,6 +88,7 @@ give_to_script_thread(struct service_request *r)
 static void
 give_to_worker(struct service_request *r)
 {
+    trace_step(r->node.trace, TRACE_QUEUE);
     r->job.run = read_on_worker;
     if (r->op == SERVICE_SCRIPT)
         give_to_script_thread(r);
@@ -105,6 +107,7 @@ data_came(struct hydration_wait *w, t4_status status)
 {
     struct service_request *r = container_of(w, struct service_request, hydration);
 
+    trace_rename_step(r->node.trace, TRACE_HYDRATE);
     if (status == T4_OK)
         give_to_worker(r);
     else
@@ -179,6 +182,7 @@ wait_for_proof(struct service_request *r)
         *r->piece.progress = (struct range_progress){0};
     }
     metric_add(r->service->metrics, METRIC_READS_WAITED, 1);
+    trace_step(r->node.trace, TRACE_CONFIRM_LEADER);
     r->proof.done = proof_came;
     if (r->repeated++ >= REPEATS_MAX || !node_when_proven(r->service->node, &r->proof))
         refuse_unproven(r);
@@ -253,6 +257,7 @@ look(struct service_request *r, bool may_take_long)
         wait_for_proof(r);
         return;
     }
+    trace_step(r->node.trace, TRACE_READ);
     if (!is_here(r))
         return;
     if (r->op != SERVICE_SCRIPT)

@@ -10,6 +10,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "base/trace/trace.h"
 #include "node/cluster.h"
 #include "service/forward_int.h"
 
@@ -139,6 +140,7 @@ hold(struct router *t, struct service_request *r)
         give_up(r, ETCD_NO_LEADER);
         return;
     }
+    trace_step(r->node.trace, TRACE_FIND_LEADER);
     mutex_lock(&t->lock);
     stopping = t->stopping;
     if (t->held.first == NULL)
@@ -161,6 +163,7 @@ forward(struct router *t, struct service_request *r, uint64_t leader)
         return false;
     r->route.id = t->next_id++;
     r->route.target = leader;
+    trace_step(r->node.trace, TRACE_FORWARD);
     envelope_write_request(&message, r, r->deadline_ns - now);
     mutex_lock(&t->lock);
     sent = !t->stopping && t->peers.send(t->peers.arg, leader, buffer_slice(&message));
@@ -272,6 +275,7 @@ route_submit(struct router *t, struct service_request *r, enum etcd_error refusa
     if ((refusal != ETCD_OK || r->op == SERVICE_AUTHENTICATE) &&
         !service_is_leaderless(t->service)) {
         r->node.error = refusal;
+        trace_step(r->node.trace, TRACE_CONFIRM_LEADER);
         r->proof.done = accounts_are_current;
         if (node_when_proven(t->service->node, &r->proof))
             return;
@@ -299,6 +303,7 @@ finish_when_applied(struct service_request *r, int64_t revision)
         r->op == SERVICE_LEASE_GRANT || r->op == SERVICE_LEASE_REVOKE ||
         (r->op == SERVICE_SCRIPT && r->node.script.op == SCRIPT_CALL);
 
+    trace_step(r->node.trace, TRACE_CATCH_UP);
     r->proof.done = applied_here;
     if (is_repeatable(r) || is_running_or_kill(r) ||
         !(changes_only_keys ? node_when_applied(n, revision, &r->proof)

@@ -13,6 +13,7 @@
 #include "base/env/coarse.h"
 #include "base/env/thread.h"
 #include "base/memory.h"
+#include "base/trace/trace.h"
 #include "service/service_int.h"
 #include "service/slow.h"
 
@@ -124,6 +125,7 @@ service_answer(struct service_request *r, enum etcd_error error)
     if (error != ETCD_OK)
         chain_free(&r->node.response);
     slow_log_note(r);
+    trace_step(r->node.trace, TRACE_IDLE);
     r->done(r);
 }
 
@@ -164,6 +166,7 @@ log_done(struct node_request *node)
     struct service_request *r = container_of(node, struct service_request, node);
 
     slow_log_note(r);
+    trace_step(r->node.trace, TRACE_IDLE);
     r->done(r);
 }
 
@@ -337,9 +340,19 @@ service_check(const struct service *s, const struct service_request *r)
     return error;
 }
 
+/* True if the operation traces its own steps, or has none. */
+static bool
+traces_itself(const struct operation_rule *rule)
+{
+    return rule->carry_out == service_read || rule->carry_out == service_write ||
+           rule->carry_out == transact || rule->carry_out == service_identify;
+}
+
 void
 service_carry_out(struct service_request *r)
 {
+    if (r->node.trace != NULL && !traces_itself(&rules[r->op]))
+        trace_step(r->node.trace, TRACE_RUN);
     r->repeated = 0;
     r->node.error = ETCD_OK;
     if (r->service->router == NULL || !members_carry_out(r))
@@ -349,8 +362,11 @@ service_carry_out(struct service_request *r)
 void
 service_submit(struct service *s, struct service_request *r)
 {
-    enum etcd_error error = service_check(s, r);
+    enum etcd_error error;
 
+    r->node.trace = r->caller != NULL ? r->caller->trace : NULL;
+    trace_step(r->node.trace, TRACE_CHECK);
+    error = service_check(s, r);
     if (r->op == SERVICE_SCRIPT)
         r->script.sent_as = r->op;
     else if (error == ETCD_OK && s->options.call_prefix != NULL)

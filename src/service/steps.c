@@ -8,6 +8,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "base/trace/trace.h"
 #include "service/contest_int.h"
 
 #define LEASE_SECONDS 60
@@ -386,6 +387,7 @@ contest_watch(struct contest *c, struct watch_create *watch,
 {
     bool rests;
 
+    trace_step(c->request.node.trace, TRACE_WAIT);
     c->event = event;
     c->request.running = true; /* the wait may outlast the token */
     /* Until the end of this function, because the hub may answer at once. */

@@ -22,6 +22,7 @@
 #include "api/grpc/grpc_int.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/trace/trace.h"
 
 #define SPARE_MAX 512u /* calls kept per queue for the next burst */
 /*
@@ -140,6 +141,7 @@ answer(struct call *c, grpc_status_code code, grpc_slice *details)
     o->op = GRPC_OP_RECV_CLOSE_ON_SERVER;
     (o++)->data.recv_close_on_server.cancelled = &c->cancelled;
     c->code = code;
+    trace_step(c->caller.trace, TRACE_RESPOND);
     TAG_STARTS(tag);
     e = c->queue->transport->start_batch(core, ops, (size_t)(o - ops), tag, NULL);
     if (e != GRPC_CALL_OK) /* our bug: the call will hang, and so will shutdown */
@@ -171,6 +173,8 @@ call_reply(struct call *c, enum etcd_error error, struct chain *body)
                                  ? grpc_slice_from_copied_string(c->failure.text)
                                  : grpc_slice_from_static_string(etcd_error_text(error));
 
+        if (c->caller.trace != NULL && !dynamic) /* a dynamic text may quote keys */
+            c->caller.trace->error = etcd_error_text(error);
         chain_free(body);
         answer(c, (grpc_status_code)code, &details);
         grpc_slice_unref(details);
@@ -209,6 +213,8 @@ call_refuse_formatted(struct call *c, grpc_status_code code, const char *format,
 void
 call_fail(struct call *c, enum etcd_error error)
 {
+    if (c->caller.trace != NULL)
+        c->caller.trace->error = etcd_error_text(error);
     call_refuse(c, (grpc_status_code)etcd_error_code(error), etcd_error_text(error));
 }
 
@@ -232,6 +238,8 @@ on_answered(struct tag *tag, bool ok)
     message_clear(&c->out);
     arena_reset(&c->arena);
     q->transport->call_unref(c->core);
+    if (c->caller.trace != NULL)
+        trace_end(c->caller.trace, c->code);
     caller_release(&c->caller);
     call_free(c);
     queue_call_gone(q);
@@ -392,6 +400,8 @@ on_requested(struct tag *tag, bool ok)
     c->time = count_begun(q);
     c->out_bytes = 0;
     c->caller = (struct caller){.peer = q->transport->peer_of(c->core)};
+    if (q->api->limits->tracer != NULL)
+        c->caller.trace = trace_call(q, c->method, &c->metadata);
     c->request.caller = &c->caller;
     c->request.database = NULL;
     c->request.running = c->request.is_forwarded = c->request.asks_leader = false;

@@ -18,6 +18,7 @@
 #include "api/grpc/grpc_int.h"
 #include "base/encode.h"
 #include "base/memory.h"
+#include "base/trace/trace.h"
 #include "format/wire/decode.h"
 #include "pb/etcd/rpc.pb-c.h"
 #include "service/forward.h"
@@ -303,6 +304,20 @@ requires_leader(const grpc_metadata_array *metadata)
 }
 
 /* Only the first client-api-version counts. */
+struct trace *
+trace_call(const struct queue *q, const struct method *method,
+           const grpc_metadata_array *metadata)
+{
+    struct t4_slice traceparent = {0};
+
+    for (size_t i = 0; i < metadata->count; i++)
+        if (slice_equal(slice_of_core(&metadata->metadata[i].key),
+                        slice_str("traceparent")))
+            keep_first(&traceparent, slice_of_core(&metadata->metadata[i].value));
+    return trace_begin(q->api->limits->tracer, traceparent,
+                       q == q->api->gateway ? TRACE_GATEWAY : TRACE_GRPC, method->path);
+}
+
 enum etcd_error
 check_metadata(const grpc_metadata_array *metadata, struct queue *q, bool is_stream,
                bool *object_durable, struct origin *origin, struct caller *caller)

@@ -106,6 +106,8 @@ grpc_api_serve_forwarded(struct grpc_api *api, struct forwarded *f)
     c->method = find_method(f->method);
     c->message_bytes = (uint32_t)f->message.len;
     c->request.node.failure = &c->failure;
+    if (c->method != NULL)
+        service_forwarded_trace(f, c->method->path);
     service_forwarded_prepare(f, &c->request);
     if (c->method == NULL) {
         call_refuse(c, GRPC_STATUS_UNIMPLEMENTED,

@@ -113,7 +113,8 @@ read_metadata(const struct http_request *r, struct gateway_request *q,
 
         if (slice_has_prefix(h->name, prefix))
             key += prefix.len;
-        else if (strncmp(key, "t4-", 3) != 0 && strcmp(key, "x-request-id") != 0)
+        else if (strncmp(key, "t4-", 3) != 0 && strcmp(key, "x-request-id") != 0 &&
+                 strcmp(key, "traceparent") != 0)
             continue;
         if (q->n_metadata == GATEWAY_METADATA_MAX)
             return error_set(error, T4_E_INVALID,

@@ -21,6 +21,7 @@
 #include "api/grpc/grpc_int.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/trace/trace.h"
 
 static void on_opened(struct tag *tag, bool ok);
 static void on_received(struct tag *tag, bool ok);
@@ -87,6 +88,8 @@ stream_unref(struct stream *s)
     if (!last)
         return;
     s->method->kind->release(s);
+    if (s->trace != NULL)
+        trace_end(s->trace, s->code);
     caller_release(&s->caller);
     arena_reset(&s->arena);
     s->queue->transport->call_unref(s->core);
@@ -227,6 +230,10 @@ on_opened(struct tag *tag, bool ok)
     count(&counts_of(q, s->method)->started, 1);
     s->time = count_begun(q);
     s->caller = (struct caller){.peer = q->transport->peer_of(s->core)};
+    if (q->api->limits->tracer != NULL)
+        s->trace = trace_call(q, s->method, &s->metadata);
+    if (s->method->kind != &keepalive_stream_kind) /* its requests overlap */
+        s->caller.trace = s->trace;
     s->references = 1; /* held until this function returns */
     memset(&op, 0, sizeof op);
     op.op = GRPC_OP_RECV_CLOSE_ON_SERVER;

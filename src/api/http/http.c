@@ -26,7 +26,7 @@
 #include "service/mirror.h"
 
 #define REASON_BYTES 256
-#define MORE_METRICS 4
+#define MORE_METRICS 8
 
 struct http_server {
     struct http_loop *of_probes, *of_clients;

@@ -7,6 +7,7 @@
 
 #include "api/rest/rest_int.h"
 #include "base/memory.h"
+#include "base/trace/trace.h"
 
 #define BODY_OVERHEAD_BYTES (1u << 20)
 
@@ -71,12 +72,15 @@ rest_header(struct rest_call *c, const char *name, const char *format, ...)
         http_add_header(c->http, name, "%s", text);
 }
 
+static unsigned
+status_of(const struct rest_call *c)
+{
+    return c->problem != PROBLEM_NONE ? problem_types[c->problem].status : c->status;
+}
+
 static void
 send_body(struct rest_call *c, const char *type, struct buffer *body)
 {
-    unsigned status =
-        c->problem != PROBLEM_NONE ? problem_types[c->problem].status : c->status;
-
     if (c->revision != 0)
         rest_header(c, "T4-Revision", "%" PRId64, c->revision);
     if (c->problem == PROBLEM_UNAUTHENTICATED) /* Basic would open a browser's dialog */
@@ -84,7 +88,7 @@ send_body(struct rest_call *c, const char *type, struct buffer *body)
     if (problem_types[c->problem].retryable)
         rest_header(c, "Retry-After", "1");
     c->is_answered = true;
-    http_respond(c->http, status, type, body);
+    http_respond(c->http, status_of(c), type, body);
 }
 
 void
@@ -126,6 +130,20 @@ respond(struct rest_call *c)
                   c->status == 202 ? operation_fields : c->route->response);
 }
 
+/* The trace gets the route's pattern, because the URL contains keys. */
+static void
+end_trace(const struct rest_call *c, struct trace *t)
+{
+    if (c->route != NULL) {
+        t->method = c->route->method;
+        t->route_root = REST_ROOT;
+        t->route = c->route->path;
+    }
+    if (c->problem != PROBLEM_NONE)
+        t->error = problem_types[c->problem].name;
+    trace_end(t, status_of(c));
+}
+
 void
 rest_defer(struct rest_call *c)
 {
@@ -137,8 +155,11 @@ rest_finish(struct rest_call *c)
 {
     if (c->deferrals-- > 0)
         return;
+    trace_step(c->caller.trace, TRACE_RESPOND);
     if (!c->is_answered)
         respond(c);
+    if (c->caller.trace != NULL)
+        end_trace(c, c->caller.trace);
     rest_call_free(c);
 }
 
@@ -160,6 +181,19 @@ read_origin(struct rest_call *c)
         c->origin.request_id = slice_of(id, strnlen(id, ORIGIN_FIELD_MAX));
         rest_header(c, "X-Request-Id", "%.*s", SLICE_ARGS(c->origin.request_id));
     }
+}
+
+static void
+begin_trace(struct rest_call *c)
+{
+    struct tracer *tracer = service_limits(c->service)->tracer;
+    const char *parent;
+
+    if (tracer == NULL)
+        return;
+    parent = http_header(c->http, "traceparent");
+    c->caller.trace =
+        trace_begin(tracer, slice_str(parent != NULL ? parent : ""), TRACE_REST, NULL);
 }
 
 static bool
@@ -192,6 +226,7 @@ serve(struct http_request *r)
 
     c->http = r;
     c->in = json_object();
+    begin_trace(c);
     read_origin(c);
     if (route_find(c, params) && admit(c) && arguments_read(c, params)) {
         c->status = route_status(c->route);

@@ -26,6 +26,7 @@
 #include "base/memory.h"
 #include "base/slice.h"
 #include "plugin/object/object_int.h"
+#include "plugin/store_requests.h"
 
 #define SEAL_MAGIC "t4seal1\n" /* plugins/seal; must not be mistaken for damage */
 #define MAX_BODY ((uint64_t)5 << 30)
@@ -224,6 +225,7 @@ object_put(struct object_store *s, const struct t4_put *put, uint64_t timeout_ns
     /* If the process ends, OpenSSL must stay usable until the plugin's call returns. */
     st = put_status(l->ops.put(l->handle, &call, &placed, &own));
     ending_release();
+    store_requests_count_call(&call, T4_REQUEST_PUT, st);
     if (st == T4_OK && !info_is_good(&own))
         st = error_set(error, T4_E_UNKNOWN, "the store's answer has a tag of %u bytes",
                        own.tag_length);
@@ -286,6 +288,7 @@ object_get_now(struct object_store *s, struct t4_slice key, uint64_t offset,
     ending_hold();
     st = known(l->ops.get(l->handle, &call, key, offset, length, collect, &c, &own));
     ending_release();
+    store_requests_count_call(&call, T4_REQUEST_GET, st);
     /* collect() has stopped the call then, and the plugin's status only reflects that. */
     if (c.overflow)
         st = error_set(error, T4_E_CORRUPT, "it is larger than the expected %zu bytes",
@@ -333,6 +336,7 @@ object_head(struct object_store *s, struct t4_slice key, uint64_t timeout_ns,
     ending_hold();
     st = known(l->ops.head(l->handle, &call, key, &own));
     ending_release();
+    store_requests_count_call(&call, T4_REQUEST_HEAD, st);
     if (st == T4_OK && !info_is_good(&own))
         st = error_set(error, T4_E_INTERNAL, "the store's answer has a tag of %u bytes",
                        own.tag_length);
@@ -368,6 +372,7 @@ object_remove(struct object_store *s, const struct t4_slice *keys, size_t n,
     ending_hold();
     st = known(l->ops.remove(l->handle, &call, placed, n));
     ending_release();
+    store_requests_count_call(&call, T4_REQUEST_DELETE, st);
     mem_free(placed);
     mem_free(room);
     return st == T4_OK ? T4_OK : report(s, error, st, "remove", keys[0]);
@@ -439,6 +444,7 @@ object_list(struct object_store *s, struct t4_slice prefix, struct t4_slice afte
     ending_hold();
     st = known(l->ops.list(l->handle, &call, prefix, after, max, check_listed, &g));
     ending_release();
+    store_requests_count_call(&call, T4_REQUEST_LIST, st);
     if (g.wrong != NULL)
         st = error_set(error, T4_E_CORRUPT, "the store returned %s", g.wrong);
     return st == T4_OK ? T4_OK : report(s, error, st, "list", prefix);

@@ -1,0 +1,203 @@
+# Prometheus alerts for t4. The guide's page monitoring.md says what to do for each.
+#
+# The name of the scrape job must contain "t4". Servers with the same job and namespace count
+# as one database.
+#
+# SPDX-License-Identifier: Apache-2.0
+groups:
+  - name: t4-availability
+    rules:
+      - alert: T4NoLeader
+        expr: |
+          count by (job, namespace) (up{job=~".*t4.*"})
+          unless count by (job, namespace) (etcd_server_is_leader{job=~".*t4.*"} == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No server of {{ $labels.job }} accepts writes."
+
+      - alert: T4NoTargets
+        expr: absent(up{job=~".*t4.*"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus has no t4 server to scrape."
+
+      - alert: T4ServerDown
+        expr: up{job=~".*t4.*"} == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+
+      - alert: T4NotReady
+        expr: t4_ready{job=~".*t4.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is running but not ready."
+
+      - alert: T4Restarting
+        expr: changes(process_start_time_seconds{job=~".*t4.*"}[30m]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps restarting."
+
+      - alert: T4LeaderFlapping
+        expr: increase(etcd_server_leader_changes_seen_total{job=~".*t4.*"}[15m]) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps gaining and losing leadership."
+
+      - alert: T4CallsFailing
+        expr: |
+          sum by (job, namespace, instance) (rate(grpc_server_handled_total{job=~".*t4.*", grpc_type="unary", grpc_code=~"Unknown|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m]))
+          / sum by (job, namespace, instance) (rate(grpc_server_handled_total{job=~".*t4.*", grpc_type="unary"}[5m])) > 0.05
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.instance }} fail."
+
+      - alert: T4UnknownOutcomes
+        expr: |
+          increase(etcd_server_proposals_failed_total{job=~".*t4.*"}[15m]) > 0
+          or increase(t4_forwarded_unknown_total{job=~".*t4.*"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Writes to {{ $labels.instance }} ended with an unknown outcome."
+
+  - name: t4-durability
+    rules:
+      - alert: T4SyncSetSmall
+        expr: |
+          max by (job, namespace) (t4_cluster_sync_members{job=~".*t4.*"} and etcd_server_is_leader{job=~".*t4.*"} == 1)
+          < clamp_max(count by (job, namespace) (etcd_server_is_learner{job=~".*t4.*"} == 0) > 1, 3)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A running follower of {{ $labels.job }} does not keep up."
+
+      - alert: T4StoreDegraded
+        expr: t4_store_degraded{job=~".*t4.*"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The object store does not respond normally to {{ $labels.instance }}."
+
+      - alert: T4StoreErrors
+        expr: |
+          sum by (job, namespace, instance) (rate(t4_store_requests_total{job=~".*t4.*", result=~"throttled|denied|no_response|not_sent|error"}[5m]))
+          / sum by (job, namespace, instance) (rate(t4_store_requests_total{job=~".*t4.*"}[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the store requests from {{ $labels.instance }} fail."
+
+      - alert: T4UploadsBehind
+        expr: t4_store_lag_seconds{job=~".*t4.*"} > 60 and etcd_server_is_leader{job=~".*t4.*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The object store is {{ $value | humanizeDuration }} behind {{ $labels.instance }}."
+
+      - alert: T4CheckpointsFailing
+        expr: increase(t4_checkpoint_failures_total{job=~".*t4.*"}[15m]) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write checkpoints or remove old ones."
+
+      - alert: T4RevisionJumped
+        expr: |
+          max by (job, namespace) (t4_revision{job=~".*t4.*"})
+          - min by (job, namespace) (min_over_time(t4_revision{job=~".*t4.*"}[6h]) > 1) > 2 ^ 35
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} may have lost acknowledged writes in a takeover."
+
+  - name: t4-resources
+    rules:
+      - alert: T4NoSpace
+        expr: t4_nospace{job=~".*t4.*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses puts because its disk or quota is full."
+
+      - alert: T4CorruptAlarm
+        expr: t4_corrupt{job=~".*t4.*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes because a client raised the CORRUPT alarm."
+
+      - alert: T4QuotaNearlyFull
+        expr: |
+          etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*t4.*"}
+          / (etcd_server_quota_backend_bytes{job=~".*t4.*"} > 0) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota."
+
+      - alert: T4DiskSlow
+        expr: histogram_quantile(0.99, rate(t4_wal_fsync_seconds_bucket{job=~".*t4.*"}[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The slowest log syncs on {{ $labels.instance }} take {{ $value | humanizeDuration }}."
+
+      - alert: T4ConnectionsNearLimit
+        expr: |
+          t4_connections{job=~".*t4.*"} / t4_connections_max{job=~".*t4.*"} > 0.8
+          or process_open_fds{job=~".*t4.*"} / process_max_fds{job=~".*t4.*"} > 0.8
+          or increase(t4_connections_refused_total{job=~".*t4.*"}[5m]) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is running out of connections."
+
+      - alert: T4WatchersBehind
+        expr: t4_watchers_unsynced{job=~".*t4.*"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Watchers on {{ $labels.instance }} do not catch up."
+
+  - name: t4-features
+    rules:
+      - alert: T4CertificateExpiring
+        expr: t4_tls_certificate_expiry_seconds{job=~".*t4.*"} - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} has less than 14 days left."
+
+      - alert: T4CertificateReloadFailed
+        expr: t4_tls_reload_failed{job=~".*t4.*"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its new TLS files."
+
+      - alert: T4AuditLogFailing
+        expr: |
+          t4_audit_log_failing{job=~".*t4.*"} == 1
+          or increase(t4_audit_lines_lost_total{job=~".*t4.*"}[10m]) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The audit log of {{ $labels.instance }} is incomplete."
+
+      - alert: T4TriggerFailuresIgnored
+        expr: increase(t4_trigger_ignored_failures_total{job=~".*t4.*"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} committed writes although a trigger failed."
+
+      - alert: T4SpansDropped
+        expr: rate(t4_trace_spans_dropped_total{job=~".*t4.*"}[5m]) > 0
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} is dropping traces."

@@ -1,0 +1,154 @@
+#!/usr/bin/python3
+"""942_monitoring.t - the alerts and the dashboard of contrib/monitoring, with promtool and a running server.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import json
+import os
+import pathlib
+import re
+import subprocess
+import sys
+import tempfile
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import yaml
+
+import metrictest
+import t4test
+from etcdclient import Client
+
+tap = t4test.Tap()
+PROMTOOL = pathlib.Path(t4test.BUILD_DIR, "prometheus/usr/bin/promtool")
+RULES = pathlib.Path(t4test.SRC_DIR, "contrib/monitoring/rules.yml").resolve()
+GUIDE = pathlib.Path(t4test.SRC_DIR, "sql-like-docs/guide/monitoring.md").read_text()
+ALERTS = {rule["alert"]: rule["expr"] for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]}
+TARGETS = [target for panel in json.loads(RULES.with_name("dashboard.json").read_text())["panels"]
+           for target in panel.get("targets", [])]
+VARIABLES = {"job": "t4", "namespace": ".*", "instance": ".*", "__rate_interval": "5m", "put_price": "1", "get_price": "1"}
+
+# Series have a sample a minute, in promtool's notation. We look at the alerts in minute 30.
+ON, OFF, BLIP, RISING = "1x30", "0x30", "0x29 1", "0+60x30"
+LONG_AGO, RECENTLY = "0 1x29", "0x26 1x3"
+LEADER = ("etcd_server_is_leader", ON, ON)
+
+# An alert, and its input: (series, values that must fire it, values that must not).
+CASES = [
+    ("NoLeader", ("up", ON, ON), ("etcd_server_is_leader", OFF, OFF), ("etcd_server_is_leader instance=b", OFF, ON)),
+    ("NoLeader", ("up", OFF, ON), ("etcd_server_is_leader", "_", "1x29 0")),
+    ("ServerDown", ("up", OFF, "1x28 0 0")),
+    ("NotReady", ("t4_ready", OFF, "1x27 0x2")),
+    ("Restarting", ("process_start_time_seconds", RISING, RECENTLY)),
+    ("LeaderFlapping", ("etcd_server_leader_changes_seen_total", "0+1x30", "0x27 1 2 3")),
+    ("CallsFailing", ("grpc_server_handled_total grpc_type=unary grpc_code=NotFound", RISING, RISING),
+     ("grpc_server_handled_total grpc_type=unary grpc_code=Unavailable", "0+6x30", "0+1x30")),
+    ("UnknownOutcomes", ("etcd_server_proposals_failed_total", RECENTLY, LONG_AGO)),
+    ("UnknownOutcomes", ("t4_forwarded_unknown_total", RECENTLY, LONG_AGO)),
+    ("SyncSetSmall", LEADER, ("t4_cluster_sync_members", "2x30", "3x30"),
+     *(("etcd_server_is_learner instance=" + name, OFF, OFF) for name in "abcd")),
+    ("SyncSetSmall", LEADER, ("t4_cluster_sync_members", OFF, OFF), ("etcd_server_is_learner", OFF, OFF),
+     ("etcd_server_is_learner instance=b", OFF, ON)),
+    ("StoreDegraded", ("t4_store_degraded", ON, BLIP)),
+    ("StoreErrors", ("t4_store_requests_total result=not_found", RISING, RISING),
+     ("t4_store_requests_total result=conflict", OFF, RISING), ("t4_store_requests_total result=denied", "0+6x30", "0+1x30")),
+    ("UploadsBehind", LEADER, ("t4_store_lag_seconds", RISING, "11x30")),
+    ("CheckpointsFailing", ("t4_checkpoint_failures_total", RISING, RECENTLY)),
+    ("RevisionJumped", ("t4_revision", "500x20 %dx9" % 2**36, "%d+6000000x30" % 2**36)),
+    ("RevisionJumped", ("t4_revision", "500x10", "1 %dx29" % 2**36), ("t4_revision instance=b", "_x20 %dx10" % 2**36, "_")),
+    ("NoSpace", ("t4_nospace", ON, BLIP)),
+    ("CorruptAlarm", ("t4_corrupt", ON, OFF)),
+    ("QuotaNearlyFull", ("etcd_mvcc_db_total_size_in_use_in_bytes", "81x30", "79x30"),
+     ("etcd_server_quota_backend_bytes", "100x30", "100x30")),
+    ("DiskSlow", ("t4_wal_fsync_seconds_bucket le=0.256", "0+50x30", RISING),
+     ("t4_wal_fsync_seconds_bucket le=1.024", RISING, RISING), ("t4_wal_fsync_seconds_bucket le=+Inf", RISING, RISING)),
+    ("ConnectionsNearLimit", ("t4_connections", "81x30", "79x30"), ("t4_connections_max", "100x30", "100x30")),
+    ("ConnectionsNearLimit", ("process_open_fds", "81x30", "79x30"), ("process_max_fds", "100x30", "100x30")),
+    ("ConnectionsNearLimit", ("t4_connections_refused_total", RECENTLY, LONG_AGO)),
+    ("WatchersBehind", ("t4_watchers_unsynced", ON, RECENTLY)),
+    ("CertificateExpiring", ("t4_tls_certificate_expiry_seconds", "%dx30" % (13 * 86400), "%dx30" % (15 * 86400))),
+    ("CertificateReloadFailed", ("t4_tls_reload_failed", ON, BLIP)),
+    ("AuditLogFailing", ("t4_audit_log_failing", ON, BLIP)),
+    ("AuditLogFailing", ("t4_audit_lines_lost_total", RECENTLY, LONG_AGO)),
+    ("TriggerFailuresIgnored", ("t4_trigger_ignored_failures_total", RECENTLY, LONG_AGO)),
+    ("SpansDropped", ("t4_trace_spans_dropped_total", RISING, RECENTLY)),
+]
+
+
+def promtool(name, command, text):
+    with tempfile.NamedTemporaryFile("w") as file:
+        file.write(text)
+        file.flush()
+        done = subprocess.run([PROMTOOL, *command.split(), file.name], capture_output=True, text=True, check=False)
+    tap.ok(done.returncode == 0, name, done.stdout, done.stderr)
+
+
+def series(name, labels, values):
+    labels = {"job": "t4", "instance": "a"} | labels
+    return {"series": "%s{%s}" % (name, ",".join('%s="%s"' % pair for pair in labels.items())), "values": values}
+
+
+def evaluate(name, inputs, found=(), empty=()):
+    """Runs the rules on the input, and checks which queries have a result."""
+    queries = [{"expr": "group(%s)" % query, "eval_time": "30m", "exp_samples": [{"labels": "{}", "value": 1}]} for query in found]
+    queries += [{"expr": query, "eval_time": "30m"} for query in empty]
+    promtool(name, "test rules", json.dumps(
+        {"rule_files": [str(RULES)], "tests": [{"interval": "1m", "input_series": inputs, "promql_expr_test": queries}]}))
+
+
+def alerts():
+    """Each case is a database of its own, in the namespace with its number."""
+    bad, good, firing = [], [], []
+    for number, (alert, *inputs) in enumerate(CASES):
+        firing.append('ALERTS{alertname="T4%s", alertstate="firing", namespace="%d"}' % (alert, number))
+        for words, bad_values, good_values in inputs:
+            name, *pairs = words.split()
+            labels = dict(pair.split("=") for pair in pairs) | {"namespace": number}
+            bad.append(series(name, labels, bad_values))
+            good.append(series(name, labels, good_values))
+    evaluate("each alert fires", bad, found=firing)
+    evaluate("each alert stays quiet in a harmless case", good, empty=firing)
+    evaluate("other jobs raise nothing but T4NoTargets", json.loads(json.dumps(bad).replace(r'\"t4\"', r'\"etcd\"')),
+             found=['ALERTS{alertname="T4NoTargets", alertstate="firing"}'], empty=['ALERTS{alertname!="T4NoTargets"}'])
+    tap.equal({"T4" + case[0] for case in CASES} | {"T4NoTargets"}, set(ALERTS), "every alert has a case")
+    tap.equal(re.findall(r"^\| `(T4\w+)`", GUIDE, re.M), list(ALERTS), "the guide explains every alert")
+    promtool("the guide's configuration is valid", "check config",
+             re.search(r"```yaml\n(.*?)```", GUIDE, re.S)[1].replace("t4-rules.yml", str(RULES)))
+
+
+def unknown_names(query, legend, samples):
+    """Yields the metrics, labels and label values that the server does not have."""
+    known = {"job", "namespace", "instance"}
+    for metric, matchers in re.findall(r"(\w+)\{(.*?)\}", query):
+        pairs = {pair for name, labels, _ in samples if name == metric for pair in [("name", name), *labels.items()]}
+        wanted = {(label, value) for label, values in re.findall(r'(\w+)[=!~]+"(.*?)"', matchers)
+                  if label not in ("job", "namespace", "instance") for value in values.split("|")}
+        yield from (wanted | {("name", metric)}) - pairs
+        known |= {label for label, _ in pairs}
+    used = re.findall(r"by \((.*?)\)", query) + re.findall(r"\{\{(\w+)", legend)
+    yield from set(re.findall(r"\w+", " ".join(used))) - known
+
+
+def running_server():
+    with t4test.T4(["--enable-distributed-tracing", "--distributed-tracing-address=" + t4test.CLOSED_PORT]) as server:
+        server.add_tls()
+        Client(server.start().address).put(b"key")
+        samples = metrictest.samples(metrictest.page(server) + "up 1\n")
+    queries = [(query, "") for query in ALERTS.values()] + [(t["expr"], t.get("legendFormat", "")) for t in TARGETS]
+    tap.equal([name for query in queries for name in unknown_names(*query, samples)], [],
+              "a running server has every metric, label and value of the rules and the dashboard")
+    used = set(re.findall(r"\w+", str(queries)))
+    samples = [sample for sample in samples if sample[0] in used and sample[1].get("grpc_method", "Range") == "Range"]
+    evaluate("that server raises no alert", [series(name, labels, "%dx30" % value) for name, labels, value in samples],
+             empty=["ALERTS"])
+    evaluate("every panel has data",
+             [series(name, labels, RISING if name.endswith("_total") else "%dx30" % value) for name, labels, value in samples],
+             found=[re.sub(r"\$(\w+)", lambda m: VARIABLES[m[1]], target["expr"]) for target in TARGETS])
+
+
+if not PROMTOOL.exists():
+    tap.skip_all("no promtool; contrib/quickstart check unpacks it")
+alerts()
+running_server()
+tap.done()

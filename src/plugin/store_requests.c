@@ -1,0 +1,71 @@
+/*
+ * store_requests.c - requests to object stores, by kind and result.
+ *
+ * The counts belong to the process. A server makes requests before its database is open,
+ * and it opens more stores to reach other branches. All of them are on the bill.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "plugin/store_requests.h"
+
+#include <inttypes.h>
+
+#include "base/metrics.h"
+
+static const char *const kinds[] = {
+    [T4_REQUEST_PUT] = "put",       [T4_REQUEST_GET] = "get",
+    [T4_REQUEST_HEAD] = "head",     [T4_REQUEST_LIST] = "list",
+    [T4_REQUEST_DELETE] = "delete",
+};
+#define N_KINDS (sizeof kinds / sizeof kinds[0])
+
+static const struct {
+    t4_status status;
+    const char *name;
+} results[] = {
+    {T4_OK, "ok"},
+    {T4_E_NOTFOUND, "not_found"},
+    {T4_E_PRECONDITION, "conflict"},
+    {T4_E_BUSY, "throttled"},
+    {T4_E_DENIED, "denied"},
+    {T4_E_UNKNOWN, "no_response"},
+    {T4_E_UNAVAILABLE, "not_sent"},
+    {T4_E_INTERNAL, "error"}, /* and every other status */
+};
+#define N_RESULTS (sizeof results / sizeof results[0])
+
+static _Atomic uint64_t counts[N_KINDS][N_RESULTS];
+
+void
+store_requests_count(struct t4_call *call, uint32_t kind, t4_status result)
+{
+    size_t i = 0;
+
+    if (kind >= N_KINDS)
+        return;
+    while (i + 1 < N_RESULTS && results[i].status != result)
+        i++;
+    counts[kind][i]++;
+    if (call != NULL)
+        call->is_counted = true;
+}
+
+void
+store_requests_count_call(struct t4_call *call, uint32_t kind, t4_status result)
+{
+    if (!call->is_counted && result != T4_E_CANCELLED)
+        store_requests_count(call, kind, result);
+}
+
+void
+store_requests_render(void *unused, struct buffer *out)
+{
+    (void)unused;
+    metrics_head(out, "t4_store_requests_total", "counter",
+                 "Requests to the object store, including retries, pages and parts");
+    for (size_t k = 0; k < N_KINDS; k++)
+        for (size_t r = 0; r < N_RESULTS; r++)
+            buffer_printf(
+                out, "t4_store_requests_total{kind=\"%s\",result=\"%s\"} %" PRIu64 "\n",
+                kinds[k], results[r].name, atomic_load(&counts[k][r]));
+}
