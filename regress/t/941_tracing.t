@@ -153,7 +153,7 @@ def refusal_by_trigger(collector, client):
     client.load(SECRET, 'trigger {name = "t", after = "put", key = "bad", call = function() error("%s") end}' % SECRET)
     tap.ok(SECRET in calltest.failure(client.put, b"bad"), "a trigger's error quotes data")
     span, _ = collector.trace(call(client, "KV/Put", key=b"bad"))
-    tap.ok(attributes(span)["rpc.grpc.status_code"] != 0, "its span has the code")
+    tap.ok(attributes(span)["rpc.grpc.status_code"] != 0 and "error.type" not in attributes(span), "its span has only the code")
 
 
 def nothing_leaked(collector):

@@ -17,6 +17,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import yaml
 
 import metrictest
+import storetest
 import t4test
 from etcdclient import Client
 
@@ -133,7 +134,13 @@ def unknown_names(query, legend, samples):
 def running_server():
     with t4test.T4(["--enable-distributed-tracing", "--distributed-tracing-address=" + t4test.CLOSED_PORT]) as server:
         server.add_tls()
-        Client(server.start().address).put(b"key")
+        client = Client(server.start().address)
+        for _ in range(16):
+            client.put(b"key")
+            client.delete(b"key")
+        tap.ok(storetest.until(lambda: all(metrictest.total(server, "etcd_server_request_duration_seconds_count", type=kind)
+                                           for kind in ("Put", "DeleteRange"))), "alternating requests both have a latency")
+        tap.equal(len({metrictest.total(server, "process_start_time_seconds") for _ in range(5)}), 1, "the start time is constant")
         samples = metrictest.samples(metrictest.page(server) + "up 1\n")
     queries = [(query, "") for query in ALERTS.values()] + [(t["expr"], t.get("legendFormat", "")) for t in TARGETS]
     tap.equal([name for query in queries for name in unknown_names(*query, samples)], [],

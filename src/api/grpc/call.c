@@ -397,7 +397,7 @@ on_requested(struct tag *tag, bool ok)
     q->n_calls++;
     queue_slot_gone(q);
     count(&counts_of(q, c->method)->started, 1);
-    c->time = count_begun(q);
+    c->time = count_begun(q, c->method);
     c->out_bytes = 0;
     c->caller = (struct caller){.peer = q->transport->peer_of(c->core)};
     if (q->api->limits->tracer != NULL)

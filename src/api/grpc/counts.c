@@ -52,11 +52,11 @@ now_ns(void)
 }
 
 struct call_time
-count_begun(struct queue *q)
+count_begun(struct queue *q, const struct method *m)
 {
     struct call_time t = {.times = q->api->options.set.metrics == METRICS_EXTENSIVE
                                        ? 1
-                                       : metric_sample(&q->n_begun)};
+                                       : metric_sample(&counts_of(q, m)->n_begun)};
 
     if (t.times > 0)
         t.began_ns = now_ns();

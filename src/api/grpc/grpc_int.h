@@ -82,6 +82,7 @@ struct stream;
 struct method_counts {
     _Atomic uint64_t started, received, sent, handled[STATUS_CODES];
     _Atomic uint64_t bucket[HANDLING_BUCKETS + 1], sum_ns; /* with --metrics=extensive */
+    uint32_t n_begun; /* for metric_sample(); per method, as clients often alternate */
 };
 
 struct version_count {
@@ -110,7 +111,6 @@ struct queue {
     uint32_t n_spare;           /* [poller] */
     struct method_counts counts[METHODS_MAX];    /* [written by the poller] ... */
     _Atomic uint64_t received_bytes, sent_bytes; /* of messages */
-    uint32_t n_begun;                            /* [poller] for metric_sample() */
     struct version_count versions[VERSIONS_MAX]; /* the first is VERSION_OTHER */
     _Atomic uint32_t n_versions;
     bool drained; /* [api.lock] no slots: no handler runs or will run */
@@ -262,7 +262,7 @@ struct call_time {
     uint64_t began_ns;
     uint32_t times; /* the sample's weight; 0 if not sampled */
 };
-struct call_time count_begun(struct queue *q); /* [poller] */
+struct call_time count_begun(struct queue *q, const struct method *m); /* [poller] */
 void count_handled(struct queue *q, const struct method *m, uint32_t code,
                    struct call_time time);
 /* `version` is the metadata client-api-version; its data is NULL if there is none. */

@@ -228,7 +228,7 @@ on_opened(struct tag *tag, bool ok)
     }
     stream_post(q, s->method);
     count(&counts_of(q, s->method)->started, 1);
-    s->time = count_begun(q);
+    s->time = count_begun(q, s->method);
     s->caller = (struct caller){.peer = q->transport->peer_of(s->core)};
     if (q->api->limits->tracer != NULL)
         s->trace = trace_call(q, s->method, &s->metadata);

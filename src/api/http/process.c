@@ -64,6 +64,19 @@ read_start_ticks(double *out)
     return p != NULL && sscanf(p, "%lf", out) == 1;
 }
 
+/* Returns 0 if unknown. We compute it once, because alerts read any change as a restart. */
+static double
+start_time(void)
+{
+    static _Atomic double known;
+    double ticks;
+
+    if (known == 0 && read_start_ticks(&ticks))
+        known = seconds(CLOCK_REALTIME) - seconds(CLOCK_BOOTTIME) +
+                ticks / (double)sysconf(_SC_CLK_TCK);
+    return known;
+}
+
 static bool
 count_descriptors(double *out)
 {
@@ -101,12 +114,9 @@ process_render(struct buffer *out)
         append(out, "process_virtual_memory_max_bytes", "gauge",
                "Limit of the address space in bytes", (double)limit.rlim_cur);
     }
-    if (read_start_ticks(&v)) {
-        double running = seconds(CLOCK_BOOTTIME) - v / (double)sysconf(_SC_CLK_TCK);
-
+    if ((v = start_time()) != 0) {
         append(out, "process_start_time_seconds", "gauge",
-               "Start of the process in seconds since 1970",
-               seconds(CLOCK_REALTIME) - running);
+               "Start of the process in seconds since 1970", v);
     }
     if (count_descriptors(&v)) {
         append(out, "process_open_fds", "gauge", "Open file descriptors", v);
