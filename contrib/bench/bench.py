@@ -9,6 +9,7 @@ import functools
 import glob
 import json
 import os
+import shutil
 import socket
 import statistics
 import subprocess
@@ -26,6 +27,8 @@ import t4test  # noqa: E402
 
 START_SECONDS = 900
 CLIENT = os.path.join(BUILD, "contrib", "bench", "t4-bench")
+# A Go that could build etcd 3.7 can also build our client.
+HAS_GO = bool(shutil.which("go")) and os.path.exists(os.path.join(BUILD, "etcd37", "etcd"))
 
 
 def want(*programs, client=CLIENT):

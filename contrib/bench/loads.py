@@ -9,7 +9,6 @@ import dataclasses
 import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -53,7 +52,7 @@ class Load:
 
     def obstacle(self, setup: str) -> str | None:
         """Why it cannot run here."""
-        if self.mode in GO_MODES and not shutil.which("go"):
+        if self.mode in GO_MODES and not bench.HAS_GO:
             return "needs Go"
         if self.api_server and not kubetest.find():
             return "needs kube-apiserver in PATH or T4_KUBE_APISERVER"
@@ -198,7 +197,7 @@ class Run:
         database.finish_work()
 
     def fill(self) -> None:
-        mode = "go-fill" if shutil.which("go") else "fill"
+        mode = "go-fill" if bench.HAS_GO else "fill"
         data = {name: self.options[name] for name in ("keys", "value_size")}
         for _ in range(self.load.versions):
             with Client(self.database, mode, data) as client:
@@ -286,7 +285,7 @@ class Run:
 
 def measure(load: Load, names: list[str], setup: str, rounds: int) -> dict[str, list[Figures]]:
     """Returns each database's rounds. They take turns, in reverse order every other round."""
-    if shutil.which("go"):
+    if bench.HAS_GO:
         bench.go_client()  # builds it before the threads need it
     figures: dict[str, list[Figures]] = {name: [] for name in names}
     with contextlib.ExitStack() as stack:

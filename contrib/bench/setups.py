@@ -132,29 +132,35 @@ class Database(contextlib.ExitStack):
 
     def finish_work(self) -> collections.Counter:
         """Makes t4 flush, upload and checkpoint now. Returns the usage once the servers are idle."""
-        if self.name != "etcd":
-            self.flush()
-            try:
-                self.admin.call("Branch/Checkpoint", api.BranchRequest(), timeout=600)
-            except grpc.RpcError as error:
-                if error.code() != grpc.StatusCode.UNIMPLEMENTED:
-                    raise
-                time.sleep(SETTLE)  # 0.1.0 only makes checkpoints on its own schedule
+        if self.name == "etcd":
+            return self.usage_when_idle()
+        index = self.flush()
+        try:
+            self.admin.call("Branch/Checkpoint", api.BranchRequest(), timeout=600)
+        except grpc.RpcError as error:
+            if error.code() != grpc.StatusCode.UNIMPLEMENTED:
+                raise
+            time.sleep(SETTLE)  # 0.1.0 only makes checkpoints on its own schedule
         while True:
-            clustertest.wait_for("the servers to become idle", self.is_idle, 600)
-            usage = self.usage()  # first, because a scrape takes CPU time too
-            if self.name == "etcd" or not any(bench.metric(s, "t4_memtables_frozen") for s in self.servers):
+            usage = self.usage_when_idle()  # first, because a scrape takes CPU time too
+            if bench.metric(self.leader, "t4_engine_flushed_index") >= index:
                 return usage
+            self.flush()  # t4 skips a flush while many memtables are waiting
 
-    def flush(self) -> None:
-        """A physical compaction flushes the memtable. This one drops a single revision."""
+    def flush(self) -> int:
+        """Starts the leader's flush with a physical compaction of one revision. Returns the log index."""
         self.admin.put(b"flush")
         request = urllib.request.Request("http://%s/status" % self.leader.metrics_address)
         if self.admin.token:
             request.add_header("Authorization", self.admin.token)
         with clustertest.DIRECT.open(request, timeout=60) as page:
-            compacted = int(json.load(page)["compacted_revision"])
-        self.admin.compact(max(compacted, 0) + 1, physical=True)
+            status = json.load(page)
+        self.admin.compact(max(int(status["compacted_revision"]), 0) + 1, physical=True)
+        return int(status["index"])
+
+    def usage_when_idle(self) -> collections.Counter:
+        clustertest.wait_for("the servers to become idle", self.is_idle, 600)
+        return self.usage()
 
     def is_idle(self) -> bool:
         before = self.cpu_seconds()

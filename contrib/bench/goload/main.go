@@ -157,6 +157,13 @@ func main() {
 	if flag.NArg() != 2 {
 		flag.Usage()
 	}
+	if min(*operations, *connections, *keys, *rangeKeys, *nodeCount, *podCount) < 1 || *rate <= 0 ||
+		min(*inFlight, *valueSize) < 0 {
+		log.Fatal("counts, sizes and the rate must be positive")
+	}
+	if flag.Arg(0) == "range" && *rangeKeys > *keys {
+		log.Fatal("--range-keys is more than --keys")
+	}
 	endpoints = strings.Split(flag.Arg(1), ",")
 	go watchdog()
 	var round func() figures

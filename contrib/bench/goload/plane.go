@@ -129,7 +129,7 @@ func newPlane() *plane {
 	for _, r := range busy {
 		n := *nodeCount
 		if r == pods {
-			n = max(*podCount, 20) // deletions can run ahead of creations
+			n = *podCount
 		}
 		for range n {
 			r.add()
@@ -221,6 +221,9 @@ func (p *plane) round() figures {
 	for _, s := range p.schedule() {
 		due = due.Add(time.Duration(p.random.ExpFloat64() / *rate * float64(time.Second)))
 		time.Sleep(time.Until(due))
+		if s.verb == "delete" && len(s.resource.live) == 1 {
+			s.verb = "create" // updates and gets need an object
+		}
 		if byVerb[s.verb] == nil {
 			byVerb[s.verb] = &latencies{}
 		}

@@ -1,0 +1,87 @@
+#!/usr/bin/python3
+"""965_loads.t - the loads of contrib/bench/compare run, count deferred work, and notice errors.
+
+The loads are tiny, and no figure is compared with a goal.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import contextlib
+import io
+import os
+import runpy
+import subprocess
+import sys
+
+BENCH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "contrib", "bench")
+sys.path.insert(0, BENCH)
+sys.argv[1:] = [os.environ.get("T4_BUILD_DIR", ".")]
+os.environ.update(SCALE="0.001", DATA="0.001", SERVERS="t4 etcd")
+
+import bench  # noqa: E402
+import loads  # noqa: E402
+import setups  # noqa: E402
+
+TAP = bench.t4test.Tap()
+
+
+def control_plane():
+    with setups.Database("t4", "users") as database:
+        run = loads.Run(loads.LOADS["control plane"].but(operations=200000, rate=2000), database)
+        figures = [run.round(), run.round()][1]
+        expected = dict(update=106, create=40, delete=10, get=41, list=2, count=1, relist=1, compact=1,
+                        expire=1, watch=3 * 146)
+        TAP.equal({verb: figures[verb + "_operations"] for verb in expected}, expected,
+                  "the control plane sends its mix, and three watchers receive each write")
+        sizes = [len(kv.value) for kv in database.admin.prefix(b"/registry/").kvs]
+        TAP.ok(400 < min(sizes) < 600 and 9000 < max(sizes) < 11000, "objects have 0.5 to 10 KiB", sizes)
+
+        database.admin.put(b"/registry/pods/team-00/other")
+        try:
+            with database:
+                run.round()
+        except SystemExit:
+            pass
+        TAP.equal(run.go_client.returncode, 1, "an unexpected event fails the load")
+
+
+def requests():
+    with setups.Database("t4", "tls") as database:
+        run = loads.Run(loads.LOADS["put 4 x 16"], database)
+        before = bench.metric(database.leader, "t4_log_index")
+        figures = run.round()
+        done = [bench.metric(database.leader, "t4_%s_index" % stage)
+                for stage in ("engine_flushed", "store", "checkpoint")]
+        TAP.ok(min(done) >= before + figures["operations"], "a round ends with a flush, upload and checkpoint", done)
+        TAP.ok(figures[loads.CPU] > figures["server_cpu_us_per_op"] > 0, "the total includes them", figures)
+
+        if not bench.HAS_GO:
+            return
+        for mode in ("go-put", "go-get", "go-range", "go-page"):
+            with loads.Client(database, mode, dict(keys=1000, range_keys=10, operations=20, idle_watchers=2)) as client:
+                TAP.equal(client.round()["operations"], 20, mode)
+        wrong = subprocess.run([bench.go_client(), "--keys=1001", "--range-keys=10", "page", database.leader.address],
+                               capture_output=True, text=True, check=False)
+        TAP.ok(wrong.returncode == 1 and "expected 10 of" in wrong.stderr, "a wrong count fails the load", wrong)
+
+
+def verdicts():
+    compare = runpy.run_path(os.path.join(BENCH, "compare"))
+    names = [*compare["COLUMNS"].values(), *compare["PLANE_COLUMNS"].values()]
+    servers = {"t4": [dict.fromkeys(names, n) for n in (1, 4, 90)], "etcd": [dict.fromkeys(names, 20)]}
+    with contextlib.redirect_stdout(io.StringIO()) as out:
+        compare["report"](dict.fromkeys(loads.LOADS, servers), "plain")
+    text = " ".join(out.getvalue().split())
+    for row in ("control plane: CPU, etcd / t4 | at least 3 | 5.00 | met",
+                "Go get 4 x 16: CPU, etcd / t4 | at least 9 | 5.00 | **missed**",
+                "4 KiB random: written per byte | at most 3 | 4.00 | **missed**"):
+        TAP.ok(row in text, "the report has: " + row, out.getvalue())
+
+
+if bench.HAS_GO:
+    control_plane()
+else:
+    TAP.diag("no Go here, so only the C client is tested")
+requests()
+verdicts()
+TAP.done()
