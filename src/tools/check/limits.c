@@ -118,11 +118,14 @@ check_large(struct world *w, const uint8_t *bytes)
                                slice_of(NULL, 0)),
                   &a),
                  T4_OK, "create-if-absent of 32 MiB");
-    world_answer(w,
-                 (world_put_if(w, &a, "large", slice_of(bytes, LARGE), T4_PUT_IF_ABSENT,
-                               slice_of(NULL, 0)),
-                  &a),
-                 T4_E_PRECONDITION, "the same again");
+    /* A store may refuse at once and close the connection, which can lose its response. */
+    for (unsigned tries = 0; tries < 10; tries++) {
+        world_put_if(w, &a, "large", slice_of(bytes, LARGE), T4_PUT_IF_ABSENT,
+                     slice_of(NULL, 0));
+        if (a.status != T4_E_UNKNOWN)
+            break;
+    }
+    world_answer(w, &a, T4_E_PRECONDITION, "the same again");
     world_answer(w, (world_get(w, &a, "large"), &a), T4_OK, "get of 32 MiB");
     check_ok(w->check,
              a.body.len == LARGE && a.info.length == LARGE &&
