@@ -138,11 +138,15 @@ def registry():
         TAP.equal((sorted(end(rival)[0] for rival in rivals), list(family.branches())),
                   ([0, 0, 0, 0, 1, 1], ["main", *"abcdk"]), "concurrent forks get each name once")
 
-        name = "a"
-        for _ in range(40):  # nested folders would exceed the length of a key
+        # Nested folders would exceed the length of a key. With users, each fork adds a run,
+        # until one of them must fold inherited files.
+        name = "a/x"
+        must(end(family.begin("branch", "fork", name, "--reset-users", "--new-user-password-file=-"),
+                 authtest.password_of("root") + "\n"))
+        for _ in range(49):
             name += "/x"
             must(family.run("branch", "fork", name))
-        TAP.equal(len(everything(family.start(name).client)), 2, "a branch at depth 41 runs")
+        TAP.equal(len(everything(authtest.log_in(family.start(name), "root"))), 2, "a branch at depth 51 runs")
 
         family.store.control("hold put branches/0")
         seen = len(family.store.requests())
@@ -153,15 +157,49 @@ def registry():
         family.store.control()
         refused(end(slow), "lost its hold", "a fork fails if its hold was dropped")
         must(family.run("gc"))
-        TAP.equal(len(family.objects("inherits")), 45, "t4 gc deletes what failed forks left")
+        TAP.equal(len(family.objects("inherits")), 55, "t4 gc deletes what failed forks left")
 
         family.start("b").stop()
         shutil.copy(family.store.folder + "/older", path)
-        TAP.ok("out of date" in must(family.run("gc")) and len(family.objects("inherits")) == 45,
+        TAP.ok("out of date" in must(family.run("gc")) and len(family.objects("inherits")) == 55,
                "nothing is deleted if the registry was rolled back")
         os.unlink(path)
         refused(family.run("branch", "fork", "z"), "is missing", "a lost registry is not replaced")
         refused(family.run("verify"), "branches/latest", "verify reports it")
+
+
+def overlaps():
+    """Holds one request, and waits for another that must not depend on it."""
+    with Family() as family:
+        main = family.start("main", *EAGER)
+        checkpoint(main)
+        main.stop()
+        must(family.run("branch", "fork", "a"))
+
+        def sent(pattern):
+            return sum(bool(re.match(pattern, line)) for line in family.store.requests()[seen:])
+
+        seen = len(family.store.requests())
+        family.store.control("hold get cluster")
+        fork = family.begin("branch", "fork", "b")
+        TAP.ok(until(lambda: sent("get (leader-lock|manifest/latest)") == 2), "a fork reads its parent in parallel")
+        TAP.equal(family.store.requests()[seen:seen + 2], ["get branches/latest OK", "put branches/latest OK"],
+                  "but only after it has its hold")
+        before = len(family.objects("branches/0"))
+        family.store.control("hold-answer put branches/0")
+        TAP.ok(until(lambda: len(family.objects("branches/0")) == before + 6), "it writes its objects in parallel")
+        TAP.equal(list(family.branches()), ["main", "a"], "and publishes the branch after that")
+        family.store.control()
+        must(end(fork))
+
+        folder = "branches/%016x-%s/" % (0, family.branches()["b"]["id"])
+        seen = len(family.store.requests())
+        family.store.control("hold remove " + folder + "probe/")
+        b = family.server("b").start(wait=False)
+        TAP.ok(until(lambda: sent("list .*/probe/") == 1 and sent("get .*/probe/") == 4),
+               "the checks of the probe run in parallel")
+        family.store.control()
+        b.wait_ready()
 
 
 def object_path(family, branch, key):
@@ -323,7 +361,7 @@ def two_steps():
         does_not_start(at("experiment/", *flags), "no branch", "unfork --branch-id removes it")
 
 
-for part in (sharing, registry, expiry, leases_and_alarms, users_and_promotion, two_steps):
+for part in (sharing, registry, overlaps, expiry, leases_and_alarms, users_and_promotion, two_steps):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()

@@ -30,6 +30,8 @@ t4_status database_find_pair(const struct branch_options *o, const char *name,
                              struct database *d, struct error *error);
 /* Reads the lock and the manifest, even if the lock is marked.  Replaces d->log. */
 t4_status database_read(struct database *d, struct error *error);
+/* The same in one round trip.  The manifest may be older than the lock. */
+t4_status database_read_unordered(struct database *d, struct error *error);
 void database_close(struct database *d);
 
 /* Refuses a database whose lock has not been released. */

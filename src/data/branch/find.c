@@ -145,12 +145,13 @@ database_close(struct database *d)
     *d = (struct database){0};
 }
 
-t4_status
-database_read(struct database *d, struct error *error)
+static t4_status
+read_with(struct database *d, const struct objectlog_options *options,
+          struct error *error)
 {
     enum objectlog_found found;
     struct objectlog *log;
-    t4_status status = objectlog_open(objectlog_options(d->log), &log, &found, error);
+    t4_status status = objectlog_open(options, &log, &found, error);
 
     if (status != T4_OK)
         return status;
@@ -162,6 +163,21 @@ database_read(struct database *d, struct error *error)
     error_hint(error,
                "check the bucket and the prefix, or ask the server with --endpoints");
     return T4_E_NOTFOUND;
+}
+
+t4_status
+database_read(struct database *d, struct error *error)
+{
+    return read_with(d, objectlog_options(d->log), error);
+}
+
+t4_status
+database_read_unordered(struct database *d, struct error *error)
+{
+    struct objectlog_options options = *objectlog_options(d->log);
+
+    options.overlaps_reads = true;
+    return read_with(d, &options, error);
 }
 
 static t4_status

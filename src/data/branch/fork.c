@@ -23,6 +23,7 @@ struct fork {
     struct moment moment;
     struct system_records system;
     struct checkpoint_object first;
+    struct buffer ancestry;
 };
 
 /* --- reading the parent ------------------------------------------------------------- */
@@ -54,7 +55,7 @@ find_parent(struct fork *f, struct error *error)
 static t4_status
 open_parent(struct fork *f, struct error *error)
 {
-    t4_status status = database_read(&f->parent, error);
+    t4_status status = database_read_unordered(&f->parent, error);
     enum move_state mark = objectlog_lock(f->parent.log)->move;
 
     if (status != T4_OK || mark == MOVE_PROMOTING || mark == MOVE_PROMOTED)
@@ -96,29 +97,26 @@ read_moment(struct fork *f, struct error *error)
 
 /* --- writing the branch ------------------------------------------------------------- */
 
+/* A fold reads inherited files, so the view needs its ancestry before the store has it. */
 static t4_status
-write_ancestry(struct fork *f, struct error *error)
+set_ancestry(struct fork *f, struct error *error)
 {
     struct ancestry_step step = {.id = f->line.id, .term = f->first.term - 1};
     const struct ancestry *above;
-    struct buffer text = {0};
     t4_status status = objectlog_ancestry(f->parent.log, &above, error);
 
     if (status != T4_OK)
         return status;
     memcpy(step.name, f->line.name, sizeof step.name);
-    ancestry_encode(&text, above, &step);
-    status =
-        text.len <= BRANCH_OBJECT_MAX
-            ? objectlog_create(f->branch.log, INHERITS_KEY, buffer_slice(&text), error)
-            : error_set(error, T4_E_NOSPACE, "the branch has too many ancestors");
-    buffer_free(&text);
-    return status;
+    ancestry_encode(&f->ancestry, above, &step);
+    if (f->ancestry.len > BRANCH_OBJECT_MAX)
+        return error_set(error, T4_E_NOSPACE, "the branch has too many ancestors");
+    return object_set_ancestry(f->branch.store, buffer_slice(&f->ancestry), error);
 }
 
 /* The checkpoint follows an entry that was never written, which edits system records. */
 static t4_status
-write_checkpoint(struct fork *f, struct error *error)
+write_runs(struct fork *f, struct error *error)
 {
     const struct manifest_object *above = objectlog_manifest(f->parent.log);
     const struct history_point *p = &f->moment.point;
@@ -143,12 +141,11 @@ write_checkpoint(struct fork *f, struct error *error)
                                                   .index = c->index,
                                                   .time_ms = c->time_ms,
                                                   .revision = c->revision}};
-    status = write_ancestry(f, error);
+    status = set_ancestry(f, error);
     if (status == T4_OK)
         status = moment_write_runs(&f->moment, f->branch.log, c->term, c->index, error);
     if (status == T4_OK)
-        status = moment_write_checkpoint(&f->moment, f->branch.log, &f->system, c,
-                                         f->kept.checkpoint.sha256, error);
+        status = moment_write_system(&f->moment, f->branch.log, &f->system, c, error);
     return status;
 }
 
@@ -175,14 +172,15 @@ static t4_status
 write_database(struct fork *f, struct error *error)
 {
     const struct checkpoint_object *c = &f->first;
-    struct creation all[] = {{.key = CLUSTER_KEY},
-                             {.key = LOCK_KEY},
-                             {.key = MANIFEST_KEY},
-                             {.key = REGISTRY_KEY}};
+    char key[CHECKPOINT_KEY_BYTES];
+    struct creation all[] = {{.key = CLUSTER_KEY},  {.key = LOCK_KEY},
+                             {.key = MANIFEST_KEY}, {.key = REGISTRY_KEY},
+                             {.key = INHERITS_KEY}, {.key = key}};
     struct manifest_object manifest;
     struct lock_object lock;
     t4_status status = T4_OK;
 
+    checkpoint_pack(c, key, &all[5].text, f->kept.checkpoint.sha256);
     checkpoint_first_objects(c, f->kept.checkpoint.sha256, &lock, &manifest);
     cluster_encode(&all[0].text,
                    &(struct cluster_object){c->cluster_id, c->lineage, WINDOW_MAX});
@@ -190,6 +188,7 @@ write_database(struct fork *f, struct error *error)
     manifest_encode(&all[2].text, &manifest);
     registry_encode(&all[3].text,
                     &(struct registry){.counter = 1, .line = &f->kept, .n = 1});
+    buffer_append_slice(&all[4].text, buffer_slice(&f->ancestry));
     for (size_t i = 0; i < sizeof all / sizeof all[0]; i++) {
         all[i].log = objectlog_new(objectlog_options(f->branch.log));
         thread_start(&all[i].thread, "t4-fork", create_main, &all[i]);
@@ -240,7 +239,7 @@ build(struct fork *f, struct error *error)
     if (f->request->expires_ms != 0)
         f->line.until_ms = f->line.created_ms + f->request->expires_ms;
     database_child(&f->parent, &f->line, &f->branch);
-    status = write_checkpoint(f, error);
+    status = write_runs(f, error);
     if (status == T4_OK)
         status = write_database(f, error);
     if (status != T4_OK)
@@ -291,6 +290,7 @@ branch_fork(const struct branch_options *o, const struct branch_fork *fork,
     } else {
         hold_release(f.hold);
     }
+    buffer_free(&f.ancestry);
     system_records_free(&f.system);
     moment_close(&f.moment);
     database_close(&f.branch);

@@ -62,15 +62,17 @@ check_first_use(struct database *d, struct error *error)
     bool has_branches = object_folder(d->store).id != 0;
     struct buffer text = {0};
     const struct registry *r;
-    t4_status status =
-        objectlog_fetch(d->log, CLUSTER_KEY, OBJECT_TEXT_MAX, &text, error);
+    t4_status status;
 
+    objectlog_prefetch(d->log, CLUSTER_KEY, OBJECT_TEXT_MAX);
+    status =
+        objectlog_list(d->log, BRANCHES_PREFIX, "", 1, note_branch, &has_branches, error);
+    if (status != T4_OK)
+        return status;
+    status = objectlog_fetch(d->log, CLUSTER_KEY, OBJECT_TEXT_MAX, &text, error);
     buffer_free(&text);
     if (status == T4_E_NOTFOUND)
         status = database_read(d, error); /* for its message */
-    if (status == T4_OK)
-        status = objectlog_list(d->log, BRANCHES_PREFIX, "", 1, note_branch,
-                                &has_branches, error);
     if (status != T4_OK || !has_branches)
         return status;
     status = objectlog_read_registry(d->log, &r, error);

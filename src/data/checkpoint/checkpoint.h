@@ -160,6 +160,9 @@ struct checkpoint_seed {
 struct objectlog;
 t4_status checkpoint_seed(struct objectlog *log, const struct checkpoint_seed *seed,
                           struct sst_source records, struct error *error);
+/* Returns the key, the bytes and the hash of the object that stores `c`. */
+void checkpoint_pack(const struct checkpoint_object *c, char key[CHECKPOINT_KEY_BYTES],
+                     struct buffer *object, uint8_t sha[HASH_BYTES]);
 /* Returns the released lock and the manifest of a store that begins with `c`. */
 void checkpoint_first_objects(const struct checkpoint_object *c,
                               const uint8_t sha[HASH_BYTES], struct lock_object *lock,

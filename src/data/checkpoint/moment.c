@@ -178,9 +178,8 @@ moment_system_changes(struct moment *m, struct system_records *system, uint64_t 
 }
 
 t4_status
-moment_write_checkpoint(struct moment *m, struct objectlog *to,
-                        struct system_records *system, struct checkpoint_object *c,
-                        uint8_t sha[HASH_BYTES], struct error *error)
+moment_write_system(struct moment *m, struct objectlog *to, struct system_records *system,
+                    struct checkpoint_object *c, struct error *error)
 {
     struct run_target target = {.log = to, .term = c->term, .index = c->index};
     struct run_index run = {.first_index = m->point.index,
@@ -203,7 +202,17 @@ moment_write_checkpoint(struct moment *m, struct objectlog *to,
     c->n_runs = status == T4_OK;
     memcpy(&c->run[c->n_runs], m->run, m->n_runs * sizeof m->run[0]);
     c->n_runs += m->n_runs;
-    return checkpoint_put(to, c, sha, error);
+    return T4_OK;
+}
+
+t4_status
+moment_write_checkpoint(struct moment *m, struct objectlog *to,
+                        struct system_records *system, struct checkpoint_object *c,
+                        uint8_t sha[HASH_BYTES], struct error *error)
+{
+    t4_status status = moment_write_system(m, to, system, c, error);
+
+    return status == T4_OK ? checkpoint_put(to, c, sha, error) : status;
 }
 
 /* --- restoring in place ------------------------------------------------------------- */

@@ -63,6 +63,10 @@ t4_status moment_write_checkpoint(struct moment *m, struct objectlog *to,
                                   struct system_records *system,
                                   struct checkpoint_object *c, uint8_t sha[HASH_BYTES],
                                   struct error *error);
+/* Writes only the run of system records, for a caller that stores *c itself. */
+t4_status moment_write_system(struct moment *m, struct objectlog *to,
+                              struct system_records *system, struct checkpoint_object *c,
+                              struct error *error);
 /* Returns the records of that last run, for a caller that merges them itself. */
 void moment_system_changes(struct moment *m, struct system_records *system,
                            uint64_t index, int64_t compacted, struct sst_sorter *out);

@@ -97,6 +97,15 @@ fill(const struct checkpointer *c, const struct checkpoint_mark *mark,
     memcpy(o->run, list->run, list->n * sizeof o->run[0]);
 }
 
+void
+checkpoint_pack(const struct checkpoint_object *c, char key[CHECKPOINT_KEY_BYTES],
+                struct buffer *object, uint8_t sha[HASH_BYTES])
+{
+    checkpoint_encode(object, c);
+    sha256(buffer_slice(object), sha);
+    checkpoint_key(key, c->term, c->revision, c->index);
+}
+
 t4_status
 checkpoint_put(struct objectlog *log, const struct checkpoint_object *o,
                uint8_t sha[SHA256_BYTES], struct error *error)
@@ -105,9 +114,7 @@ checkpoint_put(struct objectlog *log, const struct checkpoint_object *o,
     char key[CHECKPOINT_KEY_BYTES];
     t4_status status;
 
-    checkpoint_encode(&object, o);
-    sha256(buffer_slice(&object), sha);
-    checkpoint_key(key, o->term, o->revision, o->index);
+    checkpoint_pack(o, key, &object, sha);
     status = objectlog_create(log, key, buffer_slice(&object), error);
     buffer_free(&object);
     return status;

@@ -157,7 +157,7 @@ acquire_open(struct leadership *l, struct error *error)
             l->options.rule == RULE_OBJECT ? l->options.set.lease_ns / MILLISECOND : 0,
         .timeout_ns = l->options.set.timeout_ns,
         .window = l->options.set.window,
-        .is_elected = l->is_elected,
+        .overlaps_reads = l->is_elected,
         .arg = l,
         .degraded = on_degraded,
         .decided = leadership_wake,

@@ -90,7 +90,9 @@ objectlog_refuse_removed(struct objectlog *c, struct error *error)
 }
 
 t4_status
-objectlog_check_registered(struct objectlog *c, struct error *error)
+objectlog_check_registered(struct objectlog *c,
+                           t4_status (*meanwhile)(struct objectlog *, struct error *),
+                           struct error *error)
 {
     struct objectlog_options options = c->options;
     const struct branch_line *line;
@@ -98,12 +100,17 @@ objectlog_check_registered(struct objectlog *c, struct error *error)
     struct objectlog *parent;
     t4_status status = objectlog_ancestry(c, &a, error);
 
-    if (status != T4_OK || a->n == 0)
+    if (status != T4_OK)
         return status;
+    if (a->n == 0)
+        return meanwhile(c, error);
     options.store = object_view(options.store, ancestry_owner(a, ancestry_inherited(a)));
     options.degraded = NULL;
     parent = objectlog_new(&options);
-    status = read_registry(parent, error);
+    objectlog_prefetch(parent, REGISTRY_KEY, BRANCH_OBJECT_MAX); /* the view is private */
+    status = meanwhile(c, error);
+    if (status == T4_OK)
+        status = read_registry(parent, error);
     line = registry_find(&parent->registry, object_folder(c->options.store).id);
     if (status == T4_OK && (line == NULL || !branch_is_ready(line)))
         status = objectlog_refuse_removed(c, error);

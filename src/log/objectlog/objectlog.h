@@ -53,8 +53,11 @@ struct objectlog_options {
     bool accept_moved;       /* also open a store that is marked as moving or moved */
     /* Also open one with a mark `restoring`: it is the caller's own. */
     bool restoring;
-    /* The caller has just won the lock, and clients are waiting: overlap independent reads. */
-    bool is_elected;
+    /*
+     * Overlap independent reads.  The manifest may then be older than the lock, which does
+     * no harm to a fork, or to a member that has just won the lock.
+     */
+    bool overlaps_reads;
     uint32_t window; /* most segments in flight, up to WINDOW_MAX; 0: 1 */
     void *arg;       /* for the callbacks, which may run on any thread */
     /*

@@ -127,7 +127,11 @@ bool objectlog_is_buffer(struct t4_slice object, void *buffer);
 /* branches.c.  These return INVALID for a prefix that no server may lead. */
 t4_status objectlog_refuse_removed(struct objectlog *c, struct error *error);
 t4_status objectlog_refuse_alias(struct objectlog *c, struct error *error);
-t4_status objectlog_check_registered(struct objectlog *c, struct error *error);
+/* Runs `meanwhile` while it reads the parent's registry, and passes its failure on. */
+t4_status objectlog_check_registered(struct objectlog *c,
+                                     t4_status (*meanwhile)(struct objectlog *,
+                                                            struct error *),
+                                     struct error *error);
 t4_status objectlog_read_lock(struct objectlog *c, struct error *error);
 t4_status objectlog_read_manifest(struct objectlog *c, struct error *error);
 /* Swaps the lock to `next`, which becomes the current one if that succeeds. */

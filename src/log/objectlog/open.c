@@ -256,8 +256,8 @@ objectlog_options(const struct objectlog *c)
 }
 
 /*
- * The order of the reads matters only during a bootstrap.  The view is private, so that no
- * other thread takes one of these results for a fresh read of its own.
+ * The view is private, so that no other thread takes one of these results for a fresh read
+ * of its own.  A missing object is read again in its turn, as a bootstrap requires.
  */
 static t4_status
 look_in_parallel(struct objectlog *c, enum objectlog_found *found, struct error *error)
@@ -279,8 +279,8 @@ objectlog_open(const struct objectlog_options *options, struct objectlog **out,
                enum objectlog_found *found, struct error *error)
 {
     struct objectlog *c = objectlog_new(options);
-    t4_status status =
-        options->is_elected ? look_in_parallel(c, found, error) : look(c, found, error);
+    t4_status status = options->overlaps_reads ? look_in_parallel(c, found, error)
+                                               : look(c, found, error);
 
     *out = NULL;
     if (status != T4_OK) {

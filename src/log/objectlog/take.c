@@ -373,13 +373,11 @@ objectlog_fence(struct objectlog *c, uint64_t term, struct error *error)
     if (status == T4_OK)
         status = put_fence(c, slot, error);
     if (status == T4_OK &&
-        (c->options.is_elected || object_folder(c->options.store).id != 0))
+        (c->options.overlaps_reads || object_folder(c->options.store).id != 0))
         prefetch_fence(c);
-    if (status == T4_OK)
-        status = look_again(c, error);
     /* A late request of the fork can bring back the lock of a removed branch. */
     if (status == T4_OK)
-        status = objectlog_check_registered(c, error);
+        status = objectlog_check_registered(c, look_again, error);
     c->settled = settled_from(c);
     return status;
 }

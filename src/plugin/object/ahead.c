@@ -12,7 +12,7 @@
 #include "base/memory.h"
 #include "plugin/object/object_int.h"
 
-#define ITEMS_MAX 32u
+#define ITEMS_MAX 64u /* room for all run indexes of a checkpoint */
 
 struct ahead_item {
     struct object_store *store;

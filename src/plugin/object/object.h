@@ -69,6 +69,9 @@ struct branch_folder object_folder(const struct object_store *s);
 /* A branch reads its ancestry once.  *out belongs to the store. */
 t4_status object_ancestry(struct object_store *s, const struct ancestry **out,
                           struct error *error);
+/* Gives an unused view the text of `inherits`, for a fork that has not stored it yet. */
+t4_status object_set_ancestry(struct object_store *s, struct t4_slice text,
+                              struct error *error);
 
 /*
  * timeout_ns 0 means the default of 60 s.  A put is either done (OK), certainly not done
@@ -85,7 +88,7 @@ t4_status object_get(struct object_store *s, struct t4_slice key, uint64_t offse
                      struct error *error);
 /*
  * Announces that the whole object will soon be needed, so that it can be fetched
- * meanwhile (up to 32 at a time).  Only for objects that never change.
+ * meanwhile (up to 64 at a time).  Only for objects that never change.
  * object_ahead_end() discards what nobody used.
  */
 void object_ahead(struct object_store *s, struct t4_slice key, size_t limit);

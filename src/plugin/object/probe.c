@@ -3,10 +3,12 @@
  *
  * Some stores accept If-None-Match and If-Match, and silently ignore them.  On such a
  * store, two servers would overwrite each other's log.  So before the first conditional
- * write, we try every condition on a scratch object, once where it holds and once where
- * it does not.  At the same time, several writers compete for other objects (race.c).
- * The report names what was not honoured.  An error that proves nothing (no answer, no
- * permission) is passed on.
+ * write, we try every condition, once where it holds and once where it does not.  Several
+ * writers also compete for objects (race.c).  The report names what was not honoured.  An
+ * error that proves nothing (no answer, no permission) is passed on.
+ *
+ * A first start waits for the probe.  So each check has its own scratch object and thread,
+ * and none takes more than five round trips.
  *
  * Entry point: object_probe().  Runs on any thread, and starts some of its own.
  *
@@ -19,7 +21,7 @@
 #include "base/slice.h"
 #include "plugin/object/object_int.h"
 
-#define ATTEMPTS 4 /* after an ambiguous answer, start again with another object */
+#define ATTEMPTS 4 /* of one check, each with another object */
 #define TRIES 3    /* of one step while the store is too busy */
 #define SECOND UINT64_C(1000000000)
 
@@ -27,6 +29,7 @@ struct probe {
     struct object_store *store;
     struct error *error;
     struct t4_slice key;
+    bool is_reachable;    /* the store has decided one of our puts */
     char tag[T4_TAG_MAX]; /* the object's current tag */
     size_t tag_length;
     char old_tag[T4_TAG_MAX];
@@ -105,6 +108,7 @@ put(struct probe *p, uint32_t condition, const char *body, const char *tag, size
     do
         st = object_put(p->store, &request, 0, &info, p->error);
     while (is_to_repeat(p, st, &tries));
+    p->is_reachable |= st == T4_OK || st == T4_E_PRECONDITION;
     if (st == T4_OK) {
         memcpy(p->old_tag, p->tag, p->tag_length);
         p->old_tag_length = p->tag_length;
@@ -155,34 +159,45 @@ expect_loss(struct probe *p, uint32_t condition, const char *tag, size_t n,
     return st == T4_OK ? refuse(p, otherwise) : failed(p, st, attempt);
 }
 
-static t4_status
-probe_create(struct probe *p)
-{
-    t4_status st = expect_loss(p, T4_PUT_IF_MATCH, "\"0123456789abcdef\"", 18,
-                               "if-match on an absent object",
-                               "if-match (If-Match) succeeded on an object that does not "
-                               "exist");
+/* --- the steps ---------------------------------------------------------------------- */
 
-    if (st != T4_OK)
-        return st;
-    st = put(p, T4_PUT_IF_ABSENT, "one", NULL, 0);
+static t4_status
+match_absent(struct probe *p)
+{
+    return expect_loss(p, T4_PUT_IF_MATCH, "\"0123456789abcdef\"", 18,
+                       "if-match on an absent object",
+                       "if-match (If-Match) succeeded on an object that does not exist");
+}
+
+static t4_status
+create(struct probe *p)
+{
+    t4_status st = put(p, T4_PUT_IF_ABSENT, "one", NULL, 0);
+
     if (st == T4_E_PRECONDITION)
         return refuse(p,
                       "create-if-absent (If-None-Match: *) of a new object was refused");
-    if (st != T4_OK)
-        return failed(p, st, "create-if-absent");
-    st =
-        expect_loss(p, T4_PUT_IF_ABSENT, NULL, 0, "create-if-absent, the second time",
-                    "create-if-absent (If-None-Match: *) succeeded twice for one object");
-    if (st != T4_OK)
-        return st;
+    return st == T4_OK ? T4_OK : failed(p, st, "create-if-absent");
+}
+
+static t4_status
+create_again(struct probe *p)
+{
+    return expect_loss(
+        p, T4_PUT_IF_ABSENT, NULL, 0, "create-if-absent, the second time",
+        "create-if-absent (If-None-Match: *) succeeded twice for one object");
+}
+
+static t4_status
+read_created(struct probe *p)
+{
     return expect_body(p, "one",
                        "an object could not be read back right after create-if-absent "
                        "(read-after-write)");
 }
 
 static t4_status
-probe_match(struct probe *p)
+match_fresh(struct probe *p)
 {
     t4_status st = put(p, T4_PUT_IF_MATCH, "two", p->tag, p->tag_length);
 
@@ -193,11 +208,20 @@ probe_match(struct probe *p)
     if (p->old_tag_length == p->tag_length &&
         memcmp(p->old_tag, p->tag, p->tag_length) == 0)
         return refuse(p, "the tag did not change when the object did");
-    st = expect_loss(p, T4_PUT_IF_MATCH, p->old_tag, p->old_tag_length,
-                     "if-match with a stale tag",
-                     "if-match (If-Match) with a stale tag succeeded");
-    if (st != T4_OK)
-        return st;
+    return T4_OK;
+}
+
+static t4_status
+match_stale(struct probe *p)
+{
+    return expect_loss(p, T4_PUT_IF_MATCH, p->old_tag, p->old_tag_length,
+                       "if-match with a stale tag",
+                       "if-match (If-Match) with a stale tag succeeded");
+}
+
+static t4_status
+read_replaced(struct probe *p)
+{
     return expect_body(p, "two",
                        "a replaced object could not be read back right after if-match "
                        "(read-after-write)");
@@ -219,7 +243,7 @@ note(void *arg, struct t4_slice key, const struct t4_object_info *info)
 }
 
 static t4_status
-expect_listed(struct probe *p, const char *otherwise)
+list(struct probe *p)
 {
     struct seen seen;
     unsigned tries = 0;
@@ -232,27 +256,48 @@ expect_listed(struct probe *p, const char *otherwise)
     } while (is_to_repeat(p, st, &tries));
     if (st != T4_OK)
         return failed(p, st, "listing");
-    return seen.times == 1 ? T4_OK : refuse(p, otherwise);
+    return seen.times == 1
+               ? T4_OK
+               : refuse(p, "an object was not listed right after it was written "
+                           "(list-after-write)");
 }
 
 static t4_status
-probe_once(struct probe *p)
+remove_scratch(struct probe *p)
 {
     unsigned tries = 0;
-    t4_status st = probe_create(p);
+    t4_status st;
 
-    if (st == T4_OK)
-        st = probe_match(p);
-    if (st == T4_OK)
-        st = expect_listed(p, "an object was not listed right after it was written "
-                              "(list-after-write)");
-    if (st != T4_OK)
-        return st;
     do
         st = object_remove(p->store, &p->key, 1, 0, p->error);
     while (is_to_repeat(p, st, &tries));
     return st == T4_OK ? T4_OK : failed(p, st, "removing the scratch object");
 }
+
+/* --- the checks --------------------------------------------------------------------- */
+
+#define CHECKS 4u
+#define STEPS 5u
+
+typedef t4_status step_fn(struct probe *p);
+
+/* A read follows each refused put, because the store may have carried it out anyway. */
+static step_fn *const STEPS_OF[CHECKS][STEPS] = {
+    {match_absent, create, create_again, read_created, remove_scratch},
+    /* This one uses the tag of a read, and finds a cache that keeps the old version. */
+    {create, read_created, match_fresh, read_replaced, remove_scratch},
+    {create, match_fresh, match_stale, read_replaced, remove_scratch},
+    {create, match_fresh, list, remove_scratch},
+};
+
+struct check {
+    struct object_store *store;
+    struct t4_slice prefix;
+    step_fn *const *steps;
+    struct thread thread;
+    t4_status status;
+    struct error error;
+};
 
 /* Makes a name that nobody else uses. */
 static void
@@ -271,48 +316,57 @@ name_object(struct object_store *s, struct t4_slice prefix, const char *kind,
     buffer_append(key, name, n);
 }
 
-struct racing {
-    struct object_store *store;
-    struct thread thread;
-    struct buffer name;
-    const char *found;
-};
+/* Returns true if a single request failed, so that another attempt may succeed. */
+static bool
+attempt_check(struct check *c)
+{
+    struct probe p = {.store = c->store, .error = &c->error};
+    struct buffer key = {0};
+
+    name_object(c->store, c->prefix, "probe", &key);
+    p.key = buffer_slice(&key);
+    c->status = T4_OK;
+    for (unsigned i = 0; i < STEPS && c->steps[i] != NULL && c->status == T4_OK; i++)
+        c->status = c->steps[i](&p);
+    if (c->status != T4_OK) /* its result does not change the verdict */
+        object_remove(c->store, &p.key, 1, 0, NULL);
+    buffer_free(&key);
+    return c->status == T4_E_UNKNOWN || (c->status == T4_E_UNAVAILABLE && p.is_reachable);
+}
 
 static void *
-racing_main(void *arg)
+check_main(void *check)
 {
-    struct racing *r = arg;
-
-    r->found = object_race(r->store, buffer_slice(&r->name));
+    for (unsigned i = 0; i < ATTEMPTS; i++)
+        if (!attempt_check(check))
+            break;
     return NULL;
 }
 
 t4_status
 object_probe(struct object_store *s, struct t4_slice prefix, struct error *error)
 {
-    struct racing racing = {.store = s};
-    struct buffer key = {0};
-    struct probe p;
-    t4_status st = T4_E_UNKNOWN;
+    struct check checks[CHECKS];
+    struct buffer name = {0};
+    const char *found;
+    t4_status st = T4_OK;
 
-    name_object(s, prefix, "race", &racing.name);
-    /*
-     * The race needs other objects, so it can run at the same time and not delay the
-     * start.
-     */
-    thread_start(&racing.thread, "t4-racing", racing_main, &racing);
-    for (int i = 0; i < ATTEMPTS && st == T4_E_UNKNOWN; i++) {
-        name_object(s, prefix, "probe", &key);
-        p = (struct probe){.store = s, .error = error, .key = buffer_slice(&key)};
-        st = probe_once(&p);
-        if (st != T4_OK)
-            /* Its result does not change the verdict. */
-            object_remove(s, &p.key, 1, 0, NULL);
+    for (unsigned i = 0; i < CHECKS; i++) {
+        checks[i] = (struct check){.store = s, .prefix = prefix, .steps = STEPS_OF[i]};
+        thread_start(&checks[i].thread, "t4-probe", check_main, &checks[i]);
     }
-    thread_join(&racing.thread);
-    if (st == T4_OK && racing.found != NULL)
-        st = refuse(&p, racing.found);
-    buffer_free(&racing.name);
-    buffer_free(&key);
+    name_object(s, prefix, "race", &name);
+    found = object_race(s, buffer_slice(&name));
+    buffer_free(&name);
+    for (unsigned i = 0; i < CHECKS; i++) {
+        thread_join(&checks[i].thread);
+        if (st != T4_OK || checks[i].status == T4_OK)
+            continue;
+        st = checks[i].status;
+        if (error != NULL)
+            *error = checks[i].error;
+    }
+    if (st == T4_OK && found != NULL)
+        st = refuse(&(struct probe){.store = s, .error = error}, found);
     return st;
 }

@@ -7,7 +7,7 @@
  * are told OK are proof.  A writer that is turned away, or gets no clear answer, proves
  * nothing.
  *
- * Entry point: object_race().  Runs on any thread, and starts WRITERS of its own.
+ * Entry point: object_race().  Runs on any thread, and starts some of its own.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -17,7 +17,9 @@
 #include "plugin/object/object_int.h"
 
 #define WRITERS 4u
-#define ROUNDS 4u
+#define RACES 2u /* at the same time */
+/* Of each race.  In the first round, new connections may keep the writers apart. */
+#define ROUNDS 2u
 
 struct race;
 struct writer {
@@ -33,6 +35,9 @@ struct race {
     struct mutex gate; /* held until all writers have started */
     struct t4_put put;
     struct writer writers[WRITERS];
+    struct buffer name; /* its objects' names begin with this */
+    struct thread thread;
+    const char *found;
 };
 
 static void *
@@ -114,28 +119,48 @@ remover_main(void *arg)
 }
 
 /* A first start waits for this, so each removal runs beside the next round. */
-const char *
-object_race(struct object_store *s, struct t4_slice name)
+static void *
+race_main(void *arg)
 {
-    struct race r = {.store = s};
+    struct race *r = arg;
     struct scratch scratch[ROUNDS];
-    const char *found = NULL;
     unsigned round;
 
-    mutex_init(&r.gate);
-    for (round = 0; round < ROUNDS && found == NULL; round++) {
+    mutex_init(&r->gate);
+    for (round = 0; round < ROUNDS && r->found == NULL; round++) {
         struct scratch *own = &scratch[round];
 
-        *own = (struct scratch){.store = s};
-        buffer_append_slice(&own->key, name);
+        *own = (struct scratch){.store = r->store};
+        buffer_append_slice(&own->key, buffer_slice(&r->name));
         buffer_append_u8(&own->key, (uint8_t)('0' + round));
-        found = compete(&r, buffer_slice(&own->key));
+        r->found = compete(r, buffer_slice(&own->key));
         thread_start(&own->remover, "t4-race", remover_main, own);
     }
     while (round-- > 0) {
         thread_join(&scratch[round].remover);
         buffer_free(&scratch[round].key);
     }
-    mutex_destroy(&r.gate);
+    mutex_destroy(&r->gate);
+    return NULL;
+}
+
+const char *
+object_race(struct object_store *s, struct t4_slice name)
+{
+    struct race races[RACES];
+    const char *found = NULL;
+
+    for (unsigned i = 0; i < RACES; i++) {
+        races[i] = (struct race){.store = s};
+        buffer_append_slice(&races[i].name, name);
+        buffer_append_u8(&races[i].name, (uint8_t)('0' + i));
+        thread_start(&races[i].thread, "t4-race", race_main, &races[i]);
+    }
+    for (unsigned i = 0; i < RACES; i++) {
+        thread_join(&races[i].thread);
+        buffer_free(&races[i].name);
+        if (found == NULL)
+            found = races[i].found;
+    }
     return found;
 }

@@ -74,10 +74,25 @@ object_folder(const struct object_store *s)
     return s->folder;
 }
 
+t4_status
+object_set_ancestry(struct object_store *s, struct t4_slice text, struct error *error)
+{
+    struct ancestry a = {0};
+
+    if (ancestry_decode(text, &a) == T4_OK && a.step[a.n - 1].id == s->folder.id) {
+        s->ancestry = a;
+        return T4_OK;
+    }
+    ancestry_free(&a);
+    error_set(error, T4_E_CORRUPT, "the object %s of %s is damaged", INHERITS_KEY,
+              s->url);
+    error_hint(error, "restore it from an older version or a backup");
+    return T4_E_CORRUPT;
+}
+
 static t4_status
 read_ancestry(struct object_store *s, struct error *error)
 {
-    struct ancestry a = {0};
     struct buffer text = {0};
     t4_status status = object_get(s, slice_str(INHERITS_KEY), 0, T4_TO_THE_END,
                                   BRANCH_OBJECT_MAX, 0, &text, NULL, error);
@@ -85,16 +100,9 @@ read_ancestry(struct object_store *s, struct error *error)
     if (status == T4_E_NOTFOUND) {
         error_set(error, status, "there is no branch at %s", s->url);
         error_hint(error, "it may have been removed; t4 branch list shows the branches");
-    } else if (status == T4_OK && (ancestry_decode(buffer_slice(&text), &a) != T4_OK ||
-                                   a.step[a.n - 1].id != s->folder.id)) {
-        status = error_set(error, T4_E_CORRUPT, "the object %s of %s is damaged",
-                           INHERITS_KEY, s->url);
-        error_hint(error, "restore it from an older version or a backup");
+    } else if (status == T4_OK) {
+        status = object_set_ancestry(s, buffer_slice(&text), error);
     }
-    if (status == T4_OK)
-        s->ancestry = a;
-    else
-        ancestry_free(&a);
     buffer_free(&text);
     return status;
 }
