@@ -395,6 +395,7 @@ environment_close(const struct store *store, struct environment *environment)
     if (environment->guard != NULL)
         mdb_txn_abort(environment->guard);
     mdb_env_close(environment->env);
+    store->host->free(store->host, environment->skips);
     store->host->free(store->host, environment);
 }
 

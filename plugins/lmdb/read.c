@@ -18,6 +18,7 @@
  *  (1) at == AT: `depth` is the number of links above the current record, ids[i] the
  *      layer that link i leads to, key[i * CHUNK ...] that link's chunk
  *  (2) depth > 0: the cursor in `keys` is on link 0
+ *  (3) at == SKIPPED: depth is 0, and the cursor has yet to move to `current`
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -26,12 +27,17 @@
 #include <errno.h>
 
 #define MAX_IDLE 64 /* ended snapshots to keep */
+/* An iterator asks for the table of skips.c after this many, so short scans never do. */
+#define SKIPS_PER_BORROW 8
 
 struct t4_iter {
     struct t4_snap *snap;
     MDB_cursor *keys, *layers;       /* opened at first use, later renewed */
     uint64_t keys_turn, layers_turn; /* the snap->turn for which they are valid */
-    enum { BEFORE, AT, BEHIND } at;
+    enum { BEFORE, AT, SKIPPED, BEHIND } at;
+    MDB_val current;     /* the current record's key, if depth is 0 */
+    unsigned n_skips;    /* seeks so far that skipped a prefix */
+    struct skips *skips; /* borrowed, or NULL */
     unsigned depth;
     uint64_t ids[MAX_DEPTH];
     uint8_t *key; /* from host->alloc; NULL until the first long key */
@@ -299,6 +305,7 @@ give(struct t4_iter *it, const MDB_val *key, const MDB_val *value,
     it->at = AT;
     *out_value = (struct t4_slice){value->mv_data, value->mv_size};
     if (it->depth == 0) {
+        it->current = *key;
         *out_key = (struct t4_slice){key->mv_data, n};
         return T4_OK;
     }
@@ -356,6 +363,8 @@ store_iter(struct t4_snap *s, struct t4_iter **out)
     }
     it->at = BEFORE;
     it->depth = 0;
+    it->n_skips = 0;
+    it->skips = NULL;
     rc = ready(it, &it->keys, &it->keys_turn, s->environment->keys);
     if (rc != 0) {
         if (it != &s->first)
@@ -374,6 +383,8 @@ store_iter_end(struct t4_iter *it)
     struct t4_snap *s = it->snap;
     const struct t4_host *host = s->engine->store->host;
 
+    if (it->skips != NULL)
+        skips_return(s->environment);
     if (it == &s->first) {
         s->first_taken = false;
         return;
@@ -382,9 +393,9 @@ store_iter_end(struct t4_iter *it)
     host->free(host, it);
 }
 
-t4_status
-store_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
-           struct t4_slice *out_value)
+static t4_status
+search(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
+       struct t4_slice *out_value)
 {
     MDB_val k, v;
     int rc;
@@ -412,6 +423,65 @@ store_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
     }
 }
 
+/* Is `key` a prefix of the current key, with 1 added to its last byte? */
+static bool
+skips_prefix(const struct t4_iter *it, struct t4_slice key)
+{
+    const uint8_t *current = it->current.mv_data;
+    size_t last = key.len - 1;
+
+    return (it->at == AT || it->at == SKIPPED) && it->depth == 0 && key.len > 0 &&
+           key.len <= it->current.mv_size && key.data[last] == current[last] + 1 &&
+           memcmp(key.data, current, last) == 0;
+}
+
+static bool
+has_skips(struct t4_iter *it)
+{
+    struct t4_snap *s = it->snap;
+
+    if (it->skips == NULL && ++it->n_skips % SKIPS_PER_BORROW == 0)
+        it->skips =
+            skips_borrow(s->engine->store->host, s->environment, mdb_txn_id(s->txn));
+    return it->skips != NULL;
+}
+
+t4_status
+store_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
+           struct t4_slice *out_value)
+{
+    const void *from = it->current.mv_data;
+    t4_status status;
+    MDB_val k, v;
+
+    if (!skips_prefix(it, key) || !has_skips(it))
+        return search(it, key, out_key, out_value);
+    if (skips_find(it->skips, from, key.len, &k, &v)) {
+        give(it, &k, &v, out_key, out_value);
+        it->at = SKIPPED;
+        return T4_OK;
+    }
+    status = search(it, key, out_key, out_value);
+    if (status == T4_OK && it->depth == 0) {
+        v = (MDB_val){out_value->len, (void *)(uintptr_t)out_value->data};
+        skips_add(it->skips, from, key.len, &it->current, &v);
+    }
+    return status;
+}
+
+/* Like move(), but first brings the cursor to the current record (invariant 3). */
+static int
+step(struct t4_iter *it, MDB_val *key, MDB_val *value, MDB_cursor_op op)
+{
+    if (it->at == SKIPPED) {
+        int rc = move(it, &it->current, value, MDB_SET);
+
+        if (rc != 0)
+            return rc == MDB_NOTFOUND ? MDB_CORRUPTED : rc;
+    }
+    return move(it, key, value, op);
+}
+
 /*
  * LMDB fills a page from its end, so the next records usually lie below this one.  A scan
  * steps down from record to record but reads each upwards, which defeats the processor's
@@ -432,7 +502,7 @@ store_next(struct t4_iter *it, struct t4_slice *out_key, struct t4_slice *out_va
 
     if (it->at == BEHIND)
         return T4_E_NOTFOUND;
-    rc = move(it, &k, &v, it->at == BEFORE ? MDB_FIRST : MDB_NEXT);
+    rc = step(it, &k, &v, it->at == BEFORE ? MDB_FIRST : MDB_NEXT);
     if (rc == 0)
         prefetch_below(&k);
     return settle(it, true, rc, &k, &v, out_key, out_value);
@@ -446,6 +516,6 @@ store_prev(struct t4_iter *it, struct t4_slice *out_key, struct t4_slice *out_va
 
     if (it->at == BEFORE)
         return T4_E_NOTFOUND;
-    rc = move(it, &k, &v, it->at == BEHIND ? MDB_LAST : MDB_PREV);
+    rc = step(it, &k, &v, it->at == BEHIND ? MDB_LAST : MDB_PREV);
     return settle(it, false, rc, &k, &v, out_key, out_value);
 }

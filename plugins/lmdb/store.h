@@ -4,6 +4,7 @@
  *   lmdb.c    descriptor, options, open and close, stats
  *   write.c   transactions, long keys on the way in
  *   read.c    snapshots, get, iterators
+ *   skips.c   a cache for seeks that skip a prefix
  *   readers.c the table of readers, and readers in other processes
  *   copy.c    defragmentation: a second file that replaces the first
  *
@@ -71,6 +72,8 @@ struct environment {
     MDB_txn *guard;
     /* [lock] one for the engine, and one for each snapshot, even if it is idle. */
     unsigned references;
+    _Atomic bool skips_borrowed;
+    struct skips *skips; /* [its borrower] NULL until it is needed */
 };
 
 struct copy; /* a defragmentation in progress */
@@ -226,6 +229,16 @@ t4_status store_defragment(struct t4_engine *e, struct t4_call *call, int32_t *m
 
 t4_status store_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops,
                       size_t n, uint64_t flushed);
+
+/* Returns NULL if the table is in use, the snapshot is old, or memory is short. */
+struct skips *skips_borrow(const struct t4_host *host, struct environment *environment,
+                           size_t txn_id);
+void skips_return(struct environment *environment);
+/* `from` is a key in the map.  The record is the first one after that key's prefix. */
+bool skips_find(struct skips *s, const void *from, size_t prefix, MDB_val *key,
+                MDB_val *value);
+void skips_add(struct skips *s, const void *from, size_t prefix, const MDB_val *key,
+               const MDB_val *value);
 
 t4_status store_snap(struct t4_engine *e, struct t4_snap **out);
 void store_snap_end(struct t4_snap *s);
