@@ -603,7 +603,6 @@ many_keys(void **state)
     assert_string_equal(store_range(&s, &all),
                         "range{[c1 3e 2 2] k030000=v(2 2 1 0) 1 30000}");
     run(&s, ops, MANY);
-    assert_non_null(strstr(store_range(&s, &counted), " 60000}"));
 
     /* A reader in a hurry gives up in time. */
     chain_init(&c);
@@ -611,18 +610,26 @@ many_keys(void **state)
     assert_int_equal(range_read(&reader, &all, 3, &header, 100, &too_long, &c), ETCD_OK);
     assert_true(too_long);
     assert_int_equal(c.length, 0);
-    all.range_end = S("k000100");
-    assert_int_equal(range_read(&reader, &all, 3, &header, 100, &too_long, &c), ETCD_OK);
+    /* Once the keys have been counted, it has enough time. */
+    assert_non_null(strstr(store_range(&s, &counted), " 60000}"));
+    assert_int_equal(range_read(&reader, &all, 3, &header, 999, &too_long, &c), ETCD_OK);
     assert_false(too_long);
     assert_true(c.length > 0);
     chain_free(&c);
     mvcc_read_end(&reader);
 
+    /* A key that exists only within a transaction counts only there. */
+    ops[0] = put_op("k030000+", "v");
+    ops[1] = (struct operation){.kind = OPERATION_RANGE, .range = counted};
+    ops[2] = delete_op("k030000+", S("k030001"));
+    assert_non_null(strstr(run(&s, ops, 3), " 60001}"));
+    assert_non_null(strstr(store_range(&s, &counted), " 60000}"));
+
     assert_string_equal(
         store_delete(&s,
                      &(struct delete_range_request){.key = S("k"), .range_end = S("l")}),
-        "delete{[c1 3e 2 4] 60000}");
-    assert_string_equal(store_range(&s, &counted), "range{[c1 3e 2 4] 0 0}");
+        "delete{[c1 3e 2 5] 60000}");
+    assert_string_equal(store_range(&s, &counted), "range{[c1 3e 2 5] 0 0}");
     store_close(&s);
     mem_free(ops);
 }

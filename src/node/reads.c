@@ -82,7 +82,7 @@ static bool
 chunk_stands(const struct range_request *r, const struct range_progress *p,
              enum etcd_error e)
 {
-    return e != ETCD_COMPACTED || r->revision > 0 || p->count > 0;
+    return e != ETCD_COMPACTED || r->revision > 0 || p->next.len > 0;
 }
 
 enum etcd_error
@@ -96,7 +96,7 @@ node_range_chunk(struct node *n, const struct range_request *r, size_t max_bytes
     enum etcd_error e;
 
     do {
-        bool first = p->count == 0;
+        bool first = p->next.len == 0;
 
         e = begin_filled(n, r, NULL, &now, &now_header, &reader);
         if (e != ETCD_OK)

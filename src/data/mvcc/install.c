@@ -106,6 +106,7 @@ mvcc_seed(struct mvcc *m, const struct mvcc_state *state,
         return status;
     atomic_store(&m->flushed, state->flushed);
     atomic_store(&m->flushed_revision, state->revision);
+    tally_reset(&m->tally, state->revision);
     return T4_OK;
 }
 

@@ -85,6 +85,7 @@ memtable_new(uint64_t bytes_hint, uint64_t hash_seed)
     t->hash_seed = hash_seed;
     t->random = hash_seed | 1;
     atomic_init(&t->references, 1);
+    t->last_added = t->last_taken = &t->changes;
     t->head = key_new(t, slice_of(NULL, 0), MEMTABLE_HEIGHT_MAX);
     return t;
 }
@@ -210,8 +211,8 @@ link_key(struct memtable *t, struct memtable_key *k)
     atomic_fetch_add_explicit(&t->keys, 1, memory_order_relaxed);
 }
 
-void
-memtable_insert(struct memtable *t, struct t4_slice ikey, const struct version *v)
+static const struct memtable_key *
+insert(struct memtable *t, struct t4_slice ikey, const struct version *v)
 {
     struct memtable_key *k = (struct memtable_key *)memtable_find(t, ikey);
     struct memtable_version *n = arena_alloc(t, sizeof *n + v->value.len), *older = NULL;
@@ -241,11 +242,43 @@ memtable_insert(struct memtable *t, struct t4_slice ikey, const struct version *
      */
     if (k != NULL) {
         atomic_store_explicit(&k->newest, n, memory_order_release);
-        return;
+        return k;
     }
     k = key_new(t, ikey, random_height(t));
     atomic_store_explicit(&k->newest, n, memory_order_relaxed);
     link_key(t, k);
+    return k;
+}
+
+void
+memtable_insert(struct memtable *t, struct t4_slice ikey, const struct version *v)
+{
+    insert(t, ikey, v);
+}
+
+void
+memtable_insert_change(struct memtable *t, struct t4_slice ikey, const struct version *v)
+{
+    struct memtable_change *change = arena_alloc(t, sizeof *change);
+
+    atomic_init(&change->next, NULL);
+    change->key = insert(t, ikey, v);
+    change->version = memtable_version_at(change->key, STAMP_NEWEST);
+    atomic_fetch_add_explicit(&t->changes_waiting, 1, memory_order_relaxed);
+    atomic_store_explicit(&t->last_added->next, change, memory_order_release);
+    t->last_added = change;
+}
+
+const struct memtable_change *
+memtable_take_change(struct memtable *t, uint64_t stamp)
+{
+    struct memtable_change *change =
+        atomic_load_explicit(&t->last_taken->next, memory_order_acquire);
+
+    if (change == NULL || change->version->v.stamp > stamp)
+        return NULL;
+    atomic_fetch_sub_explicit(&t->changes_waiting, 1, memory_order_relaxed);
+    return t->last_taken = change;
 }
 
 const struct memtable_version *

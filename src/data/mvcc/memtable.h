@@ -40,15 +40,26 @@ struct memtable_key {
     _Atomic(struct memtable_key *) next[]; /* [height] */
 };
 
+/* A version that may have created or deleted its key.  The tally reads these. */
+struct memtable_change {
+    _Atomic(struct memtable_change *) next; /* in the order of revisions */
+    const struct memtable_key *key;
+    const struct memtable_version *version;
+};
+
 struct memtable {
     _Atomic uint32_t references;
     uint64_t hash_seed, hash_mask;
     _Atomic(struct memtable_key *) *bucket;
     struct memtable_key *head; /* before the first key, full height */
     _Atomic uint64_t keys;
-    _Atomic uint64_t bytes;     /* used in the arena */
-    uint64_t random;            /* [writer] for heights */
-    struct arena_chunk *chunks; /* [writer] newest first */
+    _Atomic uint64_t bytes;             /* used in the arena */
+    uint64_t random;                    /* [writer] for heights */
+    struct arena_chunk *chunks;         /* [writer] newest first */
+    struct memtable_change changes;     /* the head of their queue */
+    struct memtable_change *last_added; /* [writer] */
+    struct memtable_change *last_taken; /* [tally.lock] */
+    _Atomic uint64_t changes_waiting;
     /*
      * From the newest entry in it; [writer] until the memtable is frozen, then constant.
      */
@@ -77,10 +88,12 @@ static inline void
 memtable_key_prefetch(const struct memtable_key *k)
 {
     uintptr_t next = (uintptr_t)memtable_key_next(k);
+    uintptr_t newest = (uintptr_t)atomic_load_explicit(&k->newest, memory_order_relaxed);
 
-    __builtin_prefetch((const void *)next);
-    __builtin_prefetch((const void *)(next + 64));
-    __builtin_prefetch(atomic_load_explicit(&k->newest, memory_order_relaxed));
+    for (uintptr_t at = 0; at < 192; at += 64)
+        __builtin_prefetch((const void *)(next + at));
+    for (uintptr_t at = 0; at < 384; at += 64) /* the value follows the version */
+        __builtin_prefetch((const void *)(newest + at));
 }
 /*
  * From v on (may be NULL), returns the newest version with a stamp <= `stamp`, or NULL.
@@ -95,6 +108,11 @@ memtable_version_at(const struct memtable_key *k, uint64_t stamp)
                                  stamp);
 }
 const struct memtable_key *memtable_find(const struct memtable *t, struct t4_slice ikey);
+/* Like memtable_insert(), and queues the version as a change.  Not for an overlay. */
+void memtable_insert_change(struct memtable *t, struct t4_slice ikey,
+                            const struct version *v);
+/* Takes the oldest change from the queue if its stamp is <= `stamp`, or returns NULL. */
+const struct memtable_change *memtable_take_change(struct memtable *t, uint64_t stamp);
 /* For ASSERT: checks the order and the reachability of all keys and versions.  Slow. */
 bool memtable_is_sound(const struct memtable *t);
 

@@ -147,6 +147,7 @@ mvcc_open(const struct mvcc_options *options, struct mvcc **out, struct mvcc_sta
     mutex_init(&m->view_lock);
     condition_init(&m->gate_changed);
     install_init(m);
+    tally_init(&m->tally, state->revision);
     atomic_init(&m->flushed, state->flushed);
     atomic_init(&m->flushed_revision, state->revision);
     m->active = memtable_new(options->memtable_bytes, m->hash_seed);
@@ -188,6 +189,7 @@ mvcc_free(struct mvcc *m)
     buffer_free(&m->job.values);
     mem_free(m->job.op);
     install_free(m);
+    tally_free(&m->tally);
     condition_destroy(&m->gate_changed);
     mutex_destroy(&m->view_lock);
     mem_free(m);
@@ -232,7 +234,11 @@ void
 mvcc_insert(struct mvcc *m, struct t4_slice ikey, const struct version *v)
 {
     ONE_THREAD(&m->commit_role);
-    memtable_insert(m->active, ikey, v);
+    if (ikey.data[0] == SPACE_KEYS &&
+        (v->flags & VERSION_TOMBSTONE || v->create_revision == (int64_t)v->stamp))
+        memtable_insert_change(m->active, ikey, v);
+    else
+        memtable_insert(m->active, ikey, v);
 }
 
 static void
@@ -312,6 +318,8 @@ mvcc_roll_back(struct mvcc *m, uint64_t index, int64_t revision)
 
     ONE_THREAD(&m->commit_role);
     CHECK(index >= atomic_load(&m->committed));
+    /* This comes first, because the copy below has no queue of changes. */
+    tally_reset(&m->tally, revision);
     mutex_lock(&m->view_lock);
     do
         gone[n] = m->view->table[n];
@@ -402,6 +410,7 @@ mvcc_read_begin(struct mvcc *m, struct mvcc_reader *r)
     r->view = m->view;
     atomic_fetch_add_explicit(&r->view->references, 1, memory_order_relaxed);
     mutex_unlock(&m->view_lock);
+    r->complete = mvcc_is_complete(m);
     status = engine_snap(m->options.engine, &r->snap);
     if (status != T4_OK) {
         r->snap = NULL;
@@ -426,6 +435,17 @@ mvcc_read_end(struct mvcc_reader *r)
     buffer_free(&r->scratch);
     buffer_free(&r->key);
     *r = (struct mvcc_reader){0};
+}
+
+bool
+mvcc_reader_is_current(const struct mvcc_reader *r)
+{
+    bool current;
+
+    mutex_lock(&r->mvcc->view_lock);
+    current = r->view->table[0] == r->mvcc->view->table[0];
+    mutex_unlock(&r->mvcc->view_lock);
+    return current;
 }
 
 t4_status
@@ -478,4 +498,14 @@ mvcc_get(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp, struct ver
         if (memtable_get(r->view->table[i], ikey, stamp, v))
             return T4_OK;
     return engine_version(r, ikey, stamp, v);
+}
+
+t4_status
+mvcc_exists(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp, bool *exists)
+{
+    struct version v;
+    t4_status status = mvcc_get(r, ikey, stamp, &v);
+
+    *exists = status == T4_OK && !(v.flags & VERSION_TOMBSTONE);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
 }

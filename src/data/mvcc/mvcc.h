@@ -84,7 +84,10 @@ void mvcc_free(struct mvcc *m); /* all readers must have ended */
 
 /* --- writing (commit role, or recovery) --------------------------------------------- */
 
-/* Adds a version of ikey (format/record.h).  Everything is copied. */
+/*
+ * Adds a version of ikey (format/record.h).  Everything is copied.  A version that
+ * creates a user key must have its stamp as create_revision.
+ */
 void mvcc_insert(struct mvcc *m, struct t4_slice ikey, const struct version *v);
 /*
  * Call this when all versions of entry `index` are inserted.  If the active memtable is
@@ -125,6 +128,14 @@ uint64_t mvcc_flushed_index(struct mvcc *m);
 
 /* --- reading ------------------------------------------------------------------------ */
 
+/* Replaces the buffer's content with a key, which must not point into it. */
+static inline void
+key_assign(struct buffer *b, struct t4_slice key)
+{
+    buffer_clear(b);
+    buffer_append_slice(b, key);
+}
+
 struct mvcc_reader {
     struct mvcc *mvcc;
     struct mvcc_view *view;
@@ -135,6 +146,7 @@ struct mvcc_reader {
     struct buffer key;        /* decoded keys */
     /* Newer than everything else, or NULL (a transaction's own writes). */
     const struct memtable *overlay;
+    bool complete; /* mvcc_is_complete() when the snapshot was taken */
 };
 
 /* Begins a read.  End it soon: while it lasts, the engine cannot reuse space. */
@@ -179,6 +191,7 @@ struct mvcc_walk {
     bool engine_on;        /* the engine has this key, too */
     /* Leave this many engine keys by a seek, without trying next first. */
     uint32_t keys_to_seek;
+    uint32_t seek_run; /* the value that keys_to_seek started with */
     t4_status failed;
 };
 void mvcc_walk_begin(struct mvcc_walk *w, struct mvcc_reader *r, struct t4_slice lo,
@@ -188,7 +201,31 @@ void mvcc_walk_begin(struct mvcc_walk *w, struct mvcc_reader *r, struct t4_slice
  * mvcc_read_end().
  */
 t4_status mvcc_walk_next(struct mvcc_walk *w, struct t4_slice *ikey, struct version *v);
+/* The same, but it also stops at keys that do not exist at the stamp. */
+t4_status mvcc_walk_step(struct mvcc_walk *w, struct t4_slice *ikey, struct version *v,
+                         bool *exists);
 void mvcc_walk_end(struct mvcc_walk *w);
+
+/*
+ * Counts the user keys in [lo, hi) at a revision, with the whole overlay on top.  It
+ * walks only the parts that no earlier count has walked (tally.h).  A walk of the same
+ * reader cannot continue afterwards.
+ *
+ * The revision must have been published before mvcc_read_begin(), unless the caller holds
+ * the commit role.  It must not be below mvcc_compacted(), read after mvcc_read_begin().
+ */
+struct mvcc_count {
+    struct t4_slice hi; /* as for a walk */
+    int64_t revision;
+    uint64_t steps;   /* how many more versions it may examine */
+    bool hurried;     /* for a polling thread: never wait for the tally */
+    bool until_first; /* stop at the first key that exists; not with an overlay */
+    /* The results.  Start with zeros, and free `at`. */
+    int64_t keys; /* in [lo, at) */
+    struct buffer at;
+    bool done; /* false: it ran out of steps */
+};
+t4_status mvcc_count(struct mvcc_reader *r, struct t4_slice lo, struct mvcc_count *c);
 
 /*
  * Scans all versions of user keys (space 'k') in [lo, hi), with hi as above.  Keys

@@ -8,6 +8,11 @@
 
 #include "base/env/thread.h"
 #include "data/mvcc/memtable.h"
+#include "data/mvcc/tally.h"
+
+/* The bounds of space 'k'. */
+#define KEYS_BEGIN slice_of("k", 1)
+#define KEYS_END slice_of("l", 1)
 
 #define TABLES_MAX (MVCC_SOURCES_MAX - 1) /* active and frozen memtables of a view */
 
@@ -50,6 +55,7 @@ struct mvcc {
     _Atomic uint64_t bytes_frozen, bytes_flushed; /* totals */
     _Atomic uint32_t frozen_count;
     struct mvcc_job job; /* [engine thread] */
+    struct tally tally;
 
     /* replace.c */
     _Atomic uint32_t pins; /* taken under view_lock */
@@ -73,6 +79,12 @@ struct mvcc {
  */
 t4_status mvcc_record_decode(struct mvcc *m, struct t4_slice key, struct t4_slice value,
                              struct version *v);
+
+/* mvcc.c: does the key exist at the stamp? */
+t4_status mvcc_exists(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
+                      bool *exists);
+/* mvcc.c: true if the reader's view has the active memtable, and so sees all writes. */
+bool mvcc_reader_is_current(const struct mvcc_reader *r);
 
 /* replace.c: mvcc_pin() with view_lock held. */
 bool mvcc_pin_locked(struct mvcc *m);

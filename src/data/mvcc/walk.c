@@ -131,8 +131,7 @@ next_key(struct mvcc_walk *w)
             w->on |= 1u << i;
     }
     if (w->engine_on) {
-        buffer_clear(&w->current);
-        buffer_append_slice(&w->current, min);
+        key_assign(&w->current, min);
         min = buffer_slice(&w->current);
     }
     if (min.data == NULL)
@@ -178,7 +177,12 @@ engine_next_version(struct mvcc_walk *w)
         w->engine_value = value;
         return T4_OK;
     }
-    return engine_moved(w, engine_at(w, status, key, value));
+    status = engine_at(w, status, key, value);
+    /* That test misses only keys with a zero byte, and those are decoded into a copy. */
+    if (w->engine_ikey.data != NULL && w->engine_ikey.data != key.data)
+        return engine_moved(w, status);
+    w->engine_on = false;
+    return status;
 }
 
 /*
@@ -207,7 +211,8 @@ engine_to_stamp(struct mvcc_walk *w, uint64_t stamp)
 /*
  * Moves the engine from a record of the current key to the next key.  Keys in a range
  * tend to have similar numbers of versions.  So after a key that took too many `next`
- * calls, we pass the following ones by a seek at once.
+ * calls, we pass the following ones by a seek at once, and twice as many each time that
+ * happens again.
  */
 static t4_status
 engine_past_key(struct mvcc_walk *w)
@@ -215,13 +220,15 @@ engine_past_key(struct mvcc_walk *w)
     struct mvcc_reader *r = w->reader;
     t4_status status = T4_OK;
 
-    if (w->engine_on && w->keys_to_seek > 0) {
+    if (!w->engine_on)
+        return T4_OK;
+    if (w->keys_to_seek > 0) {
         w->keys_to_seek--;
     } else {
         for (int n = 0; status == T4_OK && w->engine_on && n < NEXT_TO_NEXT_KEY; n++)
             status = engine_next_version(w);
-        if (w->engine_on)
-            w->keys_to_seek = KEYS_SOUGHT;
+        w->seek_run = w->engine_on ? 2 * w->seek_run + KEYS_SOUGHT : 0;
+        w->keys_to_seek = w->seek_run;
     }
     while (status == T4_OK && w->engine_on) {
         buffer_clear(&r->scratch);
@@ -281,16 +288,25 @@ pass_key(struct mvcc_walk *w, struct version *v, bool *found)
 }
 
 t4_status
+mvcc_walk_step(struct mvcc_walk *w, struct t4_slice *ikey, struct version *v,
+               bool *exists)
+{
+    bool found = false;
+
+    if (w->failed == T4_OK)
+        w->failed = pass_key(w, v, &found);
+    *ikey = w->ikey;
+    *exists = w->failed == T4_OK && found && !(v->flags & VERSION_TOMBSTONE);
+    return w->failed;
+}
+
+t4_status
 mvcc_walk_next(struct mvcc_walk *w, struct t4_slice *ikey, struct version *v)
 {
-    bool found;
+    bool exists;
 
-    while (w->failed == T4_OK) {
-        w->failed = pass_key(w, v, &found);
-        *ikey = w->ikey;
-        if (w->failed == T4_OK && found && !(v->flags & VERSION_TOMBSTONE))
-            return T4_OK;
-    }
+    while (mvcc_walk_step(w, ikey, v, &exists) == T4_OK && !exists)
+        continue;
     return w->failed;
 }
 

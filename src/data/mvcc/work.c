@@ -440,6 +440,7 @@ compact_slice(struct mvcc *m, struct error *error)
     mem_free(s.doomed.stamp);
     if (status == T4_OK && end) {
         m->job.compacting = false;
+        tally_after_compaction(&m->tally);
         atomic_store(&m->compact_done, m->job.compact_to);
     }
     return status;
@@ -499,6 +500,7 @@ mvcc_work(struct mvcc *m, uint64_t *pause_ns, struct error *error)
      */
     if (job->flushing == NULL && !(compact && job->compaction_next) && flush_is_due(m)) {
         job->flushing = mvcc_oldest_frozen(m);
+        tally_before_flush(m, job->flushing->last_revision);
         job->next = memtable_seek(job->flushing, slice_of("", 0));
         job->flush_began_ns = m->options.env->boot_ns(m->options.env->state);
     }

@@ -51,31 +51,20 @@ holds_for_none(const struct compare *c)
 static enum etcd_error
 holds_for_range(struct txn *t, const struct compare *c, bool *hold)
 {
-    struct mvcc_walk walk;
-    struct key_range k;
-    struct t4_slice ikey;
+    struct range_walk walk;
+    struct t4_slice key;
     struct version v;
-    t4_status status = T4_E_NOTFOUND;
-    bool any = false;
 
-    *hold = true;
-    key_range_init(&k, c->key, c->range_end);
-    if (!k.empty) {
-        mvcc_walk_begin(&walk, t->reader, k.lo.s, k.hi.s, (uint64_t)t->revision);
-        while (*hold && (status = mvcc_walk_next(&walk, &ikey, &v)) == T4_OK) {
-            struct key_value kv = key_value_of(ikey, &v, t->revision);
+    *hold = holds_for_none(c);
+    range_walk_begin(&walk, t->reader, c->key, c->range_end, t->revision);
+    while (range_walk_next(&walk, &key, &v)) {
+        struct key_value kv = key_value_of(key, &v, t->revision);
 
-            any = true;
-            *hold = holds_for(c, &kv);
-        }
-        mvcc_walk_end(&walk);
+        *hold = holds_for(c, &kv);
+        if (!*hold)
+            break;
     }
-    key_range_free(&k);
-    if (status != T4_OK && status != T4_E_NOTFOUND)
-        return etcd_read_error(status);
-    if (!any)
-        *hold = holds_for_none(c);
-    return ETCD_OK;
+    return range_walk_end(&walk);
 }
 
 static enum etcd_error
@@ -84,7 +73,7 @@ holds_for_key(struct txn *t, const struct compare *c, bool *hold)
     struct key_value kv;
     struct version v;
     bool live;
-    enum etcd_error e = key_read(t->reader, c->key, (uint64_t)t->revision, &v, &live);
+    enum etcd_error e = txn_look_before(t, c->key, &v, &live);
 
     if (e != ETCD_OK)
         return e;

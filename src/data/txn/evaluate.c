@@ -97,37 +97,26 @@ static enum etcd_error
 delete_walk(struct txn *t, const struct delete_range_request *r, struct chain *previous,
             int64_t *deleted)
 {
-    struct range_source source;
-    struct mvcc_walk walk;
-    struct key_range k;
-    struct t4_slice ikey;
+    struct range_walk walk;
+    struct t4_slice key;
     struct version v;
-    t4_status status = T4_E_NOTFOUND;
 
-    key_range_init(&k, r->key, r->range_end);
-    if (k.empty)
-        goto done;
     txn_walk_begin(t);
-    source = txn_source(t); /* taken now, so that the walk does not see its own deletes */
-    mvcc_walk_begin(&walk, t->reader, k.lo.s, k.hi.s, source.stamp);
-    while ((status = mvcc_walk_next(&walk, &ikey, &v)) == T4_OK) {
-        /* The walk's key is only valid until its next step. */
-        struct t4_slice key = txn_keep(t, slice_of(ikey.data + 1, ikey.len - 1));
+    range_walk_begin(&walk, t->reader, r->key, r->range_end, t->revision);
+    while (range_walk_next(&walk, &key, &v)) {
         bool own = v.stamp > (uint64_t)t->revision;
 
+        key = txn_keep(t, key); /* the walk's key is only valid until its next step */
         if (r->prev_kv) {
-            struct key_value kv = key_value_of(key, &v, source.newest);
+            struct key_value kv = key_value_of(key, &v, txn_next_revision(t));
 
             wire_key_value_field(previous, 3, &kv);
         }
         delete_key(t, key, &v, own ? txn_find_write(t, key) : -1);
         ++*deleted;
     }
-    mvcc_walk_end(&walk);
     txn_walk_end(t);
-done:
-    key_range_free(&k);
-    return etcd_read_error(status);
+    return range_walk_end(&walk);
 }
 
 static enum etcd_error
@@ -178,24 +167,23 @@ static enum etcd_error
 do_range(struct txn *t, const struct range_request *r,
          const struct response_header *header, struct chain *out)
 {
-    struct range_source source = txn_source(t);
+    struct range_source source = {t->reader, r->revision > 0 ? r->revision : t->revision,
+                                  txn_seen_revision(t)};
     struct key_value kv;
     struct version v;
     bool live;
     int64_t write;
     enum etcd_error e;
 
-    /* A read in the past does not see the request's own writes. */
-    if (r->revision > 0)
-        source.stamp = (uint64_t)r->revision;
     if (!range_is_single(r->range_end)) {
-        txn_walk_begin(t);
+        if (r->revision <= 0) /* a read in the past does not see the request's writes */
+            txn_walk_begin(t);
         e = range_encode(&source, r, header, 0, NULL, out);
         txn_walk_end(t);
         return e;
     }
     if (r->revision > 0)
-        e = key_read(t->reader, r->key, source.stamp, &v, &live);
+        e = key_read(t->reader, r->key, (uint64_t)r->revision, &v, &live);
     else
         e = txn_look(t, r->key, &v, &live, &write);
     if (e != ETCD_OK)
@@ -246,8 +234,7 @@ check_put(struct txn *t, const struct put_request *r)
     if (r->ignore_value || r->ignore_lease) {
         struct version old;
         bool live;
-        enum etcd_error e =
-            key_read(t->reader, r->key, (uint64_t)t->revision, &old, &live);
+        enum etcd_error e = txn_look_before(t, r->key, &old, &live);
 
         if (e != ETCD_OK)
             return e;

@@ -261,48 +261,40 @@ found_encode(const struct found_keys *f, const struct range_request *r, struct c
 /* --- ranges ------------------------------------------------------------------------- */
 
 /*
- * Walks the range and counts all keys.  Keys that pass the filters are encoded at once
- * or, if `found` is not NULL, collected.  *matched stops at limit + 1 where that is
- * enough.  With max_keys > 0, it stops with a larger *count if there are more keys than
- * that, or if they are too large.
+ * Walks as far as the response needs keys, and returns how many it has seen.  Keys that
+ * pass the filters are encoded at once or, if `found` is not NULL, collected.  *matched
+ * stops at limit + 1 where that is enough.  With max_keys > 0, it gives up if there are
+ * more keys than that, or if they are too large.
  */
-static enum etcd_error
+static int64_t
 pass(const struct range_source *source, const struct range_request *r,
-     struct mvcc_walk *walk, uint32_t max_keys, struct found_keys *found,
-     struct chain *out, int64_t *count, int64_t *matched)
+     struct range_walk *walk, uint32_t max_keys, struct found_keys *found,
+     struct chain *out, int64_t *matched)
 {
     bool limited = r->limit > 0 &&
                    (found == NULL || (r->sort_order == SORT_NONE && !has_filters(r)));
-    struct t4_slice ikey;
+    struct t4_slice key;
     struct version v;
-    t4_status status;
     uint64_t bytes = 0;
+    int64_t seen = 0;
 
-    *count = *matched = 0;
-    while ((status = mvcc_walk_next(walk, &ikey, &v)) == T4_OK) {
-        struct key_value kv;
+    while (!(limited && *matched > r->limit) && range_walk_next(walk, &key, &v)) {
+        struct key_value kv = key_value_of(key, &v, source->newest);
+        bool matches = passes_filters(r, &kv);
 
-        ++*count;
-        if (max_keys > 0 && *count > max_keys)
-            return ETCD_OK;
-        /* The rest of the walk is only for the count. */
-        if (r->count_only || (limited && *matched > r->limit))
-            continue;
-        kv = key_value_of(slice_of(ikey.data + 1, ikey.len - 1), &v, source->newest);
-        if (!passes_filters(r, &kv))
-            continue;
-        ++*matched;
-        bytes += r->keys_only ? ikey.len : ikey.len + v.value.len;
-        if (max_keys > 0 && bytes > (uint64_t)max_keys * BYTES_PER_KEY) {
-            *count = (int64_t)max_keys + 1;
-            return ETCD_OK;
-        }
-        if (found != NULL)
+        seen++;
+        *matched += matches;
+        if (matches)
+            bytes += r->keys_only ? key.len : key.len + v.value.len;
+        if (max_keys > 0 &&
+            (seen > max_keys || bytes > (uint64_t)max_keys * BYTES_PER_KEY))
+            walk->gave_up = true;
+        else if (matches && found != NULL)
             found_add(found, &kv, r->sort_target);
-        else if (!limited || *matched <= r->limit)
+        else if (matches && (!limited || *matched <= r->limit))
             add_key_value(r, &kv, out);
     }
-    return etcd_read_error(status);
+    return seen;
 }
 
 enum etcd_error
@@ -311,21 +303,22 @@ range_encode(const struct range_source *source, const struct range_request *r,
              struct chain *out)
 {
     struct found_keys found = {0};
-    bool sort = needs_sort(r) && !r->count_only;
     int64_t count = 0, matched = 0;
-    enum etcd_error e = ETCD_OK;
-    struct mvcc_walk walk;
-    struct key_range k;
+    struct range_walk walk;
+    enum etcd_error e;
 
-    key_range_init(&k, r->key, r->range_end);
     wire_header_field(out, 1, header);
-    if (!k.empty) {
-        mvcc_walk_begin(&walk, source->reader, k.lo.s, k.hi.s, source->stamp);
-        e = pass(source, r, &walk, max_keys, sort ? &found : NULL, out, &count, &matched);
-        mvcc_walk_end(&walk);
+    range_walk_begin(&walk, source->reader, r->key, r->range_end, source->revision);
+    if (max_keys > 0) {
+        walk.steps = max_keys;
+        walk.hurried = true;
     }
-    key_range_free(&k);
-    if (e == ETCD_OK && max_keys > 0 && count > max_keys) {
+    if (!r->count_only)
+        count = pass(source, r, &walk, max_keys, needs_sort(r) ? &found : NULL, out,
+                     &matched);
+    count += range_walk_count_rest(&walk, NULL);
+    e = range_walk_end(&walk);
+    if (walk.gave_up) {
         *too_long = true;
         chain_free(out);
     } else if (e == ETCD_OK) {
@@ -360,7 +353,7 @@ range_read(struct mvcc_reader *reader, const struct range_request *r, int64_t la
            struct chain *out)
 {
     int64_t revision = r->revision > 0 ? r->revision : latest;
-    struct range_source source = {reader, (uint64_t)revision, revision};
+    struct range_source source = {reader, revision, revision};
     struct key_value kv;
     struct version v;
     enum etcd_error e;
@@ -375,7 +368,7 @@ range_read(struct mvcc_reader *reader, const struct range_request *r, int64_t la
         return ETCD_COMPACTED;
     if (!range_is_single(r->range_end))
         return range_encode(&source, r, header, max_keys, too_long, out);
-    e = key_read(reader, r->key, source.stamp, &v, &live);
+    e = key_read(reader, r->key, (uint64_t)revision, &v, &live);
     if (e != ETCD_OK)
         return e;
     if (live)
@@ -401,29 +394,26 @@ chunk_key(const struct range_request *r, const struct key_value *kv,
     add_key_value(r, kv, out);
 }
 
-static enum etcd_error
-chunk_walk(struct mvcc_walk *walk, const struct range_request *r, size_t max_bytes,
+static void
+chunk_walk(struct range_walk *walk, const struct range_request *r, size_t max_bytes,
            uint32_t max_keys, struct range_progress *p, struct chain *out)
 {
-    struct t4_slice ikey, key;
+    struct t4_slice key;
     struct version v;
-    t4_status status;
 
-    while ((status = mvcc_walk_next(walk, &ikey, &v)) == T4_OK) {
-        struct key_value kv;
+    while (!r->count_only && !p->more && range_walk_next(walk, &key, &v)) {
+        struct key_value kv = key_value_of(key, &v, p->revision);
 
-        key = slice_of(ikey.data + 1, ikey.len - 1);
-        kv = key_value_of(key, &v, p->revision);
         chunk_key(r, &kv, p, out);
         if (out->length >= max_bytes || --max_keys == 0) {
-            buffer_clear(&p->next);
-            buffer_append_slice(&p->next, key);
+            key_assign(&p->next, key);
             buffer_append_u8(&p->next, 0);
-            return ETCD_OK;
+            return;
         }
     }
-    p->done = true;
-    return etcd_read_error(status);
+    walk->steps = max_keys;
+    p->count += range_walk_count_rest(walk, &p->next);
+    p->done = !walk->gave_up;
 }
 
 enum etcd_error
@@ -431,9 +421,8 @@ range_read_chunk(struct mvcc_reader *reader, const struct range_request *r,
                  size_t max_bytes, uint32_t max_keys, struct range_progress *p,
                  struct chain *out)
 {
-    enum etcd_error e = ETCD_OK;
-    struct mvcc_walk walk;
-    struct key_range k;
+    struct range_walk walk;
+    enum etcd_error e;
 
     if (p->revision < mvcc_compacted(reader->mvcc))
         return ETCD_COMPACTED;
@@ -450,15 +439,10 @@ range_read_chunk(struct mvcc_reader *reader, const struct range_request *r,
         p->done = true;
         return e;
     }
-    key_range_init(&k, p->next.len > 0 ? buffer_slice(&p->next) : r->key, r->range_end);
-    if (k.empty) {
-        p->done = true;
-    } else {
-        mvcc_walk_begin(&walk, reader, k.lo.s, k.hi.s, (uint64_t)p->revision);
-        e = chunk_walk(&walk, r, max_bytes, max_keys, p, out);
-        mvcc_walk_end(&walk);
-    }
-    key_range_free(&k);
+    range_walk_begin(&walk, reader, p->next.len > 0 ? buffer_slice(&p->next) : r->key,
+                     r->range_end, p->revision);
+    chunk_walk(&walk, r, max_bytes, max_keys, p, out);
+    e = range_walk_end(&walk);
     if (e != ETCD_OK)
         chain_free(out);
     return e;

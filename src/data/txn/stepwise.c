@@ -22,28 +22,6 @@ txn_forget_reads(struct txn *t)
     buffer_clear(&t->last.key);
 }
 
-/*
- * Reads a key as it was before the transaction.  A script usually writes the key that it
- * has just read, so we remember one.
- */
-static enum etcd_error
-read_base(struct txn *t, struct t4_slice key, struct version *v, bool *live)
-{
-    enum etcd_error e = ETCD_OK;
-
-    if (key.len == 0 || !slice_equal(key, buffer_slice(&t->last.key))) {
-        txn_forget_reads(t);
-        t->last.version = (struct version){0};
-        e = key_read(t->reader, key, (uint64_t)t->revision, &t->last.version,
-                     &t->last.live);
-        if (e == ETCD_OK)
-            buffer_append_slice(&t->last.key, key);
-    }
-    *v = t->last.version;
-    *live = t->last.live;
-    return e;
-}
-
 enum etcd_error
 txn_get(struct txn *t, struct t4_slice key, int64_t revision, struct key_value *kv)
 {
@@ -52,9 +30,7 @@ txn_get(struct txn *t, struct t4_slice key, int64_t revision, struct key_value *
     bool live = false;
     int64_t write;
 
-    if (revision <= 0 && txn_find_write(t, key) < 0)
-        e = read_base(t, key, &v, &live);
-    else if (e == ETCD_OK)
+    if (e == ETCD_OK)
         e = revision > 0 ? key_read(t->reader, key, (uint64_t)revision, &v, &live)
                          : txn_look(t, key, &v, &live, &write);
     *kv = live ? key_value_of(key, &v, txn_next_revision(t))
@@ -144,7 +120,7 @@ txn_write(struct txn *t, struct t4_slice key, const struct t4_slice *value, int6
     int64_t write = txn_find_write(t, key);
     struct version old;
     bool live;
-    enum etcd_error e = read_base(t, key, &old, &live);
+    enum etcd_error e = txn_look_before(t, key, &old, &live);
 
     if (e != ETCD_OK || (value == NULL && !live && write < 0))
         return e;
@@ -202,7 +178,7 @@ txn_changed_since(struct txn *t, struct t4_slice key, struct t4_slice range_end,
     if (range_is_single(range_end)) {
         struct version v; /* a tombstone sets the stamp, too */
         bool live;
-        enum etcd_error e = read_base(t, key, &v, &live);
+        enum etcd_error e = txn_look_before(t, key, &v, &live);
 
         *changed = v.stamp > (uint64_t)revision;
         return e;

@@ -49,8 +49,9 @@ bool txn_is_heavy(const struct txn_request *r);
  * count, by etcd's order of processing.  Reads at r->revision, or at `latest` if that is
  * <= 0.  `max_keys` > 0 limits the work, so that a polling thread can pass a long request
  * on to a worker.  The read stops with *too_long = true and an empty chain after it has
- * seen more than that many keys, or collected more than that many KiB.  too_long may be
- * NULL if max_keys is 0.  `out` must be empty, and is empty after an error.
+ * read more than that many keys, collected more than that many KiB, or taken that many
+ * steps to count the rest.  too_long may be NULL if max_keys is 0.
+ * `out` must be empty, and is empty after an error.
  * Errors: FUTURE_REVISION; READ_FAILED; COMPACTED, by mvcc_compacted(), which is read
  * here, after the reader's snapshot.  COMPACTED for a read at `latest` means that a
  * compaction overtook the reader: get a newer `latest`, then a new reader, and try again.

@@ -42,11 +42,41 @@ void key_range_free(struct key_range *k);
 enum etcd_error key_read(struct mvcc_reader *reader, struct t4_slice key, uint64_t stamp,
                          struct version *v, bool *live);
 
+/* --- walking a range (range_walk.c) ------------------------------------------------- */
+
+/*
+ * The keys of a range at a revision, with the reader's overlay on top.  mvcc_count() has
+ * the rules for the revision.  Never move this struct.
+ */
+struct range_walk {
+    struct mvcc_reader *reader;
+    int64_t revision;
+    struct key_range range;
+    struct mvcc_walk walk; /* reader NULL: not started */
+    t4_status status;
+    /* As in struct mvcc_count, for counting and skipping.  By default there is no limit. */
+    uint64_t steps;
+    bool hurried;
+    bool gave_up; /* a limit was reached */
+};
+
+void range_walk_begin(struct range_walk *w, struct mvcc_reader *reader,
+                      struct t4_slice key, struct t4_slice range_end, int64_t revision);
+/* False: it has ended, failed or given up.  *key is valid until the next call. */
+bool range_walk_next(struct range_walk *w, struct t4_slice *key, struct version *v);
+/*
+ * Counts the keys that were not returned; only range_walk_end() may follow.  If it gives
+ * up, *next (may be NULL) gets the key to continue at.
+ */
+int64_t range_walk_count_rest(struct range_walk *w, struct buffer *next);
+/* Returns the error that stopped the walk, if any. */
+enum etcd_error range_walk_end(struct range_walk *w);
+
 /* --- ranges (range.c) --------------------------------------------------------------- */
 
 struct range_source {
     struct mvcc_reader *reader;
-    uint64_t stamp; /* read the newest versions with a stamp up to this */
+    int64_t revision;
     /* Higher stamps are a transaction's own writes, and are shown as this revision. */
     int64_t newest;
 };
@@ -86,8 +116,8 @@ struct arena_piece;
  * mutations[0..n) holds the writes in the order they were made, each with its `previous`.
  * Invariants
  *  (1) all writes to a key except the last are superseded
- *  (2) if write i is in the overlay, its stamp is revision + 1 + i, so a walk up to
- *      revision + n sees the last write of each key
+ *  (2) if write i is in the overlay, its stamp is revision + 1 + i, so a walk sees the
+ *      last write of each key
  *  (3) slices of mutations point into the request or the arena
  */
 struct txn {
@@ -119,7 +149,7 @@ struct txn {
 
     struct chain scratch; /* the response of one operation */
 
-    /* The last key that stepwise.c read at `revision`.  An empty key: none. */
+    /* The last key that txn_look_before() read.  An empty key: none. */
     struct {
         struct buffer key;
         struct version version;
@@ -140,15 +170,11 @@ txn_seen_revision(const struct txn *t)
     return t->wrote ? t->revision + 1 : t->revision;
 }
 
-static inline struct range_source
-txn_source(const struct txn *t)
-{
-    return (struct range_source){t->reader, (uint64_t)t->revision + t->n,
-                                 txn_seen_revision(t)};
-}
-
 /* Returns the number of the last write to the key, or -1. */
 int64_t txn_find_write(struct txn *t, struct t4_slice key);
+/* Reads a key as it was before the request. */
+enum etcd_error txn_look_before(struct txn *t, struct t4_slice key, struct version *v,
+                                bool *live);
 /* Reads a key, including the request's own writes.  *write: as from txn_find_write(). */
 enum etcd_error txn_look(struct txn *t, struct t4_slice key, struct version *v,
                          bool *live, int64_t *write);
