@@ -194,6 +194,15 @@ turn(struct intake *in, struct evaluation *e, bool worker)
 }
 
 static void
+kick(struct deferred *d)
+{
+    struct intake *in = container_of(d, struct intake, kick);
+
+    if (log_buffer_kick(in->log_buffer))
+        metric_add(&in->core->metrics, METRIC_COMMIT_WAKEUPS, 1);
+}
+
+static void
 drain(struct intake *in, bool worker)
 {
     struct evaluation *e;
@@ -202,8 +211,8 @@ drain(struct intake *in, bool worker)
         bool handed_over = turn(in, e, worker);
 
         role_leave(in->role);
-        if (log_buffer_kick(in->log_buffer))
-            metric_add(&in->core->metrics, METRIC_COMMIT_WAKEUPS, 1);
+        if (!defer(&in->kick))
+            kick(&in->kick);
         /* Another thread may have enqueued and failed to get the role. Check again. */
         if (is_empty(in))
             return;
@@ -370,6 +379,7 @@ intake_init(struct intake *in)
     mutex_init(&in->lock);
     in->tail = &in->head;
     in->drain.run = drain_job;
+    in->kick.run = kick;
 }
 
 void
@@ -411,4 +421,5 @@ intake_stop(struct intake *in)
     request_answer_all(queued, ETCD_STOPPED); /* certainly not applied */
     workers_free(in->worker);
     in->worker = NULL;
+    deferred_wait(&in->kick);
 }

@@ -19,6 +19,7 @@
 #ifndef NODE_INTAKE_INT_H
 #define NODE_INTAKE_INT_H
 
+#include "base/env/defer.h"
 #include "node/filling_int.h"
 #include "node/limits_int.h"
 #include "node/log_buffer_int.h"
@@ -31,6 +32,7 @@ struct intake {
     struct filling *filling;
     struct limits *limits;
     struct log_buffer *log_buffer;
+    struct deferred kick; /* wakes the sync thread */
 
     struct mutex lock;
     struct node_request *head, **tail; /* [lock] */

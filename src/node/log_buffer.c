@@ -50,11 +50,11 @@ log_buffer_kick(struct log_buffer *b)
 
     mutex_lock(&b->lock);
     wake = b->sleeping && b->filling->wal.entries > 0 && !b->hold;
-    if (wake) {
+    if (wake)
         b->sleeping = false;
-        condition_signal(&b->filled);
-    }
     mutex_unlock(&b->lock);
+    if (wake) /* after unlocking, or the thread would wake only to wait for the lock */
+        condition_signal(&b->filled);
     return wake;
 }
 

@@ -507,13 +507,17 @@ member_log_main(void *member)
     while (status == T4_OK && wait_for_turn(m, &turn)) {
         if (turn.leads) {
             CHECK(turn.tasks == NULL);
+            defer_begin();
             publish(m);
+            defer_end();
             steer(m, turn.accepts);
         } else {
             status = follow(m, &turn, &error);
         }
         member_free_tasks(turn.tasks);
+        defer_begin();
         member_release(m, publication_now(m->publication));
+        defer_end();
     }
     close_apply_reader(m);
     if (status != T4_OK && !atomic_load(&m->core->stopping))

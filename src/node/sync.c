@@ -56,10 +56,12 @@ tell(struct sync *s, struct log_group *g)
 
     log_buffer_done(s->log_buffer, g);
     intake_resume(s->intake);
+    defer_begin();
     if (leadership == NULL || s->core->options.commit_rule == RULE_LOCAL)
         publication_advance(s->publication, after);
     if (leadership != NULL)
         leadership_synced(leadership, after.index, bytes);
+    defer_end();
 }
 
 /* A mark says where the log ends: it helps recovery, and nothing depends on it. */

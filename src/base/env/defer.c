@@ -1,0 +1,61 @@
+/*
+ * defer.c - see defer.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "base/env/defer.h"
+
+#include <time.h>
+
+#include "base/assert.h"
+
+/* Work that has already run counts too, so work that defers more work comes to an end. */
+#define BATCH_MAX 16
+
+static _Thread_local struct {
+    struct deferred *work[BATCH_MAX];
+    uint32_t next, n, depth;
+} batch;
+
+void
+defer_begin(void)
+{
+    batch.depth++;
+}
+
+void
+defer_end(void)
+{
+    ASSERT(batch.depth > 0);
+    if (batch.depth == 1) {
+        while (batch.next < batch.n) {
+            struct deferred *d = batch.work[batch.next++];
+
+            d->run(d);
+            atomic_fetch_sub(&d->n_pending, 1);
+        }
+        batch.next = batch.n = 0;
+    }
+    batch.depth--;
+}
+
+bool
+defer(struct deferred *d)
+{
+    for (uint32_t i = batch.next; i < batch.n; i++)
+        if (batch.work[i] == d)
+            return true;
+    if (batch.depth == 0 || batch.n == BATCH_MAX)
+        return false;
+    atomic_fetch_add(&d->n_pending, 1);
+    batch.work[batch.n++] = d;
+    return true;
+}
+
+void
+deferred_wait(struct deferred *d)
+{
+    ASSERT(batch.depth == 0); /* it might wait for itself */
+    while (atomic_load(&d->n_pending) > 0)
+        nanosleep(&(struct timespec){.tv_nsec = 100000}, NULL);
+}

@@ -1,0 +1,34 @@
+/*
+ * defer.h - work that a thread postpones to the end of its current batch.
+ *
+ * Waking another thread costs more than a small request.  So a thread brackets a batch
+ * with defer_begin() and defer_end(), and the code in between defers its wake-ups.  Each
+ * then runs once per batch, and with no lock held.  It can therefore do the sleeping
+ * thread's work itself, instead of waking it.
+ *
+ * A batch must be short.  It must not wait for the disk, or for a request to complete.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef ENV_DEFER_H
+#define ENV_DEFER_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+/* Embedded in the object that it works on.  Several threads may run it at once. */
+struct deferred {
+    void (*run)(struct deferred *d); /* [const] */
+    _Atomic uint32_t n_pending;
+};
+
+/* Batches nest.  The outermost defer_end() runs the work in order; hold no lock there. */
+void defer_begin(void);
+void defer_end(void);
+/* False: this thread is not in a batch, or the batch is full.  The caller must act now. */
+bool defer(struct deferred *d);
+/* Waits until no thread has it pending, so that its object can be freed. */
+void deferred_wait(struct deferred *d);
+
+#endif
