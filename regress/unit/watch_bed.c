@@ -12,6 +12,7 @@
 
 #include <cmocka.h>
 
+#include "base/env/defer.h"
 #include "base/memory.h"
 #include "format/entry.h"
 #include "scratch.h"
@@ -356,7 +357,9 @@ bed_publish(struct watch_bed *b)
     compacted = b->compacted = b->next_compacted;
     mutex_unlock(&b->lock);
     mvcc_publish(b->mvcc, index, compacted);
+    defer_begin(); /* as the sync thread does, so that we may borrow the hub's turn */
     watch_hub_publish(b->hub, index, revision, compacted);
+    defer_end();
     mutex_lock(&b->lock);
     b->told = revision;
     mutex_unlock(&b->lock);

@@ -17,6 +17,7 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -445,6 +446,75 @@ test_many_watchers_of_a_stream(void **unused)
     watch_bed_free(b);
 }
 
+static _Thread_local int sent_by_this_thread;
+
+static void
+note_thread(struct counter *c)
+{
+    (void)c;
+    sent_by_this_thread++;
+}
+
+static void
+add_watchers(struct counter *c, const char *key, int n)
+{
+    int64_t wanted = c->created + n;
+
+    for (int i = 0; i < n; i++)
+        watch_stream_create(c->stream, &(struct watch_create){.key = slice_str(key)});
+    counter_wait(c, &c->created, wanted);
+}
+
+static void
+test_publisher_sends_few_events(void **unused)
+{
+    struct watch_bed *b = watch_bed_new();
+    struct counter c;
+    int64_t events = 0;
+
+    (void)unused;
+    b->options.watchers_per_stream = 1000;
+    watch_bed_start(b);
+    counter_open(b, &c);
+    c.each = note_thread;
+    add_watchers(&c, "k01", 1);
+    add_watchers(&c, "k02", 200);
+    while (sent_by_this_thread == 0) { /* until the hub's thread is found asleep */
+        assert_true(events < 10000);
+        usleep(1000);
+        bed_put(b, 1, 10);
+        counter_wait(&c, &c.events, ++events);
+    }
+    bed_put(b, 2, 10);
+    counter_wait(&c, &c.events, events + 200);
+    assert_int_equal(sent_by_this_thread, 1);
+    counter_close(&c);
+    watch_bed_free(b);
+}
+
+/* A slow machine only lowers the rate, so the result does not depend on its speed. */
+static void
+test_paces_messages(void **unused)
+{
+    struct watch_bed *b = watch_bed_new();
+    struct env *env = b->options.env;
+    uint64_t began = env->boot_ns(env->state);
+    struct counter c;
+
+    (void)unused;
+    b->options.pace_ns = 40000000;
+    watch_bed_start(b);
+    counter_open(b, &c);
+    add_watchers(&c, "k01", 2);
+    for (int64_t i = 1; i <= 10; i++) {
+        bed_put(b, 1, 10);
+        counter_wait(&c, &c.events, 2 * i);
+    }
+    assert_true(env->boot_ns(env->state) - began >= 5 * b->options.pace_ns);
+    counter_close(&c);
+    watch_bed_free(b);
+}
+
 static void
 test_many_streams(void **unused)
 {
@@ -742,6 +812,8 @@ main(void)
         cmocka_unit_test(test_small_bound),
         cmocka_unit_test(test_memory_of_all_streams),
         cmocka_unit_test(test_many_watchers_of_a_stream),
+        cmocka_unit_test(test_publisher_sends_few_events),
+        cmocka_unit_test(test_paces_messages),
         cmocka_unit_test(test_many_streams),
         cmocka_unit_test(test_catches_up_under_load),
         cmocka_unit_test(test_compaction_overtakes_a_pass),

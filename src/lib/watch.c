@@ -6,7 +6,7 @@
  * what queues up behind.
  *
  * Locks: watch.lock guards one watch. We hold it while calling the hub, which only queues
- * work. The hub's thread takes it in send(), end() and closed(), and never waits for a
+ * work. The hub takes it in send(), end() and closed(), and never waits for a
  * user function. db.lock guards the list of watches and is taken before watch.lock.
  *
  * Invariants
@@ -146,7 +146,7 @@ set_canceled(struct t4_watch *w, const struct watch_answer *answer)
     }
 }
 
-/* --- the hub's transport (hub's thread) --------------------------------------------------- */
+/* --- the hub's transport ------------------------------------------------------------ */
 
 /* The first message is the answer to the create. */
 static void

@@ -8,7 +8,7 @@
  * it is needed.  The reader for that lives for one slice of entries, because a reader
  * that is held keeps the engine from reusing space.
  *
- * Entry points: events_of_entry(), events_of_version(), events_end_slice().  Runs on the hub's thread.
+ * Entry points: events_of_entry(), events_of_version(), events_end_slice().  Runs in the hub's turn.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -238,6 +238,30 @@ events_of_entry(struct watch_hub *h, struct watch_index *ix, struct t4_slice byt
             return status;
     }
     return T4_OK;
+}
+
+static void
+count_watcher(struct watcher *w, void *count)
+{
+    (void)w;
+    ++*(size_t *)count;
+}
+
+size_t
+events_cost(struct watch_hub *h, struct t4_slice bytes, size_t most)
+{
+    struct byte_reader r = reader_of(bytes);
+    struct entry entry;
+    struct mutation m;
+    size_t cost;
+
+    if (!entry_decode_head(&r, &entry))
+        return SIZE_MAX;
+    cost = 1 + (size_t)entry.mutations;
+    for (uint32_t i = 0; i < entry.mutations && cost <= most && entry_next(&r, &m); i++)
+        if (m.space == SPACE_KEYS)
+            watch_index_match(&h->synced, m.key, count_watcher, &cost);
+    return cost;
 }
 
 t4_status

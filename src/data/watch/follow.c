@@ -11,8 +11,8 @@
  * is first served from stored versions (scan.c).
  *
  * Entry points: follow_tail(), follow_passes(); follow_place() and follow_displace() for
- * watchers that come and go; follow_move() and follow_join() for others.  Runs on the
- * hub's thread.
+ * watchers that come and go; follow_move() and follow_join() for others.  Runs in the
+ * hub's turn.
  *
  * Invariants
  *  (1) a synced watcher has been given every event that it asked for up to hub.done, and
@@ -20,7 +20,7 @@
  *  (2) members become synced only when the pass has read up to hub.limit in a turn in
  *      which the tail has done so, too: no entry lies between the two
  *  (3) between turns, an open tail reader stands after entry hub.done_index, or before it
- *      at entries that change no keys
+ *      at entries that change no keys; follow_tail_briefly() may leave it further on
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -28,6 +28,7 @@
 #include "format/wire/etcd_error.h"
 
 #define SLICE_ENTRIES 256
+#define BRIEF_COST 128u /* see events_cost() */
 
 /* --- places of watchers ------------------------------------------------------------- */
 
@@ -55,6 +56,13 @@ close_reader(struct wal_reader **r)
     if (*r != NULL)
         wal_reader_close(*r);
     *r = NULL;
+}
+
+static void
+close_tail(struct watch_hub *h)
+{
+    close_reader(&h->tail_reader);
+    h->ahead.len = 0;
 }
 
 void
@@ -151,13 +159,41 @@ follow_failed(struct watch_hub *h, const struct error *error)
     h->options.failed(h->options.failed_arg, error);
 }
 
+static t4_status
+next_entry(struct watch_hub *h, struct wal_reader *r, struct t4_slice *entry,
+           struct error *error)
+{
+    uint64_t index;
+
+    if (r != h->tail_reader || h->ahead.len == 0)
+        return wal_reader_next(r, h->limit, &index, entry, error);
+    *entry = h->ahead;
+    h->ahead.len = 0;
+    return T4_OK;
+}
+
+/* Pays for an entry of the tail, or keeps it for later and returns false. */
+static bool
+afford(struct watch_hub *h, struct t4_slice entry, size_t *budget)
+{
+    size_t cost = events_cost(h, entry, *budget);
+
+    if (cost > *budget) {
+        h->ahead = entry;
+        return false;
+    }
+    *budget -= cost;
+    return true;
+}
+
 /*
  * Gives out a slice of entries with index <= hub.limit, and returns in *done the revision
- * reached.  True: every watcher of the index has everything up to the limit.
+ * reached.  True: every watcher of the index has everything up to the limit.  `budget` may
+ * be NULL.
  */
 static bool
 read_slice(struct watch_hub *h, struct wal_reader *r, struct watch_index *ix,
-           int64_t *done)
+           int64_t *done, size_t *budget)
 {
     struct error error;
     t4_status status = T4_OK;
@@ -165,9 +201,10 @@ read_slice(struct watch_hub *h, struct wal_reader *r, struct watch_index *ix,
 
     for (uint32_t i = 0; i < SLICE_ENTRIES && bytes < SLICE_BYTES; i++) {
         struct t4_slice entry;
-        uint64_t index;
 
-        status = wal_reader_next(r, h->limit, &index, &entry, &error);
+        status = next_entry(h, r, &entry, &error);
+        if (status == T4_OK && budget != NULL && !afford(h, entry, budget))
+            break;
         if (status == T4_OK)
             status = events_of_entry(h, ix, entry, done, &error);
         if (status != T4_OK || h->refused != NULL)
@@ -201,7 +238,7 @@ follow_tail(struct watch_hub *h)
         }
     }
     while (more && !h->ended) {
-        more = !read_slice(h, h->tail_reader, &h->synced, &h->done) &&
+        more = !read_slice(h, h->tail_reader, &h->synced, &h->done, NULL) &&
                !watch_index_empty(&h->synced);
         queues_pump(h);
     }
@@ -211,10 +248,24 @@ follow_tail(struct watch_hub *h)
      * entries to them.
      */
     if (watch_index_empty(&h->synced))
-        close_reader(&h->tail_reader);
+        close_tail(h);
     h->done = h->revision;
     h->done_index = h->limit;
     h->tail_entries = h->entries - before;
+}
+
+void
+follow_tail_briefly(struct watch_hub *h)
+{
+    size_t budget = BRIEF_COST;
+
+    /* An incomplete engine may have to fetch previous values from the store. */
+    if (h->tail_reader != NULL && !watch_index_empty(&h->synced) &&
+        mvcc_is_complete(h->options.mvcc) &&
+        read_slice(h, h->tail_reader, &h->synced, &h->done, &budget)) {
+        h->done = h->revision;
+        h->done_index = h->limit;
+    }
 }
 
 /* --- passes ------------------------------------------------------------------------- */
@@ -325,7 +376,7 @@ one_slice(struct watch_hub *h)
     do
         p = &h->pass[h->next_pass++ % PASSES];
     while (p->reader == NULL);
-    if (read_slice(h, p->reader, &p->index, &p->done))
+    if (read_slice(h, p->reader, &p->index, &p->done, NULL))
         while (p->members != NULL)
             follow_move(h, p->members, PLACE_SYNCED);
 }
@@ -359,7 +410,7 @@ follow_passes(struct watch_hub *h)
 void
 follow_close(struct watch_hub *h)
 {
-    close_reader(&h->tail_reader);
+    close_tail(h);
     for (int i = 0; i < PASSES; i++)
         close_reader(&h->pass[i].reader);
     scans_close(h);

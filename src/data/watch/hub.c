@@ -6,6 +6,9 @@
  * -> send.  Requests run after the tail, so "now" is never older than anything that their
  * client can have seen.
  *
+ * While the thread sleeps, a publisher may borrow a turn for a few live events.  That
+ * saves a wake-up, and the events leave together with the response to their write.
+ *
  * Locks: hub.lock guards the queue of commands, hub.published_lock the published state.
  * Both are leaves, held for a few instructions, and never while calling a transport, the
  * log or the engine.
@@ -22,6 +25,9 @@
 /* If more requests of a stream than this wait for the hub, the stream is ended. */
 #define REQUESTS_SPARE 4096 /* plus one for each watcher that it may have */
 #define REQUEST_BYTES_MAX (64u << 20)
+/* See pace(). */
+#define PACE_BURST_NS 50000000u
+#define PACE_MAX_NS 50000000u
 
 /* --- the thread --------------------------------------------------------------------- */
 
@@ -48,6 +54,33 @@ tick(struct watch_hub *h)
     }
 }
 
+/*
+ * A message costs both sides far more than another event in it.  So once writes have
+ * fanned out into many messages, new entries wait a moment and then share messages.  This
+ * is a token bucket: an occasional write never waits, nor do writes with one watcher each.
+ */
+static void
+pace(struct watch_hub *h, uint64_t messages, uint64_t entries)
+{
+    uint64_t now;
+
+    if (messages <= entries)
+        return;
+    now = boot_ns(h);
+    if (h->paced_until_ns + PACE_BURST_NS < now)
+        h->paced_until_ns = now - PACE_BURST_NS;
+    h->paced_until_ns += (messages - entries) * h->options.pace_ns;
+    if (h->paced_until_ns > now + PACE_MAX_NS)
+        h->paced_until_ns = now + PACE_MAX_NS;
+    h->pacing = h->paced_until_ns > now;
+}
+
+static bool
+wants_entries(const struct watch_hub *h)
+{
+    return h->n_watchers > 0 && !h->pacing;
+}
+
 /* The lock must be held. */
 static bool
 has_work(struct watch_hub *h)
@@ -58,7 +91,28 @@ has_work(struct watch_hub *h)
     if (h->ended)
         return false;
     return follow_has_passes(h) ||
-           (h->n_watchers > 0 && atomic_load(&h->index) != h->limit);
+           (wants_entries(h) && atomic_load(&h->index) != h->done_index);
+}
+
+/* [lock] Sleeps until a signal or the next timer.  False: a timer is due. */
+static bool
+doze(struct watch_hub *h)
+{
+    uint64_t due = h->pacing ? h->paced_until_ns : h->next_tick_ns;
+    bool signalled = true;
+
+    h->sleeping = true;
+    if (due == NEVER || h->ended) {
+        condition_wait(&h->wake, &h->lock);
+    } else {
+        uint64_t now = boot_ns(h);
+
+        signalled = now < due && condition_wait_for(&h->wake, &h->lock, due - now);
+    }
+    h->sleeping = false;
+    while (h->borrowed)
+        condition_wait(&h->wake, &h->lock);
+    return signalled;
 }
 
 /* Waits until there is something to do, and takes the commands. */
@@ -69,23 +123,10 @@ wait_for_work(struct watch_hub *h, bool *stopping, bool *exiting)
     bool time_over = false;
 
     mutex_lock(&h->lock);
-    h->sleeping = true;
-    while (!has_work(h) && !time_over) {
-        uint64_t now;
-
-        if (h->next_tick_ns == NEVER || h->ended) {
-            condition_wait(&h->wake, &h->lock);
-            continue;
-        }
-        now = boot_ns(h);
-        /*
-         * Only idle watchers need the clock; without them the thread sleeps until it is
-         * woken.
-         */
-        time_over = now >= h->next_tick_ns ||
-                    !condition_wait_for(&h->wake, &h->lock, h->next_tick_ns - now);
-    }
-    h->sleeping = false;
+    while (!has_work(h) && !time_over)
+        time_over = !doze(h);
+    if (h->pacing && (time_over || boot_ns(h) >= h->paced_until_ns))
+        h->pacing = false;
     commands = h->head;
     h->head = NULL;
     h->tail = &h->head;
@@ -153,35 +194,90 @@ pause_if_asked(struct watch_hub *h)
     follow_attach(h);
 }
 
+/* True if a command may depend on the newest revision. */
+static bool
+has_request(const struct command *c)
+{
+    while (c != NULL && c->kind == COMMAND_SENT)
+        c = c->next;
+    return c != NULL;
+}
+
+static void
+turn(struct watch_hub *h, struct command *commands, bool stopping)
+{
+    ONE_THREAD(&h->hub_thread);
+    if (!h->ended) {
+        uint64_t batches = h->n_batches;
+
+        if (!h->pacing || stopping || has_request(commands) || follow_has_passes(h))
+            look_at_published(h);
+        if (atomic_exchange(&h->ask_guards, false))
+            streams_ask_guards(h);
+        follow_tail(h);
+        pace(h, h->n_batches - batches, h->tail_entries);
+    }
+    carry_out(h, commands);
+    if (!h->ended) {
+        follow_passes(h);
+        tick(h);
+        queues_pump(h);
+        atomic_store(&h->interested, wants_entries(h));
+    }
+    queues_tell(h);
+    if (stopping)
+        stop(h);
+    pause_if_asked(h);
+}
+
 static void *
 hub_main(void *arg)
 {
     struct watch_hub *h = arg;
     bool stopping = false, exiting = false;
 
-    ONE_THREAD(&h->hub_thread);
     while (!exiting) {
         struct command *commands = wait_for_work(h, &stopping, &exiting);
 
-        if (!h->ended) {
-            look_at_published(h);
-            if (atomic_exchange(&h->ask_guards, false))
-                streams_ask_guards(h);
-            follow_tail(h);
-        }
-        carry_out(h, commands);
-        if (!h->ended) {
-            follow_passes(h);
-            tick(h);
-            queues_pump(h);
-            atomic_store(&h->interested, h->n_watchers > 0);
-        }
-        queues_tell(h);
-        if (stopping)
-            stop(h);
-        pause_if_asked(h);
+        turn(h, commands, stopping);
     }
     return NULL;
+}
+
+/* --- a publisher's turn ------------------------------------------------------------- */
+
+static void
+borrowed_turn(struct watch_hub *h)
+{
+    uint64_t batches = h->n_batches, entries = h->entries;
+
+    ONE_THREAD(&h->hub_thread);
+    look_at_published(h);
+    if (atomic_load(&h->ask_guards)) /* no event may leave before the thread has asked */
+        return;
+    follow_tail_briefly(h);
+    pace(h, h->n_batches - batches, h->entries - entries);
+    queues_pump(h);
+    queues_tell(h);
+}
+
+static void
+deliver(struct deferred *d)
+{
+    struct watch_hub *h = container_of(d, struct watch_hub, deliver);
+
+    mutex_lock(&h->lock);
+    /* Otherwise the thread or the other borrower checks the index after its turn. */
+    if (h->sleeping && !h->borrowed && !h->ended && !h->pacing) {
+        h->borrowed = true;
+        mutex_unlock(&h->lock);
+        borrowed_turn(h);
+        mutex_lock(&h->lock);
+        h->borrowed = false;
+        if (!h->sleeping || h->pacing || has_work(h))
+            condition_signal(&h->wake);
+    }
+    mutex_unlock(&h->lock);
 }
 
 /* --- the hub ------------------------------------------------------------------------ */
@@ -213,6 +309,7 @@ watch_hub_new(const struct watch_hub_options *options)
         h->scan[i].pass.scan = &h->scan[i];
     }
     h->below_end = &h->below;
+    h->deliver.run = deliver;
     chain_init(&h->scratch);
     h->memory = block_account_open();
     h->next_tick_ns = NEVER;
@@ -266,6 +363,7 @@ watch_hub_resume(struct watch_hub *h)
 void
 watch_hub_free(struct watch_hub *h)
 {
+    deferred_wait(&h->deliver);
     if (h->started) {
         mutex_lock(&h->lock);
         h->exiting = true;
@@ -320,7 +418,7 @@ watch_hub_publish(struct watch_hub *h, uint64_t index, int64_t revision,
     /*
      * Before it sleeps, the hub sets `interested` and then checks the index a last time.
      */
-    if (atomic_load(&h->interested))
+    if (atomic_load(&h->interested) && !defer(&h->deliver))
         watch_hub_wake(h);
 }
 

@@ -8,7 +8,7 @@
  * priorities come from a hash with a random seed, so no client can make it deep.
  *
  * Entry points: watch_index_add(), watch_index_remove(), watch_index_match().
- * Runs on the hub's thread.
+ * Runs in the hub's turn.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -11,7 +11,7 @@
  * made, small events are copied into it, so that the transport does not have to handle
  * many little pieces.  Large ones are passed on as they are.
  *
- * Entry points: queue_answer(), queue_event(), queues_pump().  Runs on the hub's thread.
+ * Entry points: queue_answer(), queue_event(), queues_pump().  Runs in the hub's turn.
  *
  * Invariants
  *  (1) all events of a revision are in one batch
@@ -173,6 +173,7 @@ batch_new(struct watcher *w)
         w->first = b;
     w->last = b;
     charge(s, b, sizeof *b);
+    s->hub->n_batches++;
     put(s, &b->item);
     return b;
 }
@@ -500,6 +501,7 @@ queues_tell(struct watch_hub *h)
 void
 queues_pump(struct watch_hub *h)
 {
+    defer_begin();
     while (h->dirty != NULL) {
         struct watch_stream *s = h->dirty;
 
@@ -507,4 +509,5 @@ queues_pump(struct watch_hub *h)
         s->dirty = false;
         pump(s);
     }
+    defer_end();
 }

@@ -11,7 +11,7 @@
  * the hub has not reached yet, and answers that the client does not read; beyond them,
  * the stream is ended.
  *
- * Entry points: stream_command(), streams_notify(), streams_end().  Runs on the hub's thread.
+ * Entry points: stream_command(), streams_notify(), streams_end().  Runs in the hub's turn.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

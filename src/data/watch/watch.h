@@ -1,7 +1,7 @@
 /*
  * watch.h - the watch hub filters the log for many watchers.
  *
- * A watch is a filter over the log.  One hub thread owns all watchers.  It reads the
+ * A watch is a filter over the log.  One hub owns all watchers.  It reads the
  * log's tail once for all watchers that are *synced* (caught up), and finds the matching
  * ones through an index by key range.  So the cost of an event is proportional to the
  * number of matching watchers.  A watcher is *unsynced* if it starts in the past, or if
@@ -10,8 +10,9 @@
  * reach back far enough, it scans the versions of its keys.  An event is encoded once and
  * shared.
  *
- * Threads: any thread may call everything here.  Calls only queue work for the hub
- * thread, which in turn calls the stream's functions.
+ * Threads: any thread may call everything here.  Calls only queue work for the hub,
+ * which calls the stream's functions in its next turn.  Turns never overlap.  They run on
+ * the hub's thread, or briefly on a thread that publishes.
  *
  * Invariants
  *  (1) the answer to a create comes before every event of that watcher; answers on one
@@ -62,6 +63,8 @@ struct watch_hub_options {
     uint32_t scan_bytes; /* limit of a scan's window, 4 MiB */
     /* Records to examine in a turn of the hub, e.g. 2,000; at least 2. */
     uint32_t scan_records;
+    /* The average time between messages when writes have many watchers; 0: no limit. */
+    uint64_t pace_ns;
     struct env *env;
     struct metrics *metrics;
     /*
@@ -79,7 +82,7 @@ struct watch_hub_options {
     bool (*range_ready)(void *arg, struct t4_slice lo, struct t4_slice hi);
     void *fetch_arg; /* for both functions */
     /*
-     * Called once, on the hub's thread, if the log or the engine cannot be read because
+     * Called once, in the hub's turn, if the log or the engine cannot be read because
      * it is damaged.  By then, all streams have ended with ETCD_READ_FAILED.
      */
     void (*failed)(void *arg, const struct error *error);
@@ -111,7 +114,8 @@ void watch_hub_free(struct watch_hub *h);
 /*
  * Announces that entries up to `index` are committed and published, with the newest
  * revision and the compacted one.  This is cheap: it holds no lock for long, and wakes
- * the hub only if somebody watches.  The sync thread calls it.
+ * the hub only if somebody watches.  Within a batch (base/env/defer.h), the caller may
+ * send the events itself at the batch's end.
  */
 void watch_hub_publish(struct watch_hub *h, uint64_t index, int64_t revision,
                        int64_t compacted);
@@ -123,8 +127,8 @@ void watch_hub_publish(struct watch_hub *h, uint64_t index, int64_t revision,
 void watch_hub_wake(struct watch_hub *h);
 
 /*
- * What the hub needs from a transport.  The hub calls it on its own thread, with no lock
- * held.
+ * What the hub needs from a transport.  The hub calls it in its turn, with no lock held.
+ * None of the functions may block.
  */
 struct watch_transport {
     /*

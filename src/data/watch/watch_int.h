@@ -10,7 +10,8 @@
  * queue.c    the queue of each stream, and sending it
  * survey.c   lists the watchers
  *
- * Everything belongs to the hub's thread, except what is atomic or marked [lock].
+ * Everything belongs to the thread that has the turn (hub.c), except what is atomic or
+ * marked [lock].
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -19,6 +20,7 @@
 
 #include <stdatomic.h>
 
+#include "base/env/defer.h"
 #include "base/env/thread.h"
 #include "data/watch/survey.h"
 #include "data/watch/watch.h"
@@ -243,6 +245,7 @@ struct watch_hub {
     bool sleeping, stopping, stopped, exiting; /* [lock] */
     _Atomic bool pausing;                      /* [written with lock] */
     bool paused;                               /* [lock] */
+    bool borrowed;                             /* [lock] a publisher has the turn */
     int stop_error;                            /* [lock] */
     /* leaf; these three must be read together. */
     struct mutex published_lock;
@@ -253,11 +256,13 @@ struct watch_hub {
     _Atomic uint64_t index;  /* a copy, for looking without the lock */
     _Atomic bool ask_guards; /* permissions have changed */
     _Atomic bool interested; /* there are watchers, so publish() must wake the hub */
+    struct deferred deliver; /* lets a publisher send its events */
 
-    /* Only the hub's thread uses the rest. */
+    /* Only the thread that has the turn uses the rest. */
     uint64_t limit;                 /* index that was published when the turn began */
     int64_t revision, compacted;    /* and its revisions */
     struct wal_reader *tail_reader; /* NULL: no watcher is synced */
+    struct t4_slice ahead;          /* its last entry, if that is not given out yet */
     uint64_t entries;               /* entries given out so far, through any index */
     uint64_t tail_entries;          /* those given to synced watchers in this turn */
     int64_t done;        /* synced watchers have all events up to this revision */
@@ -288,6 +293,9 @@ struct watch_hub {
     uint32_t n_messages; /* for metric_sample() */
     uint64_t n_notified; /* watchers with progress_notify */
     uint64_t next_tick_ns;
+    uint64_t n_batches;        /* made so far */
+    uint64_t paced_until_ns;   /* see pace() */
+    bool pacing;               /* new entries wait until then */
     struct watcher *refused;   /* had no room for the current entry; stalled after it */
     struct mvcc_reader reader; /* for values, during one slice of entries */
     bool reads_all;            /* the engine was complete when the reader began */
@@ -354,6 +362,8 @@ void follow_stall_refused(struct watch_hub *h);
 void follow_unstall(struct watch_stream *s);
 /* Gives synced watchers everything up to hub.limit. */
 void follow_tail(struct watch_hub *h);
+/* The same, but stops before it becomes expensive.  follow_tail() does the rest. */
+void follow_tail_briefly(struct watch_hub *h);
 /* Does a slice of one pass, or more if the log grows fast. */
 void follow_passes(struct watch_hub *h);
 /* Returns true if follow_passes() has something to do. */
@@ -395,6 +405,8 @@ t4_status events_of_entry(struct watch_hub *h, struct watch_index *ix,
 t4_status events_of_version(struct watch_hub *h, struct watch_index *ix,
                             struct t4_slice key, int64_t revision, bool deleted,
                             struct error *error);
+/* Counts the entry's changes and their synced watchers.  May stop early above `most`. */
+size_t events_cost(struct watch_hub *h, struct t4_slice entry, size_t most);
 /* Starts the reader for values.  Otherwise, the first value that is needed starts it. */
 t4_status events_begin_slice(struct watch_hub *h, struct error *error);
 /* Ends the reader.  Call this before sending anything. */
