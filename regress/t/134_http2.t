@@ -74,7 +74,7 @@ class Peer(H.Connection):
             H.SETTINGS, 0, 0, struct.pack(">HI", INITIAL_WINDOW_SIZE, window)))
         self.decoder = hpack.Decoder()
         self.streams = collections.defaultdict(Stream)
-        self.goaways, self.pings, self.last = [], [], -1
+        self.goaways, self.pings, self.pongs, self.last = [], [], [], -1
         self.grant(0, 1 << 30)
 
     def grant(self, stream, size):
@@ -118,8 +118,8 @@ class Peer(H.Connection):
                 stream.granted += int.from_bytes(payload, "big")
             elif kind == H.GOAWAY:
                 self.goaways.append(struct.unpack(">II", payload[:8]) + (payload[8:],))
-            elif kind == H.PING and not flags & H.ACK:
-                self.pings.append(payload)
+            elif kind == H.PING:
+                (self.pongs if flags & H.ACK else self.pings).append(payload)
         return True
 
     def sync(self):
@@ -208,6 +208,22 @@ def flow_control(server):
     peer.send(H.frame(H.DATA, H.END_STREAM, 1))
     TAP.equal((peer.outcome(stream), len(stream.data) / (5 + stream.data[4])), ("0", 13000),
               "once it reads, every request is answered, and its half-close ends the stream")
+
+
+def bandwidth_probes(server, client):
+    """The server delays its reply to the ping that Go's client sends after a response."""
+    payload = bytes([2, 4, 16, 16, 9, 14, 7, 7])
+    probe, peer = H.frame(H.PING, 0, 0, payload), Peer(server)
+    peer.send(probe, PING)
+    peer.sync()
+    TAP.equal(peer.pongs, [payload, b"12345678"], "other pings get their reply at once, in order")
+    client.put(b"probed", bytes(65536))
+    peer.send(probe)
+    peer.call(RANGE, get(b"probed"))
+    TAP.equal(peer.pongs[2:], [payload], "a probe gets its reply before a 64 KiB window is full")
+    peer = Peer(server)
+    peer.send(probe)
+    TAP.ok(peer.read_until(lambda: peer.pongs), "a probe on an idle connection gets its reply")
 
 
 def ends_of_calls(server, client):
@@ -393,6 +409,7 @@ def main():
         request_checks(server)
         response_sizes(server, client)
         flow_control(server)
+        bandwidth_probes(server, client)
         ends_of_calls(server, client)
         stream_limit(server)
         threads(server, client)

@@ -529,6 +529,8 @@ enum etcd_error api_add_stream(struct grpc_api *api, struct stream *s);
 void api_remove_stream(struct grpc_api *api, struct stream *s);
 /* A slot, or a unary call, of the queue is gone.  [poller] */
 void queue_slot_gone(struct queue *q);
+/* Runs the handler of an event, which is a struct tag. */
+void queue_handle(void *event, bool ok);
 /* Holds a call that arrived during shutdown until its connection closes. */
 void api_keep_late(struct grpc_api *api, struct call *c);
 /* True if a call may be served. Call queue_served() after answering it. [poller] */

@@ -3,7 +3,7 @@
  *
  * Each queue is a completion queue and the thread that polls it.  That thread owns the
  * queue's slots, spare calls and counters.  Any thread may start a response, and its event
- * returns to the call's queue.
+ * returns to the call's queue.  api/h2 may lend a sleeping queue to another thread.
  *
  * README.md describes the order of a stop.  The queues shut down last, once every slot,
  * call and stream is gone.
@@ -58,6 +58,15 @@ grpc_api_connect_tls(struct grpc_api *api, int fd, struct tls_session *session)
 
 /* --- queues --------------------------------------------------------------------------------- */
 
+void
+queue_handle(void *event, bool ok)
+{
+    struct tag *tag = event;
+
+    TAG_ARRIVED(tag);
+    tag->run(tag, ok);
+}
+
 static void *
 poll_main(void *arg)
 {
@@ -69,12 +78,8 @@ poll_main(void *arg)
 
         if (e.type == GRPC_QUEUE_SHUTDOWN)
             return NULL;
-        if (e.type == GRPC_OP_COMPLETE) {
-            struct tag *tag = e.tag;
-
-            TAG_ARRIVED(tag);
-            tag->run(tag, e.success != 0);
-        }
+        if (e.type == GRPC_OP_COMPLETE)
+            queue_handle(e.tag, e.success != 0);
     }
 }
 

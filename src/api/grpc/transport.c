@@ -200,6 +200,7 @@ create_own(const struct grpc_api_options *o, uint32_t max_request_bytes,
         .keepalive_timeout_ms = o->set.keepalive_timeout_ns / NS_PER_MS,
         .permit_without_stream = o->set.permit_without_stream,
         .metrics = metrics,
+        .handle = queue_handle,
     });
 }
 

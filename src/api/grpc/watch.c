@@ -1,9 +1,10 @@
 /*
  * watch.c - the Watch stream, which connects a client to the hub.
  *
- * The hub does all the work (data/watch/watch.h). It has at most one message in flight
- * per stream, as stream_send() requires. The hub limits the events queued behind that
- * message, and this file limits the queued responses to creates.
+ * The hub does all the work (data/watch/watch.h), and limits the events that wait for a
+ * stream. This file limits the queued responses to creates. stream_send() takes one
+ * message at a time, so we accept a short burst of messages from the hub and pass them on
+ * one by one. Otherwise each would cost a round trip between two threads.
  *
  * Lock: watch_call.lock guards the hub's stream handle, which is invalid after
  * watch_stream_close(). Shutdown, a lost connection and a request can all race for it. We
@@ -19,13 +20,23 @@
 /* We stop reading from a client that has this many unanswered creates. */
 #define OWED_MAX 1024u
 
+struct queued {
+    struct queued *next;
+    struct chain message;
+    bool more;
+};
+
 struct watch_call {
     struct stream stream;
     struct service_watch watch;
     struct mutex lock;
-    struct watch_stream *hub; /* [lock] NULL before opening and after closing */
-    uint32_t owed;            /* [lock] upper bound on unanswered creates */
-    bool paused;              /* [lock] not reading */
+    struct watch_stream *hub;    /* [lock] NULL before opening and after closing */
+    uint32_t owed;               /* [lock] upper bound on unanswered creates */
+    bool paused;                 /* [lock] not reading */
+    bool sending;                /* [lock] the stream has a message */
+    struct queued *first, *last; /* [lock] the messages that follow it */
+    size_t burst_bytes;          /* [lock] accepted since the hub last waited */
+    bool hub_waits;              /* [lock] until all of them are sent */
 };
 
 static struct watch_call *
@@ -34,13 +45,26 @@ watch_of(struct stream *s)
     return container_of(s, struct watch_call, stream);
 }
 
-/* --- the hub's transport (hub's thread) --------------------------------------------------- */
+/* --- the hub's transport ------------------------------------------------------------------ */
+
+/* [lock] */
+static void
+enqueue(struct watch_call *w, struct chain *message, bool more)
+{
+    struct queued *q = mem_zalloc(sizeof *q);
+
+    chain_init(&q->message);
+    chain_splice(&q->message, message);
+    q->more = more;
+    *(w->first != NULL ? &w->last->next : &w->first) = q;
+    w->last = q;
+}
 
 static void
 hub_send(void *arg, struct chain *message, bool more)
 {
     struct watch_call *w = arg;
-    bool resume;
+    bool resume, is_busy;
 
     mutex_lock(&w->lock);
     if (w->owed > 0) /* responses precede events, so an event means none is queued */
@@ -48,9 +72,18 @@ hub_send(void *arg, struct chain *message, bool more)
     resume = w->paused && w->owed < OWED_MAX / 2;
     if (resume)
         w->paused = false;
+    w->burst_bytes += sizeof(struct queued) + message->length;
+    w->hub_waits = !more || w->burst_bytes >= WATCH_STREAM_SHARE;
+    is_busy = w->sending;
+    w->sending = true;
+    if (is_busy)
+        enqueue(w, message, more);
+    if (!w->hub_waits && w->hub != NULL)
+        watch_stream_sent(w->hub);
     mutex_unlock(&w->lock);
     /* If the stream has ended, watch_end() tells the hub not to wait for this send. */
-    stream_send(&w->stream, message, more);
+    if (!is_busy)
+        stream_send(&w->stream, message, more);
     if (resume)
         stream_receive(&w->stream);
 }
@@ -154,11 +187,21 @@ static void
 watch_sent(struct stream *s)
 {
     struct watch_call *w = watch_of(s);
+    struct queued *q;
 
     mutex_lock(&w->lock);
-    if (w->hub != NULL)
+    q = w->first;
+    w->sending = q != NULL;
+    if (q != NULL) {
+        w->first = q->next;
+    } else if (w->hub_waits && w->hub != NULL) {
+        w->burst_bytes = 0;
         watch_stream_sent(w->hub);
+    }
     mutex_unlock(&w->lock);
+    if (q != NULL)
+        stream_send(s, &q->message, q->more);
+    mem_free(q);
 }
 
 static void
@@ -178,7 +221,14 @@ watch_end(struct stream *s)
 static void
 watch_release(struct stream *s)
 {
-    mutex_destroy(&watch_of(s)->lock);
+    struct watch_call *w = watch_of(s);
+
+    for (struct queued *q = w->first, *next; q != NULL; q = next) {
+        next = q->next;
+        chain_free(&q->message);
+        mem_free(q);
+    }
+    mutex_destroy(&w->lock);
 }
 
 const struct stream_kind watch_stream_kind = {

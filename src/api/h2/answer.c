@@ -270,7 +270,10 @@ respond(struct grpc_call *c)
         c->deferred = false;
         nghttp2_session_resume_data(c->connection->session, c->id);
     }
-    connection_dirty(c->connection);
+    if (c->status_due)
+        connection_dirty(c->connection);
+    else
+        connection_queue(c->connection);
 }
 
 static void

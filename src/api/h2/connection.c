@@ -67,8 +67,17 @@ connection_begin(struct connection *k)
 }
 
 static void
+dequeue(struct connection *k)
+{
+    if (k->queued)
+        TAILQ_REMOVE(&k->loop->queued, k, queue_link);
+    k->queued = false;
+}
+
+static void
 end_session(struct connection *k)
 {
+    dequeue(k);
     while (k->calls != NULL)
         call_closed(k->calls);
     goaway_settle(k);
@@ -183,6 +192,15 @@ connection_dirty(struct connection *k)
     k->loop->dirty = k;
 }
 
+void
+connection_queue(struct connection *k)
+{
+    if (k->queued || k->state != CONNECTION_OPEN)
+        return;
+    k->queued = true;
+    TAILQ_INSERT_TAIL(&k->loop->queued, k, queue_link);
+}
+
 static void
 poll_writable(struct connection *k, bool on)
 {
@@ -287,6 +305,7 @@ can_send(const struct connection *k)
 void
 connection_flush(struct connection *k)
 {
+    dequeue(k);
     if (k->admission_due)
         message_admit_waiting(k);
     if (k->out_of_memory)

@@ -5,7 +5,7 @@
  * signatures and guarantees.  The handlers therefore run unchanged on either transport.
  * Slices, buffers and metadata keep the core's types.
  *
- * Threads: the thread that polls a queue does all the work for the queue's connections.
+ * Threads: one thread at a time does all the work for a queue's connections.
  * Any thread may add connections, stop the server and operate on calls.
  *
  * SPDX-License-Identifier: Apache-2.0
@@ -82,6 +82,12 @@ struct h2_options {
     uint64_t keepalive_timeout_ms;
     bool permit_without_stream;
     struct metrics *metrics;
+    /*
+     * If set, the transport calls this for each event, and queue_next() returns none.
+     * While the polling thread sleeps, the call may come from a thread that has posted a
+     * response.  A queue's events never run concurrently.
+     */
+    void (*handle)(void *tag, bool ok);
 };
 
 /* Like connect(), after a TLS handshake.  Takes over the session.  Any thread. */

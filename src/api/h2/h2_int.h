@@ -1,8 +1,8 @@
 /*
  * h2_int.h - what the files of api/h2 share.  README.md lists the files.
  *
- * Everything belongs to the loop's thread unless a comment says otherwise.  Times are
- * milliseconds on the clock of loop.now.
+ * Everything belongs to the thread that runs the loop unless a comment says otherwise.
+ * Times are milliseconds on the clock of loop.now.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -11,10 +11,12 @@
 
 #include <stdatomic.h>
 #include <sys/epoll.h>
+#include <sys/queue.h>
 
 #include <nghttp2/nghttp2.h>
 
 #include "api/h2/h2.h"
+#include "base/env/defer.h"
 #include "base/env/thread.h"
 
 #define ROUTES_MAX 96
@@ -236,6 +238,8 @@ void request_complete(struct grpc_call *c);
 nghttp2_session_callbacks *session_callbacks(void);
 nghttp2_option *session_option(void);
 bool session_start(struct connection *k);
+/* Sends the delayed reply to a bandwidth probe, if there is one. */
+void session_answer_probe(struct connection *k);
 
 /* --- connection.c --------------------------------------------------------------- */
 
@@ -248,12 +252,13 @@ enum connection_state {
 struct connection {
     struct loop *loop;
     struct connection *next, *previous, *next_dirty;
+    TAILQ_ENTRY(connection) queue_link;
     uint64_t number;
     int fd;
     struct peer *peer;
     struct tls_session *tls; /* NULL: plain text */
     enum connection_state state;
-    bool dirty, wants_out;
+    bool dirty, queued, wants_out;
     bool refusing; /* the final GOAWAY is submitted: new streams are ignored */
     bool closing;  /* closes once its output is sent */
     bool out_of_memory;
@@ -271,6 +276,8 @@ struct connection {
     uint64_t ping_sent;
     uint64_t ping_received; /* 0: none since the last response */
     uint32_t strikes;       /* pings that came too early */
+    uint64_t probe_due;     /* of the delayed reply to a bandwidth probe; 0: none */
+    size_t probe_bytes;     /* of responses since the last such reply */
     uint64_t resets_paid;   /* see on_reset() */
     uint8_t *pending;       /* bytes that the socket did not take */
     size_t pending_at, pending_length;
@@ -282,6 +289,11 @@ size_t connection_readable(struct connection *k);
 void connection_writable(struct connection *k);
 /* Schedules a flush for the end of the turn. */
 void connection_dirty(struct connection *k);
+/*
+ * Schedules a flush for a stream's message.  Each turn does only a few of these, so that
+ * requests do not wait while an event goes to thousands of connections.
+ */
+void connection_queue(struct connection *k);
 void connection_flush(struct connection *k);
 /* Sends what is ready, then closes. */
 void connection_close(struct connection *k);
@@ -350,6 +362,9 @@ struct loop {
     _Atomic bool sleeping;
     _Atomic(struct batch *) remote; /* newest first */
     _Atomic uint32_t n_posting;     /* threads inside loop_post() */
+    struct deferred deliver;        /* sends what a thread has posted */
+    struct mutex loan;              /* held by a thread that borrows the loop */
+    bool vacant;                    /* [loan] the polling thread waits for the sockets */
     struct mutex lock;
     struct connection *newcomers; /* [lock] */
     uint32_t commands;            /* [lock] */
@@ -360,6 +375,7 @@ struct loop {
     uint32_t n_announced; /* connections between their two GOAWAYs */
     struct matcher matchers[ROUTES_MAX + 1];
     struct connection *connections, *dirty, *dead;
+    TAILQ_HEAD(, connection) queued;           /* see connection_queue() */
     size_t memory, memory_max, connection_max; /* connection state; see budget.c */
     struct {
         void *first;

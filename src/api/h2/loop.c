@@ -8,6 +8,9 @@
  * Other threads wake the loop only if it sleeps.  It sets `sleeping` before its last
  * check for their work, so no wake-up is lost.
  *
+ * A thread that posts within a batch (base/env/defer.h) borrows a sleeping loop instead,
+ * and sends its responses itself.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <sched.h>
@@ -20,10 +23,16 @@
 #include "base/memory.h"
 
 #define TURN_BYTES 65536u  /* read before the handlers run */
+#define TURN_QUEUED 8u     /* queued connections that a turn flushes */
 #define BUSY_TURNS_MAX 16u /* before the sockets are polled despite other work */
+#define BATCH_EVENTS 256u  /* handled before their deferred work runs */
+#define BORROWED_STEPS_MAX                                                               \
+    16u /* batches and flushes, before the loop's thread takes over */
 #define SLEEP_MAX_MS 60000u
 
 _Thread_local struct loop *loop_here;
+
+static void deliver(struct deferred *d);
 
 static uint64_t
 milliseconds(void)
@@ -43,6 +52,9 @@ loop_new(void)
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = NULL};
 
     mutex_init(&l->lock);
+    mutex_init(&l->loan);
+    TAILQ_INIT(&l->queued);
+    l->deliver.run = deliver;
     for (uint32_t i = 0; i <= ROUTES_MAX; i++)
         l->matchers[i].waiting_tail = &l->matchers[i].waiting;
     l->now = milliseconds();
@@ -72,11 +84,13 @@ loop_free(struct loop *l)
     /* The thread that posted the last response may not have left loop_post() yet. */
     while (atomic_load(&l->n_posting) > 0)
         sched_yield();
+    deferred_wait(&l->deliver);
     free_dead(l);
     calls_free_spares(l);
     allocator_free_cache(l);
     close(l->epoll);
     close(l->wake);
+    mutex_destroy(&l->loan);
     mutex_destroy(&l->lock);
     mem_free(l->events);
     tls_wire_free(&l->wire);
@@ -118,6 +132,29 @@ loop_complete_once(struct loop *l, void **tag, bool ok)
     *tag = NULL;
 }
 
+static grpc_event
+take_event(struct loop *l)
+{
+    grpc_event e = *event_at(l, 0);
+
+    l->first++;
+    l->n--;
+    return e;
+}
+
+/* One batch, so that writes that arrived together also reach the disk together. */
+static void
+handle_events(struct loop *l)
+{
+    defer_begin();
+    for (uint32_t i = 0; i < BATCH_EVENTS && l->n > 0; i++) {
+        grpc_event e = take_event(l);
+
+        l->server->options.handle(e.tag, e.success != 0);
+    }
+    defer_end();
+}
+
 /* --- other threads ------------------------------------------------------------- */
 
 static void
@@ -125,7 +162,7 @@ wake(struct loop *l)
 {
     const uint64_t one = 1;
 
-    if (atomic_exchange(&l->sleeping, false))
+    if (atomic_load(&l->sleeping) && atomic_exchange(&l->sleeping, false))
         (void)!write(l->wake, &one, sizeof one);
 }
 
@@ -138,7 +175,7 @@ loop_post(struct loop *l, struct batch *b)
     do
         b->next = head;
     while (!atomic_compare_exchange_weak(&l->remote, &head, b));
-    if (head == NULL)
+    if (!defer(&l->deliver))
         wake(l);
     atomic_fetch_sub(&l->n_posting, 1);
 }
@@ -213,7 +250,7 @@ take_signal(struct loop *l)
 /* --- a turn -------------------------------------------------------------------- */
 
 static void
-flush(struct loop *l)
+flush_dirty(struct loop *l)
 {
     while (l->dirty != NULL) {
         struct connection *k = l->dirty;
@@ -226,10 +263,42 @@ flush(struct loop *l)
     }
 }
 
+/* False: some queued connections are left. */
+static bool
+flush(struct loop *l)
+{
+    flush_dirty(l);
+    for (uint32_t i = 0; i < TURN_QUEUED && !TAILQ_EMPTY(&l->queued); i++) {
+        connection_dirty(TAILQ_FIRST(&l->queued));
+        flush_dirty(l);
+    }
+    return TAILQ_EMPTY(&l->queued);
+}
+
 static bool
 has_remote_work(struct loop *l)
 {
     return atomic_load(&l->remote) != NULL || atomic_load(&l->signalled);
+}
+
+/* In this order, a response never overtakes a command that was given before it. */
+static void
+take_remote_work(struct loop *l)
+{
+    struct batch *remote = NULL;
+
+    if (atomic_load_explicit(&l->remote, memory_order_relaxed) != NULL)
+        remote = atomic_exchange(&l->remote, NULL);
+    take_signal(l);
+    answer_remote(remote);
+}
+
+static void
+set_vacant(struct loop *l, bool vacant)
+{
+    mutex_lock(&l->loan);
+    l->vacant = vacant;
+    mutex_unlock(&l->loan);
 }
 
 static void
@@ -243,7 +312,9 @@ poll_sockets(struct loop *l, bool may_sleep)
         if (!has_remote_work(l))
             timeout = (int)(left < SLEEP_MAX_MS ? left + 1 : SLEEP_MAX_MS);
     }
+    set_vacant(l, timeout > 0 && l->server->options.handle != NULL);
     l->n_ready = epoll_wait(l->epoll, l->ready, READY_MAX, timeout);
+    set_vacant(l, false);
     l->ready_at = 0;
     atomic_store_explicit(&l->sleeping, false, memory_order_relaxed);
 }
@@ -295,17 +366,15 @@ static void
 turn(struct loop *l, bool may_sleep)
 {
     bool overdue = ++l->busy_turns >= BUSY_TURNS_MAX;
-    struct batch *remote = NULL;
 
-    /* In this order, a response never overtakes a command that was given before it. */
-    if (atomic_load_explicit(&l->remote, memory_order_relaxed) != NULL)
-        remote = atomic_exchange(&l->remote, NULL);
-    take_signal(l);
-    answer_remote(remote);
+    take_remote_work(l);
     if (l->n > 0 && !overdue)
         return;
     timers_run(l);
-    flush(l);
+    if (!flush(l)) {
+        overdue = true;
+        may_sleep = false;
+    }
     report_stop(l);
     if (l->exiting || (!overdue && (l->n > 0 || has_remote_work(l))))
         return;
@@ -323,19 +392,63 @@ loop_next(grpc_completion_queue *q, gpr_timespec deadline, void *reserved)
 {
     struct loop *l = (struct loop *)(void *)q;
     bool wait = deadline.tv_sec > 0; /* indefinitely, or not at all */
-    grpc_event e;
 
     (void)reserved;
     loop_here = l;
-    while (l->n == 0) {
-        turn(l, wait);
-        if (l->n == 0 && l->exiting)
-            return (grpc_event){GRPC_QUEUE_SHUTDOWN, 0, NULL};
-        if (l->n == 0 && !wait)
-            return (grpc_event){GRPC_QUEUE_TIMEOUT, 0, NULL};
+    for (;;) {
+        while (l->n == 0) {
+            turn(l, wait);
+            if (l->n == 0 && l->exiting)
+                return (grpc_event){GRPC_QUEUE_SHUTDOWN, 0, NULL};
+            if (l->n == 0 && !wait)
+                return (grpc_event){GRPC_QUEUE_TIMEOUT, 0, NULL};
+        }
+        if (l->server->options.handle == NULL)
+            return take_event(l);
+        handle_events(l);
     }
-    e = *event_at(l, 0);
-    l->first++;
-    l->n--;
-    return e;
+}
+
+/* --- borrowing ----------------------------------------------------------------- */
+
+static bool
+is_settled(const struct loop *l)
+{
+    return l->n == 0 && l->dirty == NULL && TAILQ_EMPTY(&l->queued);
+}
+
+/* [loan] A turn that reads no socket.  False: it has left work for the polling thread. */
+static bool
+borrowed_turn(struct loop *l)
+{
+    struct loop *own = loop_here;
+    uint64_t timers_due = l->timers_due;
+
+    loop_here = l;
+    l->now = milliseconds();
+    take_remote_work(l);
+    for (uint32_t i = 0; i < BORROWED_STEPS_MAX && !is_settled(l); i++) {
+        if (l->n > 0)
+            handle_events(l);
+        else if (!flush(l))
+            break;
+    }
+    loop_here = own;
+    return is_settled(l) && l->dead == NULL && l->timers_due >= timers_due;
+}
+
+static void
+deliver(struct deferred *d)
+{
+    struct loop *l = container_of(d, struct loop, deliver);
+    bool done = false;
+
+    if (!atomic_load(&l->sleeping) || atomic_load(&l->remote) == NULL)
+        return;
+    if (mutex_try_lock(&l->loan)) {
+        done = l->vacant && !l->draining && !l->stopping && borrowed_turn(l);
+        mutex_unlock(&l->loan);
+    }
+    if (!done)
+        wake(l);
 }

@@ -20,6 +20,50 @@
 /* Between pings without an open stream, unless permit_without_stream is set. */
 #define IDLE_PING_MS (2u * 3600 * 1000)
 
+/* --- replies to pings ---------------------------------------------------------- */
+
+/*
+ * Go's client estimates the bandwidth with a ping after each response, unless one is still
+ * unanswered.  That would double the wake-ups and sends of a small request.  The estimate
+ * only serves to grow a 64 KiB window, so the reply waits while little data flows.
+ */
+static const uint8_t probe[8] = {2, 4, 16, 16, 9, 14, 7, 7};
+#define PROBE_BYTES 32768u
+#define PROBE_MS 1000u
+
+void
+session_answer_probe(struct connection *k)
+{
+    if (k->probe_due == 0)
+        return;
+    k->probe_due = k->probe_bytes = 0;
+    nghttp2_submit_ping(k->session, NGHTTP2_FLAG_ACK, probe);
+    connection_dirty(k);
+}
+
+static void
+count_for_probe(struct connection *k, size_t bytes)
+{
+    k->probe_bytes += bytes;
+    if (k->probe_bytes >= PROBE_BYTES)
+        session_answer_probe(k);
+}
+
+/* False: the client has too many unread replies. */
+static bool
+answer_ping(struct connection *k, const uint8_t *data)
+{
+    if (k->probe_due != 0 || memcmp(data, probe, sizeof probe) != 0) {
+        session_answer_probe(k);
+        return nghttp2_submit_ping(k->session, NGHTTP2_FLAG_ACK, data) == 0;
+    }
+    /* Rounded, so that one run of the timers serves all connections. */
+    k->probe_due = (k->loop->now / PROBE_MS + 1) * PROBE_MS;
+    timers_schedule(k->loop, k->probe_due);
+    count_for_probe(k, 0);
+    return true;
+}
+
 /* --- received frames ----------------------------------------------------------- */
 
 static int
@@ -73,15 +117,15 @@ expel(struct connection *k, enum metric reason, const char *text)
 
 /* As in grpc-go, a ping is a strike if it comes early and no response preceded it. */
 static void
-on_ping(struct connection *k)
+on_ping(struct connection *k, const uint8_t *data)
 {
     const struct h2_options *o = &k->loop->server->options;
     uint64_t now = k->loop->now;
     uint64_t least =
         k->calls != NULL || o->permit_without_stream ? o->keepalive_min_ms : IDLE_PING_MS;
+    bool is_early = k->ping_received != 0 && now < k->ping_received + least;
 
-    if (k->ping_received != 0 && now < k->ping_received + least &&
-        ++k->strikes > STRIKES_MAX)
+    if (!answer_ping(k, data) || (is_early && ++k->strikes > STRIKES_MAX))
         expel(k, METRIC_HTTP2_PINGS, "too_many_pings"); /* clients look for this text */
     k->ping_received = now;
 }
@@ -111,7 +155,7 @@ on_connection_frame(struct connection *k, const nghttp2_frame *frame)
     if (frame->hd.type != NGHTTP2_PING)
         return;
     if (!(frame->hd.flags & NGHTTP2_FLAG_ACK))
-        on_ping(k);
+        on_ping(k, frame->ping.opaque_data);
     else if (k->goaway_due != 0 && memcmp(frame->ping.opaque_data, GOAWAY_PING, 8) == 0)
         goaway_final(k, NGHTTP2_NO_ERROR, "");
 }
@@ -169,6 +213,7 @@ on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *user)
     if (frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA) {
         k->ping_received = 0;
         k->strikes = 0;
+        count_for_probe(k, frame->hd.length);
     }
     if (frame->hd.type != NGHTTP2_HEADERS || !(frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
         return 0;
@@ -229,6 +274,7 @@ session_option(void)
     if (nghttp2_option_new(&o) != 0)
         return NULL;
     nghttp2_option_set_no_auto_window_update(o, 1);
+    nghttp2_option_set_no_auto_ping_ack(o, 1);
     nghttp2_option_set_no_closed_streams(o, 1);
     nghttp2_option_set_no_http_messaging(o, 1);
     /* on_reset() replaces this limit, whose GOAWAY disowns calls that still run. */

@@ -111,6 +111,8 @@ check_connection(struct connection *k)
     } else {
         if (timers_is_due(k->loop, k->goaway_due))
             goaway_final(k, NGHTTP2_NO_ERROR, "");
+        if (timers_is_due(k->loop, k->probe_due))
+            session_answer_probe(k);
         check_calls(k);
     }
 }
