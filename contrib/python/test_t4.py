@@ -166,6 +166,13 @@ class DatabaseTest(unittest.TestCase):
         with self.assertRaises(t4.NotFound):
             lease.keep_alive()
 
+    def test_a_watch_reports_only_what_it_delivered(self):
+        first = self.db.put("a", "1")
+        self.db.put("b", "2")
+        with self.db.watch("a", start_revision=first) as watch:
+            watch.get(SECONDS)
+            self.assertEqual(watch.revision, first)
+
     def test_watch(self):
         db = self.db
         db["a"] = "0"

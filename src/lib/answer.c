@@ -255,6 +255,9 @@ lib_answer_watch(struct chain *message, struct watch_answer *out)
         default: break;
         }
     }
+    /* The header has the database's revision, which is ahead while a watch catches up. */
+    if (good && i > 0)
+        events->revision = event[i - 1].kv.mod_revision;
     if (good && !r.bad)
         return true;
     t4_free(events);
