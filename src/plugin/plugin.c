@@ -286,6 +286,24 @@ check_name(const char *name, struct error *error)
     return T4_E_INVALID;
 }
 
+/* Finds the folder t4 beside libt4.so, which may have moved, as in a Python wheel. */
+static bool
+find_beside_library(char buffer[PATH_MAX])
+{
+    static const char name[] = "/libt4.so";
+    const char *slash;
+    struct stat st;
+    Dl_info self;
+
+    if (dladdr(name, &self) == 0 || self.dli_fname == NULL || self.dli_fname[0] != '/')
+        return false;
+    slash = strrchr(self.dli_fname, '/');
+    return strncmp(slash, name, sizeof name - 1) == 0 &&
+           snprintf(buffer, PATH_MAX, "%.*s/t4", (int)(slash - self.dli_fname),
+                    self.dli_fname) < PATH_MAX &&
+           stat(buffer, &st) == 0 && S_ISDIR(st.st_mode);
+}
+
 /* Where plugins are when the caller did not say; the text is in `buffer` or static. */
 static const char *
 default_dir(char buffer[PATH_MAX])
@@ -308,7 +326,7 @@ default_dir(char buffer[PATH_MAX])
                 return buffer;
         }
     }
-    return T4_PLUGIN_DIR;
+    return find_beside_library(buffer) ? buffer : T4_PLUGIN_DIR;
 }
 
 /*
