@@ -13,6 +13,7 @@ dnl The user's CFLAGS win. This only replaces autoconf's default.
 AC_PROG_CC
 AC_PROG_RANLIB
 AC_CHECK_TOOL([AR],[ar],[ar])
+AC_CHECK_TOOL([OBJCOPY],[objcopy],[objcopy])
 
 missing=
 dnl T4_MISSING(what, Debian package): remembered; reported together at the end.
@@ -38,22 +39,31 @@ AS_IF([test "$PKG_CONFIG" != no && "$PKG_CONFIG" --exists "$2 >= $3"],
 AC_SUBST([$1_CFLAGS])
 AC_SUBST([$1_LIBS])
 ])
-T4_LIBRARY([GRPC],[grpc],[29.0],[-lgrpc],[libgrpc-dev])
-T4_LIBRARY([GPR],[gpr],[29.0],[-lgpr],[libgrpc-dev])
-T4_LIBRARY([PROTOBUF_C],[libprotobuf-c],[1.4],[-lprotobuf-c],[libprotobuf-c-dev])
-T4_LIBRARY([MICROHTTPD],[libmicrohttpd],[0.9.75],[-lmicrohttpd],[libmicrohttpd-dev])
 T4_LIBRARY([CURL],[libcurl],[7.87],[-lcurl],[libcurl4-openssl-dev])
 T4_LIBRARY([CRYPTO],[libcrypto],[3.0],[-lcrypto],[libssl-dev])
 T4_LIBRARY([CRYPT],[libcrypt],[4.4],[-lcrypt],[libcrypt-dev])
-T4_LIBRARY([SSL],[libssl],[3.0],[-lssl],[libssl-dev])
-T4_LIBRARY([NGHTTP2],[libnghttp2],[1.52],[-lnghttp2],[libnghttp2-dev])
-T4_LIBRARY([ZLIB],[zlib],[1.2.13],[-lz],[zlib1g-dev])
 T4_LIBRARY([ZSTD],[libzstd],[1.5],[-lzstd],[libzstd-dev])
-T4_LIBRARY([SNAPPY],[snappy],[1.1],[-lsnappy],[libsnappy-dev])
 T4_LIBRARY([XML2],[libxml-2.0],[2.9],[-lxml2],[libxml2-dev])
 dnl Its headers are below a folder that only Cflags names.
 AS_IF([test -n "$XML2_LIBS"],[XML2_CFLAGS=`"$PKG_CONFIG" --cflags-only-I libxml-2.0`])
 T4_LIBRARY([JANSSON],[jansson],[2.13],[-ljansson],[libjansson-dev])
+
+AC_ARG_ENABLE([server],[AS_HELP_STRING([--disable-server],[build only libt4 and the plugins])],
+  [],[enable_server=yes])
+AC_SUBST([enable_server])
+AS_IF([test "$enable_server" != no],[
+T4_LIBRARY([GRPC],[grpc],[29.0],[-lgrpc],[libgrpc-dev])
+T4_LIBRARY([GPR],[gpr],[29.0],[-lgpr],[libgrpc-dev])
+T4_LIBRARY([PROTOBUF_C],[libprotobuf-c],[1.4],[-lprotobuf-c],[libprotobuf-c-dev])
+T4_LIBRARY([MICROHTTPD],[libmicrohttpd],[0.9.75],[-lmicrohttpd],[libmicrohttpd-dev])
+T4_LIBRARY([SSL],[libssl],[3.0],[-lssl],[libssl-dev])
+T4_LIBRARY([NGHTTP2],[libnghttp2],[1.52],[-lnghttp2],[libnghttp2-dev])
+T4_LIBRARY([ZLIB],[zlib],[1.2.13],[-lz],[zlib1g-dev])
+T4_LIBRARY([SNAPPY],[snappy],[1.1],[-lsnappy],[libsnappy-dev])
+AC_PATH_PROG([PROTOC_C],[protoc-c],[no])
+AS_IF([test "$PROTOC_C" = no],
+  [T4_MISSING([program protoc-c],[protobuf-c-compiler])])
+])
 
 dnl gRPC 1.67 dropped custom log functions, and would write to stderr directly.
 AS_IF([test -n "$GRPC_LIBS"],
@@ -70,10 +80,6 @@ AC_CHECK_HEADER([lmdb.h],
      [T4_MISSING([library lmdb],[liblmdb-dev])])],
   [T4_MISSING([header lmdb.h],[liblmdb-dev])])
 AC_SUBST([LMDB_LIBS])
-
-AC_PATH_PROG([PROTOC_C],[protoc-c],[no])
-AS_IF([test "$PROTOC_C" = no],
-  [T4_MISSING([program protoc-c],[protobuf-c-compiler])])
 
 AS_IF([test -n "$missing"],
   [AC_MSG_ERROR([this is missing:$missing

@@ -1,0 +1,121 @@
+#!/usr/bin/python3
+"""Builds the container image from Debian's packages, without a daemon and without root.
+
+Writes t4-image-VERSION-ARCH.tar to the current folder, and works in ./packaging/image-ARCH.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import argparse
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+
+import oci  # noqa: E402
+from sysroot import TRIPLETS, Sysroot, output  # noqa: E402
+
+HERE = Path(__file__).resolve().parent
+TOP = HERE.parents[1]
+CONFIG = oci.read_dockerfile(HERE / "Dockerfile")
+UID = int(CONFIG["User"].split(":")[0])
+DATA = "var/lib/t4"
+
+
+def check_tools(architectures: list[str]) -> None:
+    tools = {"make": "make", "pkg-config": "pkg-config", "protoc-c": "protobuf-c-compiler"}
+    for arch in architectures:
+        tools[TRIPLETS[arch] + "-gcc"] = "gcc-" + TRIPLETS[arch].replace("_", "-")
+    missing = [package for tool, package in tools.items() if not shutil.which(tool)]
+    if missing:
+        sys.exit("mkimage: tools are missing. Run as root: apt-get install " + " ".join(missing))
+
+
+def install_t4(sysroot: Sysroot, build: Path, root: Path) -> None:
+    """Compiles against the same libraries that the image gets."""
+    triplet, path = sysroot.triplet, sysroot.path
+    env = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
+    env.update(PKG_CONFIG_PATH="", PKG_CONFIG_SYSROOT_DIR=str(path),
+               PKG_CONFIG_LIBDIR=f"{path}/usr/lib/{triplet}/pkgconfig:{path}/usr/share/pkgconfig")
+    build.mkdir(exist_ok=True)
+    subprocess.run([TOP / "configure", "-q", "--prefix=/usr", "--with-luajit", "--host=" + triplet,
+                    "cross_compiling=yes", f"CC={triplet}-gcc --sysroot={path}",
+                    f"CFLAGS={env.get('CFLAGS', '-O2')} -fstack-protector-strong",
+                    f"CPPFLAGS=-D_FORTIFY_SOURCE=2 -isystem {path}/usr/include/{triplet} -isystem {path}/usr/include",
+                    f"LDFLAGS=-s -Wl,-z,relro,-z,now -L{path}/usr/lib/{triplet}"],
+                   cwd=build, env=env, check=True)
+    subprocess.run(["make", "-s", f"-j{len(os.sched_getaffinity(0))}", "install-runtime",
+                    "install-openid", f"DESTDIR={root}"], cwd=build, env=env, check=True)
+
+
+def add_system_files(sysroot: Sysroot, root: Path) -> None:
+    sysroot.copy_libraries([root / "usr/bin/t4", *root.glob("usr/lib/t4/*.so")], root)
+    sysroot.copy(f"usr/lib/{sysroot.triplet}/ossl-modules/legacy.so", root)  # for old PKCS#12 files
+    sysroot.copy("etc/os-release", root)
+    sysroot.copy("etc/debian_version", root)
+    for license in sysroot.path.glob("usr/share/common-licenses/*"):
+        sysroot.copy(str(license.relative_to(sysroot.path)), root)
+    sysroot.copy_package_record("ca-certificates", root)
+    certificates = sorted(sysroot.path.glob("usr/share/ca-certificates/mozilla/*.crt"))
+    for name, text in {
+        "etc/ssl/certs/ca-certificates.crt": "".join(c.read_text() for c in certificates),
+        "etc/passwd": f"root:x:0:0::/:/sbin/nologin\nt4:x:{UID}:{UID}::/{DATA}:/sbin/nologin\n",
+        "etc/group": f"root:x:0:\nt4:x:{UID}:\n",
+        "etc/nsswitch.conf": "hosts: files dns\n",
+        "usr/share/doc/t4/LICENSE": (TOP / "LICENSE").read_text(),
+    }.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+    for name, mode in {"usr/lib/ssl": 0o755, "tmp": 0o1777, DATA: 0o700}.items():
+        (root / name).mkdir(parents=True)
+        (root / name).chmod(mode)
+    (root / "usr/lib/ssl/cert.pem").symlink_to("/etc/ssl/certs/ca-certificates.crt")
+
+
+def make_root(arch: str, root: Path | None = None) -> Path:
+    work = Path.cwd() / "packaging" / f"image-{arch}"
+    if root is None:
+        root = work / "root"
+        shutil.rmtree(root, ignore_errors=True)
+    root.mkdir(parents=True)
+    libraries = re.findall(r"^ (\S+-dev),$", (TOP / "contrib/debian/control").read_text(), re.M)
+    sysroot = Sysroot(work, arch, ["base-files", "ca-certificates", "libc6-dev", *libraries])
+    install_t4(sysroot, work / "build", root)
+    add_system_files(sysroot, root)
+    return root
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("arch", nargs="*", help="amd64 or arm64; default: this machine's")
+    parser.add_argument("--root", type=Path, help="write the files to this new folder instead; needs root")
+    args = parser.parse_args()
+    if not shutil.which("apt-get"):
+        sys.exit("mkimage: this needs Debian 12. Elsewhere, use contrib/image/Dockerfile")
+    architectures = args.arch or [output("dpkg", "--print-architecture").strip()]
+    if not set(architectures) <= set(TRIPLETS):
+        parser.error("the architecture must be amd64 or arm64")
+    check_tools(architectures)
+    os.umask(0o022)
+    version = output(TOP / "configure", "--version").split()[2]
+    for arch in architectures:
+        if args.root:
+            os.chown(make_root(arch, args.root.resolve()) / DATA, UID, UID)
+        else:
+            archive = Path(f"t4-image-{version}-{arch}.tar")
+            oci.write(archive, oci.layer(make_root(arch), {DATA: UID}), CONFIG, arch, version)
+            print(f"wrote {archive} ({archive.stat().st_size / 1e6:.0f} MB)")
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except subprocess.CalledProcessError as failure:
+        sys.exit("mkimage: this command failed: " + shlex.join(map(str, failure.cmd)))
+    except OSError as failure:
+        sys.exit(f"mkimage: {failure}")

@@ -1,0 +1,82 @@
+"""Builds the package for pip.
+
+Inside t4's source tree, this compiles libt4 and its plugins into the package. With
+T4_SYSTEM_LIBRARY=1, or in a copy of this folder, the package uses an installed libt4 instead.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from setuptools import Distribution, setup
+from setuptools.command.build_py import build_py
+
+try:
+    from setuptools.command.bdist_wheel import bdist_wheel
+except ImportError:  # before setuptools 70.1
+    from wheel.bdist_wheel import bdist_wheel
+
+HERE = Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE))
+
+import build_t4  # noqa: E402
+
+TOP = HERE.parent.parent
+IN_TREE = (TOP / "src/include/t4.h").exists()
+BUNDLE = IN_TREE and os.environ.get("T4_SYSTEM_LIBRARY") != "1"
+
+
+def version() -> str:
+    if IN_TREE:
+        return subprocess.check_output([TOP / "configure", "--version"], text=True).split()[2]
+    return build_t4.pkg_config("--modversion")
+
+
+def bundle_library(target: Path) -> None:
+    """libt4 finds its plugins in the folder t4 beside itself."""
+    env = {"CFLAGS": "-O2", "LDFLAGS": "-s", **os.environ, "MAKEFLAGS": ""}
+    with tempfile.TemporaryDirectory() as build:
+        for command in ([TOP / "configure", "-q", "--disable-server", "--with-luajit"],
+                        ["make", "-s", f"-j{len(os.sched_getaffinity(0))}"]):
+            if not shutil.which(command[0]) or subprocess.call(command, cwd=build, env=env) != 0:
+                sys.exit("cannot compile libt4. Install gcc, make and any packages named above, "
+                         "or set T4_SYSTEM_LIBRARY=1 to use an installed libt4")
+        (target / "t4").mkdir(parents=True, exist_ok=True)
+        shutil.copy(Path(build, "libt4.so"), target / build_t4.SONAME)
+        shutil.copy(TOP / "LICENSE", target)
+        for plugin in Path(build).glob("plugins/*.so"):
+            shutil.copy(plugin, target / "t4")
+
+
+class Build(build_py):
+    def run(self) -> None:
+        super().run()
+        folder = HERE if self.editable_mode else Path(self.build_lib)
+        if BUNDLE:
+            bundle_library(folder / "t4/lib")
+        if IN_TREE:
+            build_t4.generate(str(folder), str(TOP / "src/include"), "lib" if BUNDLE else "")
+        else:
+            build_t4.generate(str(folder))
+
+
+class Package(Distribution):
+    def has_ext_modules(self) -> bool:
+        return BUNDLE
+
+
+class Wheel(bdist_wheel):
+    def get_tag(self) -> tuple[str, str, str]:
+        """libt4 does not use Python's C API, so one wheel serves all Python versions."""
+        return "py3", "none", super().get_tag()[2]
+
+
+# A reused build folder would leak the files of an earlier build into the wheel.
+with tempfile.TemporaryDirectory() as scratch:
+    setup(version=version(), license="Apache-2.0", distclass=Package,
+          cmdclass={"build_py": Build, "bdist_wheel": Wheel}, options={"build": {"build_base": scratch}})

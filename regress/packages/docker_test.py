@@ -1,0 +1,37 @@
+#!/usr/bin/python3
+"""docker_test.py - runs the image archive and the Dockerfile's image in Docker, or with DOCKER=podman.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+
+from packagetest import HOST, IMAGE, SRC, TAP, VERSION, need
+
+DOCKER = os.environ.get("DOCKER", "docker")
+NAME = f"t4-test-{os.getpid()}"
+
+
+def serve(image):
+    t4 = f"{DOCKER} exec {NAME} t4"
+    try:
+        for name, command, expected in (("accepts a write", "put k kept", "OK"),
+                                        ("finds it in a new container", "get k", "kept")):
+            HOST.run(f"{DOCKER} run -d --name={NAME} --pull=never --read-only --cap-drop=ALL --network=none "
+                     f"-v {NAME}:/var/lib/t4 {image}")
+            HOST.wait(t4 + " endpoint health")
+            HOST.check(f"{image} {name}", f"{t4} {command}", expected)
+            HOST.check("it stops cleanly", f"{DOCKER} stop {NAME}; test $({DOCKER} wait {NAME}) = 0; {DOCKER} rm {NAME}")
+    finally:
+        HOST.attempt(f"{DOCKER} rm -f {NAME} || true; {DOCKER} volume rm {NAME}")
+
+
+need(DOCKER, root=False)
+HOST.run(f"{DOCKER} load -i {IMAGE}")
+serve("t4:" + VERSION)
+HOST.run(f"cd {SRC}; {DOCKER} build --network=host --build-arg CFLAGS=-O0 -f contrib/image/Dockerfile -t {NAME} .")
+try:
+    serve(NAME)
+finally:
+    HOST.attempt(f"{DOCKER} rmi {NAME}")
+TAP.done()
