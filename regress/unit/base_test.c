@@ -60,7 +60,7 @@ crc_vectors_of_rfc_3720(void **state)
 static void
 crc_forms_agree_and_continue(void **state)
 {
-    uint8_t data[300];
+    uint8_t data[1300];
 
     (void)state;
     for (unsigned i = 0; i < sizeof data; i++)

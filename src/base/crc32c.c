@@ -15,7 +15,7 @@
 
 static uint32_t table[256];
 
-__attribute__((constructor)) static void
+static void
 fill_table(void)
 {
     for (uint32_t i = 0; i < 256; i++) {
@@ -39,18 +39,62 @@ crc32c_portable(uint32_t seed, const void *data, size_t n)
 }
 
 #if defined(__x86_64__)
+/*
+ * The instruction takes three cycles, but the processor can start one per cycle.  So long
+ * inputs are summed in three adjacent lanes at once.  A CRC is linear: to join two lanes,
+ * advance the first sum over a lane of zeros and add the second.
+ */
+#define LANE_BYTES ((size_t)128)
+
+static uint32_t lane_table[4][256]; /* that advance, for each byte of a sum */
+
+static void
+fill_lane_table(void)
+{
+    for (unsigned bit = 0; bit < 32; bit++) {
+        uint32_t *row = lane_table[bit / 8], high = 1u << bit % 8, c = 1u << bit;
+
+        for (size_t i = 0; i < LANE_BYTES; i++)
+            c = table[c & 0xff] ^ c >> 8;
+        for (uint32_t low = 0; low < high; low++)
+            row[high + low] = row[low] ^ c;
+    }
+}
+
+static inline uint64_t
+skip_lane(uint64_t c)
+{
+    return lane_table[0][c & 0xff] ^ lane_table[1][c >> 8 & 0xff] ^
+           lane_table[2][c >> 16 & 0xff] ^ lane_table[3][c >> 24];
+}
+
+__attribute__((target("sse4.2"), always_inline)) static inline uint64_t
+add_word(uint64_t c, const uint8_t *p)
+{
+    uint64_t word;
+
+    memcpy(&word, p, 8);
+    return __builtin_ia32_crc32di(c, word);
+}
+
 __attribute__((target("sse4.2"))) static uint32_t
 crc32c_sse(uint32_t seed, const void *data, size_t n)
 {
     const uint8_t *p = data;
     uint64_t c = ~seed;
 
-    for (; n >= 8; n -= 8, p += 8) {
-        uint64_t word;
+    for (; n >= 3 * LANE_BYTES; n -= 3 * LANE_BYTES, p += 3 * LANE_BYTES) {
+        uint64_t first = c, second = 0, third = 0;
 
-        memcpy(&word, p, 8);
-        c = __builtin_ia32_crc32di(c, word);
+        for (size_t i = 0; i < LANE_BYTES; i += 8) {
+            first = add_word(first, p + i);
+            second = add_word(second, p + LANE_BYTES + i);
+            third = add_word(third, p + 2 * LANE_BYTES + i);
+        }
+        c = skip_lane(skip_lane(first) ^ second) ^ third;
     }
+    for (; n >= 8; n -= 8, p += 8)
+        c = add_word(c, p);
     while (n-- > 0)
         c = __builtin_ia32_crc32qi((uint32_t)c, *p++);
     return ~(uint32_t)c;
@@ -71,6 +115,15 @@ crc32c_arm(uint32_t seed, const void *data, size_t n)
     return ~c;
 }
 #endif
+
+__attribute__((constructor)) static void
+fill_tables(void)
+{
+    fill_table();
+#if defined(__x86_64__)
+    fill_lane_table();
+#endif
+}
 
 uint32_t
 crc32c(uint32_t seed, const void *data, size_t n)
