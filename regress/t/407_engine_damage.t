@@ -106,8 +106,9 @@ def by_a_read(name, needle, ask):
 def by_compaction():
     with t4test.T4([]) as instance:
         instance.start()
+        client_of(instance).put(b"key/000077", b"older")
         fill(instance)
-        TAP.ok(flip(instance, value_of(77)) > 0, "a value that nobody reads is damaged")
+        TAP.ok(flip(instance, value_of(77)) > 0, "a value that replaces an older one is damaged")
         instance.start()
         client = client_of(instance)
         try:

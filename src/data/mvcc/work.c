@@ -20,6 +20,7 @@
 #define SLICE_BYTES (4u * 1024 * 1024)
 #define SLOW_NS UINT64_C(100000000) /* 100 ms, above which etcd counts an apply as slow */
 #define COMPACT_SCAN 20000u         /* records that one slice of a compaction examines */
+#define LARGE_VALUE 2048u /* too large for a tombstone, and for a leaf page of LMDB */
 
 /* --- a slice's operations ----------------------------------------------------------- */
 
@@ -321,9 +322,32 @@ struct compact_scan {
     struct t4_snap *snap;
     struct t4_iter *it;
     struct buffer ikey, scratch;
+    struct buffer skipped_key; /* of the previous record, if that was not verified */
+    struct t4_slice skipped_value;
     struct doomed doomed;
     bool kept; /* the version that is valid at the target was found, and stays */
 };
+
+/*
+ * Verifies a record, unless it is large and no delete depends on it.  So a compaction does
+ * not read the large values of unchanged keys.  A delete depends on the record itself, on
+ * the one before it, and on the one after it, which says where the key ends.
+ */
+static t4_status
+verify_if_needed(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
+                 struct t4_slice value, bool superseded, struct version *v)
+{
+    if (superseded && s->skipped_key.len > 0 &&
+        mvcc_record_decode(m, buffer_slice(&s->skipped_key), s->skipped_value, v) !=
+            T4_OK)
+        return T4_E_CORRUPT;
+    buffer_clear(&s->skipped_key);
+    if (superseded || s->doomed.n > 0 || value.len < LARGE_VALUE)
+        return mvcc_record_decode(m, key, value, v);
+    buffer_append_slice(&s->skipped_key, key);
+    s->skipped_value = value;
+    return T4_OK;
+}
 
 /*
  * Examines one record, and notes it if it may go.  Within a key, records come newest
@@ -336,10 +360,13 @@ scan_record(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
 {
     struct t4_slice ikey;
     uint64_t stamp;
-    struct version v;
+    struct version v = {0};
+    bool valid = record_key_decode(key, &s->scratch, &ikey, &stamp);
+    bool same_key = valid && slice_equal(ikey, buffer_slice(&s->ikey));
 
-    if (mvcc_record_decode(m, key, value, &v) != T4_OK ||
-        !record_key_decode(key, &s->scratch, &ikey, &stamp)) {
+    if (!valid)
+        mvcc_record_decode(m, key, value, &v); /* reports the damage */
+    if (!valid || verify_if_needed(m, s, key, value, same_key && s->kept, &v) != T4_OK) {
         error_set(error, T4_E_CORRUPT,
                   "a record of the storage engine is damaged (found by compaction)");
         return error_hint(
@@ -350,7 +377,7 @@ scan_record(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
      * A new key begins, so all versions of the last one are known: delete in its safe
      * order.
      */
-    if (!slice_equal(ikey, buffer_slice(&s->ikey))) {
+    if (!same_key) {
         t4_status status = doomed_delete(m, &s->doomed, buffer_slice(&s->ikey), error);
 
         if (status != T4_OK)
@@ -437,6 +464,7 @@ compact_slice(struct mvcc *m, struct error *error)
     buffer_free(&from);
     buffer_free(&s.ikey);
     buffer_free(&s.scratch);
+    buffer_free(&s.skipped_key);
     mem_free(s.doomed.stamp);
     if (status == T4_OK && end) {
         m->job.compacting = false;
