@@ -20,6 +20,7 @@
 #include "node/member_int.h"
 #include "node/replace_int.h"
 
+#define UNFOLDED_SHARE 32u /* of the free disk space */
 #define SMALL_OBJECT_BYTES 65536u
 #define STOP_NS UINT64_C(10000000000)
 
@@ -181,11 +182,14 @@ on_space(void *arg, struct checkpoint_space *space)
     struct leadership_view upload;
     uint64_t room;
 
-    if (o->store_is_built_in && o->checkpoint.disk_percent > 0)
-        space->history_bytes =
-            atomic_load(&l->limits->disk_low)
-                ? 0
-                : disk_free_bytes(l->core) / 100 * o->checkpoint.disk_percent;
+    if (o->store_is_built_in) {
+        uint64_t spare = atomic_load(&l->limits->disk_low) ? 0 : disk_free_bytes(l->core);
+
+        if (o->checkpoint.disk_percent > 0)
+            space->history_bytes = spare / 100 * o->checkpoint.disk_percent;
+        /* Early folds speed up recovery from a lost disk, but this store is on that disk. */
+        space->unfolded_bytes = spare / UNFOLDED_SHARE;
+    }
     if (!atomic_load(&l->limits->disk_low))
         return;
     space->due_bytes = o->wal.segment_bytes;

@@ -160,7 +160,8 @@ wants_fold(const struct checkpointer *c, const struct checkpoint_object *newest)
     uint64_t before = checkpoint_bytes(newest), after = before;
     uint32_t span = fold_span(newest->run, newest->n_runs, c->shared);
 
-    if (span < newest->n_runs && c->space.room == UINT64_MAX)
+    if ((span < newest->n_runs || before < c->space.unfolded_bytes) &&
+        c->space.room == UINT64_MAX)
         return span >= c->options.fold_runs;
     if (c->space.room != UINT64_MAX && newest->compacted >= c->space.compacted)
         after = smaller(before, c->space.live_bytes);

@@ -45,12 +45,13 @@ struct checkpoint_mark {
     struct chain_floor place;
 };
 
-/* What the checkpointer must know when the local disk runs low. */
+/* What the checkpointer must know about the local disk. */
 struct checkpoint_space {
     /* A checkpoint is due after this much log, so that the log can go; 0: no hurry. */
     uint64_t due_bytes;
     uint64_t room; /* how much it may write; UINT64_MAX: the store is on another disk */
-    uint64_t history_bytes; /* limit on everything but the newest checkpoint */
+    uint64_t history_bytes;  /* limit on everything but the newest checkpoint */
+    uint64_t unfolded_bytes; /* up to this size, only the number of runs causes a fold */
     /* With limited room: the size of all data, as compacted up to this revision. */
     uint64_t live_bytes; /* UINT64_MAX: unknown */
     int64_t compacted;
@@ -95,7 +96,7 @@ struct checkpointer_options {
      * Meanwhile, no checkpoint comes off the list.  NULL: never.
      */
     bool (*filling)(void *arg);
-    /* Changes *space if the local disk is low.  NULL: it never is. */
+    /* Changes *space if the local disk is low or holds the store.  May be NULL. */
     void (*space)(void *arg, struct checkpoint_space *space);
     /*
      * Removes expired branches and holds after a round of removal, if the database has a
