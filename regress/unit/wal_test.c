@@ -785,6 +785,29 @@ options_are_checked(void **state)
     world_free(&w);
 }
 
+/* The eighth small group in a row writes zeros.  A fault hits each of its writes. */
+static void
+zeros_ahead_harm_no_entry(void **state)
+{
+    (void)state;
+    for (unsigned n = 0; n < 28; n++) {
+        bool full = n % 2 == 0;
+        struct world w;
+
+        set_up(&w);
+        for (int i = 0; i < 7; i++)
+            put(&w, 100);
+        simdisk_fail_at(w.disk, simdisk_operations(w.disk) + 2 + n / 2,
+                        full ? T4_E_NOSPACE : T4_E_IO);
+        assert_int_equal(world_write(&w, SIZES(100)), full ? T4_OK : T4_E_IO);
+        for (int i = 0; full && i < 30; i++)
+            put(&w, 3000);
+        assert_int_equal(world_reboot(&w, simdisk_image_torn(w.disk, n)), T4_OK);
+        assert_true(world_read_all(&w));
+        world_free(&w);
+    }
+}
+
 int
 main(void)
 {
@@ -809,6 +832,7 @@ main(void)
         cmocka_unit_test(what_the_engine_holds_was_durable),
         cmocka_unit_test(torn_frames_stay_dead),
         cmocka_unit_test(frames_are_bound_to_their_place),
+        cmocka_unit_test(zeros_ahead_harm_no_entry),
         cmocka_unit_test(full_disk_refuses_and_recovers),
         cmocka_unit_test(promises_are_kept),
         cmocka_unit_test(promises_are_counted),

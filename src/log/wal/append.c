@@ -27,6 +27,11 @@
 #include "format/entry.h"
 #include "log/wal/wal_int.h"
 
+#define PAGE_BYTES 4096u /* the size of a segment is a multiple of this */
+#define SMALL_GROUP_BYTES (16u * 1024)
+#define SMALL_GROUPS_MIN 8u
+#define ZERO_AHEAD_PAGES 128u
+
 t4_status
 wal_dead(struct wal *w, struct error *error)
 {
@@ -435,6 +440,47 @@ write_part(struct wal *w, struct wal_group *g, const struct part *p, struct erro
                           p->to - p->from, p->offset, error);
 }
 
+static t4_status
+write_zeros(struct wal *w, struct segment *s, uint64_t from, uint64_t to,
+            struct error *error)
+{
+    uint8_t *zeros = mem_zalloc(to - from);
+    t4_status status =
+        w->env->pwrite(w->env->state, s->file, zeros, to - from, from, error);
+
+    mem_free(zeros);
+    return status;
+}
+
+/*
+ * The first write to an allocated block changes metadata, which the datasync must then
+ * write too.  Writing zeros ahead pays for that once for many groups, but writes each block
+ * twice.  So it is worthwhile only during a series of small groups.
+ */
+static t4_status
+zero_ahead(struct wal *w, const struct wal_group *g, struct error *error)
+{
+    const struct part *p = &w->parts[w->part_count - 1];
+    struct segment *s = p->segment;
+    t4_status status = T4_OK;
+
+    w->small_groups = g->frames.len < SMALL_GROUP_BYTES ? w->small_groups + 1 : 0;
+    if (w->small_groups < SMALL_GROUPS_MIN || p->end <= s->zeroed)
+        return T4_OK;
+    s->zeroed = (p->end + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES;
+    /*
+     * Go page by page.  Linux caches a larger write as one folio, and each small commit would
+     * then dirty all of it.
+     */
+    for (unsigned i = 0; i < ZERO_AHEAD_PAGES && s->zeroed < s->bytes && status == T4_OK;
+         i++) {
+        status = write_zeros(w, s, s->zeroed, s->zeroed + PAGE_BYTES, error);
+        s->zeroed += PAGE_BYTES;
+    }
+    /* Zeros replace zeros, so a full disk may stop this anywhere. */
+    return status == T4_OK || status == T4_E_NOSPACE ? T4_OK : wal_dead(w, error);
+}
+
 /*
  * The disk was full in the middle of a group: removes every trace of its first n parts.
  */
@@ -447,7 +493,7 @@ undo(struct wal *w, size_t n, struct error *error)
         struct error own;
         t4_status status;
 
-        status = fill_zeros(w, p->segment->file, from, p->end - from, &own);
+        status = write_zeros(w, p->segment, from, p->end, &own);
         if (status == T4_OK)
             status = w->env->datasync(w->env->state, p->segment->file, &own);
         if (status != T4_OK) {
@@ -551,6 +597,8 @@ wal_write(struct wal *w, struct wal_group *g, struct error *error)
             return wal_dead(w, error);
         }
     }
+    if (status == T4_OK)
+        status = zero_ahead(w, g, error);
     /* The group was refused: the next one must still begin the new segment. */
     if (status != T4_OK) {
         if (roll)

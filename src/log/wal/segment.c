@@ -1,10 +1,10 @@
 /*
  * segment.c - segment files of the log, and the cursor that reads their frames.
  *
- * A segment is completed under a temporary name.  It is filled with zeros, so that later
- * writes change no metadata, which makes fdatasync cheap and ENOSPC unlikely.  Then come
- * the header with its salt, and one fsync for both.  Only then is it renamed, and the
- * directory synced.  So a file named *.wal always has a good header.
+ * A segment is completed under a temporary name.  Its space is allocated, so that it reads
+ * as zeros and ENOSPC is unlikely later.  Then come the header with its salt, and one fsync
+ * for both.  Only then is it renamed, and the directory synced.  So a file named *.wal
+ * always has a good header.
  *
  * Entry points: segment_load(), segment_create(), segment_open(), cursor_*().
  * Runs on: the caller's thread; segment_create() with create_lock held.
@@ -22,12 +22,6 @@
 #include "base/memory.h"
 #include "log/wal/wal_int.h"
 
-#define ZERO_CHUNK (256u * 1024)
-/*
- * At most this much may be unsynced, because a commit's fdatasync would otherwise wait
- * for the write-back of the whole segment.
- */
-#define PACE_BYTES (4u * 1024 * 1024)
 #define NAME_DIGITS 16
 #define NAME_ROOM 64 /* for the longest file name, with slash and NUL */
 
@@ -239,30 +233,6 @@ segment_open(struct wal *w, struct segment *s, struct error *error)
     return w->env->open(w->env->state, path, 0, &s->file, error);
 }
 
-t4_status
-fill_zeros(struct wal *w, struct env_file *file, uint64_t offset, uint64_t n,
-           struct error *error)
-{
-    uint8_t *zeros = mem_zalloc(ZERO_CHUNK);
-    uint64_t paced = 0;
-    t4_status status = T4_OK;
-
-    while (n > 0 && status == T4_OK) {
-        size_t chunk = n < ZERO_CHUNK ? (size_t)n : ZERO_CHUNK;
-
-        status = w->env->pwrite(w->env->state, file, zeros, chunk, offset, error);
-        offset += chunk;
-        n -= chunk;
-        paced += chunk;
-        if (status == T4_OK && paced >= PACE_BYTES && n > 0) {
-            status = w->env->datasync(w->env->state, file, error);
-            paced = 0;
-        }
-    }
-    mem_free(zeros);
-    return status;
-}
-
 static t4_status
 fill_segment(struct wal *w, struct env_file *file, const struct segment *s,
              struct error *error)
@@ -272,8 +242,7 @@ fill_segment(struct wal *w, struct env_file *file, const struct segment *s,
     uint8_t *block;
     t4_status status;
 
-    status =
-        fill_zeros(w, file, SEGMENT_HEADER_BYTES, s->bytes - SEGMENT_HEADER_BYTES, error);
+    status = w->env->allocate(w->env->state, file, s->bytes, error);
     if (status != T4_OK)
         return status;
     block = mem_alloc(SEGMENT_HEADER_BYTES);

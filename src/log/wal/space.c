@@ -280,7 +280,7 @@ fill_reserve(struct wal *w, struct error *error)
     status = env->open(env->state, temporary, ENV_CREATE, &file, error);
     if (status != T4_OK)
         return status;
-    status = fill_zeros(w, file, 0, w->options.reserve_bytes, error);
+    status = env->allocate(env->state, file, w->options.reserve_bytes, error);
     if (status == T4_OK)
         status = env->sync(env->state, file, error);
     env->close(env->state, file);

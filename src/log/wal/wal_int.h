@@ -109,6 +109,7 @@ struct segment {
     bool dirty;           /* holds frames that are not synced yet [sync thread] */
     uint64_t last_index;  /* first_index - 1: no entry [lock] */
     uint64_t end;         /* after the last frame; `bytes` if unknown [lock] */
+    uint64_t zeroed;      /* how far zero_ahead() has written [sync thread] */
     struct points points; /* [lock] */
     /* Open while somebody may write to it [sync thread; if spare: create_lock]. */
     struct env_file *file;
@@ -159,6 +160,7 @@ struct wal {
     int64_t last_revision;            /* of entry `written`; -1: unknown */
     /* The synced_through of the newest frame is `written`. */
     bool marked;
+    uint64_t small_groups; /* how many groups in a row were small: see zero_ahead() */
     struct segment **unsynced;
     size_t unsynced_count, unsynced_capacity;
     struct part *parts; /* the plan for the group that is being written */
@@ -190,16 +192,13 @@ void segment_free(struct wal *w, struct segment *s);
 t4_status segment_load(struct wal *w, uint64_t number, struct segment **out,
                        struct error *error);
 /*
- * Creates segment `number`: writes zeros and a header with a new salt, syncs, renames it
- * into place (over a spare segment of that number), and syncs the directory.  After that
+ * Creates segment `number`: allocates it, writes a header with a new salt, syncs, renames
+ * it into place (over a spare segment of that number), and syncs the directory.  After that
  * it is clean, and open for writing.  NOSPACE: nothing remains of it.  [create_lock]
  */
 t4_status segment_create(struct wal *w, uint64_t number, uint64_t bytes,
                          struct segment **out, struct error *error);
 t4_status segment_open(struct wal *w, struct segment *s, struct error *error);
-/* Writes n zero bytes from `offset` on, and stays at most a few MiB ahead of the disk. */
-t4_status fill_zeros(struct wal *w, struct env_file *file, uint64_t offset, uint64_t n,
-                     struct error *error);
 
 /* Reads the frames of one segment in order, a chunk at a time. */
 struct cursor {
