@@ -20,9 +20,8 @@ auth_argument(const struct client_session *s, int n)
     return (char *)(uintptr_t)s->v->word[n];
 }
 
-/* Returns the response, or NULL with *error.  The session must be connected. */
-static void *
-call(struct client_session *s, const ProtobufCMessage *request, struct error *error)
+void *
+auth_call(struct client_session *s, const ProtobufCMessage *request, struct error *error)
 {
     const ProtobufCMethodDescriptor *m = etcdserverpb__auth__descriptor.methods;
     void *response;
@@ -41,7 +40,7 @@ auth_ask(struct client_session *s, const void *request)
     struct error error = {0};
     void *response = NULL;
 
-    if (client_session_connect(s) && (response = call(s, request, &error)) == NULL)
+    if (client_session_connect(s) && (response = auth_call(s, request, &error)) == NULL)
         s->status = complain(s->v, &error, EXIT_FAILED);
     return response;
 }
@@ -80,10 +79,10 @@ auth_print_names(struct client_session *s, void *response, char *const *names, s
 
 /* --- t4 auth ------------------------------------------------------------------------ */
 
-static bool
-succeeds(struct client_session *s, const void *request, struct error *error)
+bool
+auth_succeeds(struct client_session *s, const void *request, struct error *error)
 {
-    void *response = call(s, request, error);
+    void *response = auth_call(s, request, error);
     bool good = response != NULL;
 
     client_free_answer(response);
@@ -99,9 +98,9 @@ grant_root_role(struct client_session *s, struct error *error)
     char root[] = "root";
 
     add.name = grant.user = grant.role = root;
-    return (succeeds(s, &add, error) ||
+    return (auth_succeeds(s, &add, error) ||
             strstr(error->message, "already exists") != NULL) &&
-           succeeds(s, &grant, error);
+           auth_succeeds(s, &grant, error);
 }
 
 static int
@@ -113,9 +112,9 @@ enable(struct client_session *s)
 
     if (!client_session_connect(s))
         return s->status;
-    enabled = succeeds(s, &request, &error);
+    enabled = auth_succeeds(s, &request, &error);
     if (!enabled && strstr(error.message, "does not have root role") != NULL)
-        enabled = grant_root_role(s, &error) && succeeds(s, &request, &error);
+        enabled = grant_root_role(s, &error) && auth_succeeds(s, &request, &error);
     if (enabled) {
         puts("Authentication Enabled"); /* in every output format, like etcdctl */
         return EXIT_OK;
@@ -162,5 +161,5 @@ const struct command auth_command = {
                             "let every client do everything"),
             AUTH_SUBCOMMAND(status, "status", "[--FLAG=VALUE]...", 0, 0,
                             "show whether authentication is on"),
-            &reset_root_command, NULL},
+            &auth_apply_command, &reset_root_command, NULL},
 };

@@ -18,6 +18,11 @@
 
 /* The command's n-th argument, typed as protobuf-c wants it. */
 char *auth_argument(const struct client_session *s, int n);
+/* Returns the response, or NULL with *error.  The session must be connected. */
+void *auth_call(struct client_session *s, const ProtobufCMessage *request,
+                struct error *error);
+/* The same, but discards the response. */
+bool auth_succeeds(struct client_session *s, const void *request, struct error *error);
 /* Like client_session_ask(); the type of the request selects the method. */
 void *auth_ask(struct client_session *s, const void *request);
 /* Sends a request.  Prints the given line as simple output, else the response. */
@@ -28,5 +33,11 @@ int auth_print_names(struct client_session *s, void *response, char *const *name
                      size_t n);
 /* Fetches and prints a role's permissions.  Returns the exit status. */
 int role_show(struct client_session *s, char *name);
+
+extern const struct command auth_apply_command;
+
+#define AUTH_CALL ((Authpb__Permission__Type)100) /* our own type, for functions */
+/* Accepts read, write, readwrite and call. */
+bool permission_type_parse(const char *word, Authpb__Permission__Type *out);
 
 #endif

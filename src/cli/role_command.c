@@ -12,13 +12,25 @@
 #include "server/run.h"
 
 #define OPEN_ENDED "<open ended>"
-#define CALL ((Authpb__Permission__Type)100) /* our own type, for functions */
 
 struct range_flags {
     bool prefix, from_key;
 };
 
 /* --- permissions -------------------------------------------------------------------- */
+
+bool
+permission_type_parse(const char *word, Authpb__Permission__Type *out)
+{
+    int64_t type;
+
+    /* The first three are in the API's order. */
+    if (!value_parse_choice("read|write|readwrite|call", word, &type))
+        return false;
+    *out = type > AUTHPB__PERMISSION__TYPE__READWRITE ? AUTH_CALL
+                                                      : (Authpb__Permission__Type)type;
+    return true;
+}
 
 static bool
 is_open_end(ProtobufCBinaryData end)
@@ -53,7 +65,7 @@ print_permissions(struct pool *pool, const Etcdserverpb__AuthRoleGetResponse *r,
         const Authpb__Permission *p = r->perm[i];
 
         if (p->permtype != type &&
-            (type == CALL || p->permtype != AUTHPB__PERMISSION__TYPE__READWRITE))
+            (type == AUTH_CALL || p->permtype != AUTHPB__PERMISSION__TYPE__READWRITE))
             continue;
         if (p->range_end.len == 0) {
             print_key("\t", p->key, "");
@@ -74,9 +86,9 @@ static void
 print_calls(struct pool *pool, const Etcdserverpb__AuthRoleGetResponse *r)
 {
     for (size_t i = 0; i < r->n_perm; i++)
-        if (r->perm[i]->permtype == CALL) {
+        if (r->perm[i]->permtype == AUTH_CALL) {
             puts("Call:");
-            print_permissions(pool, r, CALL);
+            print_permissions(pool, r, AUTH_CALL);
             return;
         }
 }
@@ -169,17 +181,12 @@ grant(struct client_session *s)
         ETCDSERVERPB__AUTH_ROLE_GRANT_PERMISSION_REQUEST__INIT;
     Authpb__Permission permission = AUTHPB__PERMISSION__INIT;
     int status = read_range(s->v, 2, &permission.key, &permission.range_end);
-    int64_t type;
 
     if (status != EXIT_OK)
         return status;
-    /* The first three are in the API's order. */
-    if (!value_parse_choice("read|write|readwrite|call", s->v->word[1], &type))
+    if (!permission_type_parse(s->v->word[1], &permission.permtype))
         return misused(s->v, "valid: read, write, readwrite or call",
                        "\"%.64s\" is not a permission type", s->v->word[1]);
-    permission.permtype = type > AUTHPB__PERMISSION__TYPE__READWRITE
-                              ? CALL
-                              : (Authpb__Permission__Type)type;
     request.name = auth_argument(s, 0);
     request.perm = &permission;
     return auth_change(s, &request, "Role %s updated", request.name);

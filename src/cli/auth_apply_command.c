@@ -1,0 +1,322 @@
+/*
+ * auth_apply_command.c - t4 auth apply: makes users and roles match a file.
+ *
+ * It changes only what differs, because a change can end tokens and watches.  That also
+ * makes it safe to start over after a request with an unknown outcome.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <string.h>
+#include <unistd.h>
+
+#include "base/env/env.h"
+#include "cli/endpoints.h"
+#include "cli/users_file.h"
+#include "format/wire/etcd_error.h"
+#include "server/run.h"
+
+#define RETRY_US 500000
+
+struct apply_flags {
+    bool prune;
+    int64_t wait_ns;
+};
+
+struct apply {
+    struct client_session *session;
+    struct users_file file;
+    struct error error; /* the first failure; no request follows it */
+};
+
+/* --- requests ----------------------------------------------------------------------- */
+
+static void
+reconnect(struct apply *a)
+{
+    struct client_session *s = a->session;
+
+    client_free(s->client);
+    s->client = NULL;
+    endpoints_connect(s->v, s->queue, &s->client, &a->error);
+}
+
+static void *
+ask(struct apply *a, const void *request)
+{
+    return a->error.status == T4_OK ? auth_call(a->session, request, &a->error) : NULL;
+}
+
+static bool
+succeeds(struct apply *a, const void *request)
+{
+    return a->error.status == T4_OK && auth_succeeds(a->session, request, &a->error);
+}
+
+/* Clears the failure if it is this one. */
+static bool
+tolerate(struct apply *a, enum etcd_error expected)
+{
+    /* DENIED: our own login has failed, not the request. */
+    if (a->error.status == T4_E_DENIED ||
+        strstr(a->error.message, etcd_error_text(expected)) == NULL)
+        return false;
+    a->error = (struct error){0};
+    return true;
+}
+
+/* --- roles -------------------------------------------------------------------------- */
+
+static bool
+contains(Authpb__Permission **list, size_t n, const Authpb__Permission *p)
+{
+    for (size_t i = 0; i < n; i++)
+        if (list[i]->permtype == p->permtype && permission_same_range(list[i], p))
+            return true;
+    return false;
+}
+
+static Etcdserverpb__AuthRoleGetResponse *
+get_role(struct apply *a, char *name)
+{
+    Etcdserverpb__AuthRoleGetRequest get = ETCDSERVERPB__AUTH_ROLE_GET_REQUEST__INIT;
+
+    get.role = name;
+    return ask(a, &get);
+}
+
+/* This function and the next return true if they have changed the role. */
+static bool
+grant_missing(struct apply *a, char *name, struct permission_list wanted)
+{
+    Etcdserverpb__AuthRoleGrantPermissionRequest grant =
+        ETCDSERVERPB__AUTH_ROLE_GRANT_PERMISSION_REQUEST__INIT;
+    Etcdserverpb__AuthRoleGetResponse *now = get_role(a, name);
+    bool changed = false;
+
+    grant.name = name;
+    for (size_t i = 0; now != NULL && i < wanted.n; i++) {
+        grant.perm = wanted.permission[i];
+        if (!contains(now->perm, now->n_perm, grant.perm))
+            changed |= succeeds(a, &grant);
+    }
+    client_free_answer(now);
+    return changed;
+}
+
+static bool
+revoke_others(struct apply *a, char *name, struct permission_list wanted)
+{
+    Etcdserverpb__AuthRoleRevokePermissionRequest request =
+        ETCDSERVERPB__AUTH_ROLE_REVOKE_PERMISSION_REQUEST__INIT;
+    Etcdserverpb__AuthRoleGetResponse *now = get_role(a, name);
+    bool changed = false;
+
+    request.role = name;
+    for (size_t i = 0; now != NULL && i < now->n_perm; i++) {
+        request.key = now->perm[i]->key;
+        request.range_end = now->perm[i]->range_end;
+        if (!contains(wanted.permission, wanted.n, now->perm[i]))
+            changed |= succeeds(a, &request);
+        tolerate(a, ETCD_PERMISSION_NOT_GRANTED);
+    }
+    client_free_answer(now);
+    return changed;
+}
+
+static void
+apply_role(struct apply *a, char *name, struct permission_list wanted)
+{
+    Etcdserverpb__AuthRoleAddRequest add = ETCDSERVERPB__AUTH_ROLE_ADD_REQUEST__INIT;
+    bool created, granted, revoked;
+
+    add.name = name;
+    created = succeeds(a, &add);
+    tolerate(a, ETCD_ROLE_EXISTS);
+    /* Grant first, so that clients keep their access while a range grows or shrinks. */
+    granted = grant_missing(a, name, wanted);
+    revoked = revoke_others(a, name, wanted);
+    if (revoked) /* that has removed all permissions with the same range */
+        grant_missing(a, name, wanted);
+    if (created || granted || revoked)
+        printf("Role %s %s\n", name, created ? "created" : "updated");
+}
+
+/* --- users -------------------------------------------------------------------------- */
+
+static void
+apply_grants(struct apply *a, char *name, struct name_list wanted)
+{
+    Etcdserverpb__AuthUserGetRequest get = ETCDSERVERPB__AUTH_USER_GET_REQUEST__INIT;
+    Etcdserverpb__AuthUserGrantRoleRequest grant =
+        ETCDSERVERPB__AUTH_USER_GRANT_ROLE_REQUEST__INIT;
+    Etcdserverpb__AuthUserRevokeRoleRequest take =
+        ETCDSERVERPB__AUTH_USER_REVOKE_ROLE_REQUEST__INIT;
+    Etcdserverpb__AuthUserGetResponse *now;
+
+    get.name = grant.user = take.name = name;
+    now = ask(a, &get);
+    if (now == NULL)
+        return;
+    for (size_t i = 0; i < wanted.n; i++) {
+        grant.role = wanted.name[i];
+        if (!name_listed((struct name_list){now->roles, now->n_roles}, grant.role) &&
+            succeeds(a, &grant))
+            printf("Role %s is granted to user %s\n", grant.role, name);
+    }
+    for (size_t i = 0; i < now->n_roles; i++) {
+        take.role = now->roles[i];
+        if (!name_listed(wanted, take.role) && succeeds(a, &take))
+            printf("Role %s is revoked from user %s\n", take.role, name);
+    }
+    client_free_answer(now);
+}
+
+/* Only a login can tell whether the password is already right. */
+static void
+apply_password(struct apply *a, char *name, char *password)
+{
+    Etcdserverpb__AuthenticateRequest login = ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
+    Etcdserverpb__AuthUserChangePasswordRequest change =
+        ETCDSERVERPB__AUTH_USER_CHANGE_PASSWORD_REQUEST__INIT;
+    struct client_flags *own = &a->session->v->client;
+
+    login.name = change.name = name;
+    login.password = change.password = password;
+    if (succeeds(a, &login) ||
+        !(tolerate(a, ETCD_AUTH_FAILED) || tolerate(a, ETCD_AUTH_NOT_ENABLED)) ||
+        !succeeds(a, &change))
+        return;
+    printf("Password of user %s updated\n", name);
+    if (own->user != NULL && strcmp(own->user, name) == 0) {
+        own->password = password;
+        reconnect(a);
+    }
+}
+
+static void
+apply_user(struct apply *a, size_t i)
+{
+    Etcdserverpb__AuthUserAddRequest add = ETCDSERVERPB__AUTH_USER_ADD_REQUEST__INIT;
+    Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
+
+    add.name = a->file.users.name[i];
+    add.password = (char *)(uintptr_t)a->file.passwords[i];
+    add.options = &options;
+    options.no_password = add.password == NULL;
+    if (succeeds(a, &add))
+        printf("User %s created\n", add.name);
+    else if (tolerate(a, ETCD_USER_EXISTS) && add.password != NULL)
+        apply_password(a, add.name, add.password);
+    apply_grants(a, add.name, a->file.grants[i]);
+    if (a->error.status != T4_OK)
+        error_wrap(&a->error, "user %s", add.name);
+}
+
+/* --- the command -------------------------------------------------------------------- */
+
+static void
+prune_one(struct apply *a, const char *kind, const char *name, const void *deletion)
+{
+    const struct apply_flags *f = a->session->v->flags;
+
+    if (!f->prune)
+        printf("%s %s is not in the file; --prune would delete it\n", kind, name);
+    else if (succeeds(a, deletion))
+        printf("%s %s deleted\n", kind, name);
+}
+
+static void
+prune(struct apply *a)
+{
+    Etcdserverpb__AuthUserListRequest list_users =
+        ETCDSERVERPB__AUTH_USER_LIST_REQUEST__INIT;
+    Etcdserverpb__AuthRoleListRequest list_roles =
+        ETCDSERVERPB__AUTH_ROLE_LIST_REQUEST__INIT;
+    Etcdserverpb__AuthUserDeleteRequest user =
+        ETCDSERVERPB__AUTH_USER_DELETE_REQUEST__INIT;
+    Etcdserverpb__AuthRoleDeleteRequest role =
+        ETCDSERVERPB__AUTH_ROLE_DELETE_REQUEST__INIT;
+    Etcdserverpb__AuthUserListResponse *users = ask(a, &list_users);
+    Etcdserverpb__AuthRoleListResponse *roles = ask(a, &list_roles);
+
+    for (size_t i = 0; users != NULL && i < users->n_users; i++) {
+        user.name = users->users[i];
+        if (!name_listed(a->file.users, user.name))
+            prune_one(a, "User", user.name, &user);
+    }
+    for (size_t i = 0; roles != NULL && i < roles->n_roles; i++) {
+        role.role = roles->roles[i];
+        if (!name_listed(a->file.roles, role.role) && strcmp(role.role, "root") != 0)
+            prune_one(a, "Role", role.role, &role);
+    }
+    client_free_answer(users);
+    client_free_answer(roles);
+}
+
+static t4_status
+attempt(struct apply *a)
+{
+    Etcdserverpb__AuthStatusRequest get = ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
+    Etcdserverpb__AuthEnableRequest enable = ETCDSERVERPB__AUTH_ENABLE_REQUEST__INIT;
+    Etcdserverpb__AuthStatusResponse *status;
+
+    a->error = (struct error){0};
+    reconnect(a);
+    status = ask(a, &get);
+    if (status == NULL)
+        return a->error.status;
+    for (size_t i = 0; i < a->file.roles.n; i++)
+        apply_role(a, a->file.roles.name[i], a->file.permissions[i]);
+    for (size_t i = 0; i < a->file.users.n && a->error.status == T4_OK; i++)
+        apply_user(a, i);
+    prune(a);
+    /* This comes last, so that running clients already have their users. */
+    if (!status->enabled && succeeds(a, &enable))
+        puts("Authentication Enabled");
+    client_free_answer(status);
+    return a->error.status;
+}
+
+static int
+apply(struct client_session *s)
+{
+    const struct apply_flags *f = s->v->flags;
+    struct env *env = env_posix();
+    uint64_t deadline = env->boot_ns(env->state) + (uint64_t)f->wait_ns;
+    struct apply a = {.session = s};
+    bool announced = false;
+    t4_status status;
+
+    if (users_file_read(s->v->pool, s->v->word[0], &a.file, &a.error) != T4_OK)
+        return complain(s->v, &a.error, EXIT_USAGE);
+    while ((status = attempt(&a)) != T4_OK) {
+        if ((status != T4_E_UNAVAILABLE && status != T4_E_TIMEOUT) ||
+            env->boot_ns(env->state) >= deadline)
+            return complain(s->v, &a.error, EXIT_FAILED);
+        if (!announced)
+            fprintf(stderr, "t4 %s: %s; retrying\n", s->v->name, a.error.message);
+        announced = true;
+        usleep(RETRY_US);
+    }
+    return EXIT_OK;
+}
+
+static const struct flag flags[] = {
+    SWITCH(apply_flags, prune, "prune",
+           "delete the users and roles that are not in FILE"),
+    FLAG(apply_flags, wait_ns, "wait", DURATION, "TIME",
+         "retry for this long while the server is unavailable"),
+    FLAGS_END,
+};
+
+const struct command auth_apply_command = {
+    .name = "apply",
+    .what = "make users and roles match a file, and turn authentication on",
+    .usage = "[--FLAG=VALUE]... FILE",
+    .least = 1,
+    .most = 1,
+    .takes = TAKES_CLIENT_FLAGS | TAKES_SECRETS,
+    .flags = flags,
+    .flags_bytes = sizeof(struct apply_flags),
+    .ask = apply,
+};
