@@ -575,6 +575,7 @@ def guide():
     audit()
     time_travel()
     cluster()
+    everyday_tasks()
 
 
 def guide_page(name, options, number):
@@ -626,6 +627,18 @@ def cluster():
     with t4test.T4() as unused:
         shell = Shell(dict(environment(unused), T4_ELECTION_TIMEOUT="60000"), unused.directory)
         TAP.ok(run_examples("guide/cluster.md", unused, shell, text) > 5, "guide/cluster.md has examples")
+        shell.close()
+
+
+def everyday_tasks():
+    with t4test.T4() as server:
+        variables = environment(server.start())
+        del variables["T4_ENDPOINTS"]  # so that t4 uses the shell's longer ETCDCTL_* timeouts
+        shell = Shell(variables, server.directory)
+        for name in ("guide/troubleshooting.md", "guide/backup.md", "guide/recipes.md"):
+            text = page(name).replace("127.0.0.1:3381", server.metrics_address).replace(
+                ":13379", ":%d" % t4test.free_port())
+            TAP.ok(run_examples(name, server, shell, text) > 2, "%s has examples" % name)
         shell.close()
 
 

@@ -1,0 +1,74 @@
+{{/* Kubernetes adds 11 characters to a StatefulSet's name in a label, which may have 63. */}}
+{{- define "t4.name" -}}
+{{- $name := contains "t4" .Release.Name | ternary .Release.Name (print .Release.Name "-t4") -}}
+{{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" -}}
+{{- end }}
+
+{{- define "t4.labels" -}}
+app.kubernetes.io/name: t4
+app.kubernetes.io/instance: {{ quote .Release.Name }}
+{{- end }}
+
+{{/* Selects the servers, but not the Job's pod. */}}
+{{- define "t4.selector" -}}
+{{ include "t4.labels" . }}
+app.kubernetes.io/component: server
+{{- end }}
+
+{{- define "t4.serviceAccount" -}}
+{{- .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "t4.name" .) "default") -}}
+{{- end }}
+
+{{- define "t4.scheme" -}}
+{{- .Values.tls.enabled | ternary "https" "http" -}}
+{{- end }}
+
+{{- define "t4.tlsSecret" -}}
+{{- .Values.tls.secretName | default (print (include "t4.name" .) "-tls") -}}
+{{- end }}
+
+{{/* The next two are empty for false. */}}
+{{- define "t4.clustered" -}}
+{{- if or .Values.clustered (gt (int .Values.replicaCount) 1) }}true{{ end -}}
+{{- end }}
+
+{{- define "t4.hasBucket" -}}
+{{- if or .Values.s3.bucket .Values.gcs.bucket .Values.objectStoreSecret }}true{{ end -}}
+{{- end }}
+
+{{/* What the servers and the Job share. */}}
+{{- define "t4.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+{{- if $value }}
+{{ toYaml (dict $key $value) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "t4.container" -}}
+image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
+resources: {{- toYaml .Values.resources | nindent 2 }}
+{{- end }}
+
+{{/*
+These two take a dict of volume names and Secret names. The files belong to root and to fsGroup,
+so they need mode 0440 (288). A mount with subPath would never see a renewed certificate.
+*/}}
+{{- define "t4.secretVolumes" -}}
+{{- range $name, $secret := . }}
+        - name: {{ $name }}
+          secret: {secretName: {{ quote $secret }}, defaultMode: 288}
+{{- end }}
+{{- end }}
+
+{{- define "t4.secretMounts" -}}
+{{- range $name, $_ := . }}
+            - {name: {{ $name }}, mountPath: /etc/t4/{{ $name }}, readOnly: true}
+{{- end }}
+{{- end }}

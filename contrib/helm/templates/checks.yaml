@@ -1,0 +1,63 @@
+{{- /* Refuses combinations of values that would lose data, or be less secure than they look. */}}
+{{- $clustered := include "t4.clustered" . }}
+{{- $bucket := include "t4.hasBucket" . }}
+{{- with .Values }}
+
+{{- if gt (list .s3.bucket .gcs.bucket .objectStoreSecret | compact | len) 1 }}
+  {{- fail "set only one of s3.bucket, gcs.bucket and objectStoreSecret" }}
+{{- end }}
+{{- if and $clustered (not $bucket) }}
+  {{- fail "a cluster needs a bucket: set s3.bucket, gcs.bucket or objectStoreSecret" }}
+{{- end }}
+{{- $sources := list .s3.useIRSA .s3.usePodIdentity .s3.existingSecret .s3.credentials.accessKeyId | compact }}
+{{- if and (not $bucket) (or $sources .s3.prefix .s3.region .s3.endpoint (values .gcs | compact)) }}
+  {{- fail "s3 or gcs has settings, but no bucket: set s3.bucket or gcs.bucket" }}
+{{- end }}
+{{- if gt (len $sources) 1 }}
+  {{- fail "set only one of s3.useIRSA, s3.usePodIdentity, s3.existingSecret and s3.credentials" }}
+{{- end }}
+{{- if ne (empty .s3.credentials.accessKeyId) (empty .s3.credentials.secretAccessKey) }}
+  {{- fail "s3.credentials needs both accessKeyId and secretAccessKey" }}
+{{- end }}
+{{- $role := or .s3.iamRoleArn (get .serviceAccount.annotations "eks.amazonaws.com/role-arn") }}
+{{- if or (and .s3.useIRSA .serviceAccount.create (not $role)) (and .s3.iamRoleArn (not .s3.useIRSA)) }}
+  {{- fail "IRSA needs both s3.useIRSA and s3.iamRoleArn" }}
+{{- end }}
+
+{{- $synchronous := empty $clustered | ternary (ne (toString .config.walSyncUpload) "false") (eq (toString .config.followerWaitMode) "none") }}
+{{- if not (or .persistence.enabled (and $bucket $synchronous)) }}
+  {{- fail "without persistence, writes must wait for a bucket: set one, with config.walSyncUpload=true for one server or config.followerWaitMode=none for a cluster" }}
+{{- end }}
+
+{{- range $path, $tls := dict "tls" .tls "tls.peer" .tls.peer }}
+  {{- $sources := list $tls.secretName $tls.certManager.enabled | compact }}
+  {{- if and $tls.enabled (ne (len $sources) 1) }}
+    {{- fail (printf "set either %s.secretName or %s.certManager.enabled" $path $path) }}
+  {{- else if and (not $tls.enabled) (or $sources $tls.clientCertAuth) }}
+    {{- fail (printf "%s has settings, but is off: set %s.enabled" $path $path) }}
+  {{- end }}
+{{- end }}
+
+{{- if not .auth.enabled }}
+  {{- if or .auth.existingSecret .auth.users .auth.roles }}
+    {{- fail "auth has settings, but is off: set auth.enabled" }}
+  {{- end }}
+{{- else if not .auth.existingSecret }}
+  {{- fail "auth needs passwords: set auth.existingSecret" }}
+{{- else if hasKey .auth.users "root" }}
+  {{- fail "the chart creates root by itself: remove auth.users.root" }}
+{{- else if and .tls.clientCertAuth .tls.secretName (not .auth.clientSecretName) }}
+  {{- fail "the Job that creates users needs a client certificate: set auth.clientSecretName" }}
+{{- end }}
+{{- end }}
+
+{{- /* Old and new pods must be able to talk, or a rolling update never finishes. */}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "t4.name" .) }}
+{{- if and $running (gt (max $running.spec.replicas .Values.replicaCount) 1) }}
+  {{- $old := toJson $running.spec.template.spec.containers }}
+  {{- if not (and $clustered (contains "--peer-listen" $old)) }}
+    {{- fail "going between one server and several takes two upgrades: first use replicaCount=1 with clustered=true and --wait" }}
+  {{- else if ne .Values.tls.peer.enabled (contains "/etc/t4/peer/ca.crt" $old) }}
+    {{- fail "tls.peer.enabled can change only while there is one server: first use replicaCount=1 with clustered=true" }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,175 @@
+{{- $name := include "t4.name" . }}
+{{- $clustered := include "t4.clustered" . }}
+{{- $host := printf "$(POD_NAME).%s-headless.$(POD_NAMESPACE).svc.%s" $name .Values.clusterDomain }}
+{{- $secrets := dict }}
+{{- with .Values -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- include "t4.labels" $ | nindent 4 }}
+spec:
+  replicas: {{ .replicaCount }}
+  serviceName: {{ $name }}-headless
+  # After a full outage, pod 0 may need another pod's writes before it can get ready.
+  podManagementPolicy: Parallel
+  {{- if $clustered }}
+  # Lets a restarted server rejoin the sync set before the next one stops.
+  minReadySeconds: 10
+  {{- end }}
+  selector:
+    matchLabels: {{- include "t4.selector" $ | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- merge (include "t4.selector" $ | fromYaml) .podLabels | toYaml | nindent 8 }}
+      {{- /* A pod gets its credentials only when it is created, so a change must replace it. */}}
+      {{- $annotations := deepCopy .podAnnotations }}
+      {{- with list .s3.credentials.accessKeyId .s3.credentials.secretAccessKey .s3.iamRoleArn | compact }}
+      {{- $_ := set $annotations "checksum/credentials" (toJson . | sha256sum) }}
+      {{- end }}
+      {{- with $annotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      serviceAccountName: {{ include "t4.serviceAccount" $ }}
+      terminationGracePeriodSeconds: 60
+      {{- include "t4.pod" $ | nindent 6 }}
+      {{- with .topologySpreadConstraints }}
+      topologySpreadConstraints: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- if .affinity }}
+      affinity: {{- toYaml .affinity | nindent 8 }}
+      {{- else if $clustered }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: {{ . }}
+                labelSelector:
+                  matchLabels: {{- include "t4.selector" $ | nindent 20 }}
+            {{- end }}
+      {{- end }}
+      containers:
+        - name: t4
+          {{- include "t4.container" $ | nindent 10 }}
+          args:
+            - run
+            - --name=$(POD_NAME)
+            - --listen=0.0.0.0:{{ .service.port }},unix:/run/t4/t4.sock
+            - --advertise-client-urls={{ include "t4.scheme" $ }}://{{ $host }}:{{ .service.port }}
+            - --metrics-addr=0.0.0.0:{{ .service.metricsPort }}
+            {{- if $clustered }}
+            - --peer-listen=0.0.0.0:{{ .service.peerPort }}
+            - --advertise-peer={{ $host }}:{{ .service.peerPort }}
+            {{- end }}
+            {{- $config := omit .config (empty $clustered | ternary "followerWaitMode" "walSyncUpload") }}
+            {{- if not (include "t4.hasBucket" $) }}
+            {{- $config = omit $config "walSyncUpload" }}
+            {{- end }}
+            {{- range $key, $value := $config }}
+            {{- /* toJson, because Helm prints large numbers with an exponent. */}}
+            - {{ printf "--%s=%s" (kebabcase $key) (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
+            {{- end }}
+            {{- if .tls.enabled }}
+            {{- $_ := set $secrets "tls" (include "t4.tlsSecret" $) }}
+            - --client-tls-cert=/etc/t4/tls/tls.crt
+            - --client-tls-key=/etc/t4/tls/tls.key
+            {{- end }}
+            {{- if .tls.clientCertAuth }}
+            - --client-tls-ca=/etc/t4/tls/ca.crt
+            - --client-cert-auth
+            {{- end }}
+            {{- if and $clustered .tls.peer.enabled }}
+            {{- $_ := set $secrets "peer" (.tls.peer.secretName | default (print $name "-peer")) }}
+            - --peer-tls-cert=/etc/t4/peer/tls.crt
+            - --peer-tls-key=/etc/t4/peer/tls.key
+            - --peer-tls-ca=/etc/t4/peer/ca.crt
+            {{- end }}
+            {{- range .extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # Commands under kubectl exec find the server and the bucket through these.
+            - {name: T4_ENDPOINTS, value: "unix:/run/t4/t4.sock"}
+            {{- range $store := list "s3" "gcs" }}
+            {{- range $key, $value := pick (get $.Values $store) "bucket" "prefix" "region" "endpoint" }}
+            {{- if $value }}
+            - {name: T4_{{ upper $store }}_{{ upper $key }}, value: {{ quote $value }}}
+            {{- end }}
+            {{- end }}
+            {{- end }}
+            {{- with .objectStoreSecret }}
+            # Without this key the pod must not start: it would keep its data only on the volume.
+            - name: T4_OBJECT_STORE
+              valueFrom: {secretKeyRef: {name: {{ quote . }}, key: T4_OBJECT_STORE}}
+            {{- end }}
+            {{- $keys := empty .s3.credentials.accessKeyId | ternary .s3.existingSecret (print $name "-s3") }}
+            {{- if or .s3.useIRSA .s3.usePodIdentity $keys }}
+            # Never fall back to the node's role.
+            - {name: AWS_EC2_METADATA_DISABLED, value: "true"}
+            {{- end }}
+            {{- with .gcs.existingSecret }}
+            {{- $_ := set $secrets "gcs" . }}
+            - {name: T4_GCS_CREDENTIALS_FILE, value: /etc/t4/gcs/key.json}
+            {{- end }}
+            {{- with .extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with list .objectStoreSecret $keys | compact }}
+          envFrom:
+            {{- range . }}
+            - secretRef: {name: {{ quote . }}}
+            {{- end }}
+          {{- end }}
+          ports:
+            - {name: client, containerPort: {{ .service.port }}}
+            - {name: metrics, containerPort: {{ .service.metricsPort }}}
+            {{- if $clustered }}
+            - {name: peer, containerPort: {{ .service.peerPort }}}
+          # Keep serving until the Service has stopped sending new connections here.
+          lifecycle:
+            preStop: {sleep: {seconds: 5}}
+            {{- end }}
+          livenessProbe: {{- toYaml .livenessProbe | nindent 12 }}
+          readinessProbe: {{- toYaml .readinessProbe | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: {{ quote .config.dataDir }}}
+            - {name: run, mountPath: /run/t4}
+            - {name: tmp, mountPath: /tmp}
+            {{- include "t4.secretMounts" $secrets }}
+            {{- with .extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - {name: run, emptyDir: {}}
+        - {name: tmp, emptyDir: {}} # for commands such as t4 verify --deep
+        {{- include "t4.secretVolumes" $secrets }}
+        {{- with .extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  {{- if not .persistence.enabled }}
+        - {name: data, emptyDir: {}}
+  {{- else }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+        {{- with .persistence.annotations }}
+        annotations: {{- toYaml . | nindent 10 }}
+        {{- end }}
+      spec:
+        accessModes: [{{ .persistence.accessMode }}]
+        {{- with .persistence.storageClass }}
+        storageClassName: {{ eq . "-" | ternary "" . | quote }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote .persistence.size }}}
+  {{- end }}
+{{- end }}

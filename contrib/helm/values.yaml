@@ -1,0 +1,142 @@
+# No image is published. Build one, and push it to your registry.
+image:
+  repository: t4
+  tag: "" # default: the chart's appVersion
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# More than one server needs a bucket.
+replicaCount: 1
+# Runs even a single server as a cluster. This is the step between one server and several.
+clustered: false
+
+# Flags of t4 run, in camel case. values.schema.json lists more, and extraArgs takes the rest.
+config:
+  dataDir: /var/lib/t4
+  logLevel: info
+  walSyncUpload: true # one server: acknowledge a write once it is in the bucket
+  followerWaitMode: quorum # a cluster: none, quorum or all
+
+# Choose s3, gcs or objectStoreSecret. Without them, the data is only on the volume.
+s3:
+  bucket: ""
+  prefix: ""
+  region: ""
+  endpoint: "" # for a service other than Amazon's
+  # Choose at most one of the next four sources of credentials. Default: the node's role.
+  useIRSA: false
+  usePodIdentity: false
+  existingSecret: "" # has T4_S3_ACCESS_KEY_ID and T4_S3_SECRET_ACCESS_KEY
+  credentials: # Helm keeps these in the release's history
+    accessKeyId: ""
+    secretAccessKey: ""
+  iamRoleArn: "" # for useIRSA
+gcs:
+  bucket: ""
+  prefix: ""
+  endpoint: ""
+  # By default, workload identity acts as the Kubernetes service account.
+  serviceAccount: "" # or as the Google service account with this address
+  existingSecret: "" # without workload identity: has a service account's key.json
+# A Secret with T4_OBJECT_STORE, and any other variables that the store needs.
+objectStoreSecret: ""
+
+tls:
+  enabled: false
+  secretName: "" # has tls.crt, tls.key and ca.crt
+  clientCertAuth: false # require a certificate from ca.crt; its common name is the user
+  certManager: # instead of secretName
+    enabled: false
+    issuerRef: {} # name and kind. Default: a CA for this release
+    dnsNames: [] # besides those of the services and pods
+  # Peers always use mutual TLS, by default with their own keys. Enable this to use a CA instead.
+  peer:
+    enabled: false
+    secretName: "" # has tls.crt, tls.key and ca.crt. Use this CA for nothing else
+    certManager:
+      enabled: false # creates a CA for the peers alone
+
+# A Job runs t4 auth apply after each install, upgrade and rollback.
+auth:
+  enabled: false
+  existingSecret: "" # has each user's password under the user's name, including root
+  clientSecretName: "" # the Job's tls.crt and tls.key, for tls.clientCertAuth with tls.secretName
+  roles: {} # shop: [{access: readwrite, prefix: /shop/}]
+  users: {} # web: {roles: [shop]}. Add "noPassword: true" for a user with a certificate
+  prune: false # delete the users and roles that are not listed here
+
+persistence:
+  enabled: true
+  storageClass: "" # default: the cluster's; "-": none. Choose block storage, not NFS
+  accessMode: ReadWriteOnce
+  size: 10Gi
+  annotations: {}
+
+# The pods listen on these ports too. Only the headless service has the last two.
+service:
+  type: ClusterIP
+  annotations: {}
+  port: 3379
+  peerPort: 3380
+  metricsPort: 3381
+clusterDomain: cluster.local
+
+serviceAccount:
+  create: true
+  name: ""
+  annotations: {}
+
+serviceMonitor:
+  enabled: false
+  namespace: "" # default: the release's
+  interval: 30s
+  scrapeTimeout: 10s
+  labels: {}
+
+podDisruptionBudget: # only for more than one server
+  enabled: true
+  maxUnavailable: 1
+
+# /livez responds during the start too, so the server needs no startup probe.
+livenessProbe:
+  httpGet: {path: /livez, port: metrics}
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+readinessProbe:
+  httpGet: {path: /readyz, port: metrics}
+  periodSeconds: 2
+  timeoutSeconds: 2
+  failureThreshold: 3
+
+# The server sizes its buffers by the memory limit.
+resources:
+  requests: {cpu: 100m, memory: 256Mi}
+  limits: {memory: 1Gi}
+
+# These meet the Pod Security Standard "restricted".
+podSecurityContext:
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  runAsUser: 65532
+  runAsGroup: 65532
+  runAsNonRoot: true
+  readOnlyRootFilesystem: true
+  allowPrivilegeEscalation: false
+  capabilities: {drop: [ALL]}
+
+affinity: {} # default: prefer separate nodes and zones
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+fullnameOverride: "" # default: RELEASE-t4, or RELEASE if that contains "t4"
+
+extraArgs: []
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

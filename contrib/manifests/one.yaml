@@ -1,0 +1,153 @@
+# Generated from the Helm chart by "make manifests". See README.md.
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: t4
+  labels:
+    app.kubernetes.io/name: t4
+    app.kubernetes.io/instance: "t4"
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: t4
+  labels:
+    app.kubernetes.io/name: t4
+    app.kubernetes.io/instance: "t4"
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: t4
+    app.kubernetes.io/instance: "t4"
+    app.kubernetes.io/component: server
+  ports:
+    - {name: client, port: 3379, targetPort: client}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: t4-headless
+  labels:
+    app.kubernetes.io/name: t4
+    app.kubernetes.io/instance: "t4"
+    app.kubernetes.io/component: server
+spec:
+  clusterIP: None
+  # Peers must find each other before they can get ready.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: t4
+    app.kubernetes.io/instance: "t4"
+    app.kubernetes.io/component: server
+  ports:
+    - {name: client, port: 3379}
+    - {name: metrics, port: 3381}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: t4
+  labels:
+    app.kubernetes.io/name: t4
+    app.kubernetes.io/instance: "t4"
+spec:
+  replicas: 1
+  serviceName: t4-headless
+  # After a full outage, pod 0 may need another pod's writes before it can get ready.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: t4
+      app.kubernetes.io/instance: "t4"
+      app.kubernetes.io/component: server
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: server
+        app.kubernetes.io/instance: t4
+        app.kubernetes.io/name: t4
+    spec:
+      serviceAccountName: t4
+      terminationGracePeriodSeconds: 60
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: t4
+          image: "t4:0.2.0"
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+            runAsGroup: 65532
+            runAsNonRoot: true
+            runAsUser: 65532
+          resources:
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 100m
+              memory: 256Mi
+          args:
+            - run
+            - --name=$(POD_NAME)
+            - --listen=0.0.0.0:3379,unix:/run/t4/t4.sock
+            - --advertise-client-urls=http://$(POD_NAME).t4-headless.$(POD_NAMESPACE).svc.cluster.local:3379
+            - --metrics-addr=0.0.0.0:3381
+            - "--data-dir=/var/lib/t4"
+            - "--log-level=info"
+            - "--wal-sync-upload=true"
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # Commands under kubectl exec find the server and the bucket through these.
+            - {name: T4_ENDPOINTS, value: "unix:/run/t4/t4.sock"}
+            # Without this key the pod must not start: it would keep its data only on the volume.
+            - name: T4_OBJECT_STORE
+              valueFrom: {secretKeyRef: {name: "t4-store", key: T4_OBJECT_STORE}}
+          envFrom:
+            - secretRef: {name: "t4-store"}
+          ports:
+            - {name: client, containerPort: 3379}
+            - {name: metrics, containerPort: 3381}
+          livenessProbe:
+            failureThreshold: 6
+            httpGet:
+              path: /livez
+              port: metrics
+            periodSeconds: 10
+            timeoutSeconds: 5
+          readinessProbe:
+            failureThreshold: 3
+            httpGet:
+              path: /readyz
+              port: metrics
+            periodSeconds: 2
+            timeoutSeconds: 2
+          volumeMounts:
+            - {name: data, mountPath: "/var/lib/t4"}
+            - {name: run, mountPath: /run/t4}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - {name: run, emptyDir: {}}
+        - {name: tmp, emptyDir: {}} # for commands such as t4 verify --deep
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: "10Gi"}

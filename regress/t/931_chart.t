@@ -1,0 +1,167 @@
+#!/usr/bin/python3
+"""931_chart.t - the Helm chart renders, refuses unsafe values, and its pods work as processes.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import shutil
+import socket
+import ssl
+import sys
+import tempfile
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import gcs_servers
+import object_servers
+import pki
+import t4test
+import yaml
+from clustertest import wait_for
+from deploytest import CHART, CONTRIB, Pod, Release, example, need, objects_of, output, render, template
+
+TAP = t4test.Tap()
+need(TAP, "helm")
+PATIENT = "--command-timeout=1m"
+
+
+def manifests():
+    with tempfile.TemporaryDirectory() as folder:
+        output(CONTRIB / "manifests/generate", folder)
+        for name in ("one.yaml", "three.yaml"):
+            with open(os.path.join(folder, name)) as fresh:
+                TAP.ok(objects_of(fresh) == objects_of((CONTRIB / "manifests" / name).read_text()),
+                       name + " is current", "run make manifests")
+    TAP.ok(yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] in pki.t4("version").stdout,
+           "the chart is for this version")
+
+
+def refusals():
+    for values, reason in (("replicas=3", "replicas"),
+                           ("replicaCount=3", "needs a bucket"),
+                           ("replicaCount=3,s3.bucket=b,persistence.enabled=false", "without persistence")):
+        done = template({}, "--set=" + values)
+        TAP.ok(done.returncode != 0 and reason in done.stderr, "refused: " + values, done.stderr)
+
+
+def one_server(what, objects, evidence, **platform):
+    with Release(objects, **platform) as release:
+        pod, = release.pods
+        pod.create().passes()
+        TAP.ok(pod.exec("put", "k", "v", PATIENT) == "OK\n" and evidence(pod), what, pod.log())
+
+
+def annotations(objects):
+    return list(objects["ServiceAccount/t4"]["metadata"].get("annotations", ()))
+
+
+def stores():
+    # A pod gets these variables from a Service named t4, unless it turns service links off.
+    one_server("the default values run, even with service links", render({}), lambda pod: "T4_" not in pod.log(),
+               T4_PORT="tcp://127.0.0.1:1", T4_SERVICE_HOST="127.0.0.1", T4_PORT_3379_TCP_PROTO="tcp")
+    with tempfile.NamedTemporaryFile(buffering=0) as token, object_servers.Amazon() as amazon:
+        os.chmod(token.name, 0o644)
+        amazon.container_token = "identity+token"
+        token.write(amazon.container_token.encode())
+        mock = "--set=replicaCount=1,s3.bucket=bucket,s3.endpoint=" + amazon.url
+        objects = render(example("Amazon S3"), mock)
+        TAP.equal(annotations(objects), ["eks.amazonaws.com/role-arn"], "the service account names the IAM role")
+        one_server("IRSA", objects, lambda _: amazon.count("POST /sts") and amazon.objects, AWS_ROLE_ARN="arn:role",
+                   AWS_WEB_IDENTITY_TOKEN_FILE=token.name, AWS_ENDPOINT_URL_STS=amazon.url + "/sts")
+        one_server("Pod Identity; a new volume has the bucket's data",
+                   render(example("Amazon S3"), mock, "--set=s3.useIRSA=false,s3.iamRoleArn=,s3.usePodIdentity=true"),
+                   lambda pod: amazon.count("GET /container") and '"version":2' in pod.exec("get", "k", "-wjson", PATIENT),
+                   AWS_CONTAINER_CREDENTIALS_FULL_URI=amazon.url + "/container",
+                   AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=token.name)
+    with gcs_servers.Google() as google:
+        google.tokens = set()
+        objects = render(example("Google Cloud"), "--set=replicaCount=1,gcs.bucket=bucket,gcs.endpoint=" + google.url)
+        TAP.equal(annotations(objects), ["iam.gke.io/gcp-service-account"], "the service account names Google's")
+        one_server("workload identity", objects, lambda _: google.given and google.objects,
+                   GCE_METADATA_HOST=google.address)
+
+
+def issue(objects, name):
+    """Does cert-manager's work for one Certificate, and returns its Secret."""
+    spec = objects["Certificate/" + name]["spec"]
+    ca = objects["Issuer/" + spec["issuerRef"]["name"]]["spec"].get("ca", {}).get("secretName")
+    if ca and not os.path.exists(pki.path(ca + ".pem")):
+        issue(objects, ca)
+    extensions = {"basicConstraints": ["CA:%s" % str(spec.get("isCA", False)).upper()],
+                  "subjectAltName": ["DNS:" + host for host in spec.get("dnsNames", ())],
+                  "extendedKeyUsage": [use.replace(" a", "A") for use in spec.get("usages", ()) if "auth" in use]}
+    pki.issue(name, " ".join("-addext %s=%s" % (k, ",".join(v)) for k, v in extensions.items() if v), ca=ca)
+    files = {"tls.crt": name + ".pem", "tls.key": name + ".key", "ca.crt": (ca or name) + ".pem"}
+    return {spec["secretName"]: {key: pki.read(file).decode() for key, file in files.items()}}
+
+
+def served_certificate(pod):
+    context = ssl.create_default_context(cafile=pki.path("t4-ca.pem"))
+    context.load_cert_chain(pki.path("t4-users-tls.pem"), pki.path("t4-users-tls.key"))
+    with context.wrap_socket(socket.create_connection((pod.ip, pod.port_named("client"))),
+                             server_hostname=pod.name + ".t4-headless.db.svc.cluster.local") as connection:
+        return ssl.DER_cert_to_PEM_cert(connection.getpeercert(True))
+
+
+def selectors(objects):
+    def selected(selector, candidates):
+        return [name for name, o in candidates.items() if selector.items() <= o["metadata"]["labels"].items()]
+
+    pods = {name: objects[name]["spec"]["template"] for name in ("StatefulSet/t4", "Job/t4-users")}
+    for name in ("Service/t4", "Service/t4-headless", "PodDisruptionBudget/t4"):
+        selector = objects[name]["spec"]["selector"]
+        TAP.equal(selected(selector.get("matchLabels", selector), pods), ["StatefulSet/t4"],
+                  name + " selects only the servers")
+    TAP.equal(selected(objects["ServiceMonitor/t4"]["spec"]["selector"]["matchLabels"], objects),
+              ["Service/t4-headless"], "Prometheus finds each server once")
+
+
+def cluster(release):
+    def says(pod, expected, *words):
+        return wait_for("%s: %s" % (words, expected), lambda: expected in pod.exec(*words, "--user=web:webpw", PATIENT))
+
+    objects, pods = release.objects, release.pods
+    with Pod(release, "users", objects["Job/t4-users"]["spec"]["template"]["spec"]).create() as job:
+        wait_for("the Job's first attempt", job.log)
+        for pod in pods:
+            pod.create()
+        TAP.ok(all(pod.passes("livenessProbe") for pod in pods), "three servers live before their names resolve")
+        for pod in pods:
+            wait_for("a start", lambda: "joining the cluster" in pod.log())
+        for pod in pods:
+            release.publish(pod)
+        TAP.ok(all(pod.passes() for pod in pods), "and then get ready")
+        release.publish(pods[2], "t4.db.svc")
+        TAP.ok(job.wait(300) == 0, "the Job has waited for them", job.log())
+    TAP.ok(says(pods[0], "OK", "put", "/shop/k", "kept") and says(pods[1], "permission denied", "get", "k"),
+           "the user has its role")
+    TAP.ok("t4_ready" in pods[0].get(objects["ServiceMonitor/t4"]["spec"]["endpoints"][0]),
+           "a scrape needs no certificate or user")
+
+    release.secrets |= issue(objects, "t4-tls") | issue(objects, "t4-peer")
+    pods[0].sync_volumes()
+    TAP.equal(served_certificate(pods[0]), release.secrets["t4-tls"]["tls.crt"], "a renewal needs no restart")
+
+    for pod in reversed(pods):
+        status = pod.stop()
+        if pod is pods[0]:
+            shutil.rmtree(pod.volume("data"))
+        release.publish(pod.create()).passes()
+        TAP.ok(status == 0 and says(pod, "kept", "get", "/shop/k"),
+               "a rolling update gives %s a new address%s" % (pod.name, " and volume" * (pod is pods[0])))
+
+
+manifests()
+refusals()
+stores()
+with object_servers.Amazon() as amazon:
+    store = {"bucket": "bucket", "endpoint": amazon.url,
+             "credentials": {"accessKeyId": object_servers.ID, "secretAccessKey": object_servers.SECRET}}
+    full = render(example("TLS") | example("Users") | example("Monitoring") | {"s3": store, "replicaCount": 3},
+                  "--set=tls.peer.enabled=true,tls.peer.certManager.enabled=true")
+    selectors(full)
+    secrets = issue(full, "t4-tls") | issue(full, "t4-peer") | issue(full, "t4-users-tls")
+    with Release(full, secrets | {"t4-passwords": {"root": "rootpw", "web": "webpw"}}) as three:
+        cluster(three)
+TAP.done()
