@@ -48,9 +48,11 @@ func TestLostDisk(t *testing.T) {
 func TestInvalidInput(t *testing.T) {
 	n := open(t, t4.Config{})
 	is(t, failure(t4.Open(n.Config())), t4.ErrBusy)
-	dir := t.TempDir()
+	dir, old := t.TempDir(), t.TempDir()
+	is(t, errors.Join(os.Mkdir(old+"/db", 0o700), os.WriteFile(old+"/db/CURRENT", nil, 0o600)), nil)
 	for want, err := range map[string]error{
 		"data directory": failure(t4.Open(t4.Config{})),
+		"t4 import":      failure(t4.Open(t4.Config{DataDir: old})),
 		"NUL":            failure(t4.Open(t4.Config{DataDir: dir + "\x00x"})),
 		"URL":            failure(t4.Open(t4.Config{DataDir: dir, ObjectStore: object.URL("")})),
 		"retention":      failure(t4.Open(t4.Config{DataDir: dir, AutoCompactMode: t4.AutoCompactTime})),

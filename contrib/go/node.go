@@ -22,6 +22,8 @@ import "C"
 
 import (
 	"context"
+	"fmt"
+	"os"
 	"runtime/cgo"
 	"sync"
 	"unsafe"
@@ -44,6 +46,11 @@ func Open(config Config) (*Node, error) {
 	settings, err := config.options()
 	if err != nil {
 		return nil, err
+	}
+	// libt4 would ignore Pebble's files, and the database would look empty.
+	if _, err := os.Stat(config.DataDir + "/db/CURRENT"); err == nil {
+		return nil, fmt.Errorf("t4: %s holds a database of the Go implementation "+
+			"(convert its bucket with t4 import, and use a new DataDir)", config.DataDir)
 	}
 	if config.Logger == nil {
 		config.Logger = standardLogger{}
