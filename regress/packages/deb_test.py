@@ -17,7 +17,8 @@ GET = "t4 get greeting"
 def booted(root):
     """Runs the folder's own systemd, without a network."""
     container = subprocess.Popen(["systemd-nspawn", "-qbD", root, "--machine=t4-test", "--private-network",
-                                  "--register=no", "--keep-unit", "--link-journal=no", "--console=passive"])
+                                  "--register=no", "--keep-unit", "--link-journal=no", "--console=passive"],
+                                 stdout=subprocess.DEVNULL)
     try:
         init = HOST.wait(f"pgrep -x -P {container.pid} systemd").strip()
         shell = Shell("nsenter", "--all", "--target", init, *CLEAN_ENV)

@@ -46,7 +46,9 @@ def unpack():
 
 @contextlib.contextmanager
 def serving(t4, arguments):
-    server = subprocess.Popen(shlex.split(f"{t4} {arguments} --log-level=warn"))
+    if QEMU:  # it maps anonymous memory before it maps a file, and the kernel refuses 128 GB of that
+        arguments += " --plugin-option=lmdb.map_size=1GB"
+    server = subprocess.Popen(shlex.split(f"{t4} {arguments} --log-level=error"))
     try:
         HOST.wait(t4 + " endpoint health")
         yield server
@@ -77,8 +79,8 @@ def bucket(t4, run):
     s3 = object_servers.Versitygw([os.path.abspath("tls/server." + kind) for kind in ("pem", "key")])
     s3.start()
     s3.make_bucket("bucket")
-    run += (f" --object-store=s3://bucket/t4 --s3-endpoint=https://localhost:{s3.port} --s3-region=us-east-1"
-            f" --s3-access-key-id={s3.keys[0]} --s3-secret-access-key={s3.keys[1]}")
+    run += f" --object-store=s3://bucket/t4 --s3-endpoint=https://localhost:{s3.port} --s3-region=us-east-1"
+    t4 = t4.replace("env -i", "env -i T4_S3_ACCESS_KEY_ID=%s T4_S3_SECRET_ACCESS_KEY=%s" % s3.keys)
     for name, command, expected in (("it writes to S3 over HTTPS", "put k remote", "OK"),
                                     ("it recovers on an empty volume", "get k", "remote")):
         HOST.run("rm -r volume/*")
