@@ -183,7 +183,8 @@ open_place(struct travel_link *l, const struct place_settings *place, struct err
         error_set(error, T4_E_INVALID,
                   "the data directory %s keeps its history in an object store",
                   place->data_dir);
-        return error_hint(error, "add --object-store=%s", directory.memory.url);
+        return error_hint(error, "name that store instead: --object-store=%s",
+                          directory.memory.url);
     }
     /* A server cannot run a branch in main's data directory, but we can look at one. */
     if (is_built_in)
