@@ -161,7 +161,13 @@ node_txn_read_only(struct node *n, const struct txn_request *r, struct chain *ou
 enum hydration_answer
 node_range_ready(struct node *n, const struct range_request *r, struct hydration_wait *w)
 {
-    return filling_range_ready(&n->filling, r, w);
+    bool needs_proof = !r->serializable; /* another thread may free r once it waits */
+    enum hydration_answer answer = filling_range_ready(&n->filling, r, w);
+
+    /* Renew the lease during the fetch.  The caller still checks it after the read (I5). */
+    if (answer == HYDRATION_WAITS && needs_proof)
+        core_is_proven(&n->core);
+    return answer;
 }
 
 enum hydration_answer

@@ -195,6 +195,9 @@ get_file(struct hydration *h, const struct run_sst *sst, struct buffer *object,
     t4_status status;
 
     sst_key(key, sst->info.sha256, sst->term, sst->index);
+    if (sst->info.object_bytes <=
+        SST_OBJECT_MAX) /* growing would copy it again and again */
+        buffer_reserve(object, sst->info.object_bytes);
     status = get(h, key, SST_OBJECT_MAX, object, error);
     if (status != T4_OK)
         return status;

@@ -25,6 +25,8 @@
 #define MERGE_BYTES (6u << 20) /* about what one unit takes: its files and its records */
 #define RETRY_NS (SECOND / 2)
 #define AGAIN_NS (60 * SECOND)
+#define HEAD_START_NS (SECOND / 10)
+#define HEAD_START_MAX_NS (SECOND / 2)
 #define TELL_NS (5 * SECOND)
 
 static uint64_t
@@ -507,6 +509,19 @@ load(struct hydration *h)
     mutex_lock(&h->lock);
 }
 
+/*
+ * Clients are usually waiting when the threads start.  The background would take CPU and
+ * disk from their first requests, so it begins a little later, unless it has little to do.
+ * [lock]
+ */
+static bool
+requests_go_first(const struct hydration *h)
+{
+    return h->n_units > h->n_threads &&
+           now_ns(h) - h->started_ns <
+               (h->n_small > 0 ? HEAD_START_MAX_NS : HEAD_START_NS);
+}
+
 /* Returns the next unit that no request has asked for.  [lock] */
 static struct task *
 background_task(struct hydration *h)
@@ -534,7 +549,7 @@ background_task(struct hydration *h)
  * Needs the lock.
  */
 static struct task *
-next_unit(struct hydration *h)
+next_unit(struct hydration *h, bool only_asked)
 {
     struct task *t;
 
@@ -543,7 +558,7 @@ next_unit(struct hydration *h)
         h->n_merging > h->options.memory / MERGE_BYTES)
         return NULL;
     t = unqueue(&h->units);
-    return t != NULL ? t : background_task(h);
+    return t != NULL || only_asked ? t : background_task(h);
 }
 
 /*
@@ -633,6 +648,7 @@ thread_main(void *arg)
 
     mutex_lock(&h->lock);
     while (!h->stopping && !is_over(h)) {
+        bool is_early = requests_go_first(h);
         struct task *t;
 
         if (!h->loaded && !h->loading)
@@ -641,8 +657,10 @@ thread_main(void *arg)
             run_task(h, t);
         else if (h->loaded && h->n_prefetch > 0)
             fetch_prefetched(h);
-        else if (h->loaded && (t = next_unit(h)) != NULL)
+        else if (h->loaded && (t = next_unit(h, is_early)) != NULL)
             run_unit(h, t);
+        else if (is_early)
+            condition_wait_for(&h->work, &h->lock, HEAD_START_NS);
         else if (!condition_wait_for(&h->work, &h->lock, AGAIN_NS))
             h->next = 0; /* try failed units again */
     }
@@ -755,6 +773,7 @@ void
 hydration_start(struct hydration *h)
 {
     h->n_threads = h->options.threads > 0 ? h->options.threads : 1;
+    h->started_ns = now_ns(h);
     h->thread = mem_zalloc(h->n_threads * sizeof *h->thread);
     for (uint32_t i = 0; i < h->n_threads; i++)
         thread_start(&h->thread[i], "t4-hydrate", thread_main, h);

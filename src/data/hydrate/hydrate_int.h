@@ -97,8 +97,9 @@ struct hydration {
     struct file *newest, *oldest; /* [lock] unused files */
     uint64_t cached;              /* [lock] bytes of READY files */
     uint64_t bytes, bytes_done, fetched, began_ns, told_ns; /* [lock] */
-    char why[512];                                          /* [lock] */
-    bool why_passes;                                        /* [lock] */
+    uint64_t started_ns; /* [const] when the threads started */
+    char why[512];       /* [lock] */
+    bool why_passes;     /* [lock] */
     struct thread *thread;
     uint32_t n_threads;
 };
