@@ -146,7 +146,7 @@ start_hub(struct node *n)
         .memory_bytes = n->core.options.watch_bytes,
         .scan_bytes = 4 * MIB,
         .scan_records = 2000,
-        .pace_ns = 50000,
+        .pace_ns = 100000,
         .env = n->core.options.env,
         .metrics = &n->core.metrics,
         .fetch = filling_fetch,

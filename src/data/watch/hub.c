@@ -26,8 +26,8 @@
 #define REQUESTS_SPARE 4096 /* plus one for each watcher that it may have */
 #define REQUEST_BYTES_MAX (64u << 20)
 /* See pace(). */
-#define PACE_BURST_NS 50000000u
-#define PACE_MAX_NS 50000000u
+#define PACE_BURST_NS 100000000u
+#define PACE_MAX_NS 100000000u
 
 /* --- the thread --------------------------------------------------------------------- */
 
