@@ -36,6 +36,7 @@ const usage = `Usage: t4-bench-go [OPTION]... MODE ENDPOINT[,ENDPOINT]...
 Modes:
   fill      writes each key once, in transactions
   get, put  one random key
+  update    a compare-and-set of one key and its watch event, one at a time
   range     --range-keys keys with their values
   page      the first --range-keys keys of a list that runs to the last key
   plane     a control plane; needs an empty database, and is the only mode that uses all endpoints
@@ -170,6 +171,8 @@ func main() {
 	switch mode := flag.Arg(0); {
 	case mode == "plane":
 		round = newPlane().round
+	case mode == "update":
+		round = prepareUpdates()
 	case mode == "fill":
 		round = fill
 	case requests[mode] != nil:

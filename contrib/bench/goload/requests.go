@@ -76,6 +76,22 @@ func fill() figures {
 	return figures{"operations": float64(*keys)}
 }
 
+func prepareUpdates() func() figures {
+	client, k := connect(endpoints[0], *tokenFile).Client, key(0)
+	revision := must(client.Put(ctx, k, value())).Header.Revision
+	responses := startWatch(client, k)
+	return func() figures {
+		inParallel(1, *operations, func(int) {
+			unchanged := clientv3.Compare(clientv3.ModRevision(k), "=", revision)
+			revision = must(client.Txn(ctx).If(unchanged).Then(clientv3.OpPut(k, value())).Commit()).Header.Revision
+			if events := (<-responses).Events; len(events) != 1 || events[0].Kv.ModRevision != revision {
+				log.Fatalf("the event of revision %d is missing", revision)
+			}
+		})
+		return figures{"operations": float64(*operations)}
+	}
+}
+
 func prepareRequests(send request) func() figures {
 	clients := make([]*clientv3.Client, *connections)
 	for i := range clients {
