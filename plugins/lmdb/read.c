@@ -35,9 +35,9 @@ struct t4_iter {
     MDB_cursor *keys, *layers;       /* opened at first use, later renewed */
     uint64_t keys_turn, layers_turn; /* the snap->turn for which they are valid */
     enum { BEFORE, AT, SKIPPED, BEHIND } at;
-    MDB_val current;     /* the current record's key, if depth is 0 */
-    unsigned n_skips;    /* seeks so far that skipped a prefix */
-    struct skips *skips; /* borrowed, or NULL */
+    struct t4_slice current; /* the current record's key, if depth is 0 */
+    const void *place;       /* of that key in the map */
+    unsigned n_skips;        /* seeks so far that skipped a prefix */
     unsigned depth;
     uint64_t ids[MAX_DEPTH];
     uint8_t *key; /* from host->alloc; NULL until the first long key */
@@ -47,6 +47,7 @@ struct t4_snap {
     struct t4_engine *engine;
     struct environment *environment;
     MDB_txn *txn;
+    struct skips *skips;  /* borrowed, or NULL */
     struct t4_snap *next; /* idle */
     uint64_t turn;    /* counts the uses: a cursor from an earlier use must be renewed */
     bool first_taken; /* is `first` in use? */
@@ -137,6 +138,9 @@ store_snap_end(struct t4_snap *s)
 {
     struct t4_engine *e = s->engine;
 
+    if (s->skips != NULL)
+        skips_return(s->environment);
+    s->skips = NULL;
     mdb_txn_reset(s->txn);
     pthread_mutex_lock(&e->lock);
     if (e->n_idle < MAX_IDLE && s->environment == e->current) {
@@ -296,7 +300,7 @@ layer_last(struct t4_iter *it, MDB_val *key, MDB_val *value)
     return move(it, key, value, rc == MDB_NOTFOUND ? MDB_LAST : MDB_PREV);
 }
 
-static t4_status
+static inline t4_status
 give(struct t4_iter *it, const MDB_val *key, const MDB_val *value,
      struct t4_slice *out_key, struct t4_slice *out_value)
 {
@@ -305,8 +309,8 @@ give(struct t4_iter *it, const MDB_val *key, const MDB_val *value,
     it->at = AT;
     *out_value = (struct t4_slice){value->mv_data, value->mv_size};
     if (it->depth == 0) {
-        it->current = *key;
-        *out_key = (struct t4_slice){key->mv_data, n};
+        it->place = key->mv_data;
+        *out_key = it->current = (struct t4_slice){key->mv_data, n};
         return T4_OK;
     }
     memcpy(it->key + above, (const uint8_t *)key->mv_data + ID_SIZE, n);
@@ -364,7 +368,6 @@ store_iter(struct t4_snap *s, struct t4_iter **out)
     it->at = BEFORE;
     it->depth = 0;
     it->n_skips = 0;
-    it->skips = NULL;
     rc = ready(it, &it->keys, &it->keys_turn, s->environment->keys);
     if (rc != 0) {
         if (it != &s->first)
@@ -383,8 +386,6 @@ store_iter_end(struct t4_iter *it)
     struct t4_snap *s = it->snap;
     const struct t4_host *host = s->engine->store->host;
 
-    if (it->skips != NULL)
-        skips_return(s->environment);
     if (it == &s->first) {
         s->first_taken = false;
         return;
@@ -427,11 +428,11 @@ search(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
 static bool
 skips_prefix(const struct t4_iter *it, struct t4_slice key)
 {
-    const uint8_t *current = it->current.mv_data;
+    const uint8_t *current = it->current.data;
     size_t last = key.len - 1;
 
     return (it->at == AT || it->at == SKIPPED) && it->depth == 0 && key.len > 0 &&
-           key.len <= it->current.mv_size && key.data[last] == current[last] + 1 &&
+           key.len <= it->current.len && key.data[last] == current[last] + 1 &&
            memcmp(key.data, current, last) == 0;
 }
 
@@ -440,41 +441,43 @@ has_skips(struct t4_iter *it)
 {
     struct t4_snap *s = it->snap;
 
-    if (it->skips == NULL && ++it->n_skips % SKIPS_PER_BORROW == 0)
-        it->skips =
+    if (s->skips == NULL && ++it->n_skips % SKIPS_PER_BORROW == 0)
+        s->skips =
             skips_borrow(s->engine->store->host, s->environment, mdb_txn_id(s->txn));
-    return it->skips != NULL;
+    return s->skips != NULL;
 }
 
 t4_status
 store_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
            struct t4_slice *out_value)
 {
-    const void *from = it->current.mv_data;
+    const void *from = it->place;
+    const struct landing *known;
     t4_status status;
-    MDB_val k, v;
 
     if (!skips_prefix(it, key) || !has_skips(it))
         return search(it, key, out_key, out_value);
-    if (skips_find(it->skips, from, key.len, &k, &v)) {
-        give(it, &k, &v, out_key, out_value);
+    known = skips_find(it->snap->skips, from, key.len);
+    if (known != NULL) {
         it->at = SKIPPED;
+        it->place = known->place;
+        *out_key = it->current = known->key;
+        *out_value = known->value;
         return T4_OK;
     }
     status = search(it, key, out_key, out_value);
-    if (status == T4_OK && it->depth == 0) {
-        v = (MDB_val){out_value->len, (void *)(uintptr_t)out_value->data};
-        skips_add(it->skips, from, key.len, &it->current, &v);
-    }
+    if (status == T4_OK && it->depth == 0)
+        skips_add(it->snap->skips, from, key.len, *out_key, *out_value);
     return status;
 }
 
 /* Like move(), but first brings the cursor to the current record (invariant 3). */
-static int
+static inline int
 step(struct t4_iter *it, MDB_val *key, MDB_val *value, MDB_cursor_op op)
 {
     if (it->at == SKIPPED) {
-        int rc = move(it, &it->current, value, MDB_SET);
+        MDB_val current = {it->current.len, (void *)(uintptr_t)it->place};
+        int rc = move(it, &current, value, MDB_SET);
 
         if (rc != 0)
             return rc == MDB_NOTFOUND ? MDB_CORRUPTED : rc;
@@ -505,6 +508,8 @@ store_next(struct t4_iter *it, struct t4_slice *out_key, struct t4_slice *out_va
     rc = step(it, &k, &v, it->at == BEFORE ? MDB_FIRST : MDB_NEXT);
     if (rc == 0)
         prefetch_below(&k);
+    if (rc == 0 && it->depth == 0 && k.mv_size != LINK_SIZE) /* the usual case */
+        return give(it, &k, &v, out_key, out_value);
     return settle(it, true, rc, &k, &v, out_key, out_value);
 }
 

@@ -4,33 +4,36 @@
  * A range skips the old versions of each key with such a seek.  With dozens of versions,
  * each seek leads to another page, and waits for about ten cache misses in a row.  The
  * results stay the same until the next write transaction, and the server writes rarely.
- * So a range that is read again can go straight from record to record, and prefetch.
+ * So we copy the records in the order in which they were found, and a range that is read
+ * again runs through adjacent memory.  Pointers alone would cost a TLB miss per key.
  *
- * An environment has one table.  An iterator borrows it until it ends, and others do
- * without it meanwhile.  So the table needs no lock.
+ * An environment has one table.  A snapshot borrows it until it ends, and others do
+ * without it meanwhile.  So the table needs no lock, and its values stay valid.
  *
- * Invariant: all pointers in the table lead into the snapshot of transaction `txn_id`.
+ * Invariant: everything in the table belongs to the snapshot of transaction `txn_id`.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "store.h"
 
-#define SLOT_BITS 15
-#define SLOTS (1u << SLOT_BITS) /* 1 MiB */
-#define USED_MAX (SLOTS / 4 * 3)
-#define PREFETCH_BYTES 448
+#define BUCKET_BITS 14
+#define ARENA_BYTES (6u << 20)
+#define COPIED_VALUE_MAX 512 /* larger values stay in the map */
 
-struct skip {
-    const void *from; /* the key at which the seek started; NULL: a free slot */
-    void *key, *value;
-    uint32_t value_size;
-    uint16_t key_size;
-    uint16_t prefix; /* the length of the prefix of `from` that it skipped */
+struct entry {
+    struct entry *same_bucket;
+    const void *from;
+    uint32_t prefix, size;
+    struct landing to;
+    uint8_t bytes[]; /* the key, and a small value */
 };
 
 struct skips {
-    size_t txn_id, used;
-    struct skip slot[SLOTS];
+    size_t txn_id;
+    size_t used;     /* bytes of the arena */
+    size_t expected; /* the offset behind the entry that was found last */
+    struct entry *bucket[1u << BUCKET_BITS];
+    uint8_t arena[];
 };
 
 struct skips *
@@ -49,7 +52,7 @@ skips_borrow(const struct t4_host *host, struct environment *environment, size_t
     s = environment->skips;
     if (s != NULL && s->txn_id == txn_id)
         return s;
-    if (s == NULL && (s = host->alloc(host, sizeof *s)) == NULL) {
+    if (s == NULL && (s = host->alloc(host, sizeof *s + ARENA_BYTES)) == NULL) {
         skips_return(environment);
         return NULL;
     }
@@ -64,52 +67,45 @@ skips_return(struct environment *environment)
     atomic_store(&environment->skips_borrowed, false);
 }
 
-static size_t
-hash(const void *from)
+static struct entry **
+bucket_of(struct skips *s, const void *from)
 {
-    return (uintptr_t)from * UINT64_C(0x9e3779b97f4a7c15) >> (64 - SLOT_BITS);
+    return &s->bucket[(uintptr_t)from * UINT64_C(0x9e3779b97f4a7c15) >>
+                      (64 - BUCKET_BITS)];
 }
 
-/* Returns the slot of `from`, or a free one. */
-static struct skip *
-slot_of(struct skips *s, const void *from)
+const struct landing *
+skips_find(struct skips *s, const void *from, size_t prefix)
 {
-    size_t i = hash(from);
+    const struct entry *e = (const void *)(s->arena + s->expected);
 
-    while (s->slot[i].from != NULL && s->slot[i].from != from)
-        i = (i + 1) % SLOTS;
-    return &s->slot[i];
-}
-
-bool
-skips_find(struct skips *s, const void *from, size_t prefix, MDB_val *key, MDB_val *value)
-{
-    const struct skip *found = slot_of(s, from), *next;
-
-    if (found->from == NULL || found->prefix != prefix)
-        return false;
-    *key = (MDB_val){found->key_size, found->key};
-    *value = (MDB_val){found->value_size, found->value};
-    next = slot_of(s, found->key);
-    if (next->from != NULL) {
-        __builtin_prefetch(&s->slot[hash(next->key)]);
-        for (uintptr_t at = 0; at < PREFETCH_BYTES; at += 64)
-            __builtin_prefetch((const void *)((uintptr_t)next->key + at));
-    }
-    return true;
+    if (s->expected == s->used || e->from != from || e->prefix != prefix)
+        e = *bucket_of(s, from);
+    while (e != NULL && (e->from != from || e->prefix != prefix))
+        e = e->same_bucket;
+    if (e == NULL)
+        return NULL;
+    s->expected = (size_t)((const uint8_t *)e - s->arena) + e->size;
+    for (uintptr_t at = e->size; at < 2 * e->size + 64; at += 64)
+        __builtin_prefetch((const void *)((uintptr_t)e + at));
+    return &e->to;
 }
 
 void
-skips_add(struct skips *s, const void *from, size_t prefix, const MDB_val *key,
-          const MDB_val *value)
+skips_add(struct skips *s, const void *from, size_t prefix, struct t4_slice key,
+          struct t4_slice value)
 {
-    if (s->used == USED_MAX)
+    struct entry *e = (void *)(s->arena + s->used), **bucket = bucket_of(s, from);
+    size_t copied = value.len <= COPIED_VALUE_MAX ? value.len : 0;
+    size_t size = (sizeof *e + key.len + copied + 7) & ~(size_t)7;
+
+    if (size > ARENA_BYTES - s->used)
         return;
-    s->used++;
-    *slot_of(s, from) = (struct skip){.from = from,
-                                      .key = key->mv_data,
-                                      .value = value->mv_data,
-                                      .value_size = (uint32_t)value->mv_size,
-                                      .key_size = (uint16_t)key->mv_size,
-                                      .prefix = (uint16_t)prefix};
+    *e = (struct entry){
+        *bucket, from, (uint32_t)prefix, (uint32_t)size, {key.data, key, value}};
+    e->to.key.data = memcpy(e->bytes, key.data, key.len);
+    if (copied > 0)
+        e->to.value.data = memcpy(e->bytes + key.len, value.data, copied);
+    *bucket = e;
+    s->used += size;
 }

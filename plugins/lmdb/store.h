@@ -234,11 +234,16 @@ t4_status store_write(struct t4_engine *e, struct t4_call *call, const struct t4
 struct skips *skips_borrow(const struct t4_host *host, struct environment *environment,
                            size_t txn_id);
 void skips_return(struct environment *environment);
-/* `from` is a key in the map.  The record is the first one after that key's prefix. */
-bool skips_find(struct skips *s, const void *from, size_t prefix, MDB_val *key,
-                MDB_val *value);
-void skips_add(struct skips *s, const void *from, size_t prefix, const MDB_val *key,
-               const MDB_val *value);
+/* The record that a seek has found. */
+struct landing {
+    const void *place; /* of its key in the map, which identifies it */
+    struct t4_slice key, value;
+};
+/* The seek starts at the place `from`, and skips a prefix of that key.  NULL: unknown. */
+const struct landing *skips_find(struct skips *s, const void *from, size_t prefix);
+/* The key must be in the map.  Does nothing if the table is full. */
+void skips_add(struct skips *s, const void *from, size_t prefix, struct t4_slice key,
+               struct t4_slice value);
 
 t4_status store_snap(struct t4_engine *e, struct t4_snap **out);
 void store_snap_end(struct t4_snap *s);

@@ -287,7 +287,8 @@ pass_key(struct mvcc_walk *w, struct version *v, bool *found)
     return status == T4_OK ? engine_past_key(w) : status;
 }
 
-t4_status
+/* This runs for every key of a range, so its many small helpers are inlined. */
+__attribute__((flatten)) t4_status
 mvcc_walk_step(struct mvcc_walk *w, struct t4_slice *ikey, struct version *v,
                bool *exists)
 {

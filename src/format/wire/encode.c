@@ -211,7 +211,7 @@ append_key_value(struct chain *c, uint32_t field, const struct key_value *kv, si
     wire_varint_field(c, 6, (uint64_t)kv->lease);
 }
 
-void
+__attribute__((flatten)) void
 wire_key_value_field(struct chain *c, uint32_t field, const struct key_value *kv)
 {
     size_t size = key_value_size(kv);
