@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-import t4test  # noqa: E402
+import t4test
 
 TAP = t4test.Tap()
 if not os.path.exists(t4test.T4.binary):
