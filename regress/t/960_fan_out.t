@@ -12,9 +12,9 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
-import http2client  # noqa: E402
-import t4test  # noqa: E402
-from etcdclient import Client  # noqa: E402
+import http2client
+import t4test
+from etcdclient import Client
 
 TAP = t4test.Tap()
 
