@@ -483,6 +483,21 @@ test_the_head_of_a_queue_skips_deleted_keys(void **engine)
     world_close(&w);
 }
 
+static void
+test_a_count_in_the_past_skips_the_versions_of_a_hot_key(void **engine)
+{
+    struct world w;
+
+    world_open(&w, *engine);
+    write_keys(&w, PUT, 0, 20);
+    for (int i = 0; i < 3 * PAGE_STEPS; i++)
+        write_keys(&w, PUT, 15, 1);
+    flush(&w);
+    assert_int_equal(page(&w, 0, 2), 20);
+    assert_in_range(steps, 1, PAGE_STEPS);
+    world_close(&w);
+}
+
 #define ON(test, engine)                                                                 \
     {                                                                                    \
 #test " on " engine, test, NULL, NULL, (char[])                                  \
@@ -501,6 +516,7 @@ main(void)
         ON(test_a_restore_forgets_the_counts, "memory"),
         ON(test_repeated_walks_over_many_versions, "lmdb"),
         ON(test_a_page_does_not_walk_the_list, "lmdb"),
+        ON(test_a_count_in_the_past_skips_the_versions_of_a_hot_key, "memory"),
         ON(test_the_head_of_a_queue_skips_deleted_keys, "memory"),
     };
 

@@ -8,6 +8,8 @@
  */
 #include "data/mvcc/mvcc_int.h"
 
+/* A census does not read more versions of one key than this. */
+#define VERSIONS_MAX (8 * INTERVAL_KEYS)
 #define CHECKED_STEPS 200 /* with assertions, a plain walk confirms counts this short */
 
 static void
@@ -28,15 +30,16 @@ examine_key(struct mvcc_scan *scan, struct mvcc_count *c, struct gap *gap,
     int64_t later = 0; /* the revision of the version seen last */
     bool exists_later = false;
 
-    for (;;) {
+    for (uint32_t versions = 0;; versions++) {
         struct version v;
         t4_status status = mvcc_scan_version(scan, &v);
 
         if (status != T4_OK && status != T4_E_NOTFOUND)
             return status;
         *exists = status == T4_OK && !(v.flags & VERSION_TOMBSTONE);
-        if (later != 0 && (c->steps == 0 || (*exists != exists_later &&
-                                             !census_add(census, later, exists_later)))) {
+        if (later != 0 &&
+            (c->steps == 0 || versions == VERSIONS_MAX ||
+             (*exists != exists_later && !census_add(census, later, exists_later)))) {
             gap->through = 0;
             scan->to = (uint64_t)c->revision;
         }
@@ -55,6 +58,7 @@ walk_gap(struct mvcc_reader *r, struct mvcc_count *c, struct gap *gap)
     struct census census = {.since = c->revision};
     struct mvcc_scan scan;
     struct t4_slice ikey;
+    uint64_t steps_before = c->steps;
     uint32_t seen = 0;
     t4_status status;
 
@@ -84,7 +88,7 @@ walk_gap(struct mvcc_reader *r, struct mvcc_count *c, struct gap *gap)
         gap->through = 0;
     mvcc_scan_end(&scan);
     tally_offer(&r->mvcc->tally, c, gap, &census,
-                seen + census.changes < INTERVAL_KEYS / 4);
+                steps_before - c->steps < INTERVAL_KEYS / 4);
     key_assign(&c->at, buffer_slice(&gap->end));
     return status;
 }
