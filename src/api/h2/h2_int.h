@@ -375,8 +375,8 @@ struct loop {
     uint32_t n_announced; /* connections between their two GOAWAYs */
     struct matcher matchers[ROUTES_MAX + 1];
     struct connection *connections, *dirty, *dead;
-    TAILQ_HEAD(, connection) queued;           /* see connection_queue() */
-    size_t memory, memory_max, connection_max; /* connection state; see budget.c */
+    TAILQ_HEAD(connection_list, connection) queued; /* see connection_queue() */
+    size_t memory, memory_max, connection_max;      /* connection state; see budget.c */
     struct {
         void *first;
         size_t bytes;
