@@ -25,7 +25,7 @@ import grpc
 
 from t4test import BUILD_DIR, CHANNEL_OPTIONS
 
-CALL_SECONDS = 30
+CALL_SECONDS = 120 if os.environ.get("T4_SANITIZER") else 30
 _STREAMING = {"Watch/Watch": "both", "Lease/LeaseKeepAlive": "both",
               "Maintenance/Snapshot": "server", "Election/Observe": "server",
               "Health/Watch": "server", "KV/RangeStream": "server"}

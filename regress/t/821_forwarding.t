@@ -77,7 +77,7 @@ def keys(leader, b, c):
 
 def large_delete(leader, b, c):
     for i in range(6):
-        b.client.txn(success=[api.RequestOp(request_put=api.PutRequest(key=b"big/%d/%010000d" % (i, k)))
+        b.client.txn(success=[api.RequestOp(request_put=api.PutRequest(key=b"big/%d/%-10000d" % (i, k)))
                               for k in range(100)])
     tap.equal(leader.client.delete(b"big/", b"big0").deleted, 600, "one entry deletes 6 MB of keys")
     tap.equal([s.client.prefix(b"big/").count for s in (b, c)], [0, 0], "it reaches the followers")
