@@ -110,7 +110,7 @@ def develop(debian):
     debian.run(APT + "install gcc libc6-dev make pkg-config dpkg-dev")
     debian.check("libt4-dev builds a program, dynamically and statically", """cp -r /srv/source/contrib/embed /tmp
         cd /tmp/embed; make; ./embed data; make clean; make STATIC=1; ./embed data""", "run 2 is over")
-    mkdeb = "cd /tmp; DEB_BUILD_OPTIONS=noopt setpriv --reuid=nobody /srv/source/contrib/debian/mkdeb"
+    mkdeb = "cd /tmp; HOME=/tmp DEB_BUILD_OPTIONS=noopt setpriv --reuid=nobody /srv/source/contrib/debian/mkdeb"
     missing = debian.attempt(mkdeb)[1].partition("apt-get install ")[2]
     debian.check("the packages that mkdeb asks for are enough for a build without root",
                  f"{APT} install {missing} {mkdeb}; ls t4_*.deb")
