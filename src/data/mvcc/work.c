@@ -418,7 +418,7 @@ scan_slice(struct mvcc *m, struct compact_scan *s, bool *end, struct error *erro
             uint64_t stamp;
 
             if (record_key_decode(key, &s->scratch, &ikey, &stamp) &&
-                !slice_equal(ikey, buffer_slice(&s->ikey))) {
+                !slice_equal(ikey, buffer_slice(&s->ikey)) && record_verify(key, value)) {
                 buffer_clear(&m->job.position);
                 buffer_append_slice(&m->job.position, key);
                 return T4_OK;
