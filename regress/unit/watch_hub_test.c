@@ -510,7 +510,7 @@ test_paces_messages(void **unused)
         bed_put(b, 1, 10);
         counter_wait(&c, &c.events, 2 * i);
     }
-    assert_true(env->boot_ns(env->state) - began >= 5 * b->options.pace_ns);
+    assert_true(env->boot_ns(env->state) - began >= 50000000); /* five pauses */
     counter_close(&c);
     watch_bed_free(b);
 }

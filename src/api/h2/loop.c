@@ -26,8 +26,9 @@
 #define TURN_QUEUED 8u     /* queued connections that a turn flushes */
 #define BUSY_TURNS_MAX 16u /* before the sockets are polled despite other work */
 #define BATCH_EVENTS 256u  /* handled before their deferred work runs */
-#define BORROWED_STEPS_MAX                                                               \
-    16u /* batches and flushes, before the loop's thread takes over */
+/* What a borrower may do before the loop's thread takes over. */
+#define BORROWED_STEPS_MAX 16u /* batches and flushes */
+#define BORROWED_SENDS_MAX 16u /* connections in one flush */
 #define SLEEP_MAX_MS 60000u
 
 _Thread_local struct loop *loop_here;
@@ -417,6 +418,16 @@ is_settled(const struct loop *l)
     return l->n == 0 && l->dirty == NULL && TAILQ_EMPTY(&l->queued);
 }
 
+static bool
+has_many_to_send(const struct loop *l)
+{
+    const struct connection *k = l->dirty;
+
+    for (uint32_t i = 0; k != NULL && i < BORROWED_SENDS_MAX; i++)
+        k = k->next_dirty;
+    return k != NULL;
+}
+
 /* [loan] A turn that reads no socket.  False: it has left work for the polling thread. */
 static bool
 borrowed_turn(struct loop *l)
@@ -424,13 +435,15 @@ borrowed_turn(struct loop *l)
     struct loop *own = loop_here;
     uint64_t timers_due = l->timers_due;
 
+    if (atomic_load(&l->signalled)) /* a new connection may bring requests of any size */
+        return false;
     loop_here = l;
     l->now = milliseconds();
     take_remote_work(l);
     for (uint32_t i = 0; i < BORROWED_STEPS_MAX && !is_settled(l); i++) {
         if (l->n > 0)
             handle_events(l);
-        else if (!flush(l))
+        else if (has_many_to_send(l) || !flush(l))
             break;
     }
     loop_here = own;

@@ -240,11 +240,11 @@ events_of_entry(struct watch_hub *h, struct watch_index *ix, struct t4_slice byt
     return T4_OK;
 }
 
+/* A previous value may have to come from the disk. */
 static void
 count_watcher(struct watcher *w, void *count)
 {
-    (void)w;
-    ++*(size_t *)count;
+    *(size_t *)count += w->prev_kv ? 16 : 1;
 }
 
 size_t
@@ -257,7 +257,7 @@ events_cost(struct watch_hub *h, struct t4_slice bytes, size_t most)
 
     if (!entry_decode_head(&r, &entry))
         return SIZE_MAX;
-    cost = 1 + (size_t)entry.mutations;
+    cost = 1 + (size_t)entry.mutations + bytes.len / 1024;
     for (uint32_t i = 0; i < entry.mutations && cost <= most && entry_next(&r, &m); i++)
         if (m.space == SPACE_KEYS)
             watch_index_match(&h->synced, m.key, count_watcher, &cost);

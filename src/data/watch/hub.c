@@ -27,7 +27,7 @@
 #define REQUEST_BYTES_MAX (64u << 20)
 /* See pace(). */
 #define PACE_BURST_NS 100000000u
-#define PACE_MAX_NS 100000000u
+#define PACE_MAX_NS 10000000u
 
 /* --- the thread --------------------------------------------------------------------- */
 
@@ -57,7 +57,8 @@ tick(struct watch_hub *h)
 /*
  * A message costs both sides far more than another event in it.  So once writes have
  * fanned out into many messages, new entries wait a moment and then share messages.  This
- * is a token bucket: an occasional write never waits, nor do writes with one watcher each.
+ * is a token bucket, which occasional writes and writes with one watcher never empty.  The
+ * pause is short because it delays all watchers, including those that wait for a lock.
  */
 static void
 pace(struct watch_hub *h, uint64_t messages, uint64_t entries)
@@ -210,7 +211,8 @@ turn(struct watch_hub *h, struct command *commands, bool stopping)
     if (!h->ended) {
         uint64_t batches = h->n_batches;
 
-        if (!h->pacing || stopping || has_request(commands) || follow_has_passes(h))
+        if (!h->pacing || stopping || h->pausing || has_request(commands) ||
+            follow_has_passes(h))
             look_at_published(h);
         if (atomic_exchange(&h->ask_guards, false))
             streams_ask_guards(h);

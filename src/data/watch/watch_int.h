@@ -405,7 +405,7 @@ t4_status events_of_entry(struct watch_hub *h, struct watch_index *ix,
 t4_status events_of_version(struct watch_hub *h, struct watch_index *ix,
                             struct t4_slice key, int64_t revision, bool deleted,
                             struct error *error);
-/* Counts the entry's changes and their synced watchers.  May stop early above `most`. */
+/* Estimates the entry's work for the synced watchers.  May stop early above `most`. */
 size_t events_cost(struct watch_hub *h, struct t4_slice entry, size_t most);
 /* Starts the reader for values.  Otherwise, the first value that is needed starts it. */
 t4_status events_begin_slice(struct watch_hub *h, struct error *error);
