@@ -67,7 +67,7 @@ def requests():
 
 def verdicts():
     compare = runpy.run_path(os.path.join(BENCH, "compare"))
-    names = [*compare["COLUMNS"].values(), *compare["PLANE_COLUMNS"].values()]
+    names = ["max_us", *compare["COLUMNS"].values(), *compare["PLANE_COLUMNS"].values()]
     servers = {"t4": [dict.fromkeys(names, n) for n in (1, 4, 90)], "etcd": [dict.fromkeys(names, 20)]}
     with contextlib.redirect_stdout(io.StringIO()) as out:
         compare["report"](dict.fromkeys(loads.LOADS, servers), "plain")
