@@ -24,8 +24,8 @@ struct plugin_setting {
 /*
  * Loads <dir>/<name>.so.  Name: [a-z][a-z0-9_]*, at most 32 characters.  dir NULL: the
  * environment variable T4_PLUGIN_DIR, else "plugins" beside the running program if it is
- * there (a build tree), else the installed directory.  The file must belong to root or to
- * the server's user and not be writable by others.
+ * there (a build tree), else "t4" beside libt4.so, else the installed directory.  The file
+ * must belong to root or to the server's user and not be writable by others.
  */
 t4_status plugin_load(const char *dir, const char *name,
                       const struct plugin_setting *settings, size_t n_settings,
