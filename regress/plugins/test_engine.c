@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/types.h>
@@ -151,8 +152,11 @@ test_snap(struct t4_engine *e, struct t4_snap **out)
 
     atomic_store(&reader, pthread_self());
     atomic_fetch_add(&snapshots, 1);
-    if (has("crash without memory"))
-        (*out)->engine = e;
+    /* A real wild pointer would also make the sanitizers fail the test. */
+    if (has("crash without memory") && st != T4_OK) {
+        signal(SIGSEGV, SIG_DFL);
+        raise(SIGSEGV);
+    }
     return st;
 }
 
