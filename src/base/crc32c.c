@@ -6,7 +6,10 @@
 #include "base/crc32c.h"
 
 #include <string.h>
-#if defined(__AARCH64EL__)
+#if defined(__x86_64__)
+#include <nmmintrin.h>
+#include <wmmintrin.h>
+#elif defined(__AARCH64EL__)
 #include <arm_acle.h>
 #include <sys/auxv.h>
 #endif
@@ -15,6 +18,12 @@
 
 static uint32_t table[256];
 
+static uint32_t
+times_x(uint32_t c)
+{
+    return c & 1 ? c >> 1 ^ POLYNOMIAL : c >> 1;
+}
+
 static void
 fill_table(void)
 {
@@ -22,7 +31,7 @@ fill_table(void)
         uint32_t c = i;
 
         for (int k = 0; k < 8; k++)
-            c = c & 1 ? c >> 1 ^ POLYNOMIAL : c >> 1;
+            c = times_x(c);
         table[i] = c;
     }
 }
@@ -40,63 +49,89 @@ crc32c_portable(uint32_t seed, const void *data, size_t n)
 
 #if defined(__x86_64__)
 /*
- * The instruction takes three cycles, but the processor can start one per cycle.  So long
- * inputs are summed in three adjacent lanes at once.  A CRC is linear: to join two lanes,
- * advance the first sum over a lane of zeros and add the second.
+ * The CRC instruction and carry-less multiplication run in different units, so we keep both
+ * busy.  Each stride begins with three vectors.  A CRC is linear: multiplying them by a power
+ * of x moves their effect one stride on, where they are added to the next three.  The CRC
+ * instruction sums the words in between.
  */
-#define LANE_BYTES ((size_t)128)
+#define VECTOR_BYTES 48u
+#define STRIDE_BYTES 80u
+#define X86_CRC __attribute__((target("sse4.2,pclmul")))
 
-static uint32_t lane_table[4][256]; /* that advance, for each byte of a sum */
+static uint64_t stride_factors[2]; /* for the two halves of a vector */
 
-static void
-fill_lane_table(void)
+static uint32_t
+power_of_x(unsigned exponent)
 {
-    for (unsigned bit = 0; bit < 32; bit++) {
-        uint32_t *row = lane_table[bit / 8], high = 1u << bit % 8, c = 1u << bit;
+    uint32_t c = 1u << 31;
 
-        for (size_t i = 0; i < LANE_BYTES; i++)
-            c = table[c & 0xff] ^ c >> 8;
-        for (uint32_t low = 0; low < high; low++)
-            row[high + low] = row[low] ^ c;
-    }
+    while (exponent-- > 0)
+        c = times_x(c);
+    return c;
 }
 
-static inline uint64_t
-skip_lane(uint64_t c)
-{
-    return lane_table[0][c & 0xff] ^ lane_table[1][c >> 8 & 0xff] ^
-           lane_table[2][c >> 16 & 0xff] ^ lane_table[3][c >> 24];
-}
-
-__attribute__((target("sse4.2"), always_inline)) static inline uint64_t
+X86_CRC static inline uint64_t
 add_word(uint64_t c, const uint8_t *p)
 {
     uint64_t word;
 
     memcpy(&word, p, 8);
-    return __builtin_ia32_crc32di(c, word);
+    return _mm_crc32_u64(c, word);
 }
 
-__attribute__((target("sse4.2"))) static uint32_t
+X86_CRC static inline uint64_t
+add_vector(uint64_t c, __m128i v)
+{
+    return _mm_crc32_u64(_mm_crc32_u64(c, (uint64_t)v[0]), (uint64_t)v[1]);
+}
+
+X86_CRC static inline __m128i
+load(const void *p)
+{
+    return _mm_loadu_si128(p);
+}
+
+X86_CRC static inline __m128i
+skip_stride(__m128i v, __m128i factors)
+{
+    return _mm_clmulepi64_si128(v, factors, 0x00) ^ _mm_clmulepi64_si128(v, factors, 0x11);
+}
+
+/* Sums the strides, and the three vectors after them. */
+X86_CRC static inline uint64_t
+add_strides(uint64_t c, const uint8_t *p, size_t strides)
+{
+    __m128i factors = load(stride_factors);
+    __m128i first = load(p) ^ _mm_cvtsi32_si128((int)c);
+    __m128i second = load(p + 16), third = load(p + 32);
+
+    while (strides-- > 0) {
+        c = add_word(add_word(add_word(add_word(0, p + 48), p + 56), p + 64), p + 72);
+        p += STRIDE_BYTES;
+        first = skip_stride(first, factors) ^ load(p) ^ _mm_cvtsi32_si128((int)c);
+        second = skip_stride(second, factors) ^ load(p + 16);
+        third = skip_stride(third, factors) ^ load(p + 32);
+    }
+    return add_vector(add_vector(add_vector(0, first), second), third);
+}
+
+X86_CRC static uint32_t
 crc32c_sse(uint32_t seed, const void *data, size_t n)
 {
     const uint8_t *p = data;
     uint64_t c = ~seed;
 
-    for (; n >= 3 * LANE_BYTES; n -= 3 * LANE_BYTES, p += 3 * LANE_BYTES) {
-        uint64_t first = c, second = 0, third = 0;
+    if (n >= STRIDE_BYTES + VECTOR_BYTES && __builtin_cpu_supports("pclmul")) {
+        size_t rest = (n - VECTOR_BYTES) % STRIDE_BYTES;
 
-        for (size_t i = 0; i < LANE_BYTES; i += 8) {
-            first = add_word(first, p + i);
-            second = add_word(second, p + LANE_BYTES + i);
-            third = add_word(third, p + 2 * LANE_BYTES + i);
-        }
-        c = skip_lane(skip_lane(first) ^ second) ^ third;
+        c = add_strides(c, p, (n - VECTOR_BYTES) / STRIDE_BYTES);
+        p += n - rest;
+        n = rest;
     }
     for (; n >= 8; n -= 8, p += 8)
         c = add_word(c, p);
     while (n-- > 0)
-        c = __builtin_ia32_crc32qi((uint32_t)c, *p++);
+        c = _mm_crc32_u8((uint32_t)c, *p++);
     return ~(uint32_t)c;
 }
 #elif defined(__AARCH64EL__)
@@ -121,7 +156,8 @@ fill_tables(void)
 {
     fill_table();
 #if defined(__x86_64__)
-    fill_lane_table();
+    stride_factors[0] = power_of_x(8 * STRIDE_BYTES + 31);
+    stride_factors[1] = power_of_x(8 * STRIDE_BYTES - 33);
 #endif
 }
 
