@@ -10,6 +10,8 @@
 
 #include "base/memory.h"
 
+#define FIRST_BYTES 120u /* enough for most keys */
+
 void
 buffer_free(struct buffer *b)
 {
@@ -17,20 +19,17 @@ buffer_free(struct buffer *b)
     *b = (struct buffer){0};
 }
 
-uint8_t *
-buffer_reserve(struct buffer *b, size_t n)
+void
+buffer_grow(struct buffer *b, size_t n)
 {
-    if (b->capacity - b->len < n) {
-        size_t capacity = b->capacity * 2;
+    size_t capacity = b->capacity * 2;
 
-        if (capacity < b->len + n)
-            capacity = b->len + n;
-        if (capacity < 64)
-            capacity = 64;
-        b->data = mem_realloc(b->data, capacity);
-        b->capacity = capacity;
-    }
-    return b->data + b->len;
+    if (capacity < b->len + n)
+        capacity = b->len + n;
+    if (capacity < FIRST_BYTES)
+        capacity = FIRST_BYTES;
+    b->data = mem_realloc(b->data, capacity);
+    b->capacity = capacity;
 }
 
 void
@@ -87,32 +86,21 @@ reader_bytes(struct byte_reader *r, size_t n)
 }
 
 uint64_t
-reader_varint(struct byte_reader *r)
+reader_long_varint(struct byte_reader *r)
 {
+    const uint8_t *p = r->next, *end = r->bad ? p : r->end;
     uint64_t v = 0;
 
-    for (int shift = 0; shift < 64; shift += 7) {
-        uint8_t byte;
-
-        if (r->bad || r->next == r->end)
-            break;
-        byte = *r->next++;
-        if (shift == 63 && byte > 1)
-            break;
-        v |= (uint64_t)(byte & 0x7f) << shift;
-        if (byte < 0x80)
+    for (int shift = 0; p < end && (shift < 63 || *p <= 1); shift += 7) {
+        v |= (uint64_t)(*p & 0x7f) << shift;
+        if (*p++ < 0x80) {
+            r->next = p;
             return v;
+        }
     }
+    r->next = p;
     r->bad = true;
     return 0;
-}
-
-uint8_t
-reader_u8(struct byte_reader *r)
-{
-    struct t4_slice s = reader_bytes(r, 1);
-
-    return s.len == 1 ? s.data[0] : 0;
 }
 
 uint32_t

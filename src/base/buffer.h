@@ -21,12 +21,20 @@ struct buffer {
 };
 
 void buffer_free(struct buffer *b);
-/* Makes room for n more bytes and returns a pointer to it; len does not change. */
-uint8_t *buffer_reserve(struct buffer *b, size_t n);
+void buffer_grow(struct buffer *b, size_t n); /* for buffer_reserve() */
 void buffer_append(struct buffer *b, const void *data, size_t n);
 void buffer_printf(struct buffer *b, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 void buffer_append_varint(struct buffer *b, uint64_t v); /* LEB128, 1 to 10 bytes */
+
+/* Makes room for n more bytes and returns a pointer to it; len does not change. */
+static inline uint8_t *
+buffer_reserve(struct buffer *b, size_t n)
+{
+    if (b->capacity - b->len < n)
+        buffer_grow(b, n);
+    return b->data + b->len;
+}
 
 static inline void
 buffer_clear(struct buffer *b)
@@ -64,6 +72,7 @@ buffer_append_u8(struct buffer *b, uint8_t v)
 static inline void
 put_u32le(uint8_t *p, uint32_t v)
 {
+#pragma GCC unroll 4
     for (int i = 0; i < 4; i++)
         p[i] = (uint8_t)(v >> (8 * i));
 }
@@ -71,6 +80,7 @@ put_u32le(uint8_t *p, uint32_t v)
 static inline void
 put_u64le(uint8_t *p, uint64_t v)
 {
+#pragma GCC unroll 8
     for (int i = 0; i < 8; i++)
         p[i] = (uint8_t)(v >> (8 * i));
 }
@@ -78,6 +88,7 @@ put_u64le(uint8_t *p, uint64_t v)
 static inline void
 put_u64be(uint8_t *p, uint64_t v)
 {
+#pragma GCC unroll 8
     for (int i = 0; i < 8; i++)
         p[i] = (uint8_t)(v >> (8 * (7 - i)));
 }
@@ -100,6 +111,7 @@ get_u64be(const uint8_t *p)
 {
     uint64_t v = 0;
 
+#pragma GCC unroll 8
     for (int i = 0; i < 8; i++)
         v = v << 8 | p[i];
     return v;
@@ -141,11 +153,26 @@ reader_left(const struct byte_reader *r)
 }
 
 struct t4_slice reader_bytes(struct byte_reader *r, size_t n);
-uint64_t reader_varint(struct byte_reader *r); /* longer than needed or > 64 bits: bad */
-uint8_t reader_u8(struct byte_reader *r);
+uint64_t reader_long_varint(struct byte_reader *r); /* for reader_varint() */
 uint32_t reader_u32(struct byte_reader *r);
 uint64_t reader_u64(struct byte_reader *r);
 /* A varint length, then that many bytes. */
 struct t4_slice reader_counted(struct byte_reader *r);
+
+static inline uint8_t
+reader_u8(struct byte_reader *r)
+{
+    if (reader_left(r) > 0)
+        return *r->next++;
+    r->bad = true;
+    return 0;
+}
+
+/* A number of more than 64 bits is bad. */
+static inline uint64_t
+reader_varint(struct byte_reader *r)
+{
+    return reader_left(r) > 0 && *r->next < 0x80 ? *r->next++ : reader_long_varint(r);
+}
 
 #endif

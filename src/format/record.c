@@ -20,19 +20,6 @@
 #define STAMP_BYTES 8
 #define CRC_BYTES 4
 
-/* Ranges decode every record, so these two avoid loops and calls where they can. */
-static inline uint64_t
-read_stamp(const uint8_t *p)
-{
-    return ~__builtin_bswap64(get_u64le(p));
-}
-
-static inline uint64_t
-read_number(struct byte_reader *r)
-{
-    return r->next < r->end && *r->next < 0x80 ? *r->next++ : reader_varint(r);
-}
-
 static void
 escape(struct buffer *out, struct t4_slice ikey)
 {
@@ -89,7 +76,7 @@ record_key_decode(struct t4_slice key, struct buffer *scratch, struct t4_slice *
     end = p + key.len - STAMP_BYTES - 2;
     if (end[0] != 0 || end[1] != TERMINATOR)
         return false;
-    *stamp = read_stamp(end + 2);
+    *stamp = ~get_u64be(end + 2);
     if (memchr(p, 0, (size_t)(end - p)) == NULL) {
         *ikey = slice_of(p, (size_t)(end - p));
         return true;
@@ -115,7 +102,7 @@ record_key_is_of(struct t4_slice key, struct t4_slice ikey, uint64_t *stamp)
         memcmp(key.data, ikey.data, ikey.len) != 0 || tail[0] != 0 ||
         tail[1] != TERMINATOR)
         return false;
-    *stamp = read_stamp(tail + 2);
+    *stamp = ~get_u64be(tail + 2);
     return true;
 }
 
@@ -148,15 +135,15 @@ record_value_decode(struct t4_slice value, struct version *v)
     value.len -= CRC_BYTES;
     r = reader_of(value);
     v->flags = *r.next++;
-    v->sub = (uint32_t)read_number(&r);
+    v->sub = (uint32_t)reader_varint(&r);
     if (v->flags & VERSION_TOMBSTONE) {
         v->create_revision = v->version = v->lease = 0;
         v->value = slice_of(NULL, 0);
         return !r.bad && reader_left(&r) == 0;
     }
-    v->create_revision = (int64_t)read_number(&r);
-    v->version = (int64_t)read_number(&r);
-    v->lease = (int64_t)read_number(&r);
+    v->create_revision = (int64_t)reader_varint(&r);
+    v->version = (int64_t)reader_varint(&r);
+    v->lease = (int64_t)reader_varint(&r);
     v->value = slice_of(r.next, reader_left(&r));
     return !r.bad && v->flags == 0;
 }

@@ -6,6 +6,7 @@
 #include "node/publication_int.h"
 
 #include "base/memory.h"
+#include "base/prefetch.h"
 #include "base/trace/trace.h"
 #include "node/request_int.h"
 
@@ -317,6 +318,7 @@ finish_all(struct publication *p, struct node_request *released)
     while (released != NULL) {
         struct node_request *next = released->next;
 
+        prefetch(next, sizeof *next);
         finish(p, released);
         released = next;
     }

@@ -7,8 +7,10 @@
 
 #include "base/hash.h"
 #include "base/memory.h"
+#include "base/prefetch.h"
 
 #define CHUNK_BYTES (256u * 1024)
+#define NODE_BYTES 192u /* a key of usual length, wherever it begins in a cache line */
 
 struct arena_chunk {
     struct arena_chunk *older;
@@ -17,9 +19,9 @@ struct arena_chunk {
 };
 
 static void *
-arena_alloc(struct memtable *t, size_t n)
+arena_alloc(struct memtable *t, struct arena_chunk **arena, size_t n)
 {
-    struct arena_chunk *c = t->chunks;
+    struct arena_chunk *c = *arena;
     void *p;
 
     n = (n + 7) & ~(size_t)7;
@@ -36,12 +38,12 @@ arena_alloc(struct memtable *t, size_t n)
         c->used = 0;
         c->capacity = capacity;
         /* A chunk made for this alone is full: keep using the rest of the current one. */
-        if (capacity == n && t->chunks != NULL) {
-            c->older = t->chunks->older;
-            t->chunks->older = c;
+        if (capacity == n && *arena != NULL) {
+            c->older = (*arena)->older;
+            (*arena)->older = c;
         } else {
-            c->older = t->chunks;
-            t->chunks = c;
+            c->older = *arena;
+            *arena = c;
         }
     }
     p = c->data + c->used;
@@ -54,7 +56,7 @@ static struct memtable_key *
 key_new(struct memtable *t, struct t4_slice ikey, uint32_t height)
 {
     size_t fixed = sizeof(struct memtable_key) + height * sizeof(struct memtable_key *);
-    struct memtable_key *k = arena_alloc(t, fixed + ikey.len);
+    struct memtable_key *k = arena_alloc(t, &t->key_arena, fixed + ikey.len);
     uint8_t *data = (uint8_t *)k + fixed;
 
     if (ikey.len > 0)
@@ -91,14 +93,24 @@ memtable_new(uint64_t bytes_hint, uint64_t hash_seed)
 }
 
 static void
-chunks_free(struct memtable *t)
+arena_free(struct arena_chunk **arena)
 {
-    while (t->chunks != NULL) {
-        struct arena_chunk *older = t->chunks->older;
+    while (*arena != NULL) {
+        struct arena_chunk *older = (*arena)->older;
 
-        mem_free(t->chunks);
-        t->chunks = older;
+        mem_free(*arena);
+        *arena = older;
     }
+}
+
+/* Keeps the memory of an arena that has only one chunk. */
+static void
+arena_clear(struct arena_chunk **arena)
+{
+    if ((*arena)->older == NULL)
+        (*arena)->used = 0;
+    else
+        arena_free(arena);
 }
 
 void
@@ -106,7 +118,8 @@ memtable_delete(struct memtable *t)
 {
     if (t == NULL)
         return;
-    chunks_free(t);
+    arena_free(&t->key_arena);
+    arena_free(&t->version_arena);
     mem_free(t->bucket);
     mem_free(t);
 }
@@ -117,10 +130,8 @@ memtable_reset(struct memtable *t)
     if (atomic_load_explicit(&t->keys, memory_order_relaxed) == 0)
         return;
     memset(t->bucket, 0, (t->hash_mask + 1) * sizeof *t->bucket);
-    if (t->chunks->older == NULL)
-        t->chunks->used = 0;
-    else
-        chunks_free(t);
+    arena_clear(&t->key_arena);
+    arena_clear(&t->version_arena);
     atomic_store_explicit(&t->bytes, 0, memory_order_relaxed);
     atomic_store_explicit(&t->keys, 0, memory_order_relaxed);
     t->head = key_new(t, slice_of(NULL, 0), MEMTABLE_HEIGHT_MAX);
@@ -147,8 +158,13 @@ search(const struct memtable *t, struct t4_slice ikey, struct memtable_key **bef
 
         for (;;) {
             next = atomic_load_explicit(&at->next[level], memory_order_acquire);
-            if (next == NULL || next == bound ||
-                slice_compare(memtable_key_slice(next), ikey) >= 0)
+            if (next == NULL || next == bound)
+                break;
+            /* Each step misses the cache, so we fetch both ways that it can go. */
+            prefetch(next->next[level], NODE_BYTES);
+            if (level > 0)
+                prefetch(at->next[level - 1], NODE_BYTES);
+            if (slice_compare(memtable_key_slice(next), ikey) >= 0)
                 break;
             at = next;
         }
@@ -215,7 +231,9 @@ static const struct memtable_key *
 insert(struct memtable *t, struct t4_slice ikey, const struct version *v)
 {
     struct memtable_key *k = (struct memtable_key *)memtable_find(t, ikey);
-    struct memtable_version *n = arena_alloc(t, sizeof *n + v->value.len), *older = NULL;
+    struct memtable_version *n = arena_alloc(t, &t->version_arena,
+                                             sizeof *n + v->value.len),
+                            *older = NULL;
     uint8_t *value = (uint8_t *)(n + 1);
 
     if (k != NULL)
@@ -259,7 +277,7 @@ memtable_insert(struct memtable *t, struct t4_slice ikey, const struct version *
 void
 memtable_insert_change(struct memtable *t, struct t4_slice ikey, const struct version *v)
 {
-    struct memtable_change *change = arena_alloc(t, sizeof *change);
+    struct memtable_change *change = arena_alloc(t, &t->version_arena, sizeof *change);
 
     atomic_init(&change->next, NULL);
     change->key = insert(t, ikey, v);

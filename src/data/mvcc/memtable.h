@@ -21,6 +21,7 @@
 
 #include <stdatomic.h>
 
+#include "base/prefetch.h"
 #include "data/mvcc/mvcc.h"
 
 #define MEMTABLE_HEIGHT_MAX 12
@@ -53,9 +54,10 @@ struct memtable {
     _Atomic(struct memtable_key *) *bucket;
     struct memtable_key *head; /* before the first key, full height */
     _Atomic uint64_t keys;
-    _Atomic uint64_t bytes;             /* used in the arena */
-    uint64_t random;                    /* [writer] for heights */
-    struct arena_chunk *chunks;         /* [writer] newest first */
+    _Atomic uint64_t bytes; /* used in the arena */
+    uint64_t random;        /* [writer] for heights */
+    /* [writer] Newest chunk first.  Keys are apart, so that a search touches few pages. */
+    struct arena_chunk *key_arena, *version_arena;
     struct memtable_change changes;     /* the head of their queue */
     struct memtable_change *last_added; /* [writer] */
     struct memtable_change *last_taken; /* [tally.lock] */
@@ -87,13 +89,8 @@ memtable_key_next(const struct memtable_key *k)
 static inline void
 memtable_key_prefetch(const struct memtable_key *k)
 {
-    uintptr_t next = (uintptr_t)memtable_key_next(k);
-    uintptr_t newest = (uintptr_t)atomic_load_explicit(&k->newest, memory_order_relaxed);
-
-    for (uintptr_t at = 0; at < 192; at += 64)
-        __builtin_prefetch((const void *)(next + at));
-    for (uintptr_t at = 0; at < 384; at += 64) /* the value follows the version */
-        __builtin_prefetch((const void *)(newest + at));
+    prefetch(memtable_key_next(k), 192);
+    prefetch(k->newest, 384); /* the value follows the version */
 }
 /*
  * From v on (may be NULL), returns the newest version with a stamp <= `stamp`, or NULL.

@@ -238,6 +238,8 @@ flush_slice(struct mvcc *m, struct error *error)
           t->last_index <= atomic_load(&m->committed)); /* (3), I1 */
     mvcc_slice_clear(job);
     while (status == T4_OK && k != NULL && !mvcc_slice_full(m)) {
+        if (memtable_key_next(k) != NULL)
+            memtable_key_prefetch(memtable_key_next(k));
         status = flush_key(m, snap, k);
         k = memtable_key_next(k);
     }

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
+#include "base/prefetch.h"
 #include "format/entry.h"
 #include "format/record.h"
 #include "format/sst/sst_int.h"
@@ -92,7 +93,8 @@ next_sorted(void *state, struct t4_slice *key, struct t4_slice *value,
     (void)error;
     if (s->next == s->n)
         return T4_E_NOTFOUND;
-    s->next++;
+    if (++s->next < s->n)
+        prefetch(r[1].key, 512);
     *key = slice_of(r->key, r->key_len);
     *value = slice_of(r->key + r->key_len, r->value_len);
     return T4_OK;
