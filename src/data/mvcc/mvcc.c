@@ -147,6 +147,7 @@ mvcc_open(const struct mvcc_options *options, struct mvcc **out, struct mvcc_sta
     mutex_init(&m->view_lock);
     condition_init(&m->gate_changed);
     install_init(m);
+    mutex_init(&m->excerpts.lock);
     tally_init(&m->tally, state->revision);
     atomic_init(&m->flushed, state->flushed);
     atomic_init(&m->flushed_revision, state->revision);
@@ -189,6 +190,8 @@ mvcc_free(struct mvcc *m)
     buffer_free(&m->job.values);
     mem_free(m->job.op);
     install_free(m);
+    excerpts_clear(&m->excerpts);
+    mutex_destroy(&m->excerpts.lock);
     tally_free(&m->tally);
     condition_destroy(&m->gate_changed);
     mutex_destroy(&m->view_lock);
@@ -320,6 +323,7 @@ mvcc_roll_back(struct mvcc *m, uint64_t index, int64_t revision)
     CHECK(index >= atomic_load(&m->committed));
     /* This comes first, because the copy below has no queue of changes. */
     tally_reset(&m->tally, revision);
+    excerpts_clear(&m->excerpts);
     mutex_lock(&m->view_lock);
     do
         gone[n] = m->view->table[n];

@@ -7,6 +7,7 @@
 #define MVCC_MVCC_INT_H
 
 #include "base/env/thread.h"
+#include "data/mvcc/excerpt.h"
 #include "data/mvcc/memtable.h"
 #include "data/mvcc/tally.h"
 
@@ -56,6 +57,7 @@ struct mvcc {
     _Atomic uint32_t frozen_count;
     struct mvcc_job job; /* [engine thread] */
     struct tally tally;
+    struct excerpts excerpts;
 
     /* replace.c */
     _Atomic uint32_t pins; /* taken under view_lock */

@@ -57,6 +57,7 @@ mvcc_reset(struct mvcc *m, struct engine *engine)
     struct memtable *old = m->active;
 
     m->options.engine = engine;
+    excerpts_clear(&m->excerpts);
     if (m->job.flushing != NULL)
         memtable_unref(m->job.flushing);
     m->job.flushing = NULL;

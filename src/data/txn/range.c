@@ -260,6 +260,19 @@ found_encode(const struct found_keys *f, const struct range_request *r, struct c
 
 /* --- ranges ------------------------------------------------------------------------- */
 
+static bool
+is_too_long(uint32_t max_keys, uint64_t keys, uint64_t bytes)
+{
+    return max_keys > 0 &&
+           (keys > max_keys || bytes > (uint64_t)max_keys * BYTES_PER_KEY);
+}
+
+static bool
+is_plain(const struct range_request *r)
+{
+    return !r->count_only && !r->keys_only && !has_filters(r) && !needs_sort(r);
+}
+
 /*
  * Walks as far as the response needs keys, and returns how many it has seen.  Keys that
  * pass the filters are encoded at once or, if `found` is not NULL, collected.  *matched
@@ -286,8 +299,7 @@ pass(const struct range_source *source, const struct range_request *r,
         *matched += matches;
         if (matches)
             bytes += r->keys_only ? key.len : key.len + v.value.len;
-        if (max_keys > 0 &&
-            (seen > max_keys || bytes > (uint64_t)max_keys * BYTES_PER_KEY))
+        if (is_too_long(max_keys, (uint64_t)seen, bytes))
             walk->gave_up = true;
         else if (matches && found != NULL)
             found_add(found, &kv, r->sort_target);
@@ -295,6 +307,30 @@ pass(const struct range_source *source, const struct range_request *r,
             add_key_value(r, &kv, out);
     }
     return seen;
+}
+
+/* The same for the usual request: whole keys in their order, without filters. */
+static int64_t
+pass_plain(const struct range_request *r, struct range_walk *walk, uint32_t max_keys,
+           struct chain *out)
+{
+    uint64_t limit = r->limit > 0 ? (uint64_t)r->limit : UINT64_MAX, seen = 0;
+    struct shortcut shortcut = {.walk = walk};
+    struct t4_slice key;
+    struct version v;
+
+    while (range_walk_next(walk, &key, &v) && ++seen <= limit) {
+        struct key_value kv = key_value_of(key, &v, walk->revision);
+
+        if (is_too_long(max_keys, seen, out->length + key.len + v.value.len)) {
+            walk->gave_up = true;
+            break;
+        }
+        wire_key_value_field(out, 2, &kv);
+        seen += shortcut_take(&shortcut, &kv, limit - seen, out);
+    }
+    shortcut_end(&shortcut);
+    return (int64_t)seen;
 }
 
 enum etcd_error
@@ -313,7 +349,9 @@ range_encode(const struct range_source *source, const struct range_request *r,
         walk.steps = max_keys;
         walk.hurried = true;
     }
-    if (!r->count_only)
+    if (is_plain(r) && excerpts_serve(source->reader))
+        count = matched = pass_plain(r, &walk, max_keys, out);
+    else if (!r->count_only)
         count = pass(source, r, &walk, max_keys, needs_sort(r) ? &found : NULL, out,
                      &matched);
     count += range_walk_count_rest(&walk, NULL);

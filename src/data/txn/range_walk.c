@@ -84,6 +84,17 @@ range_walk_next(struct range_walk *w, struct t4_slice *key, struct version *v)
     return false;
 }
 
+void
+range_walk_skip_through(struct range_walk *w, struct t4_slice ikey)
+{
+    struct buffer lo = {0};
+
+    key_assign(&lo, ikey);
+    buffer_append_u8(&lo, 0);
+    start_at(w, buffer_slice(&lo));
+    buffer_free(&lo);
+}
+
 int64_t
 range_walk_count_rest(struct range_walk *w, struct buffer *next)
 {

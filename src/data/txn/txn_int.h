@@ -7,6 +7,7 @@
 #ifndef TXN_TXN_INT_H
 #define TXN_TXN_INT_H
 
+#include "data/mvcc/excerpt.h"
 #include "data/txn/stepwise.h"
 
 /* --- validation (intervals.c) ------------------------------------------------------- */
@@ -64,6 +65,8 @@ void range_walk_begin(struct range_walk *w, struct mvcc_reader *reader,
                       struct t4_slice key, struct t4_slice range_end, int64_t revision);
 /* False: it has ended, failed or given up.  *key is valid until the next call. */
 bool range_walk_next(struct range_walk *w, struct t4_slice *key, struct version *v);
+/* Skips the keys up to and including ikey.  range_walk_next() must follow. */
+void range_walk_skip_through(struct range_walk *w, struct t4_slice ikey);
 /*
  * Counts the keys that were not returned; only range_walk_end() may follow.  If it gives
  * up, *next (may be NULL) gets the key to continue at.
@@ -71,6 +74,25 @@ bool range_walk_next(struct range_walk *w, struct t4_slice *key, struct version 
 int64_t range_walk_count_rest(struct range_walk *w, struct buffer *next);
 /* Returns the error that stopped the walk, if any. */
 enum etcd_error range_walk_end(struct range_walk *w);
+
+/* --- cached parts of a range (shortcut.c) ------------------------------------------- */
+
+/* For a response with every key of the walk, whole and in order.  Set only `walk`. */
+struct shortcut {
+    struct range_walk *walk;
+    uint64_t walked;
+    bool knows_next, drafts;
+    struct excerpt *next;  /* NULL: none lies ahead */
+    struct excerpt *draft; /* the last keys that were walked, for the cache */
+};
+
+/*
+ * Call it after encoding each key of the walk.  It appends up to `most` further keys from
+ * the cache, and returns how many.
+ */
+uint32_t shortcut_take(struct shortcut *s, const struct key_value *kv, uint64_t most,
+                       struct chain *out);
+void shortcut_end(struct shortcut *s);
 
 /* --- ranges (range.c) --------------------------------------------------------------- */
 
