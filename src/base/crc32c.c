@@ -94,7 +94,8 @@ load(const void *p)
 X86_CRC static inline __m128i
 skip_stride(__m128i v, __m128i factors)
 {
-    return _mm_clmulepi64_si128(v, factors, 0x00) ^ _mm_clmulepi64_si128(v, factors, 0x11);
+    return _mm_clmulepi64_si128(v, factors, 0x00) ^
+           _mm_clmulepi64_si128(v, factors, 0x11);
 }
 
 /* Sums the strides, and the three vectors after them. */

@@ -193,11 +193,9 @@ turn(struct intake *in, struct evaluation *e, bool worker)
     return true;
 }
 
-static void
-kick(struct deferred *d)
+void
+intake_kick(struct intake *in)
 {
-    struct intake *in = container_of(d, struct intake, kick);
-
     if (log_buffer_kick(in->log_buffer))
         metric_add(&in->core->metrics, METRIC_COMMIT_WAKEUPS, 1);
 }
@@ -211,8 +209,8 @@ drain(struct intake *in, bool worker)
         bool handed_over = turn(in, e, worker);
 
         role_leave(in->role);
-        if (!defer(&in->kick))
-            kick(&in->kick);
+        if (!defer(in->commit))
+            intake_kick(in);
         /* Another thread may have enqueued and failed to get the role. Check again. */
         if (is_empty(in))
             return;
@@ -379,7 +377,6 @@ intake_init(struct intake *in)
     mutex_init(&in->lock);
     in->tail = &in->head;
     in->drain.run = drain_job;
-    in->kick.run = kick;
 }
 
 void
@@ -421,5 +418,4 @@ intake_stop(struct intake *in)
     request_answer_all(queued, ETCD_STOPPED); /* certainly not applied */
     workers_free(in->worker);
     in->worker = NULL;
-    deferred_wait(&in->kick);
 }

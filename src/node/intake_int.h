@@ -32,7 +32,7 @@ struct intake {
     struct filling *filling;
     struct limits *limits;
     struct log_buffer *log_buffer;
-    struct deferred kick; /* wakes the sync thread */
+    struct deferred *commit; /* [const] gets the entries of a batch written */
 
     struct mutex lock;
     struct node_request *head, **tail; /* [lock] */
@@ -73,6 +73,8 @@ void intake_submit_own(struct intake *in, struct own_request *o, int op,
 
 /* Call this after leaving the role: requests may have queued up meanwhile. */
 void intake_wake(struct intake *in);
+/* Wakes the sync thread if it has work. */
+void intake_kick(struct intake *in);
 /* Restarts a stalled queue if the cause has gone. */
 void intake_resume(struct intake *in);
 /* Requests wait for the flush or the log's disk. */

@@ -19,14 +19,25 @@ struct log_group {
     size_t bytes;
 };
 
+enum sync_state {
+    SYNC_AWAKE,
+    SYNC_GATHERING, /* waits briefly for a larger group */
+    SYNC_NAPPING,   /* waits for an entry, or for a quiet second */
+    SYNC_ASLEEP,    /* waits for an entry */
+};
+
 struct log_buffer {
     struct mutex lock;
     struct condition filled;
     struct log_group group[2];
-    struct log_group *filling;       /* [lock] the other one is the sync thread's */
-    bool sleeping;                   /* [lock] the sync thread waits */
-    bool hold;                       /* [lock] test hook */
-    bool stop;                       /* [lock] */
+    struct log_group *filling; /* [lock] the other one is the sync thread's */
+    uint64_t taken;            /* [lock] groups so far */
+    uint32_t writers;       /* [lock] entries in both groups when the last sync ended */
+    enum sync_state thread; /* [lock] */
+    bool lent;              /* [lock] another thread does the sync thread's work */
+    bool failed; /* [lock] it could not write its group, so no other may follow */
+    bool hold;   /* [lock] test hook */
+    bool stop;   /* [lock] */
     _Atomic uint64_t unsynced_bytes; /* in both groups */
 };
 
@@ -51,12 +62,23 @@ enum log_event {
     LOG_QUIET,  /* nothing has come for QUIET_NS */
     LOG_STOPPED /* and nothing is left */
 };
-/* Waits for the next event. Returns LOG_QUIET only if tell_quiet is set. */
-enum log_event log_buffer_take(struct log_buffer *b, bool tell_quiet,
+/*
+ * Waits for the next event. With many writers, a group may wait up to gather_ns to grow.
+ * Returns LOG_QUIET only if tell_quiet is set.
+ */
+enum log_event log_buffer_take(struct log_buffer *b, uint64_t gather_ns, bool tell_quiet,
                                struct log_group **group);
 /* Empties a group that has become durable. */
 void log_buffer_done(struct log_buffer *b, struct log_group *group);
 /* Waits up to a second for a signal. Returns false once stopped. */
 bool log_buffer_pause(struct log_buffer *b);
+
+/* --- for a thread that writes a group in its place ------------------------------------------ */
+
+/* Succeeds if there are only a few writers, and the sync thread is idle. */
+bool log_buffer_borrow(struct log_buffer *b);
+struct log_group *log_buffer_take_borrowed(struct log_buffer *b);
+/* Ends the loan. Kick afterwards. */
+void log_buffer_give_back(struct log_buffer *b, bool failed);
 
 #endif

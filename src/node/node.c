@@ -87,6 +87,7 @@ assemble(const struct node_options *o)
     evaluation_init(&n->evaluation);
     mutex_init(&n->role.lock);
     intake_init(&n->intake);
+    sync_init(&n->sync);
     keeper_init(&n->keeper);
     mutex_init(&n->keys.lock);
     mutex_init(&n->replacement.lock);
@@ -288,6 +289,7 @@ node_stop(struct node *n)
     intake_stop(&n->intake);
     if (has_threads)
         sync_stop(&n->sync);
+    deferred_wait(&n->sync.commit);
     lead_stop(&n->lead);
     filling_stop(&n->filling);
     /* Nothing can complete now, so fail the requests that still wait. */

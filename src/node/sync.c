@@ -6,13 +6,15 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/env/pace.h"
+#include "base/memory.h"
 #include "node/member_int.h"
 #include "node/sync_int.h"
 
 static void
-roll_old_segment(struct sync *s)
+roll_old_segment(struct sync *s, uint64_t now)
 {
-    uint64_t now = core_now(s->core), age = s->core->options.wal.segment_age_ns;
+    uint64_t age = s->core->options.wal.segment_age_ns;
 
     if (age == 0 || now - s->segment_began_ns < age)
         return;
@@ -28,10 +30,10 @@ static t4_status
 write_group(struct sync *s, struct log_group *g, struct error *error)
 {
     struct wal *wal = s->core->wal;
-    uint64_t synced;
+    uint64_t synced, began = core_now(s->core);
     t4_status status;
 
-    roll_old_segment(s);
+    roll_old_segment(s, began);
     while ((status = wal_write(wal, &g->wal, error)) == T4_E_NOSPACE) {
         atomic_store(&s->limits->wal_full, true);
         limits_settle_space(s->limits);
@@ -43,6 +45,7 @@ write_group(struct sync *s, struct log_group *g, struct error *error)
         status = wal_sync(wal, &synced, error);
     if (status == T4_OK)
         publication_synced(s->publication, g->after.index);
+    s->took_ns = core_now(s->core) - began;
     return status;
 }
 
@@ -92,19 +95,39 @@ write_in_term(struct sync *s, struct log_group *g, struct error *error)
     return T4_OK;
 }
 
+/* The file's state is unknown, so the process must exit. */
+static void
+fail(struct sync *s, struct error *error)
+{
+    error_wrap(error, "cannot write the log");
+    core_fatal(s->core, error);
+}
+
+/* A fast disk has little to gain from larger groups, so it waits less for them. */
+static uint64_t
+gather_ns(const struct sync *s)
+{
+    uint64_t most = s->core->options.database.commit_delay_ns;
+
+    return 2 * s->took_ns < most ? 2 * s->took_ns : most;
+}
+
 static void *
 sync_main(void *arg)
 {
     struct sync *s = arg;
     bool marked = true; /* a log that was just started says where it ends */
     enum log_event event = LOG_QUIET;
+    struct pace pace = {0};
     t4_status status = T4_OK;
     struct error error;
 
     while (status == T4_OK && event != LOG_STOPPED) {
         struct log_group *g;
 
-        event = log_buffer_take(s->log_buffer, !marked, &g);
+        event = log_buffer_take(s->log_buffer, gather_ns(s), !marked, &g);
+        if (event == LOG_GROUP)
+            pace_note(&pace, g->wal.entries);
         if (s->core->member != NULL) {
             marked = event != LOG_GROUP;
             status = write_in_term(s, marked ? NULL : g, &error);
@@ -118,12 +141,47 @@ sync_main(void *arg)
             marked = true;
         }
     }
-    if (status != T4_OK) {
-        /* The file's state is unknown, so the process must exit. */
-        error_wrap(&error, "cannot write the log");
-        core_fatal(s->core, &error);
-    }
+    if (status != T4_OK)
+        fail(s, &error);
     return NULL;
+}
+
+/* Commits a group on the thread that has evaluated it, if that thread can wait. */
+static t4_status
+commit_here(struct sync *s)
+{
+    struct log_group *g;
+    struct error error;
+    t4_status status;
+
+    if (!defer_step_out())
+        return T4_OK;
+    g = log_buffer_take_borrowed(s->log_buffer);
+    status = write_group(s, g, &error);
+    if (status != T4_OK)
+        fail(s, &error);
+    defer_step_in();
+    if (status == T4_OK)
+        tell(s, g);
+    return status;
+}
+
+/* Runs after a batch of requests. Waking the sync thread costs more than a small write. */
+static void
+commit(struct deferred *d)
+{
+    struct sync *s = container_of(d, struct sync, commit);
+
+    if (s->core->member == NULL && log_buffer_borrow(s->log_buffer))
+        log_buffer_give_back(s->log_buffer, commit_here(s) != T4_OK);
+    intake_kick(s->intake);
+}
+
+void
+sync_init(struct sync *s)
+{
+    s->commit.run = commit;
+    s->intake->commit = &s->commit;
 }
 
 void

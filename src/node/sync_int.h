@@ -1,6 +1,7 @@
 /*
  * sync_int.h - the sync thread. It writes and syncs evaluated entries, and publishes them
- * if that commits them.
+ * if that commits them. A polling thread may take its place for one group, and then counts as
+ * the sync thread.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -17,8 +18,11 @@ struct sync {
     struct intake *intake;
     struct thread thread;
     uint64_t segment_began_ns; /* [sync thread] boot clock; segments roll by age, too */
+    uint64_t took_ns;          /* [sync thread] for the last group */
+    struct deferred commit;
 };
 
+void sync_init(struct sync *s);
 void sync_start(struct sync *s);
 /* Writes and syncs what is left, marks the log's end, ends the thread.  After intake_stop(). */
 void sync_stop(struct sync *s);

@@ -22,6 +22,7 @@
 #include "api/grpc/grpc_int.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/prefetch.h"
 #include "base/trace/trace.h"
 
 #define SPARE_MAX 512u /* calls kept per queue for the next burst */
@@ -46,6 +47,7 @@ call_new(struct queue *q)
     if (c != NULL) {
         q->spare = c->next;
         q->n_spare--;
+        prefetch(q->spare, offsetof(struct call, failure));
         return c;
     }
     c = mem_alloc(sizeof *c);
@@ -66,7 +68,7 @@ call_free(struct call *c)
 {
     struct queue *q = c->queue;
 
-    grpc_metadata_array_destroy(&c->metadata);
+    q->transport->free_metadata(&c->metadata);
     if (q->n_spare < SPARE_MAX) {
         c->next = q->spare;
         q->spare = c;
@@ -97,7 +99,7 @@ call_post(struct queue *q, const struct method *method)
     c->method = method;
     c->payload = NULL;
     c->core = NULL;
-    grpc_metadata_array_init(&c->metadata);
+    c->metadata = (grpc_metadata_array){0};
     q->n_slots++;
     e = q->transport->request_registered_call(
         q->api->core, q->api->registered[method_index(method)], &c->core, &c->deadline,
@@ -181,7 +183,12 @@ call_reply(struct call *c, enum etcd_error error, struct chain *body)
         return;
     }
     count_answer(c, body);
-    message_take(&c->out, body);
+    c->out_in_arena = c->queue->transport->copies_messages && c->answer.taker == NULL &&
+                      body->length <= (size_t)(c->arena.end - c->arena.next);
+    if (c->out_in_arena)
+        message_copy(&c->out, body, arena_alloc(&c->arena, body->length));
+    else
+        message_take(&c->out, body);
     answer(c, GRPC_STATUS_OK, NULL);
 }
 
@@ -235,7 +242,10 @@ on_answered(struct tag *tag, bool ok)
     else if (c->out_bytes > 0)
         atomic_fetch_sub_explicit(&q->api->small_bytes, c->out_bytes,
                                   memory_order_relaxed);
-    message_clear(&c->out);
+    if (c->out_in_arena)
+        message_forget(&c->out);
+    else
+        message_clear(&c->out);
     arena_reset(&c->arena);
     q->transport->call_unref(c->core);
     if (c->caller.trace != NULL)
@@ -357,9 +367,9 @@ take_message(struct call *c, ProtobufCMessage **message)
         call_refuse(c, GRPC_STATUS_UNKNOWN, "EOF");
         return false;
     }
-    length = grpc_byte_buffer_length(c->payload);
+    length = c->payload->data.raw.slice_buffer.length;
     if (length > limit) {
-        grpc_byte_buffer_destroy(c->payload);
+        c->queue->transport->free_message(c->payload);
         call_refuse_formatted(c, GRPC_STATUS_RESOURCE_EXHAUSTED,
                               "grpc: received message larger than max (%zu vs. %zu)",
                               length, limit);
@@ -370,7 +380,7 @@ take_message(struct call *c, ProtobufCMessage **message)
     result = decode_message(c->method, message_bytes(c->payload, &copy),
                             api->limits->set.max_txn_ops, &c->arena, message);
     mem_free(copy);
-    grpc_byte_buffer_destroy(c->payload);
+    c->queue->transport->free_message(c->payload);
     if (result != DECODE_OK) {
         refuse_decoded(c, result);
         return false;
@@ -399,6 +409,7 @@ on_requested(struct tag *tag, bool ok)
     count(&counts_of(q, c->method)->started, 1);
     c->time = count_begun(q, c->method);
     c->out_bytes = 0;
+    c->out_in_arena = false;
     c->caller = (struct caller){.peer = q->transport->peer_of(c->core)};
     if (q->api->limits->tracer != NULL)
         c->caller.trace = trace_call(q, c->method, &c->metadata);

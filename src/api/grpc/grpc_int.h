@@ -327,6 +327,9 @@ void message_init(grpc_byte_buffer *b);
 /* Moves a chain's content into b, which is empty; c is left empty. */
 void message_take(grpc_byte_buffer *b, struct chain *c);
 void message_clear(grpc_byte_buffer *b); /* frees the content; b can be reused */
+/* The same pair for a message in the caller's memory, which needs no reference count. */
+void message_copy(grpc_byte_buffer *b, struct chain *c, uint8_t *memory);
+void message_forget(grpc_byte_buffer *b);
 
 /* --- call.c -------------------------------------------------------------------------------- */
 
@@ -347,6 +350,7 @@ struct call {
     struct call_time time;
     int cancelled;
     bool late; /* arrived during shutdown */
+    bool out_in_arena;
     grpc_byte_buffer out;
     size_t out_bytes;
     struct caller caller;

@@ -94,3 +94,21 @@ message_clear(grpc_byte_buffer *b)
     grpc_slice_buffer_destroy(&b->data.raw.slice_buffer);
     grpc_slice_buffer_init(&b->data.raw.slice_buffer);
 }
+
+void
+message_copy(grpc_byte_buffer *b, struct chain *c, uint8_t *memory)
+{
+    grpc_slice_buffer *out = &b->data.raw.slice_buffer;
+
+    chain_copy(c, memory);
+    out->slices[0] = grpc_slice_from_static_buffer(memory, c->length);
+    out->count = 1;
+    out->length = c->length;
+    chain_free(c);
+}
+
+void
+message_forget(grpc_byte_buffer *b)
+{
+    b->data.raw.slice_buffer.count = b->data.raw.slice_buffer.length = 0;
+}

@@ -9,6 +9,8 @@
 #include <sys/mman.h>
 
 #include "api/h2/h2_int.h"
+#include "base/memory.h"
+#include "base/prefetch.h"
 
 #define ARENA_BYTES 24576u
 #define ARENA_RESIDENT_BYTES 8192u
@@ -78,18 +80,60 @@ class_bytes(size_t i)
     return 16 * i + 8;
 }
 
+static size_t
+class_of(size_t n)
+{
+    return (n + 7) / 16;
+}
+
+/* NULL: that list is empty. */
+static void *
+from_cache(struct loop *l, size_t i)
+{
+    void *p = i < CACHE_CLASSES ? l->cache[i].first : NULL;
+
+    if (p != NULL) {
+        l->cache[i].first = *(void **)p;
+        l->cache[i].bytes -= class_bytes(i);
+        prefetch(l->cache[i].first, class_bytes(i));
+    }
+    return p;
+}
+
+void *
+allocator_take(struct loop *l, size_t n)
+{
+    void *p = from_cache(l, class_of(n));
+
+    return p != NULL ? p : mem_alloc(n);
+}
+
+size_t
+allocator_give(struct loop *l, void *p)
+{
+    size_t n = malloc_usable_size(p), i = n / 16;
+
+    if (l == NULL || i >= CACHE_CLASSES || n != class_bytes(i) ||
+        l->cache[i].bytes + n > CACHE_BYTES) {
+        free(p);
+    } else {
+        *(void **)p = l->cache[i].first;
+        l->cache[i].first = p;
+        l->cache[i].bytes += n;
+    }
+    return n;
+}
+
 static void *
 on_malloc(size_t n, void *user)
 {
     struct connection *k = user;
-    size_t i = (n + 7) / 16;
+    size_t i = class_of(n);
     void *p;
 
     if (!fits(k, n))
         return counted(k, NULL, 0);
-    if (i < CACHE_CLASSES && (p = k->loop->cache[i].first) != NULL) {
-        k->loop->cache[i].first = *(void **)p;
-        k->loop->cache[i].bytes -= class_bytes(i);
+    if ((p = from_cache(k->loop, i)) != NULL) {
         budget_count(k, class_bytes(i), 0);
         return p;
     }
@@ -124,21 +168,9 @@ static void
 on_free(void *p, void *user)
 {
     struct connection *k = user;
-    size_t n, i;
 
-    if (p == NULL || arena_rest(k, p) > 0)
-        return;
-    n = malloc_usable_size(p);
-    i = n / 16;
-    budget_count(k, 0, n);
-    if (i >= CACHE_CLASSES || n != class_bytes(i) ||
-        k->loop->cache[i].bytes + n > CACHE_BYTES) {
-        free(p);
-        return;
-    }
-    *(void **)p = k->loop->cache[i].first;
-    k->loop->cache[i].first = p;
-    k->loop->cache[i].bytes += n;
+    if (p != NULL && arena_rest(k, p) == 0)
+        budget_count(k, 0, allocator_give(k->loop, p));
 }
 
 void

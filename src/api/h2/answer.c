@@ -17,6 +17,7 @@
 #include "api/h2/h2_int.h"
 #include "base/assert.h"
 #include "base/memory.h"
+#include "base/prefetch.h"
 
 #define STASH_MAX 65536u
 
@@ -100,6 +101,35 @@ submit_trailer(struct grpc_call *c)
     status_submitted(c);
 }
 
+/*
+ * The trailer of a success is always the same, so it need not pass through nghttp2's queues
+ * and header table.  nghttp2 ends the stream with the last DATA frame instead.
+ */
+static bool
+has_plain_trailer(const struct grpc_call *c)
+{
+    return c->code == 0 && c->text == NULL && c->half_closed &&
+           !c->connection->owes_table_size;
+}
+
+/* Moves END_STREAM from the last frame in loop.out to such a trailer. */
+static void
+append_plain_trailer(struct grpc_call *c, uint8_t *frame)
+{
+    static const char block[] = "\0\013grpc-status\0010"; /* a literal without indexing */
+    const uint8_t length = sizeof block - 1;
+    const uint8_t head[] = {0, 0, length, NGHTTP2_HEADERS,
+                            NGHTTP2_FLAG_END_STREAM | NGHTTP2_FLAG_END_HEADERS};
+    uint8_t *to = c->loop->out + c->loop->out_length;
+
+    frame[4] = NGHTTP2_FLAG_NONE;
+    memcpy(to, frame, FRAME_HEADER_BYTES); /* for the stream's id */
+    memcpy(to, head, sizeof head);
+    memcpy(to + FRAME_HEADER_BYTES, block, length);
+    c->loop->out_length += FRAME_HEADER_BYTES + length;
+    status_submitted(c);
+}
+
 /* A trailers-only response. */
 static void
 submit_status_alone(struct grpc_call *c)
@@ -150,7 +180,9 @@ on_read(nghttp2_session *session, int32_t id, uint8_t *buffer, size_t length,
     }
     c->last_frame = left <= length && c->status_due;
     if (c->last_frame) {
-        *flags |= NGHTTP2_DATA_FLAG_EOF | NGHTTP2_DATA_FLAG_NO_END_STREAM;
+        *flags |= NGHTTP2_DATA_FLAG_EOF;
+        if (left == 0 || !has_plain_trailer(c))
+            *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
         if (left == 0)
             submit_trailer(c);
     }
@@ -195,8 +227,6 @@ message_sent(struct grpc_call *c)
     }
     c->stash_at = c->stash_used = c->stash_room = 0;
     loop_complete_once(c->loop, &c->send_tag, true);
-    if (c->last_frame)
-        submit_trailer(c);
 }
 
 int
@@ -209,7 +239,6 @@ answer_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *head,
     size_t first = stashed(c) < length ? stashed(c) : length;
 
     (void)session;
-    (void)frame;
     (void)user;
     l->out_length += FRAME_HEADER_BYTES + length;
     CHECK(l->out_length <= OUT_BYTES && length - first <= c->out_left);
@@ -220,6 +249,10 @@ answer_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *head,
     copy_message(c, to + first, length - first);
     if (c->out_left == 0 && stashed(c) == 0)
         message_sent(c);
+    if (frame->hd.flags & NGHTTP2_FLAG_END_STREAM)
+        append_plain_trailer(c, to - FRAME_HEADER_BYTES);
+    else if (c->last_frame)
+        submit_trailer(c);
     return l->out_length < SEND_BYTES ? 0 : NGHTTP2_ERR_PAUSE;
 }
 
@@ -288,6 +321,7 @@ send_message(struct grpc_call *c, const struct batch *b)
     c->out = m;
     c->out_slice = c->out_at = 0;
     c->out_left = m->length;
+    c->loop->unflushed += m->length;
     if (b->more && stash_message(c))
         loop_complete(c->loop, b->tag, true);
     else if (!(b->ops & OP_STATUS))
@@ -422,6 +456,7 @@ answer_remote(struct batch *b)
     while (b != NULL) {
         struct batch *next = b->next;
 
+        prefetch(b->call, offsetof(struct grpc_call, batches));
         b->next = in_order;
         in_order = b;
         b = next;

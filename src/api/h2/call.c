@@ -15,6 +15,7 @@
 
 #include "api/h2/h2_int.h"
 #include "base/memory.h"
+#include "base/prefetch.h"
 
 #define HALF_CLOSE_MS 250u
 #define SPARE_MAX 512u /* calls that a loop keeps for reuse */
@@ -40,6 +41,7 @@ call_new(struct connection *k, int32_t id)
     if (c != NULL) {
         l->spare = c->next;
         l->n_spare--;
+        prefetch(l->spare, offsetof(struct grpc_call, batches));
     } else {
         c = mem_alloc(sizeof *c);
     }

@@ -46,6 +46,12 @@ struct transport {
                              void *reserved);
     grpc_call_error (*start_batch)(grpc_call *c, const grpc_op *ops, size_t n, void *tag,
                                    void *reserved);
+    /* Frees a received message.  [poller] */
+    void (*free_message)(grpc_byte_buffer *b);
+    /* Frees the array of a call's metadata.  [poller] */
+    void (*free_metadata)(grpc_metadata_array *a);
+    /* Once a send has completed, the transport no longer refers to the message's bytes. */
+    bool copies_messages;
     void (*call_ref)(grpc_call *c);
     void (*call_unref)(grpc_call *c);
     /* Identifies the call's connection for as long as the call is held. */

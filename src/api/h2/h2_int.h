@@ -17,6 +17,7 @@
 
 #include "api/h2/h2.h"
 #include "base/env/defer.h"
+#include "base/env/pace.h"
 #include "base/env/thread.h"
 
 #define ROUTES_MAX 96
@@ -80,6 +81,9 @@ void budget_enforce(struct loop *l);
 nghttp2_mem allocator_open(struct connection *k);
 /* After the session is deleted. */
 void allocator_close(struct connection *k);
+/* Like mem_alloc() and mem_free(), through the loop's cache.  Returns the block's size. */
+void *allocator_take(struct loop *l, size_t n);
+size_t allocator_give(struct loop *l, void *p);
 void allocator_free_cache(struct loop *l);
 
 /* --- message.c ------------------------------------------------------------------ */
@@ -97,6 +101,7 @@ void message_data(struct grpc_call *c, const uint8_t *bytes, size_t n);
 void message_advance(struct grpc_call *c);
 /* Gives the ready message to the caller.  NULL if there is none. */
 grpc_byte_buffer *message_hand_over(struct grpc_call *c);
+void message_free(grpc_byte_buffer *b);
 /* Admits waiting large messages, oldest first. */
 void message_admit_waiting(struct connection *k);
 /* Frees the call's input and ignores any more. */
@@ -232,6 +237,7 @@ void request_header(struct grpc_call *c, const uint8_t *name, size_t n_name,
                     const uint8_t *value, size_t n_value);
 /* All headers have arrived.  Refuses the call if they are invalid. */
 void request_complete(struct grpc_call *c);
+void request_free_metadata(grpc_metadata_array *a);
 
 /* --- session.c ------------------------------------------------------------------ */
 
@@ -262,6 +268,7 @@ struct connection {
     bool refusing; /* the final GOAWAY is submitted: new streams are ignored */
     bool closing;  /* closes once its output is sent */
     bool out_of_memory;
+    bool owes_table_size; /* the next header block must confirm the client's setting */
     nghttp2_session *session;
     uint8_t *arena; /* see allocator.c */
     size_t arena_used;
@@ -343,7 +350,7 @@ enum {
 };
 
 #define READY_MAX 256
-#define CACHE_CLASSES 20
+#define CACHE_CLASSES 52
 
 /* This transport's grpc_completion_queue. */
 struct loop {
@@ -356,6 +363,7 @@ struct loop {
     int epoll, wake;
     struct epoll_event ready[READY_MAX];
     int ready_at, n_ready;
+    struct pace pace;    /* of the polling thread */
     uint32_t busy_turns; /* since the sockets were last polled */
 
     /* For other threads. */
@@ -365,6 +373,13 @@ struct loop {
     struct deferred deliver;        /* sends what a thread has posted */
     struct mutex loan;              /* held by a thread that borrows the loop */
     bool vacant;                    /* [loan] the polling thread waits for the sockets */
+    struct {
+        struct deputy calls;
+        struct thread thread;
+        int epoll;
+        bool started;
+        _Atomic bool on_duty; /* the polling thread waits for the disk */
+    } deputy;
     struct mutex lock;
     struct connection *newcomers; /* [lock] */
     uint32_t commands;            /* [lock] */
@@ -380,10 +395,11 @@ struct loop {
     struct {
         void *first;
         size_t bytes;
-    } cache[CACHE_CLASSES]; /* free blocks for nghttp2 */
+    } cache[CACHE_CLASSES]; /* free blocks: see allocator.c */
     struct grpc_call *spare;
     uint32_t n_spare;
     struct slot *spare_slots;
+    size_t unflushed; /* bytes of responses since the last flush */
     size_t out_length;
     struct tls_wire wire;
     uint8_t in[IN_BYTES], out[OUT_BYTES];
@@ -398,11 +414,23 @@ void loop_complete(struct loop *l, void *tag, bool ok);
 /* The same unless *tag is NULL.  Clears *tag. */
 void loop_complete_once(struct loop *l, void **tag, bool ok);
 grpc_event loop_next(grpc_completion_queue *q, gpr_timespec deadline, void *reserved);
+/* Takes one turn without sleeping, and runs the handlers. */
+void loop_step(struct loop *l);
+/* True: nothing is left to do, and any new work makes loop.epoll readable. */
+bool loop_may_rest(struct loop *l);
+/* The milliseconds until the timers are due, up to `most`. */
+int loop_timeout(const struct loop *l, uint32_t most);
 
 /* Any thread. */
 void loop_add(struct loop *l, struct connection *k);
 void loop_command(struct loop *l, uint32_t commands);
 void loop_post(struct loop *l, struct batch *b);
+
+/* --- deputy.c ------------------------------------------------------------------- */
+
+/* If this fails, the polling thread never waits for the disk. */
+void deputy_start(struct loop *l);
+void deputy_stop(struct loop *l);
 
 /* --- server.c ------------------------------------------------------------------- */
 

@@ -21,6 +21,7 @@
 #include "api/h2/h2_int.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/prefetch.h"
 
 #define TURN_BYTES 65536u  /* read before the handlers run */
 #define TURN_QUEUED 8u     /* queued connections that a turn flushes */
@@ -29,10 +30,12 @@
 /* What a borrower may do before the loop's thread takes over. */
 #define BORROWED_STEPS_MAX 16u /* batches and flushes */
 #define BORROWED_SENDS_MAX 16u /* connections in one flush */
+#define CALL_BYTES 1024u       /* of a call in api/grpc, that a small request touches */
 #define SLEEP_MAX_MS 60000u
 
 _Thread_local struct loop *loop_here;
 
+static void flush_dirty(struct loop *l);
 static void deliver(struct deferred *d);
 
 static uint64_t
@@ -86,6 +89,7 @@ loop_free(struct loop *l)
     while (atomic_load(&l->n_posting) > 0)
         sched_yield();
     deferred_wait(&l->deliver);
+    deputy_stop(l);
     free_dead(l);
     calls_free_spares(l);
     allocator_free_cache(l);
@@ -151,7 +155,11 @@ handle_events(struct loop *l)
     for (uint32_t i = 0; i < BATCH_EVENTS && l->n > 0; i++) {
         grpc_event e = take_event(l);
 
+        if (l->n > 0) /* a tag begins its call */
+            prefetch(event_at(l, 0)->tag, CALL_BYTES);
         l->server->options.handle(e.tag, e.success != 0);
+        if (l->unflushed >= SEND_BYTES) /* while they are in the processor's cache */
+            flush_dirty(l);
     }
     defer_end();
 }
@@ -253,6 +261,7 @@ take_signal(struct loop *l)
 static void
 flush_dirty(struct loop *l)
 {
+    l->unflushed = 0;
     while (l->dirty != NULL) {
         struct connection *k = l->dirty;
 
@@ -302,20 +311,29 @@ set_vacant(struct loop *l, bool vacant)
     mutex_unlock(&l->loan);
 }
 
+int
+loop_timeout(const struct loop *l, uint32_t most)
+{
+    uint64_t left = l->timers_due > l->now ? l->timers_due - l->now : 0;
+
+    return (int)(left < most ? left + 1 : most);
+}
+
 static void
 poll_sockets(struct loop *l, bool may_sleep)
 {
-    uint64_t left = l->timers_due > l->now ? l->timers_due - l->now : 0;
     int timeout = 0;
 
     if (may_sleep) {
         atomic_store(&l->sleeping, true);
         if (!has_remote_work(l))
-            timeout = (int)(left < SLEEP_MAX_MS ? left + 1 : SLEEP_MAX_MS);
+            timeout = loop_timeout(l, SLEEP_MAX_MS);
     }
-    set_vacant(l, timeout > 0 && l->server->options.handle != NULL);
+    if (timeout > 0)
+        set_vacant(l, l->server->options.handle != NULL);
     l->n_ready = epoll_wait(l->epoll, l->ready, READY_MAX, timeout);
-    set_vacant(l, false);
+    if (timeout > 0)
+        set_vacant(l, false);
     l->ready_at = 0;
     atomic_store_explicit(&l->sleeping, false, memory_order_relaxed);
 }
@@ -396,6 +414,7 @@ loop_next(grpc_completion_queue *q, gpr_timespec deadline, void *reserved)
 
     (void)reserved;
     loop_here = l;
+    defer_set_deputy(l->deputy.started ? &l->deputy.calls : NULL);
     for (;;) {
         while (l->n == 0) {
             turn(l, wait);
@@ -406,6 +425,7 @@ loop_next(grpc_completion_queue *q, gpr_timespec deadline, void *reserved)
         }
         if (l->server->options.handle == NULL)
             return take_event(l);
+        pace_note(&l->pace, l->n);
         handle_events(l);
     }
 }
@@ -416,6 +436,24 @@ static bool
 is_settled(const struct loop *l)
 {
     return l->n == 0 && l->dirty == NULL && TAILQ_EMPTY(&l->queued);
+}
+
+bool
+loop_may_rest(struct loop *l)
+{
+    if (!is_settled(l) || l->ready_at < l->n_ready || l->dead != NULL)
+        return false;
+    atomic_store(&l->sleeping, true);
+    return !has_remote_work(l);
+}
+
+void
+loop_step(struct loop *l)
+{
+    atomic_store(&l->sleeping, false);
+    l->now = milliseconds();
+    turn(l, false);
+    handle_events(l);
 }
 
 static bool

@@ -90,9 +90,12 @@ grow(struct grpc_call *c, struct incoming **m, size_t room)
         answer_refusal(c, GRPC_STATUS_RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS);
         return false;
     }
-    *m = mem_realloc(*m, sizeof **m + room); /* the core's gpr_free() is free() */
-    if (was == 0)
+    if (was == 0) { /* the core's gpr_free() is free() */
+        *m = allocator_take(c->loop, sizeof **m + room);
         (*m)->have = 0;
+    } else {
+        *m = mem_realloc(*m, sizeof **m + room);
+    }
     (*m)->room = (uint32_t)room;
     return true;
 }
@@ -137,6 +140,12 @@ message_hand_over(struct grpc_call *c)
         grpc_slice_buffer_add(&b->data.raw.slice_buffer,
                               grpc_slice_from_static_buffer(m->data, m->have));
     return b;
+}
+
+void
+message_free(grpc_byte_buffer *b)
+{
+    allocator_give(loop_here, b);
 }
 
 /* --- one message --------------------------------------------------------------- */

@@ -22,6 +22,7 @@
 #define CLOCK_SLACK_MS 20u   /* loop.now is coarse, and a deadline must not fire early */
 #define HEADER_BYTES_FREE 1024u /* metadata beyond this counts as request memory */
 #define VALUE_KEPT 100          /* bytes of an invalid value that the error quotes */
+#define METADATA_USUAL 3u /* etcd's client sends its version, a token and hasleader */
 enum { HTTP_BAD_REQUEST = 400, HTTP_METHOD = 405, HTTP_TYPE = 415 };
 
 static bool
@@ -181,8 +182,11 @@ take_metadata(struct grpc_call *c, const uint8_t *name, size_t n_name,
         }
         c->header_reserved += (uint32_t)cost;
     }
-    if (a->count == a->capacity) { /* api/grpc frees it with the core's function */
-        a->capacity = a->capacity > 0 ? 2 * a->capacity : 6;
+    if (a->capacity == 0) {
+        a->capacity = METADATA_USUAL;
+        a->metadata = allocator_take(c->loop, a->capacity * sizeof *m);
+    } else if (a->count == a->capacity) {
+        a->capacity *= 2;
         a->metadata = gpr_realloc(a->metadata, a->capacity * sizeof *m);
     }
     m = &a->metadata[a->count++];
@@ -231,4 +235,11 @@ request_complete(struct grpc_call *c)
         answer_refusal(c, c->refusal, c->refusal_text);
     else
         c->unary = c->route != ROUTES_MAX && c->loop->server->routes[c->route].unary;
+}
+
+void
+request_free_metadata(grpc_metadata_array *a)
+{
+    if (a->metadata != NULL)
+        allocator_give(loop_here, a->metadata);
 }

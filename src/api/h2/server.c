@@ -81,6 +81,8 @@ start(grpc_server *s)
         s->loops[i]->memory_max = share;
         s->loops[i]->connection_max =
             share < CONNECTION_BYTES_MAX ? share : CONNECTION_BYTES_MAX;
+        if (s->options.handle != NULL)
+            deputy_start(s->loops[i]);
     }
 }
 
@@ -177,6 +179,9 @@ const struct transport h2_transport = {
     .request_call = request_call,
     .queue_next = loop_next,
     .start_batch = start_batch,
+    .free_message = message_free,
+    .free_metadata = request_free_metadata,
+    .copies_messages = true,
     .call_ref = call_ref,
     .call_unref = call_unref,
     .connection_of = connection_of,

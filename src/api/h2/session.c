@@ -66,6 +66,15 @@ answer_ping(struct connection *k, const uint8_t *data)
 
 /* --- received frames ----------------------------------------------------------- */
 
+/* Most frames belong to the newest call, which needs no lookup. */
+static struct grpc_call *
+call_of(const struct connection *k, int32_t id)
+{
+    if (k->calls != NULL && k->calls->id == id)
+        return k->calls;
+    return nghttp2_session_get_stream_user_data(k->session, id);
+}
+
 static int
 on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *user)
 {
@@ -81,11 +90,10 @@ static int
 on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
           size_t n_name, const uint8_t *value, size_t n_value, uint8_t flags, void *user)
 {
-    struct grpc_call *c =
-        nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
+    struct grpc_call *c = call_of(user, frame->hd.stream_id);
 
+    (void)session;
     (void)flags;
-    (void)user;
     if (c != NULL && frame->headers.cat == NGHTTP2_HCAT_REQUEST)
         request_header(c, name, n_name, value, n_value);
     return 0;
@@ -95,10 +103,9 @@ static int
 on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *bytes,
         size_t n, void *user)
 {
-    struct grpc_call *c = nghttp2_session_get_stream_user_data(session, id);
+    struct grpc_call *c = call_of(user, id);
 
     (void)flags;
-    (void)user;
     nghttp2_session_consume_connection(session, n);
     if (c != NULL)
         message_data(c, bytes, n);
@@ -148,10 +155,20 @@ on_reset(struct connection *k, const struct grpc_call *c)
 }
 
 static void
+on_settings(struct connection *k, const nghttp2_settings *settings)
+{
+    if (!k->closing)
+        k->expires = 0; /* the greeting is complete */
+    for (size_t i = 0; i < settings->niv; i++)
+        if (settings->iv[i].settings_id == NGHTTP2_SETTINGS_HEADER_TABLE_SIZE)
+            k->owes_table_size = true;
+}
+
+static void
 on_connection_frame(struct connection *k, const nghttp2_frame *frame)
 {
-    if (frame->hd.type == NGHTTP2_SETTINGS && !k->closing)
-        k->expires = 0; /* the greeting is complete */
+    if (frame->hd.type == NGHTTP2_SETTINGS)
+        on_settings(k, &frame->settings);
     if (frame->hd.type != NGHTTP2_PING)
         return;
     if (!(frame->hd.flags & NGHTTP2_FLAG_ACK))
@@ -165,11 +182,12 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *user)
 {
     struct grpc_call *c;
 
+    (void)session;
     if (frame->hd.stream_id == 0) {
         on_connection_frame(user, frame);
         return 0;
     }
-    c = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
+    c = call_of(user, frame->hd.stream_id);
     if (c == NULL)
         return 0;
     if (frame->hd.type == NGHTTP2_RST_STREAM)
@@ -210,6 +228,8 @@ on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *user)
 
     if (frame->hd.type == NGHTTP2_GOAWAY)
         on_goaway_sent(k, &frame->goaway);
+    if (frame->hd.type == NGHTTP2_HEADERS)
+        k->owes_table_size = false;
     if (frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA) {
         k->ping_received = 0;
         k->strikes = 0;

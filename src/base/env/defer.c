@@ -15,6 +15,7 @@
 static _Thread_local struct {
     struct deferred *work[BATCH_MAX];
     uint32_t next, n, depth;
+    struct deputy *deputy;
 } batch;
 
 void
@@ -58,4 +59,24 @@ deferred_wait(struct deferred *d)
     ASSERT(batch.depth == 0); /* it might wait for itself */
     while (atomic_load(&d->n_pending) > 0)
         nanosleep(&(struct timespec){.tv_nsec = 100000}, NULL);
+}
+
+void
+defer_set_deputy(struct deputy *d)
+{
+    batch.deputy = d;
+}
+
+bool
+defer_step_out(void)
+{
+    ASSERT(batch.depth == 1 && batch.next > 0);
+    return batch.deputy != NULL && batch.next == batch.n &&
+           batch.deputy->take_over(batch.deputy);
+}
+
+void
+defer_step_in(void)
+{
+    batch.deputy->hand_back(batch.deputy);
 }

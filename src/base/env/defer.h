@@ -6,7 +6,8 @@
  * then runs once per batch, and with no lock held.  It can therefore do the sleeping
  * thread's work itself, instead of waking it.
  *
- * A batch must be short.  It must not wait for the disk, or for a request to complete.
+ * A batch must be short.  It must not wait for a request to complete.  Only its last work
+ * may wait for the disk, and only while a deputy covers for the thread.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -30,5 +31,17 @@ void defer_end(void);
 bool defer(struct deferred *d);
 /* Waits until no thread has it pending, so that its object can be freed. */
 void deferred_wait(struct deferred *d);
+
+/* Takes over a thread's duties while that thread waits. */
+struct deputy {
+    bool (*take_over)(struct deputy *d); /* false: the thread has more to do now */
+    void (*hand_back)(struct deputy *d);
+};
+
+/* Sets this thread's deputy.  NULL: none. */
+void defer_set_deputy(struct deputy *d);
+/* For deferred work.  True: it may now wait, and must then call defer_step_in(). */
+bool defer_step_out(void);
+void defer_step_in(void);
 
 #endif
