@@ -55,16 +55,16 @@ store_status(int rc)
  * LMDB reports an incomplete write as EIO.  If the disk is full, or the process has
  * reached its limit for file sizes, that is the real reason.
  */
-static int
-explain_eio(const struct environment *environment)
+int
+store_cause(const struct environment *environment, int rc)
 {
     struct statvfs fs;
     struct rlimit limit;
     struct stat st;
     int fd;
 
-    if (environment == NULL || mdb_env_get_fd(environment->env, &fd) != 0)
-        return EIO;
+    if (rc != EIO || environment == NULL || mdb_env_get_fd(environment->env, &fd) != 0)
+        return rc;
     if (fstatvfs(fd, &fs) == 0 && (uint64_t)fs.f_bavail * fs.f_frsize < (1u << 20))
         return ENOSPC;
     if (fstat(fd, &st) == 0 && getrlimit(RLIMIT_FSIZE, &limit) == 0 &&
@@ -80,8 +80,7 @@ store_fail(const struct t4_engine *e, const struct environment *environment,
     const char *hint = NULL;
     char message[1024], full[256];
 
-    if (rc == EIO)
-        rc = explain_eio(environment);
+    rc = store_cause(environment, rc);
     switch (store_status(rc)) {
     case T4_E_NOSPACE:
         hint = rc == MDB_MAP_FULL ? "raise the setting lmdb.map_size and restart the "
@@ -296,7 +295,7 @@ open_file(struct t4_engine *e, const char *name, MDB_env *env)
     if (rc == 0)
         rc = mdb_env_set_maxreaders(env, MAX_READERS);
     if (rc == 0)
-        rc = mdb_env_set_maxdbs(env, 3);
+        rc = mdb_env_set_maxdbs(env, 6);
     if (rc == 0)
         rc = name != NULL ? environment_open_file(e, name, env)
                           : environment_open_reading(e, env);
@@ -317,13 +316,26 @@ open_tables(struct environment *environment, MDB_txn *txn, unsigned flags)
     return rc;
 }
 
+static int
+open_pack_tables(struct environment *environment, MDB_txn *txn, unsigned flags)
+{
+    int rc = mdb_dbi_open(txn, "packs", flags, &environment->packs);
+
+    if (rc == 0)
+        rc = mdb_dbi_open(txn, "usage", flags, &environment->usage);
+    if (rc == 0)
+        rc = mdb_dbi_open(txn, "sparse", flags, &environment->sparse);
+    environment->has_packs = true;
+    return rc;
+}
+
 /*
  * Creates the tables of an environment without any; MDB_INVALID: it holds something else.
  */
 static int
-create_tables(struct environment *environment, MDB_txn *txn)
+create_tables(struct environment *environment, MDB_txn *txn, uint64_t format)
 {
-    struct state s = {.format = STATE_FORMAT, .next_layer = 1};
+    struct state s = {.format = format, .next_layer = 1, .next_pack = 1};
     MDB_stat st;
     MDB_dbi root;
     int rc = mdb_dbi_open(txn, NULL, 0, &root);
@@ -334,11 +346,14 @@ create_tables(struct environment *environment, MDB_txn *txn)
         rc = MDB_INVALID;
     if (rc == 0)
         rc = open_tables(environment, txn, MDB_CREATE);
+    if (rc == 0 && format == FORMAT_PACKS)
+        rc = open_pack_tables(environment, txn, MDB_CREATE);
     return rc == 0 ? state_save(environment, txn, &s) : rc;
 }
 
 static int
-load_tables(struct environment *environment, bool reading, struct state *state)
+load_tables(struct environment *environment, bool reading, uint64_t new_format,
+            struct state *state)
 {
     MDB_txn *txn;
     int rc = mdb_txn_begin(environment->env, NULL, reading ? MDB_RDONLY : 0, &txn);
@@ -347,13 +362,13 @@ load_tables(struct environment *environment, bool reading, struct state *state)
         return rc;
     rc = open_tables(environment, txn, 0);
     if (rc == MDB_NOTFOUND && !reading)
-        rc = create_tables(environment, txn);
+        rc = create_tables(environment, txn, new_format);
     if (rc == 0)
         rc = state_load(environment, txn, state);
+    if (rc == 0 && state->format == FORMAT_PACKS)
+        rc = open_pack_tables(environment, txn, 0);
     if (rc == MDB_NOTFOUND)
         rc = MDB_INVALID;
-    if (rc == 0 && state->format != STATE_FORMAT)
-        rc = MDB_VERSION_MISMATCH;
     if (rc != 0) {
         mdb_txn_abort(txn);
         return rc;
@@ -367,12 +382,15 @@ environment_open(struct t4_engine *e, const char *name, struct environment **out
 {
     const struct t4_host *host = e->store->host;
     struct environment *environment = host->alloc(host, sizeof *environment);
+    /* A copy keeps the format, so that the release that made the file can still read it. */
+    uint64_t new_format = e->current != NULL ? e->committed.format : FORMAT_PACKS;
     int rc;
 
     *out = NULL;
     if (environment == NULL)
         return ENOMEM;
-    *environment = (struct environment){.references = 1};
+    memset(environment, 0, offsetof(struct environment, open_pack));
+    environment->references = 1;
     rc = mdb_env_create(&environment->env);
     if (rc != 0) {
         host->free(host, environment);
@@ -380,7 +398,7 @@ environment_open(struct t4_engine *e, const char *name, struct environment **out
     }
     rc = open_file(e, name, environment->env);
     if (rc == 0)
-        rc = load_tables(environment, name == NULL, state);
+        rc = load_tables(environment, name == NULL, new_format, state);
     if (rc != 0) {
         environment_close(e->store, environment);
         return rc;
@@ -615,8 +633,15 @@ environment_stats(struct environment *environment, uint64_t *file, uint64_t *in_
                   uint64_t *records)
 {
     /* LMDB's own tables are 0, the free pages, and 1, the names of our tables. */
-    const MDB_dbi tables[] = {environment->keys, environment->layers, 0, 1,
-                              environment->state};
+    const MDB_dbi tables[] = {environment->keys,
+                              environment->layers,
+                              0,
+                              1,
+                              environment->state,
+                              environment->packs,
+                              environment->usage,
+                              environment->sparse};
+    size_t n_tables = sizeof tables / sizeof tables[0] - (environment->has_packs ? 0 : 3);
     uint64_t pages = 2, page = 0, all = 0, other = 0;
     struct state state;
     struct stat st;
@@ -627,7 +652,7 @@ environment_stats(struct environment *environment, uint64_t *file, uint64_t *in_
     if (rc != 0)
         return rc;
     rc = state_load(environment, txn, &state);
-    for (size_t i = 0; i < sizeof tables / sizeof tables[0] && rc == 0; i++)
+    for (size_t i = 0; i < n_tables && rc == 0; i++)
         rc = count_table(txn, tables[i], &pages, i < 2 ? &all : &other, &page);
     mdb_txn_abort(txn);
     if (rc == 0)
@@ -639,6 +664,8 @@ environment_stats(struct environment *environment, uint64_t *file, uint64_t *in_
     *records = all - state.layers; /* the host did not write the links */
     *file = (uint64_t)st.st_size;
     *in_use = pages * page;
+    if (state.dead < *in_use) /* always, unless the state is damaged */
+        *in_use -= state.dead;
     return 0;
 }
 

@@ -29,6 +29,13 @@
 #define MAX_IDLE 64 /* ended snapshots to keep */
 /* An iterator asks for the table of skips.c after this many, so short scans never do. */
 #define SKIPS_PER_BORROW 8
+#define KNOWN_PACKS 256
+
+/* A pack that a snapshot has looked up. */
+struct known_pack {
+    uint64_t id, turn;
+    MDB_val bytes;
+};
 
 struct t4_iter {
     struct t4_snap *snap;
@@ -52,6 +59,7 @@ struct t4_snap {
     uint64_t turn;    /* counts the uses: a cursor from an earlier use must be renewed */
     bool first_taken; /* is `first` in use? */
     struct t4_iter first; /* an iterator that needs no allocation */
+    struct known_pack packs[KNOWN_PACKS];
 };
 
 /* --- snapshots ---------------------------------------------------------------------- */
@@ -165,6 +173,27 @@ store_snaps_close(struct t4_snap *idle)
     }
 }
 
+/* Finds the value to which a reference leads, without reading it. */
+static t4_status
+resolve(struct t4_snap *s, const MDB_val *reference, struct t4_slice *value)
+{
+    struct reference r = reference_load(reference->mv_data);
+    struct known_pack *known = &s->packs[r.pack % KNOWN_PACKS];
+
+    if (known->id != r.pack || known->turn != s->turn) {
+        MDB_val bytes;
+        int rc = pack_find(s->environment, s->txn, r.pack, &bytes);
+
+        if (rc != 0)
+            return store_status(rc);
+        *known = (struct known_pack){r.pack, s->turn, bytes};
+    }
+    if (r.offset + r.len > known->bytes.mv_size)
+        return T4_E_CORRUPT;
+    *value = (struct t4_slice){(const uint8_t *)known->bytes.mv_data + r.offset, r.len};
+    return T4_OK;
+}
+
 t4_status
 store_get(struct t4_snap *s, struct t4_slice key, struct t4_slice *value)
 {
@@ -183,6 +212,8 @@ store_get(struct t4_snap *s, struct t4_slice key, struct t4_slice *value)
                      &v);
         if (rc != 0)
             return store_status(rc);
+        if (!link && level == 0 && is_reference(environment, &v))
+            return resolve(s, &v, value);
         if (!link)
             break;
         if (v.mv_size != ID_SIZE)
@@ -273,7 +304,7 @@ ascend(struct t4_iter *it)
                LINK_SIZE);
     key = r.key;
     rc = move(it, &key, &value, MDB_SET);
-    return rc == MDB_NOTFOUND ? MDB_CORRUPTED : rc;
+    return must_exist(rc);
 }
 
 static int
@@ -311,6 +342,8 @@ give(struct t4_iter *it, const MDB_val *key, const MDB_val *value,
     if (it->depth == 0) {
         it->place = key->mv_data;
         *out_key = it->current = (struct t4_slice){key->mv_data, n};
+        if (is_reference(it->snap->environment, value))
+            return resolve(it->snap, value, out_value);
         return T4_OK;
     }
     memcpy(it->key + above, (const uint8_t *)key->mv_data + ID_SIZE, n);
@@ -480,7 +513,7 @@ step(struct t4_iter *it, MDB_val *key, MDB_val *value, MDB_cursor_op op)
         int rc = move(it, &current, value, MDB_SET);
 
         if (rc != 0)
-            return rc == MDB_NOTFOUND ? MDB_CORRUPTED : rc;
+            return must_exist(rc);
     }
     return move(it, key, value, op);
 }

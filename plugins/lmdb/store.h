@@ -3,30 +3,39 @@
  *
  *   lmdb.c    descriptor, options, open and close, stats
  *   write.c   transactions, long keys on the way in
+ *   packs.c   medium values, stored together
+ *   clean.c   frees packs that are mostly dead
  *   read.c    snapshots, get, iterators
  *   skips.c   a cache for seeks that skip a prefix
  *   readers.c the table of readers, and readers in other processes
  *   copy.c    defragmentation: a second file that replaces the first
  *
- * Format of dir/data.mdb (README.md explains it).  One LMDB environment has three
+ * Format of dir/data.mdb (README.md explains it).  One LMDB environment has these
  * databases:
- *   keys    <key of 1 to 480 bytes>                      -> value
+ *   keys    <key of 1 to 480 bytes>                      -> value or reference
  *           <first 480 bytes of a longer key> 00         -> layer id, u64 little endian
  *   layers  <layer id, u64 big endian> <1 to 480 bytes>  -> value
  *           <layer id> <next 480 bytes of a longer rest> 00 -> layer id
  *   state   "state" -> struct state, little endian, STATE_SIZE bytes
+ *   packs   <pack id, u64 big endian> -> entries: u16 lengths of key and value, key, value
+ *   usage   <pack id>                 -> u16 size of the pack, u16 bytes of live entries
+ *   sparse  <grade, u8> <pack id, 7 bytes> -> nothing
+ * Format 1 lacks the last three, and has no references.
  *
  * Invariants:
  *  (1) a record of 481 bytes after the id is a link; a shorter one ends a key
  *  (2) exactly one link leads to each layer, and no layer is empty
  *  (3) layer ids are never reused
  *  (4) each transaction that changes anything writes `state`
+ *  (5) a value in `keys` that looks like a reference is one
+ *  (6) an entry is live while its key refers to it, and every pack has a live entry
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #ifndef LMDB_STORE_H
 #define LMDB_STORE_H
 
+#include <endian.h>
 #include <lmdb.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -36,22 +45,32 @@
 #include "t4_plugin.h"
 
 #define CHUNK 480             /* bytes of a key in one record */
-#define ID_SIZE 8             /* size of a layer id */
+#define ID_SIZE 8             /* size of a layer id or pack id */
 #define LINK_SIZE (CHUNK + 1) /* without the id */
 #define RECORD_KEY (ID_SIZE + LINK_SIZE)
 #define MAX_KEY 65536
 #define MAX_READERS 4096                /* 64 bytes each in LMDB's table */
 #define MAX_DEPTH (MAX_KEY / CHUNK + 1) /* layers above a key's last record */
 
+#define PACK_BYTES (65536 - 16) /* whole pages, with LMDB's header */
+#define ENTRY_HEAD 4
+#define REFERENCE_SIZE 16
+#define REFERENCE_MAGIC "\377ref"
+
+#define FORMAT_PLAIN 1
+#define FORMAT_PACKS 2
+
 #define STATE_KEY "state"
-#define STATE_FORMAT 1
-#define STATE_SIZE 32
+#define STATE_SIZE 56
+#define PLAIN_STATE_SIZE 32 /* format 1 ends after `layers` */
 
 struct state {
     uint64_t format;
     uint64_t flushed;
     uint64_t next_layer; /* the first unused id */
     uint64_t layers;     /* number of layers, and so of links */
+    uint64_t next_pack;  /* the first unused id */
+    uint64_t live, dead; /* bytes of the entries in all packs */
 };
 
 struct store { /* the plugin's state, which load() returns */
@@ -66,14 +85,18 @@ struct store { /* the plugin's state, which load() returns */
  * copy.
  */
 struct environment {
-    MDB_env *env;                /* [const] */
-    MDB_dbi keys, layers, state; /* [const] */
+    MDB_env *env;                 /* [const] */
+    MDB_dbi keys, layers, state;  /* [const] */
+    bool has_packs;               /* [const] false in format 1 */
+    MDB_dbi packs, usage, sparse; /* [const] */
     /* [writer] a snapshot that protects readers in other processes. */
     MDB_txn *guard;
     /* [lock] one for the engine, and one for each snapshot, even if it is idle. */
     unsigned references;
     _Atomic bool skips_borrowed;
     struct skips *skips; /* [its borrower] NULL until it is needed */
+    /* [writer] the pack that is being filled, and the one that is being emptied. */
+    uint8_t open_pack[PACK_BYTES], old_pack[PACK_BYTES];
 };
 
 struct copy; /* a defragmentation in progress */
@@ -99,7 +122,26 @@ struct writer {
     MDB_cursor *layers;
     struct state state;
     unsigned append; /* MDB_APPEND: keys come in order, after all existing ones */
+    bool avoid_packs;
+    uint16_t filled; /* bytes in the open pack */
 };
+
+/* Ids in keys are big endian, so that they sort as numbers. */
+static inline uint64_t
+load_id(const uint8_t *p)
+{
+    uint64_t id;
+
+    memcpy(&id, p, ID_SIZE);
+    return be64toh(id);
+}
+
+static inline void
+store_id(uint8_t *p, uint64_t id)
+{
+    id = htobe64(id);
+    memcpy(p, &id, ID_SIZE);
+}
 
 /* The key of a record at level 0 (`keys`) or below (`layers`). */
 struct record {
@@ -123,9 +165,10 @@ record_set(struct record *r, unsigned level, uint64_t layer, const uint8_t *part
         r->key = (MDB_val){len, (void *)(uintptr_t)part};
         return false;
     }
-    if (level > 0)
-        for (int i = 0; i < ID_SIZE; i++)
-            *p++ = (uint8_t)(layer >> (8 * (ID_SIZE - 1 - i)));
+    if (level > 0) {
+        store_id(p, layer);
+        p += ID_SIZE;
+    }
     memcpy(p, part, n);
     p += n;
     if (link)
@@ -137,11 +180,10 @@ record_set(struct record *r, unsigned level, uint64_t layer, const uint8_t *part
 static inline uint64_t
 load_u64(const uint8_t *p)
 {
-    uint64_t v = 0;
+    uint64_t v;
 
-    for (int i = 7; i >= 0; i--)
-        v = v << 8 | p[i];
-    return v;
+    memcpy(&v, p, sizeof v);
+    return le64toh(v);
 }
 
 static inline void
@@ -151,22 +193,66 @@ store_u64(uint8_t *p, uint64_t v)
         p[i] = (uint8_t)(v >> (8 * i));
 }
 
+static inline uint16_t
+load_u16(const uint8_t *p)
+{
+    return (uint16_t)(p[0] | p[1] << 8);
+}
+
+static inline void
+store_u16(uint8_t *p, size_t v)
+{
+    p[0] = (uint8_t)v;
+    p[1] = (uint8_t)(v >> 8);
+}
+
+/* Where a value is in a pack. */
+struct reference {
+    uint64_t pack;
+    size_t offset, len;
+};
+
+/* For values in `keys`.  The size comes first, so a large value's pages stay untouched. */
+static inline bool
+is_reference(const struct environment *environment, const MDB_val *value)
+{
+    return value->mv_size == REFERENCE_SIZE && environment->has_packs &&
+           memcmp(value->mv_data, REFERENCE_MAGIC, 4) == 0;
+}
+
+static inline struct reference
+reference_load(const uint8_t *p)
+{
+    return (struct reference){load_u64(p + 4), load_u16(p + 12), load_u16(p + 14)};
+}
+
+static inline void
+reference_store(uint8_t *p, struct reference r)
+{
+    memcpy(p, REFERENCE_MAGIC, 4);
+    store_u64(p + 4, r.pack);
+    store_u16(p + 12, r.offset);
+    store_u16(p + 14, r.len);
+}
+
 /*
  * After a search in layer `layer`: does the record that was found belong to that layer?
  */
 static inline bool
 record_in_layer(const MDB_val *key, uint64_t layer)
 {
-    const uint8_t *p = key->mv_data;
-    uint64_t id = 0;
-
-    if (key->mv_size <= ID_SIZE)
-        return false;
-    for (int i = 0; i < ID_SIZE; i++)
-        id = id << 8 | p[i];
-    return id == layer;
+    return key->mv_size > ID_SIZE && load_id(key->mv_data) == layer;
 }
 
+/* For the search of a record that another one refers to. */
+static inline int
+must_exist(int rc)
+{
+    return rc == MDB_NOTFOUND ? MDB_CORRUPTED : rc;
+}
+
+/* Returns `rc`, or the lack of space that is behind it. */
+int store_cause(const struct environment *environment, int rc);
 /* Converts an error number of LMDB or the system to a status. */
 t4_status store_status(int rc);
 /*
@@ -219,6 +305,31 @@ int writer_put(struct writer *w, struct t4_slice key, struct t4_slice value);
 int writer_delete(struct writer *w, struct t4_slice key);
 int writer_commit(struct writer *w);
 void writer_abort(struct writer *w);
+/* The same for the current file.  The end commits if `rc` is 0, and aborts otherwise. */
+int transaction_begin(struct t4_engine *e, struct writer *w);
+int transaction_end(struct t4_engine *e, struct writer *w, int rc);
+
+/* Is such a record cheaper in a pack? */
+bool pack_suits(size_t key_len, size_t value_len);
+/* Adds an entry to the open pack. */
+int pack_add(struct writer *w, const MDB_val *key, const MDB_val *value,
+             uint8_t reference[REFERENCE_SIZE]);
+/* Stores the open pack, if there is one. */
+int pack_close(struct writer *w);
+/* Counts an entry as dead, and deletes its pack if no live one is left. */
+int pack_release(struct writer *w, size_t key_len, struct reference r);
+/* Does not touch the pack's own pages. */
+int pack_find(const struct environment *environment, MDB_txn *txn, uint64_t id,
+              MDB_val *pack);
+/* MDB_NOTFOUND: all packs are nearly full. */
+int pack_sparsest(struct writer *w, uint64_t *id);
+
+/*
+ * The first brings the dead bytes below their limit.  The second frees what it can after a
+ * write has found no space.  Both fail only for damage and I/O errors.
+ */
+int clean_excess(struct t4_engine *e);
+int clean_for_space(struct t4_engine *e);
 
 /* Removes what a crash has left of a copy. */
 int copy_clean(const char *dir);

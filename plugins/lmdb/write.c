@@ -17,19 +17,40 @@
  */
 #include "store.h"
 
+/* Releases that know only format 1 rebuild an engine whose state has another size. */
+static size_t
+state_size(uint64_t format)
+{
+    return format == FORMAT_PLAIN ? PLAIN_STATE_SIZE : STATE_SIZE;
+}
+
 int
 state_load(const struct environment *environment, MDB_txn *txn, struct state *out)
 {
     MDB_val key = {sizeof STATE_KEY - 1, (void *)(uintptr_t)STATE_KEY}, value;
     int rc = mdb_get(txn, environment->state, &key, &value);
-    const uint8_t *p = value.mv_data;
+    uint8_t p[STATE_SIZE] = {0};
+    uint64_t format;
 
     if (rc != 0)
         return rc;
-    if (value.mv_size != STATE_SIZE)
+    if (value.mv_size < sizeof format)
         return MDB_CORRUPTED;
-    *out =
-        (struct state){load_u64(p), load_u64(p + 8), load_u64(p + 16), load_u64(p + 24)};
+    format = load_u64(value.mv_data);
+    if (format != FORMAT_PLAIN && format != FORMAT_PACKS)
+        return MDB_VERSION_MISMATCH;
+    if (value.mv_size != state_size(format))
+        return MDB_CORRUPTED;
+    memcpy(p, value.mv_data, value.mv_size);
+    *out = (struct state){
+        .format = format,
+        .flushed = load_u64(p + 8),
+        .next_layer = load_u64(p + 16),
+        .layers = load_u64(p + 24),
+        .next_pack = load_u64(p + 32),
+        .live = load_u64(p + 40),
+        .dead = load_u64(p + 48),
+    };
     return 0;
 }
 
@@ -43,7 +64,10 @@ state_save(const struct environment *environment, MDB_txn *txn, const struct sta
     store_u64(bytes + 8, s->flushed);
     store_u64(bytes + 16, s->next_layer);
     store_u64(bytes + 24, s->layers);
-    value = (MDB_val){sizeof bytes, bytes};
+    store_u64(bytes + 32, s->next_pack);
+    store_u64(bytes + 40, s->live);
+    store_u64(bytes + 48, s->dead);
+    value = (MDB_val){state_size(s->format), bytes};
     return mdb_put(txn, environment->state, &key, &value, 0);
 }
 
@@ -83,6 +107,39 @@ make_link(struct writer *w, unsigned level, struct record *r, uint64_t *layer)
                           level == 0 ? w->append : 0);
 }
 
+/* Call it before a record of `keys` is replaced or deleted. */
+static int
+release(struct writer *w, const MDB_val *key, const MDB_val *value)
+{
+    if (!is_reference(w->environment, value))
+        return 0;
+    return pack_release(w, key->mv_size, reference_load(value->mv_data));
+}
+
+static int
+put_or_pack(struct writer *w, MDB_val *key, MDB_val value)
+{
+    uint8_t reference[REFERENCE_SIZE];
+    MDB_val old;
+    int rc;
+
+    if ((!w->avoid_packs && pack_suits(key->mv_size, value.mv_size)) ||
+        is_reference(w->environment, &value) /* (5) */) {
+        rc = pack_add(w, key, &value, reference);
+        if (rc != 0)
+            return rc;
+        value = (MDB_val){sizeof reference, reference};
+    }
+    if (w->append)
+        return mdb_cursor_put(w->keys, key, &value, MDB_APPEND);
+    old = value; /* LMDB replaces it if the key exists */
+    rc = mdb_cursor_put(w->keys, key, &old, MDB_NOOVERWRITE);
+    if (rc != MDB_KEYEXIST)
+        return rc;
+    rc = release(w, key, &old);
+    return rc != 0 ? rc : mdb_cursor_put(w->keys, key, &value, 0);
+}
+
 int
 writer_put(struct writer *w, struct t4_slice key, struct t4_slice value)
 {
@@ -104,7 +161,8 @@ writer_put(struct writer *w, struct t4_slice key, struct t4_slice value)
         key.len -= CHUNK;
         level++;
     }
-    return mdb_cursor_put(cursor_at(w, level), &r.key, &v, level == 0 ? w->append : 0);
+    return level == 0 ? put_or_pack(w, &r.key, v)
+                      : mdb_cursor_put(w->layers, &r.key, &v, 0);
 }
 
 /* Removes one record; MDB_NOTFOUND: it does not exist. */
@@ -114,6 +172,8 @@ erase(struct writer *w, unsigned level, struct record *r)
     MDB_val key = r->key, value;
     int rc = mdb_cursor_get(cursor_at(w, level), &key, &value, MDB_SET);
 
+    if (rc == 0 && level == 0)
+        rc = release(w, &key, &value);
     return rc != 0 ? rc : mdb_cursor_del(cursor_at(w, level), 0);
 }
 
@@ -165,7 +225,7 @@ writer_delete(struct writer *w, struct t4_slice key)
         record_set(&r, level - 1, layers[level - 1], part, LINK_SIZE);
         rc = erase(w, level - 1, &r);
         if (rc != 0)
-            return rc == MDB_NOTFOUND ? MDB_CORRUPTED : rc;
+            return must_exist(rc);
         w->state.layers--;
     }
     return 0;
@@ -179,6 +239,7 @@ writer_begin(struct writer *w, struct environment *environment, const struct sta
     int rc;
 
     *w = (struct writer){.environment = environment, .state = *state};
+    w->avoid_packs = !environment->has_packs;
     rc = mdb_txn_begin(environment->env, NULL, 0, &w->txn);
     if (rc == 0)
         rc = mdb_cursor_open(w->txn, environment->keys, &w->keys);
@@ -192,8 +253,10 @@ writer_begin(struct writer *w, struct environment *environment, const struct sta
 int
 writer_commit(struct writer *w)
 {
-    int rc = state_save(w->environment, w->txn, &w->state);
+    int rc = pack_close(w);
 
+    if (rc == 0)
+        rc = state_save(w->environment, w->txn, &w->state);
     if (rc != 0) {
         writer_abort(w);
         return rc;
@@ -209,12 +272,48 @@ writer_abort(struct writer *w)
     w->txn = NULL;
 }
 
+int
+transaction_begin(struct t4_engine *e, struct writer *w)
+{
+    int rc = readers_mind(e);
+
+    return rc != 0 ? rc : writer_begin(w, e->current, &e->committed);
+}
+
+int
+transaction_end(struct t4_engine *e, struct writer *w, int rc)
+{
+    if (rc == 0)
+        rc = writer_commit(w);
+    else
+        writer_abort(w);
+    if (rc == 0)
+        e->committed = w->state;
+    return store_cause(e->current, rc);
+}
+
+static int
+try_write(struct t4_engine *e, const struct t4_op *ops, size_t n, uint64_t flushed,
+          bool avoid_packs)
+{
+    struct writer w;
+    int rc = transaction_begin(e, &w);
+
+    if (rc != 0)
+        return rc;
+    w.avoid_packs |= avoid_packs;
+    w.state.flushed = flushed;
+    for (size_t i = 0; rc == 0 && i < n; i++)
+        rc = ops[i].kind == T4_OP_PUT ? writer_put(&w, ops[i].key, ops[i].value)
+                                      : writer_delete(&w, ops[i].key);
+    return transaction_end(e, &w, rc);
+}
+
 t4_status
 store_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, size_t n,
             uint64_t flushed)
 {
     struct environment *environment = e->current;
-    struct writer w;
     int rc, dead;
 
     /*
@@ -222,25 +321,17 @@ store_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, 
      */
     if (flushed != e->committed.flushed)
         mdb_reader_check(environment->env, &dead);
-    rc = readers_mind(e);
-    if (rc == 0)
-        rc = writer_begin(&w, environment, &e->committed);
-    if (rc != 0)
-        return store_fail(e, environment, call, rc, "cannot begin a write transaction");
-    for (size_t i = 0; rc == 0 && i < n; i++)
-        rc = ops[i].kind == T4_OP_PUT ? writer_put(&w, ops[i].key, ops[i].value)
-                                      : writer_delete(&w, ops[i].key);
-    if (rc != 0) {
-        writer_abort(&w);
-        return store_fail(e, environment, call, rc, "cannot store a record");
+    rc = try_write(e, ops, n, flushed, false);
+    if (store_status(rc) == T4_E_NOSPACE && environment->has_packs) {
+        rc = clean_for_space(e);
+        if (rc == 0) /* the free pages may be too scattered for packs */
+            rc = try_write(e, ops, n, flushed, true);
     }
-    w.state.flushed = flushed;
-    rc = writer_commit(&w);
     if (rc != 0)
         return store_fail(e, environment, call, rc, "cannot commit");
-    e->committed = w.state;
     atomic_store_explicit(&e->flushed, flushed, memory_order_release);
     if (e->copy != NULL)
         copy_follow(e, ops, n);
-    return T4_OK;
+    rc = clean_excess(e);
+    return rc == 0 ? T4_OK : store_fail(e, environment, call, rc, "cannot reclaim space");
 }

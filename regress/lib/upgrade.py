@@ -10,6 +10,8 @@ import contextlib
 import json
 import os
 import subprocess
+import sys
+import tarfile
 
 import t4test
 
@@ -54,6 +56,35 @@ def everything(client):
         leases[str(lease.ID)] = [answer.grantedTTL, sorted(_text(key) for key in answer.keys)]
     return {"revision": revision, "oldest": oldest, "kvs": kvs, "events": events,
             "leases": leases}
+
+
+def unpack(archive, server):
+    """Puts the archive's data directory where the server's is; returns what its clients saw."""
+    with tarfile.open(archive) as content:
+        content.extractall(server.directory, filter="data") if sys.version_info >= (3, 12) \
+            else content.extractall(server.directory)
+    with open(os.path.join(server.directory, "expected.json")) as expected:
+        return json.load(expected)
+
+
+def identity(server):
+    with open(os.path.join(server.data_dir, "identity")) as text:
+        return text.read().splitlines()
+
+
+def rewrite(server, text):
+    """Puts a text with its checksum into the identity, in the same inode."""
+    with open(os.path.join(server.data_dir, "identity"), "r+b") as out:
+        out.truncate(0)
+        out.write(text + b"crc %08x\n" % t4test.crc32c(text))
+
+
+def settle(server):
+    """The unpacked directory is no copy any more, but the original where it always was."""
+    path = os.path.join(server.data_dir, "identity")
+    device = os.statvfs(path).f_fsid or os.stat(path).st_dev
+    lines = identity(server)[:-3] + ["inode %d" % os.stat(path).st_ino, "device %016x" % device]
+    rewrite(server, ("\n".join(lines) + "\n").encode())
 
 
 def command(*words, binary=None):

@@ -9,12 +9,10 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import glob
-import json
 import os
 import shutil
 import subprocess
 import sys
-import tarfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
@@ -25,7 +23,8 @@ import storetest  # noqa: E402
 import t4test  # noqa: E402
 from calltest import PATIENT, Scripts  # noqa: E402
 from pasttest import call, sides  # noqa: E402
-from upgrade import SEAL_KEY, SEALED, command, connect, listing, put, refusal, rows, see  # noqa: E402
+from upgrade import (SEAL_KEY, SEALED, command, connect, identity, listing, put, refusal,  # noqa: E402
+                     rewrite, rows, see, settle, unpack)
 
 TAP = t4test.Tap()
 ARCHIVES = sorted(glob.glob(os.path.join(HERE, "..", "upgrade", "format*.tar.xz")))
@@ -33,35 +32,6 @@ FORMAT = 3
 OLD, NEW = (2, 1, False), (3, 3, True)  # see formats()
 VERSION = subprocess.run([t4test.T4.binary, "version"], stdout=subprocess.PIPE, text=True,
                          check=True).stdout.split()[1] if t4test.subject() else None
-
-
-def unpack(archive, server):
-    """Puts the archive's data directory where the server's is; returns what its clients saw."""
-    with tarfile.open(archive) as content:
-        content.extractall(server.directory, filter="data") if sys.version_info >= (3, 12) \
-            else content.extractall(server.directory)
-    with open(os.path.join(server.directory, "expected.json")) as expected:
-        return json.load(expected)
-
-
-def identity(server):
-    with open(os.path.join(server.data_dir, "identity")) as text:
-        return text.read().splitlines()
-
-
-def rewrite(server, text):
-    """Puts a text with its checksum into the identity, in the same inode."""
-    with open(os.path.join(server.data_dir, "identity"), "r+b") as out:
-        out.truncate(0)
-        out.write(text + b"crc %08x\n" % t4test.crc32c(text))
-
-
-def settle(server):
-    """The unpacked directory is no copy any more, but the original where it always was."""
-    path = os.path.join(server.data_dir, "identity")
-    device = os.statvfs(path).f_fsid or os.stat(path).st_dev
-    lines = identity(server)[:-3] + ["inode %d" % os.stat(path).st_ino, "device %016x" % device]
-    rewrite(server, ("\n".join(lines) + "\n").encode())
 
 
 def differences(seen, expected):

@@ -6,6 +6,7 @@
   make.py T4 features   makes features3.tar.xz: a store with a restore, a module and branches,
                         and a sealed copy of it
   make.py T4 mirror     makes mirror3.tar.xz: the store of a promoted mirror, with a mark
+  make.py T4 packs      makes packs3.tar.xz: a data directory with format 2 of LMDB's tables
 
 Run once for each format of data directories, with a t4 that creates it; the archives stay.
 Needs T4_BUILD_DIR (for the client's stubs) and T4_PLUGIN_DIR of that t4.  The server ends by
@@ -82,12 +83,20 @@ def pack(name, folders, expected):
     print("%s: %d bytes" % (name, os.path.getsize(name)))
 
 
-def make(name, store=None):
+def write_medium_values(_server, client):
+    """Leaves packs with dead entries."""
+    for numbers in (range(40), range(0, 40, 2)):
+        for number in numbers:
+            revision = client.put(b"key/%02d" % number, b"%04d" % number * (150 + 30 * number)).header.revision
+        client.compact(revision, True)
+
+
+def make(name, store=None, fill=write):
     where = ["--object-store=" + store.plain_url] if store else []
     with t4test.T4(["--segment-max-size-mb=1", "--checkpoint-interval=100ms",
                     "--upload-max-age=100ms"] + where) as server:
         client = Client(server.start().address)
-        write(server, client)
+        fill(server, client)
         expected = everything(client)
         client.close()
         server.kill()
@@ -141,6 +150,9 @@ def main():
     t4test.T4.binary = os.path.abspath(sys.argv[1])
     if sys.argv[2] == "mirror":
         make_mirror(os.path.join(HERE, "mirror3.tar.xz"))
+        return
+    if sys.argv[2] == "packs":
+        make(os.path.join(HERE, "packs3.tar.xz"), fill=write_medium_values)
         return
     if sys.argv[2] == "features":
         make_features(os.path.join(HERE, "features3.tar.xz"))

@@ -114,6 +114,7 @@ def side_by_side(store):
 
 with_users()
 back_and_forth("directory", OLD)
+back_and_forth("new directory", NEW)
 with DirStore() as one, DirStore() as two, DirStore() as three:
     back_and_forth("bucket", OLD, "--object-store=" + one.plain_url)
     back_and_forth("new bucket, asynchronous", NEW, "--object-store=" + two.plain_url,

@@ -453,14 +453,20 @@ mvcc_reader_is_current(const struct mvcc_reader *r)
 }
 
 t4_status
+mvcc_note_damage(struct mvcc *m, t4_status status)
+{
+    if (status == T4_E_CORRUPT && m->options.damaged != NULL)
+        m->options.damaged(m->options.damaged_arg);
+    return status;
+}
+
+t4_status
 mvcc_record_decode(struct mvcc *m, struct t4_slice key, struct t4_slice value,
                    struct version *v)
 {
     if (record_verify(key, value) && record_value_decode(value, v))
         return T4_OK;
-    if (m->options.damaged != NULL)
-        m->options.damaged(m->options.damaged_arg);
-    return T4_E_CORRUPT;
+    return mvcc_note_damage(m, T4_E_CORRUPT);
 }
 
 /* Finds the newest version of ikey at or below `stamp` in the engine. */
@@ -481,7 +487,7 @@ engine_version(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
     record_key_encode(&r->scratch, ikey, stamp);
     status = engine_seek(e, r->get_iter, buffer_slice(&r->scratch), &key, &value);
     if (status != T4_OK)
-        return status;
+        return mvcc_note_damage(r->mvcc, status);
     /*
      * The record belongs to this key if and only if it equals the sought key except for
      * the stamp.

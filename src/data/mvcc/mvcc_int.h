@@ -75,6 +75,8 @@ struct mvcc {
     } pieces[2]; /* urgent ones, and the others */
 };
 
+/* mvcc.c: returns the engine's `status`.  Reports CORRUPT to options.damaged. */
+t4_status mvcc_note_damage(struct mvcc *m, t4_status status);
 /*
  * mvcc.c: decodes and verifies a record of the engine.  Reports CORRUPT to
  * options.damaged.

@@ -34,7 +34,7 @@ engine_at(struct mvcc_walk *w, t4_status status, struct t4_slice key,
     if (status == T4_E_NOTFOUND)
         return T4_OK;
     if (status != T4_OK)
-        return status;
+        return mvcc_note_damage(w->reader->mvcc, status);
     if (!record_key_decode(key, &w->reader->key, &w->engine_ikey, &w->engine_stamp)) {
         struct version v;
 

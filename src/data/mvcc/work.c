@@ -104,7 +104,7 @@ mvcc_slice_write_unsynced(struct mvcc *m, uint64_t flushed, struct error *error)
     }
     status = engine_write(m->options.engine, job->op, job->n_ops, flushed, error);
     mvcc_slice_clear(job);
-    return status;
+    return mvcc_note_damage(m, status);
 }
 
 t4_status
@@ -149,7 +149,7 @@ replace_in_engine(struct mvcc *m, struct t4_snap *snap, struct t4_slice ikey)
     }
     engine_iter_end(m->options.engine, it);
     buffer_free(&from);
-    return status == T4_E_NOTFOUND ? T4_OK : status;
+    return status == T4_E_NOTFOUND ? T4_OK : mvcc_note_damage(m, status);
 }
 
 /* Adds everything that the engine needs of one key in the memtable. */
@@ -434,7 +434,7 @@ scan_slice(struct mvcc *m, struct compact_scan *s, bool *end, struct error *erro
     *end = status == T4_E_NOTFOUND;
     if (*end)
         return T4_OK;
-    return error_set(error, status,
+    return error_set(error, mvcc_note_damage(m, status),
                      "cannot read the storage engine during a compaction: %s",
                      status_text(status));
 }

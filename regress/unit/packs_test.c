@@ -1,0 +1,317 @@
+/*
+ * packs_test.c - LMDB's packs: content, space, a full map, and damage.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <fcntl.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+#include "base/slice.h"
+#include "engine_bed.h"
+
+#define KEYS 12000
+#define BATCH 100
+#define MAGIC "\377ref" /* the start of a reference */
+#define MIB (1u << 20)
+
+static struct bed bed;
+static struct chance chance;
+static uint8_t noise[100000]; /* every value is a part of it */
+static char names[KEYS][600];
+static struct t4_slice model[KEYS]; /* data NULL: absent */
+static struct t4_op ops[BATCH];
+static size_t n_ops;
+
+static void
+begin(const char *map_size)
+{
+    chance.state = test_seed();
+    for (size_t i = 0; i < sizeof noise; i++)
+        noise[i] = (uint8_t)chance_next(&chance);
+    memset(names, 0, sizeof names);
+    for (int i = 0; i < KEYS; i++)
+        snprintf(names[i], sizeof names[i], "key/%05d", i);
+    memset(model, 0, sizeof model);
+    n_ops = 0;
+    bed_init(&bed, "lmdb", map_size);
+    bed_open(&bed);
+}
+
+static int
+end(void **unused)
+{
+    (void)unused;
+    bed_destroy(&bed);
+    return 0;
+}
+
+static t4_status
+try_commit(void)
+{
+    struct error error = {0};
+    t4_status status = engine_write(bed.engine, ops, n_ops, 1, &error);
+
+    for (size_t i = 0; status == T4_OK && i < n_ops; i++)
+        model[(size_t)((const char *)ops[i].key.data - names[0]) / sizeof names[0]] =
+            ops[i].value;
+    n_ops = 0;
+    return status;
+}
+
+static void
+commit(void)
+{
+    assert_int_equal(try_commit(), T4_OK);
+}
+
+static void
+add(uint32_t kind, size_t key, struct t4_slice value)
+{
+    if (n_ops == BATCH)
+        commit();
+    ops[n_ops++] =
+        (struct t4_op){.kind = kind, .key = slice_str(names[key]), .value = value};
+}
+
+static void
+put(size_t key, size_t size)
+{
+    add(T4_OP_PUT, key,
+        slice_of(noise + chance_below(&chance, sizeof noise - size), size));
+}
+
+static void
+erase(size_t key)
+{
+    add(T4_OP_DELETE, key, (struct t4_slice){0});
+}
+
+static struct t4_engine_stats
+stats(void)
+{
+    struct t4_engine_stats s;
+
+    assert_int_equal(engine_stats(bed.engine, &s), T4_OK);
+    return s;
+}
+
+static struct t4_snap *
+snap(void)
+{
+    struct t4_snap *s;
+
+    assert_int_equal(engine_snap(bed.engine, &s), T4_OK);
+    return s;
+}
+
+/* Ends the snapshot. */
+static void
+assert_content(struct t4_snap *s, const struct t4_slice *expected)
+{
+    struct t4_slice key, value;
+    struct t4_iter *it;
+
+    assert_int_equal(engine_iter(bed.engine, s, &it), T4_OK);
+    for (size_t i = 0; i < KEYS; i++) {
+        if (expected[i].data == NULL)
+            continue;
+        assert_int_equal(engine_next(bed.engine, it, &key, &value), T4_OK);
+        assert_true(slice_equal(key, slice_str(names[i])));
+        assert_true(slice_equal(value, expected[i]));
+        assert_int_equal(engine_get(bed.engine, s, key, &value), T4_OK);
+        assert_true(slice_equal(value, expected[i]));
+    }
+    assert_int_equal(engine_next(bed.engine, it, &key, &value), T4_E_NOTFOUND);
+    engine_iter_end(bed.engine, it);
+    engine_snap_end(bed.engine, s);
+}
+
+static void
+change_at_random(size_t key)
+{
+    static const size_t sizes[] = {0, 15, 511, 700, 2030, 4096, 9000, 32746, 70000};
+    size_t n = sizeof sizes / sizeof sizes[0], pick = chance_below(&chance, n + 3);
+
+    if (pick < n)
+        put(key, sizes[pick] + chance_below(&chance, 3));
+    else if (pick == n) /* looks like a reference */
+        add(T4_OP_PUT, key, slice_of(MAGIC "\1\0\0\0\0\0\0\0\0\0\1\0", 16));
+    else
+        erase(key);
+}
+
+static void
+test_mixed_writes_match_a_model(void **unused)
+{
+    enum { USED = 900 };
+    static struct t4_slice before[KEYS];
+    struct error error;
+    bool copying = false;
+
+    (void)unused;
+    begin(NULL);
+    for (size_t i = 0; i < USED; i += 7) /* 479 to 482 bytes */
+        memset(names[i] + 9, 'x', 470 + i % 4);
+    for (int round = 1; round <= 100; round++) {
+        struct t4_snap *old = snap();
+
+        memcpy(before, model, sizeof model);
+        for (int i = 0; i < BATCH; i++)
+            change_at_random(chance_below(&chance, USED));
+        commit();
+        if (copying || round % 40 == 0)
+            assert_int_equal(engine_defragment(bed.engine, &copying, &error), T4_OK);
+        assert_content(old, before);
+        if (round % 30 == 0) {
+            bed_close(&bed);
+            bed_open(&bed);
+        }
+    }
+    assert_content(snap(), model);
+    for (size_t i = 0; i < USED; i++)
+        erase(i);
+    commit();
+    assert_in_range(stats().in_use_bytes, 0, 32 * (size_t)getpagesize());
+}
+
+/* Each round leaves a survivor in every pack.  Without cleaning, the file has 50 MiB. */
+static void
+test_survivors_do_not_hold_space(void **unused)
+{
+    (void)unused;
+    begin(NULL);
+    for (size_t from = 0; from < KEYS; from += 1000) {
+        size_t live = (from + 1000) / 10 * 4096;
+
+        for (size_t i = from; i < from + 1000; i++)
+            put(i, 4096);
+        for (size_t i = from; i < from + 1000; i++)
+            if (i % 10 != 0)
+                erase(i);
+        commit();
+        assert_in_range(stats().in_use_bytes, live, live * 6 / 5 + MIB / 4);
+        assert_in_range(stats().file_bytes, live, live * 3 / 2 + 9 * MIB);
+    }
+    assert_content(snap(), model);
+}
+
+/* Returns the first key that did not fit. */
+static size_t
+fill(size_t from, size_t batch)
+{
+    for (;; from += batch) {
+        t4_status status;
+
+        for (size_t i = from; i < from + batch; i++)
+            put(i, 4096);
+        status = try_commit();
+        if (status == T4_E_NOSPACE)
+            return from;
+        assert_int_equal(status, T4_OK);
+    }
+}
+
+static void
+test_deletes_make_room_in_a_full_map(void **unused)
+{
+    size_t n;
+
+    (void)unused;
+    begin("8 MB");
+    n = fill(0, BATCH);
+    assert_true(n >= 1700);
+    for (size_t i = 0; i < n; i++) /* no pack becomes empty */
+        if (i % 5 != 0)
+            erase(i);
+    commit();
+    assert_in_range(fill(n, BATCH) - n, n / 2, n);
+    assert_content(snap(), model);
+}
+
+/* Inverts the byte at `offset` from each copy of `text` in the file. */
+static void
+invert(const char *text, int offset)
+{
+    size_t size = stats().file_bytes;
+    char path[PATH_MAX + 16];
+    uint8_t *file;
+    int fd;
+
+    bed_close(&bed);
+    snprintf(path, sizeof path, "%s/data.mdb", bed.dir);
+    fd = open(path, O_RDWR);
+    file = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    assert_true(file != MAP_FAILED);
+    for (uint8_t *p = file;
+         (p = memmem(p, size - (size_t)(p - file), text, strlen(text))) != NULL; p++)
+        p[offset] ^= 0xff;
+    munmap(file, size);
+    close(fd);
+    bed_open(&bed);
+}
+
+static void
+test_damaged_reference(void **unused)
+{
+    (void)unused;
+    begin(NULL);
+    put(0, 4096);
+    commit();
+    for (int offset = 4; offset < 16; offset++) {
+        struct t4_slice value;
+        struct t4_snap *s;
+
+        invert(MAGIC, offset);
+        s = snap();
+        assert_int_equal(engine_get(bed.engine, s, slice_str(names[0]), &value),
+                         T4_E_CORRUPT);
+        engine_snap_end(bed.engine, s);
+        erase(0);
+        assert_int_equal(try_commit(), T4_E_CORRUPT);
+        invert(MAGIC, offset);
+    }
+    assert_content(snap(), model);
+}
+
+static void
+test_cleaning_finds_a_damaged_entry(void **unused)
+{
+    t4_status status = T4_OK;
+
+    (void)unused;
+    begin(NULL);
+    for (size_t i = 0; i < 1000; i++)
+        put(i, 4096);
+    commit();
+    invert("\x10key/00000", 0); /* the high byte of the value's length */
+    for (size_t i = 0; i < 1000 && status == T4_OK; i++) {
+        if (i % 10 != 0)
+            erase(i);
+        if (n_ops == BATCH)
+            status = try_commit();
+    }
+    assert_int_equal(status, T4_E_CORRUPT);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(test_mixed_writes_match_a_model, end),
+        cmocka_unit_test_teardown(test_survivors_do_not_hold_space, end),
+        cmocka_unit_test_teardown(test_deletes_make_room_in_a_full_map, end),
+        cmocka_unit_test_teardown(test_damaged_reference, end),
+        cmocka_unit_test_teardown(test_cleaning_finds_a_damaged_entry, end),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
