@@ -67,7 +67,7 @@ LARGE_PUT = PUT.but(operations=12000, value_size=4096)
 RANGE = Load("range", dict(operations=600))
 WATCH = Load("watch", dict(operations=300))
 GO_GET = Load("go-get", dict(seconds=1.5))
-GO_PUT = Load("go-put", dict(operations=15000))
+GO_PUT = Load("go-put", dict(operations=40000))  # one memtable, so that t4 flushes as often as it would anyway
 PAGE = Load("go-page", dict(seconds=1, connections=1, in_flight=1, range_keys=10))
 
 REQUESTS = {
@@ -127,9 +127,10 @@ def tenfold(load: Load, option: str, first: int) -> tuple[Load, Load]:
 GROWTH = {
     "get: 10,000 keys": tenfold(GO_GET, "keys", 10000),
     "put: 10,000 keys": tenfold(GO_PUT, "keys", 10000),
+    "range: 10,000 keys": tenfold(RANGE, "keys", 10000),  # the larger one outgrows the cache of excerpts
     "range: 3 versions": tuple(dataclasses.replace(RANGE.but(keys=3000), versions=n) for n in (3, 30)),
     "put: 100 watchers of the key": tenfold(WATCH.but(watch_connections=10), "watchers", 100),
-    "put: 300 watchers of other keys": tenfold(GO_PUT, "idle_watchers", 300),
+    "put: 300 watchers of other keys": tenfold(GO_PUT.but(operations=15000), "idle_watchers", 300),
     "get: 64 connections": tenfold(GO_GET.but(in_flight=1), "connections", 64),
     "get: 4 KiB": tenfold(GO_GET.but(keys=1000), "value_size", 4096),
     "put: 4 KiB random": tenfold(PUT.but(keys=1000, operations=4000, values="random"), "value_size", 4096),

@@ -70,8 +70,8 @@ def stored_and_damaged():
         server.stop()
         file = engine_file(server)
         file.write_bytes(file.read_bytes().replace(MAGIC + b"\2\0", MAGIC + b"\2\1"))
-        done = command("get", "--prefix", "key/", "--endpoints=" + server.start().address)
-        TAP.ok(done.returncode != 0 and server.wait() == 1, "a reference to a missing pack stops the server")
+        server.start(wait=False)  # it resumes the last compaction, which visits every record
+        TAP.ok(server.wait() == 1 and "is damaged" in server.log(), "a reference to a missing pack stops the server")
         TAP.ok(see(server.start()) == expected, "the next start rebuilds the engine")
 
 

@@ -76,6 +76,17 @@ log_buffer_kick(struct log_buffer *b)
     return wake;
 }
 
+bool
+log_buffer_expects_many(struct log_buffer *b)
+{
+    bool many;
+
+    mutex_lock(&b->lock);
+    many = b->filling->wal.entries + WRITERS_MIN <= b->writers && !is_gathered(b);
+    mutex_unlock(&b->lock);
+    return many;
+}
+
 void
 log_buffer_hold(struct log_buffer *b, bool hold)
 {

@@ -49,6 +49,8 @@ void log_buffer_append(struct log_buffer *b, const struct published *after,
                        struct t4_slice entry);
 /* Wakes the sync thread if it sleeps and has work. Returns true if it did. */
 bool log_buffer_kick(struct log_buffer *b);
+/* Is the next group still far from complete? */
+bool log_buffer_expects_many(struct log_buffer *b);
 /* As node_hold_sync(). */
 void log_buffer_hold(struct log_buffer *b, bool hold);
 void log_buffer_start(struct log_buffer *b); /* undoes log_buffer_stop() */

@@ -107,9 +107,9 @@ fail(struct sync *s, struct error *error)
 static uint64_t
 gather_ns(const struct sync *s)
 {
-    uint64_t most = s->core->options.database.commit_delay_ns;
+    uint64_t most = s->core->options.database.commit_delay_ns, ns = 2 * s->took_ns;
 
-    return 2 * s->took_ns < most ? 2 * s->took_ns : most;
+    return ns < most ? ns : most;
 }
 
 static void *
@@ -174,6 +174,8 @@ commit(struct deferred *d)
 
     if (s->core->member == NULL && log_buffer_borrow(s->log_buffer))
         log_buffer_give_back(s->log_buffer, commit_here(s) != T4_OK);
+    else if (log_buffer_expects_many(s->log_buffer))
+        defer_report_slack(gather_ns(s) / 4);
     intake_kick(s->intake);
 }
 

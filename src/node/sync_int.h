@@ -18,7 +18,7 @@ struct sync {
     struct intake *intake;
     struct thread thread;
     uint64_t segment_began_ns; /* [sync thread] boot clock; segments roll by age, too */
-    uint64_t took_ns;          /* [sync thread] for the last group */
+    _Atomic uint64_t took_ns;  /* for the last group */
     struct deferred commit;
 };
 

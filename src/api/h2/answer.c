@@ -321,6 +321,7 @@ send_message(struct grpc_call *c, const struct batch *b)
     c->out = m;
     c->out_slice = c->out_at = 0;
     c->out_left = m->length;
+    c->loop->responses++;
     c->loop->unflushed += m->length;
     if (b->more && stash_message(c))
         loop_complete(c->loop, b->tag, true);

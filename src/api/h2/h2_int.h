@@ -363,8 +363,9 @@ struct loop {
     int epoll, wake;
     struct epoll_event ready[READY_MAX];
     int ready_at, n_ready;
-    struct pace pace;    /* of the polling thread */
-    uint32_t busy_turns; /* since the sockets were last polled */
+    struct pace pace;                          /* of the polling thread */
+    uint64_t responses, alert_until, pause_ns; /* see handle_and_adapt() */
+    uint32_t busy_turns;                       /* since the sockets were last polled */
 
     /* For other threads. */
     _Atomic bool sleeping;

@@ -31,6 +31,8 @@
 #define BORROWED_STEPS_MAX 16u /* batches and flushes */
 #define BORROWED_SENDS_MAX 16u /* connections in one flush */
 #define CALL_BYTES 1024u       /* of a call in api/grpc, that a small request touches */
+#define TRICKLE_EVENTS 12u     /* a larger batch was worth its wake-up */
+#define ALERT_MS 50u
 #define SLEEP_MAX_MS 60000u
 
 _Thread_local struct loop *loop_here;
@@ -319,6 +321,22 @@ loop_timeout(const struct loop *l, uint32_t most)
     return (int)(left < most ? left + 1 : most);
 }
 
+static int
+wait_for_sockets(struct loop *l, int timeout)
+{
+    struct timespec pause = {.tv_nsec = (long)l->pause_ns};
+
+    l->pause_ns = 0;
+    if (pause.tv_nsec > 0 && timeout > 0) {
+        int n = epoll_wait(l->epoll, l->ready, READY_MAX, 0);
+
+        if (n > 0)
+            return n;
+        nanosleep(&pause, NULL);
+    }
+    return epoll_wait(l->epoll, l->ready, READY_MAX, timeout);
+}
+
 static void
 poll_sockets(struct loop *l, bool may_sleep)
 {
@@ -331,7 +349,7 @@ poll_sockets(struct loop *l, bool may_sleep)
     }
     if (timeout > 0)
         set_vacant(l, l->server->options.handle != NULL);
-    l->n_ready = epoll_wait(l->epoll, l->ready, READY_MAX, timeout);
+    l->n_ready = wait_for_sockets(l, timeout);
     if (timeout > 0)
         set_vacant(l, false);
     l->ready_at = 0;
@@ -406,6 +424,25 @@ turn(struct loop *l, bool may_sleep)
     serve_sockets(l);
 }
 
+/*
+ * Writes that trickle in during a group commit would wake us one by one.  So we pause for
+ * part of their slack, unless other requests come that get their response at once.
+ */
+static void
+handle_and_adapt(struct loop *l)
+{
+    uint64_t responses = l->responses;
+    uint32_t events = l->n;
+
+    pace_note(&l->pace, events);
+    handle_events(l);
+    if (l->responses != responses)
+        l->alert_until = l->now + ALERT_MS;
+    l->pause_ns = defer_take_slack();
+    if (events > TRICKLE_EVENTS || l->now < l->alert_until)
+        l->pause_ns = 0;
+}
+
 grpc_event
 loop_next(grpc_completion_queue *q, gpr_timespec deadline, void *reserved)
 {
@@ -425,8 +462,7 @@ loop_next(grpc_completion_queue *q, gpr_timespec deadline, void *reserved)
         }
         if (l->server->options.handle == NULL)
             return take_event(l);
-        pace_note(&l->pace, l->n);
-        handle_events(l);
+        handle_and_adapt(l);
     }
 }
 

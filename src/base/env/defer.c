@@ -15,6 +15,7 @@
 static _Thread_local struct {
     struct deferred *work[BATCH_MAX];
     uint32_t next, n, depth;
+    uint64_t slack_ns;
     struct deputy *deputy;
 } batch;
 
@@ -59,6 +60,21 @@ deferred_wait(struct deferred *d)
     ASSERT(batch.depth == 0); /* it might wait for itself */
     while (atomic_load(&d->n_pending) > 0)
         nanosleep(&(struct timespec){.tv_nsec = 100000}, NULL);
+}
+
+void
+defer_report_slack(uint64_t ns)
+{
+    batch.slack_ns = ns;
+}
+
+uint64_t
+defer_take_slack(void)
+{
+    uint64_t ns = batch.slack_ns;
+
+    batch.slack_ns = 0;
+    return ns;
 }
 
 void

@@ -32,6 +32,13 @@ bool defer(struct deferred *d);
 /* Waits until no thread has it pending, so that its object can be freed. */
 void deferred_wait(struct deferred *d);
 
+/*
+ * Deferred work can report that the batch's requests will wait this long in any case.  The
+ * thread may then let similar ones pile up, instead of waking for each.
+ */
+void defer_report_slack(uint64_t ns);
+uint64_t defer_take_slack(void); /* 0: none was reported since the last call */
+
 /* Takes over a thread's duties while that thread waits. */
 struct deputy {
     bool (*take_over)(struct deputy *d); /* false: the thread has more to do now */

@@ -48,6 +48,7 @@ arena_alloc(struct memtable *t, struct arena_chunk **arena, size_t n)
     }
     p = c->data + c->used;
     c->used += n;
+    prefetch(c->data + c->used, n < 512 ? n : 512); /* the next one is probably alike */
     atomic_fetch_add_explicit(&t->bytes, n, memory_order_relaxed);
     return p;
 }
