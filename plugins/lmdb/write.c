@@ -309,6 +309,14 @@ try_write(struct t4_engine *e, const struct t4_op *ops, size_t n, uint64_t flush
     return transaction_end(e, &w, rc);
 }
 
+static bool
+only_deletes(const struct t4_op *ops, size_t n)
+{
+    while (n > 0 && ops[n - 1].kind == T4_OP_DELETE)
+        n--;
+    return n == 0;
+}
+
 t4_status
 store_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, size_t n,
             uint64_t flushed)
@@ -322,6 +330,10 @@ store_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, 
     if (flushed != e->committed.flushed)
         mdb_reader_check(environment->env, &dead);
     rc = try_write(e, ops, n, flushed, false);
+    /* Deletes may take the pages that the last commit freed.  An empty one releases them. */
+    if (store_status(rc) == T4_E_NOSPACE && only_deletes(ops, n) &&
+        (rc = try_write(e, NULL, 0, e->committed.flushed, false)) == 0)
+        rc = try_write(e, ops, n, flushed, false);
     if (store_status(rc) == T4_E_NOSPACE && environment->has_packs) {
         rc = clean_for_space(e);
         if (rc == 0) /* the free pages may be too scattered for packs */
