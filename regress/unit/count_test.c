@@ -1,7 +1,7 @@
 /*
- * count_test.c - the count of a range is exact, and a page does not walk the whole list.
+ * count_test.c - the caches of counts and excerpts are exact, and they save the walks.
  *
- * A seeded history compares counts with plain walks, on both engines.  The tests of cost
+ * A seeded history compares ranges with plain walks, on both engines.  The tests of cost
  * count the engine's seeks and steps, not time.
  *
  * SPDX-License-Identifier: Apache-2.0
@@ -143,6 +143,7 @@ enum write { PUT, DELETE, DELETE_AND_PUT };
 static void
 write_keys(struct world *w, enum write how, uint64_t first, uint64_t n)
 {
+    static const uint8_t zeros[1100];
     struct mvcc_reader r;
 
     w->revision++;
@@ -158,6 +159,9 @@ write_keys(struct world *w, enum write how, uint64_t first, uint64_t n)
             v.create_revision = old.create_revision;
         else
             v.create_revision = w->revision;
+        if (how != DELETE) /* a few values are too large for an excerpt */
+            v.value = slice_of(zeros, i % 200 == 99 ? sizeof zeros
+                                                    : chance_below(&w->chance, 4));
         mvcc_insert(w->mvcc, IKEY(name), &v);
     }
     mvcc_read_end(&r);
@@ -226,9 +230,33 @@ counted_in_chunks(struct mvcc_reader *r, const struct range_request *q, uint32_t
     return p.done ? p.count : -1;
 }
 
+/* A filter that lets every key pass keeps a range away from the excerpts. */
+static bool
+excerpts_agree(struct mvcc_reader *r, struct range_request q)
+{
+    struct response_header header = {0};
+    struct buffer bytes[2] = {{0}};
+    bool refused = false, same;
+
+    for (int i = 0; i < 2; i++) {
+        struct chain out;
+
+        chain_init(&out);
+        q.min_mod_revision = i;
+        refused |= range_read(r, &q, q.revision, &header, 0, NULL, &out) != ETCD_OK;
+        chain_copy(&out, buffer_reserve(&bytes[i], out.length + 1));
+        bytes[i].len = out.length;
+        chain_free(&out);
+    }
+    same = slice_equal(buffer_slice(&bytes[0]), buffer_slice(&bytes[1]));
+    buffer_free(&bytes[0]);
+    buffer_free(&bytes[1]);
+    return refused ? q.revision < mvcc_compacted(r->mvcc) : same;
+}
+
 /* Reads a random range at the revision, in a random way. */
 static bool
-count_is_right(struct mvcc_reader *r, struct chance *c, int64_t revision)
+range_is_right(struct mvcc_reader *r, struct chance *c, int64_t revision)
 {
     struct name lo = name_of(chance_below(c, 2) * chance_below(c, KEYS));
     struct name hi = name_of(KEYS - chance_below(c, 2) * chance_below(c, KEYS));
@@ -237,6 +265,13 @@ count_is_right(struct mvcc_reader *r, struct chance *c, int64_t revision)
     uint32_t max_keys = 1 + (uint32_t)chance_below(c, KEYS);
     int64_t n;
 
+    for (int i = 0; i < 3; i++) {
+        struct range_request longer = q;
+
+        longer.limit = (int64_t)chance_below(c, KEYS);
+        if (!excerpts_agree(r, longer))
+            return false;
+    }
     q.count_only = chance_below(c, 2);
     n = chance_below(c, 4) == 0 ? counted_in_chunks(r, &q, max_keys)
                                 : counted(r, &q, max_keys);
@@ -257,7 +292,7 @@ check(struct world *w, int64_t revision)
     struct mvcc_reader r;
 
     assert_int_equal(mvcc_read_begin(w->mvcc, &r), T4_OK);
-    assert_true(count_is_right(&r, &w->chance, revision));
+    assert_true(range_is_right(&r, &w->chance, revision));
     mvcc_read_end(&r);
 }
 
@@ -313,7 +348,7 @@ test_counts_match_walks(void **engine)
             make_history(&w);
             if (chance_below(&w.chance, 4) == 0)
                 assert_true(
-                    count_is_right(&slow, &w.chance, revision_up_to(&w.chance, began)));
+                    range_is_right(&slow, &w.chance, revision_up_to(&w.chance, began)));
             if (chance_below(&w.chance, 3) == 0)
                 check(&w, revision_up_to(&w.chance, w.revision));
         }
@@ -335,7 +370,7 @@ count_until_stopped(void *arg)
         struct mvcc_reader r;
 
         CHECK(mvcc_read_begin(w->mvcc, &r) == T4_OK);
-        w->wrong += !count_is_right(&r, &chance, revision);
+        w->wrong += !range_is_right(&r, &chance, revision);
         mvcc_read_end(&r);
     }
     return NULL;
@@ -359,13 +394,13 @@ test_counts_beside_a_writer(void **engine)
     world_close(&w);
 }
 
-/* Reads ten keys from `first` on, and returns the count.  `steps` then has its cost. */
+/* Reads keys from `first` on, and returns the count.  `steps` then has its cost. */
 static int64_t
-page(struct world *w, uint64_t first, int64_t revision)
+list(struct world *w, uint64_t first, int64_t revision, int64_t limit)
 {
     struct name lo = name_of(first);
     struct range_request q = {KEY(lo), slice_of("", 1), .revision = revision,
-                              .limit = 10};
+                              .limit = limit};
     struct mvcc_reader r;
     int64_t count;
 
@@ -375,6 +410,41 @@ page(struct world *w, uint64_t first, int64_t revision)
     count = counted(&r, &q, 0);
     mvcc_read_end(&r);
     return count;
+}
+
+static int64_t
+page(struct world *w, uint64_t first, int64_t revision)
+{
+    return list(w, first, revision, 10);
+}
+
+/* Reads all keys often enough to fill the cache of excerpts. */
+static void
+list_often(struct world *w, int64_t count)
+{
+    for (int i = 0; i < 10; i++)
+        assert_int_equal(list(w, 0, w->revision, 0), count);
+}
+
+static void
+test_excerpts_outlive_only_other_writes(void **engine)
+{
+    struct world w;
+
+    world_open(&w, *engine);
+    write_keys(&w, PUT, 0, 90);
+    flush(&w);
+    list_often(&w, 90);
+    write_keys(&w, PUT, 95, 1);
+    assert_int_equal(list(&w, 0, w.revision, 0), 91);
+    assert_in_range(steps, 1, 30);
+    write_keys(&w, DELETE, 50, 1);
+    list_often(&w, 90);
+    assert_int_equal(list(&w, 0, w.revision - 1, 0), 91);
+    write_keys(&w, DELETE, 60, 1);
+    flush(&w); /* now no memtable shows that change */
+    list_often(&w, 89);
+    world_close(&w);
 }
 
 static void
@@ -513,6 +583,7 @@ main(void)
         ON(test_counts_match_walks, "memory"),
         ON(test_counts_match_walks, "lmdb"),
         ON(test_counts_beside_a_writer, "memory"),
+        ON(test_excerpts_outlive_only_other_writes, "lmdb"),
         ON(test_a_restore_forgets_the_counts, "memory"),
         ON(test_repeated_walks_over_many_versions, "lmdb"),
         ON(test_a_page_does_not_walk_the_list, "lmdb"),

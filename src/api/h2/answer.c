@@ -193,13 +193,16 @@ on_read(nghttp2_session *session, int32_t id, uint8_t *buffer, size_t length,
 
 /* Moves the next n bytes of c->out to `to`. */
 static void
-copy_message(struct grpc_call *c, uint8_t *to, size_t n)
+copy_message(struct grpc_call *c, uint8_t *to, size_t n, bool may_leave_holes)
 {
     while (n > 0) {
         grpc_slice *p = &c->out->slices[c->out_slice];
         size_t left = GRPC_SLICE_LENGTH(*p) - c->out_at, take = left < n ? left : n;
 
-        memcpy(to, GRPC_SLICE_START_PTR(*p) + c->out_at, take);
+        if (may_leave_holes && take >= HOLE_BYTES_MIN)
+            holes_add(c->loop, to, p, c->out_at, take);
+        else
+            memcpy(to, GRPC_SLICE_START_PTR(*p) + c->out_at, take);
         to += take;
         c->out_at += take;
         c->out_left -= take;
@@ -246,7 +249,7 @@ answer_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *head,
     to += FRAME_HEADER_BYTES;
     memcpy(to, (c->stash != NULL ? c->stash : c->prefix) + c->stash_at, first);
     c->stash_at += first;
-    copy_message(c, to + first, length - first);
+    copy_message(c, to + first, length - first, true);
     if (c->out_left == 0 && stashed(c) == 0)
         message_sent(c);
     if (frame->hd.flags & NGHTTP2_FLAG_END_STREAM)
@@ -283,7 +286,7 @@ stash_message(struct grpc_call *c)
 {
     if (c->stash_used + c->out_left >= STASH_MAX)
         return false;
-    copy_message(c, stash_extend(c, c->out_left), c->out_left);
+    copy_message(c, stash_extend(c, c->out_left), c->out_left, false);
     c->out = NULL;
     return true;
 }

@@ -224,13 +224,17 @@ keep_pending(struct connection *k, const uint8_t *bytes, size_t n)
 
 /* Returns how many bytes the socket took.  An error ends the connection. */
 static size_t
-send_some(struct connection *k, const uint8_t *bytes, size_t n)
+taken(struct connection *k, ssize_t sent)
 {
-    ssize_t sent = send(k->fd, bytes, n, MSG_NOSIGNAL | MSG_DONTWAIT);
-
     if (sent < 0 && errno != EAGAIN)
         connection_end(k);
     return sent > 0 ? (size_t)sent : 0;
+}
+
+static size_t
+send_some(struct connection *k, const uint8_t *bytes, size_t n)
+{
+    return taken(k, send(k->fd, bytes, n, MSG_NOSIGNAL | MSG_DONTWAIT));
 }
 
 static void
@@ -240,6 +244,21 @@ transmit(struct connection *k, const uint8_t *bytes, size_t n)
 
     if (sent < n && k->state == CONNECTION_OPEN)
         keep_pending(k, bytes + sent, n - sent);
+}
+
+static void
+transmit_with_holes(struct connection *k)
+{
+    struct loop *l = k->loop;
+    struct iovec parts[2 * HOLES_MAX + 1];
+    struct msghdr all = {.msg_iov = parts, .msg_iovlen = holes_list(l, parts)};
+    size_t sent;
+
+    CHECK(k->pending_length == 0); /* nothing is produced until those bytes are gone */
+    sent = taken(k, sendmsg(k->fd, &all, MSG_NOSIGNAL | MSG_DONTWAIT));
+    holes_close(l, sent);
+    if (sent < l->out_length && k->state == CONNECTION_OPEN)
+        keep_pending(k, l->out + sent, l->out_length - sent);
 }
 
 /* Sends the records that TLS has produced.  The next connection must not find them. */
@@ -285,11 +304,15 @@ send_frames(struct connection *k)
         l->out_length += (size_t)n;
     }
     if (n < 0) {
+        holes_close(l, l->out_length);
         fail(k, n);
     } else if (k->tls != NULL) {
+        holes_close(l, 0);
         if (!tls_write(k->tls, l->out, l->out_length))
             connection_end(k);
         transmit_tls(k);
+    } else if (l->n_holes > 0) {
+        transmit_with_holes(k);
     } else if (l->out_length > 0) {
         transmit(k, l->out, l->out_length);
     }

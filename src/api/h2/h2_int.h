@@ -12,6 +12,7 @@
 #include <stdatomic.h>
 #include <sys/epoll.h>
 #include <sys/queue.h>
+#include <sys/uio.h>
 
 #include <nghttp2/nghttp2.h>
 
@@ -231,6 +232,25 @@ void answer_reset(struct grpc_call *c, uint32_t error);
 int answer_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *head,
                 size_t length, nghttp2_data_source *source, void *user);
 
+/* --- holes.c -------------------------------------------------------------------- */
+
+#define HOLE_BYTES_MIN 4096u
+#define HOLES_MAX (OUT_BYTES / HOLE_BYTES_MIN)
+
+struct hole {
+    uint8_t *at; /* in loop.out */
+    struct iovec content;
+    grpc_slice owner; /* keeps the content alive */
+};
+
+/* Notes that n bytes of the slice belong at `to`. */
+void holes_add(struct loop *l, uint8_t *to, const grpc_slice *from, size_t offset,
+               size_t n);
+/* Describes all of loop.out, and returns the number of parts. */
+size_t holes_list(struct loop *l, struct iovec parts[2 * HOLES_MAX + 1]);
+/* Completes loop.out from that offset on, and releases the slices. */
+void holes_close(struct loop *l, size_t from);
+
 /* --- request.c ------------------------------------------------------------------ */
 
 void request_header(struct grpc_call *c, const uint8_t *name, size_t n_name,
@@ -401,7 +421,8 @@ struct loop {
     uint32_t n_spare;
     struct slot *spare_slots;
     size_t unflushed; /* bytes of responses since the last flush */
-    size_t out_length;
+    size_t out_length, n_holes;
+    struct hole hole[HOLES_MAX];
     struct tls_wire wire;
     uint8_t in[IN_BYTES], out[OUT_BYTES];
 };
