@@ -12,6 +12,7 @@
  *   eio                      fdatasync, fsync and writes through O_DSYNC fail with EIO
  *   once                     so does the first of them; the next ones say that all is well, though
  *                            what the first was about is lost to the kernel
+ *   hang                     a sync on a polling thread creates CONTROL.hung, and waits
  *   write                    writes fail with EIO
  *   read                     reads fail with EIO (not those of mapped memory)
  *   readonly                 whatever would change the folder fails with EROFS
@@ -48,6 +49,7 @@ enum fault {
     FAULT_FULL,
     FAULT_EIO,
     FAULT_ONCE,
+    FAULT_HANG,
     FAULT_WRITE,
     FAULT_READ,
     FAULT_READONLY
@@ -55,11 +57,10 @@ enum fault {
 static const struct {
     const char *word;
     enum fault fault;
-} words[] = {{"eio", FAULT_EIO},
-             {"once", FAULT_ONCE},
-             {"write", FAULT_WRITE},
-             {"readonly", FAULT_READONLY}, /* before its beginning */
-             {"read", FAULT_READ}};
+} words[] = {
+    {"eio", FAULT_EIO},     {"once", FAULT_ONCE},         {"hang", FAULT_HANG},
+    {"write", FAULT_WRITE}, {"readonly", FAULT_READONLY}, /* before its beginning */
+    {"read", FAULT_READ}};
 
 static int
 add_file(const char *path, const struct stat *st, int kind)
@@ -227,12 +228,39 @@ posix_fallocate(int fd, off_t at, off_t n)
     return refused != 0 ? refused : REAL(posix_fallocate)(fd, at, n);
 }
 
+static bool
+fault_is(enum fault wanted)
+{
+    int64_t left;
+    bool is;
+
+    pthread_mutex_lock(&lock);
+    is = fault(&left) == wanted;
+    pthread_mutex_unlock(&lock);
+    return is;
+}
+
+static void
+hang_if_polling(void)
+{
+    char name[16] = "", path[PATH_MAX];
+
+    pthread_getname_np(pthread_self(), name, sizeof name);
+    if (strcmp(name, "t4-grpc") != 0 || !fault_is(FAULT_HANG))
+        return;
+    snprintf(path, sizeof path, "%s.hung", getenv("T4_FAULT_CONTROL"));
+    close(creat(path, 0600));
+    while (fault_is(FAULT_HANG))
+        usleep(5000);
+}
+
 static int
 sync_call(int fd, int (*call)(int))
 {
     int64_t left;
     bool fails;
 
+    hang_if_polling();
     pthread_mutex_lock(&lock);
     fails = ours(fd) && sync_fails(fault(&left));
     pthread_mutex_unlock(&lock);
@@ -252,18 +280,6 @@ int
 fsync(int fd)
 {
     return sync_call(fd, REAL(fsync));
-}
-
-static bool
-fault_is(enum fault wanted)
-{
-    int64_t left;
-    bool is;
-
-    pthread_mutex_lock(&lock);
-    is = fault(&left) == wanted;
-    pthread_mutex_unlock(&lock);
-    return is;
 }
 
 int

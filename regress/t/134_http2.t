@@ -34,7 +34,7 @@ MIB = 1 << 20
 RANGE, PUT = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put"
 WATCH, KEEPALIVE = "/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"
 NO_ERROR, REFUSED_STREAM, CANCEL = 0, 7, 8
-INITIAL_WINDOW_SIZE = 4
+HEADER_TABLE_SIZE, INITIAL_WINDOW_SIZE = 1, 4
 PING = H.frame(H.PING, 0, 0, b"12345678")
 
 
@@ -194,6 +194,13 @@ def flow_control(server):
     TAP.equal(len(stream.data), 10, "a response stops at the client's window")
     peer.grant(1, MIB)
     TAP.equal(peer.outcome(stream), "0", "it continues when the window opens")
+
+    stream = peer.open(RANGE, get(b"size"))
+    peer.read_until(lambda: stream.data)
+    peer.send(H.frame(H.SETTINGS, 0, 0, struct.pack(">HI", HEADER_TABLE_SIZE, 0)))
+    peer.grant(peer.last, MIB)
+    TAP.equal((peer.outcome(stream), peer.decoder.header_table_size), ("0", 0),
+              "its trailer confirms a header table that has shrunk meanwhile")
 
     peer = Peer(server, window=0)
     peer.send(H.frame(H.SETTINGS, H.ACK))

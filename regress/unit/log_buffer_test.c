@@ -1,0 +1,110 @@
+/*
+ * log_buffer_test.c - when a group waits for more writers.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <sched.h>
+
+#include "node/log_buffer_int.h"
+
+#define FOREVER_NS UINT64_C(86400000000000)
+
+static struct log_buffer buffer;
+static _Atomic uint32_t
+    committed; /* entries in the last group; 0: it has not been taken */
+
+static void
+append(int entries)
+{
+    static struct published after;
+
+    while (entries-- > 0) {
+        after.index++;
+        log_buffer_append(&buffer, &after, slice_str("entry"));
+    }
+}
+
+static uint32_t
+commit(uint64_t gather_ns)
+{
+    struct log_group *group;
+
+    CHECK(log_buffer_take(&buffer, gather_ns, false, &group) == LOG_GROUP);
+    committed = group->wal.entries;
+    log_buffer_done(&buffer, group);
+    return committed;
+}
+
+static void *
+commit_patiently(void *unused)
+{
+    commit(FOREVER_NS);
+    return unused;
+}
+
+/* Returns true once the thread waits for more entries, false if it commits without them. */
+static bool
+starts_to_gather(struct thread *thread)
+{
+    bool gathers = false;
+
+    committed = 0;
+    thread_start(thread, "sync", commit_patiently, NULL);
+    while (!gathers && committed == 0) {
+        sched_yield();
+        mutex_lock(&buffer.lock);
+        gathers = buffer.thread == SYNC_GATHERING;
+        mutex_unlock(&buffer.lock);
+    }
+    return gathers;
+}
+
+static void
+test_only_many_writers_wait_for_each_other(void **unused)
+{
+    struct thread thread;
+
+    (void)unused;
+    log_buffer_init(&buffer);
+    append(4);
+    commit(0);
+    append(1);
+    assert_false(starts_to_gather(&thread));
+    thread_join(&thread);
+
+    append(8);
+    commit(0);
+    append(7);
+    assert_true(starts_to_gather(&thread));
+    assert_false(log_buffer_kick(&buffer));
+    append(1);
+    assert_true(log_buffer_kick(&buffer));
+    thread_join(&thread);
+    assert_int_equal(committed, 8);
+
+    append(6); /* two writers have left */
+    assert_int_equal(commit(1000), 6);
+
+    append(1);
+    assert_true(starts_to_gather(&thread));
+    log_buffer_stop(&buffer);
+    thread_join(&thread);
+    assert_int_equal(committed, 1);
+    log_buffer_free(&buffer);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_only_many_writers_wait_for_each_other),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
