@@ -32,6 +32,7 @@ struct mvcc_job {
     bool flush_stuck; /* the last slice of a flush found no space */
     bool compacting;
     bool compaction_next;       /* a flush has ended, and now compaction has its turn */
+    size_t deletes_max;         /* per write; 0: a whole slice */
     int64_t compact_to;         /* revision of the running compaction */
     struct buffer position;     /* the encoded key at which compaction continues */
     struct buffer keys, values; /* bytes of the slice's operations */

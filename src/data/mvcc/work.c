@@ -297,6 +297,24 @@ doomed_add(struct doomed *d, uint64_t stamp)
 }
 
 /*
+ * An engine that copies on write needs room even for deletes.  So after a lack of space,
+ * the next try writes fewer at a time, and each success doubles their number again.
+ */
+static t4_status
+write_deletes(struct mvcc *m, struct error *error)
+{
+    struct mvcc_job *job = &m->job;
+    size_t n = job->n_ops;
+    t4_status status = mvcc_slice_write(m, mvcc_flushed_index(m), error);
+
+    if (status == T4_E_NOSPACE)
+        job->deletes_max = n / 8 + 1;
+    else if (job->deletes_max < m->options.flush_slice)
+        job->deletes_max *= 2;
+    return status;
+}
+
+/*
  * Deletes the oldest version first and the tombstone last.  So wherever this is cut off,
  * no reader and no crash brings an older version back.
  */
@@ -312,8 +330,8 @@ doomed_delete(struct mvcc *m, struct doomed *d, struct t4_slice ikey, struct err
         buffer_clear(&key);
         record_key_encode(&key, ikey, d->stamp[--d->n]);
         mvcc_slice_delete(&m->job, buffer_slice(&key));
-        if (mvcc_slice_full(m))
-            status = mvcc_slice_write(m, mvcc_flushed_index(m), error);
+        if (mvcc_slice_full(m) || m->job.n_ops == m->job.deletes_max)
+            status = write_deletes(m, error);
     }
     buffer_free(&key);
     return status;
@@ -458,7 +476,7 @@ compact_slice(struct mvcc *m, struct error *error)
     if (s.snap != NULL)
         engine_snap_end(s.engine, s.snap);
     if (status == T4_OK && m->job.n_ops > 0)
-        status = mvcc_slice_write(m, mvcc_flushed_index(m), error);
+        status = write_deletes(m, error);
     if (status != T4_OK) { /* no space or memory: repeat the whole slice later */
         buffer_clear(&m->job.position);
         buffer_append_slice(&m->job.position, buffer_slice(&from));
