@@ -131,6 +131,9 @@ clean_for_space(struct t4_engine *e)
 {
     int rc = 0;
 
+    if (e->current->guard !=
+        NULL) /* another process reads, so no page would become free */
+        return 0;
     /* A single pack needs few pages, and frees those for a later step. */
     for (int i = 0; i < MAX_STEPS && rc == 0 && e->committed.dead > 0; i++)
         rc = step(e, 1);

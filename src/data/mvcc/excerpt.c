@@ -7,6 +7,7 @@
 #include "data/mvcc/mvcc_int.h"
 
 #define TEXT_BYTES (64u << 10)
+#define CHECK_STEPS (4 * EXCERPT_KEYS_MAX) /* it may span any number of deleted keys */
 #define ONE_READER_IN 7u /* a prime, so that clients that take turns all get theirs */
 
 /* --- one excerpt -------------------------------------------------------------------- */
@@ -175,6 +176,8 @@ static bool
 may_have_changed(const struct mvcc_reader *r, const struct excerpt *e, int64_t after,
                  int64_t revision)
 {
+    uint32_t steps = CHECK_STEPS;
+
     /* A flush stores this before it changes the view, so our view has all later versions. */
     if (after < atomic_load(&r->mvcc->flushed_revision))
         return true;
@@ -186,7 +189,7 @@ may_have_changed(const struct mvcc_reader *r, const struct excerpt *e, int64_t a
              k = memtable_key_next(k)) {
             const struct memtable_version *v = memtable_version_at(k, (uint64_t)revision);
 
-            if (v != NULL && (int64_t)v->v.stamp > after)
+            if (--steps == 0 || (v != NULL && (int64_t)v->v.stamp > after))
                 return true;
         }
     }

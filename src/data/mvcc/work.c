@@ -314,6 +314,14 @@ write_deletes(struct mvcc *m, struct error *error)
     return status;
 }
 
+/* Would this many more deletes complete a write? */
+static bool
+deletes_are_due(const struct mvcc *m, size_t more)
+{
+    return mvcc_slice_full(m) ||
+           (m->job.deletes_max > 0 && m->job.n_ops + more >= m->job.deletes_max);
+}
+
 /*
  * Deletes the oldest version first and the tombstone last.  So wherever this is cut off,
  * no reader and no crash brings an older version back.
@@ -330,7 +338,7 @@ doomed_delete(struct mvcc *m, struct doomed *d, struct t4_slice ikey, struct err
         buffer_clear(&key);
         record_key_encode(&key, ikey, d->stamp[--d->n]);
         mvcc_slice_delete(&m->job, buffer_slice(&key));
-        if (mvcc_slice_full(m) || m->job.n_ops == m->job.deletes_max)
+        if (deletes_are_due(m, 0))
             status = write_deletes(m, error);
     }
     buffer_free(&key);
@@ -433,7 +441,8 @@ scan_slice(struct mvcc *m, struct compact_scan *s, bool *end, struct error *erro
             break;
         }
         /* Stop only between two keys, so that the next slice starts with a whole one. */
-        if ((seen >= COMPACT_SCAN || mvcc_slice_full(m)) && s->ikey.len > 0) {
+        if ((seen >= COMPACT_SCAN || deletes_are_due(m, s->doomed.n)) &&
+            s->ikey.len > 0) {
             struct t4_slice ikey;
             uint64_t stamp;
 
@@ -469,12 +478,13 @@ compact_slice(struct mvcc *m, struct error *error)
     buffer_append_slice(&from, buffer_slice(&m->job.position));
     mvcc_slice_clear(&m->job);
     status = scan_slice(m, &s, &end, error);
-    if (status == T4_OK)
-        status = doomed_delete(m, &s.doomed, buffer_slice(&s.ikey), error);
     if (s.it != NULL)
         engine_iter_end(s.engine, s.it);
     if (s.snap != NULL)
         engine_snap_end(s.engine, s.snap);
+    /* Without the snapshot, the engine can reuse the space that these free. */
+    if (status == T4_OK)
+        status = doomed_delete(m, &s.doomed, buffer_slice(&s.ikey), error);
     if (status == T4_OK && m->job.n_ops > 0)
         status = write_deletes(m, error);
     if (status != T4_OK) { /* no space or memory: repeat the whole slice later */
