@@ -32,6 +32,7 @@
 #define BORROWED_SENDS_MAX 16u /* connections in one flush */
 #define CALL_BYTES 1024u       /* of a call in api/grpc, that a small request touches */
 #define TRICKLE_EVENTS 12u     /* a larger batch was worth its wake-up */
+#define PAUSE_MAX_NS 500000u   /* nothing can cut a pause short */
 #define ALERT_MS 50u
 #define SLEEP_MAX_MS 60000u
 
@@ -439,6 +440,8 @@ handle_and_adapt(struct loop *l)
     if (l->responses != responses)
         l->alert_until = l->now + ALERT_MS;
     l->pause_ns = defer_take_slack();
+    if (l->pause_ns > PAUSE_MAX_NS)
+        l->pause_ns = PAUSE_MAX_NS;
     if (events > TRICKLE_EVENTS || l->now < l->alert_until)
         l->pause_ns = 0;
 }

@@ -15,6 +15,8 @@
 #define BATCHES 64u      /* per decision */
 #define BUSY_REQUESTS 3u /* per batch */
 
+static _Thread_local bool is_set;
+
 /* Keeps the policy and priority that the operator has set.  A refusal does no harm. */
 static void
 set_slice(uint64_t ns)
@@ -30,7 +32,7 @@ set_slice(uint64_t ns)
     if (syscall(SYS_sched_getattr, 0, &a, sizeof a, 0) != 0 || a.policy != SCHED_OTHER)
         return;
     a.runtime = ns;
-    syscall(SYS_sched_setattr, 0, &a, 0);
+    is_set = syscall(SYS_sched_setattr, 0, &a, 0) == 0 && ns != 0;
 }
 
 void
@@ -45,4 +47,16 @@ pace_note(struct pace *p, uint32_t requests)
     if (ns != p->slice_ns)
         set_slice(ns);
     *p = (struct pace){.slice_ns = ns};
+}
+
+bool
+pace_is_set(void)
+{
+    return is_set;
+}
+
+void
+pace_reset(void)
+{
+    set_slice(0);
 }

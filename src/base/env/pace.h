@@ -10,6 +10,7 @@
 #ifndef ENV_PACE_H
 #define ENV_PACE_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /* Belongs to one thread.  Start with zeros. */
@@ -20,5 +21,9 @@ struct pace {
 
 /* Call it for each batch of requests.  It rarely makes a system call. */
 void pace_note(struct pace *p, uint32_t requests);
+
+/* A new thread inherits its creator's slice.  The creator asks, and the new one resets. */
+bool pace_is_set(void);
+void pace_reset(void);
 
 #endif

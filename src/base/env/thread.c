@@ -15,6 +15,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/env/pace.h"
 #include "base/log.h"
 #include "base/log_writer.h"
 #include "base/memory.h"
@@ -108,6 +109,7 @@ struct start {
     void *(*fn)(void *);
     void *arg;
     const struct log_sink *sink; /* of the thread that called thread_start() */
+    bool inherits_pace;
 };
 
 static void *
@@ -117,6 +119,8 @@ thread_main(void *arg)
 
     mem_free(arg);
     log_set_sink(s.sink);
+    if (s.inherits_pace)
+        pace_reset();
     return s.fn(s.arg);
 }
 
@@ -126,7 +130,7 @@ thread_start(struct thread *t, const char *name, void *(*fn)(void *), void *arg)
     struct start *s = mem_alloc(sizeof *s);
     sigset_t all, before;
 
-    *s = (struct start){fn, arg, log_get_sink()};
+    *s = (struct start){fn, arg, log_get_sink(), pace_is_set()};
 
     /*
      * Only the main thread handles signals.  A new thread inherits the mask, so block
