@@ -73,14 +73,14 @@ def identity(server):
 
 
 def rewrite(server, text):
-    """Puts a text with its checksum into the identity, in the same inode."""
+    """Overwrites the identity file in place, and appends the checksum."""
     with open(os.path.join(server.data_dir, "identity"), "r+b") as out:
         out.truncate(0)
         out.write(text + b"crc %08x\n" % t4test.crc32c(text))
 
 
 def settle(server):
-    """The unpacked directory is no copy any more, but the original where it always was."""
+    """Makes the server treat an unpacked directory as the original instead of a copy."""
     path = os.path.join(server.data_dir, "identity")
     device = os.statvfs(path).f_fsid or os.stat(path).st_dev
     lines = identity(server)[:-3] + ["inode %d" % os.stat(path).st_ino, "device %016x" % device]
