@@ -28,19 +28,19 @@ is_wasteful(const struct state *s)
     return s->dead > s->live / 2 + DEAD_ALLOWANCE;
 }
 
-/* Returns by how many bytes the file can grow. */
+/* Returns the free bytes of the disk or of the map, whichever has fewer. */
 static uint64_t
 room(const struct t4_engine *e)
 {
+    uint64_t file, in_use, records;
     struct statvfs fs;
     MDB_envinfo info;
-    MDB_stat st;
 
     if (statvfs(e->dir, &fs) != 0 || mdb_env_info(e->current->env, &info) != 0 ||
-        mdb_env_stat(e->current->env, &st) != 0)
+        environment_stats(e->current, &file, &in_use, &records) != 0)
         return 0;
     return MIN((uint64_t)fs.f_bavail * fs.f_frsize,
-               info.me_mapsize - (info.me_last_pgno + 1) * st.ms_psize);
+               info.me_mapsize - MIN(in_use + e->committed.dead, info.me_mapsize));
 }
 
 /* Puts an entry again if its key still refers to it. */
@@ -102,6 +102,13 @@ step(struct t4_engine *e, uint64_t most)
     return transaction_end(e, &w, rc);
 }
 
+/* While another process reads, no page becomes free, and cleaning only takes space. */
+static bool
+can_free(const struct t4_engine *e)
+{
+    return e->current->guard == NULL;
+}
+
 /* Keeps only the errors that the host must know. */
 static int
 serious(int rc)
@@ -116,6 +123,8 @@ clean_excess(struct t4_engine *e)
 {
     int rc = 0;
 
+    if (!can_free(e))
+        return 0;
     for (int i = 0; i < MAX_STEPS && rc == 0 && is_wasteful(&e->committed); i++) {
         uint64_t packs = room(e) / 2 / ROOM_PER_PACK;
 
@@ -131,8 +140,7 @@ clean_for_space(struct t4_engine *e)
 {
     int rc = 0;
 
-    if (e->current->guard !=
-        NULL) /* another process reads, so no page would become free */
+    if (!can_free(e))
         return 0;
     /* A single pack needs few pages, and frees those for a later step. */
     for (int i = 0; i < MAX_STEPS && rc == 0 && e->committed.dead > 0; i++)

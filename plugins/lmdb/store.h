@@ -111,6 +111,7 @@ struct t4_engine {
     unsigned n_idle;             /* [lock] */
     struct state committed;      /* [writer] after the last commit */
     struct copy *copy;           /* [writer] NULL: no defragmentation */
+    bool keeps_reserve;          /* [writer] puts leave the pages of the last commit */
     _Atomic uint64_t flushed;    /* committed.flushed, for any thread */
 };
 

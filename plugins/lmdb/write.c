@@ -322,6 +322,7 @@ store_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, 
             uint64_t flushed)
 {
     struct environment *environment = e->current;
+    bool deletes = only_deletes(ops, n);
     int rc, dead;
 
     /*
@@ -330,10 +331,15 @@ store_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, 
     if (flushed != e->committed.flushed)
         mdb_reader_check(environment->env, &dead);
     rc = try_write(e, ops, n, flushed, false);
-    /* Deletes may take the pages that the last commit freed.  An empty one releases them. */
-    if (store_status(rc) == T4_E_NOSPACE && only_deletes(ops, n) &&
-        (rc = try_write(e, NULL, 0, e->committed.flushed, false)) == 0)
+    /*
+     * An empty commit releases the pages that the last one freed.  Puts may take them only
+     * if deletes freed them.  Otherwise they are the reserve for deletes.
+     */
+    if (store_status(rc) == T4_E_NOSPACE && (deletes || !e->keeps_reserve) &&
+        (rc = try_write(e, NULL, 0, e->committed.flushed, false)) == 0) {
+        e->keeps_reserve = true;
         rc = try_write(e, ops, n, flushed, false);
+    }
     if (store_status(rc) == T4_E_NOSPACE && environment->has_packs) {
         rc = clean_for_space(e);
         if (rc == 0) /* the free pages may be too scattered for packs */
@@ -341,6 +347,7 @@ store_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, 
     }
     if (rc != 0)
         return store_fail(e, environment, call, rc, "cannot commit");
+    e->keeps_reserve = !deletes;
     atomic_store_explicit(&e->flushed, flushed, memory_order_release);
     if (e->copy != NULL)
         copy_follow(e, ops, n);

@@ -206,13 +206,13 @@ test_survivors_do_not_hold_space(void **unused)
 
 /* Returns the first key that did not fit. */
 static size_t
-fill(size_t from, size_t batch)
+fill(size_t from, size_t batch, size_t size)
 {
     for (;; from += batch) {
         t4_status status;
 
         for (size_t i = from; i < from + batch; i++)
-            put(i, 4096);
+            put(i, size);
         status = try_commit();
         if (status == T4_E_NOSPACE)
             return from;
@@ -227,13 +227,60 @@ test_deletes_make_room_in_a_full_map(void **unused)
 
     (void)unused;
     begin("8 MB");
-    n = fill(0, BATCH);
+    n = fill(0, BATCH, 4096);
     assert_true(n >= 1700);
     for (size_t i = 0; i < n; i++) /* no pack becomes empty */
         if (i % 5 != 0)
             erase(i);
     commit();
-    assert_in_range(fill(n, BATCH) - n, n / 2, n);
+    assert_in_range(fill(n, BATCH, 4096) - n, n / 2, n);
+    assert_content(snap(), model);
+}
+
+/* The pages of the last commit become free only with another one. */
+static void
+test_one_write_of_deletes_makes_room(void **unused)
+{
+    (void)unused;
+    begin("4 MB");
+    for (int restart = 0; restart < 2; restart++) {
+        size_t n = fill(0, 5, 70000);
+
+        assert_in_range(n, 40, BATCH);
+        for (size_t i = 0; i < n; i++)
+            erase(i);
+        commit();
+        if (restart) {
+            bed_close(&bed);
+            bed_open(&bed);
+        }
+    }
+    assert_true(fill(0, 5, 70000) >= 40);
+}
+
+/* The file never shrinks, but its free pages are room for cleaning. */
+static void
+test_cleaning_goes_on_after_a_full_map(void **unused)
+{
+    size_t n;
+
+    (void)unused;
+    begin("16 MB");
+    n = fill(0, BATCH, 4096);
+    for (size_t i = 0; i < n; i++)
+        erase(i);
+    commit();
+    for (size_t from = 0; from < 8000; from += BATCH) { /* twice the map */
+        for (size_t i = from; i < from + BATCH; i++)
+            put(i, 4096);
+        for (size_t i = from; i < from + BATCH; i++)
+            if (i % 10 != 0)
+                erase(i);
+        commit();
+    }
+    for (size_t i = 0; i < BATCH; i++) /* more than a write can clean for itself */
+        put(8000 + i, 60000);
+    commit();
     assert_content(snap(), model);
 }
 
@@ -309,6 +356,8 @@ main(void)
         cmocka_unit_test_teardown(test_mixed_writes_match_a_model, end),
         cmocka_unit_test_teardown(test_survivors_do_not_hold_space, end),
         cmocka_unit_test_teardown(test_deletes_make_room_in_a_full_map, end),
+        cmocka_unit_test_teardown(test_one_write_of_deletes_makes_room, end),
+        cmocka_unit_test_teardown(test_cleaning_goes_on_after_a_full_map, end),
         cmocka_unit_test_teardown(test_damaged_reference, end),
         cmocka_unit_test_teardown(test_cleaning_finds_a_damaged_entry, end),
     };
