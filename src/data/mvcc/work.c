@@ -318,8 +318,10 @@ write_deletes(struct mvcc *m, struct error *error)
 static bool
 deletes_are_due(const struct mvcc *m, size_t more)
 {
-    return mvcc_slice_full(m) ||
-           (m->job.deletes_max > 0 && m->job.n_ops + more >= m->job.deletes_max);
+    size_t n = m->job.n_ops + more;
+
+    return mvcc_slice_full(m) || n >= m->options.flush_slice ||
+           (m->job.deletes_max > 0 && n >= m->job.deletes_max);
 }
 
 /*
@@ -338,7 +340,7 @@ doomed_delete(struct mvcc *m, struct doomed *d, struct t4_slice ikey, struct err
         buffer_clear(&key);
         record_key_encode(&key, ikey, d->stamp[--d->n]);
         mvcc_slice_delete(&m->job, buffer_slice(&key));
-        if (deletes_are_due(m, 0))
+        if (deletes_are_due(m, 0) && d->n > m->job.n_ops / 8) /* a few more may join */
             status = write_deletes(m, error);
     }
     buffer_free(&key);
@@ -353,7 +355,8 @@ struct compact_scan {
     struct buffer skipped_key; /* of the previous record, if that was not verified */
     struct t4_slice skipped_value;
     struct doomed doomed;
-    bool kept; /* the version that is valid at the target was found, and stays */
+    uint32_t seen; /* records in this slice */
+    bool kept;     /* the version that is valid at the target was found, and stays */
 };
 
 /*
@@ -424,7 +427,7 @@ scan_record(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
 
 /* Scans from the job's position.  *end: it has reached the end of space 'k'. */
 static t4_status
-scan_slice(struct mvcc *m, struct compact_scan *s, bool *end, struct error *error)
+scan_step(struct mvcc *m, struct compact_scan *s, bool *end, struct error *error)
 {
     struct t4_slice key, value;
     t4_status status = engine_snap(s->engine, &s->snap);
@@ -435,13 +438,13 @@ scan_slice(struct mvcc *m, struct compact_scan *s, bool *end, struct error *erro
         status =
             engine_seek(s->engine, s->it, buffer_slice(&m->job.position), &key, &value);
     *end = false;
-    for (uint32_t seen = 0; status == T4_OK; seen++) {
+    for (; status == T4_OK; s->seen++) {
         if (key.data[0] != SPACE_KEYS) {
             status = T4_E_NOTFOUND;
             break;
         }
-        /* Stop only between two keys, so that the next slice starts with a whole one. */
-        if ((seen >= COMPACT_SCAN || deletes_are_due(m, s->doomed.n)) &&
+        /* Stop only between two keys, so that the next step starts with a whole one. */
+        if ((s->seen >= COMPACT_SCAN || deletes_are_due(m, s->doomed.n)) &&
             s->ikey.len > 0) {
             struct t4_slice ikey;
             uint64_t stamp;
@@ -466,18 +469,17 @@ scan_slice(struct mvcc *m, struct compact_scan *s, bool *end, struct error *erro
                      status_text(status));
 }
 
+/* Scans until there are enough deletes for a write, and writes them. */
 static t4_status
-compact_slice(struct mvcc *m, struct error *error)
+compact_step(struct mvcc *m, uint32_t *seen, bool *end, struct error *error)
 {
-    struct compact_scan s = {.engine = m->options.engine};
+    struct compact_scan s = {.engine = m->options.engine, .seen = *seen};
     struct buffer from = {0};
-    bool end = false;
     t4_status status;
 
-    CHECK(m->job.flushing == NULL && !atomic_load(&m->incomplete));
     buffer_append_slice(&from, buffer_slice(&m->job.position));
     mvcc_slice_clear(&m->job);
-    status = scan_slice(m, &s, &end, error);
+    status = scan_step(m, &s, end, error);
     if (s.it != NULL)
         engine_iter_end(s.engine, s.it);
     if (s.snap != NULL)
@@ -487,7 +489,7 @@ compact_slice(struct mvcc *m, struct error *error)
         status = doomed_delete(m, &s.doomed, buffer_slice(&s.ikey), error);
     if (status == T4_OK && m->job.n_ops > 0)
         status = write_deletes(m, error);
-    if (status != T4_OK) { /* no space or memory: repeat the whole slice later */
+    if (status != T4_OK) { /* no space or memory: repeat the whole step later */
         buffer_clear(&m->job.position);
         buffer_append_slice(&m->job.position, buffer_slice(&from));
     }
@@ -496,6 +498,20 @@ compact_slice(struct mvcc *m, struct error *error)
     buffer_free(&s.scratch);
     buffer_free(&s.skipped_key);
     mem_free(s.doomed.stamp);
+    *seen = s.seen;
+    return status;
+}
+
+static t4_status
+compact_slice(struct mvcc *m, struct error *error)
+{
+    t4_status status = T4_OK;
+    uint32_t seen = 0;
+    bool end = false;
+
+    CHECK(m->job.flushing == NULL && !atomic_load(&m->incomplete));
+    while (status == T4_OK && !end && seen < COMPACT_SCAN)
+        status = compact_step(m, &seen, &end, error);
     if (status == T4_OK && end) {
         m->job.compacting = false;
         tally_after_compaction(&m->tally);
