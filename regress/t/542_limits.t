@@ -369,6 +369,7 @@ def descriptors():
     for limit, option, words in (
             (200, [], ["limit of open files is 200", "320 are needed", "ulimit -n 320",
                        "LimitNOFILE=320"]),
+            (400, ["--threads=64"], ["limit of open files is 400", "509 are needed"]),
             (500, ["--max-connections=300"], ["limit of open files is 500", "556 are needed"])):
         with t4test.T4(option) as server:
             argv = server.argv()

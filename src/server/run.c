@@ -73,6 +73,8 @@
 #define SILENCE_NS (1 * NS_PER_S)
 /* Added to --max-request-memory per connection: its idle state and a small request. */
 #define CONNECTION_BYTES 32768u
+#define LOOP_DESCRIPTORS                                                                 \
+    3u /* of each polling thread; the reserve for files has the first's */
 
 struct server {
     struct run_options options;
@@ -512,7 +514,8 @@ start_http(struct server *s, struct error *error)
                                      .unacknowledged_ns =
                                          o->set.grpc.keepalive_timeout_ns};
     uint32_t extra = (o->set.tls.cert_file != NULL ? TLS_EXTRA_DESCRIPTORS : 0) +
-                     (o->set.peers.listen != NULL ? PEERS_DESCRIPTORS : 0);
+                     (o->set.peers.listen != NULL ? PEERS_DESCRIPTORS : 0) +
+                     LOOP_DESCRIPTORS * (uint32_t)(o->set.grpc.threads - 1);
     t4_status st;
 
     plan_memory(s);
