@@ -65,7 +65,7 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
         if (is_within(r, buffer_slice(&r->ikey)))
             sst_sorter_add(&r->changes, &e, &m, &before);
     }
-    return r->changes.arena.len <= SORTED_MAX
+    return r->changes.region.bytes <= SORTED_MAX
                ? T4_OK
                : error_set(error, T4_E_NOMEM, "too much was written to these keys");
 }

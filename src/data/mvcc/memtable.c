@@ -1,5 +1,5 @@
 /*
- * memtable.c - arena skip list of keys, hash, version lists.  See memtable.h.
+ * memtable.c - skip list of keys, hash, version lists.  See memtable.h.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -9,47 +9,15 @@
 #include "base/memory.h"
 #include "base/prefetch.h"
 
-#define CHUNK_BYTES (256u * 1024)
 #define NODE_BYTES 192u /* a key of usual length, wherever it begins in a cache line */
 
-struct arena_chunk {
-    struct arena_chunk *older;
-    size_t used, capacity;
-    uint8_t data[];
-};
-
 static void *
-arena_alloc(struct memtable *t, struct arena_chunk **arena, size_t n)
+allocate(struct memtable *t, struct region *r, size_t n)
 {
-    struct arena_chunk *c = *arena;
-    void *p;
+    void *p = region_alloc(r, n);
 
-    n = (n + 7) & ~(size_t)7;
-    if (c == NULL || c->capacity - c->used < n) {
-        size_t capacity = n > CHUNK_BYTES / 4 ? n : CHUNK_BYTES;
-
-        /*
-         * A small memtable, such as a transaction's overlay, should not take a large
-         * chunk.
-         */
-        if (c == NULL && t->hash_mask < 1024 && n < 4096)
-            capacity = 4096;
-        c = mem_alloc(sizeof *c + capacity);
-        c->used = 0;
-        c->capacity = capacity;
-        /* A chunk made for this alone is full: keep using the rest of the current one. */
-        if (capacity == n && *arena != NULL) {
-            c->older = (*arena)->older;
-            (*arena)->older = c;
-        } else {
-            c->older = *arena;
-            *arena = c;
-        }
-    }
-    p = c->data + c->used;
-    c->used += n;
-    prefetch(c->data + c->used, n < 512 ? n : 512); /* the next one is probably alike */
-    atomic_fetch_add_explicit(&t->bytes, n, memory_order_relaxed);
+    atomic_store_explicit(&t->bytes, t->key_region.bytes + t->version_region.bytes,
+                          memory_order_relaxed);
     return p;
 }
 
@@ -57,7 +25,7 @@ static struct memtable_key *
 key_new(struct memtable *t, struct t4_slice ikey, uint32_t height)
 {
     size_t fixed = sizeof(struct memtable_key) + height * sizeof(struct memtable_key *);
-    struct memtable_key *k = arena_alloc(t, &t->key_arena, fixed + ikey.len);
+    struct memtable_key *k = allocate(t, &t->key_region, fixed + ikey.len);
     uint8_t *data = (uint8_t *)k + fixed;
 
     if (ikey.len > 0)
@@ -93,34 +61,13 @@ memtable_new(uint64_t bytes_hint, uint64_t hash_seed)
     return t;
 }
 
-static void
-arena_free(struct arena_chunk **arena)
-{
-    while (*arena != NULL) {
-        struct arena_chunk *older = (*arena)->older;
-
-        mem_free(*arena);
-        *arena = older;
-    }
-}
-
-/* Keeps the memory of an arena that has only one chunk. */
-static void
-arena_clear(struct arena_chunk **arena)
-{
-    if ((*arena)->older == NULL)
-        (*arena)->used = 0;
-    else
-        arena_free(arena);
-}
-
 void
 memtable_delete(struct memtable *t)
 {
     if (t == NULL)
         return;
-    arena_free(&t->key_arena);
-    arena_free(&t->version_arena);
+    region_free(&t->key_region);
+    region_free(&t->version_region);
     mem_free(t->bucket);
     mem_free(t);
 }
@@ -131,8 +78,8 @@ memtable_reset(struct memtable *t)
     if (atomic_load_explicit(&t->keys, memory_order_relaxed) == 0)
         return;
     memset(t->bucket, 0, (t->hash_mask + 1) * sizeof *t->bucket);
-    arena_clear(&t->key_arena);
-    arena_clear(&t->version_arena);
+    region_clear(&t->key_region);
+    region_clear(&t->version_region);
     atomic_store_explicit(&t->bytes, 0, memory_order_relaxed);
     atomic_store_explicit(&t->keys, 0, memory_order_relaxed);
     t->head = key_new(t, slice_of(NULL, 0), MEMTABLE_HEIGHT_MAX);
@@ -232,8 +179,8 @@ static const struct memtable_key *
 insert(struct memtable *t, struct t4_slice ikey, const struct version *v)
 {
     struct memtable_key *k = (struct memtable_key *)memtable_find(t, ikey);
-    struct memtable_version *n = arena_alloc(t, &t->version_arena,
-                                             sizeof *n + v->value.len),
+    struct memtable_version *n =
+                                allocate(t, &t->version_region, sizeof *n + v->value.len),
                             *older = NULL;
     uint8_t *value = (uint8_t *)(n + 1);
 
@@ -278,7 +225,7 @@ memtable_insert(struct memtable *t, struct t4_slice ikey, const struct version *
 void
 memtable_insert_change(struct memtable *t, struct t4_slice ikey, const struct version *v)
 {
-    struct memtable_change *change = arena_alloc(t, &t->version_arena, sizeof *change);
+    struct memtable_change *change = allocate(t, &t->version_region, sizeof *change);
 
     atomic_init(&change->next, NULL);
     change->key = insert(t, ikey, v);

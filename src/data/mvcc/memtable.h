@@ -1,7 +1,7 @@
 /*
  * memtable.h - versions in memory, for one writer and any number of lock-free readers.
  *
- * Keys are in an arena skip list, for their order, and in a hash, so that a get does not
+ * Keys are in a skip list, for their order, and in a hash, so that a get does not
  * search (measured: 0.14 us instead of 3.1 us).  A key has one node, and its versions
  * hang off it, newest first.  So a put to an existing key changes neither list nor hash.
  * Besides `older`, each version has a `jump` to an ancestor, chosen as in Myers'
@@ -22,6 +22,7 @@
 #include <stdatomic.h>
 
 #include "base/prefetch.h"
+#include "base/region.h"
 #include "data/mvcc/mvcc.h"
 
 #define MEMTABLE_HEIGHT_MAX 12
@@ -54,10 +55,10 @@ struct memtable {
     _Atomic(struct memtable_key *) *bucket;
     struct memtable_key *head; /* before the first key, full height */
     _Atomic uint64_t keys;
-    _Atomic uint64_t bytes; /* used in the arena */
+    _Atomic uint64_t bytes; /* used in both regions */
     uint64_t random;        /* [writer] for heights */
-    /* [writer] Newest chunk first.  Keys are apart, so that a search touches few pages. */
-    struct arena_chunk *key_arena, *version_arena;
+    /* [writer] Keys are apart, so that a search touches few pages. */
+    struct region key_region, version_region;
     struct memtable_change changes;     /* the head of their queue */
     struct memtable_change *last_added; /* [writer] */
     struct memtable_change *last_taken; /* [tally.lock] */

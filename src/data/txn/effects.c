@@ -21,46 +21,7 @@
 #define KEEP_WRITES 4096u
 #define KEEP_OVERLAY (1u << 20)
 
-#define PIECE_BYTES (16u * 1024)
 #define LEASE_BYTES 8u
-
-struct arena_piece {
-    struct arena_piece *older;
-    size_t used, capacity;
-    uint8_t data[];
-};
-
-static void
-arena_free(struct txn *t)
-{
-    while (t->arena != NULL) {
-        struct arena_piece *older = t->arena->older;
-
-        mem_free(t->arena);
-        t->arena = older;
-    }
-}
-
-static uint8_t *
-arena_alloc(struct txn *t, size_t n)
-{
-    struct arena_piece *p = t->arena;
-
-    if (p == NULL || p->capacity - p->used < n) {
-        size_t capacity = n > PIECE_BYTES ? n : PIECE_BYTES;
-
-        /* A request with many keys gets fewer, larger pieces. */
-        if (p != NULL && p->older != NULL && capacity < 16 * PIECE_BYTES)
-            capacity = 16 * PIECE_BYTES;
-        p = mem_alloc(sizeof *p + capacity);
-        p->used = 0;
-        p->capacity = capacity;
-        p->older = t->arena;
-        t->arena = p;
-    }
-    p->used += n;
-    return p->data + p->used - n;
-}
 
 struct t4_slice
 txn_keep(struct txn *t, struct t4_slice bytes)
@@ -69,7 +30,7 @@ txn_keep(struct txn *t, struct t4_slice bytes)
 
     if (bytes.len == 0)
         return slice_of(NULL, 0);
-    p = arena_alloc(t, bytes.len);
+    p = region_alloc(&t->region, bytes.len);
     memcpy(p, bytes.data, bytes.len);
     return slice_of(p, bytes.len);
 }
@@ -89,7 +50,7 @@ txn_delete(struct txn *t)
 {
     if (t == NULL)
         return;
-    arena_free(t);
+    region_free(&t->region);
     memtable_delete(t->overlay);
     chain_free(&t->scratch);
     buffer_free(&t->ikey);
@@ -119,10 +80,7 @@ txn_drop_writes(struct txn *t)
 static void
 shrink(struct txn *t)
 {
-    if (t->arena != NULL && t->arena->older == NULL && t->arena->capacity <= PIECE_BYTES)
-        t->arena->used = 0;
-    else
-        arena_free(t);
+    region_clear(&t->region);
     if (t->capacity > KEEP_WRITES) {
         mem_free(t->mutations);
         mem_free(t->previous);
@@ -359,7 +317,7 @@ txn_walk_end(struct txn *t)
 static void
 add_attachment(struct txn *t, struct t4_slice key, int64_t lease, bool attach)
 {
-    uint8_t *p = arena_alloc(t, LEASE_BYTES + key.len);
+    uint8_t *p = region_alloc(&t->region, LEASE_BYTES + key.len);
     size_t i = make_room(t);
 
     put_u64be(p, (uint64_t)lease);

@@ -7,6 +7,7 @@
 #ifndef TXN_TXN_INT_H
 #define TXN_TXN_INT_H
 
+#include "base/region.h"
 #include "data/mvcc/excerpt.h"
 #include "data/txn/stepwise.h"
 
@@ -132,15 +133,13 @@ struct previous {
     uint32_t replaces; /* the number of the write that this one supersedes, plus 1 */
 };
 
-struct arena_piece;
-
 /*
  * mutations[0..n) holds the writes in the order they were made, each with its `previous`.
  * Invariants
  *  (1) all writes to a key except the last are superseded
  *  (2) if write i is in the overlay, its stamp is revision + 1 + i, so a walk sees the
  *      last write of each key
- *  (3) slices of mutations point into the request or the arena
+ *  (3) slices of mutations point into the request or the region
  */
 struct txn {
     struct mvcc_reader *reader;
@@ -163,7 +162,7 @@ struct txn {
     size_t overlay_bytes;     /* the size that it was made for */
     size_t overlaid;          /* how many writes are in it */
 
-    struct arena_piece *arena; /* newest first */
+    struct region region;
     struct buffer ikey;
 
     bool *path; /* outcomes of comparisons, in the order in which transactions are met */
@@ -212,7 +211,7 @@ void txn_drop_writes(struct txn *t);
 void txn_walk_begin(struct txn *t);
 void txn_walk_end(struct txn *t);
 
-/* Finds a lease's keys before the request.  They live in the arena; free the array. */
+/* Finds a lease's keys before the request.  They live in the region; free the array. */
 enum etcd_error txn_attached_keys(struct txn *t, int64_t lease, struct t4_slice **keys,
                                   size_t *n);
 

@@ -12,67 +12,46 @@
 #include "format/record.h"
 #include "format/sst/sst_int.h"
 
-/*
- * `key` is an offset into the arena until all records are there; the value follows the
- * key.
- */
 struct sorter_record {
-    union {
-        size_t at;
-        const uint8_t *key;
-    };
+    const uint8_t *key; /* the value follows it */
     uint32_t key_len, value_len;
 };
-
-/* Registers the record that was appended to the arena at offset `at`. */
-static void
-add_record(struct sst_sorter *s, size_t at, size_t key_len)
-{
-    struct sorter_record *r;
-
-    if (s->n == s->capacity) {
-        s->capacity = s->capacity * 2 + 1024;
-        s->record = mem_realloc(s->record, s->capacity * sizeof *s->record);
-    }
-    r = &s->record[s->n++];
-    r->at = at;
-    r->key_len = (uint32_t)key_len;
-    r->value_len = (uint32_t)(s->arena.len - at - key_len);
-}
 
 void
 sst_sorter_add(struct sst_sorter *s, const struct entry *e, const struct mutation *m,
                uint32_t *sub)
 {
     struct version v;
-    size_t at = s->arena.len, key_len;
 
     mutation_version(e, m, sub, &s->ikey, &v);
-    record_key_encode(&s->arena, buffer_slice(&s->ikey), v.stamp);
-    key_len = s->arena.len - at;
-    /*
-     * The key is part of the arena, which may move when it grows.  So reserve the room
-     * first.
-     */
-    buffer_reserve(&s->arena, v.value.len + 64);
-    record_value_encode(&s->arena, slice_of(s->arena.data + at, key_len), &v);
-    add_record(s, at, key_len);
+    buffer_clear(&s->key);
+    buffer_clear(&s->value);
+    record_key_encode(&s->key, buffer_slice(&s->ikey), v.stamp);
+    record_value_encode(&s->value, buffer_slice(&s->key), &v);
+    sst_sorter_put(s, buffer_slice(&s->key), buffer_slice(&s->value));
 }
 
 void
 sst_sorter_put(struct sst_sorter *s, struct t4_slice key, struct t4_slice value)
 {
-    size_t at = s->arena.len;
+    uint8_t *bytes = region_alloc(&s->region, key.len + value.len);
 
-    buffer_append_slice(&s->arena, key);
-    buffer_append_slice(&s->arena, value);
-    add_record(s, at, key.len);
+    if (key.len > 0)
+        memcpy(bytes, key.data, key.len);
+    if (value.len > 0)
+        memcpy(bytes + key.len, value.data, value.len);
+    if (s->n == s->capacity) {
+        s->capacity = s->capacity * 2 + 1024;
+        s->record = mem_realloc(s->record, s->capacity * sizeof *s->record);
+    }
+    s->record[s->n++] = (struct sorter_record){
+        .key = bytes, .key_len = (uint32_t)key.len, .value_len = (uint32_t)value.len};
 }
 
 size_t
 sst_sorter_bytes(const struct sst_sorter *s)
 {
-    return s->arena.len + s->n * sizeof *s->record;
+    return s->region.bytes + s->n * sizeof *s->record;
 }
 
 static int
@@ -103,8 +82,6 @@ next_sorted(void *state, struct t4_slice *key, struct t4_slice *value,
 struct sst_source
 sst_sorter_source(struct sst_sorter *s)
 {
-    for (size_t i = 0; i < s->n; i++)
-        s->record[i].key = s->arena.data + s->record[i].at;
     if (s->n > 0)
         qsort(s->record, s->n, sizeof *s->record, by_key);
     s->next = 0;
@@ -115,13 +92,15 @@ void
 sst_sorter_clear(struct sst_sorter *s)
 {
     s->n = 0;
-    buffer_clear(&s->arena);
+    region_clear(&s->region);
 }
 
 void
 sst_sorter_free(struct sst_sorter *s)
 {
-    buffer_free(&s->arena);
+    region_free(&s->region);
+    buffer_free(&s->key);
+    buffer_free(&s->value);
     buffer_free(&s->ikey);
     mem_free(s->record);
     *s = (struct sst_sorter){0};

@@ -27,6 +27,7 @@
 
 #include "base/buffer.h"
 #include "base/error.h"
+#include "base/region.h"
 #include "format/codec/codec.h"
 
 #define SST_BLOCK_BYTES (64u * 1024) /* raw; only a single larger record exceeds it */
@@ -194,7 +195,8 @@ struct entry;
 struct mutation;
 struct sorter_record;
 struct sst_sorter {
-    struct buffer arena, ikey;
+    struct region region;           /* the records' bytes */
+    struct buffer ikey, key, value; /* scratch */
     struct sorter_record *record;
     size_t n, capacity, next; /* n: records */
 };
