@@ -14,9 +14,9 @@
 #define INDEX_MAX (UINT64_C(1) << 62)
 
 /* The header: u32 length, kind, these flags as bits, the chain's hash, these numbers. */
-static const size_t flags[] = {AT(msg.abstains), AT(msg.install),    AT(msg.take_over),
-                               AT(msg.able),     AT(msg.member),     AT(msg.matched),
-                               AT(news.accepts), AT(news.is_filling)};
+static const size_t flags[] = {AT(msg.abstains), AT(msg.install),     AT(msg.take_over),
+                               AT(msg.able),     AT(msg.member),      AT(msg.matched),
+                               AT(news.accepts), AT(news.is_filling), AT(msg.is_notice)};
 static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.term),
                                  AT(msg.seq),

@@ -146,7 +146,7 @@ follower_append(struct cluster *c, const struct cluster_msg *m)
     wrote = append(c, m);
     c->matched = higher(c->matched, m->last);
     follower_commit(c, m->commit);
-    if (!wrote)
+    if (!wrote && !m->is_notice)
         follower_acknowledge(c);
 }
 

@@ -70,19 +70,18 @@ cluster_is_able(const struct cluster *c)
     return c->now - c->confirmed_at < limit && c->now - c->working_at < c->o.stuck;
 }
 
-void
-leader_send(struct cluster *c, uint32_t to)
+static struct cluster_msg *
+send_append(struct cluster *c, uint32_t to)
 {
     struct cluster_peer *p = &c->peer[to];
     struct cluster_msg *m = step_send(c, MSG_APPEND, to);
 
-    p->last_sent = c->now;
     m->term = c->term;
     m->seq = ++c->ids;
     m->able = cluster_is_able(c);
     m->member = counts(c, to);
     if (c->role == CLUSTER_JOINING) /* the log may still change */
-        return;
+        return m;
     m->commit = c->commit;
     m->reset = p->reset ? p->inc : 0;
     m->take_over = c->successor == to;
@@ -93,6 +92,26 @@ leader_send(struct cluster *c, uint32_t to)
     if (can_send_entries(c, to)) {
         add_entries(c, m);
         p->sent = m->last;
+    }
+    return m;
+}
+
+void
+leader_send(struct cluster *c, uint32_t to)
+{
+    c->peer[to].last_sent = c->now;
+    send_append(c, to);
+}
+
+/* A notice gets no answer, so it does not count as a heartbeat. */
+static void
+announce_commit(struct cluster *c)
+{
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        if (leader_hears(c, i) && c->peer[i].match == c->log.last)
+            send_append(c, i)->is_notice = true;
+        else if (leader_hears(c, i))
+            leader_send(c, i);
     }
 }
 
@@ -292,7 +311,7 @@ leader_progress(struct cluster *c)
     if (index >= c->base && index > c->commit) {
         step_commit(c, index);
         if (index == c->log.last) /* no append is coming that would tell them */
-            leader_broadcast(c);
+            announce_commit(c);
     }
     answer_reads(c);
     members_hand_over(c);

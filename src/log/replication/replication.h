@@ -83,6 +83,7 @@ struct cluster_msg {
     bool take_over; /* the receiver should campaign now */
     bool able;      /* the leader confirmed its leadership recently */
     bool member;    /* the receiver is in the set */
+    bool is_notice; /* it only announces a commit, and needs no ACK */
     uint64_t reset; /* an incarnation whose disk was rolled back and must be reset */
 
     /* ACK */
