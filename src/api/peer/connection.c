@@ -1,9 +1,8 @@
 /*
  * connection.c - frames over one TLS connection.
  *
- * A sender writes a replication message to the socket itself if nothing is queued, which
- * saves a wake-up. Requests always wait for the connection's thread, so many of them share
- * one system call.
+ * A sender writes to the socket itself, which saves a wake-up. The connection's thread sends
+ * only what the socket did not take at once.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -132,32 +131,46 @@ flush(struct peer_connection *c)
 }
 
 bool
-peer_connection_send(struct peer_connection *c, enum frame_kind kind,
-                     struct t4_slice body)
+peer_connection_queue(struct peer_connection *c, enum frame_kind kind,
+                      struct t4_slice body)
 {
-    bool accepted, wake = false;
+    bool accepted;
 
     mutex_lock(&c->lock);
     accepted = !c->finishing && body.len <= UINT32_MAX &&
                queue_length(&c->out) < c->network->options.queue_bytes;
     if (accepted) {
-        bool at_once = !has_output(c) &&
-                       (kind != FRAME_MESSAGE || c->channel == CHANNEL_REPLICATION);
-
         buffer_append_u32(&c->out.bytes, (uint32_t)body.len);
         buffer_append_u8(&c->out.bytes, (uint8_t)kind);
         buffer_append_slice(&c->out.bytes, body);
-        if (at_once)
-            flush(c);
-        wake = c->asleep && has_output(c);
-        c->asleep = c->asleep && !wake;
     } else if (!c->finishing) {
         metric_add(c->network->options.metrics, METRIC_HEARTBEATS_FAILED, 1);
     }
     mutex_unlock(&c->lock);
+    return accepted;
+}
+
+void
+peer_connection_flush(struct peer_connection *c)
+{
+    bool wake;
+
+    mutex_lock(&c->lock);
+    if (c->wire.out.len == 0) /* or the socket is full, and the thread waits for room */
+        flush(c);
+    wake = c->asleep && has_output(c);
+    c->asleep = c->asleep && !wake;
+    mutex_unlock(&c->lock);
     if (wake)
         eventfd_write(c->wake, 1);
-    return accepted;
+}
+
+void
+peer_connection_send(struct peer_connection *c, enum frame_kind kind,
+                     struct t4_slice body)
+{
+    if (peer_connection_queue(c, kind, body))
+        peer_connection_flush(c);
 }
 
 /* --- receiving ---------------------------------------------------------------------- */
@@ -229,6 +242,15 @@ decrypt(struct peer_connection *c)
         in->len += (size_t)n;
     mutex_unlock(&c->lock);
     return n == 0;
+}
+
+bool
+peer_connection_has_frame(const struct peer_connection *c)
+{
+    size_t n = queue_length(&c->in);
+
+    return n >= HEADER_BYTES &&
+           n - HEADER_BYTES >= get_u32le(c->in.bytes.data + c->in.start);
 }
 
 bool

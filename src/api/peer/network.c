@@ -124,24 +124,38 @@ become_open(struct peer_connection *c)
     return open;
 }
 
+/* False: the frame is malformed. */
+static bool
+deliver_frame(const struct peer_connection *c, const struct frame *f)
+{
+    const struct network_options *o = &c->network->options;
+
+    if (f->kind == FRAME_ROSTER && f->body.len >= 8 &&
+        get_u64le(f->body.data) != roster_version(o->roster))
+        roster_refresh(o->roster, 0);
+    return f->kind != FRAME_MESSAGE || o->message(o->arg, c->peer, c->channel, f->body);
+}
+
+/* Frames that arrived together are one batch, so their answers leave together. */
 static void
 deliver_frames(struct peer_connection *c)
 {
-    const struct network_options *o = &c->network->options;
+    bool is_valid = true;
     struct frame f;
 
     c->frame_max = UINT32_MAX;
     c->deadline_ms = NO_DEADLINE;
     send_roster_version(c);
-    while (peer_connection_receive(c, &f)) {
-        if (f.kind == FRAME_ROSTER && f.body.len >= 8 &&
-            get_u64le(f.body.data) != roster_version(o->roster))
-            roster_refresh(o->roster, 0);
-        if (f.kind == FRAME_MESSAGE && !o->message(o->arg, c->peer, c->channel, f.body)) {
-            LOG_WARN("a peer sent a malformed message; reconnecting", NULL);
-            return;
-        }
+    while (is_valid && peer_connection_receive(c, &f)) {
+        defer_begin();
+        do
+            is_valid = deliver_frame(c, &f);
+        while (is_valid && peer_connection_has_frame(c) &&
+               peer_connection_receive(c, &f));
+        defer_end();
     }
+    if (!is_valid)
+        LOG_WARN("a peer sent a malformed message; reconnecting", NULL);
 }
 
 static void
@@ -303,12 +317,28 @@ network_main(void *arg)
 
 /* --- the interface ------------------------------------------------------------------ */
 
+/* The messages of a batch share one system call per connection. */
+static void
+flush_due(struct deferred *d)
+{
+    struct network *n = container_of(d, struct network, flush);
+
+    mutex_lock(&n->lock);
+    for (struct peer_connection *c = n->connections; c != NULL; c = c->next) {
+        if (c->is_due && c->state == CONNECTION_OPEN)
+            peer_connection_flush(c);
+        c->is_due = false;
+    }
+    mutex_unlock(&n->lock);
+}
+
 struct network *
 network_new(const struct network_options *o)
 {
     struct network *n = mem_zalloc(sizeof *n);
 
     n->options = *o;
+    n->flush.run = flush_due;
     n->dial_pause_ms = DIAL_PAUSE_MIN_MS;
     mutex_init(&n->lock);
     condition_init(&n->changed);
@@ -359,7 +389,11 @@ network_send(struct network *n, uint64_t peer, enum channel channel,
 
     mutex_lock(&n->lock);
     c = find(n, peer, channel, CONNECTION_OPEN);
-    sent = c != NULL && peer_connection_send(c, FRAME_MESSAGE, message);
+    sent = c != NULL && peer_connection_queue(c, FRAME_MESSAGE, message);
+    if (sent && defer(&n->flush))
+        c->is_due = true;
+    else if (sent)
+        peer_connection_flush(c);
     mutex_unlock(&n->lock);
     return sent;
 }
@@ -411,6 +445,7 @@ network_free(struct network *n)
 {
     if (n == NULL)
         return;
+    deferred_wait(&n->flush);
     condition_destroy(&n->changed);
     mutex_destroy(&n->lock);
     mem_free(n);

@@ -9,6 +9,7 @@
 #define PEER_NETWORK_INT_H
 
 #include "api/peer/network.h"
+#include "base/env/defer.h"
 #include "base/env/thread.h"
 
 /* Receivers skip the kinds that later versions add. */
@@ -46,6 +47,7 @@ struct peer_connection {
 
     struct peer_connection *next; /* [network.lock] */
     enum connection_state state;  /* [network.lock] */
+    bool is_due;                  /* [network.lock] network.flush must flush it */
     uint64_t listed_ms;           /* [network.lock] when the roster last had the peer */
 
     /* [thread] */
@@ -66,6 +68,7 @@ struct network {
     struct network_options options; /* [const] */
     struct thread thread;
     _Atomic uint64_t warned_ms;
+    struct deferred flush;
 
     struct mutex lock; /* protects the rest */
     struct condition changed;
@@ -85,9 +88,12 @@ network_now_ms(void)
 /* Takes over `fd`, or -1 for a connection to dial. NULL: no descriptor is available. */
 struct peer_connection *peer_connection_new(struct network *n, int fd);
 void peer_connection_free(struct peer_connection *c);
-/* Any thread may call these three. */
-bool peer_connection_send(struct peer_connection *c, enum frame_kind kind,
-                          struct t4_slice body);
+/* Any thread may call these five. False: the queue is full or closed. */
+bool peer_connection_queue(struct peer_connection *c, enum frame_kind kind,
+                           struct t4_slice body);
+void peer_connection_flush(struct peer_connection *c);
+void peer_connection_send(struct peer_connection *c, enum frame_kind kind,
+                          struct t4_slice body); /* does both */
 void peer_connection_finish(struct peer_connection *c);
 void peer_connection_cancel(struct peer_connection *c);
 
@@ -97,6 +103,8 @@ t4_status peer_connection_dial(struct peer_connection *c, const struct listed_se
 t4_status peer_connection_secure(struct peer_connection *c, struct error *error);
 /* The frame is valid until the next call. False: the connection has ended. */
 bool peer_connection_receive(struct peer_connection *c, struct frame *out);
+/* True if that call would not block. */
+bool peer_connection_has_frame(const struct peer_connection *c);
 
 /* --- hello.c ------------------------------------------------------------------------ */
 
