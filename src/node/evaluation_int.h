@@ -204,6 +204,8 @@ t4_status recover_from_checkpoint(struct evaluation *e, const struct checkpoint_
 /* A follower applies and publishes the committed entries up to `commit`. */
 t4_status recover_follow(struct evaluation *e, struct wal_reader *reader, uint64_t commit,
                          struct error *error);
+/* False if that call certainly will not wait for a flush. */
+bool recover_may_wait(const struct evaluation *e, uint64_t commit);
 /* Goes back to the published state. The requests after it have an unknown outcome. */
 t4_status recover_roll_back(struct evaluation *e, struct error *error);
 

@@ -394,6 +394,7 @@ member_new(struct node *n)
     m->log_buffer = &n->log_buffer;
     m->intake = &n->intake;
     m->lead = &n->lead;
+    m->nudge.run = member_log_nudge;
     m->reader.member = m->swapper.member = m;
     m->unasked.tail = &m->unasked.head;
     m->asked.tail = &m->asked.head;
@@ -462,6 +463,7 @@ member_free(struct member *m)
 {
     if (m == NULL)
         return;
+    deferred_wait(&m->nudge);
     for (uint32_t i = 0; i < CLUSTER_MAX; i++)
         member_close_reader(&m->peer[i]);
     member_free_tasks(m->tasks);

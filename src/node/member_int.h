@@ -8,6 +8,7 @@
  *   member.c        the interface in cluster.h, and the timer thread
  *
  * The state machine has no thread. Whichever thread has an event takes the lock and steps.
+ * If that leaves only a small turn for the sleeping log thread, it takes the turn, too.
  *
  * Invariants
  *  (1) One thread writes the log at a time: the sync thread during our own term, and the
@@ -23,6 +24,7 @@
 #ifndef NODE_MEMBER_INT_H
 #define NODE_MEMBER_INT_H
 
+#include "base/env/defer.h"
 #include "node/cluster.h"
 #include "node/core_int.h"
 #include "node/log_buffer_int.h"
@@ -76,11 +78,13 @@ struct member {
     struct node_cluster_options options;
     struct thread timer_thread, log_thread;
     bool has_threads;
+    struct deferred nudge;   /* runs member_log_nudge() */
     _Atomic uint64_t leader; /* as in the view */
 
     struct mutex lock; /* protects all of the following, up to the log thread's part */
     struct condition log_wake, timer_wake, left;
     bool is_running;
+    bool log_sleeps, log_is_lent; /* the log thread; another thread is taking its turn */
     struct cluster machine;
     struct cluster_actions actions;
     struct member_peer peer[CLUSTER_MAX];
@@ -118,7 +122,7 @@ struct member {
     bool has_caught_up, is_ready, may_serve, has_left, has_changed;
     bool must_reset;
 
-    /* [log thread] */
+    /* [log thread] or its borrower */
     uint64_t applied, log_term, followed_slot, followed_covered;
     struct wal_reader *apply_reader;
     bool is_marked;
@@ -178,6 +182,8 @@ struct recovered;
 /* Prepares the store and the log, before anything is served. */
 t4_status member_open(struct member *m, const struct recovered *r, struct error *error);
 void *member_log_main(void *member);
+/* Wakes the log thread, or takes its turn. */
+void member_log_nudge(struct deferred *d);
 void member_free_tasks(struct log_task *list);
 
 /* member.c */

@@ -19,6 +19,9 @@
 #define MILLISECOND UINT64_C(1000000)
 #define QUIET_NS (1000 * MILLISECOND)
 #define APPLY_ENTRIES 1024u /* per turn, beyond the number that the turn wrote */
+/* A borrower also reads heartbeats, so its turn must be short. */
+#define BORROWED_REQUESTS 4u
+#define BORROWED_BYTES 65536u
 
 /* Returns false if the node is stopping. */
 static bool
@@ -118,8 +121,12 @@ static t4_status
 apply(struct member *m, uint64_t commit, struct error *error)
 {
     struct evaluation *e = role_take(m->role);
+    /* In a batch we send the watch events ourselves. But a batch must not wait for a flush. */
+    bool is_batch = !recover_may_wait(e, commit);
     t4_status status = T4_OK;
 
+    if (is_batch)
+        defer_begin();
     if (m->apply_reader == NULL)
         status =
             wal_reader_open_at(m->core->wal, e->now.index + 1, &m->apply_reader, error);
@@ -127,6 +134,8 @@ apply(struct member *m, uint64_t commit, struct error *error)
         status = recover_follow(e, m->apply_reader, commit, error);
     leases_changed(e);
     leave_role(m);
+    if (is_batch)
+        defer_end();
     return status;
 }
 
@@ -449,11 +458,15 @@ wait_for_turn(struct member *m, struct turn *t)
     bool is_quiet = false, is_running;
 
     mutex_lock(&m->lock);
+    m->log_sleeps = true;
     while (m->is_running && !is_quiet && !member_log_has_work(m))
         if (m->is_marked || m->led_term != 0)
             condition_wait(&m->log_wake, &m->lock);
         else
             is_quiet = !condition_wait_for(&m->log_wake, &m->lock, QUIET_NS);
+    m->log_sleeps = false;
+    while (m->log_is_lent)
+        condition_wait(&m->log_wake, &m->lock);
     is_running = m->is_running;
     *t = (struct turn){.tasks = m->tasks,
                        .commit = m->machine.commit,
@@ -494,6 +507,41 @@ follow(struct member *m, const struct turn *turn, struct error *error)
             status = T4_E_IO;
     }
     return status;
+}
+
+/* [lock] True if the next turn only publishes a small group, and releases a few reads. */
+static bool
+turn_is_small(const struct member *m)
+{
+    if (m->tasks != NULL || m->must_reset || m->n_waits > BORROWED_REQUESTS)
+        return false;
+    if (m->led_term == 0)
+        return m->has_confirmed && m->machine.commit <= m->applied;
+    return member_leads(m) && m->own.accepts && cluster_accepts(&m->machine) &&
+           m->machine.log.last - m->applied <= BORROWED_REQUESTS &&
+           (m->marks.len == 0 || (m->marks.len == sizeof(struct published) &&
+                                  m->newest.len <= BORROWED_BYTES));
+}
+
+void
+member_log_nudge(struct deferred *d)
+{
+    struct member *m = container_of(d, struct member, nudge);
+    bool wake;
+
+    mutex_lock(&m->lock);
+    if (m->is_running && m->log_sleeps && !m->log_is_lent && turn_is_small(m)) {
+        m->log_is_lent = true;
+        mutex_unlock(&m->lock);
+        publish(m);
+        member_release(m, publication_now(m->publication));
+        mutex_lock(&m->lock);
+        m->log_is_lent = false;
+    }
+    wake = !m->log_sleeps || member_log_has_work(m);
+    mutex_unlock(&m->lock);
+    if (wake) /* after unlocking, or the thread would wake only to wait for the lock */
+        condition_signal(&m->log_wake);
 }
 
 void *

@@ -404,7 +404,7 @@ member_step(struct member *m, struct cluster_event event, const struct peer_mess
     ask_for_read_index(m);
     if (m->machine.role == CLUSTER_LEADER)
         leadership_delay_uploads(m->core->leadership, !cluster_needs_chain(&m->machine));
-    if (member_log_has_work(m))
+    if (member_log_has_work(m) && !defer(&m->nudge))
         condition_signal(&m->log_wake);
 }
 

@@ -219,6 +219,13 @@ recover_more(struct evaluation *e, uint64_t last, uint64_t commit, struct error 
     return status;
 }
 
+bool
+recover_may_wait(const struct evaluation *e, uint64_t commit)
+{
+    /* Each entry can freeze one memtable. */
+    return mvcc_frozen_count(e->core->mvcc) + commit >= e->now.index + FROZEN_MAX;
+}
+
 t4_status
 recover_follow(struct evaluation *e, struct wal_reader *reader, uint64_t commit,
                struct error *error)

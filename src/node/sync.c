@@ -80,18 +80,25 @@ mark_end(struct sync *s, struct error *error)
 static t4_status
 write_in_term(struct sync *s, struct log_group *g, struct error *error)
 {
-    if (member_begin_write(s->core->member, g)) {
-        t4_status status = g != NULL ? write_group(s, g, error) : mark_end(s, error);
+    t4_status status = T4_OK;
+    bool leads;
 
-        if (status != T4_OK)
-            return status;
+    defer_begin(); /* so that the group goes to the peers without the member's lock */
+    leads = member_begin_write(s->core->member, g);
+    defer_end();
+    if (leads)
+        status = g != NULL ? write_group(s, g, error) : mark_end(s, error);
+    if (status != T4_OK)
+        return status;
+    defer_begin();
+    if (leads)
         member_end_write(s->core->member, g);
-    } else if (g != NULL) {
+    else if (g != NULL)
         wal_release(s->core->wal, g->bytes);
-    }
     if (g != NULL)
         log_buffer_done(s->log_buffer, g);
     intake_resume(s->intake);
+    defer_end();
     return T4_OK;
 }
 
