@@ -1,6 +1,6 @@
 """bench.py - what the benches in Python share: where things are, servers, the load client.
 
-Each bench is called with the build directory (default: build) as its first argument.
+Each benchmark takes the build directory (default: build) as its first argument.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -20,7 +20,7 @@ import urllib.request
 HERE = os.path.dirname(os.path.abspath(__file__))
 BUILD = os.path.abspath(sys.argv[1] if len(sys.argv) > 1 else "build")
 NAME = os.path.basename(sys.argv[0])
-os.environ["T4_BUILD_DIR"] = BUILD  # t4test asks for it
+os.environ["T4_BUILD_DIR"] = BUILD  # t4test needs it
 sys.path.insert(0, os.path.join(HERE, "..", "..", "regress", "lib"))
 
 import t4test  # noqa: E402
@@ -32,7 +32,7 @@ HAS_GO = bool(shutil.which("go")) and os.path.exists(os.path.join(BUILD, "etcd37
 
 
 def want(*programs, client=CLIENT):
-    """Ends the process unless the client and these programs are there, built as for a release."""
+    """Exits unless the client and these programs exist, and are release builds."""
     status = os.path.join(BUILD, "config.status")
     if os.path.exists(status) and "--enable-cassert" in subprocess.run(
             [status, "--config"], stdout=subprocess.PIPE, text=True, check=True).stdout:
@@ -51,7 +51,7 @@ T4 = t4test.T4
 
 
 class Etcd(t4test.Etcd):
-    """One that syncs what it writes, as t4 does."""
+    """An etcd that syncs its writes, as t4 does."""
 
     def argv(self):
         return [word for word in super().argv() if word != "--unsafe-no-fsync"]
@@ -80,7 +80,7 @@ def process_figure(server: t4test.Server, file: str, name: str) -> int:
 
 
 def first_read(server, request):
-    """The answer to a linearizable read, asked as soon as somebody listens."""
+    """Returns the response to a linearizable read, sent as soon as the server listens."""
     import etcdclient
     deadline = time.monotonic() + START_SECONDS
     while time.monotonic() < deadline and server.running():
@@ -116,7 +116,7 @@ def flags(options: dict) -> list[str]:
 
 
 def start_load(server, mode, **options):
-    """Options by their names with _ for -; they go before what is told of the server."""
+    """Starts the load client. Options use _ for -, and override the defaults taken from the server."""
     options = dict({"server_pid": server.process.pid}, **options)
     return subprocess.Popen(
         [CLIENT, "--json", *flags(options), mode, server.address],
@@ -124,7 +124,7 @@ def start_load(server, mode, **options):
 
 
 def end_load(server, client):
-    """Waits for it; its figures by name."""
+    """Waits for the load client, and returns its figures by name."""
     out, complaint = client.communicate()
     if client.returncode != 0:
         sys.exit("%s: %s: %s\n%s" % (NAME, server.name, complaint.strip(), server.log_tail()))
@@ -138,13 +138,13 @@ def load(server, mode, **options):
 # ---- results --------------------------------------------------------------------------------------
 
 def median(rounds, name):
-    """Of one figure over rounds; None if none has it."""
+    """The median of one figure over the rounds, or None if no round has it."""
     values = [figures[name] for figures in rounds if name in figures]
     return statistics.median(values) if values else None
 
 
 def table(head, rows):
-    """A table as sql-like-docs/guide/performance.md has it; cells are strings."""
+    """Formats a table of strings like those in sql-like-docs/guide/performance.md."""
     rows = [head] + rows
     widths = [max(len(row[i]) for row in rows) for i in range(len(head))]
     rows.insert(1, ["-" * width for width in widths])
@@ -154,7 +154,7 @@ def table(head, rows):
 
 
 def figure(value, unit=""):
-    """As few digits as say something."""
+    """Formats a number with only its meaningful digits."""
     if value is None:
         return ""
     text = format(round(value), ",") if abs(value) >= 100 else "%.*f" % (
@@ -163,7 +163,7 @@ def figure(value, unit=""):
 
 
 class Gates:
-    """What was wanted, and whether it is so."""
+    """Records the targets, and whether each was met."""
 
     def __init__(self):
         self.rows = []

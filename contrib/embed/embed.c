@@ -1,7 +1,7 @@
 /*
  * embed.c - a program that keeps its state in a t4 database, inside its own process.
  *
- *   embed DIR    counts how often it was run, and shows what a database does on the way
+ *   embed DIR    counts its own runs, and demonstrates the API along the way
  *
  * SPDX-License-Identifier: Apache-2.0
  */

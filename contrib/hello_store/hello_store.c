@@ -134,7 +134,7 @@ make_object(struct t4_store *s, const struct t4_put *put)
     return o;
 }
 
-/* Whether the put's condition holds for what is there; lock held. */
+/* Checks the put's condition against the current object. Call with the lock held. */
 static t4_status
 check_condition(const struct t4_put *put, const struct object *there)
 {
@@ -150,7 +150,7 @@ check_condition(const struct t4_put *put, const struct object *there)
     return T4_E_UNSUPPORTED;
 }
 
-/* Room for one more; lock held. */
+/* Makes room for one more object. Call with the lock held. */
 static t4_status
 grow(struct t4_store *s)
 {

@@ -12,20 +12,21 @@
  * removes one essential step, and spin must find the resulting error:
  *
  *   NOFENCE    no fence is put                       (take.c: put_fence)
- *   SECOND     the fence is put behind the first free slot
+ *   SECOND     the fence is put after the first free slot
  *   NOLOOK     the manifest is not read again        (take.c: look_again)
- *   NOFREEZE   ... nor is the term put into it       (take.c: freeze_manifest)
+ *   NOFREEZE   ... and the term is not put into it   (take.c: freeze_manifest)
  *   LISTLATE   the slots are listed after that       (take.c: freeze_manifest)
- *   ASSUME     a lost condition on a retry is taken for our own success  (store.c: put id)
+ *   ASSUME     a retry's failed condition counts as our own success  (store.c: put id)
  *   GCFENCE    fences are collected, too
  *   EARLY      acknowledged before the segment is stored (upload.c: uploaded)
- *   ATONCE     the window is open right behind the fence  (take.c: settled_from)
+ *   ATONCE     the window is open right after the fence  (take.c: settled_from)
  *   SHORT      ... one slot too early
  *   SILENT     the barrier is not announced in the manifest  (take.c: put_barrier)
  *   ANYACK     acknowledged in any order             (append.c: objectlog_append_wait)
  *   DROP       a refused segment's successor is acknowledged
  *
- * WIN is how many segments a leader may have in flight, and the WMAX of the format, too.
+ * WIN is the number of segments that a leader may have in flight. It is also the format's
+ * WMAX.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -39,7 +40,7 @@
 #define WIN 2
 #endif
 #ifndef AHEAD
-#define AHEAD WIN /* of the barrier */
+#define AHEAD WIN /* the barrier's distance */
 #endif
 #ifdef NOFREEZE
 #define MAY_MOVE true
@@ -48,16 +49,16 @@
 #endif
 #define ID(term, number) ((term) * 16 + (number))
 
-byte own[SLOTS];      /* term of what stands in a slot; 0: free */
-byte num[SLOTS];      /* its place among the segments of its term, from 1 on; 0: a fence */
+byte own[SLOTS];      /* term of the slot's object; 0: free */
+byte num[SLOTS];      /* its position among its term's segments, from 1; 0: a fence */
 byte basis[TERMS + 1];/* by term: the segment that its first one continues */
-bit acked[SLOTS];     /* ghost: somebody was told that this slot's segment is safe ... */
-byte by[SLOTS];       /* ... of this term */
+bit acked[SLOTS];     /* ghost: this slot's segment was acknowledged ... */
+byte by[SLOTS];       /* ... in this term */
 byte archived[SLOTS]; /* ghost: term of the segment that was below the floor when it moved */
 byte lock_term;       /* leader-lock */
 byte manifest_term, floor_slot, floor_term, floor_last, barrier_slot; /* manifest/latest */
 byte leading;         /* ghost: highest term whose take-over is complete */
-byte sure;            /* ... and up to which slot that leader knows what the slots hold */
+byte sure;            /* ... and the last slot whose contents that leader knows */
 
 /*
  * The reader's rule, up to the first missing slot. Every accepted segment must continue
@@ -94,7 +95,7 @@ inline read_all(below, found) {
   }
 }
 
-/* First slot from `from` on that is not there. */
+/* Finds the first free slot at or after `from`. */
 inline list(from, free) {
   free = from;
   do :: free < SLOTS && own[free] != 0 -> free++ :: else -> break od
@@ -105,7 +106,7 @@ inline acknowledge(slot) {
   if :: leading == me && sure <= slot -> sure = slot + 1 :: else fi
 }
 
-/* The oldest, or the one behind it, is no longer in flight. */
+/* Removes the oldest or second-oldest segment from those in flight. */
 inline shift(i) {
 #if WIN > 1
   if :: i == 0 -> os[0] = os[1]; on[0] = on[1] :: else fi;
@@ -124,7 +125,9 @@ inline carried_out(i) {
            read_all(0, found); found = 0 }
 }
 
-/* Deposed: what is in flight may still be carried out, nothing else is done. */
+/*
+ * A deposed leader does nothing more, but its requests in flight may still take effect.
+ */
 inline die() { dead = 1; next = 0; settled = 0; number = 0 }
 
 proctype Leader() {
@@ -146,7 +149,7 @@ proctype Leader() {
               :: dead -> skip
               :: !dead && manifest_term == version && floor_slot == base &&
                  barrier_slot == wall -> manifest_term = me; done = 1
-              :: else -> skip                                        /* somebody was faster */
+              :: else -> skip                                        /* another leader was faster */
               fi }
 #endif
   od;
@@ -164,7 +167,7 @@ proctype Leader() {
   :: !dead && !done && n < SLOTS ->
      if
      :: atomic { own[n] == 0 -> own[n] = me; num[n] = 0;
-                 if :: done = 1 :: skip fi }                         /* answer lost: again */
+                 if :: done = 1 :: skip fi }                         /* response lost: retry */
      :: atomic { own[n] != 0 && own[n] < me -> n++ }
      :: atomic { own[n] == me -> done = 1 }                          /* ours, by its put id */
      :: atomic { own[n] > me -> dead = 1 }
@@ -229,7 +232,7 @@ proctype Leader() {
               acknowledge(next - 1);
 #endif
               skip }
-     /* one in flight is carried out, also when this leader is deposed */
+     /* a request in flight takes effect, even if this leader is deposed */
   :: carried_out(0)
 #if WIN > 1
   :: carried_out(1)
@@ -240,7 +243,7 @@ proctype Leader() {
 #if WIN > 3
   :: carried_out(3)
 #endif
-     /* what has become of the oldest */
+     /* the outcome of the oldest request */
   :: atomic { !dead && count > 0 && own[os[0]] == me && num[os[0]] == on[0] ->
               acknowledge(os[0]); read_all(0, found); found = 0; shift(0) }
   :: atomic { !dead && count > 0 && own[os[0]] != 0 && next < SLOTS &&
@@ -264,7 +267,7 @@ proctype Leader() {
   od
 }
 
-/* Archiving of what the leader that the manifest names is sure of, and collection. */
+/* Archives the slots that the manifest's leader is sure of, and collects garbage. */
 proctype Collector() {
   byte g = 0;
 

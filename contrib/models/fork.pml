@@ -3,7 +3,7 @@
  *
  * The parent's checkpoint K reaches `file`, and the log follows it.  The leader may retire K
  * at any time, and deletes arrive arbitrarily late.  Two forks want the same name.  Two
- * removers unfork the branch, or drop a hold that they take for abandoned.  Any of them may
+ * removers unfork the branch, or drop a hold that they consider abandoned.  Any of them may
  * stop after any step.
  *
  * Property: a branch that was reported has its parent's file and its own objects until a
@@ -18,7 +18,7 @@
  *  -DSTALELIST  it registers first, but uses a manifest that it read earlier
  *  -DFILETHERE  it checks that the file exists, instead of reading the manifest
  *  -DPINFIRST   the collector reads the registry before the manifest
- *  -DPARTIAL    it takes an unreadable registry for an empty one
+ *  -DPARTIAL    it treats an unreadable registry as empty
  *  -DBLIND      a line is removed without a condition
  *  -DSAMEHOME   the folder is named after the branch, not after an id that is used once
  *  -DTOLDEARLY  the fork reports success although its hold is gone

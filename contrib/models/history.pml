@@ -17,7 +17,7 @@
 #define ENTRIES 7
 #endif
 
-byte content[ENTRIES];  /* what the database was after an entry: the number of the last write in it */
+byte content[ENTRIES];  /* the state after an entry: the number of its last write */
 bit restored[ENTRIES];  /* made by a restore: not in the log */
 bit listed[ENTRIES];    /* a checkpoint of it is on the list */
 byte last = 0;

@@ -9,12 +9,12 @@
  * leadership.c: leadership_is_proven). Spin must find the error in each of these
  * variants:
  *
- *   FROMRESP    the lease counts from the answer, not from the sending
+ *   FROMRESP    the lease counts from the response, not from the request
  *   SHORT       the candidate waits for less than the lease
- *   BEFORE      ... from before its claim on
- *   BLIND       a look renews the lease although the lock is claimed
+ *   BEFORE      ... or starts counting before its claim
+ *   BLIND       a reread renews the lease although the lock is claimed
  *   SAMETAG     the answer to a claim leaves the lock's tag as it is
- *   NOLEASE     reads are answered without looking at the lease
+ *   NOLEASE     reads are answered without checking the lease
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -9,16 +9,16 @@
  *
  * Checks that every listed or pinned object exists.
  *
- * The lines, and where they are: read_list, read_pins, delete: src/data/checkpoint/collect.c, collect();
- * take_off: retire.c, list_retire(); put_y, name_y: publish.c, publish_fold() and publish().  The
- * pinner comes with branches.
+ * The steps map to src/data/checkpoint. read_list, read_pins and delete are collect() in
+ * collect.c. take_off is list_retire() in retire.c. put_y and name_y are publish_fold()
+ * and publish() in publish.c. The pinner belongs to the branch code.
  *
  * Wrong variants, each of which spin must reject:
- *  -DEXIST     the pinner looks whether the object is there, not whether the list reaches it
+ *  -DEXIST     the pinner checks that the object exists, not that the list reaches it
  *  -DPINFIRST  a round reads the pins before the list
- *  -DREUSE     a new manifest names an object that it finds there, although the one before did not
- *              reach it
- *  -DNAMED     an object in the making carries the newest checkpoint's index, not a higher one
+ *  -DREUSE     a new manifest names an existing object that the previous manifest
+ *              did not reach
+ *  -DNAMED     an unfinished object carries the newest checkpoint's index, not a higher one
  *  -DBETWEEN   another checkpoint is published while a fold is being written
  *
  * SPDX-License-Identifier: Apache-2.0

@@ -194,7 +194,7 @@ class DatabaseTest(unittest.TestCase):
                 next(past)
 
     def test_signals(self):
-        """Python's handlers run while a watch waits, Ctrl-C's among them."""
+        """Python's signal handlers, including Ctrl-C's, run while a watch waits."""
         waits, handled, in_time = threading.Event(), threading.Event(), []
         main = threading.main_thread().ident
 
@@ -222,7 +222,7 @@ class DatabaseTest(unittest.TestCase):
 
         def on_event(event):
             came.append(event.value)
-            self.db.get("a")  # a callback may call
+            self.db.get("a")  # a callback may use the database
             if len(came) == 100:
                 done.set()
 

@@ -63,7 +63,7 @@ struct t4_engine { /* what open() makes */
     struct state state; /* [lock]; changed by the writer */
 };
 
-/* Memory of a snapshot that lives as long as it does. */
+/* Memory that lives as long as its snapshot. */
 struct chunk {
     struct chunk *next;
     size_t used, size;
@@ -332,7 +332,7 @@ rocks_snap_end(struct t4_snap *s)
 {
     const struct t4_host *host = s->engine->host;
 
-    for (struct pin *p = s->pins; p != NULL; p = p->next) /* the pins lie in chunks */
+    for (struct pin *p = s->pins; p != NULL; p = p->next) /* the pins live in chunks */
         rocksdb_pinnableslice_destroy(p->slice);
     for (struct chunk *c = s->chunks, *next; c != NULL; c = next) {
         next = c->next;
@@ -343,7 +343,7 @@ rocks_snap_end(struct t4_snap *s)
     host->free(host, s);
 }
 
-/* n bytes that live as long as the snapshot, or NULL. */
+/* Allocates n bytes that live as long as the snapshot. Returns NULL on failure. */
 static void *
 snap_alloc(struct t4_snap *s, size_t n)
 {
@@ -376,7 +376,7 @@ rocks_get(struct t4_snap *s, struct t4_slice key, struct t4_slice *value)
     char *error = NULL;
     struct pin *pin;
 
-    if (key.len == 0) /* that is the state */
+    if (key.len == 0) /* the empty key holds our state */
         return T4_E_NOTFOUND;
     slice =
         rocksdb_get_pinned(e->db, s->options, (const char *)key.data, key.len, &error);
@@ -432,12 +432,12 @@ place_of(const struct t4_iter *it, enum place end)
     return n > 0 ? ON : BEFORE;
 }
 
-/* To the first key >= `key`, which is not empty. */
+/* Seeks to the first key >= `key`. `key` must not be empty. */
 static void
 go_to(struct t4_iter *it, struct t4_slice key)
 {
     if (key.len == 0)
-        rocksdb_iter_seek(it->it, "", 1); /* one zero byte: the first key there may be */
+        rocksdb_iter_seek(it->it, "", 1); /* one zero byte: the smallest possible key */
     else
         rocksdb_iter_seek(it->it, (const char *)key.data, key.len);
     it->place = place_of(it, BEHIND);

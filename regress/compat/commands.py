@@ -16,7 +16,7 @@ FILES = ("inspect meta --json", "inspect list --json", "inspect get a --json",
 
 
 def client(server):
-    """The names in what the client prints with --write-out=json."""
+    """Collects the field names that the client prints with --write-out=json."""
     found = set()
 
     def take(what, *words, stdin=None):
@@ -52,7 +52,7 @@ def simple(tap, server):
 
 
 def of_files(tap, server):
-    """The same of what reads a data directory beside its server, and of --endpoint."""
+    """The same for the commands that read a running server's data directory, and for --endpoint."""
     found = set()
     index = metric(server, "t4_log_index")
     until(lambda: metric(server, "t4_checkpoint_index") >= index)

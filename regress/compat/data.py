@@ -1,6 +1,7 @@
 """data.py - data directories and a bucket of a release are read: keys, history, leases, watches.
 
-Entry points: check(); seen() and inspected() write down what clients and `t4 inspect` see, for make.py, too.
+Entry point: check().  seen() and inspected() record what clients and `t4 inspect` see; make.py uses
+them too.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -18,7 +19,7 @@ FIELDS = ("key_base64", "revision", "op", "create_revision", "version", "lease",
 
 
 def inspected(directory):
-    """What t4 inspect reads in the files, storage engine and log, without a start."""
+    """What t4 inspect reads from the storage engine and the log, without starting a server."""
     lines = []
     for words in (["list", "--limit=0"], ["history", "counter"], ["diff", "--limit=0"]):
         _, out, error = t4("inspect", words[0], "--data-dir=" + directory, "--json", *words[1:])
@@ -29,7 +30,7 @@ def inspected(directory):
 
 
 def states(server, compacted, newest):
-    """All keys at the oldest and newest revision, and what changed in each between."""
+    """All keys at the oldest and newest revisions, and the changes of each revision in between."""
     for revision in range(compacted, newest + 1):
         at = server.json("get", "--prefix", "", "--rev=%d" % revision)
         for kv in at.get("kvs", []):
@@ -61,7 +62,7 @@ def events(server, compacted, newest):
 
 
 def seen(server):
-    """All that clients can see, as lines."""
+    """Everything that clients can see, as lines."""
     newest = server.json("get", "a")["header"]["revision"]
     compacted = server.status()["compacted_revision"]
     return ["revision %d" % newest, "oldest readable revision %d" % compacted,
@@ -75,7 +76,7 @@ def whole(tap, store, what):
 
 
 def last_state(lines):
-    """The keys of the newest revision: after a move of a crashed server it has another number."""
+    """The keys at the newest revision, whose number changes when a crashed server's data is moved."""
     last = [line.split(":")[0] for line in lines if line.startswith("at ")][-1]
     return [line.split(": ", 1)[1] for line in lines if line.startswith(last + ":")]
 

@@ -10,7 +10,7 @@ import re
 from installed_t4 import Server, compare, page, t4
 from t4test import CLOSED_PORT
 
-# With LISTEN, METRICS, DATA and STORE of the server in place of these words.
+# LISTEN, METRICS, DATA and STORE are replaced with the server's values.
 BUILT_IN = """
 data-dir=DATA storage-engine=lmdb plugin-option=lmdb.map_size=1GB segment-max-size-mb=1
 segment-max-age-sec=3600 moved=true skip-hash-check=false wal-keep-bytes=1MiB
@@ -33,7 +33,7 @@ name=etcds data-dir=DATA listen-client-urls=http://LISTEN advertise-client-urls=
 listen-metrics-urls=http://METRICS max-request-bytes=1048576 quota-backend-bytes=8589934592
 log-format=console auto-compaction-retention=1
 """
-# `t4 status` reads these, and finds nobody there.
+# `t4 status` reads these settings, and finds no server at their address.
 NOBODY = {
     "S3": f"""s3-bucket=bucket s3-prefix=prefix s3-endpoint=http://{CLOSED_PORT}
              s3-region=eu-central-1 s3-access-key-id=id""",
@@ -53,7 +53,7 @@ def as_variables(settings):
 
 
 class Configured(Server):
-    """A server that is told everything by flags, or by variables."""
+    """A server that is configured only by flags, or only by variables."""
 
     def __init__(self, settings, by):
         super().__init__()

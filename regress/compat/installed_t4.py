@@ -1,6 +1,7 @@
 """installed_t4.py - what the checks share: commands, servers and lists of an installed t4.
 
-Entry points: t4() runs a command; Server is t4test.T4 with a client of its own; names() and compare().
+Entry points: t4() runs a command.  Server is t4test.T4 with its own client.  names() lists JSON
+fields, and compare() checks such a list.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -13,7 +14,7 @@ import urllib.request
 
 import t4test
 
-RECORD = False  # make.py: compare() writes the lists
+RECORD = False  # set by make.py, so that compare() writes the lists
 
 
 def t4(*words, stdin=None, environment=None):
@@ -62,7 +63,7 @@ def names(value, at=""):
 
 
 def compare(tap, path, found, what):
-    """All lines of the file are found; more is allowed."""
+    """Checks that every line of the file was found. Extra lines are allowed."""
     if RECORD:
         with open(path, "w") as out:
             out.write("\n".join(sorted(found)) + "\n")

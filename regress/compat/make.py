@@ -1,10 +1,10 @@
 #!/usr/bin/python3
 """make.py - freezes what programs, clients and files of a release are, for run.py to compare with.
 
-  make.py PREFIX        makes the folder of the version that is installed there
+  make.py PREFIX        creates the folder for the version installed under PREFIX
 
-Run once for each release, with that release.  The sources are those of the release before: add to
-program.c what t4.h got since, and give the folder to this program again, until it is committed.
+Run it once per release, using that release.  It starts from the previous release's sources.  Add
+the new functions of t4.h to program.c, and rerun it on the folder as needed until you commit.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -49,7 +49,7 @@ def second_part(server):
 
 
 def filled(*options):
-    """A server that runs, with both parts."""
+    """Returns a running server with both parts of the data."""
     from installed_t4 import Server
     from storetest import metric, until
     server = Server("--upload-max-age=100ms", "--segment-max-size-mb=1", "--wal-keep-bytes=0",
@@ -76,7 +76,7 @@ def pack(release, name, folder):
 
 def data(release, folder):
     from data import inspected, seen
-    server = filled()  # the same directory twice: killed, and then stopped in order
+    server = filled()  # the same directory twice: killed, then stopped cleanly
     write(release, "killed", seen(server))
     server.kill()
     write(release, "inspected", inspected(server.data_dir))

@@ -1,9 +1,10 @@
 #!/usr/bin/python3
 """run.py - programs, binaries and data of earlier releases against an installed t4.
 
-  run.py PREFIX         what `make install` was given as its prefix
+  run.py PREFIX         the prefix of `make install`
 
-Writes TAP.  Each folder 0.1.0, ... holds what was made for that release; README.md says what is compared.
+Prints TAP.  Each folder (0.1.0, ...) holds the files frozen for that release.  README.md says what
+is compared.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -22,7 +23,7 @@ import t4test  # noqa: E402
 
 
 def use(prefix):
-    """Makes the t4 installed there the one that everything here starts."""
+    """Makes all checks use the t4 installed under this prefix."""
     if not os.path.exists(os.path.join(prefix, "bin", "t4")):
         sys.exit("there is no t4 in %s/bin: give the prefix of an installed t4" % prefix)
     for name in [name for name in os.environ if name.startswith("T4_")]:

@@ -2,7 +2,7 @@
 
 // tools.go - names etcdctl, so that go.mod and go.sum pin it beside the server.
 //
-// Never compiled (the tag is set by nobody); ./build names the package on go's command line.
+// It is never compiled, because nothing sets the tag.  ./build names the package on go's command line.
 //
 // SPDX-License-Identifier: Apache-2.0
 package main

@@ -1,14 +1,15 @@
 /*
  * bolt_fuzz.c - bbolt files, and etcd's databases in them, of any bytes.
  *
- * Checks that opening and reading terminate and stay within the pages, wherever those
+ * Checks that opening and reading terminate and stay within the file, wherever its pages
  * point. Errors must be CORRUPT or INVALID, and keys must ascend. etcd's buckets must
  * yield checksummed records in checkpoint order. Each input is tried as it is, and again
  * with its meta checksums repaired.
  *
  * libFuzzer:   clang -fsanitize=fuzzer,address ... bolt_fuzz.c <the core's objects, memory_file and
  *              scratch of regress/unit> and cmocka
- * alone:       gcc -DFUZZ_ALONE ...; then bolt_fuzz [rounds [seed]] mutates files of its own making.
+ * alone:       gcc -DFUZZ_ALONE ...; then bolt_fuzz [rounds [seed]] mutates generated
+ *              files.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -180,7 +181,7 @@ key_value(uint8_t *out, uint8_t key, uint8_t revision, size_t value)
     return n + value;
 }
 
-/* Few records, or so many that there are branches; now and then a page that overflows. */
+/* Makes a few records, or enough to need branch pages. Some pages overflow. */
 static void
 make_file(struct memory_file *m)
 {
@@ -224,7 +225,7 @@ static void
 mutate(struct buffer *b)
 {
     for (uint64_t k = chance(4); k > 0 && b->len > 0; k--) {
-        /* Mostly at the beginning of a page, where its numbers stand. */
+        /* Aim mostly at the start of a page, where its header is. */
         size_t page = (size_t)chance(b->len / 4096) * 4096;
         size_t at = chance(4) > 0 ? page + (size_t)chance(120) : (size_t)chance(b->len);
 

@@ -7,11 +7,12 @@
  * gone even if others share its prefix. Defragmenting and reopening must change nothing.
  * Deleting all keys must leave no record and only a few pages.
  *
- * Input: operations of 4 bytes: what to do, the key's length (one of those around the pieces'
- * ends), what it is filled with, its last byte.
+ * Input: operations of 4 bytes each: the action, the key's length (close to a piece
+ * boundary), its fill pattern, and its last byte.
  * libFuzzer:   clang -fsanitize=fuzzer,address ... engine_key_fuzz.c <objects of the core> and cmocka
- * alone:       gcc -DFUZZ_ALONE ...; then engine_key_fuzz [rounds [seed]]; each round is up to 64
- *              operations on two engines: one for a thousand rounds of other decoders.
+ * alone:       gcc -DFUZZ_ALONE ...; then engine_key_fuzz [rounds [seed]]. A round runs
+ *              up to 64 operations on two engines, so it counts as 1,000 rounds of the
+ *              other fuzzers.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -34,7 +35,7 @@
 #define OPS 64u
 #define PIECE 480u
 #define LONGEST 65536u
-#define PAGES_LEFT (128u << 10) /* bytes in use of an engine without keys */
+#define PAGES_LEFT (128u << 10) /* bytes that an empty engine may use */
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
@@ -42,7 +43,7 @@ static const char *kind; /* the engine under test */
 
 /* --- keys ------------------------------------------------------------------------------------ */
 
-/* Of all lengths where a piece, a link or a key ends, and one beside them. */
+/* Picks a length at or near the end of a piece, a link or the longest key. */
 static size_t
 length_of(uint8_t choice)
 {
@@ -67,7 +68,7 @@ key_of(const uint8_t *op)
     size_t n = length_of(op[1]);
 
     memset(bytes, fill[op[2] & 3], n);
-    /* A byte that differs somewhere in the middle: keys part there. */
+    /* Change one byte in the middle, so that keys diverge there. */
     if (op[2] >> 2 != 0)
         bytes[(size_t)(op[2] >> 2) * n / 64] ^= 0x11;
     bytes[n - 1] = op[3];
@@ -136,7 +137,7 @@ same_pair(size_t i, struct t4_slice key, struct t4_slice value)
     MUST(slice_equal(value, value_make(array[i].number)));
 }
 
-/* Everything in order, forward and back; then gets and a seek of every operation's key. */
+/* Scans all keys in both directions, then gets and seeks each operation's key. */
 static void
 same(struct bed *b, struct t4_snap *s, const uint8_t *ops, size_t n_ops)
 {
@@ -201,7 +202,7 @@ write_one(struct bed *b, uint32_t what, struct t4_slice key, uint64_t number)
         array_delete(key);
 }
 
-/* The state of a snapshot is that of before the last writes: those are taken back in the array. */
+/* A snapshot must not see a later write, so we undo the write in the array to compare. */
 static void
 old_snapshot(struct bed *b, const uint8_t *op, uint64_t number, const uint8_t *ops,
              size_t n_ops)
@@ -251,7 +252,7 @@ run(struct bed *b, const uint8_t *ops, size_t n_ops)
     same_now(b, ops, n_ops);
     while (more)
         MUST(engine_defragment(b->engine, &more, &error) == T4_OK);
-    if (strcmp(kind, "memory") != 0) { /* which forgets */
+    if (strcmp(kind, "memory") != 0) { /* it is not persistent */
         bed_close(b);
         bed_open(b);
     }
@@ -278,7 +279,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     size_t n_ops = n / 4 < OPS ? n / 4 : OPS;
 
     if (beds[0].kind == NULL) {
-        if (access("/dev/shm", W_OK) == 0) /* syncs are not what is tested here */
+        if (access("/dev/shm", W_OK) == 0) /* this does not test syncs */
             setenv("TMPDIR", "/dev/shm", 0);
         for (int i = 0; i < 2; i++) {
             bed_init(&beds[i], i == 0 ? "memory" : "lmdb", NULL);
@@ -300,8 +301,7 @@ engine_key_fuzz(unsigned long rounds, uint64_t seed)
     chance_state = seed;
     for (unsigned long i = 0; i < rounds; i++) {
         size_t n = 4 * chance(OPS + 1);
-        uint8_t family =
-            (uint8_t)chance(256); /* so that many keys share their beginning */
+        uint8_t family = (uint8_t)chance(256); /* so that many keys share a prefix */
 
         for (size_t k = 0; k < n; k += 4) {
             input[k] = (uint8_t)chance(256);

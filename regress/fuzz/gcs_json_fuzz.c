@@ -8,8 +8,8 @@
  *
  * libFuzzer:   clang -fsanitize=fuzzer,address -I src/include -I plugins -I plugins/gcs
  *              gcs_json_fuzz.c plugins/gcs/json.c plugins/http_common/http_text.c -ljansson
- * alone:       gcc -DFUZZ_ALONE ...; then gcs_json_fuzz [rounds [seed]] mutates answers of its
- *              own making, or runs the files it is given.
+ * alone:       gcc -DFUZZ_ALONE ...; then gcs_json_fuzz [rounds [seed]] mutates generated
+ *              responses, or runs the files it is given.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -209,7 +209,7 @@ main(int argc, char **argv)
     char text[4096], *end = NULL;
     unsigned long rounds = argc > 1 ? strtoul(argv[1], &end, 10) : 200000;
 
-    if (end != NULL && *end != '\0') { /* no number: files */
+    if (end != NULL && *end != '\0') { /* not a number: file names */
         for (int i = 1; i < argc; i++)
             if (run_file(argv[i]) != 0)
                 return 1;

@@ -1,17 +1,19 @@
 /*
  * http2_fuzz.c - any bytes from clients of api/h2.
  *
- * Says: nothing that is sent makes the server touch what it must not; each operation of a handler ends
- * exactly once; no memory stays counted; and another client, on a connection of its own, is served.
+ * Checks that no input causes an invalid memory access, that each handler operation ends
+ * exactly once, and that no memory stays accounted. Another client, on its own
+ * connection, must still be served.
  *
- * Own rounds make frames of requests, messages, settings, resets and windows for a few streams, some of
- * them broken, and send them in pieces of any size.
+ * The standalone rounds generate requests, messages, settings, resets and window updates
+ * for a few streams. They break some frames, and send all in pieces of random size.
  *
- * Input: what two clients say; each piece has a byte before it: the client, and the piece's length.
+ * Input: the bytes that two clients send, in pieces. The byte before each piece selects
+ * the client and the piece's length.
  * libFuzzer:   clang -fsanitize=fuzzer,address ... http2_fuzz.c <objects of the core, h2_bed of
  *              regress/unit> and cmocka
- * alone:       gcc -DFUZZ_ALONE ...; then http2_fuzz [rounds [seed]]; each round is a server's whole
- *              life: one for ten rounds of other decoders.
+ * alone:       gcc -DFUZZ_ALONE ...; then http2_fuzz [rounds [seed]]. A round starts and
+ *              stops a server, so it counts as ten rounds of the other fuzzers.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -24,7 +26,7 @@
 #include "must.h"
 
 #define CLIENTS 2
-#define PIECE_MAX 64u /* times 16: bytes */
+#define PIECE_MAX 64u /* in units of 16 bytes */
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
@@ -77,7 +79,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     }
     for (size_t at = 0; at < n;) {
         int client = data[at] / PIECE_MAX % CLIENTS;
-        bool reads = data[at] / PIECE_MAX / CLIENTS; /* else it takes nothing for now */
+        bool reads = data[at] / PIECE_MAX / CLIENTS; /* else the client does not read */
         size_t piece = 16 * (size_t)(data[at] % PIECE_MAX) + 1;
 
         at++;
@@ -95,11 +97,11 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     return 0;
 }
 
-/* --- own rounds ---------------------------------------------------------------------------- */
+/* --- standalone rounds --------------------------------------------------------------------- */
 
 /*
- * One frame of any kind.  `opened`: streams so far.  What would end the connection is rare, for nothing
- * is read after it.
+ * Adds a random frame. `opened` counts the streams so far. Frames that would end the
+ * connection are rare, because the server reads nothing after them.
  */
 static void
 add_any(struct h2_bytes *b, int32_t *opened)
@@ -138,7 +140,7 @@ add_any(struct h2_bytes *b, int32_t *opened)
     default:
         if (chance(4) > 0)
             h2_add_frame(b, NGHTTP2_PING, (uint8_t)chance(2), 0, any, 8);
-        else /* a type that is none, or a frame that is broken */
+        else /* an unknown type, or a broken frame */
             h2_add_frame(b, (uint8_t)chance(14), (uint8_t)chance(6), 0, any,
                          6 * chance(3));
     }

@@ -25,7 +25,7 @@ static struct t4_language_ops language;
 struct t4_session {
     struct t4_vm *vm;
     struct t4_program *program;
-    uint32_t entry; /* of the function f; 0: there is none */
+    uint32_t entry; /* of the function f; 0 if it is missing */
     struct t4_script_limits limits;
     struct t4_call call;
     struct t4_outcome outcome;

@@ -94,7 +94,7 @@ fuzz_arguments(struct t4_vm *vm, unsigned long rounds)
     MUST(load(&s, vm, slice_str("function f(args) return args end")) == T4_END_OK);
     while (rounds-- > 0) {
         struct t4_slice text = damage(PICK(samples));
-        /* Jansson takes a zero byte after a number for the end of the text. */
+        /* Jansson treats a zero byte after a number as the end of the text. */
         json_t *expected = memchr(text.data, 0, text.len) == NULL ? parse(text) : NULL;
         uint32_t end = call_f(&s, text, NULL, 0);
         json_t *returned = end == T4_END_OK ? parse(s.outcome.result) : NULL;
@@ -190,7 +190,7 @@ fuzz_patterns(struct t4_vm *vm, unsigned long rounds)
         for (size_t i = 0; i < strings[0].len; i++)
             subject[i] = PICK("aaabbcxy()1_ A-%.\xe9]");
         MUST(call_f(&s, slice_str(""), strings, 2) == T4_END_OK);
-        /* In a set such as [!-%%], LuaJIT takes the closing bracket for a member. */
+        /* In a set such as [!-%%], LuaJIT treats the closing bracket as a member. */
         if (strstr(pattern, "-%%") != NULL)
             continue;
         lua_getglobal(L, "f");

@@ -176,7 +176,7 @@ static const char *const endless[] = {
 
 static int32_t killed;
 
-/* A kill, and the watchdog's signal, at once: the script stops wherever it is. */
+/* Delivers a kill and the watchdog's signal together, so the script stops anywhere. */
 static void
 kill_now(int signal)
 {
@@ -244,7 +244,7 @@ run_slow_instructions(void)
     check_reference();
 }
 
-/* With every memory limit, the failing allocation is a different one. */
+/* Each memory limit makes a different allocation fail. */
 static void
 run_out_of_memory(void)
 {

@@ -19,7 +19,7 @@
     "timeout=5ms reads=1 writes=2 rights=definer keys=\"a b,c\" allow-registry\nreturn"
 #define KEY_MAX 3
 
-/* Short keys of few bytes meet all the edges. */
+/* Short keys from a small alphabet hit all the edge cases. */
 static struct t4_slice
 some_key(uint8_t room[KEY_MAX], size_t least)
 {

@@ -10,11 +10,11 @@
  * and revisions. Half are then corrupted. The boot clock is frozen, so that no lease
  * expires.
  *
- * Input: byte 0: the method, the rest: the message.
+ * Input: byte 0 selects the method, and the rest is the message.
  * libFuzzer:   clang -fsanitize=fuzzer,address ... request_fuzz.c <objects of the core,
  *              scratch of regress/unit> and cmocka
- * alone:       gcc -DFUZZ_ALONE ...; then request_fuzz [rounds [seed]]; each round is a whole
- *              call: one for ten rounds of other decoders.
+ * alone:       gcc -DFUZZ_ALONE ...; then request_fuzz [rounds [seed]]. A round is a
+ *              whole call, so it counts as ten rounds of the other fuzzers.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -40,8 +40,8 @@
 
 #define SECOND ((uint64_t)1000000000)
 #define UNARY_NS (20 * SECOND)
-#define STREAM_NS (SECOND / 200) /* after that a stream that says nothing is cancelled */
-#define DEPTH 6u                 /* of messages that are made */
+#define STREAM_NS (SECOND / 200) /* a silent stream is cancelled after this */
+#define DEPTH 6u                 /* nesting of generated messages */
 #define CODE_INTERNAL 13
 #define CODE_DATA_LOSS 15
 
@@ -62,7 +62,7 @@ static struct {
     struct client *client;
     void *method[METHODS_MAX]; /* the client's handles */
     bool open;
-    bool settled; /* no call is left that may still change anything by itself */
+    bool settled; /* no call can still change anything in the background */
 } world;
 
 static uint64_t
@@ -89,7 +89,7 @@ must_not_fail(void *arg, const struct error *error)
     abort();
 }
 
-/* The core takes a connection over once the client has spoken. */
+/* The core takes over a connection once the client has sent something. */
 static void *
 accept_main(void *arg)
 {
@@ -212,7 +212,7 @@ method_of(const char *path)
     return i;
 }
 
-/* The answer as a message of its type, or NULL where the type is not listed above. */
+/* Decodes the response. Returns NULL if its type is not listed above. */
 static ProtobufCMessage *
 unpack(uint32_t method, const struct client_call *call)
 {
@@ -267,7 +267,7 @@ is_message(uint32_t method, struct t4_slice bytes)
     return is;
 }
 
-/* Returns the code; *out (may be NULL) takes the answer. */
+/* Returns the status code, and the response in *out unless `out` is NULL. */
 static int
 ask(uint32_t method, struct t4_slice bytes, ProtobufCMessage **out)
 {
@@ -297,7 +297,7 @@ ask(uint32_t method, struct t4_slice bytes, ProtobufCMessage **out)
         MUST(after.revision == before.revision && after.compacted == before.compacted &&
              after.alarms == before.alarms);
     if (stream)
-        world.settled = false; /* a lock that was given up takes its key down */
+        world.settled = false; /* an abandoned lock deletes its key later */
     client_call_end(&call);
     if (out != NULL)
         *out = m;
@@ -323,7 +323,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     return 0;
 }
 
-/* --- requests after their descriptors -------------------------------------------------------- */
+/* --- requests generated from descriptors ----------------------------------------------------- */
 
 static uint64_t
 some_number(void)
@@ -404,7 +404,9 @@ make(struct buffer *b, const ProtobufCMessageDescriptor *type, unsigned depth)
 {
     for (unsigned i = 0; i < type->n_fields; i++) {
         const ProtobufCFieldDescriptor *f = &type->fields[i];
-        /* Keys mostly; everything else often enough left out for requests to be accepted. */
+        /*
+         * Usually set the key. Omit other fields often, so that many requests are valid.
+         */
         uint64_t times = f->id == 1 ? chance(8) != 0 : chance(3) == 0;
 
         if (f->label == PROTOBUF_C_LABEL_REPEATED)
@@ -427,7 +429,7 @@ mutate(struct buffer *b)
         case 3: b->len = at; break;
         case 4: b->data[0] = (uint8_t)chance(256); break; /* to another method */
         default:
-            buffer_reserve(b, b->len - at); /* the bytes are its own */
+            buffer_reserve(b, b->len - at); /* the source is inside the buffer */
             buffer_append_slice(b, slice_of(b->data + at, b->len - at));
             break;
         }
@@ -436,7 +438,7 @@ mutate(struct buffer *b)
 
 /* --- rounds ---------------------------------------------------------------------------------- */
 
-/* Takes alarms down: while they are up most requests are refused. */
+/* Clears the alarms, because most requests are refused while one is raised. */
 static void
 calm(void)
 {
@@ -469,7 +471,7 @@ hash_now(void)
     return (Etcdserverpb__HashKVResponse *)m;
 }
 
-/* What the log has of all this makes the same database. */
+/* Replaying the log must produce the same database. */
 static void
 restart(void)
 {
@@ -479,7 +481,7 @@ restart(void)
     serve();
     after = hash_now();
     MUST(after->hash == before->hash);
-    if (before->compact_revision != 0) /* Compact(0) removes nothing and is in no log */
+    if (before->compact_revision != 0) /* Compact(0) is an unlogged no-op */
         MUST(after->compact_revision == before->compact_revision);
     MUST(after->header->revision == before->header->revision);
     etcdserverpb__hash_kvresponse__free_unpacked(before, NULL);
@@ -498,7 +500,9 @@ request_fuzz(unsigned long rounds, uint64_t seed)
     log_configure(LOG_LEVEL_ERROR, LOG_FORMAT_TEXT);
     begin();
     for (unsigned long i = 0; i < rounds; i++) {
-        /* Mostly those of keys and leases, which come first.  Streams take time: seldom. */
+        /*
+         * Favor the key and lease methods, which come first. Streams are slow, so rare.
+         */
         static const uint8_t often[] = {0, 1, 1, 1, 1, 2, 2, 2, 2,
                                         2, 3, 4, 5, 5, 6, 7, 8};
         uint64_t m = chance(8) > 0 ? often[chance(sizeof often)] : chance(n_methods);

@@ -9,8 +9,8 @@
  * libFuzzer:   clang -fsanitize=fuzzer,address -I src/include -I plugins -I plugins/s3
  *              -I /usr/include/libxml2 s3_xml_fuzz.c plugins/s3/{xml,text,files}.c
  *              plugins/http_common/http_text.c -lxml2 -ljansson
- * alone:       gcc -DFUZZ_ALONE ...; then s3_xml_fuzz [rounds [seed]] mutates documents of its
- *              own making, or runs the files it is given.
+ * alone:       gcc -DFUZZ_ALONE ...; then s3_xml_fuzz [rounds [seed]] mutates generated
+ *              documents, or runs the files it is given.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -86,7 +86,7 @@ try_rest(struct t4_slice input)
         MUST(strlen(value) < sizeof value);
 }
 
-/* What xml_escape() takes, xml_texts() gives back. */
+/* xml_texts() must return whatever xml_escape() accepted. */
 static void
 try_round_trip(struct t4_slice input)
 {
@@ -156,7 +156,7 @@ below(uint64_t n)
     return state % n;
 }
 
-/* One document, or pieces of several, with bytes changed, cut out and repeated. */
+/* Makes one document, or splices several, then changes, cuts and repeats bytes. */
 static size_t
 make(char *out, size_t room)
 {

@@ -7,8 +7,8 @@
  * must round-trip. Each input is tried as it is, and again with its checksums repaired.
  *
  * libFuzzer:   clang -fsanitize=fuzzer,address ... sst_fuzz.c <objects of sst, fmt, codec, base>
- * alone:       gcc -DFUZZ_ALONE ...; then sst_fuzz [rounds [seed]] mutates valid objects of its
- *              own making.
+ * alone:       gcc -DFUZZ_ALONE ...; then sst_fuzz [rounds [seed]] mutates generated
+ *              objects.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -25,7 +25,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
 #define FOOTER 100u
 #define RAW_MAX                                                                          \
-    (8u << 20) /* what an input may claim to unpack to, so that a run stays quick */
+    (8u << 20) /* limits an input's claimed unpacked size, to keep runs fast */
 
 static void
 stop_at(const char *what)
@@ -43,7 +43,7 @@ only_damage(t4_status status)
 
 /* --- a file -------------------------------------------------------------------------------- */
 
-/* All records through a merge and a reduction. */
+/* Passes all records through a merge and a reduction. */
 static void
 read_all(const struct sst *s)
 {
@@ -68,7 +68,7 @@ read_all(const struct sst *s)
     sst_cursor_free(&c);
 }
 
-/* Plain reading: keys ascend, whatever the bytes are.  And seeks land where they should. */
+/* Whatever the bytes are, keys must ascend and seeks must land in the right place. */
 static void
 read_in_order(const struct sst *s)
 {
@@ -134,7 +134,7 @@ fetch_block(void *arg, uint64_t offset, uint32_t crc, struct t4_slice *block,
     return T4_OK;
 }
 
-/* Opens the file from ever shorter tails, down to ones that lack the index. */
+/* Opens the file from ever shorter tails, until the tail lacks the index. */
 static void
 try_tails(struct t4_slice object, const struct sst_info *info)
 {
@@ -174,7 +174,7 @@ try_file(struct t4_slice object)
     sst_close(s);
 }
 
-/* Makes the checksums of blocks, index and footer right, as far as the index can be read. */
+/* Repairs the checksums of blocks, index and footer, as far as the index is readable. */
 static void
 mend_file(struct buffer *b)
 {
@@ -281,7 +281,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 
 /* --- alone ------------------------------------------------------------------------------- */
 
-/* A few records, now and then enough for a second block. */
+/* Makes a few records, sometimes enough for a second block. */
 static void
 make_file(struct buffer *out, struct sst_info *info)
 {
@@ -304,7 +304,7 @@ make_file(struct buffer *out, struct sst_info *info)
     }
     if (sst_writer_finish(w, out, info, NULL) != T4_OK)
         stop_at("a file is refused");
-    info->first = slice_str("ka"); /* for whoever puts it into a run */
+    info->first = slice_str("ka"); /* for a caller that adds it to a run */
     info->last = slice_str("kb");
     sst_writer_free(w);
     buffer_free(&key);
@@ -344,7 +344,7 @@ static void
 mutate(struct buffer *b)
 {
     for (uint64_t k = chance(4); k > 0 && b->len > 0; k--) {
-        /* Mostly at the end, where the numbers of a file stand, or anywhere. */
+        /* Aim mostly at the end, where the file's index and footer are. */
         size_t from = chance(2) == 0 && b->len > 160 ? b->len - 160 : 0;
         size_t at = from + (size_t)chance(b->len - from);
 

@@ -5,8 +5,8 @@
  * back to the same bytes. Errors must be CORRUPT or UNSUPPORTED.
  *
  * libFuzzer:   clang -fsanitize=fuzzer,address ... store_objects_fuzz.c <objects of fmt, codec, base>
- * alone:       gcc -DFUZZ_ALONE ...; then store_objects_fuzz [rounds [seed]] mutates valid
- *              objects of its own making.
+ * alone:       gcc -DFUZZ_ALONE ...; then store_objects_fuzz [rounds [seed]] mutates
+ *              generated objects.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -25,7 +25,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
 #define RAW_MAX                                                                          \
-    (1u << 20) /* what an input may claim to unpack to, so that a run stays quick */
+    (1u << 20) /* limits an input's claimed unpacked size, to keep runs fast */
 
 static void
 stop_at(const char *what)
@@ -65,7 +65,7 @@ entries(const struct segment *s)
     buffer_free(&raw);
 }
 
-/* Every line of an index that is accepted lies within the object; the same lines make it again. */
+/* An accepted index must point within the object, and must encode to the same bytes. */
 static void
 archives(struct t4_slice object)
 {
@@ -297,7 +297,7 @@ mutate(struct buffer *b)
         case 2: b->len = chance(b->len + 1); break;
         default: buffer_append_u8(b, (uint8_t)chance(256)); break;
         }
-    /* A lie under a good checksum: segments and archives end with that of all before. */
+    /* Hide the damage: repair the checksum that ends a segment or an archive. */
     if (b->len > 4 && chance(2) > 0)
         put_u32le(b->data + b->len - 4, crc32c(0, b->data, b->len - 4));
 }

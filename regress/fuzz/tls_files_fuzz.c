@@ -248,7 +248,7 @@ write_sample(BIO *out)
     }
 }
 
-/* Handshakes do get through, and a NUL byte does not shorten a name. */
+/* Checks that handshakes can succeed, and that a NUL byte does not shorten a name. */
 static void
 try_names(void)
 {

@@ -1,14 +1,16 @@
 /*
  * wal_frame_fuzz.c - fuzzing of the log's decoder: whatever the segments hold, recovery
- * ends with a report or with a log that can be used on.
+ * ends with a report or with a log that is still usable.
  *
- * Input: byte 0: bit 0: make the checksums right where lengths allow it (else most inputs
- * end at the first frame), bit 1: two segments instead of one, bits 2-7: `flushed`; byte
- * 1: where the bytes are divided, in 256ths; the rest: what stands behind the headers.
+ * Input: byte 0 holds flags. Bit 0 repairs the checksums where the lengths allow it (most
+ * inputs would otherwise end at the first frame). Bit 1 makes two segments instead of
+ * one. Bits 2-7 are `flushed`. Byte 1 says where to split the data, in 256ths. The rest
+ * is the data that follows the segment headers.
  *
- * With libFuzzer (-DT4_LIBFUZZER, clang -fsanitize=fuzzer) it is a target; without,
- * wal_frame_fuzz [rounds [seed]] runs seeded mutations of a good log (each round is a whole
- * recovery: one for a hundred rounds of other decoders), wal_frame_fuzz FILE... files.
+ * With -DT4_LIBFUZZER and clang -fsanitize=fuzzer, this is a libFuzzer target. Otherwise
+ * `wal_frame_fuzz [rounds [seed]]` runs seeded mutations of a good log, and
+ * `wal_frame_fuzz FILE...` runs files. A round is a whole recovery, so it counts as 100
+ * rounds of the other fuzzers.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -78,7 +80,7 @@ count(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
     return T4_OK;
 }
 
-/* A log that was accepted takes one more entry and keeps it. */
+/* An accepted log must take one more entry and keep it. */
 static void
 use_on(struct wal *w, const struct wal_options *o, uint64_t flushed, uint64_t last)
 {
@@ -161,7 +163,7 @@ chance(uint64_t *state)
     return *state >> 24;
 }
 
-/* The bytes of a good log, with restarts and marks, in the form of an input. */
+/* Encodes a good log, with restarts and marks, as a fuzzer input. */
 static void
 good_log(struct buffer *out, uint64_t *state)
 {
@@ -203,7 +205,7 @@ good_log(struct buffer *out, uint64_t *state)
     buffer_free(&entry);
 }
 
-/* Seeded mutations; returns 0 (what fails aborts). */
+/* Runs seeded mutations. Returns 0, because any failure aborts. */
 int
 wal_frame_fuzz(uint64_t rounds, uint64_t seed)
 {

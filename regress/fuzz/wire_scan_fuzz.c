@@ -6,8 +6,8 @@
  * passes, with memory proportional to its bytes and items.
  *
  * libFuzzer:   clang -fsanitize=fuzzer,address ... wire_scan_fuzz.c <objects of wire, base, pb>
- * alone:       gcc -DFUZZ_ALONE ...; then wire_scan_fuzz [rounds [seed]] mutates requests of
- *              its own making.
+ * alone:       gcc -DFUZZ_ALONE ...; then wire_scan_fuzz [rounds [seed]] mutates
+ *              generated requests.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -21,7 +21,10 @@
 
 #define DEPTH 64u
 #define ITEMS 4096u
-/* protobuf-c: a message and its pointer, or an unknown field; the scan of a field. */
+/*
+ * protobuf-c's cost per item: a message and its pointer, or an unknown field, plus the
+ * field's scan record.
+ */
 #define BYTES_PER_ITEM 1024u
 #define BYTES_PER_BYTE 64u
 
@@ -61,7 +64,7 @@ try_type(struct t4_slice message, const struct wire_schema *schema,
     enum wire_scan_result r = wire_scan(message, schema, DEPTH, ITEMS);
     ProtobufCMessage *m;
 
-    /* Less is never more: a stricter bound refuses, a malformed message stays malformed. */
+    /* Stricter limits may refuse more, but a malformed message stays malformed. */
     if (r == WIRE_SCAN_MALFORMED)
         check(wire_scan(message, schema, 1, 1) != WIRE_SCAN_OK,
               "bounds change the verdict");
@@ -101,7 +104,7 @@ below(uint64_t n)
     return state % n;
 }
 
-/* Bytes with the grammar of requests, now and then broken. */
+/* Generates bytes that follow the grammar of requests, with occasional errors. */
 static size_t
 make(uint8_t *out, size_t room, unsigned depth)
 {

@@ -21,8 +21,7 @@ load(const struct t4_host *host, struct t4_call *call, const struct t4_values *v
      void **plugin)
 {
     (void)values;
-    *plugin =
-        host->alloc(host, 33); /* left behind when it fails: the host must clear it */
+    *plugin = host->alloc(host, 33); /* leaked on failure: the host must free it */
     if (strcmp(fault(), "load") == 0)
         return host->fail(call, T4_E_UNAVAILABLE, "the library has a cold",
                           "temperature 39", "wait a week");

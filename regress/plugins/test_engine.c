@@ -109,9 +109,9 @@ test_close(struct t4_engine *e)
 /* --- write -------------------------------------------------------------------------- */
 
 static _Atomic unsigned snapshots; /* taken so far */
-static _Atomic pthread_t reader;   /* who took the last one */
+static _Atomic pthread_t reader;   /* the thread that took the last one */
 
-/* Waits until a reader on another thread, if there is one, has a snapshot of what is there. */
+/* Waits until a reader on another thread, if any, has a snapshot of the current state. */
 static void
 let_see(void)
 {
@@ -130,7 +130,7 @@ test_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, s
 {
     t4_status st = T4_OK;
 
-    if (has("two halves") && n > 1) { /* each of them is whole */
+    if (has("two halves") && n > 1) { /* each half is atomic */
         st = hello_write(e, call, ops, n / 2, e->flushed);
         let_see();
         ops += n / 2;
@@ -160,7 +160,7 @@ test_snap(struct t4_engine *e, struct t4_snap **out)
     return st;
 }
 
-/* The snapshot sees what is newest. */
+/* Makes the snapshot see the newest state. */
 static void
 refresh(struct t4_snap *s)
 {
@@ -182,7 +182,7 @@ test_get(struct t4_snap *s, struct t4_slice key, struct t4_slice *value)
     return hello_get(s, key, value);
 }
 
-/* An engine with one buffer for values, which the next one overwrites. */
+/* Imitates an engine that reuses one buffer for all values. */
 static t4_status
 lend(t4_status st, struct t4_slice *value)
 {
@@ -211,7 +211,7 @@ test_next(struct t4_iter *it, struct t4_slice *key, struct t4_slice *value)
 {
     t4_status st = hello_next(it, key, value);
 
-    /* The first two records change places. */
+    /* Swap the first two records. */
     if (has("unordered") && st == T4_OK && it->at <= 2 && it->snap->array->n >= 2) {
         const struct record *r = it->snap->array->record[2 - it->at];
 

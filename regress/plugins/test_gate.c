@@ -1,10 +1,10 @@
 /*
  * test_gate.c - a plugin whose load() waits at a FIFO, then fails.
  *
- * With it a test can look at a server that is starting, for as long as it likes, and then at
- * what the server says when a start fails: --storage-engine=test_gate
- * --plugin-option=test_gate.fifo=PATH.  load() returns when the test has opened the FIFO for
- * writing and closed it again.
+ * It lets a test inspect a starting server for as long as it likes, and then see how the
+ * server reports a failed start. Use --storage-engine=test_gate
+ * --plugin-option=test_gate.fifo=PATH. load() returns once the test has opened the FIFO
+ * for writing and closed it.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

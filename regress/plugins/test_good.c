@@ -1,9 +1,9 @@
 /*
  * test_good.c - a plugin with an option of each type, for the loader's test.
  *
- * Its state is the values it was given, so that the test can look at them.  With
- * test_good.leak it gives back only one of three allocations; with test_good.talk it logs
- * a line at each level and uses every other service of the host.
+ * It keeps the option values as its state, so that the test can inspect them. With
+ * test_good.leak it frees only one of three allocations. With test_good.talk it logs a
+ * line at each level and uses every other host service.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

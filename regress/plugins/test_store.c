@@ -1,8 +1,8 @@
 /*
  * test_store.c - a wrapper that breaks the contract of object stores, one rule at a time.
  *
- * The setting test_store.fault names the rule; the facade must notice, the start-up probe
- * must refuse, or `t4 plugin check` must fail, each as its test says.
+ * The setting test_store.fault names the rule. Depending on the test, the facade must
+ * notice, the startup probe must refuse the store, or `t4 plugin check` must fail.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -59,7 +59,7 @@ test_close(struct t4_store *s)
         s->host->free(s->host, s);
 }
 
-/* The condition is looked at, and some time later the object is written. */
+/* Checks the condition, and writes the object only some time later. */
 static t4_status
 check_first(struct t4_store *s, struct t4_call *call, const struct t4_put *put)
 {
@@ -118,7 +118,7 @@ test_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
         s->inner_ops->put(s->inner, NULL, &own, info); /* no deadline may stop it */
         return T4_E_TIMEOUT;
     }
-    if (has(s, "retry")) /* the second try loses against the first */
+    if (has(s, "retry")) /* the retry conflicts with the first attempt */
         s->inner_ops->put(s->inner, call, &own, info);
     st = s->inner_ops->put(s->inner, call, &own, info);
     if (has(s, "no tag"))

@@ -1,17 +1,17 @@
 /*
  * disk_fault.c - LD_PRELOAD: a full or failing disk for the files of one folder.
  *
- * T4_FAULT_DIR names the folder, T4_FAULT_CONTROL a file that says what is wrong now; it is read
- * before each call and may change at any time:
+ * T4_FAULT_DIR names the folder. T4_FAULT_CONTROL names a file that selects the fault. We
+ * read it before each call, so it may change at any time:
  *   no such file, or empty   nothing is wrong
- *   free N                   N bytes are free: a write that makes a file longer takes them and
- *                            fails with ENOSPC when there are too few; removing a file gives
- *                            its bytes back.  Writes into what a file already has always work,
- *                            as on a file system that does not copy on write.
+ *   free N                   N bytes are free. A write that extends a file uses them up,
+ *                            or fails with ENOSPC. Removing a file frees its bytes.
+ *                            Overwrites always succeed, as on a file system without
+ *                            copy-on-write.
  *   size N                   the folder is alone on a volume of N bytes
  *   eio                      fdatasync, fsync and writes through O_DSYNC fail with EIO
- *   once                     so does the first of them; the next ones say that all is well, though
- *                            what the first was about is lost to the kernel
+ *   once                     only the first of those fails. Later ones succeed, although
+ *                            the kernel has lost the data of the first
  *   hang                     a sync on a polling thread creates CONTROL.hung, and waits
  *   write                    writes fail with EIO
  *   read                     reads fail with EIO (not those of mapped memory)
@@ -38,8 +38,8 @@
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static int64_t used;          /* since the control file last changed */
-static unsigned failed;       /* syncs, since then */
-static struct timespec since; /* its time of change */
+static unsigned failed;       /* syncs that failed since then */
+static struct timespec since; /* the control file's mtime */
 static long long volume;      /* N of "size N"; 0: another fault */
 
 #define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
@@ -59,7 +59,7 @@ static const struct {
     enum fault fault;
 } words[] = {
     {"eio", FAULT_EIO},     {"once", FAULT_ONCE},         {"hang", FAULT_HANG},
-    {"write", FAULT_WRITE}, {"readonly", FAULT_READONLY}, /* before its beginning */
+    {"write", FAULT_WRITE}, {"readonly", FAULT_READONLY}, /* before its prefix, "read" */
     {"read", FAULT_READ}};
 
 static int
@@ -70,7 +70,7 @@ add_file(const char *path, const struct stat *st, int kind)
     return 0;
 }
 
-/* What is wrong now; *left: bytes free. */
+/* Returns the current fault, and the free bytes in *left. */
 static enum fault
 fault(int64_t *left)
 {
@@ -109,7 +109,7 @@ fault(int64_t *left)
     return FAULT_FULL;
 }
 
-/* Does a sync fail now?  Under the lock. */
+/* True if a sync must fail now. Call with the lock held. */
 static bool
 sync_fails(enum fault f)
 {
@@ -139,7 +139,7 @@ ours(int fd)
     return strncmp(path, dir, strlen(dir)) == 0;
 }
 
-/* 0, or the errno of a write of n bytes at `at`. */
+/* Returns the errno for a write of n bytes at `at`, or 0 if it may proceed. */
 static int
 refuse_write(int fd, off_t at, size_t n)
 {

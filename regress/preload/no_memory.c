@@ -21,13 +21,13 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-/* As regress/lib/nomemory.py writes and reads it. */
+/* regress/lib/nomemory.py uses the same layout. */
 struct control {
     _Atomic uint32_t armed;
     _Atomic uint32_t all;    /* the later ones fail, too */
-    _Atomic uint64_t nth;    /* which one fails, from 1 on */
-    _Atomic uint64_t seen;   /* how many there were */
-    _Atomic uint64_t failed; /* how many of them failed */
+    _Atomic uint64_t nth;    /* which allocation fails, counting from 1 */
+    _Atomic uint64_t seen;   /* allocations so far */
+    _Atomic uint64_t failed; /* allocations that failed */
 };
 
 static struct control *_Atomic control;
@@ -47,7 +47,7 @@ begin(void)
         control = p;
 }
 
-/* Does the code at `from` belong to what is tested? */
+/* True if the code at `from` is under test. */
 static bool
 counts(const void *from)
 {

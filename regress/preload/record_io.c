@@ -1,11 +1,11 @@
 /*
  * record_io.c - LD_PRELOAD: records what a program does to the files of one folder.
  *
- * T4_RECORD_DIR names the folder (absolute, no trailing slash), T4_RECORD_LOG the file that the
- * records are appended to (record_io.h).  A call is recorded after it succeeded and under one
- * lock, so the record's order is an order in which the kernel can have seen them.  Calls on
- * other files pass through.  T4_RECORD_IGNORE=sync drops the records of syncs, =dsync the
- * synchronous flag of writes: with either the crash test must fail.
+ * T4_RECORD_DIR names the folder (absolute, no trailing slash). We append the records
+ * (record_io.h) to the file T4_RECORD_LOG. Each call is recorded after it succeeds, under
+ * one lock, so the kernel could have seen the calls in the recorded order. Calls on other
+ * files pass through. T4_RECORD_IGNORE=sync drops the records of syncs, and =dsync drops
+ * the synchronous flag of writes. Either must make the crash test fail.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -264,7 +264,7 @@ fsync(int fd)
     return synced(fd, REAL(fsync));
 }
 
-/* A mapping written to would escape the record: no engine of ours may do that. */
+/* Writes through a mapping would escape the record, so our engines must not use them. */
 int
 msync(void *address, size_t n, int flags)
 {

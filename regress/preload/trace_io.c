@@ -1,11 +1,11 @@
 /*
  * trace_io.c - LD_PRELOAD: the order of syncs, links, renames and removals.
  *
- * Appends a line for each call that succeeded to the file T4_TRACE_IO, "thread call path":
+ * Appends a line "thread call path" to the file T4_TRACE_IO for each successful call:
  *   sync PATH          fsync of a file or folder
  *   name FROM TO       linkat, renameat
  *   unlink PATH        unlinkat
- * Paths below a folder's descriptor are written whole.
+ * Paths relative to a folder's descriptor are written in full.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

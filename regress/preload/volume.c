@@ -1,9 +1,9 @@
 /*
  * volume.c - LD_PRELOAD: makes a file system look like a different one.
  *
- * T4_VOLUME_ID     the id that statvfs() gives, hexadecimal: a device's number has up to 8 digits
- * T4_VOLUME_TYPE   the type that statfs() and fstatfs() give, hexadecimal (linux/magic.h)
- * T4_VOLUME_BIRTH  "no": nobody knows when a file was made
+ * T4_VOLUME_ID     the id from statvfs(), in hex; a device number has up to 8 digits
+ * T4_VOLUME_TYPE   the type from statfs() and fstatfs(), in hex (linux/magic.h)
+ * T4_VOLUME_BIRTH  "no": files have no creation time
  *
  * SPDX-License-Identifier: Apache-2.0
  */

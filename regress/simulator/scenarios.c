@@ -466,7 +466,10 @@ watched_commits(void)
     return S.n[watched].leads && S.n[watched].c.commit >= S.n[watched].c.base;
 }
 
-/* A member with a slow disk is still syncing what the old leader sent when the new one cuts it. */
+/*
+ * A member with a slow disk is still syncing the old leader's entries when the new leader
+ * truncates them.
+ */
 static void
 slow_disk_cut(uint64_t seed)
 {
@@ -701,7 +704,7 @@ object_rule(void)
     return members() == 0;
 }
 
-/* The new leader of two changes to `object` and dies; a server that has nothing takes over. */
+/* The new leader of two changes to `object` and dies. An empty server takes over. */
 static void
 object_after_failover(uint64_t seed)
 {
@@ -906,7 +909,7 @@ reads_and_clocks(uint64_t seed)
     end();
 }
 
-/* Answers to heartbeats come late; then the leader is cut off. */
+/* Heartbeat responses arrive late, and then the leader is cut off. */
 static void
 reads_late_answers(uint64_t seed)
 {

@@ -236,7 +236,7 @@ check_commit(int i, uint64_t index)
         n->applied = index;
 }
 
-/* Everything that was committed in an earlier term is in the log of a new leader. */
+/* A new leader's log must hold everything that an earlier term committed. */
 static void
 check_leader(int i, uint64_t term)
 {

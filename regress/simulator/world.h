@@ -41,7 +41,7 @@ struct write { /* not yet durable */
     struct entry e;
 };
 
-struct request { /* of a client */
+struct request { /* from a client */
     bool open, write;
     uint64_t id, floor, index, began;
     int node;

@@ -3,16 +3,19 @@
  *
  *   checkpoint_cost FOLDER uniform|hot|kept ENTRIES INTERVAL_MIB
  *
- * uniform: puts of random keys out of a quarter of ENTRIES, values of 100 to 500 bytes that are half
- * random, and what is superseded is compacted at each checkpoint; hot: the same, but nine of ten
- * puts go to 2,000 keys, as Kubernetes' updates of leases and pods; kept: as uniform, and nothing
- * is compacted.  The log is cut into intervals, each is made a
- * checkpoint as the leader makes it, in a store in FOLDER (which must not exist).
+ * uniform: puts to random keys among ENTRIES / 4. Values have 100 to 500 bytes and are
+ * half random. Each checkpoint compacts the superseded versions.
+ * hot: the same, but nine puts in ten go to 2,000 keys, like Kubernetes' updates of
+ * leases and pods.
+ * kept: like uniform, but without compaction.
  *
- * Prints a line for each checkpoint, then the sums:
- *   upload: bytes put for runs and folds / bytes of the log's segments as they were put, and
- *     / bytes of the runs alone, which have of each key what is not superseded
- *   restore: bytes of all runs / bytes of a base with the same content (mean, most)
+ * The tool cuts the log into intervals and checkpoints each, as the leader does. It
+ * creates its store in FOLDER, which must not exist.
+ *
+ * Prints a line for each checkpoint, then the totals:
+ *   upload: bytes uploaded for runs and folds, divided by the log's uploaded bytes, and
+ *     by the bytes of the runs alone, which hold only versions that are not superseded
+ *   restore: bytes of all runs, divided by those of an equivalent base (mean, maximum)
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -128,7 +131,7 @@ begin(struct leader *l, struct objectlog_options *options, uint64_t interval)
         fail(&error);
 }
 
-/* Entries until the interval is full, in segments of 4 MiB. */
+/* Uploads entries in segments of 4 MiB until the interval is full. */
 static bool
 upload(struct leader *l, struct load *load, uint64_t interval)
 {
@@ -174,8 +177,8 @@ runs_bytes(const struct checkpoint_object *o)
 }
 
 /*
- * What is read at a restore, over what would be if all runs were one: both as they lie in the store.
- * The base that is made to see that is an orphan.
+ * Returns the stored bytes that a restore reads, divided by the stored size of a single
+ * merged run. The base that we write to measure this stays behind as an orphan.
  */
 static double
 amplification(struct leader *l, const struct checkpoint_object *newest)
@@ -233,7 +236,7 @@ main(int argc, char **argv)
         if (checkpointer_do(l.checkpointer, WORK_CHECKPOINT, &error) != T4_OK)
             fail(&error);
         now = (uint64_t)metric_get(&l.metrics, METRIC_CHECKPOINT_UPLOADED);
-        records += now - before; /* once each: what the log itself has put in */
+        records += now - before; /* counts each record once, without folds */
         uploaded += now - before;
         ratio = amplification(&l, newest);
         if (++checkpoints > 1) {

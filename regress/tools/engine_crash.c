@@ -4,16 +4,16 @@
  *   engine_crash            runs the test, prints TAP
  *   engine_crash work DIR   the workload; runs under LD_PRELOAD=record_io.so
  *
- * A seeded history of entries goes through mvcc into LMDB, with flushes in small slices and
- * compactions, while the preloaded recorder writes down each write, sync and truncate.  From
- * the record the files are rebuilt as they may be after a power cut at every point: all that
- * was not synced lost, all kept, torn, or any part of it kept in any order.  Each image is
- * opened in a new process, the history's entries above the engine's flushed index are
- * replayed as the log would, and every key is read at every uncompacted revision.
+ * A seeded history of entries goes through mvcc into LMDB, with compactions and with
+ * flushes in small slices. The preloaded recorder logs each write, sync and truncate.
+ * From that record we rebuild the files as a power cut at each point could leave them:
+ * unsynced writes are all lost, all kept, torn, or partly kept in any order. A new
+ * process opens each image, replays the entries above the engine's flushed index as the
+ * log would, and reads every key at every uncompacted revision.
  *
- * What must hold: the engine never claims more than it has (the flushed index stands in the
- * last slice only), never less than a flush that was reported done, and nothing that a
- * compaction removed comes back.
+ * The engine must never claim more than it has (only the last slice carries the flushed
+ * index), nor less than a flush that it reported as done. Nothing that a compaction
+ * removed may come back.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -67,7 +67,7 @@ struct entry_plan {
 };
 static struct entry_plan plan[ENTRIES + 1]; /* [index], index = revision */
 
-static uint64_t random_state = 20260; /* the seed; the whole test follows from it */
+static uint64_t random_state = 20260; /* the seed; it determines the whole test */
 
 static uint64_t
 chance(uint64_t n)
@@ -260,7 +260,7 @@ check_image(const char *dir, uint64_t least)
 
 struct image_file {
     char name[64];
-    uint8_t *synced, *image; /* synced: what a power cut cannot take */
+    uint8_t *synced, *image; /* synced: what survives a power cut */
     size_t size, synced_size, capacity;
 };
 
@@ -334,7 +334,10 @@ apply_bytes(uint8_t *content, size_t *size, const struct record *r, uint64_t fro
 
 enum image_kind { LOST, KEPT, TORN, SUBSET, IMAGE_KINDS };
 
-/* Files after a power cut behind record `until`; unsynced from `base[file]` on. */
+/*
+ * Builds the files as a power cut after record `until` leaves them. Each file's records
+ * from `base[file]` on are unsynced.
+ */
 static void
 build_image(const size_t *base, size_t until, enum image_kind kind)
 {
@@ -362,7 +365,7 @@ build_image(const size_t *base, size_t until, enum image_kind kind)
     }
 }
 
-/* Many crash points leave the same files. One check of those is enough. */
+/* Many crash points leave the same files, and we check those only once. */
 static bool
 image_is_new(uint64_t least)
 {
@@ -404,7 +407,7 @@ image_is_good(const char *dir, uint64_t least)
     pid = fork();
 
     REQUIRE(pid >= 0);
-    if (pid == 0) { /* what the parent has buffered is the parent's to print */
+    if (pid == 0) { /* the child must not print the parent's buffered output */
         check_image(dir, least);
         _exit(0);
     }
@@ -412,7 +415,7 @@ image_is_good(const char *dir, uint64_t least)
     return WIFEXITED(status) && WEXITSTATUS(status) == 0;
 }
 
-/* Returns how many images were wrong; stops at the first of a mutant run. */
+/* Returns the number of bad images. With `stop` (a mutant run), stops at the first. */
 static unsigned
 all_points(const char *dir, unsigned stride, bool stop, unsigned *points,
            unsigned *images)
@@ -502,7 +505,7 @@ int
 main(int argc, char **argv)
 {
     static const char *const mutant[] = {NULL, "sync", "dsync"};
-    /* Images need no disk: in memory a reopening's own syncs cost nothing. */
+    /* Keep the images in memory, where the syncs of each reopening cost nothing. */
     char dir[SCRATCH_ROOM], worked[PATH_MAX], image[PATH_MAX], log[PATH_MAX];
 
     make_plan();

@@ -3,11 +3,12 @@
  *
  *   lib_calls DIR ENGINE CALL WORD
  *
- * Opens the database, prints what it holds, prepares the call, and prints what it holds then;
- * makes the call while regress/preload/no_memory.c is armed (by T4_NOMEM_CONTROL), prints the
- * status and, again, what it holds; closes.  WORD: the value of what the call puts.
- * Lines: "at open: STATE", "before: STATE", "status: NAME", "after: STATE"; STATE is each key=value
- * below k/ and the number of leases.
+ * Opens the database, prepares the call, and makes it while regress/preload/no_memory.c
+ * is armed (through T4_NOMEM_CONTROL). Then it closes the database. WORD is the value
+ * that the call puts.
+ *
+ * Prints the lines "at open: STATE", "before: STATE", "status: NAME" and "after: STATE".
+ * STATE lists each key=value under k/, and the number of leases.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -65,7 +66,7 @@ print_state(const char *when)
     fflush(stdout);
 }
 
-/* --- what must be there first -------------------------------------------------------------- */
+/* --- preparations -------------------------------------------------------------------------- */
 
 static void
 nothing(void)

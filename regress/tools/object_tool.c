@@ -3,16 +3,16 @@
  *
  *   object_tool URL [PLUGIN.SETTING=VALUE ...]
  *
- *   put any|absent|match:TAG KEY SIZE SEED   a body of SIZE bytes that SEED decides
+ *   put any|absent|match:TAG KEY SIZE SEED   a body of SIZE bytes generated from SEED
  *   get KEY OFFSET LENGTH                    LENGTH "end": all the rest
  *   head KEY           remove KEY ...        list PREFIX|- AFTER|- MAX
  *   sum SIZE SEED OFFSET LENGTH              the checksum that such a get must show
  *   probe PREFIX|-     timeout MILLISECONDS  for the calls that follow; 0: the default
- *   requests                                 the metric of the requests so far
+ *   requests                                 the request counter so far
  *
- * Keys are percent-encoded.  An answer is a line "STATUS words", STATUS being OK, NOTFOUND, ...
- * and the words key=value pairs, or for a failure the store's message and hint; list writes a
- * line "KEY tag=... length=..." per object before it.
+ * Keys are percent-encoded. Each answer is a line "STATUS words", where STATUS is OK,
+ * NOTFOUND, and so on. The words are key=value pairs or, after a failure, the store's
+ * message and hint. list first prints one line "KEY tag=... length=..." per object.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -1,13 +1,13 @@
 /*
  * store_state.c - the state that an object store holds, computed from a checkpoint and the log
- * behind it alone.
+ * after it, and from nothing else.
  *
  *   store_state URL [first] [revision=N | index=N | time=MS]
  *
  * Prints "index N revision R checkpoint I", then a line for each live user key in order: key and
- * value in hexadecimal ("-" if empty), and the revision that wrote it.  With `first` the oldest
- * checkpoint of the manifest's list is begun with instead of the nearest.  Status 1: it cannot be
- * read, or is not whole.
+ * value in hexadecimal ("-" if empty), and the revision that wrote it.  With `first`, it
+ * starts from the manifest's oldest checkpoint instead of the nearest. Exits with status
+ * 1 if the store is unreadable or incomplete.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -40,7 +40,7 @@ print_hex(struct t4_slice bytes)
         putchar('-');
 }
 
-/* Of each key the newest version comes first; the rest is older. */
+/* Each key's newest version comes first. */
 static void
 print_records(struct history *h)
 {
@@ -77,7 +77,7 @@ print_records(struct history *h)
     buffer_free(&last);
 }
 
-/* False: the word is none of those in the synopsis. */
+/* Returns false if the word is not in the synopsis. */
 static bool
 read_word(const char *word, struct history_options *o, struct history_moment *m)
 {

@@ -8,10 +8,10 @@
   make.py T4 mirror     makes mirror3.tar.xz: the store of a promoted mirror, with a mark
   make.py T4 packs      makes packs3.tar.xz: a data directory with format 2 of LMDB's tables
 
-Run once for each format of data directories, with a t4 that creates it; the archives stay.
-Needs T4_BUILD_DIR (for the client's stubs) and T4_PLUGIN_DIR of that t4.  The server ends by
-kill -9, so that the log holds what the storage engine does not; the built-in store has checkpoints.
-What a client saw before stands in expected.json within the archive.
+Run it once for each data directory format, with a t4 that writes that format, and keep the
+archives. It needs T4_BUILD_DIR (for the client's stubs) and that t4's T4_PLUGIN_DIR.  It stops the
+server with kill -9, so that the log holds entries that the storage engine lacks.  The built-in
+store has checkpoints.  expected.json in the archive records what a client saw before the kill.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -35,7 +35,7 @@ from etcdclient import Client, api  # noqa: E402
 from storetest import DirStore, metric, until  # noqa: E402
 from upgrade import SEAL_KEY, SEALED, everything  # noqa: E402
 
-LEFT_OUT = ("wal/reserve", "lock", "place", "engine/lock.mdb")  # made anew by any start
+LEFT_OUT = ("wal/reserve", "lock", "place", "engine/lock.mdb")  # every start recreates these
 
 
 def write(server, client):

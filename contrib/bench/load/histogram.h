@@ -8,7 +8,7 @@
 
 #include <stdint.h>
 
-/* Below 256 ns a bucket each; above it 128 for each power of two. */
+/* One bucket per nanosecond below 256 ns, then 128 buckets per power of two. */
 #define HISTOGRAM_BUCKETS (256 + 56 * 128)
 
 struct histogram {
@@ -33,7 +33,7 @@ histogram_merge(struct histogram *into, const struct histogram *from)
     into->count += from->count;
 }
 
-/* What the given part of them (0.5: half) did not take longer than; 0: there are none. */
+/* Returns the given quantile (0.5 is the median), or 0 if the histogram is empty. */
 static inline uint64_t
 histogram_part(const struct histogram *h, double part)
 {

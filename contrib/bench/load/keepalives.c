@@ -1,8 +1,8 @@
 /*
  * keepalives.c - see keepalives.h.
  *
- * A thread and a completion queue for each stream: what is sent on one is waited for, and what
- * comes on another meanwhile must not be lost (api/client/client.h).
+ * Each stream has its own thread and completion queue. We wait for each send, and that
+ * wait must not lose what arrives on another stream (api/client/client.h).
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -20,12 +20,12 @@
 struct common {
     const struct settings *settings;
     const struct requests *requests;
-    uint64_t *sent_ns;        /* of each lease's keepalive under way; 0: none is */
+    uint64_t *sent_ns;        /* when each lease's pending keepalive was sent; 0: none */
     _Atomic uint64_t started; /* over all streams */
     uint64_t stop_ns;
 };
 
-/* Has the leases whose number is `first` modulo the number of connections. */
+/* Serves the leases whose number is `first` modulo the number of connections. */
 struct keeper {
     struct common *common;
     uint64_t first, next, under_way;
@@ -103,7 +103,7 @@ may_send(struct keeper *k)
 {
     const struct settings *s = k->common->settings;
 
-    /* Each lease has one keepalive under way at most. */
+    /* Each lease has at most one keepalive in flight. */
     if (k->under_way == s->in_flight || k->common->sent_ns[k->next] != 0)
         return false;
     if (s->operations == 0)

@@ -9,9 +9,9 @@
 #include "loop.h"
 
 /*
- * Keeps the leases alive that were granted, for so many operations or seconds, in_flight at a
- * time on each stream, of each lease one.  An answer without a time, or for another lease, is a
- * failure.
+ * Keeps the granted leases alive for the configured operations or seconds. Each stream
+ * has in_flight keepalives pending, at most one per lease. A response without a TTL, or
+ * for another lease, is a failure.
  */
 void keepalives_run(const struct settings *s, const struct requests *q,
                     struct result *result);

@@ -1,8 +1,8 @@
 /*
  * loop.c - see loop.h.
  *
- * Each place in flight belongs to a connection; places that are free wait in a ring, so that a
- * bounded rate uses all connections in turn.
+ * Each in-flight slot belongs to a connection. Free slots wait in a ring, so that a
+ * rate-limited load uses all connections in turn.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -18,9 +18,9 @@
 #include "message.h"
 
 #define CONNECT_NS (10u * UINT64_C(1000000000))
-#define FAILED_MOST 1000u /* then nothing is to be measured here */
+#define FAILED_MOST 1000u /* more failures make the measurement pointless */
 
-/* One operation under way; reused for the next. */
+/* One operation in flight. The next one reuses the struct. */
 struct operation {
     struct client_call call;
     enum request kind;
@@ -37,13 +37,13 @@ struct load {
     struct buffer message;
 };
 
-/* One run: how far it is. */
+/* The progress of one run. */
 struct run {
     struct load *load;
     const struct plan *plan;
     struct result *result;
     uint64_t started, ended, began_ns, stop_ns;
-    uint64_t full_until_ns; /* when a place became free after there had been none */
+    uint64_t full_until_ns; /* when a slot became free after all were busy */
     struct operation *operation, **idle;
     uint64_t places, first_idle, idles;
 };
@@ -67,7 +67,7 @@ give_up(const char *format, ...)
     vfprintf(stderr, format, arguments);
     fprintf(stderr, "\n");
     va_end(arguments);
-    _exit(2); /* other threads go on: nothing is taken down under them */
+    _exit(2); /* other threads still run, so skip the cleanup */
 }
 
 void
@@ -159,7 +159,7 @@ start_next(struct run *r)
     request_encode(l->requests, o->kind, o->number, &l->message);
     o->call.tag = o;
     o->began_ns = now_ns();
-    /* Held up by what is in flight, not by this client's own clock: that counts. */
+    /* Count a delay caused by full slots as latency, but not this client's own lag. */
     if (due > 0 && due < r->full_until_ns)
         o->began_ns = due;
     r->started++;
@@ -209,7 +209,7 @@ may_start(const struct run *r, uint64_t now)
     return r->plan->operations > 0 ? r->started < r->plan->operations : now < r->stop_ns;
 }
 
-/* Starts what is due, or waits for an answer; false: all is done. */
+/* Starts what is due, or waits for a response. Returns false when all is done. */
 static bool
 step(struct run *r)
 {

@@ -7,8 +7,8 @@
  *   loop.c        connections, the loop       keepalives.c leases kept alive over streams
  *   message.c     protobuf by hand            histogram.h  latencies
  *
- * One thread, and one completion queue of src/api/client; watchers have one more, each stream of
- * keepalives, too.
+ * The load uses one thread and one completion queue of src/api/client. The watchers share
+ * another pair, and each keepalive stream has its own.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -44,7 +44,7 @@ struct bench {
 /* The server before the load, at its end, and when it was idle again. */
 struct measure {
     struct server_usage before, after;
-    double idle; /* part of one CPU */
+    double idle; /* fraction of one CPU */
     uint64_t syncs;
 };
 
@@ -57,9 +57,9 @@ own_cpu_ns(void)
     return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }
 
-/* --- before and behind the load ------------------------------------------------------------ */
+/* --- before and after the load ------------------------------------------------------------- */
 
-/* Does each of n numbers once, for what the load needs or leaves behind. */
+/* Sends one request for each of n numbers, to set up or clean up the load. */
 static void
 do_each(struct bench *b, enum request kind, uint64_t n)
 {
@@ -148,7 +148,7 @@ add(struct bench *b, const char *name, double value, int decimals)
     b->figure[b->figures++] = (struct figure){name, value, decimals};
 }
 
-/* What counts as operations: answers; of a watch the events. */
+/* Counts responses, or events for a watch load. */
 static double
 operations(const struct bench *b)
 {
@@ -193,7 +193,7 @@ add_load(struct bench *b)
     add(b, "client_cpu_percent", (double)b->client_cpu_ns / 1e7 / seconds, 0);
 }
 
-/* CPU until the server is idle again, without what it uses in that time when it is idle. */
+/* Adds the CPU time until the server is idle again, minus its idle usage. */
 static void
 add_background(struct bench *b, const struct measure *m)
 {

@@ -36,7 +36,7 @@ next_field(struct byte_reader *r, struct field *f)
     else if ((tag & 7) == 2)
         f->bytes = reader_counted(r);
     else
-        r->bad = true; /* nothing in etcd's messages is of another kind */
+        r->bad = true; /* etcd's messages use no other wire type */
     return !r->bad;
 }
 

@@ -16,15 +16,15 @@ void append_bytes_field(struct buffer *b, uint32_t field, struct t4_slice s);
 
 struct field {
     uint32_t number;
-    uint64_t varint;       /* 0 if it is none */
+    uint64_t varint;       /* 0 for other wire types */
     struct t4_slice bytes; /* of a string or an embedded message */
 };
 
-/* The next field; false: there is none, or r->bad. */
+/* Reads the next field. Returns false at the end, or if r->bad is set. */
 bool next_field(struct byte_reader *r, struct field *f);
-/* The last value of a number's field, 0 if it is not there. */
+/* Returns the last value of a varint field, or 0 if it is absent. */
 uint64_t varint_of(struct t4_slice message, uint32_t number);
-/* All of a message in one piece; the caller unrefs it. */
+/* Returns the whole message as one slice, which the caller unrefs. */
 grpc_slice message_bytes(grpc_byte_buffer *message);
 static inline struct t4_slice
 slice_of_core(const grpc_slice *s)

@@ -1,8 +1,8 @@
 /*
  * requests.c - see requests.h.
  *
- * Requests are encoded by hand, and of answers only what is checked is read: the client shares
- * the machine with what it measures.
+ * We encode requests by hand, and decode only the fields that we check, because the
+ * client shares the machine with the server.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -16,15 +16,15 @@
 #include "base/memory.h"
 #include "message.h"
 
-#define VALUE_POOL (16u << 20) /* random values are pieces of so many bytes */
-#define LEASE_SECONDS 3600u    /* nobody's lease expires in a run */
+#define VALUE_POOL (16u << 20) /* bytes that random values are cut from */
+#define LEASE_SECONDS 3600u    /* no lease expires during a run */
 
 struct requests {
     const struct settings *settings;
     uint64_t random;     /* state of the generator */
-    struct buffer value; /* what values are pieces of */
+    struct buffer value; /* values are slices of this */
     struct buffer key, inner, inner2, inner3;
-    uint64_t *revision; /* of each key when it was last seen, for txn-cas; or NULL */
+    uint64_t *revision; /* each key's last seen revision, for txn-cas; or NULL */
     uint64_t counted;
     uint64_t first_lease;
 };
@@ -55,7 +55,7 @@ requests_new(const struct settings *s)
         q->value.data[i] = (uint8_t)requests_draw(q, 256);
     if (s->mode == MODE_TXN_CAS)
         q->revision = mem_zalloc(s->keys * sizeof *q->revision);
-    /* Not those of an earlier run that was killed. */
+    /* Avoid the lease ids of an earlier run that was killed. */
     clock_gettime(CLOCK_REALTIME, &now);
     q->first_lease = (uint64_t)now.tv_sec << 28 | ((uint64_t)now.tv_nsec >> 2);
     return q;
@@ -155,7 +155,7 @@ encode_put(struct requests *q, uint64_t number, struct buffer *out)
     append_bytes_field(out, 2, value(q));
 }
 
-/* If mod_revision(key) = the revision seen last, puts it, else reads it. */
+/* Puts the key if its mod_revision is the one last seen, and otherwise reads it. */
 static void
 encode_cas(struct requests *q, uint64_t number, struct buffer *out)
 {
@@ -215,7 +215,7 @@ request_encode(struct requests *q, enum request kind, uint64_t number, struct bu
 /* --- answers --------------------------------------------------------------------------------- */
 
 struct found {
-    uint64_t kvs, count, mod_revision; /* the latter: of the last one */
+    uint64_t kvs, count, mod_revision; /* mod_revision: of the last key */
     bool more, bad;
 };
 
@@ -260,7 +260,7 @@ check_range(struct requests *q, enum request kind, uint64_t number,
     return OUTCOME_WRONG;
 }
 
-/* The answer of a transaction: the put's revision, or what the key's is instead. */
+/* The response gives the put's revision or, after a lost race, the key's revision. */
 static enum outcome
 check_cas(struct requests *q, uint64_t number, struct t4_slice answer,
           struct error *error)
@@ -290,7 +290,7 @@ check_cas(struct requests *q, uint64_t number, struct t4_slice answer,
                   number);
         return OUTCOME_WRONG;
     }
-    if (revision > q->revision[number]) /* answers may come in another order */
+    if (revision > q->revision[number]) /* responses may arrive out of order */
         q->revision[number] = revision;
     return succeeded ? OUTCOME_DONE : OUTCOME_LOST;
 }

@@ -20,7 +20,7 @@
 #include "base/memory.h"
 #include "loop.h"
 
-/* Both servers have it; t4 under its own name, too. */
+/* Both servers export this metric; t4 also has its own name for it. */
 #define SYNCS "etcd_disk_wal_fsync_duration_seconds_count"
 #define PAGE_MOST ((size_t)16 << 20)
 #define SETTLE_SECONDS 300
@@ -43,7 +43,7 @@ server_cpu_ns(uint64_t pid)
     return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }
 
-/* The number behind `name` in a file of lines "name: number"; 0: it is not there. */
+/* Returns the number after `name` in a file of "name: number" lines, or 0 if absent. */
 static uint64_t
 number_of(const char *path, const char *name)
 {
@@ -130,7 +130,7 @@ server_memory(uint64_t pid)
                                   number_of(path, "RssAnon") * 1024};
 }
 
-/* What it uses in the coming seconds, as part of one CPU. */
+/* Measures the process's CPU usage over the next seconds, as a fraction of one CPU. */
 static double
 cpu_in(uint64_t pid, uint64_t seconds)
 {
@@ -167,7 +167,7 @@ server_settle(uint64_t pid, double idle, uint64_t seconds)
     return true;
 }
 
-/* --- the page of metrics ----------------------------------------------------------------------- */
+/* --- the metrics page -------------------------------------------------------------------------- */
 
 static int
 connect_to(const char *url, const char *host, const char *port)

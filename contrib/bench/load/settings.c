@@ -109,7 +109,7 @@ refuse(const char *text)
     exit(2);
 }
 
-/* A paragraph; the first line begins where the cursor is, the others behind `indent` spaces. */
+/* Prints a paragraph, starting at the cursor. Later lines get `indent` spaces. */
 static void
 print_wrapped(const char *text, size_t indent)
 {
@@ -206,7 +206,7 @@ set_mode(struct settings *s, const char *name)
     refuse(line);
 }
 
-/* What was not given, and what does not go together. */
+/* Fills in defaults, and rejects conflicting options. */
 static void
 complete(struct settings *s)
 {

@@ -34,20 +34,20 @@ struct settings {
     uint64_t connections, in_flight; /* in_flight: on each connection */
     uint64_t operations;             /* 0: until `seconds` are over */
     uint64_t seconds;
-    uint64_t rate; /* operations begun per second over all connections; 0: no bound */
+    uint64_t rate; /* operations per second over all connections; 0: unlimited */
     uint64_t key_size, value_size, keys, range_keys;
-    const char *prefix; /* what each key begins with */
+    const char *prefix; /* of every key */
     bool random_values;
     uint64_t watchers, watch_connections;
     uint64_t leases;
-    uint64_t server_pid; /* 0: not asked for */
-    uint64_t settle;     /* seconds, see server_settle(); 0: does not */
-    const char *metrics; /* URL; NULL: not asked for */
+    uint64_t server_pid; /* 0: not given */
+    uint64_t settle;     /* seconds, see server_settle(); 0: do not wait */
+    const char *metrics; /* URL; NULL: not given */
     bool json, stepwise;
 };
 
 const char *mode_name(enum mode mode);
-/* Reads and checks the command line; --help and what is wrong with it end the process. */
+/* Parses and checks the command line. Exits on --help or an error. */
 void settings_read(struct settings *s, int argc, char **argv);
 
 #endif

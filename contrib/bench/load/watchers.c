@@ -15,7 +15,7 @@
 #include "message.h"
 #include "pb/etcd/rpc.pb-c.h"
 
-#define LOOK_NS 20000000u /* between two looks whether the number of events is known */
+#define LOOK_NS 20000000u /* how often to check if the event count is known */
 
 struct connection {
     struct client *client;
@@ -25,11 +25,11 @@ struct connection {
 struct watchers {
     const struct settings *settings;
     struct client_queue
-        *queue; /* the main thread's, the counting one's, the main one's */
+        *queue; /* used by the main thread, then the counting thread, then main again */
     struct connection *connection;
     uint64_t *events; /* of each watcher, by its id - 1 */
     uint64_t responses, complete, last_ns;
-    _Atomic uint64_t wanted; /* events of each; UINT64_MAX: not known yet */
+    _Atomic uint64_t wanted; /* events per watcher; UINT64_MAX: not known yet */
     struct thread thread;
 };
 
@@ -73,7 +73,7 @@ count(struct watchers *w, uint64_t id, uint64_t events)
     w->complete += before < wanted && w->events[id - 1] == wanted;
 }
 
-/* Counts the events of a response; true: it says that a watcher was created. */
+/* Counts the events of a response. Returns true if it confirms a new watcher. */
 static bool
 take(struct watchers *w, struct t4_slice response)
 {
@@ -102,7 +102,7 @@ take(struct watchers *w, struct t4_slice response)
     return created;
 }
 
-/* The next response; -1: none within timeout_ns; else whether it says "created". */
+/* Takes the next response. Returns -1 after timeout_ns, else whether it is "created". */
 static int
 next_response(struct watchers *w, uint64_t timeout_ns)
 {
@@ -136,7 +136,7 @@ give_up_waiting(const struct watchers *w)
             i + 1, w->events[i], w->wanted);
 }
 
-/* Once the number of events is known: how many watchers have them already. */
+/* Once the number of events is known, counts the watchers that already have them all. */
 static void
 look_who_is_complete(struct watchers *w, uint64_t wanted)
 {

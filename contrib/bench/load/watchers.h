@@ -1,9 +1,9 @@
 /*
  * watchers.h - watchers of the whole key space, and whether each gets every event.
  *
- * Watchers share connections, one stream on each.  Their responses are counted on a thread and a
- * completion queue of their own, so that the load beside them is not kept waiting.  What
- * goes wrong ends the process with the reason.
+ * Watchers share connections, with one stream on each. A separate thread and completion
+ * queue count their responses, so that they do not delay the load. Any error prints its
+ * reason and ends the process.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -14,11 +14,14 @@
 
 struct watchers;
 
-/* Returns when all watch. */
+/* Returns once all watchers are established. */
 struct watchers *watchers_start(const struct settings *s);
-/* Waits until each has had so many events, and no more; when the last one came, in ns. */
+/*
+ * Waits until each watcher has exactly `events` events. Returns the arrival time of the
+ * last one, in ns.
+ */
 uint64_t watchers_wait(struct watchers *w, uint64_t events);
-/* After that: the number of responses that they came in. */
+/* After watchers_wait(): the number of responses that carried the events. */
 uint64_t watchers_responses(const struct watchers *w);
 void watchers_end(struct watchers *w); /* frees it */
 

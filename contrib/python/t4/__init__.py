@@ -10,8 +10,8 @@
 Keys and values are bytes; a str is encoded as UTF-8.  Select a range with a key, with prefix=, or
 with start= and end= (exclusive; None means no upper bound).  Giving none selects every key.
 
-Threads: a Database, and everything it has made, may be used by several threads; a Watch and an
-iteration by one at a time.  After os.fork() a child must open a database of its own.
+Threads: several threads may share a Database and the objects it creates, but only one at a time may
+use a Watch or an iterator.  After os.fork(), the child must open its own database.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -217,7 +217,7 @@ class Result(NamedTuple):
     """A response. For a transaction, `results` has one Result per operation."""
     revision: int
     succeeded: bool
-    count: int  # type: ignore[assignment]  # a tuple has a function of that name
+    count: int  # type: ignore[assignment]  # tuples have a method of that name
     more: bool
     kvs: list[KeyValue]
     results: list[Any]  # of Result; mypy cannot express a recursive tuple
@@ -690,7 +690,7 @@ class Database:
     def range(self, key: Optional[Bytes] = None, limit: int = 0, keys_only: bool = False,
               revision: int = 0, snapshot: Optional[Snapshot] = None,
               **where: Optional[Bytes]) -> Iterator[KeyValue]:
-        """Iterates over KeyValues at one revision, in the order of the keys, in pieces."""
+        """Iterates over KeyValues at one revision in key order, fetching them in batches."""
         call = _Call()
         out = ffi.new("t4_iterator **")
         options = call.struct("t4_read_options", limit=limit, revision=revision,
@@ -724,7 +724,7 @@ class Database:
                               **members)
         if where:
             options.key, options.end = call.range(**where)
-            if options.key.len == 0:  # the library would take that for the whole database
+            if options.key.len == 0:  # the library would treat that as the whole database
                 raise ValueError("the key is empty")
         call.check(function(self._handle, *(name.encode() for name in names), options, out,
                             call.error))
@@ -887,7 +887,7 @@ class Lease:
 
 
 class Watch:
-    """An iterator of Events that never ends by itself; fileno() for select and asyncio."""
+    """An endless iterator of Events. Use fileno() with select or asyncio."""
 
     def __init__(self, db: Database, key: Optional[Bytes], start_revision: int, prev_kv: bool,
                  callback: Optional[Callable[[Event], Any]],

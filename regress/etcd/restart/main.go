@@ -2,11 +2,11 @@
 //
 //	restart ENDPOINT[,ENDPOINT...] CLIENTS
 //
-// Each client has a connection of its own, a watch, a lease that it keeps alive, and makes puts and
-// gets without a pause; one more client connects anew for every get.  Says "ready" when all watches
-// are there.  Each line read from standard input is a key: answers when every watch has brought it,
-// with one line of JSON: how many watches have ended, and what errors the calls got since the last
-// line, as "put Unavailable": 7.
+// Each client has its own connection, a watch and a lease that it keeps alive, and sends puts and
+// gets without pause.  One more client reconnects for every get.  The program prints "ready" once
+// all watches are established.  It then reads keys from standard input, one per line.  When every
+// watch has delivered the key, it prints one line of JSON: how many watches have ended, and the
+// errors since the previous line, such as "put Unavailable": 7.
 //
 // SPDX-License-Identifier: Apache-2.0
 package main
@@ -74,7 +74,7 @@ func connect(endpoint string) *clientv3.Client {
 	return client
 }
 
-// keys of one watch, until it ends.
+// watch returns the keys of one watch, until it ends.
 func watch(client *clientv3.Client) <-chan string {
 	keys := make(chan string, 16)
 	events := client.Watch(context.Background(), "seen/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
@@ -102,7 +102,8 @@ func keepAlive(client *clientv3.Client, counts *errorCounts) {
 	}()
 }
 
-// An error is followed by a short rest: what it tells is the answer, not how often one can ask.
+// repeat pauses briefly after an error: we want to know which errors occur, not how fast we can
+// retry.
 func repeat(counts *errorCounts, name string, call func() error) {
 	for {
 		if err := call(); err != nil {
