@@ -509,11 +509,23 @@ follow(struct member *m, const struct turn *turn, struct error *error)
     return status;
 }
 
-/* [lock] True if the next turn only publishes a small group, and releases a few reads. */
+/* [lock] */
+static bool
+waits_are_brief(const struct member *m)
+{
+    uint32_t n = 0;
+
+    for (const struct leadership_wait *w = m->confirmed.head; w != NULL; w = w->next)
+        if (!w->is_brief || ++n > BORROWED_REQUESTS)
+            return false;
+    return true;
+}
+
+/* [lock] True if the next turn only publishes a small group, and releases a few gets. */
 static bool
 turn_is_small(const struct member *m)
 {
-    if (m->tasks != NULL || m->must_reset || m->n_waits > BORROWED_REQUESTS)
+    if (m->tasks != NULL || m->must_reset || !waits_are_brief(m))
         return false;
     if (m->led_term == 0)
         return m->has_confirmed && m->machine.commit <= m->applied;

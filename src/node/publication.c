@@ -216,6 +216,7 @@ finish(struct publication *p, struct node_request *r)
     } else {
         trace_step(r->trace, TRACE_CONFIRM_LEADER);
         r->wait.done = confirmed;
+        r->wait.is_brief = true;
         if (!p->core->confirm(p->core->member, &r->wait))
             confirmed(&r->wait, false);
     }

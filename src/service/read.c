@@ -184,6 +184,7 @@ wait_for_proof(struct service_request *r)
     metric_add(r->service->metrics, METRIC_READS_WAITED, 1);
     trace_step(r->node.trace, TRACE_CONFIRM_LEADER);
     r->proof.done = proof_came;
+    r->proof.is_brief = r->op == SERVICE_RANGE && r->range.range_end.len == 0;
     if (r->repeated++ >= REPEATS_MAX || !node_when_proven(r->service->node, &r->proof))
         refuse_unproven(r);
 }

@@ -277,6 +277,7 @@ route_submit(struct router *t, struct service_request *r, enum etcd_error refusa
         r->node.error = refusal;
         trace_step(r->node.trace, TRACE_CONFIRM_LEADER);
         r->proof.done = accounts_are_current;
+        r->proof.is_brief = false;
         if (node_when_proven(t->service->node, &r->proof))
             return;
     }
@@ -305,6 +306,7 @@ finish_when_applied(struct service_request *r, int64_t revision)
 
     trace_step(r->node.trace, TRACE_CATCH_UP);
     r->proof.done = applied_here;
+    r->proof.is_brief = true;
     if (is_repeatable(r) || is_running_or_kill(r) ||
         !(changes_only_keys ? node_when_applied(n, revision, &r->proof)
                             : node_when_proven(n, &r->proof)))

@@ -196,6 +196,7 @@ struct leadership_wait {
     /* In a cluster (node/member_waits.c): what must be published, and the term to confirm. */
     uint64_t index, term;
     int64_t revision;
+    bool is_brief; /* done() reads one key at most, so a busy thread may call it */
 };
 /* False: not the leader, or too many wait; done() will not be called. */
 bool leadership_when_proven(struct leadership *l, struct leadership_wait *w);
