@@ -28,19 +28,32 @@ is_wasteful(const struct state *s)
     return s->dead > s->live / 2 + DEAD_ALLOWANCE;
 }
 
+static bool
+has_open_snapshots(struct t4_engine *e)
+{
+    bool any;
+
+    pthread_mutex_lock(&e->lock);
+    any = e->current->references > 1 + e->n_idle;
+    pthread_mutex_unlock(&e->lock);
+    return any;
+}
+
 /* Returns the free bytes of the disk or of the map, whichever has fewer. */
 static uint64_t
-room(const struct t4_engine *e)
+room(struct t4_engine *e)
 {
-    uint64_t file, in_use, records;
+    uint64_t file, in_use, records, taken;
     struct statvfs fs;
     MDB_envinfo info;
 
     if (statvfs(e->dir, &fs) != 0 || mdb_env_info(e->current->env, &info) != 0 ||
         environment_stats(e->current, &file, &in_use, &records) != 0)
         return 0;
+    /* A snapshot may still need the file's free pages. */
+    taken = has_open_snapshots(e) ? file : in_use + e->committed.dead;
     return MIN((uint64_t)fs.f_bavail * fs.f_frsize,
-               info.me_mapsize - MIN(in_use + e->committed.dead, info.me_mapsize));
+               info.me_mapsize - MIN(taken, info.me_mapsize));
 }
 
 /* Puts an entry again if its key still refers to it. */
