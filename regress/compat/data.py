@@ -72,7 +72,7 @@ def seen(server):
 
 def whole(tap, store, what):
     status, out, error = t4("verify", store, "--deep")
-    tap.ok(status == 0, "t4 verify finds %s whole" % what, out, error)
+    tap.ok(status == 0, "t4 verify finds %s intact" % what, out, error)
 
 
 def last_state(lines):
@@ -105,6 +105,6 @@ def check(tap, release, folder):
     whole(tap, "--object-store=file://" + bucket, "the bucket")
     with Server("--object-store=file://" + bucket, "--take-over-now") as server:
         server.start()
-        tap.equal(seen(server), lines("bucket"), "the bucket, on an empty disk")
+        tap.equal(seen(server), lines("bucket"), "a server with an empty disk recovers the bucket")
         tap.equal((server.t4("put", "new", "1")[0], server.stop()), (0, 0), "and takes writes")
     whole(tap, "--object-store=file://" + bucket, "the bucket afterwards")

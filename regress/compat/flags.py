@@ -106,5 +106,5 @@ def check(tap, release, _folder):
                                                 T4_S3_SECRET_ACCESS_KEY="x"))[0], 1,
                   "%s by variables" % what)
     with Configured(OF_ETCD, "flags") as server:
-        tap.equal(server.start().status()["name"], "etcds", "etcd's names of flags")
+        tap.equal(server.start().status()["name"], "etcds", "etcd's flag names work")
     tap.equal(t4("run", "--no-such-flag=1")[0], 2, "a flag that does not exist")
