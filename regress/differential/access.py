@@ -1,7 +1,7 @@
-"""access.py - random requests of random callers to two servers with authentication on.
+"""access.py - sends random requests from random callers to two servers with authentication on.
 
-Users, roles and passwords change along the way, and authentication goes off and on.  Callers
-keep their old tokens for a while.  A few keys and leases make permissions and requests meet.
+Users, roles and passwords change along the way, and authentication goes off and on.  Callers keep
+their old tokens for a while.  Keys and leases are few, so that requests overlap with permissions.
 
 Entry points: Access(pair, ...), Access.step().
 
@@ -54,7 +54,7 @@ class Access:
             elif answer is None:
                 answer = Failure("OK", "the stream ended without a response")
             elif method in ("Maintenance/Snapshot", "KV/RangeStream"):
-                answer.Clear()  # each server cuts its own pieces
+                answer.Clear()  # each server splits the response differently
             answers.append(answer)
         self.pair.number += 1
         self.methods[who].add(method)
@@ -72,7 +72,7 @@ class Access:
         elif method in ("Auth/UserAdd", "Auth/UserChangePassword"):
             moved = method != "Auth/UserAdd" and message.hashedPassword == HASH
             self.passwords[message.name] = message.password or ("moved" if moved else "")
-        # etcd accepts these JWTs for all but keys, and t4 for nothing.
+        # etcd still accepts these JWTs for everything but keys; t4 always rejects them.
         if self.is_jwt and method in ("Auth/UserDelete", "Auth/UserChangePassword"):
             self.tokens.pop(message.name, None)
         if method == "Auth/AuthDisable":
@@ -92,7 +92,7 @@ class Access:
         return self.random.random() < 0.3
 
     def span(self):
-        """Never inverted: what etcd permits then depends on the shape of its tree."""
+        """Never inverts a range, because etcd's decision then depends on the shape of its tree."""
         key, end = sorted(self.random.sample(KEYS, 2))
         return {"key": key, "range_end": self.random.choice([b"", b"", end, end, b"\0"])}
 
@@ -104,7 +104,7 @@ class Access:
         return dict(self.span(), prev_kv=self.flag())
 
     def txn(self):
-        """At most one operation per branch, so that each part alone decides now and then."""
+        """Each branch has at most one operation, so that any one part sometimes decides."""
         def branch():
             name, make = self.random.choice([("range", self.span), ("put", self.put),
                                              ("delete_range", self.delete), ("txn", self.txn)])
@@ -166,7 +166,7 @@ class Access:
     # ---- runs --------------------------------------------------------------------------------
 
     def replenish(self):
-        """Brings back what random deletions took, so that requests often succeed."""
+        """Restores what random deletions removed, so that requests often succeed."""
         self.send("root", "Lease/LeaseGrant", {"ID": 100, "TTL": 100000})
         for user, role in zip(USERS, ROLES):
             self.send("root", "Auth/UserAdd", {"name": user, "password": "p"})

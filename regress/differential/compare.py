@@ -17,7 +17,7 @@ _SORTED_BY = {1: "version", 2: "create_revision", 3: "mod_revision", 4: "value"}
 
 
 class Failure:
-    """An error status as an answer."""
+    """A response that is an error status."""
 
     def __init__(self, code, text):
         self.code = code
@@ -30,17 +30,17 @@ class Failure:
 # ---- ids --------------------------------------------------------------------------------------
 
 class Ids:
-    """What the subject calls the things that each server names by itself.
+    """Maps the ids that each server chooses for itself to the subject's.
 
-    Requests and answers are in the reference's ids everywhere in the test; to_subject() and
-    from_subject() translate at the subject's door.
+    Throughout the test, requests and responses use the reference's ids.  to_subject() and
+    from_subject() translate them on the way to and from the subject.
     """
 
     def __init__(self):
         self.subject_leases = {}
         self.reference_leases = {}
         self.identity = {}
-        self.subject_members = {}       # id, and peer URL without its scheme, of the only one
+        self.subject_members = {}       # the only member's id, and peer URL without its scheme
         self.reference_members = {}
 
     def learn_lease(self, reference, subject):
@@ -48,7 +48,7 @@ class Ids:
         self.reference_leases[subject] = reference
 
     def learn_identity(self, reference, subject):
-        """Takes the headers of a first answer: these ids stay for the run."""
+        """Learns the ids from the first responses' headers.  They hold for the whole run."""
         for field in ("cluster_id", "member_id"):
             self.identity[field] = (getattr(reference, field), getattr(subject, field))
 
@@ -84,7 +84,7 @@ def _rewrite(message, leases, identity, members):
     of_member = message.DESCRIPTOR.name.startswith(("Member", "MoveLeader"))
     for field, value in message.ListFields():
         if _is_map(field):
-            continue    # Health/List: there are no ids in it
+            continue    # Health/List has no ids
         if field.type == field.TYPE_MESSAGE:
             for part in value if field.label == field.LABEL_REPEATED else [value]:
                 _rewrite(part, leases, identity, members)
@@ -104,7 +104,7 @@ def _rewrite(message, leases, identity, members):
 # ---- what the API leaves open -----------------------------------------------------------------
 
 def normalise(request, answer):
-    """Brings the parts whose order etcd does not promise into one order, in place."""
+    """Sorts, in place, the parts whose order etcd does not promise."""
     if isinstance(request, api.RangeRequest):
         _normalise_range(request, answer)
     elif isinstance(request, api.TxnRequest):
@@ -123,14 +123,14 @@ def normalise(request, answer):
 
 
 def _normalise_range(request, answer):
-    """Sorts ties by key.  A limit that cuts a group of ties leaves open which of it are shown:
-    of the last group then only the value sorted by remains."""
+    """Sorts ties by key.  If a limit cuts through a group of ties, any of them may appear, so only
+    the sort value of the last group is kept."""
     by = _SORTED_BY.get(request.sort_target)
     if by is None or not answer.kvs:
         return
     cut = 0 < request.limit and answer.more
     if by == "value" and request.keys_only:
-        # The value that decides is not in the answer.
+        # The sort value is not in the response.
         kvs = sorted(answer.kvs, key=lambda kv: kv.key)
         groups = [[api.KeyValue() for _ in kvs] if cut else kvs]
     else:
@@ -152,7 +152,7 @@ def _normalise_range(request, answer):
 # ---- comparing --------------------------------------------------------------------------------
 
 def differences(reference, subject):
-    """[(path, reference's value, subject's value)] of every field that is not the same."""
+    """Returns [(path, reference's value, subject's value)] for every field that differs."""
     if isinstance(reference, Failure) or isinstance(subject, Failure):
         if not (isinstance(reference, Failure) and isinstance(subject, Failure)):
             return [("status", _brief(reference), _brief(subject))]
@@ -266,7 +266,7 @@ class Exceptions:
                     self.lines.append(exception)
 
     def remaining(self, name, request, found):
-        """The differences that nothing excuses."""
+        """Returns the differences that no exception covers."""
         left = []
         for difference in found:
             for exception in self.lines:

@@ -8,12 +8,12 @@ requests, and compare.py compares the responses.
 Entry points: Generator.next() gives a Step, Generator.learn() takes the reference's answer.
 
 Invariants:
- (1) Nothing the generator asks for depends on time: leases either outlive the run, or are
-     revoked at once, or are waited for by an "expire" step.
- (2) Before a cancel, the events due are waited for ("barrier"), and before a compaction every
-     watch that looks back gets an event, too: until it has caught up, which etcd does some
-     time within 100 ms, chance decides whether the compaction cancels it (and whether a
-     progress request is answered).
+ (1) No request depends on time.  A lease outlives the run, is revoked at once, or is awaited by
+     an "expire" step.
+ (2) Before a cancel, we wait for the due events ("barrier").  Before a compaction, every watch
+     that starts in the past also gets an event.  Until such a watch has caught up, which takes
+     etcd up to 100 ms, timing decides whether the compaction cancels it (and whether a progress
+     request is answered).
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -69,13 +69,13 @@ def call(name, request):
 
 class Generator:
     def __init__(self, seed, avoid=()):
-        """avoid: names of things not to ask for, see exceptions.txt."""
+        """avoid: names of requests to leave out; see exceptions.txt."""
         self.random = random.Random(seed)
         self.avoid = avoid
         self.revision = 1
         self.compacted = 0
         self.leases = []            # known to exist
-        self.server_leases = []     # of them, those whose id the server chose
+        self.server_leases = []     # those of them whose id the server chose
         self.watches = [{} for _ in range(STREAMS)]  # id -> start revision
         self.compacted_watches = 0
         self.looking_back = []      # keys of watches that may not have caught up
@@ -89,10 +89,10 @@ class Generator:
         if "services" not in avoid:
             self.makers.append((22, self.make_service))
 
-    # ---- what has become of the store --------------------------------------------------------
+    # ---- the state of the store --------------------------------------------------------------
 
     def learn(self, step, response):
-        """Takes the reference's answer to a step (None: it was an error)."""
+        """Learns from the reference's response to a step (None for an error)."""
         if response is None:
             return
         revision = getattr(getattr(response, "header", None), "revision", 0)
@@ -174,7 +174,7 @@ class Generator:
         return b"value %d" % self.counter
 
     def some_revision(self):
-        """A revision to read at: of now, of the past, of the future, gone, and odd ones."""
+        """Picks a revision to read at: current, past, future, compacted or invalid."""
         choice = self.random.random()
         if choice < 0.60:
             return self.random.randint(max(self.compacted, 1), self.revision)
@@ -228,7 +228,7 @@ class Generator:
         return Step(*self.services.make())
 
     def every_service(self):
-        """Every request of the services that has few forms; nothing if they are avoided."""
+        """Yields every service request that has few forms, unless the services are avoided."""
         if "services" not in self.avoid:
             for kind, name, request in self.services.every():
                 yield Step(kind, name, request)
@@ -274,7 +274,7 @@ class Generator:
         choice = self.random.random()
         if choice < 0.6:
             revision = self.random.randint(max(self.compacted, 1), self.revision)
-            # Keep some history: most reads of the past shall find something.
+            # Keep some history, so that most reads of the past find something.
             revision = max(self.compacted + 1, min(revision, self.revision - 40))
         elif choice < 0.65:
             revision = self.revision
@@ -323,7 +323,7 @@ class Generator:
         else:
             compare.lease = self.lease(0.5)
             if compare.lease in self.server_leases and compare.target == 4:
-                # Which of two ids that the servers chose is greater is theirs to choose.
+                # The order of two server-chosen ids differs between servers.
                 compare.result = rnd.choice([0, 3])
         if self.chance(0.01):
             if self.chance(0.5):
@@ -377,7 +377,7 @@ class Generator:
             return call("Lease/LeaseGrant", api.LeaseGrantRequest(
                 TTL=rnd.choice([9000000001, 1 << 40, (1 << 63) - 1]), ID=rnd.choice(LEASES)))
         if choice < 0.38:
-            # The smallest granted time, gone before it passes (invariant 1).
+            # The lease gets the minimum TTL, and is revoked before it expires (invariant 1).
             lease = 4000 + self.counter
             self.counter += 1
             return [call("Lease/LeaseGrant", api.LeaseGrantRequest(
@@ -403,11 +403,11 @@ class Generator:
             memberID=rnd.choice([0, 42, (1 << 64) - 1]) if member is None else member))
 
     def make_alarm(self):
-        """Requests of all kinds while some alarm is up; none is left."""
+        """Sends requests of all kinds while an alarm is raised, then clears all alarms."""
         rnd = self.random
         kinds = rnd.choice([[1], [1], [2], [1, 2], [9]])
         status = call("Maintenance/Status", api.StatusRequest())
-        # Before: what lets watches catch up is refused under the alarm.
+        # Catch up first, because the alarm blocks the requests that let watches catch up.
         steps = self.catch_up() + [self.alarm(0), status]
         steps += [self.alarm(1, kind, rnd.choice([0, 42])) for kind in kinds]
         reads = api.TxnRequest(success=[api.RequestOp(request_range=api.RangeRequest(key=b"a"))])
@@ -475,8 +475,8 @@ class Generator:
             return self.cancel(stream, rnd.choice([77, -9, 1 << 50]))
         if "progress" in self.avoid:
             return self.make_range()
-        # The refused create makes sure that the progress request was taken before anything else.
-        # The range tells the newest revision, which the answer to a repeated campaign does not.
+        # The refused create ensures that the progress request is processed before anything else.
+        # The range gives the newest revision, which the response to a repeated campaign does not.
         return self.catch_up() + [
             call("KV/Range", api.RangeRequest(key=b"a", count_only=True)),
             Step("progress", "Watch", None, stream),
@@ -491,7 +491,7 @@ class Generator:
     def cancel(stream, watch_id):
         return [Step("barrier"), Step("cancel", "Watch", watch_id, stream)]
 
-    # ---- longer stories ----------------------------------------------------------------------
+    # ---- longer scenarios --------------------------------------------------------------------
 
     def make_scene(self):
         return self.random.choice([
@@ -510,7 +510,7 @@ class Generator:
                 call("KV/DeleteRange", api.DeleteRangeRequest(key=b"q" * (BIG + 4096)))]
 
     def scene_many_operations(self):
-        """128 operations are taken, 129 are not; whichever list they stand in."""
+        """In any list, 128 operations are accepted and 129 are refused."""
         steps = []
         for number in (128, 129):
             puts = [api.RequestOp(request_put=api.PutRequest(
@@ -526,7 +526,7 @@ class Generator:
         return steps
 
     def scene_nested_budget(self):
-        """A nested transaction has what its parent's lists leave of the 128."""
+        """A nested transaction may use what its parent's lists leave of the 128 operations."""
         steps = []
         for inner in (126, 127):
             gets = [api.RequestOp(request_range=api.RangeRequest(key=b"a", count_only=True))
@@ -553,7 +553,7 @@ class Generator:
                 call("KV/Put", api.PutRequest(key=key, value=b"after", prev_kv=True))]
 
     def scene_lease_moves(self):
-        """A key goes from lease to lease; the one it left has it no more."""
+        """A key moves from lease to lease, and its old lease no longer has it."""
         first, second = 5001, 5002
         keys = [b"n/1", b"n/2", b"n/3"]
         grant = [call("Lease/LeaseGrant", api.LeaseGrantRequest(TTL=3000, ID=lease))
@@ -587,7 +587,7 @@ class Generator:
                                                              ignore_value=True))]))]
 
     def opening(self):
-        """What is asked of the empty store, before the random part."""
+        """Requests to the empty store, before the random part."""
         compact = [call("KV/Compact", api.CompactionRequest(revision=revision))
                    for revision in (2, -1, 0, 0, 1, 1)]
         return [call("KV/Range", api.RangeRequest(key=b"\0", range_end=b"\0")),
@@ -599,7 +599,7 @@ class Generator:
                 Step("barrier")] + compact
 
     def ending(self):
-        """After the random part: keys that die with their lease, then every revision once."""
+        """After the random part, keys expire with their lease, and we read every revision once."""
         steps = [call("Lease/LeaseGrant", api.LeaseGrantRequest(TTL=6, ID=6001)),
                  Step("create", "Watch", api.WatchCreateRequest(
                      key=b"n/", range_end=prefix_end(b"n/"), prev_kv=True), 0)]
@@ -608,7 +608,7 @@ class Generator:
         steps += [call("KV/DeleteRange", api.DeleteRangeRequest(key=b"n/2")),
                   Step("expire", "Lease", 6001),
                   call("Lease/LeaseTimeToLive", api.LeaseTimeToLiveRequest(ID=6001, keys=True))]
-        # A history for one watcher that is larger than a message may be without fragments.
+        # One watcher's history, larger than an unfragmented message may be.
         steps += [call("KV/Put", api.PutRequest(key=b"big/f", value=b"%02d" % i + b"f" * 90000))
                   for i in range(30)]
         for fragment in (False, True):
@@ -618,7 +618,7 @@ class Generator:
         return steps
 
     def sweep(self, number):
-        """Reads of everything at up to that many revisions, the oldest and newest included."""
+        """Reads all keys at up to `number` revisions, including the oldest and the newest."""
         first = max(self.compacted, 1)
         step = max(1, (self.revision - first) // number)
         revisions = sorted(set(range(first, self.revision + 1, step))
@@ -628,7 +628,7 @@ class Generator:
                 for revision in revisions if revision > 0]
 
     def after_restart(self):
-        """The store is as it was; leases have their whole time again; watches find the past."""
+        """The data is unchanged, leases have their full TTL again, and watches find past events."""
         steps = self.sweep(50)
         first = max(self.compacted, 1) + 1
         for number in range(8):
@@ -646,9 +646,9 @@ class Generator:
 def spoiled(request, compacted, revision, leases):
     """Whether the transaction is (nearly) sure to be refused as a whole.
 
-    Random ones mostly are: by a duplicate key, a missing lease, a revision that is gone.  Most
-    of those are thrown away here, so that transactions change something; the careless ones keep
-    the errors in the test.
+    Most random transactions are, for a duplicate key, a missing lease or a compacted revision.  We
+    discard most of them, so that transactions change something.  The careless ones keep the errors
+    covered.
     """
     puts = []
     deletes = []

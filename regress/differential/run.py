@@ -1,15 +1,15 @@
 """run.py - sends the generator's steps to both servers in lock step and compares the answers.
 
-Responsible for: one reference and one subject with their streams; waiting until both have given
-what is due; stopping at the first difference with the step and both whole answers.
+It manages one reference and one subject with their streams, and waits until both have sent what is
+due.  It stops at the first difference, and reports the step and both full answers.
 
 Entry points: Pair (connects two running servers), Pair.run(), Difference.
 
-What is due on a watch is known from a recorder, one watch on the reference that sees every
-event from its start on: so a missing event is found without waiting for silence.
+A recorder, one watch on the reference that sees every event since its start, tells us which events
+each watch is due.  We can therefore detect a missing event without waiting for silence.
 
 Invariants:
- (1) A step is answered by both before the next one is sent.
+ (1) Both servers answer a step before the next one is sent.
  (2) Events are compared per watch as one sequence, however the servers batch them.
 
 SPDX-License-Identifier: Apache-2.0
@@ -30,11 +30,11 @@ PROGRESS_SECONDS = 3
 
 
 class Difference(Exception):
-    """The servers differ; the text tells the step, the fields and both answers."""
+    """The servers differ.  The text shows the step, the fields and both answers."""
 
 
 class Watched:
-    """One watch on one server: what it has sent and was not compared yet."""
+    """One watch on one server, with the responses that have not been compared yet."""
 
     def __init__(self, request, created_at):
         self.request = request
@@ -44,10 +44,10 @@ class Watched:
         self.filters = set(request.filters)
         self.compacted_start = False
         self.canceled = False
-        self.counted = 0        # of the history's events
-        self.due = 0            # number of them that it must send
-        self.due_revision = 0   # of the last of those
-        self.newest = 0         # revision of the last event that came
+        self.counted = 0        # events of the history examined so far
+        self.due = 0            # how many of them the watch must send
+        self.due_revision = 0   # revision of the last due event
+        self.newest = 0         # revision of the last event received
         self.log = []           # events, and cancellations as WatchResponse
         self.compared = 0
 
@@ -74,7 +74,7 @@ class Streams:
         self.longest_wait = 0.0
 
     def pump(self, stream, seconds=0):
-        """Takes in one response; False if there was none in time."""
+        """Reads one response.  Returns False on timeout."""
         started = time.monotonic()
         response = self.streams[stream].next(seconds)
         self.longest_wait = max(self.longest_wait, time.monotonic() - started)
@@ -110,7 +110,7 @@ class Streams:
         elif response.watch_id == -1:
             if response.header.revision not in self.progress[stream]:
                 self.progress[stream].append(response.header.revision)
-        # Else: a progress notification that came by itself, when a watch was idle for long.
+        # Otherwise it is an unsolicited progress notification for a watch that has long been idle.
         return True
 
     def pump_all(self):
@@ -132,7 +132,7 @@ class History:
         self.revision = self.stream.created(b"\0", b"\0").header.revision
 
     def remember(self, before):
-        """Takes over what an earlier recorder saw of this store."""
+        """Inherits what an earlier recorder saw in this store."""
         self.superseded = before.superseded
         self.vanished = before.vanished
 
@@ -167,10 +167,10 @@ class History:
         return place in self.vanished or place + (event.type,) in self.superseded
 
     def due(self, watch):
-        """Which of the events so far the watch must have sent, at least."""
+        """Works out which of the events so far the watch must have sent, at a minimum."""
         for event in self.events[watch.counted:]:
             if watch.wants(event) and not self.coalesced(event):
-                # The event at a compacted revision may be gone: both or none, seen later.
+                # The event at a compacted revision may be gone.  We later check that both agree.
                 if not (watch.compacted_start and event.kv.mod_revision == watch.start):
                     watch.due += 1
                     watch.due_revision = event.kv.mod_revision
@@ -179,7 +179,7 @@ class History:
 
 class Pair:
     def __init__(self, reference, subject, generator, exceptions, before=None, clients=None):
-        """before: the Pair of the time before the same stores were started again."""
+        """before: the Pair that ran before these stores were restarted."""
         self.clients = clients or [Client(reference.address), Client(subject.address)]
         self.servers = [reference, subject]
         self.generator = generator
@@ -188,7 +188,7 @@ class Pair:
         self.number = 0
         self.calls = {}
         self.methods = set(before.methods) if before else set()     # "Service/Method"
-        self.noted = None       # a dictionary: note differing answers and go on
+        self.noted = None       # a dictionary: record differences and continue
         self.errors = 0
         self.events = 0
         self.open_streams()
@@ -250,7 +250,7 @@ class Pair:
         return self.compare(step, reference, subject)
 
     def step_range_stream(self, step):
-        """The pieces put together: how many keys are in one is the server's choice."""
+        """Merges the pieces, because each server chooses how many keys a piece holds."""
         answers = []
         for client, whole in zip(self.clients, ("pieces" in self.exceptions.avoided, False)):
             pieces, answer = [], api.RangeResponse()
@@ -272,7 +272,7 @@ class Pair:
         return self.compare(step, *answers)
 
     def step_first(self, step):
-        """The first message of a stream that the server goes on with when there is news."""
+        """Compares the first message of a stream that stays open for updates."""
         answers = []
         for client, request in zip(self.clients, (step.request, self.ids.to_subject(step.request))):
             stream = client.call(step.name, request)
@@ -284,7 +284,7 @@ class Pair:
         return self.compare(step, *answers)
 
     def step_snapshot(self, step):
-        """The databases differ by nature; the form of the stream, and its hash, do not."""
+        """The databases necessarily differ, so we check only the stream's form and its hash."""
         for client, server in zip(self.clients, self.servers):
             parts = list(client.call(step.name, step.request))
             data = b"".join(part.blob for part in parts)
@@ -369,7 +369,7 @@ class Pair:
         return api.WatchResponse()
 
     def step_progress(self, step):
-        """An answer is due or not; repeated as clients do, lest a slow machine loses one."""
+        """Checks whether an answer comes when due.  Retries like a client, for slow machines."""
         revision = self.generator.revision
         due = self.generator.progress_due(step.stream)
         for side in self.streams:
@@ -390,7 +390,7 @@ class Pair:
         return None
 
     def step_barrier(self, step):
-        """Waits until both have sent all events there are to send, and compares them."""
+        """Waits until both servers have sent all due events, and compares them."""
         self.history.catch_up(self.generator.revision)
         for stream in range(STREAMS):
             for watch_id in list(self.streams[0].watches[stream]):
@@ -400,7 +400,7 @@ class Pair:
                         continue
                     self.history.due(watch)
                     deadline = time.monotonic() + DUE_SECONDS
-                    # Older events than the history knows may come before the ones due.
+                    # Events older than the recorded history may precede the due ones.
                     while len(watch.log) < watch.due or watch.newest < watch.due_revision:
                         if not side.pump(stream, deadline - time.monotonic()):
                             name = self.servers[self.streams.index(side)].name
@@ -442,7 +442,7 @@ class Pair:
     # ---- leases ------------------------------------------------------------------------------
 
     def step_expire(self, step):
-        """Waits until the lease is gone on both; its keys' deletion is one new revision."""
+        """Waits until the lease expires on both servers.  Deleting its keys takes one revision."""
         for client in self.clients:
             deadline = time.monotonic() + DUE_SECONDS
             while client.time_to_live(step.request).TTL >= 0:
@@ -452,7 +452,7 @@ class Pair:
         return self.clients[0].range(b"a")
 
     def finish(self):
-        """Nothing may be left over: same length of every sequence, same progress."""
+        """Checks that nothing is left over: all sequence lengths and the progress must match."""
         step = Finish()
         self.step_barrier(step)
         for stream in range(STREAMS):
@@ -476,7 +476,7 @@ class Pair:
                     self.servers[1].name))
         self.compare_logs(step)
 
-    # ---- telling -----------------------------------------------------------------------------
+    # ---- reporting ---------------------------------------------------------------------------
 
     def where(self, step):
         return "request %d: %s" % (self.number, show(step))
@@ -495,7 +495,7 @@ class Pair:
                                                 self.both(found, reference, subject)))
 
     def tell(self, name, found, text):
-        """Ends the run with this difference; or notes the first of its kind, if that is on."""
+        """Ends the run with this difference.  If `noted` is set, records the first of each kind."""
         if self.noted is None:
             raise Difference(text)
         kind = (name,) + tuple(sorted({re.sub(r"\[\d+\]", "", path) for path, _, _ in found}))
@@ -514,7 +514,7 @@ def show(message):
 
 
 class Finish:
-    """The step that finish() reports as."""
+    """The step under which finish() reports a difference."""
 
     kind = "finish"
     stream = 0

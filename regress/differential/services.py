@@ -1,16 +1,15 @@
-"""services.py - requests of the differential test beyond keys, leases and watches.
+"""services.py - the differential test's requests other than keys, leases and watches.
 
-Responsible for: choosing requests of Cluster, Auth, Maintenance (all but alarms), Lock, Election,
-Health and RangeStream, valid and invalid ones.  Part of generate.py's Generator, which owns
-the sequence.
+It chooses valid and invalid requests for Cluster, Auth, Maintenance (except alarms), Lock,
+Election, Health and RangeStream.  It is part of generate.py's Generator, which owns the sequence.
 
 Entry points: Services.make(), Services.every(), Services.learn().
 
 Invariants:
- (1) Nothing changes what etcd would change and t4 refuses: no member is added and no
-     downgrade enabled.  Users and roles are left to access.py.
- (2) No call waits: the name of a lock or an election is that of its lease.  Leases are of those
-     whose number the client chose, because their numbers stand in keys.
+ (1) No request makes a change that etcd allows and t4 refuses: none adds a member or enables a
+     downgrade.  Users and roles are left to access.py.
+ (2) No call waits, because each lock or election is named after its lease.  Only leases with
+     client-chosen ids are used, because the ids appear in keys.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -60,7 +59,7 @@ class Services:
                                    [weight for weight, _ in makers])[0]()
 
     def every(self):
-        """(kind, name, request): each request that has few forms, once."""
+        """Each request that has few forms, once, as (kind, name, request)."""
         for name, request in self.every_call():
             yield "call", name, request
         yield from self.every_auth()
@@ -75,7 +74,7 @@ class Services:
 
     @staticmethod
     def reign(lease):
-        """An election from its beginning to its end, with what an observer sees of it."""
+        """A whole election, and what an observer sees of it."""
         name = b"reign"
         leader = api.LeaderRequest(name=name)
         yield "call", "Lease/LeaseGrant", api.LeaseGrantRequest(TTL=3000, ID=lease)
@@ -147,7 +146,7 @@ class Services:
             action=action, version=rnd.choice(versions))
 
     def hash_revision(self):
-        """Above the compacted one: what etcd says of that depends on a cache (430_hash_kv.t)."""
+        """Avoids the compacted revision, where etcd's answer depends on a cache (430_hash_kv.t)."""
         rnd, generator = self.random, self.generator
         odd = [-1, -7, generator.revision + 1, 1 << 40]
         if generator.revision <= generator.compacted or rnd.random() < 0.3:
@@ -221,7 +220,7 @@ class Services:
             key=self.random.choices(keys, [8, 1, 1])[0])
 
     def leader(self):
-        """The key of somebody who led, leads, or never did; perhaps none."""
+        """The key of a past leader, the current leader or a non-leader, or no key."""
         rnd = self.random
         if rnd.random() < 0.05:
             return None
@@ -257,7 +256,7 @@ class Services:
             for field in ("min_mod_revision", "max_mod_revision", "min_create_revision",
                           "max_create_revision"):
                 request.ClearField(field)
-        # Never a target without an order: etcd then repeats and loses keys.
+        # Never send a target without an order: etcd then repeats and loses keys.
         request.sort_order, request.sort_target = self.random.choice(
             [(2, 0), (1, 1), (2, 4), (0, 0)] if refused else [(0, 0), (1, 0)])
         return "range_stream", "KV/RangeStream", request

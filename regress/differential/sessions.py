@@ -1,22 +1,22 @@
 """sessions.py - watch sessions on two servers: all responses of each stream are compared.
 
-Responsible for: streams opened alike on a reference and a subject with the same history; doing
-the same on both; waiting until both have sent what is due; comparing, response by response, all
-that came.  run.py compares answers of all kinds of requests and merges what watches send; here
-the order and the form of responses count.
+It opens the same streams on a reference and a subject with the same history, and acts alike on
+both.  It waits until both have sent what is due, then compares everything response by response.
+run.py compares all kinds of requests and merges what watches send; here the order and the form of
+responses matter.
 
 Entry points: Play, with a method for each thing that a client can do, and barrier(); Broken.
 
-What is compared at a barrier, of each stream:
+A barrier compares the following for each stream:
   - answers to creates and cancels: all fields, in order
-  - of each watch everything from created to canceled, in order; events with all their fields
-  - progress messages: revisions in order, equal neighbours as one
-What each side must keep by itself, as it depends on timing:
-  - a revision in one response, or in fragments with nothing between them; fragments only where
-    asked for, below the limit unless of one event
-  - header.revision of events not below them, nor above the store's revision
-  - no progress message or notification that speaks of an event that has not come
-  - nothing of a watch before created or behind canceled
+  - each watch's responses from created to canceled, in order, and all fields of their events
+  - progress messages: their revisions in order, with consecutive duplicates merged
+Each server is checked separately against these rules, because the details depend on timing:
+  - a revision comes in one response, or in consecutive fragments; fragments come only on
+    request, and stay below the limit unless they hold a single event
+  - header.revision is neither below the response's events nor above the store's revision
+  - no progress message or notification covers an event that has not arrived
+  - a watch sends nothing before created or after canceled
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -35,11 +35,11 @@ FRAGMENT_BYTES = 1536 * 1024 + 512 * 1024
 
 
 class Broken(Exception):
-    """The servers differ, or one broke a rule; the text tells what."""
+    """The servers differ, or one broke a rule.  The text has the details."""
 
 
 class Raw:
-    """A request as bytes, for what this protobuf library would write otherwise."""
+    """A request given as bytes, where this protobuf library would encode it differently."""
 
     def __init__(self, message):
         self.message = message
@@ -49,7 +49,7 @@ class Raw:
 
 
 class Life:
-    """One watch on one server, from created on."""
+    """One watch on one server, from its creation on."""
 
     def __init__(self, request, created):
         self.request = request
@@ -58,13 +58,13 @@ class Life:
         self.range = (request.key or b"\0", request.range_end)
         self.log = []           # events, and the cancellation by a compaction
         self.events = 0
-        self.pieces = []        # number of events of each fragment, [] where there was one piece
+        self.pieces = []        # events per fragment; [] for an unfragmented response
         self.newest = 0         # revision of the last event
         self.canceled = False
-        self.compacted = False  # canceled by that
-        self.below = False      # this is due from the beginning
+        self.compacted = False  # canceled by a compaction
+        self.below = False      # it starts below the compacted revision
         self.due = []           # revisions of the events that it must get
-        self.looked = 0         # at so many events of the history
+        self.looked = 0         # events of the history examined so far
 
     def learn(self, history):
         for event in history.events[self.looked:]:
@@ -75,7 +75,7 @@ class Life:
         self.looked = len(history.events)
 
     def lacks(self, revision):
-        """Events up to this revision that have not come."""
+        """Events up to this revision that have not arrived."""
         return bisect.bisect_right(self.due, revision) - self.events
 
 
@@ -86,15 +86,15 @@ class Stream:
         self.play, self.server = play, server
         self.stream = client.watch_stream()
         self.pending = []       # creates not answered yet
-        self.answers = []       # to creates and cancels
-        self.cancels = 0        # answers to cancels that are due and have not come
+        self.answers = []       # responses to creates and cancels
+        self.cancels = 0        # outstanding responses to cancels
         self.lives = []
         self.open = {}          # by id
         self.progress = []
-        self.number = 0         # of progress messages
-        self.by_chance = False  # whether there are some is chance
+        self.number = 0         # count of progress messages
+        self.by_chance = False  # timing decides whether there are any
         self.notified = {}      # id -> revision of the newest notification
-        self.fragment = None    # the life whose fragments are under way
+        self.fragment = None    # the Life whose fragments are arriving
 
     def break_(self, what, response):
         raise Broken("%s sent %s:\n%s" % (self.server.name, what, show(response)))
@@ -179,7 +179,7 @@ class Stream:
 
 
 class Play:
-    """What is done to both servers."""
+    """Performs each action on both servers."""
 
     def __init__(self, reference, subject):
         self.servers = [reference, subject]
@@ -198,7 +198,7 @@ class Play:
             client.close()
 
     def look(self, stream, response):
-        """At the header, which is compared from here on without ids and term."""
+        """Checks the header.  Later comparisons ignore its ids and term."""
         self.responses += 1
         mine = self.identities[self.servers.index(stream.server)]
         header = response.header
@@ -215,7 +215,7 @@ class Play:
     # ---- the store ---------------------------------------------------------------------------
 
     def call(self, name, request):
-        self.wait_answers()  # which tell the revision
+        self.wait_answers()  # they report the revision
         answers = [client.call(name, request) for client in self.clients]
         revisions = [answer.header.revision for answer in answers]
         if revisions[0] != revisions[1]:
@@ -237,13 +237,13 @@ class Play:
             for key, value in operations]))
 
     def compact(self, revision=None):
-        """Every watch is brought up to date before: chance would decide what is canceled."""
+        """First lets every watch catch up, or timing would decide which ones are canceled."""
         self.synchronize()
         self.compacted = self.revision if revision is None else revision
         self.call("KV/Compact", api.CompactionRequest(revision=self.compacted, physical=True))
 
     def synchronize(self):
-        """etcd looks at watches from the past every 100 ms: an event shows that it did."""
+        """etcd syncs watches that start in the past every 100 ms.  An event shows that it has."""
         for pair in self.streams:
             for life in pair[0].lives:
                 if not life.canceled and life.request.start_revision > 0:
@@ -255,7 +255,7 @@ class Play:
     # ---- streams -----------------------------------------------------------------------------
 
     def stream(self):
-        """Its number."""
+        """Opens a stream, and returns its number."""
         self.streams.append([Stream(self, server, client)
                              for server, client in zip(self.servers, self.clients)])
         return len(self.streams) - 1
@@ -283,20 +283,20 @@ class Play:
             self.send(number, Raw(b"\x0a" + bytes([len(raw)]) + raw))
 
     def cancel(self, number, watch_id):
-        self.barrier()  # then it is known what comes before, and whether there is an answer
+        self.barrier()  # now we know what precedes the answer, and whether one is due
         for side in self.streams[number]:
             side.cancels += watch_id in side.open
         self.send(number, api.WatchRequest(
             cancel_request=api.WatchCancelRequest(watch_id=watch_id)))
 
     def ask_progress(self, number, chance=False):
-        """Only sends.  chance: that decides whether there is an answer."""
+        """Only sends.  chance: timing decides whether an answer comes."""
         for side in self.streams[number]:
             side.by_chance |= chance
         self.send(number, api.WatchRequest(progress_request=api.WatchProgressRequest()))
 
     def progress(self, number):
-        """An answer is due; asked for again as clients do, see synchronize()."""
+        """Expects an answer, and repeats the request as clients do; see synchronize()."""
         self.barrier()
         deadline = time.monotonic() + DUE_SECONDS
         for side in self.streams[number]:
@@ -309,7 +309,7 @@ class Play:
         self.barrier()  # a repeated request must not be answered after the next write
 
     def progress_row(self, number, times):
-        """Several requests at once, where progress() had an answer: one for each."""
+        """Sends several requests at once after progress() was answered.  Each gets an answer."""
         before = [side.number for side in self.streams[number]]
         for _ in range(times):
             self.ask_progress(number)
@@ -322,7 +322,7 @@ class Play:
                     side.server.name, side.number - first, times))
 
     def notifications(self, number):
-        """Of each watch that asked for them, at this revision."""
+        """Waits for a notification at this revision on each watch that asked for them."""
         self.barrier()
         for side in self.streams[number]:
             for life in list(side.open.values()):
@@ -346,10 +346,10 @@ class Play:
                           "no answer to a create or a cancel")
 
     def barrier(self):
-        """Waits for what is due, and compares all that came."""
+        """Waits for what is due, and compares everything received."""
         self.history.catch_up(self.revision)
         for number in range(len(self.streams)):
-            # A refused create: its answer comes behind the answers to all others.
+            # This create is refused, and its answer follows the answers to all earlier ones.
             self.create(number, b"b", b"a")
         self.wait_answers()
         for number, pair in enumerate(self.streams):

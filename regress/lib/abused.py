@@ -13,7 +13,7 @@ from storetest import metric
 
 
 class Abused:
-    """The server under test, and a client that must be served all the time."""
+    """The server under test, and a client that it must keep serving."""
 
     def __init__(self, tap, server):
         import etcdclient
@@ -22,7 +22,7 @@ class Abused:
         self.count = 0
 
     def serves(self, what, patient=False):
-        """patient: its idle connection may have been closed, as it is when memory is short."""
+        """patient: the server may have closed the idle connection because memory was short."""
         import etcdclient
         self.count += 1
         deadline = time.monotonic() + 20

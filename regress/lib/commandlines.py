@@ -4,7 +4,7 @@ and table.
 They run in order, each on the state that the earlier ones left. Text after " << " is standard
 input and may contain \\n. {name} stands for the lease that "grant name" created.
 
-Entry points: WRITES, READS, ..., and each(), which gives one command line after the other.
+Entry points: WRITES, READS, ..., and each(), which yields one command line at a time.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -178,7 +178,7 @@ get a --rev=9
 
 
 def each(text):
-    """The command lines of such a text: a quoted value may go over two of its lines."""
+    """Yields the command lines in the text. A quoted value may span two lines."""
     line = ""
     for part in text.strip("\n").split("\n"):
         line = line + "\n" + part if line else part

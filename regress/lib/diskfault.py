@@ -18,8 +18,8 @@ NEARLY_FULL = "free 1500000"
 
 
 class Disk:
-    """The control file of the preload; made before the server's start.  The folder is the server's
-    data directory unless another one is given."""
+    """The preload's control file.  Create it before the server starts.  The folder defaults to the
+    server's data directory."""
 
     def __init__(self, server, folder=None):
         self.path = os.path.join(server.directory, "disk")
@@ -44,7 +44,7 @@ def wait_for_reserve(server):
 
 
 def error_of(call):
-    """The RpcError of a call that fails, None if it does not."""
+    """Returns the call's RpcError, or None if it succeeds."""
     import grpc
     try:
         call()
@@ -54,7 +54,7 @@ def error_of(call):
 
 
 def put_until_refused(client, stored, most=400):
-    """Puts of 50 kB; returns the error that ends them, None if none came."""
+    """Puts 50 kB values until one fails.  Returns that error, or None."""
     for _ in range(most):
         key, value = b"key-%d" % len(stored), os.urandom(25000).hex().encode()
         error = error_of(lambda: client.put(key, value))

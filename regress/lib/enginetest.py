@@ -1,4 +1,4 @@
-"""enginetest.py - running t4 plugin check, and building what is in contrib out of tree.
+"""enginetest.py - runs t4 plugin check, and builds contrib's plugins out of tree.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -24,7 +24,7 @@ def lines(output, word):
 
 
 def passes(tap, what, least, *words, binary=None):
-    """t4 plugin check with these words: all of at least `least` rules hold, none is skipped."""
+    """Runs t4 plugin check.  It must check at least `least` rules, pass all and skip none."""
     status, output, errors = t4("check", *words, binary=binary)
     tap.ok(status == 0 and not lines(output, "not ok"), "%s keeps the contract" % what,
            *(["status %d" % status] + lines(output, "not ok") + output.splitlines()[-20:] + [errors]))
@@ -36,7 +36,7 @@ def passes(tap, what, least, *words, binary=None):
 
 
 def copy(name, to):
-    """A folder of contrib, somewhere else."""
+    """Copies a folder out of contrib."""
     folder = os.path.join(to, name)
     shutil.copytree(os.path.join(t4test.SRC_DIR, "contrib", name), folder,
                     ignore=shutil.ignore_patterns("*.so"))
@@ -44,7 +44,7 @@ def copy(name, to):
 
 
 def make(tap, what, folder, *words, environment=None):
-    """Builds there with the folder's own Makefile, as somebody else would."""
+    """Builds with the folder's own Makefile, as a third party would."""
     clean = {name: value for name, value in os.environ.items()
              if name not in ("CC", "CFLAGS", "LDFLAGS", "MAKEFLAGS", "MFLAGS")}
     run = subprocess.run(["make", "-C", folder, "CC=cc", "CFLAGS=-O2 -Wall -Wextra -Werror"] +

@@ -1,13 +1,13 @@
 """etcdclient.py - a thin client of the etcd v3 API for tests: requests in, whole responses out.
 
-Responsible for: loading the stubs that protoc wrote into <build>/regress/python, one method per
-service call, watch and keepalive streams whose responses arrive in queues with deadlines.  It
-hides nothing: errors are grpc.RpcError, responses are the protobuf messages as received.
+It loads the stubs that protoc wrote into <build>/regress/python, and has one method per service
+call.  Watch and keepalive streams queue their responses, which are read with a deadline.  It hides
+nothing: errors are grpc.RpcError, and responses are the protobuf messages as received.
 
 Entry points: api (all message classes by their short names), Client, WatchStream, KeepAlive.
 Environment:  T4_STUBS_DIR  where the stubs are (default: <build>/regress/python)
-Threads: a Client may be used by many; a stream object belongs to one thread, its reader thread
-only fills the queue.
+Threads: many threads may share a Client.  A stream object belongs to one thread; its reader
+thread only fills the queue.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -32,7 +32,7 @@ _STREAMING = {"Watch/Watch": "both", "Lease/LeaseKeepAlive": "both",
 
 
 def _load():
-    """Every message class of the stubs in one namespace; names are unique among them."""
+    """Puts all message classes of the stubs in one namespace.  Their names are unique."""
     directory = os.environ.get("T4_STUBS_DIR") or os.path.join(BUILD_DIR, "regress", "python")
     sys.path.insert(0, directory)
     sys.path.append(os.path.join(directory, "etcd"))
@@ -54,7 +54,7 @@ api = _load()
 
 
 def prefix_end(key):
-    """The range_end that makes a prefix of key, as clients compute it."""
+    """The range_end that selects all keys with this prefix, as clients compute it."""
     key = bytes(key)
     while key:
         if key[-1] < 0xff:
@@ -104,7 +104,7 @@ class Client:
         """As call(), but returns a grpc future at once."""
         return self.method(name).future(request, timeout=timeout, **self.with_token(options))
 
-    # The calls that tests make most, with the fields of the request as keywords.
+    # The most common calls in tests.  Keywords are the fields of the request.
 
     def range(self, key, range_end=b"", **fields):
         return self.call("KV/Range", api.RangeRequest(key=key, range_end=range_end, **fields))
@@ -184,7 +184,7 @@ class Stream:
         self._requests.put(request)
 
     def next(self, seconds=CALL_SECONDS):
-        """The next response; None if there is none in time; raises Closed at the end."""
+        """Returns the next response, or None on timeout.  Raises Closed at the end."""
         try:
             response = self._responses.get(timeout=max(seconds, 0))
         except queue.Empty:
@@ -220,12 +220,12 @@ class WatchStream(Stream):
         self.send(api.WatchRequest(progress_request=api.WatchProgressRequest()))
 
     def created(self, key, range_end=b"", **fields):
-        """create() and its response, for streams on which nothing else is under way."""
+        """Calls create() and returns its response.  The stream must be otherwise idle."""
         self.create(key, range_end, **fields)
         return self.next()
 
     def events(self, number, seconds=CALL_SECONDS):
-        """At least that many events, as far as they come in time: [(response, event)]."""
+        """Waits for at least `number` events, or the timeout.  Returns [(response, event)]."""
         deadline = time.monotonic() + seconds
         found = []
         while len(found) < number:

@@ -1,14 +1,14 @@
 """etcdctl.py - runs a real etcdctl against several servers, and compares its output with
 server-chosen values masked.
 
-Responsible for: running one command line on each server and comparing standard output, the error
-line and the exit status; commands that run until they are interrupted (Following).
+It runs one command line on each server, and compares standard output, the error line and the exit
+status.  Following handles commands that run until they are interrupted.
 
 Entry points: Comparison (run(), lines(), same()), Side, Following, wait_for().
 
-Command lines are written as in commandlines.py; {name} in one may also be one of the side's values.
+Command lines use the syntax of commandlines.py.  {name} may also be one of the side's values.
 
-Threads: a reader of its own per Following; the rest is the caller's.
+Threads: each Following has a reader thread; everything else runs on the caller's.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -37,13 +37,13 @@ class Side:
     """One server and the names that it chose."""
 
     def __init__(self, tap, server, version, binary):
-        import etcdclient   # not before it is known that there are stubs
+        import etcdclient   # only once we know that the stubs exist
         self.tap = tap
         self.server = server
         self.environment = {name: value for name, value in os.environ.items()
                             if not name.startswith("ETCD")}
         if version.startswith("3.4."):
-            self.environment["ETCDCTL_API"] = "3"   # later ones complain about it
+            self.environment["ETCDCTL_API"] = "3"   # later versions complain about it
         self.binary = binary
         self.leases = {}
         client = etcdclient.Client(server.address)
@@ -54,7 +54,7 @@ class Side:
         self.ids = []
         for number, name in ((header.cluster_id, "CLUSTER"), (header.member_id, "MEMBER")):
             self.names.append(("%d" % number, name))
-            # One in sixteen is shorter than 16 digits, and padded by some commands.
+            # One ID in sixteen is shorter than 16 digits, and some commands pad it.
             self.ids.append((re.compile(r"( ?) *(?<![0-9a-f])0*%x\b" % number), r"\1" + name))
         self.names += [(url, "PEER") for url in member.peerURLs]
         self.values = {"member": "%x" % header.member_id, "peer": member.peerURLs[0]}
@@ -80,7 +80,7 @@ class Side:
         return done.returncode, done.stdout, done.stderr
 
     def output(self, line):
-        """Runs a command line that must succeed, and gives its standard output."""
+        """Runs a command line that must succeed, and returns its standard output."""
         return subprocess.run(self.command(line), stdout=subprocess.PIPE, text=True, check=True,
                               env=self.environment).stdout
 
@@ -106,7 +106,7 @@ def masked(value):
 
 
 def tidy_output(side, line, text):
-    """The output with what may differ replaced."""
+    """Masks the parts of the output that may differ."""
     if "-w json" in line:
         try:
             text = "\n".join(json.dumps(masked(json.loads(part)), sort_keys=True)
@@ -132,7 +132,7 @@ def tidy_output(side, line, text):
                   lambda keys: "keys(%s)" % sorted(keys[1].split()), text)
     if line.startswith("lease timetolive") and '"Key"' in text:
         text = "\n".join(sorted(text.splitlines()))
-    # The seconds that are left of a lease are one less on a slow machine.
+    # On a slow machine, a lease has one second less remaining.
     text = re.sub(r"remaining\(\d{3,}s\)", "remaining(Ns)", text)
     text = re.sub(r'"ttl": \d{3,}', '"ttl": N', text)
     text = re.sub(r'"TTL" : \d{3,}', '"TTL" : N', text)
@@ -140,13 +140,13 @@ def tidy_output(side, line, text):
 
 
 def error_lines(side, text):
-    """What a user is told; the log lines before it have times and addresses."""
+    """Returns the message for the user.  The log lines before it contain times and addresses."""
     lines = [line for line in text.splitlines() if line and not line.startswith("{")]
     return tidy_output(side, "endpoint", side.tidy("\n".join(lines)))
 
 
 class Comparison:
-    """The same command lines on two servers.  .asked has each as it was given."""
+    """Runs the same command lines on two servers.  .asked records each one verbatim."""
 
     def __init__(self, tap, version, binary, servers):
         self.tap = tap
@@ -195,7 +195,7 @@ class Comparison:
 
 
 def wait_for(side, line, good):
-    """Asks until the answer is as it should be; what was asked last at the deadline."""
+    """Repeats the command until good(output) holds, or the deadline passes."""
     deadline = time.monotonic() + SECONDS
     while True:
         out = side.output(line)
@@ -226,7 +226,7 @@ class Following:
         self.queue.put(None)
 
     def until(self, text):
-        """Takes lines in until one contains the text; they stay in .lines."""
+        """Reads lines into .lines until one contains the text."""
         deadline = time.monotonic() + SECONDS
         encoded = base64.b64encode(text.encode()).decode()
         while not any(text in line or encoded in line for line in self.lines[-1:]):

@@ -5,10 +5,9 @@ Entry points: FakeGcs (fake-gcs-server, made by regress/object-servers/build), E
 (gcp-storage-emulator, which ignores conditions), Google (storage, token server and metadata
 server in this process, with scripted faults), Tool (regress/tools/object_tool).
 
-Google keeps every request it got.  rule(match, action, times) makes the next `times` requests
-whose "METHOD path" contains `match` end with `action`, a function that gets the handler and
-returns True when it has answered; Google's own methods status(), cut(), apply_and_cut(),
-stall(), raw() make such functions.
+Google records every request.  rule(match, action, times) applies `action` to the next `times`
+requests whose "METHOD path" contains `match`.  An action gets the handler, and returns True if it
+has responded.  Google's methods status(), cut(), apply_and_cut(), stall() and raw() create actions.
 
 Threads: Google answers on threads of its own; everything else belongs to the caller.
 
@@ -40,7 +39,7 @@ SECONDS = 60
 
 
 class Tool:
-    """regress/tools/object_tool on one store; run() sends a command and gives its answer."""
+    """Runs regress/tools/object_tool on one store.  run() sends a command and returns the reply."""
 
     path = os.path.join(t4test.BUILD_DIR, "regress", "tools", "object_tool")
 
@@ -65,12 +64,12 @@ class Tool:
         self.process.stdin.flush()
 
     def run(self, command, seconds=SECONDS):
-        """The line of the status; what was listed before it is in self.listed."""
+        """Returns the status line.  Anything listed before it is in self.listed."""
         self.send(command)
         return self._answer(seconds)
 
     def wait(self, seconds=SECONDS):
-        """The answer to what was sent."""
+        """Returns the reply to the command that was sent."""
         return self._answer(seconds)
 
     def _answer(self, seconds=SECONDS):
@@ -96,7 +95,7 @@ class Tool:
         return line.decode(errors="replace")
 
     def close(self):
-        """Ends the tool; its exit status."""
+        """Ends the tool, and returns its exit status."""
         atexit.unregister(self.close)
         if self.process.poll() is None:
             self.process.stdin.close()
@@ -164,7 +163,7 @@ class Process:
         assert self.request("POST", "/storage/v1/b?project=t", json.dumps({"name": name})) < 300
 
     def pause(self):
-        """Stops it for good; it has stopped when this returns."""
+        """Pauses the process.  It has stopped completely when this returns."""
         self.process.send_signal(signal.SIGSTOP)
         os.waitid(os.P_PID, self.process.pid, os.WSTOPPED)
 
@@ -241,7 +240,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.query = dict(urllib.parse.parse_qsl(self.parts.query, keep_blank_values=True))
         self.body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
         with google.lock:
-            google.requests.append(types.SimpleNamespace(  # the handler serves others after it
+            google.requests.append(types.SimpleNamespace(  # copied, because the handler is reused
                 command=self.command, path=self.path, query=self.query, headers=self.headers,
                 body=self.body))
             action = google.take_rule("%s %s" % (self.command, self.path))
@@ -256,7 +255,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.send_response(status)
         for name, value in headers:
             self.send_header(name, value)
-        # A length that is given is a lie: the connection ends where the body does.
+        # An explicit length is a deliberate lie: the connection closes at the end of the body.
         self.send_header("Content-Length", str(len(body) if length is None else length))
         self.end_headers()
         self.wfile.write(body)
@@ -274,16 +273,16 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class Google:
-    """Bucket "bucket", /token, the metadata server, on one port."""
+    """Serves the bucket "bucket", /token and the metadata server on one port."""
 
     def __init__(self, certificate=None):
         self.lock = threading.Lock()
         self.requests, self.rules, self.objects = [], [], {}
         self.sessions = {}
         self.generation = 1000
-        self.tokens = None      # None: no credentials wanted; else the valid ones
-        self.given = 0          # tokens given out
-        self.life = 3600        # of a token, in seconds
+        self.tokens = None      # the valid tokens, or None to need no credentials
+        self.given = 0          # tokens issued
+        self.life = 3600        # a token's lifetime, in seconds
         self.server = MockServer(("127.0.0.1", 0), Handler)
         self.server.google = self
         scheme = "http"
@@ -480,7 +479,7 @@ def decode64(text):
 
 
 def certificate(directory):
-    """A self-signed one for 127.0.0.1: (file of the certificate, file of the key)."""
+    """Makes a self-signed certificate for 127.0.0.1.  Returns (certificate file, key file)."""
     crt, key = os.path.join(directory, "crt.pem"), os.path.join(directory, "key.pem")
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj",
@@ -490,12 +489,12 @@ def certificate(directory):
 
 
 class Limited(Google):
-    """A proxy before a real server that takes one write a second to one object, as Google does."""
+    """A proxy for a real server.  Like Google, it allows one write per second to each object."""
 
     def __init__(self, behind):
         super().__init__()
         self.behind = behind
-        self.written = {}  # name: when
+        self.written = {}  # name: time of the last write
         self.refused = []  # names, in order
 
     def is_too_soon(self, name):

@@ -1,7 +1,7 @@
 """historytest.py - one history for several servers: seeded requests of every kind that changes keys.
 
-Responsible for giving the same requests to each server it is told of, and for asking them what
-they hold.  Entry points: History, hash_kv(), state_of().
+It sends the same requests to each given server, and asks the servers what they hold.  Entry points:
+History, hash_kv(), state_of().
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -37,7 +37,7 @@ def tools_are_there():
 
 
 def tool(name, *arguments):
-    """etcdctl or etcdutl of the real etcd, run to its end."""
+    """Runs the real etcd's etcdctl or etcdutl to completion."""
     environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCD")}
     return subprocess.run([os.path.join(t4test.ETCD_DIR, name)] + list(arguments),
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
@@ -45,7 +45,7 @@ def tool(name, *arguments):
 
 
 def save(address, path, **options):
-    """The stream of a snapshot into a file."""
+    """Saves a snapshot stream to a file."""
     client = etcdclient.Client(address)
     with open(path, "wb") as out:
         for part in client.call("Maintenance/Snapshot", api.SnapshotRequest(), **options):
@@ -55,7 +55,7 @@ def save(address, path, **options):
 
 
 def restore_etcd(path, *flags):
-    """A real etcd on what etcdutl made of the file."""
+    """A real etcd on the data that etcdutl restored from the file."""
     server = t4test.Etcd(QUICK)
     done = tool("etcdutl", "snapshot", "restore", path, "--data-dir", server.data_dir,
                 "--name", "reference", "--initial-cluster", "reference=" + server.peer,
@@ -66,7 +66,7 @@ def restore_etcd(path, *flags):
 
 
 class History:
-    """Each step is made once, by chance, and given to every client; answers must agree."""
+    """Generates each random step once and sends it to every client.  The responses must agree."""
 
     def __init__(self, clients, seed, keys=40, value=200):
         self.clients = clients

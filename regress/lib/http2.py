@@ -1,7 +1,7 @@
 """http2.py - a raw HTTP/2 client that can send valid or invalid frames.
 
-Entry points: Connection, frame(), headers(), request(), and the numbers of RFC 9113 below.  No
-header that comes is decoded: what calls answer is for a real client to see.
+Entry points: Connection, frame(), headers(), request(), and the constants of RFC 9113 below.  It
+decodes no incoming headers, so use a real client to check responses.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -24,7 +24,7 @@ def frame(kind, flags=0, stream=0, payload=b""):
 
 
 def headers(fields):
-    """Literal fields, none of them indexed; each text has less than 127 bytes."""
+    """Encodes literal, unindexed fields.  Each text must be shorter than 127 bytes."""
     return b"".join(b"\x00" + bytes([len(name)]) + name + bytes([len(value)]) + value
                     for name, value in fields)
 
@@ -61,7 +61,7 @@ class Connection:
         self.send(greeting)
 
     def send(self, *frames):
-        """False: the other side is gone."""
+        """Returns False if the peer is gone."""
         try:
             self.socket.sendall(b"".join(frames))
             return True
@@ -69,7 +69,7 @@ class Connection:
             return False
 
     def next(self, seconds=20):
-        """(kind, flags, stream, payload) of the next frame; None: closed, or the time is over."""
+        """Returns the next frame as (kind, flags, stream, payload), or None on close or timeout."""
         deadline = time.monotonic() + seconds
         while True:
             if len(self.read) >= 9:
@@ -92,7 +92,7 @@ class Connection:
             self.read += more
 
     def wait(self, kind, seconds=20):
-        """The payload of the next frame of this kind that is no acknowledgement; None: none came."""
+        """Returns the payload of the next frame of this kind that is not an ACK, or None."""
         deadline = time.monotonic() + seconds
         while True:
             found = self.next(max(deadline - time.monotonic(), 0))
@@ -102,7 +102,7 @@ class Connection:
                 return found[3]
 
     def is_closed(self, seconds=20):
-        """Whether the other side closes within this time."""
+        """Whether the peer closes the connection in time."""
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
             self.socket.settimeout(max(deadline - time.monotonic(), 0.01))

@@ -7,8 +7,8 @@ buffers and then in the server.
 Entry points: Reader (one connection, one watch), read() (many readers at once, on one thread).
 Threads: a Reader belongs to one thread at a time.
 
-Only what a client of such a server needs is there: one request with literal headers, flow
-control, settings and pings answered; the server's headers are not decoded.
+The client is minimal.  It sends one request with literal headers, does flow control, and answers
+settings and pings.  It does not decode the server's headers.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -32,7 +32,7 @@ def framed(kind, flags, stream, payload=b""):
 
 
 def _literal(index, value):
-    """A header of the static table's name, not to be indexed."""
+    """An unindexed header whose name is in the static table."""
     head = bytes([index]) if index < 15 else bytes([15, index - 15])
     return head + bytes([len(value)]) + value
 
@@ -44,7 +44,7 @@ class Closed(Exception):
 class Reader:
     """A watch; `taken` is called with each response as it is read.
 
-    small: the kernel's buffers are as small as they can be, so that the server holds what waits.
+    small: minimize the kernel's buffers, so that pending data stays in the server.
     """
 
     def __init__(self, address, create, taken, small=True):
@@ -71,7 +71,7 @@ class Reader:
         self.socket.close()
 
     def take(self):
-        """Reads what is there, at least a byte: waits for that."""
+        """Waits for at least one byte, and reads what is available."""
         try:
             got = self.socket.recv(CHUNK)
             if not got:
@@ -124,7 +124,7 @@ class Reader:
 
 
 def read(readers, done, seconds):
-    """Lets them read until done(reader) holds for each, or it failed; False: not in time."""
+    """Reads until each reader has failed or done(reader) holds.  Returns False on timeout."""
     deadline = time.monotonic() + seconds
     with selectors.DefaultSelector() as selector:
         left = 0

@@ -11,10 +11,10 @@ from t4test import BUILD_DIR
 
 
 def install(folder):
-    """Installs the build below an empty folder; returns the prefix, or raises with make's words."""
+    """Installs below an empty folder.  Returns the prefix, or raises with make's output."""
     environment = {name: value for name, value in os.environ.items()
                    if name not in ("MAKEFLAGS", "MAKELEVEL", "MFLAGS")}
-    # What is built is installed as it is (-o all): flags given to make are not known here.
+    # Install without rebuilding (-o all), because we do not know which flags make was given.
     done = subprocess.run(["make", "-C", BUILD_DIR, "-o", "all", "install", "DESTDIR=" + folder],
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                           env=environment)
@@ -30,7 +30,7 @@ def install(folder):
 
 
 def environment(prefix):
-    """Variables by which compilers, the loader and t4 find what is installed there."""
+    """The variables that let compilers, the loader and t4 find the installation."""
     configured = {"PKG_CONFIG_PATH": os.path.dirname(_find(prefix))}
 
     def variable(name):

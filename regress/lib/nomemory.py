@@ -1,4 +1,4 @@
-"""nomemory.py - the n-th allocation of a program fails.
+"""nomemory.py - makes a program's nth allocation fail.
 
 Entry points: NoMemory, the control of regress/preload/no_memory.c.  Threads: the caller's.
 
@@ -11,13 +11,13 @@ import struct
 
 import t4test
 
-# Whose allocations fail, besides the program's: plugins, and libraries that say NULL to them.
-# gRPC and the C++ library end the process by themselves.
+# Allocations fail in the program and in these plugins and libraries, which handle NULL. gRPC and
+# the C++ library would end the process.
 OBJECTS = "lmdb.so:liblmdb:dir.so:libt4:libprotobuf-c:libmicrohttpd:libzstd"
 
 
 class NoMemory:
-    """`directory` takes the control file; environment() is for the program's start."""
+    """The control file goes in `directory`.  Start the program with environment()."""
 
     LAYOUT = "=IIQQQ"  # struct control
 
@@ -35,11 +35,11 @@ class NoMemory:
                 "T4_NOMEM_CONTROL": self.path, "T4_NOMEM_OBJECTS": self.objects}
 
     def fail(self, nth, all_later=False):
-        """From now on: the nth allocation fails (0: they are counted), or it and all later ones."""
+        """Fails the nth allocation from now, and optionally all later ones.  0 only counts them."""
         struct.pack_into(self.LAYOUT, self.map, 0, 0, int(all_later), nth, 0, 0)
         struct.pack_into("=I", self.map, 0, 1)
 
     def good(self):
-        """Memory is there again.  Returns how many allocations there were, and how many failed."""
+        """Stops the failures.  Returns the number of allocations, and how many failed."""
         struct.pack_into("=I", self.map, 0, 0)
         return struct.unpack_from(self.LAYOUT, self.map, 0)[3:]

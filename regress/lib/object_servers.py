@@ -1,12 +1,12 @@
 """object_servers.py - servers for the s3:// tests: real ones, and a local mock of Amazon with
 scripted faults.
 
-Entry points: Versitygw, Moto, S3rver (made by regress/object-servers/build; real_server() gives
-the best that is there), Amazon (S3, STS and an instance's metadata in this process, with scripted
+Entry points: Versitygw, Moto, S3rver (made by regress/object-servers/build; real_server() returns
+the best one available), Amazon (S3, STS and an instance's metadata in this process, with scripted
 faults).  object_tool is driven by Tool of gcs_servers.
 
-Amazon checks every signature by a calculation of its own, over the request as it came in, and
-keeps every request it got.  rule() works as with gcs_servers' Google.
+Amazon records every request, and independently computes its signature from the bytes received.
+rule() works as in gcs_servers.Google.
 
 Threads: Amazon answers on threads of its own; everything else belongs to the caller.
 
@@ -36,7 +36,7 @@ import t4test
 
 SERVERS = gcs_servers.SERVERS
 SECONDS = gcs_servers.SECONDS
-REQUESTS = itertools.count(1)  # each answer has an id of its own
+REQUESTS = itertools.count(1)  # each response has its own ID
 ID, SECRET = "testid", "test+secret/0123456789"
 
 
@@ -56,7 +56,7 @@ class Versitygw(gcs_servers.Process):
         self.sidecar = os.path.join(self.directory, "sidecar")
         os.mkdir(self.sidecar)
         self.certificate = certificate
-        self.keys = (ID, SECRET)  # that it takes; a change counts from the next start on
+        self.keys = (ID, SECRET)  # the accepted keys; a change applies at the next start
         self.scheme = "https" if certificate else "http"
         self.url = "%s://%s" % (self.scheme, self.address)
 
@@ -76,7 +76,7 @@ class Versitygw(gcs_servers.Process):
 
 
 class Moto(gcs_servers.Process):
-    """S3 in memory; takes any signature."""
+    """S3 in memory.  It accepts any signature."""
 
     path = os.path.join(SERVERS, "moto", "bin", "moto_server")
     checks_signatures = False
@@ -107,7 +107,7 @@ class S3rver(gcs_servers.Process):
 
 
 def real_server():
-    """Versitygw, else Moto, not started; None if neither was made."""
+    """Returns an unstarted Versitygw, else a Moto, or None if neither was built."""
     for kind in (Versitygw, Moto):
         if os.path.exists(kind.path):
             return kind()
@@ -121,7 +121,7 @@ def sign(key, text):
 
 
 def wrong_signature(request, secrets, service="s3"):
-    """What is wrong with a request's signature (the code of S3), or None."""
+    """Returns S3's error code if the request's signature is wrong, else None."""
     match = re.fullmatch(
         r"AWS4-HMAC-SHA256 Credential=([^/]+)/(\d{8})/([^/]+)/%s/aws4_request, "
         r"SignedHeaders=([a-z0-9;-]+), Signature=([0-9a-f]{64})" % service,
@@ -195,7 +195,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.send_header("x-amz-request-id", "R%d" % next(REQUESTS))
         for name, value in headers:
             self.send_header(name, value)
-        # A length that is given is a lie: the connection ends where the body does.
+        # An explicit length is a deliberate lie: the connection closes at the end of the body.
         self.send_header("Content-Length", str(len(body) if length is None else length))
         self.end_headers()
         if self.command != "HEAD":
@@ -219,24 +219,24 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class Amazon:
-    """Bucket "bucket" in path style, STS at /sts, an instance's metadata at /latest, a container's
-    credentials at /container (for who shows container_token)."""
+    """Serves the bucket "bucket" in path style, STS at /sts, instance metadata at /latest, and
+    container credentials at /container (to callers that present container_token)."""
 
     def __init__(self, certificate=None):
         self.lock = threading.Lock()
         self.requests, self.rules, self.objects, self.uploads = [], [], {}, {}
         self.secrets = {ID: SECRET}  # by access key id
-        self.tokens = {}             # session tokens that are wanted, by access key id
-        self.given = 0               # temporary credentials given out
-        self.life = 3600             # of these, in seconds
+        self.tokens = {}             # required session tokens, by access key id
+        self.given = 0               # temporary credentials issued
+        self.life = 3600             # their lifetime, in seconds
         self.container_token = "container/token"
         self.roles = {}              # "arn": access key id that may assume it
         self.locked = False          # Object Lock's default retention: puts need a checksum
         self.encryption = {}         # headers that a policy demands of every put
         self.clock_ahead = 0
-        self.conditions = True       # False: as careless as some servers are
+        self.conditions = True       # False: ignore them, as some servers do
         self.quote = '"%s"'          # how ETags are written
-        self.page = 1000             # most keys in a page
+        self.page = 1000             # maximum keys per page
         self.server = gcs_servers.MockServer(("127.0.0.1", 0), Handler)
         self.server.amazon = self
         scheme = "http"
@@ -315,7 +315,7 @@ class Amazon:
             return self.bucket(h)
 
     def give(self):
-        """New temporary credentials: id, secret, token, when they end."""
+        """Issues temporary credentials: id, secret, token and expiry."""
         with self.lock:
             self.given += 1
             name = "TEMP%d" % self.given
@@ -325,7 +325,7 @@ class Amazon:
             return name, self.secrets[name], self.tokens[name], end
 
     def credentials(self):
-        """As containers and instances get them."""
+        """Credentials in the form that containers and instances get."""
         return ('{"Code":"Success","Type":"AWS-HMAC","AccessKeyId":"%s","SecretAccessKey":"%s",'
                 '"Token":"%s","Expiration":"%s"}' % self.give())
 
@@ -400,7 +400,7 @@ class Amazon:
         return self.fetch(h, self.objects[key])
 
     def forbidden(self, h):
-        """What the bucket's rules say of a request: status, code and message of a refusal."""
+        """Returns (status, code, message) if the bucket's rules refuse the request."""
         begins = h.command == "PUT" and "partNumber" not in h.query or "uploads" in h.query
         for name, value in self.encryption.items():
             if begins and h.headers.get(name) != value:
@@ -420,7 +420,7 @@ class Amazon:
         return self.quote % hashlib.md5(body).hexdigest()
 
     def lost(self, h, key):
-        """The condition of a put does not hold: (status, code)."""
+        """Returns (status, code) if the put's condition fails."""
         old, wanted = self.objects.get(key), h.headers.get("If-Match")
         if self.conditions and wanted is not None and old is None:
             return 404, "NoSuchKey"
@@ -430,7 +430,7 @@ class Amazon:
         return None
 
     def check_first(self):
-        """Puts look at their condition and write a moment later, whoever wrote meanwhile."""
+        """Makes puts check their condition and write a moment later, ignoring writes in between."""
         def action(h):
             key = urllib.parse.unquote(h.path.partition("?")[0])[len("/bucket/"):]
             with self.lock:

@@ -56,7 +56,7 @@ def cert(*argv):
 
 
 def issue(name, options="", ca="ca", subject=None, key="ec -pkeyopt group:P-256"):
-    """NAME.pem and NAME.key by openssl, for what t4 cert does not make.  ca=None: self-signed."""
+    """Makes NAME.pem and NAME.key with openssl, where t4 cert cannot.  ca=None: self-signed."""
     write("empty.cnf", b"")
     signer = "-CA %s.pem -CAkey %s.key" % (ca, ca) if ca else ""
     openssl("req -x509 -config empty.cnf -utf8 -nodes -newkey %s -keyout %s.key -out %s.pem -subj %s %s %s"
@@ -78,7 +78,7 @@ def identity(name):
 
 
 class WithTls:
-    """A second port with TLS.  The plain one tells when the server is ready."""
+    """Adds a second port with TLS.  The plain port shows when the server is ready."""
 
     def __init__(self, options=(), pair=("server.pem", "server.key")):
         super().__init__(["--%s-file=%s" % (flag, path(name))

@@ -1,6 +1,6 @@
 """running.py - reads lines from a long-running command, each with a deadline.
 
-Threads: two readers of its own per command; the rest is the caller's.
+Threads: each command has two reader threads; everything else runs on the caller's.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -15,7 +15,7 @@ SECONDS = 30
 
 
 class Running:
-    """argv with this environment; lines and errors are queues of what it has printed."""
+    """Runs argv with this environment.  `lines` and `errors` are queues of its output."""
 
     def __init__(self, argv, environment):
         self.process = subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
@@ -31,7 +31,7 @@ class Running:
             lines.put(line.decode(errors="replace").rstrip("\n"))
 
     def take(self, number, errors=False, count=len):
-        """The next lines, until count(lines) is the number; the last one says if they did not come."""
+        """Reads until count(lines) reaches `number`.  On timeout, the last line says so."""
         got, deadline = [], time.monotonic() + SECONDS
         while count(got) < number:
             try:

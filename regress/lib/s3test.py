@@ -27,7 +27,7 @@ class Tool(gcs_servers.Tool):
     def close(self):
         status = super().close()
         PRINTED.extend(self.everything)
-        TAP.ok(status == 0, "the tool ended well, all memory given back", *self.everything[-5:])
+        TAP.ok(status == 0, "the tool exited cleanly and freed all memory", *self.everything[-5:])
         return status
 
 
@@ -37,7 +37,7 @@ def settings(server, secret=servers.SECRET, *more):
 
 
 def expect(tool, command, status, name, *parts):
-    """The command's answer has this status, and these words in it."""
+    """Checks that the command's reply has this status and contains these parts."""
     answer = tool.run(command)
     TAP.ok(answer.split(" ", 1)[0] == status and all(part in answer for part in parts), name,
            "%s: %s" % (command, answer), "want: %s %s" % (status, parts))
@@ -45,7 +45,7 @@ def expect(tool, command, status, name, *parts):
 
 
 def opened(url, options, environment, name, *parts):
-    """Opening is refused, with these words."""
+    """Checks that opening fails with a message that contains these parts."""
     tool = gcs_servers.Tool(url, options, environment)
     tool.close()
     PRINTED.extend(tool.everything)
@@ -54,5 +54,5 @@ def opened(url, options, environment, name, *parts):
 
 
 def leaked():
-    """Lines of what was printed that hold a secret."""
+    """Returns the printed lines that contain a secret."""
     return [line for line in PRINTED for secret in SECRETS if secret in line]

@@ -1,9 +1,9 @@
 """storetest.py - object stores for test servers, and a write load that records every response.
 
-Entry points: DirStore, S3Store, GcsStore (each behind plugins/fault, driven by control()), server()
-makes a T4 on one of them; Load writes from several threads and knows what was acknowledged.
+Entry points: DirStore, S3Store, GcsStore (each behind plugins/fault, driven by control()). server()
+makes a T4 on one of them.  Load writes from several threads and records what was acknowledged.
 
-Threads: a Load's writers are its own; everything else belongs to the caller.
+Threads: a Load has its own writer threads; everything else belongs to the caller.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -27,7 +27,7 @@ class Store:
     """A store behind the fault plugin; control() replaces its control file, "" removes it."""
 
     environment = {}
-    window = 2  # --upload-window of the servers on it
+    window = 2  # --upload-window for this store's servers
 
     def __init__(self, url, settings=()):
         self.folder = tempfile.mkdtemp(prefix="t4test-store-")
@@ -140,7 +140,7 @@ def status_page(instance):
 
 
 def until(condition, seconds=120):
-    """Polls an event that has no other way of being heard of; False: it did not come."""
+    """Polls a condition that has no notification.  Returns False on timeout."""
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         try:
@@ -153,7 +153,7 @@ def until(condition, seconds=120):
 
 
 class Load:
-    """Writers that put keys of their own, each once; acked: {key: (value, revision)}."""
+    """Writers that each put their own keys once.  `acked` is {key: (value, revision)}."""
 
     def __init__(self, address, name, writers=4, metadata=()):
         self.address, self.metadata = address, metadata
@@ -192,7 +192,7 @@ class Load:
             client.close()
 
     def wait(self, n, seconds=60):
-        """Until n more writes are acknowledged than now."""
+        """Waits until n more writes are acknowledged."""
         with self.changed:
             target = len(self.acked) + n
             return self.changed.wait_for(
@@ -221,7 +221,7 @@ class Load:
             metric(instance, "t4_store_lag_entries") == 0
 
     def missing(self, client, prefix=b"\0"):
-        """What was acknowledged and is not there as it was acknowledged; what was never sent."""
+        """Finds acknowledged writes that are missing or changed, and keys that were never sent."""
         found, key = {}, b"\0"
         while True:
             page = client.range(key, b"\0", limit=500)

@@ -1,8 +1,8 @@
 """t4test.py - test servers and TAP output for the Python end-to-end tests.
 
-Responsible for: starting, watching, killing and stopping `t4 run` and a real etcd on free
-loopback ports with data directories of their own, and for writing TAP.  The gRPC client is
-etcdclient.py.  Needs Debian's python3-grpcio and python3-protobuf, nothing else.
+It starts, watches, kills and stops `t4 run` and a real etcd, each on free loopback ports with its
+own data directory, and it writes TAP.  The gRPC client is etcdclient.py.  Only Debian's
+python3-grpcio and python3-protobuf are needed.
 
 Entry points: Tap, T4, Etcd, reference(), subject().
 Environment:  T4_BUILD_DIR  where t4 was built (default: the current directory)
@@ -11,7 +11,7 @@ Environment:  T4_BUILD_DIR  where t4 was built (default: the current directory)
                             the tests themselves
               T4_SUBJECT_OPTIONS  more flags for t4, for example --storage-engine=memory
               T4_REFERENCE  etcd (default: 3.7 if it was built, else Debian's), etcd-3.6 or etcd-3.4
-              T4_TRANSPORT  core or own: --grpc-transport of every t4 that does not say so itself
+              T4_TRANSPORT  core or own: --grpc-transport of every t4 that does not set the flag
               CI=true       a skipped test is a failed test
 
 Readiness is an event (the gRPC channel connects and a request is answered), never a sleep.
@@ -46,7 +46,7 @@ BUILD_DIR = os.path.abspath(os.environ.get("T4_BUILD_DIR") or os.getcwd())
 START_SECONDS = 120
 STOP_SECONDS = 60
 
-# A shell's background job ignores Ctrl-C, and so would the programs that inherit that from here.
+# A shell's background job ignores Ctrl-C, and the programs that we start would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # While calls fail at once, only gRPC's backup poller drives a reconnect. At its default of 5 s,
@@ -97,7 +97,7 @@ class Tap:
         self._print("%sok %d - %s" % ("" if good else "not ", self.count,
                                       name.replace("#", "\\#")))
         if not good:
-            # prove keeps to itself what a test prints, but passes its standard error on.
+            # prove hides a test's standard output, but passes its standard error on.
             sys.stderr.write("# failed: %d - %s\n" % (self.count, name))
             for detail in details:
                 self.diag(detail)
@@ -118,12 +118,12 @@ class Tap:
         self._print("not ok %d - %s # TODO %s" % (self.count, name, reason))
 
     def skip(self, reason):
-        """A part that cannot run here.  Under CI the harness makes a failure of it."""
+        """Skips a part that cannot run here.  Under CI, the harness counts that as a failure."""
         self.count += 1
         self._print("ok %d # SKIP %s" % (self.count, reason))
 
     def skip_all(self, reason):
-        """Ends the program: nothing of this test can run here.  Under CI that is a failure."""
+        """Exits because the whole test cannot run here.  Under CI, that is a failure."""
         if os.environ.get("CI") == "true":
             self.ok(False, "skipped under CI: " + reason)
             self.done()
@@ -166,7 +166,7 @@ def crc32c(data):
 
 
 def saved_forms(text):
-    """[(name, bytes)]: a text of whole lines as editors, Windows and PowerShell save it."""
+    """Returns [(name, bytes)]: the text's lines as editors, Windows and PowerShell save them."""
     windows = text.replace("\n", "\r\n")
     return [("no last line end", text.rstrip("\n").encode()), ("CR LF", windows.encode()),
             ("CR alone", text.replace("\n", "\r").encode()),
@@ -207,11 +207,11 @@ def free_port():
                 continue
 
 
-# Tests talk to servers that start and end: reconnect at once, take messages of any size.
+# Servers start and stop during tests, so reconnect at once.  Accept messages of any size.
 CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", -1), ("grpc.max_send_message_length", -1),
     ("grpc.initial_reconnect_backoff_ms", 50),
-    # How long one attempt may take: a busy machine needs its time to greet.
+    # The timeout of one attempt.  A busy machine is slow to send its greeting.
     ("grpc.min_reconnect_backoff_ms", 5000),
     ("grpc.max_reconnect_backoff_ms", 200), ("grpc.enable_http_proxy", 0)]
 
@@ -237,15 +237,15 @@ def answers(channel, seconds):
 
 
 class StartError(Exception):
-    """The server ended, or did not answer in time; the text ends with its log's last lines."""
+    """The server exited or did not respond in time.  The text ends with the tail of its log."""
 
 
 class Server:
     """A server process on a loopback port, with a data directory that outlives restarts.
 
-    Derived classes give argv(), the command line.  start(), kill() and stop() may be called in
-    turn any number of times; the address and the data directory stay.  close() (at exit at the
-    latest) kills the process and removes what it left, unless T4_TEST_KEEP is set.
+    Subclasses provide argv(), the command line.  start(), kill() and stop() may be called in turn
+    any number of times; the address and the data directory stay the same.  close(), which runs at
+    exit at the latest, kills the process and removes its files unless T4_TEST_KEEP is set.
     """
 
     name = "server"
@@ -266,7 +266,7 @@ class Server:
         raise NotImplementedError
 
     def add_tls(self, *options):
-        """Before start(): also serves TLS, on tls_port.  The certificates are in self.directory."""
+        """Also serves TLS on tls_port.  Call before start().  Certificates go in self.directory."""
         subprocess.run([T4.binary, "cert", "--dir", self.directory], check=True,
                        capture_output=True)
         self.tls_port = free_port()
@@ -277,7 +277,7 @@ class Server:
     def start(self, wait=True):
         """Starts the process and returns self when it answers a linearizable read."""
         assert self.process is None
-        # The tests' own T4_* variables are no settings of the server.
+        # The tests' own T4_* variables are not server settings.
         environment = {name: value for name, value in os.environ.items()
                        if not name.startswith(("T4_", "ETCD"))}
         environment.update(self.environment)
@@ -310,7 +310,7 @@ class Server:
         return self.process is not None and self.process.poll() is None
 
     def kill(self):
-        """kill -9, as a crash."""
+        """Crashes the server with kill -9."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
@@ -390,12 +390,12 @@ class Server:
 
 
 def transport():
-    """What carries the calls of the servers under test: "core" or "own"."""
+    """The gRPC transport of the servers under test: "core" or "own"."""
     return os.environ.get("T4_TRANSPORT", "own")
 
 
 class T4(Server):
-    """`t4 run` from the build directory; the memory engine or others by options."""
+    """`t4 run` from the build directory.  Options select the memory engine or another one."""
 
     name = "t4"
     binary = os.path.join(BUILD_DIR, "t4")
@@ -416,7 +416,7 @@ class T4(Server):
                 "--metrics-addr", self.metrics_address] + asked + self.options
 
 
-# What regress/etcd/build made: the server, its tools, and clients of its library.
+# The output of regress/etcd/build: the server, its tools, and clients that use its library.
 ETCD_DIR = os.path.join(
     BUILD_DIR, "etcd36" if os.environ.get("T4_REFERENCE") == "etcd-3.6" else "etcd37")
 ETCD_DEBIAN = os.path.join(BUILD_DIR, "etcd-debian", "usr", "bin", "etcd")
@@ -476,7 +476,7 @@ class Etcd(Server):
         if self.is_34():
             argv += ["--logger", "zap", "--log-outputs", "stderr"]
         else:
-            # The reference may forget at a power cut: that is not what is compared.
+            # The reference may lose data in a power cut, because we do not compare that.
             argv += ["--unsafe-no-fsync"]
         return argv + self.options
 
@@ -498,7 +498,7 @@ def subject(options=()):
 
 
 def etcdctl_binaries():
-    """[(version, path)] of the real etcdctl programs here, Debian's first."""
+    """Returns [(version, path)] of the available real etcdctl programs, Debian's first."""
     found = []
     for path in ("/usr/bin/etcdctl", os.path.join(ETCD_DIR, "etcdctl")):
         if os.path.exists(path):

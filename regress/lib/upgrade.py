@@ -29,7 +29,7 @@ def _kv(kv):
 
 
 def _compacted(client):
-    """The compacted revision, which a watch from below it is told."""
+    """Returns the compacted revision, as reported to a watch that starts below it."""
     watch = client.watch_stream()
     watch.created(b"a", start_revision=1)
     revision = watch.next().compact_revision
@@ -59,7 +59,7 @@ def everything(client):
 
 
 def unpack(archive, server):
-    """Puts the archive's data directory where the server's is; returns what its clients saw."""
+    """Unpacks the archive as the server's data directory.  Returns what its clients saw."""
     with tarfile.open(archive) as content:
         content.extractall(server.directory, filter="data") if sys.version_info >= (3, 12) \
             else content.extractall(server.directory)

@@ -31,7 +31,7 @@ def alarm(client, action=GET, member=0, kind=0):
 
 
 class Side:
-    """One server, its own id written MEMBER."""
+    """One server. Its own ID appears as MEMBER in responses."""
 
     def __init__(self, server):
         self.server = server.start()
@@ -48,7 +48,7 @@ class Side:
         self.connect()
 
     def answer(self, call):
-        """What the call says, as text, or its error."""
+        """Returns the call's response as text, or its error."""
         import etcdclient
         import grpc
         try:
@@ -65,12 +65,12 @@ class Side:
         if alarms:
             del result.alarms[:]
         if hasattr(result, "TTL"):
-            result.TTL = (result.TTL + 50) // 100  # a granted one counts down
+            result.TTL = (result.TTL + 50) // 100  # a granted TTL counts down
         return str(result) + " ".join(alarms)
 
 
 def probes():
-    """(name, call): everything that an alarm may or may not stand in the way of."""
+    """Returns (name, call) for every request that an alarm might block."""
     from etcdclient import api
     operation, txn = api.RequestOp, api.TxnRequest
     put = operation(request_put=api.PutRequest(key=b"k", value=b"v"))
@@ -143,7 +143,7 @@ def beside_etcd():
                *("%s: %s" % (side.server.name, text) for side, text in zip(sides, answers)))
 
     def act(action, member, kind):
-        """An action on an alarm, then the list and Status; member None: the server's own."""
+        """Acts on an alarm, then compares the list and Status. member=None: the server's own."""
         name = "%s of %s of member %s" % (("GET", "ACTIVATE", "DEACTIVATE")[action],
                                           {0: "NONE", 1: "NOSPACE", 2: "CORRUPT"}.get(kind, kind),
                                           "itself" if member is None else member)
@@ -237,7 +237,7 @@ def odd_requests():
         client = etcdclient.Client(server.start().address)
         error = error_of(lambda: alarm(client, 9, 0, NOSPACE))
         TAP.equal(error and error.code().name, "INVALID_ARGUMENT",
-                  "an unknown action is refused (etcd ends with a panic)")
+                  "an unknown action is refused (etcd panics)")
         for kind in range(10, 42):
             alarm(client, ACTIVATE, 1 << 63, kind)
         error = error_of(lambda: alarm(client, ACTIVATE, 0, NOSPACE))
@@ -245,14 +245,15 @@ def odd_requests():
                   ("RESOURCE_EXHAUSTED", True), "there are at most 32 alarms")
         TAP.equal(len(alarm(client).alarms), 32, "and 32 are kept")
         alarm(client, DEACTIVATE, 1 << 63, 17)
-        TAP.equal(len(alarm(client, ACTIVATE, 0, NOSPACE).alarms), 1, "one down, one up")
+        TAP.equal(len(alarm(client, ACTIVATE, 0, NOSPACE).alarms), 1,
+                  "clearing one makes room for another")
         server.restart()
         TAP.equal(len(alarm(client).alarms), 32, "kill -9 loses none")
         client.close()
 
 
 def lost_disk():
-    """Alarms are in the log: they are there when the disk is not, with checkpoints or without."""
+    """Alarms are in the log, so they survive a lost disk, with or without checkpoints."""
     import etcdclient
     with DirStore() as store:
         options = store.options() + ["--checkpoint-interval=100ms"]
@@ -272,23 +273,23 @@ def lost_disk():
             server.options.append("--take-over-now")
             server.start()
             TAP.equal([(one.memberID, one.alarm) for one in alarm(client).alarms],
-                      [(member, NOSPACE)], "the alarms are there without the disk")
+                      [(member, NOSPACE)], "the alarms survive a lost disk")
             error = error_of(lambda: client.put(b"k", b"w"))
-            TAP.equal(error and error.details(), FULL, "and mean what they meant")
+            TAP.equal(error and error.details(), FULL, "and still block puts")
             alarm(client, DEACTIVATE, member, NOSPACE)
-            TAP.equal(error_of(lambda: client.put(b"k", b"w")), None, "until they are taken down")
+            TAP.equal(error_of(lambda: client.put(b"k", b"w")), None, "until they are cleared")
             client.close()
 
 
 def quota():
-    """The operator's way: refused, delete, compact, (defragment,) disarm, go on."""
+    """Recovers from a refused put as an operator would: delete, compact, defragment, disarm."""
     import etcdclient
     from etcdclient import api
     stored, size = {}, 8 << 20
     with t4test.T4(["--quota-backend-bytes=8MiB", "--segment-max-size-mb=4"]) as server:
         client = etcdclient.Client(server.start().address)
         member = client.status().header.member_id
-        TAP.equal(client.status().dbSizeQuota, size, "Status tells the quota")
+        TAP.equal(client.status().dbSizeQuota, size, "Status reports the quota")
         TAP.equal(metric(server, "etcd_server_quota_backend_bytes"), float(size),
                   "and so does etcd's metric")
         error = put_until_refused(client, stored)
@@ -303,26 +304,26 @@ def quota():
             error = error_of(call)
             TAP.equal(error and error.details(), FULL, name + " is refused, too")
         TAP.equal([(one.memberID, one.alarm) for one in alarm(client).alarms],
-                  [(member, NOSPACE)], "the alarm is up")
+                  [(member, NOSPACE)], "the alarm is raised")
         server.restart()
         TAP.equal(len(alarm(client).alarms), 1, "also after kill -9")
         alarm(client, DEACTIVATE, member, NOSPACE)
         error = error_of(lambda: client.put(b"new", b"x" * 100000))
-        TAP.equal(error and error.details(), FULL, "taken down without room: refused again")
-        TAP.equal(len(alarm(client).alarms), 1, "and up again")
-        TAP.equal(client.delete(b"key-", b"key-\xff").deleted, len(stored), "deletes go on")
+        TAP.equal(error and error.details(), FULL, "cleared without room, puts are refused again")
+        TAP.equal(len(alarm(client).alarms), 1, "and the alarm returns")
+        TAP.equal(client.delete(b"key-", b"key-\xff").deleted, len(stored), "deletes still work")
         client.compact(client.status().header.revision)
         client.call("Maintenance/Defragment", api.DefragmentRequest())
         status = client.status()
         TAP.ok(status.dbSize < size // 8, "compacted and defragmented: %d bytes" % status.dbSize)
         error = error_of(lambda: client.put(b"new", b"x"))
-        TAP.equal(error and error.details(), FULL, "room alone does not take the alarm down")
+        TAP.equal(error and error.details(), FULL, "room alone does not clear the alarm")
         alarm(client, DEACTIVATE, member, NOSPACE)
         for number in range(40):
             client.put(b"new-%d" % number, os.urandom(50000))
-        TAP.equal(len(alarm(client).alarms), 0, "taken down it stays down")
+        TAP.equal(len(alarm(client).alarms), 0, "once cleared, it stays cleared")
         client.close()
-    # Without a defragmentation the pages that compaction freed are there for the next.
+    # Even without a defragmentation, later puts reuse the pages that compaction freed.
     with t4test.T4(["--quota-backend-bytes=4MiB", "--segment-max-size-mb=4"]) as server:
         client = etcdclient.Client(server.start().address)
         for _ in range(3):
@@ -338,12 +339,12 @@ def quota():
     with t4test.T4(["--quota-backend-bytes=-1"]) as server:
         client = etcdclient.Client(server.start().address)
         TAP.equal((client.status().dbSizeQuota, metric(server, "etcd_server_quota_backend_bytes")),
-                  (-1, -1.0), "a negative quota is none, and shown as in etcd")
+                  (-1, -1.0), "a negative quota means none, and is shown as in etcd")
         client.close()
 
 
 def full_disk():
-    """That alarm is the disk's: listed, not in the log, and it goes with its cause only."""
+    """The disk's alarm is listed but not logged, and clears only when its cause does."""
     import etcdclient
     stored = {}
     with t4test.T4(["--segment-max-size-mb", "1"]) as server:
@@ -357,16 +358,16 @@ def full_disk():
         TAP.equal([(one.memberID, one.alarm) for one in alarm(client).alarms],
                   [(member, NOSPACE)], "its alarm is listed")
         TAP.equal(len(alarm(client, DEACTIVATE, member, NOSPACE).alarms), 0,
-                  "it cannot be taken down")
-        TAP.equal(len(alarm(client).alarms), 1, "and is up as before")
+                  "it cannot be cleared")
+        TAP.equal(len(alarm(client).alarms), 1, "and stays raised")
         alarm(client, ACTIVATE, member, NOSPACE)
-        TAP.equal(len(alarm(client).alarms), 1, "the log's alarm beside it is the same in the list")
+        TAP.equal(len(alarm(client).alarms), 1, "it and the log's alarm are listed as one")
         disk.good()
         TAP.ok(until(lambda: '"disk_full":false' in page(server)), "there is room again")
         error = error_of(lambda: client.put(b"k", b"v"))
-        TAP.equal(error and error.details(), FULL, "the log's alarm is up still")
+        TAP.equal(error and error.details(), FULL, "the log's alarm is still raised")
         alarm(client, DEACTIVATE, member, NOSPACE)
-        TAP.equal(error_of(lambda: client.put(b"k", b"v")), None, "until it is taken down")
+        TAP.equal(error_of(lambda: client.put(b"k", b"v")), None, "until it is cleared")
         client.close()
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""502_defragment.t - Defragment makes the engine's file small, and nobody notices.
+"""502_defragment.t - Defragment shrinks the engine's file, and clients do not notice.
 
 It runs alongside writers, physical compactions (which flush), readers and a watch. We also kill
 it repeatedly, deny it disk space, and run it on the memory engine. A small copy step makes a
@@ -31,7 +31,7 @@ def defragment(client):
 
 
 def fill(client, keys=6000, size=1000, keep=10):
-    """Keys of which every tenth is left, the rest compacted away; {key: value} of those left."""
+    """Writes keys, and compacts away all but every tenth. Returns the rest as {key: value}."""
     from etcdclient import api
     left, batch = {}, 100
     for first in range(0, keys, batch):
@@ -42,7 +42,7 @@ def fill(client, keys=6000, size=1000, keep=10):
                 left[key] = value
             puts.append(api.RequestOp(request_put=api.PutRequest(key=key, value=value)))
         client.txn(success=puts)
-    client.compact(client.status().header.revision, True)  # all of it is in the engine
+    client.compact(client.status().header.revision, True)  # flushes everything to the engine
     for number in range(0, keys, keep):
         client.delete(b"fill/%06d\0" % number, b"fill/%06d" % (number + keep))
     return left
@@ -55,7 +55,7 @@ def check(client, left, name):
 
 
 class Churn:
-    """Physical compactions, so that memtables are flushed all the time, and reads of everything."""
+    """Reads all keys repeatedly, and runs physical compactions to keep memtables flushing."""
 
     def __init__(self, address, left):
         self.address, self.left = address, left
@@ -120,12 +120,12 @@ def online():
         defragment(client)
         status = client.status()
         TAP.ok(status.dbSizeInUse <= status.dbSize <= status.dbSizeInUse + (256 << 10),
-               "at rest the file has what is in use: %d bytes, %d" % (
+               "when idle, the file's size matches its use: %d bytes, %d" % (
                    status.dbSize, status.dbSizeInUse))
         TAP.equal(metric(server, COUNT), calls + 1.0, "etcd's metric counts it")
         TAP.equal(metric(server, "etcd_mvcc_db_total_size_in_bytes"), float(status.dbSize),
-                  "and tells the size")
-        TAP.ok("was defragmented" in server.log(), "the log tells sizes and time")
+                  "and reports the size")
+        TAP.ok("was defragmented" in server.log(), "the log reports sizes and time")
         for name in ("in this process", "after kill -9"):
             TAP.equal(load.missing(client), [], name + ": nothing acknowledged is missing")
             check(client, left, name)
@@ -149,7 +149,7 @@ def pause_if_exists(server, path):
 
 
 def killed(rounds=14):
-    """kill -9 at any moment of a defragmentation; the next start has everything."""
+    """The next start has all data, wherever kill -9 interrupts a defragmentation."""
     import etcdclient
     chance = random.Random(7)
     with t4test.T4(["--segment-max-size-mb=4", SMALL_STEPS]) as server:
@@ -212,7 +212,7 @@ def no_room():
         client.put(b"k", b"v")
         check(client, left, "everything goes on")
         defragment(client)
-        TAP.ok(client.status().dbSize < size // 2, "with room it is done")
+        TAP.ok(client.status().dbSize < size // 2, "with room it succeeds")
         check(client, left, "and then")
         client.close()
 
@@ -226,7 +226,7 @@ def other_engines():
         TAP.equal(answer.HasField("header"), False, "the answer has no header, as in etcd")
         status = client.status()
         TAP.ok(status.dbSize == status.dbSizeInUse > 0,
-               "the engine in memory has nothing to do, and its size is what it holds")
+               "the memory engine has nothing to do, and its size is that of its data")
         client.close()
 
 

@@ -35,7 +35,7 @@ VERSION = subprocess.run([t4test.T4.binary, "version"], stdout=subprocess.PIPE, 
 
 
 def differences(seen, expected):
-    """The first few places where they are not the same, and nothing more."""
+    """Returns only the first few differences."""
     found = ["%s: %s, not %s" % (name, t4test.short(seen[name], 300),
                                  t4test.short(expected[name], 300))
              for name in ("revision", "oldest", "leases", "events")
@@ -76,7 +76,7 @@ def upgraded(archive):
         seen = see(server)
         seen["events"] = seen["events"][:len(expected["events"])]
         seen["revision"] -= 1
-        TAP.equal(differences(seen, expected), [], "and all is there after kill -9")
+        TAP.equal(differences(seen, expected), [], "and everything survives kill -9")
         TAP.equal(server.stop(), 0, "clean stop")
         store = os.path.join(server.data_dir, "store")
         TAP.equal(formats(server, store), NEW if name == "format3" else OLD,
@@ -114,7 +114,7 @@ def edit_object(path, edit):
 
 
 def formats(server, store):
-    """What decides whether t4 0.1.0 can read it: identity, lock, origins in the log."""
+    """What decides whether t4 0.1.0 can read the data: identity, lock, origins in the log."""
     lines = rows("wal", "export", "--data-dir=" + server.data_dir)
     return (int(identity(server)[0].split()[1]), lock_number(store),
             any("via" in line for line in lines))
@@ -239,7 +239,7 @@ def later_version():
         server.start()
         server.stop()
         TAP.equal(identity(server)[:2], ["t4-identity %d" % FORMAT, "version " + VERSION],
-                  "a new directory says format and version")
+                  "a new directory records format and version")
         path = os.path.join(server.data_dir, "identity")
         with open(path) as text:
             good = text.read()
@@ -255,7 +255,7 @@ def later_version():
             out.truncate(0)
             out.write(good.encode())
         server.start()
-        TAP.equal(server.stop(), 0, "it was the format only")
+        TAP.equal(server.stop(), 0, "only the format was in the way")
 
 
 def main():

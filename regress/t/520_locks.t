@@ -35,7 +35,7 @@ from etcdclient import Client, api, prefix_end, status_of  # noqa: E402
 
 
 def until(condition, what):
-    """Waits for it; the value at last."""
+    """Waits for the condition, and returns its last value."""
     deadline = time.monotonic() + SECONDS
     while True:
         value = condition()
@@ -47,7 +47,7 @@ def until(condition, what):
 
 
 def result(future):
-    """The answer of a call that was begun, or (code, text)."""
+    """Returns the response of a started call, or (code, text)."""
     try:
         return future.result()
     except grpc.RpcError as error:
@@ -102,7 +102,7 @@ class Locks:
         return self.client.range(name + b"/", prefix_end(name + b"/"), count_only=True).count
 
     def waiting(self, name, number):
-        """Waits until so many keys are there."""
+        """Waits until `number` keys exist."""
         return until(lambda: self.count(name) == number,
                      "%d keys below %s" % (number, name.decode()))
 
@@ -146,7 +146,7 @@ class Locks:
         self.equal(self.keys(b"e"), [], "and nothing is left of them")
 
     def lock_order(self):
-        """Each waits for the one before it, whatever that one does."""
+        """Each waiter waits for the previous one, whatever that one does."""
         name = b"order"
         calls = []
         for number in range(6):
@@ -195,7 +195,7 @@ class Locks:
         self.equal(result(waiter).key, self.keys(name)[0], "a compaction disturbs no waiting call")
 
     def client_killed(self):
-        """A client that is gone without a word, in the middle of waiting."""
+        """A client vanishes while it waits."""
         name = b"killed"
         holder = self.lock(name, self.lease()).result()
         script = ("from etcdclient import Client, api\n"
@@ -213,7 +213,7 @@ class Locks:
         self.unlock(holder.key)
 
     def many(self, number):
-        """So many calls wait at once, on few connections, and are served in order."""
+        """`number` calls wait at once on a few connections, and are served in order."""
         name = b"many"
         clients = [Client(self.server.address) for _ in range(4)]
         holder = self.lock(name, self.lease(3600)).result()
@@ -244,7 +244,7 @@ class Locks:
             client.close()
 
     def all_cancelled(self, number):
-        """Clients that all go at once.  (etcd keeps a key now and then, and its watches falter.)"""
+        """All clients leave at once.  (etcd sometimes keeps a key, and its watches falter.)"""
         name = b"cancelled"
         client = Client(self.server.address)
         leases = [self.lease() for _ in range(number)]
@@ -368,10 +368,10 @@ class Locks:
         self.equal(seen.get(timeout=SECONDS).code().name, "CANCELLED", "until it has enough")
         self.client.delete(name + b"/by-hand")
 
-    # ---- the server's end --------------------------------------------------------------------
+    # ---- shutdown ----------------------------------------------------------------------------
 
     def stop(self):
-        """Waiting calls and observers are told, and their keys do not stay."""
+        """Shutdown notifies waiting calls and observers, and removes their keys."""
         name = b"stop"
         holder = self.lock(name, self.lease()).result()
         waiter = self.lock(name, self.lease())
@@ -399,7 +399,7 @@ class Locks:
         self.equal(self.keys(b"stop-e"), [candidate_of.leader.key], "and the leader's")
 
     def t4_only(self):
-        """Where t4 does better than etcd, see guide/differences.md."""
+        """Cases where t4 does better than etcd; see guide/differences.md."""
         self.lock_compacted()
         self.all_cancelled(100)
         name = b"lost"
@@ -428,7 +428,7 @@ class Locks:
         self.observe()
         if self.is_t4:
             self.t4_only()
-            self.stop()     # true of etcd, too, which takes 7 s for it
+            self.stop()     # etcd passes too, but takes 7 s
         self.client.close()
 
 

@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 """525_services.t - health, RangeStream, and what the small services do when the lead changes.
 
-Health runs on a real etcd first.  RangeStream is compared with Range of the same server: all its pieces
-put together must be the same answer.
+The health tests run on a real etcd first.  RangeStream is compared with Range on the same server:
+its merged pieces must equal Range's response.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -43,7 +43,7 @@ def status(call):
 
 
 class Told:
-    """What a stream says, as it comes; the end as (code, text)."""
+    """Delivers a stream's messages as they arrive, and its end as (code, text)."""
 
     def __init__(self, stream):
         self.stream = stream
@@ -109,7 +109,7 @@ def health(server):
     TAP.ok(code == "INTERNAL" and text.startswith("cardinality violation"),
            name + ": a stream without a request is refused", code, text)
     TAP.equal(asked.watch_of([b"\xff"])[0], "INTERNAL", name + ": so is a malformed one")
-    if isinstance(server, t4test.T4):   # etcd takes its time, and cuts the connection
+    if isinstance(server, t4test.T4):   # etcd is slow here, and drops the connection
         TAP.equal((server.stop(), watch.next(), unknown.next()),
                   (0,) + (("UNAVAILABLE", "etcdserver: server stopped"),) * 2,
                   name + ": a stop ends the watches")
@@ -118,7 +118,7 @@ def health(server):
 # ---- the lead changes ---------------------------------------------------------------------------
 
 def deposed(store):
-    """Another server takes the store over: everybody who waits is told."""
+    """Another server takes over the store. Every waiting call is notified."""
     with store_server(store, "--take-over-now") as old, \
             store_server(store, "--take-over-now") as new:
         old.start()
@@ -136,8 +136,8 @@ def deposed(store):
         until(lambda: client.prefix(b"l/").count == 2)
         client.compact(client.put(b"unflushed").header.revision)
         new.start()
-        status(lambda: client.put(b"x"))   # now the old one must find out
-        TAP.equal(watch.next(), NOT_SERVING, "a deposed server says that it does not")
+        status(lambda: client.put(b"x"))   # the old leader must find out now
+        TAP.equal(watch.next(), NOT_SERVING, "a deposed server reports that it does not serve")
         no_leader = ("UNAVAILABLE", "etcdserver: no leader")
         TAP.equal(status(waiting.result), no_leader, "a waiting Lock is told why")
         TAP.equal(observer.next(), no_leader, "so is an observer")
@@ -148,10 +148,10 @@ def deposed(store):
                   no_leader, "it gives no lock")
         TAP.equal(status(lambda: client.call("Cluster/MemberList",
                                              api.MemberListRequest(linearizable=True))),
-                  no_leader, "a linearizable list of members is not answered")
-        TAP.equal(len(client.member_list().members), 1, "another one is")
+                  no_leader, "a linearizable member list is refused")
+        TAP.equal(len(client.member_list().members), 1, "a serializable one is served")
         stream = client.call("KV/RangeStream", api.RangeRequest(key=b"l/", range_end=b"l0"))
-        TAP.equal(Told(stream).next(), no_leader, "no range is streamed that may be old")
+        TAP.equal(Told(stream).next(), no_leader, "it streams no range that may be stale")
         stream = client.call("KV/RangeStream", api.RangeRequest(key=b"l/", range_end=b"l0",
                                                                 serializable=True))
         TAP.equal(Told(stream).next().range_response.count, 2, "unless that is asked for")
@@ -169,7 +169,7 @@ def deposed(store):
 
 
 def seeking(store):
-    """A start without an answer of the store: health tells when the server begins to lead."""
+    """The server starts during a store outage. Health reports when it begins to lead."""
     with store_server(store, "--take-over-now") as instance:
         instance.start()
         instance.stop()
@@ -179,7 +179,7 @@ def seeking(store):
         TAP.ok(until(lambda: asked.check() == NOT_SERVING),
                "a server that does not lead yet does not serve", asked.check())
         watch = asked.watch()
-        TAP.equal(watch.next(), NOT_SERVING, "a watch tells that")
+        TAP.equal(watch.next(), NOT_SERVING, "a health watch reports that")
         store.control()
         TAP.equal(watch.next(), SERVING, "and when it leads")
 
@@ -187,7 +187,7 @@ def seeking(store):
 # ---- RangeStream ----------------------------------------------------------------------------------
 
 def streamed(client, request, timeout=60):
-    """(all pieces merged, number of pieces)"""
+    """Returns the merged pieces and their number."""
     merged, pieces = api.RangeResponse(), 0
     for piece in client.call("KV/RangeStream", request, timeout=timeout):
         merged.MergeFrom(piece.range_response)
@@ -231,7 +231,7 @@ def range_stream(server):
                "the same from %r to %r" % (key, end))
     TAP.ok(streamed(client, api.RangeRequest(**everything, sort_target=3))[0] ==
            client.call("KV/Range", api.RangeRequest(**everything)),
-           "a sort target without an order is not looked at")
+           "a sort target without an order is ignored")
     refused = [({"key": b""}, ("INVALID_ARGUMENT", "etcdserver: key is not provided")),
                ({"sort_order": 7}, ("INVALID_ARGUMENT", "etcdserver: invalid sort option")),
                ({"revision": 1 << 40}, ("OUT_OF_RANGE", "etcdserver: mvcc: required revision is a "
@@ -255,7 +255,7 @@ def range_stream(server):
 
 
 def one_revision(client, everything):
-    """Writes while it is read do not show."""
+    """A stream does not show writes made while it is being read."""
     before = client.call("KV/Range", api.RangeRequest(**everything))
     stream = client.call("KV/RangeStream", api.RangeRequest(**everything), timeout=60)
     merged = api.RangeResponse()
@@ -270,7 +270,7 @@ def one_revision(client, everything):
 
 
 def compacted(client, everything):
-    """A client that has not read to the end when its revision is compacted is told so."""
+    """A client gets an error if its revision is compacted before it finishes reading."""
     stream = client.call("KV/RangeStream", api.RangeRequest(**everything), timeout=60)
     next(stream)
     revision = client.put(b"r/0000", b"newer").header.revision
@@ -287,7 +287,7 @@ def compacted(client, everything):
 
 
 def bounded(server, client, everything):
-    """Streams that nobody reads cost pieces, not ranges: 20 of 40 MB each."""
+    """An unread stream holds pieces in memory, not its whole range. We open 20 of 40 MB each."""
     clients = [Client(server.address) for _ in range(20)]
     before = memory(server)
     streams = [one.call("KV/RangeStream", api.RangeRequest(**everything), timeout=60)

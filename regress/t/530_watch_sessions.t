@@ -1,10 +1,10 @@
 #!/usr/bin/python3
 """530_watch_sessions.t - watch sessions on the server under test and on a real etcd.
 
-Every response of every stream is compared (sessions.py says how): written scenarios of what
-clients can ask for, and a random walk.
+Every response of every stream is compared, as sessions.py describes. We run scripted scenarios of
+what clients can request, and then a random walk.
   T4_SESSION_STEPS  steps of the walk (default 250)
-  T4_SESSION_SEED   its seed (default: fixed; "random" draws one)
+  T4_SESSION_SEED   its seed (default: fixed; "random" picks one)
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -34,7 +34,7 @@ EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 # ---- scenarios ------------------------------------------------------------------------------
 
 def ids(play):
-    """Chosen by server and client, taken, given back, unknown."""
+    """IDs that the server or the client chooses, and IDs that are in use, released or unknown."""
     s = play.stream()
     for watch_id in (0, 1, 0, 5, 5, 0, 0, -7, 3, 1 << 62, -7, 0):
         play.create(s, b"id", watch_id=watch_id)
@@ -54,7 +54,7 @@ def ids(play):
 
 
 def ranges(play):
-    """Empty and reversed ones, from a key on, everything, the empty key."""
+    """Empty, reversed and open-ended ranges, all keys, and the empty key."""
     s = play.stream()
     for key, end in ((b"r", b""), (b"r", b"r"), (b"r", b"q"), (b"r", b"\0"), (b"", b""),
                      (b"", b"\0"), (b"\0", b"\0"), (b"", b"r"), (b"\0", b""), (b"\0", b"\0\0"),
@@ -70,7 +70,7 @@ def ranges(play):
 
 
 def starts(play):
-    """Now, the past, this moment, the future, never, and impossible ones."""
+    """Start revisions: default, past, current, future, never reached, and invalid."""
     s = play.stream()
     play.put(b"start", b"before")
     play.put(b"start", b"before, too")
@@ -85,7 +85,7 @@ def starts(play):
 
 
 def filters(play):
-    """Packed and not, twice, unknown ones; progress behind events that all were filtered."""
+    """Packed, unpacked, repeated and unknown filters; progress after all events were filtered."""
     s, t = play.stream(), play.stream()
     for chosen in ([], [NOPUT], [NODELETE], [NOPUT, NODELETE], [NODELETE, NODELETE], [5],
                    [5, NOPUT]):
@@ -106,7 +106,7 @@ def filters(play):
 
 
 def progress(play):
-    """Answered when everything is there, for all watches of the stream, and only then."""
+    """A progress request is answered only once all watches of the stream have caught up."""
     s = play.stream()
     play.ask_progress(s)
     play.barrier()  # no watch: no answer
@@ -131,7 +131,7 @@ def progress(play):
     play.barrier()
     play.ask_progress(s)
     play.barrier()
-    play.cancel(s, 10)  # whose start was to come
+    play.cancel(s, 10)  # its start is still in the future
     play.progress(s)
     play.create(s, b"p", start_revision=1)
     play.barrier()
@@ -147,7 +147,7 @@ def progress(play):
 
 
 def progress_at_once(play):
-    """Asked for while watches are created and catch up: if answered, then honestly."""
+    """Progress is requested while watches start and catch up. Any response must be true."""
     s = play.stream()
     for i in range(40):
         play.create(s, start_revision=max(play.compacted, 1) + i % 3, prev_kv=True, **EVERYTHING)
@@ -162,7 +162,7 @@ def progress_at_once(play):
 
 
 def notifications(play):
-    """To those who asked, and have reached their start, while they are idle."""
+    """Notifications go to idle watches that asked for them and have reached their start."""
     s, t = play.stream(), play.stream()
     play.create(s, b"n", progress_notify=True)
     play.create(s, b"n", b"o", progress_notify=True, start_revision=1)
@@ -180,12 +180,12 @@ def notifications(play):
     play.cancel(t, 7)
     play.put(b"n", b"2")
     play.put(b"n", b"3")
-    play.notifications(s)  # now of the one from the future, too
+    play.notifications(s)  # now also for the watch that started in the future
     play.progress(s)
 
 
 def fragments(play):
-    """What is larger than a message may be: whole without `fragment`, in the same pieces with."""
+    """An oversized response comes whole without `fragment`, and in the same pieces with it."""
     s = play.stream()
     for fields in ({"fragment": True}, {"fragment": True, "prev_kv": True}, {"prev_kv": True},
                    {"fragment": True, "prev_kv": True, "filters": [NOPUT]}):
@@ -194,9 +194,9 @@ def fragments(play):
     for i in range(0, 900, 100):
         play.txn(*[(b"g%03d" % k, b"v" * 5000) for k in range(i, i + 100)])
     play.barrier()
-    play.delete(b"g010", b"g850")  # one revision of 4.2 MB, with what was there before
+    play.delete(b"g010", b"g850")  # one revision of 4.2 MB, including previous values
     play.barrier()
-    play.delete(b"g", b"h")        # of less than a message
+    play.delete(b"g", b"h")        # a revision that fits in one message
     play.put(b"g", b"x" * 1400000)
     play.put(b"g", b"y" * 1400000)  # one event of 2.8 MB
     play.barrier()
@@ -206,13 +206,13 @@ def fragments(play):
         t = play.stream()
         play.create(t, b"g", b"h", start_revision=1, **fields)
         play.barrier()
-        for side in play.streams[t]:  # how much a response takes while catching up is timing
+        for side in play.streams[t]:  # during catch-up, response sizes depend on timing
             side.lives[0].pieces = []
     play.delete(b"g")
 
 
 def compactions(play):
-    """Watches below, at and above the compacted revision, then a compaction beside them."""
+    """Watches below, at and above the compacted revision, then a compaction while they run."""
     s = play.stream()
     for i in range(6):
         play.txn((b"c1", b"%d" % i), (b"c2", b"%d" % i))
@@ -230,19 +230,19 @@ def compactions(play):
     t = play.stream()
     play.create(t, b"c1", start_revision=at + 1, prev_kv=True)
     play.create(t, b"c1", prev_kv=True)
-    play.compact()  # to this moment: nobody is behind it
+    play.compact()  # to the current revision: no watch lags behind
     play.put(b"c1", b"last")
     play.progress(t)
 
 
 def odd_requests(play):
-    """Empty and unknown ones are ignored; a client that closes its side goes on to get events."""
+    """Empty and unknown requests are ignored. A client that half-closes still gets events."""
     from sessions import Raw
     s = play.stream()
     play.send(s, Raw(b""))
     play.send(s, Raw(b"\x7a\x01x"))    # field 15
     play.create(s, b"odd")
-    play.send(s, Raw(b"\x12\x00"))     # cancels watch 0, as etcd takes it
+    play.send(s, Raw(b"\x12\x00"))     # etcd reads this as a cancel of watch 0
     for side in play.streams[s]:
         side.cancels += 1
     play.barrier()
@@ -264,7 +264,7 @@ def odd_requests(play):
 
 
 def metrics(play):
-    """etcd's metrics of watches mean the same."""
+    """etcd's watch metrics mean the same on both servers."""
     def values(side):
         server = play.servers[side]
         address = getattr(server, "metrics_address", server.address)
@@ -311,7 +311,7 @@ class Walk:
         self.random = random.Random(seed)
         self.number = 0
         self.streams = [play.stream() for _ in range(self.STREAMS)]
-        self.below = play.stream()  # etcd leaves the ids of canceled watches in use
+        self.below = play.stream()  # etcd keeps the IDs of canceled watches in use
 
     def value(self):
         self.number += 1
@@ -355,7 +355,7 @@ class Walk:
             self.play.progress(stream)
         else:
             self.play.ask_progress(stream)
-            self.play.barrier()  # before a write makes one due
+            self.play.barrier()  # before a write makes a response due
 
     def compact(self):
         play = self.play

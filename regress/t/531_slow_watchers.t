@@ -8,7 +8,7 @@ readers then resume in three groups. Those that stopped halfway catch up from th
 the others catch up from the engine, because their part of the log is gone. The rest resume after
 a compaction, which cancels them. Each gets every event once and in order, with revisions
 unsplit.
-  T4_SLOW_READERS, T4_SLOW_MB   how many, and how much is written (make check-slow-watchers: 1,000
+  T4_SLOW_READERS, T4_SLOW_MB   readers, and megabytes written (make check-slow-watchers: 1,000
                                 and 1,000; otherwise 200 and 100)
 
 SPDX-License-Identifier: Apache-2.0
@@ -34,19 +34,19 @@ FAMILIES = min(READERS // 5, WRITTEN // (5 * MIB))
 VALUE = 10 * 1024
 AT_ONCE = 50
 SEGMENT = 4 * MIB
-KEPT = WRITTEN * 6 // 10  # of the log: what is written last
-SECONDS = 60 + WRITTEN // MIB  # of each wait: a deadline, nothing is measured
-# As the guide says: of watches, and of each stream: its share, a message, a connection.
+KEPT = WRITTEN * 6 // 10  # how much of the newest log is kept
+SECONDS = 60 + WRITTEN // MIB  # a deadline for each wait, not a measurement
+# The guide's bounds: one for all watches, and per stream a share, a message and a connection.
 WATCH_BYTES = 64 * MIB
 SHARE_BYTES = 16 * 1024
 MESSAGE_BYTES = 64 * 1024
 CONNECTION_BYTES = 32 * 1024
-# Of the rest of the server: memtables, the engine's work, buffers of uploads and checkpoints.
+# The rest of the server: memtables, the engine's work, upload and checkpoint buffers.
 SERVER_BYTES = 192 * MIB
 
 
 class Expected:
-    """What is written: [(revision, [keys])] of each family, in order."""
+    """Records the writes of each family, in order, as [(revision, [keys])]."""
 
     def __init__(self):
         self.families = [[] for _ in range(FAMILIES)]
@@ -62,13 +62,13 @@ class Expected:
 
 
 class Follower:
-    """Compares what one watch gets with what it should, revision by revision."""
+    """Compares a watch's events with the expected ones, revision by revision."""
 
     def __init__(self, expected, family, start=0):
         self.expected, self.family, self.start = expected, family, start
         self.created = False
         self.compacted = 0
-        self.got = []   # (revision, [keys]); compared when all is known
+        self.got = []   # (revision, [keys]); compared at the end
         self.wrong = None
 
     def take(self, response):
@@ -99,7 +99,7 @@ class Follower:
         return [item for item in items if item[0] >= self.start]
 
     def complaint(self):
-        """None: it got all it should, or the beginning of that before it was canceled."""
+        """Returns None if the watch got all expected events, or a prefix before it was canceled."""
         should = self.should()
         if self.compacted:
             should = should[:len(self.got)]
@@ -114,7 +114,7 @@ class Follower:
 
 
 def resident(server):
-    """Memory of the process's own: pages of the engine's file are the kernel's to take back."""
+    """Returns the process's own memory. The kernel can reclaim pages of the engine's file."""
     with open("/proc/%d/status" % server.process.pid) as status:
         return int(re.search(r"RssAnon:\s+(\d+) kB", status.read()).group(1)) * 1024
 
@@ -141,7 +141,7 @@ class Test:
         return reader
 
     def readers(self, number, start=0):
-        """That many, created, and reading no more."""
+        """Returns `number` readers that have created their watch and stopped reading."""
         found = [self.reader(i % FAMILIES, start) for i in range(number)]
         self.http2.read(found, lambda reader: reader.follower.created, SECONDS)
         TAP.ok(all(reader.follower.created for reader in found),
@@ -202,7 +202,7 @@ class Test:
         for reader in healthy:
             reader.follower.should_end = reader.follower.should()[-1][0]
         over.set()
-        # what wakes them if they had everything before
+        # Wakes the readers that already have every event.
         self.write_last()
         thread.join()
         self.check(healthy, "clients that read have everything, while %d do not" % READERS)
@@ -213,10 +213,10 @@ class Test:
         TAP.diag("%d MiB written, %d readers; events took %.1f MiB at most; the server grew by "
                  "%.1f MiB, allowed %.1f" % (WRITTEN // MIB, READERS, self.most / MIB,
                                              grown / MIB, bound / MIB))
-        # The readers of a family share what waits for them, and so what may go over the bound.
+        # The readers of a family share their pending events, and so any excess over the bound.
         TAP.ok(self.most <= events + FAMILIES * (MESSAGE_BYTES + 2 * 2 * VALUE),
                "the memory of watches is bounded", self.most)
-        if not os.environ.get("T4_SANITIZER"):  # which has a memory of its own
+        if not os.environ.get("T4_SANITIZER"):  # a sanitizer uses memory too
             TAP.ok(grown <= bound, "and so is the server's", grown)
         unsynced = storetest.metric(self.server, "t4_watchers_unsynced")
         TAP.ok(unsynced > READERS // 2, "most have to catch up", unsynced)
@@ -225,7 +225,7 @@ class Test:
         TAP.ok(storetest.metric(self.server, "etcd_debugging_mvcc_events_total") >=
                2 * len(self.expected.all) and storetest.metric(
                    self.server, "etcd_debugging_mvcc_pending_events_total") > READERS,
-               "others tell how many events were sent, and how many wait")
+               "other metrics count sent and pending events")
 
         scans = storetest.metric(self.server, "t4_watch_scans_total")
         self.read_all(middle)
@@ -249,11 +249,11 @@ class Test:
         for reader in healthy + slow + middle:
             reader.close()
         TAP.ok(storetest.until(lambda: set(self.left().values()) == {0}),
-               "when they are gone, nothing of them is left", self.left())
+               "closed watches leave nothing behind", self.left())
         self.client.close()
 
     def left(self):
-        """What the metrics say of watches after one more has come and gone."""
+        """Opens and cancels one more watch, then returns the watch metrics."""
         stream = self.client.watch_stream()
         stream.created(b"x")
         stream.cancel()
@@ -264,7 +264,7 @@ class Test:
                 for name in names + ["t4_watch_memory_bytes", "t4_watch_backlog_bytes"]}
 
     def write_last(self):
-        """An event for every reader that does not count any more."""
+        """Sends every reader a final event, which the comparison ignores."""
         for family in range(FAMILIES):
             self.client.put(b"%03d/last" % family, bytes(VALUE))
 
@@ -272,7 +272,7 @@ class Test:
 def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
-    # else, as with etcd, a connection that takes nothing for 20 s is closed
+    # Otherwise the server, like etcd, closes a connection that reads nothing for 20 s.
     options = ["--grpc-keepalive-timeout=10m", "--checkpoint-interval=500ms",
                "--segment-max-size-mb=%d" % (SEGMENT // MIB), "--wal-keep-bytes=%d" % KEPT]
     with t4test.T4(options) as server:

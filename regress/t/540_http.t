@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 """540_http.t - HTTP/1.1 on the clients' port: etcd's /health, /version, /livez and /readyz.
 
-The same requests go to a real etcd and to the server; status, body and the headers that clients
-look at must be the same, healthy and with alarms.  Exceptions are lines with a reason.
+A real etcd and the server get the same requests, while healthy and with alarms.  The status, the
+body and the headers that clients use must match.  Each exception is listed with its reason.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -34,10 +34,10 @@ PATHS = ["/health", "/health?serializable=true", "/health?exclude=NOSPACE",
          "/nothing", "/"]
 METHODS = ["POST", "PUT", "DELETE", "HEAD", "PATCH"]
 
-# Headers that a client may act on.  Not compared: Date, the CORS headers (etcd lets any web page
-# read these pages, --cors; t4 lets none) and those that only t4 sends (Cache-Control).
+# Headers that a client may act on.  We do not compare Date, the CORS headers (etcd's --cors lets
+# any web page read these pages; t4 lets none) or those that only t4 sends (Cache-Control).
 HEADERS = ["Content-Type", "Content-Length", "Allow", "Transfer-Encoding"]
-# t4 says what pages there are.
+# t4 lists the pages that exist.
 OTHER_BODY = {404: "names the pages that there are"}
 
 
@@ -52,7 +52,7 @@ def ask(address, path, method="GET", body=None):
 
 
 def compared(answer):
-    """What is the same in both: the order of checks is random in etcd."""
+    """Returns the part that must match. etcd lists its checks in random order."""
     status, headers, text = answer
     if status in OTHER_BODY:
         headers = dict(headers, **{"Content-Length": None})
@@ -76,7 +76,7 @@ def methods(reference, subject):
 
 
 def alarms(reference):
-    """What etcd answers with alarms is what probes.c gives; its own unit test uses these words."""
+    """With alarms, etcd responds as probes.c does. Its unit test uses the same texts."""
     import etcdclient
     client = etcdclient.Client(reference.address)
     api = etcdclient.api
@@ -96,7 +96,7 @@ def alarms(reference):
 
 
 def one_port(subject):
-    """Both protocols on one port, at the same time, with reuse of connections."""
+    """One port serves both protocols at the same time, and connections are reused."""
     import etcdclient
     client = etcdclient.Client(subject.address)
     connection = http.client.HTTPConnection(subject.address, timeout=SECONDS)
@@ -106,7 +106,7 @@ def one_port(subject):
         connection.request("GET", "/health")
         bodies.append(connection.getresponse().read())
     TAP.equal(bodies, [b'{"health":"true","reason":""}'] * 20,
-              "one HTTP connection is used again between calls of gRPC")
+              "one HTTP connection is reused between gRPC calls")
     TAP.equal(client.range(b"port").kvs[0].value, b"19", "and gRPC is served on the same port")
     connection.close()
     client.close()
@@ -115,7 +115,7 @@ def one_port(subject):
 
 
 def in_pieces(subject):
-    """A greeting may come byte by byte, of either protocol."""
+    """In either protocol, a greeting may arrive byte by byte."""
     def slowly(data):
         with socket.create_connection(("127.0.0.1", subject.port), SECONDS) as s:
             s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -130,7 +130,7 @@ def in_pieces(subject):
     for name, data in (("POST", b"POST /health HTTP/1.1\r\nHost: t4\r\nContent-Length: 0\r\n\r\n"),
                        ("PUT", b"PUT /health HTTP/1.1\r\nHost: t4\r\nContent-Length: 0\r\n\r\n")):
         text = slowly(data)
-        TAP.ok(text.startswith(b"HTTP/1.1 405"), "%s is no preface" % name, text)
+        TAP.ok(text.startswith(b"HTTP/1.1 405"), "%s is not a preface" % name, text)
     with socket.create_connection(("127.0.0.1", subject.port), SECONDS) as s:
         s.sendall(b"GET /version HTTP/1.0\r\n\r\n")
         text = s.makefile("rb").read()
@@ -138,12 +138,12 @@ def in_pieces(subject):
 
 
 def spoken_to(subject):
-    """Who waits to be greeted is greeted, and served when it answers; the core's settings follow."""
+    """A client that waits for SETTINGS gets them. It then gets the core's, and is served."""
     connection = http2.Connection(subject.port, SECONDS, b"")
     TAP.equal(connection.wait(http2.SETTINGS), b"", "a silent client gets settings")
     connection.send(http2.PREFACE + http2.frame(http2.SETTINGS),
                     http2.frame(http2.SETTINGS, http2.ACK))
-    TAP.ok(connection.wait(http2.SETTINGS), "when it answers, those of the core")
+    TAP.ok(connection.wait(http2.SETTINGS), "after replying, it gets the core's settings")
     connection.send(http2.frame(http2.SETTINGS, http2.ACK),
                     http2.frame(http2.PING, 0, 0, b"12345678"))
     found = connection.next()

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""541_metrics.t - etcd's metrics under etcd's names: kinds and labels as a real etcd has them.
+"""541_metrics.t - etcd's metrics have the same names, types and labels as in a real etcd.
 
 We compare t4's metrics with a real etcd's after the same requests. A shared name must have the
 same type and labels. Each etcd metric that t4 lacks must be listed below with a reason. The
@@ -21,7 +21,7 @@ import t4test  # noqa: E402
 
 TAP = t4test.Tap()
 
-# What the alerts and dashboards of etcd's contrib/mixin ask for.
+# The metrics that the alerts and dashboards of etcd's contrib/mixin use.
 USED = """
 etcd_server_has_leader etcd_server_is_leader etcd_server_leader_changes_seen_total
 etcd_server_proposals_committed_total etcd_server_proposals_applied_total
@@ -48,7 +48,7 @@ etcd_server_request_duration_seconds etcd_debugging_mvcc_keys_total etcd_network
 etcd_disk_defrag_inflight
 """.split()
 
-# Names of etcd that are not here: a pattern and the reason.
+# etcd's metrics that t4 lacks, as a pattern and a reason.
 ABSENT = [
     (r"go_", "about the runtime of Go"),
     (r"etcd_server_go_version", "about the runtime of Go"),
@@ -86,7 +86,7 @@ def scrape(address):
 
 
 def load(server):
-    """The same requests for both."""
+    """Both servers get these requests."""
     import etcdclient
     client, api = etcdclient.Client(server.address), etcdclient.api
     for i in range(20):
@@ -129,19 +129,19 @@ def compare(mine, etcds):
         TAP.equal((kinds[name], labels.get(name)), (etcd_kinds[name], etcd_labels.get(name)),
                   "%s: kind and labels are etcd's" % name)
     missing = sorted(name for name in set(etcd_kinds) - set(kinds) if not is_absent(name))
-    TAP.equal(missing, [], "what etcd has besides is on the list of what is not here")
+    TAP.equal(missing, [], "every etcd metric that t4 lacks is listed")
     stale = [pattern for pattern, reason in ABSENT if not reason.endswith(" yet")
              and not any(re.match(pattern, name) for name in set(etcd_kinds) - set(kinds))]
-    TAP.equal(stale, [], "nothing on that list is here, but for what was to come")
+    TAP.equal(stale, [], "t4 has no listed metric, except planned ones")
     TAP.equal([name for name in USED if name not in kinds], [],
               "every name that etcd's alerts and dashboards use is here")
     invented = [name for name in kinds if re.match("etcd_|grpc_|os_fd_", name)
                 and name not in etcd_kinds]
-    TAP.equal(invented, [], "no name of etcd's is made up")
+    TAP.equal(invented, [], "t4 invents no etcd metric")
 
 
 def buckets(mine, etcds):
-    """Alerts look at bounds: le has the same values."""
+    """Alerts depend on bucket bounds, so `le` must have the same values."""
     for name in ("etcd_disk_wal_fsync_duration_seconds",
                  "etcd_disk_backend_commit_duration_seconds",
                  "etcd_disk_wal_write_duration_seconds", "grpc_server_handling_seconds",
@@ -153,7 +153,7 @@ def buckets(mine, etcds):
 
 
 SERIES = 'grpc_server_%s_total{%sgrpc_method="%s",grpc_service="etcdserverpb.%s",grpc_type="%s"}'
-# The same requests count the same in both.
+# Both servers count the same requests alike.
 EQUAL = [SERIES % ("started", "", "Put", "KV", "unary"),
          SERIES % ("handled", 'grpc_code="OK",', "Put", "KV", "unary"),
          SERIES % ("handled", 'grpc_code="InvalidArgument",', "Put", "KV", "unary"),
@@ -211,16 +211,16 @@ def basic(server):
     client.close()
     _, kinds, _, values = scrape(server.address)
     TAP.ok("grpc_server_handling_seconds" not in kinds,
-           "without --metrics=extensive the time of not every call is taken")
+           "without --metrics=extensive, not every call is timed")
     puts = values['etcd_server_request_duration_seconds_count{success="true",type="Put"}']
-    TAP.ok(abs(puts - 300) <= 16, "a part of them stands for all", puts)
+    TAP.ok(abs(puts - 300) <= 16, "a sample stands for all calls", puts)
     TAP.ok(all(values[name] - before[name] > 3000000 for name in
                ("etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes")),
-           "the size of the database has what is still in memory", before, values)
+           "the database size includes data in memory", before, values)
     TAP.equal(values["etcd_debugging_mvcc_keys_total"] - before["etcd_debugging_mvcc_keys_total"],
               300, "keys are counted")
     TAP.ok(round(values["t4_store_lag_seconds"] * 1000) == values["t4_store_lag_milliseconds"],
-           "the lag of the store is there in seconds, too")
+           "the store's lag is also given in seconds")
 
 
 def main():

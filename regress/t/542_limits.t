@@ -29,12 +29,12 @@ LIMIT = 256 * 1024
 OPTIONS = ["--max-request-bytes=%d" % LIMIT, "--max-txn-ops=5", "--max-concurrent-streams=7",
            "--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=5s",
            "--grpc-keepalive-min-time=100ms"]
-CORE_LIMIT = 16 * MIB   # above it the text is that of the gRPC core
+CORE_LIMIT = 16 * MIB   # above this, the error text comes from the gRPC core
 GREETING_SECONDS = 10   # how long a connection may be silent
 
 
 def put_of(total):
-    """A PutRequest of exactly so many bytes."""
+    """Returns a PutRequest of exactly `total` bytes."""
     for size in range(total - 12, total):
         body = b"\x0a\x01k\x12" + varint(size) + b"v" * size
         if len(body) == total:
@@ -54,7 +54,7 @@ def unary(client, path, body):
 # ---- compared with etcd ---------------------------------------------------------------------
 
 def sizes(reference, subject):
-    """Both limits, byte by byte around them; the larger one up to where the core's begins."""
+    """Tests both limits to the byte, and the larger one up to the core's own limit."""
     import etcdclient
     clients = [etcdclient.Client(server.address) for server in (reference, subject)]
     first = []
@@ -63,8 +63,8 @@ def sizes(reference, subject):
         while unary(client, "/etcdserverpb.KV/Put", put_of(total))[0] == "OK":
             total += 1
         first.append(total)
-    # Of the proposal's id etcd counts the bytes that it takes, mostly 9 or 10: it begins with
-    # digits of the member's.  t4 counts 10.
+    # etcd counts the encoded size of the proposal's ID, usually 9 or 10 bytes, because it begins
+    # with digits of the member's ID.  t4 counts 10.
     TAP.ok(first[1] <= first[0] <= first[1] + 2, "the first put that is too large", first)
     seen = ["OK"]
     for total in [LIMIT - 40, first[1] - 1, first[0], first[0] + 1, LIMIT, LIMIT + 1,
@@ -103,7 +103,7 @@ def open_watch(connection):
 
 
 def reaction(connection, seconds):
-    """Waits for "answered", or for the code and text of a GOAWAY.  None: neither came."""
+    """Returns "answered", or the code and text of a GOAWAY, or None if neither came."""
     deadline = time.monotonic() + seconds
     while found := connection.next(deadline - time.monotonic()):
         kind, flags, _, payload = found
@@ -135,7 +135,7 @@ def pings(reference, subject):
             ("too often, with a stream", 0, True, (calm, calm)),
             ("too often, without one", 0, False, (calm, calm)),
             ("seldom enough, with a stream", 0.15, True, ("answered", "answered")),
-            # etcd takes one in two hours then; t4 has --grpc-keepalive-permit-without-stream
+            # etcd then allows one in two hours; t4 has --grpc-keepalive-permit-without-stream
             ("seldom enough, without one", 0.15, False, (calm, "answered"))):
         got = []
         for server in (reference, subject):
@@ -146,7 +146,7 @@ def pings(reference, subject):
 
 
 def unanswered(reference, subject):
-    """A client that does not answer the server's own ping is gone for it."""
+    """The server drops a client that does not answer its ping."""
     for server, connection in [(one, http2.Connection(one.port)) for one in (reference, subject)]:
         TAP.ok(connection.wait(http2.PING) is not None, "%s pings a silent client" % server.name)
         TAP.ok(connection.is_closed(), "%s: and closes when no answer comes" % server.name)
@@ -178,7 +178,7 @@ def garbage(abused):
              b"\xff\xff\xff" + bytes([H.DATA, 0]) + struct.pack(">I", 1) + b"x" * 1000,
              F(H.GOAWAY, 0, 0, b"\0" * 8), F(H.HEADERS, H.END_HEADERS, 1, H.headers([(b"a", b"b")])),
              F(H.HEADERS, H.END_HEADERS, 1, H.request("x" * 100)),
-             # messages of gRPC: cut off, lying about their length, with unknown flags
+             # gRPC messages that are truncated, lie about their length, or have unknown flags
              good + F(H.DATA, H.END_STREAM, 1, H.message(put)[:4]),
              good + F(H.DATA, H.END_STREAM, 1, H.message(put)[:-1]),
              good + F(H.DATA, H.END_STREAM, 1, b"\0\xff\xff\xff\xff" + put),
@@ -204,12 +204,12 @@ def garbage(abused):
     abused.serves("frames that are none, or cut off")
 
 
-# A server under a sanitizer takes a millisecond and more for each.
+# Under a sanitizer, the server needs a millisecond or more for each.
 FLOOD = 2000 if os.environ.get("T4_SANITIZER") else 10000
 
 
 def reset_flood(abused):
-    """Calls that are opened and reset at once, as many as fit on one connection."""
+    """Opens calls and resets them at once, as many as fit on one connection."""
     before = None
     for path in ("/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch") * 2:
         connection = http2.Connection(abused.server.port)
@@ -223,16 +223,16 @@ def reset_flood(abused):
         abused.serves("%d calls of %s reset at once" % (FLOOD, path))
         connection.send(http2.frame(http2.PING, 0, 0, b"12345678"))
         while (connection.next() or [http2.PING])[0] != http2.PING:
-            pass  # until it has worked them off
+            pass  # until the server has processed them
         connection.close()
         if path.endswith("Watch") and before is None:
             before = abused.resident_kib()
     TAP.ok(until(lambda: abused.metric("t4_watch_streams") == 0), "no watch stream is left")
-    abused.grown(before, 160, "more of the same")  # as much as one flood, at most
+    abused.grown(before, 160, "more of the same")  # at most as much as one flood
 
 
 def frame_flood(abused):
-    """Frames that ask for an answer each, by a client that reads none."""
+    """A client sends frames that each demand a response, and reads none."""
     before = abused.resident_kib()
     for name, one in (("settings", http2.frame(http2.SETTINGS)),
                       ("pings", http2.frame(http2.PING, 0, 0, b"12345678"))):
@@ -283,7 +283,7 @@ class Hoarder:
         return True
 
     def work(self, seconds):
-        """Until nothing more is taken, or all is sent that there is."""
+        """Sends until the server accepts no more, or nothing is left to send."""
         deadline = time.monotonic() + seconds
         while self.left and time.monotonic() < deadline:
             ready = [s for s, left in self.left.items()
@@ -305,7 +305,7 @@ def hoarding():
         abused = Abused(TAP, server)
         abused.serves("before")
         before = abused.resident_kib()
-        # gRPC's core takes messages of 16 MiB, ours no more than a request may have.
+        # The gRPC core accepts messages of 16 MiB. Our transport stops at the request size limit.
         core = t4test.transport() == "core"
         hoarder = Hoarder(server.port, 16 if core else 120, (15 if core else 2) * MIB)
         hoarder.work(60)
@@ -320,7 +320,7 @@ def hoarding():
 
 
 def silent(abused, connections, began):
-    """Connections that never say what they want do not stay."""
+    """The server closes connections that never send anything."""
     closed = [connection.is_closed(max(began + GREETING_SECONDS + 20 - time.monotonic(), 1))
               for connection in connections]
     TAP.ok(all(closed), "silent connections are closed", closed)
@@ -329,7 +329,7 @@ def silent(abused, connections, began):
 
 
 def bounded():
-    """--max-connections: silent ones make room; others are refused, and it is said."""
+    """At --max-connections, silent connections make room. Others are refused and logged."""
     with t4test.T4(["--max-connections=40"]) as server:
         server.start()
         abused = Abused(TAP, server)
@@ -343,7 +343,7 @@ def bounded():
             connection = http2.Connection(server.port)
             busy.append((connection, connection.wait(http2.SETTINGS) is not None))
         good = sum(1 for _, served in busy if served)
-        TAP.ok(30 <= good < 40, "as many are served as may be", good)
+        TAP.ok(30 <= good < 40, "the maximum number are served", good)
         abused.serves("all connections taken")
         TAP.ok(abused.metric("t4_connections") > good, "and so are probes")
         TAP.ok("connections are refused" in server.log() and "40" in server.log(),
@@ -357,15 +357,15 @@ def bounded():
             connection.close()
             return served
         TAP.ok(until(again), "when they are gone, there is room again")
-        # The first one that has gone made room for one: whoever asks now may still be refused.
+        # The first closed connection made room for only one, so a new client may still be refused.
         TAP.ok(until(lambda: abused.metric("t4_connections") < 20), "for others, too")
         TAP.ok(abused.metric("t4_connections_refused_total") >= 60 - good, "refusals are counted")
-        TAP.equal(abused.metric("t4_connections_max"), 40, "so is how many there may be")
+        TAP.equal(abused.metric("t4_connections_max"), 40, "a metric shows the maximum")
         abused.client.close()
 
 
 def descriptors():
-    """The limit of open files is looked at before anything else."""
+    """The server checks the open file limit before anything else."""
     for limit, option, words in (
             (200, [], ["limit of open files is 200", "320 are needed", "ulimit -n 320",
                        "LimitNOFILE=320"]),
@@ -414,7 +414,7 @@ def main():
         silent(abused, quiet, began)
         abused.serves("at the end")
         abused.client.close()
-        TAP.equal(server.stop(), 0, "and the server ends well")
+        TAP.equal(server.stop(), 0, "and the server exits cleanly")
     TAP.done()
 
 

@@ -1,8 +1,8 @@
 #!/usr/bin/python3
-"""543_connections.t - thousands of idle connections: what each takes, and that it does not matter.
+"""543_connections.t - thousands of idle connections cost little and disturb nobody.
 
-T4_CONNECTIONS says how many (default 2,000; `make check-connections`: 10,000), if the limit of
-open files allows so many.  Each has sent HTTP/2's preface and settings and got the server's.
+T4_CONNECTIONS sets their number (default 2,000; `make check-connections`: 10,000), if the open file
+limit allows it.  Each has sent the HTTP/2 preface and settings, and received the server's.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -26,8 +26,8 @@ from storetest import metric, until  # noqa: E402
 TAP = t4test.Tap()
 LEAST = 2000
 SECONDS = 120
-WINDOW = 200       # connections under way at a time
-KIB_EACH = 40 if t4test.transport() == "core" else 15  # of the server's memory
+WINDOW = 200       # connections being opened at a time
+KIB_EACH = 40 if t4test.transport() == "core" else 15  # server memory per connection
 AT_ONCE = 5        # seconds that an answer may take on a busy machine
 
 
@@ -44,7 +44,7 @@ def resident_kib(server):
 
 
 def connect(port, number):
-    """So many connections, each greeted by the server; fewer if it does not greet all."""
+    """Returns `number` connections that the server has greeted, or fewer if it stops greeting."""
     selector, ready, begun = selectors.DefaultSelector(), [], 0
     deadline = time.monotonic() + SECONDS
     while len(ready) < number and time.monotonic() < deadline:
@@ -90,7 +90,7 @@ def main():
             TAP.equal(page.status, 200, "and a probe")
         took = time.monotonic() - began
         TAP.diag("102 answers in %.3f s" % took)
-        TAP.ok(took < AT_ONCE * 10, "at once", took)
+        TAP.ok(took < AT_ONCE * 10, "all without delay", took)
         TAP.ok(number <= metric(server, "t4_connections") <= number + 10, "all are counted",
                metric(server, "t4_connections"))
         for connection in connections:
@@ -100,7 +100,7 @@ def main():
                metric(server, "t4_connections"))
         fresh.close()
         client.close()
-        TAP.equal(server.stop(), 0, "the server ends well")
+        TAP.equal(server.stop(), 0, "the server exits cleanly")
     TAP.done()
 
 

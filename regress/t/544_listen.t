@@ -1,6 +1,6 @@
 #!/usr/bin/python3
-"""544_listen.t - where the server can be reached: several addresses, IPv6, unix sockets, sockets of
-systemd; and what it tells systemd.
+"""544_listen.t - listening on several addresses, IPv6, unix sockets and systemd's sockets;
+notifying systemd.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -55,7 +55,7 @@ def health(connection):
 
 
 def has_ipv6():
-    """Containers may be without; then its part is left out, and the rest is tested."""
+    """Containers may lack IPv6. We then skip only the IPv6 checks."""
     try:
         with socket.socket(socket.AF_INET6) as probe:
             probe.bind(("::1", 0))
@@ -83,19 +83,19 @@ def reaches(address):
 
 
 def started(option):
-    """A server with this --listen; the test's own address stays the first."""
+    """Starts a server with this --listen. The test's own address stays first."""
     server = t4test.T4(["--listen=" + option])
     server.options[0] = "--listen=%s,%s" % (server.address, option)
     return server
 
 
 def addresses():
-    """All kinds at once, each with both protocols."""
+    """All kinds of address at once, each with both protocols."""
     with t4test.T4() as server:
         path = os.path.join(server.directory, "t4.sock")
         v6 = "%s:%d" % ("[::1]" if IPV6 else "127.0.0.1", t4test.free_port())
         other = "127.0.0.1:%d" % t4test.free_port()
-        # In the form of etcd's flag.
+        # The same form as etcd's flag.
         server.options = ["--listen-client-urls=http://%s,http://%s,http://%s,unix://%s" % (
             server.address, v6, other, path)]
         server.start()
@@ -113,7 +113,7 @@ def addresses():
                                  timeout=SECONDS, env=dict(os.environ, ETCDCTL_API="3"))
             TAP.ok("is healthy" in out.stdout, "etcdctl reaches the unix socket", out.stdout)
         TAP.equal(server.stop(), 0, "the server stops")
-        TAP.ok(not os.path.exists(path), "and takes its unix socket away")
+        TAP.ok(not os.path.exists(path), "and removes its unix socket")
 
 
 def unix_sockets():
@@ -132,11 +132,11 @@ def unix_sockets():
         second.start(wait=False)
         TAP.equal(second.wait(), 1, "a socket that somebody listens on is not taken")
         TAP.ok("unix:" + path in second.log() and "in use" in second.log()
-               and "another program listens there" in second.log(), "and it is said",
+               and "another program listens there" in second.log(), "and the error says so",
                second.log_tail())
         second.close()
-        TAP.equal(reaches("unix:" + path), True, "and goes on to be served")
-        # Somebody else's file under that name is not removed at the end.
+        TAP.equal(reaches("unix:" + path), True, "and it is still served")
+        # At shutdown, the server does not remove another file that has taken that name.
         os.unlink(path)
         with open(path, "w"):
             pass
@@ -153,7 +153,7 @@ def unix_sockets():
 
 
 def wildcards():
-    """0.0.0.0 and :: are both families, as with etcd."""
+    """0.0.0.0 and :: each cover both address families, as in etcd."""
     for host in ("0.0.0.0", "[::]") if IPV6 else ("0.0.0.0",):
         with t4test.T4() as server:
             server.options = ["--listen=%s:%d" % (host, server.port)]
@@ -173,7 +173,7 @@ def errors():
             server.options = ["--listen=" + listen]
             server.start(wait=False)
             TAP.equal(server.wait(), 1, "%s is refused" % listen)
-            TAP.equal([w for w in words if w not in server.log()], [], "in words")
+            TAP.equal([w for w in words if w not in server.log()], [], "with a message")
         with socket.socket() as taken:
             taken.bind(("127.0.0.1", 0))
             taken.listen()
@@ -185,7 +185,7 @@ def errors():
 
 
 def probes():
-    """Addresses for probes: several, unix sockets, none; before clients are served, too."""
+    """Probes on several addresses, on unix sockets or on none, even before clients are served."""
     with t4test.T4() as server:
         path = os.path.join(server.directory, "m.sock")
         other = "127.0.0.1:%d" % t4test.free_port()
@@ -212,7 +212,7 @@ def listening(kind, name):
 
 
 def activated(server, sockets, names):
-    """Starts it as systemd would: with these sockets, and no address of its own."""
+    """Starts the server as systemd would, with these sockets and no address of its own."""
     argv = [server.binary, "run", "--data-dir", server.data_dir] + server.options
     environment = {name: value for name, value in os.environ.items()
                    if not name.startswith(("T4_", "ETCD"))}
@@ -231,10 +231,11 @@ def activation():
                    listening(socket.AF_UNIX, path),
                    listening(socket.AF_INET, ("127.0.0.1", server.metrics_port))]
         early = socket.create_connection(("127.0.0.1", server.port))
-        early.sendall(b"GET /version HTTP/1.0\r\n\r\n")  # before there is a server
+        early.sendall(b"GET /version HTTP/1.0\r\n\r\n")  # before the server runs
         activated(server, sockets, "clients:t4.socket:metrics")
         early.settimeout(SECONDS)
-        TAP.ok(b"etcdserver" in early.makefile("rb").read(), "who connected before the start is served")
+        TAP.ok(b"etcdserver" in early.makefile("rb").read(),
+               "a client that connected before the start is served")
         early.close()
         server.wait_ready()
         TAP.equal(reaches(server.address), True, "a socket of systemd is served")
@@ -247,7 +248,7 @@ def activation():
         client = etcdclient.Client(server.address)
         urls = [url for m in client.member_list().members for url in m.clientURLs]
         TAP.ok("http://" + server.address in urls and "unix://" + path in urls,
-               "and clients are told of them", urls)
+               "and the member list names them", urls)
         client.close()
         TAP.equal(server.stop(), 0, "the server stops")
         TAP.ok(os.path.exists(path), "and leaves systemd's unix socket")
@@ -259,8 +260,8 @@ def activation():
         with open(os.path.join(server.directory, "file"), "w") as file:
             activated(server, [file], "clients")
             TAP.equal(server.wait(), 2, "a descriptor that is not a socket is refused")
-            TAP.ok("is not a socket" in server.log(), "in words", server.log_tail())
-        # Meant for another process: not looked at.
+            TAP.ok("is not a socket" in server.log(), "with a message", server.log_tail())
+        # The server ignores sockets that are meant for another process.
         server.environment = {"LISTEN_PID": "1", "LISTEN_FDS": "5"}
         server.start()
         TAP.equal(reaches(server.address), True, "sockets for another process are left alone")
@@ -301,7 +302,7 @@ def notification():
             TAP.ok(manager.lines.index(starting[0]) < manager.lines.index("READY=1"),
                    "in this order")
             TAP.ok(manager.hears("WATCHDOG=1", 3), "the watchdog is fed", manager.lines)
-            TAP.ok("STOPPING=1" not in manager.lines, "no stop is told")
+            TAP.ok("STOPPING=1" not in manager.lines, "STOPPING=1 is not sent yet")
             TAP.equal(server.stop(), 0, "the server stops")
             TAP.ok(manager.hears("STOPPING=1"), "and STOPPING=1 is heard", manager.lines)
             manager.socket.close()
@@ -314,12 +315,12 @@ def notification():
         TAP.ok("WATCHDOG=1" not in manager.lines, "a watchdog of another process is not fed")
         server.stop()
         manager.hears("STOPPING=1")
-        TAP.ok("WATCHDOG=1" not in manager.lines, "not at all")
+        TAP.ok("WATCHDOG=1" not in manager.lines, "not even at shutdown")
         manager.socket.close()
 
 
 def units():
-    """The unit files are what systemd takes, and name flags that there are."""
+    """systemd accepts the unit files, and their flags exist."""
     source = os.path.join(t4test.SRC_DIR, "contrib", "systemd")
     tool = shutil.which("systemd-analyze")
     if tool is None:
@@ -343,7 +344,7 @@ def units():
         known = subprocess.run([t4test.T4.binary, "help", "run", "--table"],
                                stdout=subprocess.PIPE, text=True).stdout
         TAP.equal([f for f in flags if f.split("=")[0] + "\t" not in known], [],
-                  "and the server the flags in it")
+                  "and the server accepts their flags")
 
 
 def main():

@@ -30,7 +30,7 @@ TAP = t4test.Tap()
 SEED = 545
 PUT = "/etcdserverpb.KV/Put"
 PIPELINED = 600
-LOG_LINES = 60  # that all of this together may cost
+LOG_LINES = 60  # for the whole test
 
 
 def bytes_by_chance(rng, most):
@@ -41,14 +41,14 @@ def put_message(key):
     return b"\x0a" + H.varint(len(key)) + key + b"\x12\x01v"
 
 
-# ---- messages that are none, among good ones ------------------------------------------------------
+# ---- invalid messages among valid ones ------------------------------------------------------------
 
 def pipelined(abused):
-    """All on one connection, none waited for; each must get its own answer."""
+    """Pipelines all requests on one connection. Each must get its own response."""
     import etcdclient
     rng = random.Random(SEED)
     channel = etcdclient.Client(abused.server.address).channel
-    # Truncated in a field, a field of a wrong type, a group's end: none of these is a message.
+    # None of these is a valid message: a truncated field, a wrong field type, the end of a group.
     broken = (b"\x0a\x7f", b"\x0a\x05abc", b"\x0b", b"\xff" * 12, b"\x08\x80\x80\x80\x80\x80",
               b"\x0a\x01k\x12\xff\xff\xff\xff\x0f", b"\x07")
     methods = [PUT, "/etcdserverpb.KV/Txn", "/etcdserverpb.KV/Range",
@@ -79,7 +79,7 @@ def pipelined(abused):
     abused.serves("pipelined garbage")
 
 
-# ---- what a request says of itself ------------------------------------------------------------------
+# ---- request headers --------------------------------------------------------------------------------
 
 def post(path, more):
     return H.headers([(b":method", b"POST"), (b":scheme", b"http"), (b":path", path.encode()),
@@ -87,7 +87,7 @@ def post(path, more):
 
 
 def ended(connection, streams, seconds=20):
-    """Waits until each of these streams was ended by the server; those that were not."""
+    """Waits for the server to end these streams. Returns those that it did not end."""
     left, deadline = set(streams), time.monotonic() + seconds
     while left and time.monotonic() < deadline:
         found = connection.next(max(deadline - time.monotonic(), 0))
@@ -102,7 +102,7 @@ def ended(connection, streams, seconds=20):
 
 
 def content_types(abused):
-    """Whatever the type says, the call ends, and the connection goes on."""
+    """Whatever the content type, the call ends and the connection survives."""
     kinds = [b"text/plain", b"application/json", b"application/grpc-web", b"application/grpcx",
              b"application/grpc+json", b"application/grpc;", b"", b"\xff\xfe", b"a" * 120, None]
     connection = H.Connection(abused.server.port)
@@ -115,7 +115,7 @@ def content_types(abused):
     TAP.equal(ended(connection, streams), set(), "requests of other content types end")
     connection.send(H.frame(H.PING, 0, 0, b"12345678"))
     TAP.ok(until(lambda: (connection.next(1) or [None])[0] == H.PING, 20),
-           "and their connection goes on")
+           "and their connection survives")
     connection.close()
     abused.serves("other content types")
 
@@ -123,7 +123,7 @@ def content_types(abused):
 def huge_headers(abused):
     before = abused.resident_kib()
     field = b"\x00" + b"\x05x-bin" + b"\x7e" + b"v" * 126
-    # 128 bytes in the table of the connection, named once, asked for a hundred thousand times.
+    # One 128-byte entry in the connection's header table, referenced 100,000 times.
     stored = b"\x40" + b"\x01x" + b"\x7e" + b"v" * 126
     blocks = {
         "100 KB of headers": [H.request(PUT) + field * 750],
@@ -132,7 +132,7 @@ def huge_headers(abused):
         "a table of 4 GB": [b"\x3f\xe1\xff\xff\xff\x0f" + H.request(PUT)],
         "2,000 continuations": [H.request(PUT)] + [field * 100] * 2000,
         "20,000 empty continuations": [H.request(PUT)] + [b""] * 20000,
-        # The core's limit is one of each frame (api/grpc/README.md).
+        # The core's limit applies to each frame (api/grpc/README.md).
         "a compressed list of 12 MB": [H.request(PUT) + stored] + [b"\xbe" * 16000] * 6,
     }
     for name, parts in blocks.items():
@@ -151,7 +151,7 @@ def huge_headers(abused):
         left = ended(connection, [1])
         TAP.ok(not left or connection.is_closed(5), "%s: the call or its connection ends" % name)
         connection.close()
-    # The last ones are requests like any other, in more frames than usual.
+    # The last two are valid requests that only use more frames than usual.
     legal = {b"huge/a compressed list of 12 MB", b"huge/20,000 empty continuations"}
     done = {kv.key for kv in abused.client.prefix(b"huge/").kvs}
     TAP.ok(done <= legal, "and no other call did anything", done)
@@ -159,7 +159,7 @@ def huge_headers(abused):
     abused.serves("huge headers")
 
 
-# ---- frames by chance ---------------------------------------------------------------------------------
+# ---- random frames ------------------------------------------------------------------------------------
 
 def frame_by_chance(rng):
     kind = rng.choice((0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 200))
@@ -174,7 +174,7 @@ def frames(abused):
         connection = H.Connection(abused.server.port)
         data = b"".join(frame_by_chance(rng) for _ in range(1 + rng.randrange(30)))
         connection.send(data[:rng.randrange(len(data) + 1)] if i % 3 == 0 else data)
-        if i % 4 == 0:  # half of a request, and half of the connection
+        if i % 4 == 0:  # half a request, then a half-close
             with contextlib.suppress(OSError):  # the server may have reset it already
                 connection.socket.shutdown(socket.SHUT_WR)
             connection.next(0.01)
@@ -211,7 +211,7 @@ def http1(abused):
     for port in (abused.server.port, abused.server.metrics_port):
         answered = 0
         for data in bad:
-            # Good ones before it, one behind it, all at once.
+            # Sends valid requests before the garbage and one after it, all at once.
             connection = socket.create_connection(("127.0.0.1", port), 20)
             try:
                 connection.sendall(get * 20 + data + get)
@@ -257,18 +257,18 @@ def main():
         TAP.ok(until(lambda: abused.descriptors() <= descriptors + 2, 30),
                "no connection is left open", "%d, before %d" % (abused.descriptors(), descriptors))
         TAP.equal(abused.metric("t4_connections_silent_total"), silent,
-                  "and none had to be given up for its silence: all had been closed")
+                  "and none timed out: all had been closed")
         http1(abused)
-        # Its library gives half a request ten seconds, whether the client is still there or not.
+        # The HTTP library waits ten seconds for the rest of a request, even if the client is gone.
         TAP.ok(until(lambda: abused.descriptors() <= descriptors + 20, 30),
-               "nearly none of HTTP/1.1's 80 is", abused.descriptors())
-        TAP.ok(until(lambda: abused.metric("t4_watch_streams") == 0), "no stream is")
+               "few of the 80 HTTP/1.1 connections are open", abused.descriptors())
+        TAP.ok(until(lambda: abused.metric("t4_watch_streams") == 0), "no stream is left open")
         said = server.log().count("\n") - lines
         TAP.ok(said <= LOG_LINES, "the log is not filled", "%d lines, such as" % said,
                server.log_tail(20))
         abused.serves("at the end")
         abused.client.close()
-        TAP.equal(server.stop(), 0, "and the server ends well")
+        TAP.equal(server.stop(), 0, "and the server exits cleanly")
     TAP.done()
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""546_memory.t - a server with little memory, and clients that would take all of it.
+"""546_memory.t - a server with little memory, and clients that try to use all of it.
 
 The server must accept many concurrent large puts within its memory limit. Clients that request
 large responses and never read them must not lock others out. The probes report the problem, and
@@ -35,13 +35,13 @@ LIST_KEYS = 20  # of 1 MiB each
 
 
 def resident(server):
-    """Memory of the process's own: the system takes pages of files back when it needs them."""
+    """Returns the process's own memory. The kernel reclaims file pages when it needs them."""
     with open("/proc/%d/status" % server.process.pid) as status:
         return int(re.search(r"RssAnon:\s+(\d+) kB", status.read()).group(1)) * 1024
 
 
 def large_puts(server, client):
-    """As many at a time as a few busy clients send, each almost as large as may be."""
+    """Sends puts of almost the maximum size, as many at a time as a few busy clients would."""
     import etcdclient
     value, calls, most, failed = os.urandom(LARGE), collections.deque(), 0, []
     for i in range(120):
@@ -52,7 +52,7 @@ def large_puts(server, client):
             if error is not None:
                 failed.append(error.details())
             most = max(most, resident(server))
-    TAP.equal(failed, [], "120 puts of 1.4 MB, 32 at a time, are all taken")
+    TAP.equal(failed, [], "120 puts of 1.4 MB, 32 at a time, all succeed")
     TAP.ok(most < LIMIT * 3 // 4 or os.environ.get("T4_SANITIZER"),
            "the server stays well within its memory", "%d MiB" % (most // MIB))
 
@@ -63,7 +63,7 @@ def ready(server):
 
 
 def ask(server, ranges):
-    """A connection that asks for all of these and reads nothing."""
+    """Returns a connection that requests all these ranges and reads nothing."""
     import etcdclient
     connection = http2.Connection(server.port)
     for i, (key, end) in enumerate(ranges):
@@ -88,7 +88,7 @@ def others_are_served(client):
 
 
 def frozen(server, client):
-    until(lambda: metric(server, "t4_answers_bytes") == 0)  # of what was asked for before
+    until(lambda: metric(server, "t4_answers_bytes") == 0)  # earlier responses are gone
     lists = ask(server, [(b"list", b"lisu")] * LISTS)
     values = ask(server, [(b"list0", b"")] * 100)
     TAP.ok(until(lambda: "degraded: clients are not reading their responses" in ready(server)),
@@ -112,7 +112,7 @@ def all_at_once(client):
 
 
 def empty_disk(store):
-    """The files of the checkpoint are held back until everything was asked for, then come slowly."""
+    """The store holds checkpoint files until all requests are sent, then serves them slowly."""
     import etcdclient
     with server_on(store, "--take-over-now", "--memory-limit=%d" % LIMIT) as server:
         store.control("hold get sst/")
@@ -123,7 +123,7 @@ def empty_disk(store):
         everything = client.begin("KV/Range", count_all, timeout=120)
         until(lambda: metric(server, RANGES_BEGUN) > before)
         one = client.begin("KV/Range", etcdclient.api.RangeRequest(key=b"put9"), timeout=120)
-        store.control("latency 700")  # hydration must get little further while we look
+        store.control("latency 700")  # hydration must barely advance while we look
         TAP.equal(len(one.result().kvs[0].value), LARGE, "an empty disk: a read is answered")
         done = metric(server, "t4_hydration_done_bytes") / metric(server, "t4_hydration_bytes")
         TAP.ok(done < 0.7, "before the listing that was asked for earlier has all it needs", done)
@@ -161,7 +161,7 @@ def main():
         revision = client.range(b"other").header.revision
         client.close()
         until(lambda: metric(server, "t4_checkpoint_revision") >= revision, 300)
-        TAP.equal(server.stop(), 0, "and the server ends well")
+        TAP.equal(server.stop(), 0, "and the server exits cleanly")
         empty_disk(store)
     TAP.done()
 

@@ -93,7 +93,7 @@ def endpoints(one):
 
 
 def global_flags(one):
-    """etcdctl's flags and variables, before, between and behind the other words."""
+    """etcdctl's variables work, and so do its flags before, between and after the other words."""
     there, at = one.address, "--endpoints=" + one.address
     expect("flags before the command", run(at, "get", "e"), 0, b"e\n1\n")
     expect("and between its words", run(at, "-w", "json", "lease", "--hex", "list"), 0, None)
@@ -121,7 +121,7 @@ def global_flags(one):
 
 
 def silent_server():
-    """A server that no longer says anything, not even to the kernel's questions, is noticed."""
+    """The client notices a server that goes silent, even to the kernel's probes."""
     with t4test.T4() as one:
         one.start()
         at = "--endpoints=" + one.address
@@ -130,7 +130,8 @@ def silent_server():
         while watch.lines.empty() and time.monotonic() < deadline:
             run("put", "s", "1", at)
         one.pause()
-        TAP.ok("the connection was lost" in watch.take(1, errors=True)[0], "a server that is silent is noticed")
+        TAP.ok("the connection was lost" in watch.take(1, errors=True)[0],
+               "a silent server is noticed")
         watch.stop()
 
 
@@ -155,7 +156,8 @@ def statuses(one):
            run("defrag", f"--endpoints={CLOSED_PORT}," + one.address), 1, None,
            fr"Failed to defragment etcd member\[{CLOSED_PORT}\] \(.")
     TAP.ok(re.match(rb"Finished defragmenting etcd member\[%s\]. took [\d.]+ms\n$" % one.address.encode(),
-                    run("defrag", f"--endpoints={CLOSED_PORT}," + one.address)[1]), "and it is said which")
+                    run("defrag", f"--endpoints={CLOSED_PORT}," + one.address)[1]),
+           "and the error names it")
     expect("a full disk behind the output is a failure", (subprocess.run(
         "%s get '' --prefix %s > /dev/full" % (t4test.T4.binary, at), shell=True, env=ENVIRONMENT,
         stderr=subprocess.DEVNULL, check=False).returncode, None, ""), 1)
@@ -196,11 +198,11 @@ def transactions(one):
 
 
 def watching(one):
-    """The server is killed under a watch, and comes back."""
+    """The server is killed during a watch, and comes back."""
     at = "--endpoints=" + one.address
     watch = running("watch", "w", "--prefix", at)
     number, deadline = 0, time.monotonic() + SECONDS
-    while watch.lines.empty() and time.monotonic() < deadline:  # until it is there
+    while watch.lines.empty() and time.monotonic() < deadline:  # until the watch exists
         number += 1
         run("put", "w", "begin", at)
     first = watch.take(3)
@@ -210,12 +212,13 @@ def watching(one):
     while got[-1:] != ["marker"] and "(nothing more came)" not in got:
         got += watch.take(1)
     one.kill()
-    TAP.ok("the connection was lost" in watch.take(1, errors=True)[0], "the server's end is told")
+    TAP.ok("the connection was lost" in watch.take(1, errors=True)[0],
+           "the watch reports the lost server")
     one.start()
     for value in ("after", "again"):
         run("put", "w", value, at)
     TAP.equal(watch.take(6), ["PUT", "w", "after", "PUT", "w", "again"],
-              "when it is there again the watch goes on; nothing is missing or twice")
+              "the watch resumes after the restart, without gaps or duplicates")
     TAP.equal(watch.stop(), 0, "Ctrl-C ends it with status 0")
     revision = int(re.search(rb'"revision":(\d+)', run("get", "w", "-w", "json", at)[1])[1])
     expect("compact", run("compact", str(revision), at), 0, b"compacted revision %d\n" % revision)
@@ -224,7 +227,7 @@ def watching(one):
     expect("compacted twice", run("compact", str(revision), at), 1, b"", "has been compacted")
     watch = running("watch", "--progress-notify", "w", at)
     deadline = time.monotonic() + SECONDS
-    while watch.lines.empty() and time.monotonic() < deadline:  # its signals are caught then
+    while watch.lines.empty() and time.monotonic() < deadline:  # by then it catches signals
         run("put", "w", "x", at)
     TAP.equal(watch.stop(signal.SIGTERM), 0, "so does SIGTERM")
 
@@ -252,7 +255,7 @@ def leases(one):
 
 
 class Snapshots(grpc.GenericRpcHandler):
-    """A server whose snapshots are these parts, and then perhaps an error."""
+    """A server that sends these parts as its snapshot, and then perhaps an error."""
 
     def __init__(self):
         self.parts = []
@@ -304,7 +307,7 @@ def snapshots():
         TAP.equal(sorted(os.listdir(folder)), [] if status else ["file"], "leaves what it should")
         if status == 0:
             with open(path, "rb") as saved:
-                TAP.ok(saved.read() == whole, "and all of it")
+                TAP.ok(saved.read() == whole, "the file is complete")
             TAP.equal(stat.S_IMODE(os.stat(path).st_mode), 0o600, "for its owner only")
     handler.parts, handler.code = [whole], None
     expect("no such folder", run("snapshot", "save", folder + "/no/file", at), 1, b"", "cannot create")

@@ -26,11 +26,11 @@ from running import SECONDS, Running  # noqa: E402
 
 TAP = t4test.Tap()
 
-# What 120_etcdctl.t asks, too; t4 has a --count-only of its own.
+# The same command lines as in 120_etcdctl.t, except that t4 has its own --count-only.
 SHARED = [line for text in (alike.WRITES, alike.READS, alike.READS_36, alike.DELETES, alike.TXNS,
                             alike.LEASES) for line in alike.each(text)
           if "--count-only" not in line]
-# Forms of words and flags that a client may read in another way.
+# Arguments and flags that two clients might parse differently.
 MORE = r"""
 put a/2 two -w json
 put a/3 three --prev-kv -w=json
@@ -120,7 +120,7 @@ class Side:
             [self.program, words[0], "--endpoints", "http://" + self.server.address, *words[1:]]
 
     def run(self, line):
-        """(standard output with names for what servers choose, whether it succeeded)"""
+        """Returns standard output with server-chosen values masked, and whether it succeeded."""
         line, _, stdin = line.partition(" << ")
         name = None
         if line.startswith("grant "):
@@ -139,13 +139,13 @@ class Side:
             text = self.json(line, text)
         if "-w fields" in line:
             text = self.fields(line, text)
-        if "-w protobuf" in line and text:  # without the header, whose length comes second
+        if "-w protobuf" in line and text:  # drop the header; its length is the second byte
             text = text.encode(errors="surrogateescape")[2:].decode("latin-1")[ord(text[1]):]
         return self.tidy(line, text), done.returncode == 0, done.stderr
 
     @staticmethod
     def json(line, text):
-        """Numbers that servers choose are replaced; order and spaces of the bytes stay."""
+        """Masks server-chosen numbers, but preserves order and spacing."""
         text = re.sub(r'"(cluster_id|member_id|leader)":\d+', r'"\1":N', text)
         for key in MASKED if line.startswith("endpoint") else {"raft_term"}:
             text = re.sub(r'"%s":("[^"]*"|[0-9]+)' % key, '"%s":M' % key, text)
@@ -160,7 +160,7 @@ class Side:
         if line.startswith("endpoint"):
             text = re.sub(r'"(DB\w+|Raft\w+|\w*Version)" : \S+', r'"\1" : M', text)
         return re.sub(r'("Key" : .*\n|"ID" : .*\n)+', lambda lines: "".join(
-            sorted(lines[0].splitlines(True))), text)  # of a lease, and leases, in any order
+            sorted(lines[0].splitlines(True))), text)  # keys and leases come in any order
 
     def tidy(self, line, text):
         text = text.replace(self.server.address, "ENDPOINT").replace("http://", "")
@@ -168,7 +168,7 @@ class Side:
             text = text.replace(lease, "LEASE_" + name)
             text = text.replace(str(int(lease, 16)), "LEASE_" + name)
         if "-w table" in line:
-            text = re.sub("[─ ]+", " ", text)  # as wide as what they hold
+            text = re.sub("[─ ]+", " ", text)  # column widths depend on the content
         if line in ("endpoint status", "endpoint status -w table"):
             text = re.sub(r"\b[0-9a-f]{8,}\b", "ID", text)
             text = re.sub(r"\b\d+(\.\d+)*( [kMG]?B)?\b%?", "N", text)
@@ -188,18 +188,18 @@ def compare(sides):
 
 
 def events_in(lines):
-    """How many events lines of JSON have: they come in one or in several."""
+    """Counts the events in JSON lines. They may arrive in one line or in several."""
     return sum(len(json.loads(line)["Events"]) for line in lines)
 
 
-# The lines, or with JSON events, that come of: put w/1, put w/1, del w/1, put w/2.
+# Each command, and its lines (with JSON, events) for: put w/1, put w/1, del w/1, put w/2.
 WATCHES = [("watch w/ --prefix", 12), ("watch w/ --prefix --prev-kv", 16),
            ("watch w/ --prefix --prev-kv -w json", 4), ("watch w/ --prefix --hex", 12),
            ("watch w/1", 9), ("watch w/1 w/2 -w json", 3)]
 
 
 def watches(sides):
-    """Watches of history and of what happens meanwhile, from one revision on."""
+    """Watches past and live events, starting at one revision."""
     for line, number in WATCHES:
         texts = []
         for side in sides:

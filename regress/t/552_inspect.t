@@ -71,10 +71,10 @@ def bytes_of(row, name):
 # ---- the model ------------------------------------------------------------------------------
 
 class Model:
-    """Every version that ever was: key -> [(revision, None or (value, create, version, lease))]"""
+    """Records every version: key -> [(revision, None or (value, create, version, lease))]"""
 
     def __init__(self, forgets=False):
-        self.forgets = forgets  # what is compacted, as etcd does
+        self.forgets = forgets  # drops compacted versions, as etcd does
         self.versions = {}
         self.revision = 1
         self.compacted = 0
@@ -141,7 +141,7 @@ KEYS = [b"a", b"a/1", b"a/2", b"a\0b", b"\xff\xfe", b"\xff", b"b\n", b"quote\"",
 
 
 def write(client, model, chance, number, size=40):
-    """So many random requests, the same for every server with the same chance."""
+    """Sends `number` random requests. The same seed gives every server the same requests."""
     import etcdclient
     api = etcdclient.api
     for _ in range(number):
@@ -168,7 +168,7 @@ def write(client, model, chance, number, size=40):
 # ---- comparisons -----------------------------------------------------------------------------
 
 def compare(name, source, model):
-    """Everything of this source is as in the model."""
+    """Checks that everything in this source matches the model."""
     lists = [(prefix, revision) for prefix, revision in (
         (b"", 0), (b"a", 0), (b"\xff", 0), (b"", max(model.compacted, model.revision - 7)),
         (b"", model.compacted if model.forgets else model.compacted // 2))]
@@ -217,7 +217,7 @@ def compare(name, source, model):
 
 
 def refusals(name, source, model):
-    """What cannot be shown is said, with status 1."""
+    """If the command cannot show something, it says so and exits with status 1."""
     for words, wanted in (
             (["list", "--rev=%d" % (model.revision + 1)], "in the future"),
             (["diff", "--to-rev=%d" % (model.revision + 5)], "in the future"),
@@ -231,7 +231,7 @@ def refusals(name, source, model):
 
 
 def files_of(folder):
-    """What a reader must not change: contents and times of all files."""
+    """Returns the contents and times of all files, which a reader must not change."""
     found = {}
     for base, _, names in os.walk(folder):
         for name in names:
@@ -243,7 +243,7 @@ def files_of(folder):
 # ---- parts -------------------------------------------------------------------------------------
 
 def sources():
-    """One history, seen from everywhere."""
+    """Every source shows the same history."""
     import etcdclient
     model = Model()
     with t4test.T4() as one:
@@ -309,7 +309,7 @@ def real_etcd():
 
 
 def tables(source, model):
-    """The tables: what is not printable is escaped, long values are cut."""
+    """Tables escape unprintable bytes and truncate long values."""
     status, out, _ = run("list", source, "--limit=0")
     lines = out.decode().splitlines()
     TAP.ok(status == 0 and lines[0].split() == ["KEY", "REVISION", "CREATED", "VERSION", "LEASE",
@@ -330,7 +330,7 @@ def tables(source, model):
 
 
 def broken(data_dir):
-    """Directories that cannot be shown, and words that are wrong."""
+    """Unusable directories and invalid arguments."""
     copy = data_dir + "-copy"
     shutil.copytree(data_dir, copy)
     shutil.rmtree(os.path.join(copy, "engine"))
@@ -338,7 +338,7 @@ def broken(data_dir):
     TAP.ok(status == 1 and "has only a log" in err, "a directory without an engine", err)
     shutil.copytree(os.path.join(data_dir, "engine"), os.path.join(copy, "engine"))
     status, out, err = run("meta", "--data-dir=" + copy)
-    TAP.ok(status == 0 and b"is a copy" in out, "a copy is said to be one", out, err)
+    TAP.ok(status == 0 and b"is a copy" in out, "a copy is reported as a copy", out, err)
     for name in os.listdir(os.path.join(copy, "wal")):
         path = os.path.join(copy, "wal", name)
         with open(path, "r+b") as segment:
@@ -369,7 +369,7 @@ def broken(data_dir):
 
 
 def beside_a_writer():
-    """Every listing is one moment; the server does not notice."""
+    """Every listing is a consistent snapshot, and the server is not disturbed."""
     import etcdclient
     api = etcdclient.api
     with t4test.T4() as one:
@@ -411,13 +411,13 @@ def beside_a_writer():
         stop.set()
         deadline.cancel()
         thread.join()
-        TAP.equal((wrong, failed), ([], []), "%d listings beside a writer, each one moment" % looks)
+        TAP.equal((wrong, failed), ([], []), "%d listings during writes, each consistent" % looks)
         TAP.ok(len(flushed) >= 3, "the engine moved on meanwhile", flushed)
         killed(one, directory)
 
 
 def is_read(one):
-    """Whether a reader of another process shows in the lock file of the engine."""
+    """Whether the engine's lock file shows a reader in another process."""
     with open(os.path.join(one.data_dir, "engine", "lock.mdb"), "r+b") as lock:
         # Only ask: taking the lock would make a reader fail if it starts at that moment.
         query = struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 1, 1, 0)
@@ -425,7 +425,7 @@ def is_read(one):
 
 
 def killed(one, directory):
-    """A reader that is killed in the middle does not keep its snapshot for ever."""
+    """A reader that is killed halfway does not pin its snapshot forever."""
     import etcdclient
     client = etcdclient.Client(one.address)
     for number in range(30):  # more than a pipe holds
@@ -438,11 +438,11 @@ def killed(one, directory):
     reader.stdout.close()
     TAP.ok(not is_read(one), "kill -9 ends that, too")
     client.close()
-    TAP.equal(one.stop(), 0, "the server stops in order")
+    TAP.equal(one.stop(), 0, "the server stops cleanly")
 
 
 def hydrating():
-    """A disk that is being filled from a checkpoint: facts are shown, keys are not."""
+    """While a disk is filled from a checkpoint, inspect shows metadata but no keys."""
     import etcdclient
     often = ["--checkpoint-interval=1s", "--checkpoint-bytes=1MiB"]
     with DirStore() as store:

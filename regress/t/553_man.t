@@ -28,7 +28,7 @@ def said(*words):
 
 
 def client_flags():
-    """[(flag, what the page says of it)]"""
+    """Returns [(flag, its description in the page)]."""
     rows = (line.split("\t") for line in said("help", "put", "--table").splitlines())
     return [(flag, what.replace("\\", "\\e") + facts(variable, default))
             for flag, _, variable, default, _, _, whose, what in rows if whose == "client"]

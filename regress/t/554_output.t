@@ -49,7 +49,7 @@ def ends(process):
 
 
 def of_store(server):
-    """About a store, which a server that has stopped leaves complete."""
+    """Commands that work on a store. A stopped server leaves its store complete."""
     data = "--data-dir=" + server.data_dir
     return (["status", data], ["status", data, "--json"], ["verify", data],
             ["verify", data, "--json"], ["gc", data, "--dry-run"],
@@ -57,7 +57,7 @@ def of_store(server):
 
 
 def of_server(server, snapshot):
-    """Each prints something."""
+    """Commands that ask a server. Each prints something."""
     data = "--data-dir=" + server.data_dir
     for words in (["help"], ["help", "run"], ["run", "--help"], ["version"], ["version", "--short"],
                   ["plugin", "list"], ["plugin", "check", "memory", "--rounds=1"],
@@ -85,7 +85,7 @@ def on_full_disk(name, commands, address):
             status, err = ends(start(words, full, address))
         if status != 1 or "standard output" not in err:
             wrong.append((" ".join(words), status, err))
-    TAP.equal(wrong, [], "a full disk: status 1 and a word, of every command " + name)
+    TAP.equal(wrong, [], "a full disk gives status 1 and a message for every command " + name)
 
 
 class OnTerminal:
@@ -156,7 +156,7 @@ def long_commands():
         while "still starting" not in server.log() and time.monotonic() < deadline:
             time.sleep(0.05)
         TAP.ok(re.search(r'INFO still starting step="\w.*" seconds=\d', server.log()),
-               "a start that takes long says in the log what it does", server.log())
+               "a slow start logs what it is doing", server.log())
         TAP.equal(server.stop(), 0, "a signal ends it")
         TAP.ok("run the same command to resume" in server.log(), "... and it says how to go on",
                server.log())
@@ -167,7 +167,7 @@ def main():
     with t4test.T4() as server:
         server.start()
         snapshot = os.path.join(server.directory, "snapshot")
-        # More than one buffer of the C library holds: its first part fails before the end.
+        # The output exceeds one stdio buffer, so a write fails before the command ends.
         for words in (["put", "large", "v" * 100000], ["put", "other", "v"],
                       ["snapshot", "save", snapshot]):
             status, err = ends(start(words, subprocess.DEVNULL, server.address))

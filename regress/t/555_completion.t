@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""555_completion.t - shells complete commands, flags and values of t4.
+"""555_completion.t - shells complete t4's commands, flags and values.
 
 Completion must offer exactly the flags and subcommands in the help, wherever they are valid. We
 then try real shells: we press Tab in bash and zsh on a terminal, and ask fish for its
@@ -25,7 +25,7 @@ import t4test  # noqa: E402
 
 TAP = t4test.Tap()
 SECONDS = 30
-# What is typed, and what stands there when the tab key was pressed.
+# The typed text, and the line after Tab is pressed.
 TYPED = (("t4 snap", "t4 snapshot "), ("t4 lease gr", "t4 lease grant "), ("t4 gc --dry", "t4 gc --dry-run "),
          ("t4 run --log-f", "t4 run --log-format="), ("t4 get --order=D", "t4 get --order=DESCEND "),
          ("t4 get -w j", "t4 get -w json "), ("t4 --endpoints x wat", "t4 --endpoints x watch "),
@@ -55,11 +55,11 @@ def tables():
                           (["get", "--order", "=", "D"], ["DESCEND"]), (["get", "--order", "D"], ["DESCEND"]),
                           (["run", "--log-level", "w"], ["warn"]), (["get", "k"], []), (["nothing", ""], []),
                           (["get", "--rev", "--"], []), (["--endpoints", "x", "ge"], ["get"])):
-        TAP.equal(offered(*words), wanted, "behind t4 %s" % " ".join(words))
+        TAP.equal(offered(*words), wanted, "after t4 %s" % " ".join(words))
 
 
 class Terminal:
-    """A shell that somebody types at; its prompt is "ready> "."""
+    """An interactive shell whose prompt is "ready> "."""
 
     def __init__(self, argv, environment):
         self.process, self.fd = pty.fork()
@@ -67,7 +67,7 @@ class Terminal:
             os.execvpe(argv[0], argv, environment)
 
     def until(self, pattern):
-        """What it has written, escapes and bells taken out; ends when the pattern is there."""
+        """Reads until the pattern appears. Returns the output without escapes and bells."""
         text, deadline = "", time.monotonic() + SECONDS
         while not re.search(pattern, text) and time.monotonic() < deadline:
             if select.select([self.fd], [], [], 0.1)[0]:
@@ -87,11 +87,11 @@ def at_terminal(name, argv, load, folder):
     environment = {"PATH": t4test.BUILD_DIR + os.pathsep + os.environ["PATH"], "TERM": "dumb", "HOME": folder}
     environment.update({key: os.environ[key] for key in ("LD_LIBRARY_PATH", "FPATH") if key in os.environ})
     shell = Terminal(argv, environment)
-    shell.type("PS1='re''ady> '; %s; echo loaded\n" % load)  # its echo is not the prompt
+    shell.type("PS1='re''ady> '; %s; echo loaded\n" % load)  # the echo must not match the prompt
     shell.until(r"loaded\r?\n[^\n]*ready> ")
     for typed, wanted in TYPED:
         typed, wanted = typed.replace("FOLDER", folder), wanted.replace("FOLDER", folder)
-        # Then a mark at the end of the line shows that the tab key has done its work.
+        # The mark at the end of the line shows that the completion has finished.
         shell.type(typed + "\t#end")
         found = shell.until("#end")
         TAP.ok((wanted + "#end") in re.sub("[\r\b ]+", " ", found), "%s: %s" % (name, typed), found)

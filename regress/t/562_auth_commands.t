@@ -30,7 +30,7 @@ ROOT = " --user=root:" + SECRET
 VALUE = "^/app/k\nv\n$"
 PRINTED = []
 
-# It leaves nothing behind, so that both programs can run it on the same server.
+# The script leaves nothing behind, so both programs can run it on the same server.
 SCRIPT = """auth enable
 user add root:pw
 user add root:pw

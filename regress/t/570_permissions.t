@@ -32,7 +32,7 @@ RANGES = KEYS + [
     (b"f", b"i", False),     # both ends are covered, the middle is not
     (b"m", b"m\0", True), (b"m", b"n", False),
     (b"y", b"\0", True), (b"c", b"\0", False), (b"\0", b"\0", False)]
-NAMES = [(b"d", b"", True), (b"m", b"", False)]  # of locks and elections
+NAMES = [(b"d", b"", True), (b"m", b"", False)]  # for locks and elections
 LEASE = 7
 
 
@@ -41,7 +41,7 @@ def span(key, end):
 
 
 def in_transactions(needs, spans, kind, make):
-    """Rows for an operation in the branch taken, in the other one, and nested in that."""
+    """Rows for an operation in the branch taken, in the other branch, and nested in the latter."""
     def branch(key, end):
         return [{"request_txn": {}}, {"request_" + kind: make(key, end)}]
     return [("KV/Txn", needs, spans, lambda k, e: {"success": branch(k, e)}),

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""571_users.t - permissions while they change, after failures, and on every way in.
+"""571_users.t - permissions while they change, after failures, and at every entry point.
 
 "Hole N" marks the ten ways around authentication that the Go implementation of t4 has had.
 Arguments select parts by name.
@@ -124,7 +124,7 @@ def revoked_tokens():
 
 
 def log_order():
-    """The log's sync is held, so the writes pass the door before the change is published."""
+    """We hold the log's sync, so the writes are admitted before the change is published."""
     with t4test.T4([FAST], {"T4_TEST_HOLD_SYNC": "1"}) as server:
         root, ann = root_and_ann(server)
         root.lease_grant(1000, 5)

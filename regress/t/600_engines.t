@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""600_engines.t - t4 plugin check of storage engines: bundled ones pass, faulty ones do not.
+"""600_engines.t - t4 plugin check passes the bundled storage engines and fails faulty ones.
 
 1. lmdb, the built-in memory engine and contrib/hello_engine keep the contract.
-2. regress/plugins/test_engine.c breaks one rule at a time: the kit names it.
-3. The same seed is the same history; the scratch folder is gone at the end.
+2. regress/plugins/test_engine.c breaks one rule at a time, and the kit names the rule.
+3. The same seed gives the same history.  The scratch folder is removed at the end.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -24,7 +24,7 @@ TAP = t4test.Tap()
 if not os.path.exists(t4test.T4.binary):
     TAP.skip_all("t4 was not built")
 FOLDER = tempfile.mkdtemp(prefix="t4-600-")
-# Where no disk has to sync.  Killed processes are what is tested, not power failures.
+# In memory, syncs cost nothing.  We test killed processes, not power failures.
 MEMORY = tempfile.mkdtemp(prefix="t4-600-",
                           dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
 SEED = os.environ.get("T4_TEST_SEED") or "20240229"
@@ -96,7 +96,7 @@ def seeds():
            *histories)
     TAP.ok(histories[0] != histories[2], "another seed, another one", *histories)
     status, output, _ = enginetest.t4("check", "--dir=/no/such/folder", "memory")
-    TAP.ok(status == 1 and "use --dir to name another folder" in output, "a folder that is not there",
+    TAP.ok(status == 1 and "use --dir to name another folder" in output, "a missing folder",
            output)
 
 

@@ -1,12 +1,12 @@
 #!/usr/bin/python3
-"""601_abi.t - the plugin ABI is what regress/abi says, and what breaks it is noticed.
+"""601_abi.t - the plugin ABI matches regress/abi, and changes that break it are detected.
 
 1. regress/abi/1.N.txt holds the sizes and offsets of every table and the value of every constant
-   of ABI 1.N, on x86-64 Linux.  t4_plugin.h must agree with each of them: an old table may only
-   have become longer; the newest file has all that the header has, and nothing else.  (A new
-   minor: write its file with `regress/t/601_abi.t --print`.)
-2. The rule is tried on headers that break it.
-3. Plugins that are wrong are refused by `t4 plugin check FILE` with the words that say why.
+   of ABI 1.N, on x86-64 Linux.  t4_plugin.h must agree with each file.  An old table may only
+   have grown, and the newest file must match the header exactly.  (For a new minor version,
+   write its file with `regress/t/601_abi.t --print`.)
+2. We test that rule on headers that break it.
+3. `t4 plugin check FILE` refuses faulty plugins and says why.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -26,7 +26,7 @@ TAP = t4test.Tap()
 HEADER = os.path.join(t4test.SRC_DIR, "src", "include", "t4_plugin.h")
 ABI = os.path.join(t4test.SRC_DIR, "regress", "abi")
 PLUGINS = os.path.join(t4test.BUILD_DIR, "regress", "plugins")
-# The frozen tables; what is not here is opaque.
+# The frozen tables.  All other structs are opaque.
 FROZEN = ("t4_slice", "t4_host", "t4_option", "t4_value", "t4_values", "t4_op", "t4_engine_stats",
           "t4_engine_ops", "t4_role", "t4_plugin", "t4_permission", "t4_user", "t4_auth_ops",
           "t4_identity",
@@ -52,7 +52,7 @@ def members(body):
 
 
 def facts(header):
-    """{"what": number} of the header's text."""
+    """Returns {"what": number} for the header's text."""
     plain = re.sub(r"/\*.*?\*/", "", header, flags=re.S)
     lines = ['P("sizeof(void *)", sizeof(void *))']
     for name in FROZEN:
@@ -95,7 +95,7 @@ def print_facts(found):
 
 
 def problems(found, files):
-    """files: {minor: facts}; what breaks the rule of a frozen ABI."""
+    """Returns the violations of the frozen ABI.  `files` is {minor: facts}."""
     newest = int(found["T4_ABI_MINOR"])
     wrong = []
     if newest not in files:

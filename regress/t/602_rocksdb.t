@@ -1,11 +1,11 @@
 #!/usr/bin/python3
 """602_rocksdb.t - an engine on RocksDB, built out of tree: contract, server, kill -9.
 
-1. t4 is installed somewhere; contrib/rocksdb_engine is built with its own Makefile by what
-   pkg-config says of that place, and with t4_plugin.h only.
-2. It keeps the contract, by the installed t4.
-3. A server runs on it: puts and deletes are there after kill -9, at old revisions, too, those
-   that a compaction brought to the engine and those that only the log holds.
+1. We install t4 in a scratch folder.  contrib/rocksdb_engine is built with its own Makefile,
+   using only t4_plugin.h and the flags that pkg-config gives for that folder.
+2. The installed t4 confirms that the engine keeps the contract.
+3. A server runs on it.  Puts and deletes survive kill -9, also at old revisions, whether a
+   compaction flushed them to the engine or only the log holds them.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -39,8 +39,8 @@ KEYS = 200
 
 
 def install():
-    """Installs below ROOT; the environment in which pkg-config finds it there, and the prefix."""
-    # DESTDIR, not prefix: another prefix would compile the build of all tests anew.
+    """Installs below ROOT.  Returns the environment that pkg-config needs, and the prefix."""
+    # Use DESTDIR, because another prefix would recompile the build that all tests share.
     run = subprocess.run(["make", "-s", "-C", t4test.BUILD_DIR, "install", "DESTDIR=" + ROOT],
                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=300)
     TAP.ok(run.returncode == 0, "t4 is installed", run.stdout)
@@ -50,7 +50,7 @@ def install():
                            env=dict(os.environ, **environment)).stdout.strip()
             for words in ("--variable=prefix", "--cflags", "--modversion")]
     version = subprocess.run([t4test.T4.binary, "version"], stdout=subprocess.PIPE, text=True).stdout
-    prefix = said[0] # with ROOT before it
+    prefix = said[0] # begins with ROOT
     TAP.ok(prefix.startswith(ROOT + "/") and said[1] == "-I%s/include" % prefix
            and version.startswith("t4 %s\n" % said[2]),
            "pkg-config knows t4", said, version)
@@ -72,7 +72,7 @@ def build(environment, prefix):
 
 
 class Writer:
-    """Writes in rounds that can be told from the answers; keeps what must be there."""
+    """Writes in rounds that responses can tell apart, and records what must survive."""
 
     def __init__(self):
         self.there, self.past = {}, {}
@@ -91,7 +91,7 @@ class Writer:
         self.past[self.revision] = dict(self.there)
 
     def compact(self, client):
-        """To the newest revision; a physical one waits until the engine has everything."""
+        """Compacts to the newest revision.  A physical compaction waits for a full flush."""
         client.compact(self.revision, physical=True)
         self.past = {self.revision: dict(self.there)}
 

@@ -1,15 +1,15 @@
 #!/usr/bin/python3
 """610_libt4.t - the installed library: programs built against it, run for real.
 
-1. `make install` into a folder; contrib/embed is built there with pkg-config, shared and static,
-   also as C++, and prints what it should, twice over one directory.
-2. contrib/python is made of the installed t4.h and passes its own tests.
-3. A process with two databases is killed with SIGKILL: everything acknowledged is there.
-4. The log's disk fails: calls fail with words, nothing hangs, and reopening finds what was
-   acknowledged.
-5. An object store: durability on request, a new disk, another process that takes over.
-6. A program ends without closing: its exit status is its own, whatever is under way.
-7. guide/embedding.md: its C is compiled and run; ref/libt4.md has every function and status.
+1. We run `make install` into a folder and build contrib/embed there with pkg-config: shared, static
+   and as C++.  It prints the expected output in two runs on one directory.
+2. contrib/python is built from the installed t4.h and passes its own tests.
+3. A process with two databases gets SIGKILL.  Every acknowledged write survives.
+4. The log's disk fails.  Calls fail with a message, nothing hangs, and reopening finds every
+   acknowledged write.
+5. With an object store: durability on request, a new disk, and a takeover by another process.
+6. A program exits without closing.  It keeps its own exit status, whatever is in progress.
+7. The C in guide/embedding.md compiles and runs.  ref/libt4.md lists every function and status.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -67,9 +67,9 @@ def works(words, name, **more):
 # ---- 1 --------------------------------------------------------------------------------------
 
 def install():
-    """Into a folder that programs are told of."""
+    """Installs into a folder, and points the environment at it."""
     ENVIRONMENT.update(installed.environment(installed.install(os.path.join(ROOT, "stage"))))
-    del ENVIRONMENT["LD_LIBRARY_PATH"]  # programs carry the path
+    del ENVIRONMENT["LD_LIBRARY_PATH"]  # programs have the path built in
     libdir = run(["pkg-config", "--variable=libdir", "t4"]).stdout.strip()
     soname = run(["readelf", "-d", os.path.join(libdir, "libt4.so")]).stdout
     TAP.ok("soname: [libt4.so.0]" in soname, "the library is called libt4.so.0", soname)
@@ -98,7 +98,7 @@ def example():
     for n, (kind, more) in enumerate([("libt4.so", []), ("libt4.a", ["STATIC=1"]),
                                       ("C++", ["CC=%s -x c++" % os.environ.get("CXX", "c++")])], 1):
         run(["make", "clean"], cwd=folder)
-        if kind == "C++": # options after -x would make C++ of the library, too
+        if kind == "C++": # -x would treat the library as C++, too
             words = run(["pkg-config", "--cflags", "--libs", "t4"]).stdout.split()
             libdir = run(["pkg-config", "--variable=libdir", "t4"]).stdout.strip()
             works([os.environ.get("CXX", "c++"), "-std=c++11", "-Wall", "-Wextra", "-Werror"]
@@ -109,7 +109,7 @@ def example():
                   cwd=folder)
         done = run([os.path.join(folder, "embed"), data])
         TAP.equal(done.stdout, ONCE % (n, "then: greeting = hello\n" if n > 1 else "", n, n, n),
-                  "and run the %d. time" % n)
+                  "and runs (run %d)" % n)
         linked = run(["ldd", os.path.join(folder, "embed")]).stdout
         TAP.equal("libt4.so.0" in linked, kind != "libt4.a", "linked as it should be")
     done = run([os.path.join(folder, "embed"), "/proc/nowhere"])
@@ -131,7 +131,7 @@ def binding():
 
 
 def child(program, *words, **more):
-    """A Python program with the binding, its words in sys.argv; output is read line by line."""
+    """Starts a Python program that uses the binding, with `words` in sys.argv. Read it by line."""
     environment = dict(ENVIRONMENT, PYTHONPATH=PYTHON, PYTHONUNBUFFERED="1")
     environment.update(more.get("environment", {}))
     return subprocess.Popen([sys.executable, "-c", program] + list(words), env=environment,
@@ -240,7 +240,7 @@ def disk_fails():
         "LD_PRELOAD": (before + " " + preload).strip(), "T4_FAULT_DIR": data,
         "T4_FAULT_CONTROL": control})
     TAP.equal(text, "True 1 Failed\n" + 3 * "Failed True\n" + "20 True\n",
-              "a failed log is told to every call and the callback; the process goes on")
+              "every call and the callback report a failed log; the process survives")
 
 
 # ---- 5 --------------------------------------------------------------------------------------
@@ -364,7 +364,7 @@ def documentation():
     for n, block in enumerate(blocks):
         source = os.path.join(ROOT, "guide%d.c" % n)
         program = source[:-2]
-        if block not in whole: # in a function, with what the guide calls db
+        if block not in whole: # wrap it in a function that has the guide's db
             block = ("#include <poll.h>\n#include <stdio.h>\n#include <t4.h>\n"
                      "void snippet(t4_db *db);\nvoid snippet(t4_db *db)\n{\n    (void)db;\n"
                      + block + "}\nint main(void) { return 0; }\n")

@@ -33,7 +33,7 @@ def begin(mode, address, **options):
 
 
 def end(process):
-    """Exit status, figures (or None), what it said."""
+    """Returns the exit status, the figures (or None) and the messages."""
     try:
         out, complaint = process.communicate(timeout=SECONDS)
     except subprocess.TimeoutExpired:
@@ -59,7 +59,7 @@ def good(mode, address, **options):
 
 
 def versions(client, prefix):
-    """The sum of the versions of all keys: how many puts there were."""
+    """Returns the sum of all keys' versions, which is the number of puts."""
     return sum(kv.version for kv in client.prefix(prefix, keys_only=True).kvs)
 
 
@@ -83,21 +83,22 @@ def keys_and_values(server, client):
     TAP.equal(versions(client, b"k"), 1520 + figures["puts"], "the puts of mixed, too")
     TAP.ok(100 < figures["puts"] < 300, "these are about half of it", figures)
     figures = good("par-put", address, keys=1200, operations=20, rate=100)
-    TAP.ok(figures["seconds"] >= 0.18, "a rate bounds how many begin in a second", figures)
+    TAP.ok(figures["seconds"] >= 0.18, "a rate limits operations per second", figures)
     figures = good("par-put", address, keys=1200, seconds=1)
-    TAP.ok(figures["seconds"] >= 1 and figures["operations"] > 10, "or the time", figures)
+    TAP.ok(figures["seconds"] >= 1 and figures["operations"] > 10,
+           "a time limit ends the run", figures)
 
 
 def compare_and_swap(server, client):
     good("fill", server.address, keys=2, prefix="cas")
     figures = good("txn-cas", server.address, keys=2, prefix="cas", operations=500)
-    # 64 begin knowing the same two revisions, so two of them win.
-    TAP.ok(figures["lost_races"] >= 62, "races are lost where many want the same key", figures)
+    # 64 transactions start from the same two revisions, so only two of them win.
+    TAP.ok(figures["lost_races"] >= 62, "races are lost when many want the same key", figures)
     TAP.equal(versions(client, b"cas"), 2 + 500 - figures["lost_races"],
               "each transaction that won has put its key, no other has")
     figures = good("txn-cas", server.address, keys=2, prefix="cas", operations=50, connections=1,
                    in_flight=1)
-    TAP.equal(figures["lost_races"], 0, "and none where there is nobody to lose against")
+    TAP.equal(figures["lost_races"], 0, "and none are lost without contention")
 
 
 def watches(server, client):
@@ -111,7 +112,7 @@ def watches(server, client):
 def keepalives(server, client):
     figures = good("keepalive", server.address, leases=100, operations=500)
     TAP.equal(figures["operations"], 500, "keepalives are answered")
-    TAP.equal(len(client.leases().leases), 0, "its leases are revoked behind it")
+    TAP.equal(len(client.leases().leases), 0, "it revokes its leases at the end")
 
 
 def of_the_server(server):
@@ -181,7 +182,7 @@ def main():
         meddled_with(server, client)
         what_is_wrong(server, client)
         client.close()
-        TAP.equal(server.stop(), 0, "the server stops in order")
+        TAP.equal(server.stop(), 0, "the server stops cleanly")
     TAP.done()
 
 

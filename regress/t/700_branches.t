@@ -235,7 +235,7 @@ def expiry():
 
 
 def leases_and_alarms(ttl=2):
-    """On the built-in store, which lags behind its server."""
+    """Runs on the built-in store, which lags behind its server."""
     with t4test.T4() as main:
         start(main)
         must(ask(main, "branch", "fork", "empty"))

@@ -200,7 +200,7 @@ def under_load():
 
 
 def memory_engine():
-    """It replays the whole log at each start, and must not do so across a restore."""
+    """This engine replays the whole log at each start, but must not do so across a restore."""
     with t4test.T4(SMALL + ["--storage-engine=memory"]) as db:
         good, before = put(db.start(), b"a"), state(db)
         put(db, b"b")

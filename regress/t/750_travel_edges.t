@@ -120,7 +120,7 @@ def promoted_scripts():
 
 
 def built_in_store():
-    """Its server takes the lock only when it uploads, and the store lacks its newest writes."""
+    """The server takes the lock only when it uploads, and the store lacks its newest writes."""
     with t4test.T4(SMALL + ["--upload-max-age=1h"]) as main:
         url = "--object-store=file://%s/store" % main.data_dir
         good = start(main).client.put(b"k").header.revision

@@ -184,7 +184,7 @@ def killing(c):
 
 
 def killing_while_waiting(server, c):
-    """Each call has made a run, and waits behind an endless trigger."""
+    """Each call has run once, and waits behind an endless trigger."""
     c.load("w", """function hold() kv.put("hold", "x") end
                    trigger {name = "t", after = "put", key = "hold",
                             call = function() log("warn", "holding"); while true do end end}

@@ -32,7 +32,7 @@ def is_allocated(file):
 
 
 def can_allocate(folder):
-    """ZFS cannot."""
+    """ZFS cannot preallocate."""
     with open(folder + "/probe", "wb") as probe:
         os.posix_fallocate(probe.fileno(), 0, MIB)
         return is_allocated(os.fstat(probe.fileno()))

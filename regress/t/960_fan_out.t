@@ -40,7 +40,7 @@ def many_connections(server, client):
 
 
 def many_watchers(client):
-    # Few enough that the stream's backlog has room for all events.
+    # So few watchers that the stream's backlog has room for all events.
     watchers, stream, late = 400, client.watch_stream(), client.watch_stream()
     for _ in range(watchers):
         stream.create(b"deep")
