@@ -1,8 +1,8 @@
 /*
- * assert_test.c - a check that fails ends the process and says where; without --enable-cassert
- * the expensive ones are not there.
+ * assert_test.c - a failed check ends the process and reports its location.
  *
- * Each case runs in a child, because it is meant to die.
+ * The expensive checks exist only with --enable-cassert. Each case runs in a child,
+ * because it is meant to die.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -31,7 +31,7 @@
 #define HAS_ASSERTIONS false
 #endif
 
-/* What the child wrote on standard error, and whether it ended by abort(). */
+/* Captures the child's standard error. Returns true if the child aborted. */
 static bool
 dies(void (*fn)(void), char *said, size_t n)
 {
@@ -59,7 +59,9 @@ dies(void (*fn)(void), char *said, size_t n)
     return WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT;
 }
 
-/* The child dies with these words, if the build has the check; else it ends well. */
+/*
+ * The child must die with this message if the build has the check, or else exit cleanly.
+ */
 static void
 expect(void (*fn)(void), bool checked, const char *words)
 {
@@ -200,7 +202,7 @@ two_at_once(void)
     struct thread other;
     ONE_THREAD(&writer);
 
-    inner(); /* the same thread may */
+    inner(); /* the same thread may re-enter */
     thread_start(&other, "other", comes_too, NULL);
     thread_join(&other);
 }

@@ -179,7 +179,7 @@ rbac_agrees_with_a_linear_search(void **state)
 
 struct login {
     struct password_job job;
-    int turn; /* from 1; 0: refused */
+    int turn; /* starts at 1; 0: refused */
 };
 
 static sem_t gate, finished;

@@ -1,8 +1,8 @@
 /*
- * bolt_test.c - bbolt files written and read again, and damaged ones; sorting on disk.
+ * bolt_test.c - bbolt files: round trips, damage and sorting on disk.
  *
- * (That real tools read what is written, and that what they write is read: 435_snapshot.t,
- * 436_from_snapshot.t.)
+ * 435_snapshot.t and 436_from_snapshot.t check that the real tools read our files, and
+ * that we read theirs.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -20,7 +20,7 @@
 #include "data/sort/sort.h"
 #include "scratch.h"
 
-/* --- there and back ------------------------------------------------------------------------ */
+/* --- round trips -------------------------------------------------------------------- */
 
 static size_t
 size_of(unsigned long i, unsigned long most)
@@ -113,7 +113,7 @@ contract(void **state)
     memory_file_free(&m);
 }
 
-/* --- damage -------------------------------------------------------------------------------- */
+/* --- damage ------------------------------------------------------------------------- */
 
 static uint64_t
 records_of(struct snapshot_file *f, uint64_t *sum)
@@ -139,8 +139,9 @@ records_of(struct snapshot_file *f, uint64_t *sum)
 }
 
 /*
- * Every bit of what is used, one of each 16 bytes of what is not: with its hash the file is
- * refused; without looking at it, it is refused, or the same, or another state, and nothing else happens.
+ * Flips every used bit, and one bit in every 16 unused bytes. The hash check must refuse
+ * the file. Without that check, the file may be refused, read unchanged or read as a
+ * different state, but nothing worse may happen.
  */
 static void
 flipped_bits(void **state)
@@ -194,7 +195,7 @@ any_bytes(void **state)
     assert_int_equal(bolt_fuzz(3000, 4711), 0);
 }
 
-/* --- sorting ------------------------------------------------------------------------------- */
+/* --- sorting ------------------------------------------------------------------------ */
 
 static void
 sorted(size_t n, size_t memory)

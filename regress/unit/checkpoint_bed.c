@@ -14,7 +14,7 @@
 #include "base/memory.h"
 #include "data/lease/lease.h"
 
-/* --- the model ---------------------------------------------------------------------------- */
+/* --- the model ---------------------------------------------------------------------- */
 
 void
 log_model_add(struct log_model *m, struct entry *e, const struct mutation *mutation,
@@ -134,7 +134,7 @@ log_model_entry(struct log_model *m, struct chance *c)
                                        : kind == 1 ? SPACE_ATTACHMENTS
                                                    : SPACE_KEYS,
                               .flags = chance_below(c, 4) == 0 ? MUTATION_TOMBSTONE : 0};
-        /* Keys of one entry differ. */
+        /* The keys within an entry are distinct. */
         snprintf(key[i], sizeof key[i], "%05u/%zu", (unsigned)which, i);
         u[i].key = slice_str(key[i]);
         user |= u[i].space == SPACE_KEYS;
@@ -168,7 +168,7 @@ log_model_free(struct log_model *m)
     *m = (struct log_model){0};
 }
 
-/* Of one key's versions, newest first, those that somebody may read. */
+/* Keeps the versions of one key (newest first) that a reader can still see. */
 static void
 keep_versions(const struct record *r, size_t n, int64_t compacted, struct records *out)
 {
@@ -205,7 +205,7 @@ log_model_state(const struct log_model *m, uint64_t index, struct records *out)
     records_free(&sorted);
 }
 
-/* --- the leader ------------------------------------------------------------------------------ */
+/* --- the leader --------------------------------------------------------------------- */
 
 const char *
 lead_folder(void)
@@ -394,7 +394,7 @@ lead_free(struct lead *l)
     *l = (struct lead){0};
 }
 
-/* --- what lies in the store --------------------------------------------------------------------- */
+/* --- the contents of the store ------------------------------------------------------ */
 
 struct listed {
     size_t n;
@@ -450,7 +450,7 @@ list_objects(struct object_store *s, const char *prefix, struct buffer *out)
     list(s, prefix, out);
 }
 
-/* --- is everything there? -------------------------------------------------------------------------- */
+/* --- completeness checks ------------------------------------------------------------ */
 
 static void
 add_records(struct t4_slice object, struct records *out)
@@ -501,7 +501,7 @@ add_file(struct objectlog *log, const struct run_sst *file, struct records *out)
     buffer_free(&object);
 }
 
-/* All runs together, reduced as a reader does it, are the model's state. */
+/* All runs, merged and reduced as a reader would, must equal the model's state. */
 static void
 assert_checkpoint(struct objectlog *log, const struct checkpoint_object *o,
                   const struct log_model *m)

@@ -1,6 +1,6 @@
 /*
- * checkpoint_bed.h - for tests of checkpoints: a leader that appends entries to a store, its
- * checkpointer, and a plain model of what must be in both.
+ * checkpoint_bed.h - for tests of checkpoints: a leader that appends entries to a store,
+ * its checkpointer, and a plain model of what must be in both.
  *
  * The test runs the checkpointer's steps one by one instead of starting its thread. The
  * model keeps every entry's bytes and every version as a record. A few lines, independent
@@ -18,29 +18,29 @@
 #include "scratch.h"
 #include "sst_bed.h"
 
-/* The log, as it must be. */
+/* The expected log. */
 struct log_model {
     struct buffer *entry;          /* [i]: entry i + 1 */
-    int64_t *revision, *compacted; /* after it */
+    int64_t *revision, *compacted; /* after each entry */
     uint64_t *time_ms;
-    size_t *records; /* how many of `all` are of entries up to it */
+    size_t *records; /* records in `all` up to each entry */
     uint64_t n;
     size_t capacity;
-    struct records all; /* in order of the log */
-    unsigned keys;      /* how many different ones are written */
-    size_t value_bytes; /* 1 to twice that */
-    bool random_values; /* that cannot be compressed */
+    struct records all; /* in log order */
+    unsigned keys;      /* number of distinct keys written */
+    size_t value_bytes; /* values have 1 to twice this many bytes */
+    bool random_values; /* incompressible values */
 };
 
-/* Appends an entry of chance: puts, deletes, leases, attachments; now and then a compaction. */
+/* Appends a random entry: puts, deletes, leases, attachments or, rarely, a compaction. */
 void log_model_entry(struct log_model *m, struct chance *c);
 /* Appends an entry that puts one key. */
 void log_model_put(struct log_model *m, const char *key, const char *value);
-/* Appends one with this kind and these mutations. */
+/* Appends an entry with this kind and these mutations. */
 void log_model_add(struct log_model *m, struct entry *e, const struct mutation *mutation,
                    size_t n);
 void log_model_free(struct log_model *m);
-/* Records that the state after entry `index` consists of, sorted. */
+/* Returns the sorted records of the state after entry `index`. */
 void log_model_state(const struct log_model *m, uint64_t index, struct records *out);
 
 struct lead {
@@ -51,23 +51,23 @@ struct lead {
     uint64_t term, uploaded;
     struct checkpointer *checkpointer; /* not started */
     struct checkpointer_options check;
-    char control[SCRATCH_ROOM + 64]; /* file of the fault plugin */
+    char control[SCRATCH_ROOM + 64]; /* the fault plugin's control file */
     _Atomic bool removing;           /* for tests that wait for it */
 };
 
-/* The folder of all stores of this program; made by the first call. */
+/* The folder that holds all of this program's stores. The first call creates it. */
 const char *lead_folder(void);
-/* A store of this name behind the fault plugin; seed NULL: without faults of chance. */
+/* Opens the named store through the fault plugin. A NULL seed disables random faults. */
 struct object_store *lead_store(const char *name, const char *seed, const char *control);
 void lead_init(struct lead *l, const char *name, const char *seed,
                struct log_model *model, uint64_t incarnation);
-/* Takes the term and makes a checkpointer (unless PRECONDITION and others). */
+/* Takes the term and creates a checkpointer. May fail, for example with PRECONDITION. */
 t4_status lead_take(struct lead *l, struct error *error);
-/* Uploads the model's entries up to `last` as one segment, and gives the mark. */
+/* Uploads the model's entries up to `last` as one segment, and passes on the mark. */
 t4_status lead_upload(struct lead *l, uint64_t last, struct error *error);
-/* One piece of work. */
+/* Runs one piece of work. */
 t4_status lead_work(struct lead *l, unsigned work, struct error *error);
-/* All that end OK. */
+/* Like lead_work(), but the work must succeed. */
 void lead_do(struct lead *l, unsigned work);
 /* Writes the fault plugin's control file. */
 void lead_control(const struct lead *l, const char *text);
@@ -75,12 +75,13 @@ void lead_free(struct lead *l);
 
 /* Number of objects with the prefix. */
 size_t count_objects(struct object_store *s, const char *prefix);
-/* Appends all keys with the prefix, one a line. */
+/* Appends all keys with the prefix, one per line. */
 void list_objects(struct object_store *s, const char *prefix, struct buffer *out);
 
 /*
- * That everything on the manifest's list can be read and holds what it must; that the chain reads
- * to its end from each of their places, and from the beginning or, if that is gone, is refused.
+ * Checks that everything the manifest lists is readable and correct. The chain must be
+ * readable to its end from each listed position. A read from the beginning must succeed
+ * too, or be refused if the beginning is gone.
  */
 void assert_store_is_whole(struct lead *l);
 

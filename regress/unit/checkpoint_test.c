@@ -1,5 +1,6 @@
 /*
- * checkpoint_test.c - checkpoints, folds, archives and removal, against a model of the log.
+ * checkpoint_test.c - checkpoints, folds, archives and removal, against a model of the
+ * log.
  *
  * A random walk runs the steps in any order, with a store that sometimes fails and
  * leaders that depose each other. After each step, everything in the manifest must be
@@ -43,7 +44,7 @@ take(struct lead *l)
         fail_msg("%s (%s)", error.message, error.hint);
 }
 
-/* --- the walk ---------------------------------------------------------------------------------- */
+/* --- the walk ----------------------------------------------------------------------- */
 
 static t4_status
 walk_step(struct lead *l, struct chance *c, struct error *error)
@@ -71,7 +72,7 @@ walk_step(struct lead *l, struct chance *c, struct error *error)
     return status;
 }
 
-/* Puts bytes over whatever stands under the key. */
+/* Overwrites the object at the key. */
 static void
 overwrite(struct object_store *s, const char *key, struct t4_slice body)
 {
@@ -98,7 +99,7 @@ flip(struct object_store *s, const char *key, size_t at)
     buffer_free(&b);
 }
 
-/* Any file of the newest checkpoint; false: it has none. */
+/* Picks a random file of the newest checkpoint. Returns false if it has none. */
 static bool
 any_file(struct lead *l, struct chance *c, struct run_index *run, size_t *which)
 {
@@ -119,8 +120,8 @@ any_file(struct lead *l, struct chance *c, struct run_index *run, size_t *which)
 }
 
 /*
- * Takes a file away, or damages it, and makes it again; counts those for which the store has not
- * kept what it takes, and puts them back.
+ * Removes or damages a file, then rebuilds it. If the store no longer has the data for a
+ * rebuild, counts the file in *gone and restores it from a copy.
  */
 static void
 lose_and_rebuild(struct lead *l, struct chance *c, unsigned *made, unsigned *gone)
@@ -164,7 +165,7 @@ walk(const char *name, const char *seed, uint64_t chance_seed, unsigned steps)
     struct lead l;
 
     lead_init(&l, name, seed, &model, 5);
-    l.check.build_bytes = 300; /* several runs of most intervals */
+    l.check.build_bytes = 300; /* most intervals get several runs */
     l.check.set.retention_ns = 400 * SECOND;
     while (lead_take(&l, &(struct error){0}) != T4_OK)
         ;
@@ -174,7 +175,7 @@ walk(const char *name, const char *seed, uint64_t chance_seed, unsigned steps)
 
         if (status == T4_E_CORRUPT || status == T4_E_INVALID)
             fail_msg("step %u: %s (%s)", i, error.message, error.hint);
-        /* Failed: begin again, as the thread does; the chain is not positioned any more. */
+        /* A failure loses the chain's position, so start over as the thread does. */
         while (status != T4_OK)
             status = lead_take(&l, &error);
         if (seed == NULL && i % 4 == 0 && l.checkpointer->log != NULL)
@@ -219,7 +220,7 @@ test_walk_with_faults(void **unused)
     walk("walk-faults", text, seed + 1, 250);
 }
 
-/* --- the same interval, the same objects ---------------------------------------------------------- */
+/* --- the same interval, the same objects -------------------------------------------- */
 
 static void
 upload_all(struct lead *l, uint64_t group)
@@ -276,7 +277,7 @@ test_same_interval_same_objects(void **unused)
     b.check.wal = wal = make_wal(&model, "same-wal", 7);
     take(&a);
     take(&b);
-    upload_all(&a, 3000); /* segments, too, are grouped in another way */
+    upload_all(&a, 3000); /* group the segments differently, too */
     upload_all(&b, 111);
     lead_do(&a, WORK_CHECKPOINT | WORK_FOLD);
     lead_do(&b, WORK_CHECKPOINT | WORK_FOLD);
@@ -294,7 +295,7 @@ test_same_interval_same_objects(void **unused)
     log_model_free(&model);
 }
 
-/* --- folding ------------------------------------------------------------------------------------------ */
+/* --- folding ------------------------------------------------------------------------ */
 
 static uint64_t
 in_order(struct log_model *m, struct chance *c, unsigned from, unsigned to)
@@ -346,14 +347,14 @@ test_a_fold_keeps_files(void **unused)
     sst_key(key, run.sst[2].info.sha256, run.sst[2].term, run.sst[2].index);
     name = slice_str(key);
     run_index_free(&run);
-    upload(&l, in_order(&model, &c, 14000, 14100)); /* one place of the keys */
+    upload(&l, in_order(&model, &c, 14000, 14100)); /* one narrow key range */
     lead_do(&l, WORK_CHECKPOINT);
     assert_int_equal(object_remove(l.store, &name, 1, 0, &error), T4_OK);
-    lead_do(&l, WORK_FOLD); /* which needs it, and makes it again */
+    lead_do(&l, WORK_FOLD); /* needs the removed file, and rebuilds it */
     assert_int_equal(manifest(&l)->newest.n_runs, 2);
     upload(&l, in_order(&model, &c, 20000, 20001));
     lead_do(&l, WORK_CHECKPOINT);
-    /* The two are one now, and the newest stands above it. */
+    /* The two runs are now one, with the newest run on top. */
     assert_int_equal(manifest(&l)->newest.n_runs, 2);
     assert_int_equal(
         run_fetch(l.checkpointer->log, &manifest(&l)->newest.run[1], &run, &error),
@@ -386,14 +387,15 @@ test_when_to_fold(void **unused)
     r[0].bytes = 6;
     r[1].bytes = 10;
     assert_false(fold_is_due(r, 3, 16));
-    r[1].index = r[0].index; /* the newest checkpoint has made two: as much is to come */
+    /* the newest checkpoint made two runs, so expect as much again */
+    r[1].index = r[0].index;
     r[1].bytes = 19;
     assert_true(fold_is_due(r, 3, 16));
 }
 
 /*
- * Everything deleted and compacted, which takes a revision that changes no key (as of a reset): a
- * checkpoint without runs is one, too.
+ * Deletes and compacts everything, which needs a revision that changes no key (like a
+ * reset). A checkpoint without runs is still valid.
  */
 static void
 test_nothing_is_left(void **unused)
@@ -429,7 +431,7 @@ test_nothing_is_left(void **unused)
     log_model_free(&model);
 }
 
-/* --- archives -------------------------------------------------------------------------------------------- */
+/* --- archives ----------------------------------------------------------------------- */
 
 struct moving {
     struct lead *l;
@@ -437,7 +439,7 @@ struct moving {
     uint64_t next, at;
 };
 
-/* At entry `at` the archives are made and the raw segments deleted under the reader. */
+/* At entry `at`, archives the raw segments and deletes them under the reader. */
 static t4_status
 move_floor(void *arg, uint64_t index, struct t4_slice entry,
            const struct segment *segment, struct error *error)
@@ -477,7 +479,7 @@ test_the_floor_moves_under_a_reader(void **unused)
                 log_model_entry(&model, &c);
             upload(&l, model.n);
         }
-        v.at = l.uploaded - 20 + 4 * round + 1; /* first, middle, last of the raw ones */
+        v.at = l.uploaded - 20 + 4 * round + 1; /* first, middle and last raw segment */
         if (v.at >= l.uploaded)
             v.at = l.uploaded - 1;
         assert_int_equal(objectlog_open(&l.options, &reader, &found, &error), T4_OK);
@@ -532,7 +534,7 @@ test_flipped_bits_are_noticed(void **unused)
 
         flip(l.store, key, at);
         assert_int_equal(objectlog_open(&l.options, &log, &found, &error), T4_OK);
-        /* UNSUPPORTED: it looks as if it were written by a newer version. */
+        /* UNSUPPORTED means that the damage looks like a newer format. */
         switch (objectlog_read(log, count_entry, &last, &tail, &error)) {
         case T4_E_CORRUPT: break;
         case T4_E_UNSUPPORTED: break;
@@ -547,7 +549,10 @@ test_flipped_bits_are_noticed(void **unused)
     log_model_free(&model);
 }
 
-/* Another leader cut the same stretch, with other bytes under that name: another one is made. */
+/*
+ * Another leader has stored different bytes under the archive's name, so we must create a
+ * different archive.
+ */
 static void
 test_a_name_that_is_taken(void **unused)
 {
@@ -575,9 +580,9 @@ test_a_name_that_is_taken(void **unused)
     log_model_free(&model);
 }
 
-/* --- removal ----------------------------------------------------------------------------------------------- */
+/* --- removal ------------------------------------------------------------------------ */
 
-/* Checkpoints that follow each other, the last two kept. */
+/* Creates consecutive checkpoints. Only the last two are to be kept. */
 static void
 some_history(struct lead *l, struct chance *c, int checkpoints)
 {
@@ -612,7 +617,7 @@ test_only_what_is_needed_stays(void **unused)
     lead_do(&l, WORK_COLLECT); /* an engine is being filled from one of them */
     assert_int_equal(manifest(&l)->n_checkpoints, 12);
     l.checkpointer->options.filling = NULL;
-    lead_do(&l, WORK_COLLECT); /* takes off */
+    lead_do(&l, WORK_COLLECT); /* delists */
     assert_int_equal(manifest(&l)->n_checkpoints, 2);
     assert_int_equal(count_objects(l.store, "checkpoint/"), 12);
     lead_do(&l, WORK_COLLECT); /* deletes */
@@ -628,7 +633,7 @@ test_only_what_is_needed_stays(void **unused)
     log_model_free(&model);
 }
 
-/* Nothing goes while something on the list is damaged; but the list goes on, and it with that. */
+/* A damaged checkpoint on the list blocks removal, but only until it leaves the list. */
 static void
 test_damage_does_not_stop_removal_for_good(void **unused)
 {
@@ -657,7 +662,7 @@ test_damage_does_not_stop_removal_for_good(void **unused)
     log_model_free(&model);
 }
 
-/* A segment that a fenced leader had on its way: passed over, recorded, and never deleted (I6). */
+/* A fenced leader's in-flight segment is skipped, recorded and never deleted (I6). */
 static void
 test_leftovers_stay(void **unused)
 {
@@ -710,7 +715,7 @@ test_leftovers_stay(void **unused)
     log_model_free(&model);
 }
 
-/* A pin of any kind: nothing goes. */
+/* A pin of any kind blocks all removal. */
 static void
 test_pins_count(void **unused)
 {
@@ -742,7 +747,7 @@ test_pins_count(void **unused)
     log_model_free(&model);
 }
 
-/* What says what is needed cannot be read, or a listing fails: nothing goes (I8). */
+/* Nothing is removed if a listing fails or we cannot read what is still needed (I8). */
 static void
 test_nothing_goes_on_half_an_answer(void **unused)
 {
@@ -763,7 +768,7 @@ test_nothing_goes_on_half_an_answer(void **unused)
     take(&l);
     some_history(&l, &c, 6);
     lead_do(&l, WORK_COLLECT);
-    take(&l); /* knows nothing of runs and slots any more */
+    take(&l); /* forgets its runs and slots */
     for (size_t i = 0; i < sizeof lines / sizeof lines[0]; i++) {
         struct buffer before = {0}, after = {0};
         struct error error = {0};
@@ -792,7 +797,7 @@ test_nothing_goes_on_half_an_answer(void **unused)
     log_model_free(&model);
 }
 
-/* Called before each removal is asked for. */
+/* Called before each removal request. */
 static void
 on_removing(void *arg, const char *key, uint64_t bytes)
 {
@@ -809,13 +814,13 @@ collect_main(void *arg)
     struct lead *l = arg;
     struct error error = {0};
 
-    lead_work(l, WORK_COLLECT, &error); /* whatever comes of it */
+    lead_work(l, WORK_COLLECT, &error); /* ignore the result */
     return NULL;
 }
 
 /*
- * A round that stalls right before it deletes, and goes on when another leader has long made new
- * checkpoints, of the same content among others: harmless (pin.pml).
+ * A round stalls just before it deletes. It resumes long after another leader has made
+ * new checkpoints, some with the same content. It must do no harm (pin.pml).
  */
 static void
 test_a_stalled_round_is_harmless(void **unused)
@@ -855,7 +860,7 @@ test_a_stalled_round_is_harmless(void **unused)
     log_model_free(&model);
 }
 
-/* By hand: orphans of a lower term and of failed attempts go, nothing else. */
+/* A manual run removes only the orphans of lower terms and of failed attempts. */
 static void
 test_by_hand(void **unused)
 {
@@ -897,7 +902,7 @@ test_by_hand(void **unused)
     log_model_free(&model);
 }
 
-/* --- the list ------------------------------------------------------------------------------------------------ */
+/* --- the list ----------------------------------------------------------------------- */
 
 static void
 test_the_list(void **unused)
@@ -920,7 +925,7 @@ test_the_list(void **unused)
         for (uint32_t k = 1; k < m.n_checkpoints; k++)
             assert_true(m.checkpoint[k].index < m.checkpoint[k - 1].index);
     }
-    /* Thinned evenly: no gap is much longer than the others. */
+    /* The list is thinned evenly: no gap is much longer than the others. */
     for (uint32_t k = 3; k < m.n_checkpoints; k++)
         assert_true(m.checkpoint[k - 1].time_ms - m.checkpoint[k].time_ms <= 9000);
 }
@@ -944,17 +949,17 @@ test_what_comes_off_the_list(void **unused)
     assert_false(list_oldest_serves(&m, 20000, 19001));
     assert_true(list_retire(&m, 20500, 18500));
     assert_int_equal(m.checkpoint[m.n_checkpoints - 1].index, 2);
-    /* A jump of the clock: a quarter of the window at a time. */
+    /* After a clock jump, retire a quarter of the window at a time. */
     assert_true(list_retire(&m, UINT64_MAX / 2, 8000));
     assert_int_equal(m.checkpoint[m.n_checkpoints - 1].index, 4);
     assert_true(list_retire(&m, UINT64_MAX / 2, 8000));
     assert_int_equal(m.checkpoint[m.n_checkpoints - 1].index, 6);
-    assert_true(list_retire(&m, 20000, 0)); /* no window: two */
+    assert_true(list_retire(&m, 20000, 0)); /* no window: keep two */
     assert_int_equal(m.n_checkpoints, 2);
     assert_false(list_retire(&m, UINT64_MAX, 0));
 }
 
-/* Nobody wrote for longer than the bound of a round: the list goes on all the same. */
+/* The list still advances after a pause in writing that exceeds a round's bound. */
 static void
 test_a_pause_in_writing(void **unused)
 {
@@ -970,11 +975,11 @@ test_a_pause_in_writing(void **unused)
         list_add(&m, &o, hash);
         list_retire(&m, o.time_ms, retention);
     }
-    /* What the window needs is what it spans, and one that serves for its beginning. */
+    /* The window needs the checkpoints it spans, plus one that covers its start. */
     assert_int_equal(m.checkpoint[m.n_checkpoints - 1].time_ms, o.time_ms - retention);
 }
 
-/* --- the thread ------------------------------------------------------------------------------------------------ */
+/* --- the thread --------------------------------------------------------------------- */
 
 struct told {
     struct mutex lock;
@@ -1023,7 +1028,8 @@ test_the_thread(void **unused)
     condition_init(&told.changed);
     lead_init(&l, "thread", NULL, &model, 5);
     lead_init(&other, "thread", NULL, &model, 6);
-    l.check.set.retention_ns = 1000000 * SECOND; /* nothing goes while it is looked at */
+    /* remove nothing while the test inspects the store */
+    l.check.set.retention_ns = 1000000 * SECOND;
     l.check.arg = &told;
     l.check.covered = on_covered;
     l.check.deposed = on_deposed;
@@ -1033,7 +1039,7 @@ test_the_thread(void **unused)
     for (int i = 0; i < 5; i++) {
         for (int k = 0; k < 50; k++)
             log_model_entry(&model, &c);
-        upload_all(&l, 1); /* 250 slots: archives, too */
+        upload_all(&l, 1); /* 250 slots, enough for archives */
         mutex_lock(&told.lock);
         while (told.covered < l.uploaded)
             condition_wait(&told.changed, &told.lock);
@@ -1043,7 +1049,7 @@ test_the_thread(void **unused)
     assert_int_equal(view.index, l.uploaded);
     assert_false(view.failing);
     assert_store_is_whole(&l);
-    /* Its next manifest is refused: another one leads. */
+    /* Another server leads now, so the next manifest is refused. */
     log_model_put(&model, "k", "v");
     segment_entry_append(&raw, buffer_slice(&model.entry[model.n - 1]));
     assert_int_equal(

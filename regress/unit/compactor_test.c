@@ -15,16 +15,19 @@
 #define SECOND UINT64_C(1000000000)
 #define MINUTE (60 * SECOND)
 #define HOUR (60 * MINUTE)
-#define START (7 * HOUR) /* of the clock */
+#define START (7 * HOUR) /* initial clock value */
 
-/* One revision each second: what is to be compacted at the time. */
+/* The revision at a given time, at one revision per second. */
 static int64_t
 revision_at(uint64_t ns)
 {
     return 1 + (int64_t)((ns - START) / SECOND);
 }
 
-/* Looks every ten seconds until `until`, expects nothing, then what happens at `until`. */
+/*
+ * Polls every ten seconds and expects no compaction before `until`. Returns the result at
+ * `until`.
+ */
 static int64_t
 run(struct compactor *c, uint64_t *now, uint64_t until, bool leading)
 {
@@ -38,14 +41,14 @@ run(struct compactor *c, uint64_t *now, uint64_t until, bool leading)
     return to;
 }
 
-/* The oldest sample: the first time of one period ago, then of one pause more, as etcd's is. */
+/* The oldest sample, as in etcd: one period old at first, then one pause older. */
 static int64_t
 oldest(uint64_t now, uint64_t period, uint64_t pause)
 {
     return revision_at(now - period == START ? START : now - period - pause);
 }
 
-/* First after a whole period, then in each interval. */
+/* The first compaction comes after a full period, then one follows every interval. */
 static void
 compacts(uint64_t period, uint64_t interval, uint64_t until)
 {
@@ -76,7 +79,7 @@ test_long_period(void **state)
     compacts(5 * HOUR, HOUR, 20 * HOUR);
 }
 
-/* A failure is tried again at the next sample, with what is old enough by then. */
+/* A failed compaction is retried at the next sample, with that sample's revision. */
 static void
 test_failure(void **state)
 {
@@ -93,7 +96,7 @@ test_failure(void **state)
     compactor_free(&c);
 }
 
-/* Who does not lead looks on, and compacts at once when it has come to lead. */
+/* A non-leader keeps sampling, and compacts as soon as it becomes the leader. */
 static void
 test_not_leading(void **state)
 {
@@ -139,7 +142,8 @@ test_revisions(void **state)
 
     (void)state;
     compactor_init(&c, COMPACTOR_REVISION, 400, now, 1);
-    assert_int_equal(run(&c, &now, START + 5 * MINUTE, true), 0); /* there are 301 */
+    /* only 301 revisions exist */
+    assert_int_equal(run(&c, &now, START + 5 * MINUTE, true), 0);
     assert_int_equal(run(&c, &now, START + 10 * MINUTE, true), 601 - 400);
     compactor_done(&c, now, 201);
     assert_int_equal(run(&c, &now, START + 15 * MINUTE, false), 0);

@@ -203,7 +203,7 @@ count_in(struct chain *response)
     return count;
 }
 
-/* Reads as the server does: in a hurry first, then with time.  -1: it failed. */
+/* Reads as the server does: first in a hurry, then without a limit. -1 on failure. */
 static int64_t
 counted(struct mvcc_reader *r, const struct range_request *q, uint32_t max_keys)
 {

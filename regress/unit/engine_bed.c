@@ -45,7 +45,7 @@ bed_init(struct bed *b, const char *kind, const char *map_size)
 {
     const struct plugin_setting setting[] = {
         {"map_size", map_size != NULL ? map_size : "1 GB"},
-        {"copy_step", "64 kB"}, /* many steps to a small file */
+        {"copy_step", "64 kB"}, /* many steps, even for a small file */
     };
     struct error error = {0};
 

@@ -1,6 +1,6 @@
 /*
- * engine_bed.h - for tests of storage engines: a place to run one, a seed, and the reference
- * of the conformance kit (tools/check/reference.h).
+ * engine_bed.h - for tests of storage engines: a place to run one, a seed, and the
+ * conformance kit's reference (tools/check/reference.h).
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -34,7 +34,7 @@ void bed_destroy(struct bed *b);
 /* <build>/<folder>: where the Makefile's plugins are. */
 const char *build_folder(const char *folder);
 
-/* T4_TEST_SEED or a fixed one; printed. */
+/* Prints and returns T4_TEST_SEED, or a fixed seed if it is unset. */
 uint64_t test_seed(void);
 
 #endif

@@ -1,5 +1,5 @@
 /*
- * engine_key_fuzz_test.c - regress/fuzz/engine_key_fuzz.c, briefly.
+ * engine_key_fuzz_test.c - a short run of regress/fuzz/engine_key_fuzz.c.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

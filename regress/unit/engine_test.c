@@ -129,7 +129,7 @@ in_use(struct bed *b, uint64_t *records)
     return stats.in_use_bytes;
 }
 
-/* True: there are more steps. */
+/* Returns true if more steps remain. */
 static bool
 defragment_step(struct bed *b)
 {
@@ -141,7 +141,7 @@ defragment_step(struct bed *b)
     return more;
 }
 
-/* Long keys leave no links and layers behind: space comes back. */
+/* Deleting long keys leaves no links or layers behind, so the space is reclaimed. */
 static void
 test_deleting_gives_space_back(void **state)
 {
@@ -174,7 +174,7 @@ test_deleting_gives_space_back(void **state)
     mem_free(bytes);
 }
 
-/* Keys that come in order, the worst case of a tree that does not balance itself. */
+/* Ordered inserts are the worst case for a tree that does not rebalance. */
 static void
 test_keys_in_order(void **state)
 {
@@ -186,7 +186,7 @@ test_keys_in_order(void **state)
     struct t4_iter *it;
     struct t4_snap *s;
 
-    for (size_t i = 0; i < KEYS; i++) { /* half of them upwards, half downwards */
+    for (size_t i = 0; i < KEYS; i++) { /* half ascending, half descending */
         size_t k = i < KEYS / 2 ? i : KEYS - 1 - (i - KEYS / 2);
 
         bytes[k][0] = (uint8_t)(k >> 16);
@@ -196,7 +196,7 @@ test_keys_in_order(void **state)
         if (i % BATCH == BATCH - 1)
             write_ok(b, ops, BATCH, i);
     }
-    for (size_t i = 0; i < KEYS / 2; i++) { /* every other one away */
+    for (size_t i = 0; i < KEYS / 2; i++) { /* delete every other key */
         ops[i % BATCH] = delete_op(slice_of(bytes[2 * i], 3));
         if (i % BATCH == BATCH - 1)
             write_ok(b, ops, BATCH, i);
@@ -224,7 +224,7 @@ file_size(struct bed *b)
     return stats.file_bytes;
 }
 
-/* 4,000 records of which every tenth stays; `turn` is its value. */
+/* Writes 4,000 records with the value `turn`, and keeps every tenth. */
 static void
 fill_and_thin_out(struct bed *b, uint64_t turn)
 {
@@ -262,7 +262,7 @@ count_records(struct bed *b, struct t4_snap *s, uint64_t turn)
     return n;
 }
 
-/* The file gets as small as what it holds; an older snapshot goes on with the older file. */
+/* The file shrinks to fit its contents. An older snapshot keeps using the old file. */
 static void
 test_defragmentation(void **unused)
 {
@@ -291,7 +291,7 @@ test_defragmentation(void **unused)
     }
     before = file_size(&b);
     fill_and_thin_out(&b, turn);
-    assert_true(defragment_step(&b)); /* and is left half-way */
+    assert_true(defragment_step(&b)); /* leave it half done */
     bed_close(&b);
     bed_open(&b);
     assert_int_equal(engine_flushed(b.engine, &flushed), T4_OK);
@@ -308,7 +308,7 @@ test_defragmentation(void **unused)
     bed_destroy(&b);
 }
 
-/* Writers who always write more than a step copies, and behind it, do not keep it from its end. */
+/* Defragmentation finishes even if writers keep appending more than a step copies. */
 static void
 test_defragmentation_ends(void **unused)
 {
@@ -336,7 +336,7 @@ test_defragmentation_ends(void **unused)
     bed_destroy(&b);
 }
 
-/* A copy that finds no room is given up; writes go on. */
+/* A copy that runs out of space is abandoned, and writes continue. */
 static void
 test_defragmentation_without_room(void **unused)
 {
@@ -440,8 +440,8 @@ test_facade_adopts_shorter_tables(void **state)
     bool more = true;
 
     (void)state;
-    ops.size =
-        offsetof(struct t4_engine_ops, stats); /* what lies behind is not looked at */
+    /* later members are ignored */
+    ops.size = offsetof(struct t4_engine_ops, stats);
     ops.sync = NULL;
     assert_int_equal(engine_open(&ops, NULL, "short", "", &e, &error), T4_OK);
     assert_int_equal(engine_sync(e, &error), T4_OK);
@@ -458,7 +458,7 @@ test_facade_adopts_shorter_tables(void **state)
     assert_non_null(strstr(error.message, "8 bytes long, which is too short"));
 
     ops = *engine_memory_ops();
-    ops.caps = T4_ENGINE_DURABLE; /* then sync is not optional */
+    ops.caps = T4_ENGINE_DURABLE; /* makes sync mandatory */
     ops.sync = NULL;
     assert_int_equal(engine_open(&ops, NULL, "short", "", &e, &error), T4_E_INVALID);
     ops = *engine_memory_ops();
@@ -491,7 +491,7 @@ test_facade_completes_errors(void **state)
 
 /* --- LMDB: bounds, files --------------------------------------------------- */
 
-/* Writes until there is no room, then checks that everything before can be read. */
+/* Writes until space runs out, then checks that all earlier writes are readable. */
 static void
 fill(struct bed *b, const char *message, const char *hint)
 {
@@ -540,11 +540,11 @@ test_full_map(void **unused)
     bed_init(&b, "lmdb", "4 MB");
     bed_open(&b);
     fill(&b, "the map of 4194304 bytes", "lmdb.map_size");
-    write_ok(&b, &op, 1, 5); /* deleting makes room as long as its pages fit */
+    write_ok(&b, &op, 1, 5); /* a delete frees space as long as its own pages fit */
     bed_destroy(&b);
 }
 
-/* A limit on the file's size fails as a full disk does: a write is cut short. */
+/* A file size limit acts like a full disk: a write is cut short. */
 static void
 test_full_disk(void **unused)
 {
@@ -560,7 +560,7 @@ test_full_disk(void **unused)
     assert_int_equal(setrlimit(RLIMIT_FSIZE, &limit), 0);
     fill(&b, "cannot commit: ", "free space on that file system");
     setrlimit(RLIMIT_FSIZE, &before);
-    write_ok(&b, NULL, 0, 7); /* and goes on once there is room */
+    write_ok(&b, NULL, 0, 7); /* writes resume once there is room */
     bed_close(&b);
     bed_open(&b);
     bed_destroy(&b);
@@ -590,7 +590,7 @@ test_files_are_private(void **unused)
     bed_destroy(&b);
 }
 
-/* Creation cut short leaves a file that is begun again; anything else is not touched. */
+/* A file whose creation was interrupted is recreated. Any other file is left alone. */
 static void
 test_unfinished_file(void **unused)
 {
@@ -611,7 +611,7 @@ test_unfinished_file(void **unused)
         bed_close(&b);
         fd = open(path, O_RDWR);
         assert_true(fd >= 0);
-        if (image < 4) /* the second meta page, that of the first transaction, is lost */
+        if (image < 4) /* lose the second meta page, which the first transaction wrote */
             assert_int_equal(pwrite(fd, zero, sizeof zero, 4096), sizeof zero);
         if (image == 1 || image == 2)
             assert_int_equal(ftruncate(fd, image == 1 ? 4096 : 100), 0);
@@ -645,7 +645,7 @@ test_unfinished_file(void **unused)
     bed_destroy(&b);
 }
 
-/* A damaged page that a transaction has relied on is not taken for an unfinished file. */
+/* Damage to a page that a transaction relied on must not pass for an unfinished file. */
 static void
 test_used_file_is_not_begun_again(void **unused)
 {
@@ -695,7 +695,10 @@ test_folder_cannot_be_made(void **unused)
 
 #define BESIDE_KEYS 300u
 
-/* Every key of one look has the value of one write; 0: it is whole.  *turns: of the writer */
+/*
+ * All keys in one snapshot must hold the value of a single write. Returns 0 if they do.
+ * *turns counts the writer's turns.
+ */
 static int
 look_from_outside(struct bed *b, _Atomic unsigned *turns)
 {
@@ -704,7 +707,8 @@ look_from_outside(struct bed *b, _Atomic unsigned *turns)
     struct engine *e;
     struct t4_snap *s;
     struct t4_iter *it;
-    unsigned n = 0, first = 0; /* not in the map, where it may change with the others */
+    /* a copy: the mapped value could change along with the others */
+    unsigned n = 0, first = 0;
 
     if (engine_open_reading(&b->ops, plugin_state(b->plugin), "lmdb", b->dir, &e,
                             &error) != T4_OK ||
@@ -717,7 +721,7 @@ look_from_outside(struct bed *b, _Atomic unsigned *turns)
             return 2;
         if (n == 50)
             for (unsigned then = *turns; *turns < then + 4;)
-                sched_yield(); /* the writer uses pages again */
+                sched_yield(); /* let the writer reuse pages */
     }
     engine_iter_end(e, it);
     engine_snap_end(e, s);
@@ -744,7 +748,7 @@ test_defragmentation_beside_readers(void **unused)
     turns = mmap(NULL, sizeof *turns, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS,
                  -1, 0);
     assert_ptr_not_equal(turns, MAP_FAILED);
-    pid = fork(); /* before the environment is open here: LMDB's must not be inherited */
+    pid = fork(); /* fork first: the child must not inherit an open LMDB environment */
     if (pid == 0) {
         int wrong = read(ready[0], &status, 1) != 1;
 
@@ -762,7 +766,7 @@ test_defragmentation_beside_readers(void **unused)
         memcpy(value, &turn, sizeof turn);
         write_ok(&b, ops, BESIDE_KEYS, turn);
         *turns = turn;
-        if (turn % 16 < 4) /* in between pages are used again */
+        if (turn % 16 < 4) /* in between, pages are reused */
             done += !defragment_step(&b);
         if (turn == 1)
             assert_int_equal(write(ready[1], "", 1), 1);
@@ -778,7 +782,7 @@ test_defragmentation_beside_readers(void **unused)
     bed_destroy(&b);
 }
 
-/* A look at what another process has written; beside it: regress/t/552_inspect.t. */
+/* Reads what another process wrote. For a live writer, see regress/t/552_inspect.t. */
 static void
 test_open_reading(void **unused)
 {
@@ -797,7 +801,7 @@ test_open_reading(void **unused)
     assert_int_equal(
         engine_open_reading(&b.ops, plugin_state(b.plugin), "lmdb", b.dir, &e, &error),
         T4_E_NOTFOUND);
-    assert_int_equal(stat(path, &st), -1); /* nothing was made */
+    assert_int_equal(stat(path, &st), -1); /* nothing was created */
     bed_open(&b);
     write_ok(&b, &op, 1, 7);
     bed_close(&b);

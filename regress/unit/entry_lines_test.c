@@ -1,8 +1,8 @@
 /*
  * entry_lines_test.c - t4 wal export: how entries become lines.
  *
- * The commands' folder is not part of the library that tests are linked with, so the file is
- * compiled in here.  The command as a whole: regress/t/345_wal_export.t.
+ * The library that tests link with excludes the commands' folder, so we compile the file
+ * in here. regress/t/345_wal_export.t tests the whole command.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -116,7 +116,7 @@ entries_of_other_kinds(void **state)
     buffer_free(&e);
 }
 
-/* Cut at any byte: false, and no line of what is not there. */
+/* An entry truncated at any byte returns false and prints no line for missing data. */
 static void
 damaged_entries_are_noticed(void **state)
 {

@@ -67,7 +67,7 @@ reads_what_was_written(void **state)
     assert_int_equal(env->sync(NULL, f, NULL), T4_OK);
     assert_int_equal(env->sync_dir(NULL, dir, NULL), T4_OK);
     assert_int_equal(env->pread(NULL, f, data, sizeof data, 3, &got, NULL), T4_OK);
-    assert_int_equal(got, 13); /* short at the end only */
+    assert_int_equal(got, 13); /* short only at the end of the file */
     assert_memory_equal(data, "\0\0hello world", 13);
     assert_int_equal(env->truncate(NULL, f, 7, NULL), T4_OK);
     env->close(NULL, f);
@@ -89,7 +89,7 @@ count_name(void *arg, const char *name)
         *seen |= 4;
 }
 
-/* Open files below dir that a child process would inherit. */
+/* Counts the open files under dir that a child process would inherit. */
 static unsigned
 descriptors_left_to_children(void)
 {
@@ -249,7 +249,7 @@ text_in_any_form(void **state)
         assert_string_equal((char *)text.data, "k = \xc3\xa4\xf0\x9f\x98\x80\nb\n");
         assert_int_equal(text.len, strlen((char *)text.data));
     }
-    save(path, "\xef\xbb=\xff\xfe", 5); /* no mark at all: bytes as they are */
+    save(path, "\xef\xbb=\xff\xfe", 5); /* no byte order mark: the bytes are unchanged */
     buffer_clear(&text);
     assert_int_equal(text_read_file(path, path, &text, NULL), T4_OK);
     assert_string_equal((char *)text.data, "\xef\xbb=\xff\xfe\n");
@@ -269,7 +269,7 @@ no_text_is_refused_by_line(void **state)
         const char *reason;
     } wrong[] = {
         {"a\nb\0c\n", 6, "the key, line 2: a NUL byte"},
-        {"a\0\n\0", 4, "the key, line 1: a NUL byte"}, /* UTF-16 without its mark */
+        {"a\0\n\0", 4, "the key, line 1: a NUL byte"}, /* UTF-16 without a BOM */
         {"\xff\xfe\0\0a\0\0\0", 8, "the key, line 1: a NUL byte"}, /* UTF-32 */
         {"\xff\xfe\n\0a", 5, "the key, line 2: half a UTF-16 character"},
         {"\xff\xfe\0\xd8x\0", 6, "the key, line 1: half a UTF-16 character"},

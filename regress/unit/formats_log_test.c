@@ -67,8 +67,8 @@ segment_files(void **state)
     frame = formats_bytes("entry-frame");
     assert_true(
         frame_parse(frame.data, frame.len, SALT, START_AT + START_FRAME_BYTES, &f));
-    assert_false(
-        frame_parse(frame.data, frame.len, SALT, START_AT, &f)); /* another place */
+    /* wrong offset */
+    assert_false(frame_parse(frame.data, frame.len, SALT, START_AT, &f));
     buffer_free(&frame);
     buffer_free(&entry);
 }

@@ -124,7 +124,7 @@ formats_same(struct buffer *made, const char *name)
     buffer_free(made);
 }
 
-/* --- what the examples are of -------------------------------------------------------------- */
+/* --- the subjects of the examples --------------------------------------------------- */
 
 void
 formats_entry(struct buffer *out)

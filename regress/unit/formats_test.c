@@ -200,7 +200,7 @@ runs(void **state)
     buffer_free(&file);
 }
 
-/* --- text records -------------------------------------------------------------------------- */
+/* --- text records ------------------------------------------------------------------- */
 
 /* Frees `made`. */
 static void
@@ -260,14 +260,14 @@ texts_of_the_data_directory(void **state)
         fail_msg("%s", error.message);
     assert_int_equal(view.cluster_id, CLUSTER);
     assert_int_equal(view.incarnation, WRITER);
-    assert_true(view.copied); /* its inode is another one */
+    assert_true(view.copied); /* its inode differs */
     assert_string_equal(view.memory.url, "s3://bucket/prefix");
     assert_int_equal(view.memory.rule, RULE_OBJECT);
     snprintf(path, sizeof path, "%s/identity", dir);
     unlink(path);
     snprintf(path, sizeof path, "%s/store-memory", dir);
     unlink(path);
-    assert_int_equal(rmdir(dir), 0); /* nothing was written by looking */
+    assert_int_equal(rmdir(dir), 0); /* inspecting wrote nothing */
 }
 
 int

@@ -1,6 +1,6 @@
 /*
- * grpc_decode_test.c - from a request's bytes to the request, and from a chain to the bytes
- * that the client gets.
+ * grpc_decode_test.c - from a request's bytes to the request, and from a chain to the
+ * bytes that the client gets.
  *
  * protobuf-c's generated code packs most requests. We encode the rest by hand, such as
  * unpacked lists and extreme nesting.
@@ -59,7 +59,7 @@ binary(const char *text)
     return (ProtobufCBinaryData){strlen(text), (uint8_t *)(uintptr_t)text};
 }
 
-/* --- arena -------------------------------------------------------------------------------- */
+/* --- arena -------------------------------------------------------------------------- */
 
 static void
 test_arena_pieces_do_not_overlap(void **state)
@@ -84,7 +84,7 @@ test_arena_pieces_do_not_overlap(void **state)
     }
 }
 
-/* --- requests ------------------------------------------------------------------------------- */
+/* --- requests ----------------------------------------------------------------------- */
 
 static void
 test_range_keeps_every_field(void **state)
@@ -100,7 +100,7 @@ test_range_keeps_every_field(void **state)
     m.range_end = binary("b");
     m.limit = 3;
     m.revision = -4;
-    m.sort_order = 77; /* an unknown number is validation's business, not lost here */
+    m.sort_order = 77; /* an unknown number must survive for validation to see */
     m.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
     m.serializable = m.keys_only = true;
     m.min_mod_revision = 10;
@@ -178,7 +178,7 @@ test_txn_keeps_its_tree(void **state)
     nested.failure = inner;
     top.n_compare = 3;
     top.compare = compare;
-    top.n_success = 3; /* the third has no request in it */
+    top.n_success = 3; /* the third operation has no request */
     top.success = success;
     pack(&top.base, &bytes);
 
@@ -208,7 +208,7 @@ test_txn_keeps_its_tree(void **state)
     buffer_free(&bytes);
 }
 
-/* A Txn that holds one in its only operation, and so on: `levels` transactions. */
+/* Builds `levels` nested transactions, each the only operation of its parent. */
 static void
 nest(struct buffer *out, unsigned levels)
 {
@@ -261,7 +261,7 @@ test_empty_operations_are_bounded(void **state)
     assert_int_equal(decode("/etcdserverpb.KV/Txn", buffer_slice(&bytes), &a, &out),
                      DECODE_TOO_MANY);
     assert_null(a.blocks); /* nothing was unpacked */
-    bytes.len = 2 * 129; /* one more than allowed is seen by validation, which says so */
+    bytes.len = 2 * 129;   /* one over the limit reaches validation, which reports it */
     assert_int_equal(decode("/etcdserverpb.KV/Txn", buffer_slice(&bytes), &a, &out),
                      DECODE_OK);
     arena_reset(&a);
@@ -338,7 +338,7 @@ test_filters_packed_or_not(void **state)
     }
 }
 
-/* --- metadata --------------------------------------------------------------------------------- */
+/* --- metadata ----------------------------------------------------------------------- */
 
 static struct grpc_api api;
 static struct queue queue = {
@@ -355,7 +355,7 @@ check_one(const char *key, const char *value)
                           &(struct caller){0});
 }
 
-/* A client may say anything: labels stay few, short and printable. */
+/* Whatever a client sends, labels stay few, short and printable. */
 static void
 test_versions(void **state)
 {
@@ -410,9 +410,11 @@ test_metadata(void **state)
     assert_int_equal(check_one("token", "\xff"), ETCD_OK);
 }
 
-/* --- outgoing messages --------------------------------------------------------------------------- */
+/* --- outgoing messages -------------------------------------------------------------- */
 
-/* Every way a piece can go out: within the slice, copied in several, by reference. */
+/*
+ * Covers every way to send a piece: inline, copied into several slices, or by reference.
+ */
 static void
 test_message_takes_a_chain(void **state)
 {
@@ -453,7 +455,8 @@ test_message_takes_a_chain(void **state)
     got = message_bytes(&b, &copy);
     assert_true(slice_equal(got, slice_of(want, length)));
     mem_free(copy);
-    assert_int_equal(atomic_load(&shared->references), 1 + 5); /* the five of 150 bytes */
+    /* the five 150-byte pieces */
+    assert_int_equal(atomic_load(&shared->references), 1 + 5);
     message_clear(&b);
     assert_int_equal(atomic_load(&shared->references), 1);
     block_unref(shared);

@@ -25,9 +25,9 @@ struct told {
 /* A call, or a slot for one. */
 struct exchange {
     struct h2_bed *bed;
-    void *method; /* NULL: paths that are none */
+    void *method; /* NULL: unknown path */
     struct told told[STEPS];
-    uint32_t references; /* operations under way */
+    uint32_t references; /* operations in progress */
     grpc_call *call;
     gpr_timespec deadline;
     grpc_metadata_array metadata;
@@ -100,7 +100,7 @@ finish(struct exchange *x, grpc_status_code code)
     batch(x, FINISHED, &op, 1);
 }
 
-/* One batch, as api/grpc makes it. */
+/* Sends one batch, as api/grpc does. */
 static void
 answer(struct exchange *x)
 {
@@ -175,7 +175,7 @@ take(struct told *t, bool ok)
     mem_free(x);
 }
 
-/* --- life ---------------------------------------------------------------------------------- */
+/* --- lifecycle ---------------------------------------------------------------------- */
 
 void
 h2_bed_open(struct h2_bed *b, const struct h2_options *o)
@@ -208,7 +208,7 @@ h2_bed_connect(struct h2_bed *b)
     return pair[1];
 }
 
-/* Has a client sent something that was not read? */
+/* Returns true if a client has sent data that is still unread. */
 static bool
 has_input(const struct loop *l)
 {
@@ -249,8 +249,7 @@ h2_bed_close(struct h2_bed *b)
 
     h2_transport.shutdown(b->server, b->queue, b);
     h2_transport.cancel_all_calls(b->server);
-    for (h2_bed_run(b); !b->shut;
-         h2_bed_run(b)) /* a client that is refused has a second */
+    for (h2_bed_run(b); !b->shut; h2_bed_run(b)) /* a refused client gets one second */
         poll(NULL, 0, 10);
     good = b->shut && b->n_started == 0 && atomic_load(&b->server->memory) == 0;
     h2_transport.server_destroy(b->server);
@@ -259,7 +258,7 @@ h2_bed_close(struct h2_bed *b)
     return good;
 }
 
-/* --- what a client writes ------------------------------------------------------------------ */
+/* --- what a client writes ----------------------------------------------------------- */
 
 void
 h2_add(struct h2_bytes *b, const void *bytes, size_t n)
@@ -290,7 +289,7 @@ h2_add_frame(struct h2_bytes *b, uint8_t type, uint8_t flags, int32_t stream,
         h2_add(b, payload, n);
 }
 
-/* A literal that is not indexed; both texts have less than 127 bytes. */
+/* Adds an unindexed literal. Both strings must be shorter than 127 bytes. */
 static size_t
 add_header(uint8_t *out, const char *name, const char *value)
 {

@@ -1,8 +1,11 @@
 /*
- * h2_test.c - api/h2 by its bytes: whatever the pieces in which frames come, the answers are the same;
- * bounds hold; what a client does not take is given back.
+ * h2_test.c - api/h2 at the byte level.
  *
- * Whole servers with real clients: regress/t/130_transport.t, 133_requests.t, 135_transports.t.
+ * Responses must not depend on how the frames are split. Limits must hold, and whatever a
+ * client does not take must be released.
+ *
+ * regress/t/130_transport.t, 133_requests.t and 135_transports.t test whole servers with
+ * real clients.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -28,9 +31,9 @@ static const struct h2_options options = {.max_message_bytes = 4096,
                                           .keepalive_timeout_ms = 20000,
                                           .permit_without_stream = true};
 
-/* What a client has heard. */
+/* What a client has received. */
 struct heard {
-    char text[STREAMS][64]; /* of messages, without their heads */
+    char text[STREAMS][64]; /* messages, without their prefixes */
     bool ended[STREAMS];    /* by a status */
     int reset;              /* streams */
     int pongs, goaways;
@@ -51,7 +54,7 @@ hear_frame(struct heard *h, const uint8_t *frame, size_t n)
     h->goaways += frame[3] == NGHTTP2_GOAWAY;
 }
 
-/* All that there is to read. */
+/* Reads everything that is available. */
 static struct heard
 hear(int fd)
 {
@@ -90,9 +93,9 @@ greet(struct h2_bytes *bytes)
     h2_add_frame(bytes, NGHTTP2_SETTINGS, 0, 0, NULL, 0);
 }
 
-/* --- pieces -------------------------------------------------------------------------------- */
+/* --- pieces ------------------------------------------------------------------------- */
 
-/* With all that clients on gRPC's core do besides: see frames.c. */
+/* Includes the extra frames that clients built on gRPC core send: see frames.c. */
 static void
 make_conversation(struct h2_bytes *b)
 {
@@ -124,11 +127,12 @@ check_conversation(const struct heard *h)
     assert_true(h->ended[0] && h->ended[2] && h->ended[3]);
     assert_int_equal(h->pongs, 1);
     assert_int_equal(h->goaways, 0);
-    assert_true(h->reset <= 1); /* of /nobody/Knows, which is answered at its head */
+    /* /nobody/Knows is answered as soon as its headers arrive */
+    assert_true(h->reset <= 1);
     assert_false(h->closed);
 }
 
-/* Pieces of `size` bytes, the first one of `first`. */
+/* Sends `first` bytes, then the rest in pieces of `size` bytes. */
 static void
 converse(struct h2_bed *b, const struct h2_bytes *bytes, size_t first, size_t size)
 {
@@ -160,7 +164,7 @@ frames_may_come_in_any_pieces(void **state)
     assert_true(h2_bed_close(&b));
 }
 
-/* --- bounds -------------------------------------------------------------------------------- */
+/* --- bounds ------------------------------------------------------------------------- */
 
 static void
 large_messages_are_refused_at_their_head(void **state)
@@ -181,14 +185,14 @@ large_messages_are_refused_at_their_head(void **state)
     say(&b, fd, &bytes, 0, bytes.n);
     h = hear(fd);
     assert_true(h.ended[0] && h.ended[1]);
-    assert_int_equal(h.reset, 1); /* the client need not go on */
+    assert_int_equal(h.reset, 1); /* the client can stop sending */
     assert_string_equal(h.text[1], "small");
     assert_int_equal(b.n_served, 1);
     close(fd);
     assert_true(h2_bed_close(&b));
 }
 
-/* Each large message starts with 8 KiB, and all together may have 128 KiB. */
+/* Each large message starts with 8 KiB, and they share a limit of 128 KiB. */
 static void
 unfinished_messages_have_a_common_bound(void **state)
 {
@@ -239,7 +243,7 @@ protocol_errors_are_counted(void **state)
     assert_true(h2_bed_close(&b));
 }
 
-/* --- the end ------------------------------------------------------------------------------- */
+/* --- shutdown ----------------------------------------------------------------------- */
 
 static void
 a_stop_refuses_incomplete_calls(void **state)

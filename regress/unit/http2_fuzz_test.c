@@ -1,5 +1,5 @@
 /*
- * http2_fuzz_test.c - regress/fuzz/http2_fuzz.c, briefly.
+ * http2_fuzz_test.c - a short run of regress/fuzz/http2_fuzz.c.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

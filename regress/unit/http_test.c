@@ -109,7 +109,7 @@ static const struct http_options options = {.max_connections = MAX_CONNECTIONS,
                                             .response_bytes = 1 << 20};
 static struct http_server *server;
 static struct node *node;
-static bool of_probe; /* what the next connections are */
+static bool of_probe; /* new connections count as probes */
 
 static int
 connect_to_server(void)
@@ -123,7 +123,9 @@ connect_to_server(void)
     return fd[0];
 }
 
-/* Sends a request that closes the connection; the whole answer stays until the next call. */
+/*
+ * Sends a request that closes the connection. The response is valid until the next call.
+ */
 static const char *
 exchange(int fd, const char *path)
 {
@@ -220,7 +222,9 @@ states(void **state)
     expect("/healthz", 200, "ok\n");
 }
 
-/* A full disk: reads are served, so clients are still sent here, but it is not healthy. */
+/*
+ * With a full disk the node is unhealthy, but it serves reads and so still gets clients.
+ */
 static void
 alarm_degrades(void **state)
 {
@@ -242,7 +246,7 @@ alarm_degrades(void **state)
     assert_non_null(strstr(exchange(connect_to_server(), "/metrics"), "\nt4_ready 1\n"));
 }
 
-/* The words that etcd gives with the alarm CORRUPT. */
+/* The response matches etcd's text for the CORRUPT alarm. */
 static void
 corruption_is_told(void **state)
 {

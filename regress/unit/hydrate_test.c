@@ -1,5 +1,6 @@
 /*
- * hydrate_test.c - an engine that is filled from a checkpoint while it is read and written.
+ * hydrate_test.c - an engine that is filled from a checkpoint while it is read and
+ * written.
  *
  * We split a seeded history into runs in a directory store, and start an empty engine
  * from it. Random keys and ranges must match the history while new writes arrive.
@@ -54,7 +55,7 @@ struct world {
     bool stop, poked, completed; /* [lock] */
 };
 
-/* Even numbers exist. */
+/* Only keys with even numbers exist. */
 static struct t4_slice
 ikey_of(struct buffer *b, unsigned key)
 {
@@ -77,7 +78,7 @@ value_of(int64_t revision, uint32_t size)
     return slice_of(value, size);
 }
 
-/* --- the store ------------------------------------------------------------------------------ */
+/* --- the store ---------------------------------------------------------------------- */
 
 static void
 put(struct world *w, const char *key, struct t4_slice body)
@@ -104,7 +105,7 @@ put_file(struct world *w, struct sst_writer *writer, struct run_index *run)
     buffer_free(&object);
 }
 
-/* Versions with first < revision <= last, as a run. */
+/* Stores the versions with first < revision <= last as a run. */
 static void
 put_run(struct world *w, unsigned number, int64_t first, int64_t last)
 {
@@ -235,7 +236,7 @@ world_free(struct world *w)
     mem_free(w);
 }
 
-/* --- a server's parts ----------------------------------------------------------------------------- */
+/* --- a server's parts --------------------------------------------------------------- */
 
 static void
 poke(void *arg)
@@ -284,7 +285,7 @@ engine_main(void *arg)
     return NULL;
 }
 
-/* Opens the engine; begins, or resumes, as a server does. */
+/* Opens the engine, then starts or resumes hydration as a server does. */
 static void
 begin(struct world *w, bool only_asked)
 {
@@ -339,7 +340,7 @@ finish(struct world *w)
     bed_close(&w->bed);
 }
 
-/* --- reading ---------------------------------------------------------------------------------------- */
+/* --- reading ------------------------------------------------------------------------ */
 
 struct waiting {
     struct hydration_wait wait;
@@ -361,7 +362,7 @@ came(struct hydration_wait *wait, t4_status status)
     mutex_unlock(&w->lock);
 }
 
-/* Until it is ready, or its failure. */
+/* Waits until the range is ready, or returns its failure. */
 static t4_status
 await(struct world *w, struct t4_slice lo, struct t4_slice hi)
 {
@@ -469,7 +470,7 @@ random_reads(struct world *w, unsigned count)
     buffer_free(&hi);
 }
 
-/* The log goes on: keys that are changed above the checkpoint are not part of the history. */
+/* The log continues. Keys changed above the checkpoint are not part of the history. */
 static void
 write_above(struct world *w, uint64_t index)
 {
@@ -501,7 +502,7 @@ run(const char *engine, bool durable)
     struct version v;
     unsigned lives = durable ? 5 : 1;
 
-    assert_true(w->run[2].n > 2); /* several files, or it shows nothing */
+    assert_true(w->run[2].n > 2); /* the test needs several files */
     for (unsigned life = 0; life < lives; life++) {
         begin(w, life + 1 < lives);
         random_reads(w, 40);
@@ -540,7 +541,7 @@ test_lmdb(void **unused)
     run("lmdb", true);
 }
 
-/* --- what is fetched ---------------------------------------------------------------------------- */
+/* --- what is fetched ---------------------------------------------------------------- */
 
 static unsigned
 files_fetched(const struct world *w)
@@ -565,7 +566,7 @@ test_a_key_fetches_its_files_only(void **unused)
 
     (void)unused;
     begin(w, true);
-    assert_int_equal(files_fetched(w), 0); /* begun without one */
+    assert_int_equal(files_fetched(w), 0); /* starting fetched no file */
     ikey_of(&b, key);
     for (unsigned r = 0; r < RUNS; r++)
         expected += run_may_hold(&w->run[r], buffer_slice(&b));
@@ -577,15 +578,16 @@ test_a_key_fetches_its_files_only(void **unused)
     assert_int_equal(await(w, buffer_slice(&b), slice_of(NULL, 0)), T4_OK);
     assert_int_equal(await(w, slice_str("k/above/all"), slice_of(NULL, 0)), T4_OK);
     assert_int_equal(await(w, slice_str("kz"), slice_str("kzz")), T4_OK);
-    assert_int_equal(files_fetched(w), before); /* ready, or nobody can hold it */
+    /* already ready, or no file can hold it */
+    assert_int_equal(files_fetched(w), before);
     finish(w);
     buffer_free(&b);
     world_free(w);
 }
 
-/* --- damage ----------------------------------------------------------------------------------------- */
+/* --- damage ------------------------------------------------------------------------- */
 
-/* The first file of the base is taken away, or changed. */
+/* Removes or corrupts the first file of the base. */
 static void
 damage(bool removed)
 {

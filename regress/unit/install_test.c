@@ -1,5 +1,5 @@
 /*
- * install_test.c - an engine that is filled from a checkpoint while the log goes on above it.
+ * install_test.c - filling an engine from a checkpoint while the log continues above it.
  *
  * Covers seeding, and slices installed between flushes. In spaces that keep only the
  * newest version, an older one must not reappear, even after the log has deleted the key.
@@ -163,7 +163,7 @@ run(const char *engine, bool durable)
     assert_int_equal(mvcc_seed(w.mvcc, &state, &seed, slice_str("one"), NULL), T4_OK);
     mvcc_hydrate(w.mvcc, holds, &w);
 
-    /* The log goes on: keys that the checkpoint has, too, are changed and deleted. */
+    /* The log continues: it changes and deletes keys that are also in the checkpoint. */
     log_entry(&w, "ka", "new");
     log_entry(&w, "la", NULL);
     log_entry(&w, "lb", "new");
@@ -175,7 +175,7 @@ run(const char *engine, bool durable)
     assert_int_equal(mvcc_compacted_physically(w.mvcc), 0); /* not yet */
     expect_mark(&w, "one");
 
-    /* What was open is known again after a restart. */
+    /* The unfinished state survives a restart. */
     mvcc_free(w.mvcc);
     world_open(&w);
     assert_int_equal(w.state.flushed, 104);

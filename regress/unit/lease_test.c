@@ -22,7 +22,7 @@
 
 #define SECOND ((uint64_t)1000000000)
 #define STEPS 20000
-#define PLACES 300 /* ids in use; many more steps, so that they come and go */
+#define PLACES 300 /* ids in use; far fewer than steps, so leases come and go */
 
 struct plain {
     bool alive;
@@ -97,7 +97,7 @@ check(struct model *m)
     mem_free(ids);
 }
 
-/* One lease: what the table says of it. */
+/* Checks what the table reports for one lease. */
 static void
 check_one(struct model *m, uint64_t place)
 {
@@ -174,7 +174,7 @@ step(struct model *m)
         p->expires_ns = m->now_ns + (uint64_t)p->ttl * SECOND;
         l->logged_remaining = p->logged = p->ttl;
         break;
-    case 3: /* published at some time in the past: never brings the expiry forward */
+    case 3: /* published in the past: never makes the expiry earlier */
         from = m->now_ns - chance_below(&m->chance, 100) * SECOND;
         lease_extend(m->table, l, from);
         if (from + (uint64_t)p->ttl * SECOND > p->expires_ns)
@@ -218,7 +218,7 @@ test_table_against_an_array(void **unused)
             check(m);
         }
     }
-    /* Soonest first until none is left. */
+    /* Drain the table in expiry order. */
     for (uint64_t last = 0; lease_first(m->table) != NULL;) {
         struct lease *l = lease_first(m->table);
 
@@ -231,7 +231,7 @@ test_table_against_an_array(void **unused)
     mem_free(m);
 }
 
-/* Whatever is taken out of the middle, the rest goes soonest first. */
+/* After removals from the middle, the rest still come out in expiry order. */
 static void
 test_order_after_removals(void **unused)
 {
@@ -273,7 +273,7 @@ test_longest_lease(void **unused)
     lease_table_free(t);
 }
 
-/* --- records -------------------------------------------------------------------------------- */
+/* --- records ------------------------------------------------------------------------ */
 
 static void
 test_records_go_round(void **unused)
@@ -324,8 +324,8 @@ test_damaged_records_are_refused(void **unused)
     buffer_clear(&value);
     lease_value_encode(&value, 86400, 43210);
     for (size_t n = 0; n < value.len; n++) {
-        uint8_t *cut =
-            malloc(n > 0 ? n : 1); /* of this size, so that ASan sees the end */
+        /* exact size, so that ASan catches an overrun */
+        uint8_t *cut = malloc(n > 0 ? n : 1);
 
         memcpy(cut, value.data, n);
         assert_false(lease_value_decode(slice_of(cut, n), &ttl, &remaining));

@@ -1,5 +1,5 @@
 /*
- * lib_test.c - the library of t4.h: every function once, its errors, and what it promises of
+ * lib_test.c - the library of t4.h: every function, its errors, and its guarantees about
  * threads, ownership, forks, failures and several databases in one process.
  *
  * SPDX-License-Identifier: Apache-2.0
@@ -92,7 +92,7 @@ none(void)
     return t4_bytes(NULL, 0);
 }
 
-/* --- keys -------------------------------------------------------------------------------------- */
+/* --- keys --------------------------------------------------------------------------- */
 
 static void
 keys_are_put_read_and_deleted(void **state)
@@ -210,7 +210,7 @@ mistakes_are_told(void **state)
                      T4_E_INVALID);
     assert_int_equal(t4_lease_revoke(db, 1, &error), T4_E_NOTFOUND);
     assert_int_equal(t4_lease_keep_alive(db, 1, NULL, &error), T4_E_NOTFOUND);
-    /* and nothing of it was done */
+    /* none of it was applied */
     expect(db, "a", NULL);
 
     t4_options_set(options, "max_txn_opps", "3");
@@ -238,7 +238,7 @@ mistakes_are_told(void **state)
     t4_close(db);
 }
 
-/* --- iterators and snapshots ------------------------------------------------------------------- */
+/* --- iterators and snapshots -------------------------------------------------------- */
 
 static void
 fill(t4_db *db, int n, size_t bytes)
@@ -259,7 +259,7 @@ fill(t4_db *db, int n, size_t bytes)
     free(value);
 }
 
-/* Names and values of t4 run's flags, and the older names. */
+/* Options take the names and values of t4 run's flags, and the older names too. */
 static void
 options_are_those_of_the_server(void **state)
 {
@@ -274,7 +274,7 @@ options_are_those_of_the_server(void **state)
         {"workers", "1"},
         {"moved", "no"},
         {"max_txn_ops", "many"},
-        {"max-txn-ops", "2"}, /* the same one: the last value counts */
+        {"max-txn-ops", "2"}, /* same option: the last value wins */
     };
     static const char *const refused[][3] = {
         {"listen", "127.0.0.1:1", "there is no option"},
@@ -333,7 +333,7 @@ iterators_see_one_revision(void **state)
         assert_slice(kv->key, want);
         assert_int_equal(kv->value.len, 1000);
         assert_true(kv->mod_revision <= revision);
-        if (n == 10) { /* what changes behind it is not seen */
+        if (n == 10) { /* later changes are not visible */
             put(db, "k002999", "new");
             assert_int_equal(
                 t4_delete(db, t4_text("k001000"), t4_text("k002000"), NULL, NULL, NULL),
@@ -397,7 +397,7 @@ snapshots_end_with_compaction(void **state)
     while ((st = t4_iterator_next(it, &next, &error)) == T4_OK)
         n++;
     assert_int_equal(st, T4_E_COMPACTED);
-    assert_in_range(n, 1, 1999); /* the piece that it had */
+    assert_in_range(n, 1, 1999); /* the piece already fetched */
     assert_int_equal(t4_iterator_next(it, &next, &error), T4_E_COMPACTED);
     assert_int_equal(t4_snapshot_open(db, 2, &late, &error), T4_E_COMPACTED);
     assert_int_equal(t4_snapshot_open(db, 1000000, &late, &error), T4_E_FUTURE);
@@ -406,14 +406,14 @@ snapshots_end_with_compaction(void **state)
         fail_msg("%s", error.message);
     expect(db, "a", "new");
 
-    /* handles outlive their database, and say so */
+    /* handles outlive their database, and report that it is closed */
     t4_close(db);
     assert_int_equal(t4_iterator_next(it, &next, &error), T4_E_COMPACTED);
     t4_iterator_close(it);
     t4_snapshot_close(snapshot);
 }
 
-/* --- transactions and leases -------------------------------------------------------------------- */
+/* --- transactions and leases -------------------------------------------------------- */
 
 static void
 transactions_compare_and_branch(void **state)
@@ -445,7 +445,7 @@ transactions_compare_and_branch(void **state)
     assert_false(result->results[2].succeeded);
     t4_free(result);
     expect(db, "z", "made");
-    /* the same again: the comparison fails now, the other branch deletes */
+    /* commit again: now the comparison fails, and the other branch deletes */
     assert_int_equal(t4_txn_commit(txn, 0, &result, NULL), T4_OK);
     assert_false(result->succeeded);
     assert_int_equal(result->results[0].count, 1);
@@ -453,7 +453,7 @@ transactions_compare_and_branch(void **state)
     t4_txn_free(txn);
     expect(db, "a", NULL);
 
-    txn = t4_txn_new(db); /* only reads */
+    txn = t4_txn_new(db); /* read-only */
     t4_txn_range(txn, T4_SUCCESS, t4_text("z"), none(), NULL);
     assert_int_equal(t4_txn_commit(txn, 0, &result, NULL), T4_OK);
     assert_slice(result->results[0].kvs[0].value, "made");
@@ -525,9 +525,9 @@ leases_hold_keys(void **state)
     t4_close(db);
 }
 
-/* --- watches ------------------------------------------------------------------------------------ */
+/* --- watches ------------------------------------------------------------------------ */
 
-/* Something that another thread brings about. */
+/* Events that another thread reports. */
 struct heard {
     pthread_mutex_t lock;
     pthread_cond_t changed;
@@ -607,7 +607,7 @@ watches_call_back(void **state)
     put(db, "more", "");
     assert_int_equal(t4_barrier(db, 0, NULL), T4_OK);
 
-    /* from the past, and ended by the close */
+    /* starts in the past, and ends when the database closes */
     o.start_revision = 2;
     assert_int_equal(t4_watch_open(db, key, end, &o, &watch, NULL), T4_OK);
     await(&heard, &heard.events, 10001);
@@ -671,7 +671,7 @@ watches_are_polled(void **state)
     assert_int_equal(events->revision, 6);
     t4_free(events);
 
-    /* 4 MB that nobody takes wait in the log, not in memory */
+    /* 4 MB of unread events wait in the log, not in memory */
     for (int i = 0; i < 40; i++) {
         static char value[100000];
 
@@ -693,7 +693,7 @@ watches_are_polled(void **state)
     t4_watch_close(watch);
 }
 
-/* Does in a callback what is allowed there. */
+/* Makes the calls that a callback is allowed to make. */
 static void
 work_in_callback(void *arg, t4_status status, t4_events *events, const t4_error *error)
 {
@@ -732,7 +732,7 @@ callbacks_may_call(void **state)
     assert_int_equal(heard.calls, 1);
 }
 
-/* --- asynchronous writes -------------------------------------------------------------------------- */
+/* --- asynchronous writes ------------------------------------------------------------ */
 
 static void
 on_done(void *arg, t4_status status, t4_result *result, const t4_error *error)
@@ -776,7 +776,7 @@ writes_are_asynchronous(void **state)
         t4_delete_async(db, t4_text("key"), none(), NULL, on_done, &heard, NULL), T4_OK);
     await(&heard, &heard.calls, 502);
     assert_int_equal(heard.ended, 0);
-    assert_int_equal(heard.events, 503); /* 502 revisions from 2 on */
+    assert_int_equal(heard.events, 503); /* 502 revisions, starting at 2 */
     expect(db, "last", "1");
     expect(db, "key", NULL);
     assert_int_equal(t4_put_async(db, none(), none(), NULL, on_done, &heard, &error),
@@ -784,7 +784,7 @@ writes_are_asynchronous(void **state)
     txn = t4_txn_new(db);
     t4_txn_put(txn, 9, none(), none(), NULL);
     assert_int_equal(t4_txn_commit_async(txn, 0, on_done, &heard, &error), T4_E_INVALID);
-    /* those under way at the close are called, too */
+    /* writes in flight at the close get their callbacks, too */
     for (int i = 0; i < 300; i++)
         assert_int_equal(
             t4_put_async(db, t4_text("x"), none(), NULL, on_done, &heard, NULL), T4_OK);
@@ -792,7 +792,7 @@ writes_are_asynchronous(void **state)
     assert_int_equal(heard.calls, 802);
 }
 
-/* --- threads, processes, several databases ---------------------------------------------------------- */
+/* --- threads, processes, several databases ------------------------------------------ */
 
 struct worker {
     pthread_t thread;
@@ -831,7 +831,7 @@ work(void *arg)
     return NULL;
 }
 
-/* Threads in the middle of calls while their database is closed. */
+/* Closes the database while threads are in the middle of calls. */
 static void
 close_ends_calls(void **state)
 {
@@ -851,14 +851,15 @@ close_ends_calls(void **state)
         o.callback_arg = &heard;
         t4_all_keys(&all, &end);
         assert_int_equal(t4_watch_open(db, all, end, &o, &watch, NULL), T4_OK);
-        /* an open handle keeps the database's memory, so that late calls are refused in order */
+        /* an open handle keeps the database's memory alive, so late calls fail cleanly */
         assert_int_equal(t4_snapshot_open(db, 0, &holds, NULL), T4_OK);
         for (int i = 0; i < 4; i++) {
             workers[i] = (struct worker){.db = db, .number = i, .stop = &stop};
             pthread_create(&workers[i].thread, NULL, work, &workers[i]);
         }
         await(&heard, &heard.events, 20);
-        atomic_store(&stop, round % 2); /* in every other round they are inside */
+        /* in every other round the workers are still inside calls */
+        atomic_store(&stop, round % 2);
         if (round % 2)
             for (int i = 0; i < 4; i++)
                 pthread_join(workers[i].thread, NULL);
@@ -976,7 +977,7 @@ remove_root(void **state)
     return 0;
 }
 
-/* --- locks and elections ------------------------------------------------------------------------ */
+/* --- locks and elections ------------------------------------------------------------ */
 
 struct locker {
     t4_db *db;
@@ -1022,7 +1023,7 @@ a_lock_has_one_owner(void **state)
     assert_int_equal(t4_lock(db, t4_text("door"), 0, -1, &own, NULL), T4_OK);
     assert_true(own->create_revision > 1);
     assert_true(own->lease != 0);
-    /* An attempt that is given up leaves nothing behind. */
+    /* An abandoned attempt leaves nothing behind. */
     assert_int_equal(t4_lock(db, t4_text("door"), 0, 20, &other, NULL), T4_E_TIMEOUT);
     assert_null(other);
     assert_int_equal(count_below(db, "door/"), 1);
@@ -1063,7 +1064,7 @@ a_leader_is_told(void **state)
     t4_close(db);
 }
 
-/* t4_close() ends the wait, and the next open finds no key of it. */
+/* t4_close() ends the wait, and the waiter's key is gone at the next open. */
 static void
 a_close_ends_waits_for_locks(void **state)
 {

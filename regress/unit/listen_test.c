@@ -2,8 +2,8 @@
  * listen_test.c - protocol detection for every prefix length, connections closed without
  * the table's knowledge, and running out of descriptors.
  *
- * The rest of api/listen is tested with a whole server: regress/t/540_http.t, 542_limits.t to
- * 544_listen.t.
+ * The rest of api/listen is tested with a whole server: regress/t/540_http.t,
+ * 542_limits.t to 544_listen.t.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -80,17 +80,17 @@ http1_by_its_method(void **state)
     assert_int_equal(of("\0", 1), GREETING_NONE);
 }
 
-/* --- a listener in a folder of its own ------------------------------------------------ */
+/* --- a listener in a folder of its own ---------------------------------------------- */
 
 #define SECONDS 20
 
 static struct listen *listening;
 static struct sockaddr_un where = {.sun_family = AF_UNIX};
-static char folder[sizeof where.sun_path - sizeof "/s" + 1]; /* of the socket */
-static _Atomic int taken; /* connections that a server was given */
+static char folder[sizeof where.sun_path - sizeof "/s" + 1]; /* holds the socket */
+static _Atomic int taken; /* connections handed to a server */
 static _Atomic bool replaced;
 
-/* A server that closes at once; its descriptor becomes something else at the same moment. */
+/* A server that closes at once, and atomically reuses the descriptor for another file. */
 static void
 close_and_reuse(void *arg, enum listen_for which, int fd)
 {
@@ -163,7 +163,9 @@ metrics_say(const char *line)
     return found;
 }
 
-/* The server closes without a word; the descriptor may be another file's by then. */
+/*
+ * The server closes without telling the listener. Another file may reuse the descriptor.
+ */
 static void
 closed_connections_are_forgotten(void **state)
 {
@@ -184,7 +186,7 @@ closed_connections_are_forgotten(void **state)
     assert_true(metrics_say("\nt4_connections_accepted_total 40\n"));
 }
 
-/* Nothing is lost when there is no descriptor for a while, and nobody spins. */
+/* While descriptors run out, no connection is lost and no thread spins. */
 static void
 without_descriptors_they_wait(void **state)
 {
@@ -196,7 +198,7 @@ without_descriptors_they_wait(void **state)
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &before), 0);
     none = (struct rlimit){(rlim_t)fd + 1, before.rlim_max};
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &none), 0);
-    for (int one = 0; (one = dup(fd)) >= 0;) /* holes below */
+    for (int one = 0; (one = dup(fd)) >= 0;) /* fill the lower descriptors */
         fcntl(one, F_SETFD, FD_CLOEXEC);
     connect_one(fd);
     clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &cpu[0]);

@@ -48,7 +48,9 @@ commit_patiently(void *unused)
     return unused;
 }
 
-/* Returns true once the thread waits for more entries, false if it commits without them. */
+/*
+ * Returns true once the thread waits for more entries, false if it commits without them.
+ */
 static bool
 starts_to_gather(struct thread *thread)
 {

@@ -38,7 +38,7 @@ capture(void)
     pipe_out = ends[0];
 }
 
-/* Ends the capture; the text stays until the next call. */
+/* Ends the capture. The text is valid until the next call. */
 static const char *
 captured(void)
 {
@@ -55,7 +55,7 @@ captured(void)
     return text;
 }
 
-/* The line without its time, whose form is checked. */
+/* Checks the format of the timestamp, and returns the rest of the line. */
 static const char *
 without_time(const char *line)
 {
@@ -143,7 +143,7 @@ levels(void **state)
     assert_false(log_enabled(LOG_LEVEL_INFO));
 }
 
-/* A line never exceeds what a pipe takes whole, and stays well-formed where it is cut. */
+/* A line never exceeds an atomic pipe write, and stays well-formed when truncated. */
 static void
 long_lines_are_cut(void **state)
 {
@@ -195,7 +195,7 @@ write_lines(void *arg)
     return NULL;
 }
 
-/* A file opened for appending stands for the terminal or journal: lines do not mix. */
+/* Lines do not interleave. A file in append mode stands in for a terminal or journal. */
 static void
 threads_do_not_mix(void **state)
 {
@@ -321,9 +321,10 @@ histograms(void **state)
 
     (void)state;
     metric_observe(m, METRIC_WAL_FSYNC, 0);
-    metric_observe(m, METRIC_WAL_FSYNC, 1000000);              /* 1 ms: still the first */
-    metric_observe(m, METRIC_WAL_FSYNC, 1000001);              /* the second */
-    metric_observe(m, METRIC_WAL_FSYNC, UINT64_C(8192000000)); /* the last finite one */
+    metric_observe(m, METRIC_WAL_FSYNC, 1000000); /* 1 ms: still the first bucket */
+    metric_observe(m, METRIC_WAL_FSYNC, 1000001); /* the second bucket */
+    /* the last finite bucket */
+    metric_observe(m, METRIC_WAL_FSYNC, UINT64_C(8192000000));
     metric_observe(m, METRIC_WAL_FSYNC, UINT64_C(60000000000));
     text = render(m);
     assert_non_null(strstr(text, "\nt4_wal_fsync_seconds_bucket{le=\"0.001\"} 2\n"
@@ -339,7 +340,7 @@ histograms(void **state)
     free(m);
 }
 
-/* One of 16 is measured and stands for all; the first one for itself. */
+/* One call in 16 is measured and counts for all 16. The first counts only for itself. */
 static void
 samples(void **state)
 {
@@ -373,7 +374,7 @@ samples(void **state)
 
 #define FLOOD 3000
 
-/* From here on the process's log has its thread, so this comes last. */
+/* This test starts the process's log thread, so it must run last. */
 static void
 full_pipe_holds_nobody_up(void **state)
 {

@@ -10,8 +10,8 @@
 #include "base/env/env.h"
 
 struct memory_file {
-    struct env
-        env; /* whatever is opened through it is `bytes`; the rest is env_posix()'s */
+    /* every file opens as `bytes`; other calls go to env_posix() */
+    struct env env;
     struct buffer bytes;
 };
 

@@ -27,7 +27,7 @@
 #include "engine_bed.h"
 #include "format/entry.h"
 
-#define SLICE 40 /* operations of a slice */
+#define SLICE 40 /* operations per slice */
 #define KEYS 220
 #define ENTRIES 3000
 
@@ -86,7 +86,7 @@ insert(struct model *m, size_t k, int64_t revision, uint64_t number)
     buffer_free(&b);
 }
 
-/* The number in force at a revision; 0: none. */
+/* Returns the value's number at a revision, or 0 if the key is absent. */
 static uint64_t
 expected(struct model *m, size_t k, int64_t revision)
 {
@@ -128,7 +128,10 @@ entry(struct model *m)
     mvcc_publish(m->mvcc, (uint64_t)m->revision, m->compacted);
 }
 
-/* A deposed leader's uncommitted entries, which may fill several memtables, leave no trace. */
+/*
+ * A deposed leader's uncommitted entries, which may fill several memtables, leave no
+ * trace.
+ */
 static void
 roll_back_some(struct model *m)
 {
@@ -145,8 +148,8 @@ roll_back_some(struct model *m)
 }
 
 /*
- * The engine's own write, but one in `every` of those finds no memory that have fewer operations
- * than a whole slice, or of all.  (One test at a time.)
+ * Wraps the engine's write, and fails one call in `every` with NOMEM. It counts either
+ * all writes or only those smaller than a full slice. Only one test may use it at a time.
  */
 static struct {
     __typeof__(((struct t4_engine_ops *)NULL)->write) write;
@@ -184,7 +187,7 @@ work(struct model *m, unsigned slices)
 
         if (status == T4_E_NOTFOUND)
             return;
-        if (status == T4_E_NOMEM) /* the engine thread asks again, too */
+        if (status == T4_E_NOMEM) /* the engine thread retries, too */
             continue;
         if (status != T4_OK)
             fail_msg("mvcc_work: %s", error.message);
@@ -243,15 +246,15 @@ check_walk(struct model *m, struct mvcc_reader *r, size_t lo, size_t hi, int64_t
     m->walks++;
 }
 
-/* --- scans ------------------------------------------------------------------------------- */
+/* --- scans -------------------------------------------------------------------------- */
 
-/* A scan that is left and taken up again, and what it has to give next. */
+/* A scan that pauses and resumes, and what it must return next. */
 struct scanning {
     struct model *m;
-    size_t lo, hi, key; /* keys [lo, hi); the one it is at */
-    size_t left;        /* versions of it not yet given: the newest of them is left - 1 */
+    size_t lo, hi, key; /* keys [lo, hi), and the current key */
+    size_t left;        /* versions still to return; the newest is left - 1 */
     int64_t from, to;   /* revisions */
-    struct buffer at;   /* where it goes on, */
+    struct buffer at;   /* resumes at this key, */
     uint64_t stamp;     /* at this stamp or below */
     bool over;
 };
@@ -269,7 +272,7 @@ scanning_begin(struct scanning *s, struct model *m, size_t lo, size_t hi, int64_
         s->over = true;
 }
 
-/* The next version that is due; NULL: none is. */
+/* Returns the next expected version, or NULL. */
 static const struct past *
 scanning_due(struct scanning *s)
 {
@@ -304,7 +307,7 @@ scanning_check(struct scanning *s, struct t4_slice ikey, const struct version *v
     s->m->scanned++;
 }
 
-/* Goes on with a reader of its own for so many keys and versions. */
+/* Continues the scan with a new reader for `steps` keys and versions. */
 static void
 scanning_go(struct scanning *s, uint64_t steps)
 {
@@ -334,7 +337,7 @@ scanning_go(struct scanning *s, uint64_t steps)
             scanning_check(s, ikey, &v);
         }
         if (chance_below(&s->m->chance, 30) == 0 && s->to > s->from) {
-            s->to--; /* as a caller that wants no more than it can keep */
+            s->to--; /* like a caller that limits itself to what it can hold */
             scan.to = (uint64_t)s->to;
         }
     }
@@ -428,7 +431,7 @@ records_in_engine(struct model *m)
     return n;
 }
 
-/* The newest revision up to this one that deleted a key. */
+/* The newest revision, at or below this one, that deleted a key. */
 static int64_t
 newest_deletion(struct model *m, int64_t revision)
 {
@@ -513,7 +516,9 @@ history(const char *kind)
         if (strcmp(kind, "lmdb") == 0 && chance_below(&m->chance, 600) == 0)
             reopen(m);
     }
-    /* A reader holds what it saw while everything is flushed and compacted under it. */
+    /*
+     * A reader's view stays the same while everything is flushed and compacted under it.
+     */
     assert_int_equal(mvcc_read_begin(m->mvcc, &old), T4_OK);
     old_revision = m->revision;
     for (int64_t revision = m->compacted > 1 ? m->compacted : 1; revision <= m->revision;
@@ -570,7 +575,7 @@ test_lmdb(void **unused)
     history("lmdb");
 }
 
-/* --- scans beside the engine thread ----------------------------------------------------- */
+/* --- scans beside the engine thread ------------------------------------------------- */
 
 #define RACES 6
 
@@ -597,7 +602,9 @@ engine_main(void *arg)
     return NULL;
 }
 
-/* Whole scans while memtables are flushed and what is below `from` is compacted. */
+/*
+ * Runs full scans while memtables are flushed and revisions below `from` are compacted.
+ */
 static void
 race(const char *kind)
 {
@@ -656,7 +663,7 @@ test_scans_race_lmdb(void **unused)
     race("lmdb");
 }
 
-/* Whatever lies where: by stamp, and what both hold once. */
+/* A scan merges memtables and engine by stamp, and returns duplicates once. */
 static void
 test_scan_merges_by_stamp(void **unused)
 {
@@ -810,7 +817,10 @@ test_engine_of_another_cluster_is_refused(void **unused)
     mem_free(m);
 }
 
-/* More records than a slice looks at; what is written at its end fails: nothing is passed over. */
+/*
+ * There are more records than one slice covers. The write at the end of the slice fails,
+ * and compaction must not skip any record.
+ */
 static void
 test_compaction_repeats_what_failed(void **unused)
 {

@@ -30,7 +30,7 @@
 #define SECOND ((uint64_t)1000000000)
 #define KIB 1024u
 
-/* --- an engine that can be held up and be full ------------------------------------------------- */
+/* --- an engine that can stall or fill up -------------------------------------------- */
 
 enum gate { GATE_OPEN, GATE_CLOSED, GATE_FULL };
 
@@ -65,7 +65,7 @@ gated_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, 
     return full ? T4_E_NOSPACE : engine_gate.write(e, call, ops, n, flushed);
 }
 
-/* --- an environment whose clock and syncs are the test's ------------------------------------------ */
+/* --- an environment whose clock and syncs the test controls ------------------------- */
 
 static _Atomic uint64_t clock_ahead, wall_ahead;
 static _Atomic bool syncs_fail;
@@ -92,7 +92,7 @@ test_datasync(void *state, struct env_file *file, struct error *error)
     return env_posix()->datasync(state, file, error);
 }
 
-/* --- a node in a folder of its own ------------------------------------------------------------------- */
+/* --- a node in a folder of its own -------------------------------------------------- */
 
 struct place {
     struct bed bed;
@@ -194,7 +194,7 @@ metric(struct place *p, enum metric id)
     return metric_get(node_metrics(p->node), id);
 }
 
-/* --- calls ------------------------------------------------------------------------------------------------ */
+/* --- calls -------------------------------------------------------------------------- */
 
 struct call {
     struct node_request request;
@@ -405,9 +405,12 @@ nospace(struct place *p)
     return status.nospace;
 }
 
-/* --- a slow engine, a full engine ----------------------------------------------------------------------- */
+/* --- a slow engine, a full engine --------------------------------------------------- */
 
-/* While the flush is held up memory is bounded, reads go on, and writers wait: none is refused. */
+/*
+ * While the flush stalls, memory stays bounded, reads continue and writers wait. No
+ * writer is refused.
+ */
 static void
 test_writers_wait_for_the_flush(void **unused)
 {
@@ -439,7 +442,7 @@ test_writers_wait_for_the_flush(void **unused)
     mem_free(c);
 }
 
-/* One entry may be larger than all that may wait for the flush: others do not wait for it. */
+/* One entry may exceed the limit on unflushed data. It must not block other writers. */
 static void
 put_beside_a_large_deletion(enum node_op op)
 {
@@ -490,7 +493,9 @@ test_nobody_waits_for_a_large_deletion(void **unused)
     put_beside_a_large_deletion(NODE_LEASE_REVOKE);
 }
 
-/* Those who wait for a flush that finds no space are told so, and deletes go through. */
+/*
+ * Requests that wait for a flush get an error if it finds no space. Deletes still work.
+ */
 static void
 test_a_full_engine_sets_the_waiting_going(void **unused)
 {
@@ -532,7 +537,10 @@ test_a_full_engine_sets_the_waiting_going(void **unused)
     mem_free(c);
 }
 
-/* More physical compactions than memtables can be frozen: all end when there is space. */
+/*
+ * There are more physical compactions than memtables that can be frozen. All of them
+ * finish once there is space.
+ */
 static void
 test_every_physical_compaction_ends(void **unused)
 {
@@ -604,7 +612,7 @@ test_start_on_a_full_disk(void **unused)
     mem_free(c);
 }
 
-/* An engine at the end of its map: compaction makes room, and writing goes on. */
+/* When the engine's map is full, compaction makes room and writes resume. */
 static void
 test_compaction_makes_room_in_a_full_engine(void **unused)
 {
@@ -633,7 +641,10 @@ test_compaction_makes_room_in_a_full_engine(void **unused)
     place_destroy(&p);
 }
 
-/* A compaction that a stop cut short is not called done, and ends after the restart. */
+/*
+ * A compaction interrupted by a stop is not reported as done. It finishes after the
+ * restart.
+ */
 static void
 test_a_compaction_survives_a_restart(void **unused)
 {
@@ -645,7 +656,7 @@ test_a_compaction_survives_a_restart(void **unused)
     place_open(&p);
     for (unsigned i = 0; i < 100; i++)
         assert_int_equal(put(&p, 1, 10, 0), ETCD_OK);
-    assert_int_equal(compact(&p, 2), ETCD_OK); /* all of it is in the engine */
+    assert_int_equal(compact(&p, 2), ETCD_OK); /* everything is in the engine */
     gate_set(GATE_FULL);
     compact_prepare(&c, 90);
     call_start(&p, &c);
@@ -664,9 +675,9 @@ test_a_compaction_survives_a_restart(void **unused)
     place_destroy(&p);
 }
 
-/* --- stopping ----------------------------------------------------------------------------------------------- */
+/* --- stopping ----------------------------------------------------------------------- */
 
-/* What the sync thread releases during the stop is answered, too. */
+/* Requests that the sync thread releases during the stop are answered, too. */
 static void
 test_stop_answers_a_compaction_on_its_way(void **unused)
 {
@@ -731,7 +742,9 @@ load_done(struct node_request *r)
     mem_free(l);
 }
 
-/* All kinds of requests, 32 at a time, until the node says that it stops. */
+/*
+ * Sends all kinds of requests, 32 at a time, until the node reports that it is stopping.
+ */
 static void *
 client_main(void *arg)
 {
@@ -798,7 +811,7 @@ client_free(struct client *c)
     mutex_destroy(&c->lock);
 }
 
-/* Every request gets one answer, and what was acknowledged is there afterwards. */
+/* Every request gets one answer, and acknowledged writes survive the stop. */
 static void
 test_stop_under_load(void **unused)
 {
@@ -842,9 +855,9 @@ test_stop_under_load(void **unused)
     place_destroy(&p);
 }
 
-/* --- leases -------------------------------------------------------------------------------------------------- */
+/* --- leases ------------------------------------------------------------------------- */
 
-/* A lease's time begins when its grant is published, however long the disk took. */
+/* A lease's TTL starts when its grant is published, however long the disk took. */
 static void
 test_a_lease_does_not_expire_before_it_is_known(void **unused)
 {
@@ -859,13 +872,13 @@ test_a_lease_does_not_expire_before_it_is_known(void **unused)
     first.request.lease_grant.id = 1;
     first.request.lease_grant.ttl = 50;
     call_start(&p, &first);
-    atomic_fetch_add(&clock_ahead, 100 * SECOND); /* beyond its time */
+    atomic_fetch_add(&clock_ahead, 100 * SECOND); /* past its TTL */
     alive.request.lease.id = 1;
     call_start(&p, &alive);
     second.request.lease_grant.id = 2;
     second.request.lease_grant.ttl = 50;
     call_start(&p, &second);
-    atomic_fetch_add(&clock_ahead, 40 * SECOND); /* within its time */
+    atomic_fetch_add(&clock_ahead, 40 * SECOND); /* within its TTL */
     assert_false(call_is_done(&first));
     node_hold_sync(p.node, false);
     assert_int_equal(call_wait(&first), ETCD_OK);
@@ -884,7 +897,7 @@ test_a_lease_does_not_expire_before_it_is_known(void **unused)
     place_destroy(&p);
 }
 
-/* What was logged of a lease's rest never gives it less than it had. */
+/* Logging a lease's remaining time never shortens the lease. */
 static void
 test_remainders_never_shorten_a_lease(void **unused)
 {
@@ -896,7 +909,7 @@ test_remainders_never_shorten_a_lease(void **unused)
     place_init(&p, "memory");
     place_open(&p);
     assert_int_equal(grant(&p, 1, 400), ETCD_OK);
-    assert_int_equal(grant(&p, 2, 250), ETCD_OK); /* too short for that */
+    assert_int_equal(grant(&p, 2, 250), ETCD_OK); /* too short to be logged */
     node_status(p.node, &before);
     atomic_fetch_add(&clock_ahead, 100 * SECOND + SECOND / 10);
     do {
@@ -910,7 +923,7 @@ test_remainders_never_shorten_a_lease(void **unused)
     assert_true(time_to_live(&p, 1) >= ttl);
     assert_true(time_to_live(&p, 1) <= 300);
     assert_in_range(time_to_live(&p, 2), 220, 249);
-    /* A client that keeps it alive is promised all of its time again, also by the next life. */
+    /* A keepalive restores the full TTL, and that promise survives a restart. */
     assert_int_equal(keepalive(&p, 1), 400);
     place_close(&p);
     place_open(&p);
@@ -949,7 +962,10 @@ test_extreme_leases(void **unused)
     place_destroy(&p);
 }
 
-/* Thousands at once: all go, others are served meanwhile, the metrics tell them apart. */
+/*
+ * Thousands of leases expire at once. All are revoked, other requests are served
+ * meanwhile, and the metrics count the two separately.
+ */
 static void
 test_many_leases_expire_at_once(void **unused)
 {
@@ -989,12 +1005,12 @@ test_many_leases_expire_at_once(void **unused)
     assert_true(between > 1);
     assert_int_equal(metric(&p, METRIC_LEASES_EXPIRED), LEASES);
     assert_int_equal(metric(&p, METRIC_REQUESTS_LEASE), 0);
-    assert_int_equal(put(&p, LEASES, 1, 0), ETCD_OK); /* behind the last one */
+    assert_int_equal(put(&p, LEASES, 1, 0), ETCD_OK); /* queued after the last one */
     assert_int_equal(count_all(&p), 1);
     place_destroy(&p);
 }
 
-/* --- workers ------------------------------------------------------------------------------------------------- */
+/* --- workers ------------------------------------------------------------------------ */
 
 struct long_read {
     struct job job;
@@ -1014,7 +1030,9 @@ read_for_long(struct job *job)
     mutex_unlock(&l->lock);
 }
 
-/* Long reads on all workers do not keep heavy writes, and all behind them, waiting. */
+/*
+ * Long reads on all workers do not block heavy writes, or the writes queued after them.
+ */
 static void
 test_long_reads_do_not_stop_writes(void **unused)
 {
@@ -1049,7 +1067,7 @@ test_long_reads_do_not_stop_writes(void **unused)
     }
 }
 
-/* --- errors and metrics --------------------------------------------------------------------------------------- */
+/* --- errors and metrics ------------------------------------------------------------- */
 
 /* A failed log is not a full disk: no alarm, no "space exceeded". */
 static void
@@ -1070,7 +1088,7 @@ test_a_failed_log_is_not_a_full_disk(void **unused)
     while (atomic_load(&p.fatals) == 0)
         usleep(1000);
     assert_false(call_is_done(&lost));
-    assert_int_equal(count_all(&p), 1); /* nothing of it shows */
+    assert_int_equal(count_all(&p), 1); /* the failed write is invisible */
     {
         struct call late;
 
@@ -1090,7 +1108,7 @@ test_a_failed_log_is_not_a_full_disk(void **unused)
     place_destroy(&p);
 }
 
-/* Without its log the engine alone is not served as if nothing were missing. */
+/* If the log is lost, the node must not serve the engine as if nothing were missing. */
 static void
 test_a_lost_log_is_noticed(void **unused)
 {
@@ -1101,7 +1119,7 @@ test_a_lost_log_is_noticed(void **unused)
     place_init(&p, "lmdb");
     place_open(&p);
     assert_int_equal(put(&p, 1, 10, 0), ETCD_OK);
-    assert_int_equal(compact(&p, 2), ETCD_OK); /* all of it is in the engine */
+    assert_int_equal(compact(&p, 2), ETCD_OK); /* everything is in the engine */
     place_close(&p);
     place_remove(&p, "/wal");
     assert_int_equal(node_open(&p.options, &p.node, &error), T4_E_CORRUPT);
@@ -1140,7 +1158,7 @@ test_a_long_range_counts_once(void **unused)
     place_destroy(&p);
 }
 
-/* --- compaction by itself, and what is left in the engine ------------------------------------------------- */
+/* --- automatic compaction, and what it leaves in the engine ------------------------- */
 
 #define MODEL_KEYS 60
 #define MODEL_REVISIONS 3000
@@ -1183,8 +1201,8 @@ history_grow(struct place *p, struct revisions *h, struct chance *c, int64_t unt
 }
 
 /*
- * Versions that are left when all is compacted to `to`: those above it, and of each key the
- * newest at or below it, unless that is a tombstone older than it.
+ * Counts the versions that survive a compaction to `to`: all versions above it, plus each
+ * key's newest version at or below it, unless that is a tombstone older than `to`.
  */
 static uint64_t
 history_versions(const struct revisions *h, int64_t to)
@@ -1231,7 +1249,7 @@ test_automatic_compaction(void **kind)
         history_grow(&p, h, &c, round * MODEL_REVISIONS / 3);
         assert_int_equal(count_all(&p), history_versions(h, h->revision) -
                                             (uint64_t)h->at[h->revision].deleted);
-        if (round == 2) { /* the engine begins anew, from the log */
+        if (round == 2) { /* rebuild the engine from the log */
             place_close(&p);
             place_remove(&p, "/engine");
             place_open(&p);
@@ -1241,8 +1259,8 @@ test_automatic_compaction(void **kind)
             usleep(1000);
             node_status(p.node, &status);
         } while (status.compacted_revision != h->revision - KEEP);
-        assert_int_equal(defragment(&p),
-                         ETCD_OK); /* all is in the engine, and compacted */
+        /* everything is flushed and compacted */
+        assert_int_equal(defragment(&p), ETCD_OK);
         node_status(p.node, &status);
         assert_int_equal(status.db_records,
                          history_versions(h, h->revision - KEEP) + OWN);
@@ -1252,7 +1270,7 @@ test_automatic_compaction(void **kind)
     mem_free(h);
 }
 
-/* --- the time of entries -------------------------------------------------------------------------------- */
+/* --- entry timestamps --------------------------------------------------------------- */
 
 static t4_status
 note_time(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
@@ -1292,8 +1310,8 @@ newest_time_ms(struct place *p)
 }
 
 /*
- * The clock was years ahead when the server started, and was set right.  What is kept for a
- * time must not be kept for those years.
+ * The clock was years ahead when the server started, and was then corrected. Time-based
+ * retention must not keep data for those extra years.
  */
 static void
 test_time_goes_on_after_a_wrong_clock(void **unused)
@@ -1321,7 +1339,7 @@ test_time_goes_on_after_a_wrong_clock(void **unused)
     place_destroy(&p);
 }
 
-/* --- the quota -------------------------------------------------------------------------------------------- */
+/* --- the quota ---------------------------------------------------------------------- */
 
 static enum etcd_error
 alarm_call(struct place *p, enum node_alarm_action action, int32_t kind)
@@ -1339,13 +1357,13 @@ alarm_call(struct place *p, enum node_alarm_action action, int32_t kind)
     return error;
 }
 
-/* The engine thread, about to measure the engine: looks at the quota just before. */
+/* Checks the quota just before the engine thread measures the engine. */
 static struct {
     t4_status (*stats)(struct t4_engine *e, struct t4_engine_stats *out);
     struct node *_Atomic node;
     _Atomic uint64_t put;     /* bytes of values acknowledged */
-    _Atomic unsigned n_looks; /* with something put */
-    _Atomic bool too_low;     /* used was once less than was put */
+    _Atomic unsigned n_looks; /* checks made after a put */
+    _Atomic bool too_low;     /* usage was once below the bytes put */
 } quota_look;
 
 static t4_status
@@ -1355,10 +1373,10 @@ looking_stats(struct t4_engine *e, struct t4_engine_stats *out)
     struct node *n = atomic_load(&quota_look.node);
 
     if (n != NULL && !looking) {
-        uint64_t put = atomic_load(&quota_look.put); /* before the look */
+        uint64_t put = atomic_load(&quota_look.put); /* read before the check */
         struct node_status status;
 
-        looking = true; /* the look asks for statistics, too */
+        looking = true; /* the check asks for statistics, too */
         node_status(n, &status);
         looking = false;
         if (status.quota_used_bytes < put)
@@ -1369,7 +1387,9 @@ looking_stats(struct t4_engine *e, struct t4_engine_stats *out)
     return quota_look.stats(e, out);
 }
 
-/* A memtable counts until the engine was measured with it: nothing put is in neither. */
+/*
+ * A memtable counts until a measurement of the engine includes it, so no put is missed.
+ */
 static void
 test_quota_misses_no_memtable(void **kind)
 {
@@ -1393,7 +1413,10 @@ test_quota_misses_no_memtable(void **kind)
     place_destroy(&p);
 }
 
-/* Noticed before a memtable is flushed; and what a checkpoint or the log bring back counts. */
+/*
+ * The quota applies before a memtable is flushed. Data restored from a checkpoint or the
+ * log counts too.
+ */
 static void
 test_quota(void **kind)
 {
@@ -1422,10 +1445,13 @@ test_quota(void **kind)
     assert_true(nospace(&p));
     assert_int_equal(put(&p, 0, 1, 0), ETCD_NO_SPACE);
 
-    /* Taken down without making room it is up again with the next write. */
+    /* If the alarm is cleared without making room, the next write raises it again. */
     assert_int_equal(alarm_call(&p, NODE_ALARM_DEACTIVATE, ALARM_NOSPACE), ETCD_OK);
     assert_false(nospace(&p));
-    /* (Once flushed, the same keys may take a little less: 20 KiB fit in neither.) */
+    /*
+     * Once flushed, the same keys may take slightly less space. 20 KiB fits in neither
+     * case.
+     */
     assert_int_equal(put(&p, 0, 20 * KIB, 0), ETCD_NO_SPACE);
     assert_true(nospace(&p));
 

@@ -1,11 +1,12 @@
 /*
  * node_test.c - a whole database against a tiny reference, on both engines.
  *
- * A seeded history of puts, deletes, range deletes, transactions and compactions goes through
- * node_submit(); in between the node is closed and opened again, with and without its engine's
- * folder.  The reference keeps every version.  Checked: Range at every uncompacted revision,
- * field by field; every watch gets exactly the events of its range, once and in order; I1 -
- * with the sync thread held nothing of a held write is visible to anybody.
+ * A seeded history of puts, deletes, range deletes, transactions and compactions goes
+ * through node_submit(). In between we reopen the node, with and without its engine's
+ * folder. The reference keeps every version. We check:
+ *  - Range at every uncompacted revision, field by field
+ *  - that every watch gets exactly the events of its range, once and in order
+ *  - I1: while the sync thread is held, no part of a pending write is visible
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -50,7 +51,7 @@ struct model {
     unsigned long ranges, events, reopened;
 };
 
-/* --- calls ------------------------------------------------------------------------------------ */
+/* --- calls -------------------------------------------------------------------------- */
 
 struct call {
     struct node_request request;
@@ -123,11 +124,11 @@ discard(void *message)
     protobuf_c_message_free_unpacked(message, NULL);
 }
 
-/* --- watches -------------------------------------------------------------------------------------- */
+/* --- watches ------------------------------------------------------------------------ */
 
 struct seen {
     int64_t revision;
-    struct t4_slice key; /* of the model */
+    struct t4_slice key; /* points into the model */
     uint64_t number;
 };
 
@@ -247,7 +248,10 @@ watch_check(struct watch *w)
             known |= m->history[k][j].revision == w->seen[i].revision &&
                      m->history[k][j].number == w->seen[i].number;
         assert_true(known);
-        /* with n right, all known and no key twice in a revision, nothing is missing */
+        /*
+         * if n is right, all events are known and no key repeats in a revision, none is
+         * missing
+         */
         for (size_t j = i; j-- > 0 && w->seen[j].revision == w->seen[i].revision;)
             assert_false(slice_equal(w->seen[j].key, w->seen[i].key));
     }
@@ -264,7 +268,7 @@ watch_check(struct watch *w)
     mem_free(w);
 }
 
-/* --- the reference ------------------------------------------------------------------------------------ */
+/* --- the reference ------------------------------------------------------------------ */
 
 static const struct past *
 in_force(struct model *m, size_t k, int64_t revision)
@@ -289,7 +293,7 @@ remember(struct model *m, size_t k, int64_t revision, uint64_t number)
     m->history[k][m->versions[k]++] = now;
 }
 
-/* "number" and padding: long enough to move memtables and segments. */
+/* The number plus padding, long enough to rotate memtables and segments. */
 static struct t4_slice
 value_of(uint64_t number, char *space)
 {
@@ -300,7 +304,7 @@ value_of(uint64_t number, char *space)
     return slice_of(space, length);
 }
 
-/* --- the history ------------------------------------------------------------------------------------------ */
+/* --- the history -------------------------------------------------------------------- */
 
 static void
 fatal(void *arg, const struct error *error)
@@ -420,7 +424,7 @@ step_compact(struct model *m, bool physical)
     struct call c = {.request.op = NODE_COMPACT};
     int64_t to = m->revision - (int64_t)chance_below(&m->chance, 60);
 
-    close_watches(m); /* one that has not caught up would rightly be cancelled */
+    close_watches(m); /* a watch that has not caught up would rightly be canceled */
     c.request.compact.revision = to;
     c.request.compact.physical = physical;
     call_start(m->node, &c);
@@ -582,7 +586,7 @@ test_history_lmdb(void **unused)
     history("lmdb");
 }
 
-/* --- I1 -------------------------------------------------------------------------------------------------------- */
+/* --- I1 ----------------------------------------------------------------------------- */
 
 static int64_t
 count_of(struct node *n, const char *key)
@@ -647,8 +651,8 @@ test_nothing_shows_before_it_is_durable(void **unused)
     call_start(m->node, &grant);
     alive.request.lease.id = 77;
     call_start(m->node, &alive);
-    late.request.compact.revision =
-        99; /* an error: it, too, waits for what it has seen */
+    /* an error also waits for the writes that it has seen */
+    late.request.compact.revision = 99;
     call_start(m->node, &late);
     for (size_t i = 0; i < sizeof all / sizeof all[0]; i++)
         assert_false(call_is_done(all[i]));

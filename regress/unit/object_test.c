@@ -77,7 +77,7 @@ opened(const char *url, const char *name, const char *value)
     return s;
 }
 
-/* A store of its own, in which test_store breaks one rule. */
+/* Opens a new store in which test_store breaks one rule. */
 static struct object_store *
 broken(const char *fault)
 {
@@ -166,7 +166,7 @@ test_url_of_a_directory(void **state)
     assert_int_equal(access(url, F_OK), 0);
 }
 
-/* Settings of other plugins are for others; the wrapper sees the inner URL. */
+/* Each plugin gets only its own settings. The wrapper sees the inner URL. */
 static void
 test_chain(void **state)
 {
@@ -234,7 +234,7 @@ test_bounds(void **state)
     object_close(s);
 }
 
-/* A put is done, certainly not done, or UNKNOWN; a plugin cannot say anything else. */
+/* A put is done, certainly not done, or UNKNOWN. A plugin cannot report anything else. */
 static void
 test_statuses_of_put(void **state)
 {
@@ -283,7 +283,7 @@ test_wrong_reads(void **state)
         assert_int_equal(object_get(s, slice_str("k"), 1, 5, 100, 0, &out, NULL, &error),
                          T4_E_CORRUPT);
         assert_non_null(strstr(error.message, "bytes arrived instead of 5"));
-        assert_int_equal(out.len, 6); /* nothing of a failed get is left */
+        assert_int_equal(out.len, 6); /* a failed get leaves no data behind */
         buffer_free(&out);
         object_close(s);
     }
@@ -349,7 +349,7 @@ test_wrong_listings(void **state)
     }
 }
 
-/* An object that is just being written may be listed before it has its tag. */
+/* An object that is still being written may be listed before it has its tag. */
 static void
 test_untagged_listing(void **state)
 {
@@ -489,7 +489,7 @@ test_modes(void **state)
     object_close(s);
 }
 
-/* What a dead writer leaves is removed; what a live one has is not. */
+/* A dead writer's temporary files are removed, but a live writer's are kept. */
 static void
 test_temporary_files(void **state)
 {
@@ -545,7 +545,7 @@ test_foreign_and_damaged_files(void **state)
     object_close(s);
 }
 
-/* An emptied place is not an empty store: nothing may be concluded from it. */
+/* A vanished directory must not be mistaken for an empty store. */
 static void
 test_directory_that_is_gone(void **state)
 {
@@ -575,7 +575,7 @@ test_directory_that_is_gone(void **state)
 #define PROCESSES 4
 #define INCREMENTS 40
 
-/* Adds one to the number in "counter"; says so on the pipe when it is told OK. */
+/* Increments "counter", and reports each acknowledged increment on the pipe. */
 static void
 increment(struct object_store *s, int report)
 {
@@ -604,8 +604,8 @@ increment(struct object_store *s, int report)
 }
 
 /*
- * Processes count with if-match while one after the other is killed; the number is that of
- * the increments that were answered, plus at most one for each death.
+ * Processes increment a counter with if-match while we kill them one by one. The counter
+ * must equal the acknowledged increments, plus at most one per kill.
  */
 static void
 test_processes_that_die(void **state)
@@ -627,7 +627,8 @@ test_processes_that_die(void **state)
         if (pids[i] == 0) {
             struct object_store *own = opened(url, NULL, NULL);
 
-            for (int k = 0; i < 2 ? k >= 0 : k < INCREMENTS; k++) /* two for ever */
+            /* the first two run until killed */
+            for (int k = 0; i < 2 ? k >= 0 : k < INCREMENTS; k++)
                 increment(own, pipes[1]);
             _exit(0);
         }
@@ -635,7 +636,7 @@ test_processes_that_die(void **state)
     close(pipes[1]);
     while (answered < INCREMENTS && read(pipes[0], &byte, 1) == 1)
         answered++;
-    kill(pids[0], SIGKILL); /* wherever it is */
+    kill(pids[0], SIGKILL); /* at an arbitrary point */
     while (answered < 2 * INCREMENTS && read(pipes[0], &byte, 1) == 1)
         answered++;
     kill(pids[1], SIGKILL);
@@ -666,7 +667,7 @@ test_processes_that_die(void **state)
 
 /* --- the fault wrapper -------------------------------------------------------------- */
 
-/* With the same seed serial calls have the same faults. */
+/* With the same seed, serial calls get the same faults. */
 static void
 test_seed_of_fault(void **state)
 {
@@ -720,7 +721,8 @@ test_script_of_fault(void **state)
 
     (void)state;
     snprintf(path, sizeof path, "%s/control", folder);
-    s = opened(new_url("fault+"), "fault.control", path); /* not there: nothing to do */
+    /* a missing control file has no effect */
+    s = opened(new_url("fault+"), "fault.control", path);
     assert_int_equal(put(s, "wal/1", "x", T4_PUT_ANY, NULL, NULL, &error), T4_OK);
     write_control(path, "# a comment\n\nfail put wal/ 2 lost\nhold put sst/ # held\n");
     assert_int_equal(put(s, "wal/1", "x", T4_PUT_ANY, NULL, NULL, &error), T4_E_UNKNOWN);

@@ -1,11 +1,11 @@
 /*
- * objectlog_test.c - the log in the object store: formats, the protocol, leaders that overlap.
+ * objectlog_test.c - the log in the object store: formats, protocol, overlapping leaders.
  *
- * The store is a directory (plugins/dir) behind plugins/fault, which loses answers, refuses,
- * throttles and carries requests out late.  The seeded test runs several servers at once that
- * take over from each other all the time; every append that was answered must be in the chain
- * in the end, with its bytes, at its index.  The scripted tests fix the interleavings that the
- * models found: the wrapper's control file holds single requests back.
+ * The store is a directory (plugins/dir) wrapped in plugins/fault, which loses responses
+ * and refuses, throttles or delays requests. The seeded test runs several servers that
+ * keep taking over from each other. Every acknowledged append must end up in the chain,
+ * with its bytes, at its index. The scripted tests reproduce the interleavings that the
+ * models found. They use the wrapper's control file to hold back single requests.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -27,7 +27,7 @@
 #include "log/objectlog/objectlog.h"
 #include "scratch.h"
 
-/* --- formats --------------------------------------------------------------------------------- */
+/* --- formats ------------------------------------------------------------------------ */
 
 static void
 test_objects_round_trip(void **unused)
@@ -93,7 +93,7 @@ test_objects_round_trip(void **unused)
         assert_int_equal(lock_decode(buffer_slice(&b), &l2), T4_OK);
         assert_memory_equal(&l, &l2, sizeof l);
     }
-    l.moved[0] = '\0'; /* marked, but nowhere */
+    l.moved[0] = '\0'; /* marked, but no destination */
     l.move = MOVE_DONE;
     lock_encode(&b, &l);
     assert_int_equal(lock_decode(buffer_slice(&b), &l2), T4_E_CORRUPT);
@@ -186,20 +186,20 @@ test_segment_round_trip(void **unused)
     buffer_free(&b);
 }
 
-/* --- servers ------------------------------------------------------------------------------------ */
+/* --- servers ------------------------------------------------------------------------ */
 
 #define ENTRIES_MAX 40000
 #define SEGMENT_ENTRIES 8
-#define ROUNDS 60 /* terms that each of the servers that overlap tries for */
+#define ROUNDS 60 /* terms that each overlapping server tries to win */
 
-/* What was acknowledged, of all servers of one test. */
+/* Everything that the servers of one test acknowledged. */
 struct record {
-    struct mutex turn; /* held over lock, by who leads undisturbed */
+    struct mutex turn; /* held by an undisturbed leader; taken before `lock` */
     struct mutex lock;
     struct condition changed;
     uint64_t value[ENTRIES_MAX]; /* [index]; 0: never acknowledged */
     uint64_t acknowledged, deposed, terms;
-    uint64_t beside;    /* segments that were sent beside another */
+    uint64_t beside;    /* segments sent while another was in flight */
     unsigned appending; /* servers that may still acknowledge something */
 };
 
@@ -218,15 +218,18 @@ struct server {
     struct thread thread;
     struct buffer raw, entry;
     uint64_t next;                    /* index */
-    struct sent sent[WINDOW_MAX + 1]; /* oldest first; and one that does not fit */
+    struct sent sent[WINDOW_MAX + 1]; /* oldest first, plus one that exceeds the window */
     unsigned n_sent;
-    t4_status outcome;               /* of a take-over in a thread */
-    char control[SCRATCH_ROOM + 64]; /* of its store: the control file */
+    t4_status outcome;               /* result of a takeover in a thread */
+    char control[SCRATCH_ROOM + 64]; /* its store's control file */
 };
 
-static char folder[SCRATCH_ROOM]; /* of all stores of this program */
+static char folder[SCRATCH_ROOM]; /* holds all of this program's stores */
 
-/* seed NULL: no chance; control NULL: no control file, and no log of the requests */
+/*
+ * A NULL seed disables random faults. A NULL control disables the control file and the
+ * request log.
+ */
 static struct object_store *
 open_store(const char *name, const char *seed, const char *control, const char *log)
 {
@@ -333,7 +336,7 @@ lead(struct server *s, struct error *error)
     return status;
 }
 
-/* Sends a segment of so many entries. */
+/* Sends a segment with `entries` entries. */
 static t4_status
 append_begin(struct server *s, unsigned entries, struct error *error)
 {
@@ -385,7 +388,7 @@ acknowledge(struct record *record, const struct sent *sent)
     mutex_unlock(&record->lock);
 }
 
-/* Waits for the oldest, which is acknowledged then. */
+/* Waits for the oldest segment, and records it as acknowledged. */
 static t4_status
 append_end(struct server *s, struct error *error)
 {
@@ -408,7 +411,7 @@ append(struct server *s, unsigned entries, struct error *error)
     return status == T4_OK ? append_end(s, error) : status;
 }
 
-/* As many segments, with as many in flight as chance and the window want. */
+/* Appends `segments` segments, with a random number in flight, up to the window. */
 static t4_status
 append_many(struct server *s, unsigned segments, struct error *error)
 {
@@ -432,7 +435,7 @@ append_many(struct server *s, unsigned segments, struct error *error)
     return status;
 }
 
-/* Lets whoever leads get on for a while; not for ever, since nobody may be leading. */
+/* Lets the leader make progress. The wait is bounded, because there may be no leader. */
 static void
 let_others_append(struct server *s)
 {
@@ -473,7 +476,7 @@ one_round(struct server *s)
     }
 }
 
-/* Were two segments once in flight at the same time? */
+/* Were two segments ever in flight at the same time? */
 static bool
 were_beside(struct record *r)
 {
@@ -486,8 +489,8 @@ were_beside(struct record *r)
 }
 
 /*
- * Where reading the log takes longer than being deposed, nobody gets as far as two segments: then
- * some more rounds follow that take turns.
+ * If servers are deposed faster than they can read the log, none gets to send two
+ * segments. In that case we add rounds in which the servers take turns.
  */
 static void *
 server_main(void *arg)
@@ -540,7 +543,8 @@ test_leaders_that_overlap(void **unused)
     snprintf(seed, sizeof seed, "%llu", (unsigned long long)n);
     for (unsigned i = 0; i < 4; i++) {
         server_init(&s[i], "overlap", seed, false, 100 + i);
-        s[i].options.window = WINDOW_MAX >> i; /* they need not agree on it: 4, 2, 1 */
+        /* servers may use different windows: 4, 2, 1 */
+        s[i].options.window = WINDOW_MAX >> i;
         s[i].record = record;
         s[i].chance.state = chance_next(&chance);
     }
@@ -571,7 +575,7 @@ test_leaders_that_overlap(void **unused)
     record_free(record);
 }
 
-/* --- scripted ------------------------------------------------------------------------------------- */
+/* --- scripted ----------------------------------------------------------------------- */
 
 struct pair {
     struct server a, b;
@@ -618,7 +622,7 @@ test_the_older_leader_stops(void **unused)
     pair_free(&p);
 }
 
-/* The control file of the server's store. */
+/* Writes the control file of the server's store. */
 static void
 control(struct server *s, const char *format, ...)
 {
@@ -647,7 +651,7 @@ is_there(struct server *s, uint64_t slot)
     return object_head(s->store, slice_str(key), 0, &info, &error) == T4_OK;
 }
 
-/* Waits for a request that somebody else has sent. */
+/* Waits until another party's request has filled the slot. */
 static void
 wait_for_slot(struct server *s, uint64_t slot)
 {
@@ -655,7 +659,7 @@ wait_for_slot(struct server *s, uint64_t slot)
         sched_yield();
 }
 
-/* Waits until the server has had an answer to such a request. */
+/* Waits until the server has received a response to such a request. */
 static void
 wait_for_request(struct server *s, const char *request)
 {
@@ -682,7 +686,7 @@ next_slot(struct server *s)
     return place.next_slot;
 }
 
-/* Somebody else fills the slot with what stands in another one. */
+/* Acts as another writer, and copies one slot into another. */
 static void
 copy_slot(struct server *s, uint64_t from, uint64_t to)
 {
@@ -703,7 +707,7 @@ copy_slot(struct server *s, uint64_t from, uint64_t to)
     buffer_free(&object);
 }
 
-/* Leads, with a fence in slot 0, and fills slots up to the one before `slot`. */
+/* Takes the lead with a fence in slot 0, and fills all slots below `slot`. */
 static void
 lead_up_to(struct pair *p, uint64_t slot)
 {
@@ -712,7 +716,7 @@ lead_up_to(struct pair *p, uint64_t slot)
         assert_int_equal(append(&p->a, 1, &p->error), T4_OK);
 }
 
-/* Whatever was acknowledged is there, with its bytes, and nothing is broken. */
+/* Checks that the chain is intact and holds every acknowledged entry, byte for byte. */
 static void
 check_chain(struct pair *p, uint64_t next)
 {
@@ -727,7 +731,10 @@ check_chain(struct pair *p, uint64_t next)
     server_free(&reader);
 }
 
-/* Four in flight, from the slot on that no lower term can get into. */
+/*
+ * Four segments may be in flight, starting at the first slot that no lower term can
+ * reach.
+ */
 static void
 test_the_window_opens(void **unused)
 {
@@ -750,8 +757,8 @@ test_the_window_opens(void **unused)
     }
     assert_false(objectlog_append_fits(p.a.chain));
     assert_int_equal(append_begin(&p.a, 1, &p.error), T4_E_INVALID);
-    assert_false(
-        objectlog_append_is_decided(p.a.chain)); /* three are stored: in order only */
+    /* three are stored, but results come in order */
+    assert_false(objectlog_append_is_decided(p.a.chain));
     assert_int_equal(next_slot(&p.a), WINDOW_MAX);
     control(&p.a, "");
     for (uint64_t i = 0; i < WINDOW_MAX; i++) {
@@ -785,7 +792,7 @@ test_answers_that_are_lost_in_the_window(void **unused)
     pair_free(&p);
 }
 
-/* What was stored before the higher term's fence is acknowledged, nothing behind it. */
+/* Only segments stored before the higher term's fence are acknowledged. */
 static void
 test_deposed_in_the_window(void **unused)
 {
@@ -818,7 +825,10 @@ test_deposed_in_the_window(void **unused)
     pair_free(&p);
 }
 
-/* No rule allows it; the segment behind may be stored, so nothing more can be appended. */
+/*
+ * No rule allows a lower term here. The next segment may already be stored, so appending
+ * must stop.
+ */
 static void
 test_a_lower_term_where_none_can_be(void **unused)
 {
@@ -874,7 +884,7 @@ tell(void *arg)
     mutex_unlock(&r->lock);
 }
 
-/* Nobody has to ask: the oldest one's end is told. */
+/* The oldest segment's completion is reported without polling. */
 static void
 test_the_end_of_the_oldest_is_told(void **unused)
 {
@@ -900,7 +910,7 @@ test_the_end_of_the_oldest_is_told(void **unused)
     pair_free(&p);
 }
 
-/* --- take-overs that stall --------------------------------------------------------------------- */
+/* --- takeovers that stall ----------------------------------------------------------- */
 
 static void *
 lead_main(void *arg)
@@ -912,7 +922,7 @@ lead_main(void *arg)
     return NULL;
 }
 
-/* Begins to take over; the request that the control file holds is the last. */
+/* Starts a takeover, which runs until the request that the control file holds back. */
 static void
 lead_beside(struct server *s)
 {
@@ -945,8 +955,8 @@ wait_for(struct server *s, uint64_t term, uint64_t barrier)
 }
 
 /*
- * A candidate lists the slots, stalls, and goes on while a newer leader has several in flight:
- * its fence must not get among them (chain.pml: LISTLATE).
+ * A candidate lists the slots, stalls, and resumes while a newer leader has several
+ * segments in flight. Its fence must not land among them (chain.pml: LISTLATE).
  */
 static void
 test_a_stalled_candidate_fences_nothing(void **unused)
@@ -972,9 +982,9 @@ test_a_stalled_candidate_fences_nothing(void **unused)
 }
 
 /*
- * A candidate stalls before its fence.  When it goes on its slot is free again: a newer leader has
- * moved the floor above it, and what stood there was deleted.  Its fence fences nothing, and
- * only the second look at the manifest says so (chain.pml: NOLOOK).
+ * A candidate stalls before its fence. When it resumes, its slot is free again: a newer
+ * leader has moved the floor above it and deleted its object. The fence has no effect,
+ * and only the second read of the manifest reveals that (chain.pml: NOLOOK).
  */
 static void
 test_the_second_look(void **unused)
@@ -1010,7 +1020,7 @@ test_the_second_look(void **unused)
     pair_free(&p);
 }
 
-/* The candidate finds three slots filled that were free when it listed: it puts a barrier. */
+/* The candidate finds three slots filled since its listing, so it puts a barrier. */
 static uint64_t
 stall_before_the_barrier(struct pair *p)
 {
@@ -1020,7 +1030,8 @@ stall_before_the_barrier(struct pair *p)
     wait_for_request(&p->b, "list wal/"); /* up to slot 2 */
     for (int i = 0; i < 4; i++)
         assert_int_equal(append(&p->a, 1, &p->error), T4_OK);
-    return 7 + 8; /* slots 3 to 6 are filled; eight ahead of the first free one */
+    /* slots 3 to 6 are filled; the barrier is eight past the first free slot */
+    return 7 + 8;
 }
 
 static void
@@ -1052,7 +1063,10 @@ test_our_own_barrier_is_passed_over(void **unused)
     pair_free(&p);
 }
 
-/* A barrier that comes late gets among nobody's segments: it was announced (SILENT). */
+/*
+ * A late barrier cannot land among a leader's segments, because it was announced
+ * (SILENT).
+ */
 static void
 test_a_late_barrier(void **unused)
 {
@@ -1078,7 +1092,7 @@ test_a_late_barrier(void **unused)
     pair_free(&p);
 }
 
-/* A leftover of the old leader arrives in the slot that the new one wants: passed over. */
+/* The old leader's late segment lands in the new leader's next slot, and is skipped. */
 static void
 test_a_late_segment_is_passed_over(void **unused)
 {
@@ -1151,7 +1165,7 @@ test_a_broken_chain_is_named(void **unused)
     for (int i = 0; i < 3; i++)
         assert_int_equal(append(&p.a, 1, &p.error), T4_OK);
     assert_int_equal(object_remove(p.a.store, &key, 1, 0, &p.error), T4_OK);
-    /* for who only reads, the missing slot is the tail: nothing behind it is used */
+    /* a reader treats the missing slot as the tail, and ignores everything after it */
     assert_int_equal(objectlog_open(&p.b.options, &p.b.chain, &found, &p.error), T4_OK);
     assert_int_equal(objectlog_read(p.b.chain, check_entry, &p.b, &tail, &p.error),
                      T4_OK);
@@ -1178,7 +1192,10 @@ test_release_is_kept(void **unused)
     pair_free(&p);
 }
 
-/* The holder's changes go past a claim and answer it; without a claim a look writes nothing. */
+/*
+ * The holder's updates succeed despite a claim, and answer it. Without a claim, checking
+ * the lock writes nothing.
+ */
 static void
 test_a_claim_is_answered(void **unused)
 {
@@ -1212,7 +1229,7 @@ test_a_claim_is_answered(void **unused)
     pair_free(&p);
 }
 
-/* Whoever took the lock before it was deleted has another term than whoever takes it afterwards. */
+/* The holders of the lock before and after its deletion must have different terms. */
 static void
 test_a_deleted_lock_is_put_back(void **unused)
 {
@@ -1236,7 +1253,7 @@ test_a_deleted_lock_is_put_back(void **unused)
     pair_free(&p);
 }
 
-/* A server that has looked at the lock before it was marked cannot take it afterwards. */
+/* A server that read the lock before it was marked cannot take it afterwards. */
 static void
 test_a_marked_lock_is_not_taken(void **unused)
 {
@@ -1256,8 +1273,8 @@ test_a_marked_lock_is_not_taken(void **unused)
     snprintf(marked.moved, sizeof marked.moved, "s3://elsewhere/prefix");
     assert_int_equal(objectlog_write_lock(p.a.chain, &marked, &p.error), T4_OK);
     assert_int_equal(objectlog_take_over(p.b.chain, &term, &p.error), T4_E_PRECONDITION);
-    assert_int_equal(objectlog_look_at_lock(p.b.chain, &p.error),
-                     T4_OK); /* as a waiting one does */
+    /* as a waiting server does */
+    assert_int_equal(objectlog_look_at_lock(p.b.chain, &p.error), T4_OK);
     assert_int_equal(objectlog_take_over(p.b.chain, &term, &p.error), T4_E_INVALID);
     assert_non_null(strstr(p.error.message, "is being moved to s3://elsewhere/prefix"));
     assert_int_equal(objectlog_open(&p.b.options, &c, &found, &p.error), T4_E_INVALID);

@@ -1,5 +1,6 @@
 /*
- * options_test.c - every flag of `t4 run`: good and bad values, variables, precedence, refusals.
+ * options_test.c - every flag of `t4 run`: good and bad values, variables, precedence,
+ * refusals.
  *
  * The library that tests link with excludes server/ and cli/. We therefore compile the
  * option files and the command-line parser in here. They need nothing else from their
@@ -34,7 +35,7 @@ static struct error failure;
 static struct pool pool;
 static char *no_environment[] = {NULL};
 
-/* As t4 run does it; the options are freed by the next call. */
+/* Parses as t4 run does. The next call frees the options. */
 static t4_status
 parse_words(int argc, char **argv, char **environment)
 {
@@ -76,7 +77,7 @@ accepts(const char *variable, const char *a)
                  failure.message);
 }
 
-/* The message and the hint together hold all the words, separated by |. */
+/* The message and the hint together must contain all of `words`, separated by |. */
 static void
 refuses(const char *variable, const char *a, const char *words)
 {
@@ -126,14 +127,14 @@ sizes_and_durations(void **state)
         {"-1s", -1, -1},
         {"1 s", -1, S},
         {" 1s", -1, S},
-        {"1s\r\n", -1, S}, /* of a file with Windows' line ends */
+        {"1s\r\n", -1, S}, /* from a file with CRLF line endings */
         {"5min", -1, 300 * S},
         {"5 min", -1, 300 * S},
         {"5 minutes", -1, 300 * S},
         {"1h 30min", -1, 5400 * S},
         {"7d", -1, 7 * 86400 * S},
         {"2 weeks", -1, 14 * 86400 * S},
-        {"5M", 5 << 20, -1}, /* a month, elsewhere */
+        {"5M", 5 << 20, -1}, /* other tools read this as months */
         {"5 m s", -1, -1},
         {"64GiB", INT64_C(64) << 30, -1},
         {"64 MB", 64 << 20, -1},
@@ -300,7 +301,7 @@ defaults(void **state)
     assert_string_equal(options.changed, "");
 }
 
-/* For each flag: a value that is taken, and values that are not. */
+/* For each flag: one valid value and several invalid ones. */
 static const struct {
     const char *name, *good, *bad[5];
 } flags[] = {
@@ -317,7 +318,7 @@ static const struct {
     {"data-format", "3", {"1", "4", ""}},
     {"from-snapshot", "/backup/etcd.db", {""}},
     {"skip-hash-check", "true", {"maybe"}},
-    {"bump-revision", NULL, {"-1", "x"}}, /* needs others */
+    {"bump-revision", NULL, {"-1", "x"}}, /* needs other flags */
     {"mark-compacted", NULL, {"maybe"}},
     {"mirror", NULL, {""}},
     {"mirror-cacert", NULL, {""}},
@@ -499,7 +500,7 @@ every_flag(void **state)
             snprintf(variable, sizeof variable, "%s=%s", name, flags[i].bad[j]);
             snprintf(words, sizeof words, "%s:", name);
             if (flags[i].bad[j][0] == '\0')
-                accepts(variable, NULL); /* an empty variable is not set */
+                accepts(variable, NULL); /* an empty variable counts as unset */
             else
                 refuses(variable, NULL, words);
         }
@@ -544,7 +545,7 @@ values_arrive(void **state)
     assert_int_equal(options.set.database.quota_bytes, -3);
 }
 
-/* As etcd reads it: without a unit hours, or revisions. */
+/* As in etcd, a number without a unit means hours or revisions. */
 static void
 auto_compaction(void **state)
 {
@@ -562,7 +563,7 @@ auto_compaction(void **state)
             "number of revisions");
 }
 
-/* A runbook for etcd goes on working where the words mean the same. */
+/* An etcd runbook keeps working wherever the flags mean the same. */
 static void
 names_of_etcd(void **state)
 {
@@ -597,7 +598,7 @@ speaks(const char *listen, bool http, bool https)
     assert_int_equal(options.listen[0].https, https);
 }
 
-/* With a certificate plain text is only spoken where it was asked for. */
+/* With a certificate, the server speaks plain text only where it is asked to. */
 static void
 tls_by_address(void **state)
 {
@@ -614,7 +615,7 @@ tls_by_address(void **state)
     assert_false(options.listen[0].https);
 }
 
-/* Nobody can connect to 0.0.0.0: a client is told a name. */
+/* Clients cannot connect to 0.0.0.0, so the server advertises a name. */
 static void
 wildcards_are_not_advertised(void **state)
 {
@@ -701,7 +702,7 @@ unknown_flags(void **state)
     assert_int_equal(parse(NULL, "--moved", "now", NULL, NULL), T4_E_INVALID);
 }
 
-/* What people write, wherever it stands. */
+/* Common spellings are accepted wherever they appear. */
 static void
 spellings(void **state)
 {
@@ -742,7 +743,7 @@ a_flag_is_no_value(void **state)
     assert_int_equal(options.set.database.quota_bytes, -1);
 }
 
-/* A command line of the Go implementation works where there is such a thing here. */
+/* A command line for the Go implementation works wherever we have an equivalent. */
 static void
 names_of_the_go_implementation(void **state)
 {
@@ -769,7 +770,9 @@ names_of_the_go_implementation(void **state)
     assert_int_equal(options.n_warnings, 1);
 }
 
-/* Flags of later versions and of etcd: refused with the reason, also as variables. */
+/*
+ * Flags of later versions and of etcd are refused with a reason, as are their variables.
+ */
 static void
 later_flags(void **state)
 {
@@ -803,7 +806,7 @@ later_flags(void **state)
     }
 }
 
-/* Secrets come by the variable, and go nowhere but to the plugin. */
+/* Secrets come from the variable, and go only to the plugin. */
 static void
 secrets(void **state)
 {

@@ -1,5 +1,5 @@
 /*
- * peer_message_fuzz_test.c - regress/fuzz/peer_message_fuzz.c, briefly.
+ * peer_message_fuzz_test.c - a short run of regress/fuzz/peer_message_fuzz.c.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

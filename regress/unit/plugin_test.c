@@ -2,7 +2,8 @@
  * plugin_test.c - loading plugins: every refusal's message, settings, roles and host
  * services.
  *
- * The plugins are regress/plugins/test_*.c, each fault one that an author could make.
+ * The plugins are regress/plugins/test_*.c. Each fault is a mistake that an author could
+ * make.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -33,7 +34,9 @@ test_plugins(void)
     return build_folder("regress/plugins");
 }
 
-/* Loading fails with this status, these words in the message and in the hint. */
+/*
+ * Loading must fail with this status, and with these words in the message and the hint.
+ */
 static void
 refused(const char *dir, const char *name, const struct plugin_setting *settings,
         size_t n, t4_status status, const char *message, const char *hint)
@@ -42,9 +45,9 @@ refused(const char *dir, const char *name, const struct plugin_setting *settings
     struct plugin *p = (struct plugin *)&error;
     t4_status st = plugin_load(dir, name, settings, n, &p, &error);
 
+    /* use stdout: a test may be capturing stderr */
     if (st != status || error.status != status ||
-        strstr(error.message, message) == NULL ||
-        strstr(error.hint, hint) == NULL) { /* on stdout: a test may have stderr */
+        strstr(error.message, message) == NULL || strstr(error.hint, hint) == NULL) {
         printf("# status %d, \"%s\" (%s) instead of %d, \"%s\" (%s)\n", st, error.message,
                error.hint, status, message, hint);
         fail();
@@ -125,7 +128,8 @@ test_default_folders(void **state)
             "");
     setenv("T4_PLUGIN_DIR", "/no/such/folder", 1);
     refused(NULL, "test_empty", NULL, 0, T4_E_NOTFOUND, "/no/such/folder", "");
-    unsetenv("T4_PLUGIN_DIR"); /* nothing beside this program: the installed folder */
+    /* no plugins next to this program: use the installed folder */
+    unsetenv("T4_PLUGIN_DIR");
     refused(NULL, "test_empty", NULL, 0, T4_E_NOTFOUND, "", "T4_PLUGIN_DIR");
 }
 
@@ -167,7 +171,7 @@ test_owner_and_mode(void **state)
     refused(dir, "test_good", &needed, 1, T4_E_DENIED,
             "may be written by others (mode 0777)", "chmod go-w /");
     chmod(dir, 0755);
-    if (geteuid() == 0) { /* only root can make files that are not its own */
+    if (geteuid() == 0) { /* only root can create files for another owner */
         assert_int_equal(chown(path, 12345, (gid_t)-1), 0);
         refused(dir, "test_good", &needed, 1, T4_E_DENIED,
                 "test_good.so belongs to user 12345, neither root nor", "chown root /");
@@ -281,7 +285,7 @@ test_roles(void **state)
     memset(&ops, 0xff, sizeof ops);
     assert_int_equal(plugin_role(p, T4_ROLE_ENGINE, "cut", &ops, sizeof ops, &error),
                      T4_OK);
-    assert_null(ops.get); /* what the plugin does not have is NULL */
+    assert_null(ops.get); /* operations that the plugin lacks are NULL */
     assert_int_equal(engine_open(&ops, plugin_state(p), "cut", "", &e, &error),
                      T4_E_INVALID);
     assert_non_null(strstr(error.message, "storage engine \"cut\": its table"));

@@ -1,5 +1,5 @@
 /*
- * protojson_fuzz_test.c - regress/fuzz/protojson_fuzz.c, briefly.
+ * protojson_fuzz_test.c - a short run of regress/fuzz/protojson_fuzz.c.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

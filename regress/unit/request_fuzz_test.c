@@ -1,5 +1,5 @@
 /*
- * request_fuzz_test.c - regress/fuzz/request_fuzz.c, briefly.
+ * request_fuzz_test.c - a short run of regress/fuzz/request_fuzz.c.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -41,7 +41,7 @@ struct world {
     int64_t revision, compacted;
     struct past past[VERSIONS]; /* in order */
     size_t n;
-    size_t last[KEYS];  /* of each key, its newest version's place + 1; 0: none */
+    size_t last[KEYS];  /* index + 1 of each key's newest version; 0: none */
     int busy;           /* what may happen between slices: 0 nothing */
     int64_t compact_to; /* at most */
     uint64_t slices;
@@ -53,7 +53,7 @@ key_of(char text[16], uint32_t key)
     int n = snprintf(text, 16, "%s%03u", key % 3 == 0 ? "a/" : "b/", key);
 
     if (key % 7 == 0)
-        text[1] = '\0'; /* zeros are keys' bytes, too */
+        text[1] = '\0'; /* keys may contain zero bytes */
     return slice_of(text, (size_t)n);
 }
 
@@ -114,7 +114,7 @@ compact(struct world *w, int64_t revision)
     assert_int_equal(mvcc_compacted_physically(w->mvcc), revision);
 }
 
-/* Asked before each slice: what comes between two. */
+/* Called before each slice, to make the changes that happen between slices. */
 static bool
 between(void *arg)
 {
@@ -137,7 +137,7 @@ between(void *arg)
     return false;
 }
 
-/* Of past version i: the revision that superseded it up to `to`; 0: none. */
+/* Returns the revision, up to `to`, that superseded version i, or 0 if none did. */
 static int64_t
 superseded(const struct world *w, size_t i, int64_t to)
 {
@@ -287,7 +287,7 @@ histories(void **state)
         check_records(&w, w.revision, slice);
         w.compact_to = w.revision - 20;
         check_hash(&w, w.revision, slice);
-        w.compact_to = 0; /* what is read next is older */
+        w.compact_to = 0; /* the next read is at an older revision */
         check_hash(&w, w.compacted > 0 ? w.compacted : 1, slice);
         check_hash(&w, w.compacted > 0 ? w.compacted + 5 : 5, slice);
     }

@@ -1,9 +1,9 @@
 /*
- * s3_test.c - the pure parts of the S3 plugin: signatures, addresses, what answers mean, XML,
- * settings files.
+ * s3_test.c - the pure parts of the S3 plugin: signatures, addresses, the meaning of
+ * responses, XML and settings files.
  *
- * The signatures are those of AWS's published examples for S3 (examplebucket, 24 May 2013), with
- * the keys printed there.
+ * The signatures and keys come from AWS's published S3 examples (examplebucket, 24 May
+ * 2013).
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -29,7 +29,7 @@ slice(const char *text)
     return text_slice(text, strlen(text));
 }
 
-/* --- signatures ---------------------------------------------------------------------- */
+/* --- signatures --------------------------------------------------------------------- */
 
 #define EMPTY_HASH "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 #define BODY_HASH "44ce7dd67c959e0d3524ffac1771dfbba87d2b6b4b4e99e42034a8b803f8b072"
@@ -38,7 +38,7 @@ struct vector {
     const char *method, *path;
     struct sign_field query[2];
     size_t n_query;
-    struct sign_field more[2]; /* headers beside host, date and hash */
+    struct sign_field more[2]; /* headers besides host, date and hash */
     size_t n_more;
     const char *hash, *names, *signature;
 };
@@ -153,7 +153,7 @@ encoding(void **state)
     str_free(&s);
 }
 
-/* --- addresses ----------------------------------------------------------------------- */
+/* --- addresses ---------------------------------------------------------------------- */
 
 static void
 addresses(void **state)
@@ -231,7 +231,7 @@ addresses(void **state)
     }
 }
 
-/* Where containers ask; nobody is asked here. */
+/* The addresses that containers query. This test sends no request. */
 static void
 container_addresses(void **state)
 {
@@ -270,9 +270,9 @@ container_addresses(void **state)
         assert_non_null(address_container(bad[i][0], bad[i][1], url));
 }
 
-/* --- what answers mean --------------------------------------------------------------- */
+/* --- what responses mean ------------------------------------------------------------ */
 
-/* Whatever a server may answer: what is said about a put is what is certain. */
+/* Whatever the server responds, the plugin reports only what is certain about a put. */
 static void
 nothing_is_guessed(void **state)
 {
@@ -305,7 +305,7 @@ nothing_is_guessed(void **state)
         }
 }
 
-/* --- XML ----------------------------------------------------------------------------- */
+/* --- XML ---------------------------------------------------------------------------- */
 
 static void
 a_page_of_a_list(void **state)
@@ -413,7 +413,7 @@ errors_of_all_kinds(void **state)
     str_free(&s);
 }
 
-/* --- texts --------------------------------------------------------------------------- */
+/* --- texts -------------------------------------------------------------------------- */
 
 static void
 settings_files(void **state)
@@ -479,7 +479,7 @@ heads_of_answers(void **state)
     text_head(&h, slice("Content-Range: bytes 9-5/10\n:\n\nno colon\nlast line cut"));
     assert_false(h.has_range);
     for (size_t n = T4_TAG_MAX; n <= T4_TAG_MAX + 1;
-         n++) { /* the longest tag, and one more */
+         n++) { /* the longest tag, then one byte longer */
         str_addz(&s, "ETag: ");
         for (size_t i = 0; i < n; i++)
             str_addz(&s, "x");
@@ -499,8 +499,8 @@ keys_and_json(void **state)
     assert_true(text_is_plain(slice("a/\xc3\xa4\xe2\x82\xac\xf0\x9f\x98\x80 ~")));
     assert_false(text_is_plain(slice("a\n")));
     assert_false(text_is_plain(slice("\x7f")));
-    assert_false(text_is_plain(slice("\xc0\xaf")));     /* longer than need be */
-    assert_false(text_is_plain(slice("\xed\xa0\x80"))); /* half of a pair */
+    assert_false(text_is_plain(slice("\xc0\xaf")));     /* overlong encoding */
+    assert_false(text_is_plain(slice("\xed\xa0\x80"))); /* lone surrogate */
     assert_false(text_is_plain(slice("\xf4\x90\x80\x80")));
     assert_false(text_is_plain(slice("\xe2\x82")));
     assert_false(text_is_plain(slice("\xff\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80")));

@@ -18,8 +18,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#define FILLED_IN "XXXXXX" /* by mkdtemp(), with what makes the name new */
-#define DESCRIPTORS 16     /* open at once: removing what is deeper only takes longer */
+#define FILLED_IN "XXXXXX" /* mkdtemp() replaces this with a unique suffix */
+#define DESCRIPTORS 16     /* open at once; deeper trees only take longer to remove */
 
 const char *
 scratch_parent(void)
@@ -61,7 +61,7 @@ scratch_make_in_memory(char *folder, size_t room, const char *name)
     make_below(access(memory, W_OK) == 0 ? memory : scratch_parent(), folder, room, name);
 }
 
-/* --- removal -------------------------------------------------------------------------- */
+/* --- removal ------------------------------------------------------------------------ */
 
 static int
 remove_one(const char *path, const struct stat *st, int type, struct FTW *place)

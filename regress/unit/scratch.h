@@ -9,19 +9,22 @@
 
 #include <stddef.h>
 
-#define SCRATCH_ROOM 256 /* for the name of a folder */
+#define SCRATCH_ROOM 256 /* bytes for a folder's name */
 
 /*
- * Makes <parent>/<name>-<something new>.  In /tmp where a name below the parent has no room:
- * callers with sockets in the folder have little, as a socket's name ends before 108 bytes.
+ * Creates <parent>/<name>-<unique suffix>, or uses /tmp if that path exceeds `room`.
+ * Callers that put sockets in the folder have little room, because a socket's path must
+ * be shorter than 108 bytes.
  */
 void scratch_make(char *folder, size_t room, const char *name);
-/* Where there is such a place, in memory: for what depends on no disk but syncs often. */
+/*
+ * Uses a memory file system if there is one. For tests that sync often but need no disk.
+ */
 void scratch_make_in_memory(char *folder, size_t room, const char *name);
-/* A folder that is not there is fine. */
+/* A missing folder is not an error. */
 void scratch_remove(const char *folder);
 
-/* TMPDIR, else /tmp: without symbolic links, as file:// URLs and /proc have it. */
+/* TMPDIR or /tmp, with symbolic links resolved, as in file:// URLs and /proc. */
 const char *scratch_parent(void);
 
 #endif

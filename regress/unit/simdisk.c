@@ -1,9 +1,9 @@
 /*
  * simdisk.c - the simulated disk of the tests.  See simdisk.h.
  *
- * A file is an inode: `data` is what a running system sees; `synced` is what the disk
- * holds, NULL while both are the same.  Names stand in two lists, seen and durable, of
- * (path, inode).
+ * A file is an inode. `data` is what a running system sees. `synced` is what the disk
+ * holds, or NULL while both are the same. Names are (path, inode) pairs in two lists,
+ * seen and durable.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -38,11 +38,12 @@ enum pending_kind { PENDING_WRITE, PENDING_TRUNCATE, PENDING_NAME };
 
 struct pending {
     enum pending_kind kind;
-    size_t inode; /* write, truncate; name: what `path` is from now on, NONE: nothing */
+    size_t inode; /* write, truncate: the file; name: the new target of `path`, or NONE */
     uint64_t offset; /* write; truncate: the size */
     uint8_t *data;   /* write */
     size_t n;
-    char *path, *gone; /* name: set, and what is removed with it (rename), or NULL */
+    /* name: the path set, and the path that a rename removes (or NULL) */
+    char *path, *gone;
 };
 
 struct env_file {
@@ -109,7 +110,7 @@ set_name(struct names *names, const char *path, size_t inode)
     names->at[i].inode = inode;
 }
 
-/* The directory a path is in, into `parent`. */
+/* Copies the path's directory into `parent`. */
 static void
 parent_of(const char *path, char *parent, size_t room)
 {
@@ -172,7 +173,7 @@ change_name(struct simdisk *d, const char *path, size_t inode, const char *gone)
         set_name(&d->seen, gone, NONE);
 }
 
-/* Before `data` begins to differ from what the disk holds. */
+/* Call this before `data` starts to differ from what the disk holds. */
 static void
 keep_synced(struct inode *f)
 {
@@ -208,7 +209,7 @@ put(uint8_t **data, size_t *size, uint64_t offset, const uint8_t *from, size_t n
 
 enum verdict { GO_ON, FAIL, LAST };
 
-/* Numbers an operation.  LAST: the crash comes with it. */
+/* Numbers an operation. LAST means that the crash happens at this operation. */
 static enum verdict
 operation(struct simdisk *d, char kind, t4_status *status, struct error *error)
 {
@@ -258,7 +259,7 @@ has_suffix(const char *text, const char *suffix)
     return n >= m && strcmp(text + n - m, suffix) == 0;
 }
 
-/* Remembers the site of a sync; true: it is to be ignored. */
+/* Records the site of a sync. Returns true if the sync must be ignored. */
 static bool
 at_site(struct simdisk *d, const char *kind, const char *path)
 {
@@ -370,7 +371,7 @@ write_to(struct simdisk *d, size_t inode, const void *data, size_t n, uint64_t o
     put(&f->data, &f->size, offset, data, n);
 }
 
-/* A file that was opened under another name has the newest one. */
+/* Returns the file's newest name, even if it was opened under another. */
 static const char *
 newest_name(const struct simdisk *d, const struct env_file *file)
 {
@@ -762,7 +763,7 @@ copy_names(struct names *to, const struct names *from)
             set_name(to, from->at[i].path, from->at[i].inode);
 }
 
-/* Everything but names, inodes and pending operations. */
+/* Copies everything except names, inodes and pending operations. */
 static struct simdisk *
 successor(const struct simdisk *d)
 {
@@ -821,7 +822,7 @@ enum selection {
     SELECT_TORN
 };
 
-#define MAX_CUTS 8u /* of prefixes, and of suffixes */
+#define MAX_CUTS 8u /* for prefixes and for suffixes */
 #define RANDOM_IMAGES 5u
 #define TORN_IMAGES 5u
 
@@ -928,7 +929,7 @@ image_case(const struct simdisk *d, unsigned n, uint64_t *parameter)
         return SELECT_ALL;
     n -= 2;
     if (n < 2 * c) {
-        /* Of more than MAX_CUTS the newest: older ones had their turn before. */
+        /* Use only the newest MAX_CUTS. Earlier crash points covered the older cuts. */
         *parameter = d->pending_count - 1 - n % c;
         return n < c ? SELECT_PREFIX : SELECT_SUFFIX;
     }

@@ -30,30 +30,33 @@ uint64_t simdisk_operations(const struct simdisk *d);
 char simdisk_kind(const struct simdisk *d, uint64_t operation);
 
 /* --- crashes --- */
-/* Operation n happens at most in the page cache; then every call fails.  0: never */
+/* Operation n reaches at most the page cache, and all later calls fail. 0: never. */
 void simdisk_crash_at(struct simdisk *d, uint64_t n);
 bool simdisk_crashed(const struct simdisk *d);
-/* The process was killed, the machine runs on: page cache and pending operations stay. */
+/*
+ * Kills the process but not the machine: the page cache and pending operations survive.
+ */
 struct simdisk *simdisk_kill(const struct simdisk *d);
 /*
- * The power was cut: the disk of case n of simdisk_images(), with nothing pending.  Both
- * new disks go on with the numbering, crash point, faults and phase of the old one.
+ * Cuts the power. The image is case n of simdisk_images(), with nothing pending. After a
+ * kill or a power cut, the new disk inherits the numbering, crash point, faults and
+ * phase.
  */
 unsigned simdisk_images(const struct simdisk *d);
 struct simdisk *simdisk_image(const struct simdisk *d, unsigned n);
-/* What case n is; valid until the next call. */
+/* Describes case n. The text is valid until the next call. */
 const char *simdisk_image_name(const struct simdisk *d, unsigned n);
 /* Only the last n pending operations reached the disk. */
 struct simdisk *simdisk_image_last(const struct simdisk *d, size_t n);
-/* The last group torn: the unsynced writes, each in sectors chosen by the seed. */
+/* Tears the last group: the seed chooses which sectors of each unsynced write survive. */
 struct simdisk *simdisk_image_torn(const struct simdisk *d, uint64_t seed);
 
 /* --- faults --- */
 /* Operation n fails with this status; a write may leave its first half. */
 void simdisk_fail_at(struct simdisk *d, uint64_t n, t4_status status);
-/* The next write to a segment of the log leaves its first half, then NOSPACE. */
+/* The next write to a log segment stores its first half, then fails with NOSPACE. */
 void simdisk_fail_next_write(struct simdisk *d);
-/* No file may grow when all files together would exceed this.  0: no bound */
+/* Limits the total size of all files. 0: no limit. */
 void simdisk_capacity(struct simdisk *d, uint64_t bytes);
 uint64_t simdisk_used(struct simdisk *d);
 
@@ -68,7 +71,10 @@ const char *simdisk_site(const struct simdisk *d, size_t i);
 void simdisk_ignore(struct simdisk *d, const char *site); /* NULL: none */
 
 /* --- looking inside --- */
-/* Content of a file as a running system sees it; NULL: no such file.  May be changed. */
+/*
+ * Returns a file's writable content as a running system sees it, or NULL if it is
+ * missing.
+ */
 uint8_t *simdisk_file(struct simdisk *d, const char *path, size_t *size);
 uint64_t simdisk_bytes_read(const struct simdisk *d);
 

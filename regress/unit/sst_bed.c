@@ -1,5 +1,5 @@
 /*
- * sst_bed.c - records, files made of them, and the format once more.  See sst_bed.h.
+ * sst_bed.c - records, their files, and a second format implementation.  See sst_bed.h.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -16,7 +16,7 @@
 #include "base/memory.h"
 #include "sst_bed.h"
 
-/* --- records ------------------------------------------------------------------------------- */
+/* --- records ------------------------------------------------------------------------ */
 
 static struct record *
 new_record(struct records *set)
@@ -103,7 +103,7 @@ records_random(struct records *set, size_t n, struct chance *c)
         key[0] = (uint8_t) "kkksl"[chance_below(c, 5)];
         for (size_t j = 1; j < bytes; j++)
             key[j] = odd[chance_below(c, sizeof odd)];
-        /* All else follows from key and stamp: the same record twice is the same. */
+        /* Key and stamp determine everything else, so duplicate records are identical. */
         memset(value, (int)(stamp & 0xff), sizeof value);
         records_add(set, slice_of(key, bytes), stamp, (stamp * 7 + bytes) % 4 == 0,
                     slice_of(value, stamp % sizeof value));
@@ -138,7 +138,7 @@ records_free(struct records *set)
     *set = (struct records){0};
 }
 
-/* --- files --------------------------------------------------------------------------------- */
+/* --- files -------------------------------------------------------------------------- */
 
 static void
 file_end(struct files *f, struct sst_writer *w)
@@ -197,7 +197,7 @@ file_write(struct buffer *object, struct sst_info *info, const struct records *s
     sst_writer_free(w);
 }
 
-/* --- the format once more ------------------------------------------------------------------ */
+/* --- a second implementation of the format ------------------------------------------ */
 
 static void
 counted(struct buffer *b, struct t4_slice s)
@@ -288,7 +288,7 @@ plain_free(struct plain_file *p)
     buffer_free(&p->last);
 }
 
-/* --- reading ------------------------------------------------------------------------------- */
+/* --- reading ------------------------------------------------------------------------ */
 
 t4_status
 file_check(struct t4_slice object, struct error *error)
@@ -316,7 +316,7 @@ assert_source_gives(struct sst_source source, const struct records *set)
         assert_true(slice_equal(key, buffer_slice(&set->r[i].key)));
         assert_true(slice_equal(value, buffer_slice(&set->r[i].value)));
     }
-    for (int i = 0; i < 2; i++) /* the end stays the end */
+    for (int i = 0; i < 2; i++) /* the end is sticky */
         assert_int_equal(source.next(source.state, &key, &value, &error), T4_E_NOTFOUND);
 }
 

@@ -1,5 +1,5 @@
 /*
- * sst_fuzz_test.c - regress/fuzz/sst_fuzz.c, briefly.
+ * sst_fuzz_test.c - a short run of regress/fuzz/sst_fuzz.c.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -15,7 +15,7 @@
 
 #define SOURCES_MAX 20
 
-/* --- merging ------------------------------------------------------------------------------- */
+/* --- merging ------------------------------------------------------------------------ */
 
 /* Each record goes to one source or to several. */
 static void
@@ -58,7 +58,7 @@ test_merge_gives_everything_once(void **unused)
     }
 }
 
-/* Cursors give memory that changes with each call on them. */
+/* Each call on a cursor invalidates the memory that it returned before. */
 static void
 test_merge_of_files(void **unused)
 {
@@ -158,7 +158,7 @@ failing_next(void *state, struct t4_slice *key, struct t4_slice *value,
     return all.next(all.state, key, value, error);
 }
 
-/* A source that fails is never taken for one that ended. */
+/* A failed source is never mistaken for an exhausted one. */
 static void
 test_failures_get_through(void **unused)
 {
@@ -186,9 +186,9 @@ test_failures_get_through(void **unused)
     records_free(&other);
 }
 
-/* --- reducing ------------------------------------------------------------------------------ */
+/* --- reducing ----------------------------------------------------------------------- */
 
-/* The rules, record by record, each looking at all others. */
+/* Applies the rules naively, by comparing each record with all the others. */
 static bool
 stays(const struct records *all, size_t i, int64_t compacted, bool is_base)
 {
@@ -238,8 +238,8 @@ test_reduce_keeps_what_it_must(void **unused)
 }
 
 /*
- * A base and an upper run, each reduced by the compacted revision of its time and then folded,
- * are what reducing everything at once would give.
+ * Reduces a base and an upper run, each at its own compacted revision, then folds them.
+ * The result must equal reducing everything at once.
  */
 static void
 test_folding_is_reducing_everything(void **unused)
@@ -298,7 +298,7 @@ test_reduce_refuses(void **unused)
 
     (void)unused;
     records_add(&good, slice_str("ka"), 7, false, slice_str("one"));
-    good.r[0].value.data[good.r[0].value.len - 5] ^= 1; /* of the value itself */
+    good.r[0].value.data[good.r[0].value.len - 5] ^= 1; /* a byte of the value itself */
     r.source = array_source(&array, &good);
     assert_int_equal(drain(sst_reduce_source(&r), NULL, &error), T4_E_CORRUPT);
     assert_non_null(strstr(error.message, "\"a\" (space 0x6b, stamp 7)"));

@@ -16,7 +16,9 @@
 #include "base/memory.h"
 #include "sst_bed.h"
 
-/* A run of n files with bounds of few bytes (or `long_keys`), and a filter over the bounds. */
+/*
+ * Builds a run of n files with short bounds (unless `long_keys`), and a filter over them.
+ */
 static void
 make_run(struct run_index *run, size_t n, bool long_keys, struct chance *c)
 {
@@ -118,7 +120,7 @@ test_round_trip(void **unused)
     }
 }
 
-/* Nothing in it: no file, no filter. */
+/* An empty run has no file and no filter. */
 static void
 test_empty_run(void **unused)
 {
@@ -168,7 +170,7 @@ test_add_refuses(void **unused)
     run_index_free(&run);
 }
 
-/* --- lookups ------------------------------------------------------------------------------- */
+/* --- lookups ------------------------------------------------------------------------ */
 
 static struct t4_slice
 short_key(uint8_t key[3], struct chance *c)
@@ -207,7 +209,7 @@ test_find(void **unused)
     run_index_free(&run);
 }
 
-/* A range end is included, and so is a key that stands alone between two files: in none. */
+/* A range end is inclusive. A single key between two files is in neither. */
 static void
 test_files_of_a_run_answer(void **unused)
 {
@@ -238,9 +240,9 @@ test_files_of_a_run_answer(void **unused)
     records_free(&set);
 }
 
-/* --- the filter ---------------------------------------------------------------------------- */
+/* --- the filter --------------------------------------------------------------------- */
 
-/* Constants of the format: computed by other means. */
+/* These format constants were computed independently. */
 static void
 test_hash_is_what_it_was(void **unused)
 {
@@ -261,7 +263,8 @@ test_filter(void **unused)
     const int n = 5000;
 
     (void)unused;
-    assert_false(sst_filter_excludes(&f, slice_str("ka"))); /* none excludes nothing */
+    /* a missing filter excludes nothing */
+    assert_false(sst_filter_excludes(&f, slice_str("ka")));
     for (int i = 0; i < n; i++) {
         snprintf(key, sizeof key, "k%d", i);
         sst_filter_add(&a, sst_hash(slice_str(key)));
@@ -285,13 +288,13 @@ test_filter(void **unused)
         passed += !sst_filter_excludes(&f, slice_str(key));
     }
     assert_in_range(passed, 1, 2 * n / 100);
-    sst_filter_build(&a, &f); /* of nothing */
+    sst_filter_build(&a, &f); /* an empty filter */
     assert_int_equal(f.bits.len, 0);
     sst_filter_free(&f);
     sst_filter_free(&g);
 }
 
-/* --- damage -------------------------------------------------------------------------------- */
+/* --- damage ------------------------------------------------------------------------- */
 
 static void
 assert_corrupt(struct t4_slice object)
@@ -341,7 +344,7 @@ test_every_flip_and_length_is_noticed(void **unused)
     buffer_free(&object);
 }
 
-/* Fields of the small run that are changed, with the checksum made right again. */
+/* Changes fields of the small run, then fixes the checksum. */
 static void
 test_lies_are_noticed(void **unused)
 {
@@ -359,22 +362,22 @@ test_lies_are_noticed(void **unused)
         {24, 8, UINT64_MAX},             /* first index above the last */
         {40, 8, UINT64_MAX},             /* negative revision */
         {48, 8, UINT64_MAX},             /* negative compacted revision */
-        {56, 8, 99},                     /* filter of more keys */
+        {56, 8, 99},                     /* too many filter keys */
         {56, 8, UINT64_MAX / 5 + 1},     /* so many that the size overflows */
         {64, 8, 0},                      /* no filter */
-        {64, 8, UINT64_MAX},             /* a filter beyond everything */
+        {64, 8, UINT64_MAX},             /* a huge filter */
         {72, 8, UINT64_C(1) << 40},      /* bounds that unpack to a terabyte */
-        {72, 8, 3},                      /* to less than they are */
-        {80, 8, UINT64_MAX},             /* bounds beyond everything */
-        {88, 8, UINT64_MAX},             /* system records beyond everything */
-        {HEAD + 80, 8, 100},             /* an object of a footer only */
+        {72, 8, 3},                      /* unpacked size too small */
+        {80, 8, UINT64_MAX},             /* huge bounds */
+        {88, 8, UINT64_MAX},             /* huge system records */
+        {HEAD + 80, 8, 100},             /* a footer-only object */
         {HEAD + 88, 8, 10},              /* too few bytes for the records */
         {HEAD + 96, 8, 0},               /* no records */
         {HEAD + 104, 8, 1000},           /* smallest stamp above the largest */
         {HEAD + 3 * FILE + 1, 1, 'z'},   /* first key above the last */
         {HEAD + 3 * FILE, 1, 0},         /* an empty key */
         {HEAD + 3 * FILE, 1, 0x7f},      /* a key that is too long */
-        {HEAD + 3 * FILE + 8 + 3, 1, 1}, /* a file that begins within the one before */
+        {HEAD + 3 * FILE + 8 + 3, 1, 1}, /* overlaps the previous file */
     };
     struct buffer object = {0};
 
@@ -382,7 +385,7 @@ test_lies_are_noticed(void **unused)
     for (size_t i = 0; i < sizeof lie / sizeof lie[0]; i++) {
         buffer_clear(&object);
         small_run(&object);
-        assert_int_equal(object.data[17], 0); /* so few bounds are not packed */
+        assert_int_equal(object.data[17], 0); /* too few bounds to pack */
         for (size_t b = 0; b < lie[i].bytes; b++)
             object.data[lie[i].at + b] = (uint8_t)(lie[i].value >> 8 * b);
         put_u32le(object.data + object.len - 4, crc32c(0, object.data, object.len - 4));
@@ -391,7 +394,7 @@ test_lies_are_noticed(void **unused)
     buffer_free(&object);
 }
 
-/* A number of files whose sizes wrap around to what the object has. */
+/* A file count whose total size wraps around to the object's real size. */
 static void
 test_sums_that_wrap_around(void **unused)
 {
@@ -411,7 +414,7 @@ test_sums_that_wrap_around(void **unused)
     buffer_free(&object);
 }
 
-/* The same of bounds that are packed. */
+/* The same check for packed bounds. */
 static void
 test_packed_bounds_are_bounded(void **unused)
 {
@@ -455,7 +458,7 @@ test_newer_formats_are_told_apart(void **unused)
     buffer_free(&object);
 }
 
-/* --- keys of objects ------------------------------------------------------------------------ */
+/* --- keys of objects ---------------------------------------------------------------- */
 
 #define HEX "00ff0102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e"
 
@@ -471,7 +474,7 @@ test_object_keys(void **unused)
         "sst/" HEX "-0000000007-",
         "sst/" HEX "-0000000007-0000000000000000042",   /* 19 digits */
         "sst/" HEX "-000000007-00000000000000000042",   /* 9 digits */
-        "sst/" HEX "-00000000007-00000000000000000042", /* 11 with a zero */
+        "sst/" HEX "-00000000007-00000000000000000042", /* 11 digits, zero-padded */
         "sst/" HEX "-0000000007-99999999999999999999",
         "sst/" HEX "-0000000007-00000000000000000042x",
         "sst/" HEX "-0000000007-0000000000000000004x",

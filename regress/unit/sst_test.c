@@ -1,8 +1,9 @@
 /*
  * sst_test.c - sorted files: written, read, cut, and damaged.
  *
- * The reference is a sorted array; bytes are compared with a second implementation of the
- * format (sst_bed.c), which also makes files whose checksums are right and whose content is not.
+ * The reference is a sorted array. We compare the bytes with a second implementation of
+ * the format (sst_bed.c), which also builds files with valid checksums and invalid
+ * content.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -19,7 +20,7 @@
 #include "base/memory.h"
 #include "sst_bed.h"
 
-/* --- round trips --------------------------------------------------------------------------- */
+/* --- round trips -------------------------------------------------------------------- */
 
 static void
 check_info(const struct sst *s, const struct sst_info *written, const struct records *set)
@@ -47,7 +48,9 @@ check_info(const struct sst *s, const struct sst_info *written, const struct rec
     assert_true(slice_equal(info.last, buffer_slice(&set->r[set->n - 1].ikey)));
 }
 
-/* What a seek must find: the first record at or above `at`, by looking at all of them. */
+/*
+ * A seek must find the first record at or above `at`. A linear search is the reference.
+ */
 static void
 check_seek(struct sst_cursor *c, struct t4_slice at, const struct records *set)
 {
@@ -214,7 +217,7 @@ test_writer_refuses(void **unused)
     assert_int_equal(sst_writer_add(w, buffer_slice(&set.r[0].key),
                                     buffer_slice(&set.r[0].value), &error),
                      T4_OK);
-    for (size_t i = 0; i < 3; i++) { /* again, a smaller key, a newer version */
+    for (size_t i = 0; i < 3; i++) { /* a duplicate, a smaller key, a newer version */
         assert_int_equal(sst_writer_add(w, buffer_slice(&set.r[i].key),
                                         buffer_slice(&set.r[i].value), &error),
                          T4_E_INVALID);
@@ -227,8 +230,9 @@ test_writer_refuses(void **unused)
     buffer_append(&huge, "kc", 2);
     put_u32le(huge.data, crc32c(0, huge.data, 2));
     huge.len = 4;
+    /* not a valid key, despite the checksum */
     assert_int_equal(sst_writer_add(w, slice_str("kc"), buffer_slice(&huge), &error),
-                     T4_E_CORRUPT); /* no key, whatever the checksum says */
+                     T4_E_CORRUPT);
     buffer_clear(&huge);
     memset(buffer_reserve(&huge, SST_BLOCK_MAX), zero, SST_BLOCK_MAX);
     huge.len = SST_BLOCK_MAX;
@@ -243,9 +247,9 @@ test_writer_refuses(void **unused)
     records_free(&set);
 }
 
-/* --- cuts ---------------------------------------------------------------------------------- */
+/* --- cuts --------------------------------------------------------------------------- */
 
-/* Sizes of the files of about `total` bytes of records with values of `mean` bytes. */
+/* Checks the file sizes for about 40 MiB of records with values of `mean` bytes. */
 static void
 check_cut_sizes(size_t mean, struct chance *c)
 {
@@ -279,7 +283,7 @@ test_cut_sizes(void **unused)
     check_cut_sizes(40000, &c);
 }
 
-/* Keys that never ask for a cut. */
+/* None of these keys triggers a cut. */
 static void
 test_no_place_to_cut(void **unused)
 {
@@ -321,18 +325,18 @@ test_versions_stay_together(void **unused)
         records_add(&set, slice_str(key), 3, false, slice_of(value, 65536));
     records_add(&set, slice_str("khot0"), 3, false, slice_str("next"));
     records_sort(&set);
-    files_write(&f, &set); /* which refuses files that share a key */
+    files_write(&f, &set); /* this refuses files that share a key */
     for (size_t i = 0; i < f.run.n; i++)
         if (f.run.sst[i].info.records > most)
             most = (size_t)f.run.sst[i].info.records;
     assert_in_range(most, 300, 310);
-    assert_int_equal(f.run.sst[f.run.n - 1].info.records, 1); /* cut right behind it */
+    assert_int_equal(f.run.sst[f.run.n - 1].info.records, 1); /* cut right after it */
     files_free(&f);
     records_free(&set);
     mem_free(value);
 }
 
-/* A key that is as large as a file is cut off behind. */
+/* A key that is as large as a file ends its file. */
 static void
 test_large_keys_end_files(void **unused)
 {
@@ -391,7 +395,7 @@ test_changes_in_one_place_touch_few_files(void **unused)
         char key[64];
 
         for (size_t i = 0; i < set.n; i++)
-            if (i < at || i >= at + 50) /* 50 keys go, 200 come */
+            if (i < at || i >= at + 50) /* remove 50 keys, add 200 */
                 records_keep(&changed, &set.r[i]);
         for (size_t i = 0; i < 200; i++) {
             snprintf(key, sizeof key, "k/registry/pods/%08zu",
@@ -405,12 +409,12 @@ test_changes_in_one_place_touch_few_files(void **unused)
         files_free(&after);
         records_free(&changed);
     }
-    assert_true(lost <= 2 * (size_t)rounds); /* of more than ten files each time */
+    assert_true(lost <= 2 * (size_t)rounds); /* out of more than ten files per round */
     files_free(&before);
     records_free(&set);
 }
 
-/* --- damage -------------------------------------------------------------------------------- */
+/* --- damage ------------------------------------------------------------------------- */
 
 /* Two blocks and a few records, in few bytes. */
 static void
@@ -455,7 +459,7 @@ test_every_flip_is_noticed(void **unused)
     for (size_t i = 0; i < object.len * 8; i++) {
         object.data[i / 8] ^= (uint8_t)(1u << i % 8);
         assert_corrupt(buffer_slice(&object));
-        if (i / 8 >= index_at) /* blocks are looked at when they are read */
+        if (i / 8 >= index_at) /* blocks are checked only when read */
             assert_int_equal(sst_open(buffer_slice(&object), &s, NULL), T4_E_CORRUPT);
         assert_int_equal(sst_check_object(buffer_slice(&object), &info, NULL),
                          T4_E_CORRUPT);
@@ -476,7 +480,8 @@ test_every_length_is_noticed(void **unused)
     (void)unused;
     small_set(&set);
     file_write(&object, &info, &set);
-    for (size_t n = 0; n < object.len; n++) { /* the front, the back; exact allocations */
+    /* prefixes and suffixes, in exact-size allocations */
+    for (size_t n = 0; n < object.len; n++) {
         uint8_t *copy = mem_alloc(n);
 
         memcpy(copy, object.data, n);
@@ -494,7 +499,7 @@ test_every_length_is_noticed(void **unused)
     records_free(&set);
 }
 
-/* --- lies under good checksums ------------------------------------------------------------- */
+/* --- lies under good checksums ------------------------------------------------------ */
 
 struct lie {
     const char *message; /* what the error must say */
@@ -540,7 +545,7 @@ another_size(struct plain_file *p)
 static void
 a_bomb(struct plain_file *p)
 {
-    p->raw_claim = 60u << 20; /* below 64 MiB, beyond what zstd can do */
+    p->raw_claim = 60u << 20; /* below 64 MiB, but beyond zstd's maximum ratio */
 }
 
 static void
@@ -548,7 +553,8 @@ a_huge_block(struct plain_file *p)
 {
     uint8_t noise[8];
 
-    for (uint64_t i = 0; i < 500; i++) { /* so that zstd could make it of them */
+    /* enough data to make the claim plausible for zstd */
+    for (uint64_t i = 0; i < 500; i++) {
         put_u64le(noise, (i + 1) * 0x9e3779b97f4a7c15u);
         buffer_append(&p->block[0].raw, noise, sizeof noise);
     }
@@ -618,7 +624,7 @@ a_record_cut(struct plain_file *p)
     p->block[1].raw.len--;
 }
 
-/* The first record of block 0 once more, as its last one. */
+/* Repeats the first record of block 0 as its last record. */
 static void
 a_record_twice(struct plain_file *p)
 {
@@ -633,7 +639,7 @@ a_record_twice(struct plain_file *p)
     buffer_free(&copy);
 }
 
-/* All records of block 1 behind those of block 0, too. */
+/* Also appends all records of block 1 to block 0. */
 static void
 a_block_too_long(struct plain_file *p)
 {
@@ -712,7 +718,9 @@ test_newer_formats_are_told_apart(void **unused)
     records_free(&set);
 }
 
-/* A cursor that met damage answers with it again, and can be used elsewhere in the file. */
+/*
+ * A cursor keeps reporting damage that it has hit, but still works elsewhere in the file.
+ */
 static void
 test_cursor_after_damage(void **unused)
 {
@@ -747,7 +755,7 @@ test_cursor_after_damage(void **unused)
     sst_close(s);
     plain_free(&p);
 
-    plain_make(&p, &set); /* a record that stands there twice is not passed over */
+    plain_make(&p, &set); /* a duplicate record is not skipped */
     a_record_twice(&p);
     plain_seal(&p, &object);
     assert_int_equal(sst_open(buffer_slice(&object), &s, NULL), T4_OK);

@@ -1,5 +1,5 @@
 /*
- * store_fuzz_test.c - regress/fuzz/store_objects_fuzz.c, briefly.
+ * store_fuzz_test.c - a short run of regress/fuzz/store_objects_fuzz.c.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -1,5 +1,5 @@
 /*
- * tls_files_fuzz_test.c - regress/fuzz/tls_files_fuzz.c, briefly.
+ * tls_files_fuzz_test.c - a short run of regress/fuzz/tls_files_fuzz.c.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

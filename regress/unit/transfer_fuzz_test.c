@@ -1,5 +1,5 @@
 /*
- * transfer_fuzz_test.c - regress/fuzz/transfer_fuzz.c, briefly.
+ * transfer_fuzz_test.c - a short run of regress/fuzz/transfer_fuzz.c.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

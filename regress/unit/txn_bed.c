@@ -127,7 +127,7 @@ print_txn(FILE *out, const Etcdserverpb__TxnResponse *r)
     fputc('}', out);
 }
 
-/* The message in the chain, unpacked by the descriptor's type and printed; frees the chain. */
+/* Unpacks the chain as the descriptor's type, and prints the message. Frees the chain. */
 static const char *
 response_text(enum etcd_error e, const ProtobufCMessageDescriptor *type, struct chain *c)
 {

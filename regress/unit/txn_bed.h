@@ -1,15 +1,15 @@
 /*
  * txn_bed.h - for tests of transactions: a store without a log, and responses as text.
  *
- * The store does what the commit role does with the effects of a request: it gives them a
- * revision and an index and inserts them.  Effects are checked against the rules of
- * txn_mutations() on the way.
+ * The store handles a request's effects as the commit role does: it assigns a revision
+ * and an index, and inserts them. It also checks them against the rules of
+ * txn_mutations().
  *
  * Text of responses: header = [cluster member term revision], or [] when it is absent;
  * key and value = key=value(create mod version lease);
  *   range{[..] kv kv more count}  put{[..] kv}  delete{[..] deleted kv kv}
  *   txn{[..] succeeded response response}
- * Bytes that are not printable stand as \xx, long ones are cut.
+ * Unprintable bytes appear as \xx, and long strings are truncated.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -39,13 +39,13 @@ struct store {
 
 void store_open(struct store *s);
 void store_close(struct store *s);
-/* Everything into the engine, so that reads come from there. */
+/* Flushes everything to the engine, so that reads come from there. */
 void store_flush(struct store *s);
 void store_compact(struct store *s, int64_t revision);
 
 /*
- * Each evaluates a request, applies its effects and gives the response as text, valid until
- * the next call, or the error's text.  The request must be valid.
+ * Each function evaluates a request, applies its effects, and returns the response or the
+ * error as text. The text is valid until the next call. The request must be valid.
  */
 const char *store_put(struct store *s, const struct put_request *r);
 const char *store_delete(struct store *s, const struct delete_range_request *r);
@@ -54,8 +54,9 @@ const char *store_range(struct store *s, const struct range_request *r);
 void store_revoke(struct store *s, int64_t lease);
 
 /*
- * What the last request changed: "put key" and "del key" in order, then "attach lease key"
- * and "detach lease key", each followed by a space; "nothing" if it used no revision.
+ * What the last request changed: "put key" and "del key" in order, then "attach lease
+ * key" and "detach lease key", each followed by a space; "nothing" if it used no
+ * revision.
  */
 const char *store_effects(const struct store *s);
 

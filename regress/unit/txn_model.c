@@ -305,7 +305,7 @@ range(struct model *m, const struct range_request *r, bool outermost, FILE *out)
         if (!r->count_only && !(fetch_few && n > r->limit) && !is_filtered(r, &s->key[k]))
             found[n++] = k;
     }
-    /* Insertion sort: equal ones keep their order. */
+    /* Insertion sort, which is stable. */
     for (int i = 1; i < n; i++)
         for (int j = i; j > 0; j--) {
             int o = sort_order(r, s, found[j - 1], found[j]), swap = found[j];
@@ -376,7 +376,7 @@ holds(const struct model *m, const struct txn_request *r)
     return true;
 }
 
-/* The checks of the taken path, nothing written yet. */
+/* Checks the chosen path before anything is written. */
 static enum etcd_error
 check(const struct model *m, const struct txn_request *r)
 {

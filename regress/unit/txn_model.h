@@ -1,8 +1,8 @@
 /*
- * txn_model.h - etcd's rules for keys and transactions, once more and as plainly as possible.
+ * txn_model.h - the plainest possible model of etcd's rules for keys and transactions.
  *
- * The whole store at every revision is an array over the few keys that a test uses; every
- * request is answered by looking at all of them.  Answers are the text of txn_bed.h.
+ * At every revision, the store is an array over the few keys that a test uses. Every
+ * request scans all of them. Responses use the text format of txn_bed.h.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -17,7 +17,7 @@
 extern const struct t4_slice model_key[MODEL_KEYS]; /* sorted */
 
 struct model_value {
-    int64_t create, mod, version, lease; /* version 0: the key is not there */
+    int64_t create, mod, version, lease; /* version 0: the key is absent */
     struct t4_slice value;
 };
 
@@ -29,7 +29,7 @@ struct model {
     struct model_state *history; /* by revision */
     int64_t revision, compacted;
     bool lease[STORE_LEASES + 1];
-    /* while a request is worked on */
+    /* state of the request in progress */
     struct model_state now;
     int written[MODEL_KEYS]; /* order of the last write; 0: none */
     int writes;
@@ -39,7 +39,7 @@ struct model {
 void model_open(struct model *m);
 void model_close(struct model *m);
 
-/* As their namesakes of txn_bed.h.  The values in requests must live as long as the model. */
+/* These mirror the functions of txn_bed.h. Values in requests must outlive the model. */
 const char *model_put(struct model *m, const struct put_request *r);
 const char *model_delete(struct model *m, const struct delete_range_request *r);
 const char *model_txn(struct model *m, const struct txn_request *r);
@@ -47,7 +47,7 @@ const char *model_range(struct model *m, const struct range_request *r);
 void model_revoke(struct model *m, int64_t lease);
 const char *model_effects(const struct model *m);
 
-/* Puts of the request must be of keys of the model. */
+/* The request may put only keys that the model knows. */
 enum etcd_error model_validate(const struct txn_request *r, uint32_t max_ops);
 
 #endif

@@ -101,7 +101,7 @@ single_requests(void **state)
     /* The value stays, the lease goes. */
     assert_string_equal(store_put(&s, &ignoring), "put{[c1 3e 2 4] a=2(2 3 2 1)}");
     assert_string_equal(store_effects(&s), "put a detach 1 a ");
-    /* Alone a missing lease is told before a missing key. */
+    /* Outside a transaction, a missing lease is reported before a missing key. */
     ignoring = (struct put_request){.key = S("no"), .ignore_value = true, .lease = 2};
     assert_string_equal(store_put(&s, &ignoring),
                         "etcdserver: requested lease not found");
@@ -115,10 +115,10 @@ single_requests(void **state)
     assert_string_equal(store_effects(&s), "del a del b ");
     assert_string_equal(store_delete(&s, &remove), "delete{[c1 3e 2 7] 0}");
     assert_string_equal(store_effects(&s), "nothing");
-    assert_string_equal(put(&s, "a", "5", 0), "put{[c1 3e 2 8]}"); /* a new life */
+    assert_string_equal(put(&s, "a", "5", 0), "put{[c1 3e 2 8]}"); /* recreated */
     assert_string_equal(get(&s, (struct range_request){.key = S("a")}),
                         "range{[c1 3e 2 8] a=5(8 8 1 0) 0 1}");
-    /* The past is still there, with the present revision in the header. */
+    /* Old revisions are still readable, and the header has the current revision. */
     assert_string_equal(get(&s, (struct range_request){.key = S("a"), .revision = 3}),
                         "range{[c1 3e 2 8] a=2(2 3 2 1) 0 1}");
     store_compact(&s, 4);
@@ -164,8 +164,8 @@ order_of_range_processing(void **state)
     assert_string_equal(store_range(&s, &r), "range{[c1 3e 2 5] b=1(3 3 1 0) 1 3}");
     r.sort_target = SORT_VALUE;
     r.limit = 2;
-    r.min_mod_revision =
-        4; /* a filter comes before the limit, and all keys are looked at */
+    /* filters apply before the limit, and all keys are examined */
+    r.min_mod_revision = 4;
     assert_string_equal(store_range(&s, &r),
                         "range{[c1 3e 2 5] a=0(2 5 2 0) c=2(4 4 1 0) 0 3}");
     r.limit = 1;
@@ -207,15 +207,18 @@ a_transaction_sees_its_own_writes(void **state)
         "range{[0 0 0 4] a=2(2 4 2 0) b=1(4 4 1 0) c=1(3 3 1 0) 0 3} "
         "txn{[0 0 0 0] 1 delete{[0 0 0 4] 2} range{[0 0 0 4] a=2(2 4 2 0) 0 1} "
         "delete{[0 0 0 4] 0}} range{[0 0 0 4] 0 0}}");
-    /* b came and went: one mutation per key, none for what leaves nothing. */
+    /*
+     * b was created and deleted: one mutation per key, and none if there is no net
+     * change.
+     */
     assert_string_equal(store_effects(&s), "put a del c ");
-    /* A transaction that only makes and removes a key uses up a revision all the same. */
+    /* A transaction that only creates and deletes a key still uses a revision. */
     assert_string_equal(
         run(&s, (struct operation[]){put_op("n", ""), ops[4]}, 2),
         "txn{[c1 3e 2 5] 1 put{[0 0 0 5]} txn{[0 0 0 0] 1 delete{[0 0 0 5] 1} "
         "range{[0 0 0 5] a=2(2 4 2 0) 0 1} delete{[0 0 0 5] 0}}}");
     assert_string_equal(store_effects(&s), "");
-    /* The past, in the middle of writes. */
+    /* Read an old revision between writes. */
     old.range.revision = 3;
     assert_string_equal(run(&s, (struct operation[]){put_op("a", "9"), old}, 2),
                         "txn{[c1 3e 2 6] 1 put{[0 0 0 6]} "
@@ -223,7 +226,7 @@ a_transaction_sees_its_own_writes(void **state)
     store_close(&s);
 }
 
-/* More writes than are searched one by one. */
+/* Too many writes for a linear search. */
 static void
 the_last_of_many_writes_counts(void **state)
 {
@@ -265,12 +268,12 @@ checks_come_before_writes(void **state)
     s.lease[1] = true;
     ops[1].put.lease = 2;
     assert_string_equal(run(&s, ops, 3), "etcdserver: requested lease not found");
-    /* Here a missing key is told before a missing lease. */
+    /* Here a missing key is reported before a missing lease. */
     ops[1].put.ignore_value = true;
     ops[1].put.value = S("");
     assert_string_equal(run(&s, ops, 3), "etcdserver: key not found");
     ops[1] = put_op("b", "1");
-    ops[2].range.revision = 2; /* what this transaction would make */
+    ops[2].range.revision = 2; /* the revision that this transaction would create */
     assert_string_equal(run(&s, ops, 3),
                         "etcdserver: mvcc: required revision is a future revision");
     assert_string_equal(store_effects(&s), "nothing");
@@ -281,7 +284,7 @@ checks_come_before_writes(void **state)
     store_compact(&s, 1);
     assert_string_equal(run(&s, ops, 3),
                         "etcdserver: mvcc: required revision has been compacted");
-    /* A nested compare looks at the state before the whole. */
+    /* A nested compare sees the state from before the outer transaction. */
     ops[0] = delete_op("a", S(""));
     ops[1] = get_op("b", S(""));
     nested = txn_op(&exists, 1, &ops[1], 1, NULL, 0);
@@ -327,8 +330,8 @@ compares(void **state)
         {{COMPARE_EQUAL, COMPARE_MOD, {(void *)"b", 1}, {(void *)"a", 1}, 0, {0}}, true},
         {{COMPARE_NOT_EQUAL, COMPARE_VERSION, {(void *)"a", 1}, {(void *)"c", 1}, 1, {0}},
          false},
-        {{COMPARE_GREATER, 9, {(void *)"a", 1}, {0}, 0, {0}},
-         false}, /* as etcd: all equal */
+        /* as in etcd: all equal */
+        {{COMPARE_GREATER, 9, {(void *)"a", 1}, {0}, 0, {0}}, false},
         {{9, COMPARE_VERSION, {(void *)"a", 1}, {0}, 77, {0}}, true},
     };
     struct store s;
@@ -365,7 +368,7 @@ attachments_follow_the_lease(void **state)
     assert_string_equal(store_effects(&s), "put a ");
     put(&s, "c", "", 1);
     assert_string_equal(store_effects(&s), "put c detach 2 c attach 1 c ");
-    /* Within a transaction what is left counts. */
+    /* Within a transaction, only the final state counts. */
     ops[0] = put_op("b", "");
     ops[0].put.lease = 2;
     inner = delete_op("b", S(""));
@@ -410,18 +413,19 @@ keys_are_written_once(void **state)
     assert_int_equal(validate((struct operation[]){remove, b}, 2, 128),
                      ETCD_DUPLICATE_KEY);
     assert_int_equal(validate((struct operation[]){remove_a, b}, 2, 128), ETCD_OK);
+    /* "a\0" is a C string here, so the key is "a" */
     assert_int_equal(validate((struct operation[]){remove_a, put_op("a\0", "")}, 2, 128),
-                     ETCD_DUPLICATE_KEY); /* "a\0" ends at its zero here: it is a */
+                     ETCD_DUPLICATE_KEY);
     assert_int_equal(validate((struct operation[]){remove, put_op("c", "")}, 2, 128),
                      ETCD_OK);
     assert_int_equal(validate((struct operation[]){remove, remove, remove_a}, 3, 128),
                      ETCD_OK);
-    /* Quirks of etcd: these intervals are empty to it. */
+    /* An etcd quirk: it treats these intervals as empty. */
     assert_int_equal(validate((struct operation[]){delete_op("a", S("\0")), b}, 2, 128),
                      ETCD_OK);
     assert_int_equal(validate((struct operation[]){delete_op("c", S("a")), b}, 2, 128),
                      ETCD_OK);
-    /* The same key in both branches: one of them is taken. */
+    /* Both branches may write the same key, because only one runs. */
     both = txn_op(NULL, 0, &a, 1, &a, 1);
     assert_int_equal(validate(&both, 1, 128), ETCD_OK);
     assert_int_equal(validate((struct operation[]){both, a}, 2, 128), ETCD_DUPLICATE_KEY);
@@ -434,7 +438,7 @@ keys_are_written_once(void **state)
                      ETCD_DUPLICATE_KEY);
     assert_int_equal(validate((struct operation[]){left, remove}, 2, 128),
                      ETCD_DUPLICATE_KEY);
-    /* A nested delete counts for what follows it, not for what precedes. */
+    /* A nested delete conflicts with later operations, but not with earlier ones. */
     removing = txn_op(NULL, 0, NULL, 0, &remove, 1);
     assert_int_equal(validate((struct operation[]){left, removing}, 2, 128), ETCD_OK);
     assert_int_equal(validate((struct operation[]){removing, left}, 2, 128),
@@ -459,7 +463,7 @@ limits(void **state)
         ops[i] = get_op("a", S(""));
     assert_int_equal(validate(ops, 128, 128), ETCD_OK);
     assert_int_equal(validate(ops, 129, 128), ETCD_TOO_MANY_OPS);
-    /* What a level uses is not there for the levels below. */
+    /* The operations of one level reduce the limit for the levels below. */
     child = txn_op(NULL, 0, ops, 100, ops, 127);
     assert_int_equal(validate(&child, 1, 128), ETCD_OK);
     child.txn.n_failure = 128;
@@ -494,7 +498,7 @@ limits(void **state)
     assert_int_equal(txn_validate_delete_range(&(struct delete_range_request){0}),
                      ETCD_EMPTY_KEY);
 
-    /* The longest key is stored; a longer one is a bound like any other. */
+    /* The longest key can be stored. A longer one still works as a range bound. */
     memset(long_key, 'k', sizeof long_key);
     store_open(&s);
     assert_int_equal(txn_validate_put(&(struct put_request){
@@ -563,7 +567,7 @@ kinds_of_transactions(void **state)
     assert_true(txn_is_serializable(&(struct txn_request){0}));
 }
 
-/* --- large ones --------------------------------------------------------------------- */
+/* --- large transactions ------------------------------------------------------------- */
 
 #define MANY 60000u
 
@@ -591,7 +595,7 @@ many_keys(void **state)
     assert_int_equal(validate(ops, MANY, MANY), ETCD_OK);
     ops[MANY] = put_op("k000000", "twice");
     assert_int_equal(validate(ops, MANY + 1, MANY + 1), ETCD_DUPLICATE_KEY);
-    /* All of them, deleted again by a walk over the transaction's own writes. */
+    /* Delete them all again, which walks the transaction's own writes. */
     ops[MANY] = (struct operation){.kind = OPERATION_RANGE, .range = counted};
     ops[MANY + 1] = delete_op("k", S("k03"));
     ops[MANY + 2] = (struct operation){.kind = OPERATION_RANGE, .range = counted};
@@ -634,7 +638,7 @@ many_keys(void **state)
     mem_free(ops);
 }
 
-/* The header's place is kept before it is known which revision it tells. */
+/* Space for the header is reserved before its revision is known. */
 static void
 headers_where_the_revision_grows_a_byte(void **state)
 {
@@ -653,7 +657,7 @@ headers_where_the_revision_grows_a_byte(void **state)
     store_close(&s);
 }
 
-/* --- by chance ---------------------------------------------------------------------- */
+/* --- random requests ---------------------------------------------------------------- */
 
 struct pool {
     uint8_t bytes[1 << 16];
@@ -831,7 +835,7 @@ some_operations(struct chance *c, const struct model *m, struct pool *p, int dep
         case 6:
             ops[i].kind = OPERATION_RANGE;
             ops[i].range = some_range(c, m);
-            if (!one_in(c, 4)) /* it would too often make the whole fail */
+            if (!one_in(c, 4)) /* otherwise the whole transaction would fail too often */
                 ops[i].range.revision = 0;
             break;
         default: ops[i].kind = OPERATION_TXN; ops[i].txn = some_txn(c, m, p, depth + 1);

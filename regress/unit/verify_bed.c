@@ -20,13 +20,15 @@
 #define LINEAGE 9u
 #define KEYS 150
 #define VALUE_BYTES 9000
-/* Segments after which a new leader comes, a checkpoint is made, an archive ends. */
+/*
+ * The segments that are followed by a new leader, a checkpoint or the end of an archive.
+ */
 #define NEW_LEADER(i) ((i) == 12 || (i) == 30)
 static const size_t checkpoint_after[CHECKPOINTS] = {40, 26, 8}; /* newest first */
 #define ARCHIVED_SLOTS 24u                                       /* below the floor */
-#define RAW_FROM 14u /* accepted segments below this slot are gone as raw objects */
+#define RAW_FROM 14u /* accepted segments below this slot have no raw object */
 
-/* --- objects ------------------------------------------------------------------------------ */
+/* --- objects ------------------------------------------------------------------------ */
 
 void
 stock_put(struct stock *w, const char *key, struct t4_slice body)
@@ -79,10 +81,10 @@ stock_keys(struct stock *w, struct buffer *out)
                      T4_OK);
 }
 
-/* --- entries ------------------------------------------------------------------------------- */
+/* --- entries ------------------------------------------------------------------------ */
 
 struct state {
-    int64_t create, version; /* of each key; version 0: absent */
+    int64_t create, version; /* per key; version 0: absent */
 };
 
 static struct t4_slice
@@ -178,7 +180,7 @@ add_entry(struct stock *w, struct state *state, uint64_t term)
         make_mutations(w, e, k, &state[k], leased);
 }
 
-/* The entry's bytes again, with a head that lies. */
+/* Re-encodes the entry with a false header. */
 static void
 bend_entry(struct stock *w, struct log_entry *e)
 {
@@ -201,7 +203,7 @@ bend_entry(struct stock *w, struct log_entry *e)
     e->bytes = bytes;
 }
 
-/* --- segments ------------------------------------------------------------------------------- */
+/* --- segments ----------------------------------------------------------------------- */
 
 #define LYING_SEGMENT 33u /* above the floor, below the newest checkpoint */
 
@@ -250,7 +252,9 @@ put_skipped(struct stock *w, uint64_t term, bool fence, const struct segment *li
     new_slot(w, &s, true);
 }
 
-/* Some entries as the next segment; then, at a change of leaders, a fence and a late put. */
+/*
+ * Adds entries as the next segment. A change of leader also adds a fence and a late put.
+ */
 static void
 add_segment(struct stock *w, size_t number, struct state *state, uint64_t *term)
 {
@@ -311,7 +315,7 @@ make_log(struct stock *w)
         w->keys += state[k].version > 0;
 }
 
-/* --- archives --------------------------------------------------------------------------------- */
+/* --- archives ----------------------------------------------------------------------- */
 
 static void
 bend_archive(const struct stock *w, struct archive *a)
@@ -319,7 +323,7 @@ bend_archive(const struct stock *w, struct archive *a)
     struct archive_slot *s = &a->slot[a->n - 2];
 
     if (w->lie == LIE_ARCHIVE_BESIDE && a->begin.next_slot == 4)
-        a->slot[1].hash[3] ^= 1; /* where another archive is walked */
+        a->slot[1].hash[3] ^= 1; /* in a range that is read from another archive */
     if (a->begin.next_slot == 0 || a->end.next_slot != ARCHIVED_SLOTS)
         return;
     if (w->lie == LIE_ARCHIVE_HASH)
@@ -336,7 +340,7 @@ bend_archive(const struct stock *w, struct archive *a)
         a->lineage++;
     for (size_t i = 0; i < a->n && w->lie == LIE_ARCHIVE_SKIPPED_TERM; i++)
         if (a->slot[i].skipped) {
-            a->slot[i].term--; /* of the fence: read as lower than it is */
+            a->slot[i].term--; /* understate the fence's term */
             break;
         }
 }
@@ -351,7 +355,7 @@ stock_put_archive(struct stock *w, size_t first, size_t end)
     struct buffer bytes = {0};
     char key[ARCHIVE_KEY_BYTES];
 
-    /* Twice: what stands at the beginning is encoded first, and may be bent. */
+    /* Two passes: the leading part is encoded first, and may then be falsified. */
     for (int turn = 0; turn < 2; turn++) {
         struct archive_slot *bent = a.slot;
 
@@ -378,7 +382,10 @@ stock_put_archive(struct stock *w, size_t first, size_t end)
     buffer_free(&bytes);
 }
 
-/* Two that recovery reads, one of a deposed leader beside them; raw slots that are gone. */
+/*
+ * Creates two archives that recovery reads, and an overlapping one from a deposed leader.
+ * Some raw slots are gone.
+ */
 static void
 make_archives(struct stock *w)
 {
@@ -395,9 +402,9 @@ make_archives(struct stock *w)
     w->manifest.floor = w->place[ARCHIVED_SLOTS];
 }
 
-/* --- runs --------------------------------------------------------------------------------------- */
+/* --- runs --------------------------------------------------------------------------- */
 
-/* Of sorted records those that can still be read: the rule of sst.h, over an array. */
+/* Keeps the sorted records that are still readable: the rule of sst.h, over an array. */
 static void
 reduce(const struct records *all, int64_t compacted, bool is_base, struct records *out)
 {
@@ -443,7 +450,7 @@ drop_record(struct records *set, size_t i)
     set->n--;
 }
 
-/* Of a deletion that nobody can read any more: what it hides below comes back. */
+/* Drops a tombstone that no reader can see, so that the version it hides reappears. */
 static void
 drop_tombstone(struct records *set, int64_t compacted)
 {
@@ -532,7 +539,7 @@ make_system(struct stock *w, const struct records *set, struct run_index *run, b
     records_free(&system);
 }
 
-/* What stands in the index. */
+/* Falsifies the run's index. */
 static void
 bend_run(struct stock *w, struct run_index *run, bool upper, bool folded)
 {
@@ -557,7 +564,7 @@ bend_run(struct stock *w, struct run_index *run, bool upper, bool folded)
     }
 }
 
-/* The entries from one number to another as a run. */
+/* Stores the entries from `from` to `to` as a run. */
 static void
 put_run(struct stock *w, size_t from, size_t to, bool folded, int64_t compacted,
         struct checkpoint_run *name)
@@ -581,7 +588,7 @@ put_run(struct stock *w, size_t from, size_t to, bool folded, int64_t compacted,
     bend_records(w, &set, upper, folded, compacted);
     put_files(w, &set, &run, name, run.is_base ? NULL : &filter);
     if (upper) {
-        if (w->lie == LIE_RUN_FILTER) /* of one other key */
+        if (w->lie == LIE_RUN_FILTER) /* built from one different key */
             filter.n = 1;
         sst_filter_build(&filter, &run.filter);
     }
@@ -601,7 +608,7 @@ put_run(struct stock *w, size_t from, size_t to, bool folded, int64_t compacted,
     buffer_free(&object);
 }
 
-/* --- checkpoints ------------------------------------------------------------------------------- */
+/* --- checkpoints -------------------------------------------------------------------- */
 
 static size_t
 slot_after(const struct stock *w, size_t segment)
@@ -657,7 +664,10 @@ compacted_at(const struct stock *w, size_t entries)
     return entries > 0 ? w->entry[entries - 1].head.compact_revision : -1;
 }
 
-/* The oldest has a base, the next one a run on top of it, the newest one a folded base and a run. */
+/*
+ * The oldest checkpoint has a base, and the next adds a run on top. The newest has a
+ * folded base and a run.
+ */
 static void
 make_checkpoints(struct stock *w)
 {
@@ -684,8 +694,8 @@ make_checkpoints(struct stock *w)
         if (i == CHECKPOINTS - 1) {
             first = c->run[0];
             put_run(w, 0, n, false, c->compacted, &first);
-            c->run[0].bytes =
-                0; /* the same once more, or another index of the same files */
+            /* the same run again, or another index of the same files */
+            c->run[0].bytes = 0;
             put_run(w, 0, n, w->lie == LIE_FILE_SHARED, c->compacted, &c->run[0]);
         } else if (i == 1) {
             put_run(w, older, n, false, c->compacted, &c->run[0]);
@@ -693,7 +703,7 @@ make_checkpoints(struct stock *w)
             fold = n;
         } else {
             put_run(w, fold, n, false, c->compacted, &c->run[0]);
-            c->run[1].index = fold + 1; /* was made right after the checkpoint before */
+            c->run[1].index = fold + 1; /* created right after the previous checkpoint */
             put_run(w, 0, fold, w->lie != LIE_FILE_SHARED, w->checkpoint[1].compacted,
                     &c->run[1]);
         }
@@ -706,7 +716,7 @@ make_checkpoints(struct stock *w)
     w->manifest.newest = w->checkpoint[0];
 }
 
-/* --- the rest ---------------------------------------------------------------------------------------- */
+/* --- the rest ----------------------------------------------------------------------- */
 
 void
 stock_put_manifest(struct stock *w)
@@ -773,7 +783,7 @@ make_heads(struct stock *w)
     buffer_free(&text);
 }
 
-/* A checkpoint that was never listed, with a run and a file; and what is no object of t4's. */
+/* Adds an unlisted checkpoint with a run and a file, and an object that is not t4's. */
 static void
 make_orphans(struct stock *w)
 {

@@ -1,5 +1,5 @@
 /*
- * verify_bed.h - for tests of t4 verify: a store with everything in it that a store can have.
+ * verify_bed.h - for tests of t4 verify: a store with every possible kind of content.
  *
  * Independent code builds it, not the server's. It has a log of three terms with fences
  * and leftovers, archives (one from a deposed leader), raw segments that are also
@@ -17,7 +17,7 @@
 #include "scratch.h"
 #include "sst_bed.h"
 
-/* Stretches of the log, by number of segment. */
+/* Ranges of the log, by segment number. */
 #define SEGMENTS 46
 #define CHECKPOINTS 3
 
@@ -92,15 +92,15 @@ enum lie {
 };
 
 struct log_segment {
-    struct buffer object; /* of the slot */
+    struct buffer object; /* the slot's content */
     bool skipped;
     struct archive_slot slot;
-    size_t last_entry; /* of the log up to its end: how many */
+    size_t last_entry; /* number of log entries up to its end */
 };
 
 struct log_entry {
     struct entry head;
-    struct records records; /* that it makes */
+    struct records records; /* the records that it produces */
     struct buffer bytes;
 };
 
@@ -112,10 +112,10 @@ struct stock {
 
     struct log_entry *entry;
     size_t n_entries;
-    uint64_t keys; /* that the newest state has */
+    uint64_t keys; /* in the newest state */
     struct log_segment slot[2 * SEGMENTS];
     size_t n_slots;
-    struct chain_floor place[2 * SEGMENTS]; /* in front of each slot; one more: the end */
+    struct chain_floor place[2 * SEGMENTS]; /* before each slot, plus the end */
 
     struct lock_object leader;
     struct manifest_object manifest;
@@ -126,14 +126,14 @@ struct stock {
 struct stock *stock_new(enum lie lie);
 void stock_free(struct stock *w);
 
-/* Objects; failures end the test. */
+/* Object access. Any failure ends the test. */
 void stock_put(struct stock *w, const char *key, struct t4_slice body);
 void stock_get(struct stock *w, const char *key, struct buffer *out);
 void stock_remove(struct stock *w, const char *key);
 /* All keys in order, each terminated. */
 void stock_keys(struct stock *w, struct buffer *out);
 void stock_put_manifest(struct stock *w);
-/* Slots first to below `end` as an archive. */
+/* Stores slots [first, end) as an archive. */
 void stock_put_archive(struct stock *w, size_t first, size_t end);
 
 #endif

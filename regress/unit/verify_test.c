@@ -1,5 +1,5 @@
 /*
- * verify_test.c - t4 verify names what is wrong in a store, and nothing that is not.
+ * verify_test.c - t4 verify reports every fault in a store, and no false alarms.
  *
  * The full test store (verify_bed.h) must pass. We then remove, truncate, bit-flip or
  * swap each object, and verify must name it unless nothing needs it. Next come stores
@@ -21,13 +21,13 @@
 #include "log/objectlog/objectlog.h"
 #include "verify_bed.h"
 
-/* --- running it ------------------------------------------------------------------------------ */
+/* --- running it --------------------------------------------------------------------- */
 
 struct outcome {
     struct stock *w;
     struct verify_result result;
     struct buffer problems, notes; /* "object what\n" */
-    const char *phase;             /* at the first sign of it `act` is called, once */
+    const char *phase;             /* `act` is called once, when this phase starts */
     void (*act)(struct stock *w);
 };
 
@@ -109,7 +109,7 @@ outcome_free(struct outcome *o)
     buffer_free(&o->notes);
 }
 
-/* Is there a line that begins so and has `phrase` in it? */
+/* Returns true if a line starts with `object` and contains `phrase`. */
 static bool
 is_told(const char *lines, const char *object, const char *phrase)
 {
@@ -150,7 +150,7 @@ assert_told(struct stock *w, bool deep, const char *object, const char *phrase,
     outcome_free(&o);
 }
 
-/* --- a store that is whole --------------------------------------------------------------------- */
+/* --- an intact store ---------------------------------------------------------------- */
 
 static void
 test_whole(void **state)
@@ -207,7 +207,9 @@ count_entry(void *arg, uint64_t index, struct t4_slice entry,
     return T4_OK;
 }
 
-/* The server's code reads the store as it is, and what it archives is as verify wants it. */
+/*
+ * The server's code can read the store, and verify accepts the archives that it writes.
+ */
 static void
 test_the_servers_code_agrees(void **state)
 {
@@ -238,9 +240,9 @@ test_the_servers_code_agrees(void **state)
     stock_free(w);
 }
 
-/* --- each object missing, damaged, swapped --------------------------------------------------------- */
+/* --- each object missing, damaged, swapped ------------------------------------------ */
 
-/* What is told when the object is missing: "" nothing. */
+/* Returns what verify reports when the object is missing, or "" for nothing. */
 static const char *
 told_if_missing(const struct stock *w, const char *key)
 {
@@ -249,17 +251,17 @@ told_if_missing(const struct stock *w, const char *key)
 
     slot_key(last, w->n_slots - 1);
     if (strcmp(key, last) == 0)
-        return "leader-lock"; /* the only one who knows of it */
+        return "leader-lock"; /* only the lock knows of this slot */
     if (slot_key_parse(slice_str(key), &slot))
         return slot < w->manifest.floor.next_slot && !w->slot[slot].skipped ? "" : key;
     if (archive_key_parse(slice_str(key), &first, &end))
-        return first == 4 ? "" : "log/"; /* the one beside the others */
+        return first == 4 ? "" : "log/"; /* the overlapping archive */
     if (strcmp(key, "notes.txt") == 0)
         return "";
     return key;
 }
 
-/* Of the checkpoint that was never listed. */
+/* Returns true if the object belongs to the checkpoint that was never listed. */
 static bool
 is_orphan(const struct stock *w, const char *key)
 {
@@ -334,7 +336,7 @@ is_of_kind(const char *a, const char *b)
     return a[n] == '/' && strncmp(a, b, n + 1) == 0;
 }
 
-/* Data segments only: of a fence and a segment of one term that change places nobody can tell. */
+/* Data segments only: swapping a fence and a segment of the same term is undetectable. */
 static bool
 can_be_swapped(const struct stock *w, const char *key)
 {
@@ -376,7 +378,7 @@ test_swapped(void **state)
     stock_free(w);
 }
 
-/* What follows from damage in the log is told as a note only. */
+/* The consequences of damage in the log are reported only as notes. */
 static void
 test_damage_is_told_once(void **state)
 {
@@ -396,7 +398,7 @@ test_damage_is_told_once(void **state)
     stock_free(w);
 }
 
-/* A file under another name is another object. */
+/* A file under a different name is a different object. */
 static void
 test_copies_are_orphans(void **state)
 {
@@ -429,7 +431,7 @@ test_copies_are_orphans(void **state)
     stock_free(w);
 }
 
-/* Several things at once are all told. */
+/* Simultaneous faults are all reported. */
 static void
 test_everything_is_told(void **state)
 {
@@ -474,7 +476,7 @@ test_empty(void **state)
     stock_free(w);
 }
 
-/* --- lies -------------------------------------------------------------------------------------------- */
+/* --- lies --------------------------------------------------------------------------- */
 
 static const struct {
     enum lie lie;
@@ -556,7 +558,7 @@ test_lies(void **state)
         snprintf(name, sizeof name, "lie %d", lies[i].lie);
         if (lies[i].deep)
             assert_good(w, false, name);
-        /* The checkpoint that the deletion is missing from, not one that was made of it. */
+        /* Expect the checkpoint that lacks the deletion, not one derived from it. */
         assert_told(w, lies[i].deep,
                     lies[i].lie == LIE_TOMBSTONE_LESS ? w->checkpoint_at[1]
                                                       : lies[i].object,
@@ -565,9 +567,9 @@ test_lies(void **state)
     }
 }
 
-/* --- a leader that goes on meanwhile ---------------------------------------------------------------------- */
+/* --- a leader that keeps working during the run ------------------------------------- */
 
-/* The oldest checkpoint comes off the list, and what only it has is deleted. */
+/* Delists the oldest checkpoint, and deletes the objects that only it uses. */
 static void
 retire_oldest(struct stock *w)
 {
@@ -582,7 +584,7 @@ retire_oldest(struct stock *w)
     stock_remove(w, w->checkpoint_at[2]);
 }
 
-/* Files first: those of a run that was read already. */
+/* Deletes the files first, from a run that verify has already read. */
 static void
 retire_files(struct stock *w)
 {
@@ -601,7 +603,7 @@ retire_files(struct stock *w)
     buffer_free(&keys);
 }
 
-/* The floor moves; the segments below it are deleted, fences and leftovers are not. */
+/* Moves the floor and deletes the segments below it, but keeps fences and leftovers. */
 static void
 move_floor(struct stock *w)
 {
@@ -618,7 +620,7 @@ move_floor(struct stock *w)
         }
 }
 
-/* All of it: nothing raw is left but what is never deleted. */
+/* Archives everything. The only raw objects left are those that are never deleted. */
 static void
 move_floor_to_the_end(struct stock *w)
 {
@@ -670,7 +672,7 @@ remove_log_only(struct stock *w)
     buffer_free(&keys);
 }
 
-/* The time of the log below the second checkpoint is over. */
+/* The retention of the log below the second checkpoint expires. */
 static void
 remove_log(struct stock *w)
 {
@@ -726,7 +728,7 @@ test_live(void **state)
         }
 }
 
-/* Removed without a manifest that says so: no excuse. */
+/* Removes a segment without updating the manifest, which verify must report. */
 static void
 remove_segment(struct stock *w)
 {
@@ -751,7 +753,7 @@ remove_checkpoint(struct stock *w)
     stock_remove(w, w->checkpoint_at[2]);
 }
 
-/* The middle one comes off the list, and a file is lost that the oldest needs, too. */
+/* Delists the middle checkpoint, and loses a file that the oldest also needs. */
 static void
 lose_shared_file(struct stock *w)
 {
@@ -774,7 +776,9 @@ lose_shared_file(struct stock *w)
     buffer_free(&keys);
 }
 
-/* Filled after the listing came by, and before the slots behind them did. */
+/*
+ * Fills slots after the listing has passed them, but before it reaches the later slots.
+ */
 static void
 put_unlisted_segments(struct stock *w)
 {
@@ -844,7 +848,7 @@ test_removed_meanwhile(void **state)
     }
 }
 
-/* --- things that look odd and are in order ---------------------------------------------------------------- */
+/* --- things that look odd but are valid --------------------------------------------- */
 
 static void
 test_late_put(void **state)
@@ -854,18 +858,18 @@ test_late_put(void **state)
     char key[SLOT_KEY_BYTES];
 
     (void)state;
-    /* A leftover of term 1 arrives in a slot that a segment of term 2 had, which is archived. */
+    /* A leftover of term 1 arrives in the slot of an archived segment of term 2. */
     slot_key(key, 17);
     stock_put(w, key, buffer_slice(&w->slot[15].object));
     assert_int_equal(run(w, &o, false, 4), T4_OK);
     assert_int_equal(o.result.bad, 0);
     assert_int_equal(o.result.late, 1);
-    /* In that of a fence, which never was deleted, it is damage. */
+    /* In a fence's slot it is damage, because fences are never deleted. */
     slot_key(key, 14);
     stock_put(w, key, buffer_slice(&w->slot[15].object));
     assert_told(w, false, key, "is not the object", "in the slot of a fence");
     stock_put(w, key, buffer_slice(&w->slot[14].object));
-    /* In one of its own term, too. */
+    /* It is also damage in a slot of its own term. */
     slot_key(key, 5);
     stock_put(w, key, buffer_slice(&w->slot[15].object));
     assert_told(w, false, key, "is not the object", "a segment of the same term");
@@ -891,7 +895,7 @@ test_fence_ahead(void **state)
     assert_int_equal(o.result.bad, 0);
     assert_true(is_told((const char *)o.notes.data, "", "a take-over was in progress"));
     assert_int_equal(o.result.final_index, w->n_entries);
-    /* Entries behind a free slot are another thing. */
+    /* Entries after a free slot are a different matter. */
     slot_key(key, w->n_slots + 9);
     stock_put(w, key, buffer_slice(&w->slot[w->n_slots - 1].object));
     slot_key(key, w->n_slots);

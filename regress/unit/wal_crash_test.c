@@ -26,7 +26,7 @@
 
 #define STEPS 24
 
-/* One step.  Anything but OK ends it; after NOSPACE it may be run again. */
+/* Runs one step. Any status but OK ends it. After NOSPACE it may be run again. */
 static t4_status
 step(struct world *w, unsigned n)
 {
@@ -50,7 +50,7 @@ step(struct world *w, unsigned n)
         DO(world_sync(w));
         break;
     case 4: DO(world_mark(w)); break;
-    case 5: /* into the prepared segment and one that is created at once */
+    case 5: /* fills the prepared segment and one created on demand */
         DO(world_write(w, SIZES(20000, 20000, 20000, 20000, 20000, 20000)));
         break;
     case 6: DO(world_sync(w)); break;
@@ -71,7 +71,8 @@ step(struct world *w, unsigned n)
         DO(world_sync(w));
         break;
     case 12: DO(world_prepare(w)); break;
-    case 13: /* the disk is full in the middle of writing: nothing of it may come back */
+    /* the disk fills up during a write, and no part of that write may reappear */
+    case 13:
         simdisk_fail_next_write(w->disk);
         w->full_from = simdisk_operations(w->disk);
         status = world_write(w, SIZES(300, 300, 300, 300, 3000));
@@ -100,7 +101,8 @@ step(struct world *w, unsigned n)
         DO(world_write(w, SIZES(800, 700)));
         DO(world_reboot(w, simdisk_image_torn(w->disk, 8)));
         break;
-    case 18: /* again a spare segment with frames, replaced ahead of need this time */
+    /* another spare segment with frames, this time replaced before it is needed */
+    case 18:
         DO(world_prepare(w));
         DO(world_write(w, SIZES(20000, 20000, 20000, 20000)));
         DO(world_reboot(w, simdisk_image_last(w->disk, 1)));
@@ -181,7 +183,9 @@ check_mark(struct world *w, const struct simdisk *image)
     world_free(&r);
 }
 
-/* Uses a recovered log on, up to a crash at an operation (0: none), and once more. */
+/*
+ * Keeps using a recovered log until it crashes at an operation (0: none), then once more.
+ */
 static void
 use_on(struct world *r, uint64_t crash_in, uint64_t random)
 {
@@ -201,7 +205,7 @@ use_on(struct world *r, uint64_t crash_in, uint64_t random)
         world_read_all(r);
 }
 
-/* The image is taken.  False: w->why says what is wrong. */
+/* Takes ownership of the image. On failure, returns false and sets w->why. */
 static bool
 check_image(struct world *w, struct simdisk *image, const char *name, uint64_t random)
 {
@@ -226,8 +230,8 @@ check_image(struct world *w, struct simdisk *image, const char *name, uint64_t r
 }
 
 /*
- * kill -9 at the crash point, then a power cut: what was recovered in between must stay,
- * and what was acknowledged after it.
+ * kill -9 at the crash point, then a power cut. Entries that were recovered or
+ * acknowledged in between must survive.
  */
 static bool
 check_kill(struct world *w, uint64_t random)
@@ -256,7 +260,7 @@ struct tally {
     uint64_t points, images;
 };
 
-/* All images of a stopped world. */
+/* Checks all images of a stopped world. */
 static bool
 check_images(struct world *w, struct tally *tally)
 {
@@ -275,7 +279,9 @@ check_images(struct world *w, struct tally *tally)
 
 /* --- every crash point --- */
 
-/* There is one thread here: under ThreadSanitizer, 20 times as slow, a part will do. */
+/*
+ * This test is single-threaded, so a subset will do under ThreadSanitizer (20x slower).
+ */
 #ifdef __SANITIZE_THREAD__
 #define STRIDE 13
 #else
@@ -338,7 +344,7 @@ script_tears(void **state)
 }
 
 #if STRIDE == 1
-/* A sync that is left out is noticed. */
+/* Omitting any sync must cause a failure. */
 static void
 needs_every_sync(void **state)
 {
@@ -369,7 +375,7 @@ needs_every_sync(void **state)
 
 /* --- failing operations --- */
 
-/* A full disk at any operation refuses, and the log goes on afterwards. */
+/* A full disk at any operation refuses the write, and the log continues afterwards. */
 static void
 survives_nospace(void **state)
 {
@@ -390,7 +396,10 @@ survives_nospace(void **state)
         world_init(&v, simdisk_new(1));
         simdisk_fail_at(v.disk, n, T4_E_NOSPACE);
         if (n > w.full_from && n <= w.full_to) {
-            /* Already undoing what a full disk left: now the file is in doubt. */
+            /*
+             * The fault hits the cleanup after a full disk, so the file's state is
+             * unknown.
+             */
             assert_int_equal(run_script(&v), T4_E_IO);
             assert_int_equal(world_sync(&v), T4_E_IO);
         } else {
@@ -409,7 +418,7 @@ survives_nospace(void **state)
     print_message("# no space at %llu operations\n", (unsigned long long)tally.points);
 }
 
-/* An I/O error of a write or a sync ends the log; what was acknowledged stays. */
+/* An I/O error in a write or a sync stops the log. Acknowledged entries survive. */
 static void
 survives_io_errors(void **state)
 {

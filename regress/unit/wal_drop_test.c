@@ -19,7 +19,7 @@
 
 #define SEGMENTS 7
 
-/* A log of some segments, three entries in each. */
+/* Builds a log of several segments, with three entries each. */
 static void
 fill(struct world *w)
 {
@@ -55,7 +55,7 @@ drops_what_it_may(void **state)
     assert_int_equal(wal_segments(w.wal), 4);
     assert_int_equal(wal_reader_open_at(w.wal, 1, &r, &w.error), T4_E_NOTFOUND);
     assert_int_equal(wal_reader_open(w.wal, 1, &r, &w.error), T4_E_NOTFOUND);
-    /* The one with an entry above the index stays, and all behind it. */
+    /* The first segment with an entry above the index stays, as do all later segments. */
     assert_int_equal(drop(&w, w.count - 7, 0), T4_OK);
     before = wal_segments(w.wal);
     assert_true(before >= 3);
@@ -114,7 +114,7 @@ readers_keep_what_they_read(void **state)
     world_free(&w);
 }
 
-/* Also when the segment it stands in is full, and the one behind it has none yet. */
+/* The newest entry stays even if its segment is full and the next has no entry yet. */
 static void
 the_newest_entry_stays(void **state)
 {
@@ -135,7 +135,7 @@ the_newest_entry_stays(void **state)
     world_free(&w);
 }
 
-/* Crashes at every operation of dropping, with every image that may be left. */
+/* Crashes at every operation of a drop, and checks every possible disk image. */
 static bool
 survives(const char *ignored, char *why, uint64_t *images)
 {
@@ -180,7 +180,7 @@ survives_every_crash(void **state)
     assert_true(images > 20);
 }
 
-/* Without the directory's sync between two deletions a hole may be left. */
+/* Without a directory sync between two deletions, a crash may leave a hole. */
 static void
 needs_its_syncs(void **state)
 {

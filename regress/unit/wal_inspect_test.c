@@ -1,5 +1,5 @@
 /*
- * wal_inspect_test.c - a look at a log: agrees with recovery, names damage, writes nothing.
+ * wal_inspect_test.c - log inspection matches recovery, names damage and writes nothing.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -17,7 +17,7 @@
 #include "log/wal/wal_int.h"
 #include "wal_world.h"
 
-/* What an inspection gave. */
+/* The result of an inspection. */
 struct seen {
     struct world *w;
     uint64_t indexes[400];
@@ -55,7 +55,7 @@ remark(void *arg, bool damage, const struct error *what)
     snprintf(s->said + n, sizeof s->said - n, "%s\n", what->message);
 }
 
-/* Looks, and checks that nothing was written. */
+/* Inspects the log, and checks that nothing was written. */
 static t4_status
 inspect(struct seen *s, struct world *w, uint64_t from, uint64_t to)
 {
@@ -122,7 +122,7 @@ frame_of(struct world *w, uint64_t index, unsigned *number, size_t *offset)
     return NULL;
 }
 
-/* Returns the byte that was changed: x ^= RUIN mends it. */
+/* Returns the corrupted byte. x ^= RUIN repairs it. */
 #define RUIN 0x40
 static uint8_t *
 ruin(struct world *w, uint64_t index, char *place, size_t n)
@@ -145,19 +145,22 @@ gives_what_was_written(void **state)
     (void)state;
     set_up(&w, 100, 3000);
     assert_true(wal_segments(w.wal) > 4);
-    gives(&s, &w, 1, UINT64_MAX, 100); /* beside the writer */
+    gives(&s, &w, 1, UINT64_MAX, 100); /* while the writer is open */
     assert_int_equal(s.found.first_index, 1);
     assert_int_equal(s.found.last_index, 100);
     assert_int_equal(s.damage + s.notes, 0);
     gives(&s, &w, 20, 29, 10);
     assert_int_equal(s.indexes[0], 20);
     gives(&s, &w, 101, UINT64_MAX, 0);
-    w.options.cluster_id++; /* whose log it is does not matter */
+    w.options.cluster_id++; /* the log's cluster does not matter */
     gives(&s, &w, 1, UINT64_MAX, 100);
     world_free(&w);
 }
 
-/* Who has the entries up to `above` from elsewhere gets the others, and hears of nothing below. */
+/*
+ * A caller that already has the entries up to `above` gets the rest, and no reports about
+ * the earlier part.
+ */
 static void
 gives_above(struct seen *s, struct world *w, uint64_t above, unsigned entries)
 {
@@ -194,7 +197,8 @@ above_is_what_an_engine_lacks(void **state)
     ruin(&w, 7, place, sizeof place);
     gives_above(&s, &w, 90, 10); /* a segment that need not be read */
     assert_int_equal(s.damage, 0);
-    gives_above(&s, &w, 7, 93); /* one that must: it is told, whether it matters or not */
+    /* a segment that must be read: its damage is reported, even if harmless */
+    gives_above(&s, &w, 7, 93);
     says(&s, place);
     world_free(&w);
 }
@@ -264,7 +268,7 @@ files_that_are_gone_or_damaged(void **state)
     world_free(&w);
 }
 
-/* The newest frame: nothing says that it was acknowledged, until a mark does. */
+/* The newest frame is not known to be acknowledged until a mark covers it. */
 static void
 torn_tail_is_no_damage(void **state)
 {
@@ -290,7 +294,7 @@ torn_tail_is_no_damage(void **state)
     world_free(&w);
 }
 
-/* A tail that was cut stays in the files and is not given. */
+/* A truncated tail stays in the files, but is not returned. */
 static void
 void_entries_are_left_out(void **state)
 {
@@ -304,13 +308,13 @@ void_entries_are_left_out(void **state)
                      T4_OK);
     assert_int_equal(wal_cut(w.wal, 6, &w.error), T4_OK);
     assert_int_equal(wal_start(w.wal, 1, 9, &w.error), T4_OK);
-    w.count = 6; /* the four entries' memory is taken over by their successors */
+    w.count = 6; /* their successors reuse the four entries' memory */
     for (unsigned i = 6; i < 10; i++)
         buffer_free(&w.entries[i]);
     gives(&s, &w, 1, UINT64_MAX, 6);
     gives_above(&s, &w, 4, 2);
-    gives_above(&s, &w, 8,
-                0); /* void, and the segment that it was in is not begun with */
+    /* entry 8 is void, and reading does not start in its old segment */
+    gives_above(&s, &w, 8, 0);
     assert_int_equal(world_write(&w, SIZES(50, 50)), T4_OK);
     gives_above(&s, &w, 7, 1);
     gives_above(&s, &w, 3, 5);
@@ -347,7 +351,7 @@ gap_is_told(void **state)
     world_free(&w);
 }
 
-/* Whatever a crash leaves: the same entries that recovery finds, and no damage. */
+/* After any crash, inspection finds the same entries as recovery, and no damage. */
 static void
 agrees_with_recovery(void **state)
 {
@@ -379,7 +383,9 @@ agrees_with_recovery(void **state)
     world_free(&w);
 }
 
-/* Any bit flipped: what is given is right, and whatever is missing was named. */
+/*
+ * After any bit flip, the returned entries are right and every missing one is reported.
+ */
 static void
 every_flipped_bit_is_named(void **state)
 {

@@ -35,7 +35,7 @@ put(struct world *w, size_t bytes)
     assert_int_equal(world_prepare(w), T4_OK);
 }
 
-/* The same disk after a restart; the log is not started. */
+/* Reopens the same disk, as after a restart. Does not start the log. */
 static t4_status
 reopen(struct world *w, uint64_t flushed)
 {
@@ -55,7 +55,7 @@ segment(struct world *w, unsigned number, size_t *size)
     return data;
 }
 
-/* Where the bytes of an entry are in a segment; NULL: not there. */
+/* Returns the address of an entry's bytes in a segment, or NULL. */
 static uint8_t *
 find_entry(struct world *w, unsigned number, uint64_t index)
 {
@@ -74,7 +74,9 @@ assert_says(const struct world *w, const char *text)
 
 /* --- reading back --- */
 
-/* A reader at each revision begins with the first entry that has it, and goes on. */
+/*
+ * A reader at any revision starts at the first entry with that revision, and continues.
+ */
 static void
 check_readers(struct world *w, int64_t step)
 {
@@ -223,7 +225,10 @@ old_segments_are_not_read_at_start(void **state)
     assert_int_equal(wal_segments(w.wal), 1001);
     before = simdisk_bytes_read(w.disk);
     assert_int_equal(reopen(&w, w.count - 3), T4_OK);
-    /* Header and start frame of each; the last four and the spare one whole, twice. */
+    /*
+     * Recovery reads each header and start frame. It reads the last four segments and the
+     * spare in full, twice.
+     */
     assert_true(simdisk_bytes_read(w.disk) - before < 1001 * 4500 + 10 * WORLD_SEGMENT);
     assert_true(world_read_all(&w));
     world_free(&w);
@@ -261,7 +266,7 @@ recovery_tells_where_it_is(void **state)
     assert_int_equal(world_mark(&w), T4_OK);
     operations = simdisk_operations(w.disk);
     assert_int_equal(world_mark(&w), T4_OK);
-    assert_int_equal(simdisk_operations(w.disk), operations); /* nothing new to say */
+    assert_int_equal(simdisk_operations(w.disk), operations); /* nothing new to record */
     w.tried_term = 100;
     assert_int_equal(world_boot(&w, 0), T4_OK);
     assert_int_equal(reopen(&w, 0), T4_OK);
@@ -312,7 +317,7 @@ begins_behind_what_the_engine_holds(void **state)
     wal_close(w.wal);
     w.wal = NULL;
 
-    /* The engine says 10, the log ends at 2: it goes on at 11. */
+    /* The engine is at 10 and the log ends at 2, so the log continues at 11. */
     assert_int_equal(wal_open(&w.options, 10, NULL, NULL, &w.wal, &w.recovered, &w.error),
                      T4_OK);
     assert_int_equal(w.recovered.last_index, 2);
@@ -328,7 +333,10 @@ begins_behind_what_the_engine_holds(void **state)
     assert_int_equal(index, 13);
 
     for (int round = 0; round < 2; round++) {
-        /* What came before the gap must not be taken for what came before the rest. */
+        /*
+         * Entries before the gap must not be mistaken for the predecessors of those after
+         * it.
+         */
         assert_int_equal(wal_reader_open(w.wal, 1, &r, &w.error), T4_E_NOTFOUND);
         assert_int_equal(wal_reader_open(w.wal, world_revision(12), &r, &w.error), T4_OK);
         assert_int_equal(wal_reader_next(r, 13, &index, &entry, &w.error), T4_OK);
@@ -434,7 +442,7 @@ shortened_file_is_refused(void **state)
     world_free(&w);
 }
 
-/* Any bit flipped: refused, or (behind the end) everything is still there. */
+/* Any flipped bit is refused, unless it is past the end and everything is still there. */
 static void
 every_flipped_bit_is_noticed(void **state)
 {
@@ -492,12 +500,14 @@ damage_says_where(void **state)
     assert_int_equal(reopen(&w, 0), T4_E_CORRUPT);
     assert_says(&w, text);
     assert_says(&w, "entry 4 ");
-    /* The engine holds entry 4, but the frames behind it cannot be followed: the same. */
+    /*
+     * The engine holds entry 4, but the frames after it are unreachable: still corrupt.
+     */
     assert_int_equal(reopen(&w, 6), T4_E_CORRUPT);
     world_free(&w);
 }
 
-/* A frame that never reached the disk, with acknowledged ones behind it. */
+/* A frame never reached the disk, but acknowledged frames follow it. */
 static void
 hole_of_zeros_is_damage(void **state)
 {
@@ -515,7 +525,7 @@ hole_of_zeros_is_damage(void **state)
     world_free(&w);
 }
 
-/* The whole rest of a segment is lost, the next one says that there was more. */
+/* The rest of a segment is lost, and the next segment shows that there was more. */
 static void
 lost_end_of_a_segment_is_damage(void **state)
 {
@@ -548,7 +558,7 @@ old_damage_is_found_when_read(void **state)
     for (unsigned i = 0; i < 12; i++)
         put(&w, 20000);
     find_entry(&w, 1, 2)[5000] ^= 1;
-    assert_int_equal(reopen(&w, w.count), T4_OK); /* not looked at */
+    assert_int_equal(reopen(&w, w.count), T4_OK); /* not read */
     assert_int_equal(wal_reader_open(w.wal, 1, &r, &w.error), T4_E_CORRUPT);
     assert_says(&w, "0000000000000001.wal");
     assert_says(&w, "entry 2 ");
@@ -558,7 +568,7 @@ old_damage_is_found_when_read(void **state)
     world_free(&w);
 }
 
-/* Entry 4's own frame was damaged, and nothing behind it says that it was durable. */
+/* Entry 4's own frame is damaged, and no later frame shows that it was durable. */
 static void
 what_the_engine_holds_was_durable(void **state)
 {
@@ -577,8 +587,8 @@ what_the_engine_holds_was_durable(void **state)
 }
 
 /*
- * A group is torn: its first frame is lost, the others are there.  A new entry of just
- * the right size would end where they begin; they must not come back to life behind it.
+ * A torn group loses its first frame but keeps the others. A new entry of just the right
+ * size would end where they begin. They must not come back to life after it.
  */
 static void
 torn_frames_stay_dead(void **state)
@@ -620,16 +630,16 @@ frames_are_bound_to_their_place(void **state)
     assert_int_equal(f.synced_through, 8);
     assert_int_equal(f.object_frontier, 5);
     assert_true(slice_equal(f.entry, buffer_slice(&entry)));
-    assert_false(
-        frame_parse(frame.data, frame.len, 78, 8192, &f)); /* another segment's */
-    assert_false(frame_parse(frame.data, frame.len, 77, 8200, &f)); /* another place */
+    /* another segment's salt */
+    assert_false(frame_parse(frame.data, frame.len, 78, 8192, &f));
+    assert_false(frame_parse(frame.data, frame.len, 77, 8200, &f)); /* wrong offset */
     assert_false(frame_parse(frame.data, frame.len - 8, 77, 8192, &f));
     for (size_t bit = 0; bit < frame.len * 8; bit++) {
         frame.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
         assert_false(frame_parse(frame.data, frame.len, 77, 8192, &f));
         frame.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
     }
-    /* It cannot have been written when it was durable already. */
+    /* A frame cannot claim that it was durable before it was written. */
     frame_finish(frame.data, 77, 8192, 9, 5);
     assert_false(frame_parse(frame.data, frame.len, 77, 8192, &f));
     buffer_free(&entry);
@@ -664,10 +674,10 @@ full_disk_refuses_and_recovers(void **state)
     }
     assert_true(wal_nospace(w.wal));
     assert_true(w.count > 60);
-    /* The reserve was given up: there is room on the disk for the engine. */
+    /* The log released its reserve, so the disk has room for the engine. */
     assert_true(simdisk_used(w.disk) <= 3 * WORLD_SEGMENT);
 
-    /* Deletes go on for what is left, then are refused, too. */
+    /* Deletes use the remaining space, and then are refused too. */
     while (wal_reserve(w.wal, frame, true) == T4_OK) {
         assert_int_equal(world_write(&w, SIZES(1000)), T4_OK);
         assert_int_equal(world_sync(&w), T4_OK);
@@ -676,7 +686,7 @@ full_disk_refuses_and_recovers(void **state)
     assert_true(deletes > 30);
     assert_int_equal(wal_reserve(w.wal, frame, true), T4_E_NOSPACE);
 
-    /* The reserve's room makes a segment, but the reserve must be back, too. */
+    /* The freed reserve has room for a segment, but the reserve must be restored too. */
     assert_int_equal(world_prepare(&w), T4_E_NOSPACE);
     assert_true(wal_nospace(w.wal));
     assert_int_equal(wal_reserve(w.wal, frame, false), T4_E_NOSPACE);
@@ -693,7 +703,7 @@ full_disk_refuses_and_recovers(void **state)
     world_free(&w);
 }
 
-/* What was promised is written, although the disk is full by then. */
+/* A write with a reservation succeeds, even if the disk is full by then. */
 static void
 promises_are_kept(void **state)
 {
@@ -742,7 +752,10 @@ promises_are_counted(void **state)
     world_free(&w);
 }
 
-/* A frame that does not fit the rest of a segment leaves it empty: not promised. */
+/*
+ * A frame that does not fit leaves the rest of a segment empty. Reservations must not
+ * count on that space.
+ */
 static void
 promises_allow_for_the_end_of_a_segment(void **state)
 {

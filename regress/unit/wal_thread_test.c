@@ -1,9 +1,9 @@
 /*
  * wal_thread_test.c - the log used by several threads at once, on real files.
  *
- * One thread writes and syncs, one prepares segments, several read: some follow from the
- * beginning, some open again and again at a recent revision.  Meant to be run under
- * ThreadSanitizer, too.
+ * One thread writes and syncs, one prepares segments, and several read. Some readers
+ * follow from the beginning, and others keep reopening at a recent revision. Run this
+ * test under ThreadSanitizer, too.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -245,7 +245,7 @@ many_threads(void **state)
 int
 main(void)
 {
-    /* More than once: threads meet in other places each time. */
+    /* Run it more than once, because the threads interleave differently each time. */
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(many_threads),
         cmocka_unit_test(many_threads),

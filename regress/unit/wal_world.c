@@ -1,5 +1,5 @@
 /*
- * wal_world.c - a log together with what must be in it.  See wal_world.h.
+ * wal_world.c - a log and its expected contents.  See wal_world.h.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -63,7 +63,7 @@ world_clone(struct world *to, const struct world *from, struct simdisk *disk)
 int64_t
 world_revision(uint64_t index)
 {
-    return (int64_t)(1 + index - index / 5); /* every fifth entry leaves it alone */
+    return (int64_t)(1 + index - index / 5); /* every fifth entry keeps the revision */
 }
 
 void

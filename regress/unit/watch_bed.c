@@ -17,7 +17,7 @@
 #include "format/entry.h"
 #include "scratch.h"
 
-#define PATIENCE_NS 60000000000u /* of a wait: then the test fails instead of hanging */
+#define PATIENCE_NS 60000000000u /* a longer wait fails the test instead of hanging */
 
 static void wrong(struct watch_bed *b, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
@@ -62,7 +62,7 @@ bed_wait(struct watch_bed *b, const char *what, bool (*condition)(void *), void 
         fail_msg("waited in vain for %s", what);
 }
 
-/* --- the store -------------------------------------------------------------------------------- */
+/* --- the store ---------------------------------------------------------------------- */
 
 static t4_status
 no_replay(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
@@ -113,7 +113,7 @@ watch_bed_new(void)
     return b;
 }
 
-/* Log and hub; the log's entries come behind those that there are. */
+/* Starts the log and the hub. The log continues after the existing entries. */
 static void
 start_watching(struct watch_bed *b)
 {
@@ -238,7 +238,7 @@ model_change(struct watch_bed *b, const struct change *change)
     return p;
 }
 
-/* Returns what the event counts in a backlog, at most (with its previous value). */
+/* Returns the most that the event can add to a backlog, including its previous value. */
 static int64_t
 add_change(struct watch_bed *b, const struct past *p, size_t sub, struct buffer *entry)
 {
@@ -294,7 +294,7 @@ bed_entry(struct watch_bed *b, const struct change *changes, size_t n)
     for (size_t i = 0; i < n; i++)
         size += add_change(b, model_change(b, &changes[i]), i, &bytes);
     if (n == 0) {
-        /* A key's name in the space of leases must not be taken for the key. */
+        /* The same name in the lease space must not be mistaken for the key. */
         struct mutation m = {
             .space = SPACE_SYSTEM, .key = slice_str("k01"), .value = slice_str("lease")};
 
@@ -408,7 +408,7 @@ bed_flush(struct watch_bed *b)
         fail_msg("%s", error.message);
 }
 
-/* --- what a watch must get -------------------------------------------------------------------- */
+/* --- what a watch must get ---------------------------------------------------------- */
 
 static bool
 wants(const struct watched *w, const struct past *p)
@@ -423,7 +423,7 @@ wants(const struct watched *w, const struct past *p)
     return slice_compare(key, w->key) >= 0 && (open || slice_compare(key, w->end) < 0);
 }
 
-/* [lock] The next event that it has to get, or NULL. */
+/* [lock] Returns the next event that the watch must get, or NULL. */
 static const struct past *
 due(struct watch_bed *b, struct watched *w)
 {
@@ -488,7 +488,7 @@ check_event(struct client *c, struct watched *w, const Mvccpb__Event *e)
     w->at++;
 }
 
-/* --- messages --------------------------------------------------------------------------------- */
+/* --- messages ----------------------------------------------------------------------- */
 
 static struct watched *
 find(struct client *c, int64_t id)
@@ -555,7 +555,10 @@ on_canceled(struct client *c, const Etcdserverpb__WatchResponse *r)
         w->state = WATCHED_CANCELED;
         return;
     }
-    /* What it was sent before, it keeps; it must not have had what comes behind. */
+    /*
+     * The watch keeps its earlier events, but must have none from the compacted revision
+     * on.
+     */
     if (r->header->revision != 0 || r->compact_revision > b->next_compacted ||
         w->newest >= r->compact_revision || w->from >= r->compact_revision)
         wrong(b, "watch %lld from %lld, sent up to %lld, canceled at %lld",
@@ -577,7 +580,7 @@ on_events(struct client *c, const Etcdserverpb__WatchResponse *r)
         check_event(c, w, r->events[i]);
     w->messages++;
     c->open_fragment = NULL;
-    /* Also a watch that has long to catch up is told how far the store is. */
+    /* Even a watch that is far behind gets the store's current revision. */
     if (revision < w->newest || revision < w->asked_at || revision > b->published)
         wrong(b, "header at %lld, event at %lld, published %lld", (long long)revision,
               (long long)w->newest, (long long)b->published);
@@ -707,7 +710,7 @@ client_closed(void *arg)
     mutex_unlock(&c->bed->lock);
 }
 
-/* --- what a client does ----------------------------------------------------------------------- */
+/* --- what a client does ------------------------------------------------------------- */
 
 struct client *
 client_open(struct watch_bed *b, bool reading)

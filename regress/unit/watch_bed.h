@@ -1,19 +1,19 @@
 /*
- * watch_bed.h - for tests of the watch hub: a store to watch, and clients that check all they
- * get.
+ * watch_bed.h - for tests of the watch hub: a store to watch, and clients that check
+ * everything they receive.
  *
- * The store is a real log in a folder of its own and real versions over the memory engine.  A
- * plain array of all events is the reference.  A client is a transport: it decodes every
- * message and compares it at once with the reference and with what was sent before:
+ * The store is a real log in its own folder, with real versions over the memory engine.
+ * The reference is a plain array of all events. A client is a transport. It decodes each
+ * message and checks it at once against the reference and the earlier messages:
  *
- *   - events: those of the range and filters from the start on, each once, in order, a
- *     revision never in two messages (but in fragments, with nothing in between), none that is
- *     not published, none behind a cancel; every field of them
- *   - header: ids; a revision below which nothing is missing
- *   - answers: in the order of the requests; a progress message behind everything it speaks of
- *   - the transport never has two messages
+ *   - events: exactly those that match the range and filters from the start revision,
+ *     each once, in order, with every field right. A revision never spans two messages,
+ *     except as consecutive fragments. No event is unpublished or follows a cancel.
+ *   - header: the ids, and a revision below which nothing is missing
+ *   - responses: in request order. A progress message follows every event it covers.
+ *   - the transport never holds two messages
  *
- * The first violation is kept in `why`; the bed's functions end the test with it.
+ * `why` keeps the first violation, and the bed's functions fail the test with it.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -40,7 +40,7 @@ struct past {
     bool deleted;
     struct t4_slice value;
     int64_t create_revision, version, lease;
-    const struct past *before; /* of the same key; NULL or deleted: there was none */
+    const struct past *before; /* same key's previous event; NULL or deleted: no value */
 };
 
 struct watch_bed {
@@ -66,10 +66,11 @@ struct watch_bed {
     uint64_t index;                   /* [lock] */
     int64_t written;                  /* [lock] revision in the log */
     uint64_t written_index;           /* [lock] */
-    int64_t published, compacted; /* [lock] being given to the hub: never more is sent */
-    int64_t told; /* [lock] the hub has it: what begins now begins there or above */
+    /* [lock] being passed to the hub, which never sends more */
+    int64_t published, compacted;
+    int64_t told;           /* [lock] known to the hub: new watches start here or above */
     int64_t next_compacted; /* [lock] compaction in an entry not yet published */
-    int64_t largest;        /* [lock] bytes of the events of one revision, at most */
+    int64_t largest;        /* [lock] most bytes of events in one revision */
     uint64_t failures;      /* [lock] calls of failed() */
     int64_t most_backlog;   /* [lock] */
     bool saw_unsynced;      /* [lock] */
@@ -88,13 +89,13 @@ struct watched {
     struct watched *next;
     struct t4_slice key, end;
     struct watch_create request;
-    const char *refusal; /* text of the answer that is expected, or NULL */
+    const char *refusal; /* expected refusal text, or NULL */
     enum watched_state state;
     bool cancel_asked;
     int64_t id, from; /* first revision */
-    int64_t asked_at; /* told then */
+    int64_t asked_at; /* `told` at the time of the request */
     int64_t newest;   /* revision of the newest event */
-    int64_t progress; /* newest progress message that speaks for it */
+    int64_t progress; /* newest progress message that covers it */
     size_t at;        /* position in the reference */
     uint64_t events, messages, fragments, notices, with_prev, without_prev;
 };
@@ -104,10 +105,10 @@ struct client {
     struct watch_stream *stream;
     struct watched *watched, **end; /* in order of request */
     struct watched *open_fragment;
-    bool reading;   /* takes messages as they come; else one, which it holds */
+    bool reading;   /* takes messages as they come; if false, holds one */
     bool owes;      /* a message was not yet reported sent */
-    bool unchecked; /* [const] its messages are not looked at */
-    int ended;      /* error, 0: not */
+    bool unchecked; /* [const] its messages are not checked */
+    int ended;      /* error, or 0 while open */
     bool closed;
     int64_t progress_asked[256], progress_newest;
     uint64_t n_asked, n_progress;
@@ -120,11 +121,12 @@ struct client {
 struct watch_bed *watch_bed_new(void);
 void watch_bed_start(struct watch_bed *b);
 /*
- * A restart that finds no log: it begins behind everything that there is, and what was before
- * can only be found among the versions.  No client may be open, all must be published.
+ * Simulates a restart without a log. The new log starts after all existing entries, so
+ * earlier events exist only as versions. No client may be open, and everything must be
+ * published.
  */
 void bed_lose_log(struct watch_bed *b);
-/* Drops what segments it can of the log, while everything goes on. */
+/* Drops as many log segments as possible while everything keeps running. */
 void bed_drop_segments(struct watch_bed *b);
 void watch_bed_free(struct watch_bed *b);
 /* Ends the test if a check has failed. */
@@ -135,19 +137,19 @@ struct change {
     bool delete;
     size_t bytes; /* of the value */
 };
-/* An entry of n changes (0: one that changes no key); written by bed_write(). */
+/* Adds an entry with n changes (0: it changes no key). bed_write() writes it. */
 void bed_entry(struct watch_bed *b, const struct change *changes, size_t n);
 void bed_compaction(struct watch_bed *b, int64_t revision);
-void bed_write(struct watch_bed *b);   /* writes and syncs; nobody may see it yet */
-void bed_publish(struct watch_bed *b); /* what is written */
-void bed_put(struct watch_bed *b, int key, size_t bytes); /* all of that */
+void bed_write(struct watch_bed *b);   /* writes and syncs, but does not publish */
+void bed_publish(struct watch_bed *b); /* publishes what is written */
+void bed_put(struct watch_bed *b, int key, size_t bytes); /* all three steps */
 /* A random entry. */
 void bed_random_entry(struct watch_bed *b, struct chance *c);
-/* Brings everything into the engine and compacts there. */
+/* Flushes everything to the engine, and compacts it there. */
 void bed_flush(struct watch_bed *b);
 
 struct client *client_open(struct watch_bed *b, bool reading);
-/* range: "k", "k end" or "k *" (no upper bound); the rest as in *options (may be NULL). */
+/* `range` is "k", "k end" or "k *" (no upper bound). *options (or NULL) sets the rest. */
 struct watched *client_watch(struct client *c, const char *range,
                              const struct watch_create *options);
 struct watched *client_watch_range(struct client *c, struct t4_slice key,
@@ -157,14 +159,14 @@ struct watched *client_watch_range(struct client *c, struct t4_slice key,
 void client_cancel(struct client *c, struct watched *w);
 void client_progress(struct client *c);
 void client_stop_reading(struct client *c);
-void client_read(struct client *c);   /* goes on reading */
+void client_read(struct client *c);   /* resumes reading */
 void client_report(struct client *c); /* reports one message as sent, if there is one */
-/* Waits until every request is answered and every watch has all that is published. */
+/* Waits until every request is answered and every watch has all published events. */
 void client_settle(struct client *c);
-/* Waits for an answer that comes behind everything asked before (a refused create). */
+/* Waits for a response (a refused create) that follows all earlier requests. */
 void client_barrier(struct client *c);
 void client_close(struct client *c);
-/* Waits until it is so.  [condition]: called with the bed's lock. */
+/* Waits until `condition` is true. It is called with the bed's lock held. */
 void bed_wait(struct watch_bed *b, const char *what, bool (*condition)(void *arg),
               void *arg);
 

@@ -25,12 +25,15 @@
 #include "data/watch/watch_int.h"
 #include "watch_bed.h"
 
-/* --- the index --------------------------------------------------------------------------- */
+/* --- the index ---------------------------------------------------------------------- */
 
 #define INDEXED 400
 #define INDEX_STEPS 6000
 
-/* 1 to 3 bytes of few kinds, so that ends, beginnings and single keys meet; 0xff and 0 too. */
+/*
+ * Keys have 1 to 3 bytes from a small set that includes 0 and 0xff, so that range ends,
+ * range starts and single keys collide.
+ */
 static size_t
 index_key(struct chance *c, uint8_t key[3])
 {
@@ -115,7 +118,7 @@ test_index(void **unused)
                 w[i]->id = 0;
                 expected += match;
             }
-        assert_int_equal(found, expected); /* and nobody who has left */
+        assert_int_equal(found, expected); /* and no removed watcher */
         matches += found;
     }
     assert_true(matches > INDEX_STEPS);
@@ -128,7 +131,7 @@ test_index(void **unused)
     watch_index_free(&ix);
 }
 
-/* --- many watchers of one stream, one large revision -------------------------------------- */
+/* --- many watchers of one stream, one large revision -------------------------------- */
 
 static void
 put_all(struct watch_bed *b, size_t bytes)
@@ -143,8 +146,9 @@ put_all(struct watch_bed *b, size_t bytes)
 }
 
 /*
- * A client that does not read may hold the bound and what one watcher needs of one revision;
- * not that of all watchers that found room for its first event.
+ * A client that does not read may hold its limit plus one watcher's share of one
+ * revision. It must not hold that share for every watcher that had room for the first
+ * event.
  */
 static void
 test_one_revision_for_many(void **unused)
@@ -172,7 +176,7 @@ test_one_revision_for_many(void **unused)
         backlog = metric_get(&b->metrics, METRIC_WATCH_BACKLOG);
         most = backlog > most ? backlog : most;
     }
-    /* largest: with previous values and what an event takes around it, more than enough */
+    /* `largest` is generous: it includes previous values and per-event overhead */
     print_message(
         "# %d watchers of one stream: %lld bytes waited, largest revision %lld\n",
         WATCHERS, (long long)most, (long long)b->largest);
@@ -188,7 +192,9 @@ test_one_revision_for_many(void **unused)
     watch_bed_free(b);
 }
 
-/* The same with chance: whoever has to give back what it was given misses nothing of it. */
+/*
+ * A randomized version: a watcher that must give events back still misses none of them.
+ */
 static void
 test_small_bound(void **unused)
 {
@@ -243,8 +249,8 @@ test_small_bound(void **unused)
 }
 
 /*
- * Clients that do not read, each of a key of its own, so that they share nothing: together they
- * hold no more than all streams may, and the one that reads has everything meanwhile.
+ * Each stalled client watches its own key, so they share nothing. Together they stay
+ * within the limit for all streams, while the reading client gets everything.
  */
 static void
 test_memory_of_all_streams(void **unused)
@@ -277,7 +283,7 @@ test_memory_of_all_streams(void **unused)
         }
     client_settle(reader);
     assert_int_equal(live->events, STREAMS * ROUNDS);
-    revision = b->largest + 1024; /* with what is around it */
+    revision = b->largest + 1024; /* including overhead */
     print_message("# %d streams held %lld bytes at most\n", STREAMS, (long long)most);
     assert_true(most > 128 * 1024);
     assert_true(most <= 256 * 1024 + STREAMS * ((int64_t)WATCH_STREAM_SHARE + revision));
@@ -293,7 +299,7 @@ test_memory_of_all_streams(void **unused)
     watch_bed_free(b);
 }
 
-/* --- counters: clients that only count ------------------------------------------------------ */
+/* --- counters: clients that only count ---------------------------------------------- */
 
 struct counter {
     struct watch_stream *stream;
@@ -301,7 +307,7 @@ struct counter {
     int64_t created, canceled, events, newest, messages; /* [bed's lock] */
     int64_t compacted;                                   /* [bed's lock] of a cancel */
     int64_t last_id;                 /* [bed's lock] of the newest answer */
-    bool in_order, closed;           /* [bed's lock] answers by rising id */
+    bool in_order, closed;           /* [bed's lock] response ids ascend */
     int64_t wanted, *of;             /* what counter_wait() waits for */
     void (*each)(struct counter *c); /* on the hub's thread, or NULL */
 };
@@ -395,7 +401,9 @@ counter_close(struct counter *c)
     bed_wait(c->bed, "closed()", counter_is_closed, c);
 }
 
-/* 0: all of one key; 1: ranges, from the past; 2: ranges, with ids of the client's. */
+/*
+ * Round 0: all on one key. 1: ranges, from the past. 2: ranges, with client-chosen ids.
+ */
 static void
 many_watchers(struct watch_bed *b, int64_t n, int round)
 {
@@ -547,7 +555,7 @@ test_many_streams(void **unused)
     watch_bed_free(b);
 }
 
-/* --- catching up while the log grows at every turn ------------------------------------------- */
+/* --- catching up while the log grows at every turn ---------------------------------- */
 
 #define BEHIND 20000
 #define GROWTH 600
@@ -559,7 +567,10 @@ static struct {
     bool over; /* [bed's lock] */
 } load;
 
-/* The hub's thread: whenever it is at the end of the log, the log grows by some slices. */
+/*
+ * Runs on the hub's thread. Whenever the hub reaches the end of the log, the log grows by
+ * a few slices.
+ */
 static void
 grow(struct counter *c)
 {
@@ -568,7 +579,7 @@ grow(struct counter *c)
 
     mutex_lock(&b->lock);
     go = c->newest == b->published && !load.over;
-    /* the second has been given all, but for what came since it was */
+    /* the second watcher has everything except the newest growth */
     if (go &&
         (load.behind.newest > b->published - 3 * GROWTH || load.rounds == ROUNDS_MAX)) {
         load.over = true;
@@ -631,20 +642,20 @@ test_catches_up_under_load(void **unused)
     watch_bed_free(b);
 }
 
-/* --- a compaction in the middle of a pass ----------------------------------------------------- */
+/* --- a compaction in the middle of a pass ------------------------------------------- */
 
 static struct {
     struct counter first, second;
 } overtaken;
 
-/* The hub's thread, on the first watcher's messages: created, a slice, another slice... */
+/* Runs on the hub's thread for the first watcher's messages: created, then each slice. */
 static void
 compact_behind(struct counter *c)
 {
     struct watch_create o = {.key = slice_str("k02"), .start_revision = 3000};
     struct watch_bed *b = c->bed;
 
-    if (c->messages == 2) /* it joins the pass, which is not far behind its start */
+    if (c->messages == 2) /* it joins the pass, which is only just past its start */
         watch_stream_create(overtaken.second.stream, &o);
     if (c->messages == 3) {
         bed_compaction(b, 2500);
@@ -686,9 +697,11 @@ test_compaction_overtakes_a_pass(void **unused)
     watch_bed_free(b);
 }
 
-/* --- progress and watchers of the future ------------------------------------------------------- */
+/* --- progress with watchers that start in the future -------------------------------- */
 
-/* No answer while a watcher has not reached its start; one as soon as none is left. */
+/*
+ * Progress is withheld until every watcher has reached its start, then answered at once.
+ */
 static void
 test_progress_with_future(void **unused)
 {
@@ -731,7 +744,7 @@ test_progress_with_future(void **unused)
     watch_bed_free(b);
 }
 
-/* --- a hub that has failed ------------------------------------------------------------------------ */
+/* --- a hub that has failed ---------------------------------------------------------- */
 
 static _Atomic uint64_t clock_reads;
 
@@ -754,7 +767,7 @@ has_ended(void *arg)
     return ((struct client *)arg)->ended != 0;
 }
 
-/* It waits to be stopped, and does not look at its clock all the time because of timers. */
+/* A failed hub waits to be stopped. Its timers must not make it poll the clock. */
 static void
 test_failed_hub_sleeps(void **unused)
 {
@@ -775,7 +788,7 @@ test_failed_hub_sleeps(void **unused)
     client_watch(c, "k01", &(struct watch_create){.progress_notify = true});
     bed_put(b, 1, 1);
     client_settle(c);
-    /* A whole frame; but what should be a change is none. */
+    /* The frame is valid, but the change in it is not. */
     entry_encode_head(&bytes, &(struct entry){.index = b->index + 1,
                                               .term = 1,
                                               .revision = b->revision + 1,
@@ -792,7 +805,7 @@ test_failed_hub_sleeps(void **unused)
     bed_wait(b, "the report", has_failed, b);
     bed_wait(b, "the end", has_ended, c);
     assert_int_equal(c->ended, ETCD_READ_FAILED);
-    client_close(c); /* by now the turn of the failure is over */
+    client_close(c); /* the turn that failed is over by now */
     reads = atomic_load(&clock_reads);
     for (int i = 0; i < 500; i++) {
         c = client_open(b, true);

@@ -24,7 +24,7 @@ publish(struct watch_bed *b)
     bed_publish(b);
 }
 
-/* n puts of one key, each an entry. */
+/* Puts one key n times, each in its own entry. */
 static void
 puts_of(struct watch_bed *b, int key, int n, size_t bytes)
 {
@@ -48,7 +48,7 @@ looked_at(struct watch_bed *b)
     return metric_get(&b->metrics, METRIC_WATCH_SCANNED);
 }
 
-/* --- what comes ------------------------------------------------------------------------------- */
+/* --- what is delivered -------------------------------------------------------------- */
 
 static void
 test_from_both(void **unused)
@@ -95,7 +95,7 @@ test_from_both(void **unused)
     assert_int_equal(w[0]->events, 4 * 30 + 15);
     assert_int_equal(w[1]->events, 32 + 15);
     assert_int_equal(w[2]->events, 3 * 30 + 15);
-    assert_int_equal(w[2]->without_prev, 30 + 1 + 1); /* k03 each time, once k05 */
+    assert_int_equal(w[2]->without_prev, 30 + 1 + 1); /* k03 each time, k05 once */
     assert_int_equal(w[3]->events, 3 * 30 + 15);
     assert_int_equal(w[4]->events, 30);
     assert_int_equal(w[5]->events, 4 * 30 + 15);
@@ -107,7 +107,7 @@ test_from_both(void **unused)
     watch_bed_free(b);
 }
 
-/* A window that holds less than one revision takes it nevertheless, whole. */
+/* A window that is smaller than one revision still takes the whole revision. */
 static void
 test_large_revisions(void **unused)
 {
@@ -122,7 +122,7 @@ test_large_revisions(void **unused)
     b->options.stream_backlog_bytes = 4096;
     watch_bed_start(b);
     for (int i = 0; i < 6; i++) {
-        for (int k = 0; k < BED_KEYS; k++) /* not in the order of keys */
+        for (int k = 0; k < BED_KEYS; k++) /* not in key order */
             change[k] = (struct change){(k * 5 + i) % BED_KEYS, i % 3 == 2, 200};
         bed_entry(b, change, BED_KEYS);
         bed_put(b, 9, 10);
@@ -137,9 +137,9 @@ test_large_revisions(void **unused)
     watch_bed_free(b);
 }
 
-/* --- what it costs ---------------------------------------------------------------------------- */
+/* --- what it costs ------------------------------------------------------------------ */
 
-/* A watch of one key does not look at others. */
+/* A watch on one key does not read other keys. */
 static void
 test_one_key_is_a_seek(void **unused)
 {
@@ -163,7 +163,7 @@ test_one_key_is_a_seek(void **unused)
     watch_bed_free(b);
 }
 
-/* Many that watch the same, or parts of it, share the scan of the first. */
+/* Watches on the same range, or on parts of it, share the first one's scan. */
 static void
 test_sharing(void **unused)
 {
@@ -194,7 +194,7 @@ test_sharing(void **unused)
     watch_bed_free(b);
 }
 
-/* Those that cannot share wait for each other, and all have their turn. */
+/* Watches that cannot share a scan queue up, and each gets its turn. */
 static void
 test_waiting(void **unused)
 {
@@ -233,8 +233,8 @@ holds_message(void *arg)
 }
 
 /*
- * A client that takes what it has room for, and that again and again: what was found is kept
- * for it, the range is not searched each time.
+ * A slow client takes a little at a time. The scan's results are kept for it, so the
+ * range is not searched again.
  */
 static void
 test_slow_client_costs_one_scan(void **unused)
@@ -266,7 +266,7 @@ test_slow_client_costs_one_scan(void **unused)
     watch_bed_free(b);
 }
 
-/* --- compactions, ends ------------------------------------------------------------------------- */
+/* --- compactions, ends -------------------------------------------------------------- */
 
 static bool
 is_over(void *arg)
@@ -274,7 +274,10 @@ is_over(void *arg)
     return ((struct watched *)arg)->state == WATCHED_COMPACTED;
 }
 
-/* It has stalled in the middle; what it got before it keeps.  Another one is far enough. */
+/*
+ * A watch that stalls midway keeps the events it already got. Another starts late enough
+ * to survive.
+ */
 static void
 test_compaction_overtakes(void **unused)
 {
@@ -312,7 +315,7 @@ test_compaction_overtakes(void **unused)
     watch_bed_free(b);
 }
 
-/* Deletions at the compacted revision and above are there, also when they were carried out. */
+/* Deletions at or above the compacted revision survive a physical compaction. */
 static void
 test_deletions_at_the_compacted_revision(void **unused)
 {
@@ -340,8 +343,8 @@ test_deletions_at_the_compacted_revision(void **unused)
 }
 
 /*
- * Versions go as soon as mvcc knows of a compaction; the hub may hear of it later.  Whoever
- * began before, or begins now, must not be given what is left as if it were all.
+ * Versions vanish as soon as mvcc knows of a compaction, but the hub may hear of it
+ * later. No watch, old or new, may get the remaining versions as if they were complete.
  */
 static void
 test_compaction_before_the_hub_knows(void **unused)
@@ -363,7 +366,7 @@ test_compaction_before_the_hub_knows(void **unused)
     parked = client_watch(c, "k07", FROM(2));
     bed_wait(b, "a message", holds_message, c); /* created */
     client_report(c);
-    bed_wait(b, "a message", holds_message, c); /* events, and it has stalled */
+    bed_wait(b, "a message", holds_message, c); /* events; now it has stalled */
     bed_compaction(b, 900);
     bed_write(b);
     mutex_lock(&b->lock);
@@ -387,7 +390,7 @@ test_compaction_before_the_hub_knows(void **unused)
     watch_bed_free(b);
 }
 
-/* A compaction while the range is searched, a few records a turn. */
+/* A compaction arrives while the range is being searched, a few records per turn. */
 static void
 test_compaction_during_a_search(void **unused)
 {
@@ -446,15 +449,15 @@ test_cancels_and_closes(void **unused)
     client_watch(c[0], "k00 *", FROM(2));
     c[1] = client_open(b, false);
     client_watch(c[1], "k00 *", FROM(3));
-    watch_hub_stop(b->hub, ETCD_STOPPED); /* in the middle of it */
+    watch_hub_stop(b->hub, ETCD_STOPPED); /* during the search */
     client_close(c[0]);
     client_close(c[1]);
     watch_bed_free(b);
 }
 
-/* --- an engine that fails ----------------------------------------------------------------------- */
+/* --- an engine that fails ----------------------------------------------------------- */
 
-static _Atomic int64_t seeks_left; /* then they fail */
+static _Atomic int64_t seeks_left; /* later seeks fail */
 
 static t4_status
 failing_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
@@ -477,7 +480,7 @@ has_failed(void *arg)
     return ((struct watch_bed *)arg)->failures > 0;
 }
 
-/* Whichever call it is: the streams end, with nothing wrong or left out before. */
+/* Whichever call fails, the streams end, with no wrong or missing event before that. */
 static void
 test_engine_that_fails(void **unused)
 {
@@ -510,7 +513,7 @@ test_engine_that_fails(void **unused)
     }
 }
 
-/* --- an engine that is being filled ------------------------------------------------------------- */
+/* --- an engine that is being filled ------------------------------------------------- */
 
 static bool
 holds_nothing(void *arg, struct t4_slice ikey)

@@ -1,11 +1,10 @@
 /*
- * watch_test.c - the watch hub over a real log and real versions: what each client gets is
- * compared with a reference, message by message (watch_bed.h).
+ * watch_test.c - the watch hub over a real log and real versions.
  *
- * Responses must match etcd's. A long random history has past, current and future
- * watches, clients that pause, cancels and compactions, and also runs with a truncated
- * log. Other cases cover queue limits, progress, fragments, many threads, shutdown and a
- * damaged log.
+ * We compare each client's messages with a reference (watch_bed.h). Responses must match
+ * etcd's. A long random history has past, current and future watches, clients that pause,
+ * cancels and compactions, and also runs with a truncated log. Other cases cover queue
+ * limits, progress, fragments, many threads, shutdown and a damaged log.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -22,7 +21,7 @@
 
 #define ID(n) (&(struct watch_create){.watch_id = (n)})
 
-/* --- answers ---------------------------------------------------------------------------------- */
+/* --- answers ------------------------------------------------------------------------ */
 
 static struct watched *
 refused(struct client *c, const char *key, const char *end,
@@ -105,7 +104,7 @@ test_ranges_and_filters(void **unused)
     w[1] = client_watch(c, "k05 k06", NULL);
     w[2] = client_watch(c, "k06 *", NULL);
     w[3] = client_watch(c, " *", NULL); /* everything */
-    w[4] = client_watch(c, "k", NULL);  /* one key, which is no prefix */
+    w[4] = client_watch(c, "k", NULL);  /* one key, not a prefix */
     w[5] = client_watch(c, "k05", &puts);
     w[6] = client_watch(c, "k05", &deletes);
     w[7] = client_watch(c, "k00 k99", &none);
@@ -130,7 +129,7 @@ test_ranges_and_filters(void **unused)
     watch_bed_free(b);
 }
 
-/* Nothing of the log is seen before it is published, however long it has been there. */
+/* No log entry is visible before it is published, however long ago it was written. */
 /* A low disk drops segments at once, possibly before the hub has opened its reader. */
 static void
 test_log_dropped_before_the_hub_reads(void **unused)
@@ -175,7 +174,7 @@ test_only_what_is_published(void **unused)
     for (int i = 0; i < 5; i++)
         bed_entry(b, &change, 1);
     bed_write(b);
-    client_watch(c, "k03", FROM(1)); /* reads the log to where it may */
+    client_watch(c, "k03", FROM(1)); /* reads the log as far as allowed */
     client_settle(c);
     client_barrier(c);
     assert_int_equal(w->events, 0);
@@ -204,7 +203,7 @@ test_compacted(void **unused)
     bed_compaction(b, 10);
     bed_write(b);
     bed_publish(b);
-    below = client_watch(c, "k40", FROM(9)); /* also if it has nothing to get */
+    below = client_watch(c, "k40", FROM(9)); /* even if it has no events */
     at = client_watch(c, "k00 *",
                       &(struct watch_create){.start_revision = 10, .prev_kv = true});
     client_settle(c);
@@ -253,7 +252,7 @@ test_previous_values(void **unused)
     watch_bed_free(b);
 }
 
-/* --- what waits is bounded -------------------------------------------------------------------- */
+/* --- bounded backlogs --------------------------------------------------------------- */
 
 static bool
 has_unsynced(void *arg)
@@ -295,7 +294,7 @@ test_client_that_does_not_read(void **unused)
         backlog = metric_get(&b->metrics, METRIC_WATCH_BACKLOG);
         most = backlog > most ? backlog : most;
     }
-    client_settle(reader); /* is not kept waiting by the other */
+    client_settle(reader); /* the other client does not delay it */
     assert_int_equal(live->events, 4000);
     bed_wait(b, "all watchers of the client to be unsynced", has_unsynced, b);
     bed_wait(b, "a message", holds_message, c);
@@ -311,7 +310,7 @@ test_client_that_does_not_read(void **unused)
     client_settle(c);
     for (int i = 0; i < 3; i++) {
         assert_int_equal(w[i]->events, 4001);
-        assert_true(w[i]->messages < 4001 / 10); /* folded */
+        assert_true(w[i]->messages < 4001 / 10); /* batched */
     }
     client_close(c);
     client_close(reader);
@@ -324,7 +323,7 @@ is_over(void *arg)
     return ((struct watched *)arg)->state == WATCHED_COMPACTED;
 }
 
-/* A compaction cancels who is behind it, but what it was given before still comes. */
+/* A compaction cancels lagging watches, but their queued events are still delivered. */
 static void
 test_compaction_overtakes(void **unused)
 {
@@ -373,7 +372,7 @@ test_floods(void **unused)
     quiet = client_open(b, true);
     client_watch(quiet, "k00 *", NULL);
     client_settle(quiet);
-    /* answers that are not read */
+    /* unread responses */
     c = client_open(b, false);
     c->unchecked = true;
     for (int i = 0; i < 10000; i++)
@@ -388,7 +387,7 @@ test_floods(void **unused)
     watch_bed_free(b);
 }
 
-/* --- fragments -------------------------------------------------------------------------------- */
+/* --- fragments ---------------------------------------------------------------------- */
 
 static void
 test_fragments(void **unused)
@@ -421,11 +420,11 @@ test_fragments(void **unused)
     client_settle(c);
     client_barrier(c);
     assert_int_equal(pieces->events, 6 * BED_KEYS);
-    assert_true(pieces->fragments >= 6 * 8); /* of at most 6 events */
+    assert_true(pieces->fragments >= 6 * 8); /* at most 6 events each */
     assert_int_equal(whole->fragments, 0);
     assert_true(one->messages == one->events || one->fragments > 0);
     assert_int_equal(c->n_progress, 6);
-    /* A cancel in the middle of a revision lets it come to its end: see queue.c. */
+    /* A cancel in the middle of a revision lets that revision finish: see queue.c. */
     client_stop_reading(c);
     bed_entry(b, changes, BED_KEYS);
     bed_write(b);
@@ -443,7 +442,7 @@ test_fragments(void **unused)
     watch_bed_free(b);
 }
 
-/* --- progress --------------------------------------------------------------------------------- */
+/* --- progress ----------------------------------------------------------------------- */
 
 static void
 test_progress(void **unused)
@@ -467,13 +466,13 @@ test_progress(void **unused)
     client_progress(c);
     client_barrier(c);
     assert_int_equal(c->n_progress, 1);
-    bed_put(b, 2, 1); /* of a key that nobody watches */
+    bed_put(b, 2, 1); /* a key that nobody watches */
     client_progress(c);
     client_barrier(c);
     assert_int_equal(c->n_progress, 2);
     assert_int_equal(c->progress_newest, 2);
 
-    /* Events that wait go first, those that come later do not get in between. */
+    /* Queued events go first, and later events do not jump ahead. */
     client_stop_reading(c);
     for (int i = 0; i < 20; i++)
         bed_put(b, 1, 10);
@@ -501,14 +500,14 @@ test_progress(void **unused)
     client_barrier(c);
     assert_int_equal(c->n_progress, 5);
 
-    /* Behind: no answer. */
+    /* A lagging watcher gets no answer. */
     client_stop_reading(c);
     for (int i = 0; i < 500; i++)
         bed_put(b, 1, 100);
     client_progress(c);
     bed_wait(b, "a message", holds_message, c);
     while (metric_get(&b->metrics, METRIC_WATCHERS_UNSYNCED) == 0)
-        client_progress(c); /* the hub may not have come to all of them */
+        client_progress(c); /* the hub may not have reached all of them */
     client_progress(c);
     client_read(c);
     client_settle(c);
@@ -555,11 +554,11 @@ test_progress_notify(void **unused)
     watch_bed_free(b);
 }
 
-/* --- a long history --------------------------------------------------------------------------- */
+/* --- a long history ----------------------------------------------------------------- */
 
 #define CLIENTS 6
 
-/* From `start`; 0: from somewhere, or now. */
+/* Watches from `start`. 0 means a random revision, or now. */
 static void
 random_watch(struct watch_bed *b, struct client *c, int64_t start, uint64_t *unique)
 {
@@ -652,14 +651,14 @@ step(struct watch_bed *b, struct client *c, uint64_t *unique)
 
 struct revisions {
     uint32_t backlog, fragment, scan_bytes, scan_records;
-    size_t memory; /* of all streams; 0: enough */
+    size_t memory; /* for all streams; 0: ample */
     int steps;
-    int lose_every; /* so many steps the log is lost; 0: never */
-    /* what came out */
+    int lose_every; /* steps between losses of the log; 0: never */
+    /* results */
     uint64_t events, fragments, compacted, answered;
 };
 
-/* Adds up what its watches were given. */
+/* Adds up what the client's watches received. */
 static void
 leave(struct revisions *h, struct client *c)
 {
@@ -685,7 +684,7 @@ settle_all(struct watch_bed *b, struct client **c)
         client_settle(c[k]);
 }
 
-/* All come back, and begin at what is not compacted, mostly below the log. */
+/* All clients reconnect and watch from uncompacted revisions, mostly below the log. */
 static void
 lose_log(struct watch_bed *b, struct revisions *h, struct client **c, uint64_t *unique)
 {
@@ -734,7 +733,7 @@ history(struct revisions h)
         }
         if (h.lose_every > 0 && i % 50 == 49)
             bed_drop_segments(b);
-        /* Now and then somebody leaves in the middle, and comes back. */
+        /* Now and then a client leaves midway and reconnects. */
         if (chance_below(&b->chance, 150) == 0) {
             leave(&h, c[left]);
             c[left] = client_open(b, true);
@@ -775,7 +774,7 @@ test_history_with_a_large_backlog(void **unused)
         (struct revisions){.backlog = 1 << 20, .fragment = 100 * 1024, .steps = 6000});
 }
 
-/* One revision at a time, most of it, for each of the streams. */
+/* Each stream mostly holds just one revision at a time. */
 static void
 test_history_with_little_memory(void **unused)
 {
@@ -787,7 +786,7 @@ test_history_with_little_memory(void **unused)
                                .lose_every = 1300});
 }
 
-/* Whoever begins below the log gets the same as from the log. */
+/* A watch that starts below the log gets the same events as it would from the log. */
 static void
 test_history_of_lost_logs(void **unused)
 {
@@ -802,13 +801,13 @@ test_history_of_lost_logs_in_small_steps(void **unused)
     (void)unused;
     history((struct revisions){.backlog = 20 * 1024,
                                .fragment = 1500,
-                               .scan_bytes = 3000, /* some 40 events */
+                               .scan_bytes = 3000, /* about 40 events */
                                .scan_records = 50,
                                .steps = 6000,
                                .lose_every = 450});
 }
 
-/* --- threads ---------------------------------------------------------------------------------- */
+/* --- threads ------------------------------------------------------------------------ */
 
 #define WATCHING 4
 
@@ -844,7 +843,7 @@ watch_in_thread(void *arg)
             client_progress(c);
         if (chance_below(&r, 3) == 0)
             client_settle(c);
-        client_close(c); /* or in the middle of whatever */
+        client_close(c); /* possibly in mid-stream */
     }
     return NULL;
 }
@@ -885,7 +884,7 @@ test_threads(void **unused)
     watch_bed_free(b);
 }
 
-/* --- ends ------------------------------------------------------------------------------------- */
+/* --- shutdown and failures ---------------------------------------------------------- */
 
 static void
 test_stop(void **unused)
@@ -908,7 +907,7 @@ test_stop(void **unused)
     watch_hub_stop(b->hub, ETCD_STOPPED);
     for (int i = 0; i < 3; i++)
         assert_int_equal(c[i]->ended, ETCD_STOPPED);
-    /* Nothing that comes later does harm, or anything. */
+    /* Later calls are harmless and have no effect. */
     bed_put(b, 1, 100);
     c[3] = client_open(b, true);
     for (int i = 0; i < 4; i++) {
@@ -956,7 +955,10 @@ damage(struct watch_bed *b)
     env->close(env->state, file);
 }
 
-/* Who reads it is told, the streams end; no wrong or missing event is passed over. */
+/*
+ * Reading the damage reports it and ends the streams. No wrong or missing event goes
+ * unnoticed.
+ */
 static void
 test_damaged_log(void **unused)
 {

@@ -2,7 +2,7 @@
  * wire_test.c - our protobuf encoder as a client reads it, and what the request scanner
  * accepts.
  *
- * Messages are read back by protobuf-c's generated code; chains are compared with a flat copy
+ * protobuf-c's generated code reads the messages back. We compare chains with a flat copy
  * that a second, plain implementation keeps.
  *
  * SPDX-License-Identifier: Apache-2.0
@@ -63,7 +63,7 @@ some_size(struct chance *c)
     return (size_t)chance_below(c, limit[chance_below(c, 6)]);
 }
 
-/* Adds something to the chain and the same to its reference; b: bytes to take from. */
+/* Appends the same random data to the chain and to its reference. */
 static void
 grow_some(struct chain *chain, struct buffer *reference, struct chance *c)
 {
@@ -96,7 +96,7 @@ chains_hold_what_is_put_in(void **state)
         chain_init(&b);
         for (uint64_t steps = chance_below(&c, 12); steps > 0; steps--) {
             switch (chance_below(&c, 8)) {
-            case 0: /* the tail goes over, and the chain goes on behind it */
+            case 0: /* the tail is moved, and the chain continues after it */
                 grow_some(&b, &rb, &c);
                 chain_splice(&a, &b);
                 buffer_append_slice(&ra, buffer_slice(&rb));
@@ -147,7 +147,7 @@ a_cleared_chain_leaves_shared_bytes_alone(void **state)
     chain_append(&source, "other", 5);
     assert_memory_equal(flat(&watcher).data, "event", 5);
     kept = source.links[0].block;
-    chain_clear(&source); /* nobody shares this one: used again */
+    chain_clear(&source); /* this block is not shared, so it is reused */
     chain_append(&source, "third", 5);
     assert_ptr_equal(source.links[0].block, kept);
     assert_memory_equal(flat(&source).data, "third", 5);
@@ -168,8 +168,8 @@ a_small_message_is_one_block(void **state)
     assert_int_equal(c.n_links, 1);
     assert_true(c.links[0].block->capacity + sizeof(struct block) <= 512);
     chain_append(&c, large, sizeof large);
-    assert_int_equal(c.n_links,
-                     2); /* what was left of the first, then a block of its own */
+    /* the rest of the first block, then a new block */
+    assert_int_equal(c.n_links, 2);
     chain_free(&c);
 }
 
@@ -304,7 +304,7 @@ embedded_messages_and_defaults(void **state)
     chain_free(&c);
 }
 
-/* --- the look at a request ---------------------------------------------------------- */
+/* --- scanning a request ------------------------------------------------------------- */
 
 static enum wire_scan_result
 scan_bytes(const struct wire_schema *schema, size_t n, const char *bytes)
@@ -367,7 +367,7 @@ malformed_messages_are_refused(void **state)
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++)
         if (scan_bytes(wire_schema_flat, cases[i].n, cases[i].bytes) != cases[i].expected)
             fail_msg("case %zu", i);
-    /* The same bytes are opaque as a string and looked into as a message. */
+    /* The same bytes are opaque as a string, but are scanned as a message. */
     assert_int_equal(scan_bytes(wire_schema_flat, 4, "\x12\x02\x08\xff"), WIRE_SCAN_OK);
     assert_int_equal(scan_bytes(wire_schema_txn, 4, "\x12\x02\x08\xff"),
                      WIRE_SCAN_MALFORMED);
@@ -377,7 +377,10 @@ malformed_messages_are_refused(void **state)
                      WIRE_SCAN_MALFORMED);
 }
 
-/* TxnRequest nested `levels` deep: success { request_txn { success { ... } } }, bottom up. */
+/*
+ * TxnRequest nested `levels` deep: success { request_txn { success { ... } } }, bottom
+ * up.
+ */
 static struct t4_slice
 nested_txn(struct buffer *b, uint32_t levels)
 {
@@ -410,8 +413,9 @@ depth_and_number_are_bounded(void **state)
                      WIRE_SCAN_OK);
     assert_int_equal(wire_scan(nested_txn(&b, 34), wire_schema_txn, 64, 1000),
                      WIRE_SCAN_TOO_DEEP);
+    /* the stack is bounded, whatever the caller allows */
     assert_int_equal(wire_scan(nested_txn(&b, 34), wire_schema_txn, 1000, 1000),
-                     WIRE_SCAN_TOO_DEEP); /* the stack has its end, whatever is asked */
+                     WIRE_SCAN_TOO_DEEP);
     assert_int_equal(wire_scan(nested_txn(&b, 10000), wire_schema_txn, 64, 100000),
                      WIRE_SCAN_TOO_DEEP);
     assert_int_equal(wire_scan(nested_txn(&b, 3), wire_schema_txn, 4, 4), WIRE_SCAN_OK);

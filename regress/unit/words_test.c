@@ -1,8 +1,8 @@
 /*
- * words_test.c - the words of a command line, read by a command's table.
+ * words_test.c - parsing a command line with a command's table.
  *
- * The commands' folder is not part of the library that tests are linked with, so words.c is
- * compiled in here; the command is made up.
+ * The library that tests link with excludes the commands' folder, so we compile words.c
+ * in here. The command is made up.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -105,7 +105,7 @@ flags_stand_anywhere(void **state)
     assert_true(got->list.n == 2 && strcmp(got->list.text[1], "b=2") == 0);
     assert_int_equal(parse("T4_DIR=", "--nonsense --help"), T4_E_INVALID);
     assert_int_equal(parse("ETCDCTL_DIAL_TIMEOUT=x", "--help"), T4_OK);
-    assert_true(help); /* also while a variable is wrong */
+    assert_true(help); /* even if a variable is invalid */
 }
 
 static void
@@ -122,7 +122,7 @@ variables_come_after_flags(void **state)
     assert_int_equal(parse("ETCDCTL_ENDPOINTS=e:1 ETCDCTL_DIAL_TIMEOUT=3s", "a"), T4_OK);
     assert_string_equal(v.client.endpoints, "e:1");
     assert_true(v.client.dial_timeout_ns == 3000000000 && flag_given(&v, "dial-timeout"));
-    /* They are about another server. */
+    /* etcdctl's variables refer to another server, so they are ignored. */
     assert_int_equal(
         parse("ETCDCTL_ENDPOINTS=e:1 ETCDCTL_DIAL_TIMEOUT=3s T4_ENDPOINTS=t:1", "a"),
         T4_OK);
@@ -130,7 +130,7 @@ variables_come_after_flags(void **state)
     assert_true(v.client.dial_timeout_ns == 2000000000);
 }
 
-/* Each is refused with all of the words (separated by |) in message and hint. */
+/* Each case must be refused with all of its words (separated by |) in message or hint. */
 static void
 wrong_words_are_refused(void **state)
 {
