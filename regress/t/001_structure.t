@@ -1,20 +1,20 @@
 #!/usr/bin/perl
-# 001_structure.t - the tree keeps the layering of src/LAYERS, and this test notices when not.
+# 001_structure.t - the tree follows the layering in src/LAYERS.
 #
-# 1. src: a folder includes only the folders that its line in LAYERS names, by
-#    "folder/name.h", and no name_int.h of another folder; no "..", no header of the operating
-#    system in a pure folder, no file past 1,500 lines.  Plugins include t4_plugin.h and system
-#    headers only.
-# 2. The same from the objects: no folder calls a function of a folder it may not include, and
-#    pure folders do not ask the system for time, files, threads or chance.
-#    In an ordered folder a file calls only files above it in the table of the README.md.
+# 1. A folder in src includes only the folders that its line in LAYERS names, as "folder/name.h",
+#    and never another folder's name_int.h.  No include uses "..", no pure folder includes an
+#    operating system header, and no file exceeds 1,500 lines.  Plugins include only t4_plugin.h
+#    and system headers.
+# 2. The object files must agree: no folder calls into a folder that it may not include, and
+#    pure folders do not ask the system for time, files, threads or randomness.
+#    In an ordered folder a file calls only files above it in the README.md's table.
 # 3. A plugin exports its entry point and nothing else; the server exports nothing; libt4.so and
-#    libt4.a have the functions that t4.h declares.
+#    libt4.a export the functions that t4.h declares.
 # 4. Every header compiles alone, the public ones also as C99 and C++11, pedantically.
-# 5. Every folder of LAYERS, of plugins and of contrib has a README.md, which names each of its
-#    sources and no file that is not there.
-# 6. There and in sql-like-docs/internals `file.c: function, function` names functions that the file
-#    has, and `function()` one that some source has.
+# 5. Every folder in LAYERS, plugins and contrib has a README.md.  It names each of the folder's
+#    sources, and every file that it names exists.
+# 6. In those READMEs and in sql-like-docs/internals, `file.c: function, function` names functions
+#    that the file defines, and `function()` names one that appears in some source.
 # Each rule is first tried on a small tree that breaks it.
 #
 # SPDX-License-Identifier: Apache-2.0
@@ -29,7 +29,7 @@ use Test::More;
 my $MAX_LINES = 1500;
 my %ISO = map { ("$_.h" => 1) } qw(assert ctype errno float inttypes limits math stdalign stdarg
     stdatomic stdbool stddef stdint stdio stdlib stdnoreturn string);
-# What a pure folder must not call, whoever declares it.  (env's mutexes are inline functions.)
+# A pure folder must not call these, wherever they are declared.  (env's mutexes are inline functions.)
 my $SYSTEM_CALLS = qr/^(?:time|clock_gettime|gettimeofday|nanosleep|usleep|sleep|rand|random|
     getrandom|getentropy|open|openat|read|write|pread|pwrite|close|fopen|fsync|fdatasync|rename|
     unlink|mmap|socket|connect|accept|poll|select|epoll_\w+|eventfd|pthread_create|thrd_\w+|fork|
@@ -81,7 +81,7 @@ sub read_layers {
     return (\%rule, \@wrong);
 }
 
-# The longest folder of LAYERS that a path below src begins with.
+# The longest folder in LAYERS that is a prefix of the path, which is relative to src.
 sub folder_of {
     my ($rule, $path) = @_;
     my $dir = dirname($path);
@@ -146,7 +146,7 @@ sub source_problems {
             my ($line, $kind, $what) = @$include;
             next if $kind eq '<' && !-e "$root/src/$what" || $what eq 't4_plugin.h';
             next if $kind eq '"' && $what !~ m{/} && -f dirname($path) . "/$what";
-            # A part that several plugins are made of: plugins/<name>_common.
+            # Code shared by several plugins: plugins/<name>_common.
             next if $kind eq '"' && $what =~ m{^\w+_common/\w+\.h$} && -f "$root/plugins/$what";
             push @problems, "$name:$line: a plugin includes $what, not only t4_plugin.h";
         }
@@ -156,14 +156,14 @@ sub source_problems {
 
 my @PLACES = ('src/', 'src/include/', '', 'plugins/', 'sql-like-docs/', 'regress/', 'regress/unit/', 'regress/t/');
 
-# What a page has in backquotes; blocks of code do not count.
+# The backquoted spans of a page, outside code blocks.
 sub quoted {
     my ($page) = @_;
     my $text = join('', slurp_lines($page)) =~ s/^```.*?^```$//msgr;
     return map { s/\s+/ /gr } $text =~ /`([^`]+)`/g;
 }
 
-# Files that are named, as "name.c", "folder/name.h" or "name.c: function, function".
+# The files that a page names, as "name.c", "folder/name.h" or "name.c: function, function".
 sub named_files {
     return map { m{^([\w./-]+\.(?:c|h|tbl|t|py|md|pml|map|in))(?::\s|$)} ? $1 : () } quoted(@_);
 }
@@ -177,7 +177,7 @@ sub path_of {
 sub function_problems {
     my ($root) = @_;
     my (%words, @problems);
-    my $words_of = sub { # functions that a file defines; "": what looks like a function anywhere
+    my $words_of = sub { # functions that a file defines; for "", anything in any source that looks like one
         my ($path) = @_;
         return $words{$path} //= { map { $_ => 1 } join('', slurp_lines($path)) =~ /^(\w+)\(/gm } if $path ne '';
         return $words{''} //= { map { $_ => 1 } map { join('', slurp_lines($_)) =~ /(\w+)\(/g }
@@ -212,7 +212,7 @@ sub readme_problems {
             push @problems, "$folder has no README.md";
             next;
         }
-        my %named = map { $_ => 1 } map { /\b(\w+\.c)\b/g } # the list of a private header counts, too
+        my %named = map { $_ => 1 } map { /\b(\w+\.c)\b/g } # the list in a private header counts too
             map { join('', slurp_lines($_)) =~ m{^(/\*.*?\*/)}s } glob "$root/$folder/*_int.h";
         for my $name (named_files($readme)) {
             $named{$1} = 1 if $name =~ m{([^/]+)$};
@@ -245,7 +245,7 @@ sub call_problems {
     return @problems;
 }
 
-# $symbols: { file => { defined => {name => 1}, undefined => {name => 1} } }, $files: from the top.
+# $symbols: { file => { defined => {name => 1}, undefined => {name => 1} } }, @files: in table order.
 sub order_problems {
     my ($folder, $symbols, @files) = @_;
     my %place = map { ($files[$_] => $_) } 0 .. $#files;
@@ -265,7 +265,7 @@ sub order_problems {
     return @problems;
 }
 
-# What an object defines and needs.
+# The symbols that an object file defines and needs.
 sub symbols_of {
     my ($object) = @_;
     my %found = (defined => {}, undefined => {});
@@ -329,7 +329,7 @@ sub none {
     ok(!@problems, $what) or diag(join "\n", map { s/\n+$//r } @problems);
 }
 
-# A tree that keeps the rules, as text; the toys below change one file of it.
+# A tree that follows the rules.  Each toy case below changes one of its files.
 my %toy = (
     'src/LAYERS' => "# a toy\ninclude P :\nlow P : include\nmid : include low\nhigh : mid\n",
     'src/include/t4_plugin.h' => "#include <stdint.h>\n",
@@ -357,8 +357,8 @@ sub toy_tree {
     return $root;
 }
 
-subtest 'the rules are noticed when broken' => sub {
-    none('a tree that keeps them is accepted', source_problems(toy_tree()));
+subtest 'broken rules are detected' => sub {
+    none('a tree that follows them is accepted', source_problems(toy_tree()));
     my @toys = (
         [ 'a folder above', 'src/low/low.c', "#include \"mid/mid.h\"\n", qr/low may not include mid/ ],
         [ 'a folder not named', 'src/high/high.c', "#include \"low/low.h\"\n", qr/high may not include low/ ],
@@ -385,7 +385,7 @@ subtest 'the rules are noticed when broken' => sub {
             'plugins/p/README.md' => "`t4_plugin.h`, `p.c`\n", 'src/include/README.md' => '')) ],
         [ 'plugins/q_common/README.md: there is no x.h', 'src/high/README.md does not name high.c',
             'src/mid/README.md: there is no x.h', 'src/mid/README.md does not name mid.c' ],
-        'a README that names what is not there, or not what is');
+        'a README that names a missing file or omits a source');
     delete $readme{'src/mid/README.md'};
     like(join("\n", readme_problems(toy_tree(%readme))), qr/^src\/mid has no README/m, 'a folder without one');
     is_deeply([ function_problems(toy_tree('src/low/low.c' => "int\nlow_f(void)\n{\n    low_g();\n}\n",
@@ -409,15 +409,15 @@ subtest 'the rules are noticed when broken' => sub {
         qr/size_t/, 'a header that needs another one before it');
 };
 
-none('the sources keep src/LAYERS', source_problems($src_dir));
-none('every folder has a README.md that knows its files', readme_problems($src_dir));
-none('functions that pages name are there', function_problems($src_dir));
+none('the sources follow src/LAYERS', source_problems($src_dir));
+none('every folder has a README.md that lists its files', readme_problems($src_dir));
+none('the functions that pages name exist', function_problems($src_dir));
 
 my ($layers) = read_layers($src_dir);
 if (defined $build_dir) {
     my $symbols = read_symbols($layers, $build_dir, $src_dir);
     ok(scalar(keys %$symbols) > 1, 'objects were found');
-    none('the objects keep src/LAYERS', call_problems($layers, $symbols));
+    none('the objects follow src/LAYERS', call_problems($layers, $symbols));
     none("the files of $_ keep the order of its README.md", folder_order_problems($src_dir, $build_dir, $_))
         for sort grep { $layers->{$_}{ordered} } keys %$layers;
     for my $plugin (sort glob "$build_dir/plugins/*.so") {

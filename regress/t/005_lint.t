@@ -3,9 +3,8 @@
 
 C: clang-format (.clang-format) and cppcheck (.cppcheck-suppressions). Python: ruff, and mypy for
 the binding (pyproject.toml). Shell: shellcheck (.shellcheckrc). JavaScript: Biome (biome.json).
-Those files list the rules and
-say why some are off. Use the versions from Debian 12 and regress/linters/build, because others
-give different results. `make lint` runs only this test.
+Those files list the rules and say why some are off. Use the versions from Debian 12 and
+regress/linters/build, because others give different results. `make lint` runs only this test.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -29,7 +28,7 @@ C_FOLDERS = ["src", "plugins", "regress", "contrib"]
 
 
 def files(folders, chosen):
-    """Paths from the top; not what a build has made."""
+    """Paths relative to the top of the tree, without build products."""
     found = []
     for folder in folders:
         for place, below, names in os.walk(os.path.join(TOP, folder)):
@@ -44,7 +43,7 @@ def is_c(path):
 
 
 def is_shell(path):
-    """By its first line; configure is generated."""
+    """Decides by the first line.  Skips configure, which is generated."""
     if os.path.basename(path) == "configure" or not os.access(os.path.join(TOP, path), os.X_OK):
         return False
     with open(os.path.join(TOP, path), "rb") as script:
@@ -52,7 +51,7 @@ def is_shell(path):
 
 
 def cppcheck(paths):
-    # A run over other files empties the folder, so each set of them has its own.
+    # A run over other files empties the cache, so each set of files gets its own.
     cache = os.path.join(TOOLS, "cppcheck-" + ("tree" if paths == C_FOLDERS else "fault"))
     os.makedirs(cache, exist_ok=True)
     return ["cppcheck", "-q", "--std=c11", "--enable=warning,performance,portability",
@@ -76,8 +75,8 @@ def biome(paths):
             "--reporter=github", "--config-path=biome.json", *paths]
 
 
-# Name, version, where it comes from, how it is called, what of the tree it looks at, and a file
-# with a fault that it must find.
+# Name, version, where to get it, its command line, the paths it checks, and a file with a fault
+# that it must find.
 LINTERS = [
     ("clang-format", "version 14", "Debian's package clang-format",
      lambda paths: ["clang-format", "--dry-run", "-Werror", *paths],

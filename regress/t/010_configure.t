@@ -1,9 +1,8 @@
 #!/usr/bin/python3
-"""010_configure.t - configure names a library with which the build would fail; without
+"""010_configure.t - configure reports libraries that would break the build; without
 --enable-cassert the expensive checks are not compiled.
 
-The libraries: a libcurl that is too old, by its pkg-config file, and a gRPC that is too new, by
-its header.
+We fake a libcurl that is too old with a pkg-config file, and a gRPC that is too new with a header.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -29,7 +28,7 @@ def configure(folder, **variables):
 
 
 def calls(folder, *flags):
-    """The functions that the log's appending calls."""
+    """The external functions that log/wal/append.c calls."""
     built = os.path.join(folder, "append.o")
     source = os.path.join(t4test.SRC_DIR, "src")
     subprocess.run([*os.environ.get("CC", "cc").split(), "-std=gnu11", "-O2", "-D_GNU_SOURCE",

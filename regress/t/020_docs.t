@@ -6,9 +6,9 @@ have their headings in order, and request pages the fields of the .proto files. 
 resolve. The examples in the guide and the reference run against a fresh server, and must print
 what the page shows.
 
-In a block that begins with ```console, lines after "$ " are commands for one shell, the lines
-below are what they print, and ... stands for anything.  A watch is stopped when it has printed
-what is expected.  A ```lua block with a module header or a test's file name is saved as that file.
+In a ```console block, lines that start with "$ " are commands, all run in one shell.  The lines
+below each are its output, and ... matches anything.  We stop a watch once it has printed the
+expected lines.  A ```lua block with a module header or a test's file name is saved as that file.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -60,7 +60,7 @@ def output(*words):
 
 
 def section(text, title):
-    """What stands below a heading, up to the next one of the same level or above."""
+    """The text under a heading, up to the next heading of the same or a higher level."""
     level = title.split(" ")[0]
     found = re.search(r"^%s\n(.*?)(?=^#{1,%d} |\Z)" % (re.escape(title), len(level)), text,
                       re.M | re.S)
@@ -68,7 +68,7 @@ def section(text, title):
 
 
 def table_rows(text):
-    """Cells of the tables' rows, without head and rule."""
+    """The cells of each table row, without the header and separator rows."""
     rows = [[cell.strip() for cell in re.split(r"(?<!\\)\|", line.strip())[1:-1]]
             for line in text.splitlines() if line.startswith("|")]
     return [row for i, row in enumerate(rows)
@@ -77,7 +77,7 @@ def table_rows(text):
 
 
 def same(got, want, name):
-    """Two sets of strings; says what is only in one of them."""
+    """Compares two sets of strings and reports the differences."""
     got, want = set(map(str, got)), set(map(str, want))
     TAP.ok(got == want, name, *(["missing in the page: %s" % s for s in sorted(want - got)]
                                 + ["not in the server: %s" % s for s in sorted(got - want)]))
@@ -86,7 +86,7 @@ def same(got, want, name):
 # ---- tables ---------------------------------------------------------------------------------
 
 def plain(text):
-    """Words without markup."""
+    """The text without markup."""
     return " ".join(re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", text).replace("`", "").split())
 
 
@@ -184,12 +184,12 @@ def one_line():
 
 
 def table_of(*words):
-    """What the program says of a command's flags: [[flag, argument, variable, default, ...]]."""
+    """A command's flags as t4 help lists them: [[flag, argument, variable, default, ...]]."""
     return [line.split("\t") for line in output("help", *words, "--table").splitlines()]
 
 
 def command_flags():
-    """Pages of commands have each flag of the command's table, and no other."""
+    """Each command's page lists exactly the flags in that command's table."""
     shared = [row for row in table_of("put") if row[6] == "client"]
     others = {row[0] for row in shared + table_of("run")}
     for name in re.findall(r"^  (\w+)", output("help"), re.M):
@@ -280,7 +280,7 @@ ONE_PAGE = ("Auth", "Branch", "Mirror", "Script")  # services whose methods shar
 def methods():
     """[(method, request, answer)] of the services whose methods have a page each.
 
-    Those of Health, which has a Watch, too, with its name.
+    Health's methods are prefixed with the service's name, because it has a Watch too.
     """
     return [(name if service != "Health" else service + name, request, answer)
             for service, body in re.findall(r"^service (\w+) {(.*?)^}", protocol(), re.M | re.S)
@@ -295,7 +295,7 @@ def message_fields(text, message):
 
 
 def auth_fields():
-    """The page of Auth has a row for each method, with the fields of both messages."""
+    """The Auth page has a row for each method, with the fields of both messages."""
     text = protocol()
     rows = table_rows(section(page("ref/api/auth.md"), "## Description"))
     same([" | ".join((row[0], row[2], row[3])) for row in rows],
@@ -312,7 +312,7 @@ def auth_fields():
 
 
 def fields():
-    """Pages of requests have each field of both messages, and no other; README.md has the header's."""
+    """Each request's page lists exactly the fields of both messages.  README.md lists the header's."""
     text = protocol()
     same([row[0] for row in table_rows(section(page("ref/api/README.md"), "## The header"))],
          ["`%s`" % field for field in message_fields(text, "ResponseHeader")],
@@ -323,7 +323,7 @@ def fields():
     for name, *messages in methods():
         rows = re.findall(r"^\| [A-Z]\w+ \| `.*?` \|", section(page("ref/api/%s.md" % kebab(name)),
                                                           "## Errors"), re.M)
-        TAP.equal([row for row in rows if row not in known], [], "%s: errors that there are" % name)
+        TAP.equal([row for row in rows if row not in known], [], "%s: every listed error exists" % name)
         for message, title in zip(messages, ("## Parameters", "## Outputs")):
             listed = [line for line in section(page("ref/api/%s.md" % kebab(name)), title).splitlines()
                       if line.startswith("- **")]
@@ -336,7 +336,7 @@ def pages():
     commands = [name for name in re.findall(r"^  (\w+)", output("help"), re.M)
                 if name not in ("help", "etcdctl")]
     names = [name for name in os.listdir(os.path.join(DOCS, "ref")) if name.endswith(".md")]
-    names.remove("libt4.md")  # no command; 610 compares it with t4.h
+    names.remove("libt4.md")  # not a command; 610 compares it with t4.h
     same([name[len("t4-"):-len(".md")] for name in names if name != "http.md"], commands,
          "each command has its page, each page its command")
     requests = {kebab(name) + ".md": name for name, _, _ in methods()}
@@ -377,7 +377,7 @@ def links():
                     re.sub(r"[^a-z0-9 -]", "", heading.lower()).replace(" ", "-")
                     for heading in re.findall(r"^#+ (.*)$", read(whole), re.M)]:
                 broken.append("%s: %s (no such heading)" % (path, target))
-    TAP.equal(broken, [], "links of the pages lead somewhere")
+    TAP.equal(broken, [], "every link resolves")
     for folder, rest in (("sql-like-docs/ref/api", ()), ("sql-like-docs/ref/lua", ("library/",)),
                          ("sql-like-docs/ref/lua/library", ()), ("sql-like-docs", ("ref/api/", "ref/lua/", "ref/rest/"))):
         linked = re.findall(r"\]\(([^)#]+)", read(folder, "README.md")) + ["README.md"]
@@ -389,7 +389,7 @@ def links():
 # ---- formats --------------------------------------------------------------------------------
 
 def line_names(rows):
-    """Names in the first column: `a-b`, `-c` is a-b, a-c; the first row has kind and format."""
+    """Names in the first column: `a-b`, `-c` means a-b, a-c.  The first row holds the kind and format."""
     names, stem = [], ""
     for row in rows:
         for name in re.findall(r"`([^`]+)`", row[0]):
@@ -402,7 +402,7 @@ def line_names(rows):
 
 
 def formats():
-    """Each text record of the page has its lines in the table's order, and the right checksum."""
+    """Each text record on the page follows its table's order and has a correct checksum."""
     text = page("internals/formats.md")
     wrong, seen = [], 0
     for part in re.split(r"^## ", text, flags=re.M)[1:]:
@@ -420,7 +420,7 @@ def formats():
             if got != want:
                 wrong.append("%s: %s" % (got[0], [pair for pair in zip(got + [""], want + [""])
                                                   if pair[0] != pair[1]][:1]))
-    TAP.equal(wrong, [], "text records of internals/formats.md are as their tables say")
+    TAP.equal(wrong, [], "the text records in internals/formats.md match their tables")
     TAP.ok(seen >= 9, "each has an example", seen)
 
 
@@ -450,7 +450,7 @@ def matches(lines, expected):
 
 
 class Shell:
-    """One sh for all commands, so that its variables stay; lines arrive with a deadline."""
+    """One sh runs all commands, so that variables persist.  Reading its output has a deadline."""
 
     END = "--end-of-the-command--"
 
@@ -521,14 +521,14 @@ def run_examples(name, server, shell, text=None):
 
 
 def environment(server):
-    """t4 and etcdctl ask this server unless a page says another."""
+    """Points t4 and etcdctl at this server, unless a page names another."""
     return dict(os.environ, T4_ENDPOINTS=server.address, ETCDCTL_ENDPOINTS=server.address,
                 ETCDCTL_API="3", PATH=":".join([t4test.BUILD_DIR, os.path.dirname(sys.executable),
                                                 os.environ["PATH"]]))
 
 
 def first_steps():
-    """The README's, with the program where contrib/quickstart builds it."""
+    """Runs the README's examples, which expect the program where contrib/quickstart builds it."""
     with t4test.T4() as server:
         server.start()
         variables = environment(server)
@@ -540,7 +540,7 @@ def first_steps():
 
 
 def service():
-    """The commands that make t4 a service leave the program where the unit wants it."""
+    """The commands that install t4 as a service put the program where the unit expects it."""
     block = re.search(r"^```\n(.*?)^```", section(page("guide/operate.md"), "## systemd"),
                       re.M | re.S).group(1)
     with tempfile.TemporaryDirectory() as root:
@@ -643,7 +643,7 @@ def everyday_tasks():
 
 
 def reference():
-    """The examples of the pages of commands and requests, each page on an empty store."""
+    """Runs the examples on the command and request pages, each page on an empty store."""
     names = ["ref/" + name for name in sorted(os.listdir(os.path.join(DOCS, "ref")))
              if name.endswith(".md") and "```console" in page("ref/" + name)]
     names += ["ref/api/" + name for name in sorted(os.listdir(os.path.join(DOCS, "ref", "api")))
@@ -712,8 +712,8 @@ def branches():
 
 
 def matcher():
-    """The comparison itself notices what it should."""
-    TAP.ok(matches(["a", "b 17 c ", ""], ["a", "b ... c"]), "the comparison takes ...")
+    """Tests matches() itself."""
+    TAP.ok(matches(["a", "b 17 c ", ""], ["a", "b ... c"]), "the comparison accepts ...")
     for lines, expected in ((["a"], []), ([], ["a"]), (["a", "b"], ["a"]), (["ab"], ["a"]),
                             (["b  c"], ["b ... c"]), (["a.b"], ["a+b"])):
         TAP.ok(not matches(lines, expected), "it refuses %s for %s" % (lines, expected))

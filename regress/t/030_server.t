@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""030_server.t - `t4 run` as an operator meets it, and the small commands.
+"""030_server.t - `t4 run` as an operator sees it, and the small commands.
 
 Covers invalid options and their messages, the startup order as seen over HTTP, metrics,
 warnings, two servers on one data directory, graceful shutdown with open streams, a second
@@ -33,7 +33,7 @@ if not os.path.exists(t4test.T4.binary):
 import grpc  # noqa: E402
 import etcdclient  # noqa: E402
 
-# What the test suite is told by variables is not for the servers under test.
+# The test suite's own variables must not reach the servers under test.
 for variable in [name for name in os.environ if name.startswith("T4_")]:
     del os.environ[variable]
 SECONDS = 20
@@ -42,7 +42,7 @@ SECONDS = 20
 # ---- helpers --------------------------------------------------------------------------------
 
 def command(*words, **variables):
-    """Runs t4 to its end: (status, standard output, standard error)."""
+    """Runs t4 to completion: (status, standard output, standard error)."""
     environment = dict(os.environ)
     environment.update(variables)
     run = subprocess.run([t4test.T4.binary] + list(words), stdin=subprocess.DEVNULL,
@@ -63,7 +63,7 @@ def get(address, path, method="GET", body=None, headers=None):
 
 
 def until(condition, what):
-    """Asks again until it holds; what fails to come is a failure of the test."""
+    """Polls until the condition holds.  A timeout fails the test."""
     deadline = time.monotonic() + SECONDS
     while time.monotonic() < deadline:
         value = condition()
@@ -100,10 +100,10 @@ def error_of(call):
 
 
 def section(function):
-    """Runs a part; an exception is a failed assertion with its text."""
+    """Runs one part, and reports an exception as a failed assertion."""
     try:
         function()
-    except Exception as error:  # noqa: B902 (whatever it is, the others still run)
+    except Exception as error:  # noqa: B902 (the other parts must still run)
         TAP.ok(False, function.__name__ + " runs to its end", "%s: %s" % (
             type(error).__name__, error))
 
@@ -114,11 +114,11 @@ def small_commands():
     status, out, err = command("version")
     TAP.ok(status == 0 and re.match(r"t4 \d+\.\d+\.\d+\n", out) and "\netcd API 3.7." in out
            and re.search(r"^plugin ABI 1\.\d+$", out, re.M) and err == "",
-           "t4 version says the versions", out, err)
+           "t4 version prints the versions", out, err)
     TAP.equal(command("--version")[:2], (0, out), "t4 --version is the same")
     TAP.equal(command("version", "--short")[1], out.split()[1] + "\n", "--short: the number alone")
     status, out, err = command("help")
-    TAP.ok(status == 0 and "t4 run" in out and err == "", "t4 help says what there is", out, err)
+    TAP.ok(status == 0 and "t4 run" in out and err == "", "t4 help lists the commands", out, err)
     flags = command("help", "run")
     TAP.ok(flags[0] == 0 and "--data-dir=DIR" in flags[1] and "T4_DATA_DIR" in flags[1]
            and "default /var/lib/t4" in flags[1], "t4 help run lists the flags", flags)
@@ -160,13 +160,13 @@ def refused_options():
     for words, variables, wanted in cases:
         status, out, err = command("run", "--data-dir", data, *words, **variables)
         TAP.ok(status == 2 and out == "" and all(word in err for word in wanted),
-               "refused, and told why: %s" % (words or variables), status, err)
-    TAP.ok(not os.path.exists(data), "nothing was begun in the data directory")
+               "refused with the reason: %s" % (words or variables), status, err)
+    TAP.ok(not os.path.exists(data), "the data directory was not created")
     os.rmdir(directory)
 
 
 def failed_starts():
-    """Status 1, one line with the reason and the way out."""
+    """A failed start exits with status 1 and logs one line with the reason and the remedy."""
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -182,11 +182,11 @@ def failed_starts():
     with t4test.T4(["--plugin-option=lmdb.map_siz=1GB"]) as server:
         TAP.equal(status_of_end(server.start(wait=False)), 1, "unknown plugin setting: status 1")
         TAP.ok("map_siz" in server.log() and "lmdb.map_size" in server.log(),
-               "it names the nearest", server.log())
+               "it suggests the closest name", server.log())
     with t4test.T4(["--storage-engine=no_such_engine"]) as server:
         TAP.equal(status_of_end(server.start(wait=False)), 1, "no such plugin: status 1")
         TAP.ok("no_such_engine.so" in server.log() and "hint=" in server.log(),
-               "it names the file and the way out", server.log())
+               "it names the file and the remedy", server.log())
     with t4test.T4() as server:
         server.data_dir = os.path.join(server.directory, "no", "such", "folder")
         TAP.equal(status_of_end(server.start(wait=False)), 1, "no parent folder: status 1")
@@ -231,7 +231,7 @@ def health_while_starting():
             pass
         TAP.equal(status_of_end(server), 1, "a plugin that fails ends the start with status 1")
         TAP.ok("the gate was opened" in server.log() and "nothing to offer" in server.log(),
-               "with the plugin's words and hint", server.log())
+               "with the plugin's message and hint", server.log())
     with t4test.T4() as server:
         gated(server)
         TAP.equal(server.stop(), 0, "SIGTERM during the start ends it at once, status 0")
@@ -249,7 +249,7 @@ def pages():
                   {"etcdserver": "3.7.4", "etcdcluster": "3.7.0", "storage": "3.7.0"},
                   "/version as etcd's")
         status, text, headers = get(at, "/nothing")
-        TAP.ok(status == 404 and "/metrics" in text, "404 says what there is", text)
+        TAP.ok(status == 404 and "/metrics" in text, "a 404 lists the valid paths", text)
         status, text, headers = get(at, "/metrics", "POST", "x" * 100)
         TAP.ok(status == 405 and "GET" in headers.get("Allow", ""), "405 for POST", text, headers)
         TAP.equal(get(at, "/metrics", "GET", "x" * 100)[0], 400, "a body is refused")
@@ -259,14 +259,14 @@ def pages():
             status = get(at, "/healthz", headers={"X-Long": "x" * 100000})[0]
         except (OSError, http.client.HTTPException):
             status = "closed"
-        TAP.ok(status in ("closed", 413, 414, 431), "a head of 100 kB is refused", status)
+        TAP.ok(status in ("closed", 413, 414, 431), "a 100 kB header is refused", status)
         connection = http.client.HTTPConnection(at, timeout=SECONDS)
         answers = []
         for _ in range(3):
             connection.request("GET", "/healthz")
             answers.append(connection.getresponse().read())
         connection.close()
-        TAP.equal(answers, [b"ok\n"] * 3, "a connection is used again")
+        TAP.equal(answers, [b"ok\n"] * 3, "a connection is reused")
         metrics(server)
 
 
@@ -344,11 +344,11 @@ def settings_take_effect():
             for path in [folder] + [os.path.join(folder, name) for name in files]:
                 modes[path] = stat.S_IMODE(os.stat(path).st_mode)
         TAP.equal({path: oct(mode) for path, mode in modes.items() if mode & 0o077}, {},
-                  "what is in the data directory is for its owner only")
+                  "only the owner can access the data directory's contents")
 
 
 def variables_only():
-    """Everything from the environment; a flag goes before it."""
+    """All settings can come from the environment, and a flag overrides its variable."""
     with t4test.T4() as server:
         server.argv = lambda: [server.binary, "run", "--node-id=flag"]
         server.environment = {"T4_DATA_DIR": server.data_dir, "T4_LISTEN": server.address,
@@ -357,11 +357,11 @@ def variables_only():
                               "T4_DATADIR": "/nowhere", "T4_THREADS": ""}
         server.start()
         client = etcdclient.Client(server.address)
-        TAP.equal(client.member_list().members[0].name, "flag", "the flag goes before the variable")
+        TAP.equal(client.member_list().members[0].name, "flag", "the flag overrides the variable")
         client.close()
         TAP.ok("engine=memory" in server.log(), "the engine of T4_STORAGE_ENGINE", server.log())
         TAP.ok(re.search(r"WARN .*T4_DATADIR.*T4_DATA_DIR", server.log()),
-               "an unknown variable is warned about, with the nearest", server.log())
+               "an unknown variable gets a warning with the closest name", server.log())
 
 
 def listening():
@@ -473,7 +473,7 @@ HOLD = {"T4_TEST_HOLD_SYNC": "1"}
 
 
 class Put(threading.Thread):
-    """A put that may take long; result after join(): "OK" or the error."""
+    """A put that may block.  After join(), `result` is "OK" or the error."""
 
     def __init__(self, server, key):
         super().__init__(daemon=True)
@@ -511,7 +511,7 @@ def hold_and_release():
         TAP.ok(put.is_alive(), "a held put is not answered")
         server.process.send_signal(signal.SIGUSR2)
         put.join(SECONDS)
-        TAP.equal(put.result, "OK", "it is, when the log is released")
+        TAP.equal(put.result, "OK", "it is answered once the log is released")
         TAP.equal(client.range(b"held").count, 1, "and shown")
         client.close()
         TAP.equal(server.stop(), 0, "stops")
@@ -532,7 +532,7 @@ def grace_ends():
         put = held_put(server)
         TAP.equal(server.stop(), 0, "a request that cannot be answered: the grace ends the wait")
         put.join(SECONDS)
-        TAP.ok(put.result is not None, "its client was told how it ended")
+        TAP.ok(put.result is not None, "its client's call ends")
 
 
 def second_signal():
@@ -566,7 +566,7 @@ class Piped(t4test.T4):
         return ["sh", "-c", 'exec "$@" 2>"$0"', fifo] + super().argv()
 
     def hang(self):
-        """The reader stands still, and the pipe is full."""
+        """Stops the reader and fills the pipe."""
         self.reader.send_signal(signal.SIGSTOP)
         pipe = os.open(os.path.join(self.directory, "pipe"), os.O_WRONLY | os.O_NONBLOCK)
         for size in (4096, 1):
@@ -604,7 +604,7 @@ def log_reader_hangs():
                   "OK", "... and what writes to the log goes on")
         client.put(b"k", b"v")
         client.close()
-        TAP.equal(server.stop(), 0, "... and a stop comes to its end")
+        TAP.equal(server.stop(), 0, "... and a stop completes")
         server.end_reader()
 
 

@@ -3,7 +3,7 @@
 
 Every answer is compared field by field; the first difference ends the run and is shown whole.
   T4_DIFF_REQUESTS  number of requests (default 2500)
-  T4_DIFF_SEED      seed (default: fixed, so that a run can be repeated; "random" draws one)
+  T4_DIFF_SEED      seed (default: fixed, so that runs are repeatable; "random" picks one)
   T4_DIFF_NOTE=1    go on after a differing answer; each kind of difference is shown once
 
 SPDX-License-Identifier: Apache-2.0
@@ -28,7 +28,7 @@ SEED = os.environ.get("T4_DIFF_SEED", "3")
 
 
 def every_method():
-    """"Service/Method" of each that stands in proto/."""
+    """Every method in proto/, as "Service/Method"."""
     found = set()
     for path in glob.glob(os.path.join(t4test.SRC_DIR, "proto", "*", "*.proto")):
         if os.path.dirname(path).endswith("t4pb"):  # etcd lacks our own services
@@ -90,7 +90,7 @@ def main():
         return iter(())
 
     class Late:
-        """Steps that are made when the part begins."""
+        """Defers generating the steps until the part begins."""
 
         def __init__(self, make):
             self.make = make
@@ -108,7 +108,7 @@ def main():
     part("each request to the cluster, its downgrade and its roles", generator.every_service())
     part("random requests: every answer and every event is the same", random_part())
     part("keys that expire with their lease, a history in fragments", Late(generator.ending))
-    part("no watch has more or less to tell on either side", Late(finish))
+    part("no watch has extra or missing events on either side", Late(finish))
     part("reads of everything at many revisions", Late(lambda: generator.sweep(200)))
     TAP.diag("%d errors and %d watch items were among what was compared" % (
         pair.errors, pair.events))
@@ -126,7 +126,7 @@ def main():
     pair = Pair(reference, subject, generator, exceptions, pair)
     note()
     part("the same after kill -9 of the server", Late(generator.after_restart))
-    part("and no watch has more or less to tell", Late(finish))
+    part("and no watch has extra or missing events", Late(finish))
     pair.close()
     for exception in exceptions.lines:
         if not exception.used:

@@ -128,7 +128,7 @@ class Kube:
             page = self.client.range(key, end, limit=500, revision=pinned)
             if not pinned:
                 pinned = page.header.revision
-                # What happens now must not show in the later pages.
+                # These writes must not show in later pages.
                 self.client.delete(names[700])
                 self.client.put(prefix + b"ns/0800a", b"too late")
                 self.client.put(names[900], b"changed")
@@ -143,7 +143,7 @@ class Kube:
                 "pages at a pinned revision are one consistent list",
                 "%d objects" % len(found))
         self.equal(self.client.range(prefix, end, count_only=True).count, 1203,
-                   "count_only counts the objects of now")
+                   "count_only counts the current objects")
         counted = self.client.range(prefix, end, count_only=True, revision=pinned)
         self.ok(counted.count == 1203 and not counted.kvs and not counted.more,
                 "count_only gives no objects", counted)
@@ -202,12 +202,12 @@ class Kube:
         answer = stream.next()
         self.ok(created.created and not created.canceled and answer.canceled
                 and answer.compact_revision == revision and not answer.events,
-                "a watch from a compacted revision is cancelled and told the compacted one",
+                "a watch from a compacted revision is cancelled and gets the compact revision",
                 created, answer)
         stream.cancel()
 
     def test_compaction_loop(self):
-        """Several apiservers: who moves compact_rev_key on compacts, the others learn."""
+        """The apiserver that advances compact_rev_key compacts, and the others learn the revision."""
         key = b"compact_rev_key"
 
         def turn(time, revision):
@@ -229,7 +229,7 @@ class Kube:
         self.ok(won, "the next turn wins")
         self.client.compact(revision)
         self.equal(turn(time - 1, 0), (False, time, revision),
-                   "who is late learns the revision that was compacted")
+                   "a late apiserver learns the compacted revision")
         self.error("compacting the same revision again is refused",
                    ("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted"),
                    self.client.compact, revision)
@@ -248,11 +248,11 @@ class Kube:
                     status.version)
         self.ok(status.dbSize > 0 and status.leader == status.header.member_id
                 and not status.isLearner and not status.errors,
-                "Status tells a size, a leader and no errors", status)
+                "Status reports a size, a leader and no errors", status)
         members = self.client.member_list()
         self.ok(len(members.members) == 1 and members.members[0].clientURLs
                 and members.members[0].ID == members.header.member_id,
-                "MemberList tells a member with client URLs", members)
+                "MemberList reports a member with client URLs", members)
 
     def test_events(self):
         """Events share a lease; one that is too large is refused and harms nothing."""
@@ -275,7 +275,7 @@ class Kube:
             self.ok(error.code().name == "RESOURCE_EXHAUSTED", "an object over 2 MiB is refused",
                     error)
         self.ok(self.create(b"/registry/events/big", b"e" * 1500000, granted.ID).succeeded,
-                "an object of 1.5 MB is taken")
+                "an object of 1.5 MB is accepted")
         self.equal(self.client.range(b"x").header.revision, before + 1,
                    "what was refused left no trace")
         self.error("a lease that is not there is refused",

@@ -25,9 +25,9 @@ from etcdctl import SECONDS, Comparison, Following, wait_for  # noqa: E402
 
 TAP = t4test.Tap()
 
-# Command lines that run one after the other; {name} is a lease that "grant name" asked for.
-# A line may have the text for standard input behind " << ".
-# Every form of output, of every command that has one; the hash of the keys so far.
+# These command lines run in order.  {name} is the lease that "grant name" created.
+# Any text after " << " goes to standard input.
+# FORMS covers every output format of every command, and the hash of the keys so far.
 FORMS = r"""
 get a -w table
 get a -w nonsense
@@ -113,7 +113,7 @@ del r/1 r/3 --range
 del r/ --range
 """
 
-# With the alarms that the heading of each part says.
+# Each entry lists the alarms to raise, then the commands to run.
 ALARMS = (((), r"""
 alarm list
 alarm disarm
@@ -169,8 +169,8 @@ version
 nonsense
 """
 
-# {member} is the only member's id, {peer} its peer URL.  Nothing that etcd would carry out and t4
-# refuses: those stand in T4_ONLY below.
+# {member} is the only member's id, {peer} its peer URL.  Commands that etcd carries out but t4
+# refuses are in T4_ONLY below.
 SERVICES = r"""
 member add new --peer-urls=x
 member add new --peer-urls={peer}
@@ -253,7 +253,7 @@ downgrade cancel
 downgrade
 """
 
-# What only t4 is asked, and a part of what it says on standard error.
+# Commands that run only against t4, each with part of its expected standard error.
 T4_ONLY = [
     ("member add new --peer-urls=http://127.0.0.1:1", "t4: this server is a single member"),
     ("member add new --learner --peer-urls=http://127.0.0.1:1", "--object-store"),
@@ -294,16 +294,16 @@ T4_ONLY_36 = [("downgrade enable 3.6", "etcdctl make-mirror")]
 
 
 
-# Of make-mirror; the last one only 3.6 knows.
+# Flags for make-mirror.  Only 3.6 supports the last set.
 MIRRORS = ["--prefix=m{side}", "--dest-prefix=copy/{side}/ --prefix=m{side}/",
            "--prefix=m{side} --rev=1 --max-txn-ops=1"]
-# Those that take a minute by themselves only in `make check-etcdctl`.
+# Checks that take a minute each run only in `make check-etcdctl`.
 CHECKS = ["check datascale --auto-compact --auto-defrag --prefix=/d/"]
 if os.environ.get("T4_ETCDCTL_CHECKS"):
     CHECKS += ["check perf --auto-compact --auto-defrag --prefix=/p/", "check datascale --load=m"]
 NO_SERVER = ("help", "completion", "migrate")
 SHORT = {"--listen": "-l", "--interactive": "-i"}
-# TLS and authentication, which there is none of; files of a stopped etcd; restoring a cluster.
+# Flags that we skip: TLS and authentication (not set up), a stopped etcd's files, cluster restore.
 OTHER_FLAGS = {"--dest-cacert", "--dest-cert", "--dest-key", "--dest-insecure-transport",
                "--dest-user", "--dest-password", "--data-dir", "--name", "--wal-dir",
                "--initial-cluster", "--initial-cluster-token", "--initial-advertise-peer-urls",
@@ -312,7 +312,7 @@ OTHER_FLAGS = {"--dest-cacert", "--dest-cert", "--dest-key", "--dest-insecure-tr
 
 class AllCommands(Comparison):
     def alarms(self):
-        """With alarms that no etcdctl can raise; disarming takes them down."""
+        """Raises the alarms through the API, because etcdctl can only disarm them."""
         import etcdclient
         for kinds, lines in ALARMS:
             for side in self.sides:
@@ -323,12 +323,12 @@ class AllCommands(Comparison):
                 client.close()
             self.lines(lines)
 
-    # ---- commands that stay --------------------------------------------------------------------
+    # ---- long-running commands -----------------------------------------------------------------
 
     def watch(self, line, writes, stdin=None, last=""):
-        """A watch with the writes that it is shown; all it prints up to the last of them.
+        """Starts a watch, makes the writes, and compares its output up to the last write.
 
-        last: what stands before the last value, when the watch runs a command for each event.
+        last: the text before the last value, if the watch runs a command for each event.
         """
         self.ends += 1
         self.asked.append(line)
@@ -357,12 +357,12 @@ class AllCommands(Comparison):
         self.watch("watch w/1 w/5 --rev=%d" % revision, ["put w/4 '{end}'"])
         self.watch("watch -i", ["put w/7 '{end}'"],
                    "watch w/7 --rev=%d\n" % revision)
-        # Not ETCD_WATCH_REVISION: it is the header's.
+        # We leave out ETCD_WATCH_REVISION, which is the header's revision.
         self.watch("watch w/9 --rev=%d -- sh -c 'env | grep -e ^ETCD_WATCH_[EKV] | sort'"
                    % revision, ["put w/9 '{end}'"], last='ETCD_WATCH_VALUE="')
 
     def keep_alive(self):
-        """Kept alive until it is revoked, which ends the command."""
+        """The command keeps a lease alive, and ends when the lease is revoked."""
         results = []
         for side in self.sides:
             lease = side.output("lease grant 9").split()[1]
@@ -377,7 +377,7 @@ class AllCommands(Comparison):
         self.same("lease keep-alive until it is revoked", results)
 
     def protobufs(self):
-        """What stands in -w protobuf, once what servers choose is taken out."""
+        """Compares the output of -w protobuf, without the fields that each server chooses."""
         import etcdclient
         api = etcdclient.api
         for line, message in (("get a/ --prefix", api.RangeResponse),
@@ -400,7 +400,7 @@ class AllCommands(Comparison):
             self.same(line + " -w protobuf", results)
 
     def snapshots(self):
-        """Saved by this etcdctl; 3.4's also reads and restores it."""
+        """Every etcdctl saves a snapshot.  Version 3.4 also reads and restores it."""
         results = []
         with tempfile.TemporaryDirectory(prefix="t4test-") as folder:
             for side in self.sides:
@@ -416,7 +416,7 @@ class AllCommands(Comparison):
         self.same("snapshot save, status, restore", results)
 
     def mirrors(self):
-        """Keys from each server to a prefix of the other."""
+        """Mirrors keys from each server to a prefix on the other."""
         results = []
         for source, other in (self.sides, self.sides[::-1]):
             side, there = source.server.name, other.server.address
@@ -426,7 +426,7 @@ class AllCommands(Comparison):
                 source.output("put m%s/%s 1" % (side, old))
                 flags = flags.format(side=side)
                 with Following(source, "make-mirror %s %s" % (there, flags)) as mirror:
-                    # What is written while it begins may come from the past or as an event.
+                    # A write during its startup may arrive in the initial copy or as an event.
                     source.output("put m%s/%s 2" % (side, new))
                     there_now = "get '%s' --prefix" % flags.split("=")[1].split()[0] \
                         if "--dest-prefix" in flags else "get m%s --prefix" % side
@@ -446,7 +446,7 @@ class AllCommands(Comparison):
         return not self.version.startswith("3.4.")
 
     def checks(self, names):
-        """They write a load of their own and judge by time: the judgement's words are compared."""
+        """These commands generate load and judge by timing, so we compare only the verdict's wording."""
         for name in names:
             running = [side.begin(name) for side in self.sides]
             results = []
@@ -459,7 +459,7 @@ class AllCommands(Comparison):
             self.same(name, results)
 
     def every_command(self):
-        """Each sub-command of this etcdctl's help and each of its flags was given above."""
+        """Checks that we ran every sub-command and flag that this etcdctl's help lists."""
         given = {}
         for line in self.asked:
             words = [word for word in line.replace("=", " ").split()]
@@ -480,7 +480,7 @@ class AllCommands(Comparison):
                   % self.version)
 
     def refusals(self, lines):
-        """What t4 refuses in words of its own: the reason is printed, and the status is 1."""
+        """t4 refuses these with its own message.  etcdctl prints it and exits with status 1."""
         for line, text in lines:
             self.asked.append(line)
             process = self.sides[1].begin(line, stdin=subprocess.DEVNULL)
@@ -515,7 +515,7 @@ class AllCommands(Comparison):
                 first.until("l2/")
                 key = first.lines[0]
                 with Following(side, "lock l2") as second:
-                    # The second one waits: its key is there, and it has printed nothing.
+                    # The second one waits: its key exists, and it has printed nothing.
                     wait_for(side, "get l2/ --prefix --keys-only",
                              lambda out: out.count("l2/") == 2)
                     waiting = list(second.lines)
@@ -548,7 +548,7 @@ class AllCommands(Comparison):
 
 
 def help_lines(side, name, form):
-    """What stands in the help of a command, without the flags of all of them."""
+    """The matches of `form` in a command's help, without the global flags."""
     text = side.output("help " + name)
     text = text.split("COMMANDS:")[-1].split("GLOBAL OPTIONS")[0] if name == "" else \
         text.split("OPTIONS:")[1] if "OPTIONS:" in text else ""
@@ -557,7 +557,7 @@ def help_lines(side, name, form):
 
 
 def snapshot_line(side, path, result):
-    """The status and the output without hash, size, times and names of this server."""
+    """The status and the output, without the hash, size, times and this server's names."""
     if isinstance(result, bool):
         return result
     status, out, error = result
@@ -573,7 +573,7 @@ def snapshot_line(side, path, result):
 
 
 def events_only(line, lines, prefix):
-    """What a watch printed, without the headers: how many events share one is left to chance."""
+    """A watch's output without the headers, because event batching varies from run to run."""
     if prefix:
         lines = [part for part in lines if part.startswith("ETCD_WATCH")]
     if "-w json" in line:
@@ -599,7 +599,7 @@ def main():
     if t4test.subject() is None:
         TAP.skip_all("no t4 in " + t4test.BUILD_DIR)
     if t4test.reference().is_34():
-        # Later programs print fields that 3.4 does not answer.
+        # Later etcdctl versions print fields that etcd 3.4 does not return.
         binaries = [(version, path) for version, path in binaries if version.startswith("3.4.")]
     for version, binary in binaries:
         fast = ["--bcrypt-cost=4"]

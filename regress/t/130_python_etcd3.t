@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""130_python_etcd3.t - the python3-etcd3 client, unchanged, does its work against the server.
+"""130_python_etcd3.t - the unmodified python3-etcd3 client works against the server.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -27,7 +27,7 @@ def test_keys(client):
     value, about = client.get("/keys/a")
     TAP.equal(value, b"1", "get gives what was put")
     TAP.equal((about.key, about.version, about.create_revision == about.mod_revision),
-              (b"/keys/a", 1, True), "get tells key, version and revisions")
+              (b"/keys/a", 1, True), "get returns the key, version and revisions")
     TAP.equal(client.get("/keys/none"), (None, None), "get of a missing key gives nothing")
     TAP.equal(client.put("/keys/a", "2", prev_kv=True).prev_kv.value, b"1",
               "put gives the previous value when asked")
@@ -102,7 +102,7 @@ def test_compaction(client, etcd3):
         TAP.ok(False, "a watch from a compacted revision fails")
     except etcd3.exceptions.RevisionCompactedError as error:
         TAP.equal(error.compacted_revision, revision + 2,
-                  "a watch from a compacted revision fails and tells the compacted one")
+                  "a watch from a compacted revision fails and reports the compact revision")
     TAP.equal(client.get("/compact")[0], b"3", "compaction keeps the newest value")
 
 
@@ -113,10 +113,10 @@ def test_leases(client):
     TAP.equal((lease.granted_ttl, sorted(lease.keys)), (1000, [b"/lease/a", b"/lease/b"]),
               "a lease knows its time and its keys")
     TAP.ok(0 < lease.remaining_ttl <= 1000, "a lease has time left", lease.remaining_ttl)
-    TAP.equal([answer.TTL for answer in lease.refresh()], [1000], "a refresh gives all of it back")
+    TAP.equal([answer.TTL for answer in lease.refresh()], [1000], "a refresh restores the full TTL")
     TAP.equal(client.get("/lease/a")[1].lease_id, lease.id, "a key knows its lease")
     lease.revoke()
-    TAP.equal(client.get("/lease/a"), (None, None), "a revoked lease takes its keys along")
+    TAP.equal(client.get("/lease/a"), (None, None), "revoking a lease deletes its keys")
     chosen = client.lease(1000, lease_id=4711)
     TAP.equal(chosen.id, 4711, "a lease may have a chosen id")
     chosen.revoke()
@@ -127,12 +127,12 @@ def test_leases(client):
     client.put("/lease/short", "1", client.lease(5))
     gone.get(timeout=SECONDS)
     TAP.equal(type(gone.get(timeout=SECONDS)).__name__, "DeleteEvent",
-              "a lease that is not refreshed takes its key along by itself")
+              "a lease that is not refreshed expires and deletes its key")
     client.cancel_watch(watch)
 
 
 def test_locks(etcd3, server):
-    """Threads with clients of their own add one under a lock; nothing is lost."""
+    """Threads with separate clients increment a counter under a lock.  No increment is lost."""
     failures = []
 
     def work():
@@ -140,8 +140,8 @@ def test_locks(etcd3, server):
             with etcd3.client(port=server.port) as client:
                 for _ in range(5):
                     lock = client.lock("counter", ttl=60)
-                    # Not acquire(timeout=N): Debian's etcd3 does not fit Debian's tenacity and
-                    # fails when it has to wait.
+                    # We avoid acquire(timeout=N): Debian's etcd3 is incompatible with Debian's
+                    # tenacity, and fails when it has to wait.
                     deadline = time.monotonic() + 60
                     while not lock.acquire(timeout=0):
                         if time.monotonic() > deadline:
@@ -171,7 +171,7 @@ def test_locks(etcd3, server):
 def test_cluster(client):
     status = client.status()
     TAP.ok(status.version.startswith("3.") and status.db_size > 0 and status.leader is not None,
-           "status tells version, size and leader", status)
+           "status reports the version, size and leader", status)
     TAP.equal(len(list(client.members)), 1, "there is one member")
 
 
@@ -210,7 +210,7 @@ def test_users(etcd3, server, anonymous):
 
 
 def quiet_at_close(failure):
-    """The client's watch thread runs into the channel that its own close() has closed."""
+    """Silences the client's watch thread, which fails when close() closes its channel."""
     if not (isinstance(failure.exc_value, ValueError) and "closed" in str(failure.exc_value)):
         threading.__excepthook__(failure)
 

@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""130_transport.t - what the gRPC layer itself does: limits, refusals, streams, the stop.
+"""130_transport.t - what the gRPC layer itself does: limits, refusals, streams, shutdown.
 
-Where etcd has an opinion the same assertions run against a real etcd first, which shows that
-the expectation is right; then against the server under test.  What etcd does not have (bounds
-on nesting and on items, t4-durability) is asked of the server under test alone.
+Where etcd defines the behavior, the assertions first run against a real etcd, to show that they
+are right, and then against the server under test.  Features that etcd lacks (limits on nesting
+and on items, t4-durability) are checked only on the server under test.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -30,7 +30,7 @@ def field(number, content):
 
 
 class Transport:
-    """One server, spoken to in bytes where the stubs would be too polite."""
+    """Talks to one server, in raw bytes where the stubs would refuse to send a request."""
 
     def __init__(self, server):
         import etcdclient
@@ -72,14 +72,14 @@ class Transport:
                 ("/etcdserverpb.KVs/Range", "unknown service etcdserverpb.KVs"),
                 ("/a/b/c", "unknown service a/b"),
                 ("/nope", 'malformed method name: "/nope"')):
-            self.refused(("UNIMPLEMENTED", text), path, b"", "%s is refused in words" % path)
+            self.refused(("UNIMPLEMENTED", text), path, b"", "%s is refused with a message" % path)
 
     def malformed(self):
         for name, message in (("cut off", b"\x0a\x05ab"), ("wire type 7", b"\x07")):
             code, text = self.raw("/etcdserverpb.KV/Range", message)
             self.ok(code == "INTERNAL" and
                     str(text).startswith("grpc: error unmarshalling request: "),
-                    "a malformed request is named so: " + name, code, text)
+                    "a malformed request is reported: " + name, code, text)
 
     def no_message(self):
         call = self.client.channel.stream_unary("/etcdserverpb.KV/Range")
@@ -94,12 +94,12 @@ class Transport:
         too_large = ("INVALID_ARGUMENT", "etcdserver: request is too large")
         limit = int(1.5 * MIB)
         code, _ = self.raw(put, field(1, b"size") + field(2, b"v" * (limit - 100)))
-        self.equal(code, "OK", "a put just below the request limit is taken")
+        self.equal(code, "OK", "a put just below the request limit is accepted")
         for size in (limit + 1, 2 * MIB - 64):
             self.refused(too_large, put, field(1, b"size") + field(2, b"v" * size),
                          "a put with a value of %d bytes is too large" % size)
         self.refused(("INVALID_ARGUMENT", "etcdserver: key is not provided"), put,
-                     field(2, b"v" * (limit + 1)), "what is wrong besides is said first")
+                     field(2, b"v" * (limit + 1)), "a missing key is reported before the size")
         for size in (2 * MIB + 64, 3 * MIB):
             message = field(1, b"size") + field(2, b"v" * size)
             self.refused(("RESOURCE_EXHAUSTED",
@@ -110,7 +110,7 @@ class Transport:
         self.equal(code, "RESOURCE_EXHAUSTED", "a message of 8 MiB is not received")
         code, _ = self.raw("/etcdserverpb.KV/Range",
                            field(1, b"a") + field(2, b"b" * (limit + 1000)))
-        self.equal(code, "OK", "the request limit is one of writes")
+        self.equal(code, "OK", "the request limit applies only to writes")
 
     def compressed(self):
         call = self.client.channel.unary_unary("/etcdserverpb.KV/Put")
@@ -155,7 +155,7 @@ class Transport:
         self.ok(not alarms.alarms and alarms.header.revision > 0, "no alarm", alarms)
 
     def many_at_once(self):
-        """Answers of long and short reads, and of puts, each to its own question."""
+        """Concurrent long reads, short reads and puts each get their own response."""
         value = b"x" * 300
         for i in range(30):
             self.client.txn(success=[self.api.RequestOp(request_put=self.api.PutRequest(
@@ -198,7 +198,7 @@ class Transport:
         created = [stream.next() for _ in range(3)]
         self.equal([(c.created, c.watch_id) for c in created],
                    [(True, 0), (True, 1), (True, 2)],
-                   "requests of an unknown kind are passed over, creates answered in order")
+                   "requests of an unknown kind are ignored, and creates are answered in order")
         self.client.put(b"w", b"1")
         self.client.delete(b"w")
         seen = {0: [], 1: [], 2: []}
@@ -247,7 +247,7 @@ class Transport:
         return answers
 
     def late_reader(self):
-        """A client that asks much and reads late gets every answer, in order."""
+        """A client that sends many requests and reads late gets every response, in order."""
         answers = self.flood("/etcdserverpb.Watch/Watch", lambda i: self.api.WatchRequest(
             create_request=self.api.WatchCreateRequest(key=b"flood/%d" % i)),
             self.api.WatchResponse, 20000)
@@ -266,7 +266,7 @@ class Transport:
         sent = [leases[i % 3] if i % 7 else 4242 for i in range(2000)]
         puts = []
         for i, lease in enumerate(sent):
-            if i % 10 == 0:  # a keepalive behind a write waits for the log, others do not
+            if i % 10 == 0:  # a keepalive after a write waits for the log; others do not
                 puts.append(self.client.begin("KV/Put", self.api.PutRequest(key=b"order")))
             stream.send(self.api.LeaseKeepAliveRequest(ID=lease))
         stream.end()
@@ -275,7 +275,7 @@ class Transport:
             while len(got) <= len(sent):
                 got.append(stream.next())
         except self.tools.Closed as closed:
-            self.equal(closed.error, None, "a half-closed keepalive stream ends well")
+            self.equal(closed.error, None, "a half-closed keepalive stream ends cleanly")
         self.equal([answer.ID for answer in got], sent, "2000 keepalives are answered in order")
         want = [0 if lease == 4242 else 60 + leases.index(lease) for lease in sent]
         self.equal([answer.TTL for answer in got], want, "with the lease's TTL, 0 if it is gone")
@@ -327,10 +327,10 @@ class Transport:
     def durability(self):
         put = "/etcdserverpb.KV/Put"
         code, _ = self.raw(put, field(1, b"dur"), metadata=(("t4-durability", "local"),))
-        self.equal(code, "OK", "t4-durability: local is what there is")
+        self.equal(code, "OK", "t4-durability: local is accepted")
         code, text = self.raw(put, field(1, b"dur2"), metadata=(("t4-durability", "object"),))
         self.ok(code == "INVALID_ARGUMENT" and "local" in text,
-                "t4-durability: object is refused, with what there is", code, text)
+                "t4-durability: object is refused, naming the valid level", code, text)
         self.equal(self.client.range(b"dur2").count, 0, "before anything is written")
 
     def stop(self):
@@ -344,16 +344,16 @@ class Transport:
             except self.tools.Closed as closed:
                 self.equal(closed.error and self.tools.status_of(closed.error),
                            ("UNAVAILABLE", "etcdserver: server stopped"),
-                           "a stop ends the %s stream in words" % name)
-        self.equal(status, 0, "and the server ends well")
+                           "a stop ends the %s stream with a status" % name)
+        self.equal(status, 0, "and the server exits cleanly")
 
     def stop_without_help(self):
-        """A client that answers nothing holds the stop up for the grace time and no longer."""
+        """An unresponsive client delays shutdown by no more than the grace period."""
         server = t4test.T4(["--shutdown-grace", "1s"]).start()
         silent = socket.create_connection(("127.0.0.1", server.port))
         silent.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0]))
-        silent.recv(1)  # the server's own settings: it has taken the connection
-        self.equal(server.stop(), 0, "a client that answers nothing does not keep it from ending")
+        silent.recv(1)  # the server's SETTINGS show that it accepted the connection
+        self.equal(server.stop(), 0, "an unresponsive client does not block shutdown")
         silent.close()
         server.close()
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""131_restart.t - what clients notice of a graceful restart.
+"""131_restart.t - what clients see during a graceful restart.
 
 First a put with a blocked sync holds a shutdown open, and we check what each kind of request
 gets meanwhile. Then etcd's Go client (regress/etcd/restart) runs across several restarts. It
@@ -33,7 +33,7 @@ def wait_for_line(server, text):
 
 
 def status_of(call):
-    """What became of a call that must fail."""
+    """The status of a call that should fail."""
     import etcdclient
     import grpc
     try:
@@ -68,14 +68,14 @@ def one_stop():
         late_watch = client.watch_stream()
         late_watch.create(b"a")
         late_get = status_of(lambda: storetest.until(lambda: client.range(b"a") is None))
-        TAP.equal(last_words(tools, watch), STOPPED, "then a watch ends in words")
+        TAP.equal(last_words(tools, watch), STOPPED, "then a watch ends with a status")
         TAP.equal(last_words(tools, keepalive), STOPPED, "and a keepalive")
         for name, got in (("gets, sooner or later", late_get),
                           ("a watch that came during the stop", last_words(tools, late_watch)),
                           ("a put when the server is gone",
                            status_of(lambda: client.put(b"a", b"2")))):
             TAP.ok(got and got[0] == "UNAVAILABLE", "UNAVAILABLE for " + name, got)
-        TAP.equal(server.wait(), 0, "the server ends well")
+        TAP.equal(server.wait(), 0, "the server exits cleanly")
         # The stop releases the sync, so the put's response may still beat the hang-up.
         got = status_of(put.result)
         TAP.ok(got[0] == "UNAVAILABLE" or got[0] == "OK" and

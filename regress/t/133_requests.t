@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""133_requests.t - requests that no gRPC client would send, or only an odd one.
+"""133_requests.t - requests that no ordinary gRPC client would send.
 
-curl sends them, so that each header is as it stands here.  A real etcd is asked the same first:
-status, HTTP status and text of the answer are its own, but where the table below says otherwise.
-What only --grpc-transport=own does is asked of that one.
+curl sends them, so each header goes out exactly as written here.  A real etcd gets the same
+requests first.  The expected gRPC status, HTTP status and text are etcd's, except in OWN_CASES.
+We test t4 with --grpc-transport=own, including the behavior that only this transport has.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -30,21 +30,21 @@ BOMB = gzip.compress(b"\x0a\x01a\x12" + http2.varint(3 * MIB) + b"v" * 3 * MIB)
 MALFORMED = "malformed grpc-timeout: "
 UNKNOWN = 'grpc: Decompressor is not installed for grpc-encoding "snappy"'
 
-# name, headers, body, HTTP status, gRPC status, text; "...": only its beginning counts
+# name, headers, body, HTTP status, gRPC status, text (a trailing "..." makes it a prefix)
 CASES = (
     ("a request", TYPE, http2.message(RANGE), "200", "0", ""),
     ("a type with a subtype", ("content-type: application/grpc+proto",), http2.message(RANGE),
      "200", "0", ""),
     ("another type", ("content-type: application/json",), None, "415", "3",
      'invalid gRPC request content-type "application/json"'),
-    ("a type that begins alike", ("content-type: application/grpc-web",), None, "415", "3",
+    ("a type with the same prefix", ("content-type: application/grpc-web",), None, "415", "3",
      'invalid gRPC request content-type "application/grpc-web"'),
     ("no type", ("content-type:",), None, "415", "3", 'invalid gRPC request content-type ""'),
     ("a timeout without a unit", TYPE + ("grpc-timeout: 5",), None, "400", "13", MALFORMED + "..."),
     ("a timeout in years", TYPE + ("grpc-timeout: 5Y",), None, "400", "13", MALFORMED + "..."),
     ("a timeout of 9 digits", TYPE + ("grpc-timeout: 123456789S",), None, "400", "13",
      MALFORMED + "..."),
-    ("a timeout that is over", TYPE + ("grpc-timeout: 1n",), None, "200", "4",
+    ("an expired timeout", TYPE + ("grpc-timeout: 1n",), None, "200", "4",
      "context deadline exceeded"),
     ("the longest timeout", TYPE + ("grpc-timeout: 99999999H",), http2.message(RANGE), "200", "0",
      ""),
@@ -57,14 +57,14 @@ CASES = (
     ("gzip that unpacks to 3 MiB", TYPE + ("grpc-encoding: gzip",), http2.message(BOMB, 1), "200",
      "8", "grpc: received message after decompression larger than max 2097152"),
     ("an unknown encoding", TYPE + ("grpc-encoding: snappy",), None, "200", "12", UNKNOWN),
-    ("compressed, but not said how", TYPE, http2.message(b"abc", 1), "200", "13",
+    ("compressed without an encoding", TYPE, http2.message(b"abc", 1), "200", "13",
      "grpc: compressed flag set with identity or empty encoding"),
     ("a flag of 2", TYPE, http2.message(b"abc", 2), "200", "13",
      "grpc: received unexpected payload format 2"),
     ("a message cut off", TYPE, http2.message(RANGE)[:-1], "200", "2", "unexpected EOF"),
     ("no message", TYPE, b"", "200", "2", "EOF"),
 )
-# What etcd says otherwise, or not at all.
+# Cases that etcd answers differently, or not at all.
 OWN_CASES = (
     ("another method", TYPE, "GET", "405", "13",
      'the :method of a gRPC request must be POST, not "GET"'),
@@ -74,7 +74,7 @@ OWN_CASES = (
 
 
 def ask(port, headers, body):
-    """HTTP status, gRPC status and text of curl's request; a word as body: the method."""
+    """Returns the HTTP status, gRPC status and text.  A str as `body` is the method to use."""
     argv = ["curl", "--silent", "--show-error", "--include", "--max-time", "30",
             "--http2-prior-knowledge", "-X", body if isinstance(body, str) else "POST"]
     for header in headers + ("te: trailers",):
@@ -90,7 +90,7 @@ def ask(port, headers, body):
     for line in done.stdout.decode("latin-1").splitlines():
         if line.startswith("HTTP/2 "):
             found["http"] = line.split()[1]
-        for name in ("grpc-status", "grpc-message"):  # a trailer stands right behind the body
+        for name in ("grpc-status", "grpc-message"):  # a trailer directly follows the body
             if name + ":" in line:
                 found[name] = line.split(name + ":", 1)[1].strip()
     return found.get("http"), found.get("grpc-status"), found["grpc-message"], done.stdout
@@ -106,7 +106,7 @@ def check(server, cases):
 
 
 def end_of_call(connection, stream=1):
-    """Kind of the frame that ends a call: HEADERS with a status, or RST_STREAM."""
+    """The type of the frame that ends a call: HEADERS with a status, or RST_STREAM."""
     while True:
         found = connection.next()
         if found is None:
@@ -118,7 +118,7 @@ def end_of_call(connection, stream=1):
 
 
 def large_headers(server):
-    """More than 64 KiB of them, in several frames: the call is refused, and others go on."""
+    """A call with over 64 KiB of headers, in several frames, is refused.  Other calls still work."""
     connection = http2.Connection(server.port)
     more = [(b"x-%d" % i, b"v" * 120) for i in range(600)]
     block = http2.request("/etcdserverpb.KV/Range", more)
@@ -143,7 +143,7 @@ def ask_in_pieces(connection, stream, size):
 
 
 def early_resets(server):
-    """Streams that were never opened are reset, as clients on gRPC's core do; calls go on."""
+    """Resets streams that were never opened, as clients built on gRPC core do.  Calls still work."""
     connection = http2.Connection(server.port)
     for stream in range(1, 41, 4):
         connection.send(http2.frame(http2.RST_STREAM, 0, stream, struct.pack(">I", 8)),
@@ -165,7 +165,7 @@ def main():
         check(server, CASES + OWN_CASES)
         large_headers(server)
         early_resets(server)
-        TAP.equal(server.stop(), 0, "and the server ends well")
+        TAP.equal(server.stop(), 0, "and the server exits cleanly")
     TAP.done()
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """135_transports.t - clients notice no difference between the two transports.
 
-The tests that tell most about a transport run here once more, on the one that is not the default.
+We rerun the tests that depend most on the transport, using the one that is not the default.
 
 SPDX-License-Identifier: Apache-2.0
 """

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""140_watch_load.t - clients that watch and do not read: the server's memory, and what they get.
+"""140_watch_load.t - watchers that stop reading use bounded memory and miss no event.
 
 A hundred streams stop reading. We then write 50 MB to five families of keys, each stream
 watching one, while a normal client receives everything. The server may queue only 1 MiB of
@@ -31,19 +31,19 @@ PUTS = 5000
 VALUE = 10 * 1024
 AT_ONCE = 50
 MIB = 1 << 20
-# Of each stream: the hub's bound and its last revision, a message under way, gRPC's windows and
-# write buffers.  Of the server: three memtables of 32 MiB and as much again for what is around.
+# Per stream: the hub's limit and its last revision, a message in flight, gRPC's windows and
+# write buffers.  Per server: three 32 MiB memtables, and as much again for everything else.
 STREAM_BYTES = int(2.5 * MIB)
 SERVER_BYTES = 192 * MIB
 
 
-# A client library that takes what it was not asked for would hide what is tested: without these
-# its windows grow to the size of what is sent.
+# Without these options the client library grows its windows to fit whatever is sent, and
+# reading ahead like that would defeat the test.
 NARROW = [("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", 65536)]
 
 
 class Sleeper:
-    """A watch whose responses are taken only when asked for; nothing reads in the background."""
+    """A watch that reads responses only on demand, never in the background."""
 
     def __init__(self, etcdclient, client, family):
         self.family = family
@@ -58,7 +58,7 @@ class Sleeper:
         self.why = None
 
     def read(self, number):
-        """Until so many events are there."""
+        """Reads until it has `number` events."""
         try:
             while len(self.got) < number:
                 response = next(self.call)
@@ -66,7 +66,7 @@ class Sleeper:
                     raise ValueError("canceled")
                 self.got += [(event.kv.mod_revision, event.kv.key, len(event.kv.value))
                              for event in response.events]
-        except Exception as error:  # told by the main thread
+        except Exception as error:  # the main thread reports it
             self.why = repr(error)
 
     def end(self):
@@ -86,7 +86,7 @@ def metric(server, name):
 
 
 def write(etcdclient, client):
-    """[(revision, key, length)] of all that was put."""
+    """Returns [(revision, key)] for every put."""
     written = []
     for first in range(0, PUTS, AT_ONCE):
         calls = []
@@ -118,16 +118,16 @@ def main():
         before = memory(server, "VmRSS")
 
         written = write(etcdclient, clients[0])
-        TAP.equal(len(reader.events(PUTS, 60)), PUTS, "a client that reads has all of it")
+        TAP.equal(len(reader.events(PUTS, 60)), PUTS, "a client that reads gets every event")
         backlog = metric(server, "t4_watch_backlog_bytes")
         grown = memory(server, "VmHWM") - before
         TAP.diag("written %d MiB; waiting for clients %.1f MiB, unsynced %d; memory grew by "
                  "%.1f MiB" % (PUTS * VALUE // MIB, backlog / MIB,
                                metric(server, "t4_watchers_unsynced"), grown / MIB))
-        TAP.ok(backlog <= STREAMS * (MIB + 2 * VALUE), "what waits is bounded", backlog)
+        TAP.ok(backlog <= STREAMS * (MIB + 2 * VALUE), "the backlog is bounded", backlog)
         TAP.ok(metric(server, "t4_watchers_unsynced") > STREAMS // 2,
-               "streams were full, so most watchers are to read the log")
-        if not os.environ.get("T4_SANITIZER"):  # which has a memory of its own
+               "streams were full, so most watchers must catch up from the log")
+        if not os.environ.get("T4_SANITIZER"):  # sanitizers use extra memory
             TAP.ok(grown <= STREAMS * STREAM_BYTES + SERVER_BYTES, "so is the server's memory",
                    grown)
 
@@ -137,18 +137,18 @@ def main():
             thread.start()
         for thread in threads:
             thread.join(120)
-        # nothing more may come: one event, and it is the next
+        # To show that nothing else is queued, write once more: that event must come next.
         for family in range(FAMILIES):
             last = clients[0].put(b"%d/last" % family, b"x").header.revision
             written.append((last, b"%d/last" % family))
         for s in sleepers:
             s.read(PUTS // FAMILIES + 1)
-        TAP.equal([s.why for s in sleepers if s.why], [], "all read on")
+        TAP.equal([s.why for s in sleepers if s.why], [], "every stream resumes")
         wrong = [s.family for s in sleepers if [(r, k) for r, k, _ in s.got] !=
                  [(r, k) for r, k in written if k.startswith(b"%d/" % s.family)]]
         TAP.equal(wrong, [], "each gets every event of its keys once and in order")
         TAP.ok(all(n >= VALUE for s in sleepers for _, _, n in s.got[:-1]), "with its value")
-        TAP.ok(until(lambda: metric(server, "t4_watch_backlog_bytes") == 0), "nothing waits any more")
+        TAP.ok(until(lambda: metric(server, "t4_watch_backlog_bytes") == 0), "the backlog is empty")
         for s in sleepers:
             s.end()
         for client in clients:

@@ -29,7 +29,7 @@ VALUE = 8192
 
 
 def write(etcdclient, client, chance):
-    """Revisions that deleted a key, in order."""
+    """Writes the history.  Returns the revisions that deleted a key, in order."""
     api = etcdclient.api
     deletions = []
     for i in range(STEPS):
@@ -41,7 +41,7 @@ def write(etcdclient, client, chance):
             if answer.deleted:
                 deletions.append(answer.header.revision)
         elif what == 1:
-            first = chance.randrange(KEYS - 8)  # keys not in their order, one deleted
+            first = chance.randrange(KEYS - 8)  # shuffled keys, one of them deleted
             keys = [b"key/%02d" % k for k in range(first, first + 8)]
             chance.shuffle(keys)
             client.txn(success=[api.RequestOp(request_put=api.PutRequest(
@@ -72,7 +72,7 @@ def watches(etcdclient, compacted, newest):
 
 
 def collect(etcdclient, client, compacted, newest):
-    """{name: the events up to `newest`}: one that comes behind them tells that it was all."""
+    """Returns {name: the events up to `newest`}.  A later event marks the end of each list."""
     found = {}
     for name, fields in watches(etcdclient, compacted, newest).items():
         key = b"key/15a" if "range_end" in fields else fields["key"]
@@ -107,9 +107,9 @@ def main():
         deletions = write(etcdclient, client, chance)
         newest = client.status().header.revision
         compacted = deletions[len(deletions) // 4]  # a watch from there gets the deletion
-        client.compact(compacted, physical=True)  # the engine holds all of it then
+        client.compact(compacted, physical=True)  # this flushes everything to the engine
         before = collect(etcdclient, client, compacted, newest)
-        TAP.equal(storetest.metric(server, "t4_watch_scans_total"), 0, "the log has all of it")
+        TAP.equal(storetest.metric(server, "t4_watch_scans_total"), 0, "the log holds the whole history")
         client.close()
         TAP.equal(server.stop(), 0, "clean stop")
         segments = sorted(glob.glob(os.path.join(server.data_dir, "wal", "*.wal")))
@@ -121,7 +121,7 @@ def main():
         client = etcdclient.Client(server.address)
         after = collect(etcdclient, client, compacted, newest)
         scans = storetest.metric(server, "t4_watch_scans_total")
-        TAP.ok(scans > 5, "the log does not have all of it any more", scans)
+        TAP.ok(scans > 5, "the log no longer holds the whole history", scans)
         TAP.diag("%d scans, %d records looked at" % (
             scans, storetest.metric(server, "t4_watch_scanned_records_total")))
         for name, events in before.items():

@@ -2,8 +2,8 @@
 """150_node_edges.t - unusable data directories. Each refusal names the problem and the remedy,
 and leaves the data unharmed.
 
-A second server on the directory, a copy of it (with and without --moved), a damaged identity, a
-lost log, an engine of another server, directories that cannot be made or written.
+The cases are a second server on the directory, a copy (with and without --moved), a damaged
+identity, a lost log, another server's engine, and directories that cannot be created or written.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -24,7 +24,7 @@ ENGINE = ["--storage-engine=lmdb"]
 
 
 def refused(data_dir, *options):
-    """Starts a server that must not come up; returns what it says."""
+    """Starts a server that must not come up.  Returns its exit status and output."""
     port, metrics = t4test.free_port(), t4test.free_port()
     argv = [t4test.T4.binary, "run", "--data-dir", data_dir, "--listen", "127.0.0.1:%d" % port,
             "--metrics-addr", "127.0.0.1:%d" % metrics] + ENGINE + list(options)
@@ -41,7 +41,7 @@ def refusal(data_dir, what, *words, options=()):
     status, text = refused(data_dir, *options)
     TAP.equal(status, 1, "%s: refused" % what)
     missing = [word for word in words if word not in text]
-    TAP.ok(not missing, "%s: says what and what to do" % what,
+    TAP.ok(not missing, "%s: names the problem and the remedy" % what,
            "missing: %r in:" % missing, text)
 
 
@@ -66,7 +66,7 @@ def ids_of(data_dir):
 
 
 def another_user(server):
-    """Files that the server may not open: of root, who started it once, or without permissions."""
+    """Files that the server cannot open: left by an earlier run as root, or without permissions."""
     data, name = server.data_dir, os.path.join(server.data_dir, "store", "leader-lock")
     if os.geteuid() != 0:
         os.chmod(name, 0)
@@ -75,7 +75,7 @@ def another_user(server):
         os.chmod(name, 0o600)
         return
     user = 12345
-    with tempfile.TemporaryDirectory() as programs:  # the build may be where only root can go
+    with tempfile.TemporaryDirectory() as programs:  # the build may be accessible only to root
         os.chmod(programs, 0o755)
         os.chmod(server.directory, 0o755)
         binary = shutil.copy(t4test.T4.binary, programs)
@@ -102,7 +102,7 @@ def another_user(server):
             else:
                 TAP.ok(path + ": Permission denied" in said and "belongs to " + theirs in said and
                        "chown -R %d '%s'" % (user, data) in said,
-                       "a file of root: whose it is, and the command that gives it back", said)
+                       "a file owned by root: names the owner and the chown command", said)
     subprocess.run(["chown", "-R", "0", data], check=True)
 
 
@@ -142,7 +142,7 @@ def main():
             moved.start()
             TAP.equal(value_of(moved, b"a"), [b"2"], "the next start needs no --moved")
             moved.stop()
-            # a rename is no copy
+            # a rename is not a copy
             os.rename(data, data + ".renamed")
             server.data_dir = data = data + ".renamed"
             server.start()
@@ -154,7 +154,7 @@ def main():
                 other.start()
                 client = etcdclient.Client(other.address)
                 client.put(b"b", b"other")
-                client.compact(2, physical=True)  # its engine says whose it is
+                client.compact(2, physical=True)  # now its engine records its owner
                 client.close()
                 other.stop()
                 own = os.path.join(data, "engine")
@@ -200,7 +200,7 @@ def main():
 
         another_user(server)
 
-        # directories that cannot be
+        # directories that cannot be created or written
         plain = os.path.join(server.directory, "plain")
         with open(plain, "w"):
             pass
@@ -209,7 +209,7 @@ def main():
         refusal(below, "below a file", below, "--data-dir")
         absent = os.path.join(server.directory, "no", "such")
         refusal(absent, "no parent", absent, "create the directory", "--data-dir")
-        # /proc takes no new files, whoever asks
+        # even root cannot create files in /proc
         refusal("/proc/self", "not writable", "/proc/self", "--data-dir")
     TAP.done()
 

@@ -1,13 +1,13 @@
 #!/usr/bin/python3
 """200_crash.t - kill -9 in a loop, under load by several clients.
 
-In each round four clients write (puts with small and large values, transactions over three keys,
-deletes, lease grants) until the server is killed at a random number of acknowledged writes; then
-it is started again, every fifth time without its engine's folder, and these must hold:
-  - every acknowledged write is there, with the revision of its answer;
-  - what was unanswered is there whole or not at all (the three keys of a transaction agree);
-  - the revisions have no hole: a watch from the round's beginning shows each of them;
-  - each acknowledged write appears in the watch exactly once, no write that was never sent does.
+In each round four clients write: small and large puts, three-key transactions, deletes and lease
+grants.  We kill the server after a random number of acknowledged writes and restart it, every
+fifth time without its engine's folder.  Then these must hold:
+  - every acknowledged write is present, at the revision in its response;
+  - an unanswered write is applied entirely or not at all (a transaction's three keys agree);
+  - the revisions have no gaps: a watch from the start of the round shows each of them;
+  - each acknowledged write appears in the watch exactly once, and no unsent write appears.
 T4_CRASH_ROUNDS (30) sets the length, and T4_CRASH_SEED the seed (default: the length).
 
 SPDX-License-Identifier: Apache-2.0
@@ -29,12 +29,12 @@ TAP = t4test.Tap()
 ROUNDS = int(os.environ.get("T4_CRASH_ROUNDS") or 30)
 SEED = int(os.environ.get("T4_CRASH_SEED") or ROUNDS)
 CLIENTS = 4
-# Small segments, so that rolling, and large values, so that flushing, happen all the time.
+# Small segments make the log roll often, and large values cause frequent flushes.
 OPTIONS = ["--segment-max-size-mb", "1", "--log-level", "warn"]
 
 
 class Count:
-    """Acknowledged writes of a round; the killer waits for a number of them."""
+    """Counts a round's acknowledged writes, so that the killer can wait for a given number."""
 
     def __init__(self):
         self.changed = threading.Condition()
@@ -112,7 +112,7 @@ class Writer(threading.Thread):
 
 
 def read_all(client):
-    """{key: (value, mod_revision)} and the revision, by pages as the apiserver does."""
+    """{key: (value, mod_revision)} and the revision, read in pages as the apiserver does."""
     found, key, revision = {}, b"\0", 0
     while True:
         page = client.range(key, b"\0", limit=200, revision=revision)
@@ -125,7 +125,7 @@ def read_all(client):
 
 
 def check_state(writers, found):
-    """What each key holds against what was acknowledged and what may have happened."""
+    """Checks each key's value against the acknowledged and the unanswered writes."""
     wrong = []
     for writer in writers:
         applied = set()
@@ -150,7 +150,7 @@ def check_state(writers, found):
 
 
 def check_watch(client, writers, base, last):
-    """All revisions in (base, last], each write where it was acknowledged."""
+    """A watch must show every revision in (base, last], and each write at its acknowledged one."""
     stream = client.watch_stream()
     stream.create(b"\0", b"\0", start_revision=base + 1)
     seen = {}

@@ -36,7 +36,7 @@ def full_disk():
         error = put_until_refused(client, stored)
         TAP.equal(error and error.details(), FULL, "puts are refused when the disk is full")
         TAP.equal(error and error.code().name, "RESOURCE_EXHAUSTED", "with etcd's code")
-        TAP.ok(len(stored) > 10, "after what fitted (%d puts)" % len(stored))
+        TAP.ok(len(stored) > 10, "after some puts fit (%d)" % len(stored))
         TAP.equal(lost(client, stored), [], "everything acknowledged is readable")
         error = error_of(lambda: client.lease_grant(60))
         TAP.equal(error and error.details(), FULL, "grants are refused")

@@ -33,7 +33,7 @@ def api():
 
 
 class Bed:
-    """A server on a disk of the test's; `folder` of its data directory is what fails."""
+    """A server on a simulated disk.  Faults affect only `folder` in its data directory."""
 
     def __init__(self, folder=""):
         self.server = t4test.T4(["--segment-max-size-mb", "1", "--storage-engine=lmdb"],
@@ -53,7 +53,7 @@ class Bed:
         import etcdclient
         if self.client is not None:
             self.client.close()
-        wait_for_reserve(self.server.start())  # or that work may meet the fault first
+        wait_for_reserve(self.server.start())  # or creating the reserve may hit the fault first
         self.client = etcdclient.Client(self.server.address)
 
     def put(self, number=20):
@@ -63,7 +63,7 @@ class Bed:
             self.stored[key] = b"v" + key
 
     def flush(self):
-        """Asks for what makes the engine write; the error, if there is one."""
+        """Makes the engine write, with a physical compaction.  Returns the error, if any."""
         return error_of(lambda: self.client.compact(self.client.status().header.revision, True))
 
     def stops(self, what, *words):
@@ -81,20 +81,20 @@ class Bed:
         self.put(1)
 
     def refuses(self, what, *words):
-        """A start that must fail.  Returns the files that it has changed nevertheless."""
+        """A start that must fail.  Returns the files that it changed anyway."""
         before = files(self.server.data_dir)
         self.server.start(wait=False)
         status = self.server.wait()
         said = self.server.log_tail(5)
         TAP.ok(status == 1 and all(word in said for word in words),
-               "%s: no start, which file and why" % what, status, said)
+               "%s: the start fails, naming the file and the reason" % what, status, said)
         after = files(self.server.data_dir)
         return sorted(name for name in set(before) | set(after)
                       if before.get(name) != after.get(name))
 
 
 def files(folder):
-    """Name -> hash; but for the lock's, which every process that looks may touch."""
+    """Name -> hash, without the lock files, which any reader may touch."""
     found = {}
     for path, _, names in os.walk(folder):
         for name in names:
@@ -120,7 +120,7 @@ def log_fails():
 
 
 def sync_fails_once_under_load():
-    """Of many writers nobody is told that all is well by the sync after the one that failed."""
+    """After a sync fails, a later successful sync must not acknowledge any writer."""
     with Bed("wal") as bed:
         load = Load(bed.server.address, "load")
         enough = load.wait(100)
@@ -169,7 +169,7 @@ def engine_full():
         bed.put()
         bed.disk.says("free 0")
         big = os.urandom(40000).hex().encode()
-        for i in range(40):  # what its file has no free pages for
+        for i in range(40):  # more than fits in its file's free pages
             bed.client.put(b"big%d" % i, big)
         waiting = bed.client.begin("KV/Compact", api().CompactionRequest(
             revision=bed.client.status().header.revision, physical=True))
@@ -179,16 +179,16 @@ def engine_full():
         TAP.equal(error and (error.code().name, error.details()), ("RESOURCE_EXHAUSTED", FULL),
                   "engine full: puts are refused")
         TAP.equal(lost(bed.client, bed.stored), [], "engine full: reads go on")
-        TAP.equal(bed.client.delete(b"big0").deleted, 1, "engine full: deletes do")
+        TAP.equal(bed.client.delete(b"big0").deleted, 1, "engine full: so do deletes")
         bed.disk.good()
         TAP.equal(error_of(waiting.result), None,
-                  "engine full: with room again what waited is done")
+                  "engine full: the waiting compaction finishes once there is space")
         TAP.ok(until(lambda: error_of(lambda: bed.client.put(b"after", b"y")) is None),
-               "engine full: and puts are taken")
+               "engine full: and puts are accepted")
         bed.server.kill()
         bed.recovers("engine full")
         TAP.equal([bed.client.range(b"big%d" % i).count for i in (0, 1, 39)], [0, 1, 1],
-                  "engine full: so is what came while it was")
+                  "engine full: writes made while it was full survive too")
 
 
 def engine_fails():
@@ -198,7 +198,7 @@ def engine_fails():
             bed.disk.says(fault)
             error = bed.flush()
             TAP.equal(error and error.code().name, "UNAVAILABLE",
-                      "engine, %s: the compaction is not said to be done" % fault)
+                      "engine, %s: the compaction is not acknowledged" % fault)
             bed.stops("engine, " + fault, bed.server.data_dir + "/engine", reason)
             bed.disk.good()
             bed.recovers("engine, " + fault)

@@ -29,7 +29,7 @@ PRELOAD = os.path.join(t4test.BUILD_DIR, "regress", "preload", "volume.so")
 
 
 def server_on(directory=None, **volume):
-    """Not started; `volume`: variables of the preload without their beginning."""
+    """Returns a server, not yet started.  `volume` sets the preload's T4_VOLUME_* variables."""
     server = t4test.T4(["--storage-engine=lmdb"],
                        {"T4_PLUGIN_DIR": os.path.join(t4test.BUILD_DIR, "plugins"),
                         "LD_PRELOAD": (os.environ.get("LD_PRELOAD", "") + " " + PRELOAD).strip()})
@@ -67,7 +67,7 @@ def refused(directory, what, *words, **volume):
         TAP.ok(" ready " not in said and all(word in said for word in words), what, said)
 
 
-XFS, XFS_AGAIN = "700", "830"  # numbers of devices
+XFS, XFS_AGAIN = "700", "830"  # device numbers
 BTRFS, BTRFS_SNAPSHOT = "5d0c9ee0ba3c4d1f", "5d0c9ee0ba3c4c2e"
 
 
@@ -80,10 +80,10 @@ def volumes_come_back(place):
         copy = data + "-copy"
         shutil.copytree(data, copy)
         refused(copy, name + ": a copy is refused", "is a copy", "--moved", id=XFS, **volume)
-        serves(copy, name + ": and serves when told", [2], ["--moved"], id=XFS, **volume)
-        serves(copy, name + ": from then on by itself", [3], id=XFS_AGAIN, **volume)
+        serves(copy, name + ": and serves with --moved", [2], ["--moved"], id=XFS, **volume)
+        serves(copy, name + ": and afterwards without the flag", [3], id=XFS_AGAIN, **volume)
 
-    # What earlier versions made has no `place`.
+    # Directories from earlier versions have no `place` file.
     data = os.path.join(place, "XFS")
     os.unlink(os.path.join(data, "place"))
     serves(data, "a directory of an earlier version, under another number", [2], id=XFS_AGAIN)
@@ -91,7 +91,7 @@ def volumes_come_back(place):
 
 
 def snapshots_are_copies(place):
-    """The same inodes with the same times, but the file system has another id."""
+    """A snapshot has the same inodes and times, but a different file system id."""
     data = os.path.join(place, "btrfs")
     serves(data, "btrfs: a server", [], id=BTRFS)
     refused(data, "btrfs: a snapshot of it is a copy", "is a copy", id=BTRFS_SNAPSHOT)
@@ -102,22 +102,22 @@ NFS, EXT4 = "6969", "ef53"
 
 
 def network_disks(place):
-    """LMDB must not be there; what an earlier version began there goes on."""
+    """A new LMDB is refused on a network disk, but one from an earlier version keeps working."""
     data = os.path.join(place, "remote")
-    refused(data, "NFS: no engine is begun", "network file system (NFS)", "--storage-engine=memory",
+    refused(data, "NFS: no engine is created", "network file system (NFS)", "--storage-engine=memory",
             "lmdb.network_disk=true", type=NFS)
-    serves(data, "unless told so", [], ["--plugin-option=lmdb.network_disk=true"], type=NFS)
+    serves(data, "unless the option allows it", [], ["--plugin-option=lmdb.network_disk=true"], type=NFS)
     with server_on(data, type=NFS) as server:
         server.start()
-        TAP.ok("WARN" in server.log() and "(NFS)" in server.log(), "one that is there: a warning",
+        TAP.ok("WARN" in server.log() and "(NFS)" in server.log(), "an existing engine gets a warning",
                server.log())
         server.stop()
     other = os.path.join(place, "remote-memory")
-    serves(other, "the engine memory is there at home", [], ["--storage-engine=memory"], type=NFS)
+    serves(other, "the memory engine works on NFS", [], ["--storage-engine=memory"], type=NFS)
 
 
 def without_memory(place):
-    """No folder in memory for LMDB's table of readers: it is on the disk, and all works."""
+    """Without an in-memory folder, LMDB's reader table goes on the disk, and everything works."""
     import etcdclient
     data = os.path.join(place, "table")
     for volume, size in (({}, 0), ({"type": EXT4}, None), ({}, 0)):
@@ -138,14 +138,14 @@ def without_memory(place):
             server.stop()
 
 
-# ---- real ones ---------------------------------------------------------------------------------
+# ---- real file systems -------------------------------------------------------------------------
 
 def run(*command):
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
 class Volume:
-    """A file system in an image, mounted by a new device each time."""
+    """A file system in an image, mounted through a new loop device each time."""
 
     def __init__(self, place, kind):
         self.image, self.path = os.path.join(place, kind + ".img"), os.path.join(place, kind)
@@ -163,13 +163,13 @@ class Volume:
         run("umount", self.path)
 
     def close(self):
-        """Until then the devices stay, so that the next one has another number."""
+        """Detaches the devices only now, so that each mount got a different device number."""
         for device in self.devices:
             run("losetup", "--detach", device)
 
 
 def fill(path):
-    """To the last block."""
+    """Fills the file system to the last block."""
     for size in (1 << 20, 4096):
         with open("%s-%d" % (path, size), "wb", buffering=0) as out:
             try:
@@ -181,7 +181,7 @@ def fill(path):
 
 
 def full_disk(data, kind):
-    """Reads go on, also after a restart; writes do once there is room."""
+    """Reads keep working, even after a restart.  Writes resume once there is space."""
     import etcdclient
     from diskfault import FULL, lost, put_until_refused
     filler, stored = os.path.join(os.path.dirname(data), "filler"), {}
@@ -191,7 +191,7 @@ def full_disk(data, kind):
         client.put(b"first", b"1")
         fill(filler)
         error = put_until_refused(client, stored, 2000)
-        TAP.ok(error is not None and FULL in error.details(), kind + ": a full disk is said", error)
+        TAP.ok(error is not None and FULL in error.details(), kind + ": a full disk is reported", error)
         TAP.equal(lost(client, stored), [], kind + ": reads go on")
         server.restart()
         TAP.equal(lost(client, stored), [], kind + ": also after a kill and a start")
@@ -205,7 +205,7 @@ def full_disk(data, kind):
                 return None
         TAP.ok(until(put), kind + ": with room, so do writes")
         client.close()
-        TAP.equal(server.stop(), 0, kind + ": the server is as it was")
+        TAP.equal(server.stop(), 0, kind + ": the server stops cleanly")
 
 
 def real_volume(place, kind):

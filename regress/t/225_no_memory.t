@@ -8,7 +8,7 @@ acknowledged writes survive a restart, and the server works afterwards. If it su
 failure, we repeat with all later allocations failing too. This covers every kind of request on
 both engines, and libt4 through regress/tools/lib_calls.c.
 
-T4_NOMEM_ROUNDS=all (make check-memory) tries every n up to 200; else n grows faster from 3 on.
+T4_NOMEM_ROUNDS=all (make check-memory) tries every n up to 200; otherwise n skips ahead from 3.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -35,10 +35,10 @@ TAP = t4test.Tap()
 EVERY = os.environ.get("T4_NOMEM_ROUNDS") == "all"
 LEASE, KEYS, CORRUPT = 77, 1000, 2
 READY = "ready endpoints="
-# The last words of a process: the core's, or in order, with a reason.
+# A process's last message: an abort from the core (ENDS), or an orderly stop with a reason (STOPS).
 ENDS = re.compile("t4: out of memory|std::bad_alloc|t4: ended by abort")
 STOPS = re.compile("ERROR .*(no memory|not allocate memory)")
-# What a client may be told: the process ended, or this request found no memory.
+# The errors that a client may get: the process ended, or this request ran out of memory.
 CODES = ("UNAVAILABLE", "RESOURCE_EXHAUSTED")
 
 
@@ -53,7 +53,7 @@ def grpc_error():
 
 
 class Failed(Exception):
-    """A request got no answer, or an error: its code and text."""
+    """A request got an error or no response.  Carries the code and text."""
 
     def __init__(self, code, text):
         super().__init__("%s: %s" % (code, text))
@@ -61,7 +61,7 @@ class Failed(Exception):
 
 
 class State:
-    """What the requests below change; a key's value and lease."""
+    """The state that the requests below change.  `keys` maps a key to its value and lease."""
 
     def __init__(self, keys=(), leases=(), alarms=()):
         self.keys, self.leases, self.alarms = dict(keys), set(leases), set(alarms)
@@ -77,7 +77,7 @@ class State:
 
 
 class Bed:
-    """A server whose memory can run out, and what it must hold."""
+    """A server whose memory can run out, and its expected state."""
 
     def __init__(self, engine, *objects, options=()):
         self.server = t4test.T4(["--storage-engine=" + engine, "--segment-size=1MiB",
@@ -90,7 +90,7 @@ class Bed:
         self.start()
 
     def start(self):
-        """As Server.start(), but without the waits of a client that reconnects."""
+        """Like Server.start(), but avoids the backoff of a reconnecting client."""
         import etcdclient
         if self.client is not None:
             self.client.close()
@@ -113,7 +113,7 @@ class Bed:
         return b"word-%d" % self.round
 
     def read(self):
-        """What the server holds of a State."""
+        """Reads the server's current State."""
         found = State()
         kvs = self.client.range(b"k/", b"k0")
         found.keys = {kv.key: (kv.value, kv.lease) for kv in kvs.kvs}
@@ -126,7 +126,7 @@ class Bed:
         return found
 
     def attempt(self, call):
-        """The answer of a request; Failed."""
+        """Returns the request's response, or raises Failed."""
         import etcdclient
         try:
             return call(self)
@@ -136,19 +136,19 @@ class Bed:
             if closed.error is None:
                 raise Failed("OK", "the stream ended")
             raise Failed(closed.error.code().name, closed.error.details())
-        except (OSError, http.client.HTTPException) as error:  # over HTTP there is no more to say
+        except (OSError, http.client.HTTPException) as error:  # HTTP gives no further detail
             raise Failed("UNAVAILABLE", repr(error))
 
     def ended(self):
-        """Whether the process ended for lack of memory; then it is started again."""
-        for _ in range(2):  # the first may fail because the connection ended, and nothing else
+        """Returns whether the process ended for lack of memory, and restarts it if so."""
+        for _ in range(2):  # the first try may fail merely because the connection closed
             try:
                 self.client.range(b"\0")
                 if not ENDS.search(self.said()):
                     return False
                 break
             except grpc_error():
-                pass  # twice: it ends, or wait() complains
+                pass  # after two failures it must be exiting, or wait() complains
         self.deaths += 1
         status = self.server.wait()
         if not (status == -signal.SIGABRT and ENDS.search(self.said())
@@ -159,7 +159,7 @@ class Bed:
 
 
 # ---- the requests ---------------------------------------------------------------------------
-# Each: name, what it needs first, the call, what it changes of a State, what is right of its answer.
+# Each has a name, a setup step, the call, its effect on a State, and a check of its response.
 
 def nothing(*_):
     pass
@@ -178,7 +178,7 @@ def removes(prefix):
 
 
 def with_keys(prefix, number, lease=0):
-    """Prepares: that many keys, with a value of the round before."""
+    """Returns a setup step that puts `number` keys under `prefix`."""
     def prepare(bed):
         for i in range(number):
             bed.client.put(prefix + b"%03d" % i, b"x", lease=lease)
@@ -373,7 +373,7 @@ def equal(want):
     return lambda _, answer: answer == want
 
 
-SAME = object()  # the answer is that of the same request without a failure
+SAME = object()  # the response must equal that of the same request without a failure
 
 
 def requests():
@@ -447,7 +447,7 @@ def requests():
 # ---- the loop -------------------------------------------------------------------------------
 
 def one_failure(bed, request, nth, all_later):
-    """The nth allocation of the request fails.  (False: there were fewer; did the process end?)"""
+    """Fails the request's nth allocation.  Returns (whether it made that many, whether the process ended)."""
     name, prepare, call, effect, right = request
     bed.round += 1
     prepare(bed)
@@ -486,12 +486,12 @@ def one_failure(bed, request, nth, all_later):
 
 
 def step(nth):
-    """To the next n; what takes more than 200 allocations takes the same one for each key."""
+    """The increment for n.  A request with over 200 allocations repeats the same one for each key."""
     return 1 if EVERY and nth < 200 else 1 + nth // 3
 
 
 def exhaust(bed, request):
-    """All n.  Returns how many there were, and how many were survived."""
+    """Tries each n.  Returns how many failures we injected, and how many the server survived."""
     nth, tried, survived = 1, 0, 0
     while True:
         failed, ended = one_failure(bed, request, nth, False)
@@ -505,7 +505,7 @@ def exhaust(bed, request):
 
 
 def try_one(bed, request):
-    """(whether all is well, what is said of it)"""
+    """Returns (passed, description)."""
     try:
         tried, survived = exhaust(bed, request)
         return tried > 0, "%s: %d allocations fail, %d of them are survived" % (
@@ -521,27 +521,27 @@ def fill(client, prefix, value):
 
 
 def server(engine):
-    """One engine: lines for TAP."""
+    """Tests the server on one engine.  Returns lines for TAP."""
     bed = Bed(engine)
     client = bed.client
     fill(client, b"big/", lambda i: b"v%03d" % (i % 321) * 25)
-    # Into the engine: a physical compaction flushes.
+    # A physical compaction flushes these keys to the engine.
     client.compact(client.status().header.revision, True)
     bed.first_new = client.status().header.revision + 1
     fill(client, b"new/", lambda i: b"n" * 100)
-    # What is compacted cannot be caught up with, so compactions come last.
+    # A watch cannot catch up on compacted history, so compactions come last.
     order = sorted(requests(), key=lambda request: request[0].startswith("compact"))
     lines = [try_one(bed, request) for request in order]
     counts = [bed.client.range(p + b"/", p + b"0", count_only=True).count for p in (b"big", b"new")]
-    lines.append((counts == [KEYS, KEYS], "%d ends for lack of memory later every key is there"
+    lines.append((counts == [KEYS, KEYS], "every key survives %d out-of-memory exits"
                   % bed.deaths))
-    lines.append((bed.server.stop() == 0, "and the server ends well"))
+    lines.append((bed.server.stop() == 0, "and the server exits cleanly"))
     bed.client.close()
     bed.server.close()
     return lines
 
 
-# gRPC's library and that of C++ have no answer but to end the process; three of each.
+# The gRPC and C++ libraries can only end the process.  We try three failures per request in each.
 GRPC = ("put", "get", "lock", "watch")
 
 
@@ -555,7 +555,7 @@ def grpc():
                 bed.client.put(b"big/0500", b"x")
                 ends = [one_failure(bed, request, nth, False) for nth in (1, 2, 4)]
                 lines.append((ends[0][0] and all(failed == ended for failed, ended in ends),
-                              "%s, %s: the process ends, with words" % (objects, request[0])))
+                              "%s, %s: the process ends with a message" % (objects, request[0])))
             except (AssertionError, Failed, t4test.StartError) as error:
                 lines.append((False, "%s: %s" % (objects, error)))
         bed.client.close()
@@ -581,7 +581,7 @@ def no_change(state, _):
     return state
 
 
-# Call of regress/tools/lib_calls.c -> what it makes of a state.
+# Maps each call in regress/tools/lib_calls.c to its effect on the state.
 CALLS = {
     "put": put_of("k/put"), "delete": deleted,
     "txn": lambda state, word: put_of("k/t1", "k/t2")(deleted(state), word),
@@ -593,7 +593,7 @@ CALLS = {
 
 
 class Library:
-    """A directory, and processes that make one call on it each."""
+    """A database directory.  Each call on it runs in a new process."""
 
     def __init__(self, engine):
         self.engine, self.round, self.found = engine, 0, None
@@ -603,7 +603,7 @@ class Library:
                                 **self.memory.environment())
 
     def call(self, name, nth, all_later):
-        """One process.  (How many allocations failed; whether it lived.)"""
+        """Runs one process.  Returns (the number of failed allocations, whether it survived)."""
         self.round += 1
         word = "word-%d" % self.round
         self.memory.fail(nth, all_later)
@@ -651,7 +651,7 @@ class Library:
 
 
 def library(engine):
-    """One engine: lines for TAP."""
+    """Tests libt4 on one engine.  Returns lines for TAP."""
     bed, lines = Library(engine), []
     for name in CALLS:
         try:

@@ -52,7 +52,7 @@ def main():
         counted = storetest.metric(server, lease_requests)
         tell(server, signal.SIGUSR1, "sync is held")
         held = {"a put": client.begin("KV/Put", api.PutRequest(key=b"held", value=b"2"))}
-        # the put is evaluated when its effect holds up an answer that saw it
+        # We know that the put was evaluated when it delays a response that saw its effect.
         held["a failed compare"] = client.begin("KV/Txn", api.TxnRequest(
             compare=[api.Compare(key=b"held", target=api.Compare.VERSION, version=0)],
             success=[api.RequestOp(request_put=api.PutRequest(key=b"never", value=b"3"))],
@@ -64,13 +64,13 @@ def main():
             "Lease/LeaseTimeToLive", api.LeaseTimeToLiveRequest(ID=6))
         held["an error"] = client.begin(
             "KV/Compact", api.CompactionRequest(revision=base + 50))
-        # A stream and a call have no order: first the grant is seen to be evaluated.
+        # A stream and a call are not ordered, so we first wait until the grant is evaluated.
         storetest.until(lambda: storetest.metric(server, lease_requests) > counted)
         keepalive.send(api.LeaseKeepAliveRequest(ID=6))
 
-        for _ in range(20):  # reads go on meanwhile, at what is durable
+        for _ in range(20):  # reads continue, and see only the durable state
             got = client.range(b"\0", b"\0")
-        TAP.equal([kv.key for kv in got.kvs], [b"before"], "a read shows nothing of it")
+        TAP.equal([kv.key for kv in got.kvs], [b"before"], "a read shows no held write")
         TAP.equal(got.header.revision, base, "nor does its header")
         for name, call in held.items():
             TAP.ok(not call.done(), "%s waits" % name)

@@ -1,11 +1,11 @@
 #!/usr/bin/python3
 """300_object_stores.t - t4 plugin check: bundled stores pass, faulty ones do not.
 
-1. file:// and fault+file:// keep the contract, alone and with latency.
-2. regress/plugins/test_store.c breaks one rule at a time: the kit names it.
+1. file:// and fault+file:// honor the contract, with and without latency.
+2. regress/plugins/test_store.c breaks one rule at a time, and the check names it.
 3. contrib/hello_store is built out of tree, by its own Makefile, and passes.
 4. The directory store syncs in the right order: the file, then its name, then the folders.
-5. t4 plugin list; wrong words on the command line.
+5. t4 plugin list works, and invalid command lines are refused.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -31,7 +31,7 @@ TEST_PLUGINS = os.path.join(t4test.BUILD_DIR, "regress", "plugins")
 SECONDS = 300
 
 FOLDER = tempfile.mkdtemp(prefix="t4-300-")
-# Where no disk has to sync: for what is not about the directory store.
+# Tests that are not about the directory store run in memory, to avoid disk syncs.
 MEMORY = tempfile.mkdtemp(prefix="t4-300-",
                           dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
 count = 0
@@ -59,7 +59,7 @@ def bundled():
     status, output, _ = t4("check", "--rounds=2", "--set", "fault.latency=50:1 99:3",
                            url("fault+"))
     TAP.ok(status == 0 and "# SKIP settings of fault are given" in output,
-           "fault+file:// with latency keeps it, too", *lines(output, "not ok"))
+           "fault+file:// with latency passes too", *lines(output, "not ok"))
     TAP.equal(left(FOLDER), [], "nothing is left in the directory")
 
 
@@ -118,7 +118,7 @@ def faulty():
             ("open" if data is None else "@" + path), url("test_store+"))
         TAP.ok(status == 1 and "# object store \"test_store\": cannot open: the door is shut" in
                output and "# knock" in output,
-               "a store that does not open: its own words; set by a file with " + name, output, errors)
+               "a store that does not open shows its message; set by a file with " + name, output, errors)
 
 
 def hello():
@@ -132,8 +132,8 @@ def hello():
 
 
 def syncs():
-    """Per thread: a file is synced before it gets a name; then, before anything else, the
-    folder of the name and all above it are."""
+    """Each thread must sync a file before naming it.  Before doing anything else, it must then
+    sync the file's folder and every folder above it."""
     trace = os.path.join(FOLDER, "trace")
     where = url()
     root = where[len("file://"):]

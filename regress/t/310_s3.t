@@ -82,7 +82,7 @@ def large_body(server, tool):
                   "the bytes at %d" % offset)
     expect(tool, "put absent large %d 2" % (65 * MIB), "PRECONDITION",
            "create-if-absent of a large body loses")
-    if isinstance(server, servers.Versitygw):  # moto knows no If-Match there
+    if isinstance(server, servers.Versitygw):  # moto does not support If-Match for multipart uploads
         expect(tool, 'put match:"stale" large %d 2' % (65 * MIB), "PRECONDITION",
                "if-match of a large body loses")
     expect(tool, "put match:%s large %d 3" % (tag, 65 * MIB), "OK", "and wins",
@@ -171,7 +171,7 @@ def careless():
 
 # ---- what failures mean ---------------------------------------------------------------------
 
-# status, code: what it means for a put, for a get, and a word of the report
+# status, code, the result of a put, the result of a get, and part of the message
 MEANING = (
     (400, "ExpiredToken", "DENIED", "DENIED", "has expired"),
     (400, "InvalidToken", "DENIED", "DENIED", "session token"),
@@ -212,7 +212,7 @@ def meanings():
                                   ("head there", get if status < 500 else ""),
                                   ("list - - 10", get)):
                 if not want:
-                    continue  # its answer has no words
+                    continue  # a HEAD response has no body
                 amazon.clear()
                 amazon.rule("", amazon.status(status, code, "in the server's words"), 2)
                 expect(tool, command, want, "%s: %s" % (what, command), word)
@@ -248,7 +248,7 @@ def lost_answers():
             for what, action, there in (("before", amazon.cut(), False),
                                         ("after", amazon.apply_and_cut(), True)):
                 key = "cut-%s-%d" % (what, size)
-                tool.run("head nothing")  # the connection is one that has been used before
+                tool.run("head nothing")  # so that the put reuses a connection
                 amazon.clear()
                 amazon.rule("PUT", action)
                 expect(tool, "put absent %s %d 1" % (key, size), "UNKNOWN",
@@ -256,11 +256,11 @@ def lost_answers():
                 TAP.equal((amazon.count("PUT"), key in amazon.objects), (1, there),
                           "it was sent once")
                 expect(tool, "put absent %s %d 1" % (key, size), "PRECONDITION" if there else "OK",
-                       "the same again decides")
+                       "a retry settles the outcome")
         amazon.clear()
         amazon.rule("GET", amazon.cut())
         tool.run("head nothing")
-        expect(tool, "get cut-after-10 0 end", "OK", "a get on a dead connection is asked again",
+        expect(tool, "get cut-after-10 0 end", "OK", "a get on a dead connection is retried",
                "got=10")
         until = threading.Event()
         for command, want in (("put absent slow 10 1", "UNKNOWN"), ("get slow 0 end", "TIMEOUT"),
@@ -276,14 +276,14 @@ def lost_answers():
 
 
 def answers():
-    """What is not believed, and what is made of servers that are otherwise than Amazon's."""
+    """Responses that we must not trust, and servers that behave differently from Amazon's."""
     with servers.Amazon() as amazon, Tool("s3://bucket/p", settings(amazon)) as tool:
         tool.run("put any there 100 1")
         body = amazon.objects["p/there"]
         for name, action, want in (
-                ("a range that is not the one", amazon.raw(206, body[:10], [
+                ("the wrong range", amazon.raw(206, body[:10], [
                     ("ETag", '"x"'), ("Content-Range", "bytes 0-9/100")]), "CORRUPT"),
-                ("a range without its place", amazon.raw(206, body[:10], [("ETag", '"x"')]),
+                ("no Content-Range", amazon.raw(206, body[:10], [("ETag", '"x"')]),
                  "CORRUPT"),
                 ("a body that is cut", amazon.raw(206, body[20:25], [
                     ("ETag", '"x"'), ("Content-Range", "bytes 20-29/100")], 10), "UNAVAILABLE"),
@@ -296,14 +296,14 @@ def answers():
         amazon.rule("GET", amazon.raw(200, body, [("ETag", '"x"')]))
         answer = tool.run("get there 20 10")
         TAP.equal(words(answer).get("sum"), words(tool.run("sum 100 1 20 10"))["sum"],
-                  "a server that does not know ranges: the bytes are the right ones")
+                  "a server without range support: the bytes are correct")
         TAP.equal(words(answer)["length"], "100", "and so is the length")
         answer = tool.run("get there 90 100")
         TAP.equal((words(answer)["got"], words(answer)["length"]), ("10", "100"),
-                  "a range that ends behind the object")
+                  "a range that ends past the end of the object")
         answer = tool.run("get there 100 1")
         TAP.equal((words(answer).get("got"), words(answer).get("length")), ("0", "100"),
-                  "a range behind the object")
+                  "a range past the end of the object")
         TAP.equal(words(answer)["modified"], "784111777000", "when it was modified")
 
         for name, document in (
@@ -313,16 +313,16 @@ def answers():
                 ("a key without end", "<ListBucketResult><Contents><Key>p/a"),
                 ("an entry without key", "<ListBucketResult><Contents><Size>1</Size></Contents>"
                  "</ListBucketResult>"),
-                ("a size that is none", "<ListBucketResult><Contents><Key>p/a</Key><Size>-1"
+                ("a negative size", "<ListBucketResult><Contents><Key>p/a</Key><Size>-1"
                  "</Size></Contents></ListBucketResult>"),
                 ("too deep", "<ListBucketResult>" + "<a>" * 40 + "</a>" * 40 +
                  "</ListBucketResult>"),
-                ("more without a way on", "<ListBucketResult><IsTruncated>true</IsTruncated>"
+                ("a truncated page with no continuation", "<ListBucketResult><IsTruncated>true</IsTruncated>"
                  "</ListBucketResult>"),
                 ("far too long", "<ListBucketResult>" + " " * (17 * MIB))):
             amazon.rule("GET", amazon.raw(200, document))
             expect(tool, "list - - 10", "CORRUPT", "list: " + name)
-            TAP.equal(tool.listed, [], "and not a part of it is passed on")
+            TAP.equal(tool.listed, [], "and no entry is returned")
         entries = "".join("<Contents><Key>%s</Key><Size>1</Size><ETag>t</ETag></Contents>" % key
                           for key in ("other", "p/", "p/a", "p/b", "p/c", "q"))
         amazon.rule("GET", amazon.raw(200, "<ListBucketResult>%s</ListBucketResult>" % entries))
@@ -409,14 +409,14 @@ def parts():
 # ---- what buckets demand --------------------------------------------------------------------
 
 def demands():
-    """Object Lock's default retention wants a checksum, policies an encryption header."""
+    """Object Lock's default retention requires a checksum.  Policies may require an encryption header."""
     with servers.Amazon() as amazon:
         amazon.locked = True
         with Tool("s3://bucket", settings(amazon)) as tool:
             expect(tool, "put absent a 10 1", "OK", "a bucket with Object Lock takes a put")
             expect(tool, "put absent large %d 1" % (65 * MIB), "OK", "and one in parts")
             amazon.rule("PUT", amazon.status(400, "BadDigest", "not what was sent"))
-            expect(tool, "put absent b 10 1", "UNKNOWN", "a body that changed on its way is sent again",
+            expect(tool, "put absent b 10 1", "UNKNOWN", "a body that was corrupted in transit is sent again",
                    "BadDigest")
         amazon.encryption = {"x-amz-server-side-encryption": "aws:kms",
                              "x-amz-server-side-encryption-aws-kms-key-id": "a-key"}
@@ -441,7 +441,7 @@ def demands():
 
 SERVER = servers.real_server()
 if SERVER is None:
-    # versitygw needs Go, moto an index of Python packages: a bare Debian may have neither
+    # versitygw needs Go, and moto needs a Python package index.  A bare Debian may have neither.
     TAP.ok(os.environ.get("CI") != "true" or shutil.which("go") is None,
            "without a real server: regress/object-servers/build makes one, and CI with Go must "
            "have one")

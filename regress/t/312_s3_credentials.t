@@ -49,7 +49,7 @@ def fixed_credentials(amazon):
                                         "AWS_SECRET_ACCESS_KEY": "y"}) as tool:
         expect(tool, "head a", "DENIED", "a stranger", "InvalidAccessKeyId", "the environment")
     with Tool("s3://bucket", settings(amazon), {"AWS_ACCESS_KEY_ID": "x"}) as tool:
-        expect(tool, "head a", "OK", "settings go before the environment")
+        expect(tool, "head a", "OK", "settings override the environment")
     name, secret, token, _ = amazon.give()
     temporary = ["s3.access_key_id=" + name, "s3.secret_access_key=" + secret]
     with Tool("s3://bucket", endpoint + temporary + ["s3.session_token=" + token]) as tool:
@@ -123,16 +123,16 @@ def services(amazon, folder):
             TAP.equal(amazon.given, 2, "once")
         amazon.given, amazon.life = 0, 5
         with Tool("s3://bucket", endpoint, environment) as tool:
-            expect(tool, "head a", "OK", "credentials of a short life from " + name)
+            expect(tool, "head a", "OK", "short-lived credentials from " + name)
             expect(tool, "head a", "OK", "and again")
-            TAP.equal(amazon.given, 2, "are renewed before they end")
+            TAP.equal(amazon.given, 2, "are renewed before they expire")
         amazon.life = 3600
     with Tool("s3://bucket", endpoint, web) as tool:
         amazon.rule("/sts", amazon.status(500))
-        expect(tool, "put absent x 1 1", "UNAVAILABLE", "STS is out of order: no put", "STS")
+        expect(tool, "put absent x 1 1", "UNAVAILABLE", "STS is down: no put", "STS")
         with open(token, "w") as out:
             out.write("forged/secret-identity")
-        expect(tool, "put absent x 1 1", "DENIED", "STS does not believe the token", "arn:role",
+        expect(tool, "put absent x 1 1", "DENIED", "STS rejects the token", "arn:role",
                "must trust")
         os.unlink(token)
         expect(tool, "put absent x 1 1", "DENIED", "the token's file is gone", token)
@@ -164,7 +164,7 @@ def instance(amazon):
 
 
 def containers(amazon, folder):
-    """The role of a task or pod, also where the machine has one of its own."""
+    """The role of a task or pod is used even if the machine has its own."""
     endpoint = ["s3.endpoint=" + amazon.url]
     token = write(folder, "container", "container/token\r\n")
     here = dict(instance(amazon), AWS_CONTAINER_CREDENTIALS_FULL_URI=amazon.url + "/container?a=b")
@@ -183,11 +183,11 @@ def containers(amazon, folder):
     write(folder, "container", "forged/container-token")
     with Tool("s3://bucket", endpoint,
               dict(here, AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=token)) as tool:
-        expect(tool, "head a", "DENIED", "a container whose token is not taken",
+        expect(tool, "head a", "DENIED", "a container whose token is rejected",
                "HTTP 403, AccessDeniedException: not ***", "the role of the container")
         amazon.rule("/container", amazon.status(500))
         write(folder, "container", "container/token")
-        expect(tool, "head a", "UNAVAILABLE", "the container's agent is out of order", "HTTP 500")
+        expect(tool, "head a", "UNAVAILABLE", "the container's agent is down", "HTTP 500")
         expect(tool, "head a", "OK", "and back")
     TAP.equal(amazon.count("/latest"), 0, "the instance's role was never asked for")
     with Tool("s3://bucket", endpoint, instance(amazon)) as tool:
@@ -237,7 +237,7 @@ aws_access_key_id = x
 
 
 def roles(amazon, folder):
-    """role_arn of a profile is assumed, with whose credentials the profile says."""
+    """We assume a profile's role_arn, using the source credentials that the profile names."""
     endpoint = ["s3.endpoint=" + amazon.url]
     keys = "aws_access_key_id = %s\naws_secret_access_key = %s\n" % (servers.ID, servers.SECRET)
     files = dict(instance(amazon), AWS_ENDPOINT_URL_STS=amazon.url + "/sts",
@@ -254,13 +254,13 @@ def roles(amazon, folder):
         with Tool("s3://bucket", endpoint + ["s3.profile=" + profile],
                   dict(files, **more)) as tool:
             expect(tool, "head a", "OK", "profile %s assumes its role" % profile)
-            TAP.equal(amazon.given, given, "by as many steps as it has")
+            TAP.equal(amazon.given, given, "with one request per step")
             amazon.rule("", amazon.status(403, "ExpiredToken", "over"), 2)
             tool.run("head a")
             expect(tool, "head a", "OK", "and again when it has expired")
     with Tool("s3://bucket", endpoint, dict(files, AWS_WEB_IDENTITY_TOKEN_FILE="/nonexistent",
                                             AWS_ROLE_ARN="x")) as tool:
-        expect(tool, "head a", "OK", "a profile's role goes before a web identity")
+        expect(tool, "head a", "OK", "a profile's role overrides a web identity")
     with Tool("s3://bucket", endpoint + ["s3.profile=stranger"], files) as tool:
         expect(tool, "head a", "DENIED", "a role that does not trust the keys", "arn:foreign",
                "AccessDenied, HTTP 403: %s is not authorized" % servers.ID, "must trust")
@@ -272,7 +272,7 @@ def roles(amazon, folder):
                 (503, "ServiceUnavailable", "UNAVAILABLE", "Rate exceeded")):
             amazon.rule("/sts", amazon.status(status, code, "Rate exceeded"))
             answer = expect(tool, "put absent x 1 1", want, "STS says " + code, code, word)
-            TAP.ok("must trust" not in answer, "that is no question of trust", answer)
+            TAP.ok("must trust" not in answer, "the hint does not blame the trust policy", answer)
     for profile, parts in (("alone", ("source_profile or credential_source",)),
                            ("circle", ("a loop",)), ("code", ("mfa_serial",)),
                            ("nobody", ("profile not there", "no credentials")),
@@ -281,7 +281,7 @@ def roles(amazon, folder):
                "refused: profile " + profile, *parts)
 
 
-# ---- as people save them --------------------------------------------------------------------
+# ---- file encodings -------------------------------------------------------------------------
 
 def saved(amazon, folder):
     """The same files as editors, Windows and PowerShell write them."""
@@ -293,7 +293,7 @@ def saved(amazon, folder):
               ("indented settings", text.replace("aws_", "    aws_").encode()),
               ("colons", text.replace(" = ", ": ").encode()),
               ("a quoted name", text.replace("default", '"default"').encode()),
-              ("blanks of a web page", text.replace(" = ", "\u00a0= ").encode()),
+              ("non-breaking spaces", text.replace(" = ", "\u00a0= ").encode()),
               ("tabs", text.replace(" = ", "\t=\t").replace("]", "]\t").encode())]
     for name, data in forms:
         with Tool("s3://bucket", endpoint,
@@ -315,12 +315,12 @@ def saved(amazon, folder):
         expect(tool, "head a", "OK", "a quoted profile of the config file")
         TAP.ok("/eu-west-3/s3/" in amazon.requests[-1].headers["Authorization"], "its region")
     opened("s3://bucket", endpoint, {"AWS_SHARED_CREDENTIALS_FILE": write(
-        folder, "saved", text.encode("utf-16-le"))}, "UTF-16 without its mark",
+        folder, "saved", text.encode("utf-16-le"))}, "UTF-16 without a byte order mark",
            os.path.join(folder, "saved") + ", line 1: a NUL byte", "UTF-8")
     with Tool("s3://bucket", endpoint, {"AWS_ACCESS_KEY_ID": servers.ID + "\r",
                                         "AWS_SECRET_ACCESS_KEY": servers.SECRET + "\n",
                                         "AWS_REGION": "eu-west-3\r"}) as tool:
-        expect(tool, "head a", "OK", "variables out of a file of Windows")
+        expect(tool, "head a", "OK", "variables from a file with Windows line endings")
     identity = {"AWS_ROLE_ARN": "arn:role", "AWS_ENDPOINT_URL_STS": amazon.url + "/sts"}
     for name, data in t4test.saved_forms("identity+token\n"):
         with Tool("s3://bucket", endpoint, dict(identity, AWS_WEB_IDENTITY_TOKEN_FILE=write(
@@ -341,7 +341,7 @@ def saved(amazon, folder):
 # ---- a server -------------------------------------------------------------------------------
 
 def wrong_secret(amazon):
-    """A server that led before waits for its keys to come back, and says so once, with the hint."""
+    """A former leader waits for valid credentials, and logs that once, with the hint."""
     keys = {"AWS_ACCESS_KEY_ID": servers.ID, "AWS_SECRET_ACCESS_KEY": servers.SECRET}
     with t4test.T4(["--object-store=s3://bucket/server", "--s3-endpoint=" + amazon.url], keys) as t4:
         t4.start().stop()

@@ -43,12 +43,12 @@ class Tool(gcs.Tool):
     def close(self):
         status = super().close()
         PRINTED.extend(self.everything)
-        TAP.ok(status == 0, "the tool ended well, all memory given back", *self.everything[-5:])
+        TAP.ok(status == 0, "the tool exits cleanly and frees all memory", *self.everything[-5:])
         return status
 
 
 def expect(tool, command, status, name, *parts):
-    """The command's answer has this status, and these words in it."""
+    """Checks that the command's response has this status and contains these strings."""
     answer = tool.run(command)
     TAP.ok(answer.split(" ", 1)[0] == status and all(part in answer for part in parts), name,
            "%s: %s" % (command, answer), "want: %s %s" % (status, parts))
@@ -67,7 +67,7 @@ def semantics(server):
         expect(tool, "put absent a 100 2", "PRECONDITION", "but not twice", "412")
         TAP.equal(words(tool.run("get a 0 end"))["sum"], words(tool.run("sum 100 1 0 100"))["sum"],
                   "it holds what was written first")
-        head = words(expect(tool, "head a", "OK", "head tells of it"))
+        head = words(expect(tool, "head a", "OK", "head finds it"))
         TAP.ok(head["tag"] == tag and head["length"] == "100", "head: tag and length", head)
         TAP.ok(abs(int(head["date"]) - time.time() * 1000) < 3600000
                and abs(int(head["modified"]) - time.time() * 1000) < 3600000,
@@ -80,7 +80,7 @@ def semantics(server):
             expect(tool, "put %s %s 10 4" % (condition, key), "PRECONDITION",
                    "%s does not write %s" % (condition.replace(second, "current").replace(
                        tag, "stale"), key))
-        TAP.equal(tool.status("head new"), "NOTFOUND", "nothing was created by the way")
+        TAP.equal(tool.status("head new"), "NOTFOUND", "nothing was created as a side effect")
         for offset, length, got in ((10, 20, 20), (40, 100, 10), (50, 1, 0), (1000, 5, 0),
                                     (0, 0, 0), (0, "end", 50), (18446744073709551615, 1, 0)):
             answer = words(tool.run("get a %d %s" % (offset, length)))
@@ -97,7 +97,7 @@ def semantics(server):
         TAP.equal(tool.status("remove a none empty"), "OK", "remove, also of what is not there")
         TAP.equal(tool.run("list - - 10"), "OK count=0", "nothing is left")
         expect(tool, "put any %s 1 1" % ("k" * 1020), "INVALID",
-               "a name beyond the store's limit is refused with the way out", "prefix")
+               "a name beyond the store's limit is refused with a remedy", "prefix")
 
 
 def awkward_names(server):
@@ -117,7 +117,7 @@ def listing(server):
     """Only two pages, because each put takes this server longer than the one before."""
     with Tool("gs://bucket/many", environment=emulated(server)) as tool:
         keys = many_keys(1010)
-        for start in range(0, len(keys), 500):  # many commands under way, answers after
+        for start in range(0, len(keys), 500):  # send a batch, then read its responses
             for key in keys[start:start + 500]:
                 tool.send("put absent %s 1 1" % key)
             for key in keys[start:start + 500]:
@@ -132,7 +132,7 @@ def many_keys(number):
 
 
 def portions(tool, keys):
-    """From any place, in any portion, all of them in order."""
+    """Listings return the keys in order, from any starting point and with any limit."""
     keys = [key for key in keys if key.startswith("n/")]
     n = len(keys)
     TAP.equal(tool.run("list n/ - 4294967295"), "OK count=%d" % n, "a listing of %d keys" % n)
@@ -150,7 +150,7 @@ def portions(tool, keys):
 
 
 def large(server):
-    """Above 8 MiB: a resumable session of several pieces, with the same conditions."""
+    """A put above 8 MiB uses a resumable session of several chunks, with the same conditions."""
     for size, chunk in ((8 * MIB, "16 MB"), (8 * MIB + 1, "16 MB"), (9000001, "300 kB"),
                         (16 * MIB, "4 MB")):
         with Tool("gs://bucket/large", ["gcs.upload_chunk=" + chunk],
@@ -194,10 +194,10 @@ def killed_server():
             TAP.ok(answer.startswith("UNKNOWN "), "the server died with the put in its hands:"
                    " nobody knows", answer)
             expect(tool, "put absent c 100 1", "UNAVAILABLE",
-                   "with nobody there it was certainly not done", "onnect")
+                   "with no server the put was certainly not applied", "onnect")
             expect(tool, "get a 0 end", "UNAVAILABLE", "reads are not possible either")
             server.start().make_bucket("bucket")
-            expect(tool, "put absent b 100 1", "OK", "it goes on when the server is there again")
+            expect(tool, "put absent b 100 1", "OK", "puts work again when the server is back")
 
 
 def conformance(server):
@@ -213,12 +213,12 @@ def conformance(server):
         PRINTED.append(run.stdout)
 
     check("on a whole bucket", "--set=gcs.anonymous=true", "gs://bucket")
-    # The longest keys leave no room for a prefix: with one they may be refused.
+    # The longest keys leave no room for a prefix, so a store with a prefix may refuse them.
     with gcs.Google() as google:
         google.life = 1
         check("below a prefix, with tokens of a second each", "--allow-refused-keys",
               "gs://bucket/kit", GCE_METADATA_HOST=google.address)
-        TAP.ok(google.given > 2, "tokens were replaced under way", google.given)
+        TAP.ok(google.given > 2, "tokens were renewed during the run", google.given)
 
 
 def refused_emulator():
@@ -238,7 +238,7 @@ def service_account():
         settings = ["gcs.endpoint=" + google.url, "gcs.credentials_file=" + account.file]
         before = int(time.time())
         with Tool("gs://bucket/p", settings) as tool:
-            TAP.equal(google.count("/token"), 0, "opening a store asks nobody")
+            TAP.equal(google.count("/token"), 0, "opening a store fetches no token")
             for command in ("put absent a 10 1", "get a 0 end", "list - - 5"):
                 TAP.equal(tool.status(command), "OK", "with a service account: " + command)
             TAP.equal(google.count("/token"), 1, "one token for all requests")
@@ -355,14 +355,14 @@ def authorized_user():
             TAP.equal(dict(urllib.parse.parse_qsl(google.requests[0].body.decode())),
                       {"grant_type": "refresh_token", "client_id": "7",
                        "client_secret": "secret-client&=", "refresh_token": "secret-refresh"},
-                      "what the token server is asked with")
+                      "the token request has the right fields")
 
 
 def metadata_server():
     with gcs.Google() as google:
         google.tokens = set()
-        google.life = 2  # half of it later a request fetches the next one
-        # The proxy serves nothing: the metadata server must be asked without it.
+        google.life = 2  # after half this lifetime, a request fetches a new token
+        # The proxy is a closed port, so requests to the metadata server must not use it.
         with Tool("gs://bucket/p",
                   ["gcs.endpoint=" + google.url.replace("127.0.0.1", "localhost")],
                   {"GCE_METADATA_HOST": google.address, "http_proxy": f"http://{CLOSED_PORT}",
@@ -376,7 +376,7 @@ def metadata_server():
                 if tool.status("get a 0 end") != "OK":
                     break
             TAP.equal((google.given, tool.status("get a 0 end")), (3, "OK"),
-                      "tokens are replaced before they end")
+                      "tokens are renewed before they expire")
             TAP.equal(sum(r.headers.get("Authorization") is None for r in google.requests
                           if "/storage/" in r.path), 0, "every request has one")
             # Renewal fails while the old one is still good.
@@ -401,7 +401,7 @@ def metadata_server():
                 answer = expect(tool, "put absent b 10 1", "DENIED", "403: " + message, message,
                                 part)
                 TAP.ok(part == "roles/storage.objectAdmin" or "objectAdmin" not in answer,
-                       "no role is missing, where none is", answer)
+                       "the hint names a role only if one is missing", answer)
     tool = Tool("gs://bucket/p", [f"gcs.endpoint=http://{CLOSED_PORT}"],
                 {"GCE_METADATA_HOST": CLOSED_PORT})
     expect(tool, "put absent a 10 1", "UNAVAILABLE", "no metadata server: not done, and what to"
@@ -425,13 +425,13 @@ def renewal_fails():
                 if not answer.startswith("OK"):
                     failed.append(answer)
             TAP.ok(not failed and google.given == 0 and tool.status("get a 0 end") == "OK",
-                   "it is renewed ahead of its end, in vain: it is used on", *failed)
+                   "if early renewal fails, the old token stays in use", *failed)
 
 
 # ---- what failures mean ---------------------------------------------------------------------
 
 def answers_of_writes(google, tool):
-    """Status of HTTP -> what a conditional put says; and it went out once."""
+    """Checks a conditional put's result for each HTTP status, and that it is sent only once."""
     for code, reason, status in (
             (412, "conditionNotMet", "PRECONDITION"), (304, "", "PRECONDITION"),
             (500, "internalError", "UNKNOWN"), (502, "", "UNKNOWN"), (503, "backendError",
@@ -450,8 +450,8 @@ def answers_of_writes(google, tool):
             code, reason, status), answer)
         TAP.equal(google.count("POST"), 1, "sent once")
         if code in (400, 403, 503):
-            TAP.ok(reason in answer and "because" in answer, "with the server's words", answer)
-    expect(tool, "head k503backendError", "NOTFOUND", "and nothing was written behind it")
+            TAP.ok(reason in answer and "because" in answer, "with the server's message", answer)
+    expect(tool, "head k503backendError", "NOTFOUND", "and nothing was written")
 
 
 def answers_of_reads(google, tool):
@@ -470,12 +470,12 @@ def answers_of_reads(google, tool):
         google.rule("GET", google.raw(404, b"gone"))
         google.rule("maxResults=1&", google.status(code))
         TAP.ok(tool.status("get there 0 end") not in ("OK", "NOTFOUND"),
-               "a 404 that does not say of what, and a bucket that cannot be asked: no NOTFOUND")
+               "an ambiguous 404 is not NOTFOUND if the bucket cannot be checked")
         google.clear()
     generation = ("X-Goog-Generation", "7")
     for what, rule, status in (
             ("no generation", google.raw(200, b"x"), "CORRUPT"),
-            ("a generation that is none", google.raw(200, b"x", [(generation[0], "1x")]),
+            ("an invalid generation", google.raw(200, b"x", [(generation[0], "1x")]),
              "CORRUPT"),
             ("a cut body", google.raw(200, b"x", [generation], length=50), "UNAVAILABLE"),
             ("another range", google.raw(206, b"x", [generation, (
@@ -497,13 +497,13 @@ def listings(google, tool):
     pages = (("no JSON", b"<html>"), ("no list", {"items": 5}),
              ("an item without a generation", {"items": [{"name": "p/a", "size": "1"}]}),
              ("out of order", {"items": [{"name": "p/b", **item}, {"name": "p/a", **item}]}),
-             ("twice the same", {"items": [{"name": "p/b", **item}, {"name": "p/b", **item}]}),
+             ("a duplicate", {"items": [{"name": "p/b", **item}, {"name": "p/b", **item}]}),
              ("another prefix", {"items": [{"name": "q/b", **item}]}),
              ("too long", b" " * (17 * MIB)))
     for what, page in pages:
         google.clear()
         google.rule("GET", google.raw(200, page))
-        expect(tool, "list - - 5", "CORRUPT", "list: %s is no listing" % what, ": gs://bucket: ")
+        expect(tool, "list - - 5", "CORRUPT", "list: an invalid listing: %s" % what, ": gs://bucket: ")
     google.clear()
     with google.lock:
         google.objects.update(("p/" + key, (b"x", 5)) for key in many_keys(10000))
@@ -532,10 +532,10 @@ def cut_connections(google, tool):
             TAP.equal(tool.status("head " + key), there, "the effect")
     google.clear()
     google.rule("POST", google.raw(200, b"<html>"))
-    TAP.equal(tool.status("put absent html 10 1"), "UNKNOWN", "an answer that is no metadata")
+    TAP.equal(tool.status("put absent html 10 1"), "UNKNOWN", "a response that is not metadata")
     google.clear()
     google.rule("POST", google.raw(200, b"{", length=5000))
-    TAP.equal(tool.status("put absent half 10 1"), "UNKNOWN", "an answer of which half comes")
+    TAP.equal(tool.status("put absent half 10 1"), "UNKNOWN", "a truncated response")
 
 
 def deadlines(google, tool):
@@ -555,7 +555,7 @@ def deadlines(google, tool):
 
 
 def sessions(google, tool):
-    """Resumable uploads that break; pieces are of 4 MiB."""
+    """Resumable uploads that fail partway.  Chunks are 4 MiB."""
     part, size = 4 * MIB, 10 * MIB
     put = "put absent %s " + "%d 3" % size
     generation = iter(range(100))
@@ -596,7 +596,7 @@ def sessions(google, tool):
     TAP.equal(tool.status("head " + key), "OK", "the object is there")
 
     def keep(n):
-        """The server keeps n bytes less of this piece."""
+        """The server drops the last n bytes of this chunk."""
         def action(h):
             kept = google.sessions[h.query["upload_id"]]
             first = int(h.headers["Content-Range"][6:].split("-")[0])
@@ -642,7 +642,7 @@ def encrypted():
 
 
 def fuzzed():
-    """What the servers send is read within bounds: regress/fuzz/gcs_json_fuzz.c for a moment."""
+    """Runs regress/fuzz/gcs_json_fuzz.c briefly, to check that response parsing stays in bounds."""
     with tempfile.TemporaryDirectory(prefix="t4test-") as directory:
         program = os.path.join(directory, "gcs_json_fuzz")
         source = [os.path.join(t4test.SRC_DIR, path) for path in (
@@ -681,7 +681,7 @@ def scripted():
 
 
 def absent(reason):
-    """Without Go the real servers cannot be made: a bare Debian runs the scripted ones only."""
+    """Building the real servers needs Go, so a bare Debian runs only the mocks."""
     if shutil.which("go") is None:
         TAP.diag(reason)
     else:

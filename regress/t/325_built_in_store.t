@@ -63,7 +63,7 @@ def put(instance, *keys):
 
 
 def put_much(instance, megabytes):
-    """So much that it takes the store a moment."""
+    """Writes enough that the upload to the store takes a moment."""
     import etcdclient
     client = etcdclient.Client(instance.address)
     for number in range(megabytes):
@@ -89,7 +89,7 @@ def ordinary_life():
         TAP.equal(objects(instance.data_dir), [], "nobody wrote: two starts put no object")
         instance.start()
         put(instance, b"a", b"b")
-        TAP.equal(objects(instance.data_dir), [], "it is not in the way of a write")
+        TAP.equal(objects(instance.data_dir), [], "a write does not wait for the store")
         instance.stop()
         held = status_of(instance.data_dir)
         TAP.equal((held["durable_revision"], held["released"], held["commit_rule"]),
@@ -110,8 +110,8 @@ def ordinary_life():
         lose_log(instance)
         instance.start()
         revision, found = state(instance)
-        TAP.equal(found, {b"a": 2, b"b": 3}, "a log lost with what only it had: the rest is back")
-        TAP.ok(revision > GAP, "and revisions go on above all that was given out", revision)
+        TAP.equal(found, {b"a": 2, b"b": 3}, "a lost log loses only the writes that were not uploaded")
+        TAP.ok(revision > GAP, "and new revisions are above all that were issued", revision)
         TAP.ok("writes it had acknowledged" in instance.log(), "the log says so")
         instance.kill()
         instance.start()
@@ -120,7 +120,7 @@ def ordinary_life():
 
 
 def stopped_in_order():
-    """What a killed server had uploaded, and the next one, which nobody wrote to, gave back."""
+    """A killed server had uploaded everything.  The next run gets no writes and releases the lock."""
     with t4test.T4(["--upload-max-age=10ms"]) as instance:
         instance.start()
         put(instance, b"a", b"b")
@@ -129,18 +129,18 @@ def stopped_in_order():
         instance.start()
         instance.stop()
         TAP.ok(status_of(instance.data_dir)["released"],
-               "killed, started, not written to, stopped: it counts as stopped in order")
+               "killed, started, not written to, stopped: it counts as a clean stop")
         before = objects(instance.data_dir)
         instance.start()
         instance.stop()
-        TAP.equal(objects(instance.data_dir), before, "which is said once")
+        TAP.equal(objects(instance.data_dir), before, "which is recorded only once")
         lose_log(instance)
         instance.start()
         TAP.equal(state(instance), (3, {b"a": 2, b"b": 3}), "and its revisions go on without a gap")
 
 
 def first_put(instance):
-    """Its revision, or why it was refused."""
+    """Returns the put's revision, or the reason it was refused."""
     import etcdclient
     try:
         return put(instance, b"c")[0]

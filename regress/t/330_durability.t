@@ -6,8 +6,8 @@ Several clients write. We kill the server, delete its data directory and start w
 Google Cloud Storage. A second server on the prefix must fence the first. Further cases: outages
 in both modes, a restart during an outage, revoked keys, old disks that return, copied
 directories and rolled-back stores.
-T4_DURABILITY_ROUNDS (2) rounds for each kind of store; T4_OUTAGE_SECONDS (6) the outages' length
-(make check-outage: two minutes).
+T4_DURABILITY_ROUNDS (2) sets the rounds for each kind of store.  T4_OUTAGE_SECONDS (6) sets the
+length of an outage; `make check-outage` uses two minutes.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -68,7 +68,7 @@ def readyz(instance):
 
 
 def fails_to_start(instance, *words):
-    """The server ends by itself with status 1 and says all of the words."""
+    """The server must exit with status 1 and log all of `words`."""
     instance.start(wait=False)
     status = instance.wait(60)
     text = instance.log()
@@ -129,7 +129,7 @@ def watches_of_the_deposed(store, found, end, old_client, client):
     there.created(b"\0", b"\0", start_revision=events[0][0])
     both = [(event.kv.mod_revision, event.kv.key)
             for _, event in there.events(len(events))][:len(events)]
-    TAP.ok(both == events, "%s: all of them are in the history that goes on" % store.name,
+    TAP.ok(both == events, "%s: all of them are in the surviving history" % store.name,
            *[pair for pair in zip(both, events) if pair[0] != pair[1]][:1])
     there.cancel()
     late = old_client.watch_stream()
@@ -169,7 +169,7 @@ def fencing(store):
                   "%s: a serializable read shows its old state" % store.name)
         code, text = readyz(old)
         TAP.ok(code == 503 and "another server leads" in text,
-               "%s: /readyz of the deposed says why" % store.name, code, text)
+               "%s: /readyz of the deposed server says why" % store.name, code, text)
         TAP.ok(until(lambda: "deposed" in old.log()), "%s: so does its log" % store.name)
         client.close()
         old_client.close()
@@ -238,7 +238,7 @@ def outage_async(store):
                "async, outage: the lag is shown", metric(instance, "t4_store_lag_entries"))
         store.control()
         TAP.ok(until(lambda: load.is_uploaded(instance)),
-               "async: it is caught up by itself")
+               "async: the upload catches up by itself")
         instance.kill()
         shutil.rmtree(instance.data_dir)
         good, *details = fails_to_start(
@@ -246,7 +246,7 @@ def outage_async(store):
         TAP.ok(good, "async: another disk must be told to take over", *details)
         instance.start()
         found = get(client, b"before", timeout=20)
-        TAP.ok(found.header.revision > GAP, "async: revisions go on above all that was given out",
+        TAP.ok(found.header.revision > GAP, "async: new revisions are above all that were issued",
                found.header.revision)
         TAP.ok(not load.missing(client), "async: what was uploaded is there")
         stream = client.watch_stream()
@@ -288,7 +288,7 @@ def refusals_in_between(store):
 
 
 def invalid_keys():
-    """Keys that are withdrawn, a session that ends, while the server runs."""
+    """Credentials are revoked, or a session expires, while the server runs."""
     import object_servers
     if os.path.exists(object_servers.Versitygw.path):
         with S3Store() as store:
@@ -298,7 +298,7 @@ def invalid_keys():
                 gateway.kill()
                 gateway.keys = keys
                 gateway.start()
-            # First nobody is there, then somebody who knows no such keys: the newest reason counts.
+            # First the gateway is down, then it rejects the keys.  The newest reason must be shown.
             withdrawn(store, "withdrawn keys", "XAdminUserNotFound", gateway.kill,
                       lambda: restart(("somebody", "else/0123456789")), lambda: restart(good))
             withdrawn(store, "a new secret", "SignatureDoesNotMatch",
@@ -313,7 +313,7 @@ def invalid_keys():
 
 
 class AmazonStore(storetest.Store):
-    """s3:// with temporary credentials, on an Amazon of our own."""
+    """s3:// with temporary credentials, on a local mock of Amazon."""
 
     def __init__(self, amazon):
         super().__init__("s3://bucket/some/prefix",
@@ -335,7 +335,7 @@ def withdrawn(store, name, words, take_away, take_more, give_back):
         until(lambda: metric(instance, "t4_store_degraded") == 1)
         take_more()
         TAP.ok(until(lambda: words in readyz(instance)[1]),
-               "%s: /readyz names the store's words" % name, readyz(instance))
+               "%s: /readyz shows the store's error" % name, readyz(instance))
         with urllib.request.urlopen("http://%s/status" % instance.metrics_address) as page:
             status = page.read().decode()
         TAP.ok('"degraded":true' in status and words in status,
@@ -347,7 +347,7 @@ def withdrawn(store, name, words, take_away, take_more, give_back):
         shown = readyz(instance)[1] + status
         give_back()
         TAP.equal(status_of(waiting.result), ("OK", ""),
-                  "%s: what waited is acknowledged once they are valid again" % name)
+                  "%s: the waiting write is acknowledged once the keys are valid again" % name)
         TAP.ok(until(lambda: readyz(instance) == (200, "ok")), "%s: all is well" % name,
                readyz(instance))
         TAP.equal(status_of(lambda: put(client, b"after"))[0], "OK", "%s: and goes on" % name)
@@ -362,8 +362,8 @@ def withdrawn(store, name, words, take_away, take_more, give_back):
 
 
 def refused_stores():
-    """Stores that ignore conditions, or keep them only for one writer at a time, are found out before
-    anything is written."""
+    """Before writing anything, the server detects stores that ignore conditions, or that honor
+    them only for one writer at a time."""
     import gcs_servers
     import object_servers
     with object_servers.Amazon() as amazon:
@@ -398,7 +398,7 @@ def restart_in_outage(store):
         instance.start()
         client = api().Client(instance.address)
         put(client, b"kept", b"1")
-        put(client, b"later", b"1")  # its frame says that the store holds all before it
+        put(client, b"later", b"1")  # its frame says that the store holds every earlier entry
         instance.kill()
         store.control("outage")
         instance.start(wait=False)
@@ -418,8 +418,8 @@ def restart_in_outage(store):
 
 
 def uploads_for_a_reason(store):
-    """Async: what comes while an upload is under way waits for a reason of its own, or a server
-    that is written to all the time would upload all the time."""
+    """Async: writes that arrive during an upload wait for their own trigger.  Otherwise a server
+    under constant load would upload constantly."""
     def uploads():
         return sum(line.startswith("put wal/") for line in store.requests())
 
@@ -446,7 +446,7 @@ def uploads_for_a_reason(store):
 # ---- disks that come back ---------------------------------------------------------------------------
 
 def old_disk(store):
-    """Async: a disk with acknowledged writes that history went on without."""
+    """Async: an old disk holds acknowledged writes that the store's history lacks."""
     with server(store, "--wal-sync-upload=false", "--upload-max-age=1h",
                 "--take-over-now") as old:
         old.start()
@@ -469,7 +469,7 @@ def old_disk(store):
         old.options.append("--discard-divergent-tail")
         old.start()
         client = api().Client(old.address)
-        TAP.equal(len(get(client, b"only-here").kvs), 0, "told to, it goes on without them")
+        TAP.equal(len(get(client, b"only-here").kvs), 0, "with the flag it continues without them")
         put(client, b"next")
         client.close()
         TAP.ok([name for name in os.listdir(old.data_dir) if name.startswith("divergent-")],
@@ -482,7 +482,7 @@ def old_disk(store):
 
 
 def failed_take_over(store):
-    """A take-over that fails behind its compare-and-swap forgets nothing."""
+    """A take-over that fails after its compare-and-swap forgets nothing."""
     with server(store, "--wal-sync-upload=false", "--upload-max-age=50ms") as lost:
         lost.start()
         client = api().Client(lost.address)
@@ -505,7 +505,7 @@ def failed_take_over(store):
         instance.start()
         client = api().Client(instance.address)
         TAP.ok(get(client, b"a").header.revision > GAP,
-               "the next try knows whom it took over from: no revision is given out twice")
+               "the next attempt remembers the previous leader: no revision is reused")
         client.close()
 
 
@@ -532,7 +532,7 @@ def own_disk(store):
         instance.start()
         client = api().Client(instance.address)
         TAP.ok(get(client, b"x").header.revision > GAP,
-               "async: a disk that lost its log takes no revision twice")
+               "async: a disk that lost its log reuses no revision")
         client.close()
 
 
@@ -555,7 +555,7 @@ def copied_disk(store):
         copy.start()
         client = api().Client(copy.address)
         TAP.equal([get(client, key).kvs[0].value for key in (b"a", b"b")], [b"1", b"2"],
-                  "told that it was moved it has the store's history")
+                  "with --moved it has the store's history")
         client.close()
 
 
@@ -580,7 +580,7 @@ def other_stores(store):
             TAP.ok(good, "a directory of another cluster is refused", *details)
         instance.start()
         client = api().Client(instance.address)
-        TAP.equal(get(client, b"a").kvs[0].value, b"1", "the right store is taken again")
+        TAP.equal(get(client, b"a").kvs[0].value, b"1", "the right store is accepted again")
         client.close()
 
 
@@ -602,7 +602,7 @@ def per_request(store):
         shutil.rmtree(instance.data_dir)
         instance.start()
         TAP.equal([len(get(client, key).kvs) for key in (b"here", b"there", b"lost")], [1, 1, 0],
-                  "and survives the disk, with all before it")
+                  "and survives the loss of the disk, with all earlier writes")
         client.close()
     with t4test.T4() as instance:
         instance.start()

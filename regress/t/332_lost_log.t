@@ -29,7 +29,7 @@ STORED = (("t4-durability", "object"),)
 
 
 def put(instance, *keys, metadata=()):
-    """The revisions they got."""
+    """Puts the keys and returns their revisions."""
     client = etcdclient.Client(instance.address)
     revisions = [client.call("KV/Put", etcdclient.api.PutRequest(key=key, value=key),
                              metadata=metadata).header.revision for key in keys]
@@ -46,7 +46,7 @@ def state(instance):
 
 
 def refused(instance, name, *words):
-    """It ends by itself and says all of the words."""
+    """The start must fail with a message that contains all of `words`."""
     try:
         instance.start()
         text = "it serves"
@@ -56,10 +56,10 @@ def refused(instance, name, *words):
     TAP.ok(all(word in text for word in words), name, text[-1500:])
 
 
-# ---- disks that go back ----------------------------------------------------------------------------
+# ---- rolled-back disks -----------------------------------------------------------------------------
 
 class Snapshot:
-    """Of a data directory, as a volume has them: all at one moment, and back into the same files."""
+    """Imitates a volume snapshot of a data directory: taken atomically, restored into the same files."""
 
     def __init__(self, instance):
         self.data_dir, self.kept = instance.data_dir, instance.data_dir + ".snapshot"
@@ -96,7 +96,7 @@ def disk_set_back(store):
         snapshot.restore()
         instance.start()
         revision, found = state(instance)
-        TAP.equal(sorted(found), [b"a", b"b", b"c"], "a disk set back: what the store has is there")
+        TAP.equal(sorted(found), [b"a", b"b", b"c"], "a rolled-back disk has everything in the store")
         TAP.ok(put(instance, b"d")[0] > newest + GAP, "and no revision is given out twice", revision)
         TAP.ok("went back to an earlier moment" in instance.log(), "the log says so",
                instance.log_tail())
@@ -115,7 +115,7 @@ def disk_from_before_a_start(store):
         snapshot.restore()
         instance.start()
         TAP.equal(put(instance, b"b"), [3],
-                  "a disk from before a stop in order: the store had everything")
+                  "a disk from before a clean stop: the store had everything")
         instance.kill()
         instance.start()
         put(instance, b"only-here")
@@ -125,13 +125,13 @@ def disk_from_before_a_start(store):
                 "went back to an earlier moment", "--take-over-now")
         instance.options.append("--take-over-now")
         instance.start()
-        TAP.ok(put(instance, b"d")[0] > GAP, "told to, it goes on above what was given out")
+        TAP.ok(put(instance, b"d")[0] > GAP, "with the flag it continues above all issued revisions")
 
 
 # ---- stores that lack segments ----------------------------------------------------------------------
 
 def tool(store, command):
-    """One command of regress/tools/object_tool; what it lists, without the time of day."""
+    """Runs one command of regress/tools/object_tool.  Returns its listing, without timestamps."""
     keys = {"AWS_ACCESS_KEY_ID": object_servers.ID, "AWS_SECRET_ACCESS_KEY": object_servers.SECRET}
     with Tool(store.plain_url, store.settings, keys) as hand:
         answer = hand.run(command)
@@ -141,14 +141,14 @@ def tool(store, command):
 
 
 def segments(store):
-    """Keys of the slots that hold entries: a fence is hardly longer than its head."""
+    """Keys of the slots that hold entries.  We tell fences by size: they are little more than a header."""
     found = [line.split(" ") for line in tool(store, "list wal/ - 1000")]
     sizes = {words[0]: int(words[2].split("=")[1]) for words in found}
     return [key for key in sorted(sizes) if sizes[key] > min(sizes.values())]
 
 
 def objects(store):
-    """Without the scratch objects of a probe, which a refused start may cut short."""
+    """Lists the store without a probe's scratch objects, which a refused start may cut short."""
     return [line for line in tool(store, "list - - 1000") if not line.startswith("probe/")]
 
 
@@ -159,7 +159,7 @@ def tree(store):
 
 
 def verified(store):
-    """(status, what it says) of t4 verify."""
+    """Runs t4 verify.  Returns (status, output)."""
     run = subprocess.run([t4test.T4.binary, "verify", "--deep", "--object-store=" + store.plain_url] +
                          ["--plugin-option=" + setting for setting in store.settings],
                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
@@ -168,7 +168,7 @@ def verified(store):
 
 
 def filled(store, keys, kill=False):
-    """Keys, a segment each, by a server that is gone with its disk."""
+    """Writes one segment per key, then discards the server and its disk."""
     with server(store, "--leadership-lease=1s") as instance:
         instance.start()
         put(instance, *keys)
@@ -176,7 +176,7 @@ def filled(store, keys, kill=False):
 
 
 def newest_lost(store, count):
-    """After a stop in order, found by an empty disk."""
+    """The newest segments are lost after a clean stop, and a server with an empty disk notices."""
     filled(store, [b"a", b"b", b"c", b"d"])
     lost = segments(store)[-count:]
     tool(store, "remove " + " ".join(lost))
@@ -191,7 +191,7 @@ def newest_lost(store, count):
         instance.start()
         revision, found = state(instance)
         TAP.ok(revision > GAP and sorted(found) == [b"a", b"b", b"c", b"d"][:4 - count],
-               "%s: told to, it goes on above all that was given out" % store.name, revision, found)
+               "%s: with the flag it continues above all issued revisions" % store.name, revision, found)
         put(instance, b"e")
         instance.kill()
     with server(store, "--take-over-now") as instance:
@@ -210,16 +210,16 @@ def own_disk(store):
         instance.kill()
         tool(store, "remove " + segments(store)[-1])
         instance.start()
-        TAP.equal(state(instance)[0], 4, "a killed server puts there again what was the newest")
+        TAP.equal(state(instance)[0], 4, "a killed server uploads the newest segment again")
         instance.stop()
         lost = segments(store)[-2:]
         tool(store, "remove " + " ".join(lost))
-        refused(instance, "the server whose disk is there is refused, too", ", ".join(lost),
+        refused(instance, "a server that still has its disk is refused too", ", ".join(lost),
                 "this data directory has read the log")
         instance.options.append("--accept-loss")
         instance.start()
         want = (4, {b"a": 2, b"b": 3, b"c": 4})
-        TAP.equal(state(instance), want, "told to, it puts there again what its log has")
+        TAP.equal(state(instance), want, "with the flag it uploads its log again")
         instance.kill()
     with server(store, "--take-over-now") as instance:
         instance.start()
@@ -229,12 +229,12 @@ def own_disk(store):
 
 
 def log_tree(store):
-    """All but the lock, where a server that waits for a lease asks whether its holder lives."""
+    """Everything except the lock, which a waiting server writes to ask whether the holder is alive."""
     return [entry for entry in tree(store) if entry[1] != "leader-lock"]
 
 
 def middle_lost(store):
-    """After a kill; the object comes back."""
+    """A segment in the middle is lost after a kill, and later comes back."""
     keys = [b"%02d" % number for number in range(12)]
     filled(store, keys, kill=True)
     lost = segments(store)[1]
@@ -254,23 +254,23 @@ def middle_lost(store):
     with server(store, "--accept-loss", "--take-over-now") as instance:
         instance.start()
         revision, found = state(instance)
-        TAP.ok(revision > GAP and list(found) == keys[:1], "or it goes on with what lies before it",
+        TAP.ok(revision > GAP and list(found) == keys[:1], "or it continues with the entries before the gap",
                revision, found)
         load = Load(instance.address, "since")
-        TAP.ok(load.wait(200), "and takes writes past what lies behind it")
+        TAP.ok(load.wait(200), "and its writes get past the segments after the gap")
         instance.kill()
         load.join()
     with server(store, "--take-over-now") as instance:
         instance.start()
         client = etcdclient.Client(instance.address)
-        TAP.equal(load.missing(client), [], "which later starts have")
+        TAP.equal(load.missing(client), [], "which survive later starts")
         client.close()
         instance.stop()
     TAP.equal(verified(store)[0], 0, "t4 verify finds nothing wrong")
 
 
 def below_a_checkpoint(store):
-    """What a checkpoint holds is not lost with the log that it was made of."""
+    """A checkpoint's data survives the loss of the log that it was built from."""
     with server(store, "--checkpoint-interval=100ms") as instance:
         instance.start()
         put(instance, b"a", b"b", b"c")
@@ -284,14 +284,14 @@ def below_a_checkpoint(store):
         instance.options.append("--accept-loss")
         instance.start()
         TAP.equal(state(instance), (5, {b"a": 2, b"b": 3, b"c": 4, b"d": 5}),
-                  "told to, it has everything, from the checkpoint")
+                  "with the flag it recovers everything from the checkpoint")
         instance.stop()
     code, text = verified(store)
     TAP.equal((code, text if code else ""), (0, ""), "t4 verify finds nothing wrong")
 
 
 def archive_lost(store):
-    """Only a disk that is far behind needs it."""
+    """Only a disk that is far behind needs the lost archive."""
     often = ("--checkpoint-interval=100ms", "--checkpoint-bytes=64KiB")
     with server(store) as behind, server(store, *often) as instance:
         behind.start()
@@ -333,7 +333,7 @@ def built_in_store():
                 "has lost a part of the log", max(os.listdir(slots))[:-1], "--accept-loss")
         instance.options.append("--accept-loss")
         instance.start()
-        TAP.equal(state(instance), (3, {b"a": 2, b"b": 3}), "told to, it gets it from the log")
+        TAP.equal(state(instance), (3, {b"a": 2, b"b": 3}), "with the flag the log restores it")
 
 
 def main():

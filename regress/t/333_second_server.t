@@ -29,7 +29,7 @@ def api():
 
 
 def outcome(call):
-    """What a call fails with; "OK" if it does not."""
+    """The call's error code, or "OK" if it succeeds."""
     try:
         call()
         return "OK"
@@ -62,14 +62,14 @@ def checkpoint(instance, client):
 
 
 def ends(instance, words):
-    """A start that fails: by itself, with status 1 and these words."""
+    """Returns whether the start fails with status 1 and logs `words`."""
     instance.start(wait=False)
     status = instance.wait(60)
     return status == 1 and words in instance.log()
 
 
 def starts_that_fail(store):
-    """Whoever cannot serve takes the lead from nobody."""
+    """A server that cannot serve must not depose the leader."""
     with server(store) as first, server(store) as second:
         first.start()
         client = api().Client(first.address)
@@ -104,7 +104,7 @@ def starts_that_fail(store):
 
 
 def comes_back(store):
-    """A deposed server leads again when its successor is gone, and takes the lead from nobody."""
+    """A deposed server leads again once its successor is gone, but never deposes a live one."""
     with server(store, "--leadership-lease=1s") as first, \
             server(store, "--take-over-now") as second:
         first.start()
@@ -115,11 +115,11 @@ def comes_back(store):
         TAP.equal(outcome(lambda: client.put(b"a", b"lost")), "UNAVAILABLE",
                   "a server that another one deposed takes no write")
         TAP.equal((probe(first, "/livez"), probe(first, "/readyz")), (200, 503),
-                  "... is to be left alone, and gets no clients")
+                  "... is live, but not ready")
         before = counter(store)
         TAP.ok(until(lambda: counter(store) >= before + 2),
-               "... asks whether the other one lives, and is answered", first.log_tail())
-        TAP.equal(outcome(lambda: other.put(b"c", b"second")), "OK", "... which leads on")
+               "... asks whether the other one is alive, and gets an answer", first.log_tail())
+        TAP.equal(outcome(lambda: other.put(b"c", b"second")), "OK", "... which keeps leading")
         TAP.equal(second.stop(), 0, "the second one is stopped")
         TAP.ok(until(lambda: outcome(lambda: client.put(b"d", b"first")) == "OK"),
                "... and the first one leads again by itself", first.log_tail())
@@ -127,7 +127,7 @@ def comes_back(store):
                   [b"first", b"second", b"second", b"first"],
                   "... with everything that both have acknowledged, and nothing else")
         second.options.append("--leadership-lease=1s")  # this time the lease is meant to run out
-        first.pause()  # but not while the second one lives
+        first.pause()  # but not while the second server is alive
         second.start()
         other.put(b"e", b"second")
         second.kill()
@@ -142,7 +142,7 @@ def comes_back(store):
 
 
 def accepts_loss_once(store):
-    """--accept-loss is about the start that it was given to, not about a later return."""
+    """--accept-loss applies only at startup, not when the server later regains the lead."""
     with server(store, "--accept-loss", "--leadership-lease=1s") as first, \
             server(store, "--take-over-now") as second:
         first.start().pause()
@@ -157,7 +157,7 @@ def accepts_loss_once(store):
 
 
 def lock_is_left_alone(store):
-    """Reads are proven by looking at the lock, not by writing it; and a look may be wrong."""
+    """The leader confirms reads by reading the lock, not by writing it.  That read may be wrong."""
     lock = os.path.join(store.path, "leader-lock")
     with server(store, "--leadership-lease=1s") as instance:
         instance.start()
@@ -183,7 +183,7 @@ def lock_is_left_alone(store):
 
 
 def cluster_object_is_missed(store):
-    """A store that misses the object `cluster` for a while is neither new nor taken over."""
+    """A store that briefly lacks the `cluster` object is neither treated as new nor taken over."""
     cluster = os.path.join(store.path, "cluster")
     with server(store, "--checkpoint-interval=100ms") as first, server(store) as second:
         first.start()
@@ -215,7 +215,7 @@ def archives_fail(store):
 
 
 def one_write_a_second():
-    """Google Cloud Storage and Cloudflare R2 refuse more than that to one object."""
+    """Google Cloud Storage and Cloudflare R2 allow only one write per second to an object."""
     real = gcs_servers.FakeGcs if os.path.exists(gcs_servers.FakeGcs.path) else None
     behind = real().start() if real else gcs_servers.Google()
     if real:
@@ -226,7 +226,7 @@ def one_write_a_second():
         instance.start()
         TAP.ok(limited.refused, "a new store is set up where one object takes one write a second")
         first = metric(instance, "t4_term")
-        TAP.equal(instance.stop(), 0, "... and given back")
+        TAP.equal(instance.stop(), 0, "... and released")
         instance.start()
         TAP.equal(metric(instance, "t4_term"), first + 1, "... a restart needs one try")
         client = api().Client(instance.address)

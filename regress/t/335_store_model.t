@@ -43,8 +43,8 @@ class Walk:
         self.store, self.chance = store, chance
         self.acked = {}
         self.revision = 0
-        self.compacted = 0  # or perhaps so far
-        self.snapshots = {}  # revision: everything as it was read there
+        self.compacted = 0  # an upper bound: the compaction may have failed
+        self.snapshots = {}  # revision: everything that we read at that revision
         self.retention = chance.choice(("0", "1h"))
         self.number = self.take_overs = 0
         self.server = self.fresh().start()
@@ -64,7 +64,7 @@ class Walk:
         return load
 
     def churn(self):
-        """A few keys that are written and deleted again and again; answers may be lost."""
+        """Repeatedly writes and deletes a few keys.  Responses may be lost."""
         import etcdclient
         client = etcdclient.Client(self.server.address)
         for _ in range(self.chance.randrange(5, 25)):
@@ -101,7 +101,7 @@ class Walk:
         try:
             client.compact(at, physical=self.chance.random() < 0.5)
         except etcdclient.grpc.RpcError:
-            pass  # also when there is nothing to compact
+            pass  # it also fails if there is nothing to compact
         self.compacted = max(self.compacted, at)
         client.close()
         load.finish()

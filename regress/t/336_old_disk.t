@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """336_old_disk.t - a killed server returns after the store has dropped its part of the log.
 
-Its writes cannot be compared with the store's any more. With synchronous upload that is no reason
+Its writes can no longer be compared with the store's. With synchronous upload that is no reason
 to refuse the start, because the checkpoint has everything that it acknowledged.
 
 SPDX-License-Identifier: Apache-2.0

@@ -116,7 +116,7 @@ def finding_the_server():
                 TAP.ok(code == 0 and shown in out, "... by --endpoints=%s" % there.split(":")[0],
                        out, err)
         code, out, err = command("get", "there", T4_ENDPOINTS=f'"{CLOSED_PORT}, %s"\r' % instance.address)
-        TAP.ok(code == 0 and "there" in out, "a variable as a file for docker has it, a list with a blank",
+        TAP.ok(code == 0 and "there" in out, "a variable from a Docker env file, with a space in the list",
                out, err)
         for words in (("verify",), ("gc", "--dry-run", "--keep=3"), ("store", "move", "--to=file:///nowhere/t4")):
             code, out, err = command(*words, **first)

@@ -44,7 +44,7 @@ def bytes_of(row, name):
 
 
 def changes(out):
-    """(revision, op, key, value) of the user's keys."""
+    """(revision, op, key, value) for each change to a user key."""
     return [(row["revision"], row["op"], bytes_of(row, "key"), bytes_of(row, "value"))
             for row in rows(out) if row.get("space") == "keys"]
 
@@ -74,7 +74,7 @@ def flip(path, offset):
 # ---- what was written ------------------------------------------------------------------------
 
 def written_by_etcdctl(instance):
-    """Runs etcdctl; returns what the log must say."""
+    """Writes with etcdctl.  Returns the expected log contents."""
     _, etcdctl = t4test.etcdctl_binaries()[0]
 
     def run(*words, value=None):
@@ -138,7 +138,7 @@ def what_was_written():
             "as text", out, err)
         code, out, err = export("--data-dir", instance.data_dir, "--from=1000")
         TAP.ok(code == 0 and out == "" and "indexes 1 to %d" % found[-1]["index"] in err,
-               "a range that is not there is told", out, err)
+               "a range outside the log is reported", out, err)
         damaged_frame(instance, want)
 
 
@@ -152,8 +152,8 @@ def damaged_frame(instance, want):
     named = re.search(r"%s .*damaged at offset (\d+): entries 4 to 4 " % re.escape(path), err)
     TAP.ok(code == 1 and named and at - 100 < int(named.group(1)) < at,
            "a damaged frame is named by file and offset", at, err)
-    TAP.equal(changes(out), want[:3] + want[4:], "what is around it is shown")
-    TAP.equal(tree(instance.data_dir), before, "and nothing is mended")
+    TAP.equal(changes(out), want[:3] + want[4:], "the other entries are shown")
+    TAP.equal(tree(instance.data_dir), before, "and nothing is repaired")
     flip(path, at)
     os.rename(path, path + ".away")
     code, out, err = export("--data-dir", instance.data_dir)
@@ -168,7 +168,7 @@ def damaged_frame(instance, want):
 # ---- divergent tails ---------------------------------------------------------------------------
 
 def made_divergent(store):
-    """A stopped server whose last two acknowledged writes history went on without."""
+    """Returns a stopped server whose last two acknowledged writes are missing from the store's history."""
     import etcdclient
     old = server(store, "--wal-sync-upload=false", "--upload-max-age=1h", "--take-over-now")
     old.start()
@@ -200,7 +200,7 @@ def divergent():
         name = [name for name in os.listdir(old.data_dir) if name.startswith("divergent-")][0]
         code, out, err = export("--data-dir", old.data_dir)
         TAP.ok(code == 0 and b"only-here" not in [key for _, _, key, _ in changes(out)],
-               "once cut they are no part of the log", out, err)
+               "once discarded they are not in the log", out, err)
         before = tree(old.data_dir)
         code, out, err = export("--data-dir", old.data_dir, "--file", name)
         TAP.equal((code, out, err), (0, first, ""), "the saved file shows the same")

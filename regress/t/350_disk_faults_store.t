@@ -36,7 +36,7 @@ def put(client, key, timeout=20):
 
 
 def t4_status(instance):
-    """What t4 status prints of a server, as a table."""
+    """The table that t4 status prints for a server."""
     return subprocess.run([t4test.T4.binary, "status", "--endpoint", instance.metrics_address],
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
 
@@ -62,14 +62,14 @@ def local_disk_full(store):
         error = put_until_refused(client, stored)
         TAP.equal(error and (error.code().name, error.details()), ("RESOURCE_EXHAUSTED", FULL),
                   "sync mode, local disk full: puts are refused with etcd's error")
-        TAP.ok(len(stored) > 10, "after what fitted (%d puts)" % len(stored))
+        TAP.ok(len(stored) > 10, "after some puts fit (%d)" % len(stored))
         refused = b"key-%d" % len(stored)
         seen = client.range(refused)
         TAP.equal((seen.header.revision, len(seen.kvs)), (len(stored) + 2, 0),
-                  "no revision was taken, nothing is to be seen of it")
+                  "the refused put took no revision and is not visible")
         error = error_of(lambda: client.put(b"x", b"y", lease=404))
         TAP.equal(error and error.details(), FULL,
-                  "before evaluation: nobody looks whether the put's lease exists")
+                  "before evaluation: the put's lease is not checked")
         TAP.equal(status_page(instance)["durable_revision"], len(stored) + 2,
                   "the store holds everything acknowledged and nothing else")
         TAP.equal(lost(client, stored), [], "linearizable reads go on")
@@ -137,13 +137,13 @@ def local_disk_fails(store):
                "all %d acknowledged writes are there on an empty disk" % (len(load.acked) + 1),
                *wrong[:5])
         found = {kv.key for kv in client.range(b"eio/", b"eio0").kvs}
-        TAP.ok(found <= load.sent, "and nothing that nobody sent")
+        TAP.ok(found <= load.sent, "and no write that was never sent")
         client.close()
         TAP.equal(instance.stop(), 0, "a clean stop")
 
 
 def stopped(instance):
-    """The process ends by itself, and says why."""
+    """The process must exit by itself and log the reason."""
     status = instance.wait(60)
     last = instance.log_tail(5)
     TAP.ok(status == 1 and re.search(r"%s/wal/\S+: Input/output error" %
@@ -173,7 +173,7 @@ def store_sick_sync(store):
             waiting = client.begin("KV/Put", api().api.PutRequest(key=waits, value=b"v"),
                                    timeout=60)
             TAP.ok(until(lambda: words in status_page(instance).get("reason", "")),
-                   "%s: /status names the store's words" % name, status_page(instance))
+                   "%s: /status shows the store's error" % name, status_page(instance))
             text = t4_status(instance)
             TAP.ok("degraded              yes\n" in text and words in text,
                    "%s: so does t4 status" % name, text)
@@ -185,7 +185,7 @@ def store_sick_sync(store):
                       "%s: no alarm: the local disk is fine" % name)
             disk.good()
             TAP.equal(error_of(waiting.result), None,
-                      "%s: what waited is acknowledged when the store is well again" % name)
+                      "%s: the waiting write is acknowledged when the store recovers" % name)
             TAP.ok(until(lambda: status_page(instance)["degraded"] is False),
                    "%s: it is no longer degraded" % name, status_page(instance))
             put(client, b"after-" + name.encode())
@@ -212,15 +212,15 @@ def store_sick_async(store):
             loads.append(load)
             TAP.ok(load.wait(300), "async mode, store %s: writes go on" % name, load.failures)
             TAP.ok(until(lambda: words in status_page(instance).get("reason", "")),
-                   "%s: /status names the store's words" % name, status_page(instance))
+                   "%s: /status shows the store's error" % name, status_page(instance))
             load.finish()
             TAP.ok(until(lambda: status_page(instance)["lag_entries"] >= 300) and not load.failures,
                    "%s: and the lag; no writer was stopped" % name, status_page(instance),
                    load.failures)
             disk.good()
             TAP.ok(until(lambda: load.is_uploaded(instance)),
-                   "%s: it is caught up by itself" % name, status_page(instance))
-            TAP.ok(until(lambda: status_page(instance)["degraded"] is False), "%s: and well" % name)
+                   "%s: the upload catches up by itself" % name, status_page(instance))
+            TAP.ok(until(lambda: status_page(instance)["degraded"] is False), "%s: and recovers" % name)
         client.close()
         another_disk(instance)
         client = api().Client(instance.address)

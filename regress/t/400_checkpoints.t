@@ -85,7 +85,7 @@ def agree(instance, store, name):
 
 
 def any_moment():
-    """What a client read at each revision comes out of the store again, long afterwards."""
+    """Long afterwards, the store can reproduce what a client saw at each revision."""
     import etcdclient
     chance = random.Random(int(os.environ.get("T4_TEST_SEED", "7")))
     with DirStore() as store, server(store, "--history-retention=1h", *SHORT) as instance:
@@ -102,7 +102,7 @@ def any_moment():
                 revision = client.put(key, value).header.revision
                 keys[key] = (value, revision)
             seen[revision] = dict(keys)
-            if number % 150 == 149: # in the present this history is gone
+            if number % 150 == 149: # the live server drops this history
                 client.compact(revision)
                 until(lambda: covered(instance))
         client.close()
@@ -117,7 +117,7 @@ def any_moment():
         TAP.ok(got == seen[revision], "from an older checkpoint, too")
         got, _ = store_state(store, "time=1")
         TAP.ok("did not exist yet" in got or got == {},
-               "a moment before all of it is refused, or was empty", got)
+               "a time before the history is refused or gives an empty state", got)
 
 
 POINTS = ["put sst/", "put run/", "put checkpoint/", "put manifest/", "put log/", "get log/",
@@ -184,7 +184,7 @@ def killed_anywhere():
         TAP.ok(until(lambda: status_page(instance)["checkpoints_kept"] == 2),
                "without retention two are kept")
         TAP.ok(until(lambda: sum(len(names) for _, _, names in os.walk(store.path)) < 150),
-               "and what is not needed goes")
+               "and unneeded objects are removed")
 
 
 def idle():
@@ -194,7 +194,7 @@ def idle():
         client = etcdclient.Client(instance.address)
         for number in range(100):
             client.put(b"key%d" % number, b"x" * 1000)
-        TAP.ok(until(lambda: covered(instance)), "a checkpoint comes by time")
+        TAP.ok(until(lambda: covered(instance)), "the timer triggers a checkpoint")
         until(lambda: metric(instance, "t4_checkpoint_archives_total") > 0)  # due after 64 segments
         before = [line for line in store.requests() if line.startswith(("put", "remove"))]
         for _ in range(40):
@@ -202,7 +202,7 @@ def idle():
             status_page(instance)
             time.sleep(0.025)  # ten checkpoint intervals in all
         after = [line for line in store.requests() if line.startswith(("put", "remove"))]
-        # The leadership lease is renewed, and given back, for the linearizable reads before.
+        # The earlier linearizable reads make the server renew and release its leadership lease.
         new = [line for line in after[len(before):]
                if not line.startswith("put leader-lock") and not line.startswith("remove")]
         TAP.equal(new, [], "an idle server puts nothing")
@@ -267,7 +267,7 @@ def shorter_log():
         want = client_state(instance)
         for crash in (True, False):
             instance.restart(crash)
-            TAP.ok(client_state(instance) == want, "and can be started with, %s" %
+            TAP.ok(client_state(instance) == want, "and the server restarts from it, %s" %
                    ("killed" if crash else "stopped"))
         agree(instance, store, "a shorter log")
 

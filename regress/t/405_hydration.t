@@ -51,7 +51,7 @@ class Content:
         self.keys = {}
 
     def write(self, client, keys, most=100):
-        """Puts in transactions."""
+        """Puts the keys in transactions of at most `most` keys."""
         import etcdclient
         api = etcdclient.api
         keys = list(keys)
@@ -70,7 +70,7 @@ class Content:
         self.keys.pop(key, None)
 
     def wrong(self, client, keys=None):
-        """Keys that are not as they were written; those too many."""
+        """Returns the keys that differ from what was written, including unexpected ones."""
         if keys is not None:
             found = {}
             for key in keys:
@@ -119,7 +119,7 @@ def make_checkpoint(store, instance, content):
 
 
 def fill(store, content):
-    """A server that has a checkpoint of everything, and a tail above it; killed."""
+    """Leaves the store of a killed server: a checkpoint of all base keys, and a log tail after it."""
     with server(store, "--take-over-now", *NEVER) as instance:
         instance.start()
         client = client_of(instance)
@@ -164,9 +164,9 @@ def held_back():
                       "and reads it, with the versions that the checkpoint began")
             content.write(client, [b"tail/%03d" % n for n in range(40, 60)])
             TAP.equal(content.wrong(client, [b"tail/%03d" % n for n in range(60)]), [],
-                      "and writes, what is there and what is new")
+                      "and writes both existing and new keys")
             TAP.ok(client.time_to_live(content.lease).TTL > 3000, "leases are there")
-            TAP.equal(status_page(instance)["hydrated"], False, "the status says that it is not filled")
+            TAP.equal(status_page(instance)["hydrated"], False, "the status says that it is not hydrated")
             waiting = client.begin("KV/Range", etcdclient.api.RangeRequest(key=key_of(77)), timeout=60)
             putting = client.begin(
                 "KV/Put", etcdclient.api.PutRequest(key=key_of(78), value=b"new"), timeout=60)
@@ -176,10 +176,10 @@ def held_back():
             TAP.equal([line for line in store.requests()[before:] if "get sst/" in line], [],
                       "nothing was read from a file")
             TAP.ok(not waiting.done() and not putting.done() and not ranging.done(),
-                   "what needs one waits")
+                   "requests that need a file wait")
             store.control()
             TAP.equal([kv.value for kv in waiting.result().kvs], [content.keys[key_of(77)][0]],
-                      "the read is answered when the store is")
+                      "the read is answered once the store responds")
             revision = putting.result().header.revision
             content.keys[key_of(78)] = (b"new", revision, content.keys[key_of(78)][2] + 1)
             TAP.equal(ranging.result().count, 39, "and the range")
@@ -190,10 +190,10 @@ def held_back():
                       "the keys of leases, too")
             client.lease_revoke(content.lease)
             content.keys.pop(b"leased")
-            TAP.equal(content.wrong(client), [], "which go with them")
+            TAP.equal(content.wrong(client), [], "and a revoke deletes them")
             client.close()
             instance.stop()
-        # Without the engine, the log, and both: the directory is as good as empty.
+        # A directory that has lost its engine, its log or both is as good as empty.
         for lost in (["engine"], ["wal"], ["engine", "wal"]):
             with server(store, "--take-over-now", *NEVER) as instance:
                 instance.start()
@@ -213,7 +213,7 @@ def held_back():
 
 
 def killed():
-    """kill -9 while it is filled, again and again."""
+    """Kills the server repeatedly during hydration."""
     content = Content(2)
     chance = random.Random(3)
     with DirStore() as store:
@@ -230,7 +230,7 @@ def killed():
                 instance.kill()
             store.control()
             instance.start()
-            TAP.ok(until(lambda: status_page(instance).get("hydrated") is not False), "filled at last")
+            TAP.ok(until(lambda: status_page(instance).get("hydrated") is not False), "hydration finishes")
             client = client_of(instance)
             TAP.equal(content.wrong(client), [], "everything is there")
             client.close()
@@ -238,7 +238,7 @@ def killed():
 
 
 def held_while_checkpoints_come_and_go():
-    """Checkpoints go on while the engine is filled from an older one, with next to no history kept."""
+    """Checkpoints continue while the engine hydrates from an older one, with almost no retention."""
     content = Content(5)
     with DirStore() as store:
         with server(store, *NEVER) as instance:
@@ -262,8 +262,8 @@ def held_while_checkpoints_come_and_go():
             for number in range(5):
                 content.write(client, [b"round/%d" % number])
                 TAP.ok(checkpointed(instance, content.keys[b"round/%d" % number][1]),
-                       "checkpoint %d while the engine is filled" % number)
-            TAP.equal(status_page(instance)["hydrated"], False, "which it still is")
+                       "checkpoint %d during hydration" % number)
+            TAP.equal(status_page(instance)["hydrated"], False, "hydration is still running")
             TAP.ok(os.path.exists(largest), "what it needs is still there")
             store.control()
             TAP.ok(until(lambda: hydrated(instance)), "then it is complete")
@@ -273,7 +273,7 @@ def held_while_checkpoints_come_and_go():
 
 
 def move_aside(store, paths):
-    """Takes objects away; returns how to bring them back."""
+    """Moves objects out of the store.  Returns a function that puts them back."""
     aside = os.path.join(store.folder, "aside")
     os.makedirs(aside)
     for number, path in enumerate(paths):
@@ -286,19 +286,19 @@ def move_aside(store, paths):
 
 
 def body_of(path):
-    """Of an object: its file without the trailer of 32 bytes."""
+    """An object's content: its file without the 32-byte trailer."""
     with open(path, "rb") as file:
         return file.read()[:-32]
 
 
 def largest_files(content):
-    """The largest file of each checkpoint: one of them is in the newest one, whatever was folded."""
+    """The largest file of each checkpoint.  Whatever was folded, the newest checkpoint uses one."""
     return [max((path for path in content.files if path.endswith(index)), key=os.path.getsize)
             for index in sorted({path[-20:] for path in content.files})]
 
 
 def forget_the_log(store):
-    """Takes away what a file could be made of again: older checkpoints and the log's beginning."""
+    """Removes everything that could rebuild a file: older checkpoints and the start of the log."""
     checkpoints = sorted(objects(store, "checkpoint"), key=lambda path: path.split("-")[-1])
     archives = objects(store, "log")
     TAP.ok(archives, "the log's beginning is in archives")
@@ -323,7 +323,7 @@ def made_again():
             client = client_of(instance)
             TAP.equal(content.wrong(client), [], "files are gone or damaged: nothing is missing")
             TAP.ok(until(lambda: hydrated(instance)), "and the disk is filled")
-            TAP.ok("was rebuilt from the log" in instance.log(), "for they were made again")
+            TAP.ok("was rebuilt from the log" in instance.log(), "because they were rebuilt")
             named = [path for path in bodies if "sst/" + os.path.basename(path) in instance.log()]
             TAP.ok(named and all(body_of(path) == bodies[path] for path in named),
                    "byte for byte, and put back into the store", named)
@@ -332,7 +332,7 @@ def made_again():
 
 
 def lost_index():
-    """The newest checkpoint has lost a run's index: an older one and the log serve, and heal the store."""
+    """The newest checkpoint has lost a run's index.  An older one and the log repair the store."""
     content = Content(5)
     with DirStore() as store:
         fill(store, content)
@@ -346,7 +346,7 @@ def lost_index():
         with server(store, "--take-over-now", *OFTEN) as instance:
             instance.start()
             client = client_of(instance)
-            TAP.ok("beginning from an older one" in instance.log(), "the server begins from an older")
+            TAP.ok("beginning from an older one" in instance.log(), "the server starts from an older one")
             TAP.equal(content.wrong(client), [], "nothing is missing")
             content.write(client, [b"tail/more"])
             TAP.ok(until(lambda: "continuing from an older one" in instance.log()),
@@ -365,7 +365,7 @@ def lost_index():
 
 
 def watched_below_the_log(client, content, keys):
-    """Watches whose keys are there get their events although the rest of the checkpoint never comes."""
+    """Watches on available keys get their events, although the rest of the checkpoint never arrives."""
     wrong = []
     for key in keys[:20]:
         value, revision, _ = content.keys[key]

@@ -19,7 +19,7 @@ import t4test  # noqa: E402
 from storetest import metric, until  # noqa: E402
 
 TAP = t4test.Tap()
-KEYS = 380 # of 100 kB: more than a memtable, so that the first hundred are flushed
+KEYS = 380 # 100 kB each: more than a memtable holds, so the first hundred are flushed
 
 
 def client_of(instance):
@@ -32,7 +32,7 @@ def value_of(number):
 
 
 def fill(instance):
-    """The first hundred keys are in the engine's file."""
+    """Writes the keys, and waits until the first hundred are in the engine's file."""
     client = client_of(instance)
     for number in range(KEYS):
         client.put(b"key/%06d" % number, value_of(number))
@@ -59,7 +59,7 @@ def flip(instance, needle):
 
 
 def read_all(client):
-    """What each key has: True, False, or the error."""
+    """For each key: whether its value is correct, or the error."""
     import etcdclient
     answers = {}
     for number in range(KEYS):

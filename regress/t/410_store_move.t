@@ -36,7 +36,7 @@ SECONDS = 120
 # ---- the command ----------------------------------------------------------------------------
 
 def environment_of(source, target):
-    """Credentials of both stores; the target's settings are its own."""
+    """The environment with both stores' credentials, and separate settings for the target."""
     settings = list(target.settings) + ["fault.control=" + target.control_path,
                                         "fault.log=" + target.log_path]
     if target.name == "s3":
@@ -70,7 +70,7 @@ def move(source, target, *more):
 
 
 class Running:
-    """The command, under way."""
+    """The command, running in the background."""
 
     def __init__(self, source, target, *more):
         self.process = subprocess.Popen(
@@ -90,7 +90,7 @@ class Running:
 
 
 def plain(*arguments, **variables):
-    """The command as it is given by hand."""
+    """Runs t4 store with exactly these arguments."""
     found = {k: v for k, v in os.environ.items() if not k.startswith(("T4_", "ETCD"))}
     if os.environ.get("T4_PLUGIN_DIR"):
         found["T4_PLUGIN_DIR"] = os.environ["T4_PLUGIN_DIR"]
@@ -125,7 +125,7 @@ def fill(instance, tag=b"", revisions=40):
 
 
 def content(instance):
-    """Everything that must not change by a move."""
+    """Everything that a move must preserve."""
     client = client_of(instance)
     now = client.range(b"\0", b"\0")
     revision = now.header.revision
@@ -134,7 +134,7 @@ def content(instance):
         try:
             past[old] = [(kv.key, kv.mod_revision)
                          for kv in client.range(b"\0", b"\0", revision=old).kvs]
-        except Exception as error:  # compacted in the one place and not in the other: a difference
+        except Exception as error:  # a revision compacted on only one side must show as a difference
             past[old] = str(error)[:80]
     leases = {lease.ID: (client.time_to_live(lease.ID, keys=True).grantedTTL,
                          list(client.time_to_live(lease.ID, keys=True).keys))
@@ -154,9 +154,9 @@ def refusal(instance, name, *texts):
 
 
 def refused_with(result, status, error, name):
-    """The exact words of a refusal: its message, and its hint if one is given."""
+    """Checks a refusal's exact text: its message, and its hint if one is given."""
     code, out, err = result
-    err = re.sub(r"\A(?:\d+ of \d+ objects, .*\n)+", "", err)  # said of a move that takes long
+    err = re.sub(r"\A(?:\d+ of \d+ objects, .*\n)+", "", err)  # a slow move prints progress
     TAP.ok(code == status and out == "" and err.startswith("t4 store move: " + error), name,
            code, out, err, "wanted: t4 store move: " + error)
 
@@ -169,7 +169,7 @@ def put_once(instance, key):
 
 
 def listing(store):
-    """{key: bytes} of a store, by its plugin."""
+    """{key: size in bytes} for a store, listed through its plugin."""
     found, after = {}, "-"
     tool = tool_of(store)
     while True:
@@ -199,7 +199,7 @@ def file_store(instance):
 
 
 def add_objects(store, number):
-    """Of a kind that this version knows nothing of: more objects than a small log has."""
+    """Adds objects of a kind unknown to this version, to get more objects than a small log has."""
     tool = tool_of(store)
     for i in range(number):
         tool.run("put any later/%05d %d %d" % (i, i * 37 % 5000, i))
@@ -207,7 +207,7 @@ def add_objects(store, number):
 
 
 def equal_stores(source, target, name):
-    """But for the lock, and scratch objects that a killed run has left behind."""
+    """Compares the stores, ignoring the lock and any scratch objects from a killed run."""
     at_source, at_target = ({key: size for key, size in listing(store).items()
                              if key != "leader-lock" and not key.startswith("probe/")}
                             for store in (source, target))
@@ -215,7 +215,7 @@ def equal_stores(source, target, name):
 
 
 def serves(target, want, name, data_dir=None):
-    """A server at the target has what the source had, and goes on; it is stopped afterwards."""
+    """Checks that a server on the target has the source's data and accepts writes, then stops it."""
     with server(target) as instance:
         if data_dir is not None:
             shutil.rmtree(instance.data_dir, ignore_errors=True)
@@ -270,11 +270,11 @@ def built_in():
                          "there\n" % (from_url, to_url), "the same to another place")
         refused_with(move(instance, target, "--abort"), 1,
                      "the store %s has already been moved to %s: that cannot be undone\n" % (from_url, to_url),
-                     "--abort of what is done")
+                     "--abort of a finished move")
         refusal(instance, "a server on the old store", "the store %s was moved to %s" %
                 (from_url, to_url), "start with --object-store=" + to_url)
         serves(target, want, "its data directory, started at the target, has everything", directory)
-        refusal(instance, "and the old store is", "was moved to " + to_url)
+        refusal(instance, "afterwards, the old store", "was moved to " + to_url)
         shutil.rmtree(os.path.join(directory, "store"))
         refusal(instance, "without the old folder a start without --object-store",
                 "keeps its log in the store " + to_url)
@@ -306,7 +306,7 @@ def built_in_at_rest():
         lock = open(os.path.join(instance.data_dir, "store", "leader-lock"), "rb").read()
         TAP.ok(b"\nreleased no\n" in lock, "a full disk: the lock that was left stays", lock)
         code, out, err = move(instance, target)
-        TAP.ok(code == 0, "stopped in order, lock not released: it is moved", code, out, err)
+        TAP.ok(code == 0, "stopped cleanly, lock not released: it is moved", code, out, err)
         lock = open(os.path.join(target.path, "leader-lock"), "rb").read()
         TAP.ok(b"\nreleased yes\nreleased-index 1\nreleased-revision 2\nmoved \n" in lock,
                "and released at the target", lock)
@@ -344,14 +344,14 @@ def built_in_at_rest():
         shutil.rmtree(os.path.join(instance.data_dir, "store"))
         shutil.move(older, os.path.join(instance.data_dir, "store"))
         refused_with(move(instance, target), 1, "the store file://%s/store is older than its data "
-                     "directory expects\n" % instance.data_dir, "a store that was set back")
+                     "directory expects\n" % instance.data_dir, "a store that was rolled back")
 
 
 def serves_as_told(instance, target):
     instance.options = ["--object-store=" + target.plain_url]
     instance.start()
     client = client_of(instance)
-    TAP.equal(client.range(b"a").header.revision, 2, "started there, as the hint says, it is")
+    TAP.equal(client.range(b"a").header.revision, 2, "started there as the hint says, it has its data")
     client.close()
     instance.stop()
 
@@ -417,7 +417,7 @@ def source_in_use():
         instance.stop()
         refused_with(move(source, target, "--abort"), 1, "there is no unfinished move of %s to %s\n  there is "
                      "nothing to undo\n" % (place(source), place(target)), "--abort of nothing")
-        TAP.equal(move(source, target)[0], 0, "after a stop in order it can be moved")
+        TAP.equal(move(source, target)[0], 0, "after a clean stop it can be moved")
 
 
 def bad_targets():
@@ -464,7 +464,7 @@ def text_of(path):
         return b""
 
 
-# Where the command is killed: whose request is held after its effect, which, how that shows.
+# The kill points: name, store, the request whose response we hold, and a test for its effect.
 STEPS = [
     ("source marked", "source", "put leader-lock",
      lambda s, t: b"\nmove begun\n" in text_of(s.path + "/leader-lock")),
@@ -514,7 +514,7 @@ def each_step():
                 fill(instance, revisions=5)
                 want = content(instance)
                 instance.stop()
-                TAP.ok(kill_behind(source, target, step), "killed behind: " + name)
+                TAP.ok(kill_behind(source, target, step), "killed after: " + name)
                 if step < DECIDED:
                     refusal(instance, "%s: a server on the source" % name, "the store %s is being moved "
                             "to %s" % (place(source), place(target)), "repeat the command t4 store move")
@@ -572,7 +572,7 @@ def taken_back(name, source, target, instance, want):
 # ---- at random ------------------------------------------------------------------------------
 
 def at_random(name, source_kind, target_kind, seed):
-    """Data written under load, the command killed again and again, the target answering badly."""
+    """Writes data under load, then repeatedly kills the move while the target injects faults."""
     chance = random.Random(seed)
     with target_kind() as target:
         source = source_kind() if source_kind else None
@@ -726,10 +726,10 @@ def abort_under_way():
         TAP.ok(until(lambda: text_of(target.path + "/moving")), "a move is under way")
         code, out, err = move(source, target, "--abort")
         TAP.ok(code == 0 and out.startswith("%s can be used again\n" % place(source)),
-               "it is taken back from another terminal", code, out, err)
+               "it is aborted from another terminal", code, out, err)
         target.control()
         refused_with(running.result(), 1, "the move of %s to %s was undone by another command\n"
-                     % (place(source), place(target)), "its run ends with that")
+                     % (place(source), place(target)), "the running move reports the abort")
         TAP.ok(not text_of(target.path + "/cluster"), "the target never became a store")
         with server(source) as instance:
             instance.start()
@@ -742,7 +742,7 @@ def abort_under_way():
 
 
 def abort_at_the_last_moment():
-    """Everything is copied and compared; the CAS that decides is held, and loses."""
+    """Everything is copied and compared.  We hold the deciding CAS, and it loses to --abort."""
     with DirStore() as source, DirStore() as target:
         want = stopped_source(source)
         target.control("hold-answer put leader-lock")
@@ -757,10 +757,10 @@ def abort_at_the_last_moment():
         run = subprocess.run([word for word in lines if "fault.control" not in word],
                              env=environment_of(source, target), stdout=subprocess.PIPE, text=True,
                              timeout=SECONDS)
-        TAP.ok(run.returncode == 0 and "can be used again" in run.stdout, "it is taken back", run.stdout)
+        TAP.ok(run.returncode == 0 and "can be used again" in run.stdout, "it is aborted", run.stdout)
         source.control()
         refused_with(running.result(), 1, "the move of %s to %s was undone by another command\n"
-                     % (place(source), place(target)), "its run ends with that")
+                     % (place(source), place(target)), "the running move reports the abort")
         TAP.equal(listing(target), {}, "nothing is at the target")
         with server(source) as instance:
             instance.start()
@@ -769,7 +769,7 @@ def abort_at_the_last_moment():
 
 
 def abort_left_behind():
-    """Killed between mark and target: the next --abort removes what the first one left."""
+    """An --abort is killed after it unmarks the source.  The next --abort cleans up the target."""
     with DirStore() as source, DirStore() as target:
         want = stopped_source(source)
         TAP.ok(kill_behind(source, target, 4), "a move is killed")
@@ -801,18 +801,18 @@ def abort_left_behind():
 
 
 def abort_leaves_alone():
-    """What is not certainly of this move stays, whatever its name."""
+    """--abort leaves any object that may not belong to this move, whatever its name."""
     with DirStore() as source, DirStore() as target:
         stopped_source(source)
         TAP.ok(kill_behind(source, target, 1), "a move is killed")
         old = os.path.join(target.folder, "old-moving")
         shutil.copyfile(target.path + "/moving", old)
-        TAP.equal(move(source, target, "--abort")[0], 0, "and taken back")
+        TAP.equal(move(source, target, "--abort")[0], 0, "and aborted")
         TAP.ok(kill_behind(source, target, 0), "the next one is killed before it claims the target")
         tool = tool_of(target)
         tool.run("put any wal/00000000000000000000 20 1")
         refused_with(move(source, target), 1, "%s is not empty: it has an object wal/00000000000000000000\n"
-                     % place(target), "it does not go on where somebody has begun something")
+                     % place(target), "it does not resume on a target that has other objects")
         shutil.copyfile(old, target.path + "/moving")
         refused_with(move(source, target), 1, "%s holds the remains of a move of %s that was undone\n"
                      % (place(target), place(source)), "nor where an earlier claim has arrived late")
@@ -820,7 +820,7 @@ def abort_leaves_alone():
         code, out, err = move(source, target, "--abort")
         TAP.ok(code == 0 and out.endswith("1 objects were left at %s: they may not belong to this "
                                           "move\n" % place(target)), "--abort leaves it", out, err)
-        TAP.equal(len(listing(target)), 1, "there it is")
+        TAP.equal(len(listing(target)), 1, "the object remains")
         tool.close()
 
 
@@ -863,20 +863,20 @@ def a_server_at_the_target():
         TAP.ok("is not finished" in instance.log(), "and says why", instance.log_tail(3))
         target.control()
         code, out, err = running.result()
-        # Seen when the move looks for it at its begin, or when it comes to put its own.
+        # The move sees the server's lock either in its first check or when it puts its own.
         early = "that this move did not put there" in err
         TAP.ok(code == 1 and (early or "already has an object leader-lock, but with other bytes than the source" in err),
                "its lock stops the move", code, err)
         code, out, err = (0, "", "") if early else move(source, target, "--abort")
         TAP.ok(code == 0 and (not text_of(target.path + "/moving") if early else
-                              "objects were left at" in out), "which is taken back", code, out, err)
+                              "objects were left at" in out), "which is aborted", code, out, err)
         TAP.ok(text_of(target.path + "/leader-lock"), "without touching that lock")
 
 
 # ---- objects --------------------------------------------------------------------------------
 
 def kinds_of_objects():
-    """More than a page of them, all kinds, hashes in their names looked at."""
+    """Moves more than a page of objects, of every kind, and checks the hashes in their names."""
     with DirStore() as source, DirStore() as target:
         want = stopped_source(source)
         add_objects(source, 1100)
@@ -892,11 +892,11 @@ def kinds_of_objects():
         tool.run("put any run/%s 1500 8" % name.replace("-0000000001-", "-0000000002-"))
         bad = "run/" + name.replace("-0000000001-", "-0000000002-")
         refused_with(move(source, target), 1, "the object %s of %s is damaged\n" % (bad, place(source)),
-                     "an object that is not what its name says")
+                     "an object that does not match the hash in its name")
         tool.run("remove " + bad)
         tool.run("put any wal/00000000000000000099 200 1")
         refused_with(move(source, target), 1, "the object wal/00000000000000000099 of %s is damaged\n"
-                     % place(source), "a segment that is none")
+                     % place(source), "an invalid segment")
         tool.run("remove wal/00000000000000000099")
         for kind in ("log/%020d-%020d" % (900, 901), "checkpoint/0000000001/x/manifest"):
             tool.run("put any %s 200 1" % kind)
@@ -923,7 +923,7 @@ def kinds_of_objects():
 
 
 def lost_at_the_target():
-    """What is gone from the target when the places are compared keeps the move from being decided."""
+    """If the final comparison finds an object missing from the target, the move does not commit."""
     with DirStore() as source, DirStore() as target:
         want = stopped_source(source)
         target.control("hold-answer put leader-lock")

@@ -26,7 +26,7 @@ TAP = t4test.Tap()
 SEED = int(os.environ.get("T4_TEST_SEED", "1"))
 FAST = ["--checkpoint-interval=100ms", "--checkpoint-bytes=64KiB", "--history-retention=0s"]
 KEPT = ["--checkpoint-interval=300ms", "--checkpoint-bytes=64KiB", "--history-retention=1h"]
-TRAILER = 32  # bytes that the directory store puts behind an object
+TRAILER = 32  # bytes that the directory store appends to an object
 
 
 def verify(*words, **variables):
@@ -77,7 +77,7 @@ def objects(store):
 # ---- beside a server ---------------------------------------------------------------------------
 
 def alarms(store, load, times, *words):
-    """What t4 verify says wrongly, in so many runs; the last summary."""
+    """Runs t4 verify `times` times.  Returns its false alarms and the last summary."""
     wrong, last = [], {}
     for number in range(times):
         load.slow_down_after(300)  # or each run has more to read, and takes longer than the last
@@ -88,7 +88,7 @@ def alarms(store, load, times, *words):
 
 
 def beside(store, name, options, times, take_over=True):
-    """Verified while servers write; returns the revision at the end, with the store at rest."""
+    """Verifies while servers write.  Then stops them, and returns the final revision and key count."""
     import etcdclient
     with server(store, "--take-over-now", *options) as one, \
             server(store, "--take-over-now", *options) as two:
@@ -144,21 +144,21 @@ def flipped(body, chance):
 
 
 def named(store, keys):
-    """Is one of them among the problems, and the status 1?"""
+    """Whether t4 verify exits with status 1 and names one of `keys`."""
     code, found = summary(store)
     told = [p["object"].split(" ")[0] for p in found.get("problems", [])]
     return code == 1 and any(key in told for key in keys), (code, found)
 
 
 def damaged(store, key, chance, missing):
-    """One object in all ways; another of its kind in its place."""
+    """Damages one object in every way, including replacing it with another of its kind."""
     every = objects(store)
     path = every[key]
     with open(path, "rb") as file:
         content = file.read()
     body, trailer = content[:-TRAILER], content[-TRAILER:]
     state = os.stat(path)
-    os.rename(path, path + "%away")  # no name that a key gives
+    os.rename(path, path + "%away")  # no key maps to this file name
     good, found = named(store, missing)
     TAP.ok(good, "%s removed is named" % key, missing, found)
     os.rename(path + "%away", path)
@@ -171,7 +171,7 @@ def damaged(store, key, chance, missing):
             changes.append(("exchanged", file.read()[:-TRAILER]))
     for name, changed in changes:
         write(path, changed, trailer)
-        # A segment of a lower term is a leftover to readers: what comes behind misses its own.
+        # Readers skip a lower-term segment as a leftover, so a later segment may get the blame.
         others = missing + raw_slots(store) if name == "exchanged" and kind == "wal/" else []
         good, found = named(store, [key] + others)
         TAP.ok(good, "%s %s is named" % (key, name), found)
@@ -206,7 +206,7 @@ def content_of(store, key):
 
 
 def listed_checkpoints(store):
-    """Their keys, newest first.  A stop may leave another one that was never published."""
+    """Published checkpoint keys, newest first.  A stop may leave another one that was never published."""
     names = re.findall(rb"checkpoint-term (\d+)\ncheckpoint-index (\d+)\ncheckpoint-revision (\d+)",
                        content_of(store, "manifest/latest"))
     return ["checkpoint/%010d/%020d-%020d/manifest" % (int(term), int(revision), int(index))
@@ -214,7 +214,7 @@ def listed_checkpoints(store):
 
 
 def newest_checkpoint(store):
-    """Its key, that of its newest run, that of one of the run's files."""
+    """The keys of the newest checkpoint, its newest run, and one of that run's files."""
     keys = sorted(objects(store), key=lambda k: k.split("-")[-1])
     checkpoint = listed_checkpoints(store)[0]
     text = content_of(store, checkpoint)
@@ -225,7 +225,7 @@ def newest_checkpoint(store):
 
 
 def reached(store):
-    """One object of each kind that something needs, and what may be named if it is missing."""
+    """One referenced object of each kind, with the names that verify may report if it is missing."""
     _, found = summary(store)
     slots = raw_slots(store)
     # A stop may leave a newer archive that was never published.
@@ -245,14 +245,14 @@ def damage(store):
     for key, missing in chosen:
         damaged(store, key, chance, missing)
     code, found = summary(store, "--deep")
-    TAP.ok(code == 0 and found["good"], "mended, all is good again", found)
+    TAP.ok(code == 0 and found["good"], "after the repair the store is good again", found)
     path = objects(store)[chosen[3][0]]
     with open(path, "rb") as file:
         content = file.read()
     with open(path, "wb") as file:
         file.write(content[:-1])
     code, out, err = verify(*store_words(store))
-    TAP.ok(code == 1 and chosen[3][0] in out + err, "a file that is no object is named", out, err)
+    TAP.ok(code == 1 and chosen[3][0] in out + err, "a file that is not an object is named", out, err)
     with open(path, "wb") as file:
         file.write(content)
 
@@ -261,7 +261,7 @@ def for_people(store):
     before = tree(store.path)
     code, out, err = verify(*store_words(store))
     TAP.ok(code == 0 and err == "" and out.endswith("everything is as it must be\n"),
-           "the table for people", out, err)
+           "the human-readable table", out, err)
     TAP.equal(tree(store.path), before, "nothing in the store has changed")
     key = newest_checkpoint(store)[2]
     path = objects(store)[key]
@@ -295,10 +295,10 @@ def moved(store):
                              stderr=subprocess.STDOUT, text=True)
         _, before = summary(store)
         TAP.ok("this store was moved to " + other.plain_url in before.get("failed", ""),
-               "of a store that was moved the new place is told", run.stdout, before)
+               "for a moved store it names the new location", run.stdout, before)
         code, found = summary(other, "--deep")
         TAP.ok(code == 0 and found["good"] and found["final_keys"] > 0,
-               "and there everything is", found)
+               "and the new store is complete", found)
 
 
 def wrong_words():
@@ -358,8 +358,8 @@ def main():
         TAP.skip("no S3 server here: %s" % why)
     else:
         with s3 as store:
-            # versitygw gives the tag of a newer version with an older body, so that of two
-            # leaders the older one may win: none of what S3 promises.
+            # versitygw can return a newer version's tag with an older body, so the older of
+            # two leaders may win.  That breaks S3's guarantees, so we skip the take-over.
             at_rest(store, "S3", *beside(store, "S3", FAST, 3, take_over=False))
     TAP.done()
 

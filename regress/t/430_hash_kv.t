@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""430_hash_kv.t - HashKV and Hash: what a real etcd with the same history answers.
+"""430_hash_kv.t - HashKV and Hash, compared with a real etcd that has the same history.
 
 t4 and etcd get the same seeded puts, deletes, transactions, lease revocations and compactions.
 HashKV must agree at every revision from the compacted to the current one, and in its errors.
@@ -24,7 +24,7 @@ STEPS = int(os.environ.get("T4_TEST_STEPS", "60"))
 
 
 class Pair:
-    """Both servers with one history."""
+    """t4 and etcd with the same history."""
 
     def __init__(self, seed, options=()):
         self.t4 = t4test.T4(options=list(options)).start()
@@ -100,7 +100,7 @@ def edges():
 
 
 def unflushed():
-    """What compaction does not have taken away yet must not count."""
+    """Compacted versions must not count, even before they are physically removed."""
     pair = Pair(SEED + 3)
     history = pair.history
     history.steps(60)
@@ -113,14 +113,14 @@ def unflushed():
     first, second = [pair.clients[0].call("Maintenance/Hash", etcdclient.api.HashRequest())
                      for _ in range(2)]
     TAP.ok(first.hash == second.hash and first.header.revision == history.revision,
-           "Hash: the same of the same state")
+           "Hash: the same for the same state")
     pair.t4.kill()
     pair.t4.start()
     again = pair.clients[0].call("Maintenance/Hash", etcdclient.api.HashRequest())
     TAP.equal(again.hash, first.hash, "Hash: the same after kill -9")
     history.steps(1)
     later = pair.clients[0].call("Maintenance/Hash", etcdclient.api.HashRequest())
-    TAP.ok(later.hash != first.hash, "Hash: another after a step")
+    TAP.ok(later.hash != first.hash, "Hash: different after a step")
     pair.close()
 
 

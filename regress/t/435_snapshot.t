@@ -1,11 +1,11 @@
 #!/usr/bin/python3
 """435_snapshot.t - snapshots: t4's to a real etcd, a real etcd's to t4, and back.
 
-  to etcd      etcdctl snapshot save from t4, etcdutl snapshot status and restore, etcd started on
-               it: the same keys at every revision kept, leases with their keys, HashKV
-  from etcd    etcdctl snapshot save, and the database file of a member as it lies there ->
-               t4 run --from-snapshot, into the built-in store and into a given one; also of
-               an etcd whose revisions were bumped by a restore, and of etcd 3.7
+  To etcd: etcdctl saves a snapshot of t4, and etcdutl inspects and restores it.  etcd must then have
+  the same keys at every retained revision, the same leases with their keys, and the same HashKV.
+  From etcd: t4 run --from-snapshot loads a saved snapshot into the built-in store or an external
+  one.  We also cover an etcd whose revisions were bumped by a restore, and etcd 3.7.  For a member's
+  raw database file, see 436_from_snapshot.t.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -38,7 +38,7 @@ def save(server, path):
 
 
 def same_status(path, name):
-    """t4 snapshot status says what etcdutl says."""
+    """t4 snapshot status must agree with etcdutl."""
     ours = subprocess.run([t4test.T4.binary, "snapshot", "status", path, "--json"],
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     theirs = tool("etcdutl", "snapshot", "status", path, "-w", "json")
@@ -103,7 +103,7 @@ def to_etcd(directory):
 
 
 def run_t4(directory, *flags):
-    """A `t4 run` that is expected to refuse: its log."""
+    """Starts a `t4 run` that should fail, and returns its log."""
     server = t4test.T4(options=list(flags))
     if directory is not None:
         server.data_dir = directory
@@ -194,7 +194,7 @@ def bumped(directory):
 
 
 def storage_versions(directory):
-    """etcd 3.7 writes what 3.6 does and calls it 3.7.0; what comes later nobody knows."""
+    """etcd 3.7 writes the 3.6 format but labels it 3.7.0.  Later formats are unknown, so t4 refuses them."""
     path = os.path.join(directory, "version")
     with t4test.T4() as server:
         etcdclient.Client(server.start().address).put(b"a", b"1")
@@ -212,7 +212,7 @@ def storage_versions(directory):
         if taken:
             with t4test.T4(["--from-snapshot", path]) as server:
                 client = etcdclient.Client(server.start().address)
-                TAP.equal(client.range(b"a").kvs[0].value, b"1", "which t4 run takes")
+                TAP.equal(client.range(b"a").kvs[0].value, b"1", "which t4 run accepts")
         else:
             TAP.ok("storage version is 3.8.0" in run_t4(None, "--from-snapshot", path) and
                    "storage version is 3.8.0" in done.stderr, "which t4 run refuses", done)

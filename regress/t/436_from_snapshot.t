@@ -32,7 +32,7 @@ SEED = int(os.environ.get("T4_TEST_SEED", "20240310"))
 
 
 def judged(path, wanted):
-    """t4 snapshot status ends with 1, too, and has the same words."""
+    """t4 snapshot status must also exit with status 1, and give the same message."""
     done = subprocess.run([t4test.T4.binary, "snapshot", "status", path], text=True,
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     TAP.ok(done.returncode == 1 and wanted in done.stderr, "t4 snapshot status agrees", done)
@@ -120,14 +120,14 @@ def not_empty(snapshot, other):
     for name in ("lost+found", ".Trash-0", "System Volume Information"):
         os.makedirs(os.path.join(begun.data_dir, name), mode=0)
     begun.start()
-    TAP.ok(True, "what file systems put at the root of a volume is nothing")
+    TAP.ok(True, "a volume with only the file system's own folders counts as empty")
     begun.stop()
     begun.options = ["--from-snapshot", other]
-    refused("refused: begun from another snapshot", "was restored from another snapshot",
+    refused("refused: restored from another snapshot", "was restored from another snapshot",
             instance=begun)
     begun.options = ["--from-snapshot", snapshot + "-gone"]
     begun.start()
-    TAP.ok(True, "begun before, and the file is gone: starts")
+    TAP.ok(True, "once restored, it starts even if the file is gone")
     begun.close()
     with DirStore() as store:
         with server(store) as used:
@@ -174,7 +174,7 @@ def etcd_34(directory):
 
 
 def older(directory):
-    """Back to a snapshot while clients remember later revisions."""
+    """Restores a snapshot while clients remember later revisions."""
     path = os.path.join(directory, "older")
     with t4test.T4() as source:
         client = etcdclient.Client(source.start().address)
@@ -190,7 +190,7 @@ def older(directory):
     with t4test.T4(["--from-snapshot", path]) as copy:
         copy.start()
         TAP.ok("would miss new changes" in copy.log() and "--bump-revision=" in copy.log(),
-               "without a bump the log says for whom that is wrong", copy.log_tail())
+               "without a bump the log warns which clients are affected", copy.log_tail())
         watch = etcdclient.Client(copy.address).watch_stream()
         watch.created(b"pod/", b"pod0", start_revision=seen + 1)
         TAP.ok(until(lambda: "a watch starts above the newest revision" in copy.log()),
@@ -223,7 +223,7 @@ def older(directory):
         instance.close()
 
 
-# Each object that a restore makes: the request, and how its effect is seen.
+# For each object that a restore creates: the request, and the name that shows its effect.
 POINTS = [("put restoring", "restoring"), ("put sst/", "sst"), ("put run/", "run"),
           ("put checkpoint/", "checkpoint"), ("put leader-lock", "leader-lock"),
           ("put manifest/", "manifest"), ("put cluster", "cluster"), ("remove *", None)]
@@ -238,7 +238,7 @@ def has_effect(store, what):
 
 def killed(snapshot, other, wanted, history):
     for request, effect in POINTS:
-        name = "killed behind " + request
+        name = "killed after " + request
         with DirStore() as store:
             instance = server(store, "--from-snapshot", snapshot)
             store.control("hold-answer " + request)
@@ -267,7 +267,7 @@ def killed(snapshot, other, wanted, history):
 
 
 def cut_built_in(snapshot, wanted, history):
-    """The built-in store: killed at any time."""
+    """Kills a restore into the built-in store at various points."""
     for number in range(6):
         instance = t4test.T4(options=["--from-snapshot", snapshot])
         instance.start(wait=False)
@@ -277,7 +277,7 @@ def cut_built_in(snapshot, wanted, history):
         until(lambda: {names[number], "cluster"} & set(os.listdir(store)))
         instance.kill()
         instance.start()
-        TAP.ok(state(instance, history) == wanted, "built-in store: killed about %s" %
+        TAP.ok(state(instance, history) == wanted, "built-in store: killed around %s" %
                names[number])
         instance.close()
 

@@ -53,7 +53,7 @@ def behavior(server):
 
 
 def details(server):
-    """What etcd 3.4 cannot tell."""
+    """The details that etcd 3.4 cannot report."""
     client = Client(server.address)
     status = auth(client, "AuthStatus")
     return (status.enabled, status.authRevision,

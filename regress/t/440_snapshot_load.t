@@ -34,7 +34,7 @@ def stream(client):
 
 
 class Writer(threading.Thread):
-    """Each revision puts a and b to its own number; compactions stay close behind."""
+    """Each revision sets a and b to the same new number.  Compactions follow close behind."""
 
     def __init__(self, address):
         super().__init__()
@@ -88,12 +88,12 @@ def under_load(directory):
             a, b = client.range(b"a"), client.range(b"b")
             TAP.ok(a.kvs[0].value == b.kvs[0].value and a.header.revision == a.kvs[0].mod_revision
                    and a.kvs[0].mod_revision == b.kvs[0].mod_revision,
-                   "a snapshot under load is of one revision", a, b)
+                   "a snapshot under load shows one revision", a, b)
             client.close()
 
 
 def temporary_files(instance):
-    """Open files of the server's that have no name any more."""
+    """Counts the server's open temporary files, which are already unlinked."""
     folder = "/proc/%d/fd" % instance.process.pid
     found = 0
     for name in os.listdir(folder):
@@ -104,8 +104,8 @@ def temporary_files(instance):
     return found
 
 
-# A client takes in what its window has room for, and lets the window grow to fit the line: on a
-# slow machine to all of this snapshot, which then is no stream that waits.
+# A client buffers whatever fits in its window, and grows the window to suit the link.  On a slow
+# machine the window could grow to hold this whole snapshot, and the stream would never block.
 SMALL_WINDOW = [("grpc.http2.bdp_probe", 0)]
 
 
@@ -136,7 +136,7 @@ def slow_clients():
                "a canceled one has freed its file")
         parts = list(stream(client))
         TAP.ok(parts[-1].remaining_bytes == 0 and len(parts[-1].blob) == 32 and
-               {p.version for p in parts} == {"3.6.0"}, "and another one is taken, to its end")
+               {p.version for p in parts} == {"3.6.0"}, "and another one runs to completion")
         client.close()
         TAP.ok(until(lambda: temporary_files(instance) == 0), "lost connections: all are freed")
         folder = os.path.join(instance.data_dir, "tmp")
@@ -154,8 +154,8 @@ def slow_clients():
             list(held)
             TAP.ok(False, "a stop ends the stream")
         except grpc.RpcError as error:
-            # A status waits behind the piece that the client has not taken yet; when the grace is
-            # over without that, the connection is closed.
+            # The status is queued behind the chunk that the client has not read.  If the grace
+            # period ends first, the server closes the connection.
             TAP.equal(etcdclient.status_of(error)[0], "UNAVAILABLE", "a stop ends the stream")
 
 
@@ -178,7 +178,7 @@ def while_the_disk_is_filled():
             waiting = client.begin("Maintenance/HashKV", api.HashKVRequest())
             other = client.begin("Maintenance/Status", api.StatusRequest()).result()
             TAP.ok(channel_is_there and other.header.revision == wanted[1] and
-                   not waiting.done(), "a hash waits for the disk to be filled")
+                   not waiting.done(), "a hash waits for hydration")
             store.control()
             got = waiting.result()
             TAP.equal((got.hash, got.hash_revision), wanted[:2], "and comes out right")
