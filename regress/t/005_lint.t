@@ -42,12 +42,19 @@ def is_c(path):
     return path.endswith((".c", ".h"))
 
 
-def is_shell(path):
-    """Decides by the first line.  Skips configure, which is generated."""
-    if os.path.basename(path) == "configure" or not os.access(os.path.join(TOP, path), os.X_OK):
+def runs_with(path, interpreter):
+    if not os.access(os.path.join(TOP, path), os.X_OK):
         return False
     with open(os.path.join(TOP, path), "rb") as script:
-        return re.match(rb"#!.*\b(ba)?sh\b", script.readline()) is not None
+        return re.match(rb"#!.*\b%s\b" % interpreter, script.readline()) is not None
+
+
+def is_shell(path):
+    return os.path.basename(path) != "configure" and runs_with(path, b"(ba)?sh")  # configure is generated
+
+
+def is_python(path):
+    return path.endswith(".py") or runs_with(path, b"python3")
 
 
 def cppcheck(paths):
@@ -87,7 +94,7 @@ LINTERS = [
      lambda paths: ["shellcheck", "-f", "gcc", *paths],
      lambda: files(["."], is_shell), ("x.sh", "#!/bin/sh\nrm $1\n")),
     ("ruff", "ruff", "regress/linters/build", ruff,
-     lambda: ["."], ("x.py", "print(unknown)\n")),
+     lambda: files(["contrib", "regress"], is_python), ("x.py", "print(unknown)\n")),
     ("Biome", "Version: 2.6", "regress/linters/build", biome,
      lambda: files(["console"], lambda path: path.endswith(".js")), ("x.js", "unknown();\n")),
     ("mypy", "mypy", "regress/linters/build", mypy,
