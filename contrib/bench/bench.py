@@ -1,4 +1,4 @@
-"""bench.py - what the benches in Python share: where things are, servers, the load client.
+"""bench.py - paths, servers and the load client, for the benchmarks in Python.
 
 Each benchmark takes the build directory (default: build) as its first argument.
 

@@ -1,4 +1,4 @@
-"""flags.py - flags of `t4 run` and T4_* variables are taken, and do what they did where that shows.
+"""flags.py - flags of `t4 run` and T4_* variables are accepted, and keep their visible effects.
 
 SPDX-License-Identifier: Apache-2.0
 """

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""make.py - freezes what programs, clients and files of a release are, for run.py to compare with.
+"""make.py - freezes a release's programs, clients and files for run.py.
 
   make.py PREFIX        creates the folder for the version installed under PREFIX
 

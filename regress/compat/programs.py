@@ -1,4 +1,4 @@
-"""programs.py - programs for t4.h and storage engines for t4_plugin.h, compiled now and then.
+"""programs.py - programs for t4.h and storage engines for t4_plugin.h, freshly compiled and as old binaries.
 
 SPDX-License-Identifier: Apache-2.0
 """

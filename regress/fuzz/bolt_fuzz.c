@@ -1,5 +1,5 @@
 /*
- * bolt_fuzz.c - bbolt files, and etcd's databases in them, of any bytes.
+ * bolt_fuzz.c - arbitrary bytes as bbolt files and as etcd's databases in them.
  *
  * Checks that opening and reading terminate and stay within the file, wherever its pages
  * point. Errors must be CORRUPT or INVALID, and keys must ascend. etcd's buckets must

@@ -1,5 +1,5 @@
 /*
- * sst_fuzz.c - sorted files and run indexes of any bytes.
+ * sst_fuzz.c - arbitrary bytes as sorted files and run indexes.
  *
  * Checks that opening and reading terminate and stay within the input. Errors must be
  * CORRUPT or UNSUPPORTED, and cursors must ascend. A file that verifies must equal the

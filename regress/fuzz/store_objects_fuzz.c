@@ -1,5 +1,5 @@
 /*
- * store_objects_fuzz.c - segments, archives, lock, manifest and cluster of an object store, of any bytes.
+ * store_objects_fuzz.c - arbitrary bytes as segments, archives and other store objects.
  *
  * Checks that decoding terminates, stays within the input, and accepts only what encodes
  * back to the same bytes. Errors must be CORRUPT or UNSUPPORTED.

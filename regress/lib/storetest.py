@@ -220,8 +220,8 @@ class Load:
         return metric(instance, "t4_store_revision") >= newest and \
             metric(instance, "t4_store_lag_entries") == 0
 
-    def missing(self, client, prefix=b"\0"):
-        """Finds acknowledged writes that are missing or changed, and keys that were never sent."""
+    def missing(self, client):
+        """Finds acknowledged writes that are missing or changed."""
         found, key = {}, b"\0"
         while True:
             page = client.range(key, b"\0", limit=500)

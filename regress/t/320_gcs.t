@@ -379,7 +379,6 @@ def metadata_server():
                       "tokens are renewed before they expire")
             TAP.equal(sum(r.headers.get("Authorization") is None for r in google.requests
                           if "/storage/" in r.path), 0, "every request has one")
-            # Renewal fails while the old one is still good.
             google.life = 3600
             google.tokens.clear()
             TAP.equal(tool.status("get a 0 end"), "OK", "a long-lived token")

@@ -354,7 +354,7 @@ def withdrawn(store, name, words, take_away, take_more, give_back):
         secrets = [store.environment[variable] for variable in
                    ("T4_S3_SECRET_ACCESS_KEY", "T4_S3_SESSION_TOKEN")
                    if variable in store.environment]
-        TAP.ok("does not answer as it should" in instance.log() and not [
+        TAP.ok("is not responding correctly" in instance.log() and not [
             secret for secret in secrets if secret in instance.log() + shown],
                "%s: the log has it, and no secret is shown" % name, instance.log_tail())
         client.close()

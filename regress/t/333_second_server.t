@@ -236,7 +236,7 @@ def one_write_a_second():
         client.close()
         TAP.ok(len(limited.refused) <= 1, "... one refusal is enough to end bursts of writes",
                limited.refused)
-        TAP.ok("does not answer as it should" not in instance.log(),
+        TAP.ok("is not responding correctly" not in instance.log(),
                "... and nothing is wrong with the store", instance.log_tail())
     limited.close()
     behind.close()

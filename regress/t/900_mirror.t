@@ -111,7 +111,7 @@ def promotion(t4, etcd, old, new):
     moved.wait(20)
     TAP.equal(moved.finish().failures, [], "no write through the mirror has failed")
     left.finish()
-    TAP.equal(moved.missing(new, b"moved") + left.missing(new, b"left"), [],
+    TAP.equal(moved.missing(new) + left.missing(new), [],
               "t4 has every write that either side acknowledged")
     revisions = list(range(first, content(new)[0] + 1))
     events = [event.kv for _, event in watch.events(len(revisions))]

@@ -221,7 +221,7 @@ test_descriptor(void **state)
         {"name", T4_E_INVALID,
          "plugin \"test_bad\": its descriptor's name is \"someone_else\"", "<name>.so"},
         {"no options", T4_E_INVALID, "n_options is 1 without options; 0 to 256", ""},
-        {"no roles", T4_E_INVALID, "n_roles is 0 with roles; 1 to 16 are possible", ""},
+        {"no roles", T4_E_INVALID, "n_roles is 0 with roles; 1 to 16 are allowed", ""},
         {"role name", T4_E_INVALID, "role 1 has no name", ""},
         {"role ops", T4_E_INVALID, "role 1 has no ops", ""},
         {"option name", T4_E_INVALID, "option 0 has no name", ""},

@@ -129,7 +129,6 @@ test_ranges_and_filters(void **unused)
     watch_bed_free(b);
 }
 
-/* No log entry is visible before it is published, however long ago it was written. */
 /* A low disk drops segments at once, possibly before the hub has opened its reader. */
 static void
 test_log_dropped_before_the_hub_reads(void **unused)
@@ -156,6 +155,7 @@ test_log_dropped_before_the_hub_reads(void **unused)
     watch_bed_free(b);
 }
 
+/* No log entry is visible before it is published, however long ago it was written. */
 static void
 test_only_what_is_published(void **unused)
 {

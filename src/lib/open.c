@@ -315,8 +315,8 @@ on_deposed(void *arg, const struct error *why)
     struct error error = *why;
 
     error.status = T4_E_UNAVAILABLE;
-    LOG_ERROR("deposed: nothing is acknowledged any more; only old state can be read",
-              "reason", why->message, "hint", why->hint, NULL);
+    LOG_ERROR("deposed: writes are refused; only old state can be read", "reason",
+              why->message, "hint", why->hint, NULL);
     report_failure(arg, &error);
 }
 

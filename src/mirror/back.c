@@ -111,8 +111,7 @@ receive_renewal(struct run *r, struct client_stream *stream, uint64_t lease,
               " has expired in the fenced etcd, which would delete its keys",
               (uint64_t)r->leases.id[lease]);
     return error_hint(
-        error,
-        "restart etcd, which restarts the time of its leases, and try again at once");
+        error, "restart etcd, which resets its leases' TTLs, and try again at once");
 }
 
 /* The last renewal runs while t4 is fenced, so it must not cost a round trip per lease. */

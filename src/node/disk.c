@@ -156,11 +156,12 @@ disk_log_full(const struct core *c, uint64_t store_needs)
                  mib(engine), mib(wal), mib(store),
                  mib(volume > known ? volume - known : 0));
     }
-    LOG_ERROR("no space left on the device: alarm NOSPACE raised, puts and lease grants "
-              "are refused",
-              "data_dir", c->data_dir, "space", space, "used_by", used, "hint",
-              "delete keys (many: in several requests) and compact, or enlarge the disk; "
-              "the alarm then clears by "
-              "itself. Do not delete files in the data directory",
-              NULL);
+    LOG_ERROR(
+        "no space left on the device: alarm NOSPACE raised, puts and lease grants "
+        "are refused",
+        "data_dir", c->data_dir, "space", space, "used_by", used, "hint",
+        "delete keys (in batches, if there are many) and compact, or enlarge the disk; "
+        "the alarm then clears by "
+        "itself. Do not delete files in the data directory",
+        NULL);
 }

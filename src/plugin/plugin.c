@@ -467,12 +467,12 @@ check_body(const struct t4_plugin *d, const char *name, struct error *error)
     if (d->n_options > MAX_OPTIONS || (d->n_options > 0 && d->options == NULL))
         return error_set(
             error, T4_E_INVALID,
-            "plugin \"%s\": n_options is %zu with%s options; 0 to %d are possible", name,
+            "plugin \"%s\": n_options is %zu with%s options; 0 to %d are allowed", name,
             d->n_options, d->options == NULL ? "out" : "", MAX_OPTIONS);
     if (d->n_roles == 0 || d->n_roles > MAX_ROLES || d->roles == NULL)
         return error_set(
             error, T4_E_INVALID,
-            "plugin \"%s\": n_roles is %zu with%s roles; 1 to %d are possible", name,
+            "plugin \"%s\": n_roles is %zu with%s roles; 1 to %d are allowed", name,
             d->n_roles, d->roles == NULL ? "out" : "", MAX_ROLES);
     for (size_t i = 0; i < d->n_roles; i++)
         if (d->roles[i].name == NULL || d->roles[i].ops == NULL)

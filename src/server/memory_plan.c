@@ -136,6 +136,6 @@ memory_plan(int64_t wanted, struct memory_plan *out)
     if (total >= FEW)
         return;
     snprintf(mib, sizeof mib, "%" PRIu64, there_is / MIB);
-    LOG_WARN("there is little memory: the system may kill the server under load", "mib",
-             mib, "remedy", "give it 256 MiB or more", NULL);
+    LOG_WARN("memory is low: the system may kill the server under load", "mib", mib,
+             "remedy", "give it 256 MiB or more", NULL);
 }

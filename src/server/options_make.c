@@ -281,8 +281,7 @@ make_plugin_option(struct options_reader *r, const char *text)
     if (equals == NULL || n == 0 || strlen(name) < n + 2) {
         error_set(r->error, T4_E_INVALID,
                   "--plugin-option: not of the form PLUGIN.NAME=VALUE");
-        return error_hint(r->error,
-                          "write for example --plugin-option=lmdb.map_size=64GB");
+        return error_hint(r->error, "for example: --plugin-option=lmdb.map_size=64GB");
     }
     if (backends_options_add(&r->out->backends, name, equals + 1))
         return T4_OK;

@@ -330,9 +330,8 @@ static void
 deposed(void *arg, const struct error *why)
 {
     (void)arg;
-    LOG_ERROR(
-        "deposed: nothing is acknowledged any more; only old state can be read here",
-        "reason", why->message, "hint", why->hint, NULL);
+    LOG_ERROR("deposed: writes are refused; only old state can be read here", "reason",
+              why->message, "hint", why->hint, NULL);
 }
 
 /* Runs on a node thread, which cannot stop the node itself. */
@@ -890,7 +889,7 @@ static t4_status
 start_again(struct server *s, struct error *error)
 {
     LOG_INFO(s->peers != NULL ? "reopening the database to rejoin the cluster"
-                              : "nobody leads any more: starting again, to take the lead",
+                              : "there is no leader; restarting to take over",
              NULL);
     set_state(s, HTTP_STARTING,
               s->peers != NULL ? "rejoining the cluster" : "taking the lead again");

@@ -82,8 +82,7 @@ give_to_script_thread(struct service_request *r)
 }
 
 /*
- * Not counted if the request's thread could be kept, because such threads are bounded
- * themselves.
+ * A read that may keep its thread is not counted: those threads have their own limit.
  */
 static void
 give_to_worker(struct service_request *r)

@@ -1,5 +1,5 @@
 /*
- * histogram.h - latencies: how many took how long, to within 1 %, in a fixed amount of memory.
+ * histogram.h - a histogram of latencies, accurate to 1 %, in fixed memory.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

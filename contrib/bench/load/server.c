@@ -177,7 +177,7 @@ connect_to(const char *url, const char *host, const char *port)
     int fd = -1;
 
     if (getaddrinfo(host, port, &hints, &list) != 0)
-        give_up("--metrics: there is no such host as in %s", url);
+        give_up("--metrics: cannot resolve the host in %s", url);
     for (i = list; i != NULL && fd < 0; i = i->ai_next) {
         fd = socket(i->ai_family, i->ai_socktype | SOCK_CLOEXEC, i->ai_protocol);
         if (fd >= 0 && connect(fd, i->ai_addr, i->ai_addrlen) != 0) {

@@ -1,5 +1,5 @@
 /*
- * server.h - what the server under load uses, by its process and its page of metrics.
+ * server.h - the resource use of the server, from /proc and its metrics.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -1,5 +1,5 @@
 /*
- * settings.h - what t4-bench is told to do: its command line as a struct.
+ * settings.h - the command line of t4-bench as a struct.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -286,9 +286,9 @@ make_room(struct listen *l, enum listen_for which, uint64_t now)
         snprintf(most, sizeof most, "%" PRIu32, l->options.max_connections);
         LOG_WARN("connections are refused: the limit is reached", "connections", most,
                  "remedy",
-                 "find the client that opens so many, or raise --max-connections, and "
-                 "the limit of "
-                 "open files with it (ulimit -n, LimitNOFILE=)",
+                 "find the client with too many connections, or raise both "
+                 "--max-connections and the limit of open files "
+                 "(ulimit -n, LimitNOFILE=)",
                  NULL);
     }
     if (l->first == NONE)

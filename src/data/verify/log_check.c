@@ -158,9 +158,9 @@ place_misfit(const struct verify *v, const struct claim *c, const struct place_m
                    : NULL;
     if (o != NULL && m->knows_entry &&
         (m->revision != o->revision || m->time_ms != o->time_ms))
-        return "has another revision or time than its entry in the log";
+        return "differs from its log entry in revision or time";
     if (o != NULL && m->knows_compacted && m->compacted != o->compacted)
-        return "has another compacted revision than the log";
+        return "differs from the log in its compacted revision";
     return NULL;
 }
 

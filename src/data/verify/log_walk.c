@@ -94,7 +94,7 @@ walk_slot(struct walk *w, const char *key, const struct archive_slot *s,
     else if (status == T4_OK && !w->failed &&
              (memcmp(w->at.hash, s->hash, HASH_BYTES) != 0 || w->at.term != s->term))
         status = walk_wrong(w, name, error,
-                            "has another hash or term than the archive's index says");
+                            "differs from the archive's index in hash or term");
     w->failed |= failed;
     return status;
 }

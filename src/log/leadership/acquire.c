@@ -90,7 +90,7 @@ leadership_note_degraded(struct leadership *l, const struct error *why)
     if (before == (why != NULL))
         return; /* /status shows the newest reason; the log has the first */
     if (why != NULL)
-        warn_of("the object store does not answer as it should; retrying", why);
+        warn_of("the object store is not responding correctly; retrying", why);
     else
         LOG_INFO("the object store answers again", NULL);
 }
@@ -213,9 +213,9 @@ set_back(struct leadership *l, const char *what, uint64_t seen, uint64_t there,
               "the store %s is older than this data directory remembers: %s is %" PRIu64
               ", but was %" PRIu64,
               object_url(l->options.store), what, there, seen);
-    return error_hint(error,
-                      "it was set back to an older copy, or emptied: restore it; or use "
-                      "an empty --data-dir to continue with what the store holds");
+    return error_hint(
+        error, "it was rolled back to an older copy, or emptied: restore it; or use "
+               "an empty --data-dir to continue with what the store holds");
 }
 
 static t4_status

@@ -71,7 +71,7 @@ refuse_local(struct leadership *l, struct error *error)
                "writes it had not uploaded will be lost");
 }
 
-/* The lock names this directory, with a term that it knows nothing of. */
+/* The lock names this directory, with a term that the directory has never seen. */
 static t4_status
 refuse_older_self(struct leadership *l, struct error *error)
 {

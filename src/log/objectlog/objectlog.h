@@ -15,7 +15,7 @@
  *
  * Invariants
  *  (1) an ambiguous answer is never guessed.  The same bytes are sent again until the
- *      store says stored, or says that the condition is lost and the put id of a readable
+ *      store says stored, or says that the precondition failed and the put id of a readable
  *      object decides (I7)
  *  (2) for a leader, a slot has two outcomes: stored, or deposed; after anything else it
  *      tries again

@@ -108,7 +108,7 @@ t4_status objectlog_get(struct objectlog *c, const char *key, size_t limit,
                         struct error *error);
 /*
  * Stores `body` under a condition (tag NULL: only if absent).  OK: it is stored, and
- * *new_tag is its tag.  PRECONDITION: the condition is lost, and *current holds the
+ * *new_tag is its tag.  PRECONDITION: the precondition failed, and *current holds the
  * existing object.  `mine` recognises our own body by its put id.
  */
 t4_status objectlog_put(struct objectlog *c, const char *key, struct t4_slice body,

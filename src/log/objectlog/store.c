@@ -268,9 +268,9 @@ put_until_decided(struct objectlog *c, const char *key, struct t4_slice body,
                           object_url(c->options.store), key);
                 return error_hint(error, GONE_HINT);
             }
-            /* The condition is lost, but the object is missing: ask again. */
+            /* The precondition failed, but the object is missing: ask again. */
             error_set(error, T4_E_UNKNOWN,
-                      "%s: the condition is lost, but there is no object", key);
+                      "%s: the precondition failed, but the object does not exist", key);
         }
         open |= !is_certain(status) || status == T4_E_NOTFOUND;
         next = after_failure(c, how, status, open, tag != NULL, *tries, error);

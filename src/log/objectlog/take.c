@@ -448,7 +448,7 @@ is_held(const struct objectlog *c)
 }
 
 /*
- * If the condition is lost but the lock is still our own, a claim was made: try once
+ * If the precondition fails but the lock is still our own, a claim was made: try once
  * more.
  */
 static t4_status

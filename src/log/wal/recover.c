@@ -541,7 +541,7 @@ check_options(const struct wal_options *o, struct error *error)
     if (o->segment_bytes < 64u * 1024 || o->segment_bytes > 1024u * 1024 * 1024)
         return error_set(error, T4_E_INVALID,
                          "a log segment of %" PRIu64
-                         " bytes is not possible: it must have 64 KiB to 1 GiB",
+                         " bytes is invalid: the size must be 64 KiB to 1 GiB",
                          o->segment_bytes);
     return wal_check_dir(o->dir, error);
 }

@@ -86,7 +86,7 @@ adopt(const struct t4_engine_ops *ops, const char *name, struct t4_engine_ops *o
     if (ops->size < offsetof(struct t4_engine_ops, open)) {
         error_set(error, T4_E_INVALID,
                   "storage engine \"%s\": its table says it is %u bytes long, which is "
-                  "too short for its own head",
+                  "too short for its header",
                   name, ops->size);
         goto hint;
     }

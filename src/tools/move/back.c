@@ -92,7 +92,7 @@ is_ours(struct move *m, bool *ours, struct error *error)
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
-/* Does a move put such objects there, as far as this version knows? */
+/* True if this version's move writes objects of this kind. */
 static bool
 is_known(struct t4_slice key)
 {
