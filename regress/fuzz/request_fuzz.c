@@ -31,6 +31,7 @@
 #include "api/grpc/grpc_int.h"
 #include "base/env/thread.h"
 #include "base/log.h"
+#include "base/units.h"
 #include "chance.h"
 #include "must.h"
 #include "node/node.h"
@@ -38,7 +39,6 @@
 #include "plugin/engine/engine.h"
 #include "scratch.h"
 
-#define SECOND ((uint64_t)1000000000)
 #define UNARY_NS (20 * SECOND)
 #define STREAM_NS (SECOND / 200) /* a silent stream is cancelled after this */
 #define DEPTH 6u                 /* nesting of generated messages */

@@ -17,12 +17,11 @@
 #include <string.h>
 
 #include "base/env/env.h"
+#include "base/units.h"
 #include "data/history/history.h"
 #include "format/entry.h"
 #include "format/record.h"
 #include "plugin/object/object.h"
-
-#define SECOND UINT64_C(1000000000)
 
 static void
 fail(const struct error *e)

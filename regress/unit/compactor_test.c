@@ -10,11 +10,9 @@
 
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "node/compactor.h"
 
-#define SECOND UINT64_C(1000000000)
-#define MINUTE (60 * SECOND)
-#define HOUR (60 * MINUTE)
 #define START (7 * HOUR) /* initial clock value */
 
 /* The revision at a given time, at one revision per second. */

@@ -17,10 +17,10 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
+#include "base/units.h"
 #include "data/lease/lease.h"
 #include "engine_bed.h"
 
-#define SECOND ((uint64_t)1000000000)
 #define STEPS 20000
 #define PLACES 300 /* ids in use; far fewer than steps, so leases come and go */
 

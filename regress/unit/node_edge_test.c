@@ -20,6 +20,7 @@
 #include "base/env/thread.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "engine_bed.h"
 #include "format/entry.h"
 #include "log/wal/wal.h"
@@ -27,7 +28,6 @@
 #include "pb/etcd/rpc.pb-c.h"
 #include "scratch.h"
 
-#define SECOND ((uint64_t)1000000000)
 #define KIB 1024u
 
 /* --- an engine that can stall or fill up -------------------------------------------- */

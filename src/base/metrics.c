@@ -11,6 +11,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/metrics.h"
+#include "base/units.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -38,8 +39,6 @@ static const struct {
 #undef METRIC
 #undef ALIAS
 };
-
-#define NS_PER_S UINT64_C(1000000000)
 
 /* Bucket i ends at first << i, in units of 10^-digits seconds. */
 struct bounds {
@@ -102,7 +101,7 @@ render_histogram(const struct histogram *h, const struct bounds *b, const char *
     uint64_t sum = atomic_load_explicit(&h->sum_ns, memory_order_relaxed), count = 0;
 
     for (int i = 0; i < b->n; i++) {
-        uint64_t bound = b->first << i, whole = NS_PER_S / b->unit_ns;
+        uint64_t bound = b->first << i, whole = SECOND / b->unit_ns;
 
         count += atomic_load_explicit(&h->bucket[i], memory_order_relaxed);
         buffer_printf(
@@ -112,8 +111,8 @@ render_histogram(const struct histogram *h, const struct bounds *b, const char *
     count += atomic_load_explicit(&h->bucket[b->n], memory_order_relaxed);
     buffer_printf(out, "%s_bucket{%.*s%sle=\"+Inf\"} %" PRIu64 "\n", name, inside, open,
                   comma, count);
-    buffer_printf(out, "%s_sum%s %" PRIu64 ".%09" PRIu64 "\n", name, labels,
-                  sum / NS_PER_S, sum % NS_PER_S);
+    buffer_printf(out, "%s_sum%s %" PRIu64 ".%09" PRIu64 "\n", name, labels, sum / SECOND,
+                  sum % SECOND);
     buffer_printf(out, "%s_count%s %" PRIu64 "\n", name, labels, count);
 }
 

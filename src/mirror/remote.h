@@ -10,12 +10,11 @@
 
 #include "api/client/client.h"
 #include "base/settings/settings.h"
+#include "base/units.h"
 #include "format/wire/decode.h"
 #include "include/t4.h"
 #include "pb/etcd/rpc.pb-c.h"
 
-#define MILLISECOND UINT64_C(1000000)
-#define SECOND (1000 * MILLISECOND)
 #define REMOTE_TIMEOUT_NS (10 * SECOND)    /* above etcd's own request timeout */
 #define REMOTE_POLL_NS (100 * MILLISECOND) /* between checks for a stop */
 

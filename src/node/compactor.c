@@ -7,9 +7,8 @@
 #include "node/compactor.h"
 
 #include "base/memory.h"
+#include "base/units.h"
 
-#define MINUTE UINT64_C(60000000000)
-#define HOUR (60 * MINUTE)
 #define SAMPLES 10u /* per interval() */
 #define REVISION_INTERVAL (5 * MINUTE)
 

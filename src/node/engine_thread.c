@@ -9,10 +9,10 @@
  */
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "node/request_int.h"
 #include "node/upkeep_int.h"
 
-#define SECOND UINT64_C(1000000000)
 #define FROZEN_HURRY 2u /* with this many frozen memtables, flushes stop pausing */
 
 static void

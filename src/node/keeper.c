@@ -9,11 +9,10 @@
 
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "node/request_int.h"
 #include "node/upkeep_int.h"
 
-#define SECOND UINT64_C(1000000000)
-#define MILLISECOND UINT64_C(1000000)
 #define LOOK_NS (SECOND / 4)
 #define REMAINDERS_NS (60 * SECOND)
 

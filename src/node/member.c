@@ -8,10 +8,10 @@
 
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "node/member_int.h"
 #include "node/node_int.h"
 
-#define SECOND UINT64_C(1000000000)
 #define TICK_NS (SECOND / 20)
 #define COMPLAIN_NS (3 * SECOND) /* a problem that lasts this long is logged */
 #define COMPLAIN_AGAIN_NS (60 * SECOND)

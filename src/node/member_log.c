@@ -11,12 +11,12 @@
 
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "node/evaluation_int.h"
 #include "node/intake_int.h"
 #include "node/lead_int.h"
 #include "node/member_int.h"
 
-#define MILLISECOND UINT64_C(1000000)
 #define QUIET_NS (1000 * MILLISECOND)
 #define APPLY_ENTRIES 1024u /* per turn, beyond the number that the turn wrote */
 /* A borrower also reads heartbeats, so its turn must be short. */

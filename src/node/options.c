@@ -3,10 +3,10 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/units.h"
 #include "node/node.h"
 
 #define MIB UINT64_C(1048576)
-#define SECOND UINT64_C(1000000000)
 #define QUOTA_BYTES (2048 * (int64_t)MIB) /* if none is given, as in etcd */
 
 void

@@ -15,12 +15,12 @@
 #include "api/peer/network.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "node/cluster.h"
 #include "service/forward.h"
 
-#define NS_PER_MS UINT64_C(1000000)
-#define GREETING_NS (5000 * NS_PER_MS)
-#define LEAVE_NS (10000 * NS_PER_MS)
+#define GREETING_NS (5000 * MILLISECOND)
+#define LEAVE_NS (10000 * MILLISECOND)
 
 _Static_assert(SERVERS_MAX <= NODE_SERVERS_MAX, "the node has room for every server");
 
@@ -297,7 +297,7 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
     });
     service_join(parts->service,
                  &(struct service_peers){.roster = p->roster,
-                                         .election_ns = set->election_ms * NS_PER_MS,
+                                         .election_ns = set->election_ms * MILLISECOND,
                                          .arg = p,
                                          .backlog_bytes = parts->queue_bytes,
                                          .send = send_request,
@@ -308,7 +308,7 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
     node_cluster_start(p->node, &(struct node_cluster_options){
                                     .wait_mode = (enum node_wait_mode)set->wait_mode,
                                     .is_replica = p->self.is_replica,
-                                    .election_ns = set->election_ms * NS_PER_MS,
+                                    .election_ns = set->election_ms * MILLISECOND,
                                     .arg = p,
                                     .send = send_replication,
                                     .changed = on_view_changed});

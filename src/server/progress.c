@@ -15,11 +15,11 @@
 #include "base/env/env.h"
 #include "base/env/thread.h"
 #include "base/log.h"
+#include "base/units.h"
 
-#define NS_PER_S UINT64_C(1000000000)
-#define QUIET_NS (2 * NS_PER_S) /* quick commands show nothing */
-#define TICK_NS (NS_PER_S / 4)
-#define LOG_EVERY_NS (10 * NS_PER_S)
+#define QUIET_NS (2 * SECOND) /* quick commands show nothing */
+#define TICK_NS (SECOND / 4)
+#define LOG_EVERY_NS (10 * SECOND)
 
 static struct {
     struct mutex lock;
@@ -51,7 +51,7 @@ clear_line(void)
 static void
 draw(uint64_t now)
 {
-    uint64_t seconds = (now - progress.began_ns) / NS_PER_S;
+    uint64_t seconds = (now - progress.began_ns) / SECOND;
     char number[24];
 
     if (progress.in_log) {

@@ -48,6 +48,7 @@
 #include "base/env/env.h"
 #include "base/log.h"
 #include "base/log_writer.h"
+#include "base/units.h"
 #include "mirror/mirror.h"
 #include "node/cluster.h"
 #include "node/mirror.h"
@@ -64,13 +65,12 @@
 #include "server/systemd.h"
 #include "service/service.h"
 
-#define NS_PER_S UINT64_C(1000000000)
 /* We close a connection that has not revealed its protocol by then. */
-#define GREETING_NS (10 * NS_PER_S)
+#define GREETING_NS (10 * SECOND)
 /*
  * After this much silence we send our HTTP/2 SETTINGS first: some clients wait for them.
  */
-#define SILENCE_NS (1 * NS_PER_S)
+#define SILENCE_NS (1 * SECOND)
 /* Added to --max-request-memory per connection: its idle state and a small request. */
 #define CONNECTION_BYTES 32768u
 #define LOOP_DESCRIPTORS                                                                 \
@@ -211,7 +211,7 @@ static int
 next_signal(struct server *s, const sigset_t *set)
 {
     uint64_t every = systemd_watchdog_ns();
-    const struct timespec wait = {(time_t)(every / NS_PER_S), (long)(every % NS_PER_S)};
+    const struct timespec wait = {(time_t)(every / SECOND), (long)(every % SECOND)};
     struct node_status status;
     int number;
 

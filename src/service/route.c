@@ -11,14 +11,14 @@
  */
 #include "base/memory.h"
 #include "base/trace/trace.h"
+#include "base/units.h"
 #include "node/cluster.h"
 #include "service/forward_int.h"
 
-#define MS UINT64_C(1000000)
-#define TICK_NS (100 * MS)
-#define RETRY_NS (10 * MS)
+#define TICK_NS (100 * MILLISECOND)
+#define RETRY_NS (10 * MILLISECOND)
 /* These two are etcd's. */
-#define HOLD_NS(t) (5000 * MS + 2 * (t)->peers.election_ns)
+#define HOLD_NS(t) (5000 * MILLISECOND + 2 * (t)->peers.election_ns)
 #define LEADERLESS_NS(t) (3 * (t)->peers.election_ns)
 
 static void
@@ -392,7 +392,7 @@ is_overdue(const struct router *t, const struct service_request *r, uint64_t now
 
     return t->stopping || (r->deadline_ns != 0 && now >= r->deadline_ns) ||
            (r->route.target != leader &&
-            t->peers.silence_ms(t->peers.arg, r->route.target) >= patience / MS);
+            t->peers.silence_ms(t->peers.arg, r->route.target) >= patience / MILLISECOND);
 }
 
 /* Stops waiting for the selected requests. */

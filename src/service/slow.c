@@ -7,9 +7,8 @@
 
 #include "base/env/coarse.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "service/service_int.h"
-
-#define NS_PER_MS UINT64_C(1000000)
 
 struct slow_log {
     struct mutex lock;
@@ -53,8 +52,8 @@ add(const struct service_request *r, uint64_t duration_ns)
     struct slow_log *log = r->service->slow;
     struct env *env = node_env(r->service->node);
     struct t4_slice subject = subject_of(r);
-    struct slow_call c = {.time_ms = env->wall_ns(env->state) / NS_PER_MS,
-                          .duration_ms = duration_ns / NS_PER_MS,
+    struct slow_call c = {.time_ms = env->wall_ns(env->state) / MILLISECOND,
+                          .duration_ms = duration_ns / MILLISECOND,
                           .request = service_op_name(r->op),
                           .error = r->node.error};
 
@@ -78,7 +77,7 @@ slow_log_note(struct service_request *r)
         return;
     duration_ns = coarse_now_ns() - r->began_ns;
     /* Password checks are slow on purpose. */
-    if (duration_ns < SLOW_CALL_MS * NS_PER_MS || r->op == SERVICE_AUTHENTICATE)
+    if (duration_ns < SLOW_CALL_MS * MILLISECOND || r->op == SERVICE_AUTHENTICATE)
         return;
     r->began_ns = 0; /* in a cluster, a response passes here twice */
     add(r, duration_ns);

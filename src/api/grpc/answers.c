@@ -27,8 +27,8 @@
 #include "api/grpc/grpc_int.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 
-#define SECOND UINT64_C(1000000000)
 #define STUCK_NS (10 * SECOND)
 #define LOOK_NS (SECOND / 10)
 #define READS_AT_ONCE 2u /* long reads per connection on the workers */

@@ -12,8 +12,7 @@
 #include <time.h>
 
 #include "api/grpc/grpc_int.h"
-
-#define NS_PER_S UINT64_C(1000000000)
+#include "base/units.h"
 
 /* grpc-go's names of the status codes. */
 static const char *const code_text[STATUS_CODES] = {
@@ -48,7 +47,7 @@ now_ns(void)
     struct timespec now;
 
     clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
+    return (uint64_t)now.tv_sec * SECOND + (uint64_t)now.tv_nsec;
 }
 
 struct call_time
@@ -104,7 +103,7 @@ count_handled(struct queue *q, const struct method *m, uint32_t code,
         return;
     took = now_ns() - time.began_ns;
     observe_request(q->api->metrics, m, code != GRPC_STATUS_OK, took, time.times);
-    while (i < HANDLING_BUCKETS && took > bucket_ms[i] * (NS_PER_S / 1000))
+    while (i < HANDLING_BUCKETS && took > bucket_ms[i] * (SECOND / 1000))
         i++;
     count(&c->bucket[i], 1);
     count(&c->sum_ns, took);
@@ -237,7 +236,7 @@ render_handling(const struct grpc_api *api, struct buffer *out)
                 labels, bound, n);
         }
         buffer_printf(out, "grpc_server_handling_seconds_sum{%s} %.9g\n", labels,
-                      (double)sum / (double)NS_PER_S);
+                      (double)sum / (double)SECOND);
         buffer_printf(out, "grpc_server_handling_seconds_count{%s} %" PRIu64 "\n", labels,
                       n);
     }

@@ -20,13 +20,11 @@
 #include "api/grpc/grpc_int.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "node/cluster.h"
 
-#define MILLISECOND 1000000u
-#define SECOND (1000u * (uint64_t)MILLISECOND)
-
 #define UNKNOWN_SLOTS 8
-#define LAST_WORDS_NS (100 * (uint64_t)MILLISECOND) /* for the status of streams */
+#define LAST_WORDS_NS (100 * MILLISECOND) /* for the status of streams */
 
 void
 grpc_api_options_default(struct grpc_api_options *o)

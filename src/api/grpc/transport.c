@@ -17,8 +17,8 @@
 #include "api/grpc/grpc_int.h"
 #include "base/hash.h"
 #include "base/memory.h"
+#include "base/units.h"
 
-#define NS_PER_MS 1000000u
 /*
  * The core refuses larger messages with its own text.  Smaller oversized ones reach us
  * and get etcd's text.  The resource quota limits their total.
@@ -118,7 +118,7 @@ static const struct transport core_transport = {
 static int
 milliseconds(uint64_t ns)
 {
-    uint64_t ms = ns / NS_PER_MS;
+    uint64_t ms = ns / MILLISECOND;
 
     return ms < 1 ? 1 : ms > INT32_MAX ? INT32_MAX : (int)ms;
 }
@@ -197,9 +197,9 @@ create_own(const struct grpc_api_options *o, uint32_t max_request_bytes,
         .max_message_bytes = max_request_bytes + RECEIVE_OVERHEAD,
         .max_streams = streams_of_connection(o),
         .memory_bytes = o->set.memory_bytes,
-        .keepalive_min_ms = o->set.keepalive_min_time_ns / NS_PER_MS,
-        .keepalive_interval_ms = o->set.keepalive_interval_ns / NS_PER_MS,
-        .keepalive_timeout_ms = o->set.keepalive_timeout_ns / NS_PER_MS,
+        .keepalive_min_ms = o->set.keepalive_min_time_ns / MILLISECOND,
+        .keepalive_interval_ms = o->set.keepalive_interval_ns / MILLISECOND,
+        .keepalive_timeout_ms = o->set.keepalive_timeout_ns / MILLISECOND,
         .permit_without_stream = o->set.permit_without_stream,
         .metrics = metrics,
         .handle = queue_handle,

@@ -14,10 +14,10 @@
 #include <grpc/support/alloc.h>
 
 #include "api/h2/h2_int.h"
+#include "base/units.h"
 
-#define PATH_KEPT 300u    /* bytes of an unknown path */
-#define TIMEOUT_DIGITS 8u /* gRPC's limit */
-#define NS_PER_MS 1000000u
+#define PATH_KEPT 300u       /* bytes of an unknown path */
+#define TIMEOUT_DIGITS 8u    /* gRPC's limit */
 #define TIMEOUT_MIN_NS 1000u /* no call can finish sooner */
 #define CLOCK_SLACK_MS 20u   /* loop.now is coarse, and a deadline must not fire early */
 #define HEADER_BYTES_FREE 1024u /* metadata beyond this counts as request memory */
@@ -162,7 +162,7 @@ take_timeout(struct grpc_call *c, const uint8_t *value, size_t n)
     }
     if (ns < TIMEOUT_MIN_NS)
         refuse(c, 0, GRPC_STATUS_DEADLINE_EXCEEDED, "context deadline exceeded");
-    c->deadline = l->now + CLOCK_SLACK_MS + ns / NS_PER_MS;
+    c->deadline = l->now + CLOCK_SLACK_MS + ns / MILLISECOND;
     timers_schedule(l, c->deadline);
 }
 

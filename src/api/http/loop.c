@@ -17,11 +17,11 @@
 
 #include "api/http/http_int.h"
 #include "base/log.h"
+#include "base/units.h"
 
 #define HEADER_BYTES ((size_t)16 << 10) /* of a request and its response together */
 #define WORKERS 16
 #define TICK_MS 1000
-#define NS_PER_MS UINT64_C(1000000)
 /* Per turn, so that no kind of work starves the others. */
 #define EVENTS 256
 #define ADMISSIONS 8
@@ -403,7 +403,7 @@ loop_main(void *arg)
             run_shard(&l->shards[i]);
         limit_responses(l);
         if (http_now_ns() >= next_tick) {
-            next_tick = http_now_ns() + TICK_MS * NS_PER_MS;
+            next_tick = http_now_ns() + TICK_MS * MILLISECOND;
             l->tick++;
             for_each_connection(l, check_deadline);
         }

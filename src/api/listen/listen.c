@@ -37,15 +37,14 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/metrics.h"
+#include "base/units.h"
 
 #define EVENTS 256
 #define ACCEPTS 64        /* per address and turn */
 #define PROBE_RESERVE 16u /* beyond the limit, so that clients cannot lock probes out */
-#define NS_PER_MS UINT64_C(1000000)
-#define NS_PER_S (1000 * NS_PER_MS)
-#define SWEEP_NS (100 * NS_PER_MS) /* between sweeps at the limit */
-#define PAUSE_NS (100 * NS_PER_MS) /* after running out of descriptors */
-#define COMPLAIN_NS (10 * NS_PER_S)
+#define SWEEP_NS (100 * MILLISECOND) /* between sweeps at the limit */
+#define PAUSE_NS (100 * MILLISECOND) /* after running out of descriptors */
+#define COMPLAIN_NS (10 * SECOND)
 #define HOST_SLOTS 4096
 #define NONE (-1)
 
@@ -98,7 +97,7 @@ monotonic_ns(void)
     struct timespec now;
 
     clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
+    return (uint64_t)now.tv_sec * SECOND + (uint64_t)now.tv_nsec;
 }
 
 /* --- the table ----------------------------------------------------------------- */
@@ -441,7 +440,7 @@ time_to_wait(const struct listen *l, uint64_t now)
         next = l->paused_until;
     if (next == UINT64_MAX)
         return -1;
-    return next <= now ? 0 : (int)((next - now) / NS_PER_MS) + 1;
+    return next <= now ? 0 : (int)((next - now) / MILLISECOND) + 1;
 }
 
 /* Has the client closed its side? */

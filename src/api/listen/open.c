@@ -24,10 +24,10 @@
 
 #include "api/listen/listen_int.h"
 #include "base/memory.h"
+#include "base/units.h"
 
 #define BACKLOG 4096      /* the kernel's net.core.somaxconn may lower it */
 #define SILENT_SECONDS 30 /* TCP keepalive, as in etcd */
-#define NS_PER_MS 1000000
 
 struct opening {
     const struct listen_options *options;
@@ -85,7 +85,7 @@ static void
 set_inherited(const struct opening *o, int fd)
 {
     int on = 1, silent = SILENT_SECONDS;
-    unsigned ms = (unsigned)(o->options->unacknowledged_ns / NS_PER_MS);
+    unsigned ms = (unsigned)(o->options->unacknowledged_ns / MILLISECOND);
 
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);

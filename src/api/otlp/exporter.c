@@ -68,7 +68,7 @@ take_batch(struct exporter *e, uint64_t *spans)
     while (e->head == NULL && !e->stopping)
         condition_wait(&e->changed, &e->lock);
     if (e->queued < e->config.batch_spans && !e->stopping)
-        condition_wait_for(&e->changed, &e->lock, e->config.delay_ms * NS_PER_MS);
+        condition_wait_for(&e->changed, &e->lock, e->config.delay_ms * MILLISECOND);
     batch = e->head;
     for (*spans = 0; *end != NULL && *spans < e->config.batch_spans; end = &(*end)->next)
         *spans += (*end)->n_spans;
@@ -99,7 +99,7 @@ wait_for_flag(struct exporter *e, const bool *flag, uint64_t ms)
     bool is_set;
 
     mutex_lock(&e->lock);
-    while (!*flag && condition_wait_for(&e->changed, &e->lock, ms * NS_PER_MS))
+    while (!*flag && condition_wait_for(&e->changed, &e->lock, ms * MILLISECOND))
         continue;
     is_set = *flag;
     mutex_unlock(&e->lock);

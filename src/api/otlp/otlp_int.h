@@ -7,8 +7,7 @@
 #define API_OTLP_OTLP_INT_H
 
 #include "api/otlp/otlp.h"
-
-#define NS_PER_MS UINT64_C(1000000)
+#include "base/units.h"
 
 /* --- config.c ----------------------------------------------------------------------- */
 

@@ -9,8 +9,8 @@
 #include "api/peer/network_int.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 
-#define NS_PER_MS UINT64_C(1000000)
 #define DIAL_PAUSE_MIN_MS 50u
 #define DIAL_PAUSE_MAX_MS 1000u
 #define WARN_EVERY_MS 30000u
@@ -282,7 +282,7 @@ close_all(struct network *n)
             else
                 peer_connection_cancel(c);
         }
-        condition_wait_for(&n->changed, &n->lock, LINGER_MS * NS_PER_MS);
+        condition_wait_for(&n->changed, &n->lock, LINGER_MS * MILLISECOND);
     }
 }
 
@@ -308,7 +308,7 @@ network_main(void *arg)
             forget_predecessors(n);
             replace_at = NO_DEADLINE;
         }
-        condition_wait_for(&n->changed, &n->lock, (n->dial_at_ms - now) * NS_PER_MS);
+        condition_wait_for(&n->changed, &n->lock, (n->dial_at_ms - now) * MILLISECOND);
     }
     close_all(n);
     mutex_unlock(&n->lock);

@@ -4,11 +4,11 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "api/rest/route.h"
+#include "base/units.h"
 #include "log/leadership/lag.h"
 #include "node/cluster.h"
 #include "service/mirror.h"
 
-#define NS_PER_MS 1000000
 #define MINUTE_MS 60000
 
 struct health {
@@ -31,7 +31,7 @@ look(struct rest_call *c, struct health *h)
     if (!h->clustered)
         h->cluster.leader = node_leads(h->node) ? h->status.member_id : 0;
     h->leads = h->cluster.leader == h->status.member_id;
-    h->now_ms = (int64_t)(env->wall_ns(env->state) / NS_PER_MS);
+    h->now_ms = (int64_t)(env->wall_ns(env->state) / MILLISECOND);
     c->revision = h->status.revision;
 }
 
@@ -166,7 +166,7 @@ get_durability(struct rest_call *c)
         if (s->revision > v->object_revision)
             rest_set_int(o, "revisions", s->revision - v->object_revision);
         rest_set_int(o, "bytes", (int64_t)v->waiting_bytes);
-        rest_set_int(o, "ms", (int64_t)(v->waiting_ns / NS_PER_MS));
+        rest_set_int(o, "ms", (int64_t)(v->waiting_ns / MILLISECOND));
     }
     if (s->checkpoint.index != 0) {
         o = rest_object(c->out, "checkpoint");

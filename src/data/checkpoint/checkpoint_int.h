@@ -20,6 +20,7 @@
 #define CHECKPOINT_CHECKPOINT_INT_H
 
 #include "base/env/thread.h"
+#include "base/units.h"
 #include "data/checkpoint/checkpoint.h"
 #include "data/history/history.h"
 #include "format/archive.h"
@@ -27,7 +28,6 @@
 #include "format/sst/sst.h"
 #include "log/objectlog/objectlog.h"
 
-#define SECOND UINT64_C(1000000000)
 /*
  * How much log is sorted at a time.  It decides where runs end, so all nodes must agree
  * on it.

@@ -16,10 +16,10 @@
 
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "data/hydrate/hydrate_int.h"
 #include "format/entry.h"
 
-#define SECOND UINT64_C(1000000000)
 #define TASKS_MAX 4096u        /* for keys and parts of units */
 #define INTERVALS_MAX 4096u    /* per unit; after that, the whole unit is fetched */
 #define MERGE_BYTES (6u << 20) /* about what one unit takes: its files and its records */

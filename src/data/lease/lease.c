@@ -10,8 +10,8 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/memory.h"
+#include "base/units.h"
 
-#define SECOND 1000000000u
 #define RECORD_FORMAT 1
 #define RECORD_RESTING 2
 

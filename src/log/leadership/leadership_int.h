@@ -21,12 +21,11 @@
 #include <stdatomic.h>
 
 #include "base/env/thread.h"
+#include "base/units.h"
 #include "log/leadership/lag.h"
 #include "log/leadership/leadership.h"
 #include "log/objectlog/objectlog.h"
 
-#define SECOND UINT64_C(1000000000)
-#define MILLISECOND UINT64_C(1000000)
 #define MEMORY_NS (60 * SECOND) /* between routine writes of store-memory */
 #define PATH_MAX_BYTES 4200
 #define BUILT_IN_URL "(built-in)" /* stands for its URL in store-memory */

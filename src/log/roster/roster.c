@@ -12,12 +12,12 @@
 #include "base/env/thread.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 
-#define MS UINT64_C(1000000)
-#define IDLE_NS (60000 * MS) /* between reads while nothing happens */
-#define RETRY_NS (2000 * MS)
-#define SPACING_NS (200 * MS)      /* between reads, which any connection can cause */
-#define ATTEMPTS (2 * SERVERS_MAX) /* all servers may start at once */
+#define IDLE_NS (60000 * MILLISECOND) /* between reads while nothing happens */
+#define RETRY_NS (2000 * MILLISECOND)
+#define SPACING_NS (200 * MILLISECOND) /* between reads, which any connection can cause */
+#define ATTEMPTS (2 * SERVERS_MAX)     /* all servers may start at once */
 #define UNKNOWN_ATTEMPTS 3
 
 struct change {

@@ -19,11 +19,11 @@
 
 #include "base/memory.h"
 #include "base/slice.h"
+#include "base/units.h"
 #include "plugin/object/object_int.h"
 
 #define ATTEMPTS 4 /* of one check, each with another object */
 #define TRIES 3    /* of one step while the store is too busy */
-#define SECOND UINT64_C(1000000000)
 
 struct probe {
     struct object_store *store;

@@ -49,8 +49,7 @@ on_log(void *arg, enum log_level level, const char *event)
 static struct t4_call
 begin_call(struct error *error)
 {
-    return (struct t4_call){.error = error,
-                            .deadline_ns = check_now_ns() + 60 * NS_PER_S};
+    return (struct t4_call){.error = error, .deadline_ns = check_now_ns() + 60 * SECOND};
 }
 
 static void

@@ -8,12 +8,11 @@
 
 #include "base/buffer.h"
 #include "base/slice.h"
+#include "base/units.h"
 #include "plugin/object/object.h"
 #include "tools/check/check.h"
 
 #define CHECK_KEY_MAX 1024
-#define NS_PER_S ((uint64_t)1000000000)
-#define NS_PER_MS ((uint64_t)1000000)
 
 /* --- TAP (tap.c) -------------------------------------------------------------------- */
 

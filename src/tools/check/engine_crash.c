@@ -152,7 +152,7 @@ looker_part(struct bench *b)
 static bool
 wait_for_writer(struct bench *b, int pid, uint64_t target)
 {
-    uint64_t end = check_now_ns() + DEADLINE_S * NS_PER_S;
+    uint64_t end = check_now_ns() + DEADLINE_S * SECOND;
     int status;
 
     while (atomic_load(&b->shared->written) < target) {

@@ -171,7 +171,7 @@ writer_part(struct bench *b)
 static void
 wait_for_writes(struct shared *sh, uint64_t known)
 {
-    uint64_t end = check_now_ns() + 60 * NS_PER_S;
+    uint64_t end = check_now_ns() + 60 * SECOND;
 
     while (atomic_load(&sh->written) <= known && check_now_ns() < end)
         nanosleep(&(struct timespec){.tv_nsec = 100000}, NULL);

@@ -17,7 +17,7 @@
 #include "tools/check/check_int.h"
 
 #define LARGE ((size_t)32 << 20)
-#define PATIENCE_NS (5 * NS_PER_S)
+#define PATIENCE_NS (5 * SECOND)
 
 /* --- one call of each kind ---------------------------------------------------------- */
 
@@ -74,12 +74,12 @@ check_too_late(struct world *w)
 
     world_put(w, &a, "late/there", "old");
     for (int k = 0; k < KINDS; k++) {
-        struct t4_call call = check_call(&a, check_now_ns() - NS_PER_S, NULL);
+        struct t4_call call = check_call(&a, check_now_ns() - SECOND, NULL);
 
         call_kind(w, &a, (enum kind)k, &call, "late/there");
         world_answer(w, &a, T4_E_TIMEOUT, "%s with a deadline in the past",
                      kind_names[k]);
-        call = check_call(&a, check_now_ns() + 60 * NS_PER_S, &yes);
+        call = check_call(&a, check_now_ns() + 60 * SECOND, &yes);
         call_kind(w, &a, (enum kind)k, &call, "late/there");
         world_answer(w, &a, T4_E_CANCELLED, "%s that is cancelled before it begins",
                      kind_names[k]);
@@ -172,7 +172,7 @@ check_short_deadline(struct world *w, const uint8_t *bytes)
     char name[32];
 
     for (unsigned ms = 1; ms <= 64; ms *= 4) {
-        uint64_t deadline = check_now_ns() + ms * NS_PER_MS;
+        uint64_t deadline = check_now_ns() + ms * MILLISECOND;
         struct t4_call call = check_call(&a, deadline, NULL);
 
         snprintf(name, sizeof name, "deadline/%u", ms);
@@ -209,7 +209,7 @@ cancel_soon(void *arg)
     struct canceller *c = arg;
 
     mutex_lock(&c->lock);
-    condition_wait_for(&c->changed, &c->lock, 5 * NS_PER_MS);
+    condition_wait_for(&c->changed, &c->lock, 5 * MILLISECOND);
     mutex_unlock(&c->lock);
     __atomic_store_n(&c->at_ns, check_now_ns(), __ATOMIC_RELEASE);
     __atomic_store_n(&c->cancelled, 1, __ATOMIC_RELEASE);
@@ -226,7 +226,7 @@ check_cancelled_put(struct world *w, const uint8_t *bytes)
                                    .condition = T4_PUT_IF_ABSENT,
                                    .key = world_key(w, buffer, slice_str("cancel/put")),
                                    .body = slice_of(bytes, LARGE)};
-    struct t4_call call = check_call(&a, check_now_ns() + 60 * NS_PER_S, &c.cancelled);
+    struct t4_call call = check_call(&a, check_now_ns() + 60 * SECOND, &c.cancelled);
     uint64_t end;
 
     mutex_init(&c.lock);
@@ -268,13 +268,13 @@ check_stopped_get(struct world *w)
     struct t4_slice key = world_key(w, buffer, slice_str("large"));
     struct stopper refuses = {.answer = T4_E_CORRUPT}, cancels = {.answer = T4_OK};
     struct answer a = {0};
-    struct t4_call call = check_call(&a, check_now_ns() + 60 * NS_PER_S, NULL);
+    struct t4_call call = check_call(&a, check_now_ns() + 60 * SECOND, NULL);
 
     a.status =
         w->ops->get(w->handle, &call, key, 0, T4_TO_THE_END, stop, &refuses, &a.info);
     world_answer(w, &a, T4_E_CORRUPT, "a get ends with the callback's error");
     check_ok(w->check, refuses.calls == 1, "and does not call the callback again");
-    call = check_call(&a, check_now_ns() + 60 * NS_PER_S, &cancels.cancelled);
+    call = check_call(&a, check_now_ns() + 60 * SECOND, &cancels.cancelled);
     a.status =
         w->ops->get(w->handle, &call, key, 0, T4_TO_THE_END, stop, &cancels, &a.info);
     check_ok(w->check,

@@ -18,7 +18,7 @@
 #include "base/memory.h"
 #include "tools/check/check_int.h"
 
-#define TIMEOUT_NS (60 * NS_PER_S)
+#define TIMEOUT_NS (60 * SECOND)
 
 uint64_t
 check_now_ns(void)

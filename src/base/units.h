@@ -1,0 +1,16 @@
+/*
+ * units.h - durations in nanoseconds, the unit of all our clocks.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef BASE_UNITS_H
+#define BASE_UNITS_H
+
+#include <stdint.h>
+
+#define MILLISECOND UINT64_C(1000000)
+#define SECOND (1000 * MILLISECOND)
+#define MINUTE (60 * SECOND)
+#define HOUR (60 * MINUTE)
+
+#endif
