@@ -65,7 +65,7 @@ def live_and_store():
                    held["lock_objects"], held["segments_objects"], held["slots"]),
                   (6, 5, 6, 1, 2, 2), "after the stop it has everything, and the lock is released")
         code, out, err = status("--object-store=" + plain)
-        TAP.ok(code == 0 and "durable revision      6\n" in out and "gave the lock back" in out,
+        TAP.ok(code == 0 and "durable revision      6\n" in out and "released the lock" in out,
                "the same as a table", out, err)
         client.close()
     with DirStore() as store, server(store) as instance:

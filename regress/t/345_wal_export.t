@@ -137,7 +137,7 @@ def what_was_written():
             r'create_revision=2 version=1 lease=0 value="value 0" via=api\n', out),
             "as text", out, err)
         code, out, err = export("--data-dir", instance.data_dir, "--from=1000")
-        TAP.ok(code == 0 and out == "" and "indexes 1 to %d" % found[-1]["index"] in err,
+        TAP.ok(code == 0 and out == "" and "indexes are 1 to %d" % found[-1]["index"] in err,
                "a range outside the log is reported", out, err)
         damaged_frame(instance, want)
 
@@ -157,7 +157,7 @@ def damaged_frame(instance, want):
     flip(path, at)
     os.rename(path, path + ".away")
     code, out, err = export("--data-dir", instance.data_dir)
-    TAP.ok(code == 0 and out == "" and "no entry to show" in err,
+    TAP.ok(code == 0 and out == "" and "no entries to show" in err,
            "a directory with a spare segment only has no entries", out, err)
     flip(path.replace("%016x" % 1, "%016x" % 2), 100)
     code, out, err = export("--data-dir", instance.data_dir)

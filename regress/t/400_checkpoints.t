@@ -232,7 +232,7 @@ def by_hand():
         code, out, err = run(t4test.T4.binary, "gc", plain, "--dry-run",
                              "--history-retention=0s")
         lines = out.splitlines()
-        TAP.ok(code == 0 and any(line.startswith("would take off the list") for line in lines),
+        TAP.ok(code == 0 and any(line.startswith("would retire the checkpoint") for line in lines),
                "t4 gc --dry-run shows what a round would take off", out, err)
         again = run(t4test.T4.binary, "status", plain, "--json")[1]
         TAP.equal(json.loads(again), held, "and deletes nothing")

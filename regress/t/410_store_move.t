@@ -236,7 +236,7 @@ def built_in():
         fill(instance)
         until(lambda: metric(instance, "t4_store_index") > 0)  # an empty store has its own message
         refused_with(move(instance, target), 1,
-                     "the data directory %s is in use, by a server or another move\n"
+                     "the data directory %s is in use by a server or another move\n"
                      "  stop the server cleanly (SIGTERM)\n" % directory, "a running server")
         instance.kill()
         refused_with(move(instance, target), 1,
@@ -251,17 +251,17 @@ def built_in():
         code, out, err = move(instance, target, "--dry-run")
         number = len(listing_of_folder(directory)) - 3
         TAP.ok(code == 0 and out.startswith("would copy %d objects, " % number)
-               and out.endswith(" from %s to %s; 0 of them are there\n" % (from_url, to_url)),
+               and out.endswith(" from %s to %s; 0 of them are already there\n" % (from_url, to_url)),
                "--dry-run says how much", code, out, err, number)
         TAP.ok(not os.path.exists(target.path) or listing(target) == {}, "and puts nothing")
         code, out, err = move(instance, target)
         TAP.ok(code == 0 and out.startswith("moved %d objects, " % number) and out.endswith(
-            " from %s to %s\nstart the server with --object-store=%s\nthe folder %s/store is not "
-            "used any more: it may be deleted\n" % (from_url, to_url, to_url, directory)),
+            " from %s to %s\nstart the server with --object-store=%s\nthe folder %s/store is no "
+            "longer used and can be deleted\n" % (from_url, to_url, to_url, directory)),
             "it is moved", code, out, err)
         TAP.equal(move(instance, target), (
             0, "%s was moved to %s: nothing is left to do\nstart the server with --object-store=%s\n"
-            "the folder %s/store is not used any more: it may be deleted\n"
+            "the folder %s/store is no longer used and can be deleted\n"
             % (from_url, to_url, to_url, directory), ""), "the same again: nothing to do")
         TAP.equal(move(instance, target, "--dry-run")[:2],
                   (0, "%s was moved to %s\n" % (from_url, to_url)), "--dry-run says so, too")
@@ -363,12 +363,12 @@ def wrong_words():
         folder, none = store.folder, "file://" + store.folder + "/none"
         to = "--to=file://%s/to" % folder
         cases = [
-            (["move"], 2, "--to is missing: the place to move to\n  write --to=s3://bucket/prefix, "
+            (["move"], 2, "--to is missing: the move needs a target\n  write --to=s3://bucket/prefix, "
              "gs://bucket/prefix or file:///path\n"),
             (["move", "--to"], 2, "--to needs a value\n"),
             (["move", "--to=nonsense"], 2, "--to is not a URL of at most 1000 bytes\n"),
             (["move", "--to=file:///" + 1000 * "x"], 2, "--to is not a URL of at most 1000 bytes\n"),
-            (["move", to, "--dry-run", "--abort"], 2, "--dry-run and --abort exclude each other\n"),
+            (["move", to, "--dry-run", "--abort"], 2, "--dry-run and --abort are mutually exclusive\n"),
             (["move", to, "--frobnicate"], 2, '"--frobnicate" is not a flag\n'),
             (["move", to, "--to-plugin-option=nonsense"], 2,
              "--to-plugin-option: not of the form PLUGIN.NAME=VALUE\n"),

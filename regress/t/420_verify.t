@@ -260,7 +260,7 @@ def damage(store):
 def for_people(store):
     before = tree(store.path)
     code, out, err = verify(*store_words(store))
-    TAP.ok(code == 0 and err == "" and out.endswith("everything is as it must be\n"),
+    TAP.ok(code == 0 and err == "" and out.endswith("no problems found\n"),
            "the human-readable table", out, err)
     TAP.equal(tree(store.path), before, "nothing in the store has changed")
     key = newest_checkpoint(store)[2]

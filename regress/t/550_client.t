@@ -188,7 +188,7 @@ def transactions(one):
            b"FAILURE\n\nOK\n")
     expect("as they were written", run("get", b"q\xff\"", at), 0, b'q\xff"\na "b" c\n')
     for name, data in t4test.saved_forms('value("no") = "x"\n\n\nput saved \u00e4\n\n')[1:]:
-        wanted = (2, b"", "end in CR alone") if name == "CR alone" else (0, b"FAILURE\n\nOK\n")
+        wanted = (2, b"", "end in a bare CR") if name == "CR alone" else (0, b"FAILURE\n\nOK\n")
         expect("a file with " + name, run("txn", at, stdin=data), *wanted)
     expect("what is no text", run("txn", at, stdin=b"\n\0p\0u\0"), 2, b"",
            "the standard input, line 2: a NUL byte")

@@ -222,8 +222,8 @@ def refusals(name, source, model):
             (["list", "--rev=%d" % (model.revision + 1)], "in the future"),
             (["diff", "--to-rev=%d" % (model.revision + 5)], "in the future"),
             (["diff", "--from-rev=%d" % model.revision, "--to-rev=%d" % (model.revision - 1)],
-             "is above"),
-            (["get", "no such key"], "there is no key")):
+             "is greater than"),
+            (["get", "no such key"], "does not exist at revision")):
         status, out, err = run(*words, source)
         TAP.ok(status == 1 and wanted in err and out == b"", "%s: %s: %s" % (name, " ".join(words),
                                                                              wanted),
@@ -318,7 +318,7 @@ def tables(source, model):
     TAP.ok(any(line.startswith("big/0") and line.endswith("... (500000 bytes)")
                for line in lines), "a long value is cut", [line[:150] for line in lines])
     status, out, err = run("list", source, "--limit=1")
-    TAP.ok(status == 0 and len(out.splitlines()) == 2 and "there is more" in err,
+    TAP.ok(status == 0 and len(out.splitlines()) == 2 and "output truncated" in err,
            "--limit says that there is more", out, err)
     status, out, _ = run("get", source, "leased")
     TAP.ok(status == 0 and out.endswith(b"value\nwith a lease\n") and b"lease" in out, "get", out)
@@ -358,9 +358,9 @@ def broken(data_dir):
             (["list", "--data-dir=/usr"], 1, "not a t4 data directory"),
             (["list", f"--endpoint={CLOSED_PORT}"], 1, "is a server running"),
             (["list", "--endpoint=nonsense"], 2, "is not an endpoint"),
-            (["list", "--data-dir=a", "--endpoint=b:1"], 2, "exclude"),
+            (["list", "--data-dir=a", "--endpoint=b:1"], 2, "mutually exclusive"),
             (["get", "--data-dir=" + data_dir], 2, "KEY is missing"),
-            (["get", "--data-dir=" + data_dir, "--base64", "?"], 2, "is not base64"),
+            (["get", "--data-dir=" + data_dir, "--base64", "?"], 2, "is not valid base64"),
             (["list", "--data-dir=" + data_dir, "--limit=-1"], 2, 'invalid value "-1" for --limit'),
             (["count", "--data-dir=" + data_dir, "x"], 2, "unexpected argument"), (["nothing"], 2, "is not a command")):
         got, _, err = run(*words)

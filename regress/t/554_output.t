@@ -131,7 +131,7 @@ def long_commands():
         target = os.path.join(server.directory, "snapshot")
         patient = ["--command-timeout=10m"]
         running = [(OnTerminal(words, other.address), words, left) for words, left in (
-            (["verify"] + store, "starts over"),
+            (["verify"] + store, "starts from the beginning"),
             (["gc"] + store, "run the same command again to resume"),
             (["store", "move", "--to=file://%s/to" % server.directory] + store,
              "run the same command again to resume, or add --abort"),
@@ -139,7 +139,7 @@ def long_commands():
             (["inspect", "count"] + patient, "nothing was changed"),
             (["snapshot", "save", target] + patient, "run the command again"),
             (["snapshot", "status", fifo], "nothing was changed"),
-            (["wal", "export", "--file=" + fifo], "--from=INDEX goes on"))]
+            (["wal", "export", "--file=" + fifo], "set --from to the index"))]
         for command, words, left in running:
             name = "t4 " + " ".join(word for word in words[:2] if word[0] not in "-/")
             TAP.ok(command.until(r"\w.* \(0:0\d\)"), name + ": a line says what it does", command.text[-300:])

@@ -193,7 +193,7 @@ fork_branch(struct invocation *v)
 
     if ((f->revision != 0) + (f->time != NULL) + (f->checkpoint != NULL) > 1)
         return misused(v, "give one of them, or none for the present",
-                       "--revision, --time and --checkpoint exclude each other");
+                       "--revision, --time and --checkpoint are mutually exclusive");
     if (f->password_file != NULL && !f->reset_users)
         return misused(v, "add --reset-users", "--new-user-password-file has no effect");
     if (travel_read_moment(f->revision, f->time, f->checkpoint, &q.at, &error) != T4_OK ||
@@ -233,7 +233,8 @@ unfork(struct invocation *v)
 #define COMMON_FLAGS                                                                     \
     SWITCH(branch_flags, json, "json", "print one JSON object per line"),                \
         SHOWN_SETTING("object-store", "URL", "work on this store instead of a server"),  \
-        SHOWN_SETTING("data-dir", "DIR", "or on the built-in store of this directory"),  \
+        SHOWN_SETTING("data-dir", "DIR",                                                 \
+                      "work on the built-in store of this data directory"),              \
         FLAGS_END
 
 static const struct flag fork_flags[] = {

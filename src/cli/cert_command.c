@@ -121,7 +121,7 @@ static const struct flag cert_flags[] = {
     FLAG(cert_flags, dir, "dir", PATH, "DIR", "folder for the files; created if needed",
          .default_text = "t4-certs"),
     FLAG(cert_flags, hosts, "host", TEXT, "NAME[,NAME...]",
-         "names and addresses that clients connect to, besides localhost and this "
+         "names and addresses that clients connect to, in addition to localhost and this "
          "machine's name"),
     FLAG(cert_flags, client, "client", TEXT, "NAME",
          "the client's common name, and the name of its files", .default_text = "client"),

@@ -25,7 +25,8 @@ const struct flag client_flags[] = {
     FLAG(client_flags, command_timeout_ns, "command-timeout", DURATION, "TIME",
          "how long to wait for a response", .default_text = "5s"),
     FLAG(client_flags, dial_timeout_ns, "dial-timeout", DURATION, "TIME",
-         "how long to try each endpoint, when there are several or this is given",
+         "how long to try each endpoint; applies if there are several, or if this flag "
+         "is given",
          .default_text = "2s"),
     FLAG(client_flags, write_out, "write-out", CHOICE, "FORM",
          "output format: simple, json, fields, table or protobuf", .letter = 'w',
@@ -33,11 +34,10 @@ const struct flag client_flags[] = {
     SWITCH(client_flags, hex, "hex",
            "print keys and values as \\x61\\x62 (simple), ids in hexadecimal (fields)"),
     FLAG(client_flags, keepalive_time_ns, "keepalive-time", DURATION, "TIME",
-         "after this much silence the client pings the server; less than 10s counts as "
-         "10s",
+         "ping the server after this much idle time; values below 10s count as 10s",
          .default_text = "2s"),
     FLAG(client_flags, keepalive_timeout_ns, "keepalive-timeout", DURATION, "TIME",
-         "the connection counts as lost when a ping is not answered within this time",
+         "drop the connection if a ping is not answered within this time",
          .default_text = "6s"),
     FLAG(client_flags, max_request_bytes, "max-request-bytes", NUMBER, "N",
          "largest request to send; 0: no limit", .default_text = "0"),

@@ -187,7 +187,8 @@ merge(struct invocation *v)
              .default_text = limit_),                                                    \
         SWITCH(compare_flags, json, "json", "print one JSON object per line"),           \
         SHOWN_SETTING("object-store", "URL", "work on this store instead of a server"),  \
-        SHOWN_SETTING("data-dir", "DIR", "or on the built-in store of this directory")
+        SHOWN_SETTING("data-dir", "DIR",                                                 \
+                      "work on the built-in store of this data directory")
 
 static const struct flag diff_flags[] = {
     SWITCH(compare_flags, stat, "stat", "print only the totals"),
@@ -219,7 +220,7 @@ static const struct flag merge_flags[] = {
     FLAG(compare_flags, theirs, "theirs", LIST, "KEY",
          "on a conflict in this key, take the source's value"),
     FLAG(compare_flags, if_revision, "if-revision", NUMBER, "N",
-         "write nothing if that would replace a change after this revision",
+         "write nothing if a change after this revision would be overwritten",
          .valid = "1 to 9223372036854775807"),
     SWITCH(compare_flags, dry_run, "dry-run",
            "show the changes, including those of triggers, and write nothing"),

@@ -194,11 +194,8 @@ endpoints_find_store(const struct run_options *o, char *const *environment,
     if (strncmp(running, "file://", 7) == 0 && strchr(running, '%') == NULL && n > 13 &&
         strcmp(running + n - 6, "/store") == 0)
         return error_hint(error,
-                          "the running server has its store elsewhere: give "
-                          "--data-dir=%.*s",
+                          "the running server uses another store: pass --data-dir=%.*s",
                           (int)n - 13, running + 7);
-    return error_hint(error,
-                      "the running server has its store elsewhere: give "
-                      "--object-store=%s",
-                      running);
+    return error_hint(
+        error, "the running server uses another store: pass --object-store=%s", running);
 }

@@ -2,7 +2,7 @@
  * endpoints.h - how every command finds the running server.
  *
  * The endpoints come from --endpoints, T4_ENDPOINTS or ETCDCTL_ENDPOINTS, in that order.
- * The default is 127.0.0.1:3379.
+ * The default is CLIENT_DEFAULT_ENDPOINT.
  *
  * Main thread only.
  *

@@ -71,7 +71,7 @@ prepare_work(struct transfer_job *j, struct error *error)
                                   request_text, j, error);
     } else if (!slice_equal(buffer_slice(&earlier), buffer_slice(&ours))) {
         error_set(error, T4_E_INVALID,
-                  "the interrupted export had another source or other flags");
+                  "the interrupted export used a different source or different flags");
         status =
             error_hint(error, "repeat its command, or leave out --resume to start over");
     }
@@ -141,8 +141,7 @@ run_export(struct client_session *s)
     t4_status status;
 
     if (is_special(path) && (!to_stdout || f->format != FORMAT_NDJSON || f->resume))
-        return misused(s->v,
-                       "- is the standard output, but only for NDJSON without --resume",
+        return misused(s->v, "- is standard output, but only for NDJSON without --resume",
                        "FILE must be a regular file");
     if (f->resume && f->from != NULL && is_special(f->from))
         return misused(s->v, "leave out --resume",
@@ -171,7 +170,7 @@ run_export(struct client_session *s)
 }
 
 static const struct flag export_flags[] = {
-    FLAG(export_flags, format, "format", CHOICE, "FORMAT", "what to write",
+    FLAG(export_flags, format, "format", CHOICE, "FORMAT", "output format",
          .default_text = "ndjson", .valid = "ndjson|snapshot"),
     FLAG(export_flags, from, "from", PATH, "FILE",
          "convert this snapshot or NDJSON file instead of asking a server"),
@@ -185,7 +184,7 @@ const struct command export_command = {
     .name = "export",
     .what = "write a database as NDJSON or as a snapshot",
     .usage = "[--FLAG=VALUE]... FILE",
-    .text = "FILE appears only when it is complete.  - is the standard output.\n"
+    .text = "FILE appears only when it is complete.  - is standard output.\n"
             "The server may be t4 or etcd.  t4 import reads both formats.\n",
     .flags = export_flags,
     .flags_bytes = sizeof(struct export_flags),

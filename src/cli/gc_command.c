@@ -45,7 +45,7 @@ static void
 print_checkpoint(void *arg, const struct checkpoint_name *c)
 {
     (void)arg;
-    printf("would take off the list: checkpoint at index %" PRIu64 ", revision %" PRId64
+    printf("would retire the checkpoint at index %" PRIu64 ", revision %" PRId64
            ", unix ms %" PRIu64 "\n",
            c->index, c->revision, c->time_ms);
 }
@@ -63,10 +63,10 @@ print_result(const struct gc_result *r, bool dry_run)
     }
     printf("%s %" PRIu64 " objects, %" PRIu64 " bytes\n",
            dry_run ? "would delete" : "deleted", r->objects, r->bytes);
-    printf(
-        "left %" PRIu64 " objects, %" PRIu64
-        " bytes, of checkpoints, runs, files and archives: needed, or too new to tell\n",
-        r->kept, r->kept_bytes);
+    printf("left %" PRIu64 " objects, %" PRIu64
+           " bytes (checkpoints, runs, files and archives that are needed or too new to "
+           "delete)\n",
+           r->kept, r->kept_bytes);
 }
 
 /* --- the command --------------------------------------------------------------------------- */
@@ -129,7 +129,7 @@ static const struct flag gc_flags[] = {
            "only print what would be deleted, and which checkpoints the leader would "
            "retire next under --history-retention"),
     SWITCH(gc_flags, drop_holds, "drop-holds",
-           "do not wait for forks and copies; those that still run will fail"),
+           "do not wait for forks and copies; any that are still running will fail"),
     FLAG(gc_flags, keep, "keep", TEXT, "N",
          "ignored; accepted for compatibility with the Go implementation"),
     FLAGS_END,

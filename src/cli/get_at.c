@@ -77,7 +77,7 @@ get_at(struct client_session *s, const Etcdserverpb__RangeRequest *request)
 
     for (size_t i = 0; i < sizeof excluded / sizeof excluded[0]; i++)
         if (flag_given(s->v, excluded[i]))
-            return misused(s->v, "leave one of them out", "--at does not work with --%s",
+            return misused(s->v, "remove one of them", "--at does not work with --%s",
                            excluded[i]);
     if (q.key.len == 0)
         return misused(s->v, "add --prefix to read all keys", "the key is empty");

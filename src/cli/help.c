@@ -48,14 +48,24 @@ append_facts(const struct flag *f, char *out, size_t n)
              f->default_text != NULL ? f->default_text : "");
 }
 
+/* A flag is listed unless it is hidden, or the table `overriding` (or NULL) redefines it. */
+static bool
+is_listed(const struct flag *f, const struct flag *overriding)
+{
+    for (; overriding != NULL && overriding->name != NULL; overriding++)
+        if (strcmp(overriding->name, f->name) == 0)
+            return false;
+    return f->help != NULL;
+}
+
 static void
-print_flags(FILE *out, const struct flag *f)
+print_flags(FILE *out, const struct flag *f, const struct flag *overriding)
 {
     for (; f->name != NULL; f++) {
         char text[600], letter[] = "-x, ";
         int column;
 
-        if (f->help == NULL)
+        if (!is_listed(f, overriding))
             continue;
         letter[1] = f->letter;
         column = fprintf(out, "  %s--%s%s%s", f->letter != 0 ? letter : "", f->name,
@@ -166,7 +176,7 @@ command_help(FILE *out, const struct invocation *v)
         fprintf(out, "\n%s", c->text);
     if (c->flags != NULL) {
         fputc('\n', out);
-        print_flags(out, c->flags);
+        print_flags(out, c->flags, NULL);
     }
     if ((c->takes & TAKES_SETTINGS) != 0)
         fputs("\n"
@@ -178,7 +188,7 @@ command_help(FILE *out, const struct invocation *v)
         fputs("\n"
               "Flags common to all client commands:\n",
               out);
-        print_flags(out, client_flags);
+        print_flags(out, client_flags, c->flags);
     }
     fputs("\n"
           "Exit status: 0 on success, 1 on failure, 2 on a usage error.\n",
@@ -186,10 +196,11 @@ command_help(FILE *out, const struct invocation *v)
 }
 
 static void
-print_rows(FILE *out, const struct flag *f, const char *whose)
+print_rows(FILE *out, const struct flag *f, const struct flag *overriding,
+           const char *whose)
 {
     for (; f != NULL && f->name != NULL; f++)
-        if (f->help != NULL)
+        if (is_listed(f, overriding))
             fprintf(out, "--%s\t%s\t%s\t%s\t%s\t%.1s\t%s\t%s\n", f->name,
                     f->argument != NULL ? f->argument : "",
                     f->variable != NULL ? f->variable : "",
@@ -204,7 +215,7 @@ command_table(FILE *out, const struct invocation *v)
         run_options_table(out);
         return;
     }
-    print_rows(out, v->command->flags, "own");
+    print_rows(out, v->command->flags, NULL, "own");
     if ((v->command->takes & TAKES_CLIENT_FLAGS) != 0)
-        print_rows(out, client_flags, "client");
+        print_rows(out, client_flags, v->command->flags, "client");
 }

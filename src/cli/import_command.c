@@ -231,7 +231,8 @@ import(struct invocation *v)
 
 static const struct flag import_flags[] = {
     SHOWN_SETTING("object-store", "URL", "the target: an empty store"),
-    SHOWN_SETTING("data-dir", "DIR", "the target if there is no store: an empty folder"),
+    SHOWN_SETTING("data-dir", "DIR",
+                  "the target without --object-store: an empty directory"),
     SWITCH(import_flags, dry_run, "dry-run",
            "check the source and print the report; needs no target"),
     JOB_FLAGS(import_flags),
@@ -251,10 +252,9 @@ const struct command import_command = {
     .what = "create a database from an export or a Go t4 bucket",
     .usage = "--object-store=URL [--FLAG=VALUE]... SOURCE\n"
              "--data-dir=DIR [--FLAG=VALUE]... SOURCE",
-    .text =
-        "SOURCE is an NDJSON file from t4 export (- is the standard input), a snapshot,\n"
-        "the URL of a Go t4 bucket, or a folder with a copy of that bucket.\n"
-        "To resume an interrupted import, run the same command again.\n",
+    .text = "SOURCE is an NDJSON file from t4 export (- is standard input), a snapshot,\n"
+            "the URL of a Go t4 bucket, or a folder with a copy of that bucket.\n"
+            "To resume an interrupted import, run the same command again.\n",
     .flags = import_flags,
     .flags_bytes = sizeof(struct import_flags),
     .takes = TAKES_SETTINGS,

@@ -70,7 +70,8 @@ check_flags(struct look *l, struct error *error)
     if (f->data_dir == NULL && f->endpoints == NULL)
         f->data_dir = environment_value(v->environment, "T4_DATA_DIR");
     else if (f->data_dir != NULL && f->endpoints != NULL) {
-        error_set(error, T4_E_INVALID, "--data-dir and --endpoints exclude each other");
+        error_set(error, T4_E_INVALID,
+                  "--data-dir and --endpoints are mutually exclusive");
         return error_hint(error, "choose one");
     }
     if (f->endpoints != NULL)
@@ -86,8 +87,10 @@ check_flags(struct look *l, struct error *error)
         return error_hint(error, "valid: a number of rows; 0: all");
     }
     if (v->client.write_out > ANSWER_JSON || v->client.hex) {
-        error_set(error, T4_E_INVALID, "t4 inspect prints a table or JSON");
-        return error_hint(error, "--json has keys and values in base64, too");
+        error_set(error, T4_E_INVALID, "t4 inspect prints only a table or JSON");
+        return error_hint(
+            error,
+            "for binary keys and values, use --json, which includes them in base64");
     }
     f->json = f->json || v->client.write_out == ANSWER_JSON;
     return T4_OK;
@@ -135,8 +138,8 @@ bytes_of(struct look *l, const char *text, struct t4_slice *out, struct error *e
 {
     if (read_bytes(l, text, out))
         return T4_OK;
-    error_set(error, T4_E_INVALID, "\"%.64s\" is not base64", text);
-    return error_hint(error, "with --base64 keys and prefixes are written so");
+    error_set(error, T4_E_INVALID, "\"%.64s\" is not valid base64", text);
+    return error_hint(error, "with --base64, keys and prefixes must be base64-encoded");
 }
 
 /* [lo, hi) of --prefix. */
@@ -306,7 +309,8 @@ warn_uncommitted(const struct look *l)
     if (f->uncommitted_from > 0)
         fprintf(stderr,
                 "t4 %s: log entries %" PRIu64 " to %" PRIu64
-                " are included; whether they are committed only the object store knows\n",
+                " are included; they may be uncommitted, which only the object store can "
+                "tell\n",
                 l->v->name, f->uncommitted_from, f->index);
 }
 
@@ -388,7 +392,8 @@ end_rows(struct look *l)
     fflush(stdout);
     progress_end();
     if (l->cut)
-        fprintf(stderr, "t4 %s: there is more; --limit=0 shows all\n", l->v->name);
+        fprintf(stderr, "t4 %s: output truncated; --limit=0 shows all rows\n",
+                l->v->name);
 }
 
 static t4_status
@@ -399,7 +404,7 @@ list(struct look *l, struct error *error)
 
     if (l->v->n == 1 && l->f.prefix != NULL) {
         error_set(error, T4_E_INVALID, "the prefix is given twice");
-        return error_hint(error, "leave \"%.64s\" or --prefix out", l->v->word[0]);
+        return error_hint(error, "remove either \"%.64s\" or --prefix", l->v->word[0]);
     }
     if (l->v->n == 1)
         l->f.prefix = l->v->word[0];
@@ -459,9 +464,10 @@ get(struct look *l, struct error *error)
     buffer_free(&end);
     if (status != T4_OK || l->rows.count > 0)
         return status;
-    error_set(error, T4_E_NOTFOUND, "at revision %lld there is no key \"%.128s\"",
-              (long long)l->f.revision, l->v->word[0]);
-    return error_hint(error, "t4 inspect history shows whether it was there");
+    error_set(error, T4_E_NOTFOUND, "key \"%.128s\" does not exist at revision %lld",
+              l->v->word[0], (long long)l->f.revision);
+    return error_hint(error,
+                      "t4 inspect history shows whether it existed at another revision");
 }
 
 /* --- count --------------------------------------------------------------------------------------------- */
@@ -710,9 +716,9 @@ diff(struct look *l, struct error *error)
         status =
             inspect_check_revision("--to-rev", l->current, l->compacted, &l->f.to, error);
     if (status == T4_OK && l->f.from > l->f.to) {
-        error_set(error, T4_E_INVALID, "--from-rev=%lld is above --to-rev=%lld",
+        error_set(error, T4_E_INVALID, "--from-rev=%lld is greater than --to-rev=%lld",
                   (long long)l->f.from, (long long)l->f.to);
-        error_hint(error, "the smaller one comes first");
+        error_hint(error, "swap the two revisions");
         status = T4_E_INVALID;
     }
     if (status != T4_OK)
@@ -752,24 +758,24 @@ report_directory(struct look *l, struct report *r, struct error *error)
                f->compacted > 0 ? f->compacted : 0);
     report_bool(r, "complete", f->hydrating ? "complete" : NULL, !f->hydrating);
     if (f->hydrating) {
-        report_i64(r, "checkpoint_revision", "checkpoint's revision",
+        report_i64(r, "checkpoint_revision", "checkpoint revision",
                    f->checkpoint_revision);
-        report_u64(r, "parts", "parts of it", f->units);
-        report_u64(r, "parts_there", "parts on the disk", f->units_done);
+        report_u64(r, "parts", "checkpoint parts", f->units);
+        report_u64(r, "parts_there", "parts on disk", f->units_done);
     } else {
         status = inspection_count(l->inspection, &n_keys, &n_versions, error);
         report_u64(r, "keys", "keys", n_keys);
         report_u64(r, "versions", "versions", n_versions);
     }
     if (f->uncommitted_from > 0)
-        report_u64(r, "uncommitted_from_index", "perhaps uncommitted from",
+        report_u64(r, "uncommitted_from_index", "possibly uncommitted from",
                    f->uncommitted_from);
     report_text(r, "engine", "storage engine", l->f.engine);
-    report_u64(r, "engine_index", "engine's index", f->flushed);
-    report_u64(r, "engine_bytes", "engine's bytes", f->engine.file_bytes);
-    report_u64(r, "engine_bytes_in_use", "engine's bytes in use", f->engine.in_use_bytes);
+    report_u64(r, "engine_index", "engine index", f->flushed);
+    report_u64(r, "engine_bytes", "engine bytes", f->engine.file_bytes);
+    report_u64(r, "engine_bytes_in_use", "engine bytes in use", f->engine.in_use_bytes);
     report_u64(r, "log_segments", "log segments", f->log_segments);
-    report_u64(r, "log_bytes", "log's bytes", f->log_bytes);
+    report_u64(r, "log_bytes", "log bytes", f->log_bytes);
     if (d->memory.built_in)
         report_text(r, "object_store", "object store", "built in");
     else
@@ -878,32 +884,34 @@ run(struct invocation *v, t4_status (*look)(struct look *, struct error *))
 /* All of them take all of these. */
 static const struct flag inspect_flags[] = {
     FLAG(inspect_flags, data_dir, "data-dir", PATH, "DIR",
-         "look into this data directory (T4_DATA_DIR); a server may have it open"),
+         "inspect this data directory (T4_DATA_DIR), even while a server is using it"),
     FLAG(inspect_flags, endpoints, "endpoints", TEXT, "LIST",
-         "look into the server there (T4_ENDPOINTS), which is what happens without both"),
-    FLAG(inspect_flags, endpoints, "endpoint", TEXT, "LIST", "the same"),
-    FLAG(inspect_flags, prefix, "prefix", TEXT, "PREFIX", "only keys that begin so"),
+         "inspect this server (T4_ENDPOINTS); the default without --data-dir"),
+    FLAG(inspect_flags, endpoints, "endpoint", TEXT, "LIST", "same as --endpoints"),
+    FLAG(inspect_flags, prefix, "prefix", TEXT, "PREFIX", "only keys with this prefix"),
     FLAG(inspect_flags, revision, "rev", NUMBER, "REVISION",
-         "as it was at that revision; without it, as it is now"),
+         "read at this revision instead of the current one"),
     FLAG(inspect_flags, from, "from-rev", NUMBER, "REVISION",
-         "diff: the changes after this revision; default: the compacted one"),
+         "diff: show changes after this revision; the default is the compacted revision"),
     FLAG(inspect_flags, to, "to-rev", NUMBER, "REVISION",
-         "up to that one; without it, up to now"),
+         "diff: show changes up to this revision; the default is the current revision"),
     FLAG(inspect_flags, since, "since", TEXT, "TIME",
-         "diff: a time instead of --from-rev"),
-    FLAG(inspect_flags, until, "until", TEXT, "TIME", "diff: a time instead of --to-rev"),
-    FLAG(inspect_flags, limit, "limit", NUMBER, "N", "at most N rows; 0: all",
+         "diff: like --from-rev, but takes a time"),
+    FLAG(inspect_flags, until, "until", TEXT, "TIME",
+         "diff: like --to-rev, but takes a time"),
+    FLAG(inspect_flags, limit, "limit", NUMBER, "N", "print at most N rows; 0: all",
          .default_text = "100"),
     SWITCH(inspect_flags, origin, "origin",
            "history: also show when, how and by whom each version was written"),
     FLAG(inspect_flags, store, "object-store", TEXT, "URL",
          "the server's store, for --origin and for compacted revisions"),
-    SWITCH(inspect_flags, base64, "base64", "KEY and PREFIX are written in base64"),
-    SWITCH(inspect_flags, json, "json", "one JSON object per line instead of a table"),
+    SWITCH(inspect_flags, base64, "base64", "KEY and PREFIX are base64-encoded"),
+    SWITCH(inspect_flags, json, "json",
+           "print one JSON object per line instead of a table"),
     FLAG(inspect_flags, engine, "storage-engine", TEXT, "NAME",
-         "the engine that the data directory was written by", .default_text = "lmdb"),
+         "the storage engine that wrote the data directory", .default_text = "lmdb"),
     FLAG(inspect_flags, plugin_dir, "plugin-dir", PATH, "DIR",
-         "folder of its plugin's file"),
+         "directory that contains the engine's plugin"),
     FLAGS_END,
 };
 
@@ -923,20 +931,20 @@ static const struct flag inspect_flags[] = {
         .most = most_,                                                                   \
         .run = run_##name_,                                                              \
     };
-SUBCOMMAND(meta, "identity, revisions and sizes", "[--FLAG=VALUE]...", 0, 0)
-SUBCOMMAND(list, "keys with their values",
-           "[--rev=R] [--limit=N] [--FLAG=VALUE]... [PREFIX]", 0, 1)
-SUBCOMMAND(get, "one key", "[--rev=R] [--FLAG=VALUE]... KEY", 1, 1)
-SUBCOMMAND(count, "how many keys there are", "[--prefix=P] [--rev=R] [--FLAG=VALUE]...",
+SUBCOMMAND(meta, "show the database's identity, revisions and sizes", "[--FLAG=VALUE]...",
            0, 0)
-SUBCOMMAND(history, "all kept versions of a key", "[--limit=N] [--FLAG=VALUE]... KEY", 1,
-           1)
-SUBCOMMAND(diff, "what changed between two revisions",
+SUBCOMMAND(list, "list keys with their values",
+           "[--rev=R] [--limit=N] [--FLAG=VALUE]... [PREFIX]", 0, 1)
+SUBCOMMAND(get, "show one key", "[--rev=R] [--FLAG=VALUE]... KEY", 1, 1)
+SUBCOMMAND(count, "count keys", "[--prefix=P] [--rev=R] [--FLAG=VALUE]...", 0, 0)
+SUBCOMMAND(history, "show all retained versions of a key",
+           "[--limit=N] [--FLAG=VALUE]... KEY", 1, 1)
+SUBCOMMAND(diff, "show what changed between two revisions",
            "[--prefix=P] [--from-rev=A] [--to-rev=B] [--FLAG=VALUE]...", 0, 0)
 
 const struct command inspect_command = {
     .name = "inspect",
-    .what = "keys, history and differences, of a directory or a server",
+    .what = "show keys, history and changes in a data directory or server",
     .subcommand = (const struct command *const[]){&inspect_meta, &inspect_list,
                                                   &inspect_get, &inspect_count,
                                                   &inspect_history, &inspect_diff, NULL},

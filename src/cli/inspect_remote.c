@@ -62,9 +62,10 @@ inspected(const Mvccpb__KeyValue *kv, bool deleted)
 static t4_status
 too_much(struct error *error)
 {
-    error_set(error, T4_E_NOSPACE, "what changed is more than %llu MiB",
+    error_set(error, T4_E_NOSPACE, "the changes exceed %llu MiB",
               (unsigned long long)(HELD_BYTES >> 20));
-    return error_hint(error, "ask for less: --prefix, --from-rev and --to-rev, --limit");
+    return error_hint(
+        error, "narrow the request with --prefix, --from-rev, --to-rev or --limit");
 }
 
 /* --- Range ------------------------------------------------------------------------------------- */
@@ -179,8 +180,8 @@ take_answer(struct reading *w, const Etcdserverpb__WatchResponse *a, struct erro
     if (a->canceled) {
         w->compacted = a->compact_revision;
         error_set(error, T4_E_INVALID, "the server ended the watch: compacted");
-        return error_hint(error,
-                          "the history was compacted meanwhile: ask for later revisions");
+        return error_hint(
+            error, "the history was compacted during the request; use a later revision");
     }
     if (a->created) {
         w->created = true;

@@ -107,7 +107,7 @@ stream_range(struct client_session *s, const Etcdserverpb__RangeRequest *request
             receive_pieces(s, stream, &rest, &error) == 0 &&
             (answer = protobuf_c_message_unpack(&etcdserverpb__range_response__descriptor,
                                                 NULL, rest.len, rest.data)) == NULL)
-            error_set(&error, T4_E_NOMEM, "the response does not fit into memory");
+            error_set(&error, T4_E_NOMEM, "the response does not fit in memory");
         client_stream_close(stream);
     }
     buffer_free(&rest);
@@ -125,7 +125,7 @@ get(struct client_session *s)
     struct error error = {0};
 
     if (f->value_only && s->style.form != ANSWER_SIMPLE)
-        return misused(s->v, "leave one of them out",
+        return misused(s->v, "remove one of them",
                        "--print-value-only is for --write-out=simple");
     if (get_request_make(s->v, &request, &error) != T4_OK)
         return complain(s->v, &error, EXIT_USAGE);
@@ -170,11 +170,11 @@ static const struct flag get_flags[] = {
     FLAG(get_flags, min_mod, "min-mod-rev", NUMBER, "REVISION",
          "only keys last modified at this revision or later"),
     FLAG(get_flags, max_mod, "max-mod-rev", NUMBER, "REVISION",
-         "... at this one or earlier"),
+         "only keys last modified at this revision or earlier"),
     FLAG(get_flags, min_create, "min-create-rev", NUMBER, "REVISION",
          "only keys created at this revision or later"),
     FLAG(get_flags, max_create, "max-create-rev", NUMBER, "REVISION",
-         "... at this one or earlier"),
+         "only keys created at this revision or earlier"),
     FLAGS_END,
 };
 
@@ -246,7 +246,7 @@ compact(struct client_session *s)
 
     if (!value_parse_int(s->v->word[0], &request.revision))
         return misused(s->v, "write t4 compact REVISION",
-                       "\"%.64s\" is not a revision, a whole number", s->v->word[0]);
+                       "\"%.64s\" is not a revision (a whole number)", s->v->word[0]);
     request.physical = f->physical;
     answer = client_session_ask(s, "/etcdserverpb.KV/Compact", &request,
                                 &etcdserverpb__compaction_response__descriptor);

@@ -107,7 +107,7 @@ range_of_words(struct invocation *v, int first, bool prefix, bool from_key,
                ProtobufCBinaryData *key, ProtobufCBinaryData *end, struct error *error)
 {
     if (prefix && from_key) {
-        error_set(error, T4_E_INVALID, "--prefix and --from-key exclude each other");
+        error_set(error, T4_E_INVALID, "--prefix and --from-key are mutually exclusive");
         return error_hint(error, "choose one");
     }
     if (v->n > first + 1 && (prefix || from_key)) {
@@ -145,7 +145,8 @@ get_request_make(struct invocation *v, Etcdserverpb__RangeRequest *out,
     if (status != T4_OK)
         return status;
     if (f->keys_only && f->count_only) {
-        error_set(error, T4_E_INVALID, "--keys-only and --count-only exclude each other");
+        error_set(error, T4_E_INVALID,
+                  "--keys-only and --count-only are mutually exclusive");
         return error_hint(error, "choose one");
     }
     if ((f->max_create > 0 && f->min_create > f->max_create) ||

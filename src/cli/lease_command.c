@@ -25,8 +25,7 @@ read_id(const struct invocation *v, int64_t *id)
     if (word_parse_id(v->word[0], id))
         return EXIT_OK;
     return misused(v, "t4 lease list shows them",
-                   "\"%.64s\" is not the ID of a lease, a hexadecimal number",
-                   v->word[0]);
+                   "\"%.64s\" is not a lease ID (a hexadecimal number)", v->word[0]);
 }
 
 static int
@@ -37,7 +36,7 @@ grant(struct client_session *s)
 
     if (!value_parse_int(s->v->word[0], &request.ttl))
         return misused(s->v, "write t4 lease grant SECONDS",
-                       "\"%.64s\" is not a TTL, a whole number of seconds",
+                       "\"%.64s\" is not a TTL (a whole number of seconds)",
                        s->v->word[0]);
     answer = client_session_ask(s, "/etcdserverpb.Lease/LeaseGrant", &request,
                                 &etcdserverpb__lease_grant_response__descriptor);

@@ -33,7 +33,7 @@ read_selection(struct invocation *v, struct travel_request *q)
     struct error error = {0};
 
     if (v->n > 0 && f->prefix != NULL)
-        return misused(v, "leave out one of them", "both a key and --prefix are given");
+        return misused(v, "remove one of them", "both a key and --prefix are given");
     if (v->n > 0)
         q->key = slice_str(v->word[0]);
     travel_set_prefix(v, q, f->prefix);
@@ -160,7 +160,8 @@ mark(struct invocation *v)
 #define COMMON_FLAGS                                                                     \
     SWITCH(log_flags, json, "json", "print one JSON object per line"),                   \
         SHOWN_SETTING("object-store", "URL", "work on this store instead of a server"),  \
-        SHOWN_SETTING("data-dir", "DIR", "or on the built-in store of this directory")
+        SHOWN_SETTING("data-dir", "DIR",                                                 \
+                      "work on the built-in store of this data directory")
 
 static const struct flag log_flags[] = {
     FLAG(log_flags, prefix, "prefix", TEXT, "PREFIX", "only keys with this prefix"),
@@ -178,8 +179,10 @@ static const struct flag log_flags[] = {
 
 static const struct flag activity_flags[] = {
     FLAG(log_flags, prefix, "prefix", TEXT, "PREFIX", "only keys with this prefix"),
-    FLAG(log_flags, since, "since", TEXT, "TIME", "the start", .default_text = "1h ago"),
-    FLAG(log_flags, until, "until", TEXT, "TIME", "the end", .default_text = "now"),
+    FLAG(log_flags, since, "since", TEXT, "TIME", "start of the period",
+         .default_text = "1h ago"),
+    FLAG(log_flags, until, "until", TEXT, "TIME", "end of the period",
+         .default_text = "now"),
     FLAG(log_flags, buckets, "buckets", NUMBER, "N", "the number of intervals",
          .default_text = "20", .valid = "1 to 10000"),
     COMMON_FLAGS,

@@ -116,7 +116,7 @@ static const struct flag help_flags[] = {
 
 static const struct command help_command = {
     .name = "help",
-    .what = "print the commands, or the flags of one of them",
+    .what = "list the commands, or show the help for one",
     .usage = "[COMMAND...]",
     .flags = help_flags,
     .flags_bytes = sizeof(struct help_flags),

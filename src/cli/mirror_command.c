@@ -212,7 +212,7 @@ static const struct flag promote_flags[] = {
     SWITCH(promote_flags, force, "force",
            "take over even if etcd is gone, and so cannot be fenced"),
     FLAG(promote_flags, bump_revision, "bump-revision", NUMBER, "N",
-         "in that case skip N revisions, so that watchers read again",
+         "with --force, skip N revisions so that watchers must resynchronize",
          .valid = "0 to 1000000000000000"),
     FLAGS_END,
 };
@@ -238,7 +238,7 @@ static const struct flag back_flags[] = {
          "the client certificate for etcd"),
     FLAG(back_flags, etcd.key, "mirror-key", PATH, "FILE", "its private key"),
     FLAG(back_flags, etcd.user, "mirror-user", SECRET, "NAME[:PASSWORD]",
-         "a user of etcd with the role root"),
+         "an etcd user with the root role"),
     FLAG(back_flags, etcd.password_file, "mirror-password-file", PATH, "FILE",
          "file with that user's password"),
     FLAGS_END,

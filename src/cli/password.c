@@ -83,7 +83,7 @@ password_prompt(struct pool *pool, const char *prompt, const char **out,
 
     if (in.in == NULL)
         return error_set(error, T4_E_NOTFOUND,
-                         "there is no terminal to ask for the password");
+                         "cannot prompt for the password: there is no terminal");
     terminal = fileno(in.in);
     setvbuf(in.in, NULL, _IONBF, 0);
     tcgetattr(terminal, &echoing);

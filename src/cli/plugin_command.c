@@ -70,7 +70,7 @@ read_setting(struct pool *pool, const char *text, struct plugin_setting *out,
 
     if (equals == NULL || dot == NULL || dot > equals || dot == text) {
         error_set(error, T4_E_INVALID, "--set is not of the form PLUGIN.NAME=VALUE");
-        return error_hint(error, "write for example --set=s3.region=eu-west-1");
+        return error_hint(error, "for example: --set=s3.region=eu-west-1");
     }
     name = pool_alloc(pool, (size_t)(equals - text) + 1);
     memcpy(name, text, (size_t)(equals - text));
@@ -242,7 +242,7 @@ check_named(const struct invocation *v, struct check_options *options)
                          "no plugin is called \"%.128s\"", target);
     else if (name != NULL && options->plugin_dir != NULL)
         status =
-            misused(v, "leave one of them out",
+            misused(v, "remove one of them",
                     "a folder is given twice, by --plugin-dir and by \"%.128s\"", target);
     else {
         if (name != NULL)

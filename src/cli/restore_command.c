@@ -79,7 +79,7 @@ set_source(struct invocation *v, const char *from)
         return EXIT_OK;
     for (size_t i = 0; i < sizeof sources / sizeof sources[0]; i++) {
         if (take_setting(v, sources[i]) != NULL)
-            return misused(v, "leave out one of them",
+            return misused(v, "remove one of them",
                            "--from and --%s both name the source", sources[i]);
         ignore_variable(v, sources[i]);
     }
@@ -389,18 +389,19 @@ static const struct flag restore_flags[] = {
          "a checkpoint from t4 restore list"),
     SWITCH(restore_flags, in_place, "in-place", "change the database itself"),
     SHOWN_SETTING("data-dir", "DIR",
-                  "write a new data directory; beside another target, the source"),
+                  "write a new data directory; with list, --in-place or --into, this is "
+                  "the source"),
     FLAG(restore_flags, into, "into", TEXT, "URL",
          "write to an empty prefix of an object store"),
     FLAG(restore_flags, from, "from", PATH, "DIR|URL",
          "the source: a data directory or an object store"),
-    SHOWN_SETTING("object-store", "URL", "the same as --from=URL"),
+    SHOWN_SETTING("object-store", "URL", "same as --from=URL"),
     FLAG(restore_flags, prefix, "prefix", TEXT, "PREFIX",
          "restore only these keys, in one transaction"),
     FLAG(restore_flags, keys, "only", LIST, "KEY",
          "restore only this key; may be repeated"),
     FLAG(restore_flags, if_revision, "if-revision", NUMBER, "N",
-         "write nothing if that would replace a change after this revision",
+         "write nothing if a change after this revision would be overwritten",
          .valid = "1 to 9223372036854775807"),
     SWITCH(restore_flags, with_users, "with-users", "also restore users and roles"),
     SWITCH(restore_flags, keep_revisions, "keep-revisions",

@@ -240,6 +240,6 @@ const struct command role_command = {
                                     "KEY is a function.\n"),
             AUTH_SUBCOMMAND(revoke, "revoke-permission",
                             "[--FLAG=VALUE]... ROLE KEY [END]", 2, 3,
-                            "take a permission from a role", WITH_RANGE),
+                            "revoke a permission from a role", WITH_RANGE),
             NULL},
 };

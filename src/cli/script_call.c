@@ -107,8 +107,7 @@ read_json(const char *argument, struct buffer *json, struct error *error)
     }
     while ((status = text_next(&in, json, error)) == T4_OK) {
         if (json->len > TEXT_FILE_MOST)
-            return error_set(error, T4_E_INVALID,
-                             "the standard input is longer than 4 MiB");
+            return error_set(error, T4_E_INVALID, "standard input is longer than 4 MiB");
         buffer_append_u8(json, '\n');
     }
     return status == T4_E_NOTFOUND ? T4_OK : status;

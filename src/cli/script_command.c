@@ -396,7 +396,7 @@ diff(struct client_session *s)
 static const struct flag load_flags[] = {
     SWITCH(module_flags, dry_run, "dry-run", "check everything, and store nothing"),
     FLAG(module_flags, expect_version, "expect-version", NUMBER, "N",
-         "fail unless this version is current; 0: unless the module is new"),
+         "fail unless this version is current; 0: fail if the module exists"),
     FLAGS_END,
 };
 

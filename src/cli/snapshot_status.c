@@ -63,7 +63,7 @@ status(struct invocation *v)
     report_free(&r);
     if (usable)
         return EXIT_OK;
-    error_wrap(&refusal, "t4 run --from-snapshot does not take %s", file);
+    error_wrap(&refusal, "t4 run --from-snapshot would refuse %s", file);
     return complain(v, &refusal, EXIT_FAILED);
 }
 

@@ -123,7 +123,8 @@ damaged(const char *key, t4_status status, struct error *error)
     error_set(error, status, "the object %s %s", key,
               status == T4_E_UNSUPPORTED ? "was written by a newer version of t4"
                                          : "is damaged");
-    return error_hint(error, "restore it from a version or a copy that the store keeps");
+    return error_hint(error,
+                      "restore it from an earlier object version or from a backup");
 }
 
 /* --- the chain's end ------------------------------------------------------------------------ */
@@ -317,16 +318,15 @@ report_newest(struct report *r, const struct lock_object *l, const struct newest
                n->revision > 0 ? n->revision : 1);
     report_u64(r, "newest_entry_unix_ms", "newest entry, unix ms", n->time_ms);
     if (n->index > 0 && n->revision < l->released_revision)
-        report_line(r, "a part of the log is missing: t4 verify says what");
+        report_line(r, "part of the log is missing; run t4 verify for details");
     else if (l->released && l->released_index == n->index)
-        report_line(
-            r, "the last leader gave the lock back: everything it acknowledged is here");
+        report_line(r, "the last leader released the lock: every acknowledged write is "
+                       "in this store");
     else if (l->rule == RULE_LOCAL || l->n_members > 0)
-        report_line(
-            r, "its leader acknowledges writes before they are here: what is not, that "
-               "server's t4 status says");
+        report_line(r, "the leader acknowledges writes before uploading them; run t4 "
+                       "status against it to see what is pending");
     else
-        report_line(r, "every write that its leader has acknowledged is here");
+        report_line(r, "every write that the leader has acknowledged is in this store");
 }
 
 static t4_status
@@ -342,7 +342,7 @@ look(struct object_store *s, struct report *r, struct error *error)
     if (status == T4_OK && l.all == 0) {
         error_set(error, T4_E_NOTFOUND,
                   "the store %s is empty: no server has used it yet", object_url(s));
-        status = error_hint(error, "check bucket and prefix");
+        status = error_hint(error, "check the bucket and the prefix");
     }
     if (status == T4_OK)
         status = get(s, "leader-lock", OBJECT_TEXT_MAX, &object, error);
@@ -366,7 +366,7 @@ look(struct object_store *s, struct report *r, struct error *error)
         report_text(r, "object_store", "object store", object_url(s));
         report_lock(r, &lock);
         report_u64(r, "generation", "generation", manifest.generation);
-        report_u64(r, "slots", "slots of the chain", l.slots);
+        report_u64(r, "slots", "slots in the chain", l.slots);
         report_u64(r, "last_slot", "newest slot", l.last_slot);
         report_checkpoints(r, &manifest);
         report_listing(r, &l);
@@ -481,8 +481,8 @@ show_status(struct invocation *v)
 
 static const struct flag status_flags[] = {
     FLAG(status_flags, endpoints, "endpoints", TEXT, "LIST",
-         "ask the first of these servers that responds (T4_ENDPOINTS; default "
-         "127.0.0.1:3379); addresses of --metrics-addr work too"),
+         "ask the first of these servers that responds (T4_ENDPOINTS; "
+         "default " CLIENT_DEFAULT_ENDPOINT "); a --metrics-addr address also works"),
     FLAG(status_flags, endpoints, "endpoint", TEXT, "LIST", "same as --endpoints"),
     SHOWN_SETTING("object-store", "URL", "read this object store"),
     SHOWN_SETTING("data-dir", "DIR", "read the built-in store of this data directory"),
@@ -496,8 +496,9 @@ const struct command status_command = {
     .usage = "[--endpoints=LIST] [--json]\n"
              "--object-store=URL [--json] [--FLAG=VALUE]...\n"
              "--data-dir=DIR [--json]",
-    .text = "By default it reads the built-in store of /var/lib/t4 if there is one, else "
-            "the server.\n",
+    .text =
+        "By default it reads the built-in store in the data directory that t4 run would\n"
+        "use. If there is no such store, it asks the server.\n",
     .flags = status_flags,
     .flags_bytes = sizeof(struct status_flags),
     .takes = TAKES_SETTINGS | TAKES_CLIENT_FLAGS,

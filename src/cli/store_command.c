@@ -59,8 +59,7 @@ add_to_option(struct move *m, const char *text, struct error *error)
     if (text[equals] == '\0' || text[dot] != '.') {
         error_set(error, T4_E_INVALID,
                   "--to-plugin-option: not of the form PLUGIN.NAME=VALUE");
-        return error_hint(error,
-                          "write for example --to-plugin-option=s3.region=eu-west-1");
+        return error_hint(error, "for example: --to-plugin-option=s3.region=eu-west-1");
     }
     if (!object_url_names(m->to, text, dot)) {
         error_set(error, T4_E_INVALID, "--to-plugin-option: %s does not use plugin %.*s",
@@ -180,7 +179,7 @@ hold_source(struct move *m, struct error *error)
     if (status != T4_E_BUSY)
         return status;
     error_set(error, status,
-              "the data directory %s is in use, by a server or another move",
+              "the data directory %s is in use by a server or another move",
               m->options.set.place.data_dir);
     return error_hint(error, "stop the server cleanly (SIGTERM)");
 }
@@ -237,10 +236,10 @@ print_moved(const struct move *m, const struct move_result *r)
                mib(r->bytes), from, m->to);
     printf("start the server with --object-store=%s\n", m->to);
     if (m->options.backends.place.object_store == NULL)
-        printf("the folder %s/store is not used any more: it may be deleted\n",
+        printf("the folder %s/store is no longer used and can be deleted\n",
                m->options.set.place.data_dir);
     else
-        printf("%s is not used any more: its objects may be deleted\n", from);
+        printf("%s is no longer used; its objects can be deleted\n", from);
 }
 
 static void
@@ -250,7 +249,7 @@ print_plan(const struct move *m, const struct move_result *r)
         printf("%s was moved to %s\n", (const char *)m->from.data, m->to);
     else
         printf("would copy %" PRIu64 " objects, %.1f MiB, from %s to %s; %" PRIu64
-               " of them are there\n",
+               " of them are already there\n",
                r->objects, mib(r->bytes), (const char *)m->from.data, m->to, r->there);
 }
 
@@ -359,11 +358,11 @@ move(struct invocation *v)
     if (f->to == NULL || !backends_is_url(f->to))
         return misused(
             v, "write --to=s3://bucket/prefix, gs://bucket/prefix or file:///path",
-            f->to == NULL ? "--to is missing: the place to move to"
+            f->to == NULL ? "--to is missing: the move needs a target"
                           : "--to is not a URL of at most 1000 bytes");
     if (f->dry_run && f->abort)
-        return misused(v, "leave one of them out",
-                       "--dry-run and --abort exclude each other");
+        return misused(v, "remove one of them",
+                       "--dry-run and --abort are mutually exclusive");
     m.to = mem_strdup(f->to);
     strip_slashes(m.to);
     if (given_settings(v, m.to, &m.options, &error) != T4_OK) {
@@ -383,7 +382,8 @@ static const struct flag move_flags[] = {
     SHOWN_SETTING("object-store", "URL", "move this store instead"),
     FLAG(move_flags, to, "to", TEXT, "URL",
          "the target: an empty bucket prefix or directory"),
-    SWITCH(move_flags, dry_run, "dry-run", "say what would be copied, and write nothing"),
+    SWITCH(move_flags, dry_run, "dry-run",
+           "show what would be copied, and write nothing"),
     SWITCH(move_flags, abort, "abort", "undo an unfinished move"),
     FLAG(move_flags, to_option, "to-plugin-option", LIST, "PLUGIN.NAME=VALUE",
          "a plugin setting for the target, replacing all shared settings of that plugin; "

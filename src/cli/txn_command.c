@@ -128,7 +128,7 @@ read_compare(struct transaction *t, const char *line, struct error *error)
 
     etcdserverpb__compare__init(c);
     if (parenthesis == NULL)
-        return malformed(error, line, "there is no parenthesis");
+        return malformed(error, line, "the opening parenthesis is missing");
     p = parenthesis + 1;
     if (!take_quoted(pool, &p, &key) || *p != ')')
         return malformed(error, line, "the key must be in quotes and parentheses");
@@ -262,7 +262,7 @@ next_line(struct text_reader *in, int part, struct buffer *line, char **text,
     buffer_clear(line);
     status = text_next(in, line, error);
     if (status == T4_OK && !in->ended && memchr(line->data, '\r', line->len) != NULL) {
-        error_set(error, T4_E_INVALID, "the lines of the standard input end in CR alone");
+        error_set(error, T4_E_INVALID, "the lines on standard input end in a bare CR");
         return error_hint(error, "save it with Unix or Windows line endings");
     }
     if (status == T4_E_NOTFOUND || (status == T4_OK && !in->ended))
@@ -351,8 +351,9 @@ const struct command txn_command = {
     .what = "run conditions and requests as one transaction",
     .usage = "[--FLAG=VALUE]... < LINES",
     .text =
-        "The standard input has three parts, each ended by an empty line: conditions, "
-        "the\nrequests when all of them hold, the requests when one does not:\n\n"
+        "Standard input has three parts, each ended by an empty line: the conditions,\n"
+        "the requests to run if all of them hold, and the requests to run otherwise:\n"
+        "\n"
         "  value(\"KEY\") = \"TEXT\"     also version, create, mod (numbers), lease\n"
         "                            (hexadecimal); = != < >\n"
         "  put KEY VALUE, get KEY, del KEY, with the flags of these commands\n",

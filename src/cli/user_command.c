@@ -62,7 +62,7 @@ add(struct client_session *s)
     if (sources > 1)
         return misused(s->v, "choose one",
                        "--no-password, --new-user-password and --new-user-password-file "
-                       "exclude each other");
+                       "are mutually exclusive");
     /* With one of these flags, a colon is part of the name. */
     request.name = sources == 0 ? strsep(&rest, ":") : rest;
     request.options = &options;
@@ -200,8 +200,8 @@ const struct command user_command = {
             AUTH_SUBCOMMAND(passwd, "passwd", "[--FLAG=VALUE]... NAME", 1, 1,
                             "change a user's password", WITH(passwd_flags)),
             AUTH_SUBCOMMAND(grant_role, "grant-role", "[--FLAG=VALUE]... NAME ROLE", 2, 2,
-                            "give a user a role"),
+                            "grant a role to a user"),
             AUTH_SUBCOMMAND(revoke_role, "revoke-role", "[--FLAG=VALUE]... NAME ROLE", 2,
-                            2, "take a role from a user"),
+                            2, "revoke a role from a user"),
             NULL},
 };

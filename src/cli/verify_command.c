@@ -114,10 +114,10 @@ report_checkpoints(struct report *r, const struct verify_result *x)
 {
     report_u64(r, "checkpoints", "good checkpoints", x->checkpoints);
     if (x->retired > 0)
-        report_u64(r, "retired", "retired meanwhile", x->retired);
+        report_u64(r, "retired", "retired during check", x->retired);
     report_u64(r, "runs", "good runs", x->runs);
     report_u64(r, "ssts", "good SSTs", x->files);
-    report_u64(r, "records", "records in them", x->records);
+    report_u64(r, "records", "records", x->records);
 }
 
 static void
@@ -126,7 +126,7 @@ report_chain(struct report *r, const struct verify_result *x)
     report_u64(r, "archives", "archives", x->archives);
     report_u64(r, "segments", "segments", x->segments);
     report_u64(r, "fences_and_leftovers", "fences, leftovers", x->skipped);
-    report_u64(r, "entries", "entries of the log", x->entries);
+    report_u64(r, "entries", "log entries", x->entries);
     report_u64(r, "first_index", "from index", x->first_index);
     report_u64(r, "last_index", "to index", x->last_index);
     report_i64(r, "last_revision", "newest revision", x->last_revision);
@@ -154,7 +154,7 @@ report_deep(struct report *r, const struct verify_result *x)
         return;
     report_u64(r, "final_index", "replayed to index", x->final_index);
     report_i64(r, "final_revision", "replayed to revision", x->final_revision);
-    report_u64(r, "final_keys", "keys there", x->final_keys);
+    report_u64(r, "final_keys", "keys after replay", x->final_keys);
 }
 
 static void
@@ -182,7 +182,7 @@ print_summary(const struct printing *p, const char *url, bool deep,
                  " problems: see the BAD lines above; delete nothing, and restore these "
                  "objects from the store's versions or from backups",
                  x->bad);
-    report_line(&r, x->bad == 0 ? "everything is as it must be" : text);
+    report_line(&r, x->bad == 0 ? "no problems found" : text);
     report_end(&r);
     fwrite(b->data, 1, b->len, stdout);
     report_free(&r);
@@ -213,7 +213,8 @@ verify_opened(const struct invocation *v, const struct run_options *o,
     t4_status status;
 
     (void)o;
-    progress_begin("verify", "nothing was changed; running it again starts over", NULL);
+    progress_begin("verify",
+                   "nothing was changed; the next run starts from the beginning", NULL);
     progress_show("reading the store");
     status = verify_store(&options, &result, &error);
     progress_end();
@@ -240,11 +241,12 @@ static const struct flag verify_flags[] = {
     SHOWN_SETTING("object-store", "URL", "verify this store"),
     SHOWN_SETTING("data-dir", "DIR", "verify the built-in store of this data directory"),
     SWITCH(verify_flags, deep, "deep",
-           "replay the log, too, and compare with each checkpoint"),
+           "also replay the log and compare the result with each checkpoint"),
     FLAG(verify_flags, revision, "checkpoint", NUMBER, "REVISION",
-         "with --deep: only from the checkpoint of this revision to the next one",
+         "with --deep: replay only from the checkpoint at this revision to the next one",
          .valid = "1 or more"),
-    FLAG(verify_flags, tmp, "tmp", PATH, "DIR", "with --deep: where the log is sorted",
+    FLAG(verify_flags, tmp, "tmp", PATH, "DIR",
+         "with --deep: directory for the temporary files that sort the log",
          .default_text = "/tmp", .variable = "TMPDIR"),
     FLAG(verify_flags, parallel, "parallel", NUMBER, "N",
          "concurrent requests to the store", .default_text = "4", .valid = "1 to 64"),
@@ -257,9 +259,9 @@ const struct command verify_command = {
     .what = "check that an object store's data is complete and intact",
     .usage = "--object-store=URL [--deep] [--json] [--FLAG=VALUE]...\n"
              "--data-dir=DIR [--deep] [--json]",
-    .text = "It reads everything and writes nothing, so a server may be running on the "
+    .text = "It reads the whole store and writes nothing, so a server may be using the "
             "store.\n"
-            "Missing or damaged data gives exit status 1.\n",
+            "The exit status is 1 if data is missing or damaged.\n",
     .flags = verify_flags,
     .flags_bytes = sizeof(struct verify_flags),
     .takes = TAKES_SETTINGS,

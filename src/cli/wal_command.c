@@ -79,7 +79,7 @@ show(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
 
     buffer_clear(&x->lines);
     if (!entry_lines_append(&x->lines, entry, &x->style)) {
-        tell(x, "", "entry %" PRIu64 " cannot be decoded whole", index);
+        tell(x, "", "entry %" PRIu64 " cannot be fully decoded", index);
         x->damaged++;
     }
     x->shown++;
@@ -89,7 +89,7 @@ show(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
     progress_hold(false);
     if (written)
         return T4_OK;
-    return error_set(error, T4_E_IO, "standard output cannot be written to");
+    return error_set(error, T4_E_IO, "cannot write to standard output");
 }
 
 static void
@@ -115,9 +115,9 @@ export_log(struct printing *x, struct env *env, struct error *error)
     status = wal_inspect(env, dir, (uint64_t)w->from, last_wanted(w), show, remark, x,
                          &found, error);
     if (status == T4_E_NOTFOUND) {
-        error_set(error, status, "there is no log in %s: %s is not there", w->data_dir,
+        error_set(error, status, "there is no log in %s: %s does not exist", w->data_dir,
                   dir);
-        error_hint(error, "--data-dir takes what the server was started with");
+        error_hint(error, "pass the same --data-dir that the server was started with");
     }
     x->first = found.first_index;
     x->last = found.last_index;
@@ -184,7 +184,8 @@ next_saved(struct printing *x, struct env *env, struct env_file *file, const cha
         return status;
     n = get_u32le(length);
     if (got < sizeof length || n == 0 || n > size - at - sizeof length) {
-        damaged_file(x, path, at, "no entry of the length that stands there fits");
+        damaged_file(x, path, at,
+                     "the entry's length is invalid or runs past the end of the file");
         return T4_OK;
     }
     buffer_clear(bytes);
@@ -200,7 +201,7 @@ next_saved(struct printing *x, struct env *env, struct env_file *file, const cha
         damaged_file(x, path, at, "the entry cannot be decoded");
         e->index = 0;
     } else if (x->last != 0 && e->index != x->last + 1) {
-        damaged_file(x, path, at, "the entry does not follow the one before it");
+        damaged_file(x, path, at, "the entry's index is out of sequence");
     }
     return T4_OK;
 }
@@ -246,7 +247,7 @@ export_file(struct printing *x, struct env *env, struct error *error)
         return error_set(error, T4_E_INVALID, "the path of --file is too long");
     status = env->open(env->state, path, ENV_READONLY, &file, error);
     if (status == T4_E_NOTFOUND)
-        error_hint(error, "--file without a slash is looked for in --data-dir");
+        error_hint(error, "a --file name without a slash is relative to --data-dir");
     if (status != T4_OK)
         return status;
     status = env->stat(env->state, path, &st, error);
@@ -264,10 +265,9 @@ nothing_there(const struct printing *x)
     char hint[160] = "";
 
     if (x->first != 0)
-        snprintf(hint, sizeof hint,
-                 "the entries there are have the indexes %" PRIu64 " to %" PRIu64,
+        snprintf(hint, sizeof hint, "the available indexes are %" PRIu64 " to %" PRIu64,
                  x->first, x->last);
-    tell(x, hint, "there is no entry to show");
+    tell(x, hint, "there are no entries to show");
 }
 
 static int
@@ -280,8 +280,8 @@ print_entries(struct invocation *v)
     t4_status status;
 
     progress_begin("wal export",
-                   "nothing was changed; --from=INDEX goes on behind the "
-                   "last entry that was printed",
+                   "nothing was changed; to resume, set --from to the index after the "
+                   "last entry printed",
                    NULL);
     progress_show("reading the log");
     status = w->store != NULL  ? export_store(&x, env_posix(), &error)
@@ -295,9 +295,9 @@ print_entries(struct invocation *v)
         nothing_there(&x);
     if (x.damaged > 0)
         tell(&x,
-             "look for a copy of the data directory or, with an object store, for the "
-             "entries there; keep these files until you have them",
-             "not everything could be read; see above");
+             "recover the entries from a copy of the data directory or from the object "
+             "store, and keep these files until you have done so",
+             "some entries could not be read; see above");
     return status == T4_OK && x.damaged == 0 ? EXIT_OK : EXIT_FAILED;
 }
 
@@ -306,10 +306,12 @@ static int export(struct invocation *v)
     const struct wal_flags *w = v->flags;
 
     if ((uint64_t)w->from > last_wanted(w))
-        return misused(v, "both are indexes, the smaller one comes first",
-                       "--from=%" PRId64 " is above --to=%" PRId64, w->from, w->to);
+        return misused(v, "swap the two indexes",
+                       "--from=%" PRId64 " is greater than --to=%" PRId64, w->from,
+                       w->to);
     if (w->store != NULL && w->file != NULL)
-        return misused(v, "choose one", "--object-store and --file exclude each other");
+        return misused(v, "choose one",
+                       "--object-store and --file are mutually exclusive");
     if (w->store == NULL && w->data_dir == NULL &&
         (w->file == NULL || strchr(w->file, '/') == NULL))
         return misused(v,
@@ -321,35 +323,35 @@ static int export(struct invocation *v)
 
 #define INDEXES "1 or more"
 static const struct flag wal_flags[] = {
-    FLAG(wal_flags, data_dir, "data-dir", PATH, "DIR", "data directory of a server",
-         .variable = "T4_DATA_DIR"),
+    FLAG(wal_flags, data_dir, "data-dir", PATH, "DIR",
+         "read the log in this data directory", .variable = "T4_DATA_DIR"),
     FLAG(wal_flags, store, "object-store", TEXT, "URL",
          "read the log in this store instead, archives included"),
     FLAG(wal_flags, file, "file", PATH, "FILE",
-         "not its log, but entries that were cut off and saved: a file "
-         "divergent-FIRST-LAST.log in DIR, or a path with a slash"),
+         "read entries that were cut from the log and saved as divergent-FIRST-LAST.log; "
+         "a name without a slash is relative to --data-dir"),
     FLAG(wal_flags, from, "from", NUMBER, "INDEX", "first entry to show",
          .default_text = "1", .valid = INDEXES),
-    FLAG(wal_flags, to, "to", NUMBER, "INDEX", "last one; without it, the newest",
-         .valid = INDEXES),
+    FLAG(wal_flags, to, "to", NUMBER, "INDEX",
+         "last entry to show; the default is the newest", .valid = INDEXES),
     FLAG(wal_flags, format, "format", CHOICE, "FORM",
-         "json: an object per line; text: name=value", .default_text = "json",
+         "json: one object per line; text: name=value pairs", .default_text = "json",
          .valid = "json|text"),
     FLAG(wal_flags, keys, "keys", CHOICE, "FORM",
-         "utf8: keys and values as text where they are UTF-8; base64: all of them in "
-         "base64",
+         "utf8: print keys and values as text if they are valid UTF-8; base64: always "
+         "print them in base64",
          .default_text = "utf8", .valid = "utf8|base64"),
     FLAGS_END,
 };
 
 static const struct command wal_export_command = {
     .name = "export",
-    .what = "print what the log's entries changed, one line per change",
+    .what = "print the changes in the log, one per line",
     .usage = "--data-dir=DIR [--FLAG=VALUE]...\n--object-store=URL [--FLAG=VALUE]...\n"
              "--file=FILE [--FLAG=VALUE]...",
     .text =
-        "It only reads; the server may be running.  The status is 1, too, when something "
-        "is\ndamaged; what is readable is printed all the same.\n",
+        "It only reads, so the server may be running. If the log is damaged, it prints\n"
+        "the readable entries and exits with status 1.\n",
     .flags = wal_flags,
     .flags_bytes = sizeof(struct wal_flags),
     .takes = TAKES_SETTINGS,
@@ -358,6 +360,6 @@ static const struct command wal_export_command = {
 
 const struct command wal_command = {
     .name = "wal",
-    .what = "show what the log in a data directory holds (t4 wal export)",
+    .what = "print the write-ahead log (t4 wal export)",
     .subcommand = (const struct command *const[]){&wal_export_command, NULL},
 };

@@ -168,8 +168,8 @@ make_range(struct watching *w, const struct invocation *v)
     const struct watch_flags *f = v->flags;
 
     if (v->n == 2 && f->prefix)
-        return misused(v, "leave one of them out",
-                       "--prefix and the end of a range exclude each other");
+        return misused(v, "remove one of them",
+                       "--prefix and the end of a range are mutually exclusive");
     w->create.key = data_of_text(v->word[0]);
     if (v->n == 2)
         w->create.range_end = data_of_text(v->word[1]);
@@ -208,7 +208,7 @@ static const struct flag watch_flags[] = {
 
 const struct command watch_command = {
     .name = "watch",
-    .what = "show changes of keys as they happen",
+    .what = "show changes to keys as they happen",
     .usage = "[--FLAG=VALUE]... KEY [END]",
     .text = "Press Ctrl-C to stop.\n",
     .flags = watch_flags,

@@ -234,7 +234,7 @@ refuse_secret(const struct reader *r, const struct setting *s)
 
     setting_variable(s->name, variable, sizeof variable);
     error_set(r->error, T4_E_INVALID,
-              "--%s: everybody on the machine can read a secret on the command line",
+              "--%s: other users of this machine can read a secret on the command line",
               s->name);
     return error_hint(r->error, "set the variable %s instead", variable);
 }
@@ -311,7 +311,7 @@ refuse_flag(const struct reader *r, const char *word)
         needs = setting_refusal(name + strspn(name, "-"));
     if (needs != NULL) {
         error_set(r->error, T4_E_INVALID, "%s needs %s", name, needs);
-        return error_hint(r->error, "leave %s out", name);
+        return error_hint(r->error, "remove %s", name);
     }
     near = nearest_flag(r, name + strspn(name, "-"));
     error_set(r->error, T4_E_INVALID, "\"%s\" is not a flag", name);
