@@ -1,12 +1,12 @@
 #!/usr/bin/python3
-"""553_man.t - the manual page: it formats without a warning, and says what the program says.
+"""553_man.t - the manual page is current, formats without a warning, and is installed.
 
-It must list exactly the commands of `t4 help`, with the same descriptions and exit statuses.
-`make install` must put it under share/man.
+Its commands and flags must be what regress/tools/man_page.py generates from `t4 help`.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
+import difflib
 import os
 import re
 import shutil
@@ -16,7 +16,9 @@ import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+sys.path.insert(0, os.path.join(HERE, "..", "tools"))
 
+import man_page  # noqa: E402
 import t4test  # noqa: E402
 
 TAP = t4test.Tap()
@@ -27,32 +29,24 @@ def said(*words):
     return subprocess.run([t4test.T4.binary, *words], stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
-def client_flags():
-    """Returns [(flag, its description in the page)]."""
-    rows = (line.split("\t") for line in said("help", "put", "--table").splitlines())
-    return [(flag, what.replace("\\", "\\e") + facts(variable, default))
-            for flag, _, variable, default, _, _, whose, what in rows if whose == "client"]
-
-
-def facts(variable, default):
-    both = "; ".join(filter(None, (variable, default and "default " + default)))
-    return " (%s)" % both if both else ""
-
-
 def commands():
     with open(PAGE) as page:
         text = page.read()
-    section = re.search(r"^\.SH COMMANDS\n(.*?)^\.SH ", text, re.M | re.S).group(1)
-    there = dict(re.findall(r"^\.TP\n\.B (\w+)\n(.*)\n", section, re.M))
-    listed = dict(re.findall(r"^  (\w+) +(\S.*)$", said("help"), re.M))
+    stale = list(difflib.unified_diff(text.splitlines(), man_page.page().splitlines(), lineterm="", n=1))
+    TAP.ok(not stale, "the page is current (make man-page)", "\n".join(stale[:40]))
+    listed = re.findall(r"^  (\w+) +\S", said("help"), re.M)
     TAP.ok(len(listed) > 10, "t4 help lists the commands", listed)
-    TAP.equal(sorted(there), sorted(listed), "the page names every command, and no other")
-    for name in sorted(set(there) & set(listed)):
-        TAP.equal(there[name], listed[name], "%s: in the same words" % name)
-    options = re.search(r"^\.SH OPTIONS\n(.*?)^\.SH ", text, re.M | re.S).group(1)
-    TAP.equal(re.findall(r"^\.TP\n.*?(--[a-z-]+).*\n(.*)\n", options, re.M), client_flags(),
-              "the flags of all commands that ask a server")
+    TAP.equal(re.findall(r"^\.SS t4 (\w+)$", text, re.M), listed, "the page has a section for each command")
     TAP.equal(re.findall(r"^\.TP\n\.B (\d)\n", text, re.M), ["0", "1", "2"], "exit statuses")
+
+
+def flags():
+    for words in ("status", "inspect list", "log", "mirror back"):
+        names = re.findall(r"^  (?:-\w, )?(--[\w-]+)", said("help", *words.split()), re.M)
+        TAP.ok(names and len(names) == len(set(names)), "t4 help %s lists each flag once" % words, names)
+    listen = next(row[2] for row in man_page.table_of("run") if row[0] == "--listen")
+    endpoints = next(row[3] for row in man_page.table_of("put") if row[0] == "--endpoints")
+    TAP.equal(endpoints, listen, "the default of --endpoints is the default of --listen")
 
 
 def formatting():
@@ -94,6 +88,7 @@ def installed():
 
 
 commands()
+flags()
 formatting()
 installed()
 TAP.done()

@@ -29,6 +29,7 @@ void client_queue_free(struct client_queue *q); /* after all its clients */
 
 /* --- connections -------------------------------------------------------------------- */
 
+/* The default of --listen.  This layer cannot read settings.tbl; 553_man.t compares the two. */
 #define CLIENT_DEFAULT_ENDPOINT "127.0.0.1:3379"
 
 /* All zeros is valid.  What the members point to must outlive the client. */
