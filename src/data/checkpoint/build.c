@@ -13,7 +13,6 @@
 
 #include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
-#include "format/entry.h"
 
 void
 builder_begin(struct builder *b, struct run_target *target, struct run_list *list,
@@ -80,25 +79,16 @@ t4_status
 builder_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
     struct builder *b = arg;
-    struct byte_reader r = reader_of(bytes);
-    struct mutation m;
-    struct entry e;
-    uint32_t sub = 0;
-    bool fine = entry_decode_head(&r, &e) && e.index == index;
+    const struct change_target target = {.memory = &b->part};
 
-    for (uint32_t i = 0; fine && i < e.mutations; i++) {
-        fine = entry_next(&r, &m);
-        if (fine)
-            sst_sorter_add(&b->part, &e, &m, &sub);
-    }
-    if (!fine || !entry_end(&r)) {
+    /* A sort in memory fails only on damage. */
+    if (history_sort_entry(&target, index, bytes, &b->revision, error) != T4_OK) {
         error_set(error, T4_E_CORRUPT,
                   "log entry %" PRIu64 " has a valid checksum but cannot be decoded",
                   index);
         return error_hint(error, "another version of t4 wrote it: start that version");
     }
     b->bytes += bytes.len;
-    b->revision = e.revision;
     b->after = index;
     return b->bytes >= b->part_bytes && index < b->last ? end_part(b, index, error)
                                                         : T4_OK;

@@ -126,6 +126,23 @@ t4_status log_read(struct objectlog *log, struct wal *wal,
                    const struct chain_floor *place, uint64_t after, uint64_t last,
                    log_entry_fn *fn, void *arg, struct error *error);
 
+/* --- the changes of an entry: changes.c --------------------------------------------- */
+
+struct sort;
+struct change_target {
+    struct sst_sorter *memory; /* never NULL: it also lends its scratch buffers */
+    struct sort *disk;         /* not NULL: it takes the records instead of `memory` */
+    struct t4_slice lo, hi;    /* internal keys, lo <= key < hi; an empty hi: all keys */
+};
+/*
+ * Adds a record for each mutation within the bounds, and returns the entry's revision
+ * (`revision` may be NULL).  CORRUPT: the entry does not decode to its end, or has another
+ * index.  After a failure the target may hold a part of the entry, so discard it.
+ */
+t4_status history_sort_entry(const struct change_target *t, uint64_t index,
+                             struct t4_slice bytes, int64_t *revision,
+                             struct error *error);
+
 /* --- finding a moment: find.c ------------------------------------------------------- */
 
 /*

@@ -12,12 +12,9 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-
 #include "base/log.h"
 #include "base/memory.h"
 #include "data/history/history.h"
-#include "format/entry.h"
 
 /* If more changes of one file's keys than this must be sorted in memory, we give up. */
 #define SORTED_MAX (UINT64_C(512) << 20)
@@ -27,7 +24,7 @@ struct rebuild {
     const struct run_index *run;
     const struct run_sst *file;
     struct sst_sorter changes;
-    struct buffer ikey;
+    struct buffer end; /* the first internal key after the file's last one */
     /* Runs of the checkpoint that we start from, newest first. */
     struct run_reader *older;
     uint32_t n_older;
@@ -38,33 +35,16 @@ struct rebuild {
  * ------------------------------------------------------------------------------
  */
 
-static bool
-is_within(const struct rebuild *r, struct t4_slice ikey)
-{
-    return slice_compare(r->file->info.first, ikey) <= 0 &&
-           slice_compare(ikey, r->file->info.last) <= 0;
-}
-
 static t4_status
 take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
     struct rebuild *r = arg;
-    struct byte_reader reader = reader_of(bytes);
-    uint32_t sub = 0;
-    struct mutation m;
-    struct version v;
-    struct entry e;
+    const struct change_target target = {
+        .memory = &r->changes, .lo = r->file->info.first, .hi = buffer_slice(&r->end)};
+    t4_status status = history_sort_entry(&target, index, bytes, NULL, error);
 
-    if (!entry_decode_head(&reader, &e))
-        return error_set(error, T4_E_CORRUPT, "log entry %" PRIu64 " cannot be decoded",
-                         index);
-    for (uint32_t i = 0; i < e.mutations && entry_next(&reader, &m); i++) {
-        uint32_t before = sub;
-
-        mutation_version(&e, &m, &sub, &r->ikey, &v);
-        if (is_within(r, buffer_slice(&r->ikey)))
-            sst_sorter_add(&r->changes, &e, &m, &before);
-    }
+    if (status != T4_OK)
+        return status;
     return r->changes.region.bytes <= SORTED_MAX
                ? T4_OK
                : error_set(error, T4_E_NOMEM, "too much was written to these keys");
@@ -197,12 +177,14 @@ rebuild_file(struct objectlog *log, const struct run_index *run, size_t which,
     t4_status status;
 
     sst_key(key, r.file->info.sha256, r.file->term, r.file->index);
+    buffer_append_slice(&r.end, r.file->info.last);
+    buffer_append_u8(&r.end, 0);
     r.older = mem_zalloc(CHECKPOINT_RUNS_MAX * sizeof *r.older);
     status = try_all(&r, object, error);
     begin_anew(&r);
     mem_free(r.older);
     sst_sorter_free(&r.changes);
-    buffer_free(&r.ikey);
+    buffer_free(&r.end);
     if (status != T4_OK) {
         error_wrap(error, "rebuilding the object %s from the log", key);
         return status;

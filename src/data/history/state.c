@@ -6,60 +6,33 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-
 #include "base/memory.h"
 #include "data/history/history.h"
 #include "data/sort/sort.h"
-#include "format/entry.h"
-#include "format/record.h"
 
 struct history {
     struct objectlog *log;
 
     struct history_point point;
     struct sort *changes;
+    struct sst_sorter scratch;
 
     struct run_reader *run;
     uint32_t n_runs;
     struct sst_source *source;
     struct sst_merge *merge;
     struct sst_reduce reduce;
-    struct buffer ikey, key, value;
 };
 
 /* --- the log ------------------------------------------------------------------------ */
 
 static t4_status
-add_change(struct history *h, const struct entry *e, const struct mutation *m,
-           uint32_t *sub, struct error *error)
-{
-    struct version v;
-
-    mutation_version(e, m, sub, &h->ikey, &v);
-    buffer_clear(&h->key);
-    buffer_clear(&h->value);
-    record_key_encode(&h->key, buffer_slice(&h->ikey), v.stamp);
-    record_value_encode(&h->value, buffer_slice(&h->key), &v);
-    return sort_add(h->changes, buffer_slice(&h->key), buffer_slice(&h->value), error);
-}
-
-static t4_status
 take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
     struct history *h = arg;
-    struct byte_reader r = reader_of(bytes);
-    t4_status status = T4_OK;
-    struct mutation m;
-    struct entry e;
-    uint32_t sub = 0;
+    const struct change_target target = {.memory = &h->scratch, .disk = h->changes};
 
-    if (!entry_decode_head(&r, &e))
-        return error_set(error, T4_E_CORRUPT, "log entry %" PRIu64 " cannot be decoded",
-                         index);
-    for (uint32_t i = 0; i < e.mutations && status == T4_OK && entry_next(&r, &m); i++)
-        status = add_change(h, &e, &m, &sub, error);
-    return status;
+    return history_sort_entry(&target, index, bytes, NULL, error);
 }
 
 /* Opens the runs, then reads the log up to the moment. */
@@ -134,8 +107,6 @@ history_close(struct history *h)
         run_reader_close(&h->run[i]);
     mem_free(h->run);
     sort_free(h->changes);
-    buffer_free(&h->ikey);
-    buffer_free(&h->key);
-    buffer_free(&h->value);
+    sst_sorter_free(&h->scratch);
     mem_free(h);
 }

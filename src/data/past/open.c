@@ -52,34 +52,15 @@ static t4_status
 take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
     struct past_view *v = arg;
-    struct buffer *value = &v->layer[0].scratch;
-    struct byte_reader r = reader_of(bytes);
+    const struct change_target target = {.memory = &v->scratch,
+                                         .disk = v->changes,
+                                         .lo = buffer_slice(&v->lo),
+                                         .hi = buffer_slice(&v->hi)};
     t4_status status = past_check_cancelled(v->past, error);
-    struct entry e;
-    bool good = entry_decode_head(&r, &e);
 
     v->past->bytes_read += bytes.len;
-    for (uint32_t i = 0, sub = 0; good && i < e.mutations && status == T4_OK; i++) {
-        struct version version;
-        struct mutation m;
-
-        good = entry_next(&r, &m);
-        if (!good)
-            break;
-        mutation_version(&e, &m, &sub, &v->ikey, &version);
-        if (slice_compare(buffer_slice(&v->ikey), buffer_slice(&v->lo)) < 0 ||
-            slice_compare(buffer_slice(&v->ikey), buffer_slice(&v->hi)) >= 0)
-            continue;
-        buffer_clear(&v->encoded);
-        buffer_clear(value);
-        record_key_encode(&v->encoded, buffer_slice(&v->ikey), version.stamp);
-        record_value_encode(value, buffer_slice(&v->encoded), &version);
-        status =
-            sort_add(v->changes, buffer_slice(&v->encoded), buffer_slice(value), error);
-    }
-    return good ? status
-                : error_set(error, T4_E_CORRUPT, "log entry %llu cannot be decoded",
-                            (unsigned long long)index);
+    return status == T4_OK ? history_sort_entry(&target, index, bytes, NULL, error)
+                           : status;
 }
 
 /* --- the checkpoint ----------------------------------------------------------------- */
@@ -242,6 +223,7 @@ past_close(struct past_view *v)
         mem_free(l->shared);
     }
     sort_free(v->changes);
+    sst_sorter_free(&v->scratch);
     buffer_free(&v->lo);
     buffer_free(&v->hi);
     buffer_free(&v->ikey);

@@ -55,6 +55,7 @@ struct past_view {
     bool is_single_key, is_for_lookups;
     struct buffer lo, hi; /* internal keys; lo advances with the view */
     struct sort *changes;
+    struct sst_sorter scratch;                   /* for history_sort_entry() */
     struct layer layer[1 + CHECKPOINT_RUNS_MAX]; /* newest first */
     uint32_t n_layers;
 
