@@ -33,6 +33,7 @@ struct t4_watch {
     t4_watch_fn *function;       /* [const] NULL: taken with t4_watch_next() */
     void *arg;
     struct lib_callback callback;
+    struct service_watch door; /* it has no caller, so it may watch everything */
 
     struct mutex lock;
     struct condition changed;
@@ -133,12 +134,10 @@ set_canceled(struct t4_watch *w, const struct watch_answer *answer)
     char text[200];
 
     if (answer->compact_revision > 0) {
-        snprintf(
-            text, sizeof text,
-            "the revision to watch from was compacted: the compacted revision is %lld",
-            (long long)answer->compact_revision);
-        set_ended(w, T4_E_COMPACTED, text,
-                  "read the keys again, and watch from that read's revision + 1");
+        t4_error why;
+
+        fail_compacted(&why, answer->compact_revision);
+        set_ended(w, why.status, why.message, why.hint);
     } else {
         snprintf(text, sizeof text, "%.*s", (int)answer->reason.len,
                  (const char *)answer->reason.data);
@@ -350,7 +349,7 @@ lib_watches_end(t4_db *db)
     mutex_unlock(&db->lock);
 }
 
-/* Within a call: the node is there. */
+/* Runs inside a call, so the node exists. */
 static t4_status
 open_watch(struct t4_watch *w, const struct watch_create *create, t4_error *error)
 {
@@ -358,7 +357,7 @@ open_watch(struct t4_watch *w, const struct watch_create *create, t4_error *erro
 
     atomic_store(&w->references, 3); /* the user's, the hub's, the list's */
     mutex_lock(&w->lock);
-    w->stream = watch_stream_open(node_watch_hub(w->db->node), &transport, w);
+    w->stream = service_watch_open(w->db->service, &w->door, &transport, w);
     watch_stream_create(w->stream, create);
     mutex_unlock(&w->lock);
     list(w);

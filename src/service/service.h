@@ -15,7 +15,11 @@
  *   7. answer, once
  *
  * Any thread may submit.  done() may run on any thread, even before service_submit()
- * returns.  Nothing here blocks, except a read whose request allows keeping its thread.
+ * returns.  Nothing here blocks, except a read whose request allows keeping its thread,
+ * and the functions that say so.
+ *
+ * Watches, snapshots and contests last longer than one answer, so they have their own
+ * functions below.  README.md lists the few callers that go to the node directly, and why.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -270,7 +274,7 @@ void service_submit(struct service *s, struct service_request *r);
 void service_submit_and_wait(struct service *s, struct service_request *r);
 /* Does only steps 1 and 2. */
 enum etcd_error service_check(const struct service *s, const struct service_request *r);
-/* Does only step 3, for what a transport sends by itself: snapshots and HTTP pages. */
+/* Does only step 3, for what a transport sends by itself, such as HTTP pages. */
 enum etcd_error service_permit(struct service *s, struct service_request *r);
 
 struct service_verdict {
@@ -313,6 +317,55 @@ struct service_watch {
 struct watch_stream *service_watch_open(struct service *s, struct service_watch *w,
                                         const struct watch_transport *transport,
                                         void *arg);
+
+struct watch_survey;
+struct watcher_view;
+/* Lists this server's watchers.  It checks nothing, so SERVICE_REST must come first. */
+void service_watch_survey(struct service *s, struct watch_survey *survey);
+/* Whose watcher the survey has found.  NULL: this process's. */
+const struct caller *service_watch_caller(const struct watcher_view *view);
+
+/* --- snapshots ---------------------------------------------------------------------- */
+
+/*
+ * A download of the whole state as an etcd database file.  Start with zeros, and call
+ * begin, build, next until is_complete, and end.  One thread at a time may use it.  The
+ * transport limits the number of downloads, and sets their pace.
+ */
+struct service_snapshot {
+    uint64_t left;    /* bytes of the file after the last piece, without the hash */
+    bool is_complete; /* the last piece was the hash */
+    /* The rest is private to the service. */
+    struct service *service;
+    const struct caller *caller;
+    void (*built)(struct service_snapshot *d, enum etcd_error error);
+    struct node_state_job state;
+    struct env_file *file;
+    uint64_t offset;
+    struct sha256_stream *hash;
+};
+
+/* Only checks the permission, so that a refused caller need not count against a limit. */
+enum etcd_error service_snapshot_begin(struct service *s, struct service_snapshot *d,
+                                       const struct caller *caller);
+/*
+ * Lets the node write the file, and call built() on its thread.  False: too many are
+ * already waiting, and built() is not called.
+ */
+bool service_snapshot_build(struct service_snapshot *d,
+                            void (*built)(struct service_snapshot *d,
+                                          enum etcd_error error));
+/*
+ * Checks the permission again, and reads the next *n bytes; this blocks.  The last piece
+ * is the file's SHA-256, so `room` must be at least 32.
+ */
+enum etcd_error service_snapshot_next(struct service_snapshot *d, uint8_t *piece,
+                                      size_t room, size_t *n);
+/* Ends the build early; built() is still called.  Any thread may call these two. */
+void service_snapshot_cancel(struct service_snapshot *d);
+bool service_snapshot_is_cancelled(const struct service_snapshot *d);
+/* Releases what a successful build left.  Never call it while built() is still to come. */
+void service_snapshot_end(struct service_snapshot *d);
 
 /* --- locks and elections ------------------------------------------------------------ */
 

@@ -5,7 +5,7 @@
  *   permit.c     who the caller is, and what each request needs
  *   users.c      logins, users and roles     watch.c    permission for watchers
  *   read.c       waits for the data, reads, checks that this server led
- *   whole.c      hashes of the whole state
+ *   whole.c      hashes of the whole state   snapshot.c the whole state as a file
  *   cluster.c    members, and the leader     status.c   what a server says about itself
  *   downgrade.c  versions that a cluster could return to
  *

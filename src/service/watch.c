@@ -1,5 +1,5 @@
 /*
- * watch.c - opens watch streams whose watchers need permission.
+ * watch.c - opens watch streams, checks the permission of their watchers, and lists them.
  *
  * The hub asks on its own thread: when it creates a watcher, and for every watcher after
  * the accounts have changed.
@@ -7,6 +7,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "data/watch/survey.h"
 #include "service/service_int.h"
 
 /* etcd sends the text that Go prints for a gRPC error, and clients compare it. */
@@ -50,4 +51,18 @@ service_watch_open(struct service *s, struct service_watch *w,
     w->service = s;
     w->guard.refusal = refusal;
     return watch_stream_open_guarded(node_watch_hub(s->node), &w->guard, transport, arg);
+}
+
+void
+service_watch_survey(struct service *s, struct watch_survey *survey)
+{
+    watch_hub_survey(node_watch_hub(s->node), survey);
+}
+
+const struct caller *
+service_watch_caller(const struct watcher_view *view)
+{
+    return view->guard != NULL
+               ? container_of(view->guard, struct service_watch, guard)->caller
+               : NULL;
 }

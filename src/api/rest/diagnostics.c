@@ -190,9 +190,7 @@ static void
 add_watcher(struct watch_survey *survey, const struct watcher_view *w)
 {
     struct rest_call *c = container_of(survey, struct watcher_list, survey)->call;
-    const struct caller *caller =
-        w->guard != NULL ? container_of(w->guard, struct service_watch, guard)->caller
-                         : NULL;
+    const struct caller *caller = service_watch_caller(w);
     json_t *o = rest_add(c->out, "items");
 
     rest_set_range(c, o, (struct rest_range){w->key, w->range_end});
@@ -222,7 +220,7 @@ list_watches(struct rest_call *c)
 
     mutex_init(&list.lock);
     condition_init(&list.changed);
-    watch_hub_survey(node_watch_hub(service_node(c->service)), &list.survey);
+    service_watch_survey(c->service, &list.survey);
     mutex_lock(&list.lock);
     while (!list.is_done)
         condition_wait(&list.changed, &list.lock);

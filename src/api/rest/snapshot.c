@@ -8,16 +8,12 @@
 #include "api/rest/rest_int.h"
 #include "base/env/thread.h"
 #include "base/memory.h"
-#include "format/codec/codec.h"
 
 #define DOWNLOADS_MAX 2u
 
 struct download {
-    struct node *node;
-    struct node_state_job build; /* `cancelled` also means that the client has gone */
-    enum etcd_error error;
-    struct env_file *file;
-    uint64_t size;
+    struct service_snapshot snapshot; /* cancelled when the client has gone */
+    enum etcd_error error;            /* of the build */
     uint8_t piece[65536];
 
     struct mutex lock;
@@ -55,7 +51,9 @@ on_writable(struct http_request *r)
 static void
 on_closed(struct http_request *r)
 {
-    ((struct download *)r->state)->build.cancelled = true;
+    struct download *d = r->state;
+
+    service_snapshot_cancel(&d->snapshot);
     on_writable(r);
 }
 
@@ -70,53 +68,29 @@ release(struct http_request *r)
 }
 
 static void
-build(struct job *job)
+built(struct service_snapshot *snapshot, enum etcd_error error)
 {
-    struct download *d = container_of(job, struct download, build.job);
+    struct download *d = container_of(snapshot, struct download, snapshot);
 
-    d->error = node_snapshot(d->node, &d->build, &d->file, &d->size);
-    node_state_job_over(d->node);
+    d->error = error;
     announce(d, &d->is_built);
 }
 
-static enum etcd_error
-permit(struct rest_call *c, bool running)
-{
-    return service_permit(c->service, &(struct service_request){.op = SERVICE_SNAPSHOT,
-                                                                .caller = &c->caller,
-                                                                .running = running});
-}
-
-/* etcd's tools expect the file's SHA-256 at its end. */
 static void
 send_file(struct rest_call *c, struct download *d)
 {
-    struct env *env = node_env(d->node);
-    struct sha256_stream *hash = sha256_stream_new();
-    uint64_t sent = 0;
+    struct service_snapshot *s = &d->snapshot;
+    size_t n;
 
     rest_header(c, "Content-Disposition", "attachment; filename=\"snapshot.db\"");
     http_stream_begin(c->http, 200, MEDIA_BYTES, NULL);
-    while (sent < d->size && !d->build.cancelled && permit(c, true) == ETCD_OK) {
-        size_t n = d->size - sent < sizeof d->piece ? (size_t)(d->size - sent)
-                                                    : sizeof d->piece,
-               got;
-
-        if (env->pread(env->state, d->file, d->piece, n, sent, &got, NULL) != T4_OK ||
-            got != n)
-            break;
-        sha256_add(hash, slice_of(d->piece, n));
-        sent += n;
-        if (!http_stream_write(c->http, slice_of(d->piece, n)))
+    while (!s->is_complete && !service_snapshot_is_cancelled(s) &&
+           service_snapshot_next(s, d->piece, sizeof d->piece, &n) == ETCD_OK)
+        if (!http_stream_write(c->http, slice_of(d->piece, n)) && !s->is_complete)
             await(d, &d->may_continue);
-    }
-    sha256_end(hash, d->piece);
-    if (sent == d->size)
-        http_stream_write(c->http, slice_of(d->piece, SHA256_BYTES));
-    else
+    if (!s->is_complete)
         http_abort(c->http);
-    sha256_stream_free(hash);
-    env->close(env->state, d->file);
+    service_snapshot_end(s);
     c->is_answered = true;
     http_stream_end(c->http);
 }
@@ -126,14 +100,17 @@ download(struct rest_call *c)
 {
     static const struct http_events events = {on_closed, on_writable};
     struct download *d = mem_zalloc(sizeof *d);
+    enum etcd_error error = service_snapshot_begin(c->service, &d->snapshot, &c->caller);
 
-    d->node = service_node(c->service);
-    d->build.job.run = build;
+    if (error != ETCD_OK) {
+        mem_free(d);
+        return error;
+    }
     mutex_init(&d->lock);
     condition_init(&d->changed);
     c->http->state = d;
     c->http->release = release;
-    if (!http_subscribe(c->http, &events) || !node_state_submit(d->node, &d->build))
+    if (!http_subscribe(c->http, &events) || !service_snapshot_build(&d->snapshot, built))
         return ETCD_TOO_MANY_REQUESTS;
     await(d, &d->is_built);
     if (d->error != ETCD_OK)
@@ -146,10 +123,8 @@ static void
 get_snapshot(struct rest_call *c)
 {
     enum etcd_error error =
-        c->rest->downloads++ < DOWNLOADS_MAX ? permit(c, false) : ETCD_TOO_MANY_REQUESTS;
+        c->rest->downloads++ < DOWNLOADS_MAX ? download(c) : ETCD_TOO_MANY_REQUESTS;
 
-    if (error == ETCD_OK)
-        error = download(c);
     c->rest->downloads--;
     if (error != ETCD_OK)
         rest_fail_service(c, error, NULL);
