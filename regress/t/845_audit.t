@@ -65,6 +65,7 @@ def decisions():
         failure(anybody.run, "m.peek", VALUE.decode())
         failure(anybody.run, "m.other")
         root.call("KV/DeleteRange", api.DeleteRangeRequest(key=b"quiet"), metadata=[("t4-skip-triggers", "1")])
+        list(root.call("Maintenance/Snapshot", api.SnapshotRequest()))
         watch = ann.watch_stream()
         watch.created(b"a/1")
         authtest.auth(root, "UserRevokeRole", name="ann", role="ann")
@@ -94,6 +95,7 @@ def decisions():
                 ("a trigger's new mode", dict(name="m/t", mode="off"), [("admin", None, "auth off")]),
                 ("a watch that loses its permission", dict(request="Watch"),
                  [("read", "a/1", "role"), ("read", "a/1", "none")]),
+                ("a snapshot has one line, not one per piece", dict(request="Snapshot"), [("admin", None, "root")]),
                 ("a change of roles", dict(action="UserRevokeRole", user="root", name="ann"),
                  [("admin", None, "root")])):
             TAP.equal(checks(log, **wanted), want, name)

@@ -482,7 +482,8 @@ judge_audited(struct inquiry *q, struct service_request *r)
 {
     bool enabled = accounts_state(q->accounts)->enabled;
     bool continues =
-        q->running && (r->op == SERVICE_WATCH || r->op == SERVICE_RANGE_PIECE);
+        q->running && (r->op == SERVICE_WATCH || r->op == SERVICE_RANGE_PIECE ||
+                       r->op == SERVICE_SNAPSHOT);
     struct buffer checks = {0};
     enum etcd_error error;
 
