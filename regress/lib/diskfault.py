@@ -24,6 +24,7 @@ class Disk:
     def __init__(self, server, folder=None):
         self.path = os.path.join(server.directory, "disk")
         preload = os.path.join(t4test.BUILD_DIR, "regress", "preload", "disk_fault.so")
+        assert os.path.exists(preload), preload + " is missing: run make test-programs"
         before = os.environ.get("LD_PRELOAD", "")
         server.environment.update(LD_PRELOAD=(before + " " + preload).strip(),
                                   T4_FAULT_DIR=folder or server.data_dir,

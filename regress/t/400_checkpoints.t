@@ -103,8 +103,8 @@ def any_moment():
                 keys[key] = (value, revision)
             seen[revision] = dict(keys)
             if number % 150 == 149: # the live server drops this history
+                until(lambda: covered(instance))  # first, because a compaction alone gets no checkpoint
                 client.compact(revision)
-                until(lambda: covered(instance))
         client.close()
         instance.stop()
         _, checkpoints = store_state(store)

@@ -60,7 +60,7 @@ def others_are_served():
 
 def sync_fails():
     with hanging() as (server, disk, _, _, stuck):
-        disk.says("once")
+        disk.says("eio")  # another thread's sync could use up a single failure
         TAP.equal(server.wait(), 1, "if that sync fails, the server exits")
         TAP.ok(stuck.exception() is not None, "the write is not acknowledged")
 
