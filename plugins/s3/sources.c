@@ -351,7 +351,7 @@ choose_roles(const struct choice *c, struct profile *p)
     if (st == T4_OK && !done)
         st = refuse_profile(c, name, "it has no credentials",
                             "another profile names it as source_profile");
-    snprintf(out->words, sizeof out->words, "profile %s, role %.180s", first, role);
+    snprintf(out->words, sizeof out->words, "profile %s, role %.170s", first, role);
     return st;
 }
 

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "base/memory.h"
+#include "base/units.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
@@ -25,8 +26,6 @@
 #include "server/progress.h"
 #include "server/run.h"
 #include "tools/move/move.h"
-
-#define NS_PER_S UINT64_C(1000000000)
 
 struct move_flags {
     const char *to;
@@ -203,10 +202,10 @@ tell(void *arg, const struct move_progress *p)
 
     if (m->began_ns == 0)
         m->began_ns = m->told_ns = now;
-    if (now - m->told_ns < (m->is_terminal ? NS_PER_S / 4 : NS_PER_S))
+    if (now - m->told_ns < (m->is_terminal ? SECOND / 4 : SECOND))
         return;
     m->told_ns = now;
-    seconds = (double)(now - m->began_ns) / (double)NS_PER_S;
+    seconds = (double)(now - m->began_ns) / (double)SECOND;
     rate = seconds > 0 ? mib(p->bytes) / seconds : 0;
     if (rate > 0 && p->bytes < p->all_bytes) {
         uint64_t s = (uint64_t)(mib(p->all_bytes - p->bytes) / rate);

@@ -15,8 +15,7 @@
 #include "base/env/tree.h"
 #include "base/log.h"
 #include "base/memory.h"
-
-#define SECOND UINT64_C(1000000000)
+#include "base/units.h"
 
 struct testbed {
     char *dir;
