@@ -131,7 +131,7 @@ def resume():
         status, _, progress = run("export", "resumed", "--progress", *at(server), preexec_fn=limit)
     TAP.ok("downloading bytes: " in progress and "writing versions: 1 of 3" in progress, "it shows progress", progress)
     TAP.ok(status != 0 and Path("resumed").read_text() == "an older export", "an interruption keeps the old file")
-    refuses(TAP, "--resume refuses other flags", "other flags",
+    refuses(TAP, "--resume refuses other flags", "different flags",
             "export", "resumed", "--resume", "--prefix=a", *at(server))
     TAP.equal(report("export", "resumed", "--resume", *at(server))["reused"], 2, "it resumes without the server")
     TAP.ok(Path("resumed").read_bytes() == Path("whole").read_bytes(), "the result equals an uninterrupted export")

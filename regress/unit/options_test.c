@@ -791,7 +791,7 @@ later_flags(void **state)
     (void)state;
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         snprintf(text, sizeof text, "--%s=x", cases[i].name);
-        snprintf(words, sizeof words, "--%s needs|%s|this version does not have|leave",
+        snprintf(words, sizeof words, "--%s needs|%s|this version does not have|remove",
                  cases[i].name, cases[i].reason);
         refuses(NULL, text, words);
         text[strlen(text) - 2] = '\0';
