@@ -6,7 +6,11 @@ services:
     entrypoint:
       - sh
       - -c
-      - mkdir -p /data/buckets/t4-data /data/meta && exec versitygw posix --sidecar /data/meta /data/buckets
+      # --sidecar loses concurrent conditional writes. Only a volume that was made with it keeps it.
+      - |
+        mkdir -p /data/buckets/t4-data
+        test ! -d /data/meta || exec versitygw posix --sidecar /data/meta /data/buckets
+        exec versitygw posix /data/buckets
     environment:
       ROOT_ACCESS_KEY: &id local
       ROOT_SECRET_KEY: &secret local-secret

@@ -9,6 +9,7 @@ import json
 import os
 import re
 import sys
+import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -55,12 +56,15 @@ class Container(t4test.Server):
         return self.succeeds(*self.service["healthcheck"]["test"][1:])
 
 
+tempfile.tempdir = "/var/tmp"  # before Linux 6.6, /dev/shm has no extended attributes
 for file in ("one.yaml", "three.yaml"):
     services = json.loads(output(*COMPOSE, "-f", CONTRIB / "compose" / file, "config", "--format=json"))["services"]
     TAP.equal({(port["host_ip"], port["target"]) for s in services.values() for port in s.get("ports", ())},
               {("127.0.0.1", 3379)}, file + " is valid, and publishes client ports on loopback only")
-    with Container("s3", services.pop("s3")).start(wait=False) as s3:
-        s3.healthy()
+    with Container("s3", services.pop("s3")) as s3:
+        if file == "one.yaml":  # a volume of t4 0.2.0
+            os.makedirs(s3.data_dir + "/meta")
+        s3.start(wait=False).healthy()
         TAP.ok(all(os.path.exists("%(context)s/%(dockerfile)s" % s["build"]) for s in services.values()),
                "the Dockerfile exists")
         servers = [Container(name, service).start(wait=False) for name, service in services.items()]
@@ -68,6 +72,8 @@ for file in ("one.yaml", "three.yaml"):
         servers[0].succeeds("t4", "put", "greeting", "hello")
         TAP.equal(servers[-1].succeeds("t4", "get", "greeting").stdout, "greeting\nhello\n", "they serve one database")
         TAP.ok(os.listdir(s3.data_dir + "/buckets/t4-data"), "they use the bucket")
+        TAP.equal(os.path.exists(s3.data_dir + "/meta/t4-data"), file == "one.yaml",
+                  "only an old volume keeps its metadata in a folder")
         for server in servers:
             server.close()
 TAP.done()
