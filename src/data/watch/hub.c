@@ -27,7 +27,7 @@
 #define REQUEST_BYTES_MAX (64u << 20)
 /* See pace(). */
 #define PACE_BURST_NS 100000000u
-#define PACE_MAX_NS 10000000u
+#define PACE_MAX_NS 20000000u
 
 /* --- the thread --------------------------------------------------------------------- */
 
