@@ -493,9 +493,7 @@ test_nobody_waits_for_a_large_deletion(void **unused)
     put_beside_a_large_deletion(NODE_LEASE_REVOKE);
 }
 
-/*
- * Requests that wait for a flush get an error if it finds no space. Deletes still work.
- */
+/* Requests that wait for a flush get an error if it finds no space. Deletes still work. */
 static void
 test_a_full_engine_sets_the_waiting_going(void **unused)
 {
@@ -641,10 +639,7 @@ test_compaction_makes_room_in_a_full_engine(void **unused)
     place_destroy(&p);
 }
 
-/*
- * A compaction interrupted by a stop is not reported as done. It finishes after the
- * restart.
- */
+/* A compaction interrupted by a stop is not reported as done. It finishes after the restart. */
 static void
 test_a_compaction_survives_a_restart(void **unused)
 {
@@ -742,9 +737,7 @@ load_done(struct node_request *r)
     mem_free(l);
 }
 
-/*
- * Sends all kinds of requests, 32 at a time, until the node reports that it is stopping.
- */
+/* Sends all kinds of requests, 32 at a time, until the node reports that it is stopping. */
 static void *
 client_main(void *arg)
 {
@@ -1030,9 +1023,7 @@ read_for_long(struct job *job)
     mutex_unlock(&l->lock);
 }
 
-/*
- * Long reads on all workers do not block heavy writes, or the writes queued after them.
- */
+/* Long reads on all workers do not block heavy writes, or the writes queued after them. */
 static void
 test_long_reads_do_not_stop_writes(void **unused)
 {
@@ -1387,9 +1378,7 @@ looking_stats(struct t4_engine *e, struct t4_engine_stats *out)
     return quota_look.stats(e, out);
 }
 
-/*
- * A memtable counts until a measurement of the engine includes it, so no put is missed.
- */
+/* A memtable counts until a measurement of the engine includes it, so no put is missed. */
 static void
 test_quota_misses_no_memtable(void **kind)
 {
@@ -1448,10 +1437,7 @@ test_quota(void **kind)
     /* If the alarm is cleared without making room, the next write raises it again. */
     assert_int_equal(alarm_call(&p, NODE_ALARM_DEACTIVATE, ALARM_NOSPACE), ETCD_OK);
     assert_false(nospace(&p));
-    /*
-     * Once flushed, the same keys may take slightly less space. 20 KiB fits in neither
-     * case.
-     */
+    /* Once flushed, the same keys may take slightly less space. 20 KiB fits in neither case. */
     assert_int_equal(put(&p, 0, 20 * KIB, 0), ETCD_NO_SPACE);
     assert_true(nospace(&p));
 

@@ -207,10 +207,7 @@ a_transaction_sees_its_own_writes(void **state)
         "range{[0 0 0 4] a=2(2 4 2 0) b=1(4 4 1 0) c=1(3 3 1 0) 0 3} "
         "txn{[0 0 0 0] 1 delete{[0 0 0 4] 2} range{[0 0 0 4] a=2(2 4 2 0) 0 1} "
         "delete{[0 0 0 4] 0}} range{[0 0 0 4] 0 0}}");
-    /*
-     * b was created and deleted: one mutation per key, and none if there is no net
-     * change.
-     */
+    /* A key gets one mutation at most. b was created and deleted, so it gets none. */
     assert_string_equal(store_effects(&s), "put a del c ");
     /* A transaction that only creates and deletes a key still uses a revision. */
     assert_string_equal(

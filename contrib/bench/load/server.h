@@ -15,7 +15,7 @@ struct server_usage {
     uint64_t n_threads;
 };
 
-/* Exits if there is no such process. */
+/* Exits if the process does not exist. */
 struct server_usage server_usage(uint64_t pid);
 void server_usage_free(struct server_usage *u);
 uint64_t server_cpu_ns(uint64_t pid);
