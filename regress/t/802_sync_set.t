@@ -50,6 +50,15 @@ def five_servers(cluster):
     tap.ok(cluster.settle(0)[0] is last, "a replica neither leads nor joins the set")
 
 
+def rewrite(leader, times, size):
+    """Makes the log grow, but not the engine. Returns the last revision."""
+    for _ in range(times):
+        revision = leader.client.call("KV/Put", api.PutRequest(key=b"k", value=bytes(size)),
+                                      timeout=120).header.revision
+        leader.client.call("KV/Compact", api.CompactionRequest(revision=revision), timeout=120)
+    return revision
+
+
 def full_follower(cluster):
     """Without a checkpoint no server can drop its log, so the smallest disk fills up."""
     leader, _ = cluster.start(2)
@@ -58,15 +67,20 @@ def full_follower(cluster):
     small.start()
     cluster.settle()
     leader.store.control("hold put manifest/")
-    for _ in range(100):
-        revision = leader.client.call("KV/Put", api.PutRequest(key=b"k", value=bytes(100000)),
-                                      timeout=120).header.revision
-        leader.client.call("KV/Compact", api.CompactionRequest(revision=revision), timeout=120)
+    revision = rewrite(leader, 100, 100000)
     tap.equal(leader.status()["sync_members"], 2, "a follower with a full disk leaves the set")
     leader.store.control()
     cluster.settle()
     tap.equal(small.client.range(b"k").kvs[0].mod_revision, revision,
               "it drops its log after the next checkpoint, and returns by itself")
+
+    # Each value takes a segment of its own, so one message needs more room than the disk has.
+    small.stop()
+    revision = rewrite(leader, 40, 140000)
+    small.start(wait=False)
+    cluster.settle()
+    tap.equal(small.client.range(b"k").kvs[0].mod_revision, revision,
+              "it catches up on more log than its disk holds")
 
 
 with Cluster(PATIENT, "--upload-max-age=1h") as five:

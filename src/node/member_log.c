@@ -77,37 +77,6 @@ write_start(struct member *m, uint64_t term, struct error *error)
     return status;
 }
 
-static t4_status
-write_task(struct member *m, struct log_task *t, struct error *error)
-{
-    struct wal *wal = m->core->wal;
-    t4_status status = T4_OK;
-
-    if (t->kind == ACT_APPEND) {
-        do
-            status = wal_write(wal, &t->entries, error);
-        while (must_retry(m, status));
-        if (status == T4_OK)
-            status = wal_sync(wal, NULL, error);
-        m->is_marked = false;
-    } else {
-        CHECK(t->kind != ACT_CUT || t->index >= m->applied);
-        if (t->kind == ACT_CUT)
-            status = wal_cut(wal, t->index, error);
-        if (status == T4_OK)
-            status = write_start(m, t->term, error);
-    }
-    if (status != T4_OK)
-        return status;
-    mutex_lock(&m->lock);
-    member_step(m,
-                (struct cluster_event){
-                    .kind = EV_SYNCED, .seq = t->seq, .index = wal_last_index(wal)},
-                NULL);
-    mutex_unlock(&m->lock);
-    return T4_OK;
-}
-
 /* --- following ---------------------------------------------------------------------- */
 
 static void
@@ -137,6 +106,78 @@ apply(struct member *m, uint64_t commit, struct error *error)
     if (is_batch)
         defer_end();
     return status;
+}
+
+static uint64_t
+below_cuts(const struct log_task *t, uint64_t index)
+{
+    for (; t != NULL; t = t->next)
+        if (t->kind == ACT_CUT && t->index < index)
+            index = t->index;
+    return index;
+}
+
+/*
+ * Applies the committed entries that are on the disk, while the tasks from `next` on still
+ * wait.  Only applied entries can be dropped, which may be the only way to make room.
+ */
+static t4_status
+apply_written(struct member *m, const struct log_task *next, struct error *error)
+{
+    uint64_t commit = below_cuts(next, wal_last_index(m->core->wal));
+    t4_status status;
+
+    mutex_lock(&m->lock);
+    commit =
+        below_cuts(m->tasks, commit < m->machine.commit ? commit : m->machine.commit);
+    mutex_unlock(&m->lock);
+    if (commit <= m->applied)
+        return T4_OK;
+    status = apply(m, commit, error);
+    member_release(m, publication_now(m->publication));
+    return status;
+}
+
+static t4_status
+append(struct member *m, struct log_task *t, struct error *error)
+{
+    t4_status status = wal_write(m->core->wal, &t->entries, error);
+
+    while (must_retry(m, status)) {
+        status = apply_written(m, t, error);
+        if (status != T4_OK)
+            return status;
+        status = wal_write(m->core->wal, &t->entries, error);
+    }
+    m->is_marked = false;
+    return status == T4_OK ? wal_sync(m->core->wal, NULL, error) : status;
+}
+
+static t4_status
+write_task(struct member *m, struct log_task *t, struct error *error)
+{
+    struct wal *wal = m->core->wal;
+    t4_status status = T4_OK;
+
+    if (t->kind == ACT_APPEND) {
+        status = append(m, t, error);
+    } else {
+        CHECK(t->kind != ACT_CUT || t->index >= m->applied);
+        if (t->kind == ACT_CUT)
+            status = wal_cut(wal, t->index, error);
+        if (status == T4_OK)
+            status = write_start(m, t->term, error);
+    }
+    if (status != T4_OK)
+        return status;
+    mutex_lock(&m->lock);
+    member_step(m,
+                (struct cluster_event){
+                    .kind = EV_SYNCED, .seq = t->seq, .index = wal_last_index(wal)},
+                NULL);
+    mutex_unlock(&m->lock);
+    return t->kind == ACT_APPEND && t->next != NULL ? apply_written(m, t->next, error)
+                                                    : T4_OK;
 }
 
 /* Notes how far the leader has uploaded and checkpointed, once we have applied that far. */

@@ -143,13 +143,17 @@ send_message(struct member *m, const struct cluster_msg *msg)
 
 /* --- work for other threads --------------------------------------------------------- */
 
-/* Consecutive appends share a task, and so a write. */
+/*
+ * Consecutive appends share a task, and so a write.  A write needs all of its room at once,
+ * so a task holds at most a segment, or one entry.  `bytes`: what the caller will add.
+ */
 static struct log_task *
-queue_task(struct member *m, const struct cluster_action *a)
+queue_task(struct member *m, const struct cluster_action *a, size_t bytes)
 {
     struct log_task *t = m->last_task;
 
-    if (t == NULL || t->kind != ACT_APPEND || a->kind != ACT_APPEND) {
+    if (t == NULL || t->kind != ACT_APPEND || a->kind != ACT_APPEND ||
+        t->entries.frames.len + bytes > m->core->options.wal.segment_bytes) {
         t = mem_zalloc(sizeof *t);
         *(m->last_task != NULL ? &m->last_task->next : &m->tasks) = t;
         m->last_task = t;
@@ -165,7 +169,6 @@ static void
 queue_entries(struct member *m, const struct cluster_action *a,
               const struct peer_message *from)
 {
-    struct log_task *t = queue_task(m, a);
     struct byte_reader all = reader_of(from->entries);
     struct t4_slice bytes;
 
@@ -174,7 +177,8 @@ queue_entries(struct member *m, const struct cluster_action *a,
         struct entry e;
 
         if (entry_decode_head(&r, &e) && e.index >= a->first)
-            wal_group_add(&t->entries, e.index, e.revision, bytes);
+            wal_group_add(&queue_task(m, a, bytes.len)->entries, e.index, e.revision,
+                          bytes);
     }
 }
 
@@ -329,11 +333,11 @@ perform(struct member *m, const struct cluster_action *a, const struct peer_mess
     case ACT_INSTALL:
         m->has_caught_up = false;
         m->catch_up_to = 0;
-        queue_task(m, a);
+        queue_task(m, a, 0);
         break;
     case ACT_PROMISE:
     case ACT_CUT:
-    case ACT_CHAIN_TAKE: queue_task(m, a); break;
+    case ACT_CHAIN_TAKE: queue_task(m, a, 0); break;
     case ACT_APPEND: queue_entries(m, a, from); break;
     case ACT_WRITE: m->sync_seq = a->seq; break;
     case ACT_LOCK_READ: queue_request(&m->reader, a->id); break;
