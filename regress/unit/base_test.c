@@ -1,5 +1,5 @@
 /*
- * base_test.c - checksums, buffers, and the byte formats of entries and records.
+ * base_test.c - checksums, buffers, regions, and the byte formats of entries and records.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -16,6 +16,7 @@
 #include "base/crc32c.h"
 #include "base/encode.h"
 #include "base/memory.h"
+#include "base/region.h"
 #include "format/entry.h"
 #include "format/record.h"
 
@@ -447,6 +448,56 @@ utf8_is_told_from_other_bytes(void **state)
         assert_false(utf8_valid(slice_str(bad[i])));
 }
 
+/* --- regions --- */
+
+static uint32_t
+spares(struct block_pool *pool)
+{
+    uint32_t n = 0;
+
+    for (uint32_t i = 0; i < BLOCKS_SPARE; i++)
+        n += pool->spare[i] != 0;
+    return n;
+}
+
+/* Allocates about 12 MB in pieces of all sizes, and checks that none overlap. */
+static void
+use_region(struct region *r)
+{
+    uint8_t *piece[400];
+
+    for (size_t i = 0; i < 400; i++)
+        piece[i] = memset(region_alloc(r, 1 + i * i / 2), (int)i, 1 + i * i / 2);
+    for (size_t i = 0; i < 400; i++)
+        assert_true(piece[i][0] == (uint8_t)i && piece[i][i * i / 2] == (uint8_t)i);
+    region_free(r);
+}
+
+static void
+regions_share_blocks_until_they_lie_idle(void **state)
+{
+    struct block_pool pool;
+    struct region r = {.pool = &pool};
+
+    (void)state;
+    blocks_init(&pool, 2 * POOL_BLOCK_BYTES);
+    pool.limit = 2; /* also under AddressSanitizer */
+    region_alloc(&r, 100);
+    region_free(&r);
+    assert_int_equal(spares(&pool), 0); /* a small region maps no block */
+    use_region(&r);
+    assert_int_equal(spares(&pool), 2);
+    blocks_trim(&pool);
+    region_alloc(&r, 100);
+    assert_int_equal(spares(&pool), 1);
+    region_free(&r);
+    blocks_trim(&pool);
+    assert_int_equal(spares(&pool), 1); /* the one that was used in between */
+    use_region(&r);
+    blocks_free(&pool);
+    assert_int_equal(spares(&pool), 0);
+}
+
 int
 main(void)
 {
@@ -462,6 +513,7 @@ main(void)
         cmocka_unit_test(record_value_round_trip),
         cmocka_unit_test(base64_vectors_of_rfc_4648),
         cmocka_unit_test(utf8_is_told_from_other_bytes),
+        cmocka_unit_test(regions_share_blocks_until_they_lie_idle),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -335,6 +335,7 @@ lead_upload(struct lead *l, uint64_t last, struct error *error)
     if (status == T4_OK) {
         l->uploaded = last;
         mark = mark_of(l, raw.len);
+        mark.compacted = last % 4 != 0 ? l->model->compacted[last - 1] : 0;
         checkpointer_mark(l->checkpointer, &mark);
     }
     buffer_free(&raw);

@@ -979,6 +979,31 @@ test_a_pause_in_writing(void **unused)
     assert_int_equal(m.checkpoint[m.n_checkpoints - 1].time_ms, o.time_ms - retention);
 }
 
+/* The builder trusts the mark's compacted revision, but checks it before it publishes. */
+static void
+test_a_wrong_mark_publishes_nothing(void **unused)
+{
+    struct log_model model = {.keys = 20, .value_bytes = 20};
+    struct chance c = {test_seed()};
+    struct error error = {0};
+    struct lead l;
+
+    (void)unused;
+    lead_init(&l, "mark", NULL, &model, 5);
+    take(&l);
+    some_history(&l, &c, 2);
+    log_model_put(&model, "k", "v");
+    upload(&l, model.n);
+    l.checkpointer->mark.compacted = model.revision[model.n - 1];
+    assert_int_equal(lead_work(&l, WORK_CHECKPOINT, &error), T4_E_INVALID);
+    assert_store_is_whole(&l);
+    lead_do(&l, WORK_CHECKPOINT);
+    assert_int_equal(objectlog_manifest(l.checkpointer->log)->newest.index, model.n);
+    assert_store_is_whole(&l);
+    lead_free(&l);
+    log_model_free(&model);
+}
+
 /* --- the thread --------------------------------------------------------------------- */
 
 struct told {
@@ -1097,6 +1122,7 @@ main(void)
         cmocka_unit_test(test_nothing_goes_on_half_an_answer),
         cmocka_unit_test(test_a_stalled_round_is_harmless),
         cmocka_unit_test(test_by_hand),
+        cmocka_unit_test(test_a_wrong_mark_publishes_nothing),
         cmocka_unit_test(test_the_thread),
     };
     int failed = cmocka_run_group_tests_name("checkpoint", tests, NULL, NULL);

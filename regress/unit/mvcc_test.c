@@ -721,7 +721,7 @@ test_scan_merges_by_stamp(void **unused)
 static void
 test_many_versions_of_one_key(void **unused)
 {
-    struct memtable *t = memtable_new(1u << 20, 42);
+    struct memtable *t = memtable_new(1u << 20, 42, NULL);
     struct version v = {0};
 
     (void)unused;

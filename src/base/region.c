@@ -20,8 +20,19 @@
 struct region_chunk {
     struct region_chunk *older;
     size_t used, capacity;
-    uint8_t data[];
+    bool is_block; /* of the pool */
+    _Alignas(8) uint8_t data[];
 };
+
+/* A spare block costs nothing, but a new one would be mostly empty in a small region. */
+static struct region_chunk *
+take_block(const struct region *r)
+{
+    if (r->pool == NULL)
+        return NULL;
+    return r->bytes < POOL_BLOCK_BYTES ? blocks_take_spare(r->pool)
+                                       : blocks_take(r->pool);
+}
 
 /* Returns a new chunk with room for n bytes. */
 static struct region_chunk *
@@ -32,9 +43,15 @@ grow(struct region *r, size_t n)
     /* A chunk for one thing is full at once, so the current one stays in front. */
     struct region_chunk **link =
         alone && r->newest != NULL ? &r->newest->older : &r->newest;
-    struct region_chunk *c = mem_alloc(sizeof *c + capacity);
+    struct region_chunk *c = alone ? NULL : take_block(r);
+    bool is_block = c != NULL;
 
-    *c = (struct region_chunk){.older = *link, .capacity = capacity};
+    if (is_block)
+        capacity = POOL_BLOCK_BYTES - sizeof *c;
+    else
+        c = mem_alloc(sizeof *c + capacity);
+    *c =
+        (struct region_chunk){.older = *link, .capacity = capacity, .is_block = is_block};
     return *link = c;
 }
 
@@ -70,7 +87,10 @@ region_free(struct region *r)
         struct region_chunk *c = r->newest;
 
         r->newest = c->older;
-        mem_free(c);
+        if (c->is_block)
+            blocks_give(r->pool, c);
+        else
+            mem_free(c);
     }
     r->bytes = 0;
 }

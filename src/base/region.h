@@ -10,9 +10,12 @@
 
 #include <stddef.h>
 
+#include "base/blocks.h"
+
 struct region {
     struct region_chunk *newest;
-    size_t bytes; /* handed out */
+    size_t bytes;            /* handed out */
+    struct block_pool *pool; /* gives a large region its memory; NULL: only the heap */
 };
 
 /* The result is aligned to 8 bytes. */

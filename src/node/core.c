@@ -27,6 +27,7 @@ core_free(struct core *c)
     if (c->wal != NULL)
         wal_close(c->wal);
     mvcc_free(c->mvcc);
+    blocks_free(&c->pool);
     if (c->engine != NULL)
         engine_close(c->engine);
     identity_close(c);

@@ -17,6 +17,7 @@
 
 #include <stdatomic.h>
 
+#include "base/blocks.h"
 #include "base/env/thread.h"
 #include "data/mvcc/mvcc.h"
 #include "log/wal/wal.h"
@@ -38,6 +39,7 @@ struct core {
     struct identity identity;
     struct env_file *lock_file;
     struct metrics metrics;
+    struct block_pool pool; /* for memtables and checkpoints */
 
     struct engine *engine;
     struct mvcc *mvcc;

@@ -59,7 +59,7 @@ idle(struct engine_thread *t, bool wants_freeze)
 {
     if (wants_freeze && mvcc_frozen_count(t->core->mvcc) == 0)
         intake_submit_own(t->intake, &t->freeze, NODE_INTERNAL_FREEZE, freeze_done);
-    engine_work_sleep(t->engine_work, 0);
+    engine_work_sleep(t->engine_work, counting_step(t->counting) ? MILLISECOND : 0);
 }
 
 static void
@@ -131,6 +131,7 @@ engine_thread_stop(struct engine_thread *t)
 {
     engine_work_stop(t->engine_work);
     thread_join(&t->thread);
+    counting_end(t->counting);
 }
 
 void

@@ -93,6 +93,26 @@ take(struct intake *in, const struct evaluation *e, bool worker, bool *heavy)
     return r;
 }
 
+/*
+ * Prefetches what the next requests will look up.  Returns how many it has covered.  Only the
+ * role's holder removes requests from the queue, so their keys stay valid without the lock.
+ */
+static uint32_t
+look_ahead(struct intake *in)
+{
+    struct t4_slice key[MVCC_PREFETCH_MAX];
+    uint32_t n = 0;
+
+    mutex_lock(&in->lock);
+    for (const struct node_request *r = in->head; r != NULL && n < MVCC_PREFETCH_MAX;
+         r = r->next)
+        key[n++] = request_first_key(r);
+    mutex_unlock(&in->lock);
+    if (n > 1)
+        mvcc_prefetch(in->core->mvcc, key, n);
+    return n;
+}
+
 static bool
 is_empty(struct intake *in)
 {
@@ -164,13 +184,15 @@ turn(struct intake *in, struct evaluation *e, bool worker)
     uint64_t until = 0, before = times > 0 ? core_now(in->core) : 0;
     bool heavy;
 
-    for (uint32_t i = 0; i < TURN_REQUESTS; i++) {
+    for (uint32_t i = 0, seen = 0; i < TURN_REQUESTS; i++) {
         struct node_request *r;
         enum node_op op;
         uint64_t now;
 
         if (must_wait(in))
             return false;
+        if (i >= seen)
+            seen = i + look_ahead(in);
         r = take(in, e, worker, &heavy);
         if (r == NULL)
             return heavy;
@@ -234,6 +256,13 @@ drain_job(struct job *job)
     /* Clear the flag first, so that a later request is either seen or wakes us again. */
     atomic_store(&in->drain_queued, false);
     drain(in, true);
+}
+
+/* The requests of a batch are evaluated together, so that look_ahead() sees them. */
+static void
+drain_batch(struct deferred *d)
+{
+    drain(container_of(d, struct intake, batch), false);
 }
 
 /* --- submitting ----------------------------------------------------------------------------- */
@@ -337,12 +366,12 @@ intake_submit(struct intake *in, struct node_request *r)
     if (must_be_filled(in, r) || must_be_proven(in, r))
         return;
     error = enqueue(in, r);
-    if (error == ETCD_OK)
-        drain(in, false);
-    else if (error == ETCD_NO_LEADER && r->op == NODE_DEFRAGMENT)
+    if (error == ETCD_NO_LEADER && r->op == NODE_DEFRAGMENT)
         engine_work_add(in->engine_work, r); /* local work needs no leader */
-    else
+    else if (error != ETCD_OK)
         refuse(in, r, error);
+    else if (!defer(&in->batch))
+        drain(in, false);
 }
 
 bool
@@ -377,6 +406,7 @@ intake_init(struct intake *in)
     mutex_init(&in->lock);
     in->tail = &in->head;
     in->drain.run = drain_job;
+    in->batch.run = drain_batch;
 }
 
 void
@@ -416,6 +446,7 @@ intake_stop(struct intake *in)
     mutex_unlock(&in->lock);
     role_leave(in->role);
     request_answer_all(queued, ETCD_STOPPED); /* certainly not applied */
+    deferred_wait(&in->batch);
     workers_free(in->worker);
     in->worker = NULL;
 }

@@ -33,6 +33,7 @@ struct intake {
     struct limits *limits;
     struct log_buffer *log_buffer;
     struct deferred *commit; /* [const] gets the entries of a batch written */
+    struct deferred batch;   /* evaluates the requests of a batch */
 
     struct mutex lock;
     struct node_request *head, **tail; /* [lock] */

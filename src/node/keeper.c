@@ -14,6 +14,7 @@
 #include "node/upkeep_int.h"
 
 #define LOOK_NS (SECOND / 4)
+#define TRIM_NS (10 * SECOND)
 #define REMAINDERS_NS (60 * SECOND)
 
 /* --- chores that always run ----------------------------------------------------------------- */
@@ -30,20 +31,41 @@ end_waits(struct keeper *k, uint64_t now)
     return LOOK_NS;
 }
 
+static uint64_t
+notice_writers(struct keeper *k, uint64_t now)
+{
+    uint64_t last = wal_last_index(k->core->wal);
+
+    if (now - k->last_look_ns < LOOK_NS) /* other chores may run much more often */
+        return LOOK_NS;
+    k->has_writers = last != k->last_index;
+    k->last_index = last;
+    k->last_look_ns = now;
+    if (!k->has_writers)
+        counting_ask(k->counting);
+    return LOOK_NS;
+}
+
 /* Slows hydration while clients are writing, to leave the disk to them. */
 static uint64_t
 pace_filling(struct keeper *k, uint64_t now)
 {
-    uint64_t last;
-
     (void)now;
     if (filling_is_complete(k->filling))
         return LOOK_NS;
-    last = wal_last_index(k->core->wal);
-    mvcc_install_gently(k->core->mvcc, last != k->last_index);
-    k->last_index = last;
+    mvcc_install_gently(k->core->mvcc, k->has_writers);
     if (k->core->hub != NULL) /* it may have a fetch to retry */
         watch_hub_wake(k->core->hub);
+    return LOOK_NS;
+}
+
+static uint64_t
+trim_memory(struct keeper *k, uint64_t now)
+{
+    if (now - k->last_trim_ns >= TRIM_NS) {
+        k->last_trim_ns = now;
+        blocks_trim(&k->core->pool);
+    }
     return LOOK_NS;
 }
 
@@ -192,9 +214,10 @@ static const struct chore {
     uint64_t (*look)(struct keeper *k, uint64_t now);
     enum when when;
 } chores[] = {
-    {end_waits, ALWAYS},         {pace_filling, ALWAYS},    {compact, ALWAYS},
-    {prepare_segment, WITH_LOG}, {drop_segments, WITH_LOG}, {look_at_space, WITH_LOG},
-    {expire_leases, LEADING},    {log_remainders, LEADING},
+    {end_waits, ALWAYS},       {notice_writers, ALWAYS},  {pace_filling, ALWAYS},
+    {compact, ALWAYS},         {trim_memory, ALWAYS},     {prepare_segment, WITH_LOG},
+    {drop_segments, WITH_LOG}, {look_at_space, WITH_LOG}, {expire_leases, LEADING},
+    {log_remainders, LEADING},
 };
 
 static uint64_t

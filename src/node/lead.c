@@ -241,6 +241,7 @@ start_checkpoints(struct lead *l, uint64_t term, const struct checkpoint_mark *m
         .generation = l->core->identity.generation,
         .wal = l->core->wal,
         .set = o->checkpoint,
+        .pool = &l->core->pool,
         .metrics = &l->core->metrics,
         .arg = l,
         .covered = on_covered,
@@ -305,10 +306,11 @@ stop_checkpoints(struct lead *l)
 }
 
 static void
-on_accepted(void *arg, uint64_t index, uint64_t bytes, const struct chain_floor *place)
+on_accepted(void *arg, uint64_t index, int64_t compacted, uint64_t bytes,
+            const struct chain_floor *place)
 {
     struct lead *l = arg;
-    struct checkpoint_mark mark = {index, bytes, *place};
+    struct checkpoint_mark mark = {index, bytes, *place, compacted};
     struct checkpointer *c = atomic_load(&l->checkpoints);
 
     if (l->core->member != NULL)
@@ -360,7 +362,7 @@ on_acquired(void *arg, const struct leadership_acquired *a, struct error *error)
     if (behind_reset)
         leadership_hurry(l->core->leadership, wal_last_index(l->core->wal));
     if (!o->store_is_built_in) {
-        struct checkpoint_mark mark = {a->object_frontier, 0, a->place};
+        struct checkpoint_mark mark = {.index = a->object_frontier, .place = a->place};
 
         start_checkpoints(l, a->term, &mark);
     }
@@ -630,7 +632,7 @@ lead_fetch(struct lead *l, uint64_t term, bool leads, struct leadership_acquired
 t4_status
 lead_begin_term(struct lead *l, const struct leadership_acquired *a, struct error *error)
 {
-    struct checkpoint_mark mark = {a->object_frontier, 0, a->place};
+    struct checkpoint_mark mark = {.index = a->object_frontier, .place = a->place};
     t4_status status = take_the_log(l, role_take(l->role), a, error);
 
     role_leave(l->role);

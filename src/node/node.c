@@ -43,7 +43,12 @@ connect(struct node *n)
                             .log_buffer = &n->log_buffer,
                             .publication = &n->publication,
                             .intake = &n->intake};
+    n->counting = (struct counting){.core = core,
+                                    .engine_work = &n->engine_work,
+                                    .limits = &n->limits,
+                                    .publication = &n->publication};
     n->engine_thread = (struct engine_thread){.core = core,
+                                              .counting = &n->counting,
                                               .engine_work = &n->engine_work,
                                               .limits = &n->limits,
                                               .intake = &n->intake};
@@ -52,6 +57,7 @@ connect(struct node *n)
                                 .limits = &n->limits,
                                 .publication = &n->publication,
                                 .intake = &n->intake,
+                                .counting = &n->counting,
                                 .checkpoints = &n->lead.checkpoints,
                                 .next_expiry_ns = &n->evaluation.next_expiry_ns};
     n->replacement = (struct replacement){
@@ -162,6 +168,18 @@ start_hub(struct node *n)
     watch_hub_start(n->core.hub);
 }
 
+/*
+ * A busy server fills one memtable while it flushes another and sorts a checkpoint.  Small
+ * memtables would leave the pool's blocks mostly empty.
+ */
+static void
+fit_pool(struct core *c)
+{
+    uint64_t memtable = c->options.database.memtable_bytes;
+
+    blocks_init(&c->pool, memtable >= 8 * POOL_BLOCK_BYTES ? 3 * memtable : 0);
+}
+
 /* Opens a new or existing data directory and recovers its state. */
 static t4_status
 open_state(struct node *n, struct recovered *recovered, struct error *error)
@@ -173,6 +191,7 @@ open_state(struct node *n, struct recovered *recovered, struct error *error)
     if (status != T4_OK)
         return status;
     disk_fit(&n->core);
+    fit_pool(&n->core);
     /* A server that could not accept writes must not depose one that does. */
     if (n->core.identity.fresh && o->store != NULL && !o->store_is_built_in)
         status = disk_check_new_log(&n->core, error);

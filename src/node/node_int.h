@@ -48,6 +48,7 @@ struct node {
     struct intake intake;
     struct sync sync;
     /* upkeep */
+    struct counting counting;
     struct engine_thread engine_thread;
     struct keeper keeper;
     struct lead lead;

@@ -277,6 +277,7 @@ open_versions(struct evaluation *e, struct error *error)
         .cluster_id = c->identity.cluster_id,
         .lineage = c->identity.lineage,
         .memtable_bytes = c->options.database.memtable_bytes,
+        .pool = &c->pool,
         .flush_slice = disk_flush_slice(c),
         .flush_pause_ns = 5000000,
         .metrics = &c->metrics,

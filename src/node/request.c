@@ -62,6 +62,18 @@ request_is_local(const struct node_request *r)
     return r->op == NODE_DEFRAGMENT || (int)r->op == NODE_INTERNAL_FREEZE;
 }
 
+struct t4_slice
+request_first_key(const struct node_request *r)
+{
+    if (r->op == NODE_PUT)
+        return r->put.key;
+    if (r->op == NODE_DELETE_RANGE)
+        return r->delete_range.key;
+    if (r->op == NODE_TXN && r->txn.n_compare > 0)
+        return r->txn.compare[0].key;
+    return slice_of("", 0);
+}
+
 void
 request_answer_all(struct node_request *r, enum etcd_error error)
 {

@@ -30,6 +30,9 @@ bool request_needs_proof(const struct node_request *r);
 /* True if it concerns only this server's engine, so that a follower evaluates it too. */
 bool request_is_local(const struct node_request *r);
 
+/* Returns the key that its evaluation reads first, or an empty one. */
+struct t4_slice request_first_key(const struct node_request *r);
+
 /* Answers a list of requests. An error discards their prepared responses. */
 void request_answer_all(struct node_request *r, enum etcd_error error);
 

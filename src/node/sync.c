@@ -114,7 +114,7 @@ fail(struct sync *s, struct error *error)
 static uint64_t
 gather_ns(const struct sync *s)
 {
-    uint64_t most = s->core->options.database.commit_delay_ns, ns = 2 * s->took_ns;
+    uint64_t most = s->core->options.database.commit_delay_ns, ns = 4 * s->took_ns;
 
     return ns < most ? ns : most;
 }

@@ -472,10 +472,10 @@ checkpoint(struct checkpointer *c, struct error *error)
     bytes = c->bytes;
     by_time = !has_enough_log(c) && c->hurried <= c->view.index;
     mutex_unlock(&c->lock);
-    status = publish_survey(c, mark.index, error);
+    status = by_time ? publish_survey(c, mark.index, error) : T4_OK;
     if (status != T4_OK)
         return status;
-    if (!c->survey.worthy && by_time) {
+    if (by_time && !c->survey.worthy) {
         mutex_lock(&c->lock); /* look again an interval after the next segment */
         c->first_ns = c->mark.index > mark.index ? checkpointer_now(c) : 0;
         mutex_unlock(&c->lock);
@@ -640,7 +640,8 @@ void
 checkpointer_restored(struct checkpointer *c, const struct checkpoint_object *restored)
 {
     mutex_lock(&c->lock);
-    c->mark = (struct checkpoint_mark){restored->index, 0, restored->place};
+    c->mark =
+        (struct checkpoint_mark){.index = restored->index, .place = restored->place};
     c->first_ns = 0;
     c->has_fold = false;
     mutex_unlock(&c->lock);

@@ -43,6 +43,11 @@ struct checkpoint_mark {
     uint64_t index;
     uint64_t bytes; /* of its entries, before compression */
     struct chain_floor place;
+    /*
+     * The revision of the last compaction up to `index`.  -1: none since the first mark.
+     * 0: unknown, so the checkpointer has to read the log twice.
+     */
+    int64_t compacted;
 };
 
 /* What the checkpointer must know about the local disk. */
@@ -79,6 +84,7 @@ struct checkpointer_options {
     uint64_t fold_runs; /* fold when there are this many runs; 0: 16 */
     /* How much log makes one run; 0: 32 MiB, which only tests may change. */
     uint64_t build_bytes;
+    struct block_pool *pool; /* for sorting, or NULL; belongs to the caller */
     struct metrics *metrics;
 
     /* The callbacks run on the checkpointer's thread, with no lock held. */

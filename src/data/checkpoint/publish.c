@@ -52,27 +52,59 @@ begin_list(const struct checkpointer *c, struct run_list *list)
     *list = c->fold;
 }
 
+struct building {
+    struct builder builder;
+    struct survey *survey;
+};
+
+/* Completes the survey on the way. */
 static t4_status
-build(struct checkpointer *c, struct run_list *list, uint64_t last, struct error *error)
+build_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
+{
+    struct building *b = arg;
+    t4_status status =
+        index > b->survey->index ? survey_entry(b->survey, index, bytes, error) : T4_OK;
+
+    return status == T4_OK ? builder_entry(&b->builder, index, bytes, error) : status;
+}
+
+/* The first run already depends on the compacted revision at the end of the interval. */
+static int64_t
+compacted_at(const struct survey *s, const struct checkpoint_mark *mark)
+{
+    return s->index < mark->index && s->compacted < mark->compacted ? mark->compacted
+                                                                    : s->compacted;
+}
+
+static t4_status
+build(struct checkpointer *c, struct run_list *list, const struct checkpoint_mark *mark,
+      struct error *error)
 {
     const struct checkpoint_object *newest = &objectlog_manifest(c->log)->newest;
     struct run_target target = {.log = c->log,
                                 .term = c->options.term,
-                                .index = last,
+                                .index = mark->index,
                                 .metrics = c->options.metrics,
                                 .between = checkpointer_between,
                                 .arg = c};
     struct chain_floor place = newest->place;
-    struct builder b;
+    int64_t compacted = compacted_at(&c->survey, mark);
+    struct building b = {.survey = &c->survey};
     t4_status status;
 
-    builder_begin(&b, &target, list, newest->index, last, c->survey.compacted,
+    builder_begin(&b.builder, &target, list, newest->index, mark->index, compacted,
                   c->options.build_bytes);
-    status = log_read(c->log, c->options.wal, &place, newest->index, last, builder_entry,
-                      &b, error);
+    b.builder.part.region.pool = c->options.pool;
+    status = log_read(c->log, c->options.wal, &place, newest->index, mark->index,
+                      build_entry, &b, error);
+    if (status == T4_OK && c->survey.compacted != compacted) /* the next try knows it */
+        status =
+            error_set(error, T4_E_INVALID,
+                      "the log is compacted to revision %" PRId64 " instead of %" PRId64,
+                      c->survey.compacted, compacted);
     if (status == T4_OK)
-        status = builder_end(&b, error);
-    builder_free(&b);
+        status = builder_end(&b.builder, error);
+    builder_free(&b.builder);
     return status;
 }
 
@@ -144,12 +176,13 @@ publish(struct checkpointer *c, const struct checkpoint_mark *mark, struct error
     struct manifest_object next;
     struct run_list list;
     uint8_t sha[SHA256_BYTES];
-    t4_status status = publish_survey(c, mark->index, error);
+    t4_status status =
+        mark->compacted == 0 ? publish_survey(c, mark->index, error) : T4_OK;
 
     if (status != T4_OK)
         return status;
     begin_list(c, &list);
-    status = build(c, &list, mark->index, error);
+    status = build(c, &list, mark, error);
     if (status != T4_OK)
         return error_wrap(error, "the checkpoint at entry %" PRIu64, mark->index), status;
     fill(c, mark, &list, &o);

@@ -41,7 +41,7 @@ key_new(struct memtable *t, struct t4_slice ikey, uint32_t height)
 }
 
 struct memtable *
-memtable_new(uint64_t bytes_hint, uint64_t hash_seed)
+memtable_new(uint64_t bytes_hint, uint64_t hash_seed, struct block_pool *pool)
 {
     struct memtable *t = mem_zalloc(sizeof *t);
     uint64_t buckets = 64;
@@ -54,6 +54,7 @@ memtable_new(uint64_t bytes_hint, uint64_t hash_seed)
     t->bucket = mem_zalloc(buckets * sizeof *t->bucket);
     t->hash_mask = buckets - 1;
     t->hash_seed = hash_seed;
+    t->key_region.pool = t->version_region.pool = pool;
     t->random = hash_seed | 1;
     atomic_init(&t->references, 1);
     t->last_added = t->last_taken = &t->changes;
@@ -142,6 +143,37 @@ memtable_find(const struct memtable *t, struct t4_slice ikey)
     while (k != NULL && !slice_equal(memtable_key_slice(k), ikey))
         k = atomic_load_explicit(&k->hash_next, memory_order_acquire);
     return k;
+}
+
+/*
+ * A lookup is a chain of cache misses: bucket, key, version.  We take each step for all keys
+ * before the next one, so that their misses overlap.
+ */
+void
+memtable_prefetch(const struct memtable *t, uint8_t space, const struct t4_slice *key,
+                  uint32_t n)
+{
+    _Atomic(struct memtable_key *) *bucket[MVCC_PREFETCH_MAX];
+    const struct memtable_key *k[MVCC_PREFETCH_MAX];
+    uint8_t ikey[256] = {space};
+    uint32_t buckets = 0, keys = 0;
+
+    for (uint32_t i = 0; i < n; i++) {
+        if (key[i].len == 0 || key[i].len >= sizeof ikey)
+            continue;
+        memcpy(ikey + 1, key[i].data, key[i].len);
+        bucket[buckets] = bucket_of(t, slice_of(ikey, 1 + key[i].len));
+        prefetch(bucket[buckets++], 1);
+    }
+    for (uint32_t i = 0; i < buckets; i++) {
+        k[keys] = atomic_load_explicit(bucket[i], memory_order_relaxed);
+        prefetch(k[keys], NODE_BYTES);
+        keys += k[keys] != NULL;
+    }
+    for (uint32_t i = 0; i < keys; i++)
+        prefetch(k[i]->newest, 128);
+    for (uint32_t i = 0; i < keys; i++)
+        prefetch(k[i]->newest->jump, 1);
 }
 
 static uint32_t

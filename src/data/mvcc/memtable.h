@@ -106,6 +106,9 @@ memtable_version_at(const struct memtable_key *k, uint64_t stamp)
                                  stamp);
 }
 const struct memtable_key *memtable_find(const struct memtable *t, struct t4_slice ikey);
+/* [writer] Prefetches the nodes of up to MVCC_PREFETCH_MAX keys in one space. */
+void memtable_prefetch(const struct memtable *t, uint8_t space,
+                       const struct t4_slice *key, uint32_t n);
 /* Like memtable_insert(), and queues the version as a change.  Not for an overlay. */
 void memtable_insert_change(struct memtable *t, struct t4_slice ikey,
                             const struct version *v);

@@ -151,7 +151,7 @@ mvcc_open(const struct mvcc_options *options, struct mvcc **out, struct mvcc_sta
     tally_init(&m->tally, state->revision);
     atomic_init(&m->flushed, state->flushed);
     atomic_init(&m->flushed_revision, state->revision);
-    m->active = memtable_new(options->memtable_bytes, m->hash_seed);
+    m->active = memtable_new(options->memtable_bytes, m->hash_seed, options->pool);
     m->view = mem_zalloc(sizeof *m->view);
     atomic_init(&m->view->references, 1);
     m->view->n = 1;
@@ -238,10 +238,19 @@ mvcc_insert(struct mvcc *m, struct t4_slice ikey, const struct version *v)
 {
     ONE_THREAD(&m->commit_role);
     if (ikey.data[0] == SPACE_KEYS &&
-        (v->flags & VERSION_TOMBSTONE || v->create_revision == (int64_t)v->stamp))
+        (v->flags & VERSION_TOMBSTONE || v->create_revision == (int64_t)v->stamp)) {
         memtable_insert_change(m->active, ikey, v);
-    else
+        atomic_fetch_add_explicit(&m->tally.uncounted, 1, memory_order_relaxed);
+    } else {
         memtable_insert(m->active, ikey, v);
+    }
+}
+
+void
+mvcc_prefetch(struct mvcc *m, const struct t4_slice *key, uint32_t n)
+{
+    ONE_THREAD(&m->commit_role);
+    memtable_prefetch(m->active, SPACE_KEYS, key, n);
 }
 
 static void
@@ -252,7 +261,7 @@ freeze(struct mvcc *m)
     if (m->active->last_index == 0 || mvcc_frozen_count(m) + 1 >= TABLES_MAX)
         return;
     ASSERT(memtable_is_sound(m->active));
-    next = memtable_new(m->options.memtable_bytes, m->hash_seed);
+    next = memtable_new(m->options.memtable_bytes, m->hash_seed, m->options.pool);
     atomic_fetch_add(&m->bytes_frozen, memtable_bytes(m->active));
     atomic_fetch_add(&m->frozen_count, 1);
     mvcc_view_change(m, next, NULL);
@@ -316,7 +325,7 @@ void
 mvcc_roll_back(struct mvcc *m, uint64_t index, int64_t revision)
 {
     struct memtable *gone[TABLES_MAX],
-        *kept = memtable_new(m->options.memtable_bytes, m->hash_seed);
+        *kept = memtable_new(m->options.memtable_bytes, m->hash_seed, m->options.pool);
     uint32_t n = 0;
 
     ONE_THREAD(&m->commit_role);

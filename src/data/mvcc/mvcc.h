@@ -32,6 +32,7 @@
 #ifndef MVCC_MVCC_H
 #define MVCC_MVCC_H
 
+#include "base/blocks.h"
 #include "base/env/env.h"
 #include "base/metrics.h"
 #include "format/record.h"
@@ -48,6 +49,7 @@ struct mvcc_options {
     struct engine *engine;        /* belongs to the caller */
     uint64_t cluster_id, lineage; /* must match those in the engine */
     uint64_t memtable_bytes;      /* freeze at this size; 16 MiB by default */
+    struct block_pool *pool;      /* for memtables, or NULL; belongs to the caller */
     uint32_t flush_slice;         /* versions per slice, 2,000 to 8,000 */
     /* The pause between slices, so that the log's fdatasync is not delayed. */
     uint64_t flush_pause_ns;
@@ -89,6 +91,9 @@ void mvcc_free(struct mvcc *m); /* all readers must have ended */
  * creates a user key must have its stamp as create_revision.
  */
 void mvcc_insert(struct mvcc *m, struct t4_slice ikey, const struct version *v);
+#define MVCC_PREFETCH_MAX 16u
+/* Prefetches what reads and inserts of these user keys will touch. */
+void mvcc_prefetch(struct mvcc *m, const struct t4_slice *key, uint32_t n);
 /*
  * Call this when all versions of entry `index` are inserted.  If the active memtable is
  * full, it is frozen and replaced.  revision: that of the database after the entry.
@@ -226,6 +231,11 @@ struct mvcc_count {
     bool done; /* false: it ran out of steps */
 };
 t4_status mvcc_count(struct mvcc_reader *r, struct t4_slice lo, struct mvcc_count *c);
+/*
+ * True if at least `least` keys were created or deleted since it last returned true.  After
+ * a start or a rollback, all keys count as new.
+ */
+bool mvcc_take_uncounted(struct mvcc *m, uint64_t least);
 
 /*
  * Scans all versions of user keys (space 'k') in [lo, hi), with hi as above.  Keys
@@ -369,7 +379,8 @@ void mvcc_admit_readers(struct mvcc *m, bool usable);
 
 /* --- a memtable on its own (a transaction's overlay) -------------------------------- */
 
-struct memtable *memtable_new(uint64_t bytes_hint, uint64_t hash_seed);
+struct memtable *memtable_new(uint64_t bytes_hint, uint64_t hash_seed,
+                              struct block_pool *pool);
 void memtable_delete(struct memtable *t);
 void memtable_reset(struct memtable *t); /* empties it, and keeps its memory */
 void memtable_insert(struct memtable *t, struct t4_slice ikey, const struct version *v);

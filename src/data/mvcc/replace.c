@@ -62,7 +62,7 @@ mvcc_reset(struct mvcc *m, struct engine *engine)
         memtable_unref(m->job.flushing);
     m->job.flushing = NULL;
     m->job.flush_stuck = m->job.compacting = m->job.compaction_next = false;
-    m->active = memtable_new(m->options.memtable_bytes, m->hash_seed);
+    m->active = memtable_new(m->options.memtable_bytes, m->hash_seed, m->options.pool);
     mvcc_view_change(m, m->active, old);
     while ((old = mvcc_oldest_frozen(m)) != NULL) {
         mvcc_view_change(m, NULL, old);

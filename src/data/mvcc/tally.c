@@ -6,6 +6,8 @@
 #include "base/memory.h"
 #include "data/mvcc/mvcc_int.h"
 
+#define ALL_KEYS (UINT64_MAX / 2)
+
 /* It ends where the next one begins. */
 struct interval {
     struct buffer first; /* an internal key */
@@ -185,7 +187,7 @@ changes_waiting(const struct mvcc_view *view)
 void
 tally_init(struct tally *t, int64_t revision)
 {
-    *t = (struct tally){.through = revision, .capacity = 2};
+    *t = (struct tally){.through = revision, .capacity = 2, .uncounted = ALL_KEYS};
     mutex_init(&t->lock);
     t->interval = mem_zalloc(t->capacity * sizeof *t->interval);
     buffer_append_slice(&t->interval[0].first, KEYS_END);
@@ -210,6 +212,7 @@ tally_reset(struct tally *t, int64_t revision)
     forget_all(t);
     t->through = revision;
     t->resets++;
+    atomic_store(&t->uncounted, ALL_KEYS);
     mutex_unlock(&t->lock);
 }
 
@@ -238,6 +241,13 @@ tally_after_compaction(struct tally *t)
     mutex_lock(&t->lock);
     forget_smaller_than(t, INTERVAL_KEYS / 4);
     mutex_unlock(&t->lock);
+}
+
+bool
+mvcc_take_uncounted(struct mvcc *m, uint64_t least)
+{
+    return atomic_load(&m->tally.uncounted) >= least &&
+           atomic_exchange(&m->tally.uncounted, 0) > 0;
 }
 
 /* --- serving a count ---------------------------------------------------------------- */

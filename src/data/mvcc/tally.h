@@ -2,7 +2,7 @@
  * tally.h - a cache of how many user keys exist in intervals of the key space.
  *
  * The intervals partition space 'k'.  At first there is one, and its count is unknown.
- * count.c adds intervals as it walks them.  Writers never touch the tally: it reads their
+ * count.c adds intervals as it walks them.  Writers never take its lock: it reads their
  * creates and deletes from the memtables later.  sql-like-docs/internals/counting.md has
  * the design.  Any thread.
  *
@@ -50,6 +50,7 @@ struct tally {
     uint64_t resets; /* after a reset, `through` can return to an earlier value */
     struct interval *interval; /* [n + 1]; the extra one only marks the end */
     size_t n, capacity;
+    _Atomic uint64_t uncounted; /* needs no lock; see mvcc_take_uncounted() */
 };
 
 void tally_init(struct tally *t, int64_t revision);

@@ -295,7 +295,7 @@ txn_walk_begin(struct txn *t)
         if (t->overlay == NULL || bytes > t->overlay_bytes) {
             memtable_delete(t->overlay);
             t->overlay_bytes = bytes < 32 * 1024 ? 64 * 1024 : 2 * bytes;
-            t->overlay = memtable_new(t->overlay_bytes, t->hash_seed);
+            t->overlay = memtable_new(t->overlay_bytes, t->hash_seed, NULL);
             t->overlaid = 0;
         }
         /* Only the last write of each key is visible, so older ones can be left out. */

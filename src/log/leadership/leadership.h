@@ -97,7 +97,7 @@ struct leadership_options {
      * Follows `uploaded`, for the checkpointer. The chain accepted `bytes` of entries and
      * continues at `place`.
      */
-    void (*accepted)(void *arg, uint64_t index, uint64_t bytes,
+    void (*accepted)(void *arg, uint64_t index, int64_t compacted, uint64_t bytes,
                      const struct chain_floor *place);
     /* Another server leads.  Nothing may be acknowledged any more. */
     void (*deposed)(void *arg, const struct error *why);

@@ -355,7 +355,8 @@ collect_and_tell(struct leadership *l, struct error *error)
     l->answered_ns = now_ns(l);
     if (atomic_exchange(&l->remember, false) || now_ns(l) - l->stored_ns > MEMORY_NS)
         status = remember(l, error);
-    l->options.accepted(l->options.arg, b.last, b.raw_bytes, &l->memory.place);
+    l->options.accepted(l->options.arg, b.last, b.compacted, b.raw_bytes,
+                        &l->memory.place);
     return status;
 }
 
