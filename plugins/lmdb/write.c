@@ -15,6 +15,9 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <errno.h>
+#include <stdlib.h>
+
 #include "store.h"
 
 /* Releases that know only format 1 rebuild an engine whose state has another size. */
@@ -116,20 +119,25 @@ release(struct writer *w, const MDB_val *key, const MDB_val *value)
     return pack_release(w, key->mv_size, reference_load(value->mv_data));
 }
 
-static int
-put_or_pack(struct writer *w, MDB_val *key, MDB_val value)
+static MDB_val
+val_of(struct t4_slice s)
 {
-    uint8_t reference[REFERENCE_SIZE];
+    return (MDB_val){s.len, (void *)(uintptr_t)s.data};
+}
+
+static bool
+needs_pack(const struct writer *w, size_t key_len, MDB_val value)
+{
+    return (!w->avoid_packs && pack_suits(key_len, value.mv_size)) ||
+           is_reference(w->environment, &value); /* (5) */
+}
+
+static int
+put_in_keys(struct writer *w, MDB_val *key, MDB_val value)
+{
     MDB_val old;
     int rc;
 
-    if ((!w->avoid_packs && pack_suits(key->mv_size, value.mv_size)) ||
-        is_reference(w->environment, &value) /* (5) */) {
-        rc = pack_add(w, key, &value, reference);
-        if (rc != 0)
-            return rc;
-        value = (MDB_val){sizeof reference, reference};
-    }
     if (w->append)
         return mdb_cursor_put(w->keys, key, &value, MDB_APPEND);
     old = value; /* LMDB replaces it if the key exists */
@@ -140,10 +148,22 @@ put_or_pack(struct writer *w, MDB_val *key, MDB_val value)
     return rc != 0 ? rc : mdb_cursor_put(w->keys, key, &value, 0);
 }
 
+static int
+put_or_pack(struct writer *w, MDB_val *key, MDB_val value)
+{
+    uint8_t reference[REFERENCE_SIZE];
+    int rc;
+
+    if (!needs_pack(w, key->mv_size, value))
+        return put_in_keys(w, key, value);
+    rc = pack_add(w, key, &value, reference);
+    return rc != 0 ? rc : put_in_keys(w, key, (MDB_val){sizeof reference, reference});
+}
+
 int
 writer_put(struct writer *w, struct t4_slice key, struct t4_slice value)
 {
-    MDB_val v = {value.len, (void *)(uintptr_t)value.data};
+    MDB_val v = val_of(value);
     struct record r;
     uint64_t layer = 0;
     unsigned level = 0;
@@ -292,6 +312,43 @@ transaction_end(struct t4_engine *e, struct writer *w, int rc)
     return store_cause(e->current, rc);
 }
 
+static bool
+is_packed(const struct writer *w, const struct t4_op *op)
+{
+    return op->kind == T4_OP_PUT && op->key.len <= CHUNK &&
+           needs_pack(w, op->key.len, val_of(op->value));
+}
+
+/*
+ * Packs come first, so that the tree's new pages do not lie between them.  Linux caches a run
+ * of pages as one folio, and a later change of one page dirties all of that.
+ */
+static int
+apply_ops(struct writer *w, const struct t4_op *ops, size_t n)
+{
+    uint8_t(*reference)[REFERENCE_SIZE] = malloc((n + 1) * sizeof *reference);
+    int rc = reference != NULL ? 0 : ENOMEM;
+
+    for (size_t i = 0; rc == 0 && i < n; i++) {
+        MDB_val key = val_of(ops[i].key), value = val_of(ops[i].value);
+
+        if (is_packed(w, &ops[i]))
+            rc = pack_add(w, &key, &value, reference[i]);
+    }
+    for (size_t i = 0; rc == 0 && i < n; i++) {
+        MDB_val key = val_of(ops[i].key);
+
+        if (is_packed(w, &ops[i]))
+            rc = put_in_keys(w, &key, (MDB_val){REFERENCE_SIZE, reference[i]});
+        else if (ops[i].kind == T4_OP_PUT)
+            rc = writer_put(w, ops[i].key, ops[i].value);
+        else
+            rc = writer_delete(w, ops[i].key);
+    }
+    free(reference);
+    return rc;
+}
+
 static int
 try_write(struct t4_engine *e, const struct t4_op *ops, size_t n, uint64_t flushed,
           bool avoid_packs)
@@ -303,10 +360,7 @@ try_write(struct t4_engine *e, const struct t4_op *ops, size_t n, uint64_t flush
         return rc;
     w.avoid_packs |= avoid_packs;
     w.state.flushed = flushed;
-    for (size_t i = 0; rc == 0 && i < n; i++)
-        rc = ops[i].kind == T4_OP_PUT ? writer_put(&w, ops[i].key, ops[i].value)
-                                      : writer_delete(&w, ops[i].key);
-    return transaction_end(e, &w, rc);
+    return transaction_end(e, &w, apply_ops(&w, ops, n));
 }
 
 static bool
