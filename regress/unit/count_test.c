@@ -468,6 +468,24 @@ test_a_restore_forgets_the_counts(void **engine)
     world_close(&w);
 }
 
+/* A count at the published revision would miss them, and no other count would follow. */
+static void
+test_unpublished_keys_stay_uncounted(void **engine)
+{
+    struct world w;
+
+    world_open(&w, *engine);
+    assert_true(mvcc_take_uncounted(w.mvcc, 10, w.published));
+    write_keys(&w, PUT, 0, 10);
+    assert_false(mvcc_take_uncounted(w.mvcc, 10, w.published));
+    publish(&w);
+    assert_true(mvcc_take_uncounted(w.mvcc, 10, w.published));
+    write_keys(&w, PUT, 0, 19); /* only nine are new */
+    publish(&w);
+    assert_false(mvcc_take_uncounted(w.mvcc, 10, w.published));
+    world_close(&w);
+}
+
 /* LMDB remembers the seeks that skip old versions, but only until the next write. */
 static void
 test_repeated_walks_over_many_versions(void **engine)
@@ -585,6 +603,7 @@ main(void)
         ON(test_counts_beside_a_writer, "memory"),
         ON(test_excerpts_outlive_only_other_writes, "lmdb"),
         ON(test_a_restore_forgets_the_counts, "memory"),
+        ON(test_unpublished_keys_stay_uncounted, "memory"),
         ON(test_repeated_walks_over_many_versions, "lmdb"),
         ON(test_a_page_does_not_walk_the_list, "lmdb"),
         ON(test_a_count_in_the_past_skips_the_versions_of_a_hot_key, "memory"),

@@ -10,10 +10,12 @@
 #include <stdio.h>
 
 #include "base/log.h"
+#include "base/units.h"
 #include "node/upkeep_int.h"
 
-#define CHANGES_MIN 4096u /* a list walks fewer keys in a millisecond */
-#define STEP_VERSIONS 20000u
+#define CHANGES_MIN 4096u         /* a list walks fewer keys in a millisecond */
+#define STEP_NS (5 * MILLISECOND) /* a flush waits for the step */
+#define PIECE_VERSIONS 256u       /* between two looks at the clock */
 /* A smaller database is quick to walk.  A larger one would flood the page cache. */
 #define BYTES_MIN (UINT64_C(16) << 20)
 #define BYTES_MAX (UINT64_C(2) << 30)
@@ -25,17 +27,18 @@ counting_ask(struct counting *c)
     uint64_t bytes = limits_used(c->limits);
 
     if (bytes < BYTES_MIN || bytes > BYTES_MAX || !mvcc_is_complete(mvcc) ||
-        atomic_load(&c->is_wanted) || !mvcc_take_uncounted(mvcc, CHANGES_MIN))
+        atomic_load(&c->is_wanted) ||
+        !mvcc_take_uncounted(mvcc, CHANGES_MIN, publication_now(c->publication).revision))
         return;
     atomic_store(&c->is_wanted, true);
     engine_work_poke(c->engine_work);
 }
 
-/* Returns false at the end.  Clients count for themselves, so a failure ends it, too. */
+/* Returns false at the end, or after a failure.  A damaged record stops the server anyway. */
 static bool
 count_further(struct counting *c, struct mvcc_reader *r, int64_t revision)
 {
-    struct mvcc_count count = {.revision = revision, .steps = STEP_VERSIONS};
+    struct mvcc_count count = {.revision = revision, .steps = PIECE_VERSIONS};
     t4_status status;
     char keys[24];
 
@@ -57,14 +60,18 @@ counting_step(struct counting *c)
 {
     struct mvcc *mvcc = c->core->mvcc;
     struct mvcc_reader r;
+    uint64_t until;
     int64_t revision;
-    bool more = false;
+    bool more;
 
     if (!atomic_load(&c->is_wanted))
         return false;
+    until = core_now(c->core) + STEP_NS;
     revision = publication_now(c->publication).revision;
-    if (mvcc_read_begin(mvcc, &r) == T4_OK) {
-        more = mvcc_compacted(mvcc) > revision || count_further(c, &r, revision);
+    more = mvcc_read_begin(mvcc, &r) == T4_OK;
+    if (more) {
+        while (more && mvcc_compacted(mvcc) <= revision && core_now(c->core) < until)
+            more = count_further(c, &r, revision);
         mvcc_read_end(&r);
     }
     if (!more)

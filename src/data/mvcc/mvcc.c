@@ -240,7 +240,7 @@ mvcc_insert(struct mvcc *m, struct t4_slice ikey, const struct version *v)
     if (ikey.data[0] == SPACE_KEYS &&
         (v->flags & VERSION_TOMBSTONE || v->create_revision == (int64_t)v->stamp)) {
         memtable_insert_change(m->active, ikey, v);
-        atomic_fetch_add_explicit(&m->tally.uncounted, 1, memory_order_relaxed);
+        tally_note_change(&m->tally, (int64_t)v->stamp);
     } else {
         memtable_insert(m->active, ikey, v);
     }

@@ -232,10 +232,10 @@ struct mvcc_count {
 };
 t4_status mvcc_count(struct mvcc_reader *r, struct t4_slice lo, struct mvcc_count *c);
 /*
- * True if at least `least` keys were created or deleted since it last returned true.  After
- * a start or a rollback, all keys count as new.
+ * True if at least `least` keys were created or deleted since it last returned true, and
+ * none of them after `revision`.  After a start or a rollback, all keys count as new.
  */
-bool mvcc_take_uncounted(struct mvcc *m, uint64_t least);
+bool mvcc_take_uncounted(struct mvcc *m, uint64_t least, int64_t revision);
 
 /*
  * Scans all versions of user keys (space 'k') in [lo, hi), with hi as above.  Keys

@@ -212,6 +212,7 @@ tally_reset(struct tally *t, int64_t revision)
     forget_all(t);
     t->through = revision;
     t->resets++;
+    atomic_store(&t->changed, revision);
     atomic_store(&t->uncounted, ALL_KEYS);
     mutex_unlock(&t->lock);
 }
@@ -243,11 +244,20 @@ tally_after_compaction(struct tally *t)
     mutex_unlock(&t->lock);
 }
 
-bool
-mvcc_take_uncounted(struct mvcc *m, uint64_t least)
+void
+tally_note_change(struct tally *t, int64_t revision)
 {
-    return atomic_load(&m->tally.uncounted) >= least &&
-           atomic_exchange(&m->tally.uncounted, 0) > 0;
+    atomic_store_explicit(&t->changed, revision, memory_order_relaxed);
+    atomic_fetch_add_explicit(&t->uncounted, 1, memory_order_release);
+}
+
+bool
+mvcc_take_uncounted(struct mvcc *m, uint64_t least, int64_t revision)
+{
+    uint64_t n = atomic_load(&m->tally.uncounted);
+
+    return n >= least && atomic_load(&m->tally.changed) <= revision &&
+           atomic_compare_exchange_strong(&m->tally.uncounted, &n, 0);
 }
 
 /* --- serving a count ---------------------------------------------------------------- */

@@ -50,13 +50,17 @@ struct tally {
     uint64_t resets; /* after a reset, `through` can return to an earlier value */
     struct interval *interval; /* [n + 1]; the extra one only marks the end */
     size_t n, capacity;
-    _Atomic uint64_t uncounted; /* needs no lock; see mvcc_take_uncounted() */
+    /* For mvcc_take_uncounted(), without the lock: changes, and the newest one's revision. */
+    _Atomic uint64_t uncounted;
+    _Atomic int64_t changed;
 };
 
 void tally_init(struct tally *t, int64_t revision);
 void tally_free(struct tally *t);
 /* Forgets everything, because a different history follows `revision`. */
 void tally_reset(struct tally *t, int64_t revision);
+/* [commit role] Notes that a key was created or deleted. */
+void tally_note_change(struct tally *t, int64_t revision);
 /* Applies the changes up to a frozen memtable's last revision. */
 void tally_before_flush(struct mvcc *m, int64_t revision);
 /* Forgets intervals with few keys: without their tombstones they are quick to walk. */
