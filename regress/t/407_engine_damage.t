@@ -4,7 +4,7 @@
 We damage keys and values in a stopped server's file. A read of such a record gets an error or no
 response, never wrong bytes. The server exits, and the next start rebuilds the engine from the
 log and the object store. The same must hold for a file of garbage, for the engine's own state
-record, and when a compaction finds the damage.
+record, and when a compaction or the background count of keys finds the damage.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -19,7 +19,8 @@ import t4test  # noqa: E402
 from storetest import metric, until  # noqa: E402
 
 TAP = t4test.Tap()
-KEYS = 380 # 100 kB each: more than a memtable holds, so the first hundred are flushed
+# Values have 100 kB. From 16 MiB on, the background count could find the damage before a read does.
+FEW, MANY = 120, 380
 
 
 def client_of(instance):
@@ -31,11 +32,13 @@ def value_of(number):
     return b"value-%06d-" % number + b"x" * 100000
 
 
-def fill(instance):
+def fill(instance, keys):
     """Writes the keys, and waits until the first hundred are in the engine's file."""
     client = client_of(instance)
-    for number in range(KEYS):
+    for number in range(keys):
         client.put(b"key/%06d" % number, value_of(number))
+    if keys == FEW:  # they do not fill a memtable
+        client.compact(1, physical=True)
     TAP.ok(until(lambda: metric(instance, "t4_engine_flushed_index") > 100), "keys are in the engine")
     client.close()
     instance.stop()
@@ -58,11 +61,11 @@ def flip(instance, needle):
     return found
 
 
-def read_all(client):
+def read_all(client, keys):
     """For each key: whether its value is correct, or the error."""
     import etcdclient
     answers = {}
-    for number in range(KEYS):
+    for number in range(keys):
         try:
             found = client.range(b"key/%06d" % number)
             answers[number] = [kv.value for kv in found.kvs] == [value_of(number)]
@@ -72,10 +75,10 @@ def read_all(client):
     return answers
 
 
-def whole_again(instance, name, text):
+def whole_again(instance, keys, name, text):
     instance.start()
     client = client_of(instance)
-    TAP.equal(read_all(client), dict.fromkeys(range(KEYS), True), name + ": all of it is back")
+    TAP.equal(read_all(client, keys), dict.fromkeys(range(keys), True), name + ": all of it is back")
     TAP.ok(text in instance.log(), "and the log says why", instance.log()[-2000:])
     TAP.ok(not os.path.exists(os.path.join(instance.data_dir, "engine-damaged")),
            "the mark is gone")
@@ -87,7 +90,7 @@ def by_a_read(name, needle, ask):
     import etcdclient
     with t4test.T4([]) as instance:
         instance.start()
-        fill(instance)
+        fill(instance, FEW)
         TAP.ok(flip(instance, needle) > 0, name + " is damaged")
         instance.start()
         client = client_of(instance)
@@ -100,14 +103,14 @@ def by_a_read(name, needle, ask):
         TAP.equal(instance.wait(), 1, "the server ends")
         TAP.ok("a record of the storage engine" in instance.log(), "and says why")
         client.close()
-        whole_again(instance, name, "was found damaged")
+        whole_again(instance, FEW, name, "was found damaged")
 
 
 def by_compaction():
     with t4test.T4([]) as instance:
         instance.start()
         client_of(instance).put(b"key/000077", b"older")
-        fill(instance)
+        fill(instance, FEW)
         TAP.ok(flip(instance, value_of(77)) > 0, "a value that replaces an older one is damaged")
         instance.start()
         client = client_of(instance)
@@ -117,15 +120,25 @@ def by_compaction():
             pass
         TAP.equal(instance.wait(), 1, "compaction finds it")
         client.close()
-        whole_again(instance, "compaction", "was found damaged")
+        whole_again(instance, FEW, "compaction", "was found damaged")
+
+
+def by_the_count():
+    with t4test.T4([]) as instance:
+        instance.start()
+        fill(instance, MANY)
+        TAP.ok(flip(instance, value_of(50)) > 0, "a value that no client reads is damaged")
+        instance.start(wait=False)
+        TAP.equal(instance.wait(), 1, "the background count finds it")
+        whole_again(instance, MANY, "count", "was found damaged")
 
 
 def at_start(name, damage):
     with t4test.T4([]) as instance:
         instance.start()
-        fill(instance)
+        fill(instance, MANY)
         damage(instance)
-        whole_again(instance, name, "the storage engine is damaged")
+        whole_again(instance, MANY, name, "the storage engine is damaged")
 
 
 def no_engine(instance):
@@ -141,6 +154,7 @@ def main():
               lambda client: client.range(b"key/", b"key0"))
     by_a_read("a key", b"kkey/000050", lambda client: client.range(b"key/", b"key0"))
     by_compaction()
+    by_the_count()
     at_start("no engine's file", no_engine)
     at_start("the state", lambda instance: TAP.ok(flip(instance, b"\1state") > 0, "found"))
     TAP.done()
