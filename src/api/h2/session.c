@@ -24,11 +24,12 @@
 
 /*
  * Go's client estimates the bandwidth with a ping after each response, unless one is still
- * unanswered.  That would double the wake-ups and sends of a small request.  The estimate
- * only serves to grow a 64 KiB window, so the reply waits while little data flows.
+ * unanswered.  That would double the wake-ups and sends of a small request, so the reply
+ * waits.  The client sizes its window by what arrives meanwhile.  Waiting for more than its
+ * first window of 64 KiB therefore also makes its window updates rarer.
  */
 static const uint8_t probe[8] = {2, 4, 16, 16, 9, 14, 7, 7};
-#define PROBE_BYTES 32768u
+#define PROBE_BYTES (128u << 10)
 #define PROBE_MS 1000u
 
 void
