@@ -13,6 +13,7 @@
  *   once                     only the first of those fails. Later ones succeed, although
  *                            the kernel has lost the data of the first
  *   hang                     a sync on a polling thread creates CONTROL.hung, and waits
+ *   zeros                    so does the write of a page of zeros, on any thread
  *   write                    writes fail with EIO
  *   read                     reads fail with EIO (not those of mapped memory)
  *   readonly                 whatever would change the folder fails with EROFS
@@ -50,6 +51,7 @@ enum fault {
     FAULT_EIO,
     FAULT_ONCE,
     FAULT_HANG,
+    FAULT_ZEROS,
     FAULT_WRITE,
     FAULT_READ,
     FAULT_READONLY
@@ -60,7 +62,7 @@ static const struct {
 } words[] = {
     {"eio", FAULT_EIO},     {"once", FAULT_ONCE},         {"hang", FAULT_HANG},
     {"write", FAULT_WRITE}, {"readonly", FAULT_READONLY}, /* before its prefix, "read" */
-    {"read", FAULT_READ}};
+    {"read", FAULT_READ},   {"zeros", FAULT_ZEROS}};
 
 static int
 add_file(const char *path, const struct stat *st, int kind)
@@ -182,6 +184,40 @@ bytes_of(const struct iovec *v, int n)
     return sum;
 }
 
+static bool
+fault_is(enum fault wanted)
+{
+    int64_t left;
+    bool is;
+
+    pthread_mutex_lock(&lock);
+    is = fault(&left) == wanted;
+    pthread_mutex_unlock(&lock);
+    return is;
+}
+
+static void
+hang_during(enum fault f)
+{
+    char path[PATH_MAX];
+
+    if (!fault_is(f))
+        return;
+    snprintf(path, sizeof path, "%s.hung", getenv("T4_FAULT_CONTROL"));
+    close(creat(path, 0600));
+    while (fault_is(f))
+        usleep(5000);
+}
+
+static void
+hang_if_zeros(int fd, const void *data, size_t n)
+{
+    static const char zeros[4096];
+
+    if (n == sizeof zeros && memcmp(data, zeros, n) == 0 && ours(fd))
+        hang_during(FAULT_ZEROS);
+}
+
 #define WRITE_BODY(at, n, call)                                                          \
     int refused = refuse_write(fd, at, n);                                               \
     if (refused != 0) {                                                                  \
@@ -193,12 +229,14 @@ bytes_of(const struct iovec *v, int n)
 ssize_t
 pwrite(int fd, const void *data, size_t n, off_t at)
 {
+    hang_if_zeros(fd, data, n);
     WRITE_BODY(at, n, REAL(pwrite)(fd, data, n, at));
 }
 
 ssize_t
 pwrite64(int fd, const void *data, size_t n, off64_t at)
 {
+    hang_if_zeros(fd, data, n);
     WRITE_BODY(at, n, REAL(pwrite64)(fd, data, n, at));
 }
 
@@ -228,30 +266,14 @@ posix_fallocate(int fd, off_t at, off_t n)
     return refused != 0 ? refused : REAL(posix_fallocate)(fd, at, n);
 }
 
-static bool
-fault_is(enum fault wanted)
-{
-    int64_t left;
-    bool is;
-
-    pthread_mutex_lock(&lock);
-    is = fault(&left) == wanted;
-    pthread_mutex_unlock(&lock);
-    return is;
-}
-
 static void
 hang_if_polling(void)
 {
-    char name[16] = "", path[PATH_MAX];
+    char name[16] = "";
 
     pthread_getname_np(pthread_self(), name, sizeof name);
-    if (strcmp(name, "t4-grpc") != 0 || !fault_is(FAULT_HANG))
-        return;
-    snprintf(path, sizeof path, "%s.hung", getenv("T4_FAULT_CONTROL"));
-    close(creat(path, 0600));
-    while (fault_is(FAULT_HANG))
-        usleep(5000);
+    if (strcmp(name, "t4-grpc") == 0)
+        hang_during(FAULT_HANG);
 }
 
 static int

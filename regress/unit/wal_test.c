@@ -798,7 +798,7 @@ options_are_checked(void **state)
     world_free(&w);
 }
 
-/* The eighth small group in a row writes zeros.  A fault hits each of its writes. */
+/* The eighth small group in a row asks for zeros.  A fault hits each of their writes. */
 static void
 zeros_ahead_harm_no_entry(void **state)
 {
@@ -808,13 +808,18 @@ zeros_ahead_harm_no_entry(void **state)
         struct world w;
 
         set_up(&w);
-        for (int i = 0; i < 7; i++)
+        for (int i = 0; i < 8; i++) {
+            assert_false(wal_wants_zeros(w.wal));
             put(&w, 100);
-        simdisk_fail_at(w.disk, simdisk_operations(w.disk) + 2 + n / 2,
+        }
+        assert_true(wal_wants_zeros(w.wal));
+        simdisk_fail_at(w.disk, simdisk_operations(w.disk) + 1 + n / 2,
                         full ? T4_E_NOSPACE : T4_E_IO);
-        assert_int_equal(world_write(&w, SIZES(100)), full ? T4_OK : T4_E_IO);
-        for (int i = 0; full && i < 30; i++)
+        assert_int_equal(wal_zero_ahead(w.wal, &w.error), full ? T4_OK : T4_E_IO);
+        for (int i = 0; full && i < 30; i++) {
             put(&w, 3000);
+            assert_int_equal(wal_zero_ahead(w.wal, &w.error), T4_OK);
+        }
         assert_int_equal(world_reboot(&w, simdisk_image_torn(w.disk, n)), T4_OK);
         assert_true(world_read_all(&w));
         world_free(&w);

@@ -151,7 +151,8 @@ void wait_list_move(struct wait_list *to, struct wait_list *from);
 
 /*
  * The sync thread brackets its writes with these, without the lock. The first sends the
- * group to the peers, or returns false if our term is over. g is NULL for a mark.
+ * group to the peers, or returns false if our term is over. g is NULL for a mark
+ * or zeros.
  */
 bool member_begin_write(struct member *m, const struct log_group *g);
 void member_end_write(struct member *m, const struct log_group *g);

@@ -606,6 +606,8 @@ member_log_main(void *member)
     struct turn turn;
 
     while (status == T4_OK && wait_for_turn(m, &turn)) {
+        uint64_t applied = m->applied;
+
         if (turn.leads) {
             CHECK(turn.tasks == NULL);
             defer_begin();
@@ -619,6 +621,9 @@ member_log_main(void *member)
         defer_begin();
         member_release(m, publication_now(m->publication));
         defer_end();
+        /* Not before a commit has arrived, or a lone write's watchers would wait for it. */
+        if (status == T4_OK && m->led_term == 0 && m->applied > applied)
+            status = wal_zero_ahead(m->core->wal, &error);
     }
     close_apply_reader(m);
     if (status != T4_OK && !atomic_load(&m->core->stopping))

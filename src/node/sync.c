@@ -102,6 +102,20 @@ write_in_term(struct sync *s, struct log_group *g, struct error *error)
     return T4_OK;
 }
 
+static t4_status
+zero_ahead(struct sync *s, struct error *error)
+{
+    struct member *member = s->core->member;
+    t4_status status;
+
+    if (member != NULL && !member_begin_write(member, NULL))
+        return T4_OK;
+    status = wal_zero_ahead(s->core->wal, error);
+    if (member != NULL && status == T4_OK)
+        member_end_write(member, NULL);
+    return status;
+}
+
 /* The file's state is unknown, so the process must exit. */
 static void
 fail(struct sync *s, struct error *error)
@@ -147,6 +161,8 @@ sync_main(void *arg)
             status = mark_end(s, &error);
             marked = true;
         }
+        if (status == T4_OK && event == LOG_GROUP && wal_wants_zeros(s->core->wal))
+            status = zero_ahead(s, &error);
     }
     if (status != T4_OK)
         fail(s, &error);
@@ -173,13 +189,17 @@ commit_here(struct sync *s)
     return status;
 }
 
-/* Runs after a batch of requests. Waking the sync thread costs more than a small write. */
+/*
+ * Runs after a batch of requests. Waking the sync thread costs more than a small write, but
+ * only that thread can write zeros ahead after the responses have left.
+ */
 static void
 commit(struct deferred *d)
 {
     struct sync *s = container_of(d, struct sync, commit);
 
-    if (s->core->member == NULL && log_buffer_borrow(s->log_buffer))
+    if (s->core->member == NULL && !wal_wants_zeros(s->core->wal) &&
+        log_buffer_borrow(s->log_buffer))
         log_buffer_give_back(s->log_buffer, commit_here(s) != T4_OK);
     else if (log_buffer_expects_many(s->log_buffer))
         defer_report_slack(gather_ns(s) / 4);

@@ -8,8 +8,8 @@
  * because nothing of a refused group may come back.
  *
  * Entry points: wal_start(), wal_group_*(), wal_write(), wal_sync(), wal_mark(),
- * wal_roll(), wal_close().  Runs on the sync thread (wal_group_*: on the thread that owns
- * the group).
+ * wal_zero_ahead(), wal_roll(), wal_close().  Runs on the sync thread (wal_group_*: on the
+ * thread that owns the group).
  *
  * Invariants
  *  (1) synced_through in a frame is an index that was durable before the frame was
@@ -22,6 +22,7 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/param.h>
 
 #include "base/memory.h"
 #include "format/entry.h"
@@ -30,7 +31,7 @@
 #define PAGE_BYTES 4096u /* the size of a segment is a multiple of this */
 #define SMALL_GROUP_BYTES (16u * 1024)
 #define SMALL_GROUPS_MIN 8u
-#define ZERO_AHEAD_PAGES 128u
+#define ZERO_AHEAD_BYTES (512u * 1024)
 
 t4_status
 wal_dead(struct wal *w, struct error *error)
@@ -453,35 +454,6 @@ write_zeros(struct wal *w, struct segment *s, uint64_t from, uint64_t to,
 }
 
 /*
- * The first write to an allocated block changes metadata, which the datasync must then
- * write too.  Writing zeros ahead pays for that once for many groups, but writes each block
- * twice.  So it is worthwhile only during a series of small groups.
- */
-static t4_status
-zero_ahead(struct wal *w, const struct wal_group *g, struct error *error)
-{
-    const struct part *p = &w->parts[w->part_count - 1];
-    struct segment *s = p->segment;
-    t4_status status = T4_OK;
-
-    w->small_groups = g->frames.len < SMALL_GROUP_BYTES ? w->small_groups + 1 : 0;
-    if (w->small_groups < SMALL_GROUPS_MIN || p->end <= s->zeroed)
-        return T4_OK;
-    s->zeroed = (p->end + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES;
-    /*
-     * Go page by page.  Linux caches a larger write as one folio, and each small commit would
-     * then dirty all of it.
-     */
-    for (unsigned i = 0; i < ZERO_AHEAD_PAGES && s->zeroed < s->bytes && status == T4_OK;
-         i++) {
-        status = write_zeros(w, s, s->zeroed, s->zeroed + PAGE_BYTES, error);
-        s->zeroed += PAGE_BYTES;
-    }
-    /* Zeros replace zeros, so a full disk may stop this anywhere. */
-    return status == T4_OK || status == T4_E_NOSPACE ? T4_OK : wal_dead(w, error);
-}
-
-/*
  * The disk was full in the middle of a group: removes every trace of its first n parts.
  */
 static t4_status
@@ -565,6 +537,24 @@ commit_plan(struct wal *w, const struct wal_group *g)
     atomic_store_explicit(&w->written, g->last_index, memory_order_release);
 }
 
+/*
+ * The first write to an allocated block changes metadata, which the datasync must then
+ * write too.  Writing zeros ahead pays for that once for many groups, but writes each block
+ * twice.  So it is worthwhile only during a series of small groups.
+ */
+static void
+note_group_size(struct wal *w, const struct wal_group *g)
+{
+    const struct part *p = &w->parts[w->part_count - 1];
+    const struct segment *s = p->segment;
+
+    w->small_groups = g->frames.len < SMALL_GROUP_BYTES ? w->small_groups + 1 : 0;
+    atomic_store_explicit(&w->wants_zeros,
+                          w->small_groups >= SMALL_GROUPS_MIN && s->zeroed < s->bytes &&
+                              s->zeroed < p->end + SMALL_GROUP_BYTES,
+                          memory_order_relaxed);
+}
+
 t4_status
 wal_write(struct wal *w, struct wal_group *g, struct error *error)
 {
@@ -597,8 +587,6 @@ wal_write(struct wal *w, struct wal_group *g, struct error *error)
             return wal_dead(w, error);
         }
     }
-    if (status == T4_OK)
-        status = zero_ahead(w, g, error);
     /* The group was refused: the next one must still begin the new segment. */
     if (status != T4_OK) {
         if (roll)
@@ -606,6 +594,7 @@ wal_write(struct wal *w, struct wal_group *g, struct error *error)
         return status;
     }
     commit_plan(w, g);
+    note_group_size(w, g);
     w->last_revision = revision;
     w->marked = false;
     wal_release(w, g->frames.len);
@@ -714,4 +703,40 @@ wal_mark(struct wal *w, struct error *error)
     mutex_unlock(&w->lock);
     w->marked = true;
     return T4_OK;
+}
+
+/* --- zeros ahead -------------------------------------------------------------------- */
+
+bool
+wal_wants_zeros(struct wal *w)
+{
+    return atomic_load_explicit(&w->wants_zeros, memory_order_relaxed);
+}
+
+t4_status
+wal_zero_ahead(struct wal *w, struct error *error)
+{
+    struct segment *s;
+    uint64_t at;
+    t4_status status;
+
+    ONE_THREAD(&w->sync_thread);
+    status = wal_check_alive(w, error);
+    if (status != T4_OK || !atomic_exchange(&w->wants_zeros, false) || !w->continues)
+        return status;
+    mutex_lock(&w->lock);
+    s = w->segments[w->active];
+    mutex_unlock(&w->lock);
+    at = MAX(s->zeroed, (s->end + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES);
+    s->zeroed = MIN(at + ZERO_AHEAD_BYTES, s->bytes);
+    /*
+     * Go page by page.  Linux caches a larger write as one folio, and each small commit would
+     * then dirty all of it.
+     */
+    for (; at < s->zeroed && status == T4_OK; at += PAGE_BYTES)
+        status = write_zeros(w, s, at, at + PAGE_BYTES, error);
+    /* Zeros replace zeros, so a full disk may stop this anywhere. */
+    if (status == T4_OK || status == T4_E_NOSPACE)
+        status = w->env->datasync(w->env->state, s->file, error);
+    return status == T4_OK ? T4_OK : wal_dead(w, error);
 }

@@ -6,7 +6,7 @@
  * Format: see the top of frame.c.
  *
  * Threads: the owner of a group calls wal_group_*.  One thread at a time (the sync
- * thread) calls wal_write(), wal_sync() and wal_mark().  One other thread calls
+ * thread) calls wal_write(), wal_sync(), wal_mark() and wal_zero_ahead().  One other thread calls
  * wal_prepare(), which creates the next segment before it is needed.  Any thread may call
  * wal_reader_*, but only one at a time for each reader.
  *
@@ -183,6 +183,12 @@ t4_status wal_sync(struct wal *w, uint64_t *synced, struct error *error);
  * mark.
  */
 t4_status wal_mark(struct wal *w, struct error *error);
+/*
+ * True if zeros after the log's end would make the next syncs faster.  Any thread.  The sync
+ * thread then writes and syncs them.  That takes milliseconds, so send the responses first.
+ */
+bool wal_wants_zeros(struct wal *w);
+t4_status wal_zero_ahead(struct wal *w, struct error *error);
 /* Lets the next write begin a new segment, because this one is old.  Any thread. */
 void wal_roll(struct wal *w);
 

@@ -109,7 +109,7 @@ struct segment {
     bool dirty;           /* holds frames that are not synced yet [sync thread] */
     uint64_t last_index;  /* first_index - 1: no entry [lock] */
     uint64_t end;         /* after the last frame; `bytes` if unknown [lock] */
-    uint64_t zeroed;      /* how far zero_ahead() has written [sync thread] */
+    uint64_t zeroed;      /* how far wal_zero_ahead() has written [sync thread] */
     struct points points; /* [lock] */
     /* Open while somebody may write to it [sync thread; if spare: create_lock]. */
     struct env_file *file;
@@ -142,7 +142,7 @@ struct wal {
     struct wal_reader *readers; /* open readers; the segments they need are kept [lock] */
 
     _Atomic uint64_t cuts; /* calls of wal_cut() */
-    _Atomic bool dead, nospace, roll;
+    _Atomic bool dead, nospace, roll, wants_zeros;
     _Atomic bool wants;               /* a segment or the reserve file must be created */
     _Atomic bool reserve_present;     /* the reserve file exists */
     _Atomic uint64_t written, synced; /* the last index that is */
@@ -160,7 +160,7 @@ struct wal {
     int64_t last_revision;            /* of entry `written`; -1: unknown */
     /* The synced_through of the newest frame is `written`. */
     bool marked;
-    uint64_t small_groups; /* how many groups in a row were small: see zero_ahead() */
+    uint64_t small_groups; /* how many groups in a row were small */
     struct segment **unsynced;
     size_t unsynced_count, unsynced_capacity;
     struct part *parts; /* the plan for the group that is being written */
