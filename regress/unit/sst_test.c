@@ -772,6 +772,61 @@ test_cursor_after_damage(void **unused)
     records_free(&set);
 }
 
+/* --- sorting in memory -------------------------------------------------------------- */
+
+/* Few letters make equal keys, prefixes of other keys, and words of all zeros or ones. */
+static void
+check_sorter(size_t n, size_t shared, size_t longest, struct chance *c)
+{
+    static const uint8_t letters[] = {0, 0, 0, 0xff, 0xff, 0xff, 'a'};
+    struct buffer *key = mem_zalloc((n + 1) * sizeof *key);
+    struct t4_slice got, value;
+    struct sst_sorter s = {0};
+    struct sst_source source;
+    size_t before = n, i;
+
+    for (i = 0; i < n; i++) {
+        size_t length = shared + (size_t)chance_below(c, longest + 1);
+        uint8_t letter = 0;
+
+        for (size_t at = 0; at < length; at++) {
+            if (chance_below(c, 6) == 0)
+                letter = letters[chance_below(c, sizeof letters)];
+            buffer_append_u8(&key[i], at < shared ? 'p' : letter);
+        }
+        sst_sorter_put(&s, buffer_slice(&key[i]), slice_of(&i, sizeof i));
+    }
+    source = sst_sorter_source(&s);
+    for (size_t taken = 0; taken < n; taken++, before = i) {
+        int order;
+
+        assert_int_equal(source.next(source.state, &got, &value, NULL), T4_OK);
+        memcpy(&i, value.data, sizeof i);
+        assert_true(slice_equal(got, buffer_slice(&key[i])));
+        order = slice_compare(buffer_slice(&key[before]), got);
+        assert_true(before == n || order < 0 || (order == 0 && before < i));
+    }
+    assert_int_equal(source.next(source.state, &got, &value, NULL), T4_E_NOTFOUND);
+    for (i = 0; i < n; i++)
+        buffer_free(&key[i]);
+    mem_free(key);
+    sst_sorter_free(&s);
+}
+
+static void
+test_sorter(void **unused)
+{
+    struct chance c = {test_seed()};
+
+    (void)unused;
+    for (size_t n = 0; n < 40; n++)
+        check_sorter(n, n % 10, 20, &c);
+    check_sorter(20000, 0, 3, &c);
+    check_sorter(20000, 13, 70, &c);
+    check_sorter(2000, 480, 70, &c);  /* the steps end within the differing bytes */
+    check_sorter(2000, 2000, 20, &c); /* and before them */
+}
+
 int
 main(void)
 {
@@ -790,6 +845,7 @@ main(void)
         cmocka_unit_test(test_lies_are_noticed),
         cmocka_unit_test(test_newer_formats_are_told_apart),
         cmocka_unit_test(test_cursor_after_damage),
+        cmocka_unit_test(test_sorter),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
