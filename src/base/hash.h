@@ -26,14 +26,19 @@ hash_bytes(uint64_t seed, const void *data, size_t n)
 {
     const uint8_t *p = data;
     uint64_t h = seed ^ (n * 0x9e3779b97f4a7c15u), word;
+    uint64_t secret = hash_mix(h, 0xd6e8feb86659fd93u) ^ 0xa0761d6478bd642fu;
 
-    for (; n >= 8; n -= 8, p += 8) {
+    /* A factor of zero would erase the other one, so the seed goes into both. */
+    for (uint64_t pair[2]; n >= 16; n -= 16, p += 16) {
+        memcpy(pair, p, 16);
+        h = hash_mix(h ^ pair[0], secret ^ pair[1]);
+    }
+    if (n >= 8) {
         memcpy(&word, p, 8);
         h = hash_mix(h ^ word, 0xd6e8feb86659fd93u);
     }
-    word = 0;
-    if (n > 0)
-        memcpy(&word, p, n);
+    for (word = 0; n % 8 > 0; n--)
+        word = word << 8 | p[n - 1];
     h = hash_mix(h ^ word, 0xa0761d6478bd642fu);
     return hash_mix(h, 0xe7037ed1a0b428dbu);
 }

@@ -26,6 +26,7 @@
 #include "data/mvcc/mvcc.h"
 
 #define MEMTABLE_HEIGHT_MAX 12
+#define VERSION_BYTES 384u /* to prefetch: a version, and a small value after it */
 
 struct memtable_version {
     struct memtable_version *older, *jump;
@@ -91,7 +92,7 @@ static inline void
 memtable_key_prefetch(const struct memtable_key *k)
 {
     prefetch(memtable_key_next(k), 192);
-    prefetch(k->newest, 384); /* the value follows the version */
+    prefetch(k->newest, VERSION_BYTES);
 }
 /*
  * From v on (may be NULL), returns the newest version with a stamp <= `stamp`, or NULL.

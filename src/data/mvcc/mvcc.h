@@ -55,8 +55,8 @@ struct mvcc_options {
     uint64_t flush_pause_ns;
     struct metrics *metrics;
     /*
-     * Called when a record of the engine fails its checksum, which every read and
-     * compaction checks.  It runs on the thread that found the damage; that thread then
+     * Called when a record of the engine fails its checksum, in a read or in a
+     * compaction.  It runs on the thread that found the damage; that thread then
      * gets CORRUPT.  May be NULL.
      */
     void (*damaged)(void *arg);

@@ -173,6 +173,7 @@ flush_key(struct mvcc *m, struct t4_snap *snap, const struct memtable_key *k)
         return status;
     }
     for (bool first = true; v != NULL; v = v->older, first = false) {
+        prefetch(v->older, VERSION_BYTES);
         if (!first && v->v.stamp == last)
             continue; /* the same transaction replaced this one */
         last = v->v.stamp;
@@ -360,20 +361,20 @@ struct compact_scan {
 };
 
 /*
- * Verifies a record, unless it is large and no delete depends on it.  So a compaction does
- * not read the large values of unchanged keys.  A delete depends on the record itself, on
- * the one before it, and on the one after it, which says where the key ends.
+ * Verifies a record, unless no delete depends on it and it is large or newer than the
+ * target.  A delete depends on the record itself, on the one before it, and on the one after
+ * it, which says where the key ends.
  */
 static t4_status
 verify_if_needed(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
-                 struct t4_slice value, bool superseded, struct version *v)
+                 struct t4_slice value, bool superseded, bool is_newer, struct version *v)
 {
     if (superseded && s->skipped_key.len > 0 &&
         mvcc_record_decode(m, buffer_slice(&s->skipped_key), s->skipped_value, v) !=
             T4_OK)
         return T4_E_CORRUPT;
     buffer_clear(&s->skipped_key);
-    if (superseded || s->doomed.n > 0 || value.len < LARGE_VALUE)
+    if (superseded || s->doomed.n > 0 || (value.len < LARGE_VALUE && !is_newer))
         return mvcc_record_decode(m, key, value, v);
     buffer_append_slice(&s->skipped_key, key);
     s->skipped_value = value;
@@ -394,10 +395,12 @@ scan_record(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
     struct version v = {0};
     bool valid = record_key_decode(key, &s->scratch, &ikey, &stamp);
     bool same_key = valid && slice_equal(ikey, buffer_slice(&s->ikey));
+    bool is_newer = valid && stamp > (uint64_t)m->job.compact_to;
 
     if (!valid)
         mvcc_record_decode(m, key, value, &v); /* reports the damage */
-    if (!valid || verify_if_needed(m, s, key, value, same_key && s->kept, &v) != T4_OK) {
+    if (!valid ||
+        verify_if_needed(m, s, key, value, same_key && s->kept, is_newer, &v) != T4_OK) {
         error_set(error, T4_E_CORRUPT,
                   "a record of the storage engine is damaged (found by compaction)");
         return error_hint(
@@ -417,7 +420,7 @@ scan_record(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
         buffer_append_slice(&s->ikey, ikey);
         s->kept = false;
     }
-    if (stamp > (uint64_t)m->job.compact_to)
+    if (is_newer)
         return T4_OK;
     if (s->kept || (v.flags & VERSION_TOMBSTONE && stamp < (uint64_t)m->job.compact_to))
         doomed_add(&s->doomed, stamp);
