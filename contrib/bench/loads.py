@@ -67,7 +67,7 @@ LARGE_PUT = PUT.but(operations=12000, value_size=4096)
 RANGE = Load("range", dict(operations=600))
 WATCH = Load("watch", dict(operations=300))
 GO_GET = Load("go-get", dict(seconds=1.5))
-GO_PUT = Load("go-put", dict(operations=40000))  # one memtable, so that t4 flushes as often as it would anyway
+GO_PUT = Load("go-put", dict(operations=40000))  # half a memtable
 PAGE = Load("go-page", dict(seconds=1, connections=1, in_flight=1, range_keys=10))
 
 REQUESTS = {

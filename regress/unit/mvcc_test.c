@@ -210,6 +210,9 @@ check_get(struct model *m, struct mvcc_reader *r, size_t k, int64_t revision)
         assert_int_equal(status, T4_OK);
         assert_int_equal(v.version, (int64_t)number);
         assert_true(slice_equal(v.value, value_make(number)));
+        assert_int_equal(mvcc_get_head(r, buffer_slice(&b), (uint64_t)revision, &v),
+                         T4_OK);
+        assert_int_equal(v.version, (int64_t)number);
     }
     m->gets++;
     buffer_free(&b);
@@ -386,7 +389,8 @@ check_some(struct model *m)
 
     assert_int_equal(mvcc_read_begin(m->mvcc, &r), T4_OK);
     for (int i = 0; i < 20; i++)
-        check_get(m, &r, chance_below(&m->chance, m->keys.n), some_revision(m));
+        check_get(m, &r, chance_below(&m->chance, m->keys.n),
+                  i % 2 == 0 ? m->revision : some_revision(m));
     check_walk(m, &r, lo, lo + chance_below(&m->chance, m->keys.n - lo + 1),
                some_revision(m));
     mvcc_read_end(&r);
@@ -859,6 +863,98 @@ test_compaction_repeats_what_failed(void **unused)
     mem_free(m);
 }
 
+/* --- the cache of recently written keys --------------------------------------------- */
+
+static struct {
+    __typeof__(((struct t4_engine_ops *)NULL)->seek) seek;
+    unsigned calls;
+} seeks;
+
+static t4_status
+counted_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
+             struct t4_slice *out_value)
+{
+    seeks.calls++;
+    return seeks.seek(it, key, out_key, out_value);
+}
+
+/* Writes and flushes the keys from `first` to `last`, as the next revision. */
+static void
+flush_keys(struct model *m, unsigned first, unsigned last, size_t value_bytes)
+{
+    static const uint8_t value[2000];
+    struct version v = {.stamp = (uint64_t)++m->revision,
+                        .create_revision = 1,
+                        .value = slice_of(value, value_bytes)};
+    char ikey[16];
+
+    for (unsigned k = first; k <= last; k++) {
+        snprintf(ikey, sizeof ikey, "k%03u", k);
+        mvcc_insert(m->mvcc, slice_str(ikey), &v);
+    }
+    mvcc_entry_done(m->mvcc, v.stamp, m->revision, 0);
+    mvcc_publish(m->mvcc, v.stamp, -1);
+    mvcc_freeze(m->mvcc);
+    work(m, 1000);
+}
+
+/* Checks a key's newest revision (0: none).  True if the read did not need the engine. */
+static bool
+is_cached(struct model *m, __typeof__(mvcc_get) *get, const char *ikey, uint64_t revision)
+{
+    struct mvcc_reader r;
+    struct version v = {0};
+
+    seeks.calls = 0;
+    assert_int_equal(mvcc_read_begin(m->mvcc, &r), T4_OK);
+    assert_int_equal(get(&r, slice_str(ikey), STAMP_NEWEST, &v),
+                     revision > 0 ? T4_OK : T4_E_NOTFOUND);
+    assert_true(revision == 0 || v.stamp == revision);
+    mvcc_read_end(&r);
+    return seeks.calls == 0;
+}
+
+static void
+test_recent_keys_are_cached(void **unused)
+{
+    struct model *m = mem_zalloc(sizeof *m);
+    struct mvcc_state state;
+    struct bed empty;
+
+    (void)unused;
+    bed_init(&m->bed, "memory", NULL);
+    seeks.seek = m->bed.ops.seek;
+    m->bed.ops.seek = counted_seek;
+    bed_open(&m->bed);
+    model_open(m, &state);
+    flush_keys(m, 900, 909, 100);
+    flush_keys(m, 905, 919, 2000);
+    assert_true(is_cached(m, mvcc_get, "k900", 1));
+    assert_true(is_cached(m, mvcc_get_head, "k905", 2));
+    assert_false(is_cached(m, mvcc_get, "k905", 2));
+
+    /* Only 14 of these fit, and they leave room for the outdated row of k905. */
+    flush_keys(m, 880, 905, 900);
+    assert_true(is_cached(m, mvcc_get, "k880", 3));
+    assert_false(is_cached(m, mvcc_get_head, "k905", 3));
+    flush_keys(m, 0, 9, 900);
+    assert_true(is_cached(m, mvcc_get, "k009", 4));
+    assert_false(is_cached(m, mvcc_get, "k890", 3));
+
+    bed_init(&empty, "memory", NULL);
+    bed_open(&empty);
+    mvcc_exclude_readers(m->mvcc);
+    mvcc_reset(m->mvcc, empty.engine);
+    mvcc_admit_readers(m->mvcc, true);
+    is_cached(m, mvcc_get, "k009", 0);
+    mvcc_free(m->mvcc);
+    bed_close(&empty);
+    bed_destroy(&empty);
+    bed_close(&m->bed);
+    bed_destroy(&m->bed);
+    mem_free(m);
+}
+
 int
 main(void)
 {
@@ -868,6 +964,7 @@ main(void)
         cmocka_unit_test(test_engine_of_another_cluster_is_refused),
         cmocka_unit_test(test_scan_merges_by_stamp),
         cmocka_unit_test(test_compaction_repeats_what_failed),
+        cmocka_unit_test(test_recent_keys_are_cached),
         cmocka_unit_test(test_memory),
         cmocka_unit_test(test_lmdb),
         cmocka_unit_test(test_scans_race_memory),

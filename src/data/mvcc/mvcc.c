@@ -174,6 +174,7 @@ view_unref(struct mvcc_view *v)
         return;
     for (uint32_t i = 0; i < v->n; i++)
         memtable_unref(v->table[i]);
+    recent_unref(v->recent);
     mem_free(v);
 }
 
@@ -198,14 +199,15 @@ mvcc_free(struct mvcc *m)
     mem_free(m);
 }
 
-void
-mvcc_view_change(struct mvcc *m, struct memtable *newest, struct memtable *gone)
+/* [view_lock] Takes over the references to `newest` and `recent`.  Returns the old view. */
+static struct mvcc_view *
+replace_view(struct mvcc *m, struct memtable *newest, struct memtable *gone,
+             struct recent *recent)
 {
-    struct mvcc_view *v = mem_zalloc(sizeof *v), *old;
+    struct mvcc_view *v = mem_zalloc(sizeof *v), *old = m->view;
 
     atomic_init(&v->references, 1);
-    mutex_lock(&m->view_lock);
-    old = m->view;
+    v->recent = recent;
     if (newest != NULL)
         v->table[v->n++] = newest;
     for (uint32_t i = 0; i < old->n; i++) {
@@ -215,6 +217,34 @@ mvcc_view_change(struct mvcc *m, struct memtable *newest, struct memtable *gone)
         v->table[v->n++] = old->table[i];
     }
     m->view = v;
+    return old;
+}
+
+void
+mvcc_view_change(struct mvcc *m, struct memtable *newest, struct memtable *gone)
+{
+    struct mvcc_view *old;
+
+    mutex_lock(&m->view_lock);
+    old = replace_view(m, newest, gone, recent_ref(m->view->recent));
+    mutex_unlock(&m->view_lock);
+    view_unref(old);
+}
+
+void
+mvcc_view_flushed(struct mvcc *m, struct memtable *flushed)
+{
+    struct recent *previous, *next = NULL;
+    struct mvcc_view *old;
+
+    mutex_lock(&m->view_lock);
+    previous = m->view->recent; /* it stays, because only this thread replaces it */
+    mutex_unlock(&m->view_lock);
+    if (flushed != NULL)
+        next =
+            recent_new(flushed, previous, m->options.memtable_bytes / 4, m->options.pool);
+    mutex_lock(&m->view_lock);
+    old = replace_view(m, NULL, flushed, next);
     mutex_unlock(&m->view_lock);
     view_unref(old);
 }
@@ -508,22 +538,41 @@ engine_version(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
     return mvcc_record_decode(r->mvcc, key, value, v);
 }
 
-t4_status
-mvcc_get(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp, struct version *v)
+static t4_status
+get(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp, bool needs_value,
+    struct version *v)
 {
     if (r->overlay != NULL && memtable_get(r->overlay, ikey, stamp, v))
         return T4_OK;
     for (uint32_t i = 0; i < r->view->n; i++)
         if (memtable_get(r->view->table[i], ikey, stamp, v))
             return T4_OK;
+    if (recent_get(r->view->recent, ikey, stamp, needs_value, v))
+        return T4_OK;
     return engine_version(r, ikey, stamp, v);
+}
+
+t4_status
+mvcc_get(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp, struct version *v)
+{
+    return get(r, ikey, stamp, true, v);
+}
+
+t4_status
+mvcc_get_head(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
+              struct version *v)
+{
+    t4_status status = get(r, ikey, stamp, false, v);
+
+    v->value = slice_of(NULL, 0);
+    return status;
 }
 
 t4_status
 mvcc_exists(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp, bool *exists)
 {
     struct version v;
-    t4_status status = mvcc_get(r, ikey, stamp, &v);
+    t4_status status = mvcc_get_head(r, ikey, stamp, &v);
 
     *exists = status == T4_OK && !(v.flags & VERSION_TOMBSTONE);
     return status == T4_E_NOTFOUND ? T4_OK : status;

@@ -172,6 +172,9 @@ t4_status mvcc_reader_mark(struct mvcc_reader *r, struct buffer *out,
  */
 t4_status mvcc_get(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
                    struct version *v);
+/* The same without the value, which is cheaper if that is large. */
+t4_status mvcc_get_head(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
+                        struct version *v);
 
 /*
  * Walks the keys in [lo, hi) and returns the newest version of each with a stamp <=

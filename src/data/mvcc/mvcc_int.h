@@ -9,6 +9,7 @@
 #include "base/env/thread.h"
 #include "data/mvcc/excerpt.h"
 #include "data/mvcc/memtable.h"
+#include "data/mvcc/recent.h"
 #include "data/mvcc/tally.h"
 
 /* The bounds of space 'k'. */
@@ -22,6 +23,7 @@ struct mvcc_view {
     _Atomic uint32_t references;
     uint32_t n;
     struct memtable *table[TABLES_MAX];
+    struct recent *recent; /* what the flushes before it wrote, or NULL */
 };
 
 /* Progress of the engine thread through one flush or one compaction. */
@@ -120,6 +122,8 @@ engine_holds(struct mvcc *m, struct t4_slice ikey)
 void memtable_unref(struct memtable *t);
 /* Replaces the view: adds `newest` in front and removes `gone`; each may be NULL. */
 void mvcc_view_change(struct mvcc *m, struct memtable *newest, struct memtable *gone);
+/* Removes a flushed memtable from the view, and caches its keys.  NULL: empties the cache. */
+void mvcc_view_flushed(struct mvcc *m, struct memtable *flushed);
 /* Returns the oldest frozen memtable, with a reference for the caller, or NULL. */
 struct memtable *mvcc_oldest_frozen(struct mvcc *m);
 

@@ -68,6 +68,7 @@ mvcc_reset(struct mvcc *m, struct engine *engine)
         mvcc_view_change(m, NULL, old);
         memtable_unref(old);
     }
+    mvcc_view_flushed(m, NULL);
     atomic_store(&m->frozen_count, 0);
     atomic_store(&m->active_bytes, 0);
     atomic_store(&m->bytes_flushed, atomic_load(&m->bytes_frozen));

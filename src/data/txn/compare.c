@@ -73,7 +73,8 @@ holds_for_key(struct txn *t, const struct compare *c, bool *hold)
     struct key_value kv;
     struct version v;
     bool live;
-    enum etcd_error e = txn_look_before(t, c->key, &v, &live);
+    enum key_part part = c->target == COMPARE_VALUE ? KEY_WHOLE : KEY_HEAD;
+    enum etcd_error e = txn_look_before(t, c->key, part, &v, &live);
 
     if (e != ETCD_OK)
         return e;

@@ -170,14 +170,17 @@ txn_find_write(struct txn *t, struct t4_slice key)
 
 /* Scripts and compare-and-set write the key that they have just read: remember one. */
 enum etcd_error
-txn_look_before(struct txn *t, struct t4_slice key, struct version *v, bool *live)
+txn_look_before(struct txn *t, struct t4_slice key, enum key_part part, struct version *v,
+                bool *live)
 {
     enum etcd_error e = ETCD_OK;
 
-    if (key.len == 0 || !slice_equal(key, buffer_slice(&t->last.key))) {
+    if (key.len == 0 || part > t->last.part ||
+        !slice_equal(key, buffer_slice(&t->last.key))) {
         buffer_clear(&t->last.key);
         t->last.version = (struct version){0};
-        e = key_read(t->reader, key, (uint64_t)t->revision, &t->last.version,
+        t->last.part = part;
+        e = key_read(t->reader, key, (uint64_t)t->revision, part, &t->last.version,
                      &t->last.live);
         if (e == ETCD_OK && key.len <= KEY_BYTES_MAX)
             buffer_append_slice(&t->last.key, key);
@@ -188,14 +191,14 @@ txn_look_before(struct txn *t, struct t4_slice key, struct version *v, bool *liv
 }
 
 enum etcd_error
-txn_look(struct txn *t, struct t4_slice key, struct version *v, bool *live,
-         int64_t *write)
+txn_look(struct txn *t, struct t4_slice key, enum key_part part, struct version *v,
+         bool *live, int64_t *write)
 {
     const struct mutation *m;
 
     *write = txn_find_write(t, key);
     if (*write < 0)
-        return txn_look_before(t, key, v, live);
+        return txn_look_before(t, key, part, v, live);
     m = &t->mutations[*write];
     *live = !(m->flags & MUTATION_TOMBSTONE);
     *v = (struct version){.stamp = (uint64_t)txn_next_revision(t),

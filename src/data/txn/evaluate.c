@@ -58,7 +58,8 @@ do_put(struct txn *t, const struct put_request *r, const struct response_header 
     struct version old;
     bool live;
     int64_t write;
-    enum etcd_error e = txn_look(t, r->key, &old, &live, &write);
+    enum key_part part = r->prev_kv || r->ignore_value ? KEY_WHOLE : KEY_HEAD;
+    enum etcd_error e = txn_look(t, r->key, part, &old, &live, &write);
 
     if (e != ETCD_OK)
         return e;
@@ -126,7 +127,8 @@ delete_single(struct txn *t, const struct delete_range_request *r, struct chain 
     struct version old;
     bool live;
     int64_t write;
-    enum etcd_error e = txn_look(t, r->key, &old, &live, &write);
+    enum etcd_error e =
+        txn_look(t, r->key, r->prev_kv ? KEY_WHOLE : KEY_HEAD, &old, &live, &write);
 
     if (e != ETCD_OK || !live)
         return e;
@@ -183,9 +185,9 @@ do_range(struct txn *t, const struct range_request *r,
         return e;
     }
     if (r->revision > 0)
-        e = key_read(t->reader, r->key, (uint64_t)r->revision, &v, &live);
+        e = key_read(t->reader, r->key, (uint64_t)r->revision, KEY_WHOLE, &v, &live);
     else
-        e = txn_look(t, r->key, &v, &live, &write);
+        e = txn_look(t, r->key, KEY_WHOLE, &v, &live, &write);
     if (e != ETCD_OK)
         return e;
     if (live)
@@ -234,7 +236,7 @@ check_put(struct txn *t, const struct put_request *r)
     if (r->ignore_value || r->ignore_lease) {
         struct version old;
         bool live;
-        enum etcd_error e = txn_look_before(t, r->key, &old, &live);
+        enum etcd_error e = txn_look_before(t, r->key, KEY_HEAD, &old, &live);
 
         if (e != ETCD_OK)
             return e;
@@ -472,7 +474,7 @@ txn_revoke(struct txn *t, int64_t lease)
         struct version old;
         bool live;
 
-        e = key_read(t->reader, keys[i], (uint64_t)t->revision, &old, &live);
+        e = key_read(t->reader, keys[i], (uint64_t)t->revision, KEY_HEAD, &old, &live);
         if (e == ETCD_OK && live && old.lease == lease)
             delete_key(t, keys[i], &old, -1);
     }

@@ -80,7 +80,7 @@ key_range_free(struct key_range *k)
 
 enum etcd_error
 key_read(struct mvcc_reader *reader, struct t4_slice key, uint64_t stamp,
-         struct version *v, bool *live)
+         enum key_part part, struct version *v, bool *live)
 {
     struct ikey k;
     t4_status status;
@@ -89,7 +89,8 @@ key_read(struct mvcc_reader *reader, struct t4_slice key, uint64_t stamp,
     if (key.len > KEY_BYTES_MAX)
         return ETCD_OK; /* no stored key is that long */
     ikey_init(&k, key);
-    status = mvcc_get(reader, k.s, stamp, v);
+    status = part == KEY_HEAD ? mvcc_get_head(reader, k.s, stamp, v)
+                              : mvcc_get(reader, k.s, stamp, v);
     mem_free(k.large);
     if (status != T4_OK)
         return etcd_read_error(status);
@@ -406,7 +407,7 @@ range_read(struct mvcc_reader *reader, const struct range_request *r, int64_t la
         return ETCD_COMPACTED;
     if (!range_is_single(r->range_end))
         return range_encode(&source, r, header, max_keys, too_long, out);
-    e = key_read(reader, r->key, (uint64_t)revision, &v, &live);
+    e = key_read(reader, r->key, (uint64_t)revision, KEY_WHOLE, &v, &live);
     if (e != ETCD_OK)
         return e;
     if (live)
@@ -469,7 +470,7 @@ range_read_chunk(struct mvcc_reader *reader, const struct range_request *r,
         struct version v;
         bool live;
 
-        e = key_read(reader, r->key, (uint64_t)p->revision, &v, &live);
+        e = key_read(reader, r->key, (uint64_t)p->revision, KEY_WHOLE, &v, &live);
         if (e == ETCD_OK && live) {
             kv = key_value_of(r->key, &v, p->revision);
             chunk_key(r, &kv, p, out);

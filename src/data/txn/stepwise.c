@@ -31,8 +31,9 @@ txn_get(struct txn *t, struct t4_slice key, int64_t revision, struct key_value *
     int64_t write;
 
     if (e == ETCD_OK)
-        e = revision > 0 ? key_read(t->reader, key, (uint64_t)revision, &v, &live)
-                         : txn_look(t, key, &v, &live, &write);
+        e = revision > 0
+                ? key_read(t->reader, key, (uint64_t)revision, KEY_WHOLE, &v, &live)
+                : txn_look(t, key, KEY_WHOLE, &v, &live, &write);
     *kv = live ? key_value_of(key, &v, txn_next_revision(t))
                : (struct key_value){.key = key};
     return e;
@@ -120,7 +121,7 @@ txn_write(struct txn *t, struct t4_slice key, const struct t4_slice *value, int6
     int64_t write = txn_find_write(t, key);
     struct version old;
     bool live;
-    enum etcd_error e = txn_look_before(t, key, &old, &live);
+    enum etcd_error e = txn_look_before(t, key, KEY_HEAD, &old, &live);
 
     if (e != ETCD_OK || (value == NULL && !live && write < 0))
         return e;
@@ -178,7 +179,7 @@ txn_changed_since(struct txn *t, struct t4_slice key, struct t4_slice range_end,
     if (range_is_single(range_end)) {
         struct version v; /* a tombstone sets the stamp, too */
         bool live;
-        enum etcd_error e = txn_look_before(t, key, &v, &live);
+        enum etcd_error e = txn_look_before(t, key, KEY_HEAD, &v, &live);
 
         *changed = v.stamp > (uint64_t)revision;
         return e;

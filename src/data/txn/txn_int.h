@@ -37,12 +37,15 @@ struct key_range {
 void key_range_init(struct key_range *k, struct t4_slice key, struct t4_slice range_end);
 void key_range_free(struct key_range *k);
 
+/* What a caller needs of a version.  The head is everything but the value. */
+enum key_part { KEY_HEAD, KEY_WHOLE };
+
 /*
  * Reads the newest version with a stamp <= `stamp`.  *live false: there is none, or a
  * tombstone.
  */
 enum etcd_error key_read(struct mvcc_reader *reader, struct t4_slice key, uint64_t stamp,
-                         struct version *v, bool *live);
+                         enum key_part part, struct version *v, bool *live);
 
 /* --- walking a range (range_walk.c) ------------------------------------------------- */
 
@@ -174,6 +177,7 @@ struct txn {
     struct {
         struct buffer key;
         struct version version;
+        enum key_part part;
         bool live;
     } last;
 };
@@ -194,11 +198,11 @@ txn_seen_revision(const struct txn *t)
 /* Returns the number of the last write to the key, or -1. */
 int64_t txn_find_write(struct txn *t, struct t4_slice key);
 /* Reads a key as it was before the request. */
-enum etcd_error txn_look_before(struct txn *t, struct t4_slice key, struct version *v,
-                                bool *live);
+enum etcd_error txn_look_before(struct txn *t, struct t4_slice key, enum key_part part,
+                                struct version *v, bool *live);
 /* Reads a key, including the request's own writes.  *write: as from txn_find_write(). */
-enum etcd_error txn_look(struct txn *t, struct t4_slice key, struct version *v,
-                         bool *live, int64_t *write);
+enum etcd_error txn_look(struct txn *t, struct t4_slice key, enum key_part part,
+                         struct version *v, bool *live, int64_t *write);
 /*
  * Adds a write to SPACE_KEYS.  `old`, `live` and `write` are results of txn_look(); write
  * is -1 if the request has not written the key yet.
