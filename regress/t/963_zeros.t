@@ -26,8 +26,8 @@ def is_logged(server, key):
     return any(key in path.read_bytes() for path in pathlib.Path(server.data_dir, "wal").glob("*.wal"))
 
 
-def check(name, server, disk, client):
-    """Puts through `client`, one at a time, until `server` hangs in its zeros."""
+def hang(name, disk, client):
+    """Puts, one at a time, until the disk hangs in zeros. Returns the puts by key."""
     puts = {}
     disk.says("zeros")
     while len(puts) < 1000 and not os.path.exists(disk.path + ".hung"):
@@ -35,8 +35,15 @@ def check(name, server, disk, client):
         put = puts[key] = POOL.submit(client.put, key, b"v" * 2000)
         until(lambda put=put: put.done() or os.path.exists(disk.path + ".hung"))
     TAP.ok(os.path.exists(disk.path + ".hung"), name + " writes zeros ahead")
+    return puts
+
+
+def check(name, server, disk, client):
+    puts = hang(name, disk, client)
+    key, put = list(puts.items())[-1]
     TAP.ok(not is_logged(server, key) or put.exception() is None, "no write in its log waits for them")
     disk.good()
+    os.unlink(disk.path + ".hung")
     put.result()
     return puts
 
@@ -58,9 +65,13 @@ def cluster():
         disks = {server: Disk(server) for server in [servers.add() for _ in range(3)]}
         for server in disks:
             server.start(wait=False)
-        leader, follower, _ = servers.settle()
+        leader, follower, other = servers.settle()
         check("the leader", leader, disks[leader], leader.client)
         check("a follower", follower, disks[follower], leader.client)
+        servers.settle()
+        hang("once more, the leader", disks[leader], leader.client)
+        TAP.ok(until(lambda: follower.leads() or other.leads()), "if its disk stays stuck, another server leads")
+        disks[leader].good()
 
 
 single_server()

@@ -173,7 +173,8 @@ tick(struct member *m, uint64_t elapsed_ns)
     m->own.is_filling = !mvcc_is_complete(m->core->mvcc);
     member_step(m,
                 (struct cluster_event){.kind = EV_TICK,
-                                       .full = atomic_load(&m->limits->disk_full)},
+                                       .full = atomic_load(&m->limits->disk_full),
+                                       .busy = m->sync_writes},
                 NULL);
     /* A reader keeps segments on the disk. */
     for (uint32_t i = 0; i < c->o.nodes; i++)

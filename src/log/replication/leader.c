@@ -386,7 +386,7 @@ leader_rule(struct cluster *c, const struct cluster_set *set)
 }
 
 void
-leader_tick(struct cluster *c)
+leader_tick(struct cluster *c, bool is_busy)
 {
     if (c->role == CLUSTER_FOLLOWER)
         return;
@@ -394,8 +394,11 @@ leader_tick(struct cluster *c)
         c->confirmed_id = confirmed(c);
         c->confirmed_at = c->now;
     }
-    /* Only a server outside any set can have much to fetch. */
-    if (c->role == CLUSTER_LEADER ? c->synced == c->log.last
+    /*
+     * A disk can also hang in a write without entries, and then nothing is proposed.  Only a
+     * server outside any set can have much to fetch.
+     */
+    if (c->role == CLUSTER_LEADER ? c->synced == c->log.last && !is_busy
                                   : cluster_set_is_empty(&c->set))
         c->working_at = c->now;
     for (uint32_t i = 0; i < c->o.nodes; i++)

@@ -101,7 +101,7 @@ enum cluster_role {
 };
 
 enum cluster_event_kind {
-    EV_TICK,      /* every 50 ms or so; full: the disk is */
+    EV_TICK,      /* every 50 ms or so; full: the disk is; busy: a write is under way */
     EV_MESSAGE,   /* msg */
     EV_SYNCED,    /* seq, index: writes up to seq are durable and end at index */
     EV_INSTALLED, /* log: the local log now, all synced; writer: the highest term seen */
@@ -130,7 +130,7 @@ struct cluster_event {
     uint64_t now; /* monotonic, microseconds; read after the event has arrived */
     uint64_t id, seq, index, term, writer, etag;
     uint32_t count, peer;
-    bool full;
+    bool full, busy;
     enum cluster_status status;
     const struct cluster_msg *msg;
     const struct cluster_lock *lock;

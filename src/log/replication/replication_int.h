@@ -48,7 +48,7 @@ void lock_on_read(struct cluster *c, const struct cluster_event *ev);
 
 /* leader.c */
 void leader_won(struct cluster *c);
-void leader_tick(struct cluster *c);
+void leader_tick(struct cluster *c, bool is_busy);
 void leader_on_ack(struct cluster *c, const struct cluster_msg *m);
 void leader_on_chain(struct cluster *c, const struct cluster_event *ev);
 void leader_on_stored(struct cluster *c, const struct cluster_event *ev);

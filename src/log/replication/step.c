@@ -280,7 +280,7 @@ cluster_step(struct cluster *c, const struct cluster_event *ev,
         c->full = ev->full;
         discount_pause(c);
         lock_tick(c);
-        leader_tick(c);
+        leader_tick(c, ev->busy);
         break;
     case EV_MESSAGE: on_message(c, ev->msg); break;
     case EV_SYNCED: on_synced(c, ev); break;

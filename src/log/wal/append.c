@@ -22,7 +22,6 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
-#include <sys/param.h>
 
 #include "base/memory.h"
 #include "format/entry.h"
@@ -727,8 +726,10 @@ wal_zero_ahead(struct wal *w, struct error *error)
     mutex_lock(&w->lock);
     s = w->segments[w->active];
     mutex_unlock(&w->lock);
-    at = MAX(s->zeroed, (s->end + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES);
-    s->zeroed = MIN(at + ZERO_AHEAD_BYTES, s->bytes);
+    at = (s->end + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES;
+    if (at < s->zeroed)
+        at = s->zeroed;
+    s->zeroed = at + ZERO_AHEAD_BYTES < s->bytes ? at + ZERO_AHEAD_BYTES : s->bytes;
     /*
      * Go page by page.  Linux caches a larger write as one folio, and each small commit would
      * then dirty all of it.
