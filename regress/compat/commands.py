@@ -35,6 +35,7 @@ def client(server):
     take("lease keep-alive", "lease", "keep-alive", "--once", lease)
     take("txn", "txn", stdin='version("a") > "0"\n\nput m 1\nget a\ndel m2\n\n\n')
     server.t4("put", "gone", "1")
+    server.t4("put", os.fsdecode(b"\xff"), "1")  # for key_base64: a lease's id may happen to be text
     take("del", "del", "gone")
     for words in ("endpoint status", "endpoint health", "alarm list"):
         take(words, *words.split())
