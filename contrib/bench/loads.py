@@ -217,6 +217,7 @@ class Run:
         """The API server's histogram starts at 5 ms, so only its sum and count are of use."""
         found = {"syncs": bench.metric(self.database.leader, SYNCS)}
         if self.api_server:
+            found["sync_seconds"] = bench.metric(self.database.leader, SYNCS.replace("_count", "_sum"))
             with self.api_server.open("GET", "/metrics") as page:
                 text = page.read().decode()
             for part in ("sum", "count"):
@@ -281,6 +282,7 @@ class Run:
                 figures[name + "_per_byte"] = used[name] / figures["bytes_put"]
         if self.api_server:
             figures["storage_mean_us"] = 1e6 * counters["sum"] / counters["count"]
+            figures["storage_sync_us"] = 1e6 * counters["sync_seconds"] / counters["count"]
             figures["storage_requests"] = counters["count"]
 
 
