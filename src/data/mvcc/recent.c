@@ -5,8 +5,6 @@
  */
 #include "data/mvcc/recent.h"
 
-#include <sys/param.h>
-
 #include "base/hash.h"
 #include "base/memory.h"
 #include "format/entry.h"
@@ -130,7 +128,7 @@ recent_new(const struct memtable *flushed, const struct recent *previous, uint64
     struct recent *r = mem_zalloc(sizeof *r);
     uint64_t rows = flushed->keys + (previous != NULL ? previous->rows : 0), slots = 1;
 
-    while (slots < 2 * MIN(rows, bytes / ROW_OVERHEAD))
+    while (slots < 2 * rows && slots < 2 * (bytes / ROW_OVERHEAD))
         slots *= 2;
     atomic_init(&r->references, 1);
     r->hash_seed = flushed->hash_seed;

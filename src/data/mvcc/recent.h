@@ -22,7 +22,7 @@
 struct recent;
 
 /*
- * Returns a cache of at most `bytes`, with one reference.  It takes the user keys of a flushed
+ * Returns a cache with up to `bytes` of rows, with one reference.  It takes the user keys of a flushed
  * memtable first, and then those of the previous cache, which may be NULL.
  */
 struct recent *recent_new(const struct memtable *flushed, const struct recent *previous,

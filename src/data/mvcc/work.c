@@ -362,8 +362,8 @@ struct compact_scan {
 
 /*
  * Verifies a record, unless no delete depends on it and it is large or newer than the
- * target.  A delete depends on the record itself, on the one before it, and on the one after
- * it, which says where the key ends.
+ * target.  A delete depends on the record itself, on the one that supersedes it, and on the
+ * one after it, which says where the key ends.
  */
 static t4_status
 verify_if_needed(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
