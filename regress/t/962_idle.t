@@ -53,7 +53,7 @@ def first_page(server, client, when):
 
 
 def pool_bytes(server):
-    """Only the blocks of memtables and checkpoints ask for huge pages."""
+    """Only the blocks of memtables, checkpoints and the cache of recent keys ask for huge pages."""
     mappings = re.findall(r"^Size:\s+(\d+) kB.*?^VmFlags:([^\n]*)",
                           Path("/proc/%d/smaps" % server.process.pid).read_text(), re.MULTILINE | re.DOTALL)
     return 1024 * sum(int(size) for size, flags in mappings if "hg" in flags.split())
@@ -65,7 +65,8 @@ with t4test.T4(["--log-level=debug", "--memory-limit=1GiB", "--max-txn-ops=%d" %
     revision = load(client)
     first_page(server, client, "after a bulk load")
     client.compact(revision, physical=True)  # flushes the memtables
-    TAP.ok(until(lambda: pool_bytes(server) <= 2 * MIB), "the memory of flushed memtables goes back to the system",
+    # The active memtable may keep a block, and the cache has up to 8 MiB.
+    TAP.ok(until(lambda: pool_bytes(server) <= 10 * MIB), "the memory of flushed memtables goes back to the system",
            pool_bytes(server))
     client.close()
     server.stop()
