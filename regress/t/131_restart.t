@@ -3,8 +3,8 @@
 
 First a put with a blocked sync holds a shutdown open, and we check what each kind of request
 gets meanwhile. Then etcd's Go client (regress/etcd/restart) runs across several restarts. It
-retries calls that the server reports as never started. It reopens watches after "Unavailable"
-but abandons them after "Canceled".
+retries a call, once, if the server reports it as never started. It reopens watches after
+"Unavailable" but abandons them after "Canceled".
 
 SPDX-License-Identifier: Apache-2.0
 """

@@ -5,8 +5,8 @@
 // Each client has its own connection, a watch and a lease that it keeps alive, and sends puts and
 // gets without pause.  One more client reconnects for every get.  The program prints "ready" once
 // all watches are established.  It then reads keys from standard input, one per line.  When every
-// watch has delivered the key, it prints one line of JSON: how many watches have ended, and the
-// errors since the previous line, such as "put Unavailable": 7.
+// watch has delivered the key and the calls in progress have ended, it prints one line of JSON: how
+// many watches have ended, and how often each error has occurred since the previous line.
 //
 // SPDX-License-Identifier: Apache-2.0
 package main
@@ -23,24 +23,13 @@ import (
 	"sync"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 type errorCounts struct {
 	lock sync.Mutex
 	n    map[string]int
-}
-
-func codeOf(err error) codes.Code {
-	var known rpctypes.EtcdError
-	if errors.As(err, &known) {
-		return known.Code()
-	}
-	return status.Code(err)
 }
 
 func (c *errorCounts) add(call string, err error) {
@@ -49,7 +38,7 @@ func (c *errorCounts) add(call string, err error) {
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	c.n[call+" "+codeOf(err).String()]++
+	c.n[call+": "+err.Error()]++
 }
 
 func (c *errorCounts) take() map[string]int {
@@ -102,26 +91,52 @@ func keepAlive(client *clientv3.Client, counts *errorCounts) {
 	}()
 }
 
+// A caller makes one call after another.  The channel signals that a call has ended.
+type caller chan struct{}
+
 // repeat pauses briefly after an error: we want to know which errors occur, not how fast we can
 // retry.
-func repeat(counts *errorCounts, name string, call func() error) {
-	for {
-		if err := call(); err != nil {
-			counts.add(name, err)
-			time.Sleep(time.Millisecond)
+func repeat(counts *errorCounts, name string, call func() error) caller {
+	ended := make(caller, 1)
+	go func() {
+		for {
+			if err := call(); err != nil {
+				counts.add(name, err)
+				time.Sleep(time.Millisecond)
+			}
+			select {
+			case ended <- struct{}{}:
+			default:
+			}
 		}
+	}()
+	return ended
+}
+
+// awaitCalls waits for the calls in progress.  gRPC retries a refused call only once, so a put
+// that one stop has refused must not run into the next stop.
+func awaitCalls(callers []caller) {
+	for _, ended := range callers {
+		select {
+		case <-ended:
+		default:
+		}
+	}
+	for _, ended := range callers {
+		<-ended
 	}
 }
 
-func use(client *clientv3.Client, key string, counts *errorCounts) {
-	go repeat(counts, "put", func() error {
+func use(client *clientv3.Client, key string, counts *errorCounts) []caller {
+	put := repeat(counts, "put", func() error {
 		_, err := client.Put(context.Background(), key, "value")
 		return err
 	})
-	go repeat(counts, "get", func() error {
+	get := repeat(counts, "get", func() error {
 		_, err := client.Get(context.Background(), key)
 		return err
 	})
+	return []caller{put, get}
 }
 
 func main() {
@@ -129,13 +144,14 @@ func main() {
 	must(err)
 	counts := &errorCounts{n: map[string]int{}}
 	watches := make([]<-chan string, n)
+	var callers []caller
 	for i := range watches {
 		client := connect(os.Args[1])
 		watches[i] = watch(client)
 		keepAlive(client, counts)
-		use(client, "busy/"+strconv.Itoa(i), counts)
+		callers = append(callers, use(client, "busy/"+strconv.Itoa(i), counts)...)
 	}
-	go repeat(counts, "new get", func() error {
+	repeat(counts, "new get", func() error {
 		client := connect(os.Args[1])
 		defer client.Close()
 		_, err := client.Get(context.Background(), "busy/0")
@@ -153,6 +169,7 @@ func main() {
 				ended++
 			}
 		}
+		awaitCalls(callers)
 		must(json.NewEncoder(os.Stdout).Encode(map[string]any{"watches ended": ended, "errors": counts.take()}))
 	}
 }
