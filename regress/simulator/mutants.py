@@ -48,6 +48,7 @@ MUTANTS = {
     "a-stale-sync-counts": ("step.c", "ev->seq >= c->cut_seq &&", ""),
     "follow-past-a-newer-chain": ("follower.c", "ev->writer > c->promise", "false"),
     "ignore-a-rolled-back-disk": ("leader.c", "p->reset = true;", ";"),
+    "ignore-a-hung-disk": ("leader.c", "&& !is_busy", ""),
     "read-before-the-first-commit": ("leader.c", "|| c->commit < c->base", ""),
     "read-without-a-round": ("leader.c", "proof > c->read[i].after", "true"),
     "read-joins-a-running-round": ("leader.c", "{id, c->ids, from}", "{id, c->round ? c->round - 1 : 0, from}"),

@@ -496,6 +496,18 @@ slow_disk_cut(uint64_t seed)
     end();
 }
 
+/* The leader proposes nothing, so its log looks synced while its heartbeats continue. */
+static void
+leader_disk_hangs(uint64_t seed)
+{
+    cluster_of(seed, 2 + (int)(seed % 2));
+    S.n[leader()].hangs = true;
+    sim_run(100 * MS); /* earlier writes get their responses */
+    expect_write_within(10 * SEC);
+    sim_run(random_below(10 * SEC));
+    end();
+}
+
 static void
 member_loses_disk(uint64_t seed)
 {
@@ -1053,6 +1065,7 @@ const struct scenario SCENARIOS[] = {
     {"candidate-dies", candidate_dies},
     {"power-cuts", power_cuts},
     {"slow-disk-cut", slow_disk_cut},
+    {"leader-disk-hangs", leader_disk_hangs},
     {"member-loses-disk", member_loses_disk},
     {"all-lost", all_lost},
     {"members-gone", members_gone},

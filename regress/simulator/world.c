@@ -189,7 +189,7 @@ begin_sync(int i)
 {
     struct node *n = &S.n[i];
 
-    if (n->syncing || !n->writes)
+    if (n->syncing || !n->writes || n->hangs)
         return;
     n->syncing = n->writes;
     after(100 + random_below(n->sync_cost), E_SYNCED, i);
@@ -646,7 +646,7 @@ heal(void)
     S.store_down = false;
     S.slow_chain = S.slow_swaps = 0;
     for (int i = 0; i < S.nodes; i++) {
-        S.n[i].full = S.n[i].store_in = S.n[i].store_out = false;
+        S.n[i].full = S.n[i].hangs = S.n[i].store_in = S.n[i].store_out = false;
         S.n[i].sync_cost = 2 * MS;
         if (S.n[i].paused > S.now || (S.n[i].up && S.n[i].c.leaving))
             node_kill(i);
@@ -902,7 +902,7 @@ arrive(int i, struct request *r, uint64_t id)
         return;
     if (!r->write) {
         step(i, (struct cluster_event){.kind = EV_READ, .id = id}, NULL);
-    } else if (cluster_accepts(&n->c) && n->c.log.last - n->c.commit < 300) {
+    } else if (!n->hangs && cluster_accepts(&n->c) && n->c.log.last - n->c.commit < 300) {
         r->index = n->c.log.last + 1;
         step(i, (struct cluster_event){.kind = EV_PROPOSE, .count = 1}, NULL);
     } else {
@@ -949,7 +949,9 @@ at_server(struct event *e)
 
     switch (e->kind) {
     case E_TICK:
-        step(i, (struct cluster_event){.kind = EV_TICK, .full = n->full}, NULL);
+        step(i,
+             (struct cluster_event){.kind = EV_TICK, .full = n->full, .busy = n->hangs},
+             NULL);
         if (n->up && n->life == e->life)
             after(50 * MS, E_TICK, i);
         break;

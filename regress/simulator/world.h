@@ -61,6 +61,7 @@ struct node {
     struct write *w;
     uint32_t writes, syncing;
     uint64_t sync_cost;
+    bool hangs; /* in a write without entries, which holds up all others */
     uint64_t applied, paused, rate, offset;
     bool leads, store_out, store_in; /* requests, answers are lost */
     /* Requests to the chain, retried until the outcome is known. */
