@@ -4,6 +4,7 @@ and leaves the data unharmed.
 
 The cases are a second server on the directory, a copy (with and without --moved), a damaged
 identity, a lost log, another server's engine, and directories that cannot be created or written.
+Another program's database in the directory causes only a warning.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -13,6 +14,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
@@ -104,6 +106,29 @@ def another_user(server):
                        "chown -R %d '%s'" % (user, data) in said,
                        "a file owned by root: names the owner and the chown command", said)
     subprocess.run(["chown", "-R", "0", data], check=True)
+
+
+def directory_of_etcd():
+    if t4test.Etcd.find() is None:
+        TAP.skip("no etcd was built")
+        return
+    with t4test.Etcd() as etcd, server_on(etcd.data_dir) as server:
+        etcd.start().stop()
+        database = Path(etcd.data_dir, "member", "snap", "db")
+        before = database.read_bytes()
+        server.start().stop()
+        TAP.ok("another program's database" in server.log() and "--from-snapshot" in server.log(),
+               "etcd's directory: a warning says how to move its keys", server.log())
+        TAP.ok(database.read_bytes() == before, "etcd's database is unchanged")
+
+
+def directory_of_go():
+    with server_on() as server:
+        server.start().stop()
+        TAP.ok("another program" not in server.log(), "our own directory gets no warning")
+        Path(server.data_dir, "db").mkdir()
+        Path(server.data_dir, "db", "CURRENT").write_text("MANIFEST-000001\n")
+        TAP.ok("t4 import" in server.start().log(), "Go t4's files: later starts warn too", server.log())
 
 
 def main():
@@ -211,6 +236,8 @@ def main():
         refusal(absent, "no parent", absent, "create the directory", "--data-dir")
         # even root cannot create files in /proc
         refusal("/proc/self", "not writable", "/proc/self", "--data-dir")
+    directory_of_etcd()
+    directory_of_go()
     TAP.done()
 
 

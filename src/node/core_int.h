@@ -99,6 +99,8 @@ t4_status identity_raise(struct core *c, uint32_t format, struct error *error);
 t4_status identity_upgrade(struct core *c, struct error *error);
 /* Takes a new incarnation, because the directory has lost entries. */
 t4_status identity_renew(struct core *c, struct error *error);
+/* Logs a warning if etcd or Go t4 has left a database in the directory. */
+void identity_warn_of_foreign_data(const struct core *c);
 void identity_close(struct core *c);
 
 /* engine.c */

@@ -349,6 +349,37 @@ identity_open(struct core *c, struct error *error)
     return status;
 }
 
+/*
+ * Users who switch to t4 may keep their --data-dir, and then find the database empty.  We
+ * must not refuse such a directory: earlier versions started there and may have stored data.
+ */
+void
+identity_warn_of_foreign_data(const struct core *c)
+{
+    static const struct {
+        const char *file, *program, *hint;
+    } others[] = {
+        {"member/snap/db", "etcd",
+         "to take over its keys, start with an empty --data-dir and --from-snapshot; "
+         "otherwise move member/ away"},
+        {"db/CURRENT", "Go t4",
+         "to take over its keys, import its bucket with t4 import; otherwise move db/ "
+         "away"},
+    };
+    struct env *env = c->options.env;
+
+    for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
+        char *path = env_path(c->data_dir, others[i].file);
+        struct env_stat st;
+
+        if (env->stat(env->state, path, &st, NULL) == T4_OK)
+            LOG_WARN("ignoring another program's database in the data directory",
+                     "program", others[i].program, "file", path, "hint", others[i].hint,
+                     NULL);
+        mem_free(path);
+    }
+}
+
 void
 identity_close(struct core *c)
 {

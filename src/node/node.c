@@ -190,6 +190,7 @@ open_state(struct node *n, struct recovered *recovered, struct error *error)
 
     if (status != T4_OK)
         return status;
+    identity_warn_of_foreign_data(&n->core);
     disk_fit(&n->core);
     fit_pool(&n->core);
     /* A server that could not accept writes must not depose one that does. */
