@@ -904,18 +904,21 @@ join_logs(struct leadership *l, const struct previous_lock *joint, uint64_t term
 }
 
 /*
- * True if a member's log contains the chain up to the newest checkpoint, and remembers only
- * an earlier place. The leader of that checkpoint had this part, and so had all later ones.
+ * True if a member's log contains the chain up to the newest checkpoint, and remembers no
+ * better place. The leader of that checkpoint had this part, and so had all later ones.
  */
 static bool
 contains_checkpoint(struct leadership *l)
 {
     const struct manifest_object *m = objectlog_manifest(l->chain);
     const struct checkpoint_object *c = &m->newest;
+    /* A log that has lost its end no longer reaches the place that we remember. */
+    bool knows_better = l->memory.place.next_slot >= c->place.next_slot &&
+                        l->memory.place.last_index <= l->local_end;
     struct newest last = {0};
 
-    if (m->n_checkpoints == 0 || c->place.next_slot <= l->memory.place.next_slot ||
-        c->index > l->local_end || c->generation != l->ids.generation)
+    if (m->n_checkpoints == 0 || knows_better || c->index > l->local_end ||
+        c->generation != l->ids.generation)
         return false;
     if (c->index <= l->applied)
         return true;
