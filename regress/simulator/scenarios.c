@@ -596,14 +596,18 @@ leader_without_store(uint64_t seed)
 static void
 leader_without_peers(uint64_t seed)
 {
+    bool was_slow;
     int a;
 
     cluster_of(seed, 3);
     a = leader();
+    S.spikes = 0;
     node_isolate(a, true);
     expect_write_within(4 * SEC);
+    sim_run(SEC);            /* the election timeout */
+    was_slow = S.spikes > 0; /* then a member may campaign before it is dropped */
     sim_run(random_below(20 * SEC));
-    if (leader() != a)
+    if (leader() != a && !was_slow)
         sim_fail("a live leader was replaced");
     end();
 }

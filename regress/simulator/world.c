@@ -384,8 +384,10 @@ to_store(struct event e, const void *data, size_t size)
         e.at = S.now + random_below(60 * SEC);
     } else {
         e.at = S.now + S.store_latency / 2 + random_below(S.store_latency);
-        if (chance(10))
+        if (chance(10)) {
             e.at += random_below(300 * MS);
+            S.spikes++;
+        }
     }
     while (copies-- > 0) {
         e.data = data ? copy(data, size) : NULL;

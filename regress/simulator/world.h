@@ -86,6 +86,7 @@ struct sim {
     uint32_t store_lose, store_late, store_twice, store_error;
     bool store_down;
     uint64_t store_latency, slow_chain, slow_swaps;
+    uint64_t spikes; /* counts the requests that a healthy store has delayed */
 
     /* the store */
     struct cluster_lock lock;
