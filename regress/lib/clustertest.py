@@ -4,6 +4,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import contextlib
+import fcntl
 import functools
 import json
 import os
@@ -81,6 +82,14 @@ class Member(t4test.T4):
 
     def leads(self):
         return self.page("/healthz/leader")[0] == 200
+
+    def pause(self):
+        """Holds a directory store's lock meanwhile. A server that froze with it would block the others."""
+        with contextlib.ExitStack() as stack:
+            if self.store.plain_url.startswith("file://"):
+                lock = stack.enter_context(open(self.store.plain_url.removeprefix("file://") + "/.lock"))
+                fcntl.flock(lock, fcntl.LOCK_EX)
+            super().pause()
 
     @contextlib.contextmanager
     def frozen(self):
