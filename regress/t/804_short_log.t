@@ -18,7 +18,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import t4test
 from clustertest import Cluster, retry, wait_for
 from etcdclient import api
-from storetest import Load
+from storetest import Load, metric
 
 tap = t4test.Tap()
 NEW_MEMBER = "rejoining the cluster as a new member"
@@ -58,18 +58,23 @@ def roll_back(cluster, *folders):
     name = " and ".join(folders)
     paths = [os.path.join(follower.data_dir, folder) for folder in folders]
 
-    def write_and_stop(key):
-        store(leader, key)
-        store(leader, key)  # its commit tells the follower about the first upload
-        wait_for("the follower to apply it", lambda: keys(follower) == keys(leader))
-        follower.stop()
-
-    write_and_stop(b"kept with " + name.encode())
+    store(leader, b"kept with " + name.encode())
+    keys(follower)  # waits until it has applied the put
+    follower.stop()
+    end = metric(leader, "t4_log_index")
     for path in paths:
         shutil.copytree(path, path + ".old")
-    follower.start(wait=False)
-    cluster.settle()
-    write_and_stop(b"lost with " + name.encode())
+
+    def remembers_more():
+        follower.start(wait=False)
+        cluster.settle()
+        store(leader, b"lost with " + name.encode())
+        keys(follower)
+        follower.stop()
+        memory = Path(follower.data_dir, "store-memory").read_text()
+        return int(re.search(r"^last-index (\d+)", memory, re.M)[1]) > end
+
+    wait_for("the follower to remember a place beyond the copy", remembers_more)
     for path in paths:
         shutil.rmtree(path)
         os.rename(path + ".old", path)
