@@ -18,6 +18,8 @@ core_init(struct core *c, const struct node_options *o)
     if (o->plugin_dir != NULL)
         c->options.plugin_dir = c->plugin_dir = mem_strdup(o->plugin_dir);
     mutex_init(&c->lead_change.lock);
+    mutex_init(&c->lease_lock);
+    c->lease_clock.until_ns = UINT64_MAX;
 }
 
 void
@@ -32,6 +34,7 @@ core_free(struct core *c)
         engine_close(c->engine);
     identity_close(c);
     mutex_destroy(&c->lead_change.lock);
+    mutex_destroy(&c->lease_lock);
     mem_free(c->advertise_urls);
     mem_free(c->plugin_dir);
     mem_free(c->name);
@@ -79,4 +82,23 @@ core_is_proven(struct core *c)
     if (c->member != NULL)
         return atomic_load(&c->leading);
     return c->leadership == NULL || leadership_is_proven(c->leadership);
+}
+
+uint64_t
+core_lease_now(struct core *c)
+{
+    uint64_t now;
+
+    mutex_lock(&c->lease_lock);
+    now = lease_clock_read(&c->lease_clock, core_now(c));
+    mutex_unlock(&c->lease_lock);
+    return now;
+}
+
+void
+core_run_lease_clock(struct core *c, uint64_t ns)
+{
+    mutex_lock(&c->lease_lock);
+    lease_clock_run(&c->lease_clock, core_now(c), ns);
+    mutex_unlock(&c->lease_lock);
 }

@@ -19,6 +19,7 @@
 
 #include "base/blocks.h"
 #include "base/env/thread.h"
+#include "data/lease/lease.h"
 #include "data/mvcc/mvcc.h"
 #include "log/wal/wal.h"
 #include "node/node.h"
@@ -61,6 +62,8 @@ struct core {
         void (*fn)(void *arg); /* [lock], also held during the call */
         void *arg;             /* [lock] */
     } lead_change;
+    struct mutex lease_lock;        /* a leaf below all other locks */
+    struct lease_clock lease_clock; /* [lease_lock] */
 };
 
 void core_init(struct core *c, const struct node_options *o);
@@ -74,6 +77,9 @@ void core_on_lead_change(struct core *c, void (*fn)(void *arg), void *arg);
 void core_stop_hub(struct core *c, enum etcd_error why);
 /* As node_is_proven(). In a cluster, leading is enough: responses are confirmed later. */
 bool core_is_proven(struct core *c);
+/* The time by which leases expire, and lease_clock_run() for it. */
+uint64_t core_lease_now(struct core *c);
+void core_run_lease_clock(struct core *c, uint64_t ns);
 
 static inline uint64_t
 core_now(const struct core *c)

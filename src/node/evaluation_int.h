@@ -62,7 +62,7 @@ struct evaluation {
 
     struct lease_table *leases;
     uint64_t leases_index; /* the published index at the last lease request */
-    /* The earliest lease expiry, or 0. Any thread may read it. */
+    /* The earliest lease expiry by core_lease_now(), or 0. Any thread may read it. */
     _Atomic uint64_t next_expiry_ns;
 };
 
@@ -144,6 +144,8 @@ enum etcd_error triggers_fire(struct evaluation *e, struct node_work *n);
 enum etcd_error leases_begin_txn(struct evaluation *e);
 /* Postpones the leases whose publication was late. Runs before any expiry check. */
 void leases_catch_up(struct evaluation *e);
+/* The caller has held the role since this core_lease_now(), which must not cost any lease. */
+void leases_excuse(struct evaluation *e, uint64_t since_ns);
 /*
  * Applies e->txn, the work's changes of leases, and `records` (of struct mutation) as one
  * entry, unless all are empty.

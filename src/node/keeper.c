@@ -175,6 +175,7 @@ expire_leases(struct keeper *k, uint64_t now)
 
     if (expiry == 0)
         return LOOK_NS;
+    now = core_lease_now(k->core);
     if (expiry > now)
         return expiry - now + MILLISECOND;
     /* Only a proven leader may expire a lease. Asking also requests the proof. */

@@ -30,7 +30,7 @@
 static void
 restart_leases(struct evaluation *e, bool all_full)
 {
-    uint64_t now = core_now(e->core);
+    uint64_t now = core_lease_now(e->core);
 
     if (all_full)
         lease_renew_all(e->leases, now);
@@ -419,11 +419,11 @@ on_failed(void *arg, const struct error *error)
 }
 
 static void
-on_unproven(void *arg, uint64_t ns)
+on_unproven(void *arg, bool is_unproven)
 {
     struct lead *l = arg;
 
-    publication_add_unproven(l->publication, ns);
+    core_run_lease_clock(l->core, is_unproven ? 0 : UINT64_MAX);
 }
 
 /* --- starting ------------------------------------------------------------------------------- */

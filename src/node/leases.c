@@ -38,27 +38,37 @@ leases_catch_up(struct evaluation *e)
     struct lease_delays d = publication_lease_delays(e->publication);
 
     e->leases_index = d.published;
-    lease_shift_all(e->leases, d.unproven_ns);
     for (size_t i = 0; i < d.n_late; i++) {
         struct lease *l = lease_find(e->leases, d.late[i].id);
 
-        if (l != NULL)
-            lease_extend(e->leases, l, d.late[i].published_ns);
+        if (l == NULL)
+            continue;
+        lease_extend(e->leases, l, d.late[i].started_ns);
+        if (l->unanswered == d.late[i].answered)
+            l->unanswered = 0;
     }
     mem_free(d.late);
 }
 
+void
+leases_excuse(struct evaluation *e, uint64_t since_ns)
+{
+    leases_catch_up(e);
+    lease_shift_all(e->leases, core_lease_now(e->core) - since_ns);
+    leases_changed(e);
+}
+
 /*
  * True if the lease has expired. Its time starts only when its grant or last keepalive is
- * published: a client must not lose a lease before hearing of it.
+ * answered: a client must not lose a lease before hearing of it.
  */
 static bool
 has_expired(struct evaluation *e, struct lease *l, uint64_t now)
 {
-    /* The caller's proof of leadership may have just ended an outage, which must not count. */
     if (l->expires_ns <= now)
         leases_catch_up(e);
-    if (l->expires_ns <= now && l->release_index > e->leases_index)
+    if (l->expires_ns <= now &&
+        (l->release_index > e->leases_index || l->unanswered != 0))
         lease_renew(e->leases, l, now);
     return l->expires_ns <= now;
 }
@@ -136,8 +146,8 @@ change_table(struct evaluation *e, const struct lease_change *c)
     if (c->kind != LEASE_GRANTED)
         lease_remove(e->leases, lease_find(e->leases, c->id));
     if (c->kind != LEASE_REVOKED) {
-        lease_add(e->leases, c->id, c->ttl, c->ttl, core_now(e->core))->release_index =
-            e->now.index;
+        lease_add(e->leases, c->id, c->ttl, c->ttl, core_lease_now(e->core))
+            ->release_index = e->now.index;
         publication_await_lease(e->publication, c->id, e->now.index);
     }
     leases_changed(e);
@@ -200,7 +210,7 @@ leases_renew_all(struct evaluation *e)
     int64_t *ids = lease_ids_by_expiry(e->leases, &count);
 
     leases_catch_up(e);
-    lease_renew_all(e->leases, core_now(e->core));
+    lease_renew_all(e->leases, core_lease_now(e->core));
     for (uint64_t i = 0; i < count; i++) {
         lease_find(e->leases, ids[i])->release_index = e->now.index;
         publication_await_lease(e->publication, ids[i], e->now.index);
@@ -242,12 +252,11 @@ leases_grant(struct evaluation *e, struct node_request *r)
     else
         error = leases_log(e, id, ttl, false);
     if (error == ETCD_OK) {
-        uint64_t now = core_now(e->core);
-
-        lease_add(e->leases, id, ttl, ttl, now)->release_index = e->now.index;
+        r->evaluated_ns = core_now(e->core);
+        lease_add(e->leases, id, ttl, ttl, core_lease_now(e->core))->release_index =
+            e->now.index;
         metric_add_alone(&e->core->metrics, METRIC_LEASES_GRANTED, 1);
         r->lease_grant.id = id;
-        r->evaluated_ns = now;
         wire_header_field(&r->response, 1, &header);
         wire_varint_field(&r->response, 2, (uint64_t)id);
         wire_varint_field(&r->response, 3, (uint64_t)ttl);
@@ -305,10 +314,11 @@ leases_keep_alive(struct evaluation *e, struct node_request *r)
     struct response_header header = core_header(e->core, e->now.revision);
     struct lease *l = lease_find(e->leases, r->lease.id);
     enum etcd_error error = ETCD_OK;
-    uint64_t now = core_now(e->core);
+    uint64_t now;
     int64_t ttl = 0; /* etcd's response for a missing lease */
 
-    r->evaluated_ns = now;
+    r->evaluated_ns = core_now(e->core);
+    now = core_lease_now(e->core);
     /* Intake checked the proof, but it may have lapsed since. */
     if (!core_is_proven(e->core)) {
         apply_answer(e, r, ETCD_NO_LEADER);
@@ -332,6 +342,8 @@ leases_keep_alive(struct evaluation *e, struct node_request *r)
         lease_renew(e->leases, l, now);
         metric_add_alone(&e->core->metrics, METRIC_LEASES_RENEWED, 1);
         l->release_index = e->now.index;
+        if (e->core->member != NULL && !e->has_entry) /* see apply_answer() */
+            l->unanswered = r->evaluated_ns;
         ttl = l->ttl;
     }
     wire_header_field(&r->response, 1, &header);
@@ -388,7 +400,7 @@ leases_time_to_live(struct evaluation *e, struct node_request *r)
         wire_varint_field(&r->response, 3, (uint64_t)-1);
     } else {
         wire_varint_field(&r->response, 3,
-                          (uint64_t)lease_remaining(l, core_now(e->core)));
+                          (uint64_t)lease_remaining(l, core_lease_now(e->core)));
         wire_varint_field(&r->response, 4, (uint64_t)l->ttl);
         if (r->lease.keys)
             error = leases_keys(e, l->id, &r->response);
@@ -419,7 +431,7 @@ leases_list(struct evaluation *e, struct node_request *r)
 static void
 leases_expire(struct evaluation *e, struct node_request *r)
 {
-    uint64_t now = core_now(e->core), until = now + EXPIRE_TURN_NS;
+    uint64_t now = core_lease_now(e->core), until = core_now(e->core) + EXPIRE_TURN_NS;
     enum etcd_error error = core_is_proven(e->core) ? ETCD_OK : ETCD_NO_LEADER;
     unsigned ended = 0;
 
@@ -441,7 +453,7 @@ leases_expire(struct evaluation *e, struct node_request *r)
 static void
 leases_log_remainders(struct evaluation *e, struct node_request *r)
 {
-    uint64_t count, now = core_now(e->core);
+    uint64_t count, now = core_lease_now(e->core);
     struct lease **due = lease_due_remainders(e->leases, now, &count);
     struct mutation *record = mem_alloc(count * sizeof *record);
     uint8_t(*key)[LEASE_KEY_BYTES] = mem_alloc(count * sizeof *key);

@@ -160,7 +160,7 @@ log_changes(struct member *m, struct logged *said, uint64_t now)
 
 /* [lock] */
 static void
-tick(struct member *m, uint64_t elapsed_ns)
+tick(struct member *m)
 {
     const struct cluster *c = &m->machine;
 
@@ -180,27 +180,24 @@ tick(struct member *m, uint64_t elapsed_ns)
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (!member_leads(m) || c->now - c->peer[i].kept > c->o.drop)
             member_close_reader(&m->peer[i]);
-    /* Keepalives are stuck meanwhile, so this time must not count against leases. */
-    if (member_leads(m) &&
-        (atomic_load(&m->leader) == 0 ||
-         (m->asked.head != NULL && c->now > m->read_began + 2 * TICK_NS / 1000)))
-        publication_add_unproven(m->publication, elapsed_ns);
+    /* Only a working leader counts down leases. A frozen one stops without being told. */
+    core_run_lease_clock(
+        m->core, member_leads(m) && atomic_load(&m->leader) != 0 ? c->o.wait * 1000 : 0);
 }
 
 static void *
 timer_main(void *arg)
 {
     struct member *m = arg;
-    uint64_t before = core_now(m->core), interval = m->machine.o.heartbeat * 1000 / 2;
-    struct logged said = {.complain_ns = before + COMPLAIN_NS};
+    uint64_t interval = m->machine.o.heartbeat * 1000 / 2;
+    struct logged said = {.complain_ns = core_now(m->core) + COMPLAIN_NS};
 
     mutex_lock(&m->lock);
     while (m->is_running) {
         uint64_t now = core_now(m->core);
         bool has_changed;
 
-        tick(m, now - before);
-        before = now;
+        tick(m);
         has_changed = m->has_changed;
         m->has_changed = false;
         mutex_unlock(&m->lock);

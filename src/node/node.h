@@ -228,8 +228,9 @@ struct node_request {
     struct node_request *next;
     uint64_t release_index, evaluated_ns;
     struct intake *intake;
-    struct script_task *task; /* NODE_SCRIPT */
-    uint32_t filling_epoch;   /* when its data was found to be on this disk */
+    struct publication *publication; /* while a cluster confirms the response */
+    struct script_task *task;        /* NODE_SCRIPT */
+    uint32_t filling_epoch;          /* when its data was found to be on this disk */
     struct leadership_wait wait;
     struct hydration_wait hydration;
 };

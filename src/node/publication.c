@@ -192,11 +192,28 @@ publication_synced(struct publication *p, uint64_t index)
 
 /* --- answers -------------------------------------------------------------------------------- */
 
+/* [lock] Tells the role that a lease's time starts now. */
+static void
+add_late_lease(struct publication *p, int64_t id, uint64_t answered)
+{
+    ASSERT(mutex_is_held(&p->lock));
+    if (p->n_late == p->late_capacity) {
+        p->late_capacity = p->late_capacity * 2 + 16;
+        p->late = mem_realloc(p->late, p->late_capacity * sizeof *p->late);
+    }
+    p->late[p->n_late++] = (struct late_lease){id, core_lease_now(p->core), answered};
+}
+
 static void
 confirmed(struct leadership_wait *w, bool leads)
 {
     struct node_request *r = container_of(w, struct node_request, wait);
 
+    if (r->op == NODE_LEASE_KEEPALIVE && r->error == ETCD_OK) {
+        mutex_lock(&r->publication->lock);
+        add_late_lease(r->publication, r->lease.id, r->evaluated_ns);
+        mutex_unlock(&r->publication->lock);
+    }
     r->next = NULL;
     request_answer_all(r, leads ? r->error : ETCD_NO_LEADER);
 }
@@ -215,6 +232,7 @@ finish(struct publication *p, struct node_request *r)
         r->done(r);
     } else {
         trace_step(r->trace, TRACE_CONFIRM_LEADER);
+        r->publication = p;
         r->wait.done = confirmed;
         r->wait.is_brief = true;
         if (!p->core->confirm(p->core->member, &r->wait))
@@ -336,14 +354,8 @@ struct awaited_lease {
 static void
 start_lease(struct publication *p, int64_t id, uint64_t evaluated_ns, uint64_t now_ns)
 {
-    ASSERT(mutex_is_held(&p->lock));
-    if (now_ns - evaluated_ns < LEASE_LAG_NS)
-        return;
-    if (p->n_late == p->late_capacity) {
-        p->late_capacity = p->late_capacity * 2 + 16;
-        p->late = mem_realloc(p->late, p->late_capacity * sizeof *p->late);
-    }
-    p->late[p->n_late++] = (struct late_lease){id, now_ns};
+    if (now_ns - evaluated_ns >= LEASE_LAG_NS)
+        add_late_lease(p, id, 0);
 }
 
 static void
@@ -386,20 +398,11 @@ publication_lease_delays(struct publication *p)
     struct lease_delays delays;
 
     mutex_lock(&p->lock);
-    delays = (struct lease_delays){p->now.index, p->late, p->n_late, p->unproven_ns};
+    delays = (struct lease_delays){p->now.index, p->late, p->n_late};
     p->late = NULL;
     p->n_late = p->late_capacity = 0;
-    p->unproven_ns = 0;
     mutex_unlock(&p->lock);
     return delays;
-}
-
-void
-publication_add_unproven(struct publication *p, uint64_t ns)
-{
-    mutex_lock(&p->lock);
-    p->unproven_ns += ns;
-    mutex_unlock(&p->lock);
 }
 
 /* --- advancing ------------------------------------------------------------------------------ */

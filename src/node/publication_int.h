@@ -8,8 +8,8 @@
  *  (2) We publish, take the responses off the list, unlock, and then send. A response
  *      never precedes the publication of its entry.
  *  (3) A deposed node publishes nothing and releases no further OK response.
- *  (4) A lease's time counts from the publication of its grant or keepalive. Late
- *      publications are noted for the role.
+ *  (4) A lease's time counts from the response to its grant or keepalive. Late
+ *      publications, and a cluster's confirmations, are noted for the role.
  *
  * Threads: any.
  * Lock: publication.lock is a leaf. Callbacks run without it.
@@ -28,10 +28,11 @@ struct published {
     int64_t revision, compacted; /* compacted: -1 if never */
 };
 
-/* A lease whose grant or keepalive was published long after its evaluation. */
+/* A lease whose grant or keepalive was answered long after its evaluation. */
 struct late_lease {
     int64_t id;
-    uint64_t published_ns;
+    uint64_t started_ns; /* by core_lease_now() */
+    uint64_t answered;   /* ends the wait for this lease.unanswered, or 0 */
 };
 
 /* The accounts after an entry that is not published yet. */
@@ -52,7 +53,6 @@ struct publication {
     struct late_lease *late;       /* [lock] */
     size_t n_late, late_capacity;  /* [lock] */
     struct buffer awaited;         /* [lock] see publication_await_lease() */
-    uint64_t unproven_ns;          /* [lock] to be added to every lease's time */
     _Atomic uint64_t stored_index; /* the store holds the log up to here */
     _Atomic int64_t stored_revision;
     _Atomic uint64_t covered; /* a checkpoint holds everything up to this index */
@@ -104,15 +104,12 @@ void publication_roll_back(struct publication *p);
 
 /* Starts a lease's time when entry `index` is published.  For scripts' leases. [role] */
 void publication_await_lease(struct publication *p, int64_t id, uint64_t index);
-/* Records time without proof of leadership, which must not count against leases. */
-void publication_add_unproven(struct publication *p, uint64_t ns);
 /* The delays to lease expiry since the last call. Free late[] with mem_free(). */
 struct lease_delays {
     uint64_t published; /* index */
     /* The late grants and keepalives up to that index, each reported once. */
     struct late_lease *late;
     size_t n_late;
-    uint64_t unproven_ns; /* applies to every lease */
 };
 struct lease_delays publication_lease_delays(struct publication *p);
 

@@ -530,7 +530,7 @@ recover(struct evaluation *e, struct recovered *out, struct error *error)
                                              : replay_alone(e, &out->log, error);
     if (status != T4_OK)
         return status;
-    lease_restart_all(e->leases, core_now(e->core));
+    lease_restart_all(e->leases, core_lease_now(e->core));
     publication_begin(e->publication, e->now);
     publication_stage(e->publication, e->now.index, e->accounts);
     if (e->now.compacted > 0)

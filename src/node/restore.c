@@ -330,7 +330,7 @@ static t4_status
 commit(struct restore *r, struct error *error)
 {
     struct evaluation *e = role_take(&r->node->role);
-    uint64_t began = core_now(e->core);
+    uint64_t began = core_lease_now(e->core);
     t4_status status = admit(r, e, error);
 
     if (status == T4_OK)
@@ -342,7 +342,7 @@ commit(struct restore *r, struct error *error)
     if (status == T4_OK)
         status = switch_over(r, e, error);
     if (status != T4_OK) /* keepalives had to wait */
-        publication_add_unproven(e->publication, core_now(e->core) - began);
+        leases_excuse(e, began);
     node_leave_role(r->node);
     return status;
 }

@@ -59,6 +59,7 @@ triggers_attach(struct evaluation *e, struct node_work *n)
     n->work.txn = e->txn;
     n->work.revision = e->now.revision;
     n->work.leases = e->leases;
+    n->work.lease_now_ns = core_lease_now(e->core);
     n->work.is_filling = e->reader_is_filling;
 }
 

@@ -15,6 +15,19 @@
 #define RECORD_FORMAT 1
 #define RECORD_RESTING 2
 
+uint64_t
+lease_clock_read(const struct lease_clock *c, uint64_t boot_ns)
+{
+    return (boot_ns < c->until_ns ? boot_ns : c->until_ns) - c->lag_ns;
+}
+
+void
+lease_clock_run(struct lease_clock *c, uint64_t boot_ns, uint64_t ns)
+{
+    c->lag_ns = boot_ns - lease_clock_read(c, boot_ns);
+    c->until_ns = ns > UINT64_MAX - boot_ns ? UINT64_MAX : boot_ns + ns;
+}
+
 struct lease_table {
     uint64_t hash_seed;
     struct lease **bucket;
@@ -215,24 +228,30 @@ lease_extend(struct lease_table *t, struct lease *l, uint64_t from_ns)
         lease_renew(t, l, from_ns);
 }
 
-void
-lease_restart_all(struct lease_table *t, uint64_t now_ns)
+static void
+restart_all(struct lease_table *t, uint64_t now_ns, bool is_full)
 {
-    for (uint64_t i = 0; i < t->n; i++)
-        t->heap[i]->expires_ns = expiry(t->heap[i], now_ns, t->heap[i]->logged_remaining);
+    for (uint64_t i = 0; i < t->n; i++) {
+        struct lease *l = t->heap[i];
+
+        l->expires_ns = expiry(l, now_ns, is_full ? l->ttl : l->logged_remaining);
+        l->unanswered = 0; /* it failed with its term */
+    }
     for (uint64_t i = t->n; i-- > 0;)
         heap_down(t, i);
     ASSERT(heap_is_sound(t));
 }
 
 void
+lease_restart_all(struct lease_table *t, uint64_t now_ns)
+{
+    restart_all(t, now_ns, false);
+}
+
+void
 lease_renew_all(struct lease_table *t, uint64_t now_ns)
 {
-    for (uint64_t i = 0; i < t->n; i++)
-        t->heap[i]->expires_ns = expiry(t->heap[i], now_ns, t->heap[i]->ttl);
-    for (uint64_t i = t->n; i-- > 0;)
-        heap_down(t, i);
-    ASSERT(heap_is_sound(t));
+    restart_all(t, now_ns, true);
 }
 
 void

@@ -5,8 +5,7 @@
  * revision, and has no lock.  Grants and revocations are log entries (records in space
  * 's'); keepalives are not.  Space 'l' holds the attached keys.
  *
- * Times are nanoseconds of the boot clock, which keeps counting during suspend and never
- * goes back.
+ * Times are nanoseconds of a struct lease_clock.
  *
  * Invariants
  *  (1) a lease may expire late, but never early: after a restart it gets its logged
@@ -38,10 +37,24 @@ struct lease {
     int64_t logged_remaining; /* in seconds; equals ttl unless less was logged */
     uint64_t expires_ns;
     uint64_t release_index; /* the lease's time starts when this entry is published */
+    uint64_t unanswered;    /* identifies a keepalive whose response still waits, or 0 */
     uint32_t heap_index;
     bool rests;
     struct lease *hash_next;
 };
+
+/*
+ * The boot clock, less the time in which no keepalive could be answered. An outage thus
+ * extends exactly the leases that live through it. The clock never goes back.
+ */
+struct lease_clock {
+    uint64_t until_ns; /* it stands still from this boot time on */
+    uint64_t lag_ns;   /* how long it has stood still before that */
+};
+
+uint64_t lease_clock_read(const struct lease_clock *c, uint64_t boot_ns);
+/* Lets the clock run for `ns` from now on. 0 stops it; UINT64_MAX sets no limit. */
+void lease_clock_run(struct lease_clock *c, uint64_t boot_ns, uint64_t ns);
 
 struct lease_table;
 

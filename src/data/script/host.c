@@ -409,7 +409,6 @@ find_lease(struct t4_session *s, int64_t id, struct lease *out, uint64_t *now)
 {
     struct script_work *w = s->work;
     const struct lease_change *change = script_lease_change(w, id);
-    struct env *env = w->runtime->options.env;
 
     if (w->leases == NULL) {
         check(s, work_retry(w, RETRY_IN_ROLE));
@@ -417,7 +416,7 @@ find_lease(struct t4_session *s, int64_t id, struct lease *out, uint64_t *now)
     }
     if (!script_lease_exists(w, id))
         return T4_E_NOTFOUND;
-    *now = env->boot_ns(env->state);
+    *now = w->lease_now_ns;
     *out = change == NULL
                ? *lease_find(w->leases, id)
                : (struct lease){.ttl = change->ttl,

@@ -58,6 +58,7 @@ struct script_work {
     struct txn *txn; /* begun at `revision` */
     int64_t revision;
     struct lease_table *leases; /* only in the commit role */
+    uint64_t lease_now_ns;      /* the time by their clock */
     struct t4_slice user;
     struct script_ticket *ticket; /* NULL: it has only one attempt */
     uint64_t id;                  /* for Kill; 0: the first run picks one */

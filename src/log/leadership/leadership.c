@@ -348,7 +348,7 @@ leadership_hurry(struct leadership *l, uint64_t index)
 bool
 leadership_is_proven(struct leadership *l)
 {
-    uint64_t now, until, none = 0;
+    uint64_t now, until;
 
     if (!atomic_load_explicit(&l->leads, memory_order_relaxed))
         return false;
@@ -368,7 +368,12 @@ leadership_is_proven(struct leadership *l)
     }
     if (now < until)
         return true;
-    atomic_compare_exchange_strong(&l->unproven_since_ns, &none, now);
+    mutex_lock(&l->lock);
+    if (!l->is_unproven && now >= atomic_load(&l->lease_until_ns)) {
+        l->is_unproven = true;
+        l->options.unproven(l->options.arg, true);
+    }
+    mutex_unlock(&l->lock);
     return false;
 }
 

@@ -108,8 +108,11 @@ struct leadership_options {
     void (*vacant)(void *arg);
     /* The store is damaged, refuses us for good, or the log failed. */
     void (*failed)(void *arg, const struct error *error);
-    /* Leadership was unproven for `ns`. That time must not count against leases. */
-    void (*unproven)(void *arg, uint64_t ns);
+    /*
+     * A caller found leadership unproven, or a renewal ended that. The time in between must
+     * not count against leases. It runs on any thread, under our lock.
+     */
+    void (*unproven)(void *arg, bool is_unproven);
 };
 
 /* A store's identity. */

@@ -508,7 +508,7 @@ is_to_be_written(struct leadership *l, uint64_t lease_ms, uint64_t now)
 static t4_status
 look(struct leadership *l, struct error *error)
 {
-    uint64_t sent = now_ns(l), since,
+    uint64_t sent = now_ns(l),
              lease_ms = is_local(l) ? 0 : l->options.set.lease_ns / MILLISECOND;
     bool wanted = atomic_exchange(&l->renew_wanted, false);
     t4_status status;
@@ -534,10 +534,12 @@ look(struct leadership *l, struct error *error)
         return T4_OK;
     metric_add(l->options.metrics, METRIC_STORE_RENEWALS, 1);
     /* The lock is unchanged, so no other server led in between. */
-    since = atomic_exchange(&l->unproven_since_ns, 0);
-    if (since != 0)
-        l->options.unproven(l->options.arg, now_ns(l) - since);
+    mutex_lock(&l->lock);
     atomic_store(&l->lease_until_ns, sent + l->options.set.lease_ns);
+    if (l->is_unproven)
+        l->options.unproven(l->options.arg, false);
+    l->is_unproven = false;
+    mutex_unlock(&l->lock);
     answer_waits(l, true);
     return T4_OK;
 }
