@@ -180,6 +180,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use its new TLS files."
 
+      - alert: T4PeerCertificateExpiring
+        expr: t4_peer_tls_certificate_expiry_seconds{job=~".*t4.*"} - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The peer certificate of {{ $labels.instance }} has less than 14 days left."
+
+      - alert: T4PeerCertificateReloadFailed
+        expr: t4_peer_tls_reload_failed{job=~".*t4.*"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its new peer TLS files."
+
       - alert: T4AuditLogFailing
         expr: |
           t4_audit_log_failing{job=~".*t4.*"} == 1

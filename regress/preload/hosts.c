@@ -1,15 +1,18 @@
 /*
  * hosts.c - replaces DNS with a folder, so that a test can add names and move them.
  *
- * Each name is a symbolic link in HOSTS_DIR whose target is an IP address.
+ * Each name is a symbolic link in HOSTS_DIR whose target is an IP address. If the target is
+ * "silent", the lookup creates the file NAME.asked and never returns.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <dlfcn.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 int
@@ -25,6 +28,12 @@ getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
         snprintf(path, sizeof path, "%s/%s", folder, name);
         if (readlink(path, address, sizeof address - 1) > 0)
             name = address;
+    }
+    if (name == address && strcmp(address, "silent") == 0) {
+        strncat(path, ".asked", sizeof path - strlen(path) - 1);
+        close(creat(path, 0600));
+        for (;;)
+            pause();
     }
     numeric.ai_flags |= AI_NUMERICHOST;
     return real(name, service, &numeric, out);

@@ -226,10 +226,12 @@ def metrics():
     for title, sources in (("## The process", ("http/http.c", "http/process.c", "http/probes.c",
                                                "listen/listen.c", "tls/server.c", "otlp/exporter.c",
                                                "../plugin/store_requests.c")),
+                           ("## Peers", ("peer/counts.c", "tls/mutual.c")),
                            ("## Calls", ("grpc/counts.c",))):
         code = "".join(read("src", "api", source) for source in sources)
         found = re.findall(r"# TYPE (\w+) (\w+)", code)
         found += re.findall(r'\(out,\s+"([a-z0-9_]+)",\s+"(gauge|counter|histogram)"', code)
+        found = [metric for metric in found if metric not in others]
         rows = table_rows(section(page("metrics.md"), title))
         same([" | ".join(row[:2]) for row in rows],
              ["`%s` | %s" % other for other in found], "and each of " + title[3:].lower())

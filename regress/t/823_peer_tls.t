@@ -9,12 +9,14 @@ import socket
 import ssl
 import struct
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import metrictest
 import pki
 import t4test
-from clustertest import Cluster
+from clustertest import Cluster, wait_for
 
 tap = t4test.Tap()
 PATIENT = "--election-timeout=60000"
@@ -71,4 +73,23 @@ with Cluster(PATIENT, "--peer-trusted-ca-file=" + pki.path("ca.pem"),
     tap.ok(b.client.put(b"k") and is_answered(a, pair("server"), greeting), "a CA replaces the listed keys")
     tap.ok(not is_answered(a, pair("stranger"), greeting), "a certificate of another CA is refused")
     tap.ok(not is_answered(a, pair("client"), greeting), "a client certificate of the same CA is refused")
+
+
+def days_left(server):
+    is_answered(server, None, b"")  # a handshake rereads the files
+    return round((metrictest.total(server, "t4_peer_tls_certificate_expiry_seconds") - time.time()) / 86400)
+
+
+pki.issue("brief", "-days 2")
+with Cluster("--peer-tls-ca=" + pki.path("ca.pem"),
+             "--peer-tls-cert=" + pair("brief")[0], "--peer-tls-key=" + pair("brief")[1]) as cluster:
+    a, = cluster.start(1)
+    tap.ok("WARN the peer certificate expires soon" in a.log(), "a certificate near its end causes a warning", a.log())
+    tap.equal(days_left(a), 2, "a metric has its date")
+    pki.write("brief.pem", b"half a file")
+    wait_for("the failure", lambda: days_left(a) == 2 and metrictest.total(a, "t4_peer_tls_reload_failed"))
+    pki.issue("brief", "-days 90")
+    wait_for("the new date", lambda: days_left(a) == 90 and not metrictest.total(a, "t4_peer_tls_reload_failed"))
+    tap.equal((a.log().count("expires soon"), a.log().count("cannot reload")), (1, 1),
+              "the metrics follow a renewal, and no warning repeats")
 tap.done()

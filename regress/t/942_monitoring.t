@@ -19,6 +19,7 @@ import yaml
 import metrictest
 import storetest
 import t4test
+from clustertest import Cluster
 from etcdclient import Client
 
 tap = t4test.Tap()
@@ -70,6 +71,8 @@ CASES = [
     ("WatchersBehind", ("t4_watchers_unsynced", ON, RECENTLY)),
     ("CertificateExpiring", ("t4_tls_certificate_expiry_seconds", "%dx30" % (13 * 86400), "%dx30" % (15 * 86400))),
     ("CertificateReloadFailed", ("t4_tls_reload_failed", ON, BLIP)),
+    ("PeerCertificateExpiring", ("t4_peer_tls_certificate_expiry_seconds", "%dx30" % (13 * 86400), "%dx30" % (15 * 86400))),
+    ("PeerCertificateReloadFailed", ("t4_peer_tls_reload_failed", ON, BLIP)),
     ("AuditLogFailing", ("t4_audit_log_failing", ON, BLIP)),
     ("AuditLogFailing", ("t4_audit_lines_lost_total", RECENTLY, LONG_AGO)),
     ("TriggerFailuresIgnored", ("t4_trigger_ignored_failures_total", RECENTLY, LONG_AGO)),
@@ -142,6 +145,10 @@ def running_server():
                                            for kind in ("Put", "DeleteRange"))), "alternating requests both have a latency")
         tap.equal(len({metrictest.total(server, "process_start_time_seconds") for _ in range(5)}), 1, "the start time is constant")
         samples = metrictest.samples(metrictest.page(server) + "up 1\n")
+        with Cluster(*("--peer-tls-%s=%s/%s" % (flag, server.directory, name) for flag, name in
+                       [("cert", "server.pem"), ("key", "server.key"), ("ca", "ca.pem")])) as cluster:
+            samples += [sample for sample in metrictest.samples(metrictest.page(cluster.start(1)[0]))
+                        if sample[0].startswith("t4_peer_tls_")]
     queries = [(query, "") for query in ALERTS.values()] + [(t["expr"], t.get("legendFormat", "")) for t in TARGETS]
     tap.equal([name for query in queries for name in unknown_names(*query, samples)], [],
               "a running server has every metric, label and value of the rules and the dashboard")

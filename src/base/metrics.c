@@ -66,17 +66,27 @@ bounds_of(enum metric id)
     return &bounds_of_kind[kinds[id]];
 }
 
-void
-metric_observe_sample(struct metrics *m, enum metric id, uint64_t ns, uint32_t times)
+static inline void
+observe(struct histogram *h, const struct bounds *b, uint64_t ns, uint32_t times)
 {
-    const struct bounds *b = bounds_of(id);
-    struct histogram *h = &m->histogram[id];
     int i = 0;
 
     while (i < b->n && ns > (b->first * b->unit_ns) << i)
         i++;
     atomic_fetch_add_explicit(&h->bucket[i], times, memory_order_relaxed);
     atomic_fetch_add_explicit(&h->sum_ns, ns * times, memory_order_relaxed);
+}
+
+void
+metric_observe_sample(struct metrics *m, enum metric id, uint64_t ns, uint32_t times)
+{
+    observe(&m->histogram[id], bounds_of(id), ns, times);
+}
+
+void
+histogram_fine_observe(struct histogram *h, uint64_t ns)
+{
+    observe(h, &bounds_of_kind[KIND_histogram_fine], ns, 1);
 }
 
 void
@@ -114,6 +124,13 @@ render_histogram(const struct histogram *h, const struct bounds *b, const char *
     buffer_printf(out, "%s_sum%s %" PRIu64 ".%09" PRIu64 "\n", name, labels, sum / SECOND,
                   sum % SECOND);
     buffer_printf(out, "%s_count%s %" PRIu64 "\n", name, labels, count);
+}
+
+void
+histogram_fine_render(const struct histogram *h, const char *name, const char *labels,
+                      struct buffer *out)
+{
+    render_histogram(h, &bounds_of_kind[KIND_histogram_fine], name, labels, out);
 }
 
 void

@@ -93,6 +93,11 @@ metric_sample(uint32_t *n)
     return *n == 1 ? 1 : METRIC_SAMPLE_EVERY;
 }
 
+/* For a histogram_fine whose labels, such as {To="1f"}, are known only at run time. */
+void histogram_fine_observe(struct histogram *h, uint64_t ns);
+void histogram_fine_render(const struct histogram *h, const char *name,
+                           const char *labels, struct buffer *out);
+
 /* Appends all metrics in Prometheus' text format. */
 void metrics_render(const struct metrics *m, struct buffer *out);
 

@@ -211,6 +211,7 @@ load_access(struct mirror *m, struct error *error)
 {
     t4_status status = remote_access_load(&m->access, m->set, error);
 
+    m->access.options.stopping = &m->stopping;
     for (size_t i = 0; i < m->access.n_endpoints && status == T4_OK; i++)
         status = line_open(m, &m->follower_line, i, error);
     return status;

@@ -319,6 +319,15 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
 }
 
 void
+peers_render_metrics(void *arg, struct buffer *out)
+{
+    struct peers *p = arg;
+
+    network_render_metrics(p->network, out);
+    mutual_render_metrics(p->tls, out);
+}
+
+void
 peers_leave(struct peers *p)
 {
     p->leaving = true;

@@ -34,6 +34,8 @@ struct peers_parts {
 /* Registers this server, connects to the others, and starts the protocol. */
 t4_status peers_start(struct peers *p, const struct peers_parts *parts,
                       struct error *error);
+/* For http_add_metrics(), after peers_start() has succeeded. Any thread. */
+void peers_render_metrics(void *arg, struct buffer *out);
 /* Hands over the lead and leaves the commit set, while clients are still served. */
 void peers_leave(struct peers *p);
 /* Call this after node_stop(), and before the API and the service are freed. */

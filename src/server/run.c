@@ -13,7 +13,8 @@
  *   while starting    exit at once. Nothing has been acknowledged, and recovery may be
  *                     interrupted anywhere (I4).
  *   while serving     begin the shutdown.
- *   while stopping    exit at once, with a failure status.
+ *   while stopping    exit at once, with a failure status, if it is the second one from
+ *                     outside. A removed member stops by sending itself SIGTERM.
  * Other signals:
  *   SIGNAL_VACANT     we send this to ourselves when we are deposed and no server leads
  *                     any more. Everything except metrics and health restarts.
@@ -98,6 +99,7 @@ struct server {
     _Atomic bool leads, serves, said_ready;
     _Atomic bool has_service; /* the node's threads may use it */
     bool returns;             /* started again after it was deposed */
+    bool was_asked_to_stop;   /* by a signal from outside */
 };
 
 static void
@@ -117,11 +119,25 @@ report(const struct error *e)
 /* Arguments for exit_at_once(), set before the signals are unblocked. */
 static volatile sig_atomic_t exit_status_on_signal;
 static const char *volatile words_on_signal;
+static volatile sig_atomic_t stops_unasked; /* so the next signal is only the first */
+
+static bool
+is_from_outside(const siginfo_t *info)
+{
+    return info->si_code != SI_USER || info->si_pid != getpid();
+}
 
 static void
-exit_at_once(int number)
+exit_at_once(int number, siginfo_t *info, void *context)
 {
     (void)number;
+    (void)context;
+    if (!is_from_outside(info))
+        return;
+    if (stops_unasked) {
+        stops_unasked = false;
+        return;
+    }
     log_writer_last_words(words_on_signal);
     _exit(exit_status_on_signal);
 }
@@ -157,7 +173,9 @@ static void
 prepare_signals(void)
 {
     const int stop[] = {SIGTERM, SIGINT, SIGHUP};
-    struct sigaction action = {.sa_handler = exit_at_once}, old;
+    struct sigaction action = {.sa_sigaction = exit_at_once,
+                               .sa_flags = SA_SIGINFO | SA_RESTART},
+                     old;
     sigset_t set;
 
     for (size_t i = 0; i < sizeof stop / sizeof stop[0]; i++) {
@@ -194,6 +212,16 @@ let_signals_exit(const struct run_options *o, int status, const char *text,
     pthread_sigmask(SIG_UNBLOCK, &set, NULL);
 }
 
+/* Even the first step of a start may wait for a name server. */
+static void
+let_signals_end_start(const struct run_options *o)
+{
+    let_signals_exit(o, EXIT_OK,
+                     "stopped while starting; run the same command to resume\n",
+                     "{\"level\":\"info\",\"message\":\"stopped while starting; run the "
+                     "same command to resume\"}\n");
+}
+
 static void
 hold_signals(void)
 {
@@ -208,7 +236,7 @@ hold_signals(void)
  * first proves that the commit pipeline's locks are not stuck.
  */
 static int
-next_signal(struct server *s, const sigset_t *set)
+next_signal(struct server *s, const sigset_t *set, siginfo_t *info)
 {
     uint64_t every = systemd_watchdog_ns();
     const struct timespec wait = {(time_t)(every / SECOND), (long)(every % SECOND)};
@@ -220,7 +248,7 @@ next_signal(struct server *s, const sigset_t *set)
             node_status(s->node, &status);
             systemd_notify("WATCHDOG=1");
         }
-        number = every > 0 ? sigtimedwait(set, NULL, &wait) : sigwaitinfo(set, NULL);
+        number = every > 0 ? sigtimedwait(set, info, &wait) : sigwaitinfo(set, info);
         if (number > 0)
             return number;
     }
@@ -231,6 +259,7 @@ static bool
 wait_for_stop(struct server *s)
 {
     bool hold = test_hold_enabled();
+    siginfo_t info;
     sigset_t set;
     int number;
 
@@ -241,7 +270,7 @@ wait_for_stop(struct server *s)
         sigaddset(&set, SIGUSR2);
     }
     for (;;) {
-        number = next_signal(s, &set);
+        number = next_signal(s, &set, &info);
         if (number == SIGUSR1 || number == SIGUSR2) {
             node_hold_sync(s->node, number == SIGUSR1);
             LOG_WARN(number == SIGUSR1 ? "test: the log's sync is held"
@@ -253,6 +282,7 @@ wait_for_stop(struct server *s)
             continue; /* we did not send it */
         if (number == SIGNAL_VACANT)
             return true;
+        s->was_asked_to_stop = is_from_outside(&info);
         LOG_INFO("stopping", "signal", sigabbrev_np(number), NULL);
         return false;
     }
@@ -775,8 +805,10 @@ stop_serving(struct server *s)
     if (s->node != NULL)
         node_stop(s->node);
     mirror_join(s->mirror);
-    if (s->peers != NULL)
+    if (s->peers != NULL) {
+        http_remove_metrics(s->http, peers_render_metrics);
         peers_close(s->peers);
+    }
     if (s->http != NULL)
         http_set_service(s->http, NULL);
     if (s->api != NULL) {
@@ -835,10 +867,6 @@ start_serving(struct server *s, struct error *error)
         st = peers_open(o, &s->peers, error);
     if (st != T4_OK)
         return st;
-    let_signals_exit(&s->options, EXIT_OK,
-                     "stopped while starting; run the same command to resume\n",
-                     "{\"level\":\"info\",\"message\":\"stopped while starting; run the "
-                     "same command to resume\"}\n");
     st = owner_check(o->set.place.data_dir, error);
     if (st == T4_OK)
         st = open_backends(s, error);
@@ -861,6 +889,8 @@ start_serving(struct server *s, struct error *error)
                          &(struct peers_parts){s->service, s->api, s->backends.store,
                                                s->memory.backlog, leading, s},
                          error);
+    if (st == T4_OK && s->peers != NULL)
+        http_add_metrics(s->http, peers_render_metrics, s->peers);
     if (st == T4_OK) {
         s->rest = rest_start(&(struct rest_options){
             .http = s->http, .service = s->service, .settings = {&o->set, o->source}});
@@ -897,6 +927,7 @@ start_again(struct server *s, struct error *error)
     s->returns = true;
     atomic_store(&s->serves, false);
     atomic_store(&s->said_ready, false);
+    let_signals_end_start(&s->options);
     return start_serving(s, error);
 }
 
@@ -904,16 +935,20 @@ static int
 serve(struct server *s)
 {
     struct error error = {0};
-    t4_status st = start_http(s, &error);
+    t4_status st;
 
+    let_signals_end_start(&s->options);
+    st = start_http(s, &error);
     if (st == T4_OK)
         st = start_tracing(s, &error);
     if (st == T4_OK)
         st = start_serving(s, &error);
     while (st == T4_OK && wait_for_stop(s))
         st = start_again(s, &error);
+    hold_signals();
     if (st != T4_OK)
         report(&error);
+    stops_unasked = !s->was_asked_to_stop;
     let_signals_exit(&s->options, EXIT_FAILED, "stopped by a second signal\n",
                      "{\"level\":\"warn\",\"message\":\"stopped by a second signal\"}\n");
     stop(s);

@@ -44,10 +44,11 @@ struct client_options {
     int64_t max_send_bytes, max_receive_bytes; /* per message; 0: no limit */
     /* With it, a bare host:port uses TLS.  Without it, https:// trusts the system's CAs. */
     struct tls_client *tls;
-    const char *user, *password; /* log in before the first call */
-    const char *token;           /* or send this token, and never renew it */
-    const char *token_file;      /* or send its content, and read it again if refused */
-    const char *via;             /* the t4-via header, which the history records */
+    const char *user, *password;  /* log in before the first call */
+    const char *token;            /* or send this token, and never renew it */
+    const char *token_file;       /* or send its content, and read it again if refused */
+    const char *via;              /* the t4-via header, which the history records */
+    const _Atomic bool *stopping; /* NULL, or ends the wait for a name server */
 };
 #define CLIENT_KEEPALIVE_MIN_NS UINT64_C(10000000000)
 

@@ -8,7 +8,6 @@
  */
 #include <errno.h>
 #include <limits.h>
-#include <netdb.h>
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <stdio.h>
@@ -20,7 +19,9 @@
 #include <grpc/grpc_security.h>
 
 #include "api/client/client_int.h"
+#include "base/env/lookup.h"
 #include "base/memory.h"
+#include "base/units.h"
 
 #define DEFAULT_SETUP_NS UINT64_C(5000000000)
 
@@ -128,9 +129,10 @@ connect_unix(const char *path, gpr_timespec deadline, int *fd)
 static const char *
 connect_tcp(const struct client *c, gpr_timespec deadline, int *fd)
 {
-    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     struct addrinfo *list;
-    int code = getaddrinfo(c->host, c->port, &hints, &list);
+    int code = lookup_host(c->host, c->port,
+                           (uint64_t)milliseconds_until(deadline) * MILLISECOND,
+                           c->options.stopping, &list);
     const char *why = "it has no address";
 
     if (code != 0)

@@ -199,11 +199,14 @@ render_identity(struct node *node, struct buffer *out)
     node_status(node, &status);
     metrics_head(out, "etcd_server_id", "gauge", "This server's member id, as a label");
     buffer_printf(out, "etcd_server_id{server_id=\"%" PRIx64 "\"} 1\n", status.member_id);
-    metrics_head(out, "etcd_network_known_peers", "gauge",
-                 "The members of the cluster: this one");
-    buffer_printf(
-        out, "etcd_network_known_peers{Local=\"%" PRIx64 "\",Remote=\"%" PRIx64 "\"} 1\n",
-        status.member_id, status.member_id);
+    if (!node_is_clustered(node)) { /* or else api/peer lists the members */
+        metrics_head(out, "etcd_network_known_peers", "gauge",
+                     "The members of the cluster: this one");
+        buffer_printf(out,
+                      "etcd_network_known_peers{Local=\"%" PRIx64 "\",Remote=\"%" PRIx64
+                      "\"} 1\n",
+                      status.member_id, status.member_id);
+    }
     metrics_head(out, "etcd_server_version", "gauge",
                  "The etcd version that this server matches, as a label");
     buffer_printf(out,

@@ -7,7 +7,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <errno.h>
-#include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
@@ -16,6 +15,7 @@
 #include <unistd.h>
 
 #include "api/peer/network_int.h"
+#include "base/env/lookup.h"
 #include "base/memory.h"
 
 #define HEADER_BYTES 5u       /* the body's length, then the kind */
@@ -125,6 +125,7 @@ flush(struct peer_connection *c)
     if (sent <= 0)
         return;
     metric_add(c->network->options.metrics, METRIC_PEER_SENT, (uint64_t)sent);
+    c->count[COUNT_SENT] += (uint64_t)sent;
     c->wire_sent += (size_t)sent;
     if (c->wire_sent == wire->len)
         wire->len = c->wire_sent = 0;
@@ -222,6 +223,8 @@ exchange(struct peer_connection *c)
             alive = n > 0 || (n < 0 && (errno == EAGAIN || errno == EINTR));
         }
     }
+    if (alive)
+        c->count[COUNT_RECEIVED] += (uint64_t)n;
     mutex_unlock(&c->lock);
     if (alive) {
         c->heard_ms = network_now_ms();
@@ -304,10 +307,8 @@ t4_status
 peer_connection_dial(struct peer_connection *c, const struct listed_server *to,
                      struct error *error)
 {
-    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM,
-                                   .ai_flags = AI_NUMERICSERV};
     struct addrinfo *list;
-    int reason = getaddrinfo(to->host, to->port, &hints, &list);
+    int reason = lookup_host(to->host, to->port, UINT64_MAX, &c->cancelled, &list);
 
     if (reason != 0)
         return error_set(error, T4_E_UNAVAILABLE, "%s", gai_strerror(reason));

@@ -19,15 +19,13 @@
 #define REPLACE_AFTER_MS 5000u
 
 /* [lock] */
-static struct peer_connection *
-find(const struct network *n, uint64_t peer, enum channel channel,
-     enum connection_state state)
+static void
+count(struct network *n, uint64_t peer, enum peer_count which)
 {
-    for (struct peer_connection *c = n->connections; c != NULL; c = c->next)
-        if (c->state == state && (c->dialed || state != CONNECTION_OPENING) &&
-            c->peer == peer && c->channel == channel)
-            return c;
-    return NULL;
+    struct known_peer *p = known_peer_find(n, peer);
+
+    if (p != NULL)
+        p->count[which]++;
 }
 
 /* [lock] */
@@ -105,9 +103,9 @@ become_open(struct peer_connection *c)
     if (!peer_connection_receive(c, &f) || f.kind != FRAME_CONFIRM)
         return false;
     mutex_lock(&n->lock);
-    while (
-        ((other = find(n, c->peer, c->channel, CONNECTION_OPEN)) != NULL && !decides) ||
-        find(n, c->peer, c->channel, CONNECTION_CLOSING) != NULL) {
+    while (((other = network_find(n, c->peer, c->channel, CONNECTION_OPEN)) != NULL &&
+            !decides) ||
+           network_find(n, c->peer, c->channel, CONNECTION_CLOSING) != NULL) {
         if (other != NULL)
             peer_connection_cancel(other);
         condition_wait(&n->changed, &n->lock);
@@ -154,8 +152,12 @@ deliver_frames(struct peer_connection *c)
                peer_connection_receive(c, &f));
         defer_end();
     }
-    if (!is_valid)
-        LOG_WARN("a peer sent a malformed message; reconnecting", NULL);
+    if (is_valid)
+        return;
+    LOG_WARN("a peer sent a malformed message; reconnecting", NULL);
+    mutex_lock(&c->lock);
+    c->count[COUNT_MALFORMED]++;
+    mutex_unlock(&c->lock);
 }
 
 static void
@@ -165,8 +167,12 @@ set_state(struct peer_connection *c, enum connection_state state)
 
     mutex_lock(&n->lock);
     c->state = state;
-    if (state == CONNECTION_CLOSING)
+    if (state == CONNECTION_CLOSING) {
+        counts_collect(c);
+        if (c->channel == CHANNEL_REPLICATION)
+            count(n, c->peer, COUNT_DISCONNECTS);
         dial_soon(n);
+    }
     condition_broadcast(&n->changed);
     mutex_unlock(&n->lock);
 }
@@ -222,13 +228,36 @@ dial(struct network *n, uint64_t peer, enum channel channel)
 {
     struct peer_connection *c;
 
-    if (peer == n->options.self || find(n, peer, channel, CONNECTION_OPEN) != NULL ||
-        find(n, peer, channel, CONNECTION_OPENING) != NULL ||
+    if (network_find(n, peer, channel, CONNECTION_OPEN) != NULL ||
+        network_find(n, peer, channel, CONNECTION_OPENING) != NULL ||
         (c = peer_connection_new(n, -1)) == NULL)
         return;
     c->peer = peer;
     c->channel = channel;
     launch(n, c);
+}
+
+/* [lock] Makes n->known the other servers of the list. */
+static void
+update_known(struct network *n, struct server_list *list)
+{
+    struct known_peer **at = &n->known, *p;
+
+    while ((p = *at) != NULL) {
+        if (servers_find(list, p->id) != NULL) {
+            at = &p->next;
+            continue;
+        }
+        *at = p->next;
+        mem_free(p);
+    }
+    for (const struct listed_server *s = list->server; s < list->server + list->n; s++) {
+        if (s->id == n->options.self || known_peer_find(n, s->id) != NULL)
+            continue;
+        p = *at = mem_zalloc(sizeof *p);
+        p->id = s->id;
+        at = &p->next;
+    }
 }
 
 /* [lock] Connects to the listed servers, and disconnects from the others. */
@@ -238,10 +267,13 @@ follow_roster(struct network *n, uint64_t now)
     struct server_list list;
 
     roster_list(n->options.roster, &list);
-    for (uint32_t i = 0; i < list.n; i++)
+    update_known(n, &list);
+    for (const struct known_peer *p = n->known; p != NULL; p = p->next)
         for (enum channel channel = 0; channel < CHANNELS; channel++)
-            dial(n, list.server[i].id, channel);
+            dial(n, p->id, channel);
     for (struct peer_connection *c = n->connections; c != NULL; c = c->next) {
+        if (c->state == CONNECTION_OPEN && c->channel == CHANNEL_REPLICATION)
+            counts_sample_round_trip(c);
         if (c->state != CONNECTION_OPEN || servers_find(&list, c->peer) != NULL)
             c->listed_ms = now;
         else if (now - c->listed_ms >= UNLISTED_MS)
@@ -263,7 +295,7 @@ forget_predecessors(struct network *n)
     self = servers_find(&list, n->options.self);
     for (const struct listed_server *s = list.server; self != NULL && s < self; s++)
         if (strcmp(s->name, self->name) == 0 && strcmp(s->port, self->port) == 0 &&
-            find(n, s->id, CHANNEL_REPLICATION, CONNECTION_OPEN) == NULL)
+            network_find(n, s->id, CHANNEL_REPLICATION, CONNECTION_OPEN) == NULL)
             roster_change(n->options.roster, ROSTER_FORGET, s->id, NULL, NULL);
 }
 
@@ -294,8 +326,12 @@ network_main(void *arg)
 
     mutex_lock(&n->lock);
     while (n->running) {
-        uint64_t now = network_now_ms();
+        uint64_t now;
 
+        mutex_unlock(&n->lock);
+        mutual_refresh(n->options.tls);
+        mutex_lock(&n->lock);
+        now = network_now_ms();
         reap(n);
         if (now >= n->dial_at_ms) {
             follow_roster(n, now);
@@ -308,7 +344,9 @@ network_main(void *arg)
             forget_predecessors(n);
             replace_at = NO_DEADLINE;
         }
-        condition_wait_for(&n->changed, &n->lock, (n->dial_at_ms - now) * MILLISECOND);
+        if (n->running)
+            condition_wait_for(&n->changed, &n->lock,
+                               (n->dial_at_ms - now) * MILLISECOND);
     }
     close_all(n);
     mutex_unlock(&n->lock);
@@ -388,12 +426,14 @@ network_send(struct network *n, uint64_t peer, enum channel channel,
     bool sent;
 
     mutex_lock(&n->lock);
-    c = find(n, peer, channel, CONNECTION_OPEN);
+    c = network_find(n, peer, channel, CONNECTION_OPEN);
     sent = c != NULL && peer_connection_queue(c, FRAME_MESSAGE, message);
     if (sent && defer(&n->flush))
         c->is_due = true;
     else if (sent)
         peer_connection_flush(c);
+    else
+        count(n, peer, COUNT_UNSENT);
     mutex_unlock(&n->lock);
     return sent;
 }
@@ -404,7 +444,7 @@ network_reset(struct network *n, uint64_t peer, enum channel channel)
     struct peer_connection *c;
 
     mutex_lock(&n->lock);
-    c = find(n, peer, channel, CONNECTION_OPEN);
+    c = network_find(n, peer, channel, CONNECTION_OPEN);
     if (c != NULL)
         peer_connection_cancel(c);
     mutex_unlock(&n->lock);
@@ -446,6 +486,7 @@ network_free(struct network *n)
     if (n == NULL)
         return;
     deferred_wait(&n->flush);
+    update_known(n, &(struct server_list){0});
     condition_destroy(&n->changed);
     mutex_destroy(&n->lock);
     mem_free(n);

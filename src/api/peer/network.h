@@ -55,6 +55,7 @@ bool network_send(struct network *n, uint64_t peer, enum channel channel,
 void network_reset(struct network *n, uint64_t peer, enum channel channel);
 /* The time since any bytes came from the peer, or 0 if it is not connected. */
 uint64_t network_silence_ms(struct network *n, uint64_t peer);
+void network_render_metrics(struct network *n, struct buffer *out);
 
 /* Gives the peers a second to read what is queued, then closes all connections. */
 void network_stop(struct network *n);

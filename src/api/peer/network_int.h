@@ -35,6 +35,23 @@ enum connection_state {
     CONNECTION_CLOSED   /* its thread may be joined */
 };
 
+enum peer_count {
+    COUNT_SENT, /* bytes */
+    COUNT_RECEIVED,
+    COUNT_UNSENT, /* messages */
+    COUNT_MALFORMED,
+    COUNT_DISCONNECTS,
+    PEER_COUNTS
+};
+
+/* Another server that the roster lists. [network.lock] */
+struct known_peer {
+    uint64_t id;
+    struct known_peer *next;
+    uint64_t count[PEER_COUNTS];
+    struct histogram round_trip;
+};
+
 struct peer_connection {
     struct network *network;
     struct thread thread;
@@ -60,8 +77,9 @@ struct peer_connection {
     struct byte_queue out; /* not encrypted yet */
     struct tls_wire wire;  /* encrypted */
     size_t wire_sent;
-    bool asleep;    /* the thread waits for input only */
-    bool finishing; /* close the sending side once the queue is empty */
+    uint64_t count[PEER_COUNTS]; /* since counts_collect() */
+    bool asleep;                 /* the thread waits for input only */
+    bool finishing;              /* close the sending side once the queue is empty */
 };
 
 struct network {
@@ -73,6 +91,7 @@ struct network {
     struct mutex lock; /* protects the rest */
     struct condition changed;
     struct peer_connection *connections;
+    struct known_peer *known;
     uint64_t dial_at_ms, dial_pause_ms;
     bool running;
 };
@@ -81,6 +100,29 @@ static inline uint64_t
 network_now_ms(void)
 {
     return env_posix()->boot_ns(env_posix()->state) / 1000000;
+}
+
+/* [network.lock] An incoming connection has no peer while it is opening. */
+static inline struct peer_connection *
+network_find(const struct network *n, uint64_t peer, enum channel channel,
+             enum connection_state state)
+{
+    for (struct peer_connection *c = n->connections; c != NULL; c = c->next)
+        if (c->state == state && (c->dialed || state != CONNECTION_OPENING) &&
+            c->peer == peer && c->channel == channel)
+            return c;
+    return NULL;
+}
+
+/* [network.lock] */
+static inline struct known_peer *
+known_peer_find(const struct network *n, uint64_t id)
+{
+    struct known_peer *p = n->known;
+
+    while (p != NULL && p->id != id)
+        p = p->next;
+    return p;
 }
 
 /* --- connection.c ------------------------------------------------------------------- */
@@ -105,6 +147,12 @@ t4_status peer_connection_secure(struct peer_connection *c, struct error *error)
 bool peer_connection_receive(struct peer_connection *c, struct frame *out);
 /* True if that call would not block. */
 bool peer_connection_has_frame(const struct peer_connection *c);
+
+/* --- counts.c ----------------------------------------------------------------------- */
+
+/* [network.lock] Both need a connection that has been open. */
+void counts_collect(struct peer_connection *c);
+void counts_sample_round_trip(const struct peer_connection *c);
 
 /* --- hello.c ------------------------------------------------------------------------ */
 

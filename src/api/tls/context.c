@@ -6,12 +6,18 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
+#include <stdatomic.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 
 #include "api/tls/tls_int.h"
 #include "base/log.h"
+
+#define EXPIRY_LOG_MS (3600u * 1000)
+#define DAY_S (24 * 3600)
+#define EXPIRY_WARNING_S (14 * DAY_S)
 
 /* For TLS 1.2: forward secrecy and authenticated encryption, as HTTP/2 requires. */
 #define DEFAULT_CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20"
@@ -285,19 +291,37 @@ context_refresh(struct context *c)
 }
 
 int64_t
-context_expiry(const struct context *c)
+chain_expiry(const struct material *pair)
 {
-    const STACK_OF(X509) *chain = c->source[SOURCE_PAIR].material.certificates;
     int64_t first = INT64_MAX;
 
-    for (int i = 0; i < sk_X509_num(chain); i++) {
+    for (int i = 0; i < sk_X509_num(pair->certificates); i++) {
+        const X509 *certificate = sk_X509_value(pair->certificates, i);
         struct tm end;
 
-        if (ASN1_TIME_to_tm(X509_get0_notAfter(sk_X509_value(chain, i)), &end) == 1 &&
+        if (ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) == 1 &&
             timegm(&end) < first)
             first = timegm(&end);
     }
     return first;
+}
+
+void
+expiry_watch(struct expiry *e, int64_t at, const char *path, const char *soon,
+             const char *expired)
+{
+    int64_t left = at - (int64_t)time(NULL);
+    uint64_t now = tls_now_ms();
+    char days[24];
+
+    if (atomic_exchange(&e->at, at) == at && now < e->next_log_ms)
+        return;
+    e->next_log_ms = now + EXPIRY_LOG_MS;
+    if (left > EXPIRY_WARNING_S)
+        return;
+    snprintf(days, sizeof days, "%" PRId64, left / DAY_S);
+    LOG_WARN(left > 0 ? soon : expired, "days", days, "certificate", path, "remedy",
+             "replace the file; no restart is needed", NULL);
 }
 
 void

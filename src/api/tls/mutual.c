@@ -5,6 +5,7 @@
  */
 #include "api/tls/mutual.h"
 
+#include <inttypes.h>
 #include <openssl/pem.h>
 
 #include "api/tls/tls_int.h"
@@ -12,13 +13,16 @@
 #include "base/env/thread.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/metrics.h"
 
 #define KEY_FILE "peer.key"
 #define RELOAD_MS 1000 /* a handshake rereads the user's files at most this often */
 
 struct mutual_tls {
     const struct peers_settings *set;
-    struct mutex lock; /* protects the rest */
+    _Atomic bool reload_failed;
+    struct mutex lock;    /* protects the rest */
+    struct expiry expiry; /* its date needs no lock */
     SSL_CTX *ssl;
     uint64_t loaded_ms;
 };
@@ -74,10 +78,53 @@ load_files(struct mutual_tls *m, struct error *error)
         st = material_read(&cas, MATERIAL_CERTIFICATE, ca, no_password, error);
     if (st == T4_OK)
         st = build_context(m, &pair, cert.path, &cas, error);
+    if (m->ssl != NULL)
+        expiry_watch(
+            &m->expiry, st == T4_OK ? chain_expiry(&pair) : m->expiry.at, cert.path,
+            "the peer certificate expires soon",
+            "the peer certificate has expired, and peers refuse new connections");
     material_free(&pair);
     material_free(&cas);
     m->loaded_ms = tls_now_ms();
     return st;
+}
+
+/* [lock] */
+static void
+reload_files(struct mutual_tls *m, uint64_t max_age_ms)
+{
+    struct error error = {0};
+    bool failed;
+
+    if (!mutual_has_ca(m) || tls_now_ms() - m->loaded_ms < max_age_ms)
+        return;
+    failed = load_files(m, &error) != T4_OK;
+    if (!atomic_exchange(&m->reload_failed, failed) && failed)
+        LOG_WARN("cannot reload the peer TLS files; the previous ones stay in use",
+                 "reason", error.message, NULL);
+}
+
+void
+mutual_refresh(struct mutual_tls *m)
+{
+    mutex_lock(&m->lock);
+    reload_files(m, REFRESH_MS);
+    mutex_unlock(&m->lock);
+}
+
+void
+mutual_render_metrics(const struct mutual_tls *m, struct buffer *out)
+{
+    if (!mutual_has_ca(m))
+        return;
+    metrics_head(out, "t4_peer_tls_certificate_expiry_seconds", "gauge",
+                 "When the peer certificate expires, in seconds since 1970");
+    buffer_printf(out, "t4_peer_tls_certificate_expiry_seconds %" PRId64 "\n",
+                  atomic_load(&m->expiry.at));
+    metrics_head(out, "t4_peer_tls_reload_failed", "gauge",
+                 "1 while the peer TLS files are unusable");
+    buffer_printf(out, "t4_peer_tls_reload_failed %d\n",
+                  (int)atomic_load(&m->reload_failed));
 }
 
 t4_status
@@ -189,14 +236,10 @@ mutual_use_own_key(struct mutual_tls *m, const char *dir,
 struct tls_session *
 mutual_session(struct mutual_tls *m, bool accepts, struct tls_wire *w)
 {
-    struct error error = {0};
     struct tls_session *s;
 
     mutex_lock(&m->lock);
-    if (mutual_has_ca(m) && tls_now_ms() - m->loaded_ms >= RELOAD_MS &&
-        load_files(m, &error) != T4_OK)
-        LOG_WARN("cannot reload the peer TLS files; the previous ones stay in use",
-                 "reason", error.message, NULL);
+    reload_files(m, RELOAD_MS);
     s = session_new(m->ssl, w);
     mutex_unlock(&m->lock);
     if (s != NULL && accepts)

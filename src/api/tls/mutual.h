@@ -24,6 +24,9 @@ t4_status mutual_use_own_key(struct mutual_tls *m, const char *dir,
                              uint8_t fingerprint[TLS_FINGERPRINT_BYTES],
                              struct error *error);
 bool mutual_has_ca(const struct mutual_tls *m);
+/* Call this often. Once a minute it rereads the files, and warns before they expire. */
+void mutual_refresh(struct mutual_tls *m);
+void mutual_render_metrics(const struct mutual_tls *m, struct buffer *out);
 void mutual_free(struct mutual_tls *m);
 
 /* Returns NULL if memory runs out. */

@@ -32,10 +32,6 @@
 #define SPARE_RELAYS 8u /* a new connection must reach api/http to replace an idle one */
 #define STOP_MS 1000u
 #define REFUSAL_LOG_MS 10000u
-#define REFRESH_MS 60000u /* keeps the metrics current while nobody connects */
-#define EXPIRY_LOG_MS (3600u * 1000)
-#define DAY_S (24 * 3600)
-#define EXPIRY_WARNING_S (14 * DAY_S)
 
 enum state {
     HANDSHAKING, /* until the protocol is known */
@@ -81,10 +77,10 @@ struct tls {
     struct tls_wire wire;
     struct links links[STATES];
     uint32_t count[STATES], relays[2]; /* relays of clients, and of probes */
-    uint64_t now, next_refresh, next_refusal_log, next_expiry_log;
+    uint64_t now, next_refresh, next_refusal_log;
 
     _Atomic uint64_t accepted, refused;
-    _Atomic int64_t expiry;
+    struct expiry expiry;
     _Atomic bool reload_failed;
 };
 
@@ -289,23 +285,11 @@ on_event(struct tls *t, struct link *k)
 static void
 refresh(struct tls *t)
 {
-    int64_t expiry, left;
-    char days[24];
-
     t->next_refresh = t->now + REFRESH_MS;
     atomic_store(&t->reload_failed, !context_refresh(&t->context));
-    expiry = context_expiry(&t->context);
-    if (atomic_exchange(&t->expiry, expiry) == expiry && t->now < t->next_expiry_log)
-        return;
-    t->next_expiry_log = t->now + EXPIRY_LOG_MS;
-    left = expiry - (int64_t)time(NULL);
-    if (left > EXPIRY_WARNING_S)
-        return;
-    snprintf(days, sizeof days, "%" PRId64, left / DAY_S);
-    LOG_WARN(left > 0 ? "the server's certificate expires soon"
-                      : "the server's certificate has expired, and clients refuse it",
-             "days", days, "certificate", t->context.set->cert_file, "remedy",
-             "replace the file; no restart is needed", NULL);
+    expiry_watch(&t->expiry, chain_expiry(&t->context.source[SOURCE_PAIR].material),
+                 t->context.set->cert_file, "the server's certificate expires soon",
+                 "the server's certificate has expired, and clients refuse it");
 }
 
 static void
@@ -500,7 +484,7 @@ tls_render_metrics(void *arg, struct buffer *out)
     metrics_head(out, "t4_tls_certificate_expiry_seconds", "gauge",
                  "When the server's certificate expires, in seconds since 1970");
     buffer_printf(out, "t4_tls_certificate_expiry_seconds %" PRId64 "\n",
-                  atomic_load(&t->expiry));
+                  atomic_load(&t->expiry.at));
     metrics_head(out, "t4_tls_reload_failed", "gauge",
                  "1 while a changed TLS file is unusable");
     buffer_printf(out, "t4_tls_reload_failed %d\n", (int)atomic_load(&t->reload_failed));

@@ -62,9 +62,20 @@ t4_status context_open(struct context *c, const struct tls_settings *set,
                        struct error *error);
 /* Reloads changed files and logs problems.  False: some file on disk is not in use. */
 bool context_refresh(struct context *c);
-/* When the first certificate of the server's chain expires, in seconds since 1970. */
-int64_t context_expiry(const struct context *c);
 void context_close(struct context *c);
+
+#define REFRESH_MS 60000u /* keeps the metrics current while nobody connects */
+
+struct expiry {
+    _Atomic int64_t at; /* in seconds since 1970 */
+    uint64_t next_log_ms;
+};
+
+/* When the first certificate of the chain expires. */
+int64_t chain_expiry(const struct material *pair);
+/* Sets e->at. From 14 days before, it logs `soon` or `expired` once an hour. */
+void expiry_watch(struct expiry *e, int64_t at, const char *path, const char *soon,
+                  const char *expired);
 
 /* --- check.c ------------------------------------------------------------------------ */
 

@@ -150,6 +150,12 @@ thread_join(struct thread *t)
 }
 
 void
+thread_detach(struct thread *t)
+{
+    check(pthread_detach(t->t), "cannot detach a thread");
+}
+
+void
 thread_yield_to_others(void)
 {
     /*

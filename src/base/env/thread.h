@@ -46,6 +46,8 @@ bool condition_wait_for(struct condition *c, struct mutex *m, uint64_t ns);
  */
 void thread_start(struct thread *t, const char *name, void *(*fn)(void *), void *arg);
 void thread_join(struct thread *t);
+/* Instead of thread_join(), for a thread that nobody can wait for. */
+void thread_detach(struct thread *t);
 /*
  * Lowers the calling thread's priority if the system allows it: for work that nobody
  * waits for.

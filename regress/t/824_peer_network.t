@@ -1,0 +1,94 @@
+#!/usr/bin/python3
+"""824_peer_network.t - the names and addresses of peers, their metrics, and what must not delay a stop.
+
+regress/preload/hosts.c stands in for the name server.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import sys
+import tempfile
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import metrictest
+import t4test
+from clustertest import Cluster, wait_for
+
+tap = t4test.Tap()
+PATIENT = "--election-timeout=60000"
+
+
+class Names(tempfile.TemporaryDirectory):
+    def __enter__(self):
+        return self
+
+    def serve(self, server):
+        preload = os.environ.get("LD_PRELOAD", "") + " " + t4test.BUILD_DIR + "/regress/preload/hosts.so"
+        server.environment.update(LD_PRELOAD=preload.strip(), HOSTS_DIR=self.name)
+        return server
+
+    def point(self, name, target):
+        os.symlink(target, self.name + "/new")
+        os.rename(self.name + "/new", os.path.join(self.name, name))
+
+    def wait_asked(self, name):
+        wait_for("a lookup", lambda: os.path.exists("%s/%s.asked" % (self.name, name)))
+
+
+def series(server, metric, label):
+    return {int(labels[label], 16): value for name, labels, value in metrictest.samples(metrictest.page(server))
+            if name == "etcd_network_" + metric}
+
+
+def metrics_and_removal():
+    with Cluster(PATIENT) as cluster:
+        a, b, c = cluster.start(3)
+        ids = [server.id() for server in (a, b, c)]
+        tap.equal(series(a, "known_peers", "Remote"), dict.fromkeys(ids, 1), "every member is a known peer")
+        tap.equal(series(a, "active_peers", "Remote"), dict.fromkeys(ids[1:], 1), "the others are active")
+        a.client.put(b"k", b"v" * 100000)
+        tap.ok(series(a, "peer_sent_bytes_total", "To")[ids[1]] > 100000 > series(b, "peer_sent_bytes_total", "To")[ids[0]]
+               and series(b, "peer_received_bytes_total", "From")[ids[0]] > 100000, "bytes count by peer and direction")
+        tap.ok(wait_for("a sample", lambda: series(a, "peer_round_trip_time_seconds_sum", "To")[ids[1]]),
+               "round trips are measured")
+        c.stop()
+        wait_for("an inactive peer", lambda: series(a, "active_peers", "Remote") == {ids[1]: 1, ids[2]: 0})
+        tap.ok(series(a, "disconnected_peers_total", "Remote")[ids[2]] >= 1, "a stopped peer counts as disconnected")
+        b.etcdctl("member", "remove", "%x" % ids[2])
+        tap.ok(wait_for("the removal", lambda: set(series(a, "known_peers", "Remote")) == set(ids[:2])),
+               "a removed one is no longer listed")
+
+        a.store.control("hold-answer put leader-lock")  # so that the stop lasts
+        b.store.control("hold-answer put leader-lock")
+        a.etcdctl("member", "remove", "%x" % ids[1])
+        wait_for("the stop to begin", lambda: "INFO stopping" in b.log())
+        b.process.terminate()
+        a.store.control()
+        b.store.control()
+        tap.equal(b.wait(), 0, "one SIGTERM does not cut short the stop of a removed server")
+
+
+def silent_name_server():
+    with Names() as names, Cluster(PATIENT) as cluster:
+        names.point("b.test", "127.0.0.1")
+        a = names.serve(cluster.add()).start()
+        b = cluster.add()
+        b.options.append("--advertise-peer=b.test:" + b.peer.split(":")[1])
+        b.start().stop()
+        names.point("b.test", "silent")
+        names.wait_asked("b.test")
+        tap.equal(a.stop(), 0, "a stop does not wait for the lookup of a peer")
+
+        for name, option in [("etcd.test", "--mirror=https://etcd.test:2379"), ("self.test", "--listen=self.test:3379")]:
+            names.point(name, "silent")
+            with names.serve(t4test.T4([option])) as server:
+                server.start(wait=False)
+                names.wait_asked(name)
+                tap.equal(server.stop(), 0, "nor for that of " + option.split("=")[0])
+
+
+metrics_and_removal()
+silent_name_server()
+tap.done()
