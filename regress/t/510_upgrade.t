@@ -28,8 +28,9 @@ from upgrade import (SEAL_KEY, SEALED, command, connect, identity, listing, put,
 
 TAP = t4test.Tap()
 ARCHIVES = sorted(glob.glob(os.path.join(HERE, "..", "upgrade", "format*.tar.xz")))
-FORMAT = 3
-OLD, NEW = (2, 1, False), (3, 3, True)  # see formats()
+FORMAT = 4
+STATE = {1: (2, 1, False), 2: (2, 1, False), 3: (3, 3, True), 4: (4, 4, True)}  # see formats()
+OLD, NEW = STATE[2], STATE[3]
 VERSION = subprocess.run([t4test.T4.binary, "version"], stdout=subprocess.PIPE, text=True,
                          check=True).stdout.split()[1] if t4test.subject() else None
 
@@ -79,13 +80,13 @@ def upgraded(archive):
         TAP.equal(differences(seen, expected), [], "and everything survives kill -9")
         TAP.equal(server.stop(), 0, "clean stop")
         store = os.path.join(server.data_dir, "store")
-        TAP.equal(formats(server, store), NEW if name == "format3" else OLD,
+        TAP.equal(formats(server, store), STATE[int(name[-1])],
                   "nothing was written that its release cannot read")
-        server.options.append("--data-format=3")
+        server.options.append("--data-format=%d" % FORMAT)
         put(server.start(), b"raised")
         server.options.pop()
         server.restart().stop()
-        TAP.equal(formats(server, store), NEW, "--data-format=3 raises it, despite a kill -9")
+        TAP.equal(formats(server, store), STATE[FORMAT], "--data-format raises it, despite a kill -9")
         status, text = verify(server)
         TAP.equal(status, 0, "t4 verify finds the built-in store whole") or TAP.diag(text)
     with t4test.T4(["--segment-max-size-mb=1"]) as server:
@@ -147,8 +148,8 @@ def bucket(number):
         TAP.equal(differences(see(server.start()), expected), [],
                   "bucket%d: an empty disk shows everything" % number)
         put(server, b"new")
-        TAP.equal("newer data format" in add_role(server), number == 2, "only format 3 takes roles")
-        TAP.equal(formats(server, store), OLD if number == 2 else NEW, "and keeps its format")
+        TAP.equal("newer data format" in add_role(server), number == 2, "roles need format 3")
+        TAP.equal(formats(server, store), STATE[number], "and keeps its format")
         server.stop()  # it deletes the fixture's checkpoints once they are a day old
         TAP.equal(command("verify", "--deep", "--object-store=file://" + store).returncode, 0,
                   "t4 verify accepts it")
@@ -217,11 +218,40 @@ def raised_bucket():
             TAP.equal(formats(third, store.path), NEW, "a server that reads them repairs the lock")
 
 
+def offspring(number):
+    """What is made from a database must stay readable for the versions that read that database."""
+    flag = "--data-format=%d" % number
+    with storetest.DirStore() as store, storetest.DirStore() as copy, \
+            storetest.server(store, flag) as server:
+        put(server.start(), b"a")
+        snapshot, there = os.path.join(server.directory, "s.db"), "--endpoints=" + server.address
+        command("snapshot", "save", there, snapshot)
+        command("branch", "fork", "b", there)
+        command("restore", "--from=" + store.plain_url, "--into=" + copy.plain_url)
+        branch = rows("status", "--json", "--object-store=" + store.plain_url, "--branch=b")[0]
+        TAP.equal((branch["data_format"], lock_number(copy.path)), (number, number),
+                  "a branch and a copy keep format %d" % number)
+        with t4test.T4(["--from-snapshot=" + snapshot] + [flag] * (number < FORMAT)) as restored:
+            put(restored.start(), b"b")
+            TAP.equal(formats(restored, restored.data_dir + "/store"), STATE[number],
+                      "a snapshot gets the newest format, or the one that was asked for")
+
+
+def built_in_fork():
+    with t4test.T4(["--data-format=3"]) as server:
+        put(server.start(), b"a")
+        server.options[-1] = "--data-format=4"
+        server.restart(False).stop()
+        command("branch", "fork", "b", "--data-dir=" + server.data_dir)
+        branch = rows("status", "--json", "--object-store=file://%s/store" % server.data_dir, "--branch=b")
+        TAP.equal(branch[0]["data_format"], 4, "a fork follows a directory that was just raised")
+
+
 def later_bucket():
     with storetest.DirStore() as store, storetest.server(store) as server:
         server.start().stop()
         for what, key, edit in (
-                ("a higher format", "leader-lock", lambda text: text.replace(b"k 3", b"k 4", 1)),
+                ("a higher format", "leader-lock", lambda text: text.replace(b"k 4", b"k 5", 1)),
                 ("a feature line", "leader-lock", lambda text: text + b"members 3\n"),
                 ("a feature line", "manifest+/latest", lambda text: text + b"inherits 4\n")):
             path = os.path.join(store.path, key)
@@ -272,6 +302,9 @@ def main():
     promoted_mirror()
     first_role()
     raised_bucket()
+    offspring(3)
+    offspring(FORMAT)
+    built_in_fork()
     later_bucket()
     later_version()
     TAP.done()

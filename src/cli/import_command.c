@@ -149,6 +149,7 @@ restore(struct import *m, struct snapshot_file *snapshot, struct error *error)
                     ? RULE_OBJECT
                     : RULE_LOCAL,
         .timeout_ns = m->job.transfer.options.timeout_ns,
+        .data_format = (uint32_t)o->set.database.data_format,
         .resumes = true,
         .stored = finish,
         .progress = show_upload,

@@ -7,7 +7,8 @@
  *
  *   1  the first directories; a start raises them to 2
  *   2  t4 0.1.0: the version in `identity`, alarms in the log
- *   3  origins in entries, users and roles, claims on the lock, feature lines
+ *   3  t4 0.3.0: origins in entries, users and roles, claims on the lock, feature lines
+ *   4  records of merges
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -15,7 +16,7 @@
 #define FORMAT_DATA_FORMAT_H
 
 #define DATA_FORMAT_OLDEST 2u /* that this version can write */
-#define DATA_FORMAT_NEWEST 3u
+#define DATA_FORMAT_NEWEST 4u
 
 /* The first format with each feature. */
 #define DATA_FORMAT_ORIGINS 3u
@@ -26,5 +27,7 @@
 #define DATA_FORMAT_CLAIMS 3u
 #define DATA_FORMAT_MEMBERS 3u
 #define DATA_FORMAT_MARKS 3u
+#define DATA_FORMAT_SEEDS 3u /* a store that begins with a checkpoint */
+#define DATA_FORMAT_MERGES 4u
 
 #endif

@@ -216,9 +216,12 @@ identity_upgrade(struct core *c, struct error *error)
                  "hint", "to go back to an earlier version, restore a snapshot with it",
                  NULL);
     if (wanted == 0 && c->identity.format < DATA_FORMAT_NEWEST)
-        LOG_INFO("keeping the data format of t4 0.1.0, which has no origins and no users",
-                 "hint", "once no server needs that version, start with --data-format=3",
-                 NULL);
+        LOG_INFO(
+            c->identity.format == DATA_FORMAT_OLDEST
+                ? "keeping the data format of t4 0.1.0, which has no origins and no users"
+                : "keeping the data format of t4 0.3.0, which does not record merges",
+            "hint", "once no server needs an earlier version, start with --data-format=4",
+            NULL);
     return T4_OK;
 }
 

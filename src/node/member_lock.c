@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "log/objectlog/objectlog.h"
 #include "node/member_int.h"
 
 /* A hanging request delays a failover, so start low and double after each failure. */
@@ -131,6 +132,11 @@ member_lock_main(void *worker)
         } else if (timeout_ns < m->core->options.lead.timeout_ns / 2) {
             timeout_ns *= 2;
         }
+        /* The database lives on elsewhere, so our state would grow stale for ever. */
+        if (status == T4_OK &&
+            objectlog_refuse_lock(&v.body, object_url(m->core->options.store), &error) !=
+                T4_OK)
+            core_fatal(m->core, &error);
         mutex_lock(&m->lock);
         m->store_error = error;
         report(m, event, status, &v);

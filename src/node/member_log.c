@@ -77,6 +77,22 @@ write_start(struct member *m, uint64_t term, struct error *error)
     return status;
 }
 
+/* The directory follows the cluster's data format before it gets another entry (I15). */
+static t4_status
+follow_format(struct member *m, uint32_t data_format, struct error *error)
+{
+    t4_status status;
+
+    if (data_format <= m->core->identity.format)
+        return T4_OK;
+    do {
+        role_take(m->role);
+        status = identity_raise(m->core, data_format, error);
+        leave_role(m);
+    } while (must_retry(m, status));
+    return status;
+}
+
 /* --- following ---------------------------------------------------------------------- */
 
 static void
@@ -372,6 +388,8 @@ note_fetched(struct member *m, const struct leadership_acquired *a, bool leads,
              struct cluster_log *log)
 {
     m->own.generation = a->generation;
+    if (m->core->identity.format > m->own.data_format)
+        m->own.data_format = m->core->identity.format;
     m->own.place = a->place;
     if (leads) {
         m->led_term = a->term;
@@ -449,6 +467,7 @@ member_open(struct member *m, const struct recovered *r, struct error *error)
         return status;
     m->applied = publication_now(m->publication).index;
     m->own.generation = a.generation;
+    m->own.data_format = m->core->identity.format;
     m->may_serve = !m->lead->was_fresh && !r->needs_base && !r->accounts_in_doubt &&
                    a.object_frontier <= m->applied;
     begin_terms(m, log, m->applied);
@@ -490,6 +509,7 @@ struct turn {
     struct log_task *tasks;
     uint64_t commit;
     struct peer_news heard;
+    uint32_t data_format;
     bool leads, accepts, must_reset, is_quiet;
 };
 
@@ -512,6 +532,7 @@ wait_for_turn(struct member *m, struct turn *t)
     *t = (struct turn){.tasks = m->tasks,
                        .commit = m->machine.commit,
                        .heard = m->heard,
+                       .data_format = m->own.data_format,
                        .leads = member_leads(m),
                        .accepts = cluster_accepts(&m->machine),
                        .must_reset = m->must_reset,
@@ -530,6 +551,8 @@ follow(struct member *m, const struct turn *turn, struct error *error)
 
     if (status == T4_OK && turn->must_reset)
         return reset(m, error);
+    if (status == T4_OK)
+        status = follow_format(m, turn->data_format, error);
     for (struct log_task *t = turn->tasks; t != NULL && status == T4_OK; t = t->next) {
         limit +=
             t->entries.entries; /* or a busy follower would fall ever further behind */

@@ -208,6 +208,18 @@ describe_holder(const struct member *m, const struct cluster_lock *want,
     }
 }
 
+/* A server raises the data format with the swap that takes a term, like a single server. */
+static void
+raise_format(const struct member *m, struct lock_object *l)
+{
+    uint32_t wanted = (uint32_t)m->core->options.database.data_format;
+
+    if (wanted < m->own.data_format) /* the lock was restored from a backup */
+        wanted = m->own.data_format;
+    if (l->term != m->known.body.term && wanted > l->data_format)
+        l->data_format = wanted;
+}
+
 static void
 queue_request(struct lock_worker *w, uint64_t id)
 {
@@ -230,6 +242,7 @@ queue_swap(struct member *m, const struct cluster_action *a)
         l->claimant = a->lock.claimed ? m->machine.inc : 0;
         if (!a->lock.claimed)
             describe_holder(m, &a->lock, l);
+        raise_format(m, l);
     }
     queue_request(&m->swapper, a->id);
 }
@@ -396,6 +409,8 @@ member_step(struct member *m, struct cluster_event event, const struct peer_mess
     ASSERT(mutex_is_held(&m->lock));
     if (!m->is_running)
         return;
+    if (from != NULL && from->news.data_format > m->own.data_format)
+        m->own.data_format = from->news.data_format;
     if (event.kind != EV_READ)
         step_once(m, event, from);
     if (m->must_trim) {

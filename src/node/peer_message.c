@@ -13,6 +13,12 @@
 #define COUNT(table) (sizeof(table) / sizeof(table)[0])
 #define INDEX_MAX (UINT64_C(1) << 62)
 
+/*
+ * Each data format has its own range of kinds.  So a version that cannot read the database
+ * ignores its messages, and never stores an entry that it would misread (I15).
+ */
+#define KINDS_PER_FORMAT 64u
+
 /* The header: u32 length, kind, these flags as bits, the chain's hash, these numbers. */
 static const size_t flags[] = {AT(msg.abstains), AT(msg.install),     AT(msg.take_over),
                                AT(msg.able),     AT(msg.member),      AT(msg.matched),
@@ -39,13 +45,15 @@ peer_message_begin(struct buffer *out, const struct cluster_msg *msg,
 {
     const struct peer_message m = {.msg = *msg, .news = *news};
     const char *base = (const char *)&m;
-    uint64_t bits = 0, number;
+    uint64_t bits = 0, number, kind = msg->kind;
 
     for (size_t i = 0; i < COUNT(flags); i++)
         bits |= (uint64_t) * (const bool *)(base + flags[i]) << i;
+    if (news->data_format > DATA_FORMAT_MEMBERS)
+        kind += (uint64_t)(news->data_format - DATA_FORMAT_MEMBERS) * KINDS_PER_FORMAT;
     buffer_clear(out);
     buffer_append_u32(out, 0);
-    buffer_append_varint(out, msg->kind);
+    buffer_append_varint(out, kind);
     buffer_append_varint(out, bits);
     buffer_append(out, news->place.hash, HASH_BYTES);
     for (size_t i = 0; i < COUNT(numbers); i++) {
@@ -90,6 +98,10 @@ peer_message_decode(struct t4_slice bytes, struct peer_message *out)
         return T4_E_CORRUPT;
     r = reader_of(header);
     kind = reader_varint(&r);
+    if (kind / KINDS_PER_FORMAT > DATA_FORMAT_NEWEST - DATA_FORMAT_MEMBERS)
+        return T4_E_UNSUPPORTED;
+    out->news.data_format = DATA_FORMAT_MEMBERS + (uint32_t)(kind / KINDS_PER_FORMAT);
+    kind %= KINDS_PER_FORMAT;
     if (kind > MSG_READ_OK)
         return T4_E_UNSUPPORTED;
     out->msg.kind = (enum cluster_msg_kind)kind;

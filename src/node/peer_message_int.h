@@ -16,6 +16,7 @@
 /* What a server tells its peers besides the protocol. */
 struct peer_news {
     uint64_t generation;
+    uint32_t data_format;     /* of the database, as far as it knows */
     bool accepts;             /* it leads and takes requests */
     bool is_filling;          /* it still needs the checkpoint that it started from */
     uint64_t covered;         /* a checkpoint holds the log up to here */

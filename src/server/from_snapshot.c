@@ -184,6 +184,7 @@ restore(struct beginning *b, struct snapshot_file *f, struct object_store *store
         .rule = o->set.place.object_store != NULL && o->set.lead.sync_upload ? RULE_OBJECT
                                                                              : RULE_LOCAL,
         .timeout_ns = (uint64_t)o->set.lead.timeout_ns,
+        .data_format = (uint32_t)o->set.database.data_format,
         .noted = b->has_note,
         .stored = write_note,
         .arg = b,

@@ -110,6 +110,7 @@ travel_fork(const struct travel_context *c, const struct travel_request *q,
                                .moment = travel_moment(q->at),
                                .expires_ms = (uint64_t)q->expires_ms,
                                .wal_dir = c->wal_dir,
+                               .data_format = travel_directory_format(c),
                                .root_hash = c->root_hash};
     t4_status status = create_built_in_store(c, error);
 

@@ -20,6 +20,7 @@ travel_copy(const struct travel_context *c, const struct travel_request *q,
                                        .source_name = object_url(d.store),
                                        .moment = travel_moment(q->at),
                                        .target = target,
+                                       .data_format = travel_directory_format(c),
                                        .timeout_ns = c->timeout_ns,
                                        .with_users = q->with_users,
                                        .keep_revisions = keep_revisions};

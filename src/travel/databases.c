@@ -66,6 +66,16 @@ has_data_dir(const struct travel_context *c, const struct object_store *store)
                                                : travel_is_own(c, store));
 }
 
+uint32_t
+travel_directory_format(const struct travel_context *c)
+{
+    struct node_directory_view directory = {0};
+
+    if (c->data_dir != NULL && c->node_options->store_is_built_in)
+        node_directory_look(c->env, c->data_dir, &directory, &(struct error){0});
+    return directory.data_format;
+}
+
 t4_status
 travel_open_store(const struct travel_context *c, const char *name,
                   struct object_store **out, struct error *error)
@@ -168,6 +178,8 @@ start_node(const struct travel_context *c, struct travel_leader *l, struct error
 
     node_options_for_one_task(&o, "a t4 branch or t4 restore command");
     o.returns = !c->takes_over;
+    if (c->node != NULL) /* a server's --data-format is for its own database */
+        o.database.data_format = 0;
     o.fatal = on_fatal;
     o.fatal_arg = l;
     o.store = l->node_store = object_view(l->store, object_folder(l->store));

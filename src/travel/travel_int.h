@@ -44,6 +44,9 @@ struct past travel_past(const struct travel_context *c);
 /* Is this the database that received the request? */
 bool travel_is_own(const struct travel_context *c, const struct object_store *store);
 
+/* The format of main's data directory if it has a built-in store, whose lock lags; or 0. */
+uint32_t travel_directory_format(const struct travel_context *c);
+
 t4_status travel_open_store(const struct travel_context *c, const char *name,
                             struct object_store **out, struct error *error);
 /* Opens a database for reading.  Close it even after a failure. */

@@ -78,6 +78,7 @@ struct branch_fork {
     struct history_moment moment; /* zeros: the newest entry in the store */
     uint64_t expires_ms;          /* from now; 0: never */
     const char *wal_dir;          /* main's local log: see history_options */
+    uint32_t data_format;         /* of the directory with that log, or 0 */
     /* If not empty, root becomes the only user, with this password hash. */
     struct t4_slice root_hash;
 };

@@ -24,6 +24,7 @@ struct fork {
     struct system_records system;
     struct checkpoint_object first;
     struct buffer ancestry;
+    uint32_t data_format; /* the parent's, so that the same versions can serve both */
 };
 
 /* --- reading the parent ------------------------------------------------------------- */
@@ -181,7 +182,8 @@ write_database(struct fork *f, struct error *error)
     t4_status status = T4_OK;
 
     checkpoint_pack(c, key, &all[5].text, f->kept.checkpoint.sha256);
-    checkpoint_first_objects(c, f->kept.checkpoint.sha256, &lock, &manifest);
+    checkpoint_first_objects(c, f->kept.checkpoint.sha256, f->data_format, &lock,
+                             &manifest);
     cluster_encode(&all[0].text,
                    &(struct cluster_object){c->cluster_id, c->lineage, WINDOW_MAX});
     lock_encode(&all[1].text, &lock);
@@ -230,6 +232,10 @@ build(struct fork *f, struct error *error)
 
     if (status == T4_OK)
         status = read_moment(f, error);
+    if (object_folder(f->parent.store).id == 0)
+        f->data_format = f->request->data_format;
+    if (status == T4_OK)
+        status = objectlog_data_format(f->parent.log, &f->data_format, error);
     if (status != T4_OK)
         return status;
     f->line.id = f->hold->id;

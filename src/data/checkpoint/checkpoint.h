@@ -161,6 +161,7 @@ struct checkpoint_seed {
     bool resumes; /* an earlier attempt may have uploaded files */
     uint64_t cluster_id, lineage, holder, index, time_ms;
     enum commit_rule rule;
+    uint32_t data_format;        /* 0: the newest */
     int64_t revision, compacted; /* compacted: in force; -1: never */
 };
 #define CHECKPOINT_SEED_INDEX 1 /* the index for records from a snapshot */
@@ -172,8 +173,8 @@ void checkpoint_pack(const struct checkpoint_object *c, char key[CHECKPOINT_KEY_
                      struct buffer *object, uint8_t sha[HASH_BYTES]);
 /* Returns the released lock and the manifest of a store that begins with `c`. */
 void checkpoint_first_objects(const struct checkpoint_object *c,
-                              const uint8_t sha[HASH_BYTES], struct lock_object *lock,
-                              struct manifest_object *manifest);
+                              const uint8_t sha[HASH_BYTES], uint32_t data_format,
+                              struct lock_object *lock, struct manifest_object *manifest);
 
 /* --- t4 gc -------------------------------------------------------------------------- */
 

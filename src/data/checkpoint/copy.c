@@ -66,8 +66,12 @@ plan(struct copy *c, struct error *error)
     c->seed = (struct checkpoint_seed){
         .index = (now->index > then->index ? now->index : then->index) + 1,
         .rule = RULE_OBJECT,
+        .data_format = c->q->data_format,
         .revision = then->revision,
         .compacted = then->compacted};
+    status = objectlog_data_format(c->q->source.log, &c->seed.data_format, error);
+    if (status != T4_OK)
+        return status;
     /* The source may go on writing before its clients move to the copy. */
     if (!c->q->keep_revisions)
         c->seed.revision = c->seed.compacted =

@@ -13,6 +13,7 @@ struct copy_request {
     const char *source_name; /* for messages */
     struct history_moment moment;
     struct object_store *target; /* NULL: only describe the result */
+    uint32_t data_format;        /* the copy gets the source's, and at least this one */
     uint64_t timeout_ns;
     bool with_users;
     bool keep_revisions; /* continue at the moment's revision, with its history */

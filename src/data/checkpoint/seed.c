@@ -57,9 +57,12 @@ moment_write_foreign(struct moment *m, const struct foreign_state *state,
 
 void
 checkpoint_first_objects(const struct checkpoint_object *c, const uint8_t sha[HASH_BYTES],
-                         struct lock_object *lock, struct manifest_object *manifest)
+                         uint32_t data_format, struct lock_object *lock,
+                         struct manifest_object *manifest)
 {
-    *lock = (struct lock_object){.data_format = DATA_FORMAT_NEWEST,
+    if (data_format < DATA_FORMAT_SEEDS)
+        data_format = DATA_FORMAT_SEEDS;
+    *lock = (struct lock_object){.data_format = data_format,
                                  .cluster_id = c->cluster_id,
                                  .lineage = c->lineage,
                                  .counter = 1,
@@ -103,7 +106,9 @@ checkpoint_seed(struct objectlog *log, const struct checkpoint_seed *seed,
     if (status != T4_OK)
         return status;
     /* The manifest refers to the checkpoint, so it must be written after it. */
-    checkpoint_first_objects(&o, sha, &lock, &manifest);
+    checkpoint_first_objects(
+        &o, sha, seed->data_format != 0 ? seed->data_format : DATA_FORMAT_NEWEST, &lock,
+        &manifest);
     lock.holder = seed->holder;
     lock.rule = seed->rule;
     return objectlog_bootstrap_as(log, &lock, &manifest, error);

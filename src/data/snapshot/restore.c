@@ -128,6 +128,7 @@ write_state(struct restore *r, struct load *l, struct snapshot_restored *out,
                                    .time_ms = r->claim.mark.time_ms,
                                    .index = CHECKPOINT_SEED_INDEX,
                                    .resumes = r->options->resumes,
+                                   .data_format = r->options->data_format,
                                    .rule = r->options->rule};
     t4_status status = set_token_key(r, error);
 

@@ -61,9 +61,10 @@ struct snapshot_restore_options {
     const char *source;         /* the snapshot's name in messages */
     const char *address;        /* of this server */
     enum commit_rule rule;
-    uint64_t timeout_ns; /* for one request to the store */
-    bool noted;          /* stored() has succeeded before, so the mark may be gone */
-    bool resumes;        /* do not upload the files that the store has */
+    uint32_t data_format; /* 0: the newest */
+    uint64_t timeout_ns;  /* for one request to the store */
+    bool noted;           /* stored() has succeeded before, so the mark may be gone */
+    bool resumes;         /* do not upload the files that the store has */
     /*
      * Called when the store has everything.  Note it durably now: the mark is removed
      * after this.

@@ -14,6 +14,7 @@
 
 #define SETUP_LOOKS 50u /* at a store that another server is setting up */
 #define SETUP_LOOK_NS (100 * MILLISECOND)
+#define GLANCE_NS (2 * SECOND) /* how long a silent store delays a member's start */
 
 /* --- before the protocol starts ----------------------------------------------------- */
 
@@ -105,6 +106,24 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
     return acquire_note_counters(l, error);
 }
 
+/* Fails only if the store answers that it was moved, removed or replaced by a branch. */
+static t4_status
+glance_at_lock(struct leadership *l, struct error *error)
+{
+    struct object_store *store = l->options.store;
+    struct t4_object_info info = {.size = sizeof info};
+    struct buffer text = {0};
+    struct lock_object lock;
+    t4_status status = T4_OK;
+
+    if (object_get(store, slice_str(LOCK_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
+                   GLANCE_NS, &text, &info, &(struct error){0}) == T4_OK &&
+        lock_decode(buffer_slice(&text), &lock) == T4_OK)
+        status = objectlog_refuse_lock(&lock, object_url(store), error);
+    buffer_free(&text);
+    return status;
+}
+
 t4_status
 leadership_prepare(struct leadership *l, uint32_t data_format,
                    struct leadership_acquired *out, struct error *error)
@@ -118,7 +137,7 @@ leadership_prepare(struct leadership *l, uint32_t data_format,
                       data_format >= DATA_FORMAT_MEMBERS &&
                       strcmp(l->memory.url, object_url(l->options.store)) == 0;
     if (l->is_clustered && !l->options.set.discard_divergent_tail)
-        return T4_OK;
+        return glance_at_lock(l, error);
     for (;;) {
         t4_status status = prepare_once(l, out, error);
 

@@ -936,8 +936,11 @@ join_clustered(struct leadership *l, uint64_t term, bool leads,
     struct join j = {.l = l, .joint = &joint, .generation = l->ids.generation};
     uint64_t counter = m->counter;
     struct objectlog_tail tail = {0};
-    t4_status status = follow_format(l, objectlog_lock(l->chain)->data_format, error);
+    t4_status status;
 
+    /* Only an election raises a cluster's format, whatever this server was asked for. */
+    l->ids.data_format = objectlog_lock(l->chain)->data_format;
+    status = follow_format(l, l->ids.data_format, error);
     l->recovered_term = term > l->recovered_term ? term : l->recovered_term;
     j.term = m->term > l->recovered_term ? m->term : l->recovered_term;
     l->local_end = wal_last_index(l->wal);

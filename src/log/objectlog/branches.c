@@ -82,10 +82,9 @@ objectlog_ancestry(struct objectlog *c, const struct ancestry **out, struct erro
 }
 
 t4_status
-objectlog_refuse_removed(struct objectlog *c, struct error *error)
+objectlog_refuse_removed(const char *url, struct error *error)
 {
-    error_set(error, T4_E_INVALID, "the branch at %s was removed",
-              object_url(c->options.store));
+    error_set(error, T4_E_INVALID, "the branch at %s was removed", url);
     return error_hint(error, "t4 branch list shows the branches that exist");
 }
 
@@ -113,7 +112,7 @@ objectlog_check_registered(struct objectlog *c,
         status = read_registry(parent, error);
     line = registry_find(&parent->registry, object_folder(c->options.store).id);
     if (status == T4_OK && (line == NULL || !branch_is_ready(line)))
-        status = objectlog_refuse_removed(c, error);
+        status = objectlog_refuse_removed(object_url(c->options.store), error);
     objectlog_close(parent);
     object_close(options.store);
     return status;

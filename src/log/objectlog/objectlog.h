@@ -140,6 +140,9 @@ void objectlog_comes_to(struct objectlog *c, uint64_t index, int64_t revision);
  * take-over, which then write the number into the lock.
  */
 void objectlog_want_format(struct objectlog *c, uint32_t data_format);
+/* Raises *data_format to one that covers everything that was read from the store so far. */
+t4_status objectlog_data_format(struct objectlog *c, uint32_t *data_format,
+                                struct error *error);
 /* The holder raises the store's data format, if it is lower.  Errors: as for a renewal. */
 t4_status objectlog_raise_format(struct objectlog *c, uint32_t data_format,
                                  struct error *error);
@@ -303,6 +306,9 @@ t4_status objectlog_ancestry(struct objectlog *c, const struct ancestry **out,
                              struct error *error);
 /* INVALID if the lock is marked, so that no server may take it.  The error says why. */
 t4_status objectlog_refuse_marked(struct objectlog *c, struct error *error);
+/* The same for a lock that the caller has read from the store at `url`. */
+t4_status objectlog_refuse_lock(const struct lock_object *lock, const char *url,
+                                struct error *error);
 
 /*
  * The holder looks at its lock, and its lease counts from that moment.  It reads, and

@@ -125,7 +125,7 @@ void objectlog_new_put_id(struct objectlog *c, uint8_t id[PUT_ID_BYTES]);
 /* For objectlog_put(): returns whether the object equals the struct buffer. */
 bool objectlog_is_buffer(struct t4_slice object, void *buffer);
 /* branches.c.  These return INVALID for a prefix that no server may lead. */
-t4_status objectlog_refuse_removed(struct objectlog *c, struct error *error);
+t4_status objectlog_refuse_removed(const char *url, struct error *error);
 t4_status objectlog_refuse_alias(struct objectlog *c, struct error *error);
 /* Runs `meanwhile` while it reads the parent's registry, and passes its failure on. */
 t4_status objectlog_check_registered(struct objectlog *c,

@@ -100,37 +100,53 @@ check_is_empty(struct objectlog *c, struct error *error)
 }
 
 t4_status
-objectlog_refuse_marked(struct objectlog *c, struct error *error)
+objectlog_refuse_lock(const struct lock_object *lock, const char *url,
+                      struct error *error)
 {
-    const char *url = object_url(c->options.store);
-
-    if (c->leader.move == MOVE_NONE)
+    if (lock->move == MOVE_NONE)
         return T4_OK;
-    if (c->leader.move == MOVE_REMOVED)
-        return objectlog_refuse_removed(c, error);
-    if (c->leader.move == MOVE_PROMOTED) {
+    if (lock->move == MOVE_REMOVED)
+        return objectlog_refuse_removed(url, error);
+    if (lock->move == MOVE_PROMOTED) {
         error_set(error, T4_E_INVALID, "the branch %s has replaced the database in %s",
-                  c->leader.moved, url);
+                  lock->moved, url);
         return error_hint(error,
                           "start with --branch=%s and that branch's data "
                           "directory, or an empty one",
-                          c->leader.moved);
+                          lock->moved);
     }
-    if (c->leader.move == MOVE_PROMOTING) {
+    if (lock->move == MOVE_PROMOTING) {
         error_set(error, T4_E_INVALID, "the branch %s is replacing the database in %s",
-                  c->leader.moved, url);
+                  lock->moved, url);
         return error_hint(error, "repeat t4 branch promote to finish, or add --abort");
     }
-    if (c->leader.move == MOVE_DONE) {
-        error_set(error, T4_E_INVALID, "the store %s was moved to %s", url,
-                  c->leader.moved);
-        return error_hint(error, "start with --object-store=%s", c->leader.moved);
+    if (lock->move == MOVE_DONE) {
+        error_set(error, T4_E_INVALID, "the store %s was moved to %s", url, lock->moved);
+        return error_hint(error, "start with --object-store=%s", lock->moved);
     }
-    error_set(error, T4_E_INVALID, "the store %s is being moved to %s", url,
-              c->leader.moved);
+    error_set(error, T4_E_INVALID, "the store %s is being moved to %s", url, lock->moved);
     return error_hint(error,
                       "repeat the command t4 store move to finish it, or run it with "
                       "--abort to undo it");
+}
+
+t4_status
+objectlog_refuse_marked(struct objectlog *c, struct error *error)
+{
+    return objectlog_refuse_lock(&c->leader, object_url(c->options.store), error);
+}
+
+/* A raise precedes what needs it (I15), so a later read of the lock covers earlier reads. */
+t4_status
+objectlog_data_format(struct objectlog *c, uint32_t *data_format, struct error *error)
+{
+    t4_status status = T4_OK;
+
+    if (c->has_leader && c->leader.data_format < DATA_FORMAT_NEWEST)
+        status = objectlog_read_lock(c, error);
+    if (c->leader.data_format > *data_format)
+        *data_format = c->leader.data_format;
+    return status;
 }
 
 /*
@@ -226,7 +242,7 @@ look(struct objectlog *c, enum objectlog_found *found, struct error *error)
         return check_complete(c, error);
     }
     if (object_folder(c->options.store).id != 0) /* only a fork creates a branch */
-        return objectlog_refuse_removed(c, error);
+        return objectlog_refuse_removed(object_url(c->options.store), error);
     status = refuse_claimed(c, error);
     if (status == T4_OK && !c->has_leader && !c->options.restoring)
         status = check_is_empty(c, error);
