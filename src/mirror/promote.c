@@ -130,7 +130,7 @@ prepare(struct mirror *m, const struct service_request *r, struct error *error)
         remote_is_fenced(line->client, m->self, &fenced, error) != T4_OK ||
         catch_up(m, error) != T4_OK)
         return error->status;
-    if (m->stopping || (r->deadline_ns != 0 && mirror_now(m) > r->deadline_ns))
+    if (m->stopping || service_is_abandoned(r))
         return error_set(error, T4_E_TIMEOUT,
                          "the request timed out, or the server is stopping");
     return T4_OK;

@@ -6,6 +6,7 @@
  *              [idempotency key, digest], [traceparent]
  *   response   2, id, error (its row in etcd_errors.tbl), gRPC code, message or error text
  *   goodbye    3
+ *   cancel     4, id
  *
  * Numbers are varints, and strings have a varint length. Readers ignore further bytes and
  * unknown kinds, so a later version may add both.

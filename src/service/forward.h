@@ -28,6 +28,8 @@ struct forwarded {
     struct idempotency idempotency;
     struct caller caller;
     struct peer *peer;
+    struct forwarded *next; /* [router.lock] in router.watched */
+    _Atomic bool is_cancelled;
     uint8_t bytes[];
 };
 

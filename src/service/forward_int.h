@@ -7,8 +7,12 @@
 #define SERVICE_FORWARD_INT_H
 
 #include "base/env/thread.h"
+#include "base/units.h"
 #include "service/forward.h"
 #include "service/service_int.h"
+
+/* How long a request waits for a leader, as in etcd. */
+#define HOLD_NS(t) (5000 * MILLISECOND + 2 * (t)->peers.election_ns)
 
 struct request_list {
     struct service_request *first, **last;
@@ -30,6 +34,7 @@ struct router {
     struct request_list sent;         /* waiting for the leader's response */
     uint64_t departed[SERVERS_MAX];   /* connected peers that said goodbye, or 0 */
     uint32_t n_serving, n_submitting; /* requests from followers */
+    struct forwarded *watched;        /* those among them that need their caller */
     bool leader_changed, stopping;
 };
 
@@ -43,7 +48,12 @@ router_now(const struct router *t)
 
 /* --- envelope.c --------------------------------------------------------------------- */
 
-enum envelope_kind { ENVELOPE_REQUEST = 1, ENVELOPE_RESPONSE, ENVELOPE_GOODBYE };
+enum envelope_kind {
+    ENVELOPE_REQUEST = 1,
+    ENVELOPE_RESPONSE,
+    ENVELOPE_GOODBYE,
+    ENVELOPE_CANCEL
+};
 
 struct envelope_response {
     uint64_t id, error, code;
@@ -68,5 +78,9 @@ int64_t envelope_take_body(struct chain *out, struct t4_slice body, uint64_t lea
 /* --- forwarded.c -------------------------------------------------------------------- */
 
 bool forwarded_serve(struct router *t, uint64_t from, struct t4_slice bytes);
+/* Lets a forwarded request learn that its follower has stopped waiting for it. */
+void forwarded_watch(struct router *t, struct service_request *r);
+/* `id` NULL: all requests of that follower. */
+void forwarded_cancel(struct router *t, uint64_t from, const uint64_t *id);
 
 #endif

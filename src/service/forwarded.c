@@ -40,12 +40,62 @@ end_trace(struct trace *t, const struct node_request *result)
     trace_end(t, (uint32_t)etcd_error_code(result->error));
 }
 
+/* After a silence this long, the follower has told its client that the leader is lost. */
+static bool
+has_gone(struct caller *c)
+{
+    const struct forwarded *f = container_of(c, struct forwarded, caller);
+    const struct router *t = f->service->router;
+
+    return f->is_cancelled ||
+           t->peers.silence_ms(t->peers.arg, f->from) >= HOLD_NS(t) / MILLISECOND;
+}
+
+void
+forwarded_watch(struct router *t, struct service_request *r)
+{
+    struct forwarded *f;
+
+    if (r->caller == NULL)
+        return;
+    f = container_of((uintptr_t)r->caller, struct forwarded, caller);
+    f->caller.has_gone = has_gone;
+    mutex_lock(&t->lock);
+    f->next = t->watched;
+    t->watched = f;
+    mutex_unlock(&t->lock);
+}
+
+static void
+unwatch(struct router *t, const struct forwarded *f)
+{
+    struct forwarded **at = &t->watched;
+
+    mutex_lock(&t->lock);
+    while (*at != f)
+        at = &(*at)->next;
+    *at = f->next;
+    mutex_unlock(&t->lock);
+}
+
+void
+forwarded_cancel(struct router *t, uint64_t from, const uint64_t *id)
+{
+    mutex_lock(&t->lock);
+    for (struct forwarded *f = t->watched; f != NULL; f = f->next)
+        if (f->from == from && (id == NULL || f->id == *id))
+            f->is_cancelled = true;
+    mutex_unlock(&t->lock);
+}
+
 void
 service_forwarded_done(struct forwarded *f, struct node_request *result)
 {
     struct router *t = f->service->router;
     struct buffer message = {0};
 
+    if (f->caller.has_gone != NULL)
+        unwatch(t, f);
     envelope_write_response(&message, f->id, result);
     chain_free(&result->response);
     if (f->caller.trace != NULL)

@@ -17,9 +17,7 @@
 
 #define TICK_NS (100 * MILLISECOND)
 #define RETRY_NS (10 * MILLISECOND)
-/* These two are etcd's. */
-#define HOLD_NS(t) (5000 * MILLISECOND + 2 * (t)->peers.election_ns)
-#define LEADERLESS_NS(t) (3 * (t)->peers.election_ns)
+#define LEADERLESS_NS(t) (3 * (t)->peers.election_ns) /* as in etcd */
 
 static void
 list_init(struct request_list *list)
@@ -272,6 +270,8 @@ route_submit(struct router *t, struct service_request *r, enum etcd_error refusa
         service_answer(r, ETCD_NO_LEADER);
         return;
     }
+    if (r->is_forwarded && service_needs_caller(r))
+        forwarded_watch(t, r);
     if ((refusal != ETCD_OK || r->op == SERVICE_AUTHENTICATE) &&
         !service_is_leaderless(t->service)) {
         r->node.error = refusal;
@@ -370,6 +370,12 @@ service_peer_message(struct service *s, uint64_t peer, struct t4_slice message)
         return on_response(s->router, peer, rest);
     if (kind == ENVELOPE_GOODBYE)
         replace_departed(s->router, 0, peer);
+    if (kind == ENVELOPE_CANCEL) {
+        uint64_t id = reader_varint(&in);
+
+        if (!in.bad)
+            forwarded_cancel(s->router, peer, &id);
+    }
     return !in.bad;
 }
 
@@ -391,8 +397,21 @@ is_overdue(const struct router *t, const struct service_request *r, uint64_t now
     uint64_t patience = leader != 0 ? t->peers.election_ns : HOLD_NS(t);
 
     return t->stopping || (r->deadline_ns != 0 && now >= r->deadline_ns) ||
+           service_is_abandoned(r) ||
            (r->route.target != leader &&
             t->peers.silence_ms(t->peers.arg, r->route.target) >= patience / MILLISECOND);
+}
+
+/* A leader of version 0.3.0 ignores this. */
+static void
+cancel(struct router *t, const struct service_request *r)
+{
+    struct buffer message = {0};
+
+    buffer_append_u8(&message, ENVELOPE_CANCEL);
+    buffer_append_varint(&message, r->route.id);
+    t->peers.send(t->peers.arg, r->route.target, buffer_slice(&message));
+    buffer_free(&message);
 }
 
 /* Stops waiting for the selected requests. */
@@ -417,6 +436,8 @@ abandon(struct router *t,
         if (never_ran || is_repeatable(r)) {
             hold(t, r);
         } else {
+            if (service_needs_caller(r))
+                cancel(t, r);
             metric_add(t->service->metrics, METRIC_FORWARDED_UNKNOWN, 1);
             give_up(r, ETCD_LEADER_LOST);
         }
@@ -426,6 +447,7 @@ abandon(struct router *t,
 void
 service_peer_down(struct service *s, uint64_t peer)
 {
+    forwarded_cancel(s->router, peer, NULL); /* it has failed those requests */
     abandon(s->router, was_sent_to, peer, replace_departed(s->router, peer, 0));
 }
 
@@ -447,6 +469,8 @@ retry_held(struct router *t, uint64_t now)
         next = r->route.next;
         if (now >= r->route.hold_until_ns)
             give_up(r, r->op == SERVICE_MOVE_LEADER ? ETCD_TIMEOUT : ETCD_NO_LEADER);
+        else if (service_check_caller(r) != ETCD_OK)
+            give_up(r, ETCD_TIMEOUT);
         else if (has_leader)
             dispatch(t, r);
         else

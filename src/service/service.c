@@ -12,6 +12,7 @@
 #include "base/encode.h"
 #include "base/env/coarse.h"
 #include "base/env/thread.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "base/trace/trace.h"
 #include "service/service_int.h"
@@ -143,6 +144,48 @@ service_begin_answer(struct service_request *r, struct response_header *header)
     wire_header_field(&r->node.response, 1, header);
 }
 
+/* --- callers that give up ----------------------------------------------------------- */
+
+bool
+service_needs_caller(const struct service_request *r)
+{
+    switch (r->op) {
+    case SERVICE_TRAVEL:
+        return travel_op_writes(r->travel.request->op) && !r->travel.request->dry_run;
+    case SERVICE_SCRIPT:
+        return r->node.script.op == SCRIPT_LOAD || r->node.script.op == SCRIPT_ROLLBACK ||
+               r->node.script.op == SCRIPT_REMOVE ||
+               r->node.script.op == SCRIPT_SET_TRIGGER;
+    case SERVICE_MIRROR: return r->mirror.promote;
+    default: return false;
+    }
+}
+
+bool
+service_is_abandoned(const struct service_request *r)
+{
+    struct caller *c = (struct caller *)(uintptr_t)r->caller;
+    struct env *env;
+
+    if (!service_needs_caller(r))
+        return false;
+    env = node_env(r->service->node);
+    return (r->deadline_ns != 0 && env->boot_ns(env->state) >= r->deadline_ns) ||
+           (c != NULL && c->has_gone != NULL && c->has_gone(c));
+}
+
+enum etcd_error
+service_check_caller(const struct service_request *r)
+{
+    if (!service_is_abandoned(r))
+        return ETCD_OK;
+    LOG_WARN("dropping a request, because its client has given up", "request",
+             r->op == SERVICE_TRAVEL ? travel_op_name(r->travel.request->op)
+                                     : service_op_name(r->op),
+             NULL);
+    return ETCD_TIMEOUT;
+}
+
 /* --- what goes through the log ------------------------------------------------------ */
 
 static const struct operation_rule rules[];
@@ -170,13 +213,22 @@ log_done(struct node_request *node)
     r->done(r);
 }
 
+static enum etcd_error
+admit_script(struct node_request *node, struct evaluation *e)
+{
+    enum etcd_error error =
+        service_check_caller(container_of(node, struct service_request, node));
+
+    return error == ETCD_OK ? service_permit_in_log(node, e) : error;
+}
+
 void
 service_through_log(struct service_request *r, void (*done)(struct node_request *))
 {
     r->node.op = rules[r->op].node_op;
     r->node.bytes = r->bytes;
     r->node.object_durable = r->object_durable;
-    r->node.admit = service_permit_in_log;
+    r->node.admit = r->op == SERVICE_SCRIPT ? admit_script : service_permit_in_log;
     r->node.done = done;
     if (r->op == SERVICE_SCRIPT)
         node_script_submit(r->service->node, &r->node, service_script_may_run_here(r));

@@ -163,6 +163,8 @@ struct caller {
     struct t4_slice token;   /* data is NULL if it sent none */
     bool is_gateway;         /* it forwards requests, so its certificate names no user */
     struct trace *trace;     /* of its current request, or NULL */
+    /* True once nobody waits for the answer.  May be NULL.  Any thread; must not block. */
+    bool (*has_gone)(struct caller *c);
     /* Private; starts as NULL.  It keeps the name and roles of a foreign token valid. */
     struct foreign_identity *_Atomic foreign;
 };
@@ -237,7 +239,7 @@ struct service_request {
      */
     void (*wait_for_room)(struct service_request *r);
 
-    /* These four matter only if service_forwards(). */
+    /* These four matter only if service_forwards(); the first also if service_needs_caller(). */
     uint64_t deadline_ns; /* by env's boot clock; 0: none */
     /* Appends the client's message, and returns its gRPC method. May be NULL. */
     const char *(*encode)(struct service_request *r, struct chain *out);
@@ -272,6 +274,14 @@ struct service_request {
 void service_submit(struct service *s, struct service_request *r);
 /* The same, but blocks until the request is answered.  It sets done() itself. */
 void service_submit_and_wait(struct service *s, struct service_request *r);
+/*
+ * True for a change that may be prepared for long, such as a restore, a merge or the load of
+ * a module.  Landing late, it would undo what its client did after giving up.  So it is
+ * dropped once its deadline has passed or its caller has gone, which the transport must report.
+ */
+bool service_needs_caller(const struct service_request *r);
+/* True if such a request must be dropped. */
+bool service_is_abandoned(const struct service_request *r);
 /* Does only steps 1 and 2. */
 enum etcd_error service_check(const struct service *s, const struct service_request *r);
 /* Does only step 3, for what a transport sends by itself, such as HTTP pages. */

@@ -107,6 +107,8 @@ void service_accounts(struct service_request *r);
 void service_script(struct service_request *r);
 void service_write(struct service_request *r); /* through the log, then done() */
 void service_through_log(struct service_request *r, void (*done)(struct node_request *));
+/* ETCD_TIMEOUT, and a line in the log, if the request is abandoned. */
+enum etcd_error service_check_caller(const struct service_request *r);
 
 bool service_read_is_linearizable(const struct service_request *r, bool is_first_piece);
 /* Waits for the workers of service_travel(). */

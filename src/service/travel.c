@@ -44,11 +44,22 @@ fail(struct service_request *r, const struct error *error)
         error->hint[0] != '\0' ? TRAVEL_HINT_MARK : "", error->hint);
 }
 
+/* A promotion that has begun has retired the parent, so it must finish. */
+static bool
+is_abandoned(void *arg)
+{
+    const struct service_request *r = arg;
+
+    return r->travel.request->op != TRAVEL_PROMOTE && service_is_abandoned(r);
+}
+
 static enum etcd_error
 admit(void *arg, struct evaluation *e)
 {
     struct service_request *r = arg;
 
+    if (is_abandoned(r))
+        return service_check_caller(r);
     return e != NULL ? service_permit_in_log(&r->node, e) : service_permit_after_read(r);
 }
 
@@ -109,6 +120,8 @@ run(struct job *job)
 
     if (r->service->travel.stopping)
         error = ETCD_STOPPED;
+    if (error == ETCD_OK) /* it may have been queued for long */
+        error = service_check_caller(r);
     buffer_append_slice(&hash, r->travel.root_hash);
     if (error == ETCD_OK && password.len > 0 && hash.len == 0)
         error = r->service->options.auth_ops == NULL

@@ -11,7 +11,8 @@
  *
  * Invariants
  *  (1) A call is answered exactly once. After that only its event touches it.
- *  (2) RECV_CLOSE_ON_SERVER is started exactly once, in the response's batch.
+ *  (2) RECV_CLOSE_ON_SERVER is started exactly once: in the response's batch, or before
+ *      it if the request must learn that its client has gone.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -35,6 +36,7 @@
 
 static void on_requested(struct tag *tag, bool ok);
 static void on_answered(struct tag *tag, bool ok);
+static void on_closed(struct tag *tag, bool ok);
 static void read_go(struct answer *a, enum etcd_error refused);
 
 /* --- slots ------------------------------------------------------------------------------ */
@@ -53,6 +55,7 @@ call_new(struct queue *q)
     c = mem_alloc(sizeof *c);
     c->requested.run = on_requested;
     c->answered.run = on_answered;
+    c->closed.run = on_closed;
     c->queue = q;
     c->forwarded = NULL;
     c->is_direct = false;
@@ -140,8 +143,10 @@ answer(struct call *c, grpc_status_code code, grpc_slice *details)
     o->op = GRPC_OP_SEND_STATUS_FROM_SERVER;
     o->data.send_status_from_server.status = code;
     (o++)->data.send_status_from_server.status_details = details;
-    o->op = GRPC_OP_RECV_CLOSE_ON_SERVER;
-    (o++)->data.recv_close_on_server.cancelled = &c->cancelled;
+    if (c->caller.has_gone == NULL) {
+        o->op = GRPC_OP_RECV_CLOSE_ON_SERVER;
+        (o++)->data.recv_close_on_server.cancelled = &c->cancelled;
+    }
     c->code = code;
     trace_step(c->caller.trace, TRACE_RESPOND);
     TAG_STARTS(tag);
@@ -226,12 +231,12 @@ call_fail(struct call *c, enum etcd_error error)
 }
 
 static void
-on_answered(struct tag *tag, bool ok)
+end_event(struct call *c)
 {
-    struct call *c = container_of(tag, struct call, answered);
     struct queue *q = c->queue;
 
-    (void)ok; /* false: the client is gone */
+    if (--c->n_events > 0)
+        return;
     if (!c->late)
         queue_served(q);
     count_handled(q, c->method, c->code, c->time);
@@ -253,6 +258,47 @@ on_answered(struct tag *tag, bool ok)
     caller_release(&c->caller);
     call_free(c);
     queue_call_gone(q);
+}
+
+static void
+on_answered(struct tag *tag, bool ok)
+{
+    (void)ok; /* false: the client is gone */
+    end_event(container_of(tag, struct call, answered));
+}
+
+/* Before the answer, this means a cancellation, a deadline or a lost connection. */
+static void
+on_closed(struct tag *tag, bool ok)
+{
+    struct call *c = container_of(tag, struct call, closed);
+
+    (void)ok;
+    c->is_closed = true;
+    end_event(c);
+}
+
+static bool
+has_gone(struct caller *caller)
+{
+    return container_of(caller, struct call, caller)->is_closed;
+}
+
+/* [poller] */
+static void
+watch_client(struct call *c)
+{
+    const grpc_op op = {.op = GRPC_OP_RECV_CLOSE_ON_SERVER,
+                        .data.recv_close_on_server.cancelled = &c->cancelled};
+    grpc_call_error e;
+
+    forward_note_deadline(c);
+    c->is_closed = false;
+    c->caller.has_gone = has_gone;
+    c->n_events++;
+    TAG_STARTS(&c->closed);
+    e = c->queue->transport->start_batch(c->core, &op, 1, &c->closed, NULL);
+    CHECK(e == GRPC_CALL_OK);
 }
 
 /* --- the service ---------------------------------------------------------------------------- */
@@ -310,6 +356,8 @@ call_submit(struct call *c, enum service_op op)
         service_submit_and_wait(c->request.service, &c->request);
         return;
     }
+    if (c->forwarded == NULL && service_needs_caller(&c->request))
+        watch_client(c);
     c->request.done = c->forwarded != NULL ? forward_done : on_done;
     c->request.wait_for_room = c->forwarded != NULL ? NULL : wait_for_room;
     service_submit(c->queue->api->service, &c->request);
@@ -408,6 +456,7 @@ on_requested(struct tag *tag, bool ok)
     queue_slot_gone(q);
     count(&counts_of(q, c->method)->started, 1);
     c->time = count_begun(q, c->method);
+    c->n_events = 1;
     c->out_bytes = 0;
     c->out_in_arena = false;
     c->caller = (struct caller){.peer = q->transport->peer_of(c->core)};

@@ -41,14 +41,12 @@ encode(struct service_request *r, struct chain *out)
 }
 
 void
-forward_prepare(struct call *c, const ProtobufCMessage *message)
+forward_note_deadline(struct call *c)
 {
     struct env *env = node_env(c->queue->api->node);
     gpr_timespec left;
 
-    c->request.encode = encode;
     c->request.deadline_ns = 0;
-    c->message = message;
     if (c->deadline.tv_sec == INT64_MAX)
         return;
     left = gpr_convert_clock_type(c->deadline, GPR_TIMESPAN);
@@ -58,6 +56,14 @@ forward_prepare(struct call *c, const ProtobufCMessage *message)
             (left.tv_sec < 0
                  ? 0
                  : (uint64_t)left.tv_sec * GPR_NS_PER_SEC + (uint64_t)left.tv_nsec);
+}
+
+void
+forward_prepare(struct call *c, const ProtobufCMessage *message)
+{
+    c->request.encode = encode;
+    c->message = message;
+    forward_note_deadline(c);
 }
 
 /* --- on the leader ------------------------------------------------------------------ */

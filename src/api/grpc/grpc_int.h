@@ -334,7 +334,7 @@ void message_forget(grpc_byte_buffer *b);
 /* --- call.c -------------------------------------------------------------------------------- */
 
 struct call {
-    struct tag requested, answered;
+    struct tag requested, answered, closed;
     struct call *next; /* spare, or late */
     struct queue *queue;
     const struct method *method;
@@ -349,7 +349,9 @@ struct call {
     uint32_t code;          /* of the answer */
     struct call_time time;
     int cancelled;
-    bool late; /* arrived during shutdown */
+    bool late;        /* arrived during shutdown */
+    uint8_t n_events; /* [poller] still to come, of `answered` and `closed` */
+    _Atomic bool is_closed;
     bool out_in_arena;
     grpc_byte_buffer out;
     size_t out_bytes;
@@ -379,6 +381,8 @@ void call_submit(struct call *c, enum service_op op);
 
 /* --- forward.c ---------------------------------------------------------------------- */
 
+/* Copies the call's deadline into its request. */
+void forward_note_deadline(struct call *c);
 /* Lets the service forward this call. */
 void forward_prepare(struct call *c, const ProtobufCMessage *message);
 /* Each answers a forwarded call and frees it. */

@@ -74,6 +74,7 @@ struct exchange {
     struct buffer body, token;
     unsigned refusal; /* the status for a body that is being discarded */
     bool is_mounted, is_dispatched, is_closed;
+    _Atomic bool client_has_gone;
     struct job job;
     http_handler *run; /* on a worker */
 

@@ -162,6 +162,7 @@ exchange_begin(void *loop, const char *target, struct MHD_Connection *library)
     x->target = mem_strdup(target != NULL ? target : "");
     x->request.caller.peer = peer_ref(c->peer);
     x->request.body = slice_str("");
+    x->client_has_gone = c->hung_up;
     c->exchange = x;
     http_enter_phase(c, PHASE_READING, READ_TICKS);
     return x;

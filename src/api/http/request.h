@@ -65,6 +65,9 @@ const char *http_header(const struct http_request *r, const char *name);
 /* The first parameter with this name.  data is NULL if there is none; "?a" gives "". */
 struct t4_slice http_parameter(const struct http_request *r, const char *name);
 
+/* True once the client has closed its side of the connection.  Takes no lock. */
+bool http_client_has_gone(struct http_request *r);
+
 /* Calls run() on a worker, where it may block.  If too many wait, refuses with 429. */
 void http_run_blocking(struct http_request *r, http_handler *run);
 

@@ -256,6 +256,12 @@ run_job(struct job *job)
         x->run(&x->request);
 }
 
+bool
+http_client_has_gone(struct http_request *r)
+{
+    return exchange_of(r)->client_has_gone;
+}
+
 void
 http_run_blocking(struct http_request *r, http_handler *run)
 {
@@ -411,6 +417,7 @@ exchange_attend(struct exchange *x)
     mutex_lock(&x->loop->lock);
     x->is_broken |= x->is_mounted && x->loop->mode >= MODE_CUTTING;
     broken = x->is_broken;
+    x->client_has_gone = broken || c == NULL || c->hung_up;
     has_output = x->status != 0;
     is_over = c == NULL && (x->is_ended || !x->is_dispatched) && !x->is_listed;
     if (x->is_ended)

@@ -218,6 +218,13 @@ admit(struct rest_call *c)
     return true;
 }
 
+/* A background operation is a copy of the call, and needs no client. */
+static bool
+has_gone(struct caller *caller)
+{
+    return http_client_has_gone(container_of(caller, struct rest_call, caller)->http);
+}
+
 static void
 serve(struct http_request *r)
 {
@@ -225,6 +232,7 @@ serve(struct http_request *r)
     json_t *params = json_object();
 
     c->http = r;
+    c->caller.has_gone = has_gone;
     c->in = json_object();
     begin_trace(c);
     read_origin(c);
