@@ -18,15 +18,33 @@
 
 /* --- before the protocol starts ----------------------------------------------------- */
 
-t4_status
-leadership_create(struct leadership *l, struct error *error)
+static t4_status
+create_once(struct leadership *l, struct error *error)
 {
     t4_status status;
 
+    if (l->found == OBJECTLOG_COMPLETE)
+        return T4_OK;
     objectlog_want_format(l->chain, l->ids.data_format);
     status = objectlog_bootstrap(l->chain, l->ids.cluster_id, l->ids.lineage, RULE_OBJECT,
                                  error);
     return status == T4_E_PRECONDITION ? T4_OK : status;
+}
+
+t4_status
+leadership_create(struct leadership *l, struct error *error)
+{
+    t4_status status = create_once(l, error);
+
+    while (acquire_is_passing(status) && status != T4_E_DENIED) {
+        leadership_seek(l, status, error);
+        status = leadership_pause(l, SECOND, error);
+        if (status == T4_OK)
+            status = acquire_open(l, error);
+        if (status == T4_OK)
+            status = create_once(l, error);
+    }
+    return status;
 }
 
 static t4_status

@@ -127,14 +127,14 @@ objectlog_pause(struct objectlog *c, unsigned tries, struct error *error)
 
 /*
  * Called after a failed try; OK means try again.  `open`: an earlier try may have had an
- * effect, so giving up would mean guessing.  `replaces`: the request changes an existing
- * object.
+ * effect, so giving up would mean guessing.  `exists`: the request writes an object that
+ * probably exists.
  */
 static t4_status
 after_failure(struct objectlog *c, enum persistence how, t4_status status, bool open,
-              bool replaces, unsigned tries, struct error *error)
+              bool exists, unsigned tries, struct error *error)
 {
-    bool is_object_busy = status == T4_E_BUSY && replaces;
+    bool is_object_busy = status == T4_E_BUSY && exists;
 
     note_failure(c, tries, is_object_busy && tries == 1, error);
     if (status == T4_E_CANCELLED) /* object_cancel() is final, so no retry can succeed */
@@ -273,7 +273,12 @@ put_until_decided(struct objectlog *c, const char *key, struct t4_slice body,
                       "%s: the precondition failed, but the object does not exist", key);
         }
         open |= !is_certain(status) || status == T4_E_NOTFOUND;
-        next = after_failure(c, how, status, open, tag != NULL, *tries, error);
+        /*
+         * A store also throttles the creation of an object that another server has just
+         * created, and only then reports the conflict.  A leader's slot has no such rival.
+         */
+        next = after_failure(c, how, status, open,
+                             tag != NULL || (how == TRY && *tries > 1), *tries, error);
         if (next != T4_OK) {
             ++*tries;
             return next;
