@@ -393,6 +393,15 @@ static const struct text_line restore_lines[] = {
     LINE(NUMBER, "restore-previous", checkpoint_restore, previous),
 };
 
+bool
+manifest_lists(const struct manifest_object *m, uint64_t term, uint64_t index)
+{
+    for (uint32_t i = 0; i < m->n_checkpoints; i++)
+        if (m->checkpoint[i].term == term && m->checkpoint[i].index == index)
+            return true;
+    return false;
+}
+
 const struct checkpoint_name *
 manifest_restore_after(const struct manifest_object *m, uint64_t index)
 {

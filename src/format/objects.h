@@ -192,6 +192,7 @@ struct manifest_object {
     struct checkpoint_name checkpoint[MANIFEST_CHECKPOINTS_MAX]; /* newest first */
 };
 
+bool manifest_lists(const struct manifest_object *m, uint64_t term, uint64_t index);
 /* Returns the first listed restore above entry `index`, or NULL. */
 const struct checkpoint_name *manifest_restore_after(const struct manifest_object *m,
                                                      uint64_t index);

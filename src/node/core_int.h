@@ -112,6 +112,8 @@ void identity_close(struct core *c);
 /* engine.c */
 /* Opens the storage engine, empty if `drop`, or if it is damaged. */
 t4_status core_open_engine(struct core *c, bool drop, struct error *error);
+/* Makes the next start empty the engine. */
+void core_doom_engine(struct core *c);
 /* As engine_stats(), from any thread, even while the engine is being replaced. */
 t4_status core_engine_stats(struct core *c, struct t4_engine_stats *stats);
 /*

@@ -48,8 +48,8 @@ doom_text(void *arg, const struct env_stat *st, struct buffer *out)
     buffer_append_slice(out, slice_str("The next start deletes the engine folder.\n"));
 }
 
-static void
-doom(struct core *c)
+void
+core_doom_engine(struct core *c)
 {
     struct error error;
 
@@ -64,7 +64,7 @@ core_engine_damaged(void *arg)
     struct core *c = arg;
     struct error error = {0};
 
-    doom(c);
+    core_doom_engine(c);
     error_set(&error, T4_E_CORRUPT, "a record of the storage engine in %s is damaged",
               c->data_dir);
     error_hint(&error, "start the server again: it rebuilds the engine from the log and "
@@ -120,11 +120,11 @@ core_open_engine(struct core *c, bool drop, struct error *error)
         engine_close(c->engine);
     c->engine = NULL;
     if (doomed)
-        LOG_WARN("the storage engine was found damaged; rebuilding it from the log and "
-                 "the object store",
+        LOG_WARN("the storage engine was found damaged or incomplete; rebuilding it from "
+                 "the log and the object store",
                  NULL);
     if (drop && c->hub != NULL) /* a crash must not leave half an engine */
-        doom(c);
+        core_doom_engine(c);
     if (drop || doomed)
         wipe_engine(c, dir);
     status = open_engine(c, dir, error);

@@ -6,6 +6,9 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
+
+#include "base/log.h"
 #include "base/memory.h"
 #include "data/history/history.h"
 #include "format/entry.h"
@@ -14,6 +17,7 @@
 
 #define WAIT_NS UINT64_C(20000000000)
 #define THREADS 8u
+#define STALLED_TIMEOUTS 3u /* of requests to the store, without any new records */
 
 /* --- start and stop ------------------------------------------------------------------------ */
 
@@ -22,6 +26,7 @@ poke(void *arg)
 {
     struct filling *f = arg;
 
+    atomic_store(&f->advanced_ns, core_now(f->core));
     engine_work_poke(f->engine_work);
 }
 
@@ -48,6 +53,59 @@ rebuild(void *arg, const struct run_index *run, size_t which, struct buffer *obj
     return history_rebuild(&options, run, which, object, error);
 }
 
+/*
+ * The rest of the checkpoint is gone for good.  The engine cannot go back to the newest one
+ * under its readers, so the node reopens, and is not ready until it has caught up again.
+ */
+static void
+start_over(struct filling *f, const struct error *why)
+{
+    struct core *c = f->core;
+    /* Its owner reopens a single server only while that does not lead. */
+    bool leads_alone = c->member == NULL && atomic_load(&c->leading);
+
+    if (atomic_exchange(&f->is_retired, true) && !leads_alone)
+        return;
+    core_doom_engine(c);
+    if (leads_alone)
+        core_set_leading(c, false);
+    if (c->options.vacant == NULL) {
+        core_fatal(c, why);
+    } else if (!atomic_load(&c->stopping)) {
+        LOG_WARN("starting over from the newest checkpoint", "reason", why->message,
+                 NULL);
+        c->options.vacant(c->options.deposed_arg);
+    }
+}
+
+/* A checkpoint leaves the list before its objects are deleted, and never returns to it. */
+static t4_status
+check_listed(void *arg, const struct checkpoint_object *c, struct error *error)
+{
+    struct filling *f = arg;
+    const struct node_options *o = &f->core->options;
+    struct manifest_object *m = mem_alloc(sizeof *m);
+    struct buffer text = {0};
+    t4_status status =
+        object_get(o->store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
+                   o->lead.timeout_ns, &text, NULL, error);
+
+    if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT) {
+        status = T4_OK; /* more damage */
+    } else if (status == T4_OK && manifest_decode(buffer_slice(&text), m) == T4_OK &&
+               !manifest_lists(m, c->term, c->index)) {
+        error_set(error, T4_E_UNAVAILABLE,
+                  "the checkpoint at revision %" PRId64
+                  " was removed from %s before this server had loaded it",
+                  c->revision, object_url(o->store));
+        status = error_hint(error, "open the database again; it will load a newer one");
+        start_over(f, error);
+    }
+    buffer_free(&text);
+    mem_free(m);
+    return status;
+}
+
 static struct hydration_options
 options_of(struct filling *f)
 {
@@ -59,6 +117,7 @@ options_of(struct filling *f)
                                       .memory = f->core->options.hydration_bytes,
                                       .metrics = &f->core->metrics,
                                       .arg = f,
+                                      .check_listed = check_listed,
                                       .poke = poke,
                                       .complete = complete,
                                       .rebuild = rebuild};
@@ -108,6 +167,7 @@ filling_resume(struct filling *f, struct error *error)
 void
 filling_start(struct filling *f)
 {
+    atomic_store(&f->advanced_ns, core_now(f->core));
     if (f->hydration != NULL)
         hydration_start(f->hydration);
 }
@@ -261,6 +321,14 @@ bool
 filling_is_complete(const struct filling *f)
 {
     return mvcc_is_complete(f->core->mvcc);
+}
+
+bool
+filling_advances(const struct filling *f)
+{
+    return !filling_is_complete(f) &&
+           core_now(f->core) < atomic_load(&f->advanced_ns) +
+                                   STALLED_TIMEOUTS * f->core->options.lead.timeout_ns;
 }
 
 uint64_t

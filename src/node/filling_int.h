@@ -24,6 +24,8 @@ struct filling {
     _Atomic bool hub_waits; /* for a range of the checkpoint */
     /* After a failed fetch, the hub does not retry before this time. */
     _Atomic uint64_t hub_pause_ns;
+    _Atomic uint64_t advanced_ns; /* when it started, or last got records */
+    _Atomic bool is_retired;      /* the store has dropped the checkpoint */
 };
 
 /* Starts filling an empty engine. */
@@ -39,6 +41,8 @@ void filling_stop(struct filling *f);
 void filling_free(struct filling *f);
 
 bool filling_is_complete(const struct filling *f);
+/* True while it is incomplete and records keep arriving.  Takes no lock. */
+bool filling_advances(const struct filling *f);
 /* The bytes still to be fetched. */
 uint64_t filling_missing_bytes(const struct filling *f);
 

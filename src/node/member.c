@@ -170,7 +170,7 @@ tick(struct member *m)
         m->heard.covered > atomic_load(&m->publication->covered))
         atomic_store(&m->publication->covered, m->heard.covered);
     m->own.covered = atomic_load(&m->publication->covered);
-    m->own.is_filling = !mvcc_is_complete(m->core->mvcc);
+    m->own.is_filling = filling_advances(m->lead->filling);
     member_step(m,
                 (struct cluster_event){.kind = EV_TICK,
                                        .full = atomic_load(&m->limits->disk_full),

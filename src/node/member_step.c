@@ -54,11 +54,14 @@ member_add(struct member *m, uint64_t id, const struct cluster_set *keep)
 bool
 member_peer_is_filling(struct member *m)
 {
+    const struct cluster *c = &m->machine;
     bool any = false;
 
+    /* A frozen peer keeps its connection.  If it returns too late, it starts over. */
     mutex_lock(&m->lock);
-    for (uint32_t i = 0; i < m->machine.o.nodes; i++)
-        any |= m->peer[i].is_up && m->peer[i].is_filling;
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        any |= m->peer[i].is_up && m->peer[i].is_filling &&
+               c->now - c->peer[i].heard < c->o.stuck;
     mutex_unlock(&m->lock);
     return any;
 }

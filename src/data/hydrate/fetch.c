@@ -59,6 +59,21 @@ damaged(const char *key, struct error *error)
                              "names everything that is missing or damaged");
 }
 
+t4_status
+fetch_confirm_damage(struct hydration *h, struct error *error)
+{
+    struct error why = {0};
+    t4_status status =
+        h->options.check_listed == NULL
+            ? T4_OK
+            : h->options.check_listed(h->options.arg, &h->checkpoint, &why);
+
+    if (status == T4_OK)
+        return T4_E_CORRUPT;
+    *error = why;
+    return status;
+}
+
 /* --- run indexes -------------------------------------------------------------------- */
 
 struct run_read {
@@ -258,6 +273,8 @@ hold(struct hydration *h, struct file *f, struct error *error)
     f->state = FILE_FETCHING;
     mutex_unlock(&h->lock);
     status = get_file(h, f->sst, &object, error);
+    if (status == T4_E_CORRUPT)
+        status = fetch_confirm_damage(h, error);
     mutex_lock(&h->lock);
     if (status == T4_E_CORRUPT)
         status = rebuild(h, f, &object);

@@ -484,6 +484,8 @@ load(struct hydration *h)
     h->loading = true;
     mutex_unlock(&h->lock);
     status = fetch_runs(h, &error);
+    if (status == T4_E_CORRUPT)
+        status = fetch_confirm_damage(h, &error);
     mutex_lock(&h->lock);
     if (status == T4_OK && !map_build(h)) {
         status = error_set(&error, T4_E_CORRUPT,

@@ -24,6 +24,7 @@
  *      checked
  *  (4) "missing" is never taken for "empty": if an object is missing or damaged and
  *      cannot be made again, its range fails, and the report names the object
+ *  (5) an object that went with its retired checkpoint is never reported as damage
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -56,6 +57,13 @@ struct hydration_options {
      */
     t4_status (*rebuild)(void *arg, const struct run_index *run, size_t which,
                          struct buffer *object, struct error *error);
+    /*
+     * Called after the start, by a thread that found an object missing.  OK: the store still
+     * lists the checkpoint, so that is damage.  After any other result, requests keep
+     * waiting and the thread tries again.  May be NULL.
+     */
+    t4_status (*check_listed)(void *arg, const struct checkpoint_object *c,
+                              struct error *error);
     void (*poke)(void *arg);     /* wakes the engine thread */
     void (*complete)(void *arg); /* the engine is complete; called on the engine thread */
 };

@@ -127,6 +127,8 @@ void mark_encode(const struct hydration *h, uint32_t extra, struct buffer *out);
 bool mark_decode(struct hydration *h, struct t4_slice mark);
 
 /* fetch.c */
+/* After a read that returned CORRUPT: the same if it is damage, or else a passing error. */
+t4_status fetch_confirm_damage(struct hydration *h, struct error *error);
 /* Reads the run indexes. */
 t4_status fetch_runs(struct hydration *h, struct error *error);
 /* Could the checkpoint have anything in [lo, hi), or lo itself if hi.len is 0? */

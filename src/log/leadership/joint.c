@@ -487,15 +487,6 @@ known_place(const struct leadership *l)
     return l->begun.last_index > place.last_index ? l->begun : place;
 }
 
-static bool
-is_listed(const struct manifest_object *m, uint64_t term, uint64_t index)
-{
-    for (uint32_t i = 0; i < m->n_checkpoints; i++)
-        if (m->checkpoint[i].term == term && m->checkpoint[i].index == index)
-            return true;
-    return false;
-}
-
 /*
  * Returns the first restore in place that the local log has not followed.  The index alone
  * cannot tell, because a deposed leader's tail may be longer.
@@ -569,7 +560,7 @@ static enum beginning
 choose_beginning(const struct leadership *l, struct chain_floor *place)
 {
     const struct manifest_object *m = objectlog_manifest(l->chain);
-    bool behind, clean, readable;
+    bool behind, clean, readable, base_is_gone;
 
     *place = known_place(l);
     if (m->n_checkpoints == 0)
@@ -580,10 +571,11 @@ choose_beginning(const struct leadership *l, struct chain_floor *place)
                place->last_index >= m->archive.last_index;
     if (missed_restore(l) != NULL && readable)
         return clean ? BEGIN_BY_CHECKPOINT : BEGIN_RESTORED;
-    if (clean && l->base_index != 0 && !is_listed(m, l->base_term, l->base_index))
-        return BEGIN_BY_CHECKPOINT;
+    /* With a longer log, node/filling.c starts over once it misses a file of the base. */
+    base_is_gone = l->base_index != 0 && !manifest_lists(m, l->base_term, l->base_index);
     if ((clean || is_member(l)) && behind &&
-        (l->local_end == 0 || !readable || m->newest.index - l->local_end > FAR_BEHIND))
+        (l->local_end == 0 || !readable || base_is_gone ||
+         m->newest.index - l->local_end > FAR_BEHIND))
         return BEGIN_BY_CHECKPOINT;
     return readable ? BEGIN_BY_LOG : BEGIN_UNPROVEN;
 }
