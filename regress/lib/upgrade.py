@@ -9,6 +9,7 @@ import base64
 import contextlib
 import json
 import os
+import re
 import subprocess
 import sys
 import tarfile
@@ -92,6 +93,19 @@ def command(*words, binary=None):
     environment = {name: value for name, value in os.environ.items() if not name.startswith("T4_")}
     return subprocess.run([binary or t4test.T4.binary, *words], capture_output=True, text=True,
                           env=environment, timeout=60)
+
+
+class Release:
+    """A t4 program, with its version and the newest data format that it reads."""
+
+    def __init__(self, binary):
+        self.binary = os.path.abspath(binary)
+        self.version = command("version", binary=self.binary).stdout.split()[1]
+        valid = re.search(r"T4_DATA_FORMAT;[^]]*(\d)]", command("run", "--help", binary=self.binary).stdout)
+        self.data_format = int(valid[1]) if valid else 2  # 0.1.0 has no such flag
+
+    def __str__(self):
+        return self.version
 
 
 def rows(*words):

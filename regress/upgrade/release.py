@@ -1,7 +1,7 @@
 #!/usr/bin/python3
-"""release.py - tries sql-like-docs/guide/upgrade.md with a real t4 0.1.0, in both directions.
+"""release.py - tries sql-like-docs/guide/upgrade.md with single servers of a real earlier release.
 
-  make check-release RELEASE=/path/to/t4
+  make check-release [RELEASE=/path/to/t4]
 
 The suite cannot do this, because it has only the data of that release and not its program.
 
@@ -16,10 +16,12 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import authtest
 import t4test
 from storetest import DirStore, metric, until
-from upgrade import command, connect, listing, put, refusal, rows, see
+from upgrade import Release, command, connect, listing, put, refusal, rows, see
 
 TAP = t4test.Tap()
-OLD, NEW = os.path.abspath(os.environ["T4_RELEASE"]), t4test.T4.binary
+RELEASE = Release(os.environ["T4_RELEASE"])
+OLD, NEW = RELEASE.binary, t4test.T4.binary
+RAISED = RELEASE.data_format + 1
 OPTIONS = ["--segment-max-size-mb=1", "--checkpoint-interval=100ms", "--upload-max-age=100ms"]
 
 
@@ -45,30 +47,30 @@ def work(server):
 def back_and_forth(name, first, *options):
     with server_of(first, *options) as server:
         place = options[0] if options else "--data-dir=" + server.data_dir
-        server.environment = {"T4_DATA_FORMAT": "2"} if first == NEW else {}
+        server.environment = {"T4_DATA_FORMAT": str(RELEASE.data_format)} if first == NEW else {}
         seen = work(server.start())
         server.environment = {}
         for crash in (True, True, False, False):
             server.binary = NEW if server.binary == OLD else OLD
             server.restart(crash)
             TAP.ok(see(server) == seen, "%s: %s continues after %s" % (
-                name, "0.1.0" if server.binary == OLD else "this version",
+                name, RELEASE if server.binary == OLD else "this version",
                 "kill -9" if crash else "a stop"))
             seen = work(server)
             done = command("verify", "--deep", place, binary=OLD)
-            TAP.ok(done.returncode == 0, "0.1.0 verifies the store", done.stdout, done.stderr)
-        server.binary, server.environment = NEW, {"T4_DATA_FORMAT": "3"}
+            TAP.ok(done.returncode == 0, f"{RELEASE} verifies the store", done.stdout, done.stderr)
+        server.binary, server.environment = NEW, {"T4_DATA_FORMAT": str(RAISED)}
         seen = work(server.restart())
         snapshot = os.path.join(server.directory, "back.db")
         command("snapshot", "save", "--endpoints=" + server.address, snapshot)
         server.kill()
         server.binary, server.environment = OLD, {}
         before = listing(server.data_dir)
-        TAP.ok("has format 3" in refusal(server) and listing(server.data_dir) == before,
-               name + ": 0.1.0 refuses format 3 and changes nothing")
+        TAP.ok(f"has format {RAISED}" in refusal(server) and listing(server.data_dir) == before,
+               f"{name}: {RELEASE} refuses format {RAISED} and changes nothing")
         TAP.ok("newer version" in command("gc", place, binary=OLD).stderr, "so does its gc")
         with server_of(OLD, "--from-snapshot=" + snapshot) as back:
-            TAP.ok(see(back.start()) == seen, "a snapshot takes everything back to 0.1.0")
+            TAP.ok(see(back.start()) == seen, f"a snapshot takes everything back to {RELEASE}")
 
 
 def with_users():
@@ -98,21 +100,22 @@ def side_by_side(store):
         renewals = metric(new, "t4_store_lease_renewals_total")
         TAP.ok(until(lambda: see(new) == seen and
                      metric(new, "t4_store_lease_renewals_total") > renewals + 4),
-               "0.1.0 waits for longer than a lease while this version leads")
+               f"{RELEASE} waits for longer than a lease while this version leads")
         new.kill()
         old.wait_ready()
         TAP.ok(see(old) == seen, "and takes over after a crash")
-        new.options += ["--data-format=3", "--take-over-now"]
+        new.options += [f"--data-format={RAISED}", "--take-over-now"]
         put(new.start(), b"new")
         TAP.ok(command("put", "--endpoints=" + old.address, "stale", "1").returncode != 0,
-               "a running 0.1.0 cannot write after the format was raised")
+               f"a running {RELEASE} cannot write after the format was raised")
         term = rows("status", "--json", bucket)[0]["term"]
         with server_of(OLD, bucket, "--take-over-now") as empty:
             TAP.ok("newer version" in refusal(empty), "on an empty disk it refuses the bucket")
         TAP.equal(rows("status", "--json", bucket)[0]["term"], term, "and deposes nobody")
 
 
-with_users()
+if RELEASE.version == "0.1.0":
+    with_users()
 back_and_forth("directory", OLD)
 back_and_forth("new directory", NEW)
 with DirStore() as one, DirStore() as two, DirStore() as three:
