@@ -13,6 +13,7 @@
  *   once                     only the first of those fails. Later ones succeed, although
  *                            the kernel has lost the data of the first
  *   hang                     a sync on a polling thread creates CONTROL.hung, and waits
+ *   engine                   so does a sync on the engine thread
  *   zeros                    so does the write of a page of zeros, on any thread
  *   write                    writes fail with EIO
  *   read                     reads fail with EIO (not those of mapped memory)
@@ -51,6 +52,7 @@ enum fault {
     FAULT_EIO,
     FAULT_ONCE,
     FAULT_HANG,
+    FAULT_ENGINE,
     FAULT_ZEROS,
     FAULT_WRITE,
     FAULT_READ,
@@ -62,7 +64,7 @@ static const struct {
 } words[] = {
     {"eio", FAULT_EIO},     {"once", FAULT_ONCE},         {"hang", FAULT_HANG},
     {"write", FAULT_WRITE}, {"readonly", FAULT_READONLY}, /* before its prefix, "read" */
-    {"read", FAULT_READ},   {"zeros", FAULT_ZEROS}};
+    {"read", FAULT_READ},   {"zeros", FAULT_ZEROS},       {"engine", FAULT_ENGINE}};
 
 static int
 add_file(const char *path, const struct stat *st, int kind)
@@ -274,6 +276,8 @@ hang_if_polling(void)
     pthread_getname_np(pthread_self(), name, sizeof name);
     if (strcmp(name, "t4-grpc") == 0)
         hang_during(FAULT_HANG);
+    else if (strcmp(name, "t4-engine") == 0)
+        hang_during(FAULT_ENGINE);
 }
 
 static int

@@ -89,11 +89,8 @@ defragment_step(struct defragmentation *d, bool well, bool *wants_freeze)
     if (d->served == NULL && !take_requests(d))
         return false;
     if (!d->is_running) {
-        /*
-         * Do not wait for a flush that cannot happen: the disk may be full, and only a
-         * leader can freeze a memtable.
-         */
-        if (well && atomic_load(&d->core->leading) && !is_settled(d)) {
+        /* Do not wait for a flush that cannot happen, as on a full disk. */
+        if (well && request_local_is_taken(d->core) && !is_settled(d)) {
             *wants_freeze = true;
             return false;
         }

@@ -2,8 +2,8 @@
  * engine_thread.c - runs flush, compaction and defragmentation in slices.
  *
  * We pause between slices to keep the log's fdatasync fast, unless frozen memtables pile
- * up. Only the commit role may freeze a memtable. If a physical compaction's revision is
- * still in the active memtable, we submit a request to freeze it.
+ * up. Only the commit role may freeze a memtable. If a compaction's revision is still in
+ * the active memtable, we submit a request to freeze it, on followers too.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -24,17 +24,27 @@ freeze_done(struct node_request *r)
     engine_work_poke(t->engine_work);
 }
 
-/* Answers the finished physical compactions. Returns true if others still wait. */
-static bool
+static void
 answer_compactions(struct engine_thread *t)
 {
-    bool more;
+    request_answer_all(engine_work_take_compactions(
+                           t->engine_work, mvcc_compacted_physically(t->core->mvcc)),
+                       ETCD_OK);
+}
 
-    request_answer_all(
-        engine_work_take_compactions(t->engine_work,
-                                     mvcc_compacted_physically(t->core->mvcc), &more),
-        ETCD_OK);
-    return more;
+/* Resubmits the writes whose compaction is done, or cannot go on. */
+static void
+resume_writes(struct engine_thread *t)
+{
+    bool is_stuck =
+        atomic_load(&t->limits->disk_full) || !request_local_is_taken(t->core);
+    struct node_request *r = engine_work_take_writes(
+        t->engine_work, is_stuck ? INT64_MAX : mvcc_compacted_physically(t->core->mvcc));
+
+    for (struct node_request *next; r != NULL; r = next) {
+        next = r->next;
+        intake_submit(t->intake, r);
+    }
 }
 
 /* Runs after a successful slice. */
@@ -57,7 +67,8 @@ go_on(struct engine_thread *t, uint64_t pause)
 static void
 idle(struct engine_thread *t, bool wants_freeze)
 {
-    if (wants_freeze && mvcc_frozen_count(t->core->mvcc) == 0)
+    if (wants_freeze && mvcc_frozen_count(t->core->mvcc) == 0 &&
+        request_local_is_taken(t->core))
         intake_submit_own(t->intake, &t->freeze, NODE_INTERNAL_FREEZE, freeze_done);
     engine_work_sleep(t->engine_work, counting_step(t->counting) ? MILLISECOND : 0);
 }
@@ -87,7 +98,9 @@ engine_main(void *arg)
         /* Measure before answering, so that the quota reflects the freed space. */
         if (status == T4_OK)
             limits_measure(t->limits);
-        wants_freeze = answer_compactions(t);
+        answer_compactions(t);
+        resume_writes(t);
+        wants_freeze = mvcc_compaction_needs_flush(t->core->mvcc);
         defragmented =
             defragment_step(&t->defragmentation,
                             status == T4_OK || status == T4_E_NOTFOUND, &wants_freeze);
@@ -137,11 +150,10 @@ engine_thread_stop(struct engine_thread *t)
 void
 engine_thread_refuse(struct engine_thread *t)
 {
-    bool more;
-
     defragment_refuse(&t->defragmentation);
     answer_compactions(t);
     /* These compactions are logged, but their physical part is unfinished. */
-    request_answer_all(engine_work_take_compactions(t->engine_work, INT64_MAX, &more),
+    request_answer_all(engine_work_take_compactions(t->engine_work, INT64_MAX),
                        ETCD_UNKNOWN_OUTCOME);
+    request_answer_all(engine_work_take_writes(t->engine_work, INT64_MAX), ETCD_STOPPED);
 }

@@ -64,6 +64,30 @@ engine_work_add(struct engine_work *w, struct node_request *r)
     mutex_unlock(&w->lock);
 }
 
+static uint64_t
+cost_of(const struct node_request *r)
+{
+    return r->bytes + sizeof *r;
+}
+
+bool
+engine_work_add_write(struct engine_work *w, struct node_request *r, uint64_t max_bytes)
+{
+    bool fits;
+
+    mutex_lock(&w->lock);
+    fits = w->write_bytes + cost_of(r) <= max_bytes;
+    if (fits) {
+        w->n_writes++;
+        w->write_bytes += cost_of(r);
+        r->next = w->writes;
+        w->writes = r;
+        poke(w);
+    }
+    mutex_unlock(&w->lock);
+    return fits;
+}
+
 bool
 engine_work_sleep(struct engine_work *w, uint64_t ns)
 {
@@ -85,24 +109,41 @@ engine_work_sleep(struct engine_work *w, uint64_t ns)
     return !stop;
 }
 
-struct node_request *
-engine_work_take_compactions(struct engine_work *w, int64_t revision, bool *more)
+static struct node_request *
+take_up_to(struct engine_work *w, struct node_request **link, int64_t revision)
 {
-    struct node_request *taken = NULL, **link, *r;
+    struct node_request *taken = NULL, *r;
 
     mutex_lock(&w->lock);
-    for (link = &w->compactions; (r = *link) != NULL;) {
-        if (r->compact.revision > revision) {
+    while ((r = *link) != NULL) {
+        bool is_write = r->op != NODE_COMPACT;
+
+        if ((is_write ? r->awaited_compaction : r->compact.revision) > revision) {
             link = &r->next;
             continue;
+        }
+        if (is_write) {
+            w->n_writes--;
+            w->write_bytes -= cost_of(r);
         }
         *link = r->next;
         r->next = taken;
         taken = r;
     }
-    *more = w->compactions != NULL;
     mutex_unlock(&w->lock);
     return taken;
+}
+
+struct node_request *
+engine_work_take_compactions(struct engine_work *w, int64_t revision)
+{
+    return take_up_to(w, &w->compactions, revision);
+}
+
+struct node_request *
+engine_work_take_writes(struct engine_work *w, int64_t revision)
+{
+    return take_up_to(w, &w->writes, revision);
 }
 
 struct node_request *

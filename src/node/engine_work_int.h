@@ -24,6 +24,9 @@ struct engine_work {
     /* [lock] lists, the newest first */
     struct node_request *compactions; /* physical ones, committed */
     struct node_request *defragmentations;
+    struct node_request *writes; /* over the quota, until a compaction is done */
+    _Atomic uint32_t n_writes;   /* [written with lock] */
+    uint64_t write_bytes;        /* [lock] of these */
 };
 
 void engine_work_init(struct engine_work *w);
@@ -34,14 +37,21 @@ void engine_work_poke(struct engine_work *w);
 void engine_work_wait_flush(struct engine_work *w);
 /* The request is answered when the engine is compacted up to its revision, or defragmented. */
 void engine_work_add(struct engine_work *w, struct node_request *r);
+/*
+ * Keeps a write until r->awaited_compaction is done, and then resubmits it. False: such
+ * writes would exceed max_bytes.
+ */
+bool engine_work_add_write(struct engine_work *w, struct node_request *r,
+                           uint64_t max_bytes);
 
 /* --- for the engine thread -------------------------------------------------------------------- */
 
 /* Sleeps for ns or, if ns is 0, until poked. Returns false if the thread must stop. */
 bool engine_work_sleep(struct engine_work *w, uint64_t ns);
-/* Takes the compactions up to this revision. Sets *more if others remain. */
-struct node_request *engine_work_take_compactions(struct engine_work *w, int64_t revision,
-                                                  bool *more);
+/* These take what waits for a compaction up to this revision, the oldest first. */
+struct node_request *engine_work_take_compactions(struct engine_work *w,
+                                                  int64_t revision);
+struct node_request *engine_work_take_writes(struct engine_work *w, int64_t revision);
 struct node_request *engine_work_take_defragmentations(struct engine_work *w);
 void engine_work_start(struct engine_work *w);
 void engine_work_stop(struct engine_work *w);

@@ -93,14 +93,8 @@ evaluate_compact(struct evaluation *e, struct node_request *r)
         error = apply_compaction(e, revision);
     else /* etcd accepts Compact(0) once; nothing to remember */
         e->now.compacted = revision;
-    if (error == ETCD_OK) {
+    if (error == ETCD_OK)
         wire_header_field(&r->response, 1, &header);
-        /*
-         * A compaction frees only flushed versions, so flush if someone needs the space.
-         */
-        if (r->compact.physical || atomic_load(&e->limits->nospace))
-            mvcc_freeze(e->core->mvcc);
-    }
     apply_answer(e, r, error);
 }
 

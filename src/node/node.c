@@ -338,6 +338,13 @@ node_submit(struct node *n, struct node_request *r)
 }
 
 void
+node_when_compacted(struct node *n, struct node_request *r)
+{
+    r->op = NODE_COMPACT;
+    engine_work_add(&n->engine_work, r);
+}
+
+void
 node_hold_sync(struct node *n, bool hold)
 {
     log_buffer_hold(&n->log_buffer, hold);

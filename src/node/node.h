@@ -227,6 +227,7 @@ struct node_request {
     /* private to the node */
     struct node_request *next;
     uint64_t release_index, evaluated_ns;
+    int64_t awaited_compaction; /* a write over the quota waits or waited for this one */
     struct intake *intake;
     struct publication *publication; /* while a cluster confirms the response */
     struct script_task *task;        /* NODE_SCRIPT */
@@ -249,6 +250,11 @@ bool node_has_store(const struct node *n);
 
 /* The request must have been validated (txn_validate_*()).  Any thread; does not block. */
 void node_submit(struct node *n, struct node_request *r);
+/*
+ * Calls r->done() when this server's engine has carried out r->compact, which must be
+ * published here. Keeps r->response, unless the node stops first (UNKNOWN_OUTCOME).
+ */
+void node_when_compacted(struct node *n, struct node_request *r);
 
 /*
  * Reads at the published state.  max_keys and *too_long as range_read(): pass 1,000 on a

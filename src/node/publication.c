@@ -516,6 +516,7 @@ void
 publication_depose(struct publication *p)
 {
     refuse_all(p, true);
+    engine_work_poke(p->engine_work); /* writes may wait there */
 }
 
 void

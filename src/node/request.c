@@ -62,6 +62,12 @@ request_is_local(const struct node_request *r)
     return r->op == NODE_DEFRAGMENT || (int)r->op == NODE_INTERNAL_FREEZE;
 }
 
+bool
+request_local_is_taken(const struct core *c)
+{
+    return c->member != NULL || atomic_load(&c->leading);
+}
+
 struct t4_slice
 request_first_key(const struct node_request *r)
 {

@@ -6,7 +6,7 @@
 #ifndef NODE_REQUEST_INT_H
 #define NODE_REQUEST_INT_H
 
-#include "node/node.h"
+#include "node/core_int.h"
 
 /* Requests that only the node makes, beyond enum node_op. */
 enum {
@@ -29,6 +29,8 @@ bool request_needs_proof(const struct node_request *r);
 
 /* True if it concerns only this server's engine, so that a follower evaluates it too. */
 bool request_is_local(const struct node_request *r);
+/* True if such requests are evaluated. A single server must lead for that. */
+bool request_local_is_taken(const struct core *c);
 
 /* Returns the key that its evaluation reads first, or an empty one. */
 struct t4_slice request_first_key(const struct node_request *r);

@@ -237,7 +237,7 @@ node_refresh_metrics(struct node *n)
     count_keys(n);
     refresh_role_metrics(n);
     metric_set(m, METRIC_QUOTA, n->core.options.database.quota_bytes);
-    metric_set(m, METRIC_PENDING, queued + waiting);
+    metric_set(m, METRIC_PENDING, queued + waiting + n->engine_work.n_writes);
     metric_set(m, METRIC_TERM, (int64_t)n->core.term);
     metric_set(m, METRIC_WAL_SEGMENTS, (int64_t)wal_segments(n->core.wal));
     metric_set(m, METRIC_COMMIT_QUEUE, queued);

@@ -285,6 +285,8 @@ void mvcc_scan_end(struct mvcc_scan *s);
 void mvcc_compact(struct mvcc *m, int64_t revision);
 /* The revision up to which compaction has physically removed versions. */
 int64_t mvcc_compacted_physically(struct mvcc *m);
+/* True if a compaction waits for versions that are still in a memtable. */
+bool mvcc_compaction_needs_flush(struct mvcc *m);
 
 /*
  * Does one slice of a flush or compaction, if there is any work.  OK: did something, call

@@ -538,6 +538,12 @@ mvcc_compacted_physically(struct mvcc *m)
     return atomic_load(&m->compact_done);
 }
 
+bool
+mvcc_compaction_needs_flush(struct mvcc *m)
+{
+    return atomic_load(&m->compact_wanted) > atomic_load(&m->flushed_revision);
+}
+
 static bool
 flush_is_due(struct mvcc *m)
 {
