@@ -21,6 +21,7 @@
 #include "format/entry.h"
 #include "format/objects.h"
 #include "format/segment.h"
+#include "format/servers.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
@@ -108,6 +109,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct lock_object lock;
     struct moving_object moving;
     struct restoring_object restoring;
+    struct server_list servers;
     struct segment segment;
     t4_status status;
 
@@ -152,6 +154,11 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         cluster_encode(&again, &cluster);
         same_again(object, &again,
                    "a cluster object that is accepted has another encoding");
+    }
+    if (addresses_decode(object, &servers) == T4_OK) {
+        addresses_encode(&again, &servers);
+        if (addresses_decode(buffer_slice(&again), &servers) != T4_OK)
+            stop_at("accepted addresses cannot be written again");
     }
     buffer_free(&again);
     return 0;
@@ -232,6 +239,17 @@ make_archive(struct buffer *out)
 }
 
 static void
+make_addresses(struct buffer *out)
+{
+    struct server_list list = {.n = (uint32_t)chance(SERVERS_MAX + 1)};
+
+    for (uint32_t i = 0; i < list.n; i++)
+        list.server[i] =
+            (struct listed_server){.id = chance(99), .numeric = {"::1", "3380"}};
+    addresses_encode(out, &list);
+}
+
+static void
 make_object(struct buffer *out)
 {
     struct lock_object lock = {.cluster_id = 1,
@@ -274,7 +292,8 @@ make_object(struct buffer *out)
     if (lock.move != MOVE_NONE)
         snprintf(lock.moved, sizeof lock.moved, "s3://elsewhere/prefix");
     buffer_clear(out);
-    switch (chance(11)) {
+    switch (chance(12)) {
+    case 11: make_addresses(out); break;
     case 10: restoring_encode(out, &restoring); break;
     case 9: moving_encode(out, &moving); break;
     case 7: make_archive(out); break;

@@ -7,6 +7,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
+import re
 import sys
 import tempfile
 
@@ -89,6 +90,39 @@ def silent_name_server():
                 tap.equal(server.stop(), 0, "nor for that of " + option.split("=")[0])
 
 
+def stale_names():
+    """A rolling update: each server returns at a new address, and the name server lags behind."""
+    with Names() as names, Cluster(PATIENT) as cluster:
+        for _ in range(2):
+            server = names.serve(cluster.add())
+            names.point(server.name + ".test", "127.0.0.1")
+            server.options.append("--advertise-peer=%s.test:%s" % (server.name, server.peer.split(":")[1]))
+            server.start(wait=False)
+        cluster.settle()
+        for address, what in ("127.0.0.2", "has old addresses"), ("127.0.0.3", "is silent"):
+            for server in cluster.servers:
+                server.stop()
+                server.peer = address + ":" + server.peer.split(":")[1]
+                server.start(wait=False)
+                cluster.settle()
+            tap.ok(all(server.client.put(b"k") for server in cluster.servers), "servers meet while the name server " + what)
+            for server in cluster.servers:
+                names.point(server.name + ".test", "silent")
+
+
+def same_address():
+    with Cluster(PATIENT) as cluster:
+        a, _ = cluster.start(2)  # the follower passes on that the list has changed
+        b = cluster.add("--advertise-peer=" + a.peer).start(wait=False)
+        wait_for("the new server", lambda: "joining the cluster" in b.log())
+        tap.ok(re.search("WARN .*same peer address name=%s .*--advertise-peer" % a.name, b.log()),
+               "a server that takes another's address says so", b.log())
+        tap.ok(wait_for("a warning", lambda: re.search("same peer address name=c .*--advertise-peer", a.log())),
+               "so does the other one")
+
+
 metrics_and_removal()
+stale_names()
+same_address()
 silent_name_server()
 tap.done()

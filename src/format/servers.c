@@ -8,6 +8,7 @@
 #include "format/text.h"
 
 #define KIND "t4-servers"
+#define ADDRESSES_KIND "t4-addresses"
 #define FORMAT 1
 
 static const struct text_line list_lines[] = {
@@ -25,6 +26,12 @@ static const struct text_line server_lines[] = {
     TEXT_LINE("fingerprint", TEXT_DIGEST, struct listed_server, fingerprint),
     TEXT_LINE("replica", TEXT_NUMBER, struct listed_server, is_replica),
     TEXT_LINE("promoted", TEXT_NUMBER, struct listed_server, was_promoted),
+};
+
+static const struct text_line address_lines[] = {
+    TEXT_LINE("server", TEXT_ID, struct listed_server, id),
+    TEXT_LINE("ip", TEXT_SENTENCE, struct listed_server, numeric.ip),
+    TEXT_LINE("port", TEXT_SENTENCE, struct listed_server, numeric.port),
 };
 
 void
@@ -55,6 +62,30 @@ servers_decode(struct t4_slice text, struct server_list *out)
         TEXT_READ_LINES(&r, server_lines, &out->server[i]);
     for (uint32_t i = 0; i < out->n_removed; i++)
         out->removed[i] = text_read_hex(&r, "removed-server");
+    return text_close(&r) ? T4_OK : T4_E_CORRUPT;
+}
+
+void
+addresses_encode(struct buffer *out, const struct server_list *list)
+{
+    text_begin(out, ADDRESSES_KIND, FORMAT);
+    for (uint32_t i = 0; i < list->n; i++)
+        if (list->server[i].numeric.ip[0] != '\0')
+            TEXT_LINES(out, address_lines, &list->server[i]);
+    text_end(out);
+}
+
+t4_status
+addresses_decode(struct t4_slice text, struct server_list *out)
+{
+    struct text_reader r;
+    unsigned format;
+
+    memset(out, 0, sizeof *out);
+    if (!text_open(&r, text, ADDRESSES_KIND, &format) || format != FORMAT)
+        return T4_E_CORRUPT;
+    while (!r.bad && r.next != r.end && out->n < SERVERS_MAX)
+        TEXT_READ_LINES(&r, address_lines, &out->server[out->n++]);
     return text_close(&r) ? T4_OK : T4_E_CORRUPT;
 }
 

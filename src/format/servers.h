@@ -1,7 +1,10 @@
 /*
  * servers.h - the object `servers`, which lists the servers of a cluster.
  *
- * It is a text record (text.h). Pure functions, any thread.
+ * A second object, `addresses`, has the IP addresses of servers that advertise a name. It is
+ * apart because version 0.3.0 takes a further line in `servers` for damage.
+ *
+ * Both are text records (text.h). Pure functions, any thread.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -11,10 +14,15 @@
 #include "base/buffer.h"
 
 #define SERVERS_KEY "servers"
+#define ADDRESSES_KEY "addresses"
 #define SERVERS_MAX 16u
 #define SERVERS_REMOVED_MAX 32u
 #define SERVERS_TEXT_MAX 65536u
 #define FINGERPRINT_BYTES 32
+
+struct numeric_address {
+    char ip[64], port[8]; /* both empty if there is none */
+};
 
 struct listed_server {
     uint64_t id; /* the member id of its data directory */
@@ -23,7 +31,8 @@ struct listed_server {
     char client_urls[1024];                 /* comma-separated */
     uint8_t fingerprint[FINGERPRINT_BYTES]; /* SHA-256 of its public key */
     bool is_replica;
-    bool was_promoted; /* so --replica no longer applies */
+    bool was_promoted;              /* so --replica no longer applies */
+    struct numeric_address numeric; /* from `addresses`: for when `host` fails */
 };
 
 struct server_list {
@@ -36,6 +45,22 @@ struct server_list {
 void servers_encode(struct buffer *out, const struct server_list *list);
 /* CORRUPT: the text is damaged, or has an unknown format. */
 t4_status servers_decode(struct t4_slice text, struct server_list *out);
+/* The same for `addresses`, which has only `id` and `numeric` of each server. */
+void addresses_encode(struct buffer *out, const struct server_list *list);
+t4_status addresses_decode(struct t4_slice text, struct server_list *out);
+
+static inline bool
+numeric_address_equal(const struct numeric_address *a, const struct numeric_address *b)
+{
+    return strcmp(a->ip, b->ip) == 0 && strcmp(a->port, b->port) == 0;
+}
+
+static inline bool
+servers_advertise_alike(const struct listed_server *a, const struct listed_server *b)
+{
+    return strcmp(a->host, b->host) == 0 && strcmp(a->port, b->port) == 0;
+}
+
 /* Returns NULL if the server is not listed. */
 struct listed_server *servers_find(struct server_list *list, uint64_t id);
 

@@ -7,12 +7,12 @@
 
 #include <ifaddrs.h>
 #include <net/if.h>
-#include <netdb.h>
 #include <signal.h>
 #include <unistd.h>
 
 #include "api/listen/listen.h"
 #include "api/peer/network.h"
+#include "base/env/lookup.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
@@ -32,7 +32,8 @@ struct peers {
     struct listen *listen;
     struct mutual_tls *tls;
     struct roster *roster;
-    struct network *network; /* NULL until the protocol has started */
+    struct network *network;
+    bool has_joined; /* the protocol and the threads have started */
     _Atomic bool leaving;
 };
 
@@ -82,6 +83,25 @@ on_down(void *arg, uint64_t peer, enum channel channel)
         node_peer_down(p->node, peer);
     else
         service_peer_down(p->parts.service, peer);
+}
+
+static uint64_t
+term_with_leader(void *arg)
+{
+    struct peers *p = arg;
+    struct node_cluster_view view;
+
+    node_cluster_look(p->node, &view);
+    return view.leader != 0 ? view.term : 0;
+}
+
+/* An orderly stop would hand over the lead or leave the sync set in the twin's name. */
+static void
+on_outranked(void *arg, const struct error *why)
+{
+    struct peers *p = arg;
+
+    p->parts.fatal(p->parts.arg, why);
 }
 
 /* --- from the node ------------------------------------------------------------------ */
@@ -176,6 +196,12 @@ leads_followers(void *arg)
     return view.leader == p->self.id && view.n_members > 0;
 }
 
+static bool
+has_leader(void *arg)
+{
+    return term_with_leader(arg) != 0;
+}
+
 /* Finds the first address that other machines may reach. A pod's name would not resolve. */
 static bool
 find_own_address(int family, char *host, size_t n)
@@ -197,6 +223,25 @@ find_own_address(int family, char *host, size_t n)
     return found;
 }
 
+/* Leaves `out` empty if it finds none. */
+static void
+find_numeric_address(const struct address *listen, struct numeric_address *out)
+{
+    struct addrinfo *list;
+
+    if (listen->is_wildcard) {
+        if (!find_own_address(AF_INET, out->ip, sizeof out->ip) &&
+            !find_own_address(AF_INET6, out->ip, sizeof out->ip))
+            out->ip[0] = '\0';
+    } else if (lookup_host(listen->host, listen->port, UINT64_MAX, NULL, &list) == 0) {
+        getnameinfo(list->ai_addr, list->ai_addrlen, out->ip, sizeof out->ip, NULL, 0,
+                    NI_NUMERICHOST);
+        freeaddrinfo(list);
+    }
+    if (out->ip[0] != '\0')
+        snprintf(out->port, sizeof out->port, "%s", listen->port);
+}
+
 static t4_status
 describe_self(const struct run_options *o, struct listed_server *self,
               struct error *error)
@@ -210,6 +255,8 @@ describe_self(const struct run_options *o, struct listed_server *self,
     if (a->is_wildcard && !find_own_address(AF_INET, self->host, sizeof self->host) &&
         !find_own_address(AF_INET6, self->host, sizeof self->host))
         snprintf(self->host, sizeof self->host, "127.0.0.1");
+    if (!lookup_is_numeric(self->host))
+        find_numeric_address(&o->peer_listen, &self->numeric);
     if (snprintf(self->client_urls, sizeof self->client_urls, "%s",
                  o->set.clients.advertise_urls) < (int)sizeof self->client_urls)
         return T4_OK;
@@ -219,7 +266,7 @@ describe_self(const struct run_options *o, struct listed_server *self,
 }
 
 static t4_status
-register_self(struct peers *p, struct error *error)
+open_roster(struct peers *p, struct error *error)
 {
     const struct settings *set = &p->options->set;
     struct response_header header;
@@ -237,8 +284,46 @@ register_self(struct peers *p, struct error *error)
                                                   .self = p->self,
                                                   .changed = on_roster_changed,
                                                   .may_skip_read = leads_followers,
+                                                  .has_leader = has_leader,
                                                   .arg = p},
                          &p->roster, error);
+    return st;
+}
+
+static struct network *
+new_network(struct peers *p)
+{
+    uint64_t election_ms = p->options->set.peers.election_ms;
+
+    return network_new(&(struct network_options){
+        .self = p->self,
+        .roster = p->roster,
+        .tls = p->tls,
+        .metrics = node_metrics(p->node),
+        .queue_bytes = p->parts.queue_bytes,
+        .timeout_ms = 3 * (election_ms > 1000 ? election_ms : 1000),
+        .up = on_up,
+        .message = on_message,
+        .down = on_down,
+        .receiving = on_receiving,
+        .term = term_with_leader,
+        .outranked = on_outranked,
+        .arg = p,
+    });
+}
+
+/* A copy must find its original before it takes over the original's entry. */
+static t4_status
+register_self(struct peers *p, struct error *error)
+{
+    t4_status st = open_roster(p, error);
+
+    if (st == T4_OK) {
+        p->network = new_network(p);
+        st = network_look_for_twin(p->network, error);
+    }
+    if (st == T4_OK)
+        st = roster_register(p->roster, error);
     if (st != T4_OK)
         return error_wrap(error, "cannot join the cluster");
     roster_find(p->roster, p->self.id, &p->self); /* it may have been promoted */
@@ -282,19 +367,7 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
     st = register_self(p, error);
     if (st != T4_OK)
         return st;
-    p->network = network_new(&(struct network_options){
-        .self = p->self.id,
-        .roster = p->roster,
-        .tls = p->tls,
-        .metrics = node_metrics(p->node),
-        .queue_bytes = parts->queue_bytes,
-        .timeout_ms = 3 * (set->election_ms > 1000 ? set->election_ms : 1000),
-        .up = on_up,
-        .message = on_message,
-        .down = on_down,
-        .receiving = on_receiving,
-        .arg = p,
-    });
+    p->has_joined = true;
     service_join(parts->service,
                  &(struct service_peers){.roster = p->roster,
                                          .election_ns = set->election_ms * MILLISECOND,
@@ -331,7 +404,7 @@ void
 peers_leave(struct peers *p)
 {
     p->leaving = true;
-    if (p->network != NULL && !node_cluster_leave(p->node, LEAVE_NS))
+    if (p->has_joined && !node_cluster_leave(p->node, LEAVE_NS))
         LOG_WARN("could not leave the cluster in time; keep this data directory, because "
                  "it may have writes that the object store lacks",
                  NULL);
@@ -341,7 +414,7 @@ void
 peers_close(struct peers *p)
 {
     listen_stop(p->listen);
-    if (p->network != NULL) {
+    if (p->has_joined) {
         roster_stop(p->roster);
         service_depart(p->parts.service);
         network_stop(p->network);

@@ -29,9 +29,14 @@ struct peers_parts {
     uint64_t queue_bytes;     /* limit on unsent data per connection */
     void (*ready)(void *arg); /* runs on any thread, and may run again */
     void *arg;
+    /* Reports the error, and ends the process at once. Any thread. */
+    void (*fatal)(void *arg, const struct error *error);
 };
 
-/* Registers this server, connects to the others, and starts the protocol. */
+/*
+ * Registers this server, connects to the others, and starts the protocol. It fails before
+ * all that if another process runs as this server.
+ */
 t4_status peers_start(struct peers *p, const struct peers_parts *parts,
                       struct error *error);
 /* For http_add_metrics(), after peers_start() has succeeded. Any thread. */

@@ -887,7 +887,7 @@ start_serving(struct server *s, struct error *error)
     if (st == T4_OK && s->peers != NULL)
         st = peers_start(s->peers,
                          &(struct peers_parts){s->service, s->api, s->backends.store,
-                                               s->memory.backlog, leading, s},
+                                               s->memory.backlog, leading, s, fatal},
                          error);
     if (st == T4_OK && s->peers != NULL)
         http_add_metrics(s->http, peers_render_metrics, s->peers);

@@ -304,11 +304,13 @@ connect_to(struct peer_connection *c, const struct addrinfo *a)
 
 /* Resolves the name each time, because a pod's address changes. */
 t4_status
-peer_connection_dial(struct peer_connection *c, const struct listed_server *to,
-                     struct error *error)
+peer_connection_dial(struct peer_connection *c, struct error *error)
 {
+    bool numeric = c->route == ROUTE_NUMERIC;
     struct addrinfo *list;
-    int reason = lookup_host(to->host, to->port, UINT64_MAX, &c->cancelled, &list);
+    int reason = lookup_host(numeric ? c->to.numeric.ip : c->to.host,
+                             numeric ? c->to.numeric.port : c->to.port, UINT64_MAX,
+                             &c->cancelled, &list);
 
     if (reason != 0)
         return error_set(error, T4_E_UNAVAILABLE, "%s", gai_strerror(reason));
@@ -316,6 +318,7 @@ peer_connection_dial(struct peer_connection *c, const struct listed_server *to,
     for (const struct addrinfo *a = list; a != NULL && reason != 0; a = a->ai_next)
         reason = connect_to(c, a);
     freeaddrinfo(list);
+    c->was_accepted = reason == 0;
     return reason == 0 ? T4_OK
                        : error_set(error, T4_E_UNAVAILABLE, "%s", strerror(reason));
 }

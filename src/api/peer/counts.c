@@ -44,7 +44,7 @@ render_pair(struct buffer *out, const char *name, const struct network *n, uint6
             uint64_t value)
 {
     buffer_printf(out, "%s{Local=\"%" PRIx64 "\",Remote=\"%" PRIx64 "\"} %" PRIu64 "\n",
-                  name, n->options.self, peer, value);
+                  name, n->options.self.id, peer, value);
 }
 
 /* Returns the name, for the lines that follow. */
@@ -70,7 +70,7 @@ render_connections(struct buffer *out, const struct network *n)
     const char *name =
         head(out, "etcd_network_known_peers", "gauge", "The members of the cluster");
 
-    render_pair(out, name, n, n->options.self, 1);
+    render_pair(out, name, n, n->options.self.id, 1);
     for (const struct known_peer *p = n->known; p != NULL; p = p->next)
         render_pair(out, name, n, p->id, 1);
     name =

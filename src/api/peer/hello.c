@@ -7,6 +7,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "api/peer/network_int.h"
 
@@ -17,19 +18,32 @@
 static void
 send_hello(struct peer_connection *c)
 {
+    struct process_info own;
     struct buffer b = {0};
 
+    twin_describe_self(c->network, &own);
     buffer_append_u8(&b, PROTOCOL_VERSION); /* the oldest that the peer must know */
     buffer_append_u8(&b, (uint8_t)c->channel);
-    buffer_append_u64(&b, c->network->options.self);
+    buffer_append_u64(&b, c->network->options.self.id);
     buffer_append_u64(&b, c->peer);
+    process_encode(&b, &own);
     peer_connection_send(c, FRAME_HELLO, buffer_slice(&b));
     buffer_free(&b);
+}
+
+/* For a process of version 0.3.0. */
+static void
+describe_listed(const struct listed_server *s, struct process_info *out)
+{
+    snprintf(out->name, sizeof out->name, "%s", s->name);
+    snprintf(out->host, sizeof out->host, "%s", s->host);
+    snprintf(out->port, sizeof out->port, "%s", s->port);
 }
 
 static t4_status
 receive_hello(struct peer_connection *c, struct error *error)
 {
+    const struct network *n = c->network;
     struct byte_reader r;
     struct frame f;
     uint8_t version, channel;
@@ -44,9 +58,16 @@ receive_hello(struct peer_connection *c, struct error *error)
     from = reader_u64(&r);
     to = reader_u64(&r);
     if (f.kind != FRAME_HELLO || r.bad || version > PROTOCOL_VERSION ||
-        channel >= CHANNELS)
+        channel >= CHANNELS || (reader_left(&r) > 0 && !process_decode(&r, &c->process)))
         return error_set(error, T4_E_DENIED, "the peer uses an unknown protocol");
-    if (to != c->network->options.self || from == to || (c->dialed && from != c->peer))
+    if (from == to && (to != n->options.self.id || c->process.id == n->process.id))
+        return error_set(error, T4_E_NOTFOUND, "no twin is here");
+    if (c->process.id == n->process.id)
+        return error_set(error, T4_E_DENIED,
+                         "this server reached itself at the address of another; if that "
+                         "lasts, give each its own address with --advertise-peer");
+    if (to != n->options.self.id || (from == to && c->process.id == 0) ||
+        (c->dialed && from != c->peer))
         return error_set(error, T4_E_DENIED, "the peer expected a different server");
     if (!c->dialed) {
         c->peer = from;
@@ -56,13 +77,37 @@ receive_hello(struct peer_connection *c, struct error *error)
 }
 
 static bool
-is_listed(const struct peer_connection *c)
+is_listed(struct peer_connection *c)
 {
     const struct network_options *o = &c->network->options;
     struct listed_server s;
 
-    return roster_find(o->roster, c->peer, &s) &&
-           (mutual_has_ca(o->tls) || mutual_peer_has_key(c->session, s.fingerprint));
+    if (!roster_find(o->roster, c->peer, &s))
+        return false;
+    if (c->process.id == 0)
+        describe_listed(&s, &c->process);
+    return mutual_has_ca(o->tls) || mutual_peer_has_key(c->session, s.fingerprint) ||
+           (c->peer == o->self.id &&
+            mutual_peer_has_key(c->session, o->self.fingerprint));
+}
+
+/*
+ * An original does not answer if it runs version 0.3.0, or if the copy has a new key. But the
+ * handshake has shown its key, and a starting server does not listen, so it is not ourselves.
+ */
+static void
+recognize_original(struct peer_connection *c)
+{
+    struct network *n = c->network;
+    struct process_info own, original = {0};
+
+    twin_describe_self(n, &own);
+    if (!own.is_starting || c->peer != n->options.self.id ||
+        mutual_has_ca(n->options.tls) ||
+        !mutual_peer_has_key(c->session, c->to.fingerprint))
+        return;
+    describe_listed(&c->to, &original);
+    twin_meet(n, &original);
 }
 
 t4_status
@@ -73,9 +118,11 @@ hello_exchange(struct peer_connection *c, struct error *error)
     if (c->dialed)
         send_hello(c);
     st = receive_hello(c, error);
+    if (st != T4_OK && c->is_probe)
+        recognize_original(c);
     if (st != T4_OK)
         return st;
-    if (!is_listed(c)) /* it may have just registered */
+    if (!is_listed(c) && !c->is_probe) /* it may have just registered */
         roster_refresh(c->network->options.roster, REFRESH_NS);
     if (!is_listed(c))
         return error_set(

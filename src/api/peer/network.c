@@ -6,6 +6,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdio.h>
+
 #include "api/peer/network_int.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -13,7 +15,10 @@
 
 #define DIAL_PAUSE_MIN_MS 50u
 #define DIAL_PAUSE_MAX_MS 1000u
-#define WARN_EVERY_MS 30000u
+#define NUMERIC_AFTER_MS 250u /* without a connection, also dial the numeric address */
+#define LOOK_MS 500u          /* a start waits this long for news of a twin */
+#define LOOK_ACCEPTED_MS                                                                 \
+    3000u /* or this long, if something listens at its listed address */
 #define LINGER_MS 1000u
 #define UNLISTED_MS 15000u /* lets a removed server hand over and leave */
 #define REPLACE_AFTER_MS 5000u
@@ -49,20 +54,22 @@ send_roster_version(struct peer_connection *c)
 /* --- a connection's thread ---------------------------------------------------------- */
 
 static void
-warn(struct peer_connection *c, const struct listed_server *to, const struct error *error)
+warn(struct peer_connection *c, const struct error *error)
 {
     struct network *n = c->network;
     uint64_t now = network_now_ms(), last = n->warned_ms;
     struct peer *from;
 
+    if (c->is_probe || c->route == ROUTE_NUMERIC || error->status == T4_E_NOTFOUND)
+        return; /* these addresses are guesses */
     if (error->status == T4_E_DENIED)
         metric_add(n->options.metrics, METRIC_PEERS_REFUSED, 1);
     if (c->cancelled || (last != 0 && now < last + WARN_EVERY_MS) ||
         !atomic_compare_exchange_strong(&n->warned_ms, &last, now))
         return;
     if (c->dialed) {
-        LOG_WARN("cannot connect to a peer", "name", to->name, "host", to->host, "port",
-                 to->port, "reason", error->message, NULL);
+        LOG_WARN("cannot connect to a peer", "name", c->to.name, "host", c->to.host,
+                 "port", c->to.port, "reason", error->message, NULL);
         return;
     }
     from = peer_new(c->fd, "");
@@ -74,15 +81,12 @@ warn(struct peer_connection *c, const struct listed_server *to, const struct err
 static bool
 authenticate(struct peer_connection *c)
 {
-    struct listed_server to = {0};
     struct error error = {0};
 
-    if (c->dialed && !roster_find(c->network->options.roster, c->peer, &to))
-        return false;
-    if ((!c->dialed || peer_connection_dial(c, &to, &error) == T4_OK) &&
+    if ((!c->dialed || peer_connection_dial(c, &error) == T4_OK) &&
         peer_connection_secure(c, &error) == T4_OK && hello_exchange(c, &error) == T4_OK)
         return true;
-    warn(c, &to, &error);
+    warn(c, &error);
     return false;
 }
 
@@ -94,23 +98,32 @@ static bool
 become_open(struct peer_connection *c)
 {
     struct network *n = c->network;
-    bool decides = n->options.self < c->peer, open;
+    bool decides = n->options.self.id < c->peer, open;
     struct peer_connection *other;
     struct frame f;
 
     if (!decides)
         peer_connection_send(c, FRAME_CONFIRM, slice_str(""));
-    if (!peer_connection_receive(c, &f) || f.kind != FRAME_CONFIRM)
+    if (!peer_connection_receive(c, &f))
+        return false;
+    if (f.kind == FRAME_TWIN)
+        twin_on_report(c, f.body);
+    if (f.kind != FRAME_CONFIRM)
         return false;
     mutex_lock(&n->lock);
-    while (((other = network_find(n, c->peer, c->channel, CONNECTION_OPEN)) != NULL &&
-            !decides) ||
-           network_find(n, c->peer, c->channel, CONNECTION_CLOSING) != NULL) {
+    for (;;) {
+        bool is_first = twin_find_incumbent(c) == NULL; /* a twin may have been faster */
+
+        other = network_find(n, c->peer, c->channel, CONNECTION_OPEN);
+        open = is_first && other == NULL && n->running;
+        if (!is_first ||
+            ((other == NULL || decides) &&
+             network_find(n, c->peer, c->channel, CONNECTION_CLOSING) == NULL))
+            break;
         if (other != NULL)
             peer_connection_cancel(other);
         condition_wait(&n->changed, &n->lock);
     }
-    open = other == NULL && n->running;
     if (open) {
         c->state = CONNECTION_OPEN;
         c->listed_ms = network_now_ms();
@@ -124,14 +137,20 @@ become_open(struct peer_connection *c)
 
 /* False: the frame is malformed. */
 static bool
-deliver_frame(const struct peer_connection *c, const struct frame *f)
+deliver_frame(struct peer_connection *c, const struct frame *f)
 {
     const struct network_options *o = &c->network->options;
 
+    if (f->kind == FRAME_MESSAGE)
+        return o->message(o->arg, c->peer, c->channel, f->body);
+    if (f->kind == FRAME_TWIN)
+        return twin_on_report(c, f->body);
+    if (f->kind == FRAME_ALIVE)
+        return twin_on_alive(c, f->body);
     if (f->kind == FRAME_ROSTER && f->body.len >= 8 &&
         get_u64le(f->body.data) != roster_version(o->roster))
         roster_refresh(o->roster, 0);
-    return f->kind != FRAME_MESSAGE || o->message(o->arg, c->peer, c->channel, f->body);
+    return true;
 }
 
 /* Frames that arrived together are one batch, so their answers leave together. */
@@ -182,8 +201,12 @@ connection_main(void *arg)
 {
     struct peer_connection *c = arg;
     const struct network_options *o = &c->network->options;
+    bool is_authentic = authenticate(c);
 
-    if (authenticate(c) && become_open(c) && o->up(o->arg, c->peer, c->channel)) {
+    if (is_authentic && (c->is_probe || c->peer == o->self.id)) {
+        twin_talk(c);
+    } else if (is_authentic && twin_admit(c) && become_open(c) &&
+               o->up(o->arg, c->peer, c->channel)) {
         deliver_frames(c);
         set_state(c, CONNECTION_CLOSING);
         o->down(o->arg, c->peer, c->channel);
@@ -222,19 +245,60 @@ reap(struct network *n)
     metric_set(n->options.metrics, METRIC_PEERS, peers);
 }
 
-/* [lock] */
+/* [lock] Does nothing if that dial is under way, or has nowhere to go. */
 static void
-dial(struct network *n, uint64_t peer, enum channel channel)
+dial(struct network *n, const struct listed_server *to, enum channel channel,
+     enum route route)
 {
     struct peer_connection *c;
 
-    if (network_find(n, peer, channel, CONNECTION_OPEN) != NULL ||
-        network_find(n, peer, channel, CONNECTION_OPENING) != NULL ||
-        (c = peer_connection_new(n, -1)) == NULL)
+    if (route == ROUTE_NUMERIC &&
+        (to->numeric.ip[0] == '\0' ||
+         numeric_address_equal(&to->numeric, &n->options.self.numeric)))
         return;
-    c->peer = peer;
+    for (c = n->connections; c != NULL; c = c->next)
+        if (c->state == CONNECTION_OPENING && c->dialed && c->peer == to->id &&
+            c->channel == channel && c->route == route)
+            return;
+    if ((c = peer_connection_new(n, -1)) == NULL)
+        return;
+    c->to = *to;
+    c->peer = to->id;
     c->channel = channel;
+    c->route = route;
+    c->is_probe = n->process.is_starting || to->id == n->options.self.id;
     launch(n, c);
+}
+
+/* [lock] */
+static void
+connect_peer(struct network *n, struct known_peer *p, const struct listed_server *to,
+             uint64_t now)
+{
+    uint64_t since = p->missed_ms != 0 ? p->missed_ms : now;
+
+    p->missed_ms = 0;
+    for (enum channel channel = 0; channel < CHANNELS; channel++) {
+        if (network_find(n, p->id, channel, CONNECTION_OPEN) != NULL)
+            continue;
+        p->missed_ms = since;
+        dial(n, to, channel, ROUTE_ADVERTISED);
+        if (now - since >= NUMERIC_AFTER_MS)
+            dial(n, to, channel, ROUTE_NUMERIC);
+    }
+}
+
+/* [lock] This finds a twin that was out of reach when one of the two started. */
+static void
+probe_rival(struct network *n)
+{
+    struct listed_server rival;
+
+    if (!roster_find_rival(n->options.roster, &rival))
+        return;
+    if (!servers_advertise_alike(&rival, &n->options.self))
+        dial(n, &rival, CHANNEL_REQUESTS, ROUTE_ADVERTISED);
+    dial(n, &rival, CHANNEL_REQUESTS, ROUTE_NUMERIC);
 }
 
 /* [lock] Makes n->known the other servers of the list. */
@@ -252,7 +316,7 @@ update_known(struct network *n, struct server_list *list)
         mem_free(p);
     }
     for (const struct listed_server *s = list->server; s < list->server + list->n; s++) {
-        if (s->id == n->options.self || known_peer_find(n, s->id) != NULL)
+        if (s->id == n->options.self.id || known_peer_find(n, s->id) != NULL)
             continue;
         p = *at = mem_zalloc(sizeof *p);
         p->id = s->id;
@@ -268,9 +332,9 @@ follow_roster(struct network *n, uint64_t now)
 
     roster_list(n->options.roster, &list);
     update_known(n, &list);
-    for (const struct known_peer *p = n->known; p != NULL; p = p->next)
-        for (enum channel channel = 0; channel < CHANNELS; channel++)
-            dial(n, p->id, channel);
+    for (struct known_peer *p = n->known; p != NULL; p = p->next)
+        connect_peer(n, p, servers_find(&list, p->id), now);
+    probe_rival(n);
     for (struct peer_connection *c = n->connections; c != NULL; c = c->next) {
         if (c->state == CONNECTION_OPEN && c->channel == CHANNEL_REPLICATION)
             counts_sample_round_trip(c);
@@ -292,7 +356,7 @@ forget_predecessors(struct network *n)
     const struct listed_server *self;
 
     roster_list(n->options.roster, &list);
-    self = servers_find(&list, n->options.self);
+    self = servers_find(&list, n->options.self.id);
     for (const struct listed_server *s = list.server; self != NULL && s < self; s++)
         if (strcmp(s->name, self->name) == 0 && strcmp(s->port, self->port) == 0 &&
             network_find(n, s->id, CHANNEL_REPLICATION, CONNECTION_OPEN) == NULL)
@@ -376,6 +440,13 @@ network_new(const struct network_options *o)
     struct network *n = mem_zalloc(sizeof *n);
 
     n->options = *o;
+    n->began_ms = network_now_ms();
+    while (n->process.id == 0)
+        env_posix()->random(env_posix()->state, &n->process.id, sizeof n->process.id);
+    n->process.is_starting = true;
+    snprintf(n->process.name, sizeof n->process.name, "%s", o->self.name);
+    snprintf(n->process.host, sizeof n->process.host, "%s", o->self.host);
+    snprintf(n->process.port, sizeof n->process.port, "%s", o->self.port);
     n->flush.run = flush_due;
     n->dial_pause_ms = DIAL_PAUSE_MIN_MS;
     mutex_init(&n->lock);
@@ -383,11 +454,52 @@ network_new(const struct network_options *o)
     return n;
 }
 
+/* [lock] A process that listens at our address is worth a longer wait than a silent peer. */
+static uint64_t
+look_ms(const struct network *n)
+{
+    for (const struct peer_connection *c = n->connections; c != NULL; c = c->next)
+        if (c->peer == n->options.self.id && c->was_accepted)
+            return LOOK_ACCEPTED_MS;
+    return LOOK_MS;
+}
+
+t4_status
+network_look_for_twin(struct network *n, struct error *error)
+{
+    const struct listed_server *self = &n->options.self, *listed;
+    uint64_t began = network_now_ms(), waited;
+    struct server_list list;
+    bool is_known;
+
+    roster_list(n->options.roster, &list);
+    listed = servers_find(&list, self->id);
+    if (listed == NULL)
+        return T4_OK;
+    /* The others would refuse a new key. */
+    is_known = memcmp(listed->fingerprint, self->fingerprint, FINGERPRINT_BYTES) == 0;
+    mutex_lock(&n->lock);
+    for (const struct listed_server *s = list.server; s < list.server + list.n; s++) {
+        if (s != listed && !is_known)
+            continue;
+        dial(n, s, CHANNEL_REQUESTS, ROUTE_ADVERTISED);
+        dial(n, s, CHANNEL_REQUESTS, ROUTE_NUMERIC);
+    }
+    for (; n->connections != NULL && !n->yields &&
+           (waited = network_now_ms() - began) < look_ms(n);
+         reap(n))
+        condition_wait_for(&n->changed, &n->lock, (look_ms(n) - waited) * MILLISECOND);
+    close_all(n);
+    mutex_unlock(&n->lock);
+    return twin_verdict(n, error);
+}
+
 void
 network_start(struct network *n)
 {
     mutex_lock(&n->lock);
     n->running = true;
+    n->process.is_starting = false;
     mutex_unlock(&n->lock);
     thread_start(&n->thread, "t4-dial", network_main, n);
 }

@@ -20,7 +20,7 @@ enum channel { CHANNEL_REPLICATION, CHANNEL_REQUESTS, CHANNELS };
 struct network;
 
 struct network_options {
-    uint64_t self;
+    struct listed_server self;
     struct roster *roster;
     struct mutual_tls *tls;
     struct metrics *metrics;
@@ -37,10 +37,19 @@ struct network_options {
     void (*down)(void *arg, uint64_t peer, enum channel channel);
     /* Part of a replication message has arrived. */
     void (*receiving)(void *arg, uint64_t peer);
+    /* The term in which this server leads or follows a leader, or 0. No lock is held. */
+    uint64_t (*term)(void *arg);
+    /* A twin of this server goes on, so this process must end. It does not return. */
+    void (*outranked)(void *arg, const struct error *why);
     void *arg;
 };
 
 struct network *network_new(const struct network_options *o);
+/*
+ * Asks this server's listed address and the other servers whether it is already running.
+ * INVALID: it is. Call this before network_start(). It runs no callback.
+ */
+t4_status network_look_for_twin(struct network *n, struct error *error);
 /* Starts to dial the listed servers. */
 void network_start(struct network *n);
 /* Takes over an incoming connection. */

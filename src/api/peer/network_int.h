@@ -9,11 +9,19 @@
 #define PEER_NETWORK_INT_H
 
 #include "api/peer/network.h"
+#include "api/peer/process_int.h"
 #include "base/env/defer.h"
 #include "base/env/thread.h"
 
 /* Receivers skip the kinds that later versions add. */
-enum frame_kind { FRAME_HELLO = 1, FRAME_CONFIRM, FRAME_MESSAGE, FRAME_ROSTER };
+enum frame_kind {
+    FRAME_HELLO = 1,
+    FRAME_CONFIRM,
+    FRAME_MESSAGE,
+    FRAME_ROSTER,
+    FRAME_TWIN,
+    FRAME_ALIVE
+};
 
 struct frame {
     uint8_t kind;
@@ -21,6 +29,7 @@ struct frame {
 };
 
 #define NO_DEADLINE UINT64_MAX
+#define WARN_EVERY_MS 30000u
 
 /* A buffer that is consumed from the front. */
 struct byte_queue {
@@ -48,17 +57,28 @@ enum peer_count {
 struct known_peer {
     uint64_t id;
     struct known_peer *next;
+    uint64_t missed_ms; /* since when a channel has no connection, or 0 */
     uint64_t count[PEER_COUNTS];
     struct histogram round_trip;
+};
+
+enum route {
+    ROUTE_ADVERTISED,
+    ROUTE_NUMERIC /* the name server may be down, or know only an old address */
 };
 
 struct peer_connection {
     struct network *network;
     struct thread thread;
-    bool dialed;          /* [const] */
-    uint64_t peer;        /* [const] if dialed, or else once it is open */
-    enum channel channel; /* likewise */
-    int fd, wake;         /* a socket and an eventfd */
+    bool dialed;                 /* [const] */
+    uint64_t peer;               /* [const] if dialed, or else once it is open */
+    enum channel channel;        /* likewise */
+    struct process_info process; /* at the other end; constant after the hello */
+    struct listed_server to;     /* [const] if dialed, like the next two */
+    enum route route;
+    bool is_probe; /* it only looks for a twin of this server, and never opens */
+    _Atomic bool was_accepted; /* something listens at the dialed address */
+    int fd, wake;              /* a socket and an eventfd */
     _Atomic bool cancelled;
     _Atomic uint64_t heard_ms;
 
@@ -66,6 +86,9 @@ struct peer_connection {
     enum connection_state state;  /* [network.lock] */
     bool is_due;                  /* [network.lock] network.flush must flush it */
     uint64_t listed_ms;           /* [network.lock] when the roster last had the peer */
+    uint64_t asked_ms; /* [network.lock] when we sent an unanswered FRAME_TWIN, or 0 */
+    /* [network.lock] While it waits to hear from its twin: where to put the answer. */
+    struct process_info *incumbent;
 
     /* [thread] */
     struct byte_queue in; /* decrypted */
@@ -82,8 +105,14 @@ struct peer_connection {
     bool finishing;              /* close the sending side once the queue is empty */
 };
 
+/* The twin that the log has named last. */
+struct sighting {
+    uint64_t process, again_ms;
+};
+
 struct network {
     struct network_options options; /* [const] */
+    uint64_t began_ms;              /* [const] */
     struct thread thread;
     _Atomic uint64_t warned_ms;
     struct deferred flush;
@@ -94,6 +123,10 @@ struct network {
     struct known_peer *known;
     uint64_t dial_at_ms, dial_pause_ms;
     bool running;
+    struct process_info process; /* this one; its id is [const] */
+    struct process_info winner;  /* the twin to which it yields */
+    bool yields;
+    struct sighting own_twin, peer_twin;
 };
 
 static inline uint64_t
@@ -102,14 +135,13 @@ network_now_ms(void)
     return env_posix()->boot_ns(env_posix()->state) / 1000000;
 }
 
-/* [network.lock] An incoming connection has no peer while it is opening. */
+/* [network.lock] Not for CONNECTION_OPENING, in which the peer may be unknown. */
 static inline struct peer_connection *
 network_find(const struct network *n, uint64_t peer, enum channel channel,
              enum connection_state state)
 {
     for (struct peer_connection *c = n->connections; c != NULL; c = c->next)
-        if (c->state == state && (c->dialed || state != CONNECTION_OPENING) &&
-            c->peer == peer && c->channel == channel)
+        if (c->state == state && c->peer == peer && c->channel == channel)
             return c;
     return NULL;
 }
@@ -140,8 +172,7 @@ void peer_connection_finish(struct peer_connection *c);
 void peer_connection_cancel(struct peer_connection *c);
 
 /* These block, on the connection's thread. */
-t4_status peer_connection_dial(struct peer_connection *c, const struct listed_server *to,
-                               struct error *error);
+t4_status peer_connection_dial(struct peer_connection *c, struct error *error);
 t4_status peer_connection_secure(struct peer_connection *c, struct error *error);
 /* The frame is valid until the next call. False: the connection has ended. */
 bool peer_connection_receive(struct peer_connection *c, struct frame *out);
@@ -156,7 +187,28 @@ void counts_sample_round_trip(const struct peer_connection *c);
 
 /* --- hello.c ------------------------------------------------------------------------ */
 
-/* Sets c->peer and c->channel. DENIED: the other side is not a server of this cluster. */
+/*
+ * Sets c->peer, c->channel and c->process. DENIED: the other side is not a server of this
+ * cluster. NOTFOUND: it is a probe, and this is not its twin.
+ */
 t4_status hello_exchange(struct peer_connection *c, struct error *error);
+
+/* --- twin.c ------------------------------------------------------------------------- */
+
+void twin_describe_self(struct network *n, struct process_info *out);
+/* Notes that this process of our own member id is alive, and may decide which one stops. */
+void twin_meet(struct network *n, const struct process_info *twin);
+/* INVALID: this process must stop. */
+t4_status twin_verdict(struct network *n, struct error *error);
+/* [network.lock] An open connection to another process of the same peer, or NULL. */
+struct peer_connection *twin_find_incumbent(const struct peer_connection *newcomer);
+
+/* The rest runs on the connection's thread. This one does all that follows a probe's hello. */
+void twin_talk(struct peer_connection *c);
+/* After a peer's hello. False: it only probes, or its twin is connected and alive. */
+bool twin_admit(struct peer_connection *c);
+/* For FRAME_TWIN and FRAME_ALIVE. False: the frame is malformed. */
+bool twin_on_report(struct peer_connection *c, struct t4_slice body);
+bool twin_on_alive(struct peer_connection *c, struct t4_slice body);
 
 #endif

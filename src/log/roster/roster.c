@@ -4,6 +4,8 @@
  * Every update reads the list, edits it, and swaps it in if it differs. Edits are
  * idempotent, so an update with an unknown outcome can simply run again.
  *
+ * Whoever writes `addresses` then writes `servers`, so the version of `servers` covers both.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "log/roster/roster.h"
@@ -33,9 +35,21 @@ struct roster {
     struct thread thread;
     bool started;
 
+    /* [thread], or the caller's before the thread starts */
+    bool is_offline;    /* the first read failed */
+    bool is_registered; /* this process has had its own entry */
+    bool is_displaced;  /* and now the entry is another's */
+    uint64_t restore_at_ns;
+    struct server_list addresses;
+    struct t4_object_info addresses_info;
+    bool has_addresses;    /* those of list.version */
+    bool owes_new_version; /* we may have written `addresses`, but not yet `servers` */
+
     struct mutex lock; /* protects the rest */
     struct condition changed;
     struct server_list list;
+    struct listed_server rival;
+    uint64_t rival_until_ns;
     struct change *changes, **last_change;
     uint64_t requested, served; /* counts of refreshes */
     bool stopping;
@@ -72,6 +86,29 @@ sleep_for(struct roster *r, uint64_t ns)
 
 /* --- edits -------------------------------------------------------------------------- */
 
+typedef void list_encoder(struct buffer *out, const struct server_list *list);
+
+static bool
+encode_alike(list_encoder *encode, const struct server_list *a,
+             const struct server_list *b)
+{
+    struct buffer x = {0}, y = {0};
+    bool equal;
+
+    encode(&x, a);
+    encode(&y, b);
+    equal = slice_equal(buffer_slice(&x), buffer_slice(&y));
+    buffer_free(&x);
+    buffer_free(&y);
+    return equal;
+}
+
+static bool
+lists_equal(const struct server_list *a, const struct server_list *b)
+{
+    return encode_alike(servers_encode, a, b) && encode_alike(addresses_encode, a, b);
+}
+
 static bool
 was_removed(const struct server_list *list, uint64_t id)
 {
@@ -88,21 +125,67 @@ erase(struct server_list *list, struct listed_server *s)
     memmove(s, s + 1, (size_t)(list->server + list->n - s) * sizeof *s);
 }
 
+static bool
+shares_address(const struct listed_server *s, const struct listed_server *self)
+{
+    return s->id != self->id && servers_advertise_alike(s, self);
+}
+
 /* A starting server has just bound its address, so other entries for it are outdated. */
 static void
 erase_same_address(struct server_list *list, const struct listed_server *self)
 {
-    for (uint32_t i = list->n; i-- > 0;) {
-        struct listed_server *s = &list->server[i];
-
-        if (s->id != self->id && strcmp(s->host, self->host) == 0 &&
-            strcmp(s->port, self->port) == 0)
-            erase(list, s);
-    }
+    for (uint32_t i = list->n; i-- > 0;)
+        if (shares_address(&list->server[i], self))
+            erase(list, &list->server[i]);
 }
 
+static void
+warn_of_same_address(const struct roster *r, const struct server_list *list,
+                     const char *message, const char *remedy)
+{
+    for (const struct listed_server *s = list->server; s < list->server + list->n; s++)
+        if (shares_address(s, &r->options.self))
+            LOG_WARN(message, "name", s->name, "host", s->host, "port", s->port, "remedy",
+                     remedy, NULL);
+}
+
+/* Compares what would be stored, which lacks control characters. */
+static bool
+is_own_entry(const struct listed_server *entry, const struct listed_server *self)
+{
+    struct server_list a = {.n = 1, .server = {*entry}}, b = {.n = 1, .server = {*self}};
+
+    if (entry->numeric.ip[0] ==
+        '\0') /* a server that started with us may have dropped it */
+        a.server[0].numeric = self->numeric;
+    return lists_equal(&a, &b);
+}
+
+/*
+ * A start takes the entry. Later only a server with a leader takes it back, at most once a
+ * minute. Twins have no leader at the same time for long, so they do not take turns.
+ */
+static bool
+may_replace(struct roster *r, const struct listed_server *rival)
+{
+    mutex_lock(&r->lock);
+    r->rival = *rival;
+    r->rival_until_ns = now_ns(r) + IDLE_NS;
+    mutex_unlock(&r->lock);
+    if (!r->is_registered)
+        return true;
+    if (!r->is_displaced)
+        LOG_WARN("another process has registered under this server's member id", "name",
+                 rival->name, "host", rival->host, "port", rival->port, "remedy",
+                 "it runs on a copy of this data directory; stop one of the two", NULL);
+    r->is_displaced = true;
+    return now_ns(r) >= r->restore_at_ns && r->options.has_leader(r->options.arg);
+}
+
+/* Sets *yields if it leaves the entry to another process. */
 static t4_status
-add_self(const struct roster *r, struct server_list *list, struct error *error)
+add_self(struct roster *r, struct server_list *list, bool *yields, struct error *error)
 {
     struct listed_server self = r->options.self, *entry;
 
@@ -118,9 +201,11 @@ add_self(const struct roster *r, struct server_list *list, struct error *error)
     }
     self.was_promoted = self.is_replica && entry != NULL && entry->was_promoted;
     self.is_replica = self.is_replica && !self.was_promoted;
+    *yields = entry != NULL && !is_own_entry(entry, &self) && !may_replace(r, entry);
     if (entry == NULL)
         entry = &list->server[list->n++];
-    *entry = self;
+    if (!*yields)
+        *entry = self;
     return T4_OK;
 }
 
@@ -146,20 +231,6 @@ apply(struct server_list *list, const struct change *c, struct error *error)
         if (!list->server[i].is_replica)
             return T4_OK;
     return error_set(error, T4_E_INVALID, "no other server could lead");
-}
-
-static bool
-lists_equal(const struct server_list *a, const struct server_list *b)
-{
-    struct buffer x = {0}, y = {0};
-    bool equal;
-
-    servers_encode(&x, a);
-    servers_encode(&y, b);
-    equal = slice_equal(buffer_slice(&x), buffer_slice(&y));
-    buffer_free(&x);
-    buffer_free(&y);
-    return equal;
 }
 
 /* --- the local copy ----------------------------------------------------------------- */
@@ -200,8 +271,11 @@ publish(struct roster *r, struct server_list *list)
     mutex_lock(&r->lock);
     r->list = *list;
     mutex_unlock(&r->lock);
-    if (r->started)
+    if (r->started) {
+        warn_of_same_address(r, list, "another server advertises the same peer address",
+                             "give each server its own address with --advertise-peer");
         r->options.changed(r->options.arg);
+    }
     if (env_replace_file(r->options.env, r->options.data_dir, SERVERS_KEY, fill_copy,
                          list, &error) != T4_OK)
         LOG_WARN("cannot save a copy of the list of servers", "reason", error.message,
@@ -217,18 +291,54 @@ timeout_ns(const struct roster *r)
     return !r->started && r->list.n > 0 ? RETRY_NS : r->options.timeout_ns;
 }
 
-/* A missing object reads as an empty list without a tag. */
+/* NOTFOUND leaves *info without a tag. */
+static t4_status
+get(struct roster *r, const char *key, struct buffer *text, struct t4_object_info *info,
+    struct error *error)
+{
+    t4_status st;
+
+    *info = (struct t4_object_info){.size = sizeof *info};
+    st = object_get(r->options.store, slice_str(key), 0, T4_TO_THE_END, SERVERS_TEXT_MAX,
+                    timeout_ns(r), text, info, error);
+    if (st == T4_E_NOTFOUND)
+        info->tag_length = 0;
+    return st;
+}
+
+/* Addresses are only hints, so a damaged object counts as empty, and is written again. */
+static t4_status
+fetch_addresses(struct roster *r, struct server_list *list, struct error *error)
+{
+    struct buffer text = {0};
+    t4_status st = T4_OK;
+
+    if (!r->has_addresses || list->version != r->list.version) {
+        st = get(r, ADDRESSES_KEY, &text, &r->addresses_info, error);
+        if (st != T4_OK || addresses_decode(buffer_slice(&text), &r->addresses) != T4_OK)
+            r->addresses.n = 0;
+        r->has_addresses = st == T4_OK || st == T4_E_NOTFOUND;
+        buffer_free(&text);
+    }
+    for (struct listed_server *s = list->server; s < list->server + list->n; s++) {
+        const struct listed_server *found = servers_find(&r->addresses, s->id);
+
+        if (found != NULL)
+            s->numeric = found->numeric;
+    }
+    return r->has_addresses ? T4_OK : st;
+}
+
+/* A missing object reads as an empty list. */
 static t4_status
 fetch(struct roster *r, struct server_list *list, struct t4_object_info *info,
       struct error *error)
 {
     struct buffer text = {0};
-    t4_status st = object_get(r->options.store, slice_str(SERVERS_KEY), 0, T4_TO_THE_END,
-                              SERVERS_TEXT_MAX, timeout_ns(r), &text, info, error);
+    t4_status st = get(r, SERVERS_KEY, &text, info, error);
 
     if (st == T4_E_NOTFOUND) {
         *list = (struct server_list){.version = r->list.version};
-        info->tag_length = 0;
         st = T4_OK;
     } else if (st == T4_OK && servers_decode(buffer_slice(&text), list) != T4_OK) {
         error_set(error, T4_E_CORRUPT, "the object \"" SERVERS_KEY "\" of %s is damaged",
@@ -236,48 +346,80 @@ fetch(struct roster *r, struct server_list *list, struct t4_object_info *info,
         st = error_hint(error, "delete it; the servers will register again");
     }
     buffer_free(&text);
-    return st;
+    return st == T4_OK ? fetch_addresses(r, list, error) : st;
 }
 
 static t4_status
-swap(struct roster *r, struct server_list *list, const struct t4_object_info *old,
+swap(struct roster *r, const char *key, list_encoder *encode,
+     const struct server_list *list, const struct t4_object_info *old,
      struct error *error)
 {
     struct t4_object_info info = {.size = sizeof info};
     struct t4_put put = {.size = sizeof put,
                          .condition =
                              old->tag_length > 0 ? T4_PUT_IF_MATCH : T4_PUT_IF_ABSENT,
-                         .key = slice_str(SERVERS_KEY),
+                         .key = slice_str(key),
                          .if_match = slice_of(old->tag, old->tag_length)};
     struct buffer text = {0};
     t4_status st;
 
-    list->version++;
-    servers_encode(&text, list);
+    encode(&text, list);
     put.body = buffer_slice(&text);
     st = object_put(r->options.store, &put, timeout_ns(r), &info, error);
     buffer_free(&text);
     return st;
 }
 
+/* Each server writes its own address. The same write drops those of unlisted servers. */
+static t4_status
+store_address(struct roster *r, struct server_list *wanted, struct error *error)
+{
+    const struct listed_server *is = servers_find(&r->addresses, r->options.self.id);
+    const struct listed_server *self = servers_find(wanted, r->options.self.id);
+
+    if (self == NULL ||
+        (is == NULL ? self->numeric.ip[0] == '\0'
+                    : numeric_address_equal(&is->numeric, &self->numeric)))
+        return T4_OK;
+    r->has_addresses = false;
+    r->owes_new_version = true;
+    return swap(r, ADDRESSES_KEY, addresses_encode, wanted, &r->addresses_info, error);
+}
+
 static t4_status
 try_update(struct roster *r, const struct change *change, struct error *error)
 {
-    struct t4_object_info info = {.size = sizeof info};
+    struct t4_object_info info;
     struct server_list stored, wanted;
     t4_status st = fetch(r, &stored, &info, error);
+    bool yields = false;
 
     if (st != T4_OK)
         return st;
     wanted = stored;
-    st = add_self(r, &wanted, error);
+    st = add_self(r, &wanted, &yields, error);
     if (st == T4_OK && change != NULL)
         st = apply(&wanted, change, error);
-    if (st == T4_OK && !lists_equal(&stored, &wanted))
-        st = swap(r, &wanted, &info, error);
     if (st == T4_OK)
-        publish(r, &wanted);
-    return st;
+        st = store_address(r, &wanted, error);
+    if (st == T4_OK && (r->owes_new_version || !lists_equal(&stored, &wanted))) {
+        wanted.version++;
+        st = swap(r, SERVERS_KEY, servers_encode, &wanted, &info, error);
+    }
+    if (st != T4_OK)
+        return st;
+    if (!r->started)
+        warn_of_same_address(r, &stored,
+                             "replaced a listed server that has the same peer address",
+                             "if that server still runs, give each its own address with "
+                             "--advertise-peer");
+    if (r->is_displaced && !yields)
+        r->restore_at_ns = now_ns(r) + IDLE_NS;
+    r->is_displaced = yields;
+    r->is_registered = true;
+    r->owes_new_version = false;
+    publish(r, &wanted);
+    return T4_OK;
 }
 
 /* Without a change, this only makes sure that our own entry is current. */
@@ -315,9 +457,9 @@ roster_main(void *arg)
     mutex_lock(&r->lock);
     while (!r->stopping || r->changes != NULL) {
         uint64_t requested = r->requested;
-        uint64_t pause = requested != r->served ? SPACING_NS
-                         : failing              ? RETRY_NS
-                                                : IDLE_NS;
+        uint64_t pause = requested != r->served       ? SPACING_NS
+                         : failing || r->is_displaced ? RETRY_NS
+                                                      : IDLE_NS;
         struct change *change = r->changes;
         struct error error = {0};
         t4_status st = T4_OK;
@@ -351,6 +493,8 @@ t4_status
 roster_open(const struct roster_options *o, struct roster **out, struct error *error)
 {
     struct roster *r = mem_zalloc(sizeof *r);
+    struct t4_object_info info;
+    struct server_list stored;
     t4_status st;
 
     r->options = *o;
@@ -358,19 +502,35 @@ roster_open(const struct roster_options *o, struct roster **out, struct error *e
     mutex_init(&r->lock);
     condition_init(&r->changed);
     load_copy(r);
-    st = update(r, NULL, error);
-    if (was_removed(&r->list, o->self.id)) {
-        error_set(error, T4_E_INVALID, "this server was removed from the cluster");
-        st = error_hint(error, "to add it again, start it with an empty data directory");
-    } else if (st != T4_OK && st != T4_E_INVALID &&
-               servers_find(&r->list, o->self.id) != NULL) {
-        r->requested++; /* the thread keeps trying */
-        st = T4_OK;
-    }
-    *out = st == T4_OK ? r : NULL;
-    if (st != T4_OK)
+    st = fetch(r, &stored, &info, error);
+    r->is_offline = st != T4_OK && st != T4_E_BUSY;
+    if (r->is_offline && servers_find(&r->list, o->self.id) == NULL &&
+        !was_removed(&r->list, o->self.id)) {
         roster_free(r);
-    return st;
+        return st;
+    }
+    if (st == T4_OK &&
+        (servers_find(&stored, o->self.id) != NULL || was_removed(&stored, o->self.id)))
+        publish(r, &stored);
+    *out = r;
+    return T4_OK;
+}
+
+t4_status
+roster_register(struct roster *r, struct error *error)
+{
+    t4_status st = r->is_offline ? T4_E_UNAVAILABLE : update(r, NULL, error);
+
+    if (was_removed(&r->list, r->options.self.id)) {
+        error_set(error, T4_E_INVALID, "this server was removed from the cluster");
+        return error_hint(error,
+                          "to add it again, start it with an empty data directory");
+    }
+    if (st == T4_OK || st == T4_E_INVALID ||
+        servers_find(&r->list, r->options.self.id) == NULL)
+        return st;
+    r->requested++; /* the thread keeps trying */
+    return T4_OK;
 }
 
 void
@@ -420,6 +580,19 @@ roster_find(struct roster *r, uint64_t id, struct listed_server *out)
         *out = *s;
     mutex_unlock(&r->lock);
     return s != NULL;
+}
+
+bool
+roster_find_rival(struct roster *r, struct listed_server *out)
+{
+    bool found;
+
+    mutex_lock(&r->lock);
+    found = now_ns(r) < r->rival_until_ns;
+    if (found)
+        *out = r->rival;
+    mutex_unlock(&r->lock);
+    return found;
 }
 
 uint64_t

@@ -22,15 +22,18 @@ struct roster_options {
     /* The list changed. This server is missing from it only if it was removed. */
     void (*changed)(void *arg);
     bool (*may_skip_read)(void *arg); /* asked before each periodic read */
+    bool (*has_leader)(void *arg);    /* this server leads, or follows a leader */
     void *arg;
 };
 
-/*
- * Adds this server to the list. If the store is down, the copy in the data directory will
- * do. INVALID: this server was removed, or the list is full.
- */
+/* Reads the list. If the store is down, the copy in the data directory will do. */
 t4_status roster_open(const struct roster_options *o, struct roster **out,
                       struct error *error);
+/*
+ * Adds this server to the list, or replaces its entry. If the store is down, a listed
+ * server leaves that to the thread. INVALID: this server was removed, or the list is full.
+ */
+t4_status roster_register(struct roster *r, struct error *error);
 /* Starts the thread. */
 void roster_start(struct roster *r);
 /* Ends the thread and fails further changes. Cancel the store first. */
@@ -39,6 +42,11 @@ void roster_free(struct roster *r);
 
 void roster_list(struct roster *r, struct server_list *out);
 bool roster_find(struct roster *r, uint64_t id, struct listed_server *out);
+/*
+ * The entry that another process wrote under this server's id, until a minute after it was
+ * last seen. That process is a twin if it still runs.
+ */
+bool roster_find_rival(struct roster *r, struct listed_server *out);
 uint64_t roster_version(struct roster *r);
 /* Reads the list again, and waits up to wait_ns for the result. */
 void roster_refresh(struct roster *r, uint64_t wait_ns);

@@ -11,6 +11,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "format/servers.h"
 #include "tools/move/move_int.h"
 
 #define MARK_TRIES 5
@@ -103,6 +104,8 @@ is_known(struct t4_slice key)
         if (slice_has_prefix(key, slice_str(folder[i])))
             return true;
     return slice_equal(key, slice_str(LOCK_KEY)) ||
+           slice_equal(key, slice_str(SERVERS_KEY)) ||
+           slice_equal(key, slice_str(ADDRESSES_KEY)) ||
            slice_equal(key, slice_str(MANIFEST_KEY));
 }
 
