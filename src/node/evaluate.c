@@ -61,8 +61,8 @@ evaluate_keys(struct evaluation *e, struct node_request *r)
         f.urgent = !txn_has_put(&r->txn);
         break;
     }
-    if (error == ETCD_OK &&
-        (r->dry_run || r->idempotency != NULL || triggers_cover_writes(e, r))) {
+    if (error == ETCD_OK && (r->dry_run || r->idempotency != NULL || r->record != NULL ||
+                             triggers_cover_writes(e, r))) {
         scripts_finish_write(e, r, f.urgent);
         return;
     }

@@ -219,6 +219,8 @@ struct node_request {
 
     /* NODE_TXN: store the response under this key, or replay it.  May be NULL. */
     const struct idempotency *idempotency;
+    /* NODE_TXN: a system record for the same entry, even if no key changes.  May be NULL. */
+    const struct mutation *record;
 
     /* The answer: on ETCD_OK a complete response message, which the callback takes over. */
     enum etcd_error error;

@@ -131,6 +131,8 @@ scripts_finish_write(struct evaluation *e, struct node_request *r, bool urgent)
         urgent &= txn_count_writes(e->txn) > 0; /* a receipt alone frees no space */
         error = store_write_receipt(e, &n, &records);
     }
+    if (r->record != NULL)
+        buffer_append(&records, r->record, sizeof *r->record);
     if (error != ETCD_OK || r->dry_run)
         error = explain_write(e, &n, error);
     else
