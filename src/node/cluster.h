@@ -30,6 +30,7 @@ struct node_cluster_options {
     enum node_wait_mode wait_mode;
     bool is_replica;      /* never counts for a commit, and never leads */
     uint64_t election_ns; /* the longest wait for a silent leader; 0: one second */
+    uint64_t check_ns;    /* between two sweeps through all data; 0: no checks */
 
     void *arg;
     /*
@@ -42,6 +43,8 @@ struct node_cluster_options {
 };
 
 bool node_is_clustered(const struct node *n);
+/* True while the alarm DIVERGED is raised: refuse clients.  Any node; takes no lock. */
+bool node_is_diverged(const struct node *n);
 
 /* Starts the protocol. The callbacks may run until node_stop() returns. */
 void node_cluster_start(struct node *n, const struct node_cluster_options *o);
@@ -63,7 +66,8 @@ struct node_cluster_view {
     bool is_ready;         /* there is a leader, and this server has caught up with it */
     /* False while the users and roles here may be outdated: accept no clients yet. */
     bool may_serve;
-    bool has_left; /* after node_cluster_leave(): no other server needs this one */
+    bool has_left;    /* after node_cluster_leave(): no other server needs this one */
+    bool is_diverged; /* as node_is_diverged(); then it is not ready */
     bool is_replica;
     /* On the leader: the servers that must sync a write. None: the store commits it. */
     uint64_t member[NODE_SERVERS_MAX];

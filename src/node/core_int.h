@@ -22,6 +22,7 @@
 #include "data/lease/lease.h"
 #include "data/mvcc/mvcc.h"
 #include "log/wal/wal.h"
+#include "node/divergence_int.h"
 #include "node/node.h"
 
 struct identity {
@@ -57,6 +58,7 @@ struct core {
     _Atomic bool failed;   /* core_fatal() has been called */
     _Atomic bool hub_stopped;
     _Atomic bool is_mirror; /* and not promoted; mirroring_set() */
+    struct divergence divergence;
     struct {
         struct mutex lock;
         void (*fn)(void *arg); /* [lock], also held during the call */

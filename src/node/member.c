@@ -92,6 +92,7 @@ look(struct member *m, struct node_cluster_view *out)
         if (c->role != CLUSTER_FOLLOWER && c->set.inc[i] != 0)
             out->member[out->n_members++] = m->peer[i].id;
     explain(m, out->why, sizeof out->why);
+    divergence_show(m->core, out);
     mutex_unlock(&m->lock);
 }
 
@@ -113,6 +114,12 @@ node_cluster_leader(const struct node *n)
     if (n->core.member == NULL)
         return n->core.leading ? n->core.identity.member_id : 0;
     return atomic_load(&n->core.member->leader);
+}
+
+bool
+node_is_diverged(const struct node *n)
+{
+    return atomic_load_explicit(&n->core.divergence.is_raised, memory_order_relaxed);
 }
 
 bool
@@ -285,7 +292,8 @@ node_peer_message(struct node *n, uint64_t peer, struct t4_slice message)
     t4_status status = peer_message_decode(message, &p);
 
     if (status != T4_OK)
-        return status == T4_E_UNSUPPORTED;
+        return status == T4_E_UNSUPPORTED &&
+               checking_receive(&n->checking, peer, message);
     mutex_lock(&m->lock);
     p.msg.from = member_find(m, peer);
     if (p.msg.from != SELF && p.msg.from < CLUSTER_MAX &&
@@ -434,6 +442,7 @@ node_cluster_start(struct node *n, const struct node_cluster_options *o)
     thread_start(&m->reader.thread, "t4-lock", member_lock_main, &m->reader);
     thread_start(&m->swapper.thread, "t4-lock", member_lock_main, &m->swapper);
     thread_start(&m->timer_thread, "t4-cluster", timer_main, m);
+    checking_start(&n->checking, n->whole_state.temporary_dir, o->check_ns);
 }
 
 void

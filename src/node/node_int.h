@@ -11,6 +11,7 @@
 #ifndef NODE_NODE_INT_H
 #define NODE_NODE_INT_H
 
+#include "node/checking_int.h"
 #include "node/lead_int.h"
 #include "node/replace_int.h"
 #include "node/sync_int.h"
@@ -54,6 +55,7 @@ struct node {
     struct lead lead;
     struct replacement replacement;
     struct restoring restoring;
+    struct checking checking;
 
     struct workers *workers; /* for the transports: long reads */
     struct whole_state whole_state;

@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/trace/trace.h"
+#include "node/cluster.h"
 #include "service/service_int.h"
 #include "service/slow.h"
 
@@ -411,6 +412,16 @@ service_carry_out(struct service_request *r)
         rules[r->op].carry_out(r);
 }
 
+/* A server with wrong data still describes itself.  It sends forwarded requests back. */
+static enum etcd_error
+refusal_if_diverged(const struct service_request *r)
+{
+    if (r->op == SERVICE_STATUS || r->op == SERVICE_HASH || r->op == SERVICE_HASH_KV ||
+        (r->op == SERVICE_REST && strcmp(r->rest.action, "get_status") == 0))
+        return ETCD_OK;
+    return r->is_forwarded ? ETCD_NO_LEADER : ETCD_DIVERGED;
+}
+
 void
 service_submit(struct service *s, struct service_request *r)
 {
@@ -423,6 +434,8 @@ service_submit(struct service *s, struct service_request *r)
         r->script.sent_as = r->op;
     else if (error == ETCD_OK && s->options.call_prefix != NULL)
         error = service_recognize_call(s, r);
+    if (error == ETCD_OK && node_is_diverged(s->node))
+        error = refusal_if_diverged(r);
     r->service = s;
     r->began_ns = r->caller != NULL ? coarse_now_ns() : 0;
     r->node.guard = r->caller != NULL ? &service_guard : NULL;

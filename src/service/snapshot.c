@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/memory.h"
 #include "format/codec/codec.h"
+#include "node/cluster.h"
 #include "service/service_int.h"
 
 static enum etcd_error
@@ -17,7 +18,8 @@ permit(const struct service_snapshot *d, bool running)
     struct service_request r = {
         .op = SERVICE_SNAPSHOT, .caller = d->caller, .running = running};
 
-    return service_permit(d->service, &r);
+    return node_is_diverged(d->service->node) ? ETCD_DIVERGED
+                                              : service_permit(d->service, &r);
 }
 
 enum etcd_error

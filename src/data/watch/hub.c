@@ -87,7 +87,8 @@ static bool
 has_work(struct watch_hub *h)
 {
     ASSERT(mutex_is_held(&h->lock));
-    if (h->head != NULL || (h->stopping && !h->stopped) || h->exiting || h->pausing)
+    if (h->head != NULL || (h->stopping && !h->stopped) || h->exiting || h->pausing ||
+        h->refusal != h->refusal_seen)
         return true;
     if (h->ended)
         return false;
@@ -208,6 +209,7 @@ static void
 turn(struct watch_hub *h, struct command *commands, bool stopping)
 {
     ONE_THREAD(&h->hub_thread);
+    streams_follow_refusal(h);
     if (!h->ended) {
         uint64_t batches = h->n_batches;
 
@@ -339,6 +341,15 @@ watch_hub_stop(struct watch_hub *h, int error)
     condition_signal(&h->wake);
     while (!h->stopped)
         condition_wait(&h->over, &h->lock);
+    mutex_unlock(&h->lock);
+}
+
+void
+watch_hub_refuse(struct watch_hub *h, int error)
+{
+    mutex_lock(&h->lock);
+    h->refusal = error;
+    condition_signal(&h->wake);
     mutex_unlock(&h->lock);
 }
 

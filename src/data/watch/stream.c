@@ -366,6 +366,17 @@ streams_end(struct watch_hub *h, int error)
 }
 
 void
+streams_follow_refusal(struct watch_hub *h)
+{
+    int refusal = atomic_load_explicit(&h->refusal, memory_order_relaxed);
+
+    if (refusal != 0 && h->refusal_seen == 0)
+        for (struct watch_stream *s = h->streams; s != NULL; s = s->next)
+            end(s, refusal);
+    h->refusal_seen = refusal;
+}
+
+void
 stream_open(struct watch_stream *s)
 {
     struct watch_hub *h = s->hub;
@@ -376,8 +387,8 @@ stream_open(struct watch_stream *s)
         s->next->link = &s->next;
     h->streams = s;
     h->n_streams++;
-    if (h->ended)
-        end(s, h->ended);
+    if (h->ended || h->refusal_seen)
+        end(s, h->ended ? h->ended : h->refusal_seen);
 }
 
 void

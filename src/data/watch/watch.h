@@ -102,6 +102,11 @@ void watch_hub_start(struct watch_hub *h);
  */
 void watch_hub_stop(struct watch_hub *h, int error);
 /*
+ * Ends all streams with `error` in the hub's next turn, and so every new one, until a call
+ * with ETCD_OK.  Does not wait.
+ */
+void watch_hub_refuse(struct watch_hub *h, int error);
+/*
  * Between these two calls the hub reads neither the log nor mvcc, so both can be replaced.
  * Publish the new state before resuming.  Each watcher then continues where it was, or is
  * cancelled if that revision is compacted.

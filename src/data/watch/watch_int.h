@@ -247,6 +247,7 @@ struct watch_hub {
     bool paused;                               /* [lock] */
     bool borrowed;                             /* [lock] a publisher has the turn */
     int stop_error;                            /* [lock] */
+    _Atomic int refusal; /* [written with lock] see watch_hub_refuse() */
     /* leaf; these three must be read together. */
     struct mutex published_lock;
     struct {
@@ -303,7 +304,8 @@ struct watch_hub {
     uint64_t bytes_read;  /* bytes of values that were read for scans */
     struct chain scratch; /* an event that is being encoded, or the head of a message */
     struct buffer ikey;
-    int ended; /* the error that streams get (stopped, or failed); 0: running */
+    int ended;        /* the error that streams get (stopped, or failed); 0: running */
+    int refusal_seen; /* `refusal`, as of this turn */
 };
 
 /* stream.c */
@@ -314,6 +316,8 @@ void stream_free(struct watch_stream *s);
 void streams_ask_guards(struct watch_hub *h);
 /* Ends all streams with an error, and all that are opened later. */
 void streams_end(struct watch_hub *h, int error);
+/* Ends the streams if `refusal` has just been set. */
+void streams_follow_refusal(struct watch_hub *h);
 /*
  * Ends a watcher because its next events are compacted.  Events that it got before are
  * still sent.
