@@ -1,91 +1,231 @@
-"""commands.py - the fields of the commands' JSON, with their types; simple output; exit statuses.
+"""commands.py - every command: its flags and variables, its exit statuses, and the fields of its JSON.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
 import json
 import os
+import re
+import shlex
+import subprocess
 
-from installed_t4 import Server, compare, names, t4
-from storetest import metric, until
+import installed_t4
+from installed_t4 import PATIENT, Server, choices, compare, names, t4
 from t4test import CLOSED_PORT
 
-FILES = ("inspect meta --json", "inspect list --json", "inspect get a --json",
-         "inspect history a --json", "inspect history gone --json", "inspect diff --json",
-         "inspect count --json", "status --json", "verify --json", "wal export")
+MODULE = """#!t4 lua name=m
+local counter = require "counter"
+function add(args) log("info", "adding") return counter.add {key = "n"} end
+function refuse() fail("OUT_OF_RANGE", "no", {left = 0}) end
+trigger {name = "upper", before = "put", prefix = "t/", call = function(ev)
+  if ev.new.value == "bad" then fail("no") end
+  ev.new.value = ev.new.value:upper()
+end}
+"""
 
 
-def client(server):
-    """Collects the field names that the client prints with --write-out=json."""
+def listed(text):
+    return re.findall(r"^  ([a-z][a-z-]*)  ", text, re.M)
+
+
+def all_commands():
+    for command in listed(t4("help")[1]):
+        text = t4("help", command)[1]
+        below = listed(text) if "For a subcommand's flags" in text else []
+        yield from [command + " " + word for word in below] or [text.split(" - ")[0].removeprefix("t4 ")]
+
+
+def usage(commands):
     found = set()
-
-    def take(what, *words, stdin=None):
-        answer = server.json(*words, stdin=stdin)
-        found.update(what + " " + name for name in names(answer))
-        return answer
-
-    take("put", "put", "a", "1")
-    take("put --prev-kv", "put", "--prev-kv", "a", "2")
-    lease = "%x" % take("lease grant", "lease", "grant", "1000")["ID"]
-    take("put --lease", "put", "--lease=" + lease, "b/l", "x")
-    take("get", "get", "--prefix", "b/")
-    take("get --limit", "get", "--prefix", "", "--limit=1")
-    take("lease timetolive", "lease", "timetolive", "--keys", lease)
-    take("lease list", "lease", "list")
-    take("lease keep-alive", "lease", "keep-alive", "--once", lease)
-    take("txn", "txn", stdin='version("a") > "0"\n\nput m 1\nget a\ndel m2\n\n\n')
-    server.t4("put", "gone", "1")
-    server.t4("put", os.fsdecode(b"\xff"), "1")  # for key_base64: a lease's id may happen to be text
-    take("del", "del", "gone")
-    for words in ("endpoint status", "endpoint health", "alarm list"):
-        take(words, *words.split())
+    for command in commands:
+        found.add("%s --no-such-flag: %d" % (command, t4(*command.split(), "--no-such-flag")[0]))
+        for row in t4("help", "--table", *command.split())[1].splitlines() if command != "run" else ():
+            flag, argument, variable, _, valid, letter, whose = row.split("\t")[:7]
+            owner = "clients" if whose == "client" else command
+            found.add("%s %s%s" % (owner, flag, "=" if argument else ""))
+            found.update("%s %s %s" % (owner, flag, word) for word in (variable, letter, *choices(valid)) if word)
+            if whose == "client":
+                found.add(command + " is a client")
     return found
 
 
-def simple(tap, server):
-    for words, status, out in (
-            ("get a", 0, "a\n2\n"), ("put s 1", 0, "OK\n"), ("del s", 0, "1\n"),
-            ("get nothing", 0, ""), ("put --lease=123 x y", 1, ""), ("put --no-such-flag", 2, "")):
-        tap.equal(server.t4(*words.split())[:2], (status, out), "t4 " + words)
-    tap.equal(t4("nonsense")[0], 2, "a command that does not exist")
-    tap.equal(t4("get", "a", f"--endpoints={CLOSED_PORT}", "--command-timeout=1s")[0], 1,
-              "t4 get without a server")
+class Session:
+    """Runs command lines in a folder.  Collects the fields of their JSON, and wrong exit statuses."""
+
+    def __init__(self, folder, commands):
+        self.folder, self.commands = folder, commands
+        self.found, self.ran, self.wrong = set(), set(), []
+        self.server = None
+
+    def __call__(self, line, status=0, *, label=None, stdin="", prints=None):
+        """Returns the last JSON value that the command prints."""
+        words = shlex.split(line)
+        command = next((name for name in self.commands if (line + " ").startswith(name + " ")), words[0])
+        self.ran.add(command)
+        got, out, error = t4(*words, stdin=stdin, cwd=self.folder, environment={
+            "ETCDCTL_ENDPOINTS": self.server.address if self.server else CLOSED_PORT,
+            "ETCDCTL_COMMAND_TIMEOUT": PATIENT})
+        if got != status or prints not in (None, out):
+            self.wrong.append("t4 %s: status %d, not %d\n%s%s" % (line, got, status, out, error))
+        values = [json.loads(row) for row in out.splitlines() if row.startswith(("{", "[{"))]
+        self.found.update((label or command) + " " + name for value in values for name in names(value))
+        return values[-1] if values else None
+
+    def each(self, *lines, status=0):
+        for line in lines:
+            self(line, status)
+
+    def report(self, tap, what):
+        tap.ok(not self.wrong, "exit statuses of the commands " + what, *self.wrong)
+        self.wrong = []
 
 
-def of_files(tap, server):
-    """The same for the commands that read a running server's data directory, and for --endpoint."""
-    found = set()
-    index = metric(server, "t4_log_index")
-    until(lambda: metric(server, "t4_checkpoint_index") >= index)
+def for_keys(run):
+    run("put a 1 -w json")
+    run("put --prev-kv a 2 -w json", label="put --prev-kv")
+    lease = "%x" % run("lease grant 1000 -w json")["ID"]
+    run(f"put --lease={lease} b/l x -w json", label="put --lease")
+    run("get --prefix b/ -w json")
+    run("get --prefix '' --limit=1 -w json", label="get --limit")
+    run.each(f"lease timetolive --keys {lease} -w json", "lease list -w json",
+             f"lease keep-alive --once {lease} -w json")
+    run("txn -w json", stdin='version("a") > "0"\n\nput m 1\nget a\ndel m2\n\n\n')
+    # For key_base64: a lease's id may happen to be text.
+    run.each("put gone 1", "put %s 1" % os.fsdecode(b"\xff"), "del gone -w json")
+    other = "%x" % run("lease grant 1000 -w json")["ID"]
+    run.each(f"lease revoke {other} -w json", "endpoint status -w json", "endpoint health -w json",
+             "alarm list -w json", "alarm disarm -w json", "defrag")
+    for line, out in (("get a", "a\n2\n"), ("put s 1", "OK\n"), ("del s", "1\n"), ("get nothing", "")):
+        run(line, prints=out)
+    run.each("put --lease=123 x y", f"lease revoke {other}", "get a --rev=1000", "compact 1000", status=1)
+    run.each("nonsense", "put", "get", "lease grant x", status=2)
+    with subprocess.Popen([run.server.binary, "watch", "a", "--rev=3", "--prev-kv", "-w", "json",
+                           "--endpoints=" + run.server.address], stdout=subprocess.PIPE) as watch:
+        run.found.update("watch " + name for name in names(json.loads(watch.stdout.readline())))
+        watch.kill()
+    run.ran.add("watch")
 
-    def take(what, *words):
-        status, out, error = t4(*words)
-        tap.ok(status == 0, "t4 " + " ".join(words[:-1]), error)
-        found.update(what + " " + name for line in out.splitlines()
-                     for name in names(json.loads(line)))
 
-    for words in FILES:
-        take(" ".join(words.split()[:2]).replace(" --json", ""), *words.split(),
-             "--data-dir=" + server.data_dir)
-    take("inspect list --endpoint", "inspect", "list", "--json", "--endpoint=" + server.address)
-    take("status --endpoint", "status", "--json", "--endpoint=" + server.metrics_address)
-    return found
+def for_files(run):
+    """These read the data directory of a running server."""
+    server = run.server
+    server.checkpoint()
+    for line in ("inspect meta --json", "inspect list --json", "inspect get a --json",
+                 "inspect history a --json", "inspect history gone --json", "inspect diff --json",
+                 "inspect history a --origin --json", "inspect count --json", "status --json",
+                 "verify --json", "verify --deep --json", "wal export", "gc --dry-run"):
+        run(f"{line} --data-dir={server.data_dir}")
+    run("inspect list --json --endpoint=" + server.address, label="inspect list --endpoint")
+    run("status --json --endpoint=" + server.metrics_address, label="status --endpoint")
+    run.each("snapshot save snapshot.db", "snapshot status snapshot.db --json")
+    run.each("inspect get nothing --data-dir=" + server.data_dir, "inspect meta --data-dir=none",
+             "snapshot status none", status=1)
+    run.each("verify --data-dir=none", "gc --data-dir=none", status=2)
 
 
-def check(tap, release, folder):
-    snapshot = os.path.join(folder, "snapshot.db")
-    with Server("--checkpoint-interval=200ms", "--upload-max-age=100ms") as server:
-        server.start()
-        found = client(server)
-        simple(tap, server)
-        found |= of_files(tap, server)
-        tap.equal(server.t4("snapshot", "save", snapshot)[0], 0, "t4 snapshot save")
-        out = json.loads(t4("snapshot", "status", snapshot, "--json")[1])
-        found.update("snapshot status " + name for name in names(out))
-        found.update("compact " + name for name in names(server.json("compact", "3")))
-        tap.equal(server.t4("get", "a", "--rev=2")[0], 1, "t4 get of a compacted revision")
-        compare(tap, os.path.join(release, "commands.txt"), found,
-                "%d fields of the commands' JSON" % len(found))
-    with Server("--from-snapshot=" + snapshot) as server:
-        server.start()
-        tap.equal(server.t4("get", "a")[1], "a\n2\n", "--from-snapshot takes the file")
+def for_scripts(run):
+    (run.folder / "m.lua").write_text(MODULE)
+    run("script load counter m.lua -w json")
+    run("script diff --exit-code m.lua")
+    (run.folder / "m.lua").write_text(MODULE + "-- changed\n")
+    run("script diff --exit-code m.lua", 1)
+    run.each("script load m.lua", "script lint m.lua", *(f"script {line} -w json" for line in (
+        "list", "show m", "log m", "call m.add", "call m.add --dry-run", "explain put t/a b", "running",
+        "trigger m/upper log", "trigger m/upper on", "rollback m")))
+    run("script call m.add", prints="2\n")
+    for body, status in (("", 0), ("error('no')", 1)):
+        (run.folder / "m_test.lua").write_text('require("t4test").test("t", function() %s end)' % body)
+        run("script test m_test.lua", status)
+    run.each("script call m.refuse", "script call m.nothing", "script explain put t/a bad",
+             "script kill m", "script load --expect-version=9 m.lua", "script remove counter", status=1)
+
+
+def for_users(run):
+    root = " --user=root:secret"
+    run.each("auth enable", "user get nobody", "role get nothing", status=1)
+    run.each(*(line + " -w json" for line in (
+        "user add root:secret", "user add ann:secret", "role add shop",
+        "role grant-permission shop readwrite shop/ --prefix", "user grant-role ann shop", "user get ann",
+        "user list", "role get shop", "role list")))
+    run("user passwd ann --interactive=false -w json", stdin="other\n")
+    run.each("auth enable", "auth status -w json" + root, "put shop/a 1 --user=ann:other",
+             "mark deployed --json" + root, "log --json" + root, "export all.ndjson --json" + root)
+    run.each("put a 1", "put a 1 --user=ann:other", "get a --user=ann:wrong", status=1)
+    run("auth disable" + root)
+    run.each(*(line + " -w json" for line in (
+        "role revoke-permission shop shop/ --prefix", "user revoke-role ann shop", "role delete shop",
+        "user delete ann")))
+    for line in (run.folder / "all.ndjson").read_text().splitlines():
+        record = json.loads(line)
+        run.found.update("export %s %s" % (record["type"], name) for name in names(record))
+    run.each("import all.ndjson --data-dir=imported --no-history --json", "script remove m -w json")
+    run("import all.ndjson --data-dir=imported --prefix=shop/", 1)
+
+
+def for_the_past(run):
+    store = "--object-store=file://%s/store" % run.folder
+    with Server(store) as run.server:
+        run.server.start()
+        run.each("put k 1", "put gone 1", "branch fork b --expires=7d --json", "branch fork c",
+                 "put k main", "put new 1", "del gone", "mark here", "branch list --json",
+                 "branch diff b main --json", "activity --json")
+        with Server(store, "--branch=b") as branch:
+            branch.start().must("put", "k", "branch")
+            branch.must("put", "only", "1")
+            branch.stop()
+        run.each("branch merge b --into=main --json", "branch fork b", "branch unfork nothing",
+                 "branch promote c", "restore --in-place --to-revision=1000", status=1)
+        run.each("branch merge b --into=main --strategy=theirs --json", "branch reset b --json",
+                 "branch unfork b --json", "restore --in-place --to-revision=2 --prefix=k --json",
+                 "restore --in-place --to-revision=3 --dry-run --json", "restore --in-place --to-revision=3 --json")
+        run("restore list --json", label="restore list")
+        run.server.stop()
+    run.server = None
+    run(f"restore --from={store.split('=')[1]} --data-dir=copy --json", label="restore --from")
+    run.each(f"status {store} --json", f"wal export {store}", f"branch promote c {store} --json")
+
+
+def without_a_server(run):
+    store = "--object-store=file://%s/moved" % run.folder
+    (run.folder / "password").write_text("secret\n")
+    (run.folder / "keys").write_text("one:%s\n" % ("ab" * 32))
+    (run.folder / "users.json").write_text(
+        '{"users": {"root": {"roles": ["root"], "password_file": "password"}}}')
+    with Server("--from-snapshot=%s/snapshot.db" % run.folder) as run.server:
+        run.server.start()
+        run("get a", prints="a\n2\n")
+        run("auth apply users.json")
+        directory = "--data-dir=" + run.server.data_dir
+        run.each(f"auth reset-root {directory} --new-user-password-file=password",
+                 f"store move {directory} --to=file://{run.folder}/moved", status=1)
+        run.server.stop()
+        run.each(f"auth reset-root {directory} --new-user-password-file=password",
+                 f"store move {directory} --to=file://{run.folder}/moved")
+    run.server = None
+    sealed = f"seal+file://{run.folder}/sealed --object-store-encryption-key-file=keys"
+    run.each(f"gc {store}", f"recover {store} --take-over-now", f"restore {store} --into={sealed}",
+             f"store keys --object-store={sealed}", "cert", "plugin list", "plugin check rbac --rounds=1",
+             "completion bash", "version", "version --short", "help")
+    run.each("get a --command-timeout=200ms", "endpoint health --command-timeout=200ms",
+             f"recover --object-store=file://{run.folder}/none", status=1)
+    run.each("cert --days=0", "completion nonsense", "version extra", "help nonsense", "plugin check ./password", status=2)
+
+
+def check(tap, folder):
+    commands = list(all_commands())
+    compare(tap, "usage.txt", usage(commands), "commands, their flags and their variables")
+    run = Session(folder, commands)
+    with Server("--checkpoint-interval=200ms", "--upload-max-age=100ms", "--bcrypt-cost=4") as run.server:
+        run.server.start()
+        for part in (for_keys, for_files, for_scripts, for_users):
+            part(run)
+            run.report(tap, part.__name__.replace("_", " "))
+        run("compact 3 -w json")
+        run("get a --rev=2", 1)
+    for part in (for_the_past, without_a_server):
+        part(run)
+        run.report(tap, part.__name__.replace("_", " "))
+    compare(tap, "commands.txt", run.found, "fields of the commands' JSON")
+    if installed_t4.RECORD:
+        tap.equal([name for name in commands if name not in run.ran and not name.startswith(("run", "mirror"))],
+                  [], "every command ran, except those of flags.py and mirror.py")

@@ -4,10 +4,9 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import json
-import os
 import re
 
-from installed_t4 import Server, compare, page, t4
+from installed_t4 import Server, choices, compare, page, t4
 from t4test import CLOSED_PORT
 
 # LISTEN, METRICS, DATA and STORE are replaced with the server's values.
@@ -87,10 +86,17 @@ def effects(tap, server, by):
            {"time", "endpoints", "revision"} <= set(ready[0]), "--log-format=json by " + by, ready)
 
 
-def check(tap, release, _folder):
-    compare(tap, os.path.join(release, "flags.txt"),
-            set(re.findall(r"^  (--[a-z0-9-]+)", t4("run", "--help")[1], re.M)),
-            "t4 run --help has all flags")
+def listed():
+    """Each flag of t4 run, its variable, its choices, and the other names for it."""
+    found = set(re.findall(r"^  (--[a-z0-9-]+)", t4("run", "--help")[1], re.M))
+    for row in t4("help", "--table", "run")[1].splitlines():
+        flag, variable, _, valid, aliases = row.split("\t")[:5]
+        found.update(flag + " " + word for word in (variable, *choices(valid), *aliases.split()))
+    return found
+
+
+def check(tap, _folder):
+    compare(tap, "flags.txt", listed(), "flags and variables of t4 run")
     for by in ("flags", "variables"):
         with Configured(BUILT_IN, by) as server:
             server.start()

@@ -1,26 +1,34 @@
 """installed_t4.py - what the checks share: commands, servers and lists of an installed t4.
 
 Entry points: t4() runs a command.  Server is t4test.T4 with its own client.  names() lists JSON
-fields, and compare() checks such a list.
+fields, and compare() checks such a list.  frozen() finds the files of the releases.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
 import json
 import os
+import re
+import shutil
 import subprocess
 import urllib.error
 import urllib.request
+from pathlib import Path
 
 import t4test
+from storetest import metric, until
 
-RECORD = False  # set by make.py, so that compare() writes the lists
+HERE = Path(__file__).resolve().parent
+# make.py sets these two.
+SOURCE = Path(t4test.SRC_DIR)  # the tree of the installed t4, for what is not installed
+RECORD = None  # the folder to which compare() writes the lists
+PATIENT = "1m"
 
 
-def t4(*words, stdin=None, environment=None):
+def t4(*words, stdin=None, environment=None, cwd=None):
     """(exit status, standard output, standard error) of a command."""
     done = subprocess.run([t4test.T4.binary, *words], input=stdin, stdout=subprocess.PIPE,
-                          stderr=subprocess.PIPE, text=True, timeout=120,
+                          stderr=subprocess.PIPE, text=True, timeout=120, cwd=cwd,
                           env=dict(os.environ, **environment or {}))
     return done.returncode, done.stdout, done.stderr
 
@@ -38,14 +46,28 @@ class Server(t4test.T4):
     def __init__(self, *options, environment=None):
         super().__init__(options, {"T4_PLUGIN_DIR": os.environ["T4_PLUGIN_DIR"],
                                    **(environment or {})})
+        self.user = None  # NAME:PASSWORD of its client
+
+    def client_flags(self):
+        return ["--endpoints=" + self.address, "--command-timeout=" + PATIENT] + (
+            ["--user=" + self.user] if self.user else [])
 
     def t4(self, *words, stdin=None):
-        return t4(*words, "--endpoints=" + self.address, stdin=stdin)
+        return t4(*words, *self.client_flags(), stdin=stdin)
+
+    def must(self, *words, stdin=None):
+        status, out, error = self.t4(*words, stdin=stdin)
+        assert status == 0, (words, out, error)
+        return out
 
     def json(self, *words, stdin=None):
-        status, out, error = self.t4(*words, "--write-out=json", stdin=stdin)
-        assert status == 0, (words, error)
-        return json.loads(out)
+        return json.loads(self.must(*words, "--write-out=json", stdin=stdin))
+
+    def checkpoint(self):
+        """Waits for one. Only a changed key makes it due."""
+        self.must("put", "checkpoint", "now")
+        index = metric(self, "t4_log_index")
+        assert until(lambda: metric(self, "t4_checkpoint_index") >= index), self.log_tail()
 
     def status(self):
         return json.loads(page(self.metrics_address, "/status")[1])
@@ -62,11 +84,52 @@ def names(value, at=""):
     return {at + " " + kind}
 
 
-def compare(tap, path, found, what):
-    """Checks that every line of the file was found. Extra lines are allowed."""
+def choices(valid):
+    """The words that a flag accepts, given the column of `t4 help --table`."""
+    return valid.split("|") if "|" in valid else []
+
+
+def frozen(name):
+    """This file in each release that has it, oldest first."""
+    return sorted(HERE.glob("[0-9]*/" + name),
+                  key=lambda path: [int(number) for number in path.parent.name.split(".")])
+
+
+def read_lines(path):
+    return path.read_text().splitlines()
+
+
+def write_lines(path, lines):
+    path.write_text("".join(line + "\n" for line in lines))
+
+
+def compare(tap, name, found, what):
+    """Checks that every line of each release's list was found. Extra lines are allowed."""
     if RECORD:
-        with open(path, "w") as out:
-            out.write("\n".join(sorted(found)) + "\n")
-    with open(path) as file:
-        missing = set(file.read().splitlines()) - found
-    tap.ok(not missing, what, "gone or of another type: " + "; ".join(sorted(missing)))
+        earlier = {line for path in frozen(name) if path.parent != RECORD for line in read_lines(path)}
+        write_lines(RECORD / name, sorted(found - earlier))
+    for path in frozen(name):
+        promised = set(read_lines(path))
+        tap.ok(promised <= found, "%s: %s (%d)" % (path.parent.name, what, len(promised)),
+               "gone or changed:", *sorted(promised - found))
+
+
+def to_try(name, source, pattern):
+    """The lines of the releases' lists, or for a new release the matches in a file of its tree."""
+    if RECORD:
+        return re.findall(pattern, (SOURCE / source).read_text(), re.M)
+    return [line for path in frozen(name) for line in read_lines(path)]
+
+
+def pack(release, name, folder):
+    """Makes an archive of folder/name. A server makes the files that it leaves out anew."""
+    subprocess.run(["tar", "cJf", release / (name + ".tar.xz"), "--owner=0", "--group=0",
+                    "--numeric-owner", "--exclude=wal/reserve", "--exclude=place", "-C", folder, name],
+                   check=True, env=dict(os.environ, XZ_OPT="-9e"))
+
+
+def unpack(archive, folder):
+    """Returns the folder that the archive holds."""
+    place = folder / archive.parent.name
+    shutil.unpack_archive(archive, place)
+    return place / archive.name.removesuffix(".tar.xz")

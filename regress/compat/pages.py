@@ -4,7 +4,6 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import json
-import os
 import re
 
 from installed_t4 import Server, compare, names, page
@@ -34,15 +33,18 @@ def answers(tap, server):
     tap.equal(page(server.address, "/nothing")[0], 404, "a page that does not exist")
 
 
-def check(tap, release, _folder):
+def fields(server):
+    found = {"/status " + name for name in names(server.status())}
+    text = page(server.metrics_address, "/metrics")[1]
+    found.update(re.findall(r"^# TYPE (\S+ \S+)", text, re.M))
+    for name, labels in re.findall(r"^(\w+)\{(.*)\} ", text, re.M):
+        found.add("labels %s %s" % (name, ",".join(sorted(re.findall(r'(\w+)="', labels)))))
+    return found
+
+
+def check(tap, _folder):
     with Server("--metrics=extensive") as server:
         server.start()
         server.t4("put", "a", "1")
         answers(tap, server)
-        found = {"/status " + name for name in names(server.status())}
-        text = page(server.metrics_address, "/metrics")[1]
-        found.update(re.findall(r"^# TYPE (\S+ \S+)", text, re.M))
-        for name, labels in re.findall(r"^(\w+)\{(.*)\} ", text, re.M):
-            found.add("labels %s %s" % (name, ",".join(sorted(re.findall(r'(\w+)="', labels)))))
-        compare(tap, os.path.join(release, "pages.txt"), found,
-                "%d metrics, labels and fields of /status" % len(found))
+        compare(tap, "pages.txt", fields(server), "metrics, labels and fields of /status")

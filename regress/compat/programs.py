@@ -1,16 +1,24 @@
-"""programs.py - programs for t4.h and storage engines for t4_plugin.h, freshly compiled and as old binaries.
+"""programs.py - programs for t4.h, freshly compiled and as old binaries; its structs and options.
+
+Each release's program.c calls the functions that the earlier ones lack.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
+import ctypes
 import os
 import platform
-import shutil
+import re
 import subprocess
+from pathlib import Path
 
-from installed_t4 import Server, t4
+import layout
+from installed_t4 import compare, frozen, pack, to_try, unpack
 
 CC = os.environ.get("CC", "cc").split()
+RUNS_BINARIES = platform.machine() == "x86_64"
+# Programs put these in arrays, in other structs, or on their stack without telling the size.
+CANNOT_GROW = ("t4_error", "t4_kv", "t4_result", "t4_event", "t4_module", "t4_moment")
 
 
 def works(tap, words, what):
@@ -19,40 +27,67 @@ def works(tap, words, what):
     return tap.ok(done.returncode == 0, what, done.stdout[-2000:])
 
 
-def compiled(tap, source, out, *more):
-    flags = subprocess.run(["pkg-config", "--cflags", "--libs", "t4"], stdout=subprocess.PIPE,
-                           text=True, check=True).stdout.split()
-    works(tap, CC + ["-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-o", out,
-                     source, *more, *flags], "%s compiles without warnings" % os.path.basename(out))
+def pkg_config(*words):
+    return subprocess.check_output(["pkg-config", *words, "t4"], text=True).split()
 
 
-def serves(tap, which, folder):
-    with Server("--storage-engine=hello_engine", "--plugin-dir=" + folder) as server:
-        server.start()
-        for number in range(50):
-            server.t4("put", "k%02d" % number, "v%d" % number)
-        server.restart()
-        out = server.t4("get", "--prefix", "k")[1].split()
-        tap.ok(len(out) == 100 and out[-2:] == ["k49", "v49"],
-               "t4 run serves from the engine compiled %s, also after kill -9" % which, out[-4:])
-        tap.equal(server.stop(), 0, "and stops with 0")
+def compiler(source, out, *more):
+    """A command that fails on any warning."""
+    return CC + ["-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-o", out, source,
+                 *more, *pkg_config("--cflags", "--libs")]
 
 
-def check(tap, release, folder):
-    """program.c calls every function of t4.h once; engine.c is contrib/hello_engine as it was."""
-    kinds = [("now", os.path.join(folder, "now"))]
-    os.mkdir(kinds[0][1])
-    compiled(tap, os.path.join(release, "program.c"), os.path.join(kinds[0][1], "program"))
-    compiled(tap, os.path.join(release, "engine.c"),
-             os.path.join(kinds[0][1], "hello_engine.so"), "-fPIC", "-fvisibility=hidden",
-             "-shared", "-lpthread")
-    if platform.machine() == "x86_64":
-        shutil.unpack_archive(os.path.join(release, "binaries.tar.xz"), folder)
-        kinds.append(("then", os.path.join(folder, "binaries")))
-    for which, place in kinds:
-        works(tap, [os.path.join(place, "program"), os.path.join(folder, "data-" + which)],
-              "the program compiled %s works" % which)
-        status, out, error = t4("plugin", "check", "--seed=20240229",
-                                os.path.join(place, "hello_engine.so"))
-        tap.ok(status == 0, "the engine compiled %s keeps its contract" % which, out, error)
-        serves(tap, which, place)
+def header():
+    return Path(*pkg_config("--variable=includedir"), "t4.h").read_text()
+
+
+def freeze(release, folder):
+    called = {name for path in frozen("program.c") for name in re.findall(r"\w+", path.read_text())}
+    missing = set(re.findall(r"^T4_API[^;]*?\b(t4_\w+)\(", header(), re.M)) - called
+    assert not missing, "call these in %s/program.c: %s" % (release, missing)
+    if (release / "program.c").exists():
+        (folder / "binaries").mkdir()
+        subprocess.run(compiler(release / "program.c", folder / "binaries/program", "-O2", "-s"),
+                       check=True)
+        pack(release, "binaries", folder)
+
+
+def structs():
+    names = re.findall(r"^typedef struct (t4_\w+) \{", header(), re.M)
+    return {"%s %s" % (what, number)
+            for what, number in layout.facts(header(), names, *pkg_config("--cflags")).items()
+            if what not in names or what in CANNOT_GROW}
+
+
+def options():
+    """Those that the library knows.  An unknown one comes last, so nothing is ever opened."""
+    library = ctypes.CDLL(os.path.join(*pkg_config("--variable=libdir"), "libt4.so"))
+    library.t4_options_new.restype = ctypes.c_void_p
+
+    def complaint(name):
+        given, error = ctypes.c_void_p(library.t4_options_new()), ctypes.create_string_buffer(2048)
+        for one in (name, "no_such_option"):
+            library.t4_options_set(given, one.encode(), b"1")
+        assert library.t4_open(os.devnull.encode(), given, ctypes.byref(ctypes.c_void_p()), error) != 0
+        library.t4_options_free(given)
+        return error.raw[4:].split(b"\0")[0].decode()
+
+    unknown = complaint("another_option")
+    assert "another_option" in unknown, unknown
+    return {name for name in to_try("options.txt", "sql-like-docs/ref/libt4.md", r"^\| `([a-z][a-z0-9_]+)` \|")
+            if complaint(name) != unknown.replace("another_option", name)}
+
+
+def check(tap, folder):
+    for source in frozen("program.c"):
+        release = source.parent.name
+        programs = {"now": folder / ("program-" + release)}
+        works(tap, compiler(source, programs["now"]), release + ": program.c compiles without warnings")
+        if RUNS_BINARIES:
+            programs["then"] = unpack(source.with_name("binaries.tar.xz"), folder) / "program"
+        for which, program in programs.items():
+            works(tap, [program, folder / ("data-%s-%s" % (release, which))],
+                  "%s: the program compiled %s works" % (release, which))
+    if RUNS_BINARIES:
+        compare(tap, "structs.txt", structs(), "constants, sizes and offsets of t4.h")
+    compare(tap, "options.txt", options(), "options of libt4")

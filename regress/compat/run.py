@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """run.py - programs, binaries and data of earlier releases against an installed t4.
 
-  run.py PREFIX         the prefix of `make install`
+  run.py PREFIX [PART]...     the prefix of `make install`; by default all parts run
 
 Prints TAP.  Each folder (0.1.0, ...) holds the files frozen for that release.  README.md says what
 is compared.
@@ -9,10 +9,12 @@ is compared.
 SPDX-License-Identifier: Apache-2.0
 """
 
-import glob
+import importlib
 import os
 import sys
 import tempfile
+import traceback
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.dont_write_bytecode = True
@@ -21,34 +23,45 @@ sys.path[:0] = [HERE, os.path.join(HERE, "..", "lib")]
 import installed  # noqa: E402
 import t4test  # noqa: E402
 
+# Each has check(tap, folder). Those with more than lists also have freeze(release, folder).
+PARTS = ("programs", "plugins", "modules", "bindings", "commands", "services", "mirror", "pages",
+         "flags", "chart", "data", "features", "cluster")
+
 
 def use(prefix):
     """Makes all checks use the t4 installed under this prefix."""
     if not os.path.exists(os.path.join(prefix, "bin", "t4")):
         sys.exit("there is no t4 in %s/bin: give the prefix of an installed t4" % prefix)
-    for name in [name for name in os.environ if name.startswith("T4_")]:
+    for name in [name for name in os.environ if name.startswith(("T4_", "ETCDCTL_"))]:
         del os.environ[name]
     os.environ.update(installed.environment(os.path.abspath(prefix)))
     t4test.T4.binary = os.path.join(os.path.abspath(prefix), "bin", "t4")
 
 
-def main():
-    if len(sys.argv) != 2:
-        sys.exit("usage: run.py PREFIX, that of an installed t4")
-    use(sys.argv[1])
-    import commands
-    import data
-    import flags
-    import pages
-    import programs
+def parts(names):
+    if not set(names) <= set(PARTS):
+        sys.exit("the parts are " + ", ".join(PARTS))
+    return [importlib.import_module(name) for name in names or PARTS]
+
+
+def in_new_folder(function, argument):
+    with tempfile.TemporaryDirectory(prefix="t4-compat-") as folder:
+        function(argument, Path(folder))
+
+
+def check(chosen):
     tap = t4test.Tap()
-    for release in sorted(glob.glob(os.path.join(HERE, "[0-9]*"))):
-        tap.diag("release " + os.path.basename(release))
-        for part in (programs, commands, pages, flags, data):
-            with tempfile.TemporaryDirectory(prefix="t4-compat-") as folder:
-                part.check(tap, release, folder)
+    for part in chosen:
+        tap.diag(part.__name__)
+        try:
+            in_new_folder(part.check, tap)
+        except Exception:  # one broken interface must not hide the others
+            tap.ok(False, part.__name__ + ".py runs to its end", traceback.format_exc())
     tap.done()
 
 
 if __name__ == "__main__":
-    main()
+    if len(sys.argv) < 2:
+        sys.exit("usage: run.py PREFIX [PART]..., with the prefix of an installed t4")
+    use(sys.argv[1])
+    check(parts(sys.argv[2:]))

@@ -1,11 +1,12 @@
 #!/usr/bin/python3
 """605_compat.t - programs, binaries and data from earlier releases work with this one.
 
-The build is installed into a folder; regress/compat/run.py does the rest.
+The build is installed into a folder; regress/compat/run.py does the rest.  Arguments select its parts.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
+import glob
 import os
 import subprocess
 import sys
@@ -19,9 +20,13 @@ import t4test  # noqa: E402
 
 if os.environ.get("T4_SANITIZER"):
     t4test.Tap().skip_all("frozen binaries cannot load a library with a sanitizer")
-if not os.path.exists(os.path.join(t4test.BUILD_DIR, "libt4.so")):
-    t4test.Tap().skip_all("libt4 was not built")
+for needed in ("libt4.so", "plugins/lua.so"):
+    if not os.path.exists(os.path.join(t4test.BUILD_DIR, needed)):
+        t4test.Tap().skip_all(needed + " was not built")
 with tempfile.TemporaryDirectory(prefix="t4-605-") as folder:
+    prefix = installed.install(folder)
+    # The program looks for the Lua library beside itself, and then below the configured prefix.
+    os.symlink(glob.glob(folder + "/**/t4/lua", recursive=True)[0], prefix + "/bin/lua")
     status = subprocess.run([sys.executable, os.path.join(HERE, "..", "compat", "run.py"),
-                             installed.install(folder)]).returncode
+                             prefix, *sys.argv[1:]]).returncode
 sys.exit(status)

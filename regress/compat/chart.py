@@ -1,0 +1,77 @@
+"""chart.py - the Helm chart accepts the values of a release, and they keep their effect.
+
+A release has the chart's schema and default values.  chart.txt has what the values in sites.yaml render to.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import json
+import shutil
+import sys
+
+import deploytest
+import installed_t4
+import yaml
+from installed_t4 import HERE, compare, frozen, pack, unpack
+
+sys.path.append(str(HERE.parent / "rest"))
+from changes import narrowed
+
+SITES = yaml.safe_load((HERE / "sites.yaml").read_text())
+
+
+def freeze(release, folder):
+    (folder / "chart").mkdir()
+    for name in ("values.yaml", "values.schema.json"):
+        shutil.copy(installed_t4.SOURCE / "contrib/helm" / name, folder / "chart")
+    pack(release, "chart", folder)
+
+
+def refused(where, old, new):
+    """Yields the values for which the new schema accepts less than the old one."""
+    if narrowed(old, new) or not set(old.get("enum", ())) <= set(new.get("enum", old.get("enum", ()))):
+        yield where
+    for name, inner in old.get("properties", {}).items():
+        if name in new.get("properties", {}):
+            yield from refused(where + "." + name, inner, new["properties"][name])
+        else:
+            yield where + "." + name
+    for name in ("items", "additionalProperties"):
+        if isinstance(old.get(name), dict) and isinstance(new.get(name), dict):
+            yield from refused(where + "[]", old[name], new[name])
+
+
+def leaves(value, at=""):
+    if isinstance(value, dict):
+        return [leaf for key, inner in value.items() for leaf in leaves(inner, at + "." + key)]
+    if isinstance(value, list):
+        return [leaf for inner in value for leaf in leaves(inner, at + "[]")]
+    return [(at, value)]
+
+
+def effects(site, values):
+    """Each object, and where each value lands. Values are marked by "my" or by the digits 77."""
+    for name, rendered in deploytest.render(values).items():
+        yield "%s: %s" % (site, name)
+        for at, value in leaves(rendered):
+            # Kubernetes refuses an upgrade that changes a selector.
+            if "\n" not in str(value) and ("my" in str(value) or "77" in str(value) or ".selector." in at
+                                           or ".containers[].args" in at):
+                yield "%s %s %s" % (rendered["kind"], at, value)
+
+
+def check(tap, folder):
+    deploytest.CHART = installed_t4.SOURCE / "contrib/helm"
+    schema = json.loads((deploytest.CHART / "values.schema.json").read_text())
+    places = {archive.parent.name: unpack(archive, folder) for archive in frozen("chart.tar.xz")}
+    for release, place in places.items():
+        tap.equal(list(refused("", json.loads((place / "values.schema.json").read_text()), schema)), [],
+                  release + ": the chart's schema accepts all values")
+    if not shutil.which("helm"):
+        tap.skip("helm is missing: see regress/deploy/README.md")
+        return
+    for release, place in places.items():
+        done = deploytest.template(yaml.safe_load((place / "values.yaml").read_text()))
+        tap.ok(done.returncode == 0, release + ": a copy of its values.yaml renders", done.stderr)
+    compare(tap, "chart.txt", {line for site, values in SITES.items() for line in effects(site, values)},
+            "effects of the chart's values")

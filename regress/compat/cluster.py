@@ -1,0 +1,97 @@
+"""cluster.py - three servers of a release were killed at once, and start again as this version.
+
+Their last writes are on their disks only.  This also compares the pages of cluster members.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import contextlib
+import os
+import shutil
+import socket
+
+import upgrade
+from data import first_part, second_part, seen, whole
+from installed_t4 import Server, compare, frozen, pack, page, read_lines, unpack, write_lines
+from pages import fields
+from storetest import metric, until
+
+# The frozen store lists these addresses, and the servers dial them. So they cannot be chosen freely.
+PEERS = {name: ("127.0.3.%d" % number, 19380) for number, name in enumerate("abc", 1)}
+
+
+@contextlib.contextmanager
+def members(place):
+    """Waits until no other run of this test has the addresses.  Raises if something else does."""
+    with contextlib.ExitStack() as stack:
+        turn = stack.enter_context(socket.socket(socket.AF_UNIX))
+        assert until(lambda: turn.bind("\0t4test-compat-peers") is None)
+        for address in PEERS.values():
+            socket.create_server(address).close()
+        # A server remembers its store's URL. This one is the same wherever the archive is unpacked.
+        servers = [stack.enter_context(Server(
+            "--object-store=file:///proc/self/cwd/store", "--name=" + name, "--peer-listen=%s:%d" % address,
+            "--segment-max-size-mb=1", "--upload-max-age=1h")) for name, address in PEERS.items()]
+        for server in servers:
+            os.symlink(place / "store", server.directory + "/store")
+        yield servers
+
+
+def start(servers):
+    """Returns the leader, once all three sync its writes."""
+    def leaders():
+        return [server for server in servers if page(server.metrics_address, "/healthz/leader")[0] == 200
+                and server.status()["sync_members"] == 3]
+
+    for server in servers:
+        server.start(wait=False)
+    for server in servers:
+        server.wait_ready()
+    assert until(leaders), [server.log_tail() for server in servers]
+    return leaders()[0]
+
+
+def roster(server):
+    answer = server.json("endpoint", "status")[0]["Status"]["header"]
+    return "cluster %x, member %x" % (answer["cluster_id"], answer["member_id"])
+
+
+def freeze(release, folder):
+    place = folder / "cluster"
+    (place / "store").mkdir(parents=True)
+    with members(place) as servers:
+        leader = start(servers)
+        first_part(leader)
+        leader.must("restore", "list")  # uploads the log so far
+        second_part(leader)
+        write_lines(place / "seen.txt", seen(leader) + [roster(server) for server in servers])
+        assert metric(leader, "t4_store_lag_entries") > 0
+        for server in servers:
+            server.pause()
+        for name, server in zip(PEERS, servers):
+            server.kill()
+            shutil.move(server.data_dir, place / name)
+    pack(release, "cluster", folder)
+
+
+def check(tap, folder):
+    for archive in frozen("cluster.tar.xz"):
+        place = unpack(archive, folder)
+        with members(place) as servers:
+            for name, server in zip(PEERS, servers):
+                os.rename(place / name, server.data_dir)
+                upgrade.settle(server)
+            leader = start(servers)
+            ids = [roster(server) for server in servers]
+            for name, server in zip(PEERS, servers):
+                tap.equal(seen(server) + ids, read_lines(place / "seen.txt"),
+                          "%s: member %s of a killed cluster has each write at its revision" % (archive.parent.name, name))
+            found = set()
+            for server in servers:
+                role = "leader" if server is leader else "follower"
+                server.must("put", "new", role)
+                found |= {role + " " + line if line.startswith("/status") else line for line in fields(server)}
+            tap.equal([server.stop() for server in servers], [0, 0, 0], "they take writes, and stop")
+        whole(tap, "--object-store=file://%s/store" % place, "their store")
+    compare(tap, "members.txt", found - {line for path in frozen("pages.txt") for line in read_lines(path)},
+            "metrics and status of cluster members")

@@ -1,0 +1,92 @@
+"""plugins.py - a plugin of each role keeps its contract and works in a server.
+
+Each one is tried freshly compiled and as its old binary.  They are the examples in contrib.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import shutil
+import subprocess
+
+import installed_t4
+from installed_t4 import Server, frozen, pack, t4, unpack
+from programs import RUNS_BINARIES, compiler, works
+
+SHARED = ("-fPIC", "-fvisibility=hidden", "-shared", "-Wl,--as-needed", "-lpthread", "-lcrypt")
+
+
+def keeps_keys(server):
+    for number in range(20):
+        server.must("put", "k%02d" % number, "v%d" % number)
+    out = server.restart().must("get", "--prefix", "k").split()
+    return len(out) == 40 and out[-2:] == ["k19", "v19"]
+
+
+def uploads(server):
+    """This store is in memory, so nothing outlives the server."""
+    server.must("put", "k", "v")
+    server.must("branch", "fork", "b")
+    return '"name":"b"' in server.must("branch", "list", "--json")
+
+
+def gives_homes(server):
+    for words in ("user add root:secret", "user add ann:secret", "auth enable"):
+        server.must(*words.split())
+    return [server.t4("put", key, "v", "--user=ann:" + password)[0] for key, password in (
+        ("/home/ann/k", "secret"), ("/home/bob/k", "secret"), ("/home/ann/k", "wrong"))] == [0, 1, 1]
+
+
+def counts(server):
+    with open(server.directory + "/site.tally", "w") as module:
+        module.write("#!t4 tally name=site\nvisit /visits\n")
+    server.must("script", "load", module.name)
+    return [server.must("script", "call", "site.visit") for _ in range(2)] == ["1\n", "2\n"]
+
+
+# For each plugin: the arguments of t4 plugin check and of t4 run, and what the server then does.
+PLUGINS = {
+    "hello_engine": ("hello_engine", "--storage-engine=hello_engine", keeps_keys),
+    "hello_store": ("hello_store://x", "--object-store=hello_store://x", uploads),
+    "hello_auth": ("hello_auth --set=hello_auth.cost=1",
+                   "--auth-plugin=hello_auth --plugin-option=hello_auth.cost=1", gives_homes),
+    "tally": ("tally", "--script-max-timeout=1m", counts),
+}
+
+
+def freeze(release, folder):
+    place = folder / "plugins"
+    place.mkdir()
+    for name in PLUGINS:
+        source, = installed_t4.SOURCE.glob("contrib/hello_*/%s.c" % name)
+        shutil.copy(source, place)
+        subprocess.run(compiler(source, place / (name + ".so"), "-O2", "-s", *SHARED), check=True)
+    pack(release, "plugins", folder)
+
+
+def each(folder):
+    """Yields (release, name, source, old binary)."""
+    for source in frozen("engine.c"):  # 0.1.0 has only this plugin, and keeps it with its program
+        yield (source.parent.name, "hello_engine", source,
+               unpack(source.with_name("binaries.tar.xz"), folder) / "hello_engine.so")
+    for archive in frozen("plugins.tar.xz"):
+        for source in sorted(unpack(archive, folder).glob("*.c")):
+            yield archive.parent.name, source.stem, source, source.with_suffix(".so")
+
+
+def check(tap, folder):
+    for release, name, source, binary in each(folder):
+        to_check, to_run, does_its_job = PLUGINS[name]
+        now = folder / release / "now"
+        now.mkdir(exist_ok=True)
+        works(tap, compiler(source, now / binary.name, *SHARED),
+              "%s: %s compiles without warnings" % (release, name))
+        places = {"now": now, "then": binary.parent} if RUNS_BINARIES else {"now": now}
+        # This takes seconds, so it runs on one of the two.
+        status, out, error = t4("plugin", "check", "--seed=20240229", "--rounds=2",
+                                "--plugin-dir=%s" % places.get("then", now), *to_check.split())
+        tap.ok(status == 0, "%s: %s keeps its contract" % (release, name), out, error)
+        for which, place in places.items():
+            with Server("--plugin-dir=%s" % place, *to_run.split()) as server:
+                tap.ok(does_its_job(server.start()) and server.stop() == 0,
+                       "%s: %s compiled %s works in a server" % (release, name, which),
+                       server.log_tail())
