@@ -172,13 +172,14 @@ check_mark(struct world *w, const struct simdisk *image)
     if (at != NULL) {
         at[entry->len - 1] ^= 4;
         r.durable = 0;
+        r.options.cuts_damaged_tail = true;
         if (world_open(&r, 0) != T4_E_CORRUPT ||
             strstr(r.why, "is damaged at offset") == NULL)
             at = NULL;
     }
     if (at == NULL)
         snprintf(w->why, sizeof w->why,
-                 "entry %llu was marked durable, but its damage is taken for a torn tail",
+                 "entry %llu was marked durable, but its damage is taken for a tail",
                  (unsigned long long)w->marked);
     world_free(&r);
 }

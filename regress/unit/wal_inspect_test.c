@@ -268,7 +268,7 @@ files_that_are_gone_or_damaged(void **state)
     world_free(&w);
 }
 
-/* The newest frame is not known to be acknowledged until a mark covers it. */
+/* A hole in the newest frame is no damage until a mark covers it.  A wrong byte always is. */
 static void
 torn_tail_is_no_damage(void **state)
 {
@@ -281,13 +281,15 @@ torn_tail_is_no_damage(void **state)
     set_up(&w, 10, 100);
     at = ruin(&w, 10, place, sizeof place);
     gives(&s, &w, 1, UINT64_MAX, 9);
+    assert_int_equal(s.damage, 1);
+    says(&s, "entries 10 to 10 cannot be read");
+    memset(at, 0, 200);
+    gives(&s, &w, 1, UINT64_MAX, 9);
     assert_int_equal(s.damage, 0);
     assert_int_equal(s.notes, 1);
     assert_int_equal(s.found.last_index, 9);
     says(&s, "the log ends with entry 9");
-    *at ^= RUIN;
     assert_int_equal(world_mark(&w), T4_OK);
-    ruin(&w, 10, place, sizeof place);
     gives(&s, &w, 1, UINT64_MAX, 9);
     assert_int_equal(s.damage, 1);
     says(&s, place);

@@ -586,6 +586,185 @@ what_the_engine_holds_was_durable(void **state)
     world_free(&w);
 }
 
+/* Writes a last entry without a mark after it, and returns its frame. */
+static uint8_t *
+last_frame(struct world *w, size_t bytes, bool of_zeros, size_t *size)
+{
+    struct wal_group group = {0};
+    struct buffer entry = {0};
+    uint8_t *data = segment(w, 1, size), *at;
+
+    world_entry(&entry, w->count + 1, 7, bytes);
+    if (of_zeros)
+        memset(entry.data + entry.len - bytes, 0, bytes);
+    wal_group_add(&group, w->count + 1, world_revision(w->count + 1),
+                  buffer_slice(&entry));
+    assert_int_equal(wal_write(w->wal, &group, &w->error), T4_OK);
+    assert_int_equal(wal_sync(w->wal, NULL, &w->error), T4_OK);
+    at = memmem(data, *size, entry.data, entry.len);
+    *size = wal_frame_size(entry.len);
+    wal_group_free(&group);
+    buffer_free(&entry);
+    return at - FRAME_HEADER_BYTES - 1;
+}
+
+/* No later frame says that the entry was durable, and its value may look like a hole. */
+static void
+flipped_bit_in_last_entry_is_damage(void **state)
+{
+    (void)state;
+    for (int of_zeros = 0; of_zeros <= 1; of_zeros++) {
+        struct world w;
+        uint8_t *frame;
+        size_t size;
+
+        set_up(&w);
+        put(&w, 10);
+        frame = last_frame(&w, 1100, of_zeros, &size);
+        w.options.cuts_damaged_tail = true;
+        for (size_t bit = 0; bit < size * 8; bit += bit < 512 ? 1 : 7) {
+            /* A length that grew is found by clearing its bits, but not the reverse. */
+            if (of_zeros && bit < 32 && (frame[bit / 8] >> bit % 8 & 1))
+                continue;
+            frame[bit / 8] ^= (uint8_t)(1u << bit % 8);
+            assert_int_equal(reopen(&w, 0), T4_OK);
+            if (!w.recovered.damaged || w.recovered.torn)
+                fail_msg("bit %zu of %zu is taken for a torn tail", bit, size * 8);
+            assert_says(&w, "entry 2 ");
+            frame[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        }
+        frame[40] ^= 1;
+        w.options.cuts_damaged_tail = false;
+        assert_int_equal(reopen(&w, 0), T4_E_CORRUPT);
+        world_free(&w);
+    }
+}
+
+/* A kill can end a write at any page of its source, and so at any byte of the file. */
+static void
+unfinished_write_is_torn(void **state)
+{
+    struct world w;
+    uint8_t *frame;
+    size_t size;
+
+    (void)state;
+    set_up(&w);
+    put(&w, 10);
+    frame = last_frame(&w, 1100, false, &size);
+    for (size_t at = size - 16; at > 0; at--) {
+        memset(frame + at, 0, size - at);
+        assert_int_equal(reopen(&w, 0), T4_OK);
+        assert_true(w.recovered.torn);
+    }
+    world_free(&w);
+}
+
+/* The start frame is all that declares the entries before it void. */
+static void
+damaged_start_frame_revives_nothing(void **state)
+{
+    struct world w;
+    size_t size;
+
+    (void)state;
+    set_up(&w);
+    for (unsigned i = 0; i < 5; i++)
+        put(&w, 100);
+    assert_int_equal(wal_cut(w.wal, 2, &w.error), T4_OK);
+    assert_int_equal(wal_start(w.wal, 1, 9, &w.error), T4_OK);
+    while (w.count > 2)
+        buffer_free(&w.entries[--w.count]);
+    put(&w, 100);
+    segment(&w, 2, &size)[SEGMENT_HEADER_BYTES + 30] ^= 1;
+    w.options.cuts_damaged_tail = true;
+    assert_int_equal(reopen(&w, 0), T4_E_CORRUPT);
+    assert_says(&w, "0000000000000002.wal");
+    world_free(&w);
+}
+
+static t4_status
+note_index(void *last, uint64_t index, struct t4_slice entry, struct error *error)
+{
+    (void)entry;
+    (void)error;
+    *(uint64_t *)last = index;
+    return T4_OK;
+}
+
+static void
+ignore_remark(void *arg, bool damage, const struct error *what)
+{
+    (void)arg;
+    (void)damage;
+    (void)what;
+}
+
+/* Opens, saves and starts, as a server does.  True if it got to the end. */
+static bool
+cut_damaged_tail(struct world *w, char **folder)
+{
+    if (reopen(w, 0) != T4_OK)
+        return false;
+    if (w->recovered.damaged) {
+        mem_free(*folder);
+        if (wal_save_tail(w->wal, "/saved", folder, &w->error) != T4_OK)
+            return false;
+    }
+    return wal_start(w->wal, 1, 9, &w->error) == T4_OK;
+}
+
+/* Wherever the power fails or the disk is full, the tail is cut only once it is saved. */
+static void
+damaged_tail_is_saved_first(void **state)
+{
+    struct world w;
+    bool is_done = false;
+
+    (void)state;
+    set_up(&w);
+    assert_int_equal(w.options.env->mkdir(w.options.env->state, "/saved", NULL), T4_OK);
+    assert_int_equal(w.options.env->sync_dir(w.options.env->state, "/", NULL), T4_OK);
+    put(&w, 10);
+    assert_int_equal(world_write(&w, SIZES(100, 100, 100)), T4_OK);
+    assert_int_equal(world_sync(&w), T4_OK);
+    find_entry(&w, 1, 2)[50] ^= 1;
+    w.durable = 1;
+    w.options.cuts_damaged_tail = true;
+    for (uint64_t n = 1; !is_done; n++)
+        for (int is_full = 0; is_full <= 1; is_full++) {
+            struct wal_inspection found;
+            char *folder = NULL, log[64];
+            struct world r, after;
+            uint64_t last = 0;
+
+            world_clone(&r, &w, simdisk_kill(w.disk));
+            if (is_full)
+                simdisk_fail_at(r.disk, simdisk_operations(r.disk) + n, T4_E_NOSPACE);
+            else
+                simdisk_crash_at(r.disk, simdisk_operations(r.disk) + n);
+            is_done |= cut_damaged_tail(&r, &folder) && !is_full;
+            simdisk_crash_at(r.disk, 0);
+            simdisk_fail_at(r.disk, 0, T4_OK);
+            world_clone(&after, &w,
+                        is_full ? simdisk_kill(r.disk) : simdisk_image(r.disk, 0));
+            assert_true(cut_damaged_tail(&after, &folder));
+            snprintf(log, sizeof log, "%s/wal", folder);
+            assert_int_equal(wal_inspect(after.options.env, log, 1, UINT64_MAX,
+                                         note_index, ignore_remark, &last, &found,
+                                         &after.error),
+                             T4_OK);
+            assert_int_equal(found.damaged, 1);
+            assert_int_equal(last, 4);
+            assert_int_equal(reopen(&after, 0), T4_OK);
+            assert_false(after.recovered.damaged);
+            mem_free(folder);
+            world_free(&after);
+            world_free(&r);
+        }
+    world_free(&w);
+}
+
 /*
  * A torn group loses its first frame but keeps the others. A new entry of just the right
  * size would end where they begin. They must not come back to life after it.
@@ -848,6 +1027,10 @@ main(void)
         cmocka_unit_test(lost_end_of_a_segment_is_damage),
         cmocka_unit_test(old_damage_is_found_when_read),
         cmocka_unit_test(what_the_engine_holds_was_durable),
+        cmocka_unit_test(flipped_bit_in_last_entry_is_damage),
+        cmocka_unit_test(unfinished_write_is_torn),
+        cmocka_unit_test(damaged_start_frame_revives_nothing),
+        cmocka_unit_test(damaged_tail_is_saved_first),
         cmocka_unit_test(torn_frames_stay_dead),
         cmocka_unit_test(frames_are_bound_to_their_place),
         cmocka_unit_test(zeros_ahead_harm_no_entry),

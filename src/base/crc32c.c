@@ -174,3 +174,18 @@ crc32c(uint32_t seed, const void *data, size_t n)
 #endif
     return crc32c_portable(seed, data, n);
 }
+
+bool
+crc32c_find_flip(uint32_t difference, size_t n, size_t *from_end)
+{
+    uint32_t effect = 1;
+
+    /* The checksum is linear, so a bit's effect depends only on how many follow it. */
+    for (*from_end = 0; *from_end < n; ++*from_end)
+        for (int bit = 0; bit < 8; bit++) {
+            effect = times_x(effect);
+            if (effect == difference)
+                return true;
+        }
+    return false;
+}

@@ -9,11 +9,17 @@
 #ifndef BASE_CRC32C_H
 #define BASE_CRC32C_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 uint32_t crc32c(uint32_t seed, const void *data, size_t n);
 /* The portable form, for the test that compares the two. */
 uint32_t crc32c_portable(uint32_t seed, const void *data, size_t n);
+/*
+ * `difference` is the xor of two checksums.  True if one flipped bit in the last n bytes
+ * explains it; *from_end then counts the bytes after the one with that bit.
+ */
+bool crc32c_find_flip(uint32_t difference, size_t n, size_t *from_end);
 
 #endif

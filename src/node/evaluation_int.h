@@ -184,7 +184,7 @@ bool scripts_replay_write(struct evaluation *e, struct node_request *r);
 struct recovered {
     struct wal_recovered log;
     bool needs_base;        /* nothing can be served without a checkpoint */
-    bool log_was_short;     /* the log ended before the engine's last entry */
+    bool log_was_short;     /* the log is damaged, or ended before the engine */
     bool accounts_in_doubt; /* an entry that may be committed changes users or roles */
 };
 /*

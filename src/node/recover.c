@@ -7,7 +7,7 @@
  * nothing.
  *
  * With an object store the engine is only a cache. If it does not match the log, we
- * discard and rebuild it.
+ * discard and rebuild it. A damaged log is saved before anything of it is given up (I3).
  *
  * Threads: the main thread at startup, later the store thread with the role.
  *
@@ -385,8 +385,66 @@ resume_engine(struct evaluation *e, struct error *error)
 
 /* --- the log -------------------------------------------------------------------------------- */
 
+/* False for a single server's log that is about to join a cluster: it may be the only copy. */
+static bool
+log_is_replicated(const struct core *c)
+{
+    return c->options.clustered && leadership_last_rule(c->leadership) == RULE_OBJECT;
+}
+
+static void
+report_damage(const char *message, const struct error *damage, const char *folder)
+{
+    char hint[sizeof damage->hint];
+
+    snprintf(hint, sizeof hint,
+             "have the disk checked; t4 wal export --data-dir=%s shows what was saved",
+             folder);
+    LOG_ERROR(message, "reason", damage->message, "saved", folder, "hint", hint, NULL);
+}
+
+/* The damage is described in *error. */
 static t4_status
-open_log(struct evaluation *e, struct wal_recovered *recovered, struct error *error)
+save_tail(struct core *c, struct error *error)
+{
+    struct error damage = *error;
+    char *folder;
+    t4_status status = wal_save_tail(c->wal, c->data_dir, &folder, error);
+
+    if (status == T4_OK)
+        report_damage("the end of the log is damaged; continuing without it", &damage,
+                      folder);
+    mem_free(folder);
+    return status;
+}
+
+/*
+ * Starts a member over with an empty log and engine. The damage is described in *error.
+ * After a crash in between, the next start finds an engine without its log, and drops it.
+ */
+static t4_status
+replace_log(struct evaluation *e, struct wal_options *options, struct recovered *out,
+            struct error *error)
+{
+    struct error damage = *error;
+    char *folder;
+    t4_status status = wal_set_aside(options, e->core->data_dir, &folder, error);
+
+    if (status == T4_OK)
+        report_damage("the log is damaged; fetching it again from the object store and "
+                      "the other servers",
+                      &damage, folder);
+    mem_free(folder);
+    out->log_was_short = out->accounts_in_doubt = true;
+    if (status == T4_OK)
+        status = begin_without_engine(e, error);
+    return status == T4_OK
+               ? wal_open(options, 0, NULL, NULL, &e->core->wal, &out->log, error)
+               : status;
+}
+
+static t4_status
+open_log(struct evaluation *e, struct recovered *out, struct error *error)
 {
     struct core *c = e->core;
     char *dir = env_path(c->data_dir, "wal");
@@ -399,14 +457,21 @@ open_log(struct evaluation *e, struct wal_recovered *recovered, struct error *er
         .reserve_bytes = c->options.wal.reserve_bytes,
         .metrics = &c->metrics,
         .begins_anywhere = c->leadership != NULL && e->now.index == 0,
+        .cuts_damaged_tail = c->leadership != NULL, /* only a join can keep I10 */
+        .is_replicated = log_is_replicated(c),
     };
     t4_status status =
-        wal_open(&options, e->now.index, NULL, NULL, &c->wal, recovered, error);
+        wal_open(&options, e->now.index, NULL, NULL, &c->wal, &out->log, error);
 
+    if (status == T4_E_CORRUPT && options.is_replicated) {
+        status = replace_log(e, &options, out, error);
+    } else if (status == T4_OK && out->log.damaged) {
+        out->log_was_short = true;
+        status = save_tail(c, error);
+    } else if (status == T4_OK && out->log.torn) {
+        LOG_INFO("the log ends in a write that a crash interrupted; skipping it", NULL);
+    }
     mem_free(dir);
-    if (status == T4_OK && recovered->torn)
-        LOG_INFO("the log ended in a torn tail (never acknowledged), which was skipped",
-                 NULL);
     return status;
 }
 
@@ -442,11 +507,11 @@ follow_short_log(struct evaluation *e, struct recovered *out, struct error *erro
              "engine from the log and the object store",
              NULL);
     /* An engine fresh from a checkpoint is normally ahead of the unstarted log. */
-    out->log_was_short = e->filling->hydration == NULL;
+    out->log_was_short |= e->filling->hydration == NULL;
     wal_close(e->core->wal);
     e->core->wal = NULL;
     status = begin_without_engine(e, error);
-    return status == T4_OK ? open_log(e, &out->log, error) : status;
+    return status == T4_OK ? open_log(e, out, error) : status;
 }
 
 /* --- how far to go -------------------------------------------------------------------------- */
@@ -522,7 +587,7 @@ recover(struct evaluation *e, struct recovered *out, struct error *error)
 
     /* The engine came first, because it tells us where to start reading the log. */
     if (status == T4_OK)
-        status = open_log(e, &out->log, error);
+        status = open_log(e, out, error);
     if (status == T4_OK && out->log.last_index < e->now.index)
         status = follow_short_log(e, out, error);
     if (status == T4_OK)

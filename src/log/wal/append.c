@@ -188,6 +188,7 @@ wal_start(struct wal *w, uint64_t generation, uint64_t term, struct error *error
     t4_status status;
 
     ONE_THREAD(&w->sync_thread);
+    CHECK(w->damaged == SIZE_MAX); /* I3: wal_save_tail() comes first */
     status = wal_check_alive(w, error);
     if (status == T4_OK && !w->started) /* later, wal_prepare() may be creating a file */
         status = prepare_dir(w, error);

@@ -69,6 +69,7 @@ wal_drop_below(struct wal *w, uint64_t index, uint64_t keep_bytes, struct error 
             status = env->sync_dir(env->state, w->options.dir, error);
         if (status != T4_OK)
             return status;
+        segment_unflag(w, s->number);
         mutex_lock(&w->lock);
         w->dropped++;
         if (w->region < w->dropped)

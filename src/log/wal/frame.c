@@ -228,6 +228,21 @@ frame_parse(const uint8_t *p, size_t n, uint64_t salt, uint64_t offset, struct f
 }
 
 bool
+frame_find_flip(const uint8_t *p, uint64_t salt, uint64_t offset, size_t *at)
+{
+    size_t size = frame_size_at(p), from_end;
+    uint32_t difference = get_u32le(p + 4) ^ checksum(p, size, salt, offset);
+
+    *at = 4;
+    if ((difference & (difference - 1)) == 0) /* the bit is in the checksum itself */
+        return true;
+    if (!crc32c_find_flip(difference, size - 8, &from_end))
+        return false;
+    *at = size - 1 - from_end;
+    return true;
+}
+
+bool
 frame_plausible(const uint8_t *p, uint64_t ceiling)
 {
     uint8_t kind = p[FRAME_HEADER_BYTES];

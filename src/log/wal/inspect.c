@@ -6,7 +6,7 @@
  * missing or unreadable file, a bad frame or a gap in the indexes, and continues at the
  * next good frame.  The rules of recover.c still decide what counts as the log: entries
  * that a later start frame declares void are left out, and a bad frame above the largest
- * synced_through is a torn tail, which ends the log.
+ * synced_through ends the log as a torn tail, if an interrupted write explains it.
  *
  * There are two walks over the files.  The first finds the faults and the end of the log,
  * and the second returns the entries.
@@ -34,6 +34,7 @@ struct place {
     uint64_t offset;
     /* The frame here is good, but entries that belong before it are missing. */
     bool hole;
+    bool damaged;   /* no interrupted write explains the frame here */
     uint64_t index; /* the index that should have come */
     uint64_t until; /* the last missing index; 0: no good frame came after */
 };
@@ -152,13 +153,14 @@ add_place(struct inspect *s, const struct place *p)
 }
 
 static void
-bad_frame(struct inspect *s, size_t position, uint64_t offset)
+bad_frame(struct inspect *s, size_t position, uint64_t offset, bool damaged)
 {
     if (s->giving || s->open != SIZE_MAX)
         return; /* several bad frames in a row are one place */
     s->open = s->n_places;
     add_place(s, &(struct place){.position = position,
                                  .offset = offset,
+                                 .damaged = damaged,
                                  .index = s->next != 0 ? s->next : 1});
 }
 
@@ -204,7 +206,10 @@ remark_place(struct inspect *s, const struct place *p, bool torn)
         error_set(&what, T4_E_CORRUPT,
                   "segment %s of the log is damaged at offset %" PRIu64
                   ": entries %" PRIu64 " to %" PRIu64 " cannot be read",
-                  path, p->offset, p->index, p->until != 0 ? p->until : s->synced);
+                  path, p->offset, p->index,
+                  p->until != 0          ? p->until
+                  : s->synced > p->index ? s->synced
+                                         : p->index);
     say(s, !torn, &what);
 }
 
@@ -215,7 +220,7 @@ settle(struct inspect *s)
     s->end = UINT64_MAX;
     for (size_t i = 0; i < s->n_places && s->end == UINT64_MAX; i++) {
         const struct place *p = &s->places[i];
-        bool torn = p->index > s->synced;
+        bool torn = p->index > s->synced && !p->damaged;
 
         if (torn)
             s->end = p->index - 1;
@@ -274,14 +279,18 @@ walk_segment(struct inspect *s, size_t position, struct cursor *c, struct error 
 
     while (status == T4_OK && (s->next < bound || s->next == 0)) {
         struct frame f;
-        bool good, zero;
+        bool good, zero, damaged;
 
         if (cursor_frame(c, &f, &good, why) != T4_OK)
             break;
         if (!good) {
             if (cursor_zero_rest(c, &zero, why) != T4_OK || zero)
                 break;
-            bad_frame(s, position, c->offset);
+            /* Look twice: a read that overlaps a server's write can see any mixture. */
+            if (frame_judge(c, &damaged, why) != T4_OK ||
+                (damaged && frame_judge(c, &damaged, why) != T4_OK))
+                break;
+            bad_frame(s, position, c->offset, damaged);
             if (cursor_search(c, s->ceiling, &f, &good, why) != T4_OK || !good)
                 break;
         }
@@ -299,7 +308,7 @@ walk_segment(struct inspect *s, size_t position, struct cursor *c, struct error 
             break; /* void from here on */
         else if (f.kind != FRAME_MARK)
             /* The index goes back: not part of this log. */
-            bad_frame(s, position, f.offset);
+            bad_frame(s, position, f.offset, false);
     }
     return status;
 }

@@ -37,6 +37,19 @@ damaged(const struct segment *s, uint64_t offset, uint64_t index, struct wal *w,
     return status;
 }
 
+/* The cursor has met an invalid frame.  A start does not read old segments, so flag it. */
+static t4_status
+invalid_frame(const struct cursor *c, uint64_t index, struct error *error)
+{
+    t4_status status = damaged(c->segment, c->offset, index, c->w, error);
+
+    segment_flag(c->w, c->segment->number);
+    if (c->w->options.is_replicated)
+        error_hint(error, "start the server again: it fetches the log from the object "
+                          "store and the other servers; also check the disk");
+    return status;
+}
+
 /* Builds the index of an old segment. */
 static t4_status
 make_index(struct wal *w, struct segment *s, struct error *error)
@@ -59,8 +72,10 @@ make_index(struct wal *w, struct segment *s, struct error *error)
         bool valid;
 
         status = cursor_frame(&c, &f, &valid, error);
-        if (status == T4_OK && (!valid || (f.kind == FRAME_ENTRY && f.index != index)))
-            status = damaged(s, valid ? f.offset : c.offset, index, w, error);
+        if (status == T4_OK && !valid)
+            status = invalid_frame(&c, index, error);
+        else if (status == T4_OK && f.kind == FRAME_ENTRY && f.index != index)
+            status = damaged(s, f.offset, index, w, error);
         if (status != T4_OK)
             break;
         if (f.kind != FRAME_ENTRY)
@@ -314,8 +329,7 @@ wal_reader_next(struct wal_reader *r, uint64_t limit, uint64_t *index,
         if (status != T4_OK)
             return status;
         if (!valid)
-            return damaged(r->cursor.segment, r->cursor.offset, r->next_index, r->w,
-                           error);
+            return invalid_frame(&r->cursor, r->next_index, error);
         if (f.kind != FRAME_ENTRY)
             continue;
         if (f.index != r->next_index)

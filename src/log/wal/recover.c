@@ -5,8 +5,9 @@
  * segment that holds `flushed` on.  The scan follows the log (consecutive indexes,
  * segments in the order of their numbers) up to the first place where it cannot continue.
  * From there it only searches for valid frames, because a synced_through after a bad
- * frame distinguishes damage from a torn tail.  Nothing is replayed before all of this is
- * known.  Second pass: a reader replays the entries.
+ * frame proves that it was durable.  Without such proof, the frame's own bytes tell damage
+ * from a torn tail (damage.c).  Nothing is replayed before all of this is known.  Second
+ * pass: a reader replays the entries.
  *
  * Void: a start frame has the index at which the log before it ends (log_end).  Entries
  * in older segments above the smallest log_end of all later start frames are garbage from
@@ -42,6 +43,7 @@ struct scan {
     bool stopped;
     uint64_t bad_index, bad_offset;
     size_t bad_position;
+    bool damaged; /* no interrupted write explains the frame there */
 };
 
 /* --- which files there are ---------------------------------------------------------- */
@@ -64,7 +66,9 @@ load_segments(struct wal *w, const uint64_t *numbers, size_t count, struct error
             error_hint(error, RESTORE_HINT);
             return status;
         }
-        status = segment_load(w, numbers[i], &w->segments[i], error);
+        status = segment_check_flag(w, numbers[i], error);
+        if (status == T4_OK)
+            status = segment_load(w, numbers[i], &w->segments[i], error);
         if (status != T4_OK)
             return status;
         w->count++;
@@ -228,8 +232,9 @@ follow(struct scan *s, size_t position, struct cursor *c)
             size_t at = before ? s->tail : position;
 
             stop(s, at, s->w->segments[at]->end);
-            if (f.kind != 0)
-                note(s, &f);
+            if (f.kind == 0)
+                return frame_judge(c, &s->damaged, s->error);
+            note(s, &f);
             return T4_OK;
         }
         note(s, &f);
@@ -249,6 +254,11 @@ gather(struct scan *s, struct cursor *c)
         if (status != T4_OK || !found)
             return status;
         note(s, &f);
+        /* The damaged frame was a start frame that cut the log: void entries came back. */
+        if (s->damaged && f.kind == FRAME_ENTRY && f.index < s->bad_index) {
+            s->bad_index = f.index;
+            s->synced = s->synced > f.index ? s->synced : f.index;
+        }
         if (s->synced >= s->bad_index)
             return T4_OK;
     }
@@ -269,6 +279,24 @@ corrupt(struct scan *s)
                   s->synced > s->flushed ? s->synced : s->flushed);
     error_hint(s->error, RESTORE_HINT);
     return status;
+}
+
+/* Describes a damaged tail in the error, even if the caller accepts it. */
+static t4_status
+damaged_tail(struct scan *s)
+{
+    char path[PATH_BYTES];
+
+    segment_path(s->w, s->w->segments[s->bad_position]->number, path);
+    error_set(s->error, T4_E_CORRUPT,
+              "segment %s of the log is damaged at offset %" PRIu64 ": entry %" PRIu64
+              " cannot be read, and may have been acknowledged",
+              path, s->bad_offset, s->bad_index);
+    if (!s->w->options.cuts_damaged_tail)
+        return error_hint(s->error, RESTORE_HINT);
+    s->w->damaged = s->bad_position;
+    s->w->continues = false; /* the new start frame makes the damage void */
+    return T4_OK;
 }
 
 static t4_status
@@ -371,7 +399,7 @@ check_all(struct scan *s)
     w->active = last; /* for wal_start(); SIZE_MAX: there is no segment */
     w->continues =
         last != SIZE_MAX && w->segments[last]->live && w->segments[last]->clean_tail;
-    return T4_OK;
+    return s->damaged ? damaged_tail(s) : T4_OK;
 }
 
 /*
@@ -527,7 +555,8 @@ recover(struct wal *w, wal_replay_fn *replay, void *arg, struct wal_recovered *f
     if (status != T4_OK)
         return status;
     found->last_index = s.end;
-    found->torn = s.stopped;
+    found->torn = s.stopped && !s.damaged;
+    found->damaged = s.damaged;
     w->generation = found->generation;
     atomic_store(&w->object_frontier, found->object_frontier);
     atomic_store(&w->written, s.end);
@@ -566,7 +595,7 @@ wal_open(const struct wal_options *options, uint64_t flushed, wal_replay_fn *rep
     w->options.dir = mem_strdup(options->dir);
     w->env = options->env;
     w->flushed = flushed;
-    w->active = SIZE_MAX;
+    w->active = w->damaged = SIZE_MAX;
     mutex_init(&w->lock);
     mutex_init(&w->create_lock);
 

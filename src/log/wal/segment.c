@@ -173,6 +173,7 @@ take_start(struct segment *s, const uint8_t *data, size_t n)
     s->started = true;
     s->generation = f.generation;
     s->term = f.term;
+    s->object_frontier = f.object_frontier;
     s->log_end = f.log_end;
     s->first_index = f.first_index;
     s->before_revision = f.revision;

@@ -19,7 +19,6 @@
 #include "base/memory.h"
 #include "log/wal/wal_int.h"
 
-#define RESERVE_NAME "reserve"
 #define MIN_BYTES (SEGMENT_HEADER_BYTES + START_FRAME_BYTES + MARK_FRAME_BYTES)
 
 /* --- promises ----------------------------------------------------------------------- */

@@ -22,8 +22,9 @@
  *  (5) recovery reads and checks every frame that it relies on before it creates or
  *      writes a file
  *  (6) a bad frame at or below the largest synced_through seen is corruption: recovery
- *      refuses, and names file and offset.  Above it, the bad frame and everything after
- *      it is a torn tail
+ *      refuses, and names file and offset.  Above it, the log ends before the bad frame.
+ *      That is a torn tail only if an interrupted write explains it; otherwise it is a
+ *      damaged tail, which is saved before it is cut
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -49,6 +50,13 @@ struct wal_options {
      * wal_recovered says where it does begin.
      */
     bool begins_anywhere;
+    /* The caller can continue without a damaged tail.  Otherwise that is CORRUPT. */
+    bool cuts_damaged_tail;
+    /*
+     * Other servers have these entries too.  Damage that a reader finds then makes the next
+     * wal_open() return CORRUPT, so that the caller replaces the log.
+     */
+    bool is_replicated;
     struct metrics *metrics; /* may be NULL */
 };
 
@@ -65,6 +73,11 @@ struct wal_recovered {
     int64_t last_revision;    /* of the newest entry; 0: none or unknown */
     uint64_t object_frontier; /* the highest in any frame */
     bool torn;                /* there is a torn tail, which is ignored */
+    /*
+     * Entries after last_index may have been acknowledged.  The error of wal_open() then
+     * says where the damage is, and wal_save_tail() must come before wal_start().
+     */
+    bool damaged;
 };
 
 /*
@@ -83,6 +96,20 @@ struct wal_recovered {
 t4_status wal_open(const struct wal_options *options, uint64_t flushed,
                    wal_replay_fn *replay, void *arg, struct wal **out,
                    struct wal_recovered *recovered, struct error *error);
+
+/*
+ * These two save a damaged log as `wal` in a new folder below `parent`, where wal_inspect()
+ * can read it.  Both return that folder's path even if they fail; free it with mem_free().
+ * On a full disk they use the reserve file's room.  After a failure or a crash, the log has
+ * either been saved or is as it was.
+ *
+ * wal_save_tail() copies the segments that hold a damaged tail.  wal_set_aside() moves a
+ * whole log that does not open, except for the segments that the object store has.
+ */
+t4_status wal_save_tail(struct wal *w, const char *parent, char **folder,
+                        struct error *error);
+t4_status wal_set_aside(const struct wal_options *options, const char *parent,
+                        char **folder, struct error *error);
 
 /*
  * Call wal_start() after it, before any write.  It ends the log at `index` (at least

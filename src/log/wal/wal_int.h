@@ -9,6 +9,7 @@
  * reader.c   reading entries back, by revision
  * inspect.c  wal_inspect(): shows the files to people, whatever their state
  * drop.c     deletes the oldest segments
+ * damage.c   tells damage from a torn tail; saves a damaged log
  *
  * Lock order: create_lock before lock.  No I/O is done with `lock` held.
  *
@@ -70,6 +71,11 @@ void frame_finish(uint8_t *p, uint64_t salt, uint64_t offset, uint64_t synced_th
 bool frame_parse(const uint8_t *p, size_t n, uint64_t salt, uint64_t offset,
                  struct frame *f);
 /*
+ * For a frame with a wrong checksum: true if one flipped bit after the length explains it.
+ * *at is then that bit's byte.
+ */
+bool frame_find_flip(const uint8_t *p, uint64_t salt, uint64_t offset, size_t *at);
+/*
  * Returns whether this could be the first 32 bytes of a frame, in a log whose indexes end
  * below `ceiling`.  It is cheap, for the search after a bad frame.
  */
@@ -101,6 +107,7 @@ struct segment {
     uint64_t first_index;
     int64_t before_revision; /* revision of entry first_index - 1; -1: unknown [lock] */
     uint64_t generation, term;
+    uint64_t object_frontier; /* from that frame; only set by segment_load() */
 
     bool live;            /* its entries up to last_index belong to the log [lock] */
     bool clean;           /* not started, and only zeros after the header [lock] */
@@ -155,6 +162,7 @@ struct wal {
     bool started;     /* wal_start() has succeeded */
     bool continues;   /* recovery: the last started segment can be continued */
     uint64_t flushed; /* as given to wal_open() */
+    size_t damaged; /* position of a damaged tail that is not saved yet; SIZE_MAX: none */
     uint64_t generation, term;
     _Atomic uint64_t object_frontier; /* for the next frames */
     int64_t last_revision;            /* of entry `written`; -1: unknown */
@@ -231,6 +239,17 @@ t4_status cursor_search(struct cursor *c, uint64_t ceiling, struct frame *f, boo
 /* Checks whether everything from c->offset to the end is zero.  Does not move. */
 t4_status cursor_zero_rest(struct cursor *c, bool *zero, struct error *error);
 
+/* damage.c */
+/*
+ * Judges the invalid frame at c->offset.  *damaged false: an interrupted write explains it,
+ * or it holds no entry.  Does not move.
+ */
+t4_status frame_judge(struct cursor *c, bool *damaged, struct error *error);
+/* In a replicated log, an empty file beside a segment says that a reader found damage. */
+void segment_flag(struct wal *w, uint64_t number);
+void segment_unflag(struct wal *w, uint64_t number);
+t4_status segment_check_flag(struct wal *w, uint64_t number, struct error *error);
+
 /* reader.c */
 struct wal_reader {
     struct wal *w;
@@ -250,6 +269,7 @@ t4_status wal_dead(struct wal *w, struct error *error);
 t4_status wal_check_alive(struct wal *w, struct error *error);
 
 /* space.c */
+#define RESERVE_NAME "reserve"
 /*
  * Makes sure that the segment at `position` (at most `count`) is clean, has at least
  * `bytes`, and is open for writing.  Takes create_lock.
