@@ -27,6 +27,7 @@ import object_servers  # noqa: E402
 import t4test  # noqa: E402
 from diskfault import Disk  # noqa: E402
 from storetest import DirStore, GcsStore, Load, S3Store, metric, server, until  # noqa: E402
+from upgrade import SEAL_KEY, SEALED  # noqa: E402
 
 TAP = t4test.Tap()
 ROUNDS = int(os.environ.get("T4_MOVE_ROUNDS") or 4)
@@ -452,6 +453,39 @@ def bad_targets():
         instance.start()
         TAP.equal(put_once(instance, b"b"), 3, "after all of these the source is as it was")
         instance.stop()
+
+
+def below(store, name):
+    """The store below another's prefix.  A directory store calls the folder of "name/" name+."""
+    return "--object-store=%s/%s+" % (store.plain_url, name)
+
+
+def nested():
+    with DirStore() as source, DirStore() as target:
+        stopped_source(source)
+        with t4test.T4([below(source, "inner")]) as inner:
+            put_once(inner.start(), b"inner")
+            for more in (["--dry-run"], []):
+                refused_with(move(source, target, *more), 1, "the store %s holds another database below "
+                             "inner/\n" % place(source), "a source with a database below it %s" % more)
+            TAP.equal((listing(target), b"\nmoved \n" in text_of(source.path + "/leader-lock")), ({}, True),
+                      "nothing is copied or marked")
+    with DirStore() as source, DirStore() as target:
+        stopped_source(source)
+        TAP.ok(kill_behind(source, target, 1), "a move is killed")
+        with t4test.T4([below(target, "log")]) as inner:
+            put_once(inner.start(), b"inner")
+            inner.stop()
+            before = {key for key in listing(target) if key.startswith("log/")}
+            TAP.equal((move(source, target, "--abort")[0], before - set(listing(target))), (0, set()),
+                      "--abort leaves a database below the target alone")
+    with DirStore() as store, t4test.T4(["--object-store=" + store.plain_url, SEALED], SEAL_KEY) as outer, \
+            t4test.T4([below(store, "inner")]) as inner:
+        put_once(outer.start(), b"outer")
+        outer.stop()
+        put_once(inner.start(), b"inner")
+        code, out, err = plain("keys", "--reseal", "--object-store=" + store.plain_url, SEALED, **SEAL_KEY)
+        TAP.ok(code == 0 and put_once(inner, b"on") == 3, "so does --reseal", code, out, err)
 
 
 # ---- every step -----------------------------------------------------------------------------
@@ -953,7 +987,8 @@ def outage():
 def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
-    parts = [wrong_words, built_in, built_in_at_rest, source_in_use, bad_targets, each_step, two_moves,
+    parts = [wrong_words, built_in, built_in_at_rest, source_in_use, bad_targets, nested,
+             each_step, two_moves,
              overtaken, a_late_run, abort_under_way, abort_at_the_last_moment,
              abort_left_behind, abort_leaves_alone, a_server_at_the_target,
              kinds_of_objects, lost_at_the_target, outage, built_in_to_dir, built_in_to_s3, s3_to_gcs]

@@ -12,6 +12,7 @@
 #include <stdio.h>
 
 #include "base/memory.h"
+#include "format/servers.h"
 #include "format/text.h"
 
 #define FORMAT 1u
@@ -40,6 +41,36 @@ branch_folder_parse(struct t4_slice key, struct branch_folder *out)
         return false;
     branch_folder_key(again, *out);
     return strncmp(text, again, n) == 0;
+}
+
+static bool
+is_store_key(struct t4_slice key)
+{
+    static const char *const names[] = {
+        "wal/",          "log/",        "checkpoint/", "run/",      "sst/",
+        BRANCHES_PREFIX, LOCK_KEY,      MANIFEST_KEY,  CLUSTER_KEY, SERVERS_KEY,
+        MOVING_KEY,      RESTORING_KEY, ALIAS_KEY};
+
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        struct t4_slice name = slice_str(names[i]);
+
+        if (name.data[name.len - 1] == '/' ? slice_has_prefix(key, name)
+                                           : slice_equal(key, name))
+            return true;
+    }
+    return false;
+}
+
+size_t
+nested_store_prefix(struct t4_slice key)
+{
+    struct branch_folder folder;
+
+    for (size_t i = branch_folder_parse(key, &folder) ? BRANCH_FOLDER_BYTES : 1;
+         i < key.len; i++)
+        if (key.data[i - 1] == '/' && is_store_key(slice_of(key.data + i, key.len - i)))
+            return i;
+    return 0;
 }
 
 /* --- the registry ------------------------------------------------------------------- */

@@ -31,6 +31,11 @@ struct branch_folder {
 void branch_folder_key(char key[BRANCH_FOLDER_BYTES], struct branch_folder folder);
 /* True if the key is a folder's name, alone or followed by a slash and more. */
 bool branch_folder_parse(struct t4_slice key, struct branch_folder *out);
+/*
+ * A listing of a bucket also shows the stores below its prefix.  Returns the length of such
+ * a store's prefix in the key, with its slash, or 0 for a key of our own or of a branch.
+ */
+size_t nested_store_prefix(struct t4_slice key);
 
 /* --- the registry: the children of one database ------------------------------------- */
 

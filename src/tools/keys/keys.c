@@ -153,7 +153,8 @@ visit_all(struct walk *w)
                              note_listed, w, w->error);
         for (struct listed *l = w->page; l < w->page + w->n; l++) {
             /* A refused start may leave a scratch object under a key that nothing needs. */
-            if (status == T4_OK && strstr(l->name, PROBE_PREFIX) == NULL)
+            if (status == T4_OK && strstr(l->name, PROBE_PREFIX) == NULL &&
+                nested_store_prefix(slice_str(l->name)) == 0)
                 status = visit(w, l->name, l->bytes);
             snprintf(after, sizeof after, "%s", l->name);
             mem_free(l->name);

@@ -11,6 +11,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "format/branches.h"
 #include "format/servers.h"
 #include "tools/move/move_int.h"
 
@@ -144,7 +145,7 @@ clean(void *arg, const struct pair *p, struct error *error)
 
     if (!p->at_target || slice_equal(p->key, slice_str(MOVING_KEY)))
         return T4_OK;
-    if (!c->ours || !is_known(p->key)) {
+    if (!c->ours || !is_known(p->key) || nested_store_prefix(p->key) > 0) {
         c->m->result->left++;
         return T4_OK;
     }
