@@ -467,6 +467,7 @@ on_requested(struct tag *tag, bool ok)
     c->request.running = c->request.is_forwarded = c->request.asks_leader = false;
     c->request.node.failure = &c->failure;
     c->request.node.idempotency = NULL;
+    c->request.node.record = NULL;
     c->request.node.dry_run = c->request.node.as_expiry = false;
     c->request.node.no_triggers = skips_triggers(c);
     c->request.object_durable = c->request.may_keep_thread = c->request.in_order = false;
