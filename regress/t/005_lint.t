@@ -3,6 +3,7 @@
 
 C: clang-format (.clang-format) and cppcheck (.cppcheck-suppressions). Python: ruff, and mypy for
 the binding (pyproject.toml). Shell: shellcheck (.shellcheckrc). JavaScript: Biome (biome.json).
+Go: gofmt, and go vet for the soak, if a Go that can build it is installed.
 Those files list the rules and say why some are off. Use the versions from Debian 12 and
 regress/linters/build, because others give different results. `make lint` runs only this test.
 
@@ -127,10 +128,22 @@ def check(name, version, source, call, tree, fault):
     TAP.ok(status == 0 and said == "", name + " finds nothing in the tree", *said.split("\n")[:60])
 
 
+def check_go():
+    found = re.search(r"go1\.(\d+)", run(["go", "version"])[1]) if shutil.which("go") else None
+    if found is None or int(found[1]) < 23:
+        TAP.diag("Go 1.23 or later is missing, so nothing builds the Go files")
+        return
+    gofmt = os.path.join(run(["go", "env", "GOROOT"])[1].strip(), "bin", "gofmt")
+    TAP.equal(run([gofmt, "-l", "contrib", "regress"]), (0, ""), "gofmt finds nothing in the tree")
+    status, said = run(["regress/soak/go", "vet"])
+    TAP.ok(status == 0, "go vet finds nothing in the soak", said)
+
+
 def main():
     os.makedirs(TOOLS, exist_ok=True)
     for linter in LINTERS:
         check(*linter)
+    check_go()
     TAP.done()
 
 
