@@ -14,6 +14,7 @@ import tempfile
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import metrictest
+import pki
 import t4test
 from clustertest import Cluster, wait_for
 
@@ -108,6 +109,10 @@ def stale_names():
             tap.ok(all(server.client.put(b"k") for server in cluster.servers), "servers meet while the name server " + what)
             for server in cluster.servers:
                 names.point(server.name + ".test", "silent")
+        for server in cluster.servers:
+            server.stop()
+        said = pki.t4("verify", "--object-store=" + cluster.store.plain_url).stdout
+        tap.ok(re.search(r"unknown keys +0\n", said), "t4 verify knows the object with the addresses", said)
 
 
 def same_address():

@@ -8,8 +8,11 @@ SPDX-License-Identifier: Apache-2.0
 
 import contextlib
 import os
+import re
 import shutil
 import socket
+import ssl
+import struct
 import sys
 import threading
 
@@ -89,6 +92,18 @@ def roster_writes(*servers):
     return sum(line.split()[:2] == ["put", "servers"] for server in servers for line in server.store.requests())
 
 
+def reread_roster(server):
+    """The hello of an unlisted id makes a server read the list before it hangs up."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.load_cert_chain(server.data_dir + "/peer.key")
+    member = int(re.search(r'server_id="(\w+)"', server.page("/metrics")[1])[1], 16)
+    with context.wrap_socket(socket.create_connection(tuple(server.peer.split(":")), 60)) as connection:
+        connection.sendall(struct.pack("<IBBBQQ", 18, 1, 1, 0, 7, member))
+        with contextlib.suppress(OSError):
+            connection.recv(1)
+
+
 def peer_urls(server):
     return {url for member in retry(server.client.member_list).members for url in member.peerURLs}
 
@@ -126,15 +141,32 @@ def after_a_partition():
             before = roster_writes(*cluster.servers)
             copy.start(wait=False)
             wait_for("the copy to join", lambda c=copy: "joining the cluster" in c.log())
+            for server in (original, copy) * 2:
+                wait_for("the peer port", lambda s=server: reread_roster(s) or True)
             healed.is_reachable = True
             stops_for(copy, original, "a copy that meets its original later, %s, stops" % how)
-            tap.ok(original.client.put(b"k") and roster_writes(*cluster.servers) - before in (1, 2),
-                   "the original serves on, and they have not fought over the list")
+            tap.ok(original.client.put(b"k") and roster_writes(*cluster.servers) - before == 2,
+                   "the original serves on, and each has written the list once")
             leader.is_reachable = original.is_reachable = True
             wait_for("the original's entry", lambda: peer_urls(leader) == peer_urls(original) ==
                      {"https://" + leader.advertised, "https://" + original.advertised})
             original.restart(crash=False)
             cluster.settle()
+
+
+def copy_has_taken_over():
+    with Cluster() as cluster:
+        leader, = start(cluster, 1)
+        original = cluster.add("--replica", kind=Relayed).start()  # so that it does not campaign
+        copy = copy_of(cluster, original)
+        copy.options.append("--replica")
+        original.is_reachable = False
+        for server in leader, original:
+            server.silence()
+        wait_for("the original to lose its leader", lambda: not original.is_ready())
+        copy.start()
+        original.is_reachable = True
+        stops_for(original, copy, "a twin without a leader stops, even if it is the older one")
 
 
 def alone():
@@ -174,6 +206,7 @@ def restart_is_no_twin():
 
 beside_the_original()
 after_a_partition()
+copy_has_taken_over()
 alone()
 restart_is_no_twin()
 tap.done()

@@ -359,6 +359,16 @@ client_call_end(struct client_call *call)
     grpc_call_unref(call->call);
 }
 
+#define STOP_POLL_NS UINT64_C(100000000)
+
+/* gRPC may be waiting for a name server. A call that was sent keeps its chance to finish. */
+static bool
+stops_unconnected(const struct client *c)
+{
+    return c->options.stopping != NULL && *c->options.stopping &&
+           grpc_channel_check_connectivity_state(c->channel, 0) != GRPC_CHANNEL_READY;
+}
+
 int
 ask_once(struct client *c, const char *method, const void *request,
          const ProtobufCMessageDescriptor *answer, uint64_t timeout_ns, void *out,
@@ -369,8 +379,12 @@ ask_once(struct client *c, const char *method, const void *request,
     int code;
 
     start(c, client_method(c, method), pack(request), timeout_ns, &call);
-    while (!call.done)
-        client_queue_next(c->queue, CLIENT_FOREVER); /* the call has its own deadline */
+    while (!call.done) { /* the call has its own deadline */
+        client_queue_next(c->queue,
+                          c->options.stopping != NULL ? STOP_POLL_NS : CLIENT_FOREVER);
+        if (!call.done && stops_unconnected(c))
+            client_call_cancel(&call);
+    }
     code = failure(c, call.status, call.details, error);
     if (code == 0) {
         message = unpack(call.answer, answer);

@@ -15,10 +15,9 @@
 
 #define DIAL_PAUSE_MIN_MS 50u
 #define DIAL_PAUSE_MAX_MS 1000u
-#define NUMERIC_AFTER_MS 250u /* without a connection, also dial the numeric address */
-#define LOOK_MS 500u          /* a start waits this long for news of a twin */
-#define LOOK_ACCEPTED_MS                                                                 \
-    3000u /* or this long, if something listens at its listed address */
+#define NUMERIC_AFTER_MS 250u  /* without a connection, also dial the numeric address */
+#define LOOK_MS 500u           /* a start waits this long for news of a twin */
+#define LOOK_ACCEPTED_MS 3000u /* the same, if its listed address listens */
 #define LINGER_MS 1000u
 #define UNLISTED_MS 15000u /* lets a removed server hand over and leave */
 #define REPLACE_AFTER_MS 5000u

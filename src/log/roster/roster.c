@@ -156,8 +156,8 @@ is_own_entry(const struct listed_server *entry, const struct listed_server *self
 {
     struct server_list a = {.n = 1, .server = {*entry}}, b = {.n = 1, .server = {*self}};
 
-    if (entry->numeric.ip[0] ==
-        '\0') /* a server that started with us may have dropped it */
+    /* A missing address is no sign of another process. */
+    if (entry->numeric.ip[0] == '\0')
         a.server[0].numeric = self->numeric;
     return lists_equal(&a, &b);
 }
@@ -370,20 +370,30 @@ swap(struct roster *r, const char *key, list_encoder *encode,
     return st;
 }
 
-/* Each server writes its own address. The same write drops those of unlisted servers. */
+/*
+ * Each server writes its own address. That of an unlisted server stays while there is room,
+ * because that server may be about to register.
+ */
 static t4_status
 store_address(struct roster *r, struct server_list *wanted, struct error *error)
 {
-    const struct listed_server *is = servers_find(&r->addresses, r->options.self.id);
     const struct listed_server *self = servers_find(wanted, r->options.self.id);
+    struct listed_server *stored = servers_find(&r->addresses, r->options.self.id);
+    const struct numeric_address none = {0};
 
     if (self == NULL ||
-        (is == NULL ? self->numeric.ip[0] == '\0'
-                    : numeric_address_equal(&is->numeric, &self->numeric)))
+        numeric_address_equal(stored != NULL ? &stored->numeric : &none, &self->numeric))
         return T4_OK;
+    if (stored == NULL && r->addresses.n < SERVERS_MAX)
+        stored = &r->addresses.server[r->addresses.n++];
+    if (stored != NULL)
+        *stored = *self;
+    else
+        r->addresses = *wanted;
     r->has_addresses = false;
     r->owes_new_version = true;
-    return swap(r, ADDRESSES_KEY, addresses_encode, wanted, &r->addresses_info, error);
+    return swap(r, ADDRESSES_KEY, addresses_encode, &r->addresses, &r->addresses_info,
+                error);
 }
 
 static t4_status
