@@ -2,7 +2,8 @@
  * test_engine.c - a storage engine that breaks the contract, one rule at a time.
  *
  * This is contrib/hello_engine with a defect chosen by the setting test_engine.fault. `t4
- * plugin check` must fail at the line that 600_engines.t names.
+ * plugin check` must fail at the line that 600_engines.t names.  830_divergence.t uses the
+ * two faults that hit the key "victim".
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -23,7 +24,7 @@ static const struct t4_plugin *hello_plugin_v1(void) __attribute__((unused));
 #undef pwrite
 #undef t4_plugin_v1
 
-static char fault[64];
+static char fault[64], trigger[4096];
 
 static bool
 has(const char *name)
@@ -124,12 +125,49 @@ let_see(void)
         nanosleep(&moment, NULL);
 }
 
+static uint32_t
+add_to_crc(uint32_t crc, const uint8_t *bytes, size_t n)
+{
+    for (size_t i = 0; i < 8 * n; i++)
+        crc = crc >> 1 ^ ((crc ^ bytes[i / 8] >> i % 8) & 1 ? 0x82f63b78 : 0);
+    return crc;
+}
+
+/* Loses or alters one put, and leaves t4's checksums intact. */
+static t4_status
+write_wrongly(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops,
+              size_t n, size_t victim, uint64_t flushed)
+{
+    struct t4_slice key = ops[victim].key;
+    size_t len = ops[victim].value.len - 4;
+    struct t4_op *copy = memcpy(malloc(n * sizeof *ops), ops, n * sizeof *ops);
+    uint8_t *value = memcpy(malloc(len + 4), ops[victim].value.data, len);
+    uint32_t crc;
+    t4_status st;
+
+    value[len - 1] ^= 1;
+    crc = ~add_to_crc(add_to_crc(UINT32_MAX, key.data, key.len), value, len);
+    for (size_t i = 0; i < 4; i++)
+        value[len + i] = (uint8_t)(crc >> 8 * i);
+    copy[victim].value.data = value;
+    if (has("loses a record"))
+        copy[victim].kind = T4_OP_DELETE;
+    st = hello_write(e, call, copy, n, flushed);
+    free(value);
+    free(copy);
+    return st;
+}
+
 static t4_status
 test_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, size_t n,
            uint64_t flushed)
 {
     t4_status st = T4_OK;
 
+    for (size_t i = 0; i < n && (has("loses a record") || has("alters a record")); i++)
+        if (ops[i].kind == T4_OP_PUT && ops[i].key.len > 7 &&
+            memcmp(ops[i].key.data, "kvictim", 7) == 0 && unlink(trigger) == 0)
+            return write_wrongly(e, call, ops, n, i, flushed);
     if (has("two halves") && n > 1) { /* each half is atomic */
         st = hello_write(e, call, ops, n / 2, e->flushed);
         let_see();
@@ -250,6 +288,9 @@ test_load(const struct t4_host *host, struct t4_call *call,
     size_t n = values->value[0].text.len;
 
     memcpy(fault, values->value[0].text.data, n < sizeof fault ? n : sizeof fault - 1);
+    n = values->value[1].text.len;
+    memcpy(trigger, values->value[1].text.data,
+           n < sizeof trigger ? n : sizeof trigger - 1);
     test_ops.open_reading = has("reading creates") ? test_open : NULL;
     if (has("load"))
         return host->fail(call, T4_E_UNAVAILABLE, "the library has a cold", NULL,
@@ -259,6 +300,8 @@ test_load(const struct t4_host *host, struct t4_call *call,
 
 static const struct t4_option test_options[] = {
     {"fault", T4_OPTION_STRING, 0, "", NULL, NULL, "the rule that is broken"},
+    {"trigger", T4_OPTION_STRING, 0, "", NULL, NULL,
+     "a file that allows one wrong record"},
 };
 
 T4_PLUGIN_EXPORT const struct t4_plugin *
@@ -272,7 +315,7 @@ t4_plugin_v1(void)
         .license = "Apache-2.0",
         .summary = "an engine with a fault",
         .options = test_options,
-        .n_options = 1,
+        .n_options = 2,
         .roles = test_roles,
         .n_roles = 1,
         .load = test_load,

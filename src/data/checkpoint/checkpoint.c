@@ -210,7 +210,7 @@ collect_at(const struct checkpointer *c)
 
 /* [lock] Returns the work that is due now, or how long to sleep. */
 static unsigned
-due(const struct checkpointer *c, uint64_t now, uint64_t *sleep_ns)
+due(const struct checkpointer *c, uint64_t now, bool is_held, uint64_t *sleep_ns)
 {
     const struct checkpoint_object *newest;
     uint64_t next = UINT64_MAX, at;
@@ -219,7 +219,7 @@ due(const struct checkpointer *c, uint64_t now, uint64_t *sleep_ns)
     ASSERT(mutex_is_held(&c->lock));
     if (c->stop)
         return WORK_STOP;
-    if (c->paused) {
+    if (c->paused || is_held) {
         *sleep_ns = DAY_NS;
         return 0;
     }
@@ -256,11 +256,12 @@ wait_for_work(struct checkpointer *c)
     unsigned work = 0;
 
     while (work == 0) {
+        bool is_held = c->options.held != NULL && c->options.held(c->options.arg);
         uint64_t sleep_ns = 0;
 
         c->space = look_at_space(c);
         mutex_lock(&c->lock);
-        work = due(c, checkpointer_now(c), &sleep_ns);
+        work = due(c, checkpointer_now(c), is_held, &sleep_ns);
         c->busy = work != 0;
         condition_broadcast(&c->idle);
         if (work == 0 && c->log != NULL)

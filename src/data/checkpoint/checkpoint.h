@@ -102,6 +102,8 @@ struct checkpointer_options {
      * Meanwhile, no checkpoint comes off the list.  NULL: never.
      */
     bool (*filling)(void *arg);
+    /* Returns true while no work may begin.  It is asked once a second.  NULL: never. */
+    bool (*held)(void *arg);
     /* Changes *space if the local disk is low or holds the store.  May be NULL. */
     void (*space)(void *arg, struct checkpoint_space *space);
     /*

@@ -49,6 +49,8 @@ struct history_options {
     struct objectlog *log; /* an open one; this changes its place */
     /* Start from the oldest suitable checkpoint, not from the nearest. */
     bool from_oldest;
+    /* For history_open(): it may leave out internal keys outside these.  Empty: none. */
+    struct t4_slice first, last;
     /* A data directory's log, read where the store's log ends; may be NULL. */
     const char *wal_dir;
     /* The running server's log, read instead of the store's where possible; may be NULL. */

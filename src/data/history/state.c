@@ -9,6 +9,7 @@
 #include "base/memory.h"
 #include "data/history/history.h"
 #include "data/sort/sort.h"
+#include "format/entry.h"
 
 struct history {
     struct objectlog *log;
@@ -16,6 +17,7 @@ struct history {
     struct history_point point;
     struct sort *changes;
     struct sst_sorter scratch;
+    struct buffer lo, hi; /* as in struct change_target */
 
     struct run_reader *run;
     uint32_t n_runs;
@@ -30,9 +32,24 @@ static t4_status
 take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
     struct history *h = arg;
-    const struct change_target target = {.memory = &h->scratch, .disk = h->changes};
+    const struct change_target target = {.memory = &h->scratch,
+                                         .disk = h->changes,
+                                         .lo = buffer_slice(&h->lo),
+                                         .hi = buffer_slice(&h->hi)};
 
     return history_sort_entry(&target, index, bytes, NULL, error);
+}
+
+static void
+limit(struct history *h, struct t4_slice first, struct t4_slice last)
+{
+    buffer_append_slice(&h->lo, first);
+    buffer_append_slice(&h->hi, last);
+    buffer_append_u8(&h->hi, 0);
+    for (uint32_t i = 0; i < h->n_runs; i++) {
+        run_reader_limit(&h->run[i], first, last);
+        h->run[i].system = last.data[0] >= SPACE_SYSTEM;
+    }
 }
 
 /* Opens the runs, then reads the log up to the moment. */
@@ -48,6 +65,8 @@ build(struct history *h, const struct history_options *o,
     h->run = mem_zalloc((base.n_runs + 1) * sizeof *h->run);
     for (uint32_t i = 0; i < base.n_runs && status == T4_OK; i++)
         status = run_reader_open(&h->run[h->n_runs++], h->log, &base.run[i], true, error);
+    if (status == T4_OK && o->last.len > 0)
+        limit(h, o->first, o->last);
     return status == T4_OK
                ? history_replay(o, moment, &base, take_entry, h, &h->point, error)
                : status;
@@ -108,5 +127,7 @@ history_close(struct history *h)
     mem_free(h->run);
     sort_free(h->changes);
     sst_sorter_free(&h->scratch);
+    buffer_free(&h->lo);
+    buffer_free(&h->hi);
     mem_free(h);
 }

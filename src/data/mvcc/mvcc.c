@@ -190,6 +190,7 @@ mvcc_free(struct mvcc *m)
     buffer_free(&m->job.keys);
     buffer_free(&m->job.values);
     mem_free(m->job.op);
+    mem_free(m->running_hash.sum);
     install_free(m);
     excerpts_clear(&m->excerpts);
     mutex_destroy(&m->excerpts.lock);
@@ -267,6 +268,7 @@ void
 mvcc_insert(struct mvcc *m, struct t4_slice ikey, const struct version *v)
 {
     ONE_THREAD(&m->commit_role);
+    running_hash_version(&m->running_hash, ikey, v);
     if (ikey.data[0] == SPACE_KEYS &&
         (v->flags & VERSION_TOMBSTONE || v->create_revision == (int64_t)v->stamp)) {
         memtable_insert_change(m->active, ikey, v);
@@ -315,6 +317,7 @@ mvcc_entry_done(struct mvcc *m, uint64_t index, int64_t revision, uint64_t time_
 
     ONE_THREAD(&m->commit_role);
     CHECK(index > m->active->last_index);
+    running_hash_entry(&m->running_hash, index, revision);
     m->active->last_index = index;
     m->active->last_revision = revision;
     m->active->time_ms = time_ms;
@@ -323,6 +326,19 @@ mvcc_entry_done(struct mvcc *m, uint64_t index, int64_t revision, uint64_t time_
     if (memtable_bytes(m->active) >= m->options.memtable_bytes)
         freeze(m);
     return m->active != before;
+}
+
+void
+mvcc_start_running_hash(struct mvcc *m, uint64_t index)
+{
+    m->running_hash.sum = mem_alloc(RUNNING_HASH_ENTRIES * sizeof *m->running_hash.sum);
+    running_hash_restart(&m->running_hash, index);
+}
+
+struct running_hash *
+mvcc_running_hash(struct mvcc *m)
+{
+    return &m->running_hash;
 }
 
 /* Copies the versions up to entry `index`, oldest first. */
@@ -360,6 +376,7 @@ mvcc_roll_back(struct mvcc *m, uint64_t index, int64_t revision)
 
     ONE_THREAD(&m->commit_role);
     CHECK(index >= atomic_load(&m->committed));
+    running_hash_restart(&m->running_hash, index);
     /* This comes first, because the copy below has no queue of changes. */
     tally_reset(&m->tally, revision);
     excerpts_clear(&m->excerpts);

@@ -35,7 +35,7 @@
 #include "base/blocks.h"
 #include "base/env/env.h"
 #include "base/metrics.h"
-#include "format/record.h"
+#include "data/mvcc/digest.h"
 #include "plugin/engine/engine.h"
 
 struct mvcc;
@@ -105,6 +105,10 @@ bool mvcc_entry_done(struct mvcc *m, uint64_t index, int64_t revision, uint64_t 
  * that.  Does nothing while many are frozen: ask again when they are flushed.
  */
 void mvcc_freeze(struct mvcc *m);
+
+/* From now on, hashes the entries after `index` (running_hash.h). */
+void mvcc_start_running_hash(struct mvcc *m, uint64_t index);
+struct running_hash *mvcc_running_hash(struct mvcc *m);
 
 /* Removes the versions of all entries after `index`, which must not be published. */
 void mvcc_roll_back(struct mvcc *m, uint64_t index, int64_t revision);
@@ -275,6 +279,15 @@ t4_status mvcc_scan_version(struct mvcc_scan *s, struct version *v);
 /* Returns in *lo and *lo_stamp where another scan can continue. */
 void mvcc_scan_position(const struct mvcc_scan *s, struct buffer *lo, uint64_t *lo_stamp);
 void mvcc_scan_end(struct mvcc_scan *s);
+
+/*
+ * Adds the digest of the first piece of a slice to *sum, which takes about a millisecond.  *end
+ * is where the piece ends, at most slice->hi; slice->lo may point into it.  The slice's entry
+ * must be published.  UNAVAILABLE: the engine is not complete.  PRECONDITION: a compaction or a
+ * flush has removed a part of that past.
+ */
+t4_status mvcc_digest(struct mvcc *m, const struct digest_slice *slice, uint64_t *sum,
+                      struct buffer *end);
 
 /* --- the engine thread -------------------------------------------------------------- */
 

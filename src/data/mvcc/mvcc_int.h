@@ -10,6 +10,7 @@
 #include "data/mvcc/excerpt.h"
 #include "data/mvcc/memtable.h"
 #include "data/mvcc/recent.h"
+#include "data/mvcc/running_hash.h"
 #include "data/mvcc/tally.h"
 
 /* The bounds of space 'k'. */
@@ -53,6 +54,7 @@ struct mvcc {
     _Atomic int64_t compacted;  /* published compacted revision */
     _Atomic uint64_t flushed;   /* the engine holds everything up to here */
     _Atomic int64_t flushed_revision;
+    _Atomic uint64_t flush_reach;   /* the last index of the newest flush that began */
     _Atomic int64_t compact_wanted; /* requested target of the physical compaction */
     _Atomic int64_t compact_done;
     _Atomic uint64_t active_bytes;
@@ -61,6 +63,7 @@ struct mvcc {
     struct mvcc_job job; /* [engine thread] */
     struct tally tally;
     struct excerpts excerpts;
+    struct running_hash running_hash; /* [commit role] */
 
     /* replace.c */
     _Atomic uint32_t pins; /* taken under view_lock */

@@ -583,6 +583,7 @@ mvcc_work(struct mvcc *m, uint64_t *pause_ns, struct error *error)
      */
     if (job->flushing == NULL && !(compact && job->compaction_next) && flush_is_due(m)) {
         job->flushing = mvcc_oldest_frozen(m);
+        atomic_store(&m->flush_reach, job->flushing->last_index);
         tally_before_flush(m, job->flushing->last_revision);
         job->next = memtable_seek(job->flushing, slice_of("", 0));
         job->flush_began_ns = m->options.env->boot_ns(m->options.env->state);
