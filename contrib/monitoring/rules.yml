@@ -115,6 +115,19 @@ groups:
         annotations:
           summary: "{{ $labels.job }} may have lost acknowledged writes in a takeover."
 
+      - alert: T4Diverged
+        expr: t4_diverged{job=~".*t4.*"} == 1 or t4_check_undecided{job=~".*t4.*"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The data of {{ $labels.instance }} differs from that of its peers."
+
+      - alert: T4DataWasWrong
+        expr: time() - (t4_diverged_timestamp_seconds{job=~".*t4.*"} > 0) < 900
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} had wrong data, and may have served it."
+
   - name: t4-resources
     rules:
       - alert: T4NoSpace
