@@ -82,7 +82,7 @@ count(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
 
 /* An accepted log must take one more entry and keep it. */
 static void
-use_on(struct wal *w, const struct wal_options *o, uint64_t flushed, uint64_t last)
+use_on(struct wal *w, struct wal_options *o, uint64_t flushed, uint64_t last)
 {
     struct entry e = {.index = (last > flushed ? last : flushed) + 1,
                       .term = 1,
@@ -108,6 +108,8 @@ use_on(struct wal *w, const struct wal_options *o, uint64_t flushed, uint64_t la
     }
     wal_close(w);
     index = flushed;
+    /* A spare segment keeps its garbage until wal_prepare(), and may be reported now. */
+    o->cuts_damaged_tail = true;
     if (wal_open(o, flushed, count, &index, &w, &found, &error) != T4_OK) {
         fprintf(stderr, "was accepted, now: %s\n", error.message);
         abort();
@@ -135,6 +137,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         return 0;
     disk = simdisk_new(n);
     env = o.env = simdisk_env(disk);
+    o.cuts_damaged_tail = data[1] & 1;
     flushed = replayed = data[0] >> 2;
     MUST(env->mkdir(env->state, "/wal", NULL) == T4_OK);
     first = data[0] & 2 ? (n - 2) * data[1] / 256 : n - 2;
@@ -145,6 +148,12 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         MUST(error.message[0] != '\0');
     } else if (found.last_index < UINT64_MAX / 4) {
         MUST(found.last_index <= flushed || replayed == found.last_index);
+        if (found.damaged) {
+            char *folder;
+
+            MUST(wal_save_tail(w, "/wal", &folder, &error) == T4_OK);
+            mem_free(folder);
+        }
         use_on(w, &o, flushed, found.last_index);
     } else {
         wal_close(w);
