@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -75,6 +76,20 @@ func (r *round) finalChecks() {
 	}
 	if r.h.known() < r.h.now() {
 		r.fail("history-incomplete", "the watches end at %d of %d", r.h.known(), r.h.now())
+	}
+}
+
+// A server that finds its data wrong rebuilds it, so clients may never see the difference.
+func (r *round) checkAlarms() {
+	for _, j := range r.h.jumps {
+		if j.mayLose { // latecomers may have applied what it lost
+			return
+		}
+	}
+	for _, x := range r.nodes {
+		if _, alarm, ok := strings.Cut(x.log(), "DIVERGED"); ok && !x.damaged.Load() {
+			r.fail("diverged", "%s%.400s", x.name, alarm)
+		}
 	}
 }
 

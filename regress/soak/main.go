@@ -235,6 +235,7 @@ func runRound(seed int64) bool {
 		r.over.Store(true)
 		watchers.Wait()
 		r.checkJumps()
+		r.checkAlarms()
 		r.h.check()
 		if healed {
 			r.offlineChecks()
