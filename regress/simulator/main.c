@@ -11,7 +11,7 @@
 #include "scenarios.h"
 
 static struct {
-    uint64_t runs, writes, reads, leaders, faults, slowest, slowest_seed, total;
+    uint64_t runs, writes, reads, leaders, faults, jumps, slowest, slowest_seed, total;
 } sum;
 
 static double
@@ -23,6 +23,47 @@ seconds(void)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
+static void
+cut_power_of_some(void)
+{
+    for (int i = 0; i < S.nodes; i++)
+        if (chance(700))
+            node_power_cut(i);
+}
+
+static void
+spoil_disk(int i)
+{
+    if (!may_spoil_disk(i))
+        return;
+    if (chance(300)) {
+        if (chance(500))
+            node_snapshot(i);
+        for (int k = 0; k < S.nodes; k++)
+            S.n[k].meets_clone = chance(500);
+        node_clone(i);
+    } else if (chance(500)) {
+        node_set_back(i);
+    } else {
+        node_damage(i, 1 + random_below(chance(500) ? 2 : 50));
+    }
+    if (chance(500))
+        cut_power_of_some();
+    if (chance(700))
+        node_start(i);
+}
+
+static void
+disturb_clone(int peer)
+{
+    switch (random_below(4)) {
+    case 0: S.n[peer].meets_clone = !S.n[peer].meets_clone; break;
+    case 1: node_isolate(S.nodes, chance(500)); break;
+    case 2: node_end_clone(); break;
+    default: node_power_cut(S.nodes); node_start(S.nodes);
+    }
+}
+
 /* Starts a fault, or ends some. */
 static void
 inject_fault(void)
@@ -30,21 +71,20 @@ inject_fault(void)
     int i = (int)random_below((uint64_t)S.nodes),
         k = (int)random_below((uint64_t)S.nodes);
     int l = leader();
-    uint64_t what = random_below(22);
+    uint64_t what = random_below(28);
 
-    if (l >= 0 && chance(400))
+    if (l >= 0 && l < S.nodes && chance(400))
         i = l;
     S.faults++;
+    S.calm_since = S.now;
+    if (chance(300))
+        node_snapshot(k);
     if (S.trace)
         printf("%9.3f fault %lu, server %d\n", S.now / 1e6, what, i);
     switch (what) {
     case 0: node_kill(i); break;
     case 1: node_power_cut(i); break;
-    case 2:
-        for (i = 0; i < S.nodes; i++)
-            if (chance(700))
-                node_power_cut(i);
-        break;
+    case 2: cut_power_of_some(); break;
     case 3:
         node_pause(i, 50 * MS + random_below(chance(200) ? 12 * SEC : 3 * SEC));
         break;
@@ -79,6 +119,11 @@ inject_fault(void)
     case 17: heal(); break;
     case 18: node_move_leader(i, k); break;
     case 19: S.n[i].full = !S.n[i].full; break;
+    case 20:
+    case 21:
+    case 22:
+    case 23: spoil_disk(i); break;
+    case 24: disturb_clone(k); break;
     default: node_start(i);
     }
 }
@@ -91,6 +136,8 @@ random_run(uint64_t seed)
     S.mode = seed % 11 == 0  ? CLUSTER_WAIT_NONE
              : seed % 3 == 0 ? CLUSTER_WAIT_ALL
                              : CLUSTER_WAIT_QUORUM;
+    /* Without an end to the wait, no committed entry may ever be lost. */
+    S.member_wait = seed % 5 < 3 ? CLUSTER_FOREVER : seed % 5 == 3 ? 12 * SEC : 3 * SEC;
     sim_begin(seed, 2 + (int)(seed % 4 == 0 ? 0 : seed % 4 == 3 ? 3 : 1));
     S.pace = 30 * MS + random_below(300 * MS);
     end = S.now + 10 * SEC + random_below(40 * SEC);
@@ -114,6 +161,7 @@ static bool
 guarded(void (*run)(uint64_t), uint64_t seed)
 {
     S.mode = CLUSTER_WAIT_QUORUM;
+    S.member_wait = 12 * SEC;
     if (setjmp(S.fail))
         return false;
     run(seed);
@@ -122,16 +170,18 @@ guarded(void (*run)(uint64_t), uint64_t seed)
     sum.reads += S.reads;
     sum.leaders += S.leaders;
     sum.faults += S.faults;
+    sum.jumps += S.chain.generation;
     return true;
 }
 
 static void
 report(double began)
 {
-    printf("%lu runs, %lu writes and %lu reads answered, %lu leaders, %lu faults, "
+    printf("%lu runs, %lu writes and %lu reads answered, %lu leaders, %lu faults, %lu "
+           "jumps, "
            "%.0f s; recovered after %.1f s on average, %.1f s at most (seed %lu)\n",
-           sum.runs, sum.writes, sum.reads, sum.leaders, sum.faults, seconds() - began,
-           sum.runs ? (double)sum.total / (double)sum.runs / 1e6 : 0,
+           sum.runs, sum.writes, sum.reads, sum.leaders, sum.faults, sum.jumps,
+           seconds() - began, sum.runs ? (double)sum.total / (double)sum.runs / 1e6 : 0,
            (double)sum.slowest / 1e6, sum.slowest_seed);
 }
 

@@ -18,14 +18,15 @@ enum kind {
     E_MESSAGE,
     E_SYNCED,
     E_INSTALL,
-    E_READ_LOCK,  /* at the store */
-    E_SWAP_LOCK,  /* at the store */
-    E_LOCK_READ,  /* the answer */
-    E_LOCK_SWAP,  /* the answer */
-    E_TAKE,       /* the chain, at the store */
-    E_TAKEN,      /* the answer */
-    E_PUT,        /* a segment, at the store */
-    E_STORED,     /* the answer */
+    E_READ_LOCK, /* at the store */
+    E_SWAP_LOCK, /* at the store */
+    E_LOCK_READ, /* the answer */
+    E_LOCK_SWAP, /* the answer */
+    E_TAKE,      /* the chain, at the store */
+    E_TAKEN,     /* the answer */
+    E_PUT,       /* a segment, at the store */
+    E_STORED,    /* the answer */
+    E_BEGIN,
     E_TAKE_AGAIN, /* retry timers */
     E_PUT_AGAIN,
     E_CLIENT,
@@ -43,6 +44,7 @@ struct event {
 
 struct packet {
     struct cluster_msg m;
+    uint64_t generation;
     struct entry e[64];
 };
 
@@ -148,6 +150,8 @@ image_copy(struct image *to, const struct image *from)
     to->promise = from->promise;
     to->start = from->start;
     to->last = from->last;
+    to->applied = from->applied;
+    to->generation = from->generation;
     memcpy(&to->e[to->start], &from->e[to->start],
            sizeof(to->e[0]) * (to->last - to->start + 1));
 }
@@ -166,7 +170,7 @@ apply_write(struct image *d, const struct write *w)
     switch (w->kind) {
     case W_TERM: d->promise = w->index; break;
     case W_CUT: d->last = w->index; break;
-    case W_BEGIN: d->start = w->index; /* fallthrough */
+    case W_BEGIN: d->applied = d->start = w->index; /* fallthrough */
     case W_ENTRY:
         d->e[w->index] = w->e;
         d->last = w->index;
@@ -205,14 +209,22 @@ make_durable(struct node *n, uint32_t count)
 }
 
 static void
-terms_of(const struct image *d, struct cluster_log *l)
+terms_of(const struct image *d, uint64_t start, struct cluster_log *l)
 {
-    log_begin(l, d->start, d->e[d->start].term);
-    for (uint64_t i = d->start + 1; i <= d->last; i++)
+    /* A checkpoint does not record the term of its last entry. */
+    log_begin(l, start, start > d->start || chance(500) ? d->e[start].term : 0);
+    for (uint64_t i = start + 1; i <= d->last; i++)
         log_grow(l, i, d->e[i].term);
 }
 
 /* ---- the checker ---- */
+
+/* A jump ends the history that such a server still has. */
+static bool
+is_before_jump(const struct node *n)
+{
+    return n->file.generation < S.chain.generation;
+}
 
 static void
 check_commit(int i, uint64_t index)
@@ -222,7 +234,7 @@ check_commit(int i, uint64_t index)
     if (index > n->file.last)
         sim_fail("server %d commits %lu, its log ends at %lu", i, index, n->file.last);
     for (uint64_t k = n->applied + 1; k <= index; k++) {
-        if (k <= n->file.start)
+        if (k <= n->file.start || is_before_jump(n))
             continue;
         if (k > S.last_committed) {
             S.committed[k] = n->file.e[k];
@@ -234,6 +246,8 @@ check_commit(int i, uint64_t index)
     }
     if (index > n->applied)
         n->applied = index;
+    if (index <= n->c.synced && chance(100))
+        n->disk.applied = index;
 }
 
 /* A new leader's log must hold everything that an earlier term committed. */
@@ -244,15 +258,64 @@ check_leader(int i, uint64_t term)
     uint64_t k = S.last_committed;
 
     S.leaders++;
+    if (is_before_jump(&S.n[i]))
+        return;
     while (k > 0 && S.committed_by[k] >= term)
         k--;
     if (k > f->last || (k >= f->start && f->e[k].hash != S.committed[k].hash))
         sim_fail("leader %d of term %lu lacks the committed entry %lu", i, term, k);
 }
 
+/* Whether server k has long been able to answer the winner i. */
+static bool
+could_answer(int k, int i)
+{
+    const struct node *n = &S.n[k];
+    bool has_twin =
+        S.n[S.nodes].number == n->number || S.n[S.nodes].number == S.n[i].number;
+
+    return n->up && n->paused < S.calm_since && !S.cut[i][k] && !S.cut[k][i] && !S.lose &&
+           !S.late && !S.store_down && !n->store_in && !n->store_out && !has_twin &&
+           !n->is_old && !is_before_jump(n) && S.now - S.calm_since > 5 * SEC &&
+           cluster_same_directory(S.lock.set.inc[n->number], n->directory);
+}
+
+/* The chain has just got this server's log and a jump. What the log lacks is now lost. */
+static void
+check_jump(int i)
+{
+    uint64_t k = S.chain.start;
+
+    while (k < S.last_committed && k + 1 < S.chain.last &&
+           S.committed[k + 1].hash == S.chain.e[k + 1].hash)
+        k++;
+    for (int other = 0; other < S.nodes && k < S.last_committed; other++)
+        if (other != i && could_answer(other, i) && S.n[other].disk.last > k &&
+            S.n[other].disk.e[k + 1].hash == S.committed[k + 1].hash)
+            sim_fail("server %d gives up entry %lu, which server %d has", i, k + 1,
+                     other);
+    if (k < S.last_committed && S.member_wait == CLUSTER_FOREVER)
+        sim_fail("server %d gives up entry %lu instead of waiting", i, k + 1);
+    if (S.trace)
+        printf("%9.3f server %d jumps, and gives up %lu entries\n", S.now / 1e6, i,
+               S.last_committed - k);
+    S.lost += S.last_committed - k;
+    S.last_committed = k;
+    if (S.floor > k)
+        S.floor = k;
+    for (int c = 0; c < CLIENTS; c++)
+        if (S.client[c].floor > k)
+            S.client[c].floor = k;
+}
+
 static void
 check_response(struct request *r, uint64_t index, uint64_t hash)
 {
+    if (is_before_jump(&S.n[r->node])) {
+        S.stale++;
+        r->open = false;
+        return;
+    }
     if (index < r->floor || (r->write && index == r->floor))
         sim_fail("%s answered at %lu by server %d; %lu had been seen before it began",
                  r->write ? "write" : "read", index, r->node, r->floor);
@@ -325,24 +388,47 @@ travel(void)
     return 100 + random_below(400);
 }
 
+/* Ends the message before the term changes. */
+static void
+limit_to_one_term(const struct image *f, struct cluster_msg *m)
+{
+    uint64_t last = m->prev + 1;
+
+    if (m->prev < f->start)
+        sim_fail("a winner asks for entry %lu, which a checkpoint has", last);
+    while (last < m->last && f->e[last + 1].term == f->e[last].term)
+        last++;
+    m->last = last;
+    m->run[m->nruns++] = (struct cluster_run){m->prev + 1, f->e[last].term};
+}
+
 static void
 send(int i, const struct cluster_msg *m)
 {
+    const struct node *n = &S.n[i];
     struct packet p;
     int copies = 1 + chance(S.twice);
+    int to = n->meets_clone && S.n[S.nodes].number == (int)m->to ? S.nodes : (int)m->to;
     size_t size = offsetof(struct packet, e);
 
-    if (S.cut[i][m->to] || chance(S.lose))
+    if (S.cut[i][to] || chance(S.lose) || (m->kind == MSG_PULL && S.n[to].is_old))
         return;
     p.m = *m;
-    if (m->kind == MSG_APPEND && m->last > m->prev) {
-        memcpy(p.e, &S.n[i].file.e[m->prev + 1], sizeof(p.e[0]) * (m->last - m->prev));
-        size += sizeof(p.e[0]) * (m->last - m->prev);
+    p.generation = n->file.generation;
+    if (n->is_old) {
+        p.m.compares = p.m.is_fetching = p.m.lost_entries = false;
+        p.m.synced = p.m.synced_term = 0;
+    }
+    if (m->kind == MSG_ENTRIES)
+        limit_to_one_term(&n->file, &p.m);
+    if (p.m.last > m->prev) {
+        memcpy(p.e, &n->file.e[m->prev + 1], sizeof(p.e[0]) * (p.m.last - m->prev));
+        size += sizeof(p.e[0]) * (p.m.last - m->prev);
     }
     while (copies-- > 0)
-        push((struct event){.at = S.now + travel() + S.slow[i][m->to],
+        push((struct event){.at = S.now + travel() + S.slow[i][to],
                             .kind = E_MESSAGE,
-                            .node = (int)m->to,
+                            .node = to,
                             .life = 0,
                             .data = copy(&p, size)});
 }
@@ -498,8 +584,13 @@ perform_actions(int i, const struct packet *p, struct cluster_actions *o)
             break;
         case ACT_CHAIN_TAKE:
             n->take_term = a->term;
-            n->up_open = false;
+            n->up_open = n->takes_alone = false;
             after(0, E_TAKE_AGAIN, i);
+            break;
+        case ACT_BEGIN:
+            n->take_term = a->alone ? a->term : 0;
+            n->takes_alone = a->alone;
+            after(0, a->alone ? E_TAKE_AGAIN : E_BEGIN, i);
             break;
         case ACT_SEND: send(i, &a->msg); break;
         case ACT_COMMIT:
@@ -527,6 +618,11 @@ perform_actions(int i, const struct packet *p, struct cluster_actions *o)
             answer_clients(i);
             break;
         case ACT_RESET: node_lose_disk(i); return;
+        case ACT_CONFLICT:
+            if (!S.expects_conflict)
+                sim_fail("the leader of term %lu contradicts entry %lu of server %d",
+                         a->term, a->index, i);
+            break;
         case ACT_LEFT: n->left_at = S.now; break;
         }
     }
@@ -542,22 +638,31 @@ node_start(int i)
     struct cluster_options o;
     struct cluster_log l;
 
-    if (n->up)
+    if (n->up || n->number < 0)
         return;
     n->up = true;
     n->life++;
+    if (n->disk.applied < n->disk.start || n->disk.applied > n->disk.last)
+        n->disk.applied = n->disk.start;
     image_copy(&n->file, &n->disk);
     n->writes = n->syncing = 0;
-    n->applied = n->file.start;
+    n->applied = n->file.applied;
     n->leads = n->up_open = false;
     n->take_term = n->left_at = 0;
     n->paused = 0;
-    cluster_defaults(&o, (uint32_t)i, (uint32_t)S.nodes, SEC);
+    cluster_defaults(&o, (uint32_t)n->number, (uint32_t)S.nodes, SEC);
+    o.directory = n->directory;
+    o.lost_entries = n->sees_damage;
+    n->sees_damage = false;
+    o.member_wait = S.member_wait;
     o.mode = S.mode;
     o.batch = 64;
     o.window = 512;
-    terms_of(&n->file, &l);
-    cluster_start(&n->c, &o, clock_of(n), random_below(0), n->inc, n->file.promise, &l);
+    terms_of(&n->file, n->applied, &l);
+    cluster_start(&n->c, &o, clock_of(n), random_below(0),
+                  n->is_old ? n->directory
+                            : cluster_incarnation(n->directory, ++S.ids * 2),
+                  n->file.promise, &l);
     after(random_below(50 * MS), E_TICK, i);
 }
 
@@ -588,24 +693,77 @@ node_power_cut(int i)
     stop(i, (uint32_t)random_below(S.n[i].writes + 1));
 }
 
+static void
+new_directory(int i)
+{
+    struct node *n = &S.n[i];
+
+    n->disk.promise = n->disk.start = n->disk.last = n->disk.applied = 0;
+    n->disk.generation = 0;
+    n->disk.e[0] = (struct entry){0, 0, 0};
+    n->directory = ((uint64_t)(i + 1) * 1000 + n->directories++) << 32;
+    node_snapshot(i);
+}
+
 void
 node_lose_disk(int i)
 {
     struct node *n = &S.n[i];
 
     stop(i, 0);
-    n->disk.promise = n->disk.start = n->disk.last = 0;
-    n->inc = (uint64_t)(i + 1) * 1000 + ++n->incs;
+    new_directory(i);
+    n->state = DISK_LOST;
     node_start(i);
 }
 
-/* Restores an older copy of the disk, with the same incarnation. */
 void
-node_roll_back(int i, const struct image *old)
+node_snapshot(int i)
+{
+    image_copy(&S.n[i].snapshot, &S.n[i].disk);
+}
+
+void
+node_set_back(int i)
 {
     stop(i, 0);
-    image_copy(&S.n[i].disk, old);
-    node_start(i);
+    image_copy(&S.n[i].disk, &S.n[i].snapshot);
+    S.n[i].state = DISK_BEHIND;
+}
+
+void
+node_damage(int i, uint64_t entries)
+{
+    struct image *d = &S.n[i].disk;
+
+    node_kill(i);
+    d->last = d->last - d->start > entries ? d->last - entries : d->start;
+    if (chance(500) && d->last > d->start) /* the promise was in that part, too */
+        d->promise = d->e[d->last].term;
+    S.n[i].state = DISK_BEHIND;
+    S.n[i].sees_damage = chance(500);
+}
+
+void
+node_clone(int i)
+{
+    struct node *clone = &S.n[S.nodes];
+
+    clone->number = i;
+    clone->directory = S.n[i].directory;
+    image_copy(&clone->disk, &S.n[i].snapshot);
+    node_start(S.nodes);
+}
+
+void
+node_end_clone(void)
+{
+    struct node *clone = &S.n[S.nodes];
+
+    if (clone->number < 0)
+        return;
+    node_kill(S.nodes);
+    S.n[clone->number].state = DISK_BEHIND;
+    clone->number = -1;
 }
 
 void
@@ -633,7 +791,7 @@ node_move_leader(int from, int to)
 void
 node_isolate(int i, bool on)
 {
-    for (int k = 0; k < S.nodes; k++)
+    for (int k = 0; k <= S.nodes; k++)
         if (k != i)
             S.cut[i][k] = S.cut[k][i] = on;
 }
@@ -647,7 +805,9 @@ heal(void)
     S.store_lose = S.store_late = S.store_twice = S.store_error = 0;
     S.store_down = false;
     S.slow_chain = S.slow_swaps = 0;
-    for (int i = 0; i < S.nodes; i++) {
+    S.calm_since = S.now;
+    node_end_clone();
+    for (int i = 0; i <= S.nodes; i++) {
         S.n[i].full = S.n[i].hangs = S.n[i].store_in = S.n[i].store_out = false;
         S.n[i].sync_cost = 2 * MS;
         if (S.n[i].paused > S.now || (S.n[i].up && S.n[i].c.leaving))
@@ -662,7 +822,7 @@ leader(void)
 {
     int best = -1;
 
-    for (int i = 0; i < S.nodes; i++)
+    for (int i = 0; i <= S.nodes; i++)
         if (S.n[i].up && S.n[i].leads && (best < 0 || S.n[i].c.term > S.n[best].c.term))
             best = i;
     return best;
@@ -676,7 +836,8 @@ survives(const struct cluster_set *s, int lost)
 
     for (int i = 0; i < S.nodes; i++) {
         members += s->inc[i] != 0;
-        intact += s->inc[i] != 0 && s->inc[i] == S.n[i].inc && i != lost && !S.n[i].gone;
+        intact += cluster_same_directory(s->inc[i], S.n[i].directory) && i != lost &&
+                  !S.n[i].gone;
     }
     return members == 0 || intact > 0;
 }
@@ -684,8 +845,11 @@ survives(const struct cluster_set *s, int lost)
 bool
 may_lose_disk(int i)
 {
-    if (!survives(&S.lock.set, i))
+    if (!survives(&S.lock.set, i) || S.n[S.nodes].number >= 0)
         return false;
+    for (int k = 0; k < S.nodes; k++)
+        if (k != i && S.n[k].state == DISK_BEHIND)
+            return false;
     for (int k = 0; k < S.nodes; k++)
         if (S.n[k].up && S.n[k].c.swap.open && !survives(&S.n[k].c.swap.want.set, i))
             return false;
@@ -696,6 +860,15 @@ may_lose_disk(int i)
     return true;
 }
 
+bool
+may_spoil_disk(int i)
+{
+    for (int k = 0; k < S.nodes; k++)
+        if (k != i && S.n[k].state != DISK_GOOD)
+            return false;
+    return may_lose_disk(i);
+}
+
 /* ---- the store ---- */
 
 /* Like S3, uses a hash of the body. */
@@ -703,11 +876,22 @@ static uint64_t
 etag_of(const struct cluster_lock *l)
 {
     uint64_t h =
-        mix(mix(l->version, l->put_id, l->term), l->holder_inc, l->lease + l->claimed);
+        mix(mix(l->version, l->put_id, l->term), l->holder, l->lease + l->claimed);
 
     for (int i = 0; i < CLUSTER_MAX; i++)
         h = mix(h, l->set.inc[i], (uint64_t)i);
     return h;
+}
+
+static void
+print_lock(const struct cluster_lock *l)
+{
+    printf("%9.3f lock: term %lu holder %lu members", S.now / 1e6, l->term,
+           l->holder >> 32);
+    for (int i = 0; i < S.nodes; i++)
+        if (l->set.inc[i] != 0)
+            printf(" %lu.%u", l->set.inc[i] >> 32, (uint32_t)l->set.inc[i]);
+    printf("%s\n", l->lease ? "" : " released");
 }
 
 static void
@@ -724,27 +908,48 @@ swap_lock(const struct event *e)
     } else {
         if (S.trace && (l->term != S.lock.term ||
                         memcmp(&l->set, &S.lock.set, sizeof(l->set)) != 0 || !l->lease))
-            printf("%9.3f lock: term %lu holder %lu members %lu %lu %lu %lu %lu%s\n",
-                   S.now / 1e6, l->term, l->holder_inc, l->set.inc[0], l->set.inc[1],
-                   l->set.inc[2], l->set.inc[3], l->set.inc[4],
-                   l->lease ? "" : " released");
+            print_lock(l);
         S.lock = *l;
         S.etag = etag_of(l);
+        for (int i = 0; i < S.nodes; i++)
+            if (l->set.inc[i] == 0 || (S.n[i].up && l->set.inc[i] == S.n[i].c.inc))
+                S.n[i].state = DISK_GOOD;
     }
     answer.etag = etag_of(l);
     from_store(answer);
 }
 
+/* Uploads the winner's log and a reset entry. The real server needs several requests. */
+static void
+jump(int i, uint64_t term)
+{
+    const struct image *f = &S.n[i].file;
+    struct image *chain = &S.chain;
+
+    for (; chain->last < f->last; chain->last++)
+        chain->e[chain->last + 1] = f->e[chain->last + 1];
+    S.values++;
+    chain->e[chain->last + 1] =
+        (struct entry){term, S.values, mix(chain->e[chain->last].hash, term, S.values)};
+    chain->last++;
+    check_jump(i);
+    chain->generation++;
+}
+
 static void
 take_chain(const struct event *e)
 {
+    const struct node *n = &S.n[e->node];
     struct event answer = {
-        .kind = E_TAKEN, .node = e->node, .life = e->life, .term = e->term};
+        .kind = E_TAKEN, .node = e->node, .life = e->life, .term = e->term, .id = e->id};
 
     if (S.fence > e->term)
         answer.status = STORE_REFUSED;
     else
         S.fence = S.chain.promise = e->term;
+    if (e->id != 0 && S.fence == e->term && n->life == e->life &&
+        n->take_term == e->term && !is_before_jump(n))
+        jump(e->node, e->term);
     answer.data = malloc(sizeof(S.chain));
     image_copy(answer.data, &S.chain);
     from_store(answer);
@@ -784,7 +989,7 @@ put_chain(const struct event *e)
 static void
 make_checkpoint(void)
 {
-    int l = (int)random_below((uint64_t)S.nodes);
+    int l = (int)random_below((uint64_t)S.nodes + 1);
     const struct cluster *c = &S.n[l].c;
 
     /* Only the leader that fenced the chain writes checkpoints. */
@@ -800,13 +1005,24 @@ make_checkpoint(void)
     }
     for (int k = 0; k < S.nodes; k++) {
         struct node *n = &S.n[k];
-        if (!n->up || !chance(300) || n->disk.last < S.checkpoint || n->writes != 0 ||
-            n->c.fetching || n->applied < S.checkpoint || n->c.commit < S.checkpoint)
+        if (!n->up || is_before_jump(n) || !chance(300) || n->disk.last < S.checkpoint ||
+            n->writes != 0 || n->c.fetching || n->applied < S.checkpoint ||
+            n->c.commit < S.checkpoint)
             continue;
         step(k, (struct cluster_event){.kind = EV_TRIMMED, .index = S.checkpoint}, NULL);
         n->disk.start = n->file.start = S.checkpoint;
     }
     after(SEC + random_below(4 * SEC), E_CHECKPOINT, -1);
+}
+
+/* Whether a jump has given up entries that this server has applied. */
+static bool
+is_latecomer(const struct node *n, const struct image *chain)
+{
+    uint64_t k = n->applied < chain->last ? n->applied : chain->last;
+
+    return n->file.generation < chain->generation && k >= chain->start &&
+           (k < n->file.start || n->file.e[k].hash != chain->e[k].hash);
 }
 
 /* Makes the log contain the chain, as leadership/joint.c does. A longer log stays. */
@@ -815,6 +1031,7 @@ join_chain(struct node *n, const struct image *chain)
 {
     uint64_t k = chain->start;
 
+    n->file.generation = n->disk.generation = chain->generation;
     if (n->file.promise < chain->promise)
         log_write(n, (struct write){W_TERM, 0, chain->promise, 0, {0, 0, 0}});
     if (k > n->file.start &&
@@ -839,6 +1056,15 @@ end_fetch(int i, const struct image *chain, struct cluster_event ev)
     struct node *n = &S.n[i];
     struct cluster_log l;
 
+    if (chain != NULL && is_latecomer(n, chain)) { /* it rebuilds itself */
+        uint64_t promise = n->file.promise;
+
+        stop(i, 0);
+        image_copy(&n->disk, chain);
+        n->disk.promise = promise > chain->promise ? promise : chain->promise;
+        node_start(i);
+        return;
+    }
     if (chain != NULL) {
         join_chain(n, chain);
         ev.index = chain->last;
@@ -847,7 +1073,12 @@ end_fetch(int i, const struct image *chain, struct cluster_event ev)
     make_durable(n, n->writes);
     n->syncing = 0;
     n->take_term = 0;
-    terms_of(&n->file, &l);
+    if (ev.kind == EV_BEGUN && chain == NULL) {
+        l = n->c.log;
+    } else {
+        terms_of(&n->file, n->file.start, &l);
+        l.start = n->c.log.start > l.start ? n->c.log.start : l.start;
+    }
     if (ev.kind == EV_INSTALLED && ev.index > l.start)
         l.start = ev.index;
     ev.log = &l;
@@ -868,7 +1099,7 @@ static void
 client(int k)
 {
     struct request *r = &S.client[k];
-    int i = (int)random_below((uint64_t)S.nodes);
+    int i = (int)random_below((uint64_t)S.nodes + S.n[S.nodes].up);
 
     after(S.pace / 2 + random_below(S.pace), E_CLIENT, -1 - k);
     /* Half of the clients have a long timeout. */
@@ -927,9 +1158,10 @@ answered(int i, struct event *e)
         break;
     case E_LOCK_SWAP: ev.kind = EV_LOCK_SWAP; break;
     case E_TAKEN:
-        if (n->take_term != e->term || e->status == STORE_UNKNOWN)
+        if (n->take_term != e->term || e->id != n->takes_alone ||
+            e->status == STORE_UNKNOWN)
             return;
-        ev.kind = EV_CHAIN_TAKEN;
+        ev.kind = n->takes_alone ? EV_BEGUN : EV_CHAIN_TAKEN;
         end_fetch(i, e->status == STORE_DONE ? e->data : NULL, ev);
         return;
     default:
@@ -958,7 +1190,16 @@ at_server(struct event *e)
             after(50 * MS, E_TICK, i);
         break;
     case E_MESSAGE: {
-        const struct packet *p = e->data;
+        struct packet *p = e->data;
+
+        /* As node/member.c does. */
+        if (p->generation != n->file.generation && p->m.kind == MSG_APPEND &&
+            (p->m.commit > 0 || p->m.last > 0)) {
+            p->m.install = true;
+            p->m.prev = p->m.last = UINT64_MAX;
+        } else if (p->generation != n->file.generation && p->m.kind >= MSG_READ_OK) {
+            break;
+        }
         step(i, (struct cluster_event){.kind = EV_MESSAGE, .msg = &p->m}, p);
         break;
     }
@@ -975,6 +1216,10 @@ at_server(struct event *e)
         break;
     }
     case E_INSTALL: install(i); break;
+    case E_BEGIN:
+        end_fetch(i, NULL,
+                  (struct cluster_event){.kind = EV_BEGUN, .index = n->c.chain_match});
+        break;
     case E_TAKE_AGAIN:
         if (n->take_term != 0 && n->take_term != n->c.term)
             end_fetch(
@@ -982,8 +1227,10 @@ at_server(struct event *e)
                 (struct cluster_event){.kind = EV_CHAIN_TAKEN, .status = STORE_UNKNOWN});
         if (n->take_term == 0)
             break;
-        to_store((struct event){.kind = E_TAKE, .node = i, .term = n->take_term}, NULL,
-                 0);
+        to_store(
+            (struct event){
+                .kind = E_TAKE, .node = i, .term = n->take_term, .id = n->takes_alone},
+            NULL, 0);
         after(SEC, E_TAKE_AGAIN, i);
         break;
     case E_PUT_AGAIN:
@@ -1073,20 +1320,24 @@ sim_begin(uint64_t seed, int nodes)
     for (int i = 0; i < NODES_MAX; i++) {
         struct node *n = &S.n[i];
         n->up = n->gone = n->leads = n->store_out = n->store_in = n->up_open = false;
-        n->life = n->incs = n->paused = n->applied = n->left_at = n->take_term = 0;
+        n->is_old = n->sees_damage = n->meets_clone = false;
+        n->state = DISK_GOOD;
+        n->number = i < nodes ? i : -1;
+        n->life = n->directories = n->paused = n->applied = n->left_at = n->take_term = 0;
         n->writes = n->syncing = 0;
         n->up_at = 0;
         if (n->w == NULL)
             n->w = malloc(sizeof(*n->w) * OPS_MAX);
-        n->disk.promise = n->disk.start = n->disk.last = 0;
-        n->disk.e[0] = (struct entry){0, 0, 0};
+        new_directory(i);
     }
     memset(S.cut, 0, sizeof(S.cut));
     memset(S.slow, 0, sizeof(S.slow));
     S.hold = S.slow_chain = 0;
     S.held = S.favorite = -1;
     memset(S.client, 0, sizeof(S.client));
-    S.chain.promise = S.chain.start = S.chain.last = 0;
+    S.chain.promise = S.chain.start = S.chain.last = S.chain.generation = 0;
+    S.lost = S.stale = 0;
+    S.expects_conflict = false;
     S.chain.e[0] = S.committed[0] = (struct entry){0, 0, 0};
     S.committed_by[0] = 0;
     S.last_committed = S.floor = S.fence = S.checkpoint = S.checkpoint_by = 0;
@@ -1104,8 +1355,7 @@ sim_begin(uint64_t seed, int nodes)
     memset(&S.lock, 0, sizeof(S.lock));
     S.lock.version = 1;
     S.etag = etag_of(&S.lock);
-    for (int i = 0; i < nodes; i++) {
-        S.n[i].inc = (uint64_t)(i + 1) * 1000;
+    for (int i = 0; i <= nodes; i++) {
         S.n[i].rate = 900 + random_below(201); /* clocks differ by up to a fifth */
         S.n[i].offset = random_below(1000) * SEC;
     }

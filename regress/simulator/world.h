@@ -14,7 +14,7 @@
 #include "log/replication/replication.h"
 
 enum {
-    NODES_MAX = 5,
+    NODES_MAX = 6, /* five servers and a clone */
     LOG_MAX = 30000,
     OPS_MAX = 32768,
     CLIENTS = 12,
@@ -32,6 +32,8 @@ struct entry {
 /* What a log file holds. */
 struct image {
     uint64_t promise, start, last;
+    uint64_t applied;    /* the engine has flushed this entry */
+    uint64_t generation; /* counts the jumps of revisions */
     struct entry e[LOG_MAX];
 };
 
@@ -55,7 +57,14 @@ struct segment {
 struct node {
     bool up, gone;
     uint64_t life; /* counts processes */
-    uint64_t inc, incs;
+    int number;    /* in the protocol; a clone has its original's */
+    uint64_t directory, directories;
+    bool is_old; /* it stands for t4 0.3.0: it trusts its disk, and cannot compare logs */
+    /* Until a leader has made it a member again, or dropped it: */
+    enum { DISK_GOOD, DISK_LOST, DISK_BEHIND } state;
+    bool sees_damage; /* the next start notices it */
+    bool meets_clone; /* its messages for the cloned server go to the clone */
+    struct image snapshot;
     struct cluster c;
     struct image disk, file; /* durable; as written */
     struct write *w;
@@ -66,6 +75,7 @@ struct node {
     bool leads, store_out, store_in; /* requests, answers are lost */
     /* Requests to the chain, retried until the outcome is known. */
     uint64_t take_term, up_at;
+    bool takes_alone; /* the request is for ACT_BEGIN, and must jump */
     uint32_t up_try;
     bool up_open;
     struct segment seg;
@@ -76,7 +86,8 @@ struct node {
 struct sim {
     uint64_t seed, random, now, order;
     int nodes;
-    struct node n[NODES_MAX];
+    struct node n[NODES_MAX]; /* the servers, and then the clone */
+    uint64_t member_wait;
     bool cut[NODES_MAX][NODES_MAX];      /* from, to */
     uint64_t slow[NODES_MAX][NODES_MAX]; /* extra latency */
     uint32_t lose, twice, late;          /* messages, in thousandths */
@@ -102,6 +113,10 @@ struct sim {
     struct request client[CLIENTS];
     uint64_t values, ids, acknowledged, reads, leaders, faults, swaps, requests;
     uint64_t last_ack, longest_gap, gap_from;
+    uint64_t lost;       /* committed entries that a jump has given up */
+    uint64_t stale;      /* responses from before a jump, given after it */
+    uint64_t calm_since; /* no fault has begun or ended since */
+    bool expects_conflict;
     uint64_t pace; /* between two requests of a client */
     bool quiet;
     enum cluster_mode mode;
@@ -133,8 +148,17 @@ void node_leave(int i);
 void node_move_leader(int from, int to);
 void node_isolate(int i, bool on); /* from its peers */
 void heal(void);
-void node_roll_back(int i, const struct image *old);
+void node_snapshot(int i);
+/* These two stop the server, and leave it down. */
+void node_set_back(int i);                 /* to its snapshot */
+void node_damage(int i, uint64_t entries); /* its log loses that many at the end */
+/* Starts the clone, server number S.nodes, on that server's snapshot. */
+void node_clone(int i);
+/* Stops the clone. It may have been the member, so its original's disk is then behind. */
+void node_end_clone(void);
 int leader(void); /* of the highest term; -1: none */
 bool may_lose_disk(int i);
+/* One disk at a time may be damaged, set back or cloned. */
+bool may_spoil_disk(int i);
 
 #endif

@@ -58,9 +58,10 @@ def uncommitted_tail(cluster):
     old, b, c = cluster.settle()
     watch = old.client.watch_stream()
     watch.created(b"tail/", b"tail0")
+    b.stop()
+    c.stop()
+    cluster.settle()
     old.store.control("outage")
-    b.kill()
-    c.kill()
     entries = storetest.metric(old, "t4_wal_entries_total")
     lost = [old.client.begin("KV/Put", api.PutRequest(key=b"tail/lost"), timeout=300),
             old.client.begin("Script/Load", api.LoadRequest(sources=[b"#!t4 lua name=lost"]), timeout=300),

@@ -41,15 +41,16 @@ def compaction(cluster):
     revision = leader.client.put(b"k").header.revision
     leader.client.call("KV/Compact", api.CompactionRequest(revision=revision))
     terms = leader.log().count(" INFO leading ")
-    b.kill()
     with unconfirmed_term(leader, c):
         wait_for("the term", lambda: leader.log().count(" INFO leading ") > terms)
         tap.equal(retry(leader.client.range, b"k", serializable=True).count, 1,
                   "an unconfirmed compaction does not block serializable reads")
+        ends = leader.log().count("no longer leading")
+        b.kill()
         b.options.append("--take-over-now")
         b.start(wait=False)
         b.options.pop()
-        wait_for("the next term", lambda: leader.client.status().leader == b.id())
+        wait_for("the next term", lambda: leader.log().count("no longer leading") > ends)
     cluster.settle()
     tap.ok("compacted" in authtest.outcome(leader.client, "KV/Range", key=b"k", revision=revision - 1),
            "the leader survives losing that term, and compacts as a follower")

@@ -44,7 +44,7 @@ def five_servers(cluster):
             server.kill()
     replica.options.append("--take-over-now")
     replica.start(wait=False)
-    last.options += ["--take-over-now", "--election-timeout=1000"]
+    last.options += ["--take-over-now", "--election-timeout=1000", "--member-wait=1s"]
     last.start(wait=False)
     tap.ok(everywhere([last, replica], b"all"), "all: the fifth server alone has every write")
     tap.ok(cluster.settle(0)[0] is last, "a replica neither leads nor joins the set")

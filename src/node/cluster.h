@@ -28,9 +28,10 @@ enum node_wait_mode {
 
 struct node_cluster_options {
     enum node_wait_mode wait_mode;
-    bool is_replica;      /* never counts for a commit, and never leads */
-    uint64_t election_ns; /* the longest wait for a silent leader; 0: one second */
-    uint64_t check_ns;    /* between two sweeps through all data; 0: no checks */
+    bool is_replica;         /* never counts for a commit, and never leads */
+    uint64_t election_ns;    /* the longest wait for a silent leader; 0: one second */
+    uint64_t member_wait_ns; /* --member-wait */
+    uint64_t check_ns;       /* between two sweeps through all data; 0: no checks */
 
     void *arg;
     /*
@@ -95,7 +96,8 @@ void node_cluster_promote(struct node *n);
 
 /*
  * Hands over the lead and leaves the member set, before a planned stop. The last server
- * uploads everything and releases the lock. Waits up to timeout_ns, and returns has_left.
+ * uploads everything and releases the lock. Waits up to timeout_ns. Returns false if other
+ * servers may still need this one's log.
  * The node keeps following until node_stop(), so keep the network running.
  */
 bool node_cluster_leave(struct node *n, uint64_t timeout_ns);

@@ -28,6 +28,7 @@
 struct identity {
     uint64_t cluster_id, lineage, generation;
     uint64_t incarnation; /* of this data directory */
+    uint64_t process;     /* see identity_record_process(); 0: none */
     uint64_t member_id;
     _Atomic uint32_t format; /* data format; changed only with the commit role */
     bool fresh;              /* not written yet */
@@ -107,6 +108,12 @@ t4_status identity_raise(struct core *c, uint32_t format, struct error *error);
 t4_status identity_upgrade(struct core *c, struct error *error);
 /* Takes a new incarnation, because the directory has lost entries. */
 t4_status identity_renew(struct core *c, struct error *error);
+/*
+ * Stores this process's incarnation as the directory's, while the format allows going back.
+ * t4 0.3.0 may lead after a crash only if the lock has exactly what the file says.
+ */
+t4_status identity_record_process(struct core *c, uint64_t incarnation,
+                                  struct error *error);
 /* Logs a warning if etcd or Go t4 has left a database in the directory. */
 void identity_warn_of_foreign_data(const struct core *c);
 void identity_close(struct core *c);

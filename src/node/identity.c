@@ -19,6 +19,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "format/text.h"
+#include "log/replication/replication.h"
 #include "node/core_int.h"
 
 #define PLACE_FORMAT 1
@@ -55,6 +56,20 @@ random_id(struct env *env)
     return id;
 }
 
+static uint64_t
+stored_incarnation(const struct identity *id)
+{
+    return id->process != 0 ? id->process : id->incarnation;
+}
+
+/* A cluster still knows it as the same directory, but no lock names it as it is now. */
+static void
+renew_incarnation(struct core *c)
+{
+    c->identity.incarnation =
+        cluster_incarnation(c->identity.incarnation, random_id(c->options.env));
+}
+
 /* --- is it a copy? ------------------------------------------------------------------------- */
 
 static void
@@ -63,7 +78,7 @@ place_text(void *arg, const struct env_stat *st, struct buffer *out)
     const struct identity *id = arg;
 
     text_begin(out, "t4-place", PLACE_FORMAT);
-    text_hex(out, "incarnation", id->incarnation);
+    text_hex(out, "incarnation", stored_incarnation(id));
     text_u64(out, "inode", st->inode);
     text_hex(out, "device", st->device);
     text_u64(out, "born", st->born_ns);
@@ -148,7 +163,7 @@ identity_text(void *arg, const struct env_stat *st, struct buffer *out)
     text_hex(out, "cluster", id->cluster_id);
     text_hex(out, "lineage", id->lineage);
     text_u64(out, "generation", id->generation);
-    text_hex(out, "incarnation", id->incarnation);
+    text_hex(out, "incarnation", stored_incarnation(id));
     text_hex(out, "member", id->member_id);
     text_u64(out, "inode", st->inode);
     text_hex(out, "device", st->device);
@@ -174,7 +189,16 @@ identity_renew(struct core *c, struct error *error)
     LOG_WARN("the data directory has lost entries that it once held; rejoining the "
              "cluster as a new member",
              "data_dir", c->data_dir, NULL);
-    c->identity.incarnation = random_id(c->options.env);
+    renew_incarnation(c);
+    return identity_write(c, error);
+}
+
+t4_status
+identity_record_process(struct core *c, uint64_t incarnation, struct error *error)
+{
+    if (c->identity.format > DATA_FORMAT_MEMBERS)
+        return T4_OK;
+    c->identity.process = incarnation;
     return identity_write(c, error);
 }
 
@@ -296,7 +320,6 @@ static t4_status
 identity_read(struct core *c, struct env_file *file, const char *path,
               struct error *error)
 {
-    struct env *env = c->options.env;
     t4_status status = identity_look(c, file, path, error);
 
     if (status != T4_OK || !c->identity.copied)
@@ -312,7 +335,7 @@ identity_read(struct core *c, struct env_file *file, const char *path,
                    "servers on copies of one directory would give out the same "
                    "revisions for different writes");
     }
-    c->identity.incarnation = random_id(env);
+    renew_incarnation(c);
     c->identity.copied = true;
     return identity_write(c, error);
 }

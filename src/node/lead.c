@@ -586,9 +586,11 @@ lead_prepare(struct lead *l, const struct recovered *r, struct leadership_acquir
     const struct identity *id = &c->identity;
     struct leadership_ids ids = {true, id->cluster_id, id->lineage, id->generation,
                                  id->format};
-    t4_status status = give_log(l, r) ? T4_OK : identity_renew(c, error);
     struct evaluation *e;
+    t4_status status;
 
+    l->lost_entries = !give_log(l, r);
+    status = l->lost_entries ? identity_renew(c, error) : T4_OK;
     if (r->log.generation > ids.generation) /* the log learns it first */
         ids.generation = r->log.generation;
     if (c->options.database.data_format > ids.data_format)
@@ -607,6 +609,18 @@ lead_prepare(struct lead *l, const struct recovered *r, struct leadership_acquir
     return status;
 }
 
+static t4_status
+follow_generation(struct lead *l, const struct leadership_acquired *a,
+                  struct error *error)
+{
+    t4_status status;
+
+    role_take(l->role);
+    status = set_generation(l->core, a->generation, error);
+    role_leave(l->role);
+    return status;
+}
+
 t4_status
 lead_fetch(struct lead *l, uint64_t term, bool leads, struct leadership_acquired *out,
            struct error *error)
@@ -621,12 +635,17 @@ lead_fetch(struct lead *l, uint64_t term, bool leads, struct leadership_acquired
                                         ? NULL
                                         : hydration_checkpoint(l->filling->hydration));
     status = leadership_fetch(leadership, term, leads, out, error);
-    if (status != T4_OK)
-        return status;
-    role_take(l->role);
-    status = set_generation(l->core, out->generation, error);
-    role_leave(l->role);
-    return status;
+    return status == T4_OK ? follow_generation(l, out, error) : status;
+}
+
+t4_status
+lead_finish_log(struct lead *l, uint64_t term, bool alone,
+                struct leadership_acquired *out, struct error *error)
+{
+    t4_status status =
+        leadership_begin_term(l->core->leadership, term, alone, out, error);
+
+    return status == T4_OK ? follow_generation(l, out, error) : status;
 }
 
 t4_status

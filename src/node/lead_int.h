@@ -26,8 +26,9 @@ struct lead {
     /* Those of earlier terms wait here until no other thread can be using them. */
     _Atomic uint32_t checkpoint_users;
     struct retired_checkpointer *retired;
-    uint64_t term;  /* that the store thread uploads for, in a cluster */
-    bool was_fresh; /* the data directory was empty */
+    uint64_t term;     /* that the store thread uploads for, in a cluster */
+    bool was_fresh;    /* the data directory was empty */
+    bool lost_entries; /* in a cluster: recovery found that the log is not whole */
     bool is_started;
     _Atomic bool reports; /* startup is over, so a failure is fatal */
 };
@@ -48,6 +49,9 @@ t4_status lead_prepare(struct lead *l, const struct recovered *r,
                        struct leadership_acquired *out, struct error *error);
 t4_status lead_fetch(struct lead *l, uint64_t term, bool leads,
                      struct leadership_acquired *out, struct error *error);
+/* See leadership_begin_term(). */
+t4_status lead_finish_log(struct lead *l, uint64_t term, bool alone,
+                          struct leadership_acquired *out, struct error *error);
 /* Evaluates the whole log, and starts the checkpointer. */
 t4_status lead_begin_term(struct lead *l, const struct leadership_acquired *a,
                           struct error *error);

@@ -29,20 +29,46 @@ explain_no_leader(const struct member *m, char *out, size_t size)
                  m->store_error.message);
     else if (l->move != MOVE_NONE)
         snprintf(out, size, "the store was moved or removed");
-    else if (l->n_members > 0 && m->machine.lock.set.inc[SELF] != m->machine.inc)
+    else if (l->n_members > 0 && m->machine.asks_first)
+        snprintf(out, size,
+                 "%.200s leads, but this server cannot reach it; check the network, and "
+                 "that no other server runs on a copy of this data directory",
+                 l->address);
+    else if (l->n_members > 0 &&
+             !cluster_same_directory(m->machine.lock.set.inc[SELF], m->machine.inc))
         snprintf(
             out, size,
             "no contact with the %u members that have the newest writes (last leader: "
             "%.200s); start one of them, or run t4 recover if all their disks are lost",
             l->n_members, l->address);
     else if (l->counter > 0 && l->n_members == 0 && !l->released &&
-             l->holder != m->machine.inc)
+             !cluster_same_directory(l->holder, m->machine.inc))
         snprintf(out, size,
                  "%.200s holds the lock, but is down, unreachable or running without "
                  "--peer-listen",
                  l->address);
     else
         snprintf(out, size, "waiting for a leader");
+}
+
+/* [lock] */
+static void
+explain_comparing(const struct member *m, char *out, size_t size)
+{
+    const struct cluster *c = &m->machine;
+    struct buffer text = {0};
+
+    buffer_printf(&text, "this server has restarted, and compares logs before it leads");
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        if (cluster_awaits(c, i))
+            buffer_printf(&text, "; waiting for member %" PRIx64, m->peer[i].id);
+    if (c->o.member_wait == CLUSTER_FOREVER)
+        buffer_printf(&text, "; if its disk is lost, restart with --member-wait=1s");
+    else
+        buffer_printf(&text, "; it goes on alone after %" PRIu64 " s (--member-wait)",
+                      c->o.member_wait / 1000000);
+    snprintf(out, size, "%.*s", (int)text.len, (const char *)text.data);
+    buffer_free(&text);
 }
 
 /* [lock] */
@@ -65,6 +91,8 @@ explain(const struct member *m, char *out, size_t size)
                      "disk is stalled");
         else if (!m->is_ready)
             snprintf(out, size, "waiting for the first commit of this term");
+    } else if (c->role == CLUSTER_COMPARING) {
+        explain_comparing(m, out, size);
     } else if (m->is_ready) {
         return;
     } else if (c->fetching) {
@@ -134,15 +162,20 @@ node_is_clustered(const struct node *n)
 struct logged {
     uint64_t term, complain_ns;
     uint32_t n_members;
+    uint64_t compared_term;
 };
 
 static void
-log_changes(struct member *m, struct logged *said, uint64_t now)
+log_changes(struct member *m, struct logged *said, bool is_comparing, uint64_t now)
 {
     struct node_cluster_view v;
     char id[24], number[24];
 
     look(m, &v);
+    if (is_comparing && v.term != said->compared_term) { /* a new reason */
+        said->compared_term = v.term;
+        said->complain_ns = now + COMPLAIN_NS / 6;
+    }
     if (v.why[0] == '\0') {
         said->complain_ns = now + COMPLAIN_NS;
     } else if (now >= said->complain_ns) {
@@ -202,16 +235,17 @@ timer_main(void *arg)
     mutex_lock(&m->lock);
     while (m->is_running) {
         uint64_t now = core_now(m->core);
-        bool has_changed;
+        bool has_changed, is_comparing;
 
         tick(m);
+        is_comparing = m->machine.role == CLUSTER_COMPARING;
         has_changed = m->has_changed;
         m->has_changed = false;
         mutex_unlock(&m->lock);
         if (has_changed && m->options.changed != NULL)
             m->options.changed(m->options.arg);
         member_expire(m);
-        log_changes(m, &said, now);
+        log_changes(m, &said, is_comparing, now);
         mutex_lock(&m->lock);
         if (m->is_running && !m->has_changed)
             condition_wait_for(&m->timer_wake, &m->lock,
@@ -297,7 +331,7 @@ node_peer_message(struct node *n, uint64_t peer, struct t4_slice message)
     mutex_lock(&m->lock);
     p.msg.from = member_find(m, peer);
     if (p.msg.from != SELF && p.msg.from < CLUSTER_MAX &&
-        (p.msg.kind != MSG_READ_OK || p.news.generation == m->own.generation)) {
+        (p.msg.kind < MSG_READ_OK || p.news.generation == m->own.generation)) {
         m->peer[p.msg.from].is_filling = p.news.is_filling;
         if (p.msg.kind == MSG_APPEND)
             hear_leader(m, &p);
@@ -371,7 +405,7 @@ node_cluster_leave(struct node *n, uint64_t timeout_ns)
     member_step(m, (struct cluster_event){.kind = EV_LEAVE}, NULL);
     while (m->is_running && !m->has_left && (now = core_now(m->core)) < until)
         condition_wait_for(&m->left, &m->lock, until - now);
-    has_left = m->has_left;
+    has_left = m->has_left && !m->is_needed;
     mutex_unlock(&m->lock);
     return has_left;
 }
@@ -420,10 +454,15 @@ node_cluster_start(struct node *n, const struct node_cluster_options *o)
     struct env *env = n->core.options.env;
     struct cluster_log log = m->machine.log; /* from member_open() */
     struct cluster_options protocol;
-    uint64_t random[2];
+    uint64_t random[3];
 
     cluster_defaults(&protocol, SELF, 1,
                      (o->election_ns != 0 ? o->election_ns : SECOND) / 1000);
+    protocol.directory = n->core.identity.incarnation;
+    protocol.lost_entries = m->lead->lost_entries;
+    protocol.is_halted = divergence_state(&n->core).phase == DIVERGENCE_WAITING;
+    protocol.member_wait =
+        o->member_wait_ns == SETTING_FOREVER ? CLUSTER_FOREVER : o->member_wait_ns / 1000;
     protocol.mode = modes[o->wait_mode];
     protocol.replica = o->is_replica;
     protocol.take_over = n->core.options.lead.take_over_now;
@@ -435,7 +474,7 @@ node_cluster_start(struct node *n, const struct node_cluster_options *o)
     m->peer[SELF].id = n->core.identity.member_id;
     m->read_id = random[0]; /* a response to an earlier process must not match */
     cluster_start(&m->machine, &protocol, core_now(m->core) / 1000, random[1],
-                  n->core.identity.incarnation, m->log_term, &log);
+                  cluster_incarnation(protocol.directory, random[2]), m->log_term, &log);
     m->is_running = m->has_threads = true;
     mutex_unlock(&m->lock);
     thread_start(&m->log_thread, "t4-apply", member_log_main, m);

@@ -46,6 +46,7 @@ struct log_task {
     struct log_task *next;
     enum cluster_action_kind kind;
     uint64_t seq, term, index;
+    bool alone;
     struct wal_group entries;
 };
 
@@ -121,6 +122,8 @@ struct member {
     uint64_t catch_up_to, catch_up_since; /* a recent commit index that we lack, or 0 */
     bool has_caught_up, is_ready, may_serve, has_left, has_changed;
     bool must_reset;
+    bool is_needed;                /* it has left, but its log may have unique writes */
+    bool must_record, is_recorded; /* see identity_record_process() */
 
     /* [log thread] or its borrower */
     uint64_t applied, log_term, followed_slot, followed_covered;

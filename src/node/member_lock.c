@@ -72,7 +72,7 @@ translate(struct member *m, const struct lock_object *l, struct cluster_lock *ou
     *out = (struct cluster_lock){.version = l->counter,
                                  .put_id = get_u64le(l->put_id),
                                  .term = l->term,
-                                 .holder_inc = l->holder,
+                                 .holder = l->holder,
                                  .lease = lease_of(l),
                                  .claimed = l->claimant != 0};
     for (uint32_t k = 0; k < l->n_members; k++) {

@@ -110,6 +110,7 @@ apply(struct member *m, uint64_t commit, struct error *error)
     bool is_batch = !recover_may_wait(e, commit);
     t4_status status = T4_OK;
 
+    CHECK(commit <= wal_last_index(m->core->wal)); /* replication.h (2) */
     if (is_batch)
         defer_begin();
     if (m->apply_reader == NULL)
@@ -170,17 +171,28 @@ append(struct member *m, struct log_task *t, struct error *error)
 }
 
 static t4_status
+cut(struct member *m, uint64_t keep, struct error *error)
+{
+    char first[24];
+
+    CHECK(keep >= m->applied); /* replication.h (3) */
+    snprintf(first, sizeof first, "%" PRIu64, keep + 1);
+    LOG_INFO("replacing entries that no leader has committed", "from_index", first, NULL);
+    return wal_cut(m->core->wal, keep, error);
+}
+
+static t4_status
 write_task(struct member *m, struct log_task *t, struct error *error)
 {
     struct wal *wal = m->core->wal;
     t4_status status = T4_OK;
 
+    CHECK(m->led_term == 0); /* one writer */
     if (t->kind == ACT_APPEND) {
         status = append(m, t, error);
     } else {
-        CHECK(t->kind != ACT_CUT || t->index >= m->applied);
         if (t->kind == ACT_CUT)
-            status = wal_cut(wal, t->index, error);
+            status = cut(m, t->index, error);
         if (status == T4_OK)
             status = write_start(m, t->term, error);
     }
@@ -227,6 +239,7 @@ publish(struct member *m)
         memcpy(&mark, m->marks.data + at, sizeof mark);
         if (mark.index > m->led_commit)
             break;
+        ASSERT(mark.index <= m->machine.commit); /* replication.h (2) */
         to = mark;
     }
     if (at > 0) {
@@ -367,8 +380,8 @@ read_terms(struct member *m, struct cluster_log *log, struct error *error)
 
 /* Describes the log after a fetch, which may have changed it even if it failed. */
 static t4_status
-describe_log(struct member *m, uint64_t was_applied, struct cluster_log *log,
-             struct error *error)
+describe_log(struct member *m, uint64_t was_applied, bool only_grew,
+             struct cluster_log *log, struct error *error)
 {
     uint64_t applied = publication_now(m->publication).index;
 
@@ -377,38 +390,69 @@ describe_log(struct member *m, uint64_t was_applied, struct cluster_log *log,
     mutex_unlock(&m->lock);
     if (applied != was_applied) /* it started over from a checkpoint */
         log_begin(log, applied, 0);
-    else
+    else if (!only_grew)
         log_cut(log, applied > log->start ? applied : log->start);
     return read_terms(m, log, error);
 }
 
 /* [lock] Tells the state machine about a successful fetch. */
 static void
-note_fetched(struct member *m, const struct leadership_acquired *a, bool leads,
-             struct cluster_log *log)
+note_fetched(struct member *m, const struct leadership_acquired *a,
+             enum cluster_action_kind kind, struct cluster_log *log)
 {
     m->own.generation = a->generation;
     if (m->core->identity.format > m->own.data_format)
         m->own.data_format = m->core->identity.format;
     m->own.place = a->place;
-    if (leads) {
+    if (kind == ACT_BEGIN) {
         m->led_term = a->term;
         m->led_commit = 0;
         m->catch_up_since = m->machine.now;
         m->catch_up_to = m->newest_first = log->last + 1;
-    } else if (a->object_frontier > log->start) {
+        /* Under the lock, so that the store thread's events follow ours. */
+        leadership_upload(m->core->leadership, a->term);
+    } else if (kind == ACT_INSTALL && a->object_frontier > log->start) {
         log->start = a->object_frontier;
     }
 }
 
+/* Stops the protocol, and asks the node's owner to reopen it. */
+static t4_status
+start_over(struct member *m)
+{
+    const struct node_options *o = &m->core->options;
+
+    mutex_lock(&m->lock);
+    m->is_running = false;
+    mutex_unlock(&m->lock);
+    if (o->vacant != NULL)
+        o->vacant(o->deposed_arg);
+    return T4_OK;
+}
+
+/* Applied entries cannot be taken back, so the engine must go before they can be cut off. */
+static t4_status
+start_over_as_latecomer(struct member *m)
+{
+    LOG_WARN(
+        "the cluster went on without entries that this server has applied; rebuilding "
+        "its storage engine",
+        NULL);
+    core_doom_engine(m->core);
+    return start_over(m);
+}
+
+/* ACT_INSTALL, ACT_CHAIN_TAKE and ACT_BEGIN all lend the log to log/leadership. */
 static t4_status
 fetch(struct member *m, const struct log_task *t, uint64_t commit, struct error *error)
 {
-    bool leads = t->kind == ACT_CHAIN_TAKE, is_done;
+    bool leads, is_done;
     uint64_t applied = publication_now(m->publication).index;
     struct leadership_acquired a;
     struct cluster_log log;
-    struct cluster_event event = {.kind = leads ? EV_CHAIN_TAKEN : EV_INSTALLED,
+    struct cluster_event event = {.kind = t->kind == ACT_INSTALL ? EV_INSTALLED
+                                          : t->kind == ACT_BEGIN ? EV_BEGUN
+                                                                 : EV_CHAIN_TAKEN,
                                   .log = &log};
     t4_status status = T4_OK;
 
@@ -420,17 +464,21 @@ fetch(struct member *m, const struct log_task *t, uint64_t commit, struct error 
     if (status != T4_OK)
         return status;
     close_apply_reader(m);
-    status = lead_fetch(m->lead, t->term, leads, &a, error);
+    status = t->kind == ACT_BEGIN
+                 ? lead_finish_log(m->lead, t->term, t->alone, &a, error)
+                 : lead_fetch(m->lead, t->term, t->kind == ACT_CHAIN_TAKE, &a, error);
     is_done = status == T4_OK;
+    if (leadership_is_latecomer(m->core->leadership))
+        return start_over_as_latecomer(m);
     if (status == T4_E_UNAVAILABLE)
         LOG_WARN("cannot fetch the log from the object store; retrying", "reason",
                  error->message, NULL);
     else if (!is_done)
         return status;
-    status = is_done && leads ? T4_OK : write_start(m, a.term, error);
+    status = is_done && t->kind != ACT_INSTALL ? T4_OK : write_start(m, a.term, error);
     if (status == T4_OK)
-        status = describe_log(m, applied, &log, error);
-    if (status == T4_OK && is_done && leads)
+        status = describe_log(m, applied, t->kind == ACT_BEGIN, &log, error);
+    if (status == T4_OK && is_done && t->kind == ACT_BEGIN)
         status = lead_begin_term(m->lead, &a, error);
     intake_wake(m->intake);
     if (status != T4_OK)
@@ -441,9 +489,7 @@ fetch(struct member *m, const struct log_task *t, uint64_t commit, struct error 
 
     mutex_lock(&m->lock);
     if (is_done)
-        note_fetched(m, &a, leads, &log);
-    if (is_done && leads) /* under the lock, so that its events follow ours */
-        leadership_upload(m->core->leadership, a.term);
+        note_fetched(m, &a, t->kind, &log);
     member_step(m, event, NULL);
     leads = member_leads(m);
     mutex_unlock(&m->lock);
@@ -474,22 +520,17 @@ member_open(struct member *m, const struct recovered *r, struct error *error)
     return read_terms(m, log, error);
 }
 
-/* A server that lost entries must not pass for the member that acknowledged them. */
-static t4_status
-reset(struct member *m, struct error *error)
+/* A failure only means that t4 0.3.0 would not know this directory as a member. */
+static void
+record_process(struct member *m)
 {
-    const struct node_options *o = &m->core->options;
-    t4_status status;
-
     role_take(m->role);
-    status = identity_renew(m->core, error);
+    identity_record_process(m->core, m->machine.inc, &(struct error){0});
     leave_role(m);
     mutex_lock(&m->lock);
-    m->is_running = false;
+    m->must_record = false;
+    m->is_recorded = true;
     mutex_unlock(&m->lock);
-    if (status == T4_OK && o->vacant != NULL)
-        o->vacant(o->deposed_arg);
-    return status;
 }
 
 /* --- the thread --------------------------------------------------------------------- */
@@ -510,7 +551,7 @@ struct turn {
     uint64_t commit;
     struct peer_news heard;
     uint32_t data_format;
-    bool leads, accepts, must_reset, is_quiet;
+    bool leads, accepts, must_reset, must_record, is_quiet;
 };
 
 static bool
@@ -536,6 +577,7 @@ wait_for_turn(struct member *m, struct turn *t)
                        .leads = member_leads(m),
                        .accepts = cluster_accepts(&m->machine),
                        .must_reset = m->must_reset,
+                       .must_record = m->must_record,
                        .is_quiet = is_quiet};
     if (is_running)
         m->tasks = m->last_task = NULL;
@@ -549,18 +591,22 @@ follow(struct member *m, const struct turn *turn, struct error *error)
     t4_status status = m->led_term != 0 ? step_down(m, error) : T4_OK;
     uint64_t limit = m->applied + APPLY_ENTRIES;
 
-    if (status == T4_OK && turn->must_reset)
-        return reset(m, error);
+    if (status == T4_OK && turn->must_reset) { /* it gets a new incarnation */
+        LOG_WARN("the leader says that this server has lost entries; rejoining", NULL);
+        return start_over(m);
+    }
     if (status == T4_OK)
         status = follow_format(m, turn->data_format, error);
     for (struct log_task *t = turn->tasks; t != NULL && status == T4_OK; t = t->next) {
         limit +=
             t->entries.entries; /* or a busy follower would fall ever further behind */
-        status = t->kind == ACT_INSTALL || t->kind == ACT_CHAIN_TAKE
-                     ? fetch(m, t, turn->commit, error)
-                     : write_task(m, t, error);
+        status =
+            t->kind == ACT_INSTALL || t->kind == ACT_CHAIN_TAKE || t->kind == ACT_BEGIN
+                ? fetch(m, t, turn->commit, error)
+                : write_task(m, t, error);
     }
-    if (status != T4_OK || m->led_term != 0)
+    if (status != T4_OK || m->led_term != 0 ||
+        leadership_is_latecomer(m->core->leadership))
         return status;
     follow_store(m, &turn->heard);
     if (turn->commit > m->applied)
@@ -644,6 +690,8 @@ member_log_main(void *member)
         defer_begin();
         member_release(m, publication_now(m->publication));
         defer_end();
+        if (status == T4_OK && turn.must_record)
+            record_process(m);
         /* Not before a commit has arrived, or a lone write's watchers would wait for it. */
         if (status == T4_OK && m->led_term == 0 && m->applied > applied)
             status = wal_zero_ahead(m->core->wal, &error);

@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/memory.h"
@@ -131,13 +132,40 @@ add_entries(struct member *m, const struct cluster_msg *msg)
     p->sent_bytes = has_room(m, p) ? p->sent_bytes + m->message.len : 0;
 }
 
+/* Our list of terms may not reach back that far, so the entries themselves must tell. */
+static void
+add_pulled_entries(struct member *m, const struct cluster_msg *msg)
+{
+    struct wal_reader *reader = NULL;
+    struct error error = {0};
+    uint64_t index = msg->prev, term = 0;
+    t4_status status = wal_reader_open_at(m->core->wal, index + 1, &reader, &error);
+
+    while (status == T4_OK && index < msg->last && m->message.len < FLIGHT_BYTES) {
+        struct t4_slice bytes = {0};
+        struct byte_reader r;
+        struct entry e;
+
+        status = wal_reader_next(reader, msg->last, &index, &bytes, &error);
+        r = reader_of(bytes);
+        if (status != T4_OK || !entry_decode_head(&r, &e) ||
+            (term != 0 && e.term != term))
+            break;
+        term = e.term;
+        segment_entry_append(&m->message, bytes);
+    }
+    wal_reader_close(reader);
+}
+
 static void
 send_message(struct member *m, const struct cluster_msg *msg)
 {
     if (!m->peer[msg->to].is_up)
         return;
     peer_message_begin(&m->message, msg, &m->own);
-    if (msg->last > msg->prev)
+    if (msg->kind == MSG_ENTRIES)
+        add_pulled_entries(m, msg);
+    else if (msg->last > msg->prev)
         add_entries(m, msg);
     m->options.send(m->options.arg, m->peer[msg->to].id, buffer_slice(&m->message));
     if (m->message.capacity > BUFFER_KEEP)
@@ -165,6 +193,7 @@ queue_task(struct member *m, const struct cluster_action *a, size_t bytes)
     t->seq = a->seq;
     t->term = a->term;
     t->index = a->index;
+    t->alone = a->alone;
     return t;
 }
 
@@ -191,7 +220,7 @@ describe_holder(const struct member *m, const struct cluster_lock *want,
                 struct lock_object *l)
 {
     l->term = want->term;
-    l->holder = want->holder_inc;
+    l->holder = want->holder;
     snprintf(l->address, sizeof l->address, "%s", m->core->advertise_urls);
     l->rule = RULE_OBJECT;
     l->lease_ms = want->lease / 1000;
@@ -299,7 +328,7 @@ member_log_has_work(const struct member *m)
     const struct cluster *c = &m->machine;
     struct published first;
 
-    if (m->tasks != NULL || m->has_confirmed || m->must_reset)
+    if (m->tasks != NULL || m->has_confirmed || m->must_reset || m->must_record)
         return true;
     if (m->led_term == 0)
         return c->commit > m->applied || (m->heard.place.last_index <= m->applied &&
@@ -327,6 +356,7 @@ member_update_view(struct member *m)
         leader = m->peer[c->leader].id;
     if (m->catch_up_to != 0 && m->applied >= m->catch_up_to) {
         m->has_caught_up = true;
+        m->must_record = !m->is_recorded;
         m->catch_up_to = 0;
     } else if (m->catch_up_to != 0 && c->now - m->catch_up_since > LAG_MAX_US) {
         m->has_caught_up = false;
@@ -343,6 +373,18 @@ member_update_view(struct member *m)
 }
 
 static void
+report_conflict(struct member *m, const struct cluster_action *a)
+{
+    char reason[128];
+
+    snprintf(reason, sizeof reason,
+             "the leader of term %" PRIu64 " contradicts entry %" PRIu64
+             ", which was committed here",
+             a->term, a->index);
+    divergence_raise(m->core, reason, false);
+}
+
+static void
 perform(struct member *m, const struct cluster_action *a, const struct peer_message *from)
 {
     switch (a->kind) {
@@ -353,7 +395,8 @@ perform(struct member *m, const struct cluster_action *a, const struct peer_mess
         break;
     case ACT_PROMISE:
     case ACT_CUT:
-    case ACT_CHAIN_TAKE: queue_task(m, a, 0); break;
+    case ACT_CHAIN_TAKE:
+    case ACT_BEGIN: queue_task(m, a, 0); break;
     case ACT_APPEND: queue_entries(m, a, from); break;
     case ACT_WRITE: m->sync_seq = a->seq; break;
     case ACT_LOCK_READ: queue_request(&m->reader, a->id); break;
@@ -369,7 +412,9 @@ perform(struct member *m, const struct cluster_action *a, const struct peer_mess
         break;
     case ACT_READ: confirm_reads(m, a); break;
     case ACT_RESET: m->must_reset = true; break;
+    case ACT_CONFLICT: report_conflict(m, a); break;
     case ACT_LEFT:
+        m->is_needed = a->alone;
         m->has_changed |= !m->has_left;
         m->has_left = true;
         condition_broadcast(&m->left);

@@ -20,9 +20,10 @@
 #define KINDS_PER_FORMAT 64u
 
 /* The header: u32 length, kind, these flags as bits, the chain's hash, these numbers. */
-static const size_t flags[] = {AT(msg.abstains), AT(msg.install),     AT(msg.take_over),
-                               AT(msg.able),     AT(msg.member),      AT(msg.matched),
-                               AT(news.accepts), AT(news.is_filling), AT(msg.is_notice)};
+static const size_t flags[] = {
+    AT(msg.abstains),  AT(msg.install),  AT(msg.take_over),   AT(msg.able),
+    AT(msg.member),    AT(msg.matched),  AT(news.accepts),    AT(news.is_filling),
+    AT(msg.is_notice), AT(msg.compares), AT(msg.is_fetching), AT(msg.lost_entries)};
 static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.term),
                                  AT(msg.seq),
@@ -37,7 +38,16 @@ static const size_t numbers[] = {AT(msg.inc),
                                  AT(news.covered),
                                  AT(news.place.next_slot),
                                  AT(news.place.term),
-                                 AT(news.place.last_index)};
+                                 AT(news.place.last_index),
+                                 AT(msg.synced),
+                                 AT(msg.synced_term)};
+
+/* The last two numbers go with the flag `compares`, which t4 0.3.0 never sets. */
+static size_t
+count_numbers(const struct cluster_msg *msg)
+{
+    return COUNT(numbers) - (msg->compares ? 0 : 2);
+}
 
 void
 peer_message_begin(struct buffer *out, const struct cluster_msg *msg,
@@ -56,7 +66,7 @@ peer_message_begin(struct buffer *out, const struct cluster_msg *msg,
     buffer_append_varint(out, kind);
     buffer_append_varint(out, bits);
     buffer_append(out, news->place.hash, HASH_BYTES);
-    for (size_t i = 0; i < COUNT(numbers); i++) {
+    for (size_t i = 0; i < count_numbers(msg); i++) {
         memcpy(&number, base + numbers[i], sizeof number);
         buffer_append_varint(out, number);
     }
@@ -74,7 +84,7 @@ read_terms(struct t4_slice entries, struct cluster_msg *m)
         struct byte_reader r = reader_of(bytes);
         struct entry e;
 
-        if (!entry_decode_head(&r, &e) || e.index != ++m->last)
+        if (!entry_decode_head(&r, &e) || e.index != ++m->last || e.term == 0)
             return false;
         if (m->nruns > 0 && m->run[m->nruns - 1].term == e.term)
             continue;
@@ -102,14 +112,14 @@ peer_message_decode(struct t4_slice bytes, struct peer_message *out)
         return T4_E_UNSUPPORTED;
     out->news.data_format = DATA_FORMAT_MEMBERS + (uint32_t)(kind / KINDS_PER_FORMAT);
     kind %= KINDS_PER_FORMAT;
-    if (kind > MSG_READ_OK)
+    if (kind > MSG_ENTRIES)
         return T4_E_UNSUPPORTED;
     out->msg.kind = (enum cluster_msg_kind)kind;
     bits = reader_varint(&r);
     for (size_t i = 0; i < COUNT(flags); i++)
         *(bool *)(base + flags[i]) = bits >> i & 1;
     hash = reader_bytes(&r, HASH_BYTES);
-    for (size_t i = 0; i < COUNT(numbers); i++) {
+    for (size_t i = 0; i < count_numbers(&out->msg); i++) {
         uint64_t number = reader_varint(&r);
 
         memcpy(base + numbers[i], &number, sizeof number);

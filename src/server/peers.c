@@ -381,6 +381,7 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
     node_cluster_start(p->node, &(struct node_cluster_options){
                                     .wait_mode = (enum node_wait_mode)set->wait_mode,
                                     .is_replica = p->self.is_replica,
+                                    .member_wait_ns = set->member_wait_ns,
                                     .election_ns = set->election_ms * MILLISECOND,
                                     .arg = p,
                                     .send = send_replication,

@@ -195,6 +195,10 @@ read_number(const struct setting *s, const char *text, int64_t *out)
 
     if (s->type == SETTING_SIGNED && value_parse_int(text, out))
         return NULL;
+    if (strcmp(text, "forever") == 0 && strstr(s->valid, " or forever") != NULL) {
+        *out = SETTING_FOREVER;
+        return NULL;
+    }
     why = value_read(types[s->type].type, text, bounded ? least : NULL,
                      bounded ? most : NULL, out);
     if (why == NULL && *out < 0)

@@ -49,6 +49,9 @@ enum setting_type {
     SETTING_RETENTION,   /* time or revisions, by the compaction mode; 0: off */
 };
 
+/* A duration whose valid values end in "or forever" may be this. */
+#define SETTING_FOREVER INT64_MAX
+
 /* The matching C types. Strings are borrowed. */
 #define SETTING_C_TEXT const char *
 #define SETTING_C_PATH const char *

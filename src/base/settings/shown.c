@@ -57,6 +57,8 @@ show_number(enum setting_type type, int64_t n, struct buffer *out)
 
     if (n > 0 && (type == SETTING_SIZE || type == SETTING_SIGNED))
         value_format_size(n, text, sizeof text);
+    else if (n == SETTING_FOREVER && type == SETTING_DURATION)
+        snprintf(text, sizeof text, "forever");
     else if (n > 0 && type == SETTING_DURATION)
         value_format_duration(n, text, sizeof text);
     else

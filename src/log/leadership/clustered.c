@@ -159,6 +159,10 @@ leadership_prepare(struct leadership *l, uint32_t data_format,
     for (;;) {
         t4_status status = prepare_once(l, out, error);
 
+        if (l->is_latecomer) { /* the first fetch finds that again, and can reopen the node */
+            out->generation = l->ids.generation;
+            return T4_OK;
+        }
         if (status != T4_E_PRECONDITION && !acquire_is_passing(status))
             return status;
         leadership_seek(l, status, error);
@@ -197,6 +201,7 @@ upload_main(void *arg)
 void
 leadership_upload(struct leadership *l, uint64_t term)
 {
+    CHECK(term == l->memory.led_term); /* it has fenced the chain: replication.h (4) */
     leadership_show_term(l, term);
     mutex_lock(&l->lock);
     l->state = LEADERSHIP_LEADING;
@@ -282,6 +287,15 @@ fence(struct leadership *l, uint64_t term, struct error *error)
     return status;
 }
 
+static t4_status
+simplify(t4_status status)
+{
+    if (status == T4_E_PRECONDITION || status == T4_E_CANCELLED ||
+        status == T4_E_NOSPACE || acquire_is_passing(status))
+        return T4_E_UNAVAILABLE;
+    return status;
+}
+
 t4_status
 leadership_fetch(struct leadership *l, uint64_t term, bool leads,
                  struct leadership_acquired *out, struct error *error)
@@ -304,8 +318,19 @@ leadership_fetch(struct leadership *l, uint64_t term, bool leads,
         status = join_clustered(l, term, leads, out, error);
     if (status == T4_OK) /* a full disk must not prevent an election */
         acquire_note_counters(l, NULL);
-    if (status == T4_E_PRECONDITION || status == T4_E_CANCELLED ||
-        status == T4_E_NOSPACE || acquire_is_passing(status))
-        return T4_E_UNAVAILABLE;
-    return status;
+    return simplify(status);
+}
+
+bool
+leadership_is_latecomer(const struct leadership *l)
+{
+    return l->is_latecomer;
+}
+
+t4_status
+leadership_begin_term(struct leadership *l, uint64_t term, bool alone,
+                      struct leadership_acquired *out, struct error *error)
+{
+    *out = (struct leadership_acquired){.term = term};
+    return simplify(join_begin_term(l, term, alone, out, error));
 }

@@ -9,7 +9,8 @@
  *
  * Reset (I10): if the lock was LOCAL, we may be unable to prove that we have everything
  * its holder acknowledged. It may have issued up to 2^36 unknown revisions, so ours
- * continue above those.
+ * continue above those. A cluster's leader does the same if members stay silent. Such a
+ * latecomer's tail is saved and truncated without a request.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -20,10 +21,21 @@
 #include "base/memory.h"
 #include "format/entry.h"
 #include "log/leadership/leadership_int.h"
+#include "log/replication/replication.h"
 
 #define APPEND_BYTES (4u << 20)
 /* Beyond this many entries, a checkpoint is faster than the log. */
 #define FAR_BEHIND 200000u
+/* The origin of the reset entry of a leader that went on without its silent members. */
+#define ALONE_TASK "member-wait"
+#define NEVER_ACKNOWLEDGED "a divergent tail that was never acknowledged was cut off"
+
+/* A tail that was saved to a file. */
+struct saved_tail {
+    uint64_t entries;
+    int64_t first_revision, last_revision;
+    char path[PATH_MAX_BYTES];
+};
 
 struct join {
     struct leadership *l;
@@ -34,7 +46,11 @@ struct join {
     bool wal_started;
     struct wal_group group;
     uint64_t appended;
-    bool rebased; /* begun from the newest checkpoint */
+    bool rebased;  /* begun from the newest checkpoint */
+    bool is_alone; /* the reset entry is for silent members */
+    /* A member's first applied entry that the chain contradicts, or 0. */
+    uint64_t contradicted;
+    struct saved_tail saved; /* a member's, until we know what to say about it */
 };
 
 /* --- the local log -------------------------------------------------------------------------- */
@@ -164,16 +180,16 @@ note_tail_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *
  * export --file` reads it (cli/wal_command.c).
  */
 static t4_status
-save_aside(struct join *j, uint64_t keep, struct tail_facts *f, char *path, size_t size,
-           struct error *error)
+save_aside(struct join *j, uint64_t keep, struct error *error)
 {
     struct leadership *l = j->l;
     struct env *env = l->options.env;
+    struct tail_facts facts = {.env = env}, *f = &facts;
+    char *path = j->saved.path;
     t4_status status;
 
-    *f = (struct tail_facts){.env = env};
-    snprintf(path, size, "%s/divergent-%" PRIu64 "-%" PRIu64 ".log", l->data_dir,
-             keep + 1, l->local_end);
+    snprintf(path, sizeof j->saved.path, "%s/divergent-%" PRIu64 "-%" PRIu64 ".log",
+             l->data_dir, keep + 1, l->local_end);
     env->unlink(env->state, path, NULL);
     status = env->open(env->state, path, ENV_CREATE | ENV_EXCLUSIVE, &f->file, error);
     if (status == T4_OK)
@@ -185,7 +201,28 @@ save_aside(struct join *j, uint64_t keep, struct tail_facts *f, char *path, size
     if (status == T4_OK)
         status = env->sync_dir(env->state, l->data_dir, error);
     buffer_free(&f->text);
+    if (status == T4_OK) {
+        j->saved.entries = l->local_end - keep;
+        j->saved.first_revision = f->first_revision;
+        j->saved.last_revision = f->last_revision;
+    }
     return status;
+}
+
+static void
+report_tail(struct join *j, const char *message)
+{
+    struct saved_tail *t = &j->saved;
+    char count[24], revisions[48];
+
+    if (t->entries == 0)
+        return;
+    snprintf(count, sizeof count, "%" PRIu64, t->entries);
+    snprintf(revisions, sizeof revisions, "%" PRId64 "-%" PRId64, t->first_revision,
+             t->last_revision);
+    LOG_WARN(message, "entries", count, "saved", t->path, "revisions", revisions, "hint",
+             "t4 wal export --file shows them", NULL);
+    t->entries = 0;
 }
 
 static t4_status
@@ -213,27 +250,27 @@ refuse_tail(struct join *j, uint64_t keep, struct error *error)
         l->data_dir, keep + 1);
 }
 
+static const struct checkpoint_name *missed_restore(const struct leadership *l);
+
 /* Truncates the local log after `keep`, so that it can follow the chain. */
 static t4_status
 cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *error)
 {
     struct leadership *l = j->l;
-    struct tail_facts f;
-    char path[PATH_MAX_BYTES], count[24];
     t4_status status;
 
     wal_reader_close(j->local);
     j->local = NULL;
     if (acknowledged && !l->options.set.discard_divergent_tail)
         return refuse_tail(j, keep, error);
-    status = save_aside(j, keep, &f, path, sizeof path, error);
+    status = save_aside(j, keep, error);
     if (status != T4_OK)
         return status;
-    snprintf(count, sizeof count, "%" PRIu64, l->local_end - keep);
-    LOG_WARN(acknowledged
-                 ? "a divergent tail of acknowledged writes was cut off, as requested"
-                 : "a divergent tail that was never acknowledged was cut off",
-             "entries", count, "saved", path, NULL);
+    if (acknowledged)
+        report_tail(j,
+                    "a divergent tail of acknowledged writes was cut off, as requested");
+    else if (!is_member(l) || missed_restore(l) != NULL)
+        report_tail(j, NEVER_ACKNOWLEDGED);
     status = wal_cut(l->wal, keep, error);
     l->local_end = keep;
     return status;
@@ -279,6 +316,22 @@ restored_meanwhile(struct error *error)
                      "the database was restored while its log was being read");
 }
 
+/*
+ * The chain contradicts entries that this member has applied, and the next reset entry says
+ * why. If a leader went on without us, we must start over. Otherwise the operator decides.
+ */
+static t4_status
+explain_contradiction(struct join *j, const struct entry *e, struct error *error)
+{
+    if (e->kind != ENTRY_RESET)
+        return T4_OK;
+    if (!slice_equal(e->origin.name, slice_str(ALONE_TASK)))
+        return refuse_tail(j, j->contradicted - 1, error);
+    j->l->is_latecomer = true;
+    return error_set(error, T4_E_UNAVAILABLE,
+                     "the cluster went on without entries that this server has applied");
+}
+
 static t4_status
 on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment *segment,
          struct error *error)
@@ -299,13 +352,18 @@ on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment 
         if (status != T4_OK)
             return status;
     }
-    if (index <= l->local_end) {
+    if (index <= l->local_end && j->contradicted == 0) {
         status = compare(j, index, entry, &same, error);
-        if (status == T4_OK && !same)
+        if (status == T4_OK && !same && is_member(l) && index <= l->applied &&
+            !l->options.set.discard_divergent_tail)
+            j->contradicted = index;
+        else if (status == T4_OK && !same)
             status = diverge(j, index - 1, error);
         if (status != T4_OK)
             return status;
     }
+    if (j->contradicted != 0)
+        return explain_contradiction(j, &e, error);
     if (index > (j->group.last_index != 0 ? j->group.last_index : l->local_end) + 1)
         return restored_meanwhile(error);
     l->revision = e.revision;
@@ -376,6 +434,45 @@ join_encode_reset(struct env *env, struct entry *e, int64_t known, struct buffer
     buffer_free(&value);
 }
 
+/*
+ * A member's reset entry goes to the chain first. In its log alone, it would make that log
+ * the best one after a crash, and the others would give up their tails without a word.
+ */
+static t4_status
+store_reset(struct leadership *l, const struct entry *e, struct t4_slice bytes,
+            struct error *error)
+{
+    struct buffer raw = {0};
+    t4_status status = upload_all(l, l->local_end, error);
+
+    segment_entry_append(&raw, bytes);
+    if (status == T4_OK)
+        status = objectlog_append(l->chain, e->index, e->index, l->uploaded,
+                                  buffer_slice(&raw), error);
+    buffer_free(&raw);
+    return status;
+}
+
+static const char *
+why_reset(const struct join *j)
+{
+    if (j->l->log_is_short)
+        return "the writes in the missing part of the store's log are lost; revisions "
+               "continue above all that may have been issued";
+    if (j->is_alone)
+        return "going on alone, because no member could vouch for its log: writes that "
+               "only silent or damaged members have are lost; revisions continue above "
+               "all that may have been issued";
+    if (j->joint->was_ours)
+        return "this directory's log lacks entries that it had uploaded (the disk went "
+               "back to an earlier moment, or lost them): writes it had acknowledged and "
+               "not uploaded are lost; revisions continue above all that it may have "
+               "issued";
+    return "took over from a server with asynchronous upload: writes it had acknowledged "
+           "and not uploaded are lost; revisions continue above all that it may have "
+           "issued";
+}
+
 static t4_status
 append_reset(struct join *j, uint64_t tail_end, struct error *error)
 {
@@ -395,27 +492,22 @@ append_reset(struct join *j, uint64_t tail_end, struct error *error)
     e.reset.base_index = l->local_end;
     e.reset.base_revision = base.revision;
     if (l->ids.data_format >= DATA_FORMAT_ORIGINS)
-        e.origin = origin_of_task("reset");
+        e.origin = origin_of_task(j->is_alone ? ALONE_TASK : "reset");
     join_encode_reset(l->options.env, &e, l->loss.revision, &entry);
-    status = append(j, e.index, e.revision, buffer_slice(&entry), error);
+    if (l->is_clustered)
+        status = store_reset(l, &e, buffer_slice(&entry), error);
+    if (status == T4_OK)
+        status = append(j, e.index, e.revision, buffer_slice(&entry), error);
     if (status == T4_OK)
         status = flush_group(j, error);
     buffer_free(&entry);
     if (status != T4_OK)
         return status;
+    if (l->is_clustered)
+        upload_note_stored(l, e.index, e.revision);
     snprintf(from, sizeof from, "%" PRId64, base.revision);
     snprintf(to, sizeof to, "%" PRId64, e.revision);
-    LOG_WARN(
-        l->log_is_short ? "the writes in the missing part of the store's log are lost; "
-                          "revisions continue above all that may have been issued"
-        : j->joint->was_ours ? "this directory's log lacks entries that it had uploaded "
-                               "(the disk went back to an earlier moment, or lost them): "
-                               "writes it had acknowledged and not uploaded are lost; "
-                               "revisions continue above all that it may have issued"
-                             : "took over from a server with asynchronous upload: writes "
-                               "it had acknowledged and not uploaded are lost; revisions "
-                               "continue above all that it may have issued",
-        "newest_kept", from, "revision", to, NULL);
+    LOG_WARN(why_reset(j), "newest_kept", from, "revision", to, NULL);
     return T4_OK;
 }
 
@@ -697,9 +789,8 @@ drop_unproven(struct join *j, uint64_t proven, struct error *error)
     if (l->options.set.discard_divergent_tail)
         return diverge(j, proven, error);
     for (uint32_t i = 0; i < lock->n_members; i++)
-        if (lock->member[i].incarnation ==
-            l->options.incarnation) /* they may be committed */
-            return refuse_tail(j, proven, error);
+        if (cluster_same_directory(lock->member[i].incarnation, l->options.incarnation))
+            return refuse_tail(j, proven, error); /* they may be committed */
     return l->applied < objectlog_manifest(l->chain)->newest.index
                ? T4_OK
                : refuse_tail(j, proven, error);
@@ -718,6 +809,11 @@ begin_reading(struct join *j, struct error *error)
     case BEGIN_UNPROVEN: status = drop_unproven(j, place.last_index, error); break;
     default: break;
     }
+    /* After a jump of revisions, the checkpoint may lack them. */
+    if (status == T4_OK && is_member(l) && l->local_end > place.last_index &&
+        objectlog_manifest(l->chain)->generation > l->ids.generation &&
+        missed_restore(l) == NULL && wal_has(l->wal, place.last_index + 1))
+        status = save_aside(j, place.last_index, error);
     /* A watch must not read entries that were never compared with the chain. */
     if (status == T4_OK && is_member(l) && l->log_begins == 0)
         status = wal_cut(
@@ -766,6 +862,8 @@ read_chain(struct join *j, struct objectlog_tail *tail, struct error *error)
     status = begin_reading(j, error);
     if (status == T4_OK)
         status = objectlog_read(l->chain, on_entry, j, tail, error);
+    if (status == T4_OK && j->contradicted != 0)
+        status = refuse_tail(j, j->contradicted - 1, error);
     if (status == T4_OK)
         status = flush_group(j, error);
     if (status == T4_OK && l->local_end > tail->last_index && !is_member(l) &&
@@ -953,8 +1051,12 @@ join_clustered(struct leadership *l, uint64_t term, bool leads,
         objectlog_refresh_manifest(l->chain, &(struct error){0}) == T4_OK &&
         m->counter != counter)
         status = T4_E_UNAVAILABLE;
-    if (status == T4_OK && leads && l->log_is_short)
-        status = append_reset(&j, tail.last_index, error);
+    /* Only a jump of revisions gives up committed entries. */
+    if (status == T4_OK && j.generation == l->ids.generation)
+        report_tail(&j, NEVER_ACKNOWLEDGED);
+    metric_add(l->options.metrics, METRIC_ENTRIES_GIVEN_UP, (int64_t)j.saved.entries);
+    report_tail(&j, "the cluster went on without this server; its divergent tail was cut "
+                    "off, and may hold acknowledged writes");
     wal_reader_close(j.local);
     wal_group_free(&j.group);
     out->term = j.term; /* entries of a newer leader may have raised it */
@@ -963,13 +1065,35 @@ join_clustered(struct leadership *l, uint64_t term, bool leads,
     if (status != T4_OK)
         return status;
     upload_from(l, tail.last_index);
-    if (leads && l->log_is_short)
-        status = upload_all(l, l->local_end, error);
     l->ids.generation = j.generation;
     l->log_begins = 0;
-    /* These flags apply to the start only. */
-    l->options.set.discard_divergent_tail = false;
-    l->options.set.accept_loss &= !leads;
-    describe_join(&j, leads && l->log_is_short, out);
-    return status;
+    l->options.set.discard_divergent_tail = false; /* it applies to the start only */
+    describe_join(&j, false, out);
+    return T4_OK;
+}
+
+t4_status
+join_begin_term(struct leadership *l, uint64_t term, bool alone,
+                struct leadership_acquired *out, struct error *error)
+{
+    const struct previous_lock joint = {.rule = RULE_OBJECT};
+    struct join j = {.l = l,
+                     .joint = &joint,
+                     .term = term,
+                     .generation = l->ids.generation,
+                     .is_alone = alone};
+    bool jumps = alone || l->log_is_short;
+    t4_status status;
+
+    l->local_end = wal_last_index(l->wal);
+    /* Invariants (3) and (4) of replication.h. */
+    CHECK(l->memory.led_term == term && l->local_end >= l->uploaded);
+    status = jumps ? append_reset(&j, l->uploaded, error) : T4_OK;
+    wal_group_free(&j.group);
+    if (status != T4_OK)
+        return status;
+    l->ids.generation = j.generation;
+    l->options.set.accept_loss = false; /* it applies to the start only */
+    describe_join(&j, jumps, out);
+    return T4_OK;
 }

@@ -16,7 +16,8 @@
  *  (2) An entry is reported as uploaded only after the chain has accepted its segment
  *      and all earlier ones.
  *  (3) After a join, the local log holds every entry of the chain.
- *  (4) An acknowledged write is truncated only on request (discard_divergent_tail).
+ *  (4) An acknowledged write is truncated only on request (discard_divergent_tail), or after
+ *      its cluster went on without it. It is saved to a file first.
  *  (5) We record a term in the directory before asking for it. After a restart we can
  *      thus tell whether a lock that names us is our latest (I5).
  *  (6) A lease counts from before its renewal was sent, and is never reported as valid
@@ -256,7 +257,18 @@ t4_status leadership_prepare(struct leadership *l, uint32_t data_format,
  */
 t4_status leadership_fetch(struct leadership *l, uint64_t term, bool leads,
                            struct leadership_acquired *out, struct error *error);
-/* Starts the store thread after a leader's fetch. It only uploads. */
+/*
+ * True after a fetch that failed because the cluster went on without entries that the node
+ * has applied. The node must reopen with an empty engine; the next fetch then saves them.
+ */
+bool leadership_is_latecomer(const struct leadership *l);
+/*
+ * Follows a leader's fetch, once its log is complete. With `alone`, it uploads the log and
+ * a reset entry (I10). Errors are as for the fetch.
+ */
+t4_status leadership_begin_term(struct leadership *l, uint64_t term, bool alone,
+                                struct leadership_acquired *out, struct error *error);
+/* Then starts the store thread. It only uploads. */
 void leadership_upload(struct leadership *l, uint64_t term);
 /* With `delay`, segments wait until they are full or old. Any thread. */
 void leadership_delay_uploads(struct leadership *l, bool delay);

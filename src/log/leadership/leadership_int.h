@@ -75,6 +75,7 @@ struct leadership {
     struct wal *wal;
     bool is_elected;   /* the chain is being opened for a term that this member has won */
     bool is_clustered; /* the cluster protocol owns the lock */
+    bool is_latecomer; /* see leadership_is_latecomer() */
     _Atomic bool delays_uploads;
     uint64_t applied;   /* see leadership_set_applied() */
     uint64_t local_end; /* [store thread] of the log at start, then as joined */
@@ -211,6 +212,9 @@ void join_encode_reset(struct env *env, struct entry *e, int64_t known,
 /* As leadership_fetch(), on an open chain. */
 t4_status join_clustered(struct leadership *l, uint64_t term, bool leads,
                          struct leadership_acquired *out, struct error *error);
+/* As leadership_begin_term(). */
+t4_status join_begin_term(struct leadership *l, uint64_t term, bool alone,
+                          struct leadership_acquired *out, struct error *error);
 /* Before a term is taken: would our tail be refused? */
 t4_status check_tail(struct leadership *l, struct error *error);
 t4_status join_logs(struct leadership *l, const struct previous_lock *j, uint64_t term,
@@ -237,6 +241,8 @@ void errand_run(struct leadership *l);
 t4_status lead(struct leadership *l, struct error *error);
 /* The chain ends with this entry; nothing is in flight. */
 void upload_from(struct leadership *l, uint64_t uploaded);
+/* The caller has stored this reset entry itself. */
+void upload_note_stored(struct leadership *l, uint64_t index, int64_t revision);
 /* Uploads the log up to `last`, without sending events. */
 t4_status upload_all(struct leadership *l, uint64_t last, struct error *error);
 

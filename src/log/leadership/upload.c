@@ -308,6 +308,17 @@ note_uploaded(struct leadership *l, const struct batch *b)
     objectlog_comes_to(l->chain, b->last, b->revision);
 }
 
+void
+upload_note_stored(struct leadership *l, uint64_t index, int64_t revision)
+{
+    upload_from(l, index);
+    note_uploaded(l, &(struct batch){.last = index,
+                                     .entries = 1,
+                                     .revision = revision,
+                                     .compacted = revision,
+                                     .began_ns = now_ns(l)});
+}
+
 /* Waits until the oldest segment in flight is stored. */
 static t4_status
 collect(struct leadership *l, struct batch *b, struct error *error)

@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/assert.h"
 #include "log/replication/replication_int.h"
 
 static struct cluster_msg *
@@ -17,6 +18,11 @@ respond(struct cluster *c, uint32_t to, uint64_t seq)
     m->seq = seq;
     m->end = c->log.last;
     m->abstains = c->leaving || c->full || c->o.replica;
+    m->compares = true;
+    m->is_fetching = c->fetching;
+    m->lost_entries = c->o.lost_entries;
+    m->synced = c->synced;
+    m->synced_term = log_term(&c->log, c->synced);
     return m;
 }
 
@@ -38,9 +44,8 @@ follower_commit(struct cluster *c, uint64_t index)
     step_commit(c, lower(index, c->matched));
 }
 
-/* Every leader that we may follow has our log up to here. */
-static uint64_t
-permanent(const struct cluster *c)
+uint64_t
+follower_permanent(const struct cluster *c)
 {
     return higher(c->log.start, c->commit);
 }
@@ -55,11 +60,36 @@ term_in(const struct cluster_msg *m, uint64_t index)
     return m->run[k].term;
 }
 
-/* Skips the entries that we have, and truncates at the first conflict. True if it wrote. */
+/* Whether our entry at this index certainly has another term. 0 is an unknown term. */
 static bool
-append(struct cluster *c, const struct cluster_msg *m)
+differs(const struct cluster *c, uint64_t index, uint64_t term)
 {
-    uint64_t i = higher(m->prev, permanent(c)) + 1;
+    uint64_t own = log_term(&c->log, index);
+
+    /* Before the first run we only know that terms never decrease. */
+    return own != 0 && term != 0 &&
+           (index < c->log.run[0].first ? term > own : term != own);
+}
+
+/*
+ * Returns the first entry that the leader may not replace but would, or 0. Such a leader
+ * lacks committed entries, or we have applied entries that were never committed.
+ */
+static uint64_t
+find_conflict(const struct cluster *c, const struct cluster_msg *m)
+{
+    uint64_t last = lower(m->last, higher(follower_permanent(c), c->matched));
+
+    for (uint64_t i = m->prev; i <= last; i++)
+        if (differs(c, i, i == m->prev ? m->prev_term : term_in(m, i)))
+            return i;
+    return 0;
+}
+
+bool
+follower_write(struct cluster *c, const struct cluster_msg *m)
+{
+    uint64_t i = higher(m->prev, follower_permanent(c)) + 1;
     struct cluster_action *a;
 
     while (i <= m->last && i <= c->log.last && log_term(&c->log, i) == term_in(m, i))
@@ -67,6 +97,7 @@ append(struct cluster *c, const struct cluster_msg *m)
     if (i > m->last)
         return false;
     if (i <= c->log.last) {
+        CHECK(i > c->commit && i > c->matched && c->term == c->promise); /* (3) */
         log_cut(&c->log, i - 1);
         step_write(c, ACT_CUT)->index = i - 1;
         c->cut_seq = c->disk_seq;
@@ -87,8 +118,10 @@ hear_leader(struct cluster *c, const struct cluster_msg *m)
         step_promise(c, m->term);
     if (c->term != m->term || c->leader != m->from || c->role != CLUSTER_FOLLOWER)
         step_follow(c, m->term, m->from);
-    if (m->able)
+    if (m->able) {
         step_restart_timer(c);
+        c->asks_first = false;
+    }
     c->seq = higher(c->seq, m->seq);
     /* A candidate stays, because it must release the lock if it wins. */
     if (c->leaving && !m->member && !(c->swap.open && c->swap.want.term > m->term))
@@ -108,13 +141,14 @@ reject(struct cluster *c, const struct cluster_msg *m)
     uint64_t hint = c->log.last;
 
     if (m->prev <= c->log.last)
-        hint = higher(log_run_first(&c->log, m->prev), permanent(c) + 1) - 1;
+        hint = higher(log_run_first(&c->log, m->prev), follower_permanent(c) + 1) - 1;
     respond(c, m->from, m->seq)->index = hint;
 }
 
 void
 follower_append(struct cluster *c, const struct cluster_msg *m)
 {
+    uint64_t conflict;
     bool matches, wrote;
 
     if (m->term < c->promise) {
@@ -127,7 +161,17 @@ follower_append(struct cluster *c, const struct cluster_msg *m)
         return;
     }
     hear_leader(c, m);
-    matches = m->prev <= permanent(c) ||
+    conflict = c->fetching ? 0 : find_conflict(c, m);
+    if (conflict != 0) {
+        struct cluster_action *a = step_action(c, ACT_CONFLICT);
+
+        a->index = conflict;
+        a->term = m->term;
+        c->o.is_halted = true;
+        step_follow(c, 0, CLUSTER_MAX);
+        return;
+    }
+    matches = m->prev <= follower_permanent(c) ||
               (m->prev <= c->log.last && log_term(&c->log, m->prev) == m->prev_term);
     /* A candidate needs its log for the join if it wins. */
     if (m->install && !matches && !c->fetching && !c->swap.open &&
@@ -143,11 +187,25 @@ follower_append(struct cluster *c, const struct cluster_msg *m)
         reject(c, m);
         return;
     }
-    wrote = append(c, m);
+    wrote = follower_write(c, m);
     c->matched = higher(c->matched, m->last);
     follower_commit(c, m->commit);
     if (!wrote && !m->is_notice)
         follower_acknowledge(c);
+}
+
+/* Having promised that term, we keep our synced entries until its winner replaces them. */
+void
+follower_on_pull(struct cluster *c, const struct cluster_msg *m)
+{
+    struct cluster_msg *entries;
+
+    if (m->term != c->promise || c->fetching || m->prev >= c->synced)
+        return;
+    entries = step_send(c, MSG_ENTRIES, m->from);
+    entries->term = m->term;
+    entries->prev = m->prev;
+    entries->last = lower(c->synced, m->prev + c->o.batch);
 }
 
 /*

@@ -5,6 +5,7 @@
  */
 #include <string.h>
 
+#include "base/assert.h"
 #include "log/replication/replication_int.h"
 
 /* The set that the lock may hold instead of ours, while a swap is open. */
@@ -12,6 +13,13 @@ static const struct cluster_set *
 pending_set(const struct cluster *c)
 {
     return c->swap.open ? &c->swap.want.set : &c->set;
+}
+
+/* The process before us may still run, on a copy of our disk. */
+static bool
+names_us(const struct cluster *c, const struct cluster_set *s)
+{
+    return s->inc[c->o.node] == c->inc;
 }
 
 static bool
@@ -49,6 +57,7 @@ can_send_entries(const struct cluster *c, uint32_t to)
 static void
 add_entries(const struct cluster *c, struct cluster_msg *m)
 {
+    CHECK(c->role == CLUSTER_LEADER && c->base > 0 && !c->fetching); /* (4), (5) */
     while (m->last < c->log.last && m->last - m->prev < c->o.batch) {
         uint64_t term = log_term(&c->log, m->last + 1);
 
@@ -80,7 +89,9 @@ send_append(struct cluster *c, uint32_t to)
     m->seq = ++c->ids;
     m->able = cluster_is_able(c);
     m->member = counts(c, to);
-    if (c->role == CLUSTER_JOINING) /* the log may still change */
+    if (c->role == CLUSTER_COMPARING)
+        compare_ask(c, m);
+    if (c->role != CLUSTER_LEADER) /* the log may still change */
         return m;
     m->commit = c->commit;
     m->reset = p->reset ? p->inc : 0;
@@ -134,6 +145,7 @@ leader_propose(struct cluster *c, uint32_t count)
 {
     struct cluster_action *a = step_write(c, ACT_WRITE);
 
+    CHECK(c->term == c->promise && c->term >= log_term(&c->log, c->log.last)); /* (1) */
     a->first = c->log.last + 1;
     a->index = c->log.last + count;
     a->term = c->term;
@@ -141,12 +153,14 @@ leader_propose(struct cluster *c, uint32_t count)
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (can_send_entries(c, i))
             leader_send(c, i);
+    lock_pauses_leader(c); /* the read runs beside the syncs */
 }
 
 static void
 note_progress(struct cluster *c, struct cluster_peer *p, const struct cluster_msg *m)
 {
-    if (m->seq > p->match_seq && m->end < p->match) /* its disk was rolled back */
+    /* t4 0.3.0 keeps its incarnation when it restarts on an older disk. */
+    if (m->seq > p->match_seq && m->end < p->match)
         p->reset = true;
     if (m->matched && m->index > p->match && m->index <= c->log.last) {
         p->match = m->index;
@@ -190,7 +204,7 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
     if (m->seq == 0)
         return;
     if (m->inc != p->inc) {
-        if (m->seq <= p->seq) /* sent before it lost its disk */
+        if (m->seq <= p->seq) /* from its previous process */
             return;
         *p = (struct cluster_peer){
             .inc = m->inc, .sent = p->sent, .last_sent = p->last_sent};
@@ -198,6 +212,8 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
     p->seq = higher(p->seq, m->seq);
     p->heard = c->now;
     p->abstains = m->abstains;
+    if (c->role == CLUSTER_COMPARING)
+        compare_on_ack(c, m);
     if (c->role != CLUSTER_LEADER)
         return;
     note_progress(c, p, m);
@@ -212,7 +228,7 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
 static uint64_t
 answered_by(const struct cluster *c, const struct cluster_set *s)
 {
-    uint64_t seq = cluster_set_is_empty(s) ? 0 : UINT64_MAX;
+    uint64_t seq = names_us(c, s) ? UINT64_MAX : 0;
 
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (i != c->o.node && s->inc[i] != 0)
@@ -281,7 +297,8 @@ leader_read(struct cluster *c, uint32_t from, uint64_t id)
             return;
     if (c->reads < CLUSTER_READS)
         c->read[c->reads++] = (struct cluster_read){id, c->ids, from};
-    answer_reads(c);
+    if (c->role == CLUSTER_LEADER && !lock_pauses_leader(c))
+        answer_reads(c);
 }
 
 /* --- commits ------------------------------------------------------------------------ */
@@ -289,7 +306,7 @@ leader_read(struct cluster *c, uint32_t from, uint64_t id)
 uint64_t
 leader_durable(const struct cluster *c, const struct cluster_set *s)
 {
-    uint64_t index = cluster_set_is_empty(s) ? 0 : c->synced;
+    uint64_t index = names_us(c, s) ? c->synced : 0;
 
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (i != c->o.node && s->inc[i] != 0)
@@ -302,13 +319,18 @@ leader_progress(struct cluster *c)
 {
     uint64_t index;
 
-    if (c->role != CLUSTER_LEADER)
+    if (c->role == CLUSTER_COMPARING)
+        compare_progress(c);
+    if (c->role != CLUSTER_LEADER ||
+        ((c->commit < c->log.last || c->reads > 0) && lock_pauses_leader(c)))
         return;
     index = lower(leader_durable(c, &c->set), leader_durable(c, pending_set(c)));
     /* Under load the next rule would never reach the commit index unless we wait for it. */
     index = lower(index, leader_durable(c, &c->wanted));
     /* The term's first entry commits all that earlier terms may have committed. */
     if (index >= c->base && index > c->commit) {
+        CHECK(index <= c->synced && c->term == c->promise); /* (2) */
+        ASSERT(index <= leader_durable(c, &c->lock.set));   /* (2) */
         step_commit(c, index);
         if (index == c->log.last) /* no append is coming that would tell them */
             announce_commit(c);
@@ -322,6 +344,7 @@ leader_progress(struct cluster *c)
 void
 leader_won(struct cluster *c)
 {
+    CHECK(c->lock.term > c->promise); /* (1) */
     step_follow(c, c->lock.term, c->o.node);
     step_promise(c, c->term);
     c->role = CLUSTER_JOINING;
@@ -330,32 +353,65 @@ leader_won(struct cluster *c)
     c->base = UINT64_MAX;
     c->chain_match = c->round = c->lock_proof = c->yield_at = 0;
     c->successor = c->target = CLUSTER_MAX;
-    c->o.take_over = false;
+    c->o.take_over = c->has_no_successor = false;
     c->fetching = true;
     step_action(c, ACT_CHAIN_TAKE)->term = c->term;
     memset(c->peer, 0, sizeof c->peer);
     for (uint32_t i = 0; i < c->o.nodes; i++) {
         c->peer[i].inc = c->set.inc[i];
-        if (c->set.inc[i] != 0 && c->set.inc[i] != c->suspect)
+        if (c->set.inc[i] != 0 && !cluster_same_directory(c->set.inc[i], c->suspect))
             c->peer[i].heard = c->now;
         if (i != c->o.node)
             leader_send(c, i);
     }
 }
 
-void
-leader_on_chain(struct cluster *c, const struct cluster_event *ev)
+/* Takes the log back from the caller. Returns false if our term is over. */
+static bool
+has_joined(struct cluster *c, const struct cluster_event *ev)
 {
     follower_fetched(c, ev);
     if (c->role != CLUSTER_JOINING)
-        return;
+        return false;
     if (ev->status != STORE_DONE) {
         step_follow(c, 0, CLUSTER_MAX);
-        return;
+        return false;
     }
+    CHECK(ev->index <= c->log.last); /* (4) */
     c->chain_match = ev->index;
-    c->base = c->log.last + 1;
     c->working_at = c->now;
+    return true;
+}
+
+void
+leader_on_chain(struct cluster *c, const struct cluster_event *ev)
+{
+    if (!has_joined(c, ev))
+        return;
+    if (cluster_set_is_empty(&c->set) || names_us(c, &c->set))
+        leader_begin(c, false);
+    else
+        compare_start(c);
+}
+
+void
+leader_begin(struct cluster *c, bool alone)
+{
+    struct cluster_action *a = step_action(c, ACT_BEGIN);
+
+    CHECK(c->synced == c->log.last && c->log.last >= c->chain_match); /* (4) */
+    a->term = c->term;
+    a->alone = alone;
+    c->role = CLUSTER_JOINING;
+    c->fetching = true;
+}
+
+void
+leader_on_begun(struct cluster *c, const struct cluster_event *ev)
+{
+    if (!has_joined(c, ev))
+        return;
+    c->base = c->log.last + 1;
     for (uint32_t i = 0; i < c->o.nodes; i++) {
         c->peer[i].sent = c->log.last;
         c->peer[i].kept = c->now;
@@ -398,8 +454,8 @@ leader_tick(struct cluster *c, bool is_busy)
      * A disk can also hang in a write without entries, and then nothing is proposed.  Only a
      * server outside any set can have much to fetch.
      */
-    if (c->role == CLUSTER_LEADER ? c->synced == c->log.last && !is_busy
-                                  : cluster_set_is_empty(&c->set))
+    if (c->role != CLUSTER_JOINING ? c->synced == c->log.last && !is_busy
+                                   : cluster_set_is_empty(&c->set))
         c->working_at = c->now;
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (i != c->o.node && c->now - c->peer[i].last_sent >= c->o.heartbeat)

@@ -9,12 +9,37 @@
  */
 #include "log/replication/replication_int.h"
 
+/*
+ * Our members cannot tell us that a copy of one of their disks has won the lock behind a
+ * partition. That winner waits for us, so a leader with work reads the lock at this interval.
+ */
+static uint64_t
+watch_interval(const struct cluster *c)
+{
+    return c->o.member_wait == CLUSTER_FOREVER || cluster_set_is_empty(&c->set)
+               ? CLUSTER_FOREVER
+               : higher(c->o.member_wait / 3, c->o.retry);
+}
+
 void
 lock_read(struct cluster *c)
 {
     c->read_id = ++c->ids;
+    /* After so long the wait may be over. An outage of the store must not stop us, though. */
+    if ((c->now - c->read_at) / 2 >= watch_interval(c)) {
+        c->pause_id = c->read_id;
+        c->pause_until = c->now + c->o.retry;
+    }
     c->read_at = c->now;
     step_action(c, ACT_LOCK_READ)->id = c->read_id;
+}
+
+bool
+lock_pauses_leader(struct cluster *c)
+{
+    if (c->now - c->read_at >= watch_interval(c))
+        lock_read(c);
+    return c->now < c->pause_until;
 }
 
 static void
@@ -51,6 +76,8 @@ remember(struct cluster *c, const struct cluster_lock *l, uint64_t etag)
         c->lock_seen = c->now;
     if (l->term > higher(c->lock.term, c->promise)) /* give the winner time to speak */
         step_restart_timer(c);
+    if (c->first_term == 0)
+        c->first_term = l->term + 1;
     c->lock = *l;
     c->etag = etag;
 }
@@ -94,11 +121,19 @@ lock_on_swap(struct cluster *c, const struct cluster_event *ev)
 
 /* --- campaigning -------------------------------------------------------------------- */
 
-/* A server that would rather not lead lets the others go first. */
+/* Whether the lock names this very process. */
 static bool
-has_timed_out(const struct cluster *c)
+is_member(const struct cluster *c)
 {
-    return c->now - c->heard >= c->patience * (c->leaving || c->full ? 2 : 1);
+    return c->lock.set.inc[c->o.node] == c->inc;
+}
+
+/* A server that would rather not lead, or would have to compare logs, lets others go first. */
+static bool
+has_timed_out(const struct cluster *c, bool must_compare)
+{
+    return c->now - c->heard >=
+           c->patience * (c->leaving || c->full || must_compare ? 2 : 1);
 }
 
 static void
@@ -107,18 +142,19 @@ campaign(struct cluster *c, bool drop_holder)
     struct cluster_lock want = c->lock;
 
     want.term++;
-    want.holder_inc = c->inc;
+    want.holder = c->o.directory;
     want.lease = c->o.lock_lease;
     want.claimed = false;
-    c->suspect = drop_holder && c->lock.holder_inc != c->inc ? c->lock.holder_inc : 0;
-    /* Any subset has all that the set has, so the same swap can drop the old leader. */
+    c->suspect = drop_holder ? c->lock.holder : 0;
+    /* A member has all that the set has, so its swap can drop the old leader. */
     for (uint32_t i = 0; i < c->o.nodes && cluster_set_count(&want.set) > 2; i++)
-        if (want.set.inc[i] == c->suspect)
+        if (is_member(c) && i != c->o.node &&
+            cluster_same_directory(want.set.inc[i], c->suspect))
             want.set.inc[i] = 0;
     lock_swap(c, &want);
 }
 
-/* Without members we may just be cut off, so we ask the holder through the store. */
+/* We may just be cut off, and no leader would have dropped us. So we ask through the store. */
 static void
 claim(struct cluster *c)
 {
@@ -138,30 +174,37 @@ static void
 consider_campaign(struct cluster *c)
 {
     const struct cluster_lock *l = &c->lock;
-    bool object = cluster_set_is_empty(&l->set), member = l->set.inc[c->o.node] == c->inc;
-    bool own = l->holder_inc == c->inc && (object || l->term == c->promise);
+    bool object = cluster_set_is_empty(&l->set), vouches = is_member(c);
+    bool was_member = cluster_same_directory(l->set.inc[c->o.node], c->inc);
+    /* A later term that we did not promise is that of a copy of our directory. */
+    bool own = cluster_same_directory(l->holder, c->inc) &&
+               (l->term == c->promise || (object && l->term < c->first_term));
 
     if (c->promise > l->term) /* the response predates that term */
         return;
-    if (c->leaving && !member) {
-        step_action(c, ACT_LEFT);
+    if (c->leaving && !vouches) {
+        step_action(c, ACT_LEFT)->alone = was_member;
         return;
     }
-    if (c->o.replica || l->lease == CLUSTER_FOREVER || (!object && !member))
+    if (c->o.replica || l->lease == CLUSTER_FOREVER || (!object && !was_member))
         return;
     if (c->invited == l->term)
         campaign(c, c->inviter_abstains);
     else if (l->lease == 0 || own || c->o.take_over)
         campaign(c, false);
-    else if (has_timed_out(c) && object)
+    else if (!has_timed_out(c, !object && !vouches))
+        return;
+    else if (object || (c->asks_first && !vouches))
         claim(c);
-    else if (has_timed_out(c))
+    else
         campaign(c, true);
 }
 
 void
 lock_on_read(struct cluster *c, const struct cluster_event *ev)
 {
+    if (ev->id >= c->pause_id && (ev->id > c->read_floor || ev->status != STORE_DONE))
+        c->pause_until = 0;
     if (ev->id <= c->read_floor || ev->status != STORE_DONE)
         return;
     c->read_floor = ev->id;
@@ -192,8 +235,8 @@ wants_read(const struct cluster *c)
     if (c->swap.open && c->swap.refused)
         return true;
     if (c->role == CLUSTER_FOLLOWER)
-        return !c->swap.open && !c->fetching && (c->look || has_timed_out(c));
-    if (c->reads > 0 && cluster_needs_chain(c))
+        return !c->swap.open && !c->fetching && (c->look || has_timed_out(c, false));
+    if (c->role == CLUSTER_COMPARING || (c->reads > 0 && cluster_needs_chain(c)))
         return true;
     return c->now - c->read_at >=
            (cluster_set_is_empty(&c->set) ? c->o.lock_lease / 2 : c->o.idle_read);

@@ -14,7 +14,7 @@ cluster_is_eligible(const struct cluster *c, uint32_t i)
 {
     const struct cluster_peer *p = &c->peer[i];
 
-    return leader_hears(c, i) && !p->abstains && !p->reset &&
+    return leader_hears(c, i) && !p->abstains && !p->reset && !c->has_no_successor &&
            c->now - p->kept < c->o.drop;
 }
 
@@ -22,6 +22,14 @@ static bool
 stays(const struct cluster *c, uint32_t i)
 {
     return cluster_is_eligible(c, i) && c->set.inc[i] == c->peer[i].inc;
+}
+
+/* A member's next process takes its place as soon as it keeps up. */
+static bool
+has_restarted(const struct cluster *c, uint32_t i)
+{
+    return cluster_is_eligible(c, i) && c->peer[i].kept_since != 0 &&
+           cluster_same_directory(c->set.inc[i], c->peer[i].inc);
 }
 
 static bool
@@ -43,7 +51,8 @@ best_set(const struct cluster *c)
         return set;
     for (uint32_t i = 0; i < c->o.nodes; i++) {
         servers += cluster_is_eligible(c, i);
-        if (stays(c, i) || (i == c->target && cluster_is_eligible(c, i))) {
+        if (stays(c, i) || has_restarted(c, i) ||
+            (i == c->target && cluster_is_eligible(c, i))) {
             set.inc[i] = c->peer[i].inc;
             n++;
         }
@@ -84,15 +93,25 @@ members_choose(struct cluster *c)
 
 /* --- handover ----------------------------------------------------------------------- */
 
+static bool
+is_better(const struct cluster_peer *a, const struct cluster_peer *b)
+{
+    return a->was_invited != b->was_invited ? b->was_invited : a->match > b->match;
+}
+
+/* A successor that cannot reach the store stays silent, so the next gets its turn. */
 static uint32_t
-best_successor(const struct cluster *c)
+best_successor(struct cluster *c)
 {
     uint32_t best = CLUSTER_MAX;
 
+    if (c->successor != CLUSTER_MAX &&
+        c->now - c->invited_at >= lower(c->o.drop, c->o.retry))
+        c->peer[c->successor].was_invited = true;
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if ((cluster_set_is_empty(&c->set) ? cluster_is_eligible(c, i) : stays(c, i)) &&
             (c->target == CLUSTER_MAX || c->target == i) &&
-            (best == CLUSTER_MAX || c->peer[i].match > c->peer[best].match))
+            (best == CLUSTER_MAX || is_better(&c->peer[i], &c->peer[best])))
             best = i;
     return best;
 }
@@ -102,6 +121,8 @@ resume(struct cluster *c)
 {
     c->yield_at = 0;
     c->successor = CLUSTER_MAX;
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        c->peer[i].was_invited = false;
 }
 
 /*
@@ -118,8 +139,11 @@ members_hand_over(struct cluster *c)
         return;
     if (c->target != CLUSTER_MAX && c->now - c->target_at >= timeout)
         c->target = CLUSTER_MAX;
-    if (c->yield_at != 0 && c->now - c->yield_at >= timeout)
+    if (c->yield_at != 0 && c->now - c->yield_at >= timeout) {
         c->hold_until = c->now + timeout;
+        /* It then drops its members, and releases the lock. */
+        c->has_no_successor |= c->leaving && c->successor != CLUSTER_MAX;
+    }
     if (!c->leaving && c->target == CLUSTER_MAX && (!c->full || c->now < c->hold_until)) {
         resume(c);
         return;
@@ -142,6 +166,7 @@ members_hand_over(struct cluster *c)
         lock_swap(c, &released);
     } else if (c->successor != best) {
         c->successor = best;
+        c->invited_at = c->now;
         leader_send(c, best);
     }
 }

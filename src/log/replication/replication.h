@@ -5,15 +5,19 @@
  * the caller performs in order. Nothing here allocates, blocks, reads a clock or starts a
  * thread. An entry is only an index and a term: the caller keeps its bytes.
  *
- * Invariants
+ * Invariants. The assertions cite their numbers.
  *  (1) A term and an index always identify the same entry. A term has one leader, and a
  *      restarted process takes a new term.
  *  (2) An entry is committed when the chain has it, or every member in the lock has synced
- *      it. While the outcome of a swap is unknown, both sets count.
+ *      it. While the outcome of a swap is unknown, both sets count. A member is a process:
+ *      no other process counts for it, even on the same disk.
  *  (3) A server keeps what it acknowledged until a leader of a higher term truncates it.
  *  (4) A leader fences the chain and adds it to its log before it sends any entry. So no
  *      entry in the chain is ever replaced, and a leader may upload whatever it has synced.
- *  (5) Clocks affect only how long things take, never what is committed or read.
+ *  (5) Only a member vouches for its log. Any other winner of a lock with members first
+ *      compares logs, and adopts the best. If members stay silent, it jumps its revisions.
+ *  (6) Clocks affect only how long things take, never what is committed or read. The one
+ *      exception is the end of that wait.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -33,8 +37,25 @@ enum {
 
 #define CLUSTER_FOREVER UINT64_MAX
 
+/*
+ * An incarnation is one process on one data directory. Its high half is the directory's, and
+ * its low half is random. t4 0.3.0 compares whole incarnations, so it tells our processes
+ * apart too. Its own processes all use the directory's id.
+ */
+static inline uint64_t
+cluster_incarnation(uint64_t directory, uint64_t random)
+{
+    return (directory & ~(uint64_t)UINT32_MAX) | (uint32_t)random | 1;
+}
+
+static inline bool
+cluster_same_directory(uint64_t a, uint64_t b)
+{
+    return a != 0 && b != 0 && a >> 32 == b >> 32;
+}
+
 /* The servers that must sync an entry before it is committed. inc[i] is the incarnation
- * (data directory) of server i, or 0 if it is not a member. The empty set is the rule
+ * of server i, or 0 if it is not a member. The empty set is the rule
  * `object`: the chain must store the entry. A set never has just one member. */
 struct cluster_set {
     uint64_t inc[CLUSTER_MAX];
@@ -44,7 +65,7 @@ struct cluster_set {
 struct cluster_lock {
     uint64_t version, put_id;
     uint64_t term;
-    uint64_t holder_inc;
+    uint64_t holder; /* its directory */
     struct cluster_set set;
     /* The holder answers a claim within this time. 0: released. CLUSTER_FOREVER: keep off. */
     uint64_t lease;
@@ -64,7 +85,14 @@ struct cluster_log {
     struct cluster_run run[CLUSTER_RUNS];
 };
 
-enum cluster_msg_kind { MSG_APPEND, MSG_ACK, MSG_READ, MSG_READ_OK };
+enum cluster_msg_kind {
+    MSG_APPEND,
+    MSG_ACK,
+    MSG_READ,
+    MSG_READ_OK,
+    MSG_PULL,   /* term, prev: a winner that compares logs wants the entries after prev */
+    MSG_ENTRIES /* term, prev, last: the caller adds as many as it can, all of one term */
+};
 
 struct cluster_msg {
     enum cluster_msg_kind kind;
@@ -84,19 +112,23 @@ struct cluster_msg {
     bool able;      /* the leader confirmed its leadership recently */
     bool member;    /* the receiver is in the set */
     bool is_notice; /* it only announces a commit, and needs no ACK */
-    uint64_t reset; /* an incarnation whose disk was rolled back and must be reset */
+    uint64_t reset; /* an incarnation that has lost entries, and must take a new id */
 
     /* ACK */
     bool matched;   /* true: synced up to `index`; false: resend after `index` */
     uint64_t index; /* READ_OK: the index to wait for */
     uint64_t end;   /* of the sender's log */
+    bool compares;  /* it has the next four fields and knows PULL; t4 0.3.0 does not */
+    bool is_fetching, lost_entries;
+    uint64_t synced, synced_term; /* its last durable entry */
 
     uint64_t id; /* READ, READ_OK */
 };
 
 enum cluster_role {
     CLUSTER_FOLLOWER,
-    CLUSTER_JOINING, /* won a term, and is fencing and reading the chain */
+    CLUSTER_JOINING,   /* won a term, and the caller is working on its log */
+    CLUSTER_COMPARING, /* between ACT_CHAIN_TAKE and ACT_BEGIN, if it cannot vouch */
     CLUSTER_LEADER
 };
 
@@ -109,6 +141,7 @@ enum cluster_event_kind {
     EV_LOCK_READ, /* id, status, lock, etag */
     EV_LOCK_SWAP, /* id, status, etag */
     EV_CHAIN_TAKEN,  /* the same, and status; index: the end of the chain */
+    EV_BEGUN,        /* the same */
     EV_CHAIN_STORED, /* term, status, index: the chain has the log up to here */
     EV_PROPOSE,      /* count: entries to append */
     EV_READ,         /* id: a linearizable read has arrived; repeat it until answered */
@@ -148,19 +181,22 @@ enum cluster_action_kind {
     ACT_LOCK_READ,  /* id */
     ACT_LOCK_SWAP,  /* id, etag (If-Match), lock: the whole body */
     ACT_CHAIN_TAKE, /* term: the same, but fence it first */
-                    /* Notifications. */
-    ACT_SEND,       /* msg */
-    ACT_COMMIT,     /* index: publish and acknowledge up to here */
-    ACT_ROLE,       /* role, term; a new leader must propose an entry */
-    ACT_READ,       /* id: answer from a state at `index` or above */
-    ACT_RESET,      /* restart with a new incarnation */
-    ACT_LEFT        /* after EV_LEAVE: the server may exit */
+    ACT_BEGIN, /* term: prepare to lead; `alone`: first put a jump of revisions in the chain */
+               /* Notifications. */
+    ACT_SEND,     /* msg */
+    ACT_COMMIT,   /* index: publish and acknowledge up to here */
+    ACT_ROLE,     /* role, term; a new leader must propose an entry */
+    ACT_READ,     /* id: answer from a state at `index` or above */
+    ACT_RESET,    /* restart with a new incarnation */
+    ACT_CONFLICT, /* index, term: that leader contradicts a committed entry; final */
+    ACT_LEFT /* after EV_LEAVE: the server may exit; `alone`: its log is still needed */
 };
 
 struct cluster_action {
     enum cluster_action_kind kind;
     uint64_t seq, first, index, term, id, etag;
     enum cluster_role role;
+    bool alone;
     union {
         struct cluster_lock lock;
         struct cluster_msg msg;
@@ -177,6 +213,11 @@ enum cluster_mode { CLUSTER_WAIT_NONE, CLUSTER_WAIT_QUORUM, CLUSTER_WAIT_ALL };
 /* All times in microseconds of the server's own clock. */
 struct cluster_options {
     uint32_t node, nodes; /* the caller may raise `nodes` between steps */
+    uint64_t directory;   /* its id */
+    bool is_halted;       /* as after ACT_CONFLICT: it keeps its log, and takes no part */
+    bool lost_entries;    /* recovery found that the log is damaged or old */
+    uint64_t
+        member_wait; /* for silent members, while comparing logs; or CLUSTER_FOREVER */
     enum cluster_mode mode;
     bool replica;       /* never a member, never a candidate */
     bool take_over;     /* campaign as soon as that is safe */
@@ -195,6 +236,13 @@ struct cluster_options {
     uint32_t window;    /* entries in flight to one peer */
 };
 
+/* A peer's log, as it described it to a winner that compares logs. */
+struct cluster_answer {
+    bool is_given, lost_entries;
+    bool can_send;       /* false: it runs t4 0.3.0, and `term` is unknown */
+    uint64_t last, term; /* 0: it has nothing that continues our permanent entries */
+};
+
 /* What the leader knows of another server. */
 struct cluster_peer {
     uint64_t inc;               /* the incarnation that the other fields describe */
@@ -207,6 +255,8 @@ struct cluster_peer {
     uint64_t last_sent;
     uint32_t flaps;
     bool abstains, reset;
+    bool was_invited; /* in this handover */
+    struct cluster_answer answer;
 };
 
 struct cluster_read {
@@ -241,18 +291,32 @@ struct cluster {
     bool look;        /* read the lock without waiting for the timeout */
     uint64_t invited; /* the leader of this term asked us to take over */
     bool inviter_abstains;
-    uint64_t suspect; /* the incarnation of the leader that we presume gone */
+    uint64_t suspect; /* the directory of the leader that we presume gone */
+    bool
+        asks_first; /* it lost a term while comparing, so it claims before it campaigns */
 
     /* The lock as last seen, and the requests in flight. */
     struct cluster_lock lock;
     uint64_t etag, lock_seen; /* when this etag was first seen */
     uint64_t read_id, read_at, claim_at;
     uint64_t read_floor; /* responses to reads up to this id are outdated */
+    uint64_t first_term; /* of the first lock that this process saw, plus one */
+    uint64_t pause_id, pause_until; /* a leader waits for this read, but not for long */
     struct {
         bool open, refused;
         uint64_t id, last, tries;
         struct cluster_lock want;
     } swap;
+
+    /* Comparing */
+    struct {
+        uint64_t from;    /* our log is permanent up to here */
+        uint64_t seq;     /* of the first question */
+        uint64_t since;   /* when the wait began, or entries last arrived */
+        uint64_t source;  /* the incarnation that we pull from */
+        uint64_t pulled;  /* our log is the source's up to here */
+        uint64_t pull_at; /* when to ask it again */
+    } compare;
 
     /* Leader */
     struct cluster_set set;    /* the current rule; an open swap's set also applies */
@@ -268,8 +332,9 @@ struct cluster {
 
     /* Handover. CLUSTER_MAX: no such server. */
     uint32_t target, successor; /* requested; invited */
-    uint64_t target_at, hold_until;
-    uint64_t yield_at; /* when it stopped accepting requests, or 0 */
+    uint64_t target_at, invited_at, hold_until;
+    bool has_no_successor; /* it is leaving, and no invitation was taken up */
+    uint64_t yield_at;     /* when it stopped accepting requests, or 0 */
     bool drained;
 
     uint64_t now, ticked;
@@ -280,14 +345,17 @@ struct cluster {
 void cluster_defaults(struct cluster_options *o, uint32_t node, uint32_t nodes,
                       uint64_t election);
 
-/* Starts with the incarnation, promise and log that recovery found. All must be durable.
- * `seed` must differ at every start. */
+/* Starts with the promise and log that recovery found. Both must be durable. `seed` and
+ * `incarnation` must differ at every start. */
 void cluster_start(struct cluster *c, const struct cluster_options *o, uint64_t now,
                    uint64_t seed, uint64_t incarnation, uint64_t promise,
                    const struct cluster_log *log);
 
 void cluster_step(struct cluster *c, const struct cluster_event *ev,
                   struct cluster_actions *out);
+
+/* Whether this server is comparing logs, and has no answer from that member. */
+bool cluster_awaits(const struct cluster *c, uint32_t peer);
 
 /* Whether this server leads and takes new requests. If a leader does not, send EV_DRAINED. */
 bool cluster_accepts(const struct cluster *c);

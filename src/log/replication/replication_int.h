@@ -34,6 +34,11 @@ void step_restart_timer(struct cluster *c);
 void step_follow(struct cluster *c, uint64_t term, uint32_t leader);
 
 /* follower.c */
+/* Every leader that we may follow has our log up to here. */
+uint64_t follower_permanent(const struct cluster *c);
+/* Skips the entries that we have, and truncates at the first conflict. True if it wrote. */
+bool follower_write(struct cluster *c, const struct cluster_msg *m);
+void follower_on_pull(struct cluster *c, const struct cluster_msg *m);
 void follower_append(struct cluster *c, const struct cluster_msg *m);
 void follower_acknowledge(struct cluster *c);
 void follower_commit(struct cluster *c, uint64_t index);
@@ -43,6 +48,8 @@ void follower_fetched(struct cluster *c, const struct cluster_event *ev);
 void lock_read(struct cluster *c);
 void lock_swap(struct cluster *c, const struct cluster_lock *want);
 void lock_tick(struct cluster *c);
+/* Whether a leader with work to finish must first see the outcome of a read. */
+bool lock_pauses_leader(struct cluster *c);
 void lock_on_swap(struct cluster *c, const struct cluster_event *ev);
 void lock_on_read(struct cluster *c, const struct cluster_event *ev);
 
@@ -51,6 +58,8 @@ void leader_won(struct cluster *c);
 void leader_tick(struct cluster *c, bool is_busy);
 void leader_on_ack(struct cluster *c, const struct cluster_msg *m);
 void leader_on_chain(struct cluster *c, const struct cluster_event *ev);
+void leader_begin(struct cluster *c, bool alone);
+void leader_on_begun(struct cluster *c, const struct cluster_event *ev);
 void leader_on_stored(struct cluster *c, const struct cluster_event *ev);
 void leader_propose(struct cluster *c, uint32_t count);
 void leader_read(struct cluster *c, uint32_t from, uint64_t id);
@@ -61,6 +70,14 @@ bool leader_hears(const struct cluster *c, uint32_t peer);
 /* The newest entry that is in the chain, or synced on all of this set. */
 uint64_t leader_durable(const struct cluster *c, const struct cluster_set *s);
 void leader_progress(struct cluster *c);
+
+/* compare.c */
+void compare_start(struct cluster *c);
+/* Turns a heartbeat into the question. */
+void compare_ask(const struct cluster *c, struct cluster_msg *m);
+void compare_on_ack(struct cluster *c, const struct cluster_msg *m);
+void compare_on_entries(struct cluster *c, const struct cluster_msg *m);
+void compare_progress(struct cluster *c);
 
 /* members.c */
 void members_choose(struct cluster *c);

@@ -18,6 +18,7 @@ cluster_defaults(struct cluster_options *o, uint32_t node, uint32_t nodes,
     *o = (struct cluster_options){
         .node = node,
         .nodes = nodes,
+        .member_wait = 12000 * ms,
         .mode = CLUSTER_WAIT_QUORUM,
         .heartbeat = lower(election / 10, 100 * ms),
         .wait = election * 8 / 10,
@@ -113,6 +114,7 @@ cluster_set_equal(const struct cluster_set *a, const struct cluster_set *b)
 void
 step_promise(struct cluster *c, uint64_t term)
 {
+    CHECK(term > c->promise); /* (3) */
     c->promise = term;
     step_write(c, ACT_PROMISE)->term = term;
 }
@@ -120,6 +122,7 @@ step_promise(struct cluster *c, uint64_t term)
 void
 step_commit(struct cluster *c, uint64_t index)
 {
+    CHECK(index <= c->log.last); /* (2) */
     if (index > c->commit)
         step_action(c, ACT_COMMIT)->index = c->commit = index;
 }
@@ -157,6 +160,7 @@ step_follow(struct cluster *c, uint64_t term, uint32_t leader)
     /* The outcome of our swap no longer matters once its term has another leader. */
     if (led || c->swap.want.term <= term)
         c->swap.open = false;
+    c->asks_first |= c->role == CLUSTER_COMPARING;
     c->term = term;
     c->leader = leader;
     c->matched = c->seq = 0;
@@ -175,6 +179,7 @@ cluster_start(struct cluster *c, const struct cluster_options *o, uint64_t now,
     c->o = *o;
     c->now = now;
     c->random = seed;
+    CHECK(cluster_same_directory(incarnation, o->directory));
     c->inc = incarnation;
     c->promise = promised;
     c->log = *log;
@@ -225,6 +230,8 @@ on_message(struct cluster *c, const struct cluster_msg *m)
             follower_commit(c, m->index);
         step_read(c, m->id, m->index);
         break;
+    case MSG_PULL: follower_on_pull(c, m); break;
+    case MSG_ENTRIES: compare_on_entries(c, m); break;
     }
 }
 
@@ -260,6 +267,7 @@ discount_pause(struct cluster *c)
     if (pause < c->o.drop / 2)
         return;
     c->heard = lower(c->heard + pause, c->now);
+    c->compare.since = lower(c->compare.since + pause, c->now);
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (c->peer[i].heard != 0) {
             c->peer[i].heard = lower(c->peer[i].heard + pause, c->now);
@@ -267,14 +275,9 @@ discount_pause(struct cluster *c)
         }
 }
 
-void
-cluster_step(struct cluster *c, const struct cluster_event *ev,
-             struct cluster_actions *out)
+static void
+dispatch(struct cluster *c, const struct cluster_event *ev)
 {
-    out->n = 0;
-    c->out = out;
-    c->now = higher(c->now, ev->now);
-
     switch (ev->kind) {
     case EV_TICK:
         c->full = ev->full;
@@ -292,6 +295,7 @@ cluster_step(struct cluster *c, const struct cluster_event *ev,
     case EV_LOCK_READ: lock_on_read(c, ev); break;
     case EV_LOCK_SWAP: lock_on_swap(c, ev); break;
     case EV_CHAIN_TAKEN: leader_on_chain(c, ev); break;
+    case EV_BEGUN: leader_on_begun(c, ev); break;
     case EV_CHAIN_STORED: leader_on_stored(c, ev); break;
     case EV_PROPOSE:
         if (c->role == CLUSTER_LEADER)
@@ -319,5 +323,21 @@ cluster_step(struct cluster *c, const struct cluster_event *ev,
         leader_progress(c);
         break;
     }
+}
+
+void
+cluster_step(struct cluster *c, const struct cluster_event *ev,
+             struct cluster_actions *out)
+{
+    out->n = 0;
+    c->out = out;
+    c->now = higher(c->now, ev->now);
+    if (!c->o.is_halted)
+        dispatch(c, ev);
+    else if (ev->kind == EV_LEAVE)
+        step_action(c, ACT_LEFT)->alone = true;
+    ASSERT(c->commit <= c->log.last && c->synced <= c->log.last);     /* (2) */
+    ASSERT(c->role == CLUSTER_FOLLOWER || c->term == c->promise);     /* (1) */
+    ASSERT(c->role != CLUSTER_LEADER || c->chain_match <= c->synced); /* (4) */
     c->out = NULL;
 }

@@ -1,0 +1,169 @@
+/*
+ * compare.c - a winner that cannot vouch for its log finds and adopts the best one.
+ *
+ * Its heartbeats ask whether a peer has our permanent entries. The peer promises our term,
+ * so it acknowledges nothing more to an earlier leader, and says where its log ends. Among
+ * the logs that continue ours, the one with the highest term and index has every committed
+ * entry that any of them has.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <stddef.h>
+
+#include "base/assert.h"
+#include "log/replication/replication_int.h"
+
+void
+compare_start(struct cluster *c)
+{
+    c->role = CLUSTER_COMPARING;
+    c->compare.from = higher(c->chain_match, follower_permanent(c));
+    c->compare.seq = c->ids + 1;
+    c->compare.since = c->now;
+    c->compare.source = 0;
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        if (i != c->o.node)
+            leader_send(c, i);
+}
+
+/* Whether the peer's log has more than ours. Of t4 0.3.0 we know only the index. */
+static bool
+is_ahead(const struct cluster *c, const struct cluster_answer *a)
+{
+    uint64_t term = log_term(&c->log, c->log.last);
+
+    if (a->last <= c->compare.from)
+        return false;
+    return a->can_send && a->term != term && c->log.last > c->compare.from
+               ? a->term > term
+               : a->last > c->log.last;
+}
+
+void
+compare_ask(const struct cluster *c, struct cluster_msg *m)
+{
+    const struct cluster_answer *a = &c->peer[m->to].answer;
+
+    m->last = m->prev = c->compare.from;
+    m->prev_term = log_term(&c->log, m->prev);
+    /* A checkpoint does not tell us that term. The peer must then check with the chain. */
+    m->install = m->prev_term == 0;
+    /* It cannot send us its entries, but it can lead with them. */
+    m->take_over = a->is_given && !a->can_send && is_ahead(c, a);
+}
+
+void
+compare_on_ack(struct cluster *c, const struct cluster_msg *m)
+{
+    uint64_t from = c->compare.from;
+    bool continues = m->matched && m->index >= from;
+    bool is_unrelated = m->end <= from || (!m->matched && log_term(&c->log, from) != 0);
+    struct cluster_answer *a = &c->peer[m->from].answer;
+
+    if (m->seq < c->compare.seq || m->is_fetching || (!continues && !is_unrelated))
+        return;
+    *a = (struct cluster_answer){
+        .is_given = true, .lost_entries = m->lost_entries, .can_send = m->compares};
+    if (continues) {
+        a->last = m->compares ? m->synced : m->end;
+        a->term = m->synced_term;
+    }
+    compare_progress(c);
+}
+
+/* Whether our log is known to have all that this peer could add. */
+static bool
+is_covered(const struct cluster *c, uint32_t i)
+{
+    return c->peer[i].answer.is_given && !is_ahead(c, &c->peer[i].answer);
+}
+
+bool
+cluster_awaits(const struct cluster *c, uint32_t peer)
+{
+    return c->role == CLUSTER_COMPARING && peer != c->o.node && c->set.inc[peer] != 0 &&
+           !is_covered(c, peer);
+}
+
+static uint32_t
+best_source(const struct cluster *c)
+{
+    const struct cluster_answer *best = NULL;
+    uint32_t source = CLUSTER_MAX;
+
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        const struct cluster_answer *a = &c->peer[i].answer;
+
+        if (!leader_hears(c, i) || !a->can_send || !is_ahead(c, a))
+            continue;
+        if (best == NULL || a->term > best->term ||
+            (a->term == best->term && a->last > best->last)) {
+            best = a;
+            source = i;
+        }
+    }
+    return source;
+}
+
+static void
+pull(struct cluster *c, uint32_t source)
+{
+    struct cluster_msg *m;
+
+    if (c->compare.source != c->peer[source].inc) {
+        c->compare.source = c->peer[source].inc;
+        c->compare.pulled = c->compare.from;
+    } else if (c->now < c->compare.pull_at) {
+        return;
+    }
+    c->compare.pull_at = c->now + c->o.retry;
+    m = step_send(c, MSG_PULL, source);
+    m->term = c->term;
+    m->prev = c->compare.pulled;
+}
+
+void
+compare_on_entries(struct cluster *c, const struct cluster_msg *m)
+{
+    if (c->role != CLUSTER_COMPARING || m->term != c->term ||
+        m->inc != c->compare.source || m->prev != c->compare.pulled || m->last == m->prev)
+        return;
+    CHECK(m->prev >= c->chain_match); /* (4) */
+    follower_write(c, m);
+    c->compare.pulled = m->last;
+    c->compare.since = c->compare.pull_at = c->now;
+    compare_progress(c);
+}
+
+void
+compare_progress(struct cluster *c)
+{
+    bool is_vouched = false, is_awaited = false, has_whole_log = !c->o.lost_entries;
+    uint32_t source = best_source(c);
+
+    CHECK(c->role == CLUSTER_COMPARING && c->base == UINT64_MAX); /* (5) */
+    if (c->leaving) {
+        step_follow(c, 0, CLUSTER_MAX);
+        step_action(c, ACT_LEFT)->alone = true;
+        return;
+    }
+    if (c->synced < c->log.last)
+        return;
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        const struct cluster_peer *p = &c->peer[i];
+
+        is_awaited |= cluster_awaits(c, i);
+        if (!is_covered(c, i) || !cluster_same_directory(c->set.inc[i], p->inc))
+            continue;
+        is_vouched |= c->set.inc[i] == p->inc;
+        has_whole_log |= !p->answer.lost_entries;
+    }
+    if (is_vouched)
+        leader_begin(c, false);
+    else if (!is_awaited && source == CLUSTER_MAX)
+        leader_begin(c, !has_whole_log);
+    else if (c->now - c->compare.since >= c->o.member_wait)
+        leader_begin(c, is_awaited || !has_whole_log);
+    else if (source != CLUSTER_MAX)
+        pull(c, source);
+}
