@@ -3,8 +3,10 @@
  *
  * The lock holds a version, a term and a rule. Under the rule `object`, the chain commits an
  * entry, and a new leader fences the chain and adopts it. Under a set of two or more servers,
- * all of them must sync an entry, and any of them may lead with its own log. Appends are
- * atomic here, and there are no checkpoints. The simulator covers both.
+ * all of them must sync an entry, and any of them may lead with its own log. A member is a
+ * process. The next process on its disk may win too, but compares logs first, because the disk
+ * may have lost its end. Appends are atomic here, the wait for silent members never ends, and
+ * there are no checkpoints and no clones. The simulator covers all that.
  *
  * Each wrong variant must fail:
  *   EARLY      the new rule applies as soon as its swap is sent
@@ -14,13 +16,17 @@
  *   REREAD     a read of the lock decides an unknown outcome
  *   NOMODE     the leader's copy alone commits an entry
  *   NOPROMISE  members accept leaders of lower terms
- *   NOINC      a server that lost its disk counts as the old member
+ *   NOINC      a restarted server counts as the old member
  *   OUTSIDER   a server outside the set may lead
  *   NOFENCE    a new leader reads the chain without fencing it
  *   KEEPLOG    a new leader ignores the chain
  *   NOMATCH    a candidate's swap compares only the term
- * SEE1 and SEE2 must fail too. They show that the search reaches a third term after a rule
- * change, and a leader that once lost its disk.
+ *   BELIEVE    a restarted server leads without comparing logs
+ *   LONGEST    it adopts the longest log, whatever its term
+ *   ASKONLY    a server describes its log, but promises nothing
+ *   ANYANSWER  the answer of another restarted server ends the comparison
+ * SEE1 to SEE3 must fail too. They show that the search reaches a third term after a rule
+ * change, a leader that once lost its disk, and one that adopts a committed entry.
  *
  * With SHRINK, a candidate's swap also drops a member. With SYM, server 0 wins the first term.
  *
@@ -37,6 +43,12 @@
 #endif
 #ifndef MAXW
 #define MAXW 0     /* wipes */
+#endif
+#ifndef MAXR
+#define MAXR 0     /* restarts with an intact disk */
+#endif
+#ifndef MAXD
+#define MAXD 0     /* restarts with a log that has lost its end */
 #endif
 #ifndef MAXV
 #define MAXV 2     /* rule changes sent in all */
@@ -61,10 +73,11 @@
 byte lock_version = 0, lock_term = 0, lock_rule = RULE0, lock_incs = 0;
 /* durable per node; an entry is named by the term that wrote it (one leader per term, one entry per index) */
 typedef Log { byte v[MAXL]; byte n };
-Log logs[N]; byte promised[N]; byte inc = 0;             /* inc: one bit per node */
+Log logs[N]; byte promised[N]; byte inc = 0, wiped = 0;  /* one bit per node: its second process; its second disk */
 Log chain; byte cfence = 0;                               /* object chain: content, term of the last fence */
 /* volatile */
-byte phase[N];                                            /* 0 idle, 1 has read the lock, 2 won the term, 3 leads */
+byte phase[N];                                            /* 0 idle, 1 has read the lock, 2 won the term, 3 leads, 4 compares logs */
+byte asked[N];                                            /* the servers whose logs it has seen */
 byte seen[N], term[N], rule[N], rule_incs[N];                       /* version seen, term, rule in force + incarnations  */
 byte new_rule[N], new_incs[N]; bit joint[N];                          /* proposed rule, joint phase */
 byte known[N], base[N], uploaded[N];
@@ -72,11 +85,11 @@ typedef Row { byte a[N]; byte i }; Row acked[N];          /* acked length per pe
 /* requests to the lock that may still be applied by the store */
 bit in_flight[N]; byte sent_version[N], sent_rule[N], sent_incs[N];
 /* ghosts */
-byte committed[MAXL], cterm[MAXL], nc = 0, wipes = 0, chg = 0, chgd = 0;
+byte committed[MAXL], cterm[MAXL], nc = 0, wipes = 0, restarts = 0, damages = 0, chg = 0, chgd = 0;
 hidden byte k, t, x, r;               /* scratch inside one d_step */
 
 inline cp(d, s) { k = 0; do :: k < MAXL -> d.v[k] = s.v[k]; k++ :: else -> break od; d.n = s.n; k = 0 }
-inline down(m) { phase[m]=0; seen[m]=0; term[m]=0; rule[m]=0; rule_incs[m]=0; new_rule[m]=0; new_incs[m]=0; joint[m]=0; known[m]=0; base[m]=0; uploaded[m]=0; acked[m].i=0;
+inline down(m) { phase[m]=0; asked[m]=0; seen[m]=0; term[m]=0; rule[m]=0; rule_incs[m]=0; new_rule[m]=0; new_incs[m]=0; joint[m]=0; known[m]=0; base[m]=0; uploaded[m]=0; acked[m].i=0;
                  x = 0; do :: x < N -> acked[m].a[x] = 0; x++ :: else -> break od; x = 0 }
 /* A leader has every entry that an earlier term committed. */
 inline lead(m) { phase[m] = 3; base[m] = logs[m].n; acked[m].a[m] = logs[m].n; acked[m].i = inc & BIT(m);
@@ -96,6 +109,32 @@ inline commit_to(m, c) {
 inline append(o) {
   promised[o] = term[me]; if :: phase[o] >= 2 && term[o] < term[me] -> down(o) :: else fi;
   cp(logs[o], logs[me]); acked[me].a[o] = logs[me].n; acked[me].i = (acked[me].i & (255 - BIT(o))) | (inc & BIT(o)) }
+#define LAST(m) (logs[m].n > 0 -> logs[m].v[logs[m].n - 1] : 0)
+#ifdef LONGEST
+#define AHEAD(o) (logs[o].n > logs[me].n)
+#else
+#define AHEAD(o) (LAST(o) > LAST(me) || (LAST(o) == LAST(me) && logs[o].n > logs[me].n))
+#endif
+#ifdef ANYANSWER
+#define VOUCHES(o) (rule[me] & BIT(o))
+#else
+#define VOUCHES(o) ((rule[me] & BIT(o)) && SAMEINC(BIT(o), rule_incs[me], inc))
+#endif
+#define CANASK(o) (phase[me] == 4 && OK(o, term[me]) && !(asked[me] & BIT(o)))
+/* a peer promises my term and shows its log; I adopt it if it is ahead */
+inline ask(o) {
+#ifndef ASKONLY
+  promised[o] = term[me]; if :: phase[o] >= 2 -> down(o) :: else fi;
+#endif
+#ifdef SEE3
+  assert(!(AHEAD(o) && logs[me].n < nc));
+#endif
+  if :: AHEAD(o) -> cp(logs[me], logs[o]) :: else fi;
+  asked[me] = asked[me] | BIT(o);
+  if :: VOUCHES(o) || ((asked[me] | BIT(me)) & rule[me]) == rule[me] -> asked[me] = 0; lead(me) :: else fi }
+/* the next process starts with the first `keep` entries of the log */
+inline restart(keep) { down(me); inc = inc | BIT(me);
+  if :: keep < logs[me].n -> k = keep; do :: k < MAXL -> logs[me].v[k] = 0; k++ :: else -> break od; k = 0; logs[me].n = keep :: else fi }
 #ifdef SYM
 #define FIRST (lock_term > 0 || me == 0)      /* sound: nodes are interchangeable until the first term is won */
 #else
@@ -104,9 +143,9 @@ inline append(o) {
 #ifdef OUTSIDER
 #define ELIGIBLE (1)
 #else
-#define ELIGIBLE (lock_rule == OBJ || ((lock_rule & BIT(me)) && SAMEINC(BIT(me), lock_incs, inc)))
+#define ELIGIBLE (lock_rule == OBJ || ((lock_rule & BIT(me)) && (SAMEINC(BIT(me), lock_incs, inc) || !(wiped & BIT(me)))))
 #endif
-#define CANDROP(o) (lock_version == seen[me] && lock_term < MAXT && lock_rule == 7)
+#define CANDROP(o) (lock_version == seen[me] && lock_term < MAXT && lock_rule == 7 && SAMEINC(BIT(me), lock_incs, inc))
 #define CANAPPEND(o) (phase[me] == 3 && OK(o, term[me]) && OK(me, term[me]) && !(acked[me].a[o] == logs[me].n && promised[o] == term[me] && SAMEBITS(o)))
 #define SAMEBITS(o) ((acked[me].i & BIT(o)) == (inc & BIT(o)))
 #define CANPROPOSE (phase[me] == 3 && !joint[me] && !in_flight[me] && chg < MAXV && OK(me, term[me]))
@@ -160,12 +199,16 @@ proctype Node(byte me) {
                      cp(logs[me], chain);
 #endif
                      uploaded[me] = chain.n; lead(me) fi
-#ifdef OUTSIDER
+#if defined(OUTSIDER) || defined(BELIEVE)
             :: else -> lead(me)
 #else
-            :: else -> if :: (rule[me] & BIT(me)) && SAMEINC(BIT(me), rule_incs[me], inc) -> lead(me) :: else -> down(me) fi
+            :: else -> if :: VOUCHES(me) && SAMEINC(BIT(me), rule_incs[me], inc) -> lead(me) :: else -> phase[me] = 4 fi
 #endif
             fi fi }
+  :: d_step { CANASK((me+1)%N) -> ask((me+1)%N) }
+#if N > 2
+  :: d_step { CANASK((me+2)%N) -> ask((me+2)%N) }
+#endif
   /* leader appends (own copy fsynced) */
   :: d_step { phase[me] == 3 && logs[me].n < MAXL && OK(me, term[me]) -> logs[me].v[logs[me].n] = term[me]; logs[me].n++; acked[me].a[me] = logs[me].n }
   :: d_step { CANAPPEND((me+1)%N) -> append((me+1)%N) }
@@ -219,12 +262,14 @@ proctype Node(byte me) {
 #endif
 #endif
        new_rule[me] = 0; new_incs[me] = 0 }
-  /* crash: volatile state lost */
+  /* it gives up its term */
   :: d_step { phase[me] > 0 -> down(me) }
   /* disk lost; same name, new incarnation */
-  :: d_step { wipes < MAXW && !(inc & BIT(me)) ->
-       down(me); k = 0; do :: k < MAXL -> logs[me].v[k] = 0; k++ :: else -> break od; k = 0; logs[me].n = 0; promised[me] = 0;
-       inc = inc | BIT(me); wipes++ }
+  :: d_step { wipes < MAXW && !(inc & BIT(me)) -> restart(0); promised[me] = 0; wiped = wiped | BIT(me); wipes++ }
+  :: d_step { restarts < MAXR && !(inc & BIT(me)) -> restart(MAXL); restarts++ }
+  /* the disk is damaged or set back, and forgets its promise too */
+  :: d_step { damages < MAXD && !(inc & BIT(me)) -> restart(0); promised[me] = 0; damages++ }
+  :: d_step { damages < MAXD && !(inc & BIT(me)) && logs[me].n > 0 -> restart(1); promised[me] = LAST(me); damages++ }
 #ifdef SEE2
   :: d_step { phase[me] == 3 && (inc & BIT(me)) && (rule[me] & BIT(me)) && nc > 0 && term[me] > 1 -> assert(0) }
 #endif
