@@ -315,6 +315,7 @@ t4_status
 t4_get_info(t4_db *db, t4_info *info, t4_error *error)
 {
     struct node_status s;
+    struct node_health health;
     t4_info all;
     struct lib_call c;
     t4_status st = lib_enter(&c, db, error);
@@ -325,6 +326,7 @@ t4_get_info(t4_db *db, t4_info *info, t4_error *error)
         return lib_leave(&c, lib_fail(error, T4_E_INVALID, "info->size is not set",
                                       "set it to sizeof *info"));
     node_status(db->node, &s);
+    node_health(db->node, &health);
     all = (t4_info){
         .size = info->size,
         .revision = s.revision,
@@ -333,7 +335,7 @@ t4_get_info(t4_db *db, t4_info *info, t4_error *error)
         .member_id = s.member_id,
         .db_bytes = s.db_bytes,
         .db_bytes_in_use = s.db_in_use_bytes,
-        .leads = node_leads(db->node),
+        .leads = health.leads,
         .no_space = s.nospace,
     };
     memcpy(info, &all, info->size < sizeof all ? info->size : sizeof all);

@@ -215,7 +215,6 @@ apply_answer(struct evaluation *e, struct node_request *r, enum etcd_error error
 {
     ASSERT(role_is_held(e->role));
     e->last = error;
-    r->awaited_compaction = 0;
     /* Without an entry, no commit will show that we still led when we evaluated it. */
     r->wait.term = 0;
     if (e->core->member != NULL && !e->has_entry && error != ETCD_NO_LEADER &&

@@ -200,6 +200,7 @@ node_script_submit(struct node *n, struct node_request *r, bool may_run_here)
     enum etcd_error error;
 
     r->op = NODE_SCRIPT;
+    r->awaited_compaction = 0;
     chain_init(&r->response);
     if (r->script.op == SCRIPT_RUNNING || r->script.op == SCRIPT_KILL) {
         list_running(n, r);

@@ -12,6 +12,8 @@
 #include "node/cluster.h"
 #include "node/core_int.h"
 
+#define CUT_OFF_NS UINT64_C(5000000000) /* as long as a request waits for proof */
+
 void
 core_init(struct core *c, const struct node_options *o)
 {
@@ -62,9 +64,15 @@ core_fatal(struct core *c, const struct error *error)
 void
 core_set_leading(struct core *c, bool leading)
 {
-    mutex_lock(&c->lead_change.lock);
     atomic_store(&c->leading, leading);
     metric_add(&c->metrics, METRIC_LEADER_CHANGES, 1);
+    core_tell_lead_change(c);
+}
+
+void
+core_tell_lead_change(struct core *c)
+{
+    mutex_lock(&c->lead_change.lock);
     if (c->lead_change.fn != NULL)
         c->lead_change.fn(c->lead_change.arg);
     mutex_unlock(&c->lead_change.lock);
@@ -111,6 +119,19 @@ core_run_lease_clock(struct core *c, uint64_t ns)
     mutex_lock(&c->lease_lock);
     lease_clock_run(&c->lease_clock, core_now(c), ns);
     mutex_unlock(&c->lease_lock);
+}
+
+/* A single server's lease clock stands still exactly while the proof is missing. */
+bool
+core_is_cut_off(struct core *c)
+{
+    uint64_t stopped_ns, now;
+
+    mutex_lock(&c->lease_lock);
+    stopped_ns = c->lease_clock.until_ns;
+    now = core_now(c);
+    mutex_unlock(&c->lease_lock);
+    return c->member == NULL && now > stopped_ns && now - stopped_ns >= CUT_OFF_NS;
 }
 
 /* --- the alarm DIVERGED --- */

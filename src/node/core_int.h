@@ -75,6 +75,8 @@ void core_free(struct core *c);
 void core_fatal(struct core *c, const struct error *error);
 /* Sets `leading` and calls the function registered with core_on_lead_change(). */
 void core_set_leading(struct core *c, bool leading);
+/* Only calls that function, because node_health() has changed. */
+void core_tell_lead_change(struct core *c);
 void core_on_lead_change(struct core *c, void (*fn)(void *arg), void *arg);
 /* Ends all watch streams. Later calls do nothing. */
 void core_stop_hub(struct core *c, enum etcd_error why);
@@ -83,6 +85,8 @@ bool core_is_proven(struct core *c);
 /* The time by which leases expire, and lease_clock_run() for it. */
 uint64_t core_lease_now(struct core *c);
 void core_run_lease_clock(struct core *c, uint64_t ns);
+/* True if a single server has lacked its proof for so long that it answers NO_LEADER. */
+bool core_is_cut_off(struct core *c);
 
 static inline uint64_t
 core_now(const struct core *c)

@@ -31,6 +31,29 @@ end_waits(struct keeper *k, uint64_t now)
     return LOOK_NS;
 }
 
+/*
+ * Tells watchers of a single server's health when it changes. Writes need no proof of
+ * leadership, so we ask for one while the store fails.
+ */
+static uint64_t
+notice_outage(struct keeper *k, uint64_t now)
+{
+    struct leadership_view store;
+    bool works;
+
+    (void)now;
+    if (k->core->leadership == NULL || k->core->member != NULL)
+        return LOOK_NS;
+    leadership_look(k->core->leadership, &store);
+    if (store.degraded)
+        core_is_proven(k->core);
+    works = store.state == LEADERSHIP_LEADING && !core_is_cut_off(k->core);
+    if (works != k->has_worked)
+        core_tell_lead_change(k->core);
+    k->has_worked = works;
+    return LOOK_NS;
+}
+
 static uint64_t
 notice_writers(struct keeper *k, uint64_t now)
 {
@@ -218,7 +241,7 @@ static const struct chore {
     {end_waits, ALWAYS},       {notice_writers, ALWAYS},  {pace_filling, ALWAYS},
     {compact, ALWAYS},         {trim_memory, ALWAYS},     {prepare_segment, WITH_LOG},
     {drop_segments, WITH_LOG}, {look_at_space, WITH_LOG}, {expire_leases, LEADING},
-    {log_remainders, LEADING},
+    {log_remainders, LEADING}, {notice_outage, ALWAYS},
 };
 
 static uint64_t

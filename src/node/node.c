@@ -334,6 +334,8 @@ node_close(struct node *n)
 void
 node_submit(struct node *n, struct node_request *r)
 {
+    if (r->op != NODE_SCRIPT) /* a call comes here after each attempt */
+        r->awaited_compaction = 0;
     intake_submit(&n->intake, r);
 }
 

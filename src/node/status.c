@@ -7,6 +7,7 @@
  */
 #include "log/leadership/lag.h"
 #include "node/cluster.h"
+#include "node/health.h"
 #include "node/node_int.h"
 
 /* Keys counted per scrape, which takes about 20 ms. */
@@ -159,7 +160,6 @@ refresh_store_metrics(struct node *n)
     struct metrics *m = &n->core.metrics;
 
     leadership_look(n->core.leadership, &v);
-    metric_set(m, METRIC_STORE_LEADING, v.state == LEADERSHIP_LEADING);
     metric_set(
         m, METRIC_STORE_LAG,
         v.synced_index > v.object_index ? (int64_t)(v.synced_index - v.object_index) : 0);
@@ -206,10 +206,13 @@ refresh_role_metrics(struct node *n)
 {
     struct metrics *m = &n->core.metrics;
     struct node_cluster_view view;
+    struct node_health health;
 
     node_cluster_look(n, &view);
-    metric_set(m, METRIC_IS_LEADER, node_leads(n));
-    metric_set(m, METRIC_HAS_LEADER, node_leads(n) || view.leader != 0);
+    node_health(n, &health);
+    metric_set(m, METRIC_IS_LEADER, health.leads);
+    metric_set(m, METRIC_HAS_LEADER, health.leader != 0);
+    metric_set(m, METRIC_STORE_LEADING, health.leads && n->core.leadership != NULL);
     metric_set(m, METRIC_LEARNER, view.is_replica);
     metric_set(m, METRIC_SYNC_MEMBERS, view.n_members);
 }

@@ -75,6 +75,7 @@ struct keeper {
     uint64_t defragment_after_ns;
     uint64_t last_index, last_look_ns; /* of the log, and when it was read */
     bool has_writers;                  /* it had grown */
+    bool has_worked;                   /* as a single server, at the last look */
 };
 
 void keeper_init(struct keeper *k);

@@ -28,7 +28,8 @@ struct inquiry {
 
     /* The caller. */
     bool logged_in;
-    bool outdated; /* a JWT from before the last change of the accounts */
+    bool
+        outdated; /* an expired token, or a JWT from before the last change of the accounts */
     struct t4_slice name;
     const struct auth_user *user;   /* NULL: anonymous or unknown */
     const struct t4_rights *rights; /* likewise */
@@ -153,6 +154,7 @@ identify(struct inquiry *q, const struct caller *caller)
         return error;
     if (age_matters && bearer.expired) {
         foreign_identity_unref(bearer.foreign);
+        q->outdated = true;
         return ETCD_INVALID_TOKEN;
     }
     if (bearer.foreign != NULL)
@@ -531,6 +533,31 @@ service_permit(struct service *s, struct service_request *r)
     if (!node_auth_is_enabled(s->node) && s->trial == NULL && s->options.audit == NULL)
         return ETCD_OK;
     return decide_as_published(s, r, false);
+}
+
+enum etcd_error
+service_withhold_denial(const struct service_request *r, enum etcd_error error)
+{
+    switch (error) {
+    case ETCD_INVALID_TOKEN: /* an expired one stays so, and its client must log in again */
+        return r->outdated ? error : ETCD_NO_LEADER;
+    case ETCD_USER_EMPTY: /* an operator must be asked to log in, to see what is wrong */
+        return r->op == SERVICE_STATUS || r->op == SERVICE_REST ? error : ETCD_NO_LEADER;
+    case ETCD_PERMISSION_DENIED:
+    case ETCD_USER_NOT_FOUND:
+    case ETCD_AUTH_FAILED:
+    case ETCD_NO_PASSWORD_USER: return ETCD_NO_LEADER;
+    default: return error;
+    }
+}
+
+enum etcd_error
+service_permit_now(struct service *s, struct service_request *r)
+{
+    enum etcd_error error = service_permit(s, r);
+
+    return error == ETCD_OK || service_is_ready(s) ? error
+                                                   : service_withhold_denial(r, error);
 }
 
 enum etcd_error

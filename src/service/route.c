@@ -212,7 +212,7 @@ ran_here(struct service_request *r)
         continue_on_leader(t, r);
         return;
     }
-    if (r->node.error != ETCD_NO_LEADER) {
+    if (r->node.error != ETCD_NO_LEADER || r->route.is_unconfirmed) {
         finish(r, r->node.error);
         return;
     }
@@ -228,19 +228,22 @@ ran_here(struct service_request *r)
 }
 
 static void
-admit(struct router *t, struct service_request *r, enum etcd_error refusal)
+admit(struct router *t, struct service_request *r, enum etcd_error refusal,
+      bool has_caught_up)
 {
     if (refusal != ETCD_OK) {
-        service_refuse(r, refusal);
+        service_refuse(r, has_caught_up ? refusal : service_withhold_denial(r, refusal));
         return;
     }
     if (r->is_forwarded) {
         service_carry_out(r);
         return;
     }
-    r->route = (struct route){.done = r->done,
-                              .hold_until_ns = router_now(t) + HOLD_NS(t),
-                              .needs_leader = needs_leader(r) && envelope_can_carry(r)};
+    r->route =
+        (struct route){.done = r->done,
+                       .hold_until_ns = router_now(t) + HOLD_NS(t),
+                       .needs_leader = needs_leader(r) && envelope_can_carry(r),
+                       .is_unconfirmed = r->op == SERVICE_AUTHENTICATE && !has_caught_up};
     if (r->deadline_ns != 0 && r->deadline_ns < r->route.hold_until_ns)
         r->route.hold_until_ns = r->deadline_ns;
     r->done = ran_here;
@@ -256,12 +259,13 @@ accounts_are_current(struct leadership_wait *w, bool current)
     if (current && refusal != ETCD_OK &&
         r->permitted_by != node_accounts_serial(r->service->node))
         refusal = service_permit(r->service, r);
-    admit(r->service->router, r, refusal);
+    admit(r->service->router, r, refusal, current);
 }
 
 /*
  * A follower, a new leader or a deposed one may lack a new user or permission. So a server
- * catches up before it refuses a request or checks a password.
+ * catches up before it refuses a request or checks a password. Without a leader it cannot,
+ * and says that instead of a denial.
  */
 void
 route_submit(struct router *t, struct service_request *r, enum etcd_error refusal)
@@ -281,17 +285,31 @@ route_submit(struct router *t, struct service_request *r, enum etcd_error refusa
         if (node_when_proven(t->service->node, &r->proof))
             return;
     }
-    admit(t, r, refusal);
+    admit(t, r, refusal, false);
 }
 
 /* --- on the way back ---------------------------------------------------------------- */
+
+static void
+compacted_here(struct node_request *node)
+{
+    finish(container_of(node, struct service_request, node), node->error);
+}
 
 /* The write is committed even if this server could not catch up. */
 static void
 applied_here(struct leadership_wait *w, bool applied)
 {
-    (void)applied;
-    finish(container_of(w, struct service_request, proof), ETCD_OK);
+    struct service_request *r = container_of(w, struct service_request, proof);
+
+    if (r->op != SERVICE_COMPACT || !r->node.compact.physical) {
+        finish(r, ETCD_OK);
+    } else if (applied) { /* the client wants the space on this server */
+        r->node.done = compacted_here;
+        node_when_compacted(r->service->node, &r->node);
+    } else {
+        finish(r, ETCD_UNKNOWN_OUTCOME);
+    }
 }
 
 /* As in etcd, a serializable read on this server sees the client's own write. */
@@ -310,7 +328,7 @@ finish_when_applied(struct service_request *r, int64_t revision)
     if (is_repeatable(r) || is_running_or_kill(r) ||
         !(changes_only_keys ? node_when_applied(n, revision, &r->proof)
                             : node_when_proven(n, &r->proof)))
-        finish(r, ETCD_OK);
+        applied_here(&r->proof, false);
 }
 
 static bool

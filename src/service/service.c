@@ -452,7 +452,8 @@ service_submit(struct service *s, struct service_request *r)
     else if (error == ETCD_OK)
         service_carry_out(r);
     else
-        service_refuse(r, error);
+        service_refuse(r,
+                       service_is_ready(s) ? error : service_withhold_denial(r, error));
 }
 
 struct service_waiter {

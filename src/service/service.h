@@ -41,6 +41,7 @@
 #include "format/travel/travel.h"
 #include "format/wire/chain.h"
 #include "format/wire/etcd_error.h"
+#include "node/health.h"
 #include "node/node.h"
 
 struct service;
@@ -71,7 +72,9 @@ void service_stop(struct service *s);
 void service_free(struct service *s);
 struct node *service_node(const struct service *s);
 const struct service_options *service_limits(const struct service *s);
-/* True if this server can answer or forward every request. */
+/* node_health(), and what a mirror adds to it. */
+void service_health(const struct service *s, struct node_health *out);
+/* Its is_ready. */
 bool service_is_ready(const struct service *s);
 /* True if requests need `encode` and `deadline_ns`: in a cluster, and on a mirror. */
 bool service_forwards(const struct service *s);
@@ -183,8 +186,9 @@ struct route {
     uint64_t id, target; /* once it is forwarded */
     uint64_t hold_until_ns;
     bool needs_leader;
-    uint32_t charged; /* bytes that count against the limit */
-    bool is_retry;    /* it has already run on this server */
+    uint32_t charged;    /* bytes that count against the limit */
+    bool is_retry;       /* it has already run on this server */
+    bool is_unconfirmed; /* a login that was let in without catching up */
 };
 
 struct service_request {
@@ -286,6 +290,8 @@ bool service_is_abandoned(const struct service_request *r);
 enum etcd_error service_check(const struct service *s, const struct service_request *r);
 /* Does only step 3, for what a transport sends by itself, such as HTTP pages. */
 enum etcd_error service_permit(struct service *s, struct service_request *r);
+/* The same, for those who cannot wait for a leader: NO_LEADER replaces a doubtful denial. */
+enum etcd_error service_permit_now(struct service *s, struct service_request *r);
 
 struct service_verdict {
     bool allowed;

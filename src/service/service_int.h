@@ -70,6 +70,12 @@ enum etcd_error service_permit_in_log(struct node_request *node, struct evaluati
 /* Checks again, and returns the accounts that the origin's user points into.  Release them. */
 enum etcd_error service_permit_and_hold(struct service_request *r,
                                         struct accounts **held);
+/*
+ * For a server whose users and roles may be outdated. Turns a refusal that newer ones might
+ * lift into NO_LEADER, after which clients try another server.
+ */
+enum etcd_error service_withhold_denial(const struct service_request *r,
+                                        enum etcd_error error);
 enum etcd_error service_hash_password(const struct service *s, struct t4_slice password,
                                       struct buffer *hash);
 /* Keeps the caller's rights in r->script, for the checks that a script makes later. */

@@ -18,8 +18,9 @@ permit(const struct service_snapshot *d, bool running)
     struct service_request r = {
         .op = SERVICE_SNAPSHOT, .caller = d->caller, .running = running};
 
-    return node_is_diverged(d->service->node) ? ETCD_DIVERGED
-                                              : service_permit(d->service, &r);
+    if (node_is_diverged(d->service->node))
+        return ETCD_DIVERGED;
+    return running ? service_permit(d->service, &r) : service_permit_now(d->service, &r);
 }
 
 enum etcd_error

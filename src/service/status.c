@@ -35,15 +35,24 @@ service_forwards(const struct service *s)
     return s->mirror != NULL || node_is_clustered(s->node);
 }
 
+void
+service_health(const struct service *s, struct node_health *out)
+{
+    node_health(s->node, out);
+    if (service_mirror_is_behind(s)) {
+        out->is_ready = false;
+        snprintf(out->why, sizeof out->why,
+                 "the mirror is not in sync with etcd; see t4 mirror status");
+    }
+}
+
 bool
 service_is_ready(const struct service *s)
 {
-    struct node_cluster_view view;
+    struct node_health health;
 
-    if (!node_is_clustered(s->node))
-        return node_leads(s->node) && !service_mirror_is_behind(s);
-    node_cluster_look(s->node, &view);
-    return view.is_ready;
+    service_health(s, &health);
+    return health.is_ready;
 }
 
 void
@@ -53,24 +62,28 @@ service_status(struct service_request *r)
     struct response_header header;
     struct node_status status;
     struct node_cluster_view view;
-    char alarm[80];
+    struct node_health health;
+    char text[sizeof health.why + 16];
 
     node_status(r->service->node, &status);
     node_cluster_look(r->service->node, &view);
-    if (r->service->router == NULL)
-        view.leader = status.member_id;
+    service_health(r->service, &health);
     service_begin_answer(r, &header);
     wire_bytes_field(out, 2, slice_str(NODE_ETCD_VERSION));
     wire_varint_field(out, 3, status.db_bytes + status.db_coming_bytes);
-    wire_varint_field(out, 4, view.leader);
+    wire_varint_field(out, 4, health.leader);
     wire_varint_field(out, 5, status.index);
     wire_varint_field(out, 6, status.term);
     wire_varint_field(out, 7, status.applied_index);
-    if (view.leader == 0)
+    if (health.leader == 0)
         wire_bytes_field(out, 8, slice_str(etcd_error_text(ETCD_NO_LEADER)));
+    if (!health.is_ready) {
+        snprintf(text, sizeof text, "t4: not ready: %s", health.why);
+        wire_bytes_field(out, 8, slice_str(text));
+    }
     for (uint32_t i = 0; i < status.n_alarms; i++) {
-        describe_alarm(&status.alarm[i], alarm, sizeof alarm);
-        wire_bytes_field(out, 8, slice_str(alarm));
+        describe_alarm(&status.alarm[i], text, sizeof text);
+        wire_bytes_field(out, 8, slice_str(text));
     }
     wire_varint_field(out, 9, status.db_in_use_bytes + status.db_coming_bytes);
     wire_varint_field(out, 10, view.is_replica);

@@ -150,6 +150,9 @@ log_in(struct password_job *job, enum etcd_error error)
         if (error != ETCD_OK)
             error = report_failed_login(r, user, error);
         accounts_unref(a);
+        if (error != ETCD_OK &&
+            (s->router != NULL ? r->route.is_unconfirmed : !service_is_ready(s)))
+            error = service_withhold_denial(r, error);
     } else if (!node_auth_is_enabled(s->node)) {
         error = ETCD_AUTH_NOT_ENABLED; /* a trial refuses nobody */
     }

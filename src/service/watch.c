@@ -21,6 +21,7 @@ cancel_reason(enum etcd_error error)
     case ETCD_AUTH_OLD_REVISION:
         return GO_ERROR("InvalidArgument", "revision of auth store is old");
     case ETCD_PERMISSION_DENIED: return GO_ERROR("PermissionDenied", "permission denied");
+    case ETCD_NO_LEADER: return GO_ERROR("Unavailable", "no leader");
     default: return etcd_error_text(error);
     }
 }
@@ -36,7 +37,9 @@ refusal(struct watch_guard *guard, struct t4_slice key, struct t4_slice range_en
         .running = running || w->running,
         .range = {.key = key.len > 0 ? key : slice_of("", 1), .range_end = range_end},
     };
-    enum etcd_error error = service_permit(w->service, &r);
+    /* A running watcher is only asked about after a change that really happened. */
+    enum etcd_error error =
+        running ? service_permit(w->service, &r) : service_permit_now(w->service, &r);
 
     if (error == ETCD_OK)
         return NULL;

@@ -97,7 +97,7 @@ bool
 access_check(struct service *s, struct exchange *x)
 {
     struct caller *caller = &x->request.caller;
-    enum etcd_error error = service_permit(
+    enum etcd_error error = service_permit_now(
         s, &(struct service_request){.op = SERVICE_STATUS, .caller = caller});
 
     caller_release(caller); /* a page's request may outlive the service */

@@ -34,7 +34,7 @@ struct http_server {
     struct mutex lock;
     enum http_state state;       /* [lock] */
     char reason[REASON_BYTES];   /* [lock] */
-    char shown[600];             /* [lock] a reason derived from the node's state */
+    struct node_health health;   /* [lock] as of the last view_now() */
     struct service *service;     /* [lock] may be NULL */
     struct node *node;           /* [lock] the service's */
     struct probe_counts *counts; /* [lock] */
@@ -52,57 +52,31 @@ append(struct buffer *out, const char *text)
 
 /* --- pages -------------------------------------------------------------------------- */
 
-/* [lock] Returns the state to report, degraded by any alarms of the node. */
-static enum http_state
-state_now(struct http_server *s, const char **reason, bool *nospace)
+/* [lock] The process's state, and once that is ready, the service's health. */
+static struct probe_view
+view_now(struct http_server *s)
 {
+    struct probe_view v = {.state = s->state, .reason = s->reason};
     struct node_status status;
 
     ASSERT(mutex_is_held(&s->lock));
-    *reason = s->reason;
-    *nospace = false;
     if (s->node == NULL)
-        return s->state;
+        return v;
     node_status(s->node, &status);
-    *nospace = status.nospace;
-    if (s->state == HTTP_READY && service_mirror_is_behind(s->service)) {
-        *reason = "the mirror is not in sync with etcd; see t4 mirror status";
-        return HTTP_NOT_LEADING;
+    v.nospace = status.nospace;
+    v.corrupt = status.corrupt;
+    service_health(s->service, &s->health);
+    if (s->state == HTTP_READY && (!s->health.is_ready || s->health.why[0] != '\0')) {
+        v.state = s->health.is_ready ? HTTP_DEGRADED : HTTP_NOT_LEADING;
+        v.reason = s->health.why;
     }
-    if (s->state == HTTP_READY && node_is_clustered(s->node)) {
-        struct node_cluster_view view;
+    return v;
+}
 
-        node_cluster_look(s->node, &view);
-        if (!view.is_ready || view.why[0] != '\0') {
-            snprintf(s->shown, sizeof s->shown, "%s", view.why);
-            *reason = s->shown;
-            return view.is_ready ? HTTP_DEGRADED : HTTP_NOT_LEADING;
-        }
-    } else if (s->state == HTTP_READY && status.has_store &&
-               (status.leadership.state != LEADERSHIP_LEADING ||
-                status.leadership.degraded)) {
-        snprintf(s->shown, sizeof s->shown, "%s%.*s",
-                 status.leadership.state == LEADERSHIP_LEADING   ? "object store: "
-                 : status.leadership.state == LEADERSHIP_DEPOSED ? "deposed, "
-                                                                 : "",
-                 (int)sizeof status.leadership.why, status.leadership.why);
-        *reason = s->shown;
-        return status.leadership.state == LEADERSHIP_LEADING ? HTTP_DEGRADED
-                                                             : HTTP_NOT_LEADING;
-    }
-    if (s->state == HTTP_READY && status.nospace) {
-        *reason =
-            status.disk_full
-                ? "NOSPACE: the disk is full, writes are refused until there is room"
-                : "NOSPACE: writes are refused until the alarm is disarmed";
-        return HTTP_DEGRADED;
-    }
-    if (s->state == HTTP_READY &&
-        metric_get(node_metrics(s->node), METRIC_ANSWERS_CROWDED) > 0) {
-        *reason = "clients are not reading their responses: long reads wait for memory";
-        return HTTP_DEGRADED;
-    }
-    return s->state;
+static bool
+serves(const struct probe_view *v)
+{
+    return v->state == HTTP_READY || v->state == HTTP_DEGRADED;
 }
 
 static unsigned
@@ -118,19 +92,16 @@ page_alive(struct http_server *s, struct http_request *r, struct buffer *out)
 static unsigned
 page_leader(struct http_server *s, struct http_request *r, struct buffer *out)
 {
-    const char *reason;
-    bool nospace;
-    enum http_state state = state_now(s, &reason, &nospace);
+    struct probe_view v = view_now(s);
 
     (void)r;
-    if ((state == HTTP_READY || state == HTTP_DEGRADED) &&
-        (s->node == NULL || !node_is_clustered(s->node) || node_leads(s->node))) {
+    if (serves(&v) && (s->node == NULL || s->health.leads)) {
         append(out, "ok\n");
         return MHD_HTTP_OK;
     }
     append(out, "not leading");
-    append(out, reason[0] != '\0' ? ": " : "");
-    append(out, reason);
+    append(out, v.reason[0] != '\0' ? ": " : "");
+    append(out, v.reason);
     append(out, "\n");
     return MHD_HTTP_SERVICE_UNAVAILABLE;
 }
@@ -152,17 +123,6 @@ is_excluded(void *request, const char *name)
 }
 
 /* With the lock held. */
-static bool
-is_corrupt(struct http_server *s)
-{
-    struct node_status status = {0};
-
-    if (s->node != NULL)
-        node_status(s->node, &status);
-    return status.corrupt;
-}
-
-/* With the lock held. */
 static unsigned
 answer_probe(struct http_server *s, struct http_request *r, const char *path,
              struct buffer *out)
@@ -172,10 +132,8 @@ answer_probe(struct http_server *s, struct http_request *r, const char *path,
         .serializable = slice_equal(http_parameter(r, "serializable"), slice_str("true")),
         .excludes = is_excluded,
         .arg = r};
-    struct probe_view view = {0};
+    struct probe_view view = view_now(s);
 
-    view.state = state_now(s, &view.reason, &view.nospace);
-    view.corrupt = is_corrupt(s);
     return probe_answer(path, &view, &query, s->counts, out);
 }
 
@@ -220,9 +178,7 @@ render_identity(struct node *node, struct buffer *out)
 static unsigned
 page_metrics(struct http_server *s, struct http_request *r, struct buffer *out)
 {
-    const char *reason;
-    bool nospace;
-    enum http_state state = state_now(s, &reason, &nospace);
+    struct probe_view v = view_now(s);
 
     (void)r;
     append(out,
@@ -231,8 +187,7 @@ page_metrics(struct http_server *s, struct http_request *r, struct buffer *out)
            "t4_build_info{version=\"" T4_VERSION "\",etcd=\"" NODE_ETCD_VERSION "\"} 1\n"
            "# HELP t4_ready 1 while requests are served (as /readyz)\n"
            "# TYPE t4_ready gauge\n");
-    append(out, state == HTTP_READY || state == HTTP_DEGRADED ? "t4_ready 1\n"
-                                                              : "t4_ready 0\n");
+    append(out, serves(&v) && !v.corrupt ? "t4_ready 1\n" : "t4_ready 0\n");
     process_render(out);
     probe_render_metrics(s->counts, out);
     for (size_t i = 0; i < MORE_METRICS; i++)
@@ -252,7 +207,7 @@ page_status(struct http_server *s, struct http_request *r, struct buffer *out)
     bool text = has_parameter(r, "format", "text");
 
     if (s->node != NULL) {
-        status_render(s->node, text, out);
+        status_render(s->service, text, out);
         return MHD_HTTP_OK;
     }
     append(out,

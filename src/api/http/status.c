@@ -11,16 +11,17 @@
 
 #include "base/report.h"
 #include "node/cluster.h"
+#include "service/service.h"
 
 #define BAR 40 /* characters of a progress bar */
 
 static const char *
-state_of(const struct node_status *s)
+state_of(const struct node_status *s, const struct node_health *h)
 {
     if (!s->has_store)
         return "leading (no object store)";
     switch (s->leadership.state) {
-    case LEADERSHIP_LEADING: return "leading";
+    case LEADERSHIP_LEADING: return h->leads ? "leading" : "no leader";
     case LEADERSHIP_DEPOSED: return "deposed";
     case LEADERSHIP_SEEKING: return "not leading yet";
     default: return "stopped";
@@ -130,35 +131,38 @@ hydration(struct report *r, const struct hydration_view *v)
 
 /* Returns the commit rule, or NULL on a follower. */
 static const char *
-cluster(struct report *r, struct node *node, uint64_t self)
+cluster(struct report *r, struct node *node, const struct node_health *h)
 {
     struct node_cluster_view v;
 
     node_cluster_look(node, &v);
     report_text(r, "state", "state",
-                v.leader == self ? "leading"
-                : v.leader != 0  ? "following"
+                h->leads         ? "leading"
+                : h->leader != 0 ? "following"
                                  : "no leader");
-    report_hex(r, "leader_id", "leader", v.leader);
+    report_hex(r, "leader_id", "leader", h->leader);
     report_bool(r, "replica", "replica", v.is_replica);
-    if (v.leader == self)
+    if (h->leads)
         report_u64(r, "sync_members", "servers that sync", v.n_members);
     if (v.why[0] != '\0')
         report_text(r, "cluster_reason", "cluster, reason", v.why);
-    if (v.leader != self)
+    if (!h->leads)
         return NULL;
     return v.n_members > 0 ? "replicated" : "object";
 }
 
 void
-status_render(struct node *node, bool text, struct buffer *out)
+status_render(struct service *service, bool text, struct buffer *out)
 {
+    struct node *node = service_node(service);
+    struct node_health health;
     struct report r = {0};
     struct node_status s;
     char sentence[200];
     const char *rule;
 
     node_status(node, &s);
+    service_health(service, &health);
     rule = s.leadership.rule == RULE_OBJECT ? "object" : "local";
     at_stake(&s, sentence, sizeof sentence);
     report_text(&r, "version", "version", T4_VERSION);
@@ -166,9 +170,12 @@ status_render(struct node *node, bool text, struct buffer *out)
     report_hex(&r, "cluster_id", "cluster", s.cluster_id);
     report_hex(&r, "member_id", "member", s.member_id);
     if (node_is_clustered(node))
-        rule = cluster(&r, node, s.member_id);
+        rule = cluster(&r, node, &health);
     else
-        report_text(&r, "state", "state", state_of(&s));
+        report_text(&r, "state", "state", state_of(&s, &health));
+    report_bool(&r, "ready", "ready", health.is_ready && !s.corrupt);
+    if (health.why[0] != '\0')
+        report_text(&r, "ready_reason", health.is_ready ? "but" : "because", health.why);
     report_u64(&r, "data_format", "data format", s.data_format);
     report_u64(&r, "term", "term", s.term);
     report_i64(&r, "revision", "revision", s.revision);

@@ -8,9 +8,9 @@
 
 #include "base/buffer.h"
 
-struct node;
+struct service;
 
 /* Appends the status as JSON or as text. Any thread. */
-void status_render(struct node *node, bool text, struct buffer *out);
+void status_render(struct service *service, bool text, struct buffer *out);
 
 #endif

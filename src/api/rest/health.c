@@ -15,7 +15,8 @@ struct health {
     struct node *node;
     struct node_status status;
     struct node_cluster_view cluster;
-    bool clustered, leads;
+    struct node_health health;
+    bool clustered, uploads;
     int64_t now_ms;
 };
 
@@ -28,9 +29,9 @@ look(struct rest_call *c, struct health *h)
     node_status(h->node, &h->status);
     node_cluster_look(h->node, &h->cluster);
     h->clustered = node_is_clustered(h->node);
-    if (!h->clustered)
-        h->cluster.leader = node_leads(h->node) ? h->status.member_id : 0;
-    h->leads = h->cluster.leader == h->status.member_id;
+    service_health(c->service, &h->health);
+    h->uploads =
+        h->clustered ? h->cluster.leader == h->status.member_id : node_leads(h->node);
     h->now_ms = (int64_t)(env->wall_ns(env->state) / MILLISECOND);
     c->revision = h->status.revision;
 }
@@ -56,10 +57,9 @@ add_alarms(struct rest_call *c, const struct health *h)
     if (service_mirror_is_behind(c->service))
         add_alarm(c->out, "NOT_READY", "This mirror is not following etcd.",
                   "Run t4 mirror status to see why.", "");
-    else if (!service_is_ready(c->service))
+    else if (!h->health.is_ready)
         add_alarm(c->out, "NOT_READY", "This server cannot accept writes.",
-                  "Check the other servers and the object store.",
-                  h->clustered ? h->cluster.why : s->leadership.why);
+                  "Check the other servers and the object store.", h->health.why);
     if (s->corrupt)
         add_alarm(c->out, "CORRUPT", "A corruption alarm is active.",
                   "Check the store with t4 verify, then run t4 alarm disarm.", "");
@@ -70,7 +70,7 @@ add_alarms(struct rest_call *c, const struct health *h)
         add_alarm(c->out, "NOSPACE",
                   "The quota alarm is active. Only reads and deletes work.",
                   "Delete keys and compact, then run t4 alarm disarm.", "");
-    if (h->leads && s->leadership.degraded)
+    if (h->uploads && s->leadership.degraded)
         add_alarm(c->out, "STORE", "The object store is failing or slow.",
                   "Check the store and its credentials. The server keeps retrying.",
                   s->leadership.why);
@@ -93,15 +93,15 @@ get_status(struct rest_call *c)
     rest_set_text(c->out, "version", T4_VERSION);
     rest_set_int(c->out, "time", h.now_ms);
     rest_set_text(c->out, "state",
-                  h.leads                 ? "leading"
-                  : h.cluster.leader != 0 ? "following"
-                                          : "waiting");
+                  h.health.leads         ? "leading"
+                  : h.health.leader != 0 ? "following"
+                                         : "waiting");
     rest_set_bool(c->out, "clustered", h.clustered);
     rest_set_bool(c->out, "mirror", service_is_mirror(c->service));
     rest_set_int(c->out, "cluster_id", (int64_t)s->cluster_id);
     rest_set_int(c->out, "member_id", (int64_t)s->member_id);
-    if (h.cluster.leader != 0)
-        rest_set_int(c->out, "leader_id", (int64_t)h.cluster.leader);
+    if (h.health.leader != 0)
+        rest_set_int(c->out, "leader_id", (int64_t)h.health.leader);
     rest_set_int(c->out, "term", (int64_t)s->term);
     rest_set_int(c->out, "revision", s->revision);
     if (s->compacted_revision > 0)
@@ -154,7 +154,7 @@ get_durability(struct rest_call *c)
     rest_set_bool(c->out, "mirror", service_is_mirror(c->service));
     rest_set_text(c->out, "store", v->url);
     rest_set_int(c->out, "revision", s->revision);
-    if (!h.leads || !s->has_store)
+    if (!h.uploads || !s->has_store)
         return;
     if (h.clustered)
         rest_set_int(c->out, "sync_members", h.cluster.n_members);

@@ -10,14 +10,16 @@
 static void
 add_member(struct rest_call *c, const Etcdserverpb__Member *m, uint64_t self)
 {
-    const struct node *node = service_node(c->service);
-    bool leads =
-        node_is_clustered(node) ? m->id == node_cluster_leader(node) : node_leads(node);
     json_t *o = rest_add(c->out, "items");
+    struct node_health health;
 
+    service_health(c->service, &health);
     rest_set_int(o, "id", (int64_t)m->id);
     rest_set_text(o, "name", m->name);
-    rest_set_text(o, "role", leads ? "leader" : m->islearner ? "replica" : "follower");
+    rest_set_text(o, "role",
+                  m->id == health.leader ? "leader"
+                  : m->islearner         ? "replica"
+                                         : "follower");
     rest_set_bool(o, "self", m->id == self);
     if (m->n_clienturls > 0)
         rest_set_text(o, "address", m->clienturls[0]);

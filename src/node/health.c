@@ -1,0 +1,77 @@
+/*
+ * health.c - decides whether a server is ready, degraded or without a leader.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "node/health.h"
+
+#include <stdio.h>
+
+#include "node/cluster.h"
+#include "node/node_int.h"
+
+static void
+explain(struct node_health *h, const char *subject, const char *reason)
+{
+    snprintf(h->why, sizeof h->why, "%s%s", subject, reason);
+}
+
+static void
+look_at_cluster(struct node *n, struct node_health *h)
+{
+    struct node_cluster_view v;
+
+    node_cluster_look(n, &v);
+    /* A leader that is not ready accepts no writes, so it does not count. */
+    if (v.is_ready || v.leader != n->core.identity.member_id)
+        h->leader = v.leader;
+    h->is_ready = v.is_ready && v.leader != 0;
+    explain(h, "", v.why[0] != '\0' || h->is_ready ? v.why : "waiting for a leader");
+}
+
+static void
+look_at_single_server(struct node *n, struct node_health *h)
+{
+    struct leadership_view store = {.state = LEADERSHIP_LEADING};
+    bool leads;
+
+    if (n->core.leadership != NULL)
+        leadership_look(n->core.leadership, &store);
+    leads = atomic_load(&n->core.leading) && store.state == LEADERSHIP_LEADING;
+    h->is_ready = leads && !core_is_cut_off(&n->core);
+    if (h->is_ready)
+        h->leader = n->core.identity.member_id;
+    if (!leads)
+        explain(h, store.state == LEADERSHIP_DEPOSED ? "deposed, " : "", store.why);
+    else if (store.degraded)
+        explain(h, "object store: ", store.why);
+    else if (!h->is_ready)
+        explain(h, "object store: ", "it has not confirmed that this server leads");
+}
+
+static void
+look_at_limits(struct node *n, struct node_health *h)
+{
+    if (atomic_load(&n->limits.disk_full))
+        explain(h,
+                "NOSPACE: ", "the disk is full, writes are refused until there is room");
+    else if (atomic_load(&n->limits.nospace))
+        explain(h, "NOSPACE: ", "writes are refused until the alarm is disarmed");
+    else if (metric_get(&n->core.metrics, METRIC_ANSWERS_CROWDED) > 0)
+        explain(
+            h, "clients are not reading their responses: ", "long reads wait for memory");
+}
+
+void
+node_health(struct node *n, struct node_health *out)
+{
+    *out = (struct node_health){0};
+    if (node_is_clustered(n))
+        look_at_cluster(n, out);
+    else
+        look_at_single_server(n, out);
+    out->leads = out->leader == n->core.identity.member_id;
+    ASSERT(!out->is_ready || out->leader != 0);
+    if (out->is_ready && out->why[0] == '\0')
+        look_at_limits(n, out);
+}
