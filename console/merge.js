@@ -17,8 +17,8 @@ function changeItem(c, branch, decision) {
       ? h(
           "div.two",
           {},
-          side(branch.from, c.via ? `by ${author(c)}, ${when(c.time)}` : "since the fork", c.target),
-          side(branch.name, "since the fork", c.source),
+          side(branch.from, c.via ? `by ${author(c)}, ${when(c.time)}` : "since the fork or the last merge", c.target),
+          side(branch.name, "since the fork or the last merge", c.source),
         )
       : diff(c.target, c.source),
   ];

@@ -287,6 +287,8 @@ class DatabaseTest(unittest.TestCase):
                              [b"base", b"ours", b"theirs"])
             db.merge("try", strategy="theirs")
             self.assertEqual(db.diff("main", "try").changes, [])
+            db.put("a", "base")
+            self.assertEqual(db.merge("try").changes, [])  # the base has moved
             branch.reset()
             self.assertEqual(branch["a"], b"base")
             db.fork("other")

@@ -19,6 +19,7 @@
 #include "format/archive.h"
 #include "format/codec/codec.h"
 #include "format/entry.h"
+#include "format/merges.h"
 #include "format/objects.h"
 #include "format/segment.h"
 #include "format/servers.h"
@@ -110,6 +111,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct moving_object moving;
     struct restoring_object restoring;
     struct server_list servers;
+    struct merge_record merges;
     struct segment segment;
     t4_status status;
 
@@ -122,6 +124,12 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         stop_at("a segment is refused in another way");
     }
     archives(object);
+    buffer_clear(&again);
+    if (merge_record_decode(object, &merges)) {
+        merge_record_encode(&again, &merges);
+        same_again(object, &again, "a record of merges has another encoding");
+    }
+    merge_record_free(&merges);
     buffer_clear(&again);
     if (lock_decode(object, &lock) == T4_OK) {
         lock_encode(&again, &lock);
@@ -249,6 +257,26 @@ make_addresses(struct buffer *out)
     addresses_encode(out, &list);
 }
 
+/* Now and then it has too many states, and must still decode. */
+static void
+make_merges(struct buffer *out)
+{
+    struct merge_record r = {.timeline = (int64_t)chance(9)};
+
+    for (uint64_t n = chance(1000) > 0 ? chance(5) : MERGES_STATES_MAX + 9; n > 0; n--)
+        merge_record_add(&r, &(struct merged_state){.database.id = chance(999),
+                                                    .revision = (int64_t)chance(999) + 1,
+                                                    .how = (enum merged_how)chance(3),
+                                                    .lo = slice_of("abc", chance(4)),
+                                                    .hi = slice_of("xyz", chance(4))});
+    buffer_clear(out);
+    merge_record_encode(out, &r);
+    merge_record_free(&r);
+    if (!merge_record_decode(buffer_slice(out), &r))
+        stop_at("a record of merges does not decode");
+    merge_record_free(&r);
+}
+
 static void
 make_object(struct buffer *out)
 {
@@ -292,7 +320,8 @@ make_object(struct buffer *out)
     if (lock.move != MOVE_NONE)
         snprintf(lock.moved, sizeof lock.moved, "s3://elsewhere/prefix");
     buffer_clear(out);
-    switch (chance(12)) {
+    switch (chance(13)) {
+    case 12: make_merges(out); break;
     case 11: make_addresses(out); break;
     case 10: restoring_encode(out, &restoring); break;
     case 9: moving_encode(out, &moving); break;

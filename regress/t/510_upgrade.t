@@ -174,6 +174,16 @@ def features():
                     TAP.equal(client.values(b"k"), {"k": "abandoned"}, "its restore can be undone")
 
 
+def merged_before():
+    with t4test.T4() as server:
+        expected = unpack(os.path.join(HERE, "..", "upgrade", "merges4.tar.xz"), server)
+        server.options += ["--object-store=file://%s/store" % server.directory, "--history-retention=3650d"]
+        with connect(server.start()) as client:
+            call(client, "Merge", branch="a")
+            TAP.equal({kv.key.decode(): kv.value.decode() for kv in client.range(b"a", b"z").kvs}, expected,
+                      "merges4: the next merge continues from the recorded one")
+
+
 def promoted_mirror():
     with t4test.T4(PATIENT) as server:
         expected = unpack(os.path.join(HERE, "..", "upgrade", "mirror3.tar.xz"), server)
@@ -299,6 +309,7 @@ def main():
     for number in range(2, FORMAT + 1):
         bucket(number)
     features()
+    merged_before()
     promoted_mirror()
     first_role()
     raised_bucket()

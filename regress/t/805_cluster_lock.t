@@ -9,9 +9,9 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
-import t4test  # noqa: E402
-from clustertest import Cluster, retry, wait_for  # noqa: E402
-from upgrade import command, identity, refusal, rows  # noqa: E402
+import t4test
+from clustertest import Cluster, retry, wait_for
+from upgrade import command, identity, refusal, rows
 
 TAP = t4test.Tap()
 

@@ -6,6 +6,7 @@
   make.py T4 features   makes features3.tar.xz: a store with a restore, a module and branches,
                         and a sealed copy of it
   make.py T4 mirror     makes mirror3.tar.xz: the store of a promoted mirror, with a mark
+  make.py T4 merges     makes merges4.tar.xz: a store whose branch was reset, and merged in part
   make.py T4 packs      makes packs3.tar.xz: a data directory with format 2 of LMDB's tables
 
 Run it once for each data directory format, with a t4 that writes that format, and keep the
@@ -146,10 +147,31 @@ def make_mirror(name):
         pack(name, {"store": store.path}, expected)
 
 
+def make_merges(name):
+    with Family() as family:
+        root = family.start("main")
+        root.client.put(b"k", b"fork")
+        must(ask(root, "branch", "fork", "a"))
+        branch = family.start("a")
+        branch.client.put(b"k", b"abandoned")
+        must(ask(branch, "branch", "reset", "a"))
+        for key in (b"m/kept", b"m/undone", b"unmerged"):
+            branch.client.put(key, b"a")
+        must(ask(root, "branch", "merge", "a", "--into=main", "--prefix=m/"))
+        root.client.delete(b"m/undone")
+        branch.client.put(b"m/kept", b"again")
+        branch.stop()
+        root.stop()
+        pack(name, {"store": family.store.path}, {"k": "fork", "m/kept": "again", "unmerged": "a"})
+
+
 def main():
     t4test.T4.binary = os.path.abspath(sys.argv[1])
     if sys.argv[2] == "mirror":
         make_mirror(os.path.join(HERE, "mirror3.tar.xz"))
+        return
+    if sys.argv[2] == "merges":
+        make_merges(os.path.join(HERE, "merges4.tar.xz"))
         return
     if sys.argv[2] == "packs":
         make(os.path.join(HERE, "packs3.tar.xz"), fill=write_medium_values)

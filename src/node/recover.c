@@ -20,6 +20,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "data/script/receipt.h"
+#include "format/merges.h"
 #include "node/disk_int.h"
 #include "node/evaluation_int.h"
 
@@ -60,7 +61,8 @@ system_record(struct evaluation *e, struct t4_slice key, const struct t4_slice *
         return accounts_apply(&e->accounts, key, value);
     if (script_is_key(key))
         return catalog_apply(&e->catalog, key, value);
-    if (receipt_is_key(key) || mark_is_key(key))
+    if (receipt_is_key(key) || mark_is_key(key) ||
+        slice_equal(key, slice_str(MERGES_KEY)))
         return true;
     if (alarm_is_key(key))
         return alarm_record(e, key, value);

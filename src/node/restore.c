@@ -263,6 +263,13 @@ write_checkpoint(struct restore *r, struct evaluation *e, struct error *error)
         add_mirror_records(*r->request->mirror, r->facts.revision, &present, &next);
     if (status == T4_OK)
         keep_marks(&present, &next);
+    if (status == T4_OK && e->core->identity.format >= DATA_FORMAT_MERGES &&
+        r->request->foreign == NULL)
+        system_records_continue(
+            &next,
+            &(struct merged_state){.database = object_folder(e->core->options.store),
+                                   .revision = r->facts.revision,
+                                   .since = r->checkpoint.revision});
     if (status == T4_OK && r->request->edit != NULL)
         r->request->edit(r->request->arg, &next);
     if (status == T4_OK)

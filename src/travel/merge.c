@@ -5,7 +5,9 @@
  */
 #include <stdlib.h>
 
-#include "travel/travel_int.h"
+#include "travel/merge_int.h"
+
+#define MERGE_ATTEMPTS 16u /* each failure means that another merge has succeeded */
 
 /* --- merges ------------------------------------------------------------------------- */
 
@@ -36,9 +38,9 @@ consider_fork(const struct travel_context *c, const struct ancestry *a, size_t d
     return travel_open_log(c, database, error);
 }
 
-/* The base is the earlier of the forks by which the two left their common ancestor. */
+/* Finds the earlier of the forks by which the two left their common ancestor. */
 static t4_status
-find_base(const struct travel_context *c, struct object_store *source,
+find_fork(const struct travel_context *c, struct object_store *source,
           struct object_store *target, struct past_database *database,
           struct checkpoint_name *base, struct error *error)
 {
@@ -107,35 +109,71 @@ open_source(const struct travel_context *c, const struct travel_request *q,
         "to merge from it, give the server's --object-store together with --endpoints");
 }
 
+static void
+set_range(struct merge *m)
+{
+    struct buffer lo = {0}, hi = {0};
+
+    past_bounds(SPACE_KEYS, m->request->key, m->request->range_end, &lo, &hi);
+    m->lo = owned_copy(m->plan.memory, slice_of(lo.data + 1, lo.len - 1));
+    m->hi = owned_copy(m->plan.memory, slice_of(hi.data + 1, hi.len - 1));
+    buffer_free(&lo);
+    buffer_free(&hi);
+}
+
+static t4_status
+merge_once(struct merge *m, struct error *error)
+{
+    const struct travel_context *c = m->context;
+    const struct travel_request *q = m->request;
+    struct past_database *source = &m->source.database, *target = &m->target.database;
+    t4_status status = open_source(c, q, source, error);
+
+    set_range(m);
+    if (status == T4_OK)
+        status = travel_open(c, q->other, target, error);
+    if (status == T4_OK)
+        status = find_fork(c, source->store, target->store, &m->fork_database, &m->fork,
+                           error);
+    if (status == T4_OK)
+        status = merge_side_read(m, &m->source, q->at, error);
+    if (status == T4_OK && m->source.at.revision < m->fork.revision)
+        status = error_set(error, T4_E_INVALID, "the moment to merge is before the fork");
+    if (status == T4_OK)
+        status = merge_side_read(m, &m->target, (t4_moment){0}, error);
+    if (status == T4_OK)
+        status = merge_plan(m, error);
+    if (status != T4_OK)
+        return status;
+    m->plan.report->at = m->source.at;
+    m->plan.report->bytes_read = (int64_t)m->past.bytes_read;
+    /* A record of only one direction would hide the merges in the other. */
+    if (m->source.can_record && m->target.can_record)
+        m->plan.write_record = merge_write_record;
+    return plan_apply(&m->plan, q->other, target, error);
+}
+
 t4_status
 travel_merge(const struct travel_context *c, const struct travel_request *q,
              t4_report *report, struct error *error)
 {
-    struct plan plan;
-    struct travel_comparison what = {travel_view_options(q, (t4_moment){0}),
-                                     travel_view_options(q, q->at), plan_add, &plan,
-                                     false};
-    struct checkpoint_name base = {0};
-    struct past_database target = {0};
-    t4_status status = open_source(c, q, &what.after.database, error);
+    t4_status status;
+    unsigned attempts = 0;
+    bool is_outdated;
 
-    plan_init(&plan, c, q, report);
-    what.before.moment.kept = &base;
-    if (status == T4_OK)
-        status = travel_open(c, q->other, &target, error);
-    if (status == T4_OK)
-        status = find_base(c, what.after.database.store, target.store,
-                           &what.before.database, &base, error);
-    if (status == T4_OK)
-        status = travel_compare(c, &what, report, error);
-    if (status == T4_OK && report->at.revision < base.revision)
-        status = error_set(error, T4_E_INVALID, "the moment to merge is before the fork");
-    if (status == T4_OK)
-        status = plan_apply(&plan, q->other, &target, error);
-    travel_close(&what.before.database);
-    travel_close(&what.after.database);
-    travel_close(&target);
-    plan_free(&plan);
+    do {
+        struct merge m = {.context = c, .request = q, .past = travel_past(c)};
+
+        *error = (struct error){0};
+        plan_init(&m.plan, c, q, report);
+        status = merge_once(&m, error);
+        is_outdated = m.plan.is_outdated;
+        past_close(m.fork_view);
+        travel_close(&m.fork_database);
+        merge_side_close(&m.source);
+        merge_side_close(&m.target);
+        plan_free(&m.plan);
+    } while (is_outdated && ++attempts < MERGE_ATTEMPTS);
     return status;
 }
 

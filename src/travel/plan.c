@@ -3,7 +3,8 @@
  *
  * A plan lists keys with the values that they should get.  Making it takes long, and
  * clients keep writing meanwhile.  So we compare it with the target only at the
- * transaction's place in the log, where nothing else can write.  It never has to retry.
+ * transaction's place in the log, where nothing else can write.  So their writes never
+ * force a retry.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -12,6 +13,7 @@
 
 #include "base/memory.h"
 #include "data/lease/lease.h"
+#include "format/merges.h"
 #include "format/wire/decode.h"
 #include "travel/travel_int.h"
 
@@ -23,6 +25,7 @@ struct item {
     t4_kv wanted, base;
     int64_t strategy; /* this key's own; T4_MERGE_FAIL: the request's applies */
     int64_t seen; /* its mod_revision at if_revision; 0: it did not exist; -1: unknown */
+    bool is_doubtful; /* `base` cannot tell whether the target has changed it */
 };
 
 /* The state that a plan meets: a node's newest one, or a view of the store. */
@@ -53,6 +56,7 @@ plan_free(struct plan *p)
 {
     buffer_free(&p->items);
     buffer_free(&p->operations);
+    buffer_free(&p->record);
     owned_free(p->root);
 }
 
@@ -84,6 +88,18 @@ plan_add(void *plan, const t4_difference *d)
         item.base = travel_copy_kv(p->memory, d->before, false);
     buffer_append(&p->items, &item, sizeof item);
     return true;
+}
+
+void
+plan_add_conflict(struct plan *p, const t4_difference *d)
+{
+    size_t had = p->items.len / sizeof(struct item), n;
+    struct item *item;
+
+    plan_add(p, d);
+    item = items(p, &n);
+    if (n > had)
+        item[had].is_doubtful = true;
 }
 
 static t4_status
@@ -200,7 +216,8 @@ resolve(struct travel_page *conflicts, const struct item *item, const t4_kv *now
 {
     const struct travel_request *q = conflicts->request;
     int64_t strategy = item->strategy != T4_MERGE_FAIL ? item->strategy : q->strategy;
-    bool diverged = q->op == TRAVEL_MERGE && !past_same(now, &item->base);
+    bool diverged =
+        q->op == TRAVEL_MERGE && (item->is_doubtful || !past_same(now, &item->base));
     bool is_newer = q->if_revision > 0 && item->seen != revision_if_exists(now);
     t4_difference d = {.key = item->wanted.key,
                        .before = past_existing(now),
@@ -357,6 +374,32 @@ describe_caller(struct node_request *r, struct evaluation *e, struct t4_caller *
 /* Triggers have their own rights, so they never ask about keys or leases. */
 static const struct node_guard guard = {.describe = describe_caller};
 
+/* The record is in the merge's own entry, so the base moves if and only if the keys do. */
+static t4_status
+move_base(struct plan *p, struct target *t, int64_t revision, struct error *error)
+{
+    struct node_request *r = &p->write.request;
+    struct version v;
+    t4_status status = mvcc_get(&t->reader, slice_str("s" MERGES_KEY), STAMP_NEWEST, &v);
+    bool exists = status == T4_OK && !(v.flags & VERSION_TOMBSTONE);
+
+    if (engine_status(status, error) != T4_OK)
+        return status;
+    buffer_clear(&p->record);
+    p->is_outdated =
+        !p->write_record(p, exists ? v.value : slice_of("", 0), revision, &p->record);
+    if (p->is_outdated) {
+        error_set(error, T4_E_BUSY, "other merges or restores keep changing the target");
+        return error_hint(error, "nothing was written; try again");
+    }
+    p->record_change = (struct mutation){.space = SPACE_SYSTEM,
+                                         .key = slice_str(MERGES_KEY),
+                                         .value = buffer_slice(&p->record)};
+    r->record =
+        p->record.len > 0 && p->report->unresolved == 0 ? &p->record_change : NULL;
+    return T4_OK;
+}
+
 /* [commit role] Replaces the request's transaction with the real one. */
 static enum etcd_error
 admit(struct node_request *r, struct evaluation *e)
@@ -379,6 +422,8 @@ admit(struct node_request *r, struct evaluation *e)
         status = catch_up(p, &t, revision, compacted, &p->failure);
     if (status == T4_OK)
         status = settle(p, &t, &p->failure);
+    if (status == T4_OK && p->write_record != NULL && !r->dry_run)
+        status = move_base(p, &t, revision, &p->failure);
     mvcc_read_end(&t.reader);
     buffer_free(&t.ikey);
     r->txn = (struct txn_request){
@@ -414,7 +459,7 @@ submit(struct plan *p, struct buffer *response, struct error *error)
                                .admit = admit};
     if (p->context->describe != NULL && p->node == p->context->node)
         r->guard = &guard;
-    r->origin.name = slice_str(q->op == TRAVEL_MERGE ? "merge" : "restore");
+    r->origin.name = slice_str(q->op == TRAVEL_MERGE ? MERGE_ORIGIN : "restore");
     status = travel_submit(p->context, p->node, &p->write, error);
     buffer_clear(response);
     chain_copy(&r->response, buffer_reserve(response, r->response.length + 1));

@@ -131,6 +131,16 @@ t4_status travel_compare(const struct travel_context *c,
 
 /* --- plan.c ------------------------------------------------------------------------- */
 
+#define MERGE_ORIGIN "merge" /* the name in the origin of a merge's entry */
+
+struct plan;
+/*
+ * [commit role] Encodes the record of merges that follows `stored`, or nothing if it stays.
+ * `revision` is the target's.  False: the plan was made for another record.
+ */
+typedef bool plan_record_fn(struct plan *p, struct t4_slice stored, int64_t revision,
+                            struct buffer *out);
+
 struct plan {
     const struct travel_context *context;
     const struct travel_request *request;
@@ -141,6 +151,10 @@ struct plan {
     uint64_t keys, bytes, base_bytes;   /* including what was too much to keep */
     uint64_t max_bytes, max_base_bytes; /* to write, and of old values to remember */
     bool lists_effects;                 /* the items are what a dry run produced */
+    plan_record_fn *write_record;       /* may be NULL */
+    struct buffer record;
+    struct mutation record_change;
+    bool is_outdated; /* it failed only because of another merge, or a restore */
     struct node *node;
     struct travel_write write;
     struct error failure; /* within the commit role */
@@ -148,6 +162,8 @@ struct plan {
 void plan_init(struct plan *p, const struct travel_context *c,
                const struct travel_request *q, t4_report *report);
 past_difference_fn plan_add; /* takes a plan */
+/* Adds a key that is in conflict unless the target already has the wanted value. */
+void plan_add_conflict(struct plan *p, const t4_difference *d);
 /* Prepares a view for looking up keys from `first` to `last`. */
 void plan_look_up(struct plan *p, struct t4_slice first, struct t4_slice last,
                   struct past_view_options *o);

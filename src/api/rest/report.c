@@ -57,7 +57,7 @@ static const struct rest_field planned_fields[] = {
     REQUIRED("conflict", BOOL, "The target changed it too. The author is the target's."),
     OPTIONAL("source", BYTES, "The value to be written. Missing for a deletion."),
     OPTIONAL("target", BYTES, "The present value, if the key exists."),
-    OPTIONAL("base", BYTES, "In a conflict of a merge: the value at the fork."),
+    OPTIONAL("base", BYTES, "In a conflict of a merge: the value in the base."),
     OPTIONAL("truncated", BOOL, "`preview` cut a value short."),
     INCLUDE(report_author_fields),
     {0}};

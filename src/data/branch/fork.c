@@ -244,6 +244,12 @@ build(struct fork *f, struct error *error)
     f->line.created_ms = branch_now_ms(f->options);
     if (f->request->expires_ms != 0)
         f->line.until_ms = f->line.created_ms + f->request->expires_ms;
+    if (f->data_format >= DATA_FORMAT_MERGES)
+        system_records_continue(
+            &f->system, &(struct merged_state){.database = object_folder(f->parent.store),
+                                               .revision = f->line.revision,
+                                               .fork = f->line.id,
+                                               .since = f->line.revision});
     database_child(&f->parent, &f->line, &f->branch);
     status = write_runs(f, error);
     if (status == T4_OK)

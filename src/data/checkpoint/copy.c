@@ -16,6 +16,7 @@
 #include "data/checkpoint/copy.h"
 #include "data/checkpoint/moment.h"
 #include "format/entry.h"
+#include "format/merges.h"
 
 struct copy {
     const struct copy_request *q;
@@ -143,6 +144,7 @@ write_target(struct copy *c, struct error *error)
     c->seed.holder = c->claim.mark.holder;
     c->seed.time_ms = c->claim.mark.time_ms;
     replace_token_key(c);
+    system_records_put(&c->system, slice_str(MERGES_KEY), NULL); /* it has no relatives */
     moment_system_changes(&c->past, &c->system, c->seed.index, c->seed.compacted,
                           &changes);
     sources[0] = sst_sorter_source(&changes);

@@ -182,6 +182,17 @@ carry_promotion(struct system_records *present, struct system_records *out)
     system_records_put(out, slice_str(MIRROR_KEY), promoted ? value : NULL);
 }
 
+void
+system_records_continue(struct system_records *s, const struct merged_state *from)
+{
+    struct t4_slice key = slice_str(MERGES_KEY);
+    struct buffer value = {0};
+
+    merge_record_continue(&value, system_records_get(s, key), *from);
+    system_records_put(s, key, &(struct t4_slice){value.data, value.len});
+    buffer_free(&value);
+}
+
 t4_status
 system_records_carry_over(struct system_records *past, struct system_records *present,
                           bool with_users, struct system_records *out,

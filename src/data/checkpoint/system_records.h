@@ -10,6 +10,7 @@
 
 #include "base/error.h"
 #include "base/slice.h"
+#include "format/merges.h"
 
 struct system_record {
     struct t4_slice key, value; /* the key has no space byte */
@@ -41,5 +42,8 @@ void system_records_free(struct system_records *s);
 t4_status system_records_carry_over(struct system_records *past,
                                     struct system_records *present, bool with_users,
                                     struct system_records *out, struct error *error);
+
+/* Notes the state that a fork or a restore goes on from; see merge_record_continue(). */
+void system_records_continue(struct system_records *s, const struct merged_state *from);
 
 #endif

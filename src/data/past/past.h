@@ -59,6 +59,8 @@ t4_status past_open(struct past *p, const struct past_view_options *o,
                     struct past_view **out, struct error *error);
 void past_close(struct past_view *v); /* NULL is allowed */
 t4_moment past_moment(const struct past_view *v);
+/* A key that was deleted up to this revision may have left no trace. */
+int64_t past_forgotten_below(const struct past_view *v);
 
 /*
  * A t4_kv with version 0 stands for a key that does not exist.  Its mod_revision is that

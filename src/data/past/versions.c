@@ -26,9 +26,9 @@ report(const struct descent *h, const t4_kv *kv, int64_t revision)
     return h->fn(h->arg, &d) ? T4_OK : T4_DONE;
 }
 
-/* A key that was deleted before this revision may have left no trace.  Only a base does that. */
-static int64_t
-forgotten_below(const struct past_view *v)
+/* Only the oldest run drops deleted keys. */
+int64_t
+past_forgotten_below(const struct past_view *v)
 {
     const struct past_run *oldest = v->layer[v->n_layers - 1].run;
 
@@ -59,8 +59,8 @@ read_versions(struct descent *h, struct past_view *v, struct t4_slice key,
         h->next = kv.mod_revision - 1;
         return report(h, &kv, kv.mod_revision);
     }
-    if (restore == 0 || (kv.version == 0 && forgotten_below(v) > restore)) {
-        h->next = forgotten_below(v) - 1;
+    if (restore == 0 || (kv.version == 0 && past_forgotten_below(v) > restore)) {
+        h->next = past_forgotten_below(v) - 1;
         return T4_OK;
     }
     h->next = restore - 1;

@@ -1,0 +1,69 @@
+/*
+ * merge_int.h - what the files of a merge share.
+ *
+ * sql-like-docs/internals/branches.md explains the method.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef TRAVEL_MERGE_INT_H
+#define TRAVEL_MERGE_INT_H
+
+#include "base/memory.h"
+#include "format/merges.h"
+#include "travel/travel_int.h"
+
+/* A database at one moment: the source, the target, or a state that both contain. */
+struct merge_side {
+    struct past_database database;
+    struct history_moment moment;
+    t4_moment at;
+    bool can_record, has_scripts;
+    struct buffer stored;       /* its record; empty: it has none */
+    struct merge_record record; /* decoded, and with the side's own state added last */
+    struct past_view *deletions;
+};
+
+struct merge {
+    const struct travel_context *context;
+    const struct travel_request *request;
+    struct past past;
+    struct plan plan;
+    struct merge_side source, target;
+    struct t4_slice lo, hi; /* the request's range, as in a merged_state */
+
+    /* The earlier of the forks by which the two left their common ancestor. */
+    struct past_database fork_database;
+    struct checkpoint_name fork;
+    struct past_view *fork_view;
+};
+
+/* --- merge_sides.c ------------------------------------------------------------------ */
+
+/* Completes a side whose database is open.  Close it even after a failure. */
+t4_status merge_side_read(struct merge *m, struct merge_side *s, t4_moment at,
+                          struct error *error);
+void merge_side_close(struct merge_side *s);
+/* Returns the newest state of a timeline that the record has for this key, or NULL. */
+const struct merged_state *merge_newest(const struct merge_record *r,
+                                        const struct merged_state *timeline,
+                                        struct t4_slice key);
+/* The revision of `of` up to which `by` contains it, for this key; 0: no record says. */
+int64_t merge_shared_revision(const struct merge_side *of, const struct merge_side *by,
+                              struct t4_slice key);
+/* False if the two may have exchanged this key in merges that the records lack. */
+bool merge_is_recorded(const struct merge *m, struct t4_slice key);
+plan_record_fn merge_write_record;
+
+/* --- merge_base.c ------------------------------------------------------------------- */
+
+/* Adds the keys that the merge must write to the plan. */
+t4_status merge_plan(struct merge *m, struct error *error);
+
+/* --- merge_versions.c --------------------------------------------------------------- */
+
+/* Sets *never if the logs prove that nothing was merged on either side since the fork. */
+t4_status merge_find_earlier(struct merge *m, bool *never, struct error *error);
+/* Plans a key without a base.  d->before is the target's version, d->after the source's. */
+t4_status merge_by_versions(struct merge *m, const t4_difference *d, struct error *error);
+
+#endif

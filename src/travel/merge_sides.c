@@ -1,0 +1,182 @@
+/*
+ * merge_sides.c - reads the records of a merge's two sides, and writes the target's next one.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "data/script/record.h"
+#include "travel/merge_int.h"
+
+/* --- reading ------------------------------------------------------------------------ */
+
+static t4_status
+read_system(struct merge *m, struct merge_side *s, struct history_moment moment,
+            t4_moment *at, struct error *error)
+{
+    struct past_view_options o = {.database = s->database,
+                                  .moment = moment,
+                                  .system = true,
+                                  .key = slice_str(MERGES_KEY),
+                                  .range_end = slice_of("", 1)};
+    struct past_view *view;
+    t4_status status = past_open(&m->past, &o, &view, error);
+    t4_kv kv;
+
+    buffer_clear(&s->stored);
+    if (status == T4_OK)
+        *at = past_moment(view);
+    while (status == T4_OK && !s->has_scripts &&
+           (status = past_next(view, &kv, error)) == T4_OK) {
+        if (slice_equal(kv.key, o.key))
+            buffer_append_slice(&s->stored, kv.value);
+        s->has_scripts = script_is_key(kv.key);
+    }
+    past_close(view);
+    return status == T4_DONE ? T4_OK : status;
+}
+
+/* Turns the newest record into that of an earlier revision. */
+static void
+rewind_record(struct merge_side *s)
+{
+    struct merge_record *r = &s->record;
+
+    while (r->n > 0 && r->state[r->n - 1].since > s->at.revision)
+        r->n--;
+    if (r->timeline > s->at.revision) { /* a restore has replaced the one that we need */
+        merge_record_free(r);
+        s->can_record = false;
+    }
+}
+
+t4_status
+merge_side_read(struct merge *m, struct merge_side *s, t4_moment at, struct error *error)
+{
+    struct branch_folder folder = object_folder(s->database.store);
+    uint32_t format = folder.id == 0 ? travel_directory_format(m->context) : 0;
+    t4_status status = read_system(m, s, travel_moment(at), &s->at, error);
+    /* A moment without its log has no time, and only its keys can be read. */
+    bool lacks_log = at.revision > 0 && s->at.time_ms == 0;
+
+    if (status == T4_OK && lacks_log)
+        status = read_system(m, s, (struct history_moment){0}, &(t4_moment){0}, error);
+    if (status == T4_OK)
+        status = objectlog_data_format(s->database.log, &format, error);
+    if (status != T4_OK)
+        return status;
+    if (s->stored.len > 0 && !merge_record_decode(buffer_slice(&s->stored), &s->record)) {
+        error_set(error, T4_E_CORRUPT, "the record of merges in %s is damaged",
+                  object_url(s->database.store));
+        return error_hint(error, "restore that database to an earlier moment");
+    }
+    s->can_record = format >= DATA_FORMAT_MERGES;
+    if (lacks_log)
+        rewind_record(s);
+    s->moment =
+        travel_moment(at.checkpoint != 0 ? at : (t4_moment){.revision = s->at.revision});
+    merge_record_add(&s->record, &(struct merged_state){.database = folder,
+                                                        .timeline = s->record.timeline,
+                                                        .revision = s->at.revision,
+                                                        .how = MERGED_CONTINUED,
+                                                        .since = s->at.revision});
+    return T4_OK;
+}
+
+void
+merge_side_close(struct merge_side *s)
+{
+    past_close(s->deletions);
+    merge_record_free(&s->record);
+    buffer_free(&s->stored);
+    travel_close(&s->database);
+}
+
+/* --- what the two know of each other ------------------------------------------------ */
+
+const struct merged_state *
+merge_newest(const struct merge_record *r, const struct merged_state *timeline,
+             struct t4_slice key)
+{
+    const struct merged_state *newest = NULL;
+
+    for (size_t i = 0; i < r->n; i++) {
+        const struct merged_state *s = &r->state[i];
+
+        if (merged_same_timeline(s, timeline) && merged_has_key(s, key) &&
+            (newest == NULL || s->revision > newest->revision))
+            newest = s;
+    }
+    return newest;
+}
+
+/* Revisions rise through forks and restores, so the last shared state has the highest. */
+int64_t
+merge_shared_revision(const struct merge_side *of, const struct merge_side *by,
+                      struct t4_slice key)
+{
+    for (size_t i = of->record.n; i-- > 0;) {
+        const struct merged_state *own = &of->record.state[i], *seen;
+
+        if (own->how == MERGED_CONTINUED &&
+            (seen = merge_newest(&by->record, own, key)) != NULL)
+            return seen->revision < own->revision ? seen->revision : own->revision;
+    }
+    return 0;
+}
+
+bool
+merge_is_recorded(const struct merge *m, struct t4_slice key)
+{
+    int64_t source = merge_shared_revision(&m->source, &m->target, key),
+            target = merge_shared_revision(&m->target, &m->source, key);
+
+    return m->source.can_record && m->target.can_record && (source > 0 || target > 0) &&
+           m->source.record.forgotten <= source && m->target.record.forgotten <= target;
+}
+
+/* --- writing ------------------------------------------------------------------------ */
+
+/* Limits a state to the keys that are merged.  False: none of them is in its range. */
+static bool
+narrow(const struct merge *m, struct merged_state *s)
+{
+    if (slice_compare(s->lo, m->lo) < 0)
+        s->lo = m->lo;
+    if (m->hi.len > 0 && (s->hi.len == 0 || slice_compare(m->hi, s->hi) < 0))
+        s->hi = m->hi;
+    return s->hi.len == 0 || slice_compare(s->lo, s->hi) < 0;
+}
+
+bool
+merge_write_record(struct plan *p, struct t4_slice stored, int64_t revision,
+                   struct buffer *out)
+{
+    const struct merge *m = container_of(p, struct merge, plan);
+    const struct merge_record *source = &m->source.record;
+    const struct merged_state *own = &m->target.record.state[m->target.record.n - 1];
+    bool writes = p->operations.len > 0;
+    struct merge_record next = {0};
+    size_t had;
+
+    if (!slice_equal(stored, buffer_slice(&m->target.stored)))
+        return false;
+    if (stored.len > 0)
+        merge_record_decode(stored, &next); /* merge_side_read() has checked it */
+    had = next.n;
+    for (size_t i = 0; i < source->n; i++) {
+        struct merged_state s = source->state[i];
+        bool is_source = i + 1 == source->n;
+
+        /* A trigger may write anything in the merge's revision. */
+        s.how =
+            is_source && writes && !m->target.has_scripts ? MERGED_WRITTEN : MERGED_OTHER;
+        s.since = revision + writes;
+        if (narrow(m, &s) && !merged_same_timeline(&s, own) &&
+            (is_source || !merge_record_covers(source, i + 1, &s)) &&
+            !merge_record_covers(&next, 0, &s))
+            merge_record_add(&next, &s);
+    }
+    if (next.n > had)
+        merge_record_encode(out, &next);
+    merge_record_free(&next);
+    return true;
+}

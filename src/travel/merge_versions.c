@@ -1,0 +1,204 @@
+/*
+ * merge_versions.c - merges a key whose base is unknown, or no longer kept.
+ *
+ * Values cannot tell then who has changed a key, but revisions can: a version gives way
+ * only to a side that has seen it.  In doubt, the key is in conflict.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "travel/merge_int.h"
+
+/* --- were there earlier merges? ----------------------------------------------------- */
+
+struct search {
+    struct past_scan scan;
+    bool found;
+};
+
+static bool
+look_for_merge(struct past_scan *scan, const struct entry *e,
+               struct byte_reader *mutations)
+{
+    struct search *s = container_of(scan, struct search, scan);
+
+    (void)mutations;
+    s->found =
+        e->origin.via == VIA_NONE || slice_equal(e->origin.name, slice_str(MERGE_ORIGIN));
+    return !s->found;
+}
+
+static t4_status
+search_log(struct merge *m, struct branch_folder folder, bool *never, struct error *error)
+{
+    const struct travel_context *c = m->context;
+    struct past_database d = {.store = object_view(c->store, folder)};
+    struct branch_options b = travel_branch_options(c);
+    struct search s = {
+        .scan = {.after.revision = m->fork.revision, .entry = look_for_merge}};
+    struct checkpoint_name first = {0};
+    struct history_window kept = {0};
+    t4_status status = travel_open_log(c, &d, error);
+    struct history_options h = travel_history_options(c, &d);
+
+    b.store = d.store;
+    *never = status == T4_OK && objectlog_lock(d.log)->move != MOVE_REMOVED;
+    if (*never && folder.id != 0)
+        status = branch_base(&b, &first, error);
+    if (*never && status == T4_OK)
+        status = history_window(&h, &kept, error);
+    *never &= kept.oldest.index <= 1 || kept.oldest.revision <= m->fork.revision ||
+              kept.oldest.revision <= first.revision;
+    if (*never && status == T4_OK)
+        status = past_scan(&m->past, &d, &s.scan, error);
+    *never &= !s.found && s.scan.cut.revision == 0;
+    travel_close(&d);
+    return status;
+}
+
+/* Searches the common ancestor, and each database from there to the two sides. */
+t4_status
+merge_find_earlier(struct merge *m, bool *never, struct error *error)
+{
+    struct branch_folder fork = object_folder(m->fork_database.store);
+    const struct merge_side *side[] = {&m->source, &m->target};
+    t4_status status = T4_OK;
+
+    *never = true;
+    for (size_t k = 0; k < 2 && status == T4_OK; k++) {
+        const struct ancestry *a;
+        bool is_done = false;
+
+        status = object_ancestry(side[k]->database.store, &a, error);
+        for (size_t n = status == T4_OK ? a->n : 0; status == T4_OK && *never && !is_done;
+             n--) {
+            struct branch_folder folder = {n > 1 ? a->step[n - 2].id : 0,
+                                           n > 0 ? a->step[n - 1].id : 0};
+
+            is_done = folder.id == fork.parent;
+            if (!is_done || k == 0)
+                status = search_log(m, folder, never, error);
+        }
+    }
+    return status;
+}
+
+/* --- one key ------------------------------------------------------------------------ */
+
+/* Has `by` seen what `of` wrote to this key at `revision`? */
+static bool
+has_seen(const struct merge *m, const struct merge_side *by, const struct merge_side *of,
+         const t4_kv *kv, int64_t revision)
+{
+    int64_t shared = merge_shared_revision(of, by, kv->key);
+
+    /* A merge may have skipped a key with a lease, so only a fork surely brought it. */
+    if (shared == 0 || (kv->lease != 0 && of == &m->target && shared > m->fork.revision))
+        shared = m->fork.revision;
+    for (size_t i = 0; revision > shared && i < of->record.n; i++) {
+        const struct merged_state *s = &of->record.state[i], *seen;
+
+        if (s->how == MERGED_WRITTEN && s->since == revision &&
+            (seen = merge_newest(&by->record, s, kv->key)) != NULL)
+            return seen->revision >= s->revision;
+    }
+    return revision <= shared;
+}
+
+/* Could the key have come to `of` from a state that `by` has, too? */
+static bool
+may_be_shared(const struct merge *m, const struct merge_side *by,
+              const struct merge_side *of, const t4_kv *kv)
+{
+    for (size_t i = 0; i + 1 < of->record.n; i++) {
+        const struct merged_state *s = &of->record.state[i];
+
+        if (s->since == kv->create_revision &&
+            merge_newest(&by->record, s, kv->key) != NULL)
+            return true;
+    }
+    return kv->create_revision <= of->record.trimmed || !merge_is_recorded(m, kv->key);
+}
+
+static t4_status
+open_for_lookups(struct merge *m, struct past_view_options o, struct past_view **view,
+                 struct error *error)
+{
+    o.key = m->request->key;
+    o.range_end = m->request->range_end;
+    o.is_for_lookups = true;
+    return *view != NULL ? T4_OK : past_open(&m->past, &o, view, error);
+}
+
+enum deletion { DELETED, NOT_DELETED, FORGOTTEN };
+
+/* Did a side that lacks the key delete it after the fork? */
+static t4_status
+find_deletion(struct merge *m, struct merge_side *s, struct t4_slice key,
+              enum deletion *out, struct error *error)
+{
+    struct past_view_options o = {
+        .database = s->database, .moment = s->moment, .since = m->fork.revision};
+    t4_status status = open_for_lookups(m, o, &s->deletions, error);
+    t4_kv kv;
+
+    o.since = 0;
+    if (status == T4_E_COMPACTED)
+        status = open_for_lookups(m, o, &s->deletions, error);
+    if (status == T4_OK)
+        status = past_get(s->deletions, key, &kv, error);
+    if (status == T4_OK)
+        *out = kv.mod_revision > m->fork.revision                      ? DELETED
+               : past_forgotten_below(s->deletions) > m->fork.revision ? FORGOTTEN
+                                                                       : NOT_DELETED;
+    return status;
+}
+
+static t4_status
+add_conflict(struct merge *m, const t4_difference *d, struct error *error)
+{
+    struct past_view_options o = {.database = m->fork_database, .moment.kept = &m->fork};
+    t4_status status = open_for_lookups(m, o, &m->fork_view, error);
+    t4_kv then;
+
+    if (status == T4_OK)
+        status = past_get(m->fork_view, d->key, &then, error);
+    if (status == T4_OK)
+        plan_add_conflict(&m->plan, &(t4_difference){.key = d->key,
+                                                     .before = past_existing(&then),
+                                                     .after = d->after});
+    return status;
+}
+
+t4_status
+merge_by_versions(struct merge *m, const t4_difference *d, struct error *error)
+{
+    struct merge_side *source = &m->source, *target = &m->target;
+    const t4_kv *ours = d->before, *theirs = d->after;
+    enum deletion deletion = NOT_DELETED;
+    t4_status status = T4_OK;
+
+    if (theirs != NULL && has_seen(m, target, source, theirs, theirs->mod_revision))
+        return T4_OK;
+    if (ours != NULL && has_seen(m, source, target, ours, ours->mod_revision)) {
+        plan_add(&m->plan, d);
+        return T4_OK;
+    }
+    if (ours != NULL &&
+        (theirs != NULL || has_seen(m, source, target, ours, ours->create_revision)))
+        return add_conflict(m, d, error);
+    if (ours != NULL) {
+        /* A mere doubt is no conflict here: --strategy=theirs would delete our own new keys. */
+        if (may_be_shared(m, source, target, ours))
+            status = find_deletion(m, source, d->key, &deletion, error);
+        return status == T4_OK && deletion == DELETED ? add_conflict(m, d, error)
+                                                      : status;
+    }
+    if (has_seen(m, target, source, theirs, theirs->create_revision))
+        deletion = DELETED;
+    else if (may_be_shared(m, target, source, theirs))
+        status = find_deletion(m, target, d->key, &deletion, error);
+    if (status != T4_OK || deletion != NOT_DELETED)
+        return status == T4_OK ? add_conflict(m, d, error) : status;
+    plan_add(&m->plan, d);
+    return T4_OK;
+}
