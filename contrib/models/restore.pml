@@ -9,6 +9,9 @@
  * it was written for.  A leader may stall anywhere.  It may restore content 0 (checkpoint K),
  * or undo its last restore.  -DNOFILES omits garbage collection, for fewer states.
  *
+ * A leader that resigns while its swap is in flight is one that stalls just before the swap,
+ * and does nothing after it.  So the swap may land at any later time, or never.
+ *
  * Property: nobody applies a segment to the wrong content or skips an acknowledged one.  No
  * revision is acknowledged twice.  Everything that the manifest reaches exists.
  *
@@ -19,6 +22,7 @@
  *  -DLOGFIRST    the log records the restore before the manifest does
  *  -DNOBUMP      revisions continue from the restored one
  *  -DUNDRAINED   a write is in flight during the swap
+ *  -DCARRYON     the leader gives up on a swap in flight, and writes on without resigning
  *  -DOLDCOPY     a reader that meets a new generation does not read the manifest again
  *  -DSTALEBASE   the leader picks K from a manifest that it read before its term
  *
@@ -132,7 +136,16 @@ proctype Leader(byte me)
            :: else -> dead = 1
            fi
        }
-#ifdef LOGFIRST
+#ifdef CARRYON
+    :: atomic {
+           !dead && !under_way && !frozen && restores < RESTORES && m_k ->
+           restores++; frozen = 1; base = n; undo = r
+       }
+    :: atomic {                                              /* the swap lands */
+           frozen && m_term == me && m_slot < base && m_gen == g ->
+           frozen = 0; m_content = 0; m_slot = base; m_below = me; m_rev = undo + 1; m_gen++
+       }
+#elif defined(LOGFIRST)
     :: atomic {
            !dead && !under_way && !marked && n < SLOTS && restores < RESTORES && m_k && own[n] == 0 ->
            own[n] = me; gen[n] = g + 1; before[n] = 0; after[n] = n + 1; r++; rev[n] = r;
