@@ -38,8 +38,9 @@ def work(server):
         for number in range(70):
             client.put(b"key/%d" % (number % 5), os.urandom(number * 100), lease=lease)
         client.compact(client.delete(b"key/0").header.revision - 3, True)
+        client.put(b"checkpoint", b"1")  # a compaction alone does not make one due
         index = metric(server, "t4_log_index")
-        assert until(lambda: metric(server, "t4_checkpoint_index") >= index, 600), server.log_tail()
+        assert until(lambda: metric(server, "t4_checkpoint_index") >= index), server.log_tail()
         client.put(b"last", b"1")
     return see(server)
 

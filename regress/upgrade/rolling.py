@@ -3,7 +3,7 @@
 
   make check-release [RELEASE=/path/to/t4]
 
-Clients write, renew a lease, abandon others and watch throughout.  Timeouts are the defaults.
+Clients write, call a script, renew a lease, abandon others and watch throughout.  Timeouts are the defaults.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -29,6 +29,7 @@ OLD, NEW = Release(os.environ["T4_RELEASE"]), Release(t4test.T4.binary)
 # Far above a failover, and below the 12 s for which a restarted server waits for silent members.
 STALL_SECONDS = 8
 KEPT_LEASE, KEPT_TTL = 7, 30
+MODULE = b"#!t4 lua name=m\nfunction put(_, key) kv.put(key, key) end"
 
 
 class Load(contextlib.AbstractContextManager):
@@ -40,6 +41,7 @@ class Load(contextlib.AbstractContextManager):
         self.events = [[] for _ in servers]  # (revision, key, type)
         self.problems = []
         self.writing = self.watching = True
+        servers[0].client.call("Script/Load", api.LoadRequest(sources=[MODULE]))
         servers[0].client.lease_grant(KEPT_TTL, KEPT_LEASE)
         self.first = servers[0].client.put(b"kept", lease=KEPT_LEASE).header.revision + 1
         self.writers = [self.begin(self.write, n) for n in range(len(servers))] + [self.begin(self.renew)]
@@ -55,11 +57,13 @@ class Load(contextlib.AbstractContextManager):
         thread.start()
         return thread
 
-    def repeat(self, n, request, pause):
+    def repeat(self, home, request, pause):
+        n = home
         for serial in itertools.takewhile(lambda _: self.writing, itertools.count()):
             try:
                 request(self.clients[n % len(self.clients)], serial)
-                n += serial % 100 == 0  # so that a restarted server gets requests again
+                if serial % 20 == 0:  # so that a restarted server gets requests again
+                    n = home
             except grpc.RpcError as error:
                 if error.code().name not in ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED"):
                     self.problems.append("%s: %s" % (error.code().name, error.details()))
@@ -71,7 +75,10 @@ class Load(contextlib.AbstractContextManager):
             key, lease = b"key/%d/%d" % (n, serial), 0
             if serial % 200 == 0:
                 key, lease = b"abandoned/" + key, client.lease_grant(KEPT_TTL // 3).ID
-            revision = client.put(key, key, lease=lease).header.revision
+            if serial % 10 == 5:
+                revision = client.call("Script/Call", api.CallRequest(name="m.put", strings=[key])).header.revision
+            else:
+                revision = client.put(key, key, lease=lease).header.revision
             self.acked.append((time.monotonic(), key, revision))
         self.repeat(n, put, 0.01)
 
@@ -138,11 +145,17 @@ class Upgrade:
         for server, release in zip(self.servers, releases):
             if server.binary != release.binary:
                 self.replace(server, release)
-        first = self.servers[0]
-        while (leader := self.settle()[0]) is not first:
-            with contextlib.suppress(grpc.RpcError):
-                leader.client.call("Maintenance/MoveLeader", api.MoveLeaderRequest(targetID=first.id()))
-        return first
+        self.give_lead(self.servers[0])
+        return self.settle()[0]
+
+    def give_lead(self, server):
+        def leads():
+            for leader in [other for other in self.servers if other is not server and other.leads()]:
+                with contextlib.suppress(grpc.RpcError):
+                    leader.client.call("Maintenance/MoveLeader", api.MoveLeaderRequest(targetID=server.id()))
+            return server.leads()
+        self.settle()
+        wait_for("the lead to move", leads)
 
     def kill_all(self, *releases):
         for server in self.servers:
@@ -224,14 +237,20 @@ def raised_format(up):
         up.roll(NEW)
         TAP.equal({server.status()["data_format"] for server in up.servers}, {OLD.data_format},
                   "until now the data format is that of " + str(OLD))
-        for server in up.servers:
-            server.options.append("--data-format=%d" % NEW.data_format)
-            up.replace(server, NEW)
-        wait_for("the format", lambda: {server.status()["data_format"] for server in up.servers} == {NEW.data_format})
+        first, second, forgotten = up.servers
+        up.arrange(NEW, NEW, OLD)
+        first.options.append("--data-format=%d" % NEW.data_format)
+        up.replace(first, NEW)
+        up.give_lead(first)
+        wait_for("the format", lambda: second.status()["data_format"] == NEW.data_format)
+        up.load.progress()
+        TAP.ok(wait_for("/readyz", lambda: not forgotten.is_ready()), "a forgotten server of %s is not ready" % OLD)
+        up.replace(forgotten, NEW)
+        wait_for("the format", lambda: forgotten.status()["data_format"] == NEW.data_format)
     with up.step("the others go on while %s refuses" % OLD):
         leader, _, follower = up.settle()
         follower.stop()
-        follower.options.pop()
+        follower.options = [option for option in follower.options if "--data-format" not in option]
         follower.binary = OLD.binary
         before = listing(follower.data_dir)
         TAP.ok("has format %d" % NEW.data_format in refusal(follower) and listing(follower.data_dir) == before,
