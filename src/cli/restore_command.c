@@ -112,10 +112,11 @@ print_moment_json(const char *name, t4_moment m)
 static void
 print_period_json(const t4_period *p)
 {
-    static const char *const kinds[] = {"other",      "window",  "gap",
-                                        "checkpoint", "restore", "mark"};
+    static const char *const kinds[] = {"other",   "window", "gap",      "checkpoint",
+                                        "restore", "mark",   "restoring"};
 
-    printf("{\"kind\":\"%s\",", kinds[(uint64_t)p->kind <= T4_PERIOD_MARK ? p->kind : 0]);
+    printf("{\"kind\":\"%s\",",
+           kinds[(uint64_t)p->kind <= T4_PERIOD_RESTORING ? p->kind : 0]);
     print_moment_json("first", p->first);
     putchar(',');
     print_moment_json("last", p->last);
@@ -151,6 +152,10 @@ print_period(const t4_period *p)
         printf("restore     %s, back to revision %" PRId64
                "; to undo: --to-revision=%" PRId64 "\n",
                to, p->restored, p->first.revision);
+    else if (p->kind == T4_PERIOD_RESTORING && p->restored > 0)
+        printf("restoring   since %s, back to revision %" PRId64 "\n", to, p->restored);
+    else if (p->kind == T4_PERIOD_RESTORING)
+        printf("restoring   since %s\n", to);
 }
 
 static void

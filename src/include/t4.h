@@ -721,10 +721,11 @@ typedef struct t4_branch {
 #define T4_PERIOD_CHECKPOINT 3 /* both moments are the checkpoint */
 #define T4_PERIOD_RESTORE 4    /* the moments just before and just after a restore */
 #define T4_PERIOD_MARK 5       /* both moments are the mark */
+#define T4_PERIOD_RESTORING 6  /* both moments are the start of a restore in progress */
 typedef struct t4_period {
     int64_t kind; /* T4_PERIOD_* */
     t4_moment first, last;
-    int64_t restored;     /* RESTORE: the revision that it brought back */
+    int64_t restored;     /* RESTORE, RESTORING: the revision brought back; 0: unknown */
     const char *text;     /* MARK */
     struct t4_slice user; /* MARK: its author */
     int64_t bytes, runs;  /* CHECKPOINT, if sizes were requested */

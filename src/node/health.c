@@ -71,6 +71,10 @@ node_health(struct node *n, struct node_health *out)
     else
         look_at_single_server(n, out);
     out->leads = out->leader == n->core.identity.member_id;
+    if (out->is_ready && atomic_load(&n->restoring.is_stalled)) {
+        out->is_ready = false;
+        explain(out, "writes wait for a restore, ", "which waits for the object store");
+    }
     ASSERT(!out->is_ready || out->leader != 0);
     if (out->is_ready && out->why[0] == '\0')
         look_at_limits(n, out);

@@ -14,6 +14,7 @@
 #include "node/checking_int.h"
 #include "node/lead_int.h"
 #include "node/replace_int.h"
+#include "node/restore.h"
 #include "node/sync_int.h"
 #include "node/upkeep_int.h"
 
@@ -32,7 +33,8 @@ struct whole_state {
 struct restoring {
     struct mutex lock;
     struct condition ended;
-    bool is_running; /* [lock] */
+    struct node_restore_view view; /* [lock] */
+    _Atomic bool is_stalled; /* writes have waited for it so long that we are not ready */
 };
 
 struct node {

@@ -4,6 +4,9 @@
  * The restore is one swap of the manifest.  Every step that can fail comes before it, except
  * for writes to the local disk.  sql-like-docs/internals/restore.md has the steps.
  *
+ * The restoring thread may be blocked in the store at any step.  So a second thread watches
+ * over the caller and the time for which writes wait, and cancels the restore's requests.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
@@ -12,6 +15,7 @@
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "node/disk_int.h"
 #include "node/member_int.h"
 #include "node/node_int.h"
@@ -22,6 +26,19 @@
 #define POLL_NS 1000000u
 #define UPLOAD_NS UINT64_C(30000000000)
 #define STOP_NS UINT64_C(5000000000)
+#define WATCH_NS (50 * MILLISECOND)
+#define STALLED_NS (2 * SECOND)
+/* How long a step may hold up the writes of a cluster, whose other servers could go on. */
+#define STEP_NS (10 * SECOND)
+#define SWAP_NS (5 * SECOND)
+
+enum step {
+    STEP_PREPARE, /* writes continue */
+    STEP_BRIEF,   /* writes wait for a few requests */
+    STEP_LONG,    /* writes wait for work that grows with the log */
+    STEP_SWAP,    /* the manifest may change at any moment */
+    STEP_DONE
+};
 
 struct restore {
     struct node *node;
@@ -33,7 +50,154 @@ struct restore {
     struct checkpoint_object checkpoint;
     struct checkpoint_restore facts;
     uint8_t sha[HASH_BYTES];
+    bool may_have_happened; /* the swap was sent */
+
+    struct object_store *store; /* a view that can be cancelled alone */
+    struct thread supervisor;
+    _Atomic bool has_resigned;
+    /* The rest, and the pointer `log`, change only under restoring.lock. */
+    enum step step;
+    uint64_t held_ns;         /* since when writes wait */
+    uint64_t due_ns;          /* when the step has taken too long; 0: never */
+    const char *cancelled_by; /* the reason, or NULL */
 };
+
+/* --- supervision -------------------------------------------------------------------- */
+
+static bool
+is_abandoned(const struct restore *r)
+{
+    return r->request->is_abandoned != NULL && r->request->is_abandoned(r->request->arg);
+}
+
+/* [lock] */
+static void
+cancel(struct restore *r, const char *reason)
+{
+    if (r->cancelled_by == NULL)
+        r->cancelled_by = reason;
+    object_cancel(r->store);
+    if (r->log != NULL)
+        objectlog_stop(r->log);
+}
+
+/* The next leader fences the manifest before it serves, which decides our swap for good. */
+static void
+resign(struct restore *r)
+{
+    if (!atomic_exchange(&r->has_resigned, true))
+        member_resign(r->node->core.member);
+}
+
+/* Sets is_stalled, and tells those who watch this server's health of a change. */
+static void
+note_stall(struct restore *r)
+{
+    struct restoring *s = &r->node->restoring;
+    bool is_stalled;
+
+    mutex_lock(&s->lock);
+    is_stalled =
+        s->view.holds_writes && core_now(&r->node->core) - r->held_ns >= STALLED_NS;
+    mutex_unlock(&s->lock);
+    if (atomic_exchange(&s->is_stalled, is_stalled) != is_stalled)
+        core_tell_lead_change(&r->node->core);
+}
+
+static void *
+supervise(void *arg)
+{
+    struct restore *r = arg;
+    struct restoring *s = &r->node->restoring;
+    const struct core *c = &r->node->core;
+    uint64_t stop_ns = 0;
+
+    for (bool is_over = false; !is_over;) {
+        bool has_gone = is_abandoned(r), is_late, must_resign;
+        uint64_t now = core_now(c);
+
+        if (stop_ns == 0 && atomic_load(&c->stopping))
+            stop_ns = now + STOP_NS;
+        mutex_lock(&s->lock);
+        is_late = c->member != NULL && r->due_ns != 0 && now >= r->due_ns;
+        must_resign = is_late && r->step == STEP_SWAP;
+        if (is_late)
+            cancel(r, "this server cannot reach the object store");
+        else if (has_gone && r->step < STEP_SWAP)
+            cancel(r, "its client has given up");
+        else if (stop_ns != 0 && now >= stop_ns)
+            cancel(r, "the server is stopping");
+        is_over = r->step == STEP_DONE || must_resign;
+        if (!is_over)
+            condition_wait_for(&s->ended, &s->lock, WATCH_NS);
+        mutex_unlock(&s->lock);
+        if (must_resign)
+            resign(r);
+        note_stall(r);
+    }
+    return NULL;
+}
+
+/* A long step is late only if the store keeps failing. */
+static void
+on_degraded(void *arg, const struct error *why)
+{
+    struct restore *r = arg;
+
+    mutex_lock(&r->node->restoring.lock);
+    if (r->step == STEP_LONG && (why == NULL || r->due_ns == 0))
+        r->due_ns = why != NULL ? core_now(&r->node->core) + STEP_NS : 0;
+    mutex_unlock(&r->node->restoring.lock);
+}
+
+static bool
+is_cancelled(struct restore *r)
+{
+    bool cancelled;
+
+    mutex_lock(&r->node->restoring.lock);
+    cancelled = r->cancelled_by != NULL;
+    mutex_unlock(&r->node->restoring.lock);
+    return cancelled;
+}
+
+/* CANCELLED: the step must not begin. */
+static t4_status
+begin_step(struct restore *r, enum step step)
+{
+    struct restoring *s = &r->node->restoring;
+    bool has_gone = step != STEP_DONE && is_abandoned(r), may_begin;
+    uint64_t now = core_now(&r->node->core);
+
+    mutex_lock(&s->lock);
+    if (has_gone)
+        cancel(r, "its client has given up");
+    may_begin = r->cancelled_by == NULL || step == STEP_DONE;
+    if (may_begin) {
+        r->step = step;
+        r->due_ns = step == STEP_BRIEF  ? now + STEP_NS
+                    : step == STEP_SWAP ? now + SWAP_NS
+                                        : 0;
+        if (!s->view.holds_writes)
+            r->held_ns = now;
+        s->view.holds_writes = step != STEP_DONE;
+        condition_broadcast(&s->ended);
+    }
+    mutex_unlock(&s->lock);
+    return may_begin ? T4_OK : T4_E_CANCELLED;
+}
+
+void
+node_restore_look(struct node *n, struct node_restore_view *out)
+{
+    struct restoring *s = &n->restoring;
+
+    mutex_lock(&s->lock);
+    *out = s->view;
+    mutex_unlock(&s->lock);
+}
+
+/* --- checks ------------------------------------------------------------------------- */
 
 static t4_status
 check_leading(const struct restore *r, struct error *error)
@@ -81,6 +245,8 @@ wait_for_store(struct restore *r, uint64_t index, struct error *error)
            publication_now(&n->publication).index < index) {
         if (check_leading(r, error) != T4_OK)
             return T4_E_UNAVAILABLE;
+        if (is_cancelled(r))
+            return T4_E_CANCELLED;
         if (core_now(&n->core) > deadline)
             return error_set(error, T4_E_TIMEOUT,
                              "the newest writes have not reached the object store");
@@ -139,18 +305,24 @@ open_manifest(struct restore *r, struct error *error)
 {
     const struct core *c = &r->node->core;
     struct objectlog_options options = {.env = c->options.env,
-                                        .store = c->options.store,
+                                        .store = r->store,
                                         .incarnation = c->identity.incarnation,
                                         .address = c->advertise_urls,
-                                        .timeout_ns = c->options.lead.timeout_ns};
+                                        .timeout_ns = c->options.lead.timeout_ns,
+                                        .arg = r,
+                                        .degraded = on_degraded};
     enum objectlog_found found;
+    struct objectlog *log;
     t4_status status;
 
     /* From here on nothing else writes the manifest, so nothing that we read is retired. */
     r->paused = atomic_load(&r->node->lead.checkpoints);
     if (r->paused != NULL)
         checkpointer_pause(r->paused);
-    status = objectlog_open(&options, &r->log, &found, error);
+    status = objectlog_open(&options, &log, &found, error);
+    mutex_lock(&r->node->restoring.lock);
+    r->log = log;
+    mutex_unlock(&r->node->restoring.lock);
     return status == T4_OK ? moment_check_restore(r->log, r->term, error) : status;
 }
 
@@ -166,8 +338,12 @@ write_runs(struct restore *r, struct error *error)
         return moment_write_foreign(&r->moment, r->request->foreign, r->log, r->term,
                                     index, error);
     status = moment_open(&r->moment, &source, &r->request->moment, error);
-    return status == T4_OK ? moment_write_runs(&r->moment, r->log, r->term, index, error)
-                           : status;
+    if (status != T4_OK)
+        return status;
+    mutex_lock(&r->node->restoring.lock);
+    r->node->restoring.view.revision = r->moment.point.revision;
+    mutex_unlock(&r->node->restoring.lock);
+    return moment_write_runs(&r->moment, r->log, r->term, index, error);
 }
 
 /* --- while writes wait -------------------------------------------------------------- */
@@ -294,19 +470,34 @@ give_up(struct core *c, struct error *error)
 }
 
 static t4_status
+leave_to_next_leader(struct restore *r, struct error *error)
+{
+    if (is_cancelled(r))
+        error_set(error, T4_E_UNKNOWN, "%s", r->cancelled_by);
+    error_wrap(error, "the restore may or may not have happened");
+    LOG_WARN("giving up the lead", "reason", error->message, NULL);
+    error_hint(error, "t4 restore list shows the outcome once there is a leader again");
+    return error->status = T4_E_UNKNOWN;
+}
+
+static t4_status
 switch_over(struct restore *r, struct evaluation *e, struct error *error)
 {
     struct hydration *next;
     t4_status status = filling_prepare(e->filling, &r->checkpoint, &next, error);
 
     if (status == T4_OK)
+        status = begin_step(r, STEP_SWAP);
+    r->may_have_happened = status == T4_OK;
+    if (status == T4_OK)
         status = moment_publish_restore(r->log, &r->checkpoint, r->sha, r->facts, error);
+    begin_step(r, STEP_DONE);
     if (e->core->member != NULL && (status == T4_OK || status == T4_E_UNKNOWN)) {
         hydration_free(next);
         r->paused = NULL; /* it ends with the term */
-        member_resign(e->core->member);
+        resign(r);
         core_set_leading(e->core, false);
-        return status;
+        return status == T4_OK ? T4_OK : leave_to_next_leader(r, error);
     }
     if (status != T4_OK) {
         hydration_free(next);
@@ -340,11 +531,12 @@ commit(struct restore *r, struct error *error)
     uint64_t began = core_lease_now(e->core);
     t4_status status = admit(r, e, error);
 
-    if (status == T4_OK)
+    if (status == T4_OK && (status = begin_step(r, STEP_BRIEF)) == T4_OK)
         status = wait_for_store(r, e->now.index, error);
-    if (status == T4_OK && is_present(r->request))
+    if (status == T4_OK && is_present(r->request) &&
+        (status = begin_step(r, STEP_LONG)) == T4_OK)
         status = write_runs(r, error);
-    if (status == T4_OK)
+    if (status == T4_OK && (status = begin_step(r, STEP_BRIEF)) == T4_OK)
         status = write_checkpoint(r, e, error);
     if (status == T4_OK)
         status = switch_over(r, e, error);
@@ -446,18 +638,54 @@ report(const struct restore *r, struct node_restored *out)
              "previous_revision", previous, "revision", revision, NULL);
 }
 
-/* Returns the previous value. */
+/* Returns false if another restore is running. */
 static bool
-set_running(struct restoring *s, bool running)
+begin(struct restore *r)
 {
-    bool before;
+    const struct node_options *o = &r->node->core.options;
+    struct restoring *s = &r->node->restoring;
+    bool is_free;
 
     mutex_lock(&s->lock);
-    before = s->is_running;
-    s->is_running = running;
+    is_free = !s->view.is_running;
+    if (is_free)
+        s->view = (struct node_restore_view){.is_running = true,
+                                             .began_ms = o->env->wall_ns(o->env->state) /
+                                                         MILLISECOND,
+                                             .revision = r->request->moment.revision};
+    mutex_unlock(&s->lock);
+    if (!is_free)
+        return false;
+    r->store = object_view(o->store, object_folder(o->store));
+    object_cancel_alone(r->store);
+    thread_start(&r->supervisor, "t4-restore", supervise, r);
+    return true;
+}
+
+/* Ends the supervision.  If that cancelled the restore before its swap, says why. */
+static t4_status
+conclude(struct restore *r, t4_status status, struct error *error)
+{
+    begin_step(r, STEP_DONE);
+    thread_join(&r->supervisor);
+    note_stall(r);
+    if (r->may_have_happened || r->cancelled_by == NULL)
+        return status;
+    LOG_WARN("a restore was cancelled", "reason", r->cancelled_by, NULL);
+    error_set(error, T4_E_TIMEOUT, "the restore was cancelled: %s", r->cancelled_by);
+    return error_hint(error, "nothing has changed; try again");
+}
+
+static void
+end(struct restore *r)
+{
+    struct restoring *s = &r->node->restoring;
+
+    object_close(r->store);
+    mutex_lock(&s->lock);
+    s->view = (struct node_restore_view){0};
     condition_broadcast(&s->ended);
     mutex_unlock(&s->lock);
-    return before;
 }
 
 t4_status
@@ -471,7 +699,7 @@ node_restore(struct node *n, const struct node_restore_request *request,
     if (n->core.leadership == NULL)
         return error_set(error, T4_E_INVALID,
                          "this database has no store, and so no history");
-    if (set_running(&n->restoring, true))
+    if (!begin(&r))
         return error_set(error, T4_E_BUSY, "another restore is running");
     lead_hold_checkpoints(&n->lead);
     status = announce(&r, error);
@@ -482,6 +710,7 @@ node_restore(struct node *n, const struct node_restore_request *request,
     closing = keep_old_files(&n->core);
     if (status == T4_OK)
         status = commit(&r, error);
+    status = conclude(&r, status, error);
     if (status == T4_OK && n->core.member != NULL)
         status = wait_for_next_term(&r, error);
     if (status == T4_OK)
@@ -495,7 +724,7 @@ node_restore(struct node *n, const struct node_restore_request *request,
         workers_submit(n->whole_state.worker, closing);
     else
         closing->run(closing);
-    set_running(&n->restoring, false);
+    end(&r);
     return status;
 }
 
@@ -505,7 +734,7 @@ restore_stop(struct node *n)
     struct restoring *s = &n->restoring;
 
     mutex_lock(&s->lock);
-    while (s->is_running)
+    while (s->view.is_running)
         if (!condition_wait_for(&s->ended, &s->lock, STOP_NS))
             object_cancel(n->core.options.store);
     mutex_unlock(&s->lock);

@@ -19,6 +19,11 @@ struct node_restore_request {
      * before it takes effect.  Returning false refuses it with DENIED.
      */
     bool (*admit)(void *arg, struct evaluation *e);
+    /*
+     * May be NULL.  Asked on any thread, often, and for the last time just before the restore
+     * takes effect.  True ends it with TIMEOUT.
+     */
+    bool (*is_abandoned)(void *arg);
     /* May be NULL.  Changes the system records that the database will continue with. */
     void (*edit)(void *arg, struct system_records *records);
     void *arg;
@@ -39,10 +44,20 @@ struct node_restored {
  * Blocks until the node serves the restored state.  Call it on a thread that may wait and
  * has no open reader.  UNKNOWN means that the restore may have happened.  After any other
  * error it has not: INVALID (the moment, the users, the data format), BUSY (another restore
- * is running), UNAVAILABLE (this server does not lead), and the store's errors.
+ * is running), UNAVAILABLE (this server does not lead), TIMEOUT (it was abandoned, or has
+ * held up a cluster's writes for too long), and the store's errors.
  */
 t4_status node_restore(struct node *n, const struct node_restore_request *request,
                        struct node_restored *out, struct error *error);
+
+struct node_restore_view {
+    bool is_running;
+    bool holds_writes;
+    uint64_t began_ms; /* since 1970 */
+    int64_t revision;  /* that it brings back; 0: not known yet */
+};
+/* Any thread; does not block. */
+void node_restore_look(struct node *n, struct node_restore_view *out);
 
 /*
  * Makes a checkpoint now if at least `bytes` of uploaded log are in none.  Waits for it up

@@ -86,6 +86,7 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
                                .node = s->node,
                                .is_confined = r->caller != NULL,
                                .admit = admit,
+                               .is_abandoned = is_abandoned,
                                .describe = r->caller != NULL ? describe : NULL,
                                .arg = r,
                                .is_limited = &r->travel.is_limited,

@@ -318,6 +318,14 @@ admit_restore(void *arg, struct evaluation *e)
     return admit(a->context, a->node, e) == ETCD_OK;
 }
 
+static bool
+is_abandoned(void *arg)
+{
+    const struct travel_context *c = ((const struct admission *)arg)->context;
+
+    return c->is_abandoned != NULL && c->is_abandoned(c->arg);
+}
+
 static void
 edit_restore(void *arg, struct system_records *records)
 {
@@ -338,6 +346,7 @@ travel_restore_node(const struct travel_context *c, const struct travel_leader *
 
     r.origin = c->origin;
     r.admit = admit_restore;
+    r.is_abandoned = is_abandoned;
     r.edit = request->edit != NULL ? edit_restore : NULL;
     r.arg = &a;
     status = node_restore(l->node, &r, &done, error);

@@ -104,6 +104,18 @@ travel_wait_for_store(const struct travel_context *c, struct error *error)
     return status;
 }
 
+/* A restore may hold up writes, and the list that shows it must not wait behind them. */
+static bool
+must_wait_for_store(const struct travel_context *c, const struct travel_request *q)
+{
+    struct node_restore_view restore;
+
+    if (c->node == NULL)
+        return false;
+    node_restore_look(c->node, &restore);
+    return q->op != TRAVEL_WINDOW || q->moment_only || !restore.is_running;
+}
+
 t4_status
 travel_run(const struct travel_context *c, const struct travel_request *q,
            t4_report *report, struct error *error)
@@ -115,7 +127,7 @@ travel_run(const struct travel_context *c, const struct travel_request *q,
 
     if (problem != NULL)
         return error_set(error, T4_E_INVALID, "%s", problem);
-    if (c->node != NULL && travel_wait_for_store(c, error) != T4_OK)
+    if (must_wait_for_store(c, q) && travel_wait_for_store(c, error) != T4_OK)
         return error->status;
     if (limited.max_bytes > most) /* the server has little memory */
         limited.max_bytes = most;

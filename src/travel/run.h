@@ -33,6 +33,8 @@ struct travel_context {
     bool is_confined;  /* the request may only name this database and its descendants */
     /* Checks the caller's permission again, at the place `e` in the log if that is given. */
     enum etcd_error (*admit)(void *arg, struct evaluation *e);
+    /* True once nobody waits for the result.  Any thread.  May be NULL. */
+    bool (*is_abandoned)(void *arg);
     /* Tells triggers who the caller is.  May be NULL. */
     void (*describe)(void *arg, struct evaluation *e, struct t4_caller *out);
     void *arg;

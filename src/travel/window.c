@@ -110,13 +110,26 @@ describe(struct objectlog *log, const struct history_window *w, bool with_sizes,
     }
 }
 
+static void
+add_restoring(t4_report *report, const struct node_restore_view *v)
+{
+    t4_moment began = {.time_ms = (int64_t)v->began_ms};
+
+    add(report, T4_PERIOD_RESTORING, began, began)->restored = v->revision;
+}
+
 t4_status
 travel_window(const struct travel_context *c, const struct travel_request *q,
               t4_report *report, struct error *error)
 {
+    struct node_restore_view restore = {0};
     struct past_database d;
-    t4_status status = travel_open(c, q->branch, &d, error);
+    t4_status status;
 
+    /* Before the manifest is read, or a restore that ends meanwhile would be in neither. */
+    if (c->node != NULL)
+        node_restore_look(c->node, &restore);
+    status = travel_open(c, q->branch, &d, error);
     if (status == T4_OK && q->moment_only) {
         status = find_moment(c, &d, q->at, report, error);
     } else if (status == T4_OK) {
@@ -128,6 +141,8 @@ travel_window(const struct travel_context *c, const struct travel_request *q,
             describe(d.log, &window, q->with_sizes, report);
             status = list_marks(c, &d, report, error);
         }
+        if (restore.is_running && travel_is_own(c, d.store))
+            add_restoring(report, &restore);
     }
     travel_close(&d);
     return status;

@@ -11,6 +11,7 @@
 
 #include "base/report.h"
 #include "node/cluster.h"
+#include "node/restore.h"
 #include "service/service.h"
 
 #define BAR 40 /* characters of a progress bar */
@@ -129,6 +130,20 @@ hydration(struct report *r, const struct hydration_view *v)
         report_text(r, "hydration_reason", "hydration, reason", v->why);
 }
 
+static void
+restore(struct report *r, struct node *node)
+{
+    struct node_restore_view v;
+
+    node_restore_look(node, &v);
+    if (!v.is_running)
+        return;
+    report_text(r, "restore", "restore in progress",
+                v.holds_writes ? "writes wait" : "writes continue");
+    if (v.revision > 0)
+        report_i64(r, "restore_revision", "restore, revision", v.revision);
+}
+
 /* Returns the commit rule, or NULL on a follower. */
 static const char *
 cluster(struct report *r, struct node *node, const struct node_health *h)
@@ -186,6 +201,7 @@ status_render(struct service *service, bool text, struct buffer *out)
         store(&r, &s, rule);
     if (s.began_from_checkpoint)
         hydration(&r, &s.hydration);
+    restore(&r, node);
     report_text(&r, "engine", "engine", s.engine_name);
     report_u64(&r, "engine_bytes", "engine, bytes", s.db_bytes);
     report_u64(&r, "engine_in_use_bytes", "engine, bytes in use", s.db_in_use_bytes);

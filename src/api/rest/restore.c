@@ -23,6 +23,14 @@ set_restore(json_t *o, const t4_period *p)
 }
 
 static void
+set_running(json_t *o, const t4_period *p)
+{
+    rest_set_int(o, "started", p->first.time_ms);
+    if (p->restored > 0)
+        rest_set_int(o, "restored_revision", p->restored);
+}
+
+static void
 show_points(struct rest_call *c, const t4_report *r)
 {
     report_set_moment(rest_object(c->out, "oldest"), r->before);
@@ -36,6 +44,8 @@ show_points(struct rest_call *c, const t4_report *r)
             set_mark(rest_add(c->out, "marks"), p);
         else if (p->kind == T4_PERIOD_RESTORE)
             set_restore(rest_add(c->out, "restores"), p);
+        else if (p->kind == T4_PERIOD_RESTORING)
+            set_running(rest_object(c->out, "restoring"), p);
     }
 }
 
@@ -155,7 +165,10 @@ const struct rest_route rest_restore_routes[] = {
               REQUIRED("restores", OBJECT, "Earlier restores of the whole database.", .list = true, .of = FIELDS(
                   INCLUDE(report_moment_fields),
                   REQUIRED("restored_revision", INT64, "The revision that it brought back."),
-                  REQUIRED("previous_revision", INT64, "The revision that undoes it."))))),
+                  REQUIRED("previous_revision", INT64, "The revision that undoes it."))),
+              OPTIONAL("restoring", OBJECT, "A restore of the whole database that is in progress.", .of = FIELDS(
+                  REQUIRED("started", TIME, "When it began."),
+                  OPTIONAL("restored_revision", INT64, "The revision that it brings back, once that is known."))))),
     ROUTE(GET, "/marks", list_marks, "List the marks",
           .access = REST_USER, .params = report_branch_fields,
           .response = FIELDS(REQUIRED("items", OBJECT, "The last 1,000 marks, newest first.", .list = true,
