@@ -185,9 +185,14 @@ def overlaps():
         TAP.ok(until(lambda: sent("get (leader-lock|manifest/latest)") == 2), "a fork reads its parent in parallel")
         TAP.equal(family.store.requests()[seen:seen + 2], ["get branches/latest OK", "put branches/latest OK"],
                   "but only after it has its hold")
-        before = len(family.objects("branches/0"))
+        before = set(family.objects("branches/0"))
         family.store.control("hold-answer put branches/0")
-        TAP.ok(until(lambda: len(family.objects("branches/0")) == before + 6), "it writes its objects in parallel")
+        until(lambda: set(family.objects("branches/0")) - before)
+        (run,) = set(family.objects("branches/0")) - before  # it holds the record of merges
+        family.store.control(*("hold-answer put " + run.split("run/")[0] + name for name in (
+            "cluster", "leader-lock", "manifest/", "branches/", "inherits", "checkpoint/")))
+        TAP.ok(until(lambda: len(family.objects("branches/0")) == len(before) + 1 + 6),
+               "it writes its other objects in parallel")
         TAP.equal(list(family.branches()), ["main", "a"], "and publishes the branch after that")
         family.store.control()
         must(end(fork))

@@ -115,10 +115,21 @@ merge_record_encode(struct buffer *out, struct merge_record *r)
     }
 }
 
+/* Accepts only the shortest form. */
+static uint64_t
+read_number(struct byte_reader *in)
+{
+    const uint8_t *first = in->next;
+    uint64_t number = reader_varint(in);
+
+    in->bad |= in->next > first + 1 && in->next[-1] == 0;
+    return number;
+}
+
 static int64_t
 read_revision(struct byte_reader *in)
 {
-    uint64_t revision = reader_varint(in);
+    uint64_t revision = read_number(in);
 
     in->bad |= revision > INT64_MAX;
     return (int64_t)revision;
@@ -140,16 +151,16 @@ merge_record_decode(struct t4_slice value, struct merge_record *r)
         struct merged_state s;
         uint8_t how;
 
-        s.database.parent = reader_varint(&in);
-        s.database.id = reader_varint(&in);
+        s.database.parent = read_number(&in);
+        s.database.id = read_number(&in);
         s.timeline = read_revision(&in);
         s.revision = read_revision(&in);
-        s.fork = reader_varint(&in);
+        s.fork = read_number(&in);
         how = reader_u8(&in);
         s.how = (enum merged_how)how;
         s.since = read_revision(&in);
-        s.lo = reader_counted(&in);
-        s.hi = reader_counted(&in);
+        s.lo = reader_bytes(&in, read_number(&in));
+        s.hi = reader_bytes(&in, read_number(&in));
         bytes += size_of(&s);
         /* As a moment, revision 0 would mean the present. */
         in.bad |= how > MERGED_OTHER || s.revision == 0 || r->n == MERGES_STATES_MAX ||
