@@ -32,6 +32,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     buffer_append_slice(&again, first.entries);
     MUST(peer_message_decode(buffer_slice(&again), &second) == T4_OK);
     MUST(second.msg.last == first.msg.last && second.msg.term == first.msg.term);
+    MUST(second.msg.synced == first.msg.synced);
     MUST(second.news.accepts == first.news.accepts);
     buffer_free(&again);
     return 0;
@@ -44,7 +45,12 @@ peer_message_fuzz(unsigned long rounds, uint64_t seed)
 
     chance_state = seed;
     for (unsigned long i = 0; i < rounds; i++) {
-        struct cluster_msg msg = {.inc = 1, .term = 9, .prev = chance(1000)};
+        struct cluster_msg msg = {.kind = (enum cluster_msg_kind)chance(MSG_ENTRIES + 1),
+                                  .inc = 1,
+                                  .term = 9,
+                                  .prev = chance(1000),
+                                  .compares = chance(2),
+                                  .synced = chance(1000)};
         struct entry e = {
             .kind = ENTRY_NORMAL, .index = msg.prev, .term = 1, .revision = 1};
         struct peer_message decoded;

@@ -107,6 +107,20 @@ def store_outage(cluster):
                     {s.id() for s in cluster.servers}), "they replace their old entries in the list")
 
 
+def successor_without_store(cluster):
+    """The leader's first choice is unknown, so each follower loses the store once."""
+    first = cluster.settle()[0]
+    for without in (server for server in cluster.servers if server is not first):
+        wait_for("the lead", lambda: first.leads() or "transferred" in
+                 cluster.settle()[0].etcdctl("move-leader", "%x" % first.id()))
+        cluster.settle()
+        with cluster.store_outage([without]):
+            tap.ok(first.stop(60) == 0 and "could not leave" not in first.log(),
+                   "a stopping leader finds the follower that reaches the store", first.log_tail())
+        first.start(wait=False)
+        cluster.settle()
+
+
 def no_leader(cluster):
     leader, b, c = cluster.settle()
     watch = c.client.watch_stream(metadata=[("hasleader", "true")])
@@ -135,6 +149,7 @@ with Cluster() as three:
     frozen_leader(three)
     tap.ok(any(lost_response(three) for _ in range(10)),
            "if the leader dies after a commit, the outcome is reported as unknown")
+    successor_without_store(three)
     store_outage(three)
     no_leader(three)
 tap.done()
