@@ -59,6 +59,14 @@ def set_back(server):
         os.replace(os.path.join(server.data_dir + ".snapshot", name), path)
 
 
+def flip_bit(server, value):
+    for name in glob.glob(server.data_dir + "/wal/*.wal"):
+        log = bytearray(Path(name).read_bytes())
+        if (at := log.rfind(value)) >= 0:
+            log[at] ^= 0x20
+            Path(name).write_bytes(log)
+
+
 def crash(*servers):
     """No server outlives another, so none uploads its log."""
     for server in servers:
@@ -107,11 +115,7 @@ def damaged_disk_wins(cluster):
     expected = write_past_snapshot(cluster, b"acknowledged")
     with c.frozen():
         crash(a, b)
-        for name in glob.glob(b.data_dir + "/wal/*.wal"):
-            log = bytearray(Path(name).read_bytes())
-            if (at := log.rfind(b"acknowledged")) >= 0:
-                log[at] ^= 0x20
-                Path(name).write_bytes(log)
+        flip_bit(b, b"acknowledged")
         start(b)
         await_comparison(b)
     tap.ok(keys(b) == keys(c) == expected and revision(b) < JUMP,
@@ -143,7 +147,7 @@ def follower_checks_leader(cluster):
 
 def saved_tail(server):
     """What the server's log says it has saved."""
-    path = wait_for("the report", lambda: re.search(r"may hold acknowledged writes.* saved=(\S+)", server.log()))[1]
+    path = wait_for("the report", lambda: re.findall(r"may hold acknowledged writes.* saved=(\S+)", server.log()))[-1]
     return pki.t4("wal", "export", "--file=" + path).stdout
 
 
@@ -167,6 +171,41 @@ def latecomers(cluster):
                name + " saves its tail, and reports it", saved_tail(server))
 
 
+def latecomer_after_restore(cluster):
+    a, b, c = cluster.settle()
+    write_past_snapshot(cluster, b"before the restore", c)
+    keys(b)
+    b.client.call("Maintenance/Defragment", api.DefragmentRequest())
+    crash(a, b, c)
+    set_back(c)
+    start(c, "--member-wait=1s")
+    moment = retry(c.client.put, b"restored").header.revision
+    c.client.put(b"mistake")
+    done = pki.t4("restore", "--endpoints=" + c.address, "--to-revision=%d" % moment, "--in-place",
+                  "--command-timeout=120s")
+    start(a)
+    start(b)
+    cluster.settle()
+    tap.ok(done.returncode == 0 and keys(b) == keys(c) and "before the restore" in saved_tail(b),
+           "a latecomer also rejoins if a restore followed the jump", done.stdout, saved_tail(b))
+
+
+def all_disks_damaged(cluster):
+    servers = cluster.settle()
+    write_past_snapshot(cluster, b"damaged everywhere")
+    seen = revision(servers[0])
+    crash(*servers)
+    for server in servers:
+        flip_bit(server, b"damaged everywhere")
+        joins = server.log().count("joining the cluster")
+        start(server)
+        wait_for("the start", lambda: server.log().count("joining the cluster") > joins)
+        server.kill()  # its log now looks whole
+    for server in servers:
+        start(server)
+    tap.ok(revision(cluster.settle()[0]) > seen + JUMP, "if every disk is damaged, the revisions jump")
+
+
 def moved_directory(cluster):
     a, b, c = cluster.settle()
     expected = write_past_snapshot(cluster, b"rescued")
@@ -181,6 +220,7 @@ def moved_directory(cluster):
 
 with Cluster("--upload-max-age=1h", "--member-wait=forever", "--election-timeout=2000") as three:
     three.start(3)
-    for part in (old_disk_starts_first, damaged_disk_wins, follower_checks_leader, latecomers, moved_directory):
+    for part in (old_disk_starts_first, damaged_disk_wins, follower_checks_leader, latecomers,
+                 latecomer_after_restore, all_disks_damaged, moved_directory):
         part(three)
 tap.done()

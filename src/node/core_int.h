@@ -28,7 +28,7 @@
 struct identity {
     uint64_t cluster_id, lineage, generation;
     uint64_t incarnation; /* of this data directory */
-    uint64_t process;     /* see identity_record_process(); 0: none */
+    uint64_t process;     /* see identity_record_catching_up(); 0: none */
     uint64_t member_id;
     _Atomic uint32_t format; /* data format; changed only with the commit role */
     bool fresh;              /* not written yet */
@@ -110,14 +110,16 @@ t4_status identity_write(struct core *c, struct error *error);
 t4_status identity_raise(struct core *c, uint32_t format, struct error *error);
 /* Brings the directory's files up to date after a successful start. */
 t4_status identity_upgrade(struct core *c, struct error *error);
-/* Takes a new incarnation, because the directory has lost entries. */
+/* Records that the directory has lost entries, and takes a new incarnation. */
 t4_status identity_renew(struct core *c, struct error *error);
+/* True from then until the next function has run, also across restarts. */
+bool identity_has_lost_entries(struct core *c);
 /*
- * Stores this process's incarnation as the directory's, while the format allows going back.
- * t4 0.3.0 may lead after a crash only if the lock has exactly what the file says.
+ * Records that this process has caught up with a leader. While the format allows going back, it
+ * also stores the process's incarnation as the directory's: t4 0.3.0 may lead after a crash only
+ * if the lock has exactly what the file says. A failure costs availability at most.
  */
-t4_status identity_record_process(struct core *c, uint64_t incarnation,
-                                  struct error *error);
+void identity_record_catching_up(struct core *c, uint64_t incarnation);
 /* Logs a warning if etcd or Go t4 has left a database in the directory. */
 void identity_warn_of_foreign_data(const struct core *c);
 void identity_close(struct core *c);
@@ -125,8 +127,8 @@ void identity_close(struct core *c);
 /* engine.c */
 /* Opens the storage engine, empty if `drop`, or if it is damaged. */
 t4_status core_open_engine(struct core *c, bool drop, struct error *error);
-/* Makes the next start empty the engine. */
-void core_doom_engine(struct core *c);
+/* Makes the next start empty the engine. False: that could not be recorded. */
+bool core_doom_engine(struct core *c);
 /* As engine_stats(), from any thread, even while the engine is being replaced. */
 t4_status core_engine_stats(struct core *c, struct t4_engine_stats *stats);
 /*

@@ -48,13 +48,14 @@ doom_text(void *arg, const struct env_stat *st, struct buffer *out)
     buffer_append_slice(out, slice_str("The next start deletes the engine folder.\n"));
 }
 
-void
+bool
 core_doom_engine(struct core *c)
 {
     struct error error;
 
     /* Should this fail as well, the next start finds the damage again. */
-    env_replace_file(c->options.env, c->data_dir, DOOMED, doom_text, NULL, &error);
+    return env_replace_file(c->options.env, c->data_dir, DOOMED, doom_text, NULL,
+                            &error) == T4_OK;
 }
 
 /* Discarding the whole engine is cheap: the next start does it in about a second. */

@@ -23,6 +23,7 @@
 #include "node/core_int.h"
 
 #define PLACE_FORMAT 1
+#define INCOMPLETE "log-incomplete"
 #define FILE_MAX 1024
 #define VERSION_BYTES 64
 #define HOUR_NS UINT64_C(3600000000000)
@@ -183,23 +184,51 @@ identity_write(struct core *c, struct error *error)
     return T4_OK;
 }
 
+static void
+incomplete_text(void *arg, const struct env_stat *st, struct buffer *out)
+{
+    (void)arg, (void)st;
+    buffer_printf(out,
+                  "The log has lost entries, and no leader has restored them yet.\n");
+}
+
 t4_status
 identity_renew(struct core *c, struct error *error)
 {
+    t4_status status = env_replace_file(c->options.env, c->data_dir, INCOMPLETE,
+                                        incomplete_text, NULL, error);
+
     LOG_WARN("the data directory has lost entries that it once held; rejoining the "
              "cluster as a new member",
              "data_dir", c->data_dir, NULL);
     renew_incarnation(c);
-    return identity_write(c, error);
+    return status == T4_OK ? identity_write(c, error) : status;
 }
 
-t4_status
-identity_record_process(struct core *c, uint64_t incarnation, struct error *error)
+bool
+identity_has_lost_entries(struct core *c)
 {
-    if (c->identity.format > DATA_FORMAT_MEMBERS)
-        return T4_OK;
-    c->identity.process = incarnation;
-    return identity_write(c, error);
+    struct env *env = c->options.env;
+    char *path = env_path(c->data_dir, INCOMPLETE);
+    struct env_stat st;
+    bool exists = env->stat(env->state, path, &st, NULL) == T4_OK;
+
+    mem_free(path);
+    return exists;
+}
+
+void
+identity_record_catching_up(struct core *c, uint64_t incarnation)
+{
+    struct env *env = c->options.env;
+    char *path = env_path(c->data_dir, INCOMPLETE);
+
+    env->unlink(env->state, path, NULL);
+    mem_free(path);
+    if (c->identity.format <= DATA_FORMAT_MEMBERS) {
+        c->identity.process = incarnation;
+        identity_write(c, &(struct error){0});
+    }
 }
 
 t4_status

@@ -589,8 +589,7 @@ lead_prepare(struct lead *l, const struct recovered *r, struct leadership_acquir
     struct evaluation *e;
     t4_status status;
 
-    l->lost_entries = !give_log(l, r);
-    status = l->lost_entries ? identity_renew(c, error) : T4_OK;
+    status = give_log(l, r) ? T4_OK : identity_renew(c, error);
     if (r->log.generation > ids.generation) /* the log learns it first */
         ids.generation = r->log.generation;
     if (c->options.database.data_format > ids.data_format)

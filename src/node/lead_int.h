@@ -26,9 +26,8 @@ struct lead {
     /* Those of earlier terms wait here until no other thread can be using them. */
     _Atomic uint32_t checkpoint_users;
     struct retired_checkpointer *retired;
-    uint64_t term;     /* that the store thread uploads for, in a cluster */
-    bool was_fresh;    /* the data directory was empty */
-    bool lost_entries; /* in a cluster: recovery found that the log is not whole */
+    uint64_t term;  /* that the store thread uploads for, in a cluster */
+    bool was_fresh; /* the data directory was empty */
     bool is_started;
     _Atomic bool reports; /* startup is over, so a failure is fatal */
 };

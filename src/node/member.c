@@ -206,9 +206,8 @@ tick(struct member *m)
 
     /* The log thread may be waiting for space, which only dropping old segments frees. */
     if (c->role == CLUSTER_FOLLOWER && atomic_load(&m->limits->disk_low) &&
-        m->heard.generation == m->own.generation &&
-        m->heard.covered > atomic_load(&m->publication->covered))
-        atomic_store(&m->publication->covered, m->heard.covered);
+        !c->o.is_halted && m->leader_covered > atomic_load(&m->publication->covered))
+        atomic_store(&m->publication->covered, m->leader_covered);
     m->own.covered = atomic_load(&m->publication->covered);
     m->own.is_filling = filling_advances(m->lead->filling);
     member_step(m,
@@ -310,7 +309,11 @@ hear_leader(struct member *m, struct peer_message *p)
         msg->install = true;
         msg->prev = msg->last = UINT64_MAX;
     } else if (has_joined) {
-        m->heard = p->news;
+        /* Its place in the chain is ours only if our log is known to be the same. */
+        if (msg->term == m->machine.term &&
+            m->machine.matched >= p->news.place.last_index)
+            m->heard = p->news;
+        m->leader_covered = p->news.covered;
         if (m->catch_up_to == 0) {
             m->catch_up_to = msg->commit;
             m->catch_up_since = m->machine.now;
@@ -459,7 +462,7 @@ node_cluster_start(struct node *n, const struct node_cluster_options *o)
     cluster_defaults(&protocol, SELF, 1,
                      (o->election_ns != 0 ? o->election_ns : SECOND) / 1000);
     protocol.directory = n->core.identity.incarnation;
-    protocol.lost_entries = m->lead->lost_entries;
+    protocol.lost_entries = identity_has_lost_entries(&n->core);
     protocol.is_halted = divergence_state(&n->core).phase == DIVERGENCE_WAITING;
     protocol.member_wait =
         o->member_wait_ns == SETTING_FOREVER ? CLUSTER_FOREVER : o->member_wait_ns / 1000;

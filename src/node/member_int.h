@@ -91,6 +91,7 @@ struct member {
     struct member_peer peer[CLUSTER_MAX];
     struct buffer message;
     struct peer_news own, heard;   /* ours; the leader's */
+    uint64_t leader_covered;       /* the newest `covered`, even if `heard` is older */
     uint64_t heard_term, heard_at; /* of its last message */
     struct log_task *tasks, *last_task;
 
@@ -123,7 +124,7 @@ struct member {
     bool has_caught_up, is_ready, may_serve, has_left, has_changed;
     bool must_reset;
     bool is_needed;                /* it has left, but its log may have unique writes */
-    bool must_record, is_recorded; /* see identity_record_process() */
+    bool must_record, is_recorded; /* see identity_record_catching_up() */
 
     /* [log thread] or its borrower */
     uint64_t applied, log_term, followed_slot, followed_covered;

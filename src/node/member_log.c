@@ -438,7 +438,13 @@ start_over_as_latecomer(struct member *m)
         "the cluster went on without entries that this server has applied; rebuilding "
         "its storage engine",
         NULL);
-    core_doom_engine(m->core);
+    for (bool is_first = true; !core_doom_engine(m->core); is_first = false) {
+        if (is_first)
+            LOG_ERROR("cannot write to the data directory; make room on its disk",
+                      "data_dir", m->core->data_dir, NULL);
+        if (!must_retry(m, T4_E_NOSPACE))
+            return T4_E_CANCELLED;
+    }
     return start_over(m);
 }
 
@@ -520,12 +526,11 @@ member_open(struct member *m, const struct recovered *r, struct error *error)
     return read_terms(m, log, error);
 }
 
-/* A failure only means that t4 0.3.0 would not know this directory as a member. */
 static void
-record_process(struct member *m)
+record_catching_up(struct member *m)
 {
     role_take(m->role);
-    identity_record_process(m->core, m->machine.inc, &(struct error){0});
+    identity_record_catching_up(m->core, m->machine.inc);
     leave_role(m);
     mutex_lock(&m->lock);
     m->must_record = false;
@@ -691,7 +696,7 @@ member_log_main(void *member)
         member_release(m, publication_now(m->publication));
         defer_end();
         if (status == T4_OK && turn.must_record)
-            record_process(m);
+            record_catching_up(m);
         /* Not before a commit has arrived, or a lone write's watchers would wait for it. */
         if (status == T4_OK && m->led_term == 0 && m->applied > applied)
             status = wal_zero_ahead(m->core->wal, &error);

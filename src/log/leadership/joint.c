@@ -50,6 +50,7 @@ struct join {
     bool is_alone; /* the reset entry is for silent members */
     /* A member's first applied entry that the chain contradicts, or 0. */
     uint64_t contradicted;
+    bool may_be_late;        /* the chain has a jump of revisions that the log lacked */
     struct saved_tail saved; /* a member's, until we know what to say about it */
 };
 
@@ -250,8 +251,6 @@ refuse_tail(struct join *j, uint64_t keep, struct error *error)
         l->data_dir, keep + 1);
 }
 
-static const struct checkpoint_name *missed_restore(const struct leadership *l);
-
 /* Truncates the local log after `keep`, so that it can follow the chain. */
 static t4_status
 cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *error)
@@ -269,7 +268,7 @@ cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *error)
     if (acknowledged)
         report_tail(j,
                     "a divergent tail of acknowledged writes was cut off, as requested");
-    else if (!is_member(l) || missed_restore(l) != NULL)
+    else if (!is_member(l))
         report_tail(j, NEVER_ACKNOWLEDGED);
     status = wal_cut(l->wal, keep, error);
     l->local_end = keep;
@@ -316,6 +315,13 @@ restored_meanwhile(struct error *error)
                      "the database was restored while its log was being read");
 }
 
+static bool
+must_explain(const struct leadership *l, uint64_t contradicted)
+{
+    return is_member(l) && contradicted <= l->applied &&
+           !l->options.set.discard_divergent_tail;
+}
+
 /*
  * The chain contradicts entries that this member has applied, and the next reset entry says
  * why. If a leader went on without us, we must start over. Otherwise the operator decides.
@@ -354,8 +360,7 @@ on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment 
     }
     if (index <= l->local_end && j->contradicted == 0) {
         status = compare(j, index, entry, &same, error);
-        if (status == T4_OK && !same && is_member(l) && index <= l->applied &&
-            !l->options.set.discard_divergent_tail)
+        if (status == T4_OK && !same && must_explain(l, index))
             j->contradicted = index;
         else if (status == T4_OK && !same)
             status = diverge(j, index - 1, error);
@@ -370,6 +375,7 @@ on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment 
     l->time_ms = e.time_ms;
     if (e.kind != ENTRY_NORMAL)
         l->compacted = e.compact_revision;
+    j->may_be_late |= e.kind == ENTRY_RESET && index > l->local_end;
     if (e.kind == ENTRY_RESET && e.reset.generation > j->generation)
         j->generation = e.reset.generation;
     if (l->is_clustered && segment->term > j->term)
@@ -434,25 +440,6 @@ join_encode_reset(struct env *env, struct entry *e, int64_t known, struct buffer
     buffer_free(&value);
 }
 
-/*
- * A member's reset entry goes to the chain first. In its log alone, it would make that log
- * the best one after a crash, and the others would give up their tails without a word.
- */
-static t4_status
-store_reset(struct leadership *l, const struct entry *e, struct t4_slice bytes,
-            struct error *error)
-{
-    struct buffer raw = {0};
-    t4_status status = upload_all(l, l->local_end, error);
-
-    segment_entry_append(&raw, bytes);
-    if (status == T4_OK)
-        status = objectlog_append(l->chain, e->index, e->index, l->uploaded,
-                                  buffer_slice(&raw), error);
-    buffer_free(&raw);
-    return status;
-}
-
 static const char *
 why_reset(const struct join *j)
 {
@@ -494,8 +481,12 @@ append_reset(struct join *j, uint64_t tail_end, struct error *error)
     if (l->ids.data_format >= DATA_FORMAT_ORIGINS)
         e.origin = origin_of_task(j->is_alone ? ALONE_TASK : "reset");
     join_encode_reset(l->options.env, &e, l->loss.revision, &entry);
+    /*
+     * In a member's log alone, the entry would make that log the best one after a crash. The
+     * others would then give up their tails without a word.
+     */
     if (l->is_clustered)
-        status = store_reset(l, &e, buffer_slice(&entry), error);
+        status = upload_with_reset(l, &e, buffer_slice(&entry), error);
     if (status == T4_OK)
         status = append(j, e.index, e.revision, buffer_slice(&entry), error);
     if (status == T4_OK)
@@ -503,8 +494,6 @@ append_reset(struct join *j, uint64_t tail_end, struct error *error)
     buffer_free(&entry);
     if (status != T4_OK)
         return status;
-    if (l->is_clustered)
-        upload_note_stored(l, e.index, e.revision);
     snprintf(from, sizeof from, "%" PRId64, base.revision);
     snprintf(to, sizeof to, "%" PRId64, e.revision);
     LOG_WARN(why_reset(j), "newest_kept", from, "revision", to, NULL);
@@ -598,8 +587,28 @@ missed_restore(const struct leadership *l)
 struct agreement {
     struct join *join;
     uint64_t limit, last; /* compare up to `limit`; the logs agree up to `last` */
+    uint64_t end;         /* the entry before the restore */
     bool is_known;
 };
+
+/* A member also needs to know whether the cluster went on without its tail. */
+static t4_status
+look_for_jump(struct agreement *a, uint64_t index, struct t4_slice entry,
+              struct error *error)
+{
+    struct join *j = a->join;
+    struct byte_reader r = reader_of(entry);
+    struct entry e;
+
+    if (!is_member(j->l) || a->last >= j->l->local_end || index > a->end ||
+        !entry_decode_head(&r, &e))
+        return T4_E_CANCELLED;
+    if (e.kind != ENTRY_RESET)
+        return T4_OK;
+    j->may_be_late = true;
+    j->contradicted = must_explain(j->l, a->last + 1) ? a->last + 1 : 0;
+    return j->contradicted != 0 ? explain_contradiction(j, &e, error) : T4_E_CANCELLED;
+}
 
 static t4_status
 extend_agreement(void *arg, uint64_t index, struct t4_slice entry,
@@ -607,15 +616,17 @@ extend_agreement(void *arg, uint64_t index, struct t4_slice entry,
 {
     struct agreement *a = arg;
     bool same = false;
-    t4_status status =
-        index <= a->limit ? compare(a->join, index, entry, &same, error) : T4_OK;
+    t4_status status;
 
     (void)segment;
+    if (a->is_known)
+        return look_for_jump(a, index, entry, error);
+    status = index <= a->limit ? compare(a->join, index, entry, &same, error) : T4_OK;
     if (status != T4_OK)
         return status;
     a->last = same ? index : index > a->limit ? a->limit : index - 1;
     a->is_known = !same;
-    return same ? T4_OK : T4_E_CANCELLED;
+    return same ? T4_OK : look_for_jump(a, index, entry, error);
 }
 
 /* Calls `diverged` if the local log has entries that the chain before the restore lacks. */
@@ -627,7 +638,7 @@ check_before_restore(struct join *j, const struct chain_floor *place,
     struct leadership *l = j->l;
     uint64_t end = missed_restore(l)->index - 1;
     struct agreement a = {j, end < l->local_end ? end : l->local_end, place->last_index,
-                          false};
+                          end, false};
     struct objectlog_tail tail;
     t4_status status;
 
@@ -635,7 +646,8 @@ check_before_restore(struct join *j, const struct chain_floor *place,
     status = objectlog_read(l->chain, extend_agreement, &a, &tail, error);
     wal_reader_close(j->local);
     j->local = NULL;
-    if (status != T4_OK && !a.is_known)
+    /* A member must have read as far as it wanted to. */
+    if (status != T4_OK && (!a.is_known || (is_member(l) && status != T4_E_CANCELLED)))
         return status;
     return a.last < l->local_end ? diverged(j, a.last, error) : T4_OK;
 }
@@ -801,9 +813,10 @@ begin_reading(struct join *j, struct error *error)
 {
     struct leadership *l = j->l;
     struct chain_floor place;
+    enum beginning beginning = choose_beginning(l, &place);
     t4_status status = T4_OK;
 
-    switch (choose_beginning(l, &place)) {
+    switch (beginning) {
     case BEGIN_BY_LOG: objectlog_begin_at(l->chain, &place); return T4_OK;
     case BEGIN_RESTORED: status = check_before_restore(j, &place, diverge, error); break;
     case BEGIN_UNPROVEN: status = drop_unproven(j, place.last_index, error); break;
@@ -812,8 +825,10 @@ begin_reading(struct join *j, struct error *error)
     /* After a jump of revisions, the checkpoint may lack them. */
     if (status == T4_OK && is_member(l) && l->local_end > place.last_index &&
         objectlog_manifest(l->chain)->generation > l->ids.generation &&
-        missed_restore(l) == NULL && wal_has(l->wal, place.last_index + 1))
+        beginning != BEGIN_RESTORED && wal_has(l->wal, place.last_index + 1)) {
+        j->may_be_late = true;
         status = save_aside(j, place.last_index, error);
+    }
     /* A watch must not read entries that were never compared with the chain. */
     if (status == T4_OK && is_member(l) && l->log_begins == 0)
         status = wal_cut(
@@ -1052,7 +1067,7 @@ join_clustered(struct leadership *l, uint64_t term, bool leads,
         m->counter != counter)
         status = T4_E_UNAVAILABLE;
     /* Only a jump of revisions gives up committed entries. */
-    if (status == T4_OK && j.generation == l->ids.generation)
+    if (status == T4_OK && !j.may_be_late)
         report_tail(&j, NEVER_ACKNOWLEDGED);
     metric_add(l->options.metrics, METRIC_ENTRIES_GIVEN_UP, (int64_t)j.saved.entries);
     report_tail(&j, "the cluster went on without this server; its divergent tail was cut "

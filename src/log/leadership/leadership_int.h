@@ -241,8 +241,9 @@ void errand_run(struct leadership *l);
 t4_status lead(struct leadership *l, struct error *error);
 /* The chain ends with this entry; nothing is in flight. */
 void upload_from(struct leadership *l, uint64_t uploaded);
-/* The caller has stored this reset entry itself. */
-void upload_note_stored(struct leadership *l, uint64_t index, int64_t revision);
+/* Uploads the whole log, and a reset entry that the log does not have yet. */
+t4_status upload_with_reset(struct leadership *l, const struct entry *reset,
+                            struct t4_slice bytes, struct error *error);
 /* Uploads the log up to `last`, without sending events. */
 t4_status upload_all(struct leadership *l, uint64_t last, struct error *error);
 

@@ -308,17 +308,6 @@ note_uploaded(struct leadership *l, const struct batch *b)
     objectlog_comes_to(l->chain, b->last, b->revision);
 }
 
-void
-upload_note_stored(struct leadership *l, uint64_t index, int64_t revision)
-{
-    upload_from(l, index);
-    note_uploaded(l, &(struct batch){.last = index,
-                                     .entries = 1,
-                                     .revision = revision,
-                                     .compacted = revision,
-                                     .began_ns = now_ns(l)});
-}
-
 /* Waits until the oldest segment in flight is stored. */
 static t4_status
 collect(struct leadership *l, struct batch *b, struct error *error)
@@ -381,6 +370,73 @@ upload_all(struct leadership *l, uint64_t last, struct error *error)
         status = l->sent < last && objectlog_append_fits(l->chain)
                      ? send(l, last, error)
                      : collect(l, &b, error);
+    return status;
+}
+
+#define RESET_ROOM (1u << 20) /* far more than a reset entry takes */
+
+struct last_segment {
+    uint64_t tail_bytes; /* from the current entry on */
+    uint64_t first;
+    struct buffer raw;
+};
+
+static t4_status
+measure_tail(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
+{
+    struct last_segment *s = arg;
+
+    (void)index, (void)error;
+    s->tail_bytes += wal_frame_size(entry.len);
+    return T4_OK;
+}
+
+static t4_status
+gather_tail(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
+{
+    struct last_segment *s = arg;
+
+    (void)error;
+    if (s->tail_bytes <= SEGMENT_RAW_MAX - RESET_ROOM)
+        segment_entry_append(&s->raw, entry);
+    else
+        s->first = index + 1;
+    s->tail_bytes -= wal_frame_size(entry.len);
+    return T4_OK;
+}
+
+/*
+ * The tail may end in entries that a later leader replaced. In the chain without the reset
+ * entry, they would contradict committed ones. So both go into one segment, as far as they fit.
+ */
+t4_status
+upload_with_reset(struct leadership *l, const struct entry *reset, struct t4_slice bytes,
+                  struct error *error)
+{
+    struct last_segment s = {.first = l->uploaded + 1};
+    struct batch b = {.last = reset->index,
+                      .revision = reset->revision,
+                      .compacted = reset->compact_revision};
+    t4_status status =
+        wal_replay(l->wal, l->uploaded, l->local_end, measure_tail, &s, error);
+
+    if (status == T4_OK)
+        status = wal_replay(l->wal, l->uploaded, l->local_end, gather_tail, &s, error);
+    segment_entry_append(&s.raw, bytes);
+    if (status == T4_OK)
+        status = objectlog_raise_format(l->chain, l->ids.data_format, error);
+    if (status == T4_OK)
+        status = upload_all(l, s.first - 1, error);
+    b.began_ns = now_ns(l);
+    b.raw_bytes = (uint32_t)s.raw.len;
+    if (status == T4_OK)
+        status = objectlog_append(l->chain, s.first, reset->index, l->uploaded,
+                                  buffer_slice(&s.raw), error);
+    buffer_free(&s.raw);
+    if (status == T4_OK) {
+        upload_from(l, reset->index);
+        note_uploaded(l, &b);
+    }
     return status;
 }
 

@@ -26,7 +26,7 @@ compare_start(struct cluster *c)
             leader_send(c, i);
 }
 
-/* Whether the peer's log has more than ours. Of t4 0.3.0 we know only the index. */
+/* Whether the peer's log may have more than ours. */
 static bool
 is_ahead(const struct cluster *c, const struct cluster_answer *a)
 {
@@ -34,9 +34,11 @@ is_ahead(const struct cluster *c, const struct cluster_answer *a)
 
     if (a->last <= c->compare.from)
         return false;
-    return a->can_send && a->term != term && c->log.last > c->compare.from
-               ? a->term > term
-               : a->last > c->log.last;
+    /* Of t4 0.3.0 we know only the index. That is enough if our log has the last term. */
+    if (!a->can_send)
+        return a->last > c->log.last || term + 1 != c->term;
+    return a->term != term && c->log.last > c->compare.from ? a->term > term
+                                                            : a->last > c->log.last;
 }
 
 void

@@ -236,7 +236,10 @@ wants_read(const struct cluster *c)
         return true;
     if (c->role == CLUSTER_FOLLOWER)
         return !c->swap.open && !c->fetching && (c->look || has_timed_out(c, false));
-    if (c->role == CLUSTER_COMPARING || (c->reads > 0 && cluster_needs_chain(c)))
+    /* Until it is a member, only the lock confirms its term. */
+    if (c->role != CLUSTER_LEADER && !cluster_set_is_empty(&c->set) && !is_member(c))
+        return true;
+    if (c->reads > 0 && cluster_needs_chain(c))
         return true;
     return c->now - c->read_at >=
            (cluster_set_is_empty(&c->set) ? c->o.lock_lease / 2 : c->o.idle_read);
