@@ -99,11 +99,29 @@ def only_copy(name, instance):
     TAP.equal(put(instance.restart(), b"next"), after + 1, name + ": the next start does not jump")
 
 
+def watch_across_jump(store, instance):
+    """The watch's client has seen the lost write, and resumes before the server can lead."""
+    revision = crash_with(instance, flip_last)
+    store.control("outage")
+    instance.start(wait=False)
+    client = Client(instance.address)
+    retry(client.range, b"last", serializable=True)
+    watch = client.watch_stream()
+    watch.created(b"last", start_revision=revision + 1)
+    store.control()
+    put(instance, b"last")
+    response = watch.next()
+    TAP.ok(response.canceled and response.compact_revision > GAP, "a jump cancels the watches that are open", response)
+    client.close()
+
+
 def single_servers():
     with t4test.T4(["--segment-size=1MiB"]) as instance:
         only_copy("built-in store", instance)
     with DirStore() as store, server(store, "--wal-sync-upload=false", "--upload-max-age=1h") as instance:
         only_copy("asynchronous upload", instance)
+    with DirStore() as store, server(store, "--wal-sync-upload=false", "--upload-max-age=1h") as instance:
+        watch_across_jump(store, instance)
     with DirStore() as store, server(store) as instance:
         revision = crash_with(instance, flip_last)
         TAP.equal(put(instance.start(), b"next"), revision + 1, "synchronous upload: the store has the entry")

@@ -25,6 +25,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "data/watch/watch_int.h"
+#include "format/entry.h"
 #include "format/wire/etcd_error.h"
 
 #define SLICE_ENTRIES 256
@@ -218,13 +219,25 @@ read_slice(struct watch_hub *h, struct wal_reader *r, struct watch_index *ix,
     return status == T4_E_NOTFOUND;
 }
 
+/* True if a reset entry lies ahead.  A client may have seen writes that it has lost (I10). */
+static bool
+jump_is_ahead(const struct watch_hub *h)
+{
+    return h->compacted - h->done > REVISION_GAP;
+}
+
 void
 follow_tail(struct watch_hub *h)
 {
-    bool more = h->done < h->revision && !watch_index_empty(&h->synced);
     uint64_t before = h->entries;
     struct error error;
+    bool more;
 
+    if (jump_is_ahead(h)) { /* no watcher stays synced, so gather() cancels them */
+        follow_detach(h);
+        follow_attach(h);
+    }
+    more = h->done < h->revision && !watch_index_empty(&h->synced);
     if (more && h->tail_reader == NULL &&
         wal_reader_open_at(h->options.wal, h->done_index + 1, &h->tail_reader, &error) !=
             T4_OK) {
@@ -260,7 +273,7 @@ follow_tail_briefly(struct watch_hub *h)
     size_t budget = BRIEF_COST;
 
     /* An incomplete engine may have to fetch previous values from the store. */
-    if (h->tail_reader != NULL && !watch_index_empty(&h->synced) &&
+    if (h->tail_reader != NULL && !watch_index_empty(&h->synced) && !jump_is_ahead(h) &&
         mvcc_is_complete(h->options.mvcc) &&
         read_slice(h, h->tail_reader, &h->synced, &h->done, &budget)) {
         h->done = h->revision;
