@@ -255,7 +255,7 @@ class Branch(NamedTuple):
 
 
 class Period(NamedTuple):
-    """kind: 'window', 'gap', 'checkpoint', 'restore' or 'mark'."""
+    """kind: 'window', 'gap', 'checkpoint', 'restore', 'restoring' or 'mark'."""
     kind: str
     first: Moment
     last: Moment
@@ -304,7 +304,7 @@ def _kv(kv: Any) -> KeyValue:
 
 _PERIODS = {_lib.T4_PERIOD_WINDOW: "window", _lib.T4_PERIOD_GAP: "gap",
             _lib.T4_PERIOD_CHECKPOINT: "checkpoint", _lib.T4_PERIOD_RESTORE: "restore",
-            _lib.T4_PERIOD_MARK: "mark"}
+            _lib.T4_PERIOD_MARK: "mark", _lib.T4_PERIOD_RESTORING: "restoring"}
 _STRATEGIES = {"fail": _lib.T4_MERGE_FAIL, "ours": _lib.T4_MERGE_OURS,
                "theirs": _lib.T4_MERGE_THEIRS}
 
