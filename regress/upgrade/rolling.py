@@ -22,7 +22,7 @@ import grpc
 import t4test
 from clustertest import Cluster, retry, wait_for
 from etcdclient import Client, Closed, api
-from upgrade import Release, command, listing, refusal
+from upgrade import Release, command, listing, refusal, rows
 
 TAP = t4test.Tap()
 OLD, NEW = Release(os.environ["T4_RELEASE"]), Release(t4test.T4.binary)
@@ -158,12 +158,19 @@ class Upgrade:
         wait_for("the lead to move", leads)
 
     def kill_all(self, *releases):
+        """The first server wins the lock before the others start again."""
+        def term():
+            return rows("status", "--json", "--object-store=" + self.cluster.store.plain_url)[0]["term"]
+
         for server in self.servers:
             server.pause()
         for server, release in zip(self.servers, releases):
             server.kill()
             server.binary = release.binary
-        for server in self.servers:
+        before = term()
+        self.servers[0].start(wait=False)
+        wait_for("a new term", lambda: term() > before)
+        for server in self.servers[1:]:
             server.start(wait=False)
 
     @contextlib.contextmanager
