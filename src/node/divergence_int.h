@@ -58,6 +58,11 @@ void divergence_raise_for_log(struct core *c, const char *reason);
 bool divergence_advance(struct core *c, enum divergence_phase from,
                         enum divergence_phase to);
 struct divergence_state divergence_state(struct core *c);
+/*
+ * True while checkpoints must wait and the log must stay, as the evidence of a difference.
+ * Only a server that waits for the operator lets its disk fill up for that.
+ */
+bool divergence_holds_logs(struct core *c, bool disk_is_low);
 /* Overrides the view while the alarm is raised. */
 void divergence_show(struct core *c, struct node_cluster_view *view);
 

@@ -144,8 +144,12 @@ evaluate(struct evaluation *e, struct node_request *r)
     e->origin = r->origin;
     if (e->origin.via == VIA_NONE)
         e->origin.via = VIA_SERVER;
-    /* Check again: we may have lost leadership while the request was queued. */
-    if (!atomic_load_explicit(&e->core->leading, memory_order_relaxed) &&
+    /*
+     * Check again: we may have lost leadership while the request was queued. And wrong
+     * data must not get into the log, not even through the expiry of a lease.
+     */
+    if ((!atomic_load_explicit(&e->core->leading, memory_order_relaxed) ||
+         atomic_load_explicit(&e->core->divergence.is_raised, memory_order_relaxed)) &&
         !(e->core->member != NULL && request_is_local(r))) {
         apply_answer(e, r, ETCD_NO_LEADER);
         return;

@@ -162,7 +162,8 @@ drop_segments(struct keeper *k, uint64_t now)
     struct error error;
 
     (void)now;
-    if (o->engine_ops == NULL || covered == 0)
+    if (o->engine_ops == NULL || covered == 0 ||
+        divergence_holds_logs(k->core, atomic_load(&k->limits->disk_low)))
         return LOOK_NS;
     if (wal_drop_below(k->core->wal, covered < flushed ? covered : flushed,
                        atomic_load(&k->limits->disk_low) ? 0 : o->wal.keep_bytes,

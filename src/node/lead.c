@@ -158,6 +158,14 @@ on_filling(void *arg)
            (l->core->member != NULL && member_peer_is_filling(l->core->member));
 }
 
+static bool
+on_held(void *arg)
+{
+    struct lead *l = arg;
+
+    return divergence_holds_logs(l->core, atomic_load(&l->limits->disk_low));
+}
+
 /*
  * How much the built-in store may write.  On a full disk the free space is the former
  * reserve, and deletes need half of it.  The lock and the manifest always fit.
@@ -247,6 +255,7 @@ start_checkpoints(struct lead *l, uint64_t term, const struct checkpoint_mark *m
         .covered = on_covered,
         .remembered = on_remembered,
         .filling = on_filling,
+        .held = on_held,
         .space = on_space,
         .tend_branches = on_tend_branches,
         .deposed = on_manifest_taken,

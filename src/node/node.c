@@ -80,6 +80,7 @@ assemble(const struct node_options *o)
 
     connect(n);
     core_init(&n->core, o);
+    checking_init(&n->checking, &n->core);
     if (o->clustered) {
         CHECK(o->store != NULL && !o->store_is_built_in && o->commit_rule == RULE_OBJECT);
         n->core.member = member_new(n);
@@ -109,6 +110,7 @@ release(struct node *n)
         watch_hub_free(n->core.hub);
     lead_close(&n->lead);
     member_free(n->core.member);
+    checking_free(&n->checking);
     filling_free(&n->filling); /* it writes to mvcc */
     whole_state_close(&n->whole_state);
     core_free(&n->core);
@@ -166,6 +168,7 @@ start_hub(struct node *n)
     n->core.hub = watch_hub_new(&options);
     watch_hub_publish(n->core.hub, now.index, now.revision, now.compacted);
     watch_hub_start(n->core.hub);
+    divergence_show_to_parts(&n->core);
 }
 
 /*
@@ -187,7 +190,10 @@ open_state(struct node *n, struct recovered *recovered, struct error *error)
     const struct node_options *o = &n->core.options;
     /* Lock first, so that we never touch a directory that another server is using. */
     t4_status status = identity_open(&n->core, error);
+    bool is_wrong = false;
 
+    if (status == T4_OK)
+        status = divergence_open(&n->core, &is_wrong, error);
     if (status != T4_OK)
         return status;
     identity_warn_of_foreign_data(&n->core);
@@ -209,10 +215,13 @@ open_state(struct node *n, struct recovered *recovered, struct error *error)
         status = identity_write(&n->core, error);
     /* Discard the engine if it may hold entries that the surviving history lacks. */
     if (status == T4_OK)
-        status = core_open_engine(&n->core,
-                                  o->store != NULL && (o->lead.discard_divergent_tail ||
-                                                       n->core.identity.copied),
-                                  error);
+        status =
+            core_open_engine(&n->core,
+                             o->store != NULL && (o->lead.discard_divergent_tail ||
+                                                  n->core.identity.copied || is_wrong),
+                             error);
+    if (status == T4_OK && is_wrong)
+        status = divergence_emptied(&n->core, error);
     if (status == T4_OK) {
         struct evaluation *e = role_take(&n->role);
 
@@ -244,6 +253,8 @@ serve(struct node *n)
 
     n->workers = workers_new("t4-worker", n->core.options.database.workers);
     n->whole_state.worker = workers_new("t4-state", 1);
+    if (n->core.member != NULL)
+        mvcc_start_running_hash(n->core.mvcc, e->now.index);
     intake_start(&n->intake);
     /* The keeper and the first request read these. */
     leases_changed(e);
@@ -297,6 +308,7 @@ node_stop(struct node *n)
     restore_stop(n);
     if (n->core.member != NULL)
         member_stop(n->core.member);
+    checking_stop(&n->checking);
     has_threads = replace_close(&n->replacement);
     /* Refuse new requests, then stop the threads that submit internal ones. */
     intake_close(&n->intake);

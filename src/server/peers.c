@@ -383,6 +383,7 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
                                     .is_replica = p->self.is_replica,
                                     .member_wait_ns = set->member_wait_ns,
                                     .election_ns = set->election_ms * MILLISECOND,
+                                    .check_ns = set->check_ns,
                                     .arg = p,
                                     .send = send_replication,
                                     .changed = on_view_changed});

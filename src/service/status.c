@@ -85,6 +85,11 @@ service_status(struct service_request *r)
         describe_alarm(&status.alarm[i], text, sizeof text);
         wire_bytes_field(out, 8, slice_str(text));
     }
+    if (view.is_diverged) {
+        snprintf(text, sizeof text, "memberID:%" PRIu64 " alarm:DIVERGED",
+                 status.member_id);
+        wire_bytes_field(out, 8, slice_str(text));
+    }
     wire_varint_field(out, 9, status.db_in_use_bytes + status.db_coming_bytes);
     wire_varint_field(out, 10, view.is_replica);
     wire_bytes_field(out, 11, slice_str(NODE_ETCD_MINOR ".0"));

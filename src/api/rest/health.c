@@ -60,6 +60,11 @@ add_alarms(struct rest_call *c, const struct health *h)
     else if (!h->health.is_ready)
         add_alarm(c->out, "NOT_READY", "This server cannot accept writes.",
                   "Check the other servers and the object store.", h->health.why);
+    if (h->cluster.is_diverged)
+        add_alarm(c->out, "DIVERGED", "This server's data differs from the cluster's.",
+                  "It rebuilds itself, unless the reason says otherwise. Check its disk "
+                  "and memory.",
+                  h->cluster.why);
     if (s->corrupt)
         add_alarm(c->out, "CORRUPT", "A corruption alarm is active.",
                   "Check the store with t4 verify, then run t4 alarm disarm.", "");
@@ -177,7 +182,8 @@ get_durability(struct rest_call *c)
 }
 
 static const struct rest_field alarm_fields[] = {
-    REQUIRED("name", TEXT, "NOT_READY, CORRUPT, NOSPACE, STORE, CHECKPOINT or AUDIT."),
+    REQUIRED("name", TEXT,
+             "NOT_READY, DIVERGED, CORRUPT, NOSPACE, STORE, CHECKPOINT or AUDIT."),
     REQUIRED("text", TEXT, "What is wrong."),
     REQUIRED("advice", TEXT, "What to do."),
     OPTIONAL("reason", TEXT, "The error behind it."),
