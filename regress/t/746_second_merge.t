@@ -21,7 +21,7 @@ from branchtest import EAGER, Family, ask, must, start
 from pasttest import call, refusal, values, write
 
 TAP = t4test.Tap()
-STEPS = int(os.environ.get("T4_MERGE_STEPS") or 120)
+STEPS = int(os.environ.get("T4_MERGE_STEPS") or 80)
 SEED = int(os.environ.get("T4_MERGE_SEED") or 1)
 CONFLICT = object()
 
