@@ -31,6 +31,18 @@
 #define SKIPS_PER_BORROW 8
 #define KNOWN_PACKS 256
 
+/*
+ * LMDB marks a transaction as failed when it meets a wrong page number, and may report only
+ * that.  Nothing else makes a reading transaction fail.
+ */
+static t4_status
+read_status(int rc)
+{
+    return rc == MDB_BAD_TXN || rc == MDB_INCOMPATIBLE || rc == MDB_CURSOR_FULL
+               ? T4_E_CORRUPT
+               : store_status(rc);
+}
+
 /* A pack that a snapshot has looked up. */
 struct known_pack {
     uint64_t id, turn;
@@ -185,7 +197,7 @@ resolve(struct t4_snap *s, const MDB_val *reference, struct t4_slice *value)
         int rc = pack_find(s->environment, s->txn, r.pack, &bytes);
 
         if (rc != 0)
-            return store_status(rc);
+            return read_status(rc);
         *known = (struct known_pack){r.pack, s->turn, bytes};
     }
     if (r.offset + r.len > known->bytes.mv_size)
@@ -211,7 +223,7 @@ store_get(struct t4_snap *s, struct t4_slice key, struct t4_slice *value)
         rc = mdb_get(s->txn, level == 0 ? environment->keys : environment->layers, &r.key,
                      &v);
         if (rc != 0)
-            return store_status(rc);
+            return read_status(rc);
         if (!link && level == 0 && is_reference(environment, &v))
             return resolve(s, &v, value);
         if (!link)
@@ -377,7 +389,7 @@ settle(struct t4_iter *it, bool forward, int rc, MDB_val *key, MDB_val *value,
         } else {
             it->at = BEFORE;
             it->depth = 0;
-            return store_status(rc);
+            return read_status(rc);
         }
     }
 }
@@ -405,7 +417,7 @@ store_iter(struct t4_snap *s, struct t4_iter **out)
     if (rc != 0) {
         if (it != &s->first)
             host->free(host, it);
-        return store_status(rc);
+        return read_status(rc);
     }
     if (it == &s->first)
         s->first_taken = true;

@@ -146,6 +146,14 @@ def no_engine(instance):
         file.write(b"\xff" * 8192)
 
 
+def wrong_root():
+    """LMDB's own pages have no checksums. The root of an empty tree is all ones."""
+    with t4test.T4([]) as instance:
+        instance.start().stop()
+        TAP.ok(flip(instance, b"keys" + bytes(40) + b"\xff" * 4) > 0, "found")
+        whole_again(instance, 0, "a page number", "the storage engine is damaged")
+
+
 def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
@@ -157,6 +165,7 @@ def main():
     by_the_count()
     at_start("no engine's file", no_engine)
     at_start("the state", lambda instance: TAP.ok(flip(instance, b"\1state") > 0, "found"))
+    wrong_root()
     TAP.done()
 
 
