@@ -12,6 +12,7 @@ import pathlib
 import subprocess
 import sys
 import tempfile
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -204,7 +205,23 @@ def single_server_states(cluster):
     denies_nothing("deposed", first, ann)
 
 
-for states in cluster_states, single_server_states:
+def expired_token(cluster):
+    first, second = cluster.add("--auth-token-ttl=2"), cluster.add("--take-over-now")
+    first.peer = second.peer = None
+    client = Client(first.start().address)
+    authtest.add_user(client, "root")
+    authtest.auth(client, "AuthEnable")
+    second.start()
+    root = authtest.log_in(first, "root")
+    authtest.outcome(root, "KV/Put", key=b"k")
+    wait_for("the deposition", lambda: not first.is_ready())
+    time.sleep(3)  # each use would renew the token
+    tap.equal(authtest.outcome(root, "KV/Range", key=b"k", serializable=True), "etcdserver: invalid auth token",
+              "without a leader, an expired token still makes its client log in again")
+    tap.ok(authtest.log_in(first, "root").token, "that login works")
+
+
+for states in cluster_states, single_server_states, expired_token:
     with Cluster("--bcrypt-cost=4") as servers:
         states(servers)
 tap.done()
