@@ -116,7 +116,7 @@ struct member {
     /* Reads move from one list to the next. */
     struct wait_list unasked, asked, confirmed;
     uint32_t n_waits;
-    uint64_t read_id, read_began, read_sent;
+    uint64_t read_id, read_sent;
     bool has_confirmed; /* the log thread must look at `confirmed` */
 
     /* The view */

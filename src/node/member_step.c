@@ -443,7 +443,6 @@ ask_for_read_index(struct member *m)
     if (m->asked.head == NULL && m->unasked.head != NULL) {
         wait_list_move(&m->asked, &m->unasked);
         m->read_id++;
-        m->read_began = core_now(m->core) / 1000;
     } else if (m->asked.head == NULL || c->now - m->read_sent < 2 * c->o.heartbeat) {
         return;
     }
