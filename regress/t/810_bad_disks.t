@@ -138,11 +138,15 @@ def follower_checks_leader(cluster):
     wait_for("the alarm", lambda: "contradicts entry" in replica.page("/readyz")[1])
     tap.ok(metric(replica, "t4_diverged") == 1 and not replica.is_ready(),
            "a follower stops with an alarm if its leader lacks a committed entry")
+    wait_for("the record", lambda: os.path.exists(replica.data_dir + "/diverged"))
+    replica.kill()
+    start(replica)
+    wait_for("the alarm", lambda: "contradicts entry" in replica.page("/readyz")[1])
     retry(members[0].client.put, b"a third write")
     replica.stop()
     shown = pki.t4("inspect", "history", "only the replica has it", "--data-dir=" + replica.data_dir)
     tap.ok(shown.returncode == 0 and "only the replica has it" in shown.stdout,
-           "it keeps its log", shown.stdout)
+           "it keeps its log, also after a restart", shown.stdout)
 
 
 def saved_tail(server):

@@ -447,6 +447,8 @@ static const struct {
     {"follower-wait-mode", "all", {"", "some"}},
     {"replica", "false", {"maybe", "true"}},
     {"election-timeout", "200", {"199", "1s"}},
+    {"member-wait", "forever", {"0", "25h", "always"}},
+    {"peer-check-interval", "5m", {"soon"}},
     {"peer-tls-cert", NULL, {"peer.pem"}},
     {"peer-tls-key", NULL, {""}},
     {"peer-tls-ca", NULL, {""}},
