@@ -40,7 +40,7 @@ collect(struct checking *k, struct check_message *m)
     for (uint32_t i = 0; i < k->n_peers; i++) {
         const struct check_peer p = k->peer[i];
 
-        if (!p.has_answered)
+        if (!p.has_answered && !p.has_spoken)
             continue;
         k->peer[kept++] = p;
         o.is_overtaken |= p.is_overtaken;
@@ -97,18 +97,19 @@ slice_now(struct checking *k)
                                  .compacted = now.compacted > 0 ? now.compacted : 0};
 }
 
-static void
-ask_for_entries(struct checking *k)
+/* Returns the last entry that it has dealt with. */
+static uint64_t
+ask_for_entries(struct checking *k, uint64_t after)
 {
-    struct check_message m = {.after = k->compared, .slice = slice_now(k)};
+    struct check_message m = {.after = after, .slice = slice_now(k)};
     uint64_t hash;
 
     if (m.after >= m.slice.index)
-        return;
-    k->compared = m.slice.index;
+        return after;
     check_limit_entries(k, &m);
     if (m.after < m.slice.index && check_hash_entries(k, &m, &hash))
         compare(k, &m, hash);
+    return m.slice.index;
 }
 
 /* Returns the pause before the next slice. */
@@ -155,10 +156,9 @@ take_wishes(struct checking *k)
     k->wishes = (struct check_wishes){0};
     has_peers = k->n_peers > 0;
     mutex_unlock(&k->lock);
-    if (w.after != 0 && w.after < k->compared) {
-        k->compared = w.after;
-        k->ask.entries_ns = 0;
-    }
+    /* Each gets a question of its own, because it may be unable to hash earlier entries. */
+    for (uint32_t i = 0; i < w.n_after; i++)
+        ask_for_entries(k, w.after[i]);
     if (w.is_urgent && !k->ask.is_urgent) { /* start over, so that it need not wait */
         buffer_free(&k->ask.next);
         k->ask.is_urgent = true;
@@ -188,12 +188,12 @@ consider_sweep(struct checking *k, uint64_t now)
 uint64_t
 check_ask(struct checking *k)
 {
-    uint64_t now = core_now(k->core);
     bool has_peers = take_wishes(k);
+    uint64_t now = core_now(k->core);
 
     if (now >= k->ask.entries_ns) {
         k->ask.entries_ns = now + ENTRIES_NS;
-        ask_for_entries(k);
+        k->compared = ask_for_entries(k, k->compared);
     }
     if (has_peers && k->ask.next.len == 0)
         consider_sweep(k, now);

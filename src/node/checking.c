@@ -30,11 +30,14 @@ take_from_follower(struct checking *k, uint64_t peer, const struct check_message
     struct check_peer *p = enlist(k, peer);
     struct check_wishes *w = &k->wishes;
 
+    if (p != NULL)
+        p->has_spoken = true;
     if (m->kind == CHECK_WISH && m->after == 0) {
         w->sweep = true;
         w->is_urgent |= m->is_urgent;
     } else if (m->kind == CHECK_WISH) {
-        w->after = w->after != 0 && w->after < m->after ? w->after : m->after;
+        if (w->n_after < NODE_SERVERS_MAX)
+            w->after[w->n_after++] = m->after;
     } else if (p != NULL && m->id == k->asked) {
         *p = (struct check_peer){.id = peer,
                                  .has_answered = true,

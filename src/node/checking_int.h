@@ -32,6 +32,8 @@
 struct check_peer {
     uint64_t id;
     bool has_answered; /* the newest question */
+    bool
+        has_spoken; /* since that question, which it may have missed while it restarted */
     bool has_hash, is_overtaken;
     uint64_t hash, took_ns;
 };
@@ -39,7 +41,8 @@ struct check_peer {
 /* What peers have asked for, since the leader last looked. */
 struct check_wishes {
     bool sweep, is_urgent;
-    uint64_t after; /* 0: no entries */
+    uint64_t after[NODE_SERVERS_MAX]; /* the entries after each of these */
+    uint32_t n_after;
 };
 
 /* This server's place in the cluster, at one moment. */
