@@ -194,8 +194,8 @@ def outage_sync(store):
         clocks_stopped = time.monotonic()
         TAP.equal(status_of(lambda: put(client, b"during", timeout=2))[0], "DEADLINE_EXCEEDED",
                   "sync, outage: a write waits, and fails at its deadline")
-        TAP.ok(until(lambda: "not leading: object store: " in readyz(instance)[1]),
-               "sync, outage: /readyz fails once reads do, and says why", readyz(instance))
+        TAP.ok(until(lambda: readyz(instance)[1].startswith("degraded")),
+               "sync, outage: /readyz says degraded", readyz(instance))
         TAP.equal(get(client, b"before", serializable=True).kvs[0].value, b"1",
                   "sync, outage: serializable reads go on")
         TAP.equal(len(get(client, b"during", serializable=True).kvs), 0,

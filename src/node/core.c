@@ -6,8 +6,6 @@
 #include "base/memory.h"
 #include "node/core_int.h"
 
-#define CUT_OFF_NS UINT64_C(5000000000) /* as long as a request waits for proof */
-
 void
 core_init(struct core *c, const struct node_options *o)
 {
@@ -113,17 +111,4 @@ core_run_lease_clock(struct core *c, uint64_t ns)
     mutex_lock(&c->lease_lock);
     lease_clock_run(&c->lease_clock, core_now(c), ns);
     mutex_unlock(&c->lease_lock);
-}
-
-/* A single server's lease clock stands still exactly while the proof is missing. */
-bool
-core_is_cut_off(struct core *c)
-{
-    uint64_t stopped_ns, now;
-
-    mutex_lock(&c->lease_lock);
-    stopped_ns = c->lease_clock.until_ns;
-    now = core_now(c);
-    mutex_unlock(&c->lease_lock);
-    return c->member == NULL && now > stopped_ns && now - stopped_ns >= CUT_OFF_NS;
 }

@@ -85,8 +85,6 @@ bool core_is_proven(struct core *c);
 /* The time by which leases expire, and lease_clock_run() for it. */
 uint64_t core_lease_now(struct core *c);
 void core_run_lease_clock(struct core *c, uint64_t ns);
-/* True if a single server has lacked its proof for so long that it answers NO_LEADER. */
-bool core_is_cut_off(struct core *c);
 
 static inline uint64_t
 core_now(const struct core *c)

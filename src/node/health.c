@@ -38,15 +38,14 @@ look_at_single_server(struct node *n, struct node_health *h)
     if (n->core.leadership != NULL)
         leadership_look(n->core.leadership, &store);
     leads = atomic_load(&n->core.leading) && store.state == LEADERSHIP_LEADING;
-    h->is_ready = leads && !core_is_cut_off(&n->core);
+    /* No other server could answer, so an outage of the store must not drive clients away. */
+    h->is_ready = leads;
     if (h->is_ready)
         h->leader = n->core.identity.member_id;
     if (!leads)
         explain(h, store.state == LEADERSHIP_DEPOSED ? "deposed, " : "", store.why);
     else if (store.degraded)
         explain(h, "object store: ", store.why);
-    else if (!h->is_ready)
-        explain(h, "object store: ", "it has not confirmed that this server leads");
 }
 
 static void

@@ -32,8 +32,8 @@ end_waits(struct keeper *k, uint64_t now)
 }
 
 /*
- * Tells watchers of a single server's health when it changes. Writes need no proof of
- * leadership, so we ask for one while the store fails.
+ * Tells watchers of a single server's health when it changes. While the store fails, we ask
+ * for proof of leadership, which stops the lease clock. Writes alone would not ask.
  */
 static uint64_t
 notice_outage(struct keeper *k, uint64_t now)
@@ -47,7 +47,7 @@ notice_outage(struct keeper *k, uint64_t now)
     leadership_look(k->core->leadership, &store);
     if (store.degraded)
         core_is_proven(k->core);
-    works = store.state == LEADERSHIP_LEADING && !core_is_cut_off(k->core);
+    works = store.state == LEADERSHIP_LEADING;
     if (works != k->has_worked)
         core_tell_lead_change(k->core);
     k->has_worked = works;
