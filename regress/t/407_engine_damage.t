@@ -34,11 +34,12 @@ def value_of(number):
 
 def fill(instance, keys):
     """Writes the keys, and waits until the first hundred are in the engine's file."""
+    import etcdclient
     client = client_of(instance)
     for number in range(keys):
         client.put(b"key/%06d" % number, value_of(number))
     if keys == FEW:  # they do not fill a memtable
-        client.compact(1, physical=True)
+        client.call("Maintenance/Defragment", etcdclient.api.DefragmentRequest())  # flushes first
     TAP.ok(until(lambda: metric(instance, "t4_engine_flushed_index") > 100), "keys are in the engine")
     client.close()
     instance.stop()
@@ -161,6 +162,7 @@ def main():
     by_a_read("a value in a range", value_of(50),
               lambda client: client.range(b"key/", b"key0"))
     by_a_read("a key", b"kkey/000050", lambda client: client.range(b"key/", b"key0"))
+    by_a_read("a stamp", b"kkey/000050\0\1\xff", lambda client: client.range(b"key/", b"key0"))
     by_compaction()
     by_the_count()
     at_start("no engine's file", no_engine)

@@ -185,6 +185,14 @@ engine_next_version(struct mvcc_walk *w)
     return status;
 }
 
+/* Decodes the version at the engine's cursor. */
+static t4_status
+engine_version(const struct mvcc_walk *w, struct version *v)
+{
+    v->stamp = w->engine_stamp;
+    return mvcc_record_decode(w->reader->mvcc, w->engine_key, w->engine_value, v);
+}
+
 /*
  * Moves the engine from a record of the current key to the key's first version at or
  * below the stamp or, if there is none, to the next key.
@@ -197,6 +205,11 @@ engine_to_stamp(struct mvcc_walk *w, uint64_t stamp)
 
     for (uint32_t steps = 1; status == T4_OK && w->engine_on && w->engine_stamp > stamp;
          steps++) {
+        struct version skipped;
+
+        /* A damaged stamp would hide the newest version.  It sorts first, so check that. */
+        if (steps == 1 && (status = engine_version(w, &skipped)) != T4_OK)
+            break;
         if (steps <= NEXT_BEFORE_SEEK) {
             status = engine_next_version(w);
             continue;
@@ -236,14 +249,6 @@ engine_past_key(struct mvcc_walk *w)
         status = engine_moved(w, engine_seek_to(w, buffer_slice(&r->scratch)));
     }
     return status;
-}
-
-/* Decodes the version at the engine's cursor. */
-static t4_status
-engine_version(const struct mvcc_walk *w, struct version *v)
-{
-    v->stamp = w->engine_stamp;
-    return mvcc_record_decode(w->reader->mvcc, w->engine_key, w->engine_value, v);
 }
 
 /* Finds the current key's version at the stamp in the memtables, newest first. */
