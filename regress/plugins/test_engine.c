@@ -3,7 +3,7 @@
  *
  * This is contrib/hello_engine with a defect chosen by the setting test_engine.fault. `t4
  * plugin check` must fail at the line that 600_engines.t names.  830_divergence.t uses the
- * two faults that hit the key "victim".
+ * two faults that hit a key with "victim" in it.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -165,8 +165,9 @@ test_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, s
     t4_status st = T4_OK;
 
     for (size_t i = 0; i < n && (has("loses a record") || has("alters a record")); i++)
-        if (ops[i].kind == T4_OP_PUT && ops[i].key.len > 7 &&
-            memcmp(ops[i].key.data, "kvictim", 7) == 0 && unlink(trigger) == 0)
+        if (ops[i].kind == T4_OP_PUT &&
+            memmem(ops[i].key.data, ops[i].key.len, "victim", 6) != NULL &&
+            unlink(trigger) == 0)
             return write_wrongly(e, call, ops, n, i, flushed);
     if (has("two halves") && n > 1) { /* each half is atomic */
         st = hello_write(e, call, ops, n / 2, e->flushed);

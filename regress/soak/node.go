@@ -155,7 +155,7 @@ func (x *node) start() {
 // hadToStop is true if the server has stopped by itself, and its log gives a true reason.
 func (x *node) hadToStop() bool {
 	life := x.log()
-	life = life[strings.LastIndex(life, "=== "):]
+	life = life[max(0, strings.LastIndex(life, "=== ")):]
 	for line := range strings.Lines(life) {
 		if !strings.Contains(line, " ERROR ") {
 			continue

@@ -56,7 +56,6 @@ ABSENT = [
     (r"process_network_", "counts of the whole host's network"),
     (r"etcd_grpc_proxy_", "there is no proxy"),
     (r"etcd_debugging_store_", "the store of API version 2"),
-    (r"etcd_network_(peer_|active_peers)", "a single server has no peers"),
     (r"etcd_(debugging_)?snap_", "there are no snapshots between members"),
     (r"etcd_server_snapshot_apply_in_progress_total", "there are no snapshots between members"),
     (r"etcd_server_learner_promote", "there are no learners"),

@@ -152,6 +152,14 @@ def wrong_follower(cluster):
     tap.ok(healed(cluster, wrong, 4), "who can have it rebuilt")
 
 
+def wrong_leader_of_three(cluster):
+    wrong, *_ = start(cluster, Faulty, Member, Member)
+    wrong.client.put(b"victim", b"acknowledged")
+    wrong.spoil(wrong)
+    tap.ok(healed(cluster, wrong) and "according to 2 of 3" in wrong.log() and not wrong.leads(),
+           "the followers outvote a wrong leader")
+
+
 def wrong_leader_of_two(cluster):
     wrong, other = start(cluster, Altering, Member)
     stored(wrong, b"victim", b"acknowledged")
@@ -172,6 +180,19 @@ def wrong_leader_of_two(cluster):
            "the replay finds that the leader's engine altered a record; it hands over and rebuilds itself")
     stored(other, b"afterwards")
     tap.ok(wait_for("a checkpoint", lambda: metric(other, "t4_checkpoints_total")), "checkpoints resume")
+
+
+def wrong_role_of_two(cluster):
+    """The checkpoint has a run of plain puts, which has no part for system records."""
+    leader, wrong = start(cluster, Member, Faulty)
+    for key in (b"first", b"second"):
+        revision = stored(leader, key).header.revision
+        wait_for("a checkpoint", lambda: metric(leader, "t4_checkpoint_revision") >= revision)
+    leader.client.call("Auth/RoleAdd", api.AuthRoleAddRequest(name="victim"))
+    keys(wrong)
+    wrong.spoil(leader)
+    tap.ok(healed(cluster, wrong) and "according to a replay" in wrong.log(),
+           "the replay also finds a lost system record")
 
 
 def forge(server, old, new):
@@ -279,7 +300,9 @@ def no_fault(cluster):
     tap.ok(wait_for("the checks to end", is_quiet), "an idle cluster compares nothing")
 
 
-for part, *options in [(wrong_follower, OFTEN), (wrong_leader_of_two, OFTEN, "--checkpoint-interval=100ms"),
+for part, *options in [(wrong_follower, OFTEN), (wrong_leader_of_three, OFTEN),
+                       (wrong_leader_of_two, OFTEN, "--checkpoint-interval=100ms"),
+                       (wrong_role_of_two, OFTEN, "--checkpoint-interval=100ms"),
                        (functools.partial(wrong_entry, servers=2),), (functools.partial(wrong_entry, servers=3),),
                        (foreign_engine,), (no_fault, OFTEN, "--checkpoint-interval=200ms")]:
     with Cluster(*options) as fresh:

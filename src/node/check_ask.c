@@ -17,6 +17,7 @@
 
 struct outcome {
     bool is_overtaken;
+    bool is_incomplete; /* a peer gave no hash, for whatever reason */
     uint64_t took_ns;
 };
 
@@ -44,6 +45,7 @@ collect(struct checking *k, struct check_message *m)
             continue;
         k->peer[kept++] = p;
         o.is_overtaken |= p.is_overtaken;
+        o.is_incomplete |= !p.has_hash;
         o.took_ns = p.took_ns > o.took_ns ? p.took_ns : o.took_ns;
         if (p.has_hash)
             m->vote[m->n_votes++] = (struct check_vote){p.id, p.hash};
@@ -128,7 +130,9 @@ ask_for_slice(struct checking *k)
     took_ns = core_now(k->core) - began_ns;
     m.slice.hi = buffer_slice(&end);
     o = compare(k, &m, hash);
-    if (!o.is_overtaken || ++k->ask.repeats > REPEATS_MAX) {
+    /* One gap voids the sweep that a rebuilt server is waiting for. */
+    if (!(o.is_overtaken || (o.is_incomplete && k->ask.is_urgent)) ||
+        ++k->ask.repeats > REPEATS_MAX) {
         k->ask.repeats = 0;
         key_assign(&k->ask.next, buffer_slice(&end));
     }

@@ -143,6 +143,12 @@ replay(struct checking *k, const struct check_message *m, uint64_t *hash,
     return status;
 }
 
+static bool
+may_pass(t4_status status)
+{
+    return status == T4_E_BUSY || status == T4_E_UNAVAILABLE || status == T4_E_TIMEOUT;
+}
+
 /* False: this difference can no longer be settled.  If it lasts, a sweep finds it again. */
 static bool
 replay_until_known(struct checking *k, const struct check_message *m, uint64_t *hash)
@@ -162,7 +168,9 @@ replay_until_known(struct checking *k, const struct check_message *m, uint64_t *
         if (status != T4_E_BUSY || pause >= REPLAY_AGAIN_MAX_NS)
             LOG_ERROR("cannot replay the log to find the server whose data is wrong",
                       "reason", error.message, NULL);
-        if (status == T4_E_INVALID || !check_pause(k, pause)) /* it is no longer kept */
+        /* It is no longer kept, or the store is damaged. A third server may still decide. */
+        if (status == T4_E_INVALID ||
+            (pause >= REPLAY_AGAIN_MAX_NS && !may_pass(status)) || !check_pause(k, pause))
             return false;
     }
 }

@@ -21,7 +21,9 @@
 #define FORGET_MS (UINT64_C(24) * 3600 * 1000)
 
 static const char *const what_follows[] = {
-    [DIVERGENCE_LEAVING] = "it is leaving the members, and will rebuild itself",
+    [DIVERGENCE_LEAVING] =
+        "it is leaving the members, and will rebuild itself; if no other member is left, "
+        "restart it with --discard-divergent-tail",
     [DIVERGENCE_LEFT] = "it is rebuilding itself",
     [DIVERGENCE_CHECKING] =
         "it has rebuilt itself, and serves again once its peers agree",
@@ -271,7 +273,8 @@ divergence_open(struct core *c, bool *is_wrong, struct error *error)
                           "start it with --peer-listen, or use an empty --data-dir; to "
                           "use this data all the same, delete the file " FILE_NAME);
     }
-    if (s->phase == DIVERGENCE_WAITING && c->options.lead.discard_divergent_tail) {
+    if ((s->phase == DIVERGENCE_WAITING || s->phase == DIVERGENCE_LEAVING) &&
+        c->options.lead.discard_divergent_tail) {
         s->phase = DIVERGENCE_LEFT;
         s->suspects_log = true;
         s->rebuilds = 0;

@@ -132,11 +132,13 @@ filling_begin(struct filling *f, const struct checkpoint_object *c, struct error
 }
 
 t4_status
-filling_prepare(struct filling *f, const struct checkpoint_object *c,
-                struct hydration **out, struct error *error)
+filling_prepare(struct filling *f, struct object_store *store,
+                const struct checkpoint_object *c, struct hydration **out,
+                struct error *error)
 {
     struct hydration_options options = options_of(f);
 
+    options.store = store;
     return hydration_prepare(&options, c, out, error);
 }
 

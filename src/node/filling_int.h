@@ -32,8 +32,9 @@ struct filling {
 t4_status filling_begin(struct filling *f, const struct checkpoint_object *c,
                         struct error *error);
 /* Reads what filling another engine will need.  The current one is not touched. */
-t4_status filling_prepare(struct filling *f, const struct checkpoint_object *c,
-                          struct hydration **out, struct error *error);
+t4_status filling_prepare(struct filling *f, struct object_store *store,
+                          const struct checkpoint_object *c, struct hydration **out,
+                          struct error *error);
 /* Resumes an interrupted fill, if the engine records one. */
 t4_status filling_resume(struct filling *f, struct error *error);
 void filling_start(struct filling *f);

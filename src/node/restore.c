@@ -209,6 +209,9 @@ check_leading(const struct restore *r, struct error *error)
     if (!atomic_load(&c->leading) || c->term != r->term ||
         (c->member != NULL && !member_accepts(c->member)))
         return error_set(error, T4_E_UNAVAILABLE, "this server is not the leader");
+    /* The new checkpoint would spread this server's wrong users and modules. */
+    if (node_is_diverged(r->node))
+        return error_set(error, T4_E_UNAVAILABLE, "%s", etcd_error_text(ETCD_DIVERGED));
     return T4_OK;
 }
 
@@ -484,8 +487,13 @@ static t4_status
 switch_over(struct restore *r, struct evaluation *e, struct error *error)
 {
     struct hydration *next;
-    t4_status status = filling_prepare(e->filling, &r->checkpoint, &next, error);
+    /* A member only tries the checkpoint, so it can use the view that cancel() interrupts. */
+    struct object_store *store =
+        e->core->member != NULL ? r->store : e->core->options.store;
+    t4_status status = filling_prepare(e->filling, store, &r->checkpoint, &next, error);
 
+    if (status == T4_OK)
+        status = check_leading(r, error);
     if (status == T4_OK)
         status = begin_step(r, STEP_SWAP);
     r->may_have_happened = status == T4_OK;

@@ -48,7 +48,7 @@ limit(struct history *h, struct t4_slice first, struct t4_slice last)
     buffer_append_u8(&h->hi, 0);
     for (uint32_t i = 0; i < h->n_runs; i++) {
         run_reader_limit(&h->run[i], first, last);
-        h->run[i].system = last.data[0] >= SPACE_SYSTEM;
+        h->run[i].system = last.data[0] >= SPACE_SYSTEM && h->run[i].run.system.len > 0;
     }
 }
 
