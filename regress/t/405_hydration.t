@@ -212,6 +212,25 @@ def held_back():
                 instance.stop()
 
 
+def over_the_quota():
+    """No compaction runs while a checkpoint is loading, so a write must not wait for one."""
+    import etcdclient
+    content = Content(7)
+    with DirStore() as store:
+        fill(store, content)
+        with server(store, "--take-over-now", "--quota-backend-bytes=1048576", *NEVER) as instance:
+            store.control("hold get sst/")
+            client = client_of(instance.start())
+            client.compact(client.range(b"tail/000").header.revision)
+            put = client.begin("KV/Put", etcdclient.api.PutRequest(key=b"tail/000", value=bytes(1 << 20)),
+                               timeout=20)
+            TAP.equal(put.code().name, "RESOURCE_EXHAUSTED",
+                      "a write over the quota is refused while no file can be read")
+            store.control()
+            client.close()
+            instance.stop()
+
+
 def killed():
     """Kills the server repeatedly during hydration."""
     content = Content(2)
@@ -419,6 +438,7 @@ def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
     held_back()
+    over_the_quota()
     killed()
     held_while_checkpoints_come_and_go()
     made_again()

@@ -32,12 +32,15 @@ answer_compactions(struct engine_thread *t)
                        ETCD_OK);
 }
 
-/* Resubmits the writes whose compaction is done, or cannot go on. */
+/*
+ * Resubmits the writes whose compaction is done, or cannot go on: none runs while a
+ * checkpoint is loading.  Without the lead, they would wait only to be refused.
+ */
 static void
 resume_writes(struct engine_thread *t)
 {
-    bool is_stuck =
-        atomic_load(&t->limits->disk_full) || !request_local_is_taken(t->core);
+    bool is_stuck = atomic_load(&t->limits->disk_full) ||
+                    !mvcc_is_complete(t->core->mvcc) || !atomic_load(&t->core->leading);
     struct node_request *r = engine_work_take_writes(
         t->engine_work, is_stuck ? INT64_MAX : mvcc_compacted_physically(t->core->mvcc));
 
