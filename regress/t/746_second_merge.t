@@ -171,11 +171,79 @@ def format_3():
         TAP.ok({"flag", "guest"} <= set(b.merge("stage", "main")), "it also conflicts without the history")
 
 
+def restored_before_fork():
+    for options in ([], ["--data-format=3"]):
+        with Branches(*options) as b:
+            good = b.set("main", app="1", flag="off", both="1")
+            b.set("main", app=None, flag="on", junk="1", both=None)
+            b.fork("b")
+            b.set("b", x="1")
+            must(ask(b.of["main"], "restore", "--in-place", "--to-revision=%d" % good))
+            wanted = b.get("main") | {"x": "1"}
+            TAP.equal((b.merge("b", "main"), b.get("main")), ([], wanted),
+                      "a branch does not bring back what a restore took back before its fork %s" % options)
+    with Branches() as b:
+        good = b.set("main", app="1")
+        b.fork("a")
+        b.set("a", work="1")
+        b.merge("a", "main")
+        b.fork("b")
+        must(ask(b.of["main"], "restore", "--in-place", "--to-revision=%d" % good))
+        TAP.equal(b.merge("b", "main"), ["work"], "if that includes a merge, its keys are in conflict")
+        TAP.equal((b.merge("a", "main"), b.get("main")), ([], {"app": "1", "work": "1"}),
+                  "and that merge can be repeated")
+
+
+def leased():
+    for forgets in (None, "main", "b"):
+        with Branches(*EAGER if forgets else []) as b:
+            main = b.of["main"].client
+            lease = main.lease_grant(1000).ID
+            b.fork("b")
+            main.put(b"k", b"1", lease=lease)
+            main.put(b"lock", b"1", lease=main.lease_grant(1000).ID)
+            b.merge("main", "b")
+            assert b.get("b") == {"k": "1"}
+            b.set("b", k=None)
+            if forgets:
+                b.forget(forgets)
+            TAP.equal(b.merge("b", "main"), ["k"],
+                      "the deletion of a merged key with a lease is not lost (history lost: %s)" % forgets)
+
+
+def through_format_3():
+    def raise_format(server):
+        server.stop()
+        server.options[server.options.index("--data-format=3")] = "--data-format=4"
+        start(server)
+
+    for is_raised in (False, True):
+        with Branches("--data-format=3") as b:
+            b.fork("c")
+            raise_format(b.of["main"])
+            b.options = ()
+            b.fork("a")
+            b.fork("d")
+            b.set("main", k="1")
+            b.merge("main", "c")
+            if is_raised:
+                raise_format(b.of["c"])
+            b.merge("c", "a")
+            b.merge("a", "d")
+            assert b.get("d") == {"k": "1"}
+            b.set("main", k=None)
+            TAP.equal([b.merge(name, "main") for name in "ad"], [["k"]] * 2,
+                      "a key that went through a branch of format 3 does not return (raised: %s)" % is_raised)
+            b.merge("a", "main", "--strategy=ours")
+            b.set("a", new="1")
+            TAP.equal((b.merge("a", "main"), b.get("main")), ([], {"new": "1"}), "the decision is remembered")
+
+
 # ---- against a model of git ------------------------------------------------------------------
 
 class Commit:
-    def __init__(self, keys, *parents):
-        self.keys = keys
+    def __init__(self, keys, *parents, branch=None):
+        self.keys, self.branch = keys, branch
         self.ancestors = {self}.union(*(parent.ancestors for parent in parents))
 
 
@@ -185,13 +253,31 @@ def three_way(base, ours, theirs):
     return ours if theirs in (ours, base) else theirs if ours == base else CONFLICT
 
 
-def merged(ours, theirs):
-    """Returns the keys after git's recursive merge."""
+def base_of(ours, theirs):
     common = ours.ancestors & theirs.ancestors
     base, *others = [c for c in common if not any(c in d.ancestors for d in common - {c})]
     for other in others:
         base = Commit(merged(base, other), base, other)
-    return {key: three_way(base.keys[key], ours.keys[key], theirs.keys[key]) for key in ours.keys}
+    return base.keys
+
+
+def merged(ours, theirs):
+    """Returns the keys after git's recursive merge."""
+    base = base_of(ours, theirs)
+    return {key: three_way(base[key], ours.keys[key], theirs.keys[key]) for key in ours.keys}
+
+
+def merged_since(fork, ours, theirs):
+    """Unlike git, a target that was restored to before the source's fork counts as having undone it."""
+    if fork in ours.ancestors:
+        return merged(ours, theirs)
+    undone = Commit(ours.keys, ours, fork)
+    keys = merged(undone, theirs)
+    if any(c.branch != fork.branch for c in fork.ancestors - ours.ancestors):
+        with_fork, without = base_of(undone, theirs), base_of(ours, theirs)
+        keys |= {key: CONFLICT for key in keys
+                 if with_fork[key] != without[key] and ours.keys[key] != theirs.keys[key]}
+    return keys
 
 
 class Walk:
@@ -201,12 +287,14 @@ class Walk:
 
     def __init__(self, branches, exact):
         self.b, self.exact, self.chance, self.log = branches, exact, random.Random(SEED), []
-        self.head = {"main": {p: Commit({p + n: None for n in "123"}) for p in self.PREFIXES}}
+        self.head = {"main": {p: Commit({p + n: None for n in "123"}, branch="main") for p in self.PREFIXES}}
+        self.forks = {}  # oldest first
         self.past = {"main": []}
         self.write("main")
 
     def commit(self, name, keys, revision, source=None):
-        self.head[name] = {p: Commit({key: keys.get(key) for key in c.keys}, c, *(source or {}).get(p, ()))
+        self.head[name] = {p: Commit({key: keys.get(key) for key in c.keys}, c, *(source or {}).get(p, ()),
+                                     branch=name)
                            for p, c in self.head[name].items()}
         self.past[name].append((revision, self.head[name]))
 
@@ -220,14 +308,21 @@ class Walk:
     def fork(self, name):
         self.log.append(("fork", name))
         self.b.fork(name)
-        self.head[name] = self.head[name.rpartition("/")[0] or "main"]
-        self.past[name] = [(None, self.head[name])]
+        self.head[name] = self.forks[name] = self.head[name.rpartition("/")[0] or "main"]
+        self.past[name] = []
+        self.commit(name, self.b.get(name), None)
+
+    def fork_between(self, source, target):
+        """Returns the earlier of the forks by which the two left their common ancestor."""
+        return next(head for name, head in self.forks.items()
+                    if (source + "/").startswith(name + "/") != (target + "/").startswith(name + "/"))
 
     def restore(self, name):
-        revision, self.head[name] = self.chance.choice(self.past[name][:1] + self.past[name][-4:])
+        revision, self.head[name] = self.chance.choice(self.past[name][:6] + self.past[name][-4:])
         self.log.append(("restore", name, revision))
         must(ask(self.b.of[name], *(["restore", "--in-place", "--to-revision=%d" % revision] if revision else
                                     ["branch", "reset", name])))
+        self.head[name] = {p: Commit(c.keys, c, branch=name) for p, c in self.head[name].items()}
 
     def merge(self, source, target):
         prefix, strategy = self.chance.choice(["p", "q", "", ""]), self.chance.choice(["ours", "theirs"])
@@ -237,7 +332,8 @@ class Walk:
         had = self.b.get(target)
         wanted = dict(had)
         for p in prefixes:
-            wanted |= merged(self.head[target][p], self.head[source][p])
+            fork, ours, theirs = self.fork_between(source, target)[p], self.head[target][p], self.head[source][p]
+            wanted |= merged_since(fork, ours, theirs) if fork in theirs.ancestors else merged(ours, theirs)
         conflicts = self.b.merge(source, target, "--strategy=" + strategy, *["--prefix=" + prefix] * len(prefix))
         got = self.b.get(target)
         self.commit(target, got, self.b.of[target].client.range(b"z").header.revision,
@@ -256,7 +352,7 @@ class Walk:
             name, choice = self.chance.choice(list(self.head)), self.chance.random()
             if step in forks:
                 self.fork(forks[step])
-            elif choice < 0.55 or len(self.head) == 1:
+            elif choice < (0.4 if self.exact else 0.55) or len(self.head) == 1:
                 self.write(name)
             elif choice < 0.6:
                 (self.restore if self.exact else self.b.forget)(name)
@@ -278,7 +374,7 @@ def walks():
 
 if t4test.subject() is None:
     TAP.skip_all("no t4 in " + t4test.BUILD_DIR)
-for part in (twice, at_once, base_is_gone, format_3, walks):
+for part in (twice, at_once, base_is_gone, format_3, restored_before_fork, leased, through_format_3, walks):
     if part.__name__ in sys.argv[1:] or len(sys.argv) == 1:
         part()
 TAP.done()

@@ -147,8 +147,7 @@ merge_once(struct merge *m, struct error *error)
         return status;
     m->plan.report->at = m->source.at;
     m->plan.report->bytes_read = (int64_t)m->past.bytes_read;
-    /* A record of only one direction would hide the merges in the other. */
-    if (m->source.can_record && m->target.can_record)
+    if (m->target.can_record)
         m->plan.write_record = merge_write_record;
     return plan_apply(&m->plan, q->other, target, error);
 }

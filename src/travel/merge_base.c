@@ -21,7 +21,7 @@ struct reader {
     t4_kv kv;
 };
 
-/* One state, or the merge of two bases. */
+/* One state, or the merge of two bases.  Without `common`, the two must agree. */
 struct base {
     struct reader *reader;
     const struct base *left, *right, *common;
@@ -158,7 +158,7 @@ read_base(struct bases *b, const struct base *base, struct t4_slice key)
     right = read_base(b, base->right, key);
     if (left == NULL || right == NULL || past_same(left, right))
         return right != NULL ? left : NULL;
-    common = read_base(b, base->common, key);
+    common = base->common != NULL ? read_base(b, base->common, key) : NULL;
     if (common != NULL && past_same(left, common))
         return right;
     return common != NULL && past_same(right, common) ? left : NULL;
@@ -297,6 +297,73 @@ find_base(struct bases *b, const struct merge_record *x, const struct merge_reco
     return base;
 }
 
+static bool
+contains(const struct merge_record *r, const struct merged_state *state,
+         struct t4_slice key)
+{
+    const struct merged_state *newest = merge_newest(r, state, key);
+
+    return newest != NULL && newest->revision >= state->revision;
+}
+
+/* Returns the state at the source's fork, if a restore has taken it from the target. */
+static const struct merged_state *
+find_undone_fork(const struct merge *m, struct t4_slice key)
+{
+    uint64_t child = object_folder(m->fork_database.store).id;
+
+    for (size_t i = 0; i < m->source.record.n; i++) {
+        const struct merged_state *s = &m->source.record.state[i];
+
+        if (s->how == MERGED_CONTINUED && s->fork == child)
+            return contains(&m->target.record, s, key) ? NULL : s;
+    }
+    return NULL;
+}
+
+/* Did that restore also take back work of other databases? */
+static bool
+undoes_merge(const struct merge *m, const struct merged_state *fork, struct t4_slice key)
+{
+    const struct merge_record *r = &m->source.record;
+
+    for (size_t i = 0; i < r->n && r->state[i].since <= fork->revision; i++) {
+        const struct merged_state *s = &r->state[i];
+
+        if (s->database.id != fork->database.id && merged_has_key(s, key) &&
+            !contains(&m->target.record, s, key))
+            return true;
+    }
+    return r->trimmed > merge_shared_revision(&m->source, &m->target, key);
+}
+
+/*
+ * What the source began with is not its change, so the target counts as containing the
+ * fork even after a restore.  It will then also count as having undone the merges before
+ * the fork, and would pass that on to their sources.  So the user must decide those.
+ */
+static const struct base *
+find_recorded_base(struct bases *b, struct t4_slice key)
+{
+    const struct merge *m = b->merge;
+    const struct merge_record *source = &m->source.record, *target = &m->target.record;
+    const struct merged_state *fork = find_undone_fork(m, key);
+    struct merge_record with_fork = {0};
+    struct base both = {0};
+
+    if (fork == NULL)
+        return find_base(b, source, target, key);
+    for (size_t i = 0; i < target->n; i++)
+        merge_record_add(&with_fork, &target->state[i]);
+    merge_record_add(&with_fork, fork);
+    both.left = find_base(b, source, &with_fork, key);
+    merge_record_free(&with_fork);
+    if (both.left == NULL || !undoes_merge(m, fork, key))
+        return both.left;
+    both.right = find_base(b, source, target, key);
+    return both.right != NULL ? add_node(b, both) : NULL;
+}
+
 /* Without records, the fork is the base only of a first merge. */
 static const struct base *
 find_unrecorded_base(struct bases *b)
@@ -307,7 +374,8 @@ find_unrecorded_base(struct bases *b)
     if (!b->has_history)
         b->status = merge_find_earlier(m, &b->was_never_merged, b->error);
     b->has_history = true;
-    if (!b->was_never_merged)
+    m->has_gap = !b->was_never_merged;
+    if (m->has_gap)
         return NULL;
     return add_state(b, &(struct merged_state){.database.id = child.parent,
                                                .revision = m->fork.revision,
@@ -326,18 +394,19 @@ static void
 choose_base(struct bases *b, struct t4_slice key)
 {
     const struct merge *m = b->merge;
+    /* undoes_merge() also looks at states that later ones cover. */
+    bool needs_all = find_undone_fork(m, key) != NULL;
 
     b->round++;
     b->n_nodes = b->n_states = 0;
-    b->base = merge_is_recorded(m, key)
-                  ? find_base(b, &m->source.record, &m->target.record, key)
-                  : find_unrecorded_base(b);
+    b->base =
+        merge_is_recorded(m, key) ? find_recorded_base(b, key) : find_unrecorded_base(b);
     b->until = m->hi;
     for (size_t k = 0; k < b->n_sides; k++) {
         const struct merge_record *r = &b->side[k]->record;
 
         for (size_t i = 0; i < r->n; i++)
-            if (!merge_record_covers(r, i + 1, &r->state[i])) {
+            if (needs_all || !merge_record_covers(r, i + 1, &r->state[i])) {
                 note_bound(b, key, r->state[i].lo);
                 note_bound(b, key, r->state[i].hi);
             }
@@ -354,15 +423,20 @@ plan_change(void *bases, const t4_difference *d)
     struct merge *m = b->merge;
     const t4_kv *base = d->before, *theirs = d->after;
     const struct reader *r = b->base->reader;
+    bool is_doubtful = false;
 
     /* A merge skips a key whose lease is missing, so the source may never have had it. */
     if (base == NULL || base->lease == 0 || base->mod_revision <= m->fork.revision ||
         (r != NULL && continues(&m->source, &r->state)) ||
         (theirs != NULL && theirs->lease == base->lease))
         plan_add(&m->plan, d);
-    else if (theirs != NULL && theirs->mod_revision > m->fork.revision)
+    else if (theirs != NULL)
+        is_doubtful = theirs->mod_revision > m->fork.revision;
+    else
+        b->status = merge_may_have_deleted(m, base, &is_doubtful, b->error);
+    if (is_doubtful)
         plan_add_conflict(&m->plan, d);
-    return true;
+    return b->status == T4_OK;
 }
 
 /* Plans a key in which the target, d->before, differs from the source. */

@@ -21,6 +21,7 @@ struct merge_side {
     struct buffer stored;       /* its record; empty: it has none */
     struct merge_record record; /* decoded, and with the side's own state added last */
     struct past_view *deletions;
+    struct buffer leases; /* ids, big endian and sorted; only of the source */
 };
 
 struct merge {
@@ -35,6 +36,8 @@ struct merge {
     struct past_database fork_database;
     struct checkpoint_name fork;
     struct past_view *fork_view;
+
+    bool has_gap; /* the records may lack merges that brought keys to the source */
 };
 
 /* --- merge_sides.c ------------------------------------------------------------------ */
@@ -63,6 +66,9 @@ t4_status merge_plan(struct merge *m, struct error *error);
 
 /* Sets *never if the logs prove that nothing was merged on either side since the fork. */
 t4_status merge_find_earlier(struct merge *m, bool *never, struct error *error);
+/* Sets *may if the source may have had the target's key with this lease, and deleted it. */
+t4_status merge_may_have_deleted(struct merge *m, const t4_kv *leased, bool *may,
+                                 struct error *error);
 /* Plans a key without a base.  d->before is the target's version, d->after the source's. */
 t4_status merge_by_versions(struct merge *m, const t4_difference *d, struct error *error);
 

@@ -3,8 +3,15 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "data/lease/lease.h"
 #include "data/script/record.h"
 #include "travel/merge_int.h"
+
+/*
+ * A gap stands for a source whose own merges are unknown.  Its timeline is this plus its
+ * revision, so that no other state covers it, and later merges pass it on.
+ */
+#define GAP_TIMELINE (INT64_C(1) << 62)
 
 /* --- reading ------------------------------------------------------------------------ */
 
@@ -12,21 +19,26 @@ static t4_status
 read_system(struct merge *m, struct merge_side *s, struct history_moment moment,
             t4_moment *at, struct error *error)
 {
+    struct t4_slice merges = slice_str(MERGES_KEY);
     struct past_view_options o = {.database = s->database,
                                   .moment = moment,
                                   .system = true,
-                                  .key = slice_str(MERGES_KEY),
+                                  .key = s == &m->source ? slice_str("lease/") : merges,
                                   .range_end = slice_of("", 1)};
     struct past_view *view;
     t4_status status = past_open(&m->past, &o, &view, error);
+    int64_t id;
     t4_kv kv;
 
     buffer_clear(&s->stored);
+    buffer_clear(&s->leases);
     if (status == T4_OK)
         *at = past_moment(view);
     while (status == T4_OK && !s->has_scripts &&
            (status = past_next(view, &kv, error)) == T4_OK) {
-        if (slice_equal(kv.key, o.key))
+        if (lease_key_decode(kv.key, &id))
+            buffer_append(&s->leases, kv.key.data + kv.key.len - 8, 8);
+        if (slice_equal(kv.key, merges))
             buffer_append_slice(&s->stored, kv.value);
         s->has_scripts = script_is_key(kv.key);
     }
@@ -87,6 +99,7 @@ merge_side_close(struct merge_side *s)
     past_close(s->deletions);
     merge_record_free(&s->record);
     buffer_free(&s->stored);
+    buffer_free(&s->leases);
     travel_close(&s->database);
 }
 
@@ -123,6 +136,42 @@ merge_shared_revision(const struct merge_side *of, const struct merge_side *by,
     return 0;
 }
 
+/* Does `by` have the gap too, or the state that it stands for? */
+static bool
+shares_gap(const struct merge_side *by, const struct merged_state *gap,
+           struct t4_slice key)
+{
+    for (size_t i = 0; i < by->record.n; i++) {
+        const struct merged_state *s = &by->record.state[i];
+
+        if (s->database.id == gap->database.id && merged_has_key(s, key) &&
+            (s->timeline == gap->timeline ||
+             (s->timeline <= gap->revision && gap->revision <= s->revision)))
+            return true;
+    }
+    return false;
+}
+
+/* Could something of `by` have come to `of` through a gap, since `of` last merged it? */
+static bool
+has_open_gap(const struct merge_side *of, const struct merge_side *by,
+             struct t4_slice key)
+{
+    const struct merged_state *own = &by->record.state[by->record.n - 1];
+
+    for (size_t i = of->record.n; i-- > 0;) {
+        const struct merged_state *s = &of->record.state[i];
+
+        if (!merged_has_key(s, key))
+            continue;
+        if (s->how == MERGED_WRITTEN && merged_same_timeline(s, own))
+            return false;
+        if (s->timeline >= GAP_TIMELINE && !shares_gap(by, s, key))
+            return true;
+    }
+    return false;
+}
+
 bool
 merge_is_recorded(const struct merge *m, struct t4_slice key)
 {
@@ -130,7 +179,9 @@ merge_is_recorded(const struct merge *m, struct t4_slice key)
             target = merge_shared_revision(&m->target, &m->source, key);
 
     return m->source.can_record && m->target.can_record && (source > 0 || target > 0) &&
-           m->source.record.forgotten <= source && m->target.record.forgotten <= target;
+           m->source.record.forgotten <= source && m->target.record.forgotten <= target &&
+           !has_open_gap(&m->source, &m->target, key) &&
+           !has_open_gap(&m->target, &m->source, key);
 }
 
 /* --- writing ------------------------------------------------------------------------ */
@@ -154,6 +205,7 @@ merge_write_record(struct plan *p, struct t4_slice stored, int64_t revision,
     const struct merge_record *source = &m->source.record;
     const struct merged_state *own = &m->target.record.state[m->target.record.n - 1];
     bool writes = p->operations.len > 0;
+    struct merged_state gap = source->state[source->n - 1];
     struct merge_record next = {0};
     size_t had;
 
@@ -162,7 +214,14 @@ merge_write_record(struct plan *p, struct t4_slice stored, int64_t revision,
     if (stored.len > 0)
         merge_record_decode(stored, &next); /* merge_side_read() has checked it */
     had = next.n;
-    for (size_t i = 0; i < source->n; i++) {
+    gap.timeline = GAP_TIMELINE | gap.revision;
+    gap.how = MERGED_OTHER;
+    gap.since = revision + writes;
+    if ((m->has_gap || !m->source.can_record) && narrow(m, &gap) &&
+        !merge_record_covers(&next, 0, &gap))
+        merge_record_add(&next, &gap);
+    /* A record of only one direction would hide the merges in the other. */
+    for (size_t i = 0; m->source.can_record && i < source->n; i++) {
         struct merged_state s = source->state[i];
         bool is_source = i + 1 == source->n;
 

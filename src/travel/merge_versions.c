@@ -6,6 +6,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdlib.h>
+
 #include "travel/merge_int.h"
 
 /* --- were there earlier merges? ----------------------------------------------------- */
@@ -153,20 +155,70 @@ find_deletion(struct merge *m, struct merge_side *s, struct t4_slice key,
     return status;
 }
 
+static int
+compare_ids(const void *a, const void *b)
+{
+    return memcmp(a, b, 8);
+}
+
+t4_status
+merge_may_have_deleted(struct merge *m, const t4_kv *leased, bool *may,
+                       struct error *error)
+{
+    const struct buffer *leases = &m->source.leases;
+    enum deletion deletion = NOT_DELETED;
+    t4_status status = find_deletion(m, &m->source, leased->key, &deletion, error);
+    uint8_t id[8];
+
+    /* Without the history, a source that lacks the lease has most likely skipped the key. */
+    put_u64be(id, (uint64_t)leased->lease);
+    *may = deletion == DELETED ||
+           (deletion == FORGOTTEN && leases->len > 0 &&
+            bsearch(id, leases->data, leases->len / 8, 8, compare_ids) != NULL);
+    return status;
+}
+
 static t4_status
-add_conflict(struct merge *m, const t4_difference *d, struct error *error)
+read_fork(struct merge *m, struct t4_slice key, t4_kv *out, struct error *error)
 {
     struct past_view_options o = {.database = m->fork_database, .moment.kept = &m->fork};
     t4_status status = open_for_lookups(m, o, &m->fork_view, error);
-    t4_kv then;
 
-    if (status == T4_OK)
-        status = past_get(m->fork_view, d->key, &then, error);
+    return status == T4_OK ? past_get(m->fork_view, key, out, error) : status;
+}
+
+static t4_status
+add_conflict(struct merge *m, const t4_difference *d, struct error *error)
+{
+    t4_kv then;
+    t4_status status = read_fork(m, d->key, &then, error);
+
     if (status == T4_OK)
         plan_add_conflict(&m->plan, &(t4_difference){.key = d->key,
                                                      .before = past_existing(&then),
                                                      .after = d->after});
     return status;
+}
+
+/* Plans the source's version, unless a restore has undone the fork's in the target. */
+static t4_status
+add_change(struct merge *m, const t4_difference *d, struct error *error)
+{
+    const t4_kv *ours = d->before, *theirs = d->after, none = {0};
+    t4_status status = T4_OK;
+    t4_kv then = ours != NULL ? *ours : none;
+
+    if ((ours != NULL ? ours->mod_revision : theirs->create_revision) <= m->fork.revision)
+        status = read_fork(m, d->key, &then, error);
+    if (status != T4_OK)
+        return status;
+    if (past_same(&then, ours != NULL ? ours : &none))
+        plan_add(&m->plan, d);
+    else if (m->target.can_record || !past_same(&then, theirs != NULL ? theirs : &none))
+        plan_add_conflict(&m->plan, &(t4_difference){.key = d->key,
+                                                     .before = past_existing(&then),
+                                                     .after = theirs});
+    return T4_OK;
 }
 
 t4_status
@@ -179,19 +231,23 @@ merge_by_versions(struct merge *m, const t4_difference *d, struct error *error)
 
     if (theirs != NULL && has_seen(m, target, source, theirs, theirs->mod_revision))
         return T4_OK;
-    if (ours != NULL && has_seen(m, source, target, ours, ours->mod_revision)) {
-        plan_add(&m->plan, d);
-        return T4_OK;
-    }
+    if (ours != NULL && has_seen(m, source, target, ours, ours->mod_revision))
+        return add_change(m, d, error);
     if (ours != NULL &&
         (theirs != NULL || has_seen(m, source, target, ours, ours->create_revision)))
         return add_conflict(m, d, error);
     if (ours != NULL) {
+        bool is_doubtful = false;
+
         /* A mere doubt is no conflict here: --strategy=theirs would delete our own new keys. */
-        if (may_be_shared(m, source, target, ours))
+        if (ours->lease != 0 &&
+            ours->create_revision <= merge_shared_revision(target, source, d->key))
+            status = merge_may_have_deleted(m, ours, &is_doubtful, error);
+        else if (may_be_shared(m, source, target, ours))
             status = find_deletion(m, source, d->key, &deletion, error);
-        return status == T4_OK && deletion == DELETED ? add_conflict(m, d, error)
-                                                      : status;
+        return status == T4_OK && (is_doubtful || deletion == DELETED)
+                   ? add_conflict(m, d, error)
+                   : status;
     }
     if (has_seen(m, target, source, theirs, theirs->create_revision))
         deletion = DELETED;
@@ -199,6 +255,5 @@ merge_by_versions(struct merge *m, const t4_difference *d, struct error *error)
         status = find_deletion(m, target, d->key, &deletion, error);
     if (status != T4_OK || deletion != NOT_DELETED)
         return status == T4_OK ? add_conflict(m, d, error) : status;
-    plan_add(&m->plan, d);
-    return T4_OK;
+    return add_change(m, d, error);
 }
