@@ -16,6 +16,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/magic.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
@@ -40,6 +41,7 @@ store_status(int rc)
     case EFBIG: return T4_E_NOSPACE;
     case MDB_CORRUPTED:
     case MDB_PAGE_NOTFOUND:
+    case MDB_INCOMPATIBLE: /* the record of a table is wrong */
     case MDB_INVALID: return T4_E_CORRUPT;
     case MDB_VERSION_MISMATCH: return T4_E_UNSUPPORTED;
     case MDB_BAD_VALSIZE: return T4_E_INVALID;
@@ -376,6 +378,14 @@ load_tables(struct environment *environment, bool reading, uint64_t new_format,
     return mdb_txn_commit(txn);
 }
 
+/* LMDB asserts that its pages make sense, so this is damage like any memory fault in its map. */
+static void
+on_assertion(MDB_env *env, const char *message)
+{
+    (void)env, (void)message;
+    raise(SIGBUS);
+}
+
 int
 environment_open(struct t4_engine *e, const char *name, struct environment **out,
                  struct state *state)
@@ -396,6 +406,7 @@ environment_open(struct t4_engine *e, const char *name, struct environment **out
         host->free(host, environment);
         return rc;
     }
+    mdb_env_set_assert(environment->env, on_assertion);
     rc = open_file(e, name, environment->env);
     if (rc == 0)
         rc = load_tables(environment, name == NULL, new_format, state);

@@ -38,9 +38,7 @@
 static t4_status
 read_status(int rc)
 {
-    return rc == MDB_BAD_TXN || rc == MDB_INCOMPATIBLE || rc == MDB_CURSOR_FULL
-               ? T4_E_CORRUPT
-               : store_status(rc);
+    return rc == MDB_BAD_TXN || rc == MDB_CURSOR_FULL ? T4_E_CORRUPT : store_status(rc);
 }
 
 /* A pack that a snapshot has looked up. */

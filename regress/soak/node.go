@@ -135,7 +135,8 @@ func (x *node) start() {
 		if x.i != cloneSlot {
 			go x.silenceWhileDown()
 		}
-		if ws := c.ProcessState.Sys().(syscall.WaitStatus); ws.Signaled() && ws.Signal() != syscall.SIGKILL && ws.Signal() != syscall.SIGTERM {
+		if ws := c.ProcessState.Sys().(syscall.WaitStatus); ws.Signaled() && ws.Signal() != syscall.SIGKILL && ws.Signal() != syscall.SIGTERM &&
+			!(x.damaged.Load() && strings.Contains(x.tail(1), "the next start rebuilds it")) {
 			r.fail("crash", "%s: %v: %s", x.name, c.ProcessState, x.tail(4))
 		} else if !expected.Load() && !x.hadToStop() {
 			r.fail("exit", "%s: %v: %s", x.name, c.ProcessState, x.tail(3))
@@ -157,6 +158,10 @@ func (x *node) hadToStop() bool {
 	life := x.log()
 	life = life[max(0, strings.LastIndex(life, "=== ")):]
 	for line := range strings.Lines(life) {
+		if x.damaged.Load() && strings.Contains(line, "ended by a memory fault") {
+			x.r.count("crashed-for-damage")
+			return true
+		}
 		if !strings.Contains(line, " ERROR ") {
 			continue
 		}

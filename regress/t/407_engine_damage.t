@@ -155,6 +155,26 @@ def wrong_root():
         whole_again(instance, 0, "a page number", "the storage engine is damaged")
 
 
+def wrong_page():
+    """The first value of each leaf then seems to reach far beyond the file."""
+    with t4test.T4([]) as instance:
+        fill(instance.start(), FEW)
+        with open(engine_file(instance), "r+b") as file:
+            content = bytearray(file.read())
+            for page in range(8192, len(content), 4096):
+                first = page + int.from_bytes(content[page + 16:page + 18], "little")
+                if content[page + 10:page + 12] == b"\2\0" and content[first + 8:first + 13] == b"kkey/":
+                    content[first + 3] ^= 0x40  # in the size of its value
+                    content[first + 4] = 0  # which is no longer on other pages
+            file.seek(0)
+            file.write(content)
+        client = client_of(instance.start())
+        read_all(client, FEW)
+        client.close()
+        TAP.ok(instance.wait() < 0, "a page of the engine: the server ends by a memory fault")
+        whole_again(instance, FEW, "a page of the engine", "ended by a memory fault")
+
+
 def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
@@ -168,6 +188,7 @@ def main():
     at_start("no engine's file", no_engine)
     at_start("the state", lambda instance: TAP.ok(flip(instance, b"\1state") > 0, "found"))
     wrong_root()
+    wrong_page()
     TAP.done()
 
 

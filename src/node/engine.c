@@ -34,12 +34,6 @@ wipe_file(void *arg, const char *name)
     mem_free(path);
 }
 
-/*
- * This file in the data directory marks the engine as unusable. We create it on finding
- * damage, and delete it once the engine's folder is empty.
- */
-#define DOOMED "engine-damaged"
-
 static void
 doom_text(void *arg, const struct env_stat *st, struct buffer *out)
 {
@@ -54,8 +48,8 @@ core_doom_engine(struct core *c)
     struct error error;
 
     /* Should this fail as well, the next start finds the damage again. */
-    return env_replace_file(c->options.env, c->data_dir, DOOMED, doom_text, NULL,
-                            &error) == T4_OK;
+    return env_replace_file(c->options.env, c->data_dir, NODE_ENGINE_DOOMED, doom_text,
+                            NULL, &error) == T4_OK;
 }
 
 /* Discarding the whole engine is cheap: the next start does it in about a second. */
@@ -76,7 +70,7 @@ core_engine_damaged(void *arg)
 static bool
 is_doomed(struct core *c)
 {
-    char *path = env_path(c->data_dir, DOOMED);
+    char *path = env_path(c->data_dir, NODE_ENGINE_DOOMED);
     struct env *env = c->options.env;
     struct env_file *file;
     bool doomed = env->open(env->state, path, ENV_READONLY, &file, NULL) == T4_OK;
@@ -92,7 +86,7 @@ wipe_engine(struct core *c, const char *dir)
 {
     struct env *env = c->options.env;
     struct wipe w = {env, dir};
-    char *path = env_path(c->data_dir, DOOMED);
+    char *path = env_path(c->data_dir, NODE_ENGINE_DOOMED);
 
     env->list(env->state, dir, wipe_file, &w, NULL);
     /* Keep the marker until the deletions are durable, or a crash could undo them. */

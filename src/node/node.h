@@ -36,6 +36,12 @@
 #define NODE_ETCD_MINOR "3.7"
 #define NODE_ETCD_VERSION NODE_ETCD_MINOR ".4"
 
+/*
+ * This file in the data directory marks the engine as unusable. We create it on finding
+ * damage, and delete it once the engine's folder is empty.
+ */
+#define NODE_ENGINE_DOOMED "engine-damaged"
+
 struct node;
 struct evaluation;
 

@@ -27,6 +27,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "server/run.h"
+#include "server/crash.h"
 
 #include <inttypes.h>
 #include <signal.h>
@@ -653,6 +654,7 @@ open_node(struct server *s, struct error *error)
     set_state(s, HTTP_STARTING,
               "recovering the log and joining it with the object store");
     atomic_store(&s->leads, options.store == NULL); /* otherwise leading() sets it */
+    crash_guard(set->place.data_dir);
     return node_open(&options, &s->node, error);
 }
 

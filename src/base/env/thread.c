@@ -134,9 +134,11 @@ thread_start(struct thread *t, const char *name, void *(*fn)(void *), void *arg)
 
     /*
      * Only the main thread handles signals.  A new thread inherits the mask, so block
-     * them first.
+     * them first.  A blocked memory fault would end the process without its handler.
      */
     sigfillset(&all);
+    sigdelset(&all, SIGSEGV);
+    sigdelset(&all, SIGBUS);
     pthread_sigmask(SIG_SETMASK, &all, &before);
     check(pthread_create(&t->t, NULL, thread_main, s), "cannot create a thread");
     pthread_sigmask(SIG_SETMASK, &before, NULL);
