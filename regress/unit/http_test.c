@@ -17,19 +17,19 @@
 #include <unistd.h>
 
 #include "api/http/http.c"
-#include "service/mirror.h"
+#include "node/restore.h"
 
 /* --- a node whose alarm can be raised ----------------------------------------------- */
 
 struct node {
     struct metrics metrics;
-    _Atomic bool nospace, disk_full;
+    _Atomic bool nospace;
 };
 
 void
 node_status(struct node *n, struct node_status *out)
 {
-    *out = (struct node_status){.nospace = n->nospace, .disk_full = n->disk_full};
+    *out = (struct node_status){.nospace = n->nospace};
 }
 
 void
@@ -51,12 +51,21 @@ service_node(const struct service *s)
     return (struct node *)s;
 }
 
+/* 807_health.t and the tests of a full disk check the real reasons. */
+void
+service_health(const struct service *s, struct node_health *out)
+{
+    *out = (struct node_health){.leader = 1, .leads = true, .is_ready = true};
+    if (service_node(s)->nospace)
+        snprintf(out->why, sizeof out->why, "NOSPACE: no room");
+}
+
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wunused-parameter"
-bool
-node_leads(const struct node *n)
+void
+node_restore_look(struct node *n, struct node_restore_view *out)
 {
-    return true;
+    *out = (struct node_restore_view){0};
 }
 
 bool
@@ -69,12 +78,6 @@ void
 node_cluster_look(struct node *n, struct node_cluster_view *out)
 {
     *out = (struct node_cluster_view){0};
-}
-
-bool
-service_mirror_is_behind(const struct service *s)
-{
-    return false;
 }
 
 bool
@@ -233,12 +236,7 @@ alarm_degrades(void **state)
     http_set_state(server, HTTP_READY, "");
     expect("/readyz", 200, "ok\n");
     node->nospace = true;
-    expect("/readyz", 200,
-           "degraded: NOSPACE: writes are refused until the alarm is disarmed\n");
-    node->disk_full = true;
-    expect(
-        "/readyz", 200,
-        "degraded: NOSPACE: the disk is full, writes are refused until there is room\n");
+    expect("/readyz", 200, "degraded: NOSPACE: no room\n");
     expect("/health", 503, "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n");
     expect("/health?exclude=NOSPACE", 200, "{\"health\":\"true\",\"reason\":\"\"}");
     expect("/health?exclude=CORRUPT&exclude=NOSPACE", 200, NULL);
