@@ -68,6 +68,7 @@ MUTANTS = {
     "go-on-without-a-jump": ("compare.c", "is_awaited || !has_whole_log", "false"),
     "believe-damaged-logs": ("compare.c", "leader_begin(c, !has_whole_log)", "leader_begin(c, false)"),
     "wait-for-an-old-version": ("compare.c", "a->is_given && !a->can_send && is_ahead(c, a)", "false"),
+    "a-winner-ignores-the-lock": ("lock.c", "c->role != CLUSTER_LEADER &&", "c->role == CLUSTER_COMPARING &&"),
     "always-campaign": ("lock.c", "(c->asks_first && !vouches)", "false"),
     "a-busy-leader-ignores-the-lock": ("lock.c", "if (c->now - c->read_at >= watch_interval(c))", "if (false)"),
     "an-idle-leader-does-not-wait": ("lock.c", "return c->now < c->pause_until;", "return false;"),

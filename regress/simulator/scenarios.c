@@ -771,6 +771,29 @@ all_disks_damaged(uint64_t seed)
     end();
 }
 
+/* The winner is no member yet, so only the lock confirms its term while it joins. */
+static void
+restart_on_slow_store(uint64_t seed)
+{
+    uint64_t term;
+
+    cluster_of(seed, 3);
+    cut_all_power();
+    S.slow_takes = 5500 * MS;
+    S.quiet = true; /* a client's read would make it read the lock too */
+    for (int i = 0; i < 3; i++)
+        node_start(i);
+    sim_run(3 * SEC);
+    if (S.n[0].c.role + S.n[1].c.role + S.n[2].c.role != CLUSTER_JOINING)
+        return; /* no server has won yet */
+    term = S.lock.term;
+    sim_run(5 * SEC);
+    if (S.lock.term != term)
+        sim_fail("a winner was deposed while it joined");
+    S.quiet = false;
+    end();
+}
+
 /* They must not take the lock from each other for ever. */
 static void
 restart_apart(uint64_t seed)
@@ -1449,6 +1472,7 @@ const struct scenario SCENARIOS[] = {
     {"leader-restarts", leader_restarts},
     {"members-stay-silent", members_stay_silent},
     {"all-disks-damaged", all_disks_damaged},
+    {"restart-on-slow-store", restart_on_slow_store},
     {"restart-apart", restart_apart},
     {"clone-apart", clone_apart},
     {"clone-follows", clone_follows},

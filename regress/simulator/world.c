@@ -469,7 +469,8 @@ to_store(struct event e, const void *data, size_t size)
         copies = 1;
         e.at = S.now + random_below(60 * SEC);
     } else {
-        e.at = S.now + S.store_latency / 2 + random_below(S.store_latency);
+        e.at = S.now + S.store_latency / 2 + random_below(S.store_latency) +
+               (e.kind == E_TAKE ? S.slow_takes : 0);
         if (chance(10)) {
             e.at += random_below(300 * MS);
             S.spikes++;
@@ -804,7 +805,7 @@ heal(void)
     S.lose = S.twice = S.late = 0;
     S.store_lose = S.store_late = S.store_twice = S.store_error = 0;
     S.store_down = false;
-    S.slow_chain = S.slow_swaps = 0;
+    S.slow_chain = S.slow_swaps = S.slow_takes = 0;
     S.calm_since = S.now;
     node_end_clone();
     for (int i = 0; i <= S.nodes; i++) {

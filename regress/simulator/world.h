@@ -96,7 +96,7 @@ struct sim {
     int favorite; /* server that clients read from most; -1: none */
     uint32_t store_lose, store_late, store_twice, store_error;
     bool store_down;
-    uint64_t store_latency, slow_chain, slow_swaps;
+    uint64_t store_latency, slow_chain, slow_swaps, slow_takes;
     uint64_t spikes; /* counts the requests that a healthy store has delayed */
 
     /* the store */

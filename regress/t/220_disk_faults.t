@@ -11,6 +11,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import os
 import sys
+import urllib.request
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
@@ -43,6 +44,9 @@ def full_disk():
         TAP.ok(any("NOSPACE" in text for text in client.status().errors),
                "Status names the alarm")
         TAP.ok(until(lambda: metric(server, "t4_nospace") == 1), "the metric is 1")
+        with urllib.request.urlopen("http://%s/readyz" % server.metrics_address, timeout=30) as page:
+            TAP.equal(page.read(), b"degraded: NOSPACE: the disk is full, writes are refused until there is room\n",
+                      "/readyz says why")
         key, _ = stored.popitem()
         TAP.equal(client.delete(key).deleted, 1, "a delete goes on")
         TAP.equal(error_of(lambda: client.compact(client.status().header.revision)), None,
