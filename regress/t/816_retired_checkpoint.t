@@ -99,7 +99,26 @@ def restarted():
         return cold(follower), follower.log()
 
 
-CASES = {"was frozen meanwhile": frozen, "kept following, but got no file": stalled,
+def overtaken():
+    """The server has won the lock, and is about to read the log that its successor then removes."""
+    with Cluster(*OFTEN, "--follower-wait-mode=none") as cluster:
+        first = cluster.add("--log-level=debug").start()
+        for key, value in COLD.items():
+            retry(first.client.put, key, value)
+        first.kill()
+        first.store.control("hold get wal/")
+        first.start(wait=False)
+        wait_for("the read", lambda: "holding a request for wal/" in first.log())
+        with first.frozen():
+            second = cluster.add("--take-over-now").start()
+            retire(cluster, second, list(Path(cluster.store.path, "sst+").glob("*")))
+            first.store.control()
+        cluster.settle(0)
+        return cold(first), first.log()
+
+
+CASES = {"was deposed while it read the log": overtaken,
+         "was frozen meanwhile": frozen, "kept following, but got no file": stalled,
          "is elected afterwards": elected, "is restarted afterwards": restarted}
 with ThreadPoolExecutor(len(CASES)) as pool:  # they mostly wait
     for what, future in {what: pool.submit(case) for what, case in CASES.items()}.items():

@@ -117,7 +117,7 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
         status = convert(l, error);
     l->is_clustered = true;
     if (status == T4_OK)
-        status = join_clustered(l, l->memory.led_term, false, out, error);
+        status = join_clustered(l, l->memory.led_term, out, error);
     if (status != T4_OK)
         return status;
     l->memory.rule = RULE_OBJECT;
@@ -278,7 +278,8 @@ leadership_follow(struct leadership *l, const struct chain_floor *place, bool sa
 static t4_status
 fence(struct leadership *l, uint64_t term, struct error *error)
 {
-    t4_status status = check_loss(l, error);
+    uint64_t counter = objectlog_manifest(l->chain)->counter;
+    t4_status status = join_unless_overtaken(l, counter, check_loss(l, error));
 
     if (status == T4_OK)
         status = objectlog_fence(l->chain, term, error);
@@ -315,7 +316,7 @@ leadership_fetch(struct leadership *l, uint64_t term, bool leads,
     if (status == T4_OK && leads)
         status = fence(l, term, error);
     if (status == T4_OK)
-        status = join_clustered(l, term, leads, out, error);
+        status = join_clustered(l, term, out, error);
     if (status == T4_OK) /* a full disk must not prevent an election */
         acquire_note_counters(l, NULL);
     return simplify(status);

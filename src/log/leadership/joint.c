@@ -1033,8 +1033,18 @@ contains_checkpoint(struct leadership *l)
 }
 
 t4_status
-join_clustered(struct leadership *l, uint64_t term, bool leads,
-               struct leadership_acquired *out, struct error *error)
+join_unless_overtaken(struct leadership *l, uint64_t counter, t4_status status)
+{
+    if ((status == T4_E_INVALID || status == T4_E_CORRUPT) &&
+        (objectlog_refresh_manifest(l->chain, &(struct error){0}) != T4_OK ||
+         objectlog_manifest(l->chain)->counter != counter))
+        return T4_E_UNAVAILABLE;
+    return status;
+}
+
+t4_status
+join_clustered(struct leadership *l, uint64_t term, struct leadership_acquired *out,
+               struct error *error)
 {
     const struct previous_lock joint = {.rule = RULE_OBJECT};
     const struct manifest_object *m = objectlog_manifest(l->chain);
@@ -1061,11 +1071,7 @@ join_clustered(struct leadership *l, uint64_t term, bool leads,
         status = read_chain(&j, &tail, error);
     if (status != T4_OK)
         object_ahead_end(l->options.store);
-    /* Without a fence, the leader may remove what we were about to read. */
-    if (!leads && (status == T4_E_INVALID || status == T4_E_CORRUPT) &&
-        objectlog_refresh_manifest(l->chain, &(struct error){0}) == T4_OK &&
-        m->counter != counter)
-        status = T4_E_UNAVAILABLE;
+    status = join_unless_overtaken(l, counter, status);
     /* Only a jump of revisions gives up committed entries. */
     if (status == T4_OK && !j.may_be_late)
         report_tail(&j, NEVER_ACKNOWLEDGED);

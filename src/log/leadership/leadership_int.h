@@ -209,8 +209,13 @@ bool turn_comes_back(struct leadership *l);
 struct entry;
 void join_encode_reset(struct env *env, struct entry *e, int64_t known,
                        struct buffer *out);
+/*
+ * A leader may remove what a member is about to read, also one that has just deposed it. So
+ * damage counts only if the manifest still has this counter. Otherwise returns UNAVAILABLE.
+ */
+t4_status join_unless_overtaken(struct leadership *l, uint64_t counter, t4_status status);
 /* As leadership_fetch(), on an open chain. */
-t4_status join_clustered(struct leadership *l, uint64_t term, bool leads,
+t4_status join_clustered(struct leadership *l, uint64_t term,
                          struct leadership_acquired *out, struct error *error);
 /* As leadership_begin_term(). */
 t4_status join_begin_term(struct leadership *l, uint64_t term, bool alone,
