@@ -157,7 +157,9 @@ def wrong_root():
 
 def wrong_page():
     """The first value of each leaf then seems to reach far beyond the file."""
-    with t4test.T4([]) as instance:
+    on_purpose = {name: os.environ.get(name, "") + ":handle_segv=0:handle_sigbus=0"
+                  for name in ("ASAN_OPTIONS", "TSAN_OPTIONS", "UBSAN_OPTIONS")}
+    with t4test.T4([], on_purpose) as instance:
         fill(instance.start(), FEW)
         with open(engine_file(instance), "r+b") as file:
             content = bytearray(file.read())
