@@ -79,9 +79,10 @@ def freeze(server):
 def strand(server):
     """A leader keeps logging entries that no other server receives."""
     others = [other for other in cluster.servers if other is not server]
+    for other in others:  # after a crash, they would wait for it and jump their revisions
+        assert other.stop() == 0
+    cluster.settle()
     with cluster.store_outage([server]):
-        for other in others:
-            other.kill()
         time.sleep(0.3)
         with server.frozen():
             for other in others:
@@ -89,9 +90,7 @@ def strand(server):
             wait_for_writes()
 
 
-def roll_back_disk(_):
-    """Only a follower's rollback is detected."""
-    server = cluster.settle()[1]
+def roll_back_disk(server):
     wal = os.path.join(server.data_dir, "wal")
     with server.frozen():
         shutil.copytree(wal, wal + ".old")
@@ -139,7 +138,7 @@ def one_round(fault):
 
 
 with Cluster("--memory-limit=128MiB", "--wal-keep-bytes=0", "--upload-max-age=300ms",
-             "--checkpoint-interval=500ms", "--history-retention=0") as cluster:
+             "--checkpoint-interval=500ms", "--history-retention=0", "--leadership-lease=2s") as cluster:
     cluster.start(3)
     FAULTS = [kill, lose_disk, lose_engine, lose_log, stop, freeze, freeze, strand, roll_back_disk]
     for _ in range(int(os.environ.get("T4_ROUNDS", "30"))):

@@ -953,8 +953,9 @@ old_version_leads(uint64_t seed)
     S.n[watched].store_out = true; /* so that it does not win */
     node_power_cut(a);
     node_set_back(0);
-    node_start(0);
+    sim_run(5 * MS); /* the last commit reaches the follower */
     S.last_committed = S.chain.last;
+    node_start(0);
     if (!sim_until(watched_is_halted, 5 * SEC))
         sim_fail("a follower accepts a leader that lacks committed entries");
 }
