@@ -205,7 +205,7 @@ scenarios(const char *only, uint64_t seeds)
 {
     int failed = 0;
 
-    for (const struct scenario *s = SCENARIOS; s->name; s++) {
+    for (const struct scenario *s = NULL; (s = scenario_after(s)) != NULL;) {
         uint64_t k = 1;
         if (only && strcmp(only, "all") != 0 && strcmp(only, s->name) != 0)
             continue;
@@ -244,7 +244,8 @@ hunt(double limit)
     uint64_t runs = 0;
 
     for (uint64_t k = 1; seconds() - began < limit; k++) {
-        for (const struct scenario *s = SCENARIOS; s->name && k % 100 == 1; s++)
+        for (const struct scenario *s = NULL;
+             k % 100 == 1 && (s = scenario_after(s)) != NULL;)
             if (found(guarded(s->run, k), ++runs, began, s->name, k))
                 return 0;
         if (found(guarded(random_run, k), ++runs, began, "random", k))
@@ -272,7 +273,7 @@ main(int argc, char **argv)
                          argc > 3 ? strtoull(argv[3], NULL, 10) : 20);
     if (strcmp(what, "trace") == 0 && argc > 3) {
         S.trace = true;
-        for (const struct scenario *s = SCENARIOS; s->name; s++)
+        for (const struct scenario *s = NULL; (s = scenario_after(s)) != NULL;)
             if (strcmp(argv[2], s->name) == 0) {
                 bool passed = guarded(s->run, strtoull(argv[3], NULL, 10));
 

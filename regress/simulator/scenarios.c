@@ -9,128 +9,6 @@
 
 #include "scenarios.h"
 
-static uint64_t since;
-static int watched;
-
-/* ---- conditions ---- */
-
-static bool
-writes_again(void)
-{
-    return S.last_ack > since;
-}
-
-static bool
-all_follow(void)
-{
-    for (int i = 0; i < S.nodes; i++)
-        if (!S.n[i].gone && S.n[i].up && S.n[i].applied < S.floor)
-            return false;
-    return true;
-}
-
-static int
-members(void)
-{
-    int n = 0;
-
-    for (int i = 0; i < S.nodes; i++)
-        n += S.lock.set.inc[i] != 0;
-    return n;
-}
-
-static bool
-all_members(void)
-{
-    int up = 0;
-
-    for (int i = 0; i < S.nodes; i++) {
-        up += S.n[i].up && !S.n[i].c.leaving;
-        if (S.lock.set.inc[i] != 0 && S.lock.set.inc[i] != S.n[i].c.inc)
-            return false;
-    }
-    return leader() >= 0 && members() == (up > 1 ? up : 0) && !S.n[leader()].c.swap.open;
-}
-
-static bool
-swap_is_held(void)
-{
-    return S.held >= 0;
-}
-
-static bool
-watched_campaigns(void)
-{
-    return S.n[watched].c.swap.open;
-}
-
-uint64_t
-must_recover(uint64_t limit)
-{
-    uint64_t took;
-
-    since = S.now;
-    if (!sim_until(writes_again, limit))
-        sim_fail("no write for %lu s after the faults ended", limit / SEC);
-    took = S.last_ack - since;
-    S.quiet = true;
-    if (!sim_until(all_follow, 30 * SEC))
-        sim_fail("a server does not catch up");
-    S.quiet = false;
-    return took;
-}
-
-/* ---- steps ---- */
-
-/* `n` servers, all of them members, under load. */
-static void
-cluster_of(uint64_t seed, int n)
-{
-    sim_begin(seed, n);
-    S.pace = 20 * MS;
-    if (!sim_until(all_members, 30 * SEC))
-        sim_fail("the servers do not become members");
-    sim_run(random_below(2 * SEC));
-}
-
-/* Measures the time until the next write, and fails after `limit`. */
-static void
-expect_write_within(uint64_t limit)
-{
-    uint64_t took;
-
-    since = S.now + 2 * MS; /* ignore responses in flight */
-    if (!sim_until(writes_again, limit))
-        sim_fail("no write for %.1f s", (double)limit / 1e6);
-    took = S.last_ack - since;
-    if (took > S.worst)
-        S.worst = took;
-    if (S.best == 0 || took < S.best)
-        S.best = took;
-}
-
-static void
-expect_no_writes(uint64_t time)
-{
-    since = S.now + 5 * SEC;
-    sim_run(time);
-    if (S.last_ack > since)
-        sim_fail("a write was acknowledged");
-}
-
-static void
-end(void)
-{
-    heal();
-    must_recover(25 * SEC);
-}
-
-static int
-other(int i)
-{
-    return (i + 1 + (int)random_below((uint64_t)S.nodes - 1)) % S.nodes;
-}
-
 /* ---- failover times ---- */
 
 static void
@@ -140,7 +18,7 @@ failover(uint64_t seed)
     node_power_cut(leader());
     expect_write_within(3 * SEC);
     sim_run(3 * SEC);
-    end();
+    finish();
 }
 
 /* The followers last read the lock before it named their new processes. */
@@ -159,7 +37,7 @@ failover_after_restarts(uint64_t seed)
     expect_write_within(3 * SEC);
     if (S.spikes == 0 && S.last_ack - since > 1500 * MS)
         sim_fail("the failover takes %lu ms", (S.last_ack - since) / MS);
-    end();
+    finish();
 }
 
 static void
@@ -174,7 +52,7 @@ move_leader(uint64_t seed)
     sim_run(5 * SEC);
     if (leader() != to || S.swaps != 1)
         sim_fail("server %d leads after %lu swaps", leader(), S.swaps);
-    end();
+    finish();
 }
 
 static void
@@ -188,7 +66,7 @@ leader_is_full(uint64_t seed)
     sim_run(3 * SEC);
     if (leader() == a || S.lock.set.inc[a] != 0)
         sim_fail("a full server is still a member");
-    end();
+    finish();
 }
 
 static void
@@ -210,7 +88,7 @@ failover_of_two(uint64_t seed)
     cluster_of(seed, 2);
     node_power_cut(leader());
     expect_write_within(3500 * MS);
-    end();
+    finish();
 }
 
 static void
@@ -219,7 +97,7 @@ member_dies(uint64_t seed)
     cluster_of(seed, 3);
     node_kill(other(leader()));
     expect_write_within(1500 * MS);
-    end();
+    finish();
 }
 
 static void
@@ -234,7 +112,7 @@ handover(uint64_t seed)
     sim_run(5 * SEC);
     if (!S.n[l].left_at)
         sim_fail("the leaving server cannot exit");
-    end();
+    finish();
 }
 
 static void
@@ -251,7 +129,7 @@ successor_without_store(uint64_t seed)
     sim_run(8 * SEC);
     if (!S.n[a].left_at)
         sim_fail("the leaving server cannot exit");
-    end();
+    finish();
 }
 
 static void
@@ -266,7 +144,7 @@ all_leave(uint64_t seed)
             sim_fail("server %d cannot exit", i);
     if (S.lock.lease != 0 || members() != 0)
         sim_fail("the lock was not released");
-    end();
+    finish();
 }
 
 static void
@@ -284,7 +162,7 @@ rolling_upgrade(uint64_t seed)
         if (!sim_until(all_members, 30 * SEC))
             sim_fail("the server does not rejoin");
     }
-    end();
+    finish();
 }
 
 static void
@@ -295,7 +173,7 @@ restart_alone(uint64_t seed)
     node_kill(0);
     node_start(0);
     expect_write_within(SEC);
-    end();
+    finish();
 }
 
 static void
@@ -311,7 +189,7 @@ standby_of_object(uint64_t seed)
     sim_run(SEC + random_below(10 * SEC));
     node_power_cut(0);
     expect_write_within(18 * SEC);
-    end();
+    finish();
 }
 
 /* ---- standby servers and a live leader ---- */
@@ -328,7 +206,7 @@ standby_waits(uint64_t seed)
     sim_run(120 * SEC);
     if (S.lock.term != term)
         sim_fail("a standby server has taken over from a live leader");
-    end();
+    finish();
 }
 
 static void
@@ -350,7 +228,7 @@ member_cut_off(uint64_t seed)
     sim_run(60 * SEC);
     if (S.lock.term != term)
         sim_fail("an isolated member has taken over from a live leader");
-    end();
+    finish();
 }
 
 /* ---- swaps ---- */
@@ -378,7 +256,7 @@ swap_late(uint64_t seed)
     if (leader() >= 0)
         node_isolate(leader(), true);
     sim_run(10 * SEC);
-    end();
+    finish();
 }
 
 static void
@@ -396,7 +274,7 @@ swap_answers_lost(uint64_t seed)
     else
         S.n[a].store_in = false;
     sim_run(5 * SEC);
-    end();
+    finish();
 }
 
 static void
@@ -416,7 +294,7 @@ swap_errors(uint64_t seed)
             node_power_cut(leader());
         sim_run(random_below(6 * SEC));
     }
-    end();
+    finish();
 }
 
 /* ---- pauses ---- */
@@ -431,7 +309,7 @@ leader_paused(uint64_t seed)
     expect_write_within(4 * SEC);
     S.pace = 200 * MS;
     sim_run(60 * SEC);
-    end();
+    finish();
 }
 
 static void
@@ -451,7 +329,7 @@ candidate_paused(uint64_t seed)
     for (int i = 0; i < 3; i++)
         node_start(i);
     sim_run(20 * SEC);
-    end();
+    finish();
 }
 
 /* The old leader continues after a candidate wins the lock and dies. */
@@ -476,7 +354,7 @@ candidate_dies(uint64_t seed)
     if (seed % 2)
         node_kill(watched);
     sim_run(8 * SEC);
-    end();
+    finish();
 }
 
 /* ---- power and disks ---- */
@@ -496,7 +374,7 @@ power_cuts(uint64_t seed)
         for (int i = 0; i < 3; i++)
             node_start(i);
     }
-    end();
+    finish();
 }
 
 static bool
@@ -532,7 +410,7 @@ slow_disk_cut(uint64_t seed)
         node_start(c);
     }
     sim_run(4 * SEC);
-    end();
+    finish();
 }
 
 /* The leader proposes nothing, so its log looks synced while its heartbeats continue. */
@@ -544,7 +422,7 @@ leader_disk_hangs(uint64_t seed)
     sim_run(100 * MS); /* earlier writes get their responses */
     expect_write_within(10 * SEC);
     sim_run(random_below(10 * SEC));
-    end();
+    finish();
 }
 
 static void
@@ -561,7 +439,7 @@ member_loses_disk(uint64_t seed)
     expect_write_within(5 * SEC);
     if (!sim_until(all_members, 30 * SEC))
         sim_fail("the new directory does not become a member");
-    end();
+    finish();
 }
 
 static void
@@ -587,377 +465,7 @@ members_gone(uint64_t seed)
             node_power_cut(i);
     node_start(c); /* it lacks what was written since */
     expect_no_writes(60 * SEC);
-    end();
-}
-
-/* ---- disks that are damaged, old or copied ---- */
-
-static void
-expect_no_jump(void)
-{
-    if (S.chain.generation != 0)
-        sim_fail("the revisions have jumped");
-}
-
-/* Leaves committed entries that the chain and this server's snapshot lack. */
-static void
-run_past_snapshot(int i)
-{
-    S.slow_chain = 60 * SEC;
-    sim_run(400 * MS); /* the last upload ends */
-    node_snapshot(i);
-    sim_run(200 * MS + random_below(2 * SEC));
-}
-
-static void
-cut_all_power(void)
-{
-    for (int i = 0; i < S.nodes; i++)
-        node_power_cut(i);
-    S.slow_chain = 0;
-}
-
-static void
-follower_set_back(uint64_t seed)
-{
-    int i;
-
-    cluster_of(seed, 3);
-    i = other(leader());
-    run_past_snapshot(i);
-    node_set_back(i);
-    node_start(i);
-    expect_write_within(1500 * MS);
-    sim_run(SEC);
-    end();
-    expect_no_jump();
-}
-
-static void
-old_disk_starts_first(uint64_t seed)
-{
-    int i;
-
-    cluster_of(seed, 2 + (int)(seed % 2));
-    i = (int)random_below((uint64_t)S.nodes);
-    run_past_snapshot(i);
-    cut_all_power();
-    node_set_back(i);
-    node_start(i);
-    sim_run(random_below(10 * SEC));
-    end();
-    expect_no_jump();
-}
-
-/* The third server is paused, so it still vouches when it answers. The leader stays down. */
-static void
-damaged_disk_wins(uint64_t seed)
-{
-    int a, i;
-
-    cluster_of(seed, 3);
-    a = leader();
-    i = other(a);
-    run_past_snapshot(i);
-    node_pause(3 - a - i, 3 * SEC + random_below(3 * SEC));
-    node_power_cut(a);
-    node_damage(i, 1 + random_below(3));
-    node_start(i);
-    expect_write_within(8 * SEC);
-    end();
-    expect_no_jump();
-}
-
-/* Only the old leader has the entries, and a winner that dropped it would forget that. */
-static void
-two_old_disks(uint64_t seed)
-{
-    int a, b, c;
-
-    cluster_of(seed, 3);
-    a = leader();
-    b = other(a);
-    c = 3 - a - b;
-    node_snapshot(c);
-    run_past_snapshot(b);
-    cut_all_power();
-    node_set_back(b);
-    node_set_back(c);
-    node_start(b);
-    node_start(c);
-    sim_run(3 * SEC + random_below(6 * SEC));
-    end();
-    expect_no_jump();
-}
-
-/* A deposed leader's tail is longer than its successor's log. */
-static void
-longer_older_log(uint64_t seed)
-{
-    int a;
-
-    cluster_of(seed, 3);
-    a = leader();
-    S.slow_chain = 60 * SEC;
-    S.pace = 2 * MS;
-    node_isolate(a, true);
-    S.n[a].store_out = true;
-    sim_run(700 * MS);
-    S.pace = 5 * SEC;
-    S.slow_chain = chance(500) ? 60 * SEC : 0; /* or the chain contradicts that tail */
-    node_power_cut(a);
-    expect_write_within(15 * SEC);
-    S.quiet = true;
-    sim_run(3500 * MS);
-    cut_all_power();
-    S.quiet = false;
-    S.pace = 20 * MS;
-    node_isolate(a, false);
-    S.n[a].sync_cost = SEC;
-    node_start(a); /* it is no member, but it answers */
-    node_start(other(a));
-    sim_run(5 * SEC);
-    end();
-    expect_no_jump();
-}
-
-static void
-leader_restarts(uint64_t seed)
-{
-    int a;
-
-    cluster_of(seed, 3);
-    a = leader();
-    run_past_snapshot(a);
-    node_damage(a, seed % 3);
-    node_start(a);
-    expect_write_within(3 * SEC);
-    end();
-    expect_no_jump();
-}
-
-static void
-members_stay_silent(uint64_t seed)
-{
-    int i;
-
-    S.member_wait = seed % 3 == 0 ? CLUSTER_FOREVER : 12 * SEC;
-    cluster_of(seed, 3);
-    i = (int)random_below(3);
-    run_past_snapshot(i);
-    cut_all_power();
-    node_set_back(i);
-    node_start(i);
-    expect_no_writes(10 * SEC);
-    if (S.member_wait == CLUSTER_FOREVER)
-        expect_no_writes(120 * SEC);
-    else
-        expect_write_within(8 * SEC);
-    end();
-    if (S.chain.generation != (S.member_wait != CLUSTER_FOREVER))
-        sim_fail("the revisions have jumped %lu times", S.chain.generation);
-}
-
-static void
-all_disks_damaged(uint64_t seed)
-{
-    cluster_of(seed, 3);
-    run_past_snapshot(0);
-    cut_all_power();
-    for (int i = 0; i < 3; i++) {
-        node_damage(i, 3);
-        S.n[i].sees_damage = true;
-    }
-    end();
-}
-
-/* The winner is no member yet, so only the lock confirms its term while it joins. */
-static void
-restart_on_slow_store(uint64_t seed)
-{
-    uint64_t term;
-
-    cluster_of(seed, 3);
-    cut_all_power();
-    S.slow_takes = 5500 * MS;
-    S.quiet = true; /* a client's read would make it read the lock too */
-    for (int i = 0; i < 3; i++)
-        node_start(i);
-    sim_run(3 * SEC);
-    if (S.n[0].c.role + S.n[1].c.role + S.n[2].c.role != CLUSTER_JOINING)
-        return; /* no server has won yet */
-    term = S.lock.term;
-    sim_run(5 * SEC);
-    if (S.lock.term != term)
-        sim_fail("a winner was deposed while it joined");
-    S.quiet = false;
-    end();
-}
-
-/* They must not take the lock from each other for ever. */
-static void
-restart_apart(uint64_t seed)
-{
-    cluster_of(seed, 3);
-    cut_all_power();
-    memset(S.cut, 1, sizeof(S.cut));
-    for (int i = 0; i < 3; i++)
-        node_start(i);
-    expect_write_within(25 * SEC);
-    end();
-}
-
-/* The clone reaches only the store. */
-static void
-clone_apart(uint64_t seed)
-{
-    bool is_idle = seed % 2;
-    int a;
-
-    cluster_of(seed, 3);
-    a = leader();
-    S.favorite = a;
-    node_snapshot(seed % 4 < 2 ? a : (a + 1) % 3);
-    sim_run(random_below(2 * SEC));
-    S.quiet = is_idle;
-    sim_run(4 * SEC); /* an idle leader uploads everything */
-    S.slow_chain = is_idle ? 0 : 60 * SEC;
-    node_clone(seed % 4 < 2 ? a : (a + 1) % 3);
-    node_isolate(3, true);
-    sim_run(20 * SEC);
-    S.quiet = false;
-    S.leaders = 0;
-    sim_run(30 * SEC);
-    if (S.lost != 0 || S.stale != 0 || (!is_idle && (leader() == 3 || S.leaders > 1)))
-        sim_fail("the clone has cost %lu entries, %lu responses and %lu elections",
-                 S.lost, S.stale, S.leaders);
-    end();
-}
-
-/* The leader hears the clone, and the original can reach the store. */
-static void
-clone_follows(uint64_t seed)
-{
-    int a, b;
-
-    S.member_wait = CLUSTER_FOREVER;
-    cluster_of(seed, 2);
-    a = leader();
-    b = other(a);
-    S.slow_chain = chance(200) ? 60 * SEC : 0;
-    S.n[a].store_out = chance(900);
-    S.favorite = a;
-    node_snapshot(b);
-    node_clone(b);
-    S.n[a].meets_clone = S.cut[b][a] = true;
-    sim_run(SEC + random_below(3 * SEC));
-    node_power_cut(a);
-    sim_run(5 * SEC);
-    end();
-}
-
-/* The clone wins, and the others follow it. Its original is still named in the lock. */
-static void
-clone_leads(uint64_t seed)
-{
-    int a, b;
-
-    S.member_wait = CLUSTER_FOREVER;
-    cluster_of(seed, 2);
-    a = leader();
-    b = other(a);
-    S.slow_chain = 60 * SEC;
-    node_snapshot(a);
-    node_pause(a, 4 * SEC);
-    node_isolate(a, true);
-    S.n[b].meets_clone = true;
-    S.hold = 20 * SEC; /* the swap that names the clone */
-    node_clone(a);
-    S.favorite = 2;
-    sim_run(400 * MS);
-    node_power_cut(2);
-    node_power_cut(b);
-    S.slow_chain = 0;
-    sim_run(10 * SEC);
-    end();
-}
-
-/* ---- t4 0.3.0 ---- */
-
-static void
-cluster_with_old(uint64_t seed, int old)
-{
-    cluster_of(seed, 3);
-    node_kill(old);
-    S.n[old].is_old = true;
-    node_start(old);
-    sim_run(3 * SEC);
-    if (!sim_until(all_members, 30 * SEC))
-        sim_fail("the old server does not become a member");
-}
-
-static void
-old_version_answers(uint64_t seed)
-{
-    cluster_with_old(seed, 0);
-    run_past_snapshot(1);
-    cut_all_power();
-    node_set_back(1);
-    node_start(1);
-    sim_run(3 * SEC);
-    node_start(0);
-    expect_write_within(4 * SEC);
-    end();
-    expect_no_jump();
-}
-
-static void
-old_version_set_back(uint64_t seed)
-{
-    uint64_t directory;
-
-    cluster_with_old(seed, 0);
-    node_move_leader(0, 1);
-    sim_run(2 * SEC);
-    directory = S.n[0].directory;
-    run_past_snapshot(0);
-    node_set_back(0);
-    node_start(0);
-    sim_run(SEC);
-    if (S.n[0].directory == directory && leader() != 0)
-        sim_fail("the older disk was not noticed");
-    end();
-}
-
-static bool
-watched_is_halted(void)
-{
-    return S.n[watched].c.o.is_halted;
-}
-
-/* Such a server leads with an old disk. That loses entries, but the follower must not join it. */
-static void
-old_version_leads(uint64_t seed)
-{
-    int a;
-
-    cluster_with_old(seed, 0);
-    node_move_leader(0, 1);
-    sim_run(2 * SEC);
-    a = leader();
-    if (a <= 0)
-        return;
-    watched = 3 - a;
-    run_past_snapshot(0);
-    S.quiet = S.expects_conflict = true;
-    S.n[watched].store_out = true; /* so that it does not win */
-    node_power_cut(a);
-    node_set_back(0);
-    sim_run(5 * MS); /* the last commit reaches the follower */
-    S.last_committed = S.chain.last;
-    node_start(0);
-    if (!sim_until(watched_is_halted, 5 * SEC))
-        sim_fail("a follower accepts a leader that lacks committed entries");
+    finish();
 }
 
 /* ---- partitions ---- */
@@ -975,7 +483,7 @@ leader_without_store(uint64_t seed)
     sim_run(random_below(5 * SEC));
     node_kill(other(a)); /* now the rule must change */
     expect_write_within(8 * SEC);
-    end();
+    finish();
 }
 
 static void
@@ -994,7 +502,7 @@ leader_without_peers(uint64_t seed)
     sim_run(random_below(20 * SEC));
     if (leader() != a && !was_slow)
         sim_fail("a live leader was replaced");
-    end();
+    finish();
 }
 
 static void
@@ -1010,7 +518,7 @@ one_link_cut(uint64_t seed)
         S.cut[other(a)][a] = true;
     expect_write_within(1500 * MS);
     sim_run(random_below(20 * SEC));
-    end();
+    finish();
 }
 
 static void
@@ -1020,7 +528,7 @@ all_apart(uint64_t seed)
     memset(S.cut, 1, sizeof(S.cut));
     expect_write_within(5 * SEC);
     sim_run(random_below(20 * SEC));
-    end();
+    finish();
 }
 
 /* ---- flapping ---- */
@@ -1049,7 +557,7 @@ flapping(uint64_t seed)
         }
         sim_run(random_below(5 * SEC));
     }
-    end();
+    finish();
 }
 
 /* ---- the chain ---- */
@@ -1074,7 +582,7 @@ two_leaders_of_object(uint64_t seed)
         S.n[a].store_out = false;
         sim_run(random_below(4 * SEC));
     }
-    end();
+    finish();
 }
 
 /* Each leader dies with entries in the chain that its member lacks. */
@@ -1096,7 +604,7 @@ chain_ahead(uint64_t seed)
         node_start(a);
         sim_run(random_below(9 * SEC));
     }
-    end();
+    finish();
 }
 
 static bool
@@ -1131,7 +639,7 @@ object_after_failover(uint64_t seed)
     node_power_cut(b);
     node_start(c);
     sim_run(12 * SEC);
-    end();
+    finish();
 }
 
 /* Stops one of three servers. `watched` is the remaining follower. */
@@ -1156,7 +664,7 @@ only_the_outsider_remains(int outsider)
         node_power_cut(i);
     node_start(outsider);
     sim_run(15 * SEC);
-    end();
+    finish();
 }
 
 /* The new leader has restarted, so it does not know what its predecessor committed. */
@@ -1233,7 +741,7 @@ newer_checkpoint(uint64_t seed)
         node_lose_disk(c);
     }
     sim_run(5 * SEC);
-    end();
+    finish();
 }
 
 /* An empty server has asked for the next term when the old leader sends it to a checkpoint. */
@@ -1257,7 +765,7 @@ install_and_campaign(uint64_t seed)
     node_isolate(a, false);
     sim_run(3 * SEC);
     S.store_latency = 40 * MS;
-    end();
+    finish();
 }
 
 static void
@@ -1278,7 +786,7 @@ catch_up(uint64_t seed)
     if (chance(500))
         node_power_cut(leader() < 0 ? 0 : leader());
     sim_run(random_below(8 * SEC));
-    end();
+    finish();
     if (!sim_until(all_members, 70 * SEC))
         sim_fail("the server does not rejoin");
 }
@@ -1312,7 +820,7 @@ reads_and_clocks(uint64_t seed)
     node_isolate(a, true);
     S.n[a].store_out = true;
     sim_run(5 * SEC);
-    end();
+    finish();
 }
 
 /* Heartbeat responses arrive late, and then the leader is cut off. */
@@ -1331,7 +839,7 @@ reads_late_answers(uint64_t seed)
         S.cut[a][i] = true;
     S.n[a].store_out = true;
     sim_run(5 * SEC);
-    end();
+    finish();
 }
 
 /* The old leader reconnects briefly while a candidate's swap is in flight. */
@@ -1354,7 +862,7 @@ reads_while_campaigning(uint64_t seed)
     node_isolate(a, true);
     sim_run(3 * SEC);
     S.store_latency = 40 * MS;
-    end();
+    finish();
 }
 
 static void
@@ -1373,7 +881,7 @@ reads_and_restart(uint64_t seed)
     for (int i = 0; i < 3; i++)
         node_start(i);
     sim_run(4 * SEC);
-    end();
+    finish();
 }
 
 /* ---- the store ---- */
@@ -1394,7 +902,7 @@ store_down(uint64_t seed)
         node_power_cut(a);
         expect_no_writes(60 * SEC);
     }
-    end();
+    finish();
 }
 
 /* The store fails during a candidate's swap, and the leader reconnects. */
@@ -1412,7 +920,7 @@ store_down_campaigning(uint64_t seed)
      * `object`. The leader needs the store until that swap is resolved. */
     if (!sim_until(watched_campaigns, 4 * SEC) || S.n[a].c.swap.open ||
         S.lock.term != S.n[a].c.term) {
-        end();
+        finish();
         return;
     }
     S.store_down = true;
@@ -1421,7 +929,7 @@ store_down_campaigning(uint64_t seed)
     sim_run(60 * SEC);
     if (S.now - S.last_ack > SEC)
         sim_fail("writes stop without the store");
-    end();
+    finish();
 }
 
 static void
@@ -1434,10 +942,10 @@ store_down_object(uint64_t seed)
     expect_no_writes(3600 * SEC);
     if (seed % 2)
         node_power_cut(0);
-    end();
+    finish();
 }
 
-const struct scenario SCENARIOS[] = {
+static const struct scenario SCENARIOS[] = {
     {"failover", failover},
     {"failover-after-restarts", failover_after_restarts},
     {"move-leader", move_leader},
@@ -1465,22 +973,6 @@ const struct scenario SCENARIOS[] = {
     {"member-loses-disk", member_loses_disk},
     {"all-lost", all_lost},
     {"members-gone", members_gone},
-    {"follower-set-back", follower_set_back},
-    {"old-disk-starts-first", old_disk_starts_first},
-    {"damaged-disk-wins", damaged_disk_wins},
-    {"two-old-disks", two_old_disks},
-    {"longer-older-log", longer_older_log},
-    {"leader-restarts", leader_restarts},
-    {"members-stay-silent", members_stay_silent},
-    {"all-disks-damaged", all_disks_damaged},
-    {"restart-on-slow-store", restart_on_slow_store},
-    {"restart-apart", restart_apart},
-    {"clone-apart", clone_apart},
-    {"clone-follows", clone_follows},
-    {"clone-leads", clone_leads},
-    {"old-version-answers", old_version_answers},
-    {"old-version-set-back", old_version_set_back},
-    {"old-version-leads", old_version_leads},
     {"leader-without-store", leader_without_store},
     {"leader-without-peers", leader_without_peers},
     {"one-link-cut", one_link_cut},
@@ -1501,5 +993,13 @@ const struct scenario SCENARIOS[] = {
     {"store-down", store_down},
     {"store-down-campaigning", store_down_campaigning},
     {"store-down-object", store_down_object},
-    {NULL, NULL},
 };
+
+const struct scenario *
+scenario_after(const struct scenario *s)
+{
+    s = s == NULL ? SCENARIOS : s + 1;
+    if (s == SCENARIOS + sizeof SCENARIOS / sizeof SCENARIOS[0])
+        s = BAD_DISK_SCENARIOS;
+    return s->name != NULL ? s : NULL;
+}

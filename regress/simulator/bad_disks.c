@@ -1,0 +1,398 @@
+/*
+ * bad_disks.c - scenarios with damaged, old and copied disks, also beside t4 0.3.0.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <string.h>
+
+#include "scenarios.h"
+
+/* ---- disks that are damaged, old or copied ---- */
+
+static void
+expect_no_jump(void)
+{
+    if (S.chain.generation != 0)
+        sim_fail("the revisions have jumped");
+}
+
+/* Leaves committed entries that the chain and this server's snapshot lack. */
+static void
+run_past_snapshot(int i)
+{
+    S.slow_chain = 60 * SEC;
+    sim_run(400 * MS); /* the last upload ends */
+    node_snapshot(i);
+    sim_run(200 * MS + random_below(2 * SEC));
+}
+
+static void
+cut_all_power(void)
+{
+    for (int i = 0; i < S.nodes; i++)
+        node_power_cut(i);
+    S.slow_chain = 0;
+}
+
+static void
+follower_set_back(uint64_t seed)
+{
+    int i;
+
+    cluster_of(seed, 3);
+    i = other(leader());
+    run_past_snapshot(i);
+    node_set_back(i);
+    node_start(i);
+    expect_write_within(1500 * MS);
+    sim_run(SEC);
+    finish();
+    expect_no_jump();
+}
+
+static void
+old_disk_starts_first(uint64_t seed)
+{
+    int i;
+
+    cluster_of(seed, 2 + (int)(seed % 2));
+    i = (int)random_below((uint64_t)S.nodes);
+    run_past_snapshot(i);
+    cut_all_power();
+    node_set_back(i);
+    node_start(i);
+    sim_run(random_below(10 * SEC));
+    finish();
+    expect_no_jump();
+}
+
+/* The third server is paused, so it still vouches when it answers. The leader stays down. */
+static void
+damaged_disk_wins(uint64_t seed)
+{
+    int a, i;
+
+    cluster_of(seed, 3);
+    a = leader();
+    i = other(a);
+    run_past_snapshot(i);
+    node_pause(3 - a - i, 3 * SEC + random_below(3 * SEC));
+    node_power_cut(a);
+    node_damage(i, 1 + random_below(3));
+    node_start(i);
+    expect_write_within(8 * SEC);
+    finish();
+    expect_no_jump();
+}
+
+/* Only the old leader has the entries, and a winner that dropped it would forget that. */
+static void
+two_old_disks(uint64_t seed)
+{
+    int a, b, c;
+
+    cluster_of(seed, 3);
+    a = leader();
+    b = other(a);
+    c = 3 - a - b;
+    node_snapshot(c);
+    run_past_snapshot(b);
+    cut_all_power();
+    node_set_back(b);
+    node_set_back(c);
+    node_start(b);
+    node_start(c);
+    sim_run(3 * SEC + random_below(6 * SEC));
+    finish();
+    expect_no_jump();
+}
+
+/* A deposed leader's tail is longer than its successor's log. */
+static void
+longer_older_log(uint64_t seed)
+{
+    int a;
+
+    cluster_of(seed, 3);
+    a = leader();
+    S.slow_chain = 60 * SEC;
+    S.pace = 2 * MS;
+    node_isolate(a, true);
+    S.n[a].store_out = true;
+    sim_run(700 * MS);
+    S.pace = 5 * SEC;
+    S.slow_chain = chance(500) ? 60 * SEC : 0; /* or the chain contradicts that tail */
+    node_power_cut(a);
+    expect_write_within(15 * SEC);
+    S.quiet = true;
+    sim_run(3500 * MS);
+    cut_all_power();
+    S.quiet = false;
+    S.pace = 20 * MS;
+    node_isolate(a, false);
+    S.n[a].sync_cost = SEC;
+    node_start(a); /* it is not a member, but it answers */
+    node_start(other(a));
+    sim_run(5 * SEC);
+    finish();
+    expect_no_jump();
+}
+
+static void
+leader_restarts(uint64_t seed)
+{
+    int a;
+
+    cluster_of(seed, 3);
+    a = leader();
+    run_past_snapshot(a);
+    node_damage(a, seed % 3);
+    node_start(a);
+    expect_write_within(3 * SEC);
+    finish();
+    expect_no_jump();
+}
+
+static void
+members_stay_silent(uint64_t seed)
+{
+    int i;
+
+    S.member_wait = seed % 3 == 0 ? CLUSTER_FOREVER : 12 * SEC;
+    cluster_of(seed, 3);
+    i = (int)random_below(3);
+    run_past_snapshot(i);
+    cut_all_power();
+    node_set_back(i);
+    node_start(i);
+    expect_no_writes(10 * SEC);
+    if (S.member_wait == CLUSTER_FOREVER)
+        expect_no_writes(120 * SEC);
+    else
+        expect_write_within(8 * SEC);
+    finish();
+    if (S.chain.generation != (S.member_wait != CLUSTER_FOREVER))
+        sim_fail("the revisions have jumped %lu times", S.chain.generation);
+}
+
+static void
+all_disks_damaged(uint64_t seed)
+{
+    cluster_of(seed, 3);
+    run_past_snapshot(0);
+    cut_all_power();
+    for (int i = 0; i < 3; i++) {
+        node_damage(i, 3);
+        S.n[i].sees_damage = true;
+    }
+    finish();
+}
+
+/* The winner is not a member yet, so only the lock confirms its term while it joins. */
+static void
+restart_on_slow_store(uint64_t seed)
+{
+    uint64_t term;
+
+    cluster_of(seed, 3);
+    cut_all_power();
+    S.slow_takes = 5500 * MS;
+    S.quiet = true; /* a client's read would make it read the lock too */
+    for (int i = 0; i < 3; i++)
+        node_start(i);
+    sim_run(3 * SEC);
+    if (S.n[0].c.role + S.n[1].c.role + S.n[2].c.role != CLUSTER_JOINING)
+        return; /* no server has won yet */
+    term = S.lock.term;
+    sim_run(5 * SEC);
+    if (S.lock.term != term)
+        sim_fail("a winner was deposed while it joined");
+    S.quiet = false;
+    finish();
+}
+
+/* They must not take the lock from each other for ever. */
+static void
+restart_apart(uint64_t seed)
+{
+    cluster_of(seed, 3);
+    cut_all_power();
+    memset(S.cut, 1, sizeof(S.cut));
+    for (int i = 0; i < 3; i++)
+        node_start(i);
+    expect_write_within(25 * SEC);
+    finish();
+}
+
+/* The clone reaches only the store. */
+static void
+clone_apart(uint64_t seed)
+{
+    bool is_idle = seed % 2;
+    int a;
+
+    cluster_of(seed, 3);
+    a = leader();
+    S.favorite = a;
+    node_snapshot(seed % 4 < 2 ? a : (a + 1) % 3);
+    sim_run(random_below(2 * SEC));
+    S.quiet = is_idle;
+    sim_run(4 * SEC); /* an idle leader uploads everything */
+    S.slow_chain = is_idle ? 0 : 60 * SEC;
+    node_clone(seed % 4 < 2 ? a : (a + 1) % 3);
+    node_isolate(3, true);
+    sim_run(20 * SEC);
+    S.quiet = false;
+    S.leaders = 0;
+    sim_run(30 * SEC);
+    if (S.lost != 0 || S.stale != 0 || (!is_idle && (leader() == 3 || S.leaders > 1)))
+        sim_fail("the clone has cost %lu entries, %lu responses and %lu elections",
+                 S.lost, S.stale, S.leaders);
+    finish();
+}
+
+/* The leader hears the clone, and the original can reach the store. */
+static void
+clone_follows(uint64_t seed)
+{
+    int a, b;
+
+    S.member_wait = CLUSTER_FOREVER;
+    cluster_of(seed, 2);
+    a = leader();
+    b = other(a);
+    S.slow_chain = chance(200) ? 60 * SEC : 0;
+    S.n[a].store_out = chance(900);
+    S.favorite = a;
+    node_snapshot(b);
+    node_clone(b);
+    S.n[a].meets_clone = S.cut[b][a] = true;
+    sim_run(SEC + random_below(3 * SEC));
+    node_power_cut(a);
+    sim_run(5 * SEC);
+    finish();
+}
+
+/* The clone wins, and the others follow it. Its original is still named in the lock. */
+static void
+clone_leads(uint64_t seed)
+{
+    int a, b;
+
+    S.member_wait = CLUSTER_FOREVER;
+    cluster_of(seed, 2);
+    a = leader();
+    b = other(a);
+    S.slow_chain = 60 * SEC;
+    node_snapshot(a);
+    node_pause(a, 4 * SEC);
+    node_isolate(a, true);
+    S.n[b].meets_clone = true;
+    S.hold = 20 * SEC; /* the swap that names the clone */
+    node_clone(a);
+    S.favorite = 2;
+    sim_run(400 * MS);
+    node_power_cut(2);
+    node_power_cut(b);
+    S.slow_chain = 0;
+    sim_run(10 * SEC);
+    finish();
+}
+
+/* ---- t4 0.3.0 ---- */
+
+static void
+cluster_with_old(uint64_t seed, int old)
+{
+    cluster_of(seed, 3);
+    node_kill(old);
+    S.n[old].is_old = true;
+    node_start(old);
+    sim_run(3 * SEC);
+    if (!sim_until(all_members, 30 * SEC))
+        sim_fail("the old server does not become a member");
+}
+
+static void
+old_version_answers(uint64_t seed)
+{
+    cluster_with_old(seed, 0);
+    run_past_snapshot(1);
+    cut_all_power();
+    node_set_back(1);
+    node_start(1);
+    sim_run(3 * SEC);
+    node_start(0);
+    expect_write_within(4 * SEC);
+    finish();
+    expect_no_jump();
+}
+
+static void
+old_version_set_back(uint64_t seed)
+{
+    uint64_t directory;
+
+    cluster_with_old(seed, 0);
+    node_move_leader(0, 1);
+    sim_run(2 * SEC);
+    directory = S.n[0].directory;
+    run_past_snapshot(0);
+    node_set_back(0);
+    node_start(0);
+    sim_run(SEC);
+    if (S.n[0].directory == directory && leader() != 0)
+        sim_fail("the older disk was not noticed");
+    finish();
+}
+
+static bool
+watched_is_halted(void)
+{
+    return S.n[watched].c.o.is_halted;
+}
+
+/* Such a server leads with an old disk. That loses entries, but the follower must not join it. */
+static void
+old_version_leads(uint64_t seed)
+{
+    int a;
+
+    cluster_with_old(seed, 0);
+    node_move_leader(0, 1);
+    sim_run(2 * SEC);
+    a = leader();
+    if (a <= 0)
+        return;
+    watched = 3 - a;
+    run_past_snapshot(0);
+    S.quiet = S.expects_conflict = true;
+    S.n[watched].store_out = true; /* so that it does not win */
+    node_power_cut(a);
+    node_set_back(0);
+    sim_run(5 * MS); /* the last commit reaches the follower */
+    S.last_committed = S.chain.last;
+    node_start(0);
+    if (!sim_until(watched_is_halted, 5 * SEC))
+        sim_fail("a follower accepts a leader that lacks committed entries");
+}
+
+const struct scenario BAD_DISK_SCENARIOS[] = {
+    {"follower-set-back", follower_set_back},
+    {"old-disk-starts-first", old_disk_starts_first},
+    {"damaged-disk-wins", damaged_disk_wins},
+    {"two-old-disks", two_old_disks},
+    {"longer-older-log", longer_older_log},
+    {"leader-restarts", leader_restarts},
+    {"members-stay-silent", members_stay_silent},
+    {"all-disks-damaged", all_disks_damaged},
+    {"restart-on-slow-store", restart_on_slow_store},
+    {"restart-apart", restart_apart},
+    {"clone-apart", clone_apart},
+    {"clone-follows", clone_follows},
+    {"clone-leads", clone_leads},
+    {"old-version-answers", old_version_answers},
+    {"old-version-set-back", old_version_set_back},
+    {"old-version-leads", old_version_leads},
+    {NULL, NULL},
+};
