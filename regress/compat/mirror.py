@@ -13,7 +13,7 @@ from storetest import until
 def check(tap, folder):
     etcd = t4test.reference()
     if etcd is None:
-        tap.skip("there is no etcd to mirror: run regress/etcd/build")
+        tap.skip("etcd is not built: run regress/etcd/build")
         return
     run = Session(folder, ["mirror status", "mirror promote", "mirror back"])
     with etcd, Server("--mirror=" + etcd.start().address) as run.server:

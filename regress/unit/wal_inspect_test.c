@@ -268,7 +268,7 @@ files_that_are_gone_or_damaged(void **state)
     world_free(&w);
 }
 
-/* A hole in the newest frame is no damage until a mark covers it.  A wrong byte always is. */
+/* A hole in the newest frame counts as damage only after a mark.  A wrong byte always does. */
 static void
 torn_tail_is_no_damage(void **state)
 {
