@@ -22,7 +22,7 @@
 static void
 digests_never_change(void **state)
 {
-    struct version v = {7, 1, 0, 3, 2, 99, slice_str("value")};
+    struct version v = {7, 1, 0, CHANGE_UNKNOWN, 3, 2, 99, slice_str("value")};
 
     (void)state;
     assert_int_equal(digest_version(slice_str("kkey"), &v), 0xe096de9e5f555561);
@@ -35,7 +35,7 @@ digests_never_change(void **state)
 static void
 every_field_counts(void **state)
 {
-    const struct version v = {7, 1, 0, 3, 2, 99, slice_str("value")};
+    const struct version v = {7, 1, 0, CHANGE_UNKNOWN, 3, 2, 99, slice_str("value")};
     struct version other[] = {v, v, v, v, v, v, v};
     uint64_t digest = digest_version(slice_str("ka"), &v);
 

@@ -30,6 +30,12 @@
 #define ALARM_PREFIX "alarm/" /* of the alarms' records in space 's' */
 
 #define MUTATION_TOMBSTONE 1u
+/*
+ * Version 1 does not prove that a key is new, because one request can delete a key and put
+ * it again.  From DATA_FORMAT_COUNTS on, such a put has one of these flags.
+ */
+#define MUTATION_CREATES 2u
+#define MUTATION_RECREATES 4u
 
 /*
  * ENTRY_RESET: the log continues where the tail of a predecessor may have been lost.  The
@@ -60,7 +66,7 @@ struct entry {
 
 struct mutation {
     uint8_t space;
-    uint8_t flags; /* MUTATION_TOMBSTONE */
+    uint8_t flags; /* at most one of MUTATION_... */
     struct t4_slice key, value;
     /* Zero outside SPACE_KEYS, and in tombstones. */
     int64_t create_revision, version, lease;

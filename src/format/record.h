@@ -16,11 +16,15 @@
 
 #define VERSION_TOMBSTONE 1u
 
+/* What a version does to the number of keys.  The log says it; records do not. */
+enum key_change { CHANGE_UNKNOWN, CHANGE_NONE, CHANGE_CREATES, CHANGE_DELETES };
+
 /* A version without its key.  The value is borrowed. */
 struct version {
     uint64_t stamp; /* revision in space 'k', log index elsewhere */
     uint32_t sub;   /* position within its entry */
     uint8_t flags;  /* VERSION_TOMBSTONE */
+    uint8_t change; /* enum key_change */
     int64_t create_revision, version, lease;
     struct t4_slice value;
 };

@@ -11,6 +11,7 @@
 
 #include "base/log.h"
 #include "base/units.h"
+#include "data/mvcc/count.h"
 #include "node/upkeep_int.h"
 
 #define CHANGES_MIN 4096u         /* a list walks fewer keys in a millisecond */

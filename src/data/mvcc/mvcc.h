@@ -191,6 +191,7 @@ struct mvcc_walk {
     struct t4_slice hi; /* borrowed */
     uint64_t stamp;
     bool whole_overlay; /* the stamp does not limit the overlay; set it after beginning */
+    bool heads_only;    /* large values are neither read nor verified; set it like that */
     /* The current key of each memtable, newest memtable first. */
     const struct memtable_key *source[MVCC_SOURCES_MAX];
     uint32_t sources;
@@ -217,32 +218,6 @@ t4_status mvcc_walk_next(struct mvcc_walk *w, struct t4_slice *ikey, struct vers
 t4_status mvcc_walk_step(struct mvcc_walk *w, struct t4_slice *ikey, struct version *v,
                          bool *exists);
 void mvcc_walk_end(struct mvcc_walk *w);
-
-/*
- * Counts the user keys in [lo, hi) at a revision, with the whole overlay on top.  It
- * walks only the parts that no earlier count has walked (tally.h).  A walk of the same
- * reader cannot continue afterwards.
- *
- * The revision must have been published before mvcc_read_begin(), unless the caller holds
- * the commit role.  It must not be below mvcc_compacted(), read after mvcc_read_begin().
- */
-struct mvcc_count {
-    struct t4_slice hi; /* as for a walk */
-    int64_t revision;
-    uint64_t steps;   /* how many more versions it may examine */
-    bool hurried;     /* for a polling thread: never wait for the tally */
-    bool until_first; /* stop at the first key that exists; not with an overlay */
-    /* The results.  Start with zeros, and free `at`. */
-    int64_t keys; /* in [lo, at) */
-    struct buffer at;
-    bool done; /* false: it ran out of steps */
-};
-t4_status mvcc_count(struct mvcc_reader *r, struct t4_slice lo, struct mvcc_count *c);
-/*
- * True if at least `least` keys were created or deleted since it last returned true, and
- * none of them after `revision`.  After a start or a rollback, all keys count as new.
- */
-bool mvcc_take_uncounted(struct mvcc *m, uint64_t least, int64_t revision);
 
 /*
  * Scans all versions of user keys (space 'k') in [lo, hi), with hi as above.  Keys

@@ -18,6 +18,7 @@
 #define MVCC_TALLY_H
 
 #include "base/env/thread.h"
+#include "data/mvcc/count.h"
 #include "data/mvcc/memtable.h"
 
 /*

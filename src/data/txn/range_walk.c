@@ -7,6 +7,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "data/mvcc/count.h"
 #include "data/txn/txn_int.h"
 
 #define DELETED_RUN 64
