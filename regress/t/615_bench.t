@@ -10,6 +10,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import time
@@ -167,6 +168,18 @@ def what_is_wrong(server, client):
             t4test.free_port())
 
 
+def large():
+    # want() refuses a build with assertions.
+    script = "import bench, runpy; bench.want = lambda *_: None; runpy.run_path('large', run_name='__main__')"
+    done = subprocess.run(
+        [sys.executable, "-B", "-c", script, t4test.BUILD_DIR], cwd=os.path.join(t4test.SRC_DIR, "contrib", "bench"),
+        env=dict(os.environ, SIZE="0.004", WAIT="0", LATENCY="1", OPTIONS="--segment-max-age-sec=1",
+                 PARTS="page empty updates gets restart"), capture_output=True, text=True, check=False)
+    goals = [line for line in done.stdout.splitlines() if "at most" in line]
+    TAP.ok(done.returncode == 0 and len(goals) == 7 and all("| met" in line or "missed" in line for line in goals),
+           "contrib/bench/large runs on both servers, and gives each goal a verdict", done.stdout, done.stderr)
+
+
 def main():
     if not os.path.exists(t4test.T4.binary) or not os.path.exists(CLIENT):
         TAP.skip_all("%s or %s was not built" % (t4test.T4.binary, CLIENT))
@@ -183,6 +196,8 @@ def main():
         what_is_wrong(server, client)
         client.close()
         TAP.equal(server.stop(), 0, "the server stops cleanly")
+    if shutil.which("go") and os.path.exists(os.path.join(t4test.ETCD_DIR, "etcd")):
+        large()
     TAP.done()
 
 

@@ -162,6 +162,9 @@ func main() {
 		min(*inFlight, *valueSize) < 0 {
 		log.Fatal("counts, sizes and the rate must be positive")
 	}
+	if _, known := randomQuarters[*values]; !known {
+		log.Fatal("--values must be same, quarter or random")
+	}
 	if flag.Arg(0) == "range" && *rangeKeys > *keys {
 		log.Fatal("--range-keys is more than --keys")
 	}

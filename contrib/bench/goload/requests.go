@@ -22,11 +22,32 @@ var (
 	seconds      = flag.Float64("seconds", 0, "length of a round, instead of --operations; not for plane")
 	keys         = flag.Int("keys", 10000, "number of keys")
 	valueSize    = flag.Int("value-size", 256, "bytes in a value")
+	seed         = flag.Int64("seed", 0, "selects the sequence of random keys")
 	rangeKeys    = flag.Int("range-keys", 1000, "keys in a range or page")
 	idleWatchers = flag.Int("idle-watchers", 0, "watchers of prefixes that never change")
+	podSpaces    = flag.Int("namespaces", 0, "get, put: the keys of t4-bench --namespaces --prefix=/registry/pods/")
+	values       = flag.String("values", "same", "how much of a value is random: same (nothing), quarter or random")
 
-	value = sync.OnceValue(func() string { return strings.Repeat("v", *valueSize) })
+	randomQuarters = map[string]int{"same": 0, "quarter": 1, "random": 4}
+	letters        = sync.OnceValue(func() string {
+		return strings.Repeat("v", *valueSize-*valueSize*randomQuarters[*values]/4)
+	})
+	pool = sync.OnceValue(func() string {
+		bytes := make([]byte, poolSize+*valueSize)
+		rand.New(rand.NewSource(1)).Read(bytes)
+		return string(bytes)
+	})
 )
+
+const poolSize = 16 << 20 // bytes that the random parts of values are cut from
+
+func value() string {
+	n := *valueSize - len(letters())
+	if n == 0 {
+		return letters()
+	}
+	return pool()[rand.Intn(poolSize):][:n] + letters()
+}
 
 type request func(clientv3.KV, *rand.Rand)
 
@@ -49,7 +70,15 @@ var requests = map[string]request{
 	},
 }
 
+// Must match key() in load/requests.c.
 func key(number int) string {
+	if *podSpaces > 0 {
+		hash := uint64(number)
+		hash = (hash ^ hash>>30) * 0xbf58476d1ce4e5b9
+		hash = (hash ^ hash>>27) * 0x94d049bb133111eb
+		hash ^= hash >> 31
+		return fmt.Sprintf("/registry/pods/ns-%04d/pod-%016x", hash%uint64(*podSpaces), hash)
+	}
 	return fmt.Sprintf("k%063d", number)
 }
 
@@ -58,7 +87,8 @@ func read(kv clientv3.KV, first, n, count int, options ...clientv3.OpOption) {
 	if len(found.Kvs) != n || found.Count != int64(count) || found.More != (count > n) {
 		log.Fatalf("a read returned %d of %d keys, expected %d of %d", len(found.Kvs), found.Count, n, count)
 	}
-	if last := found.Kvs[n-1]; string(last.Key) != key(first+n-1) || string(last.Value) != value() {
+	if last := found.Kvs[n-1]; string(last.Key) != key(first+n-1) || len(last.Value) != *valueSize ||
+		string(last.Value[*valueSize-len(letters()):]) != letters() {
 		log.Fatalf("a read from %s returned the wrong key or value", key(first))
 	}
 }
@@ -102,7 +132,7 @@ func prepareRequests(send request) func() figures {
 	}
 	randoms := make([]*rand.Rand, *connections**inFlight)
 	for i := range randoms {
-		randoms[i] = rand.New(rand.NewSource(int64(i)))
+		randoms[i] = rand.New(rand.NewSource(*seed<<20 + int64(i)))
 	}
 	return func() figures {
 		var times latencies

@@ -120,7 +120,7 @@ run_load(struct bench *b)
         [MODE_CALL] = REQUEST_CALL,   [MODE_WATCH] = REQUEST_PUT,
     };
     const struct settings *s = &b->settings;
-    struct plan plan = {.kind = kinds[s->mode],
+    struct plan plan = {.kind = s->batch > 0 ? REQUEST_BATCH : kinds[s->mode],
                         .mixed = s->mode == MODE_MIXED,
                         .in_order = s->mode == MODE_FILL,
                         .operations = s->operations,

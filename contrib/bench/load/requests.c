@@ -22,7 +22,8 @@
 struct requests {
     const struct settings *settings;
     uint64_t random;     /* state of the generator */
-    struct buffer value; /* values are slices of this */
+    struct buffer pool;  /* random bytes */
+    struct buffer value; /* letters, after the random part of the last value */
     struct buffer key, inner, inner2, inner3;
     uint64_t *revision; /* each key's last seen revision, for txn-cas; or NULL */
     uint64_t counted;
@@ -31,6 +32,7 @@ struct requests {
 
 static const char *const method[REQUESTS] = {
     [REQUEST_PUT] = "/etcdserverpb.KV/Put",
+    [REQUEST_BATCH] = "/etcdserverpb.KV/Txn",
     [REQUEST_GET] = "/etcdserverpb.KV/Range",
     [REQUEST_RANGE] = "/etcdserverpb.KV/Range",
     [REQUEST_COUNT] = "/etcdserverpb.KV/Range",
@@ -44,15 +46,14 @@ struct requests *
 requests_new(const struct settings *s)
 {
     struct requests *q = mem_zalloc(sizeof *q);
-    size_t n = s->value_size + (s->random_values ? VALUE_POOL : 0);
+    size_t n = s->values == VALUES_SAME ? 0 : s->value_size + VALUE_POOL;
     struct timespec now;
 
     q->settings = s;
     q->random = 1;
-    memset(buffer_reserve(&q->value, n), 'v', n);
-    q->value.len = n;
-    for (size_t i = 0; s->random_values && i < n; i++)
-        q->value.data[i] = (uint8_t)requests_draw(q, 256);
+    memset(buffer_reserve(&q->value, s->value_size), 'v', s->value_size);
+    while (q->pool.len < n)
+        buffer_append_u8(&q->pool, (uint8_t)requests_draw(q, 256));
     if (s->mode == MODE_TXN_CAS)
         q->revision = mem_zalloc(s->keys * sizeof *q->revision);
     /* Avoid the lease ids of an earlier run that was killed. */
@@ -64,6 +65,7 @@ requests_new(const struct settings *s)
 void
 requests_free(struct requests *q)
 {
+    buffer_free(&q->pool);
     buffer_free(&q->value);
     buffer_free(&q->key);
     buffer_free(&q->inner);
@@ -73,15 +75,20 @@ requests_free(struct requests *q)
     mem_free(q);
 }
 
+/* The output function of splitmix64. No two numbers give the same result. */
+static uint64_t
+scramble(uint64_t z)
+{
+    z = (z ^ z >> 30) * 0xbf58476d1ce4e5b9u;
+    z = (z ^ z >> 27) * 0x94d049bb133111ebu;
+    return z ^ z >> 31;
+}
+
 uint64_t
 requests_draw(struct requests *q, uint64_t n)
 {
-    /* splitmix64 */
-    uint64_t z = q->random += 0x9e3779b97f4a7c15u;
-
-    z = (z ^ z >> 30) * 0xbf58476d1ce4e5b9u;
-    z = (z ^ z >> 27) * 0x94d049bb133111ebu;
-    return (z ^ z >> 31) % n;
+    q->random += 0x9e3779b97f4a7c15u;
+    return scramble(q->random) % n;
 }
 
 const char *
@@ -112,6 +119,18 @@ lease_number(const struct requests *q, uint64_t id)
 
 /* --- requests ------------------------------------------------------------------------------ */
 
+/* Must match key() in goload/requests.go. */
+static struct t4_slice
+pod_key(struct requests *q, uint64_t number)
+{
+    uint64_t hash = scramble(number);
+
+    buffer_clear(&q->key);
+    buffer_printf(&q->key, "%sns-%04" PRIu64 "/pod-%016" PRIx64, q->settings->prefix,
+                  hash % q->settings->namespaces, hash);
+    return buffer_slice(&q->key);
+}
+
 /* The prefix, then the number in decimal with leading zeros up to the key's size. */
 static struct t4_slice
 key(struct requests *q, uint64_t number)
@@ -120,6 +139,8 @@ key(struct requests *q, uint64_t number)
     size_t prefix = strlen(s->prefix), digits = s->key_size - prefix;
     uint8_t *p;
 
+    if (s->namespaces > 0)
+        return pod_key(q, number);
     buffer_clear(&q->key);
     p = buffer_reserve(&q->key, s->key_size);
     memcpy(p, s->prefix, prefix);
@@ -143,9 +164,13 @@ static struct t4_slice
 value(struct requests *q)
 {
     const struct settings *s = q->settings;
-    size_t at = s->random_values ? (size_t)requests_draw(q, VALUE_POOL) : 0;
 
-    return slice_of(q->value.data + at, s->value_size);
+    if (s->values == VALUES_RANDOM)
+        return slice_of(q->pool.data + requests_draw(q, VALUE_POOL), s->value_size);
+    if (s->values == VALUES_QUARTER && s->value_size >= 4)
+        memcpy(q->value.data, q->pool.data + requests_draw(q, VALUE_POOL),
+               s->value_size / 4);
+    return slice_of(q->value.data, s->value_size);
 }
 
 static void
@@ -153,6 +178,22 @@ encode_put(struct requests *q, uint64_t number, struct buffer *out)
 {
     append_bytes_field(out, 1, key(q, number));
     append_bytes_field(out, 2, value(q));
+}
+
+static void
+encode_batch(struct requests *q, uint64_t number, struct buffer *out)
+{
+    const struct settings *s = q->settings;
+    struct buffer *operation = &q->inner, *put = &q->inner2;
+
+    for (uint64_t i = number * s->batch; i < (number + 1) * s->batch && i < s->keys;
+         i++) {
+        buffer_clear(put);
+        encode_put(q, i, put);
+        buffer_clear(operation);
+        append_bytes_field(operation, 2, buffer_slice(put));
+        append_bytes_field(out, 2, buffer_slice(operation));
+    }
 }
 
 /* Puts the key if its mod_revision is the one last seen, and otherwise reads it. */
@@ -187,6 +228,7 @@ request_encode(struct requests *q, enum request kind, uint64_t number, struct bu
     buffer_clear(out);
     switch (kind) {
     case REQUEST_PUT: encode_put(q, number, out); break;
+    case REQUEST_BATCH: encode_batch(q, number, out); break;
     case REQUEST_CAS: encode_cas(q, number, out); break;
     case REQUEST_CALL:
         append_bytes_field(out, 1, slice_str("bench.run"));

@@ -12,6 +12,7 @@
 
 enum request {
     REQUEST_PUT,
+    REQUEST_BATCH, /* a transaction with the given batch of puts */
     REQUEST_GET,
     REQUEST_RANGE, /* range_keys keys, starting at the given key */
     REQUEST_COUNT, /* of all keys of the key space */

@@ -65,8 +65,13 @@ static const struct option_row {
     {"value-size", "BYTES", NUMBER, AT(value_size), 0, 1500000, "size of a value (256)"},
     {"keys", "N", NUMBER, AT(keys), 1, 10000000000, "size of the key space (10000)"},
     {"prefix", "TEXT", TEXT, AT(prefix), 0, 0, "what each key begins with (k)"},
-    {"values", "same|random", CHOICE, AT(random_values), 0, 0,
-     "the same letters, or bytes that do not compress (same)"},
+    {"namespaces", "N", NUMBER, AT(namespaces), 1, 10000,
+     "fill: scatters the keys over N namespaces, as PREFIXns-0123/pod-HASH"},
+    {"batch", "N", NUMBER, AT(batch), 1, 128,
+     "fill: puts N keys in each transaction, which counts as one operation"},
+    {"values", "same|quarter|random", CHOICE, AT(values), 0, 0,
+     "how much of a value is random and does not compress: nothing, a quarter or all "
+     "(same)"},
     {"range-keys", "N", NUMBER, AT(range_keys), 1, 100000, "keys of one range (1000)"},
     {"watchers", "N", NUMBER, AT(watchers), 1, 1000000, "watchers (1000)"},
     {"watch-connections", "N", NUMBER, AT(watch_connections), 1, 10000,
@@ -176,6 +181,7 @@ number(const struct option_row *row, const char *text)
 static void
 set_option(struct settings *s, const struct option_row *row, const char *text)
 {
+    static const char *const values[VALUE_KINDS] = {"same", "quarter", "random"};
     void *at = (char *)s + row->at;
     char line[128];
 
@@ -185,12 +191,14 @@ set_option(struct settings *s, const struct option_row *row, const char *text)
     case FLAG: *(bool *)at = true; return;
     case CHOICE: break;
     }
-    if (strcmp(text, "same") != 0 && strcmp(text, "random") != 0) {
-        snprintf(line, sizeof line, "--%s must be same or random, not \"%.60s\"",
-                 row->name, text);
-        refuse(line);
-    }
-    *(bool *)at = text[0] == 'r';
+    for (int i = 0; i < VALUE_KINDS; i++)
+        if (strcmp(text, values[i]) == 0) {
+            *(enum values *)at = (enum values)i;
+            return;
+        }
+    snprintf(line, sizeof line, "--%s must be same, quarter or random, not \"%.60s\"",
+             row->name, text);
+    refuse(line);
 }
 
 static void
@@ -224,6 +232,10 @@ complete(struct settings *s)
                "--seconds");
     if (s->operations > 0 && s->seconds > 0)
         refuse("--operations and --seconds exclude each other");
+    if (s->mode != MODE_FILL && (s->namespaces > 0 || s->batch > 0))
+        refuse("only fill takes --namespaces and --batch");
+    if (s->batch > 0)
+        s->operations = (s->keys + s->batch - 1) / s->batch;
     if (s->operations == 0 && s->seconds == 0)
         s->operations = s->mode == MODE_FILL ? s->keys : modes[s->mode].operations;
     if (s->mode == MODE_RANGE && s->range_keys > s->keys)

@@ -26,6 +26,8 @@ enum mode {
     MODES
 };
 
+enum values { VALUES_SAME, VALUES_QUARTER, VALUES_RANDOM, VALUE_KINDS };
+
 struct settings {
     enum mode mode;
     const char *endpoint;
@@ -36,8 +38,10 @@ struct settings {
     uint64_t seconds;
     uint64_t rate; /* operations per second over all connections; 0: unlimited */
     uint64_t key_size, value_size, keys, range_keys;
-    const char *prefix; /* of every key */
-    bool random_values;
+    const char *prefix;  /* of every key */
+    uint64_t namespaces; /* 0: keys are plain numbers */
+    uint64_t batch;      /* puts per transaction of a fill; 0: no transactions */
+    enum values values;
     uint64_t watchers, watch_connections;
     uint64_t leases;
     uint64_t server_pid; /* 0: not given */
