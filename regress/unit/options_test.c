@@ -334,6 +334,7 @@ static const struct {
     {"upload-segment-size", "64KiB", {"65535", "9MiB", "-1", "x"}},
     {"checkpoint-interval", "90s", {"90ms", "25h", "soon", ""}},
     {"checkpoint-bytes", "1MiB", {"1KiB", "2TiB", ""}},
+    {"checkpoint-max-lag", "0", {"-1", "17TiB", ""}},
     {"history-disk-percent", "0", {"-1", "101", ""}},
     {"history-retention", "0s", {"-1s", "90000h", ""}},
     {"wal-keep-bytes", "64MiB", {"-1", "64TiB", ""}},

@@ -695,6 +695,52 @@ test_lies_are_noticed(void **unused)
 }
 
 static void
+write_with(struct sst_writer *w, const struct records *set, struct buffer *object,
+           struct sst_info *info)
+{
+    for (size_t i = 0; i < set->n; i++)
+        assert_int_equal(sst_writer_add(w, buffer_slice(&set->r[i].key),
+                                        buffer_slice(&set->r[i].value), NULL),
+                         T4_OK);
+    assert_int_equal(sst_writer_finish(w, object, info, NULL), T4_OK);
+    sst_writer_free(w);
+}
+
+/* A file of either format verifies, can be made again, and shows any flipped bit. */
+static void
+test_both_formats(void **unused)
+{
+    struct buffer object = {0}, again = {0};
+    struct records set = {0};
+
+    (void)unused;
+    small_set(&set);
+    for (uint32_t format = SST_HASHES_RECORDS; format <= SST_HASHES_INDEX; format++) {
+        struct sst_writer *w = sst_writer_new(NULL);
+        struct sst_info info, other;
+
+        sst_writer_set_format(w, (enum sst_format)format);
+        write_with(w, &set, &object, &info);
+        assert_int_equal(get_u32le(object.data + object.len - 16), format);
+        assert_int_equal(file_check(buffer_slice(&object), NULL), T4_OK);
+        w = sst_writer_new(NULL);
+        sst_writer_imitate(w, &info);
+        write_with(w, &set, &again, &other);
+        assert_true(slice_equal(buffer_slice(&object), buffer_slice(&again)));
+        assert_int_equal(sst_check_blocks(buffer_slice(&object), &info, NULL), T4_OK);
+        for (size_t i = 0; i < object.len; i++) {
+            object.data[i] ^= 1;
+            assert_int_equal(sst_check_blocks(buffer_slice(&object), &info, NULL),
+                             T4_E_CORRUPT);
+            object.data[i] ^= 1;
+        }
+    }
+    buffer_free(&object);
+    buffer_free(&again);
+    records_free(&set);
+}
+
+static void
 test_newer_formats_are_told_apart(void **unused)
 {
     struct records set = {0};
@@ -707,11 +753,11 @@ test_newer_formats_are_told_apart(void **unused)
         struct error error = {0};
 
         plain_make(&p, &set);
-        *(i == 0 ? &p.format : &p.codec) = 2;
+        *(i == 0 ? &p.format : &p.codec) = 3;
         plain_seal(&p, &object);
         assert_int_equal(file_check(buffer_slice(&object), &error), T4_E_UNSUPPORTED);
         assert_non_null(strstr(error.message,
-                               i == 0 ? "format 2 and codec 1" : "format 1 and codec 2"));
+                               i == 0 ? "format 3 and codec 1" : "format 1 and codec 3"));
         plain_free(&p);
     }
     buffer_free(&object);
@@ -843,6 +889,7 @@ main(void)
         cmocka_unit_test(test_every_flip_is_noticed),
         cmocka_unit_test(test_every_length_is_noticed),
         cmocka_unit_test(test_lies_are_noticed),
+        cmocka_unit_test(test_both_formats),
         cmocka_unit_test(test_newer_formats_are_told_apart),
         cmocka_unit_test(test_cursor_after_damage),
         cmocka_unit_test(test_sorter),

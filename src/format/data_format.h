@@ -9,7 +9,7 @@
  *   2  t4 0.1.0: the version in `identity`, alarms in the log
  *   3  t4 0.3.0: origins in entries, users and roles, claims on the lock, feature lines
  *   4  revoked tokens, records of merges, quotas, the owners of leases, announced members,
- *      modules that a deployer loaded
+ *      modules that a deployer loaded, sorted files of format 2, folds beside checkpoints
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -34,5 +34,8 @@
 #define DATA_FORMAT_QUOTAS 4u /* and the owners of leases */
 #define DATA_FORMAT_ANNOUNCED 4u
 #define DATA_FORMAT_DEPLOYERS 4u
+#define DATA_FORMAT_COUNTS 4u
+#define DATA_FORMAT_INDEX_HASHES 4u /* sorted files of format 2 */
+#define DATA_FORMAT_LONG_FOLDS 4u   /* a removal spares the objects of unfinished folds */
 
 #endif

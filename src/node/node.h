@@ -256,6 +256,7 @@ struct node_request {
     struct fair_item queued;
     uint64_t release_index, evaluated_ns;
     uint64_t arrived_ns;        /* of a keepalive or an expiry, by the leases' clock */
+    uint64_t paced_until_ns;    /* pacing holds it back until then at most */
     int64_t awaited_compaction; /* a write over the quota waits or waited for this one */
     struct intake *intake;
     struct publication *publication; /* while a cluster confirms the response */

@@ -2,9 +2,10 @@
  * checkpoint.h - the leader's checkpointer: makes runs and checkpoints from the log,
  * folds runs, makes archives, and removes what is no longer needed.
  *
- * One thread, t4-checkpoint, does all of this in turn, so only one thread of this server
- * writes the manifest.  Clients never wait for it.  It reads the local log and the object
- * store, never the storage engine (I11).
+ * One thread, t4-checkpoint, does this in turn, so only one thread of this server writes
+ * the manifest.  Folds have threads of their own.  Clients never wait for any of them, but
+ * writers are paced if checkpoints are too slow.  The checkpointer reads the local log and
+ * the object store, never the storage engine (I11).
  *
  * Threads: the store thread calls checkpointer_mark().  Any thread may call
  * checkpointer_look() and checkpointer_stop().  The thread that made the checkpointer
@@ -81,7 +82,7 @@ struct checkpointer_options {
      * The least time between two checkpoints; 0: 60 s, or the interval if that is less.
      */
     uint64_t least_interval_ns;
-    uint64_t fold_runs; /* fold when there are this many runs; 0: 16 */
+    uint64_t fold_runs; /* fold a small checkpoint at this many runs; 0: 16 */
     /* How much log makes one run; 0: 32 MiB, which only tests may change. */
     uint64_t build_bytes;
     struct block_pool *pool; /* for sorting, or NULL; belongs to the caller */
@@ -111,6 +112,12 @@ struct checkpointer_options {
      * registry.  `daily` is set once a day.  May be NULL.
      */
     void (*tend_branches)(void *arg, bool daily);
+    /*
+     * Asks that writers add at most this much to the log, until that time or the next
+     * call.  0: any amount.  Unlike the others, it runs under the checkpointer's lock, on
+     * any thread.  May be NULL.
+     */
+    void (*pace)(void *arg, uint64_t bytes_per_second, uint64_t until_ns);
     /* The manifest has another term, and the thread ends. */
     void (*deposed)(void *arg, const struct error *why);
 };
@@ -141,6 +148,8 @@ struct checkpoint_view {
     uint64_t kept;                 /* checkpoints on the list */
     uint64_t archived;             /* slots of the chain that are in archives */
     uint64_t pending_bytes;        /* uploaded log that is not in a checkpoint yet */
+    uint64_t recovery_ms;          /* estimate for a start on an empty disk */
+    bool paces;                    /* writers are asked to slow down */
     bool failing;
     char why[512]; /* the newest failure, until the next success */
 };

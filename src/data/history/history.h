@@ -91,6 +91,7 @@ struct run_reader {
     struct objectlog *log;
     struct run_index run;
     bool mends;             /* make damaged files again if possible */
+    bool checks_blocks;     /* by sst_check_blocks(), not by the file's SHA-256 */
     bool system;            /* return the index's system records after the last file */
     size_t next, end;       /* files */
     struct buffer from, to; /* encoded keys, if the range is limited */

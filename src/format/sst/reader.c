@@ -32,6 +32,8 @@ struct sst {
     uint64_t skipped;
     sst_fetch_fn *fetch; /* NULL: the whole object is here */
     void *fetch_arg;
+    enum sst_format format;
+    struct t4_slice index; /* in the object */
     struct block *block;
     uint32_t blocks;
     struct t4_slice last; /* encoded key, in the object */
@@ -139,8 +141,10 @@ read_footer(struct sst *s, struct t4_slice *index, struct error *error)
     index_crc = reader_u32(&r);
     codec = reader_u32(&r);
     format = reader_u32(&r);
-    if (format != SST_FORMAT || codec != CODEC_VERSION)
+    if ((format != SST_HASHES_RECORDS && format != SST_HASHES_INDEX) ||
+        codec != CODEC_VERSION)
         return sst_unsupported(error, "sorted file", format, codec);
+    s->format = (enum sst_format)format;
     index_at -= s->skipped; /* too large if the index begins earlier */
     if (index_at > object.len - SST_FOOTER_BYTES)
         return sst_damaged(error, "the index lies outside the file");
@@ -216,7 +220,6 @@ sst_open_tail(struct t4_slice tail, const struct sst_info *info, sst_fetch_fn *f
               void *arg, struct sst **out, struct error *error)
 {
     struct sst *s = mem_zalloc(sizeof *s);
-    struct t4_slice index = {0};
     t4_status status;
 
     *out = NULL;
@@ -224,12 +227,12 @@ sst_open_tail(struct t4_slice tail, const struct sst_info *info, sst_fetch_fn *f
     s->skipped = info != NULL ? info->object_bytes - tail.len : 0;
     s->fetch = fetch;
     s->fetch_arg = arg;
-    status = read_footer(s, &index, error);
+    status = read_footer(s, &s->index, error);
     if (status == T4_OK && info != NULL &&
         memcmp(s->content, info->content, sizeof s->content) != 0)
         status = sst_damaged(error, "the footer belongs to another file");
     if (status == T4_OK)
-        status = read_index(s, index, error);
+        status = read_index(s, s->index, error);
     if (status == T4_OK)
         status = read_bounds(s, error);
     if (status != T4_OK) {
@@ -249,6 +252,22 @@ sst_close(struct sst *s)
     buffer_free(&s->first_scratch);
     buffer_free(&s->last_scratch);
     mem_free(s);
+}
+
+t4_status
+sst_check_blocks(struct t4_slice object, const struct sst_info *info, struct error *error)
+{
+    struct sst *s = NULL;
+    t4_status status = object.len == info->object_bytes
+                           ? sst_open_tail(object, info, NULL, NULL, &s, error)
+                           : T4_E_CORRUPT;
+
+    for (uint32_t i = 0; status == T4_OK && i < s->blocks; i++)
+        if (crc32c(0, object.data + s->block[i].at, s->block[i].packed) !=
+            s->block[i].crc)
+            status = T4_E_CORRUPT;
+    sst_close(s);
+    return status == T4_OK ? T4_OK : sst_check_object(object, info, error);
 }
 
 void
@@ -457,7 +476,7 @@ verify_blocks(struct sst_cursor *c, struct totals *t, struct sha256_stream *cont
 
     while (status == T4_OK && c->next_block < c->sst->blocks) {
         status = load_block(c, error);
-        if (status == T4_OK)
+        if (status == T4_OK && c->sst->format == SST_HASHES_RECORDS)
             sha256_add(content, buffer_slice(&c->raw));
         while (status == T4_OK && reader_left(&c->left) > 0) {
             struct t4_slice key, value;
@@ -483,6 +502,8 @@ sst_verify(const struct sst *s, struct error *error)
 
     sst_cursor_init(&c, s);
     status = verify_blocks(&c, &t, stream, error);
+    if (s->format == SST_HASHES_INDEX)
+        sha256_add(stream, s->index);
     sha256_end(stream, content);
     if (status == T4_OK && memcmp(content, s->content, sizeof content) != 0)
         status = sst_damaged(error, "the records do not match the SHA-256 in the footer");

@@ -40,12 +40,18 @@
 /* Above this, a file ends at the next new key. */
 #define SST_RAW_MAX (12u * 1024 * 1024)
 
+/* The formats differ only in what the SHA-256 in the footer covers. */
+enum sst_format {
+    SST_HASHES_RECORDS = 1, /* all records before compression */
+    SST_HASHES_INDEX = 2 /* the index, which is far cheaper; DATA_FORMAT_INDEX_HASHES */
+};
+
 /*
  * Facts about a finished file.  The two keys are borrowed; each function says from what.
  */
 struct sst_info {
     uint8_t sha256[SHA256_BYTES];  /* of the object's bytes; it names the object */
-    uint8_t content[SHA256_BYTES]; /* of the records before compression */
+    uint8_t content[SHA256_BYTES]; /* see enum sst_format */
     uint64_t object_bytes;
     uint64_t raw_bytes; /* records before compression, lengths included */
     uint64_t records;
@@ -91,6 +97,10 @@ struct sst_writer;
 /* `filter` collects the keys of all files until the caller builds it; may be NULL. */
 struct sst_writer *sst_writer_new(struct sst_filter_builder *filter);
 void sst_writer_free(struct sst_writer *w); /* NULL is allowed */
+/* Before the first record.  A new writer has SST_HASHES_RECORDS. */
+void sst_writer_set_format(struct sst_writer *w, enum sst_format format);
+/* Instead, to make a lost file again: picks its format.  *lost must outlive the writer. */
+void sst_writer_imitate(struct sst_writer *w, const struct sst_info *lost);
 /*
  * Adds a record; everything is copied.  CORRUPT: the record fails its checksum, or its
  * key is malformed, so nothing damaged is ever written.  INVALID: the record is not above
@@ -121,6 +131,12 @@ struct sst;
 
 /* Checks that these bytes are the file that `info` describes, by length and SHA-256. */
 t4_status sst_check_object(struct t4_slice object, const struct sst_info *info,
+                           struct error *error);
+/*
+ * The same by the hash in the footer and by all CRCs.  That finds accidental damage at a
+ * fraction of the cost.
+ */
+t4_status sst_check_blocks(struct t4_slice object, const struct sst_info *info,
                            struct error *error);
 /*
  * Opens a whole object.  The bytes still belong to the caller, and must outlive the sst.

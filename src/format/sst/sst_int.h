@@ -9,7 +9,6 @@
 #include "format/sst/sst.h"
 
 #define SST_MAGIC "t4sst\r\n\032" /* 8 bytes */
-#define SST_FORMAT 1u
 #define SST_FOOTER_BYTES 100u
 #define SST_FOOTER_CRC_AT 88u
 #define MAGIC_BYTES 8u

@@ -11,10 +11,10 @@
  *   footer, 100 bytes:
  *      0  u64 records · u64 raw bytes of all blocks
  *     16  u64 smallest stamp in space 'k' · u64 largest (both 0: no such record)
- *     32  32 bytes SHA-256 of the raw bytes of all blocks, in order
+ *     32  32 bytes SHA-256: in format 1 of the raw bytes of all blocks, in format 2 of the index
  *     64  u64 offset of the index, which is the sum of the compressed lengths
  *     72  u32 number of blocks · u32 CRC-32C of the index
- *     80  u32 CODEC_VERSION · u32 format (1) · u32 CRC-32C of the footer's first 88 bytes
+ *     80  u32 CODEC_VERSION · u32 format · u32 CRC-32C of the footer's first 88 bytes
  *     92  8 bytes "t4sst\r\n\032"
  * Later formats keep the footer's size, its checksum and its magic.
  *
@@ -34,6 +34,8 @@
 
 struct sst_writer {
     struct sst_filter_builder *filter; /* the caller's, or NULL */
+    enum sst_format format;
+    const struct sst_info *imitated; /* or NULL */
     struct sha256_stream *content;
     struct buffer object; /* finished blocks */
     struct buffer index;
@@ -57,6 +59,7 @@ sst_writer_new(struct sst_filter_builder *filter)
     struct sst_writer *w = mem_zalloc(sizeof *w);
 
     w->filter = filter;
+    w->format = SST_HASHES_RECORDS;
     w->content = sha256_stream_new();
     return w;
 }
@@ -76,6 +79,18 @@ sst_writer_free(struct sst_writer *w)
     buffer_free(&w->first_scratch);
     buffer_free(&w->last_scratch);
     mem_free(w);
+}
+
+void
+sst_writer_set_format(struct sst_writer *w, enum sst_format format)
+{
+    w->format = format;
+}
+
+void
+sst_writer_imitate(struct sst_writer *w, const struct sst_info *lost)
+{
+    w->imitated = lost;
 }
 
 static void
@@ -102,7 +117,8 @@ block_end(struct sst_writer *w)
 
     if (w->block.len == 0)
         return;
-    sha256_add(w->content, buffer_slice(&w->block));
+    if (w->format == SST_HASHES_RECORDS)
+        sha256_add(w->content, buffer_slice(&w->block));
     compress_append(&w->object, buffer_slice(&w->block));
     packed = w->object.len - at;
     buffer_append_counted(&w->index, buffer_slice(&w->opener));
@@ -237,7 +253,7 @@ append_footer(struct sst_writer *w, uint64_t index_at, const struct sst_info *in
     buffer_append_u32(out, w->blocks);
     buffer_append_u32(out, crc32c(0, out->data + index_at, start - index_at));
     buffer_append_u32(out, CODEC_VERSION);
-    buffer_append_u32(out, SST_FORMAT);
+    buffer_append_u32(out, w->format);
     buffer_append_u32(out, crc32c(0, out->data + start, SST_FOOTER_CRC_AT));
     buffer_append(out, SST_MAGIC, MAGIC_BYTES);
 }
@@ -275,6 +291,11 @@ sst_writer_finish(struct sst_writer *w, struct buffer *object, struct sst_info *
     index_at = w->object.len;
     buffer_append_counted(&w->index, buffer_slice(&w->last));
     buffer_append_slice(&w->object, buffer_slice(&w->index));
+    if (w->imitated != NULL &&
+        memcmp(info->content, w->imitated->content, sizeof info->content) != 0)
+        w->format = SST_HASHES_INDEX;
+    if (w->format == SST_HASHES_INDEX)
+        sha256(buffer_slice(&w->index), info->content);
     append_footer(w, index_at, info);
     *object = w->object;
     info->object_bytes = object->len;
