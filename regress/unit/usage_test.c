@@ -173,7 +173,7 @@ quotas_bound_what_is_held_and_the_rate(void **state)
     assert_ptr_equal(usage_charge(ann, POOL, 1), usage_refusal_of(POOL, true));
     usage_set_limit(ann, USAGE_REQUESTS, 50);
     for (unsigned ms = 0; ms < 10000; ms++, now += MILLISECOND)
-        while (usage_try_spend(ann, USAGE_REQUESTS, 1) == NULL)
+        while (usage_try_spend(ann, USAGE_REQUESTS, 1, now) == NULL)
             done++;
     assert_in_range(done, 549, 550); /* a burst, and ten seconds */
     leave(ann);
@@ -242,25 +242,34 @@ an_address_is_what_one_client_controls(void **state)
 }
 
 static void
-one_account_cannot_fill_every_pool_of_memory(void **state)
+accounts_cannot_fill_every_pool_of_memory(void **state)
 {
     const enum usage_pool pools[] = {USAGE_WORK_MEMORY, USAGE_BACKLOG,
                                      USAGE_RESPONSE_MEMORY};
-    const uint64_t capacity = 1 << 20;
-    struct usage_account *greedy = user(1), *other = user(2);
+    const uint64_t capacity = 64 << 20;
+    struct usage_account *modest = user(9);
 
     (void)state;
-    for (int i = 0; i < 3; i++) {
-        usage_set_limit(server, pools[i], capacity);
-        assert_int_equal(usage_charge(greedy, pools[i], capacity) == NULL, i < 2);
+    for (int accounts = 1; accounts <= 3; accounts++) {
+        struct usage_account *greedy[3];
+
+        for (int i = 0; i < 3; i++) {
+            greedy[i] = user(i % accounts);
+            usage_set_limit(server, pools[i], capacity);
+            assert_int_equal(usage_charge(greedy[i], pools[i], capacity) == NULL, i < 2);
+        }
+        assert_true(usage_has_room(greedy[0], USAGE_RESPONSE_MEMORY, 1000));
+        assert_true(usage_has_room(modest, USAGE_RESPONSE_MEMORY, capacity / 8));
+        usage_force(greedy[2], USAGE_EVENT_MEMORY, capacity);
+        assert_true(usage_has_room(modest, USAGE_RESPONSE_MEMORY, capacity / 16));
+        usage_release(greedy[2], USAGE_EVENT_MEMORY, capacity);
+        usage_release(greedy[1], USAGE_BACKLOG, capacity);
+        assert_true(usage_has_room(greedy[2], USAGE_RESPONSE_MEMORY, capacity));
+        usage_release(greedy[0], USAGE_WORK_MEMORY, capacity);
+        for (int i = 0; i < 3; i++)
+            usage_account_unref(greedy[i]);
     }
-    assert_true(usage_has_room(greedy, USAGE_RESPONSE_MEMORY, 1000));
-    assert_true(usage_has_room(other, USAGE_RESPONSE_MEMORY, capacity));
-    usage_release(greedy, USAGE_BACKLOG, capacity);
-    assert_true(usage_has_room(greedy, USAGE_RESPONSE_MEMORY, capacity));
-    usage_release(greedy, USAGE_WORK_MEMORY, capacity);
-    usage_account_unref(greedy);
-    usage_account_unref(other);
+    usage_account_unref(modest);
 }
 
 int
@@ -272,7 +281,7 @@ main(void)
         TEST(many_greedy_accounts_leave_room_and_stay_bounded),
         TEST(an_overdraft_leaves_the_reserve_to_others),
         TEST(a_database_with_many_users_counts_as_one),
-        TEST(one_account_cannot_fill_every_pool_of_memory),
+        TEST(accounts_cannot_fill_every_pool_of_memory),
         TEST(quotas_bound_what_is_held_and_the_rate),
         TEST(the_recent_figure_follows_the_rate),
         TEST(the_table_is_bounded),

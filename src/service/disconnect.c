@@ -74,7 +74,7 @@ service_disconnect(struct service_request *r)
 }
 
 /* An address may be a proxy's, so root's requests from there go on. */
-static bool
+static __attribute__((noinline)) bool
 was_named_after(struct service *s, const struct caller *c, uint64_t number)
 {
     struct usage_account *account = service_account_of(s, c);

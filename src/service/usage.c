@@ -7,6 +7,7 @@
  */
 #include "base/usage/usage.h"
 
+#include "base/env/coarse.h"
 #include "service/service_int.h"
 
 struct usage_account *
@@ -51,7 +52,7 @@ only_delete(const struct operation *o, uint32_t n, struct t4_slice key)
 }
 
 /* Kubernetes deletes a key if it is unchanged, and reads it otherwise. */
-static bool
+static __attribute__((noinline)) bool
 is_deletion(const struct txn_request *t)
 {
     for (const struct operation *o = t->success; o < t->success + t->n_success; o++)
@@ -94,7 +95,8 @@ service_count_request(struct service_request *r)
         usage_spend(r->node.account, USAGE_REQUESTS, 1);
         return ETCD_OK;
     }
-    r->node.refusal = usage_try_spend(r->node.account, USAGE_REQUESTS, 1);
+    r->node.refusal = usage_try_spend(r->node.account, USAGE_REQUESTS, 1,
+                                      r->began_ns != 0 ? r->began_ns : coarse_now_ns());
     return r->node.refusal == NULL ? ETCD_OK : ETCD_OVER_LIMIT;
 }
 

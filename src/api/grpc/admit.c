@@ -24,7 +24,7 @@ assure(const struct caller *caller, enum usage_pool pool, struct admission *a)
     return true;
 }
 
-static const struct usage_refusal *
+static __attribute__((noinline)) const struct usage_refusal *
 admit(struct grpc_api *api, const struct caller *caller, enum usage_pool pool,
       bool may_assure, struct admission *out)
 {

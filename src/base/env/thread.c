@@ -124,12 +124,14 @@ thread_main(void *arg)
     return s.fn(s.arg);
 }
 
-void
-thread_start(struct thread *t, const char *name, void *(*fn)(void *), void *arg)
+static int
+create(struct thread *t, const char *name, void *(*fn)(void *), void *arg,
+       size_t stack_bytes)
 {
     struct start *s = mem_alloc(sizeof *s);
     sigset_t all, before;
     pthread_attr_t attributes;
+    int rc;
 
     *s = (struct start){fn, arg, log_get_sink(), pace_is_set()};
 
@@ -143,13 +145,29 @@ thread_start(struct thread *t, const char *name, void *(*fn)(void *), void *arg)
     sigdelset(&all, SIGBUS);
     sigdelset(&all, SIGABRT);
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    /* The default follows `ulimit -s`, and could be less than nested scripts are promised. */
     pthread_attr_init(&attributes);
-    pthread_attr_setstacksize(&attributes, (size_t)8 << 20);
-    check(pthread_create(&t->t, &attributes, thread_main, s), "cannot create a thread");
+    pthread_attr_setstacksize(&attributes, stack_bytes);
+    rc = pthread_create(&t->t, &attributes, thread_main, s);
     pthread_attr_destroy(&attributes);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
-    pthread_setname_np(t->t, name);
+    if (rc == 0)
+        pthread_setname_np(t->t, name);
+    else
+        mem_free(s);
+    return rc;
+}
+
+void
+thread_start(struct thread *t, const char *name, void *(*fn)(void *), void *arg)
+{
+    check(create(t, name, fn, arg, THREAD_STACK_BYTES), "cannot create a thread");
+}
+
+bool
+thread_try_start(struct thread *t, const char *name, void *(*fn)(void *), void *arg,
+                 size_t stack_bytes)
+{
+    return create(t, name, fn, arg, stack_bytes) == 0;
 }
 
 void

@@ -15,9 +15,13 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #include "base/assert.h"
+
+/* The system's default follows `ulimit -s`, and could be less than nested scripts need. */
+#define THREAD_STACK_BYTES ((size_t)8 << 20)
 
 struct mutex {
     pthread_mutex_t m;
@@ -45,6 +49,9 @@ bool condition_wait_for(struct condition *c, struct mutex *m, uint64_t ns);
  * 15 characters, as ps -L shows it.
  */
 void thread_start(struct thread *t, const char *name, void *(*fn)(void *), void *arg);
+/* The same for a thread that we can do without.  False: the system has refused it. */
+bool thread_try_start(struct thread *t, const char *name, void *(*fn)(void *), void *arg,
+                      size_t stack_bytes);
 void thread_join(struct thread *t);
 /* Instead of thread_join(), for a thread that nobody can wait for. */
 void thread_detach(struct thread *t);

@@ -114,51 +114,60 @@ update_excess(struct usage_counter *c, struct usage_counter *above)
     } while (amount != c->amount);
 }
 
-static void add(struct usage_account *a, enum usage_pool pool, uint64_t n);
-
-/* Not inlined, so that the usual charge saves no registers. */
 static __attribute__((noinline)) void
-add_with_excess(struct usage_account *a, enum usage_pool pool, uint64_t n)
+update_excesses(struct usage_account *a, enum usage_pool pool)
 {
-    update_excess(&a->counter[pool], &a->parent->counter[pool]);
-    add(a->parent, pool, n);
-}
-
-/* n may be negative, modulo 2^64. */
-static void
-add(struct usage_account *a, enum usage_pool pool, uint64_t n)
-{
-    for (;; a = a->parent) {
-        struct usage_counter *c = &a->counter[pool];
-        uint64_t was = atomic_fetch_add(&c->amount, n), capacity;
-
-        if (a->parent == NULL)
-            return;
-        capacity = atomic_load_explicit(&a->parent->counter[pool].limit, RELAXED);
-        if (was + n > capacity || was > capacity ||
-            atomic_load_explicit(&c->excess, RELAXED) != 0)
-            break;
-    }
-    add_with_excess(a, pool, n);
+    for (; a->parent != NULL; a = a->parent)
+        update_excess(&a->counter[pool], &a->parent->counter[pool]);
 }
 
 /*
- * The pools of memory and their reserves add up to more than the server has.  So one account may
- * hold only twice the capacity of work_memory in all of them together.
+ * Returns true if the account and all above it are within their limits.  An account can only
+ * exceed the capacity if the total does, so there is usually no excess to update.
  */
-static __attribute__((noinline)) bool
-holds_too_much_memory(const struct usage_account *a, uint64_t pending)
+static inline bool
+add(struct usage_account *a, enum usage_pool pool, uint64_t n)
 {
-    uint64_t bytes = pending;
+    bool is_within = true;
+
+    for (struct usage_account *at = a; at != NULL; at = at->parent) {
+        struct usage_counter *c = &at->counter[pool];
+
+        if (atomic_fetch_add(&c->amount, n) + n > c->limit || c->excess_below != 0)
+            is_within = false;
+    }
+    if (!is_within)
+        update_excesses(a, pool);
+    return is_within;
+}
+
+static uint64_t
+memory_of(const struct usage_account *a)
+{
+    uint64_t bytes = 0;
 
     for (int pool = 0; pool < USAGE_POOL_COUNT; pool++)
         if (usage_pools[pool].unit == USAGE_UNIT_BYTES && !usage_pools[pool].is_spent)
             bytes += atomic_load_explicit(&a->counter[pool].amount, RELAXED);
-    return a->parent != NULL && bytes / 2 > a->parent->counter[USAGE_WORK_MEMORY].limit;
+    return bytes;
+}
+
+/*
+ * The pools of memory and their reserves add up to more than the server has.  So together they
+ * are one more pool, of twice the capacity of work_memory.  Much of it is charged only once it
+ * exists, which can use up the reserve, so an account with little memory is never refused.
+ */
+static bool
+holds_too_much_memory(const struct usage_account *a, uint64_t pending)
+{
+    uint64_t work = usage_capacity(a, USAGE_WORK_MEMORY), mine = memory_of(a) + pending;
+
+    return work != USAGE_UNLIMITED && mine > work / 16 &&
+           !usage_is_within_share(2 * work, memory_of(a->parent) + pending, mine, false);
 }
 
 /* `pending` is a charge that has not been added yet. */
-static const struct usage_refusal *
+static __attribute__((noinline)) const struct usage_refusal *
 judge(const struct usage_account *a, enum usage_pool pool, uint64_t pending)
 {
     bool is_privileged = atomic_load_explicit(&a->is_privileged, RELAXED);
@@ -189,9 +198,9 @@ usage_charge(struct usage_account *a, enum usage_pool pool, uint64_t n)
 {
     const struct usage_refusal *refusal;
 
-    if (a == NULL || n == 0)
+    if (a == NULL || n == 0 ||
+        (add(a, pool, n) && a->counter[pool].amount <= MODEST_BYTES))
         return NULL;
-    usage_force(a, pool, n);
     refusal = judge(a, pool, 0);
     if (refusal == NULL)
         return NULL;
@@ -216,16 +225,14 @@ usage_has_room(const struct usage_account *a, enum usage_pool pool, uint64_t n)
 void
 usage_force(struct usage_account *a, enum usage_pool pool, uint64_t n)
 {
-    if (a != NULL)
-        add(a, pool, n);
+    add(a, pool, n);
 }
 
 void
 usage_release(struct usage_account *a, enum usage_pool pool, uint64_t n)
 {
     ASSERT(a == NULL || (!usage_pools[pool].is_spent && a->counter[pool].amount >= n));
-    if (a != NULL)
-        add(a, pool, -n);
+    add(a, pool, -n);
 }
 
 void
@@ -247,6 +254,13 @@ uint64_t
 usage_held(const struct usage_account *a, enum usage_pool pool)
 {
     return a != NULL ? atomic_load_explicit(&a->counter[pool].amount, RELAXED) : 0;
+}
+
+uint64_t
+usage_capacity(const struct usage_account *a, enum usage_pool pool)
+{
+    return a != NULL && a->parent != NULL ? a->parent->counter[pool].limit
+                                          : USAGE_UNLIMITED;
 }
 
 /* --- what is spent ------------------------------------------------------------------ */
@@ -323,13 +337,12 @@ is_within_rate(struct usage_counter *c, uint64_t per_second, uint64_t burst_ns,
 }
 
 const struct usage_refusal *
-usage_try_spend(struct usage_account *a, enum usage_pool pool, uint64_t n)
+usage_try_spend(struct usage_account *a, enum usage_pool pool, uint64_t n, uint64_t now)
 {
-    uint64_t now, limit;
+    uint64_t limit;
 
     if (a == NULL)
         return NULL;
-    now = a->table->now_ns();
     limit = atomic_load_explicit(&a->counter[pool].limit, RELAXED);
     if (limit != USAGE_UNLIMITED && !a->is_privileged &&
         !is_within_rate(&a->counter[pool], limit, SECOND, n, now))

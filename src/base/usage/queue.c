@@ -126,7 +126,7 @@ make_room(struct fair_queue *q)
     }
 }
 
-static struct fair_lane *
+static __attribute__((noinline)) struct fair_lane *
 find_or_add(struct fair_queue *q, struct usage_account *account, bool is_express)
 {
     struct fair_lane *l = q->capacity > 0 ? *bucket_of(q, account) : NULL;

@@ -277,16 +277,22 @@ remember(const struct peer *p, bool is_user, struct usage_account *a)
     return first;
 }
 
+/* Not inlined, so that every later request saves no registers. */
+static __attribute__((noinline)) struct usage_account *
+remember_address(struct usage_account *parent, const struct peer *p)
+{
+    char name[PEER_NETWORK_BYTES];
+
+    peer_network(p, name);
+    return remember(p, false, usage_account_get(parent, USAGE_ADDRESS, slice_str(name)));
+}
+
 struct usage_account *
 usage_of_address(struct usage_account *parent, const struct peer *p)
 {
     struct usage_account *a = p->address_account;
-    char name[PEER_NETWORK_BYTES];
 
-    if (a != NULL)
-        return a;
-    peer_network(p, name);
-    return remember(p, false, usage_account_get(parent, USAGE_ADDRESS, slice_str(name)));
+    return a != NULL ? a : remember_address(parent, p);
 }
 
 struct usage_account *

@@ -116,6 +116,8 @@ void usage_set_privileged(struct usage_account *a, bool privileged);
  */
 void usage_set_limit(struct usage_account *a, enum usage_pool pool, uint64_t limit);
 uint64_t usage_limit(const struct usage_account *a, enum usage_pool pool);
+/* The capacity that the account shares with others.  USAGE_UNLIMITED for NULL. */
+uint64_t usage_capacity(const struct usage_account *a, enum usage_pool pool);
 /* Which version of the users and roles the privilege and the limits were taken from. */
 uint64_t usage_stamp(const struct usage_account *a);
 void usage_set_stamp(struct usage_account *a, uint64_t stamp);
@@ -168,9 +170,12 @@ bool usage_may_log(struct usage_account *a);
 #define USAGE_RECENT_SECONDS 4
 
 void usage_spend(struct usage_account *a, enum usage_pool pool, uint64_t n);
-/* The same within the account's quota, which allows a burst of one second. */
+/*
+ * The same within the account's quota, which allows a burst of one second.  `now_ns` is a
+ * recent reading of the table's clock.
+ */
 const struct usage_refusal *usage_try_spend(struct usage_account *a, enum usage_pool pool,
-                                            uint64_t n);
+                                            uint64_t n, uint64_t now_ns);
 /* Decays with time.  At a steady rate it is what was spent in USAGE_RECENT_SECONDS. */
 uint64_t usage_recent(struct usage_account *a, enum usage_pool pool);
 

@@ -52,7 +52,7 @@ may_start(const struct fair_lane *l, const void *workers)
 
 static void *worker_main(void *arg);
 
-/* [lock] Finds a thread for the next job. */
+/* [lock] Finds a thread for the next job.  If no spare one starts, a busy one takes it. */
 static void
 dispatch(struct workers *w)
 {
@@ -60,8 +60,10 @@ dispatch(struct workers *w)
         return;
     if (w->idle > 0)
         condition_signal(&w->work);
-    else if (w->busy == w->started && !w->stopping)
-        thread_start(&w->thread[w->started++], w->options.name, worker_main, w);
+    else if (w->busy == w->started && !w->stopping &&
+             thread_try_start(&w->thread[w->started], w->options.name, worker_main, w,
+                              THREAD_STACK_BYTES))
+        w->started++;
 }
 
 /* Returns the job's duration.  The lane keeps the account valid. */
