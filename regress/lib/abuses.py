@@ -1,7 +1,7 @@
 """abuses.py - what one client can do to a server, and servers to do it to.
 
 547_neighbours.t checks that other clients do not notice, and contrib/bench/neighbours measures how
-much they do.  ann and bob may use the prefixes ann/ and bob/; guest has no role.
+much they do.  ann and her friends may use the prefix ann/, and bob bob/; guest has no role.
 
 Entry points: ABUSES, Scene.
 
@@ -31,6 +31,7 @@ MEMORY_LIMIT = 256 * MIB
 HARD_CAP = 4 * MEMORY_LIMIT
 LARGE_KEYS, SMALL_KEYS = 16, 8192
 ANNS_LEASE = 0xa
+FRIENDS = ("ann", "amy", "ada", "ava", "abe", "ali")
 MODULE = """
 function spin(n) local s = 0 for i = 1, n do s = s + i end return s end
 function spin_and_put(n) kv.put("ann/sum", spin(n)) end
@@ -52,7 +53,7 @@ class Scene:
     KINDS = {"users": "one server", "follower": "through a follower", "addresses": "without authentication"}
 
     def __init__(self, kind):
-        self.kind, self.peak, self.is_over = kind, 0, False
+        self.kind, self.peak, self.reserved, self.is_over = kind, 0, 0, False
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
         self.cluster = clustertest.Cluster(
@@ -65,7 +66,7 @@ class Scene:
             server.start(wait=kind != "follower")
         self.servers = self.cluster.settle() if kind == "follower" else self.cluster.servers
         self.leader, self.server = self.servers[0], self.servers[-1]
-        self.tokens = dict.fromkeys(("root", "ann", "bob", "guest"))
+        self.tokens = dict.fromkeys(("root", "bob", "guest", *FRIENDS))
         self.populate()
         self.sampler = threading.Thread(target=self.sample_memory, daemon=True)
         self.sampler.start()
@@ -89,8 +90,8 @@ class Scene:
             for i in range(0, SMALL_KEYS, 2048):
                 c.txn(success=nested([put(b"ann/small/%d" % k) for k in range(i, i + 2048)]))
             if self.kind != "addresses":
-                for user in ("ann", "bob"):
-                    prefix = user.encode() + b"/"
+                for user in ("bob", *FRIENDS):
+                    prefix = b"bob/" if user == "bob" else b"ann/"
                     authtest.add_user(c, user, (authtest.READWRITE, prefix, prefix_end(prefix)), (100, b"a", b"z"))
                 authtest.add_user(c, "guest")
                 authtest.add_user(c, "root")
@@ -102,19 +103,35 @@ class Scene:
         for server in self.servers:
             server.store.control("latency 2")
 
+    def memory(self, field):
+        """The highest figure of that name among the servers."""
+        most = 0
+        for server in self.servers:
+            with contextlib.suppress(OSError, IndexError, AttributeError), \
+                    open("/proc/%d/status" % server.process.pid) as status:
+                most = max(most, int(status.read().split(field + ":")[1].split()[0]) << 10)
+        return most
+
     def sample_memory(self):
         """Pages of files do not count, because the kernel reclaims them."""
         while not self.is_over:
-            for server in self.servers:
-                with contextlib.suppress(OSError, IndexError, AttributeError), \
-                        open("/proc/%d/status" % server.process.pid) as status:
-                    self.peak = max(self.peak, int(status.read().split("RssAnon:")[1].split()[0]) << 10)
+            in_use, reserved = self.memory("RssAnon"), self.memory("VmData")
+            self.peak, self.reserved = max(self.peak, in_use), max(self.reserved, reserved)
             time.sleep(0.02)
 
     def begin(self, abuse, is_long, is_nice=False):
         """Returns the running Flood.  Without a user, only its address tells it from the others."""
-        token = self.tokens.get(abuse.user)
-        return Flood(self.server.port, "127.0.0.1" if token and not abuse.has_own_address else "127.0.0.2", token, abuse.kind,
+        def connect(flood):
+            n, user = next(accounts)
+            flood.token = self.tokens.get(user)
+            flood.source = "127.0.0.%d" % (1 if flood.token and not abuse.has_own_address else 2 + n)
+            return abuse.kind(flood)
+
+        accounts = itertools.cycle(enumerate([abuse.user, *FRIENDS[1:abuse.accounts]]))
+        if abuse.prepare:
+            with contextlib.closing(self.client("root")) as root:
+                abuse.prepare(root)
+        return Flood(self.server.port, None, None, connect,
                      abuse.connections if is_long else abuse.few or abuse.connections,
                      abuse.enough * (10 if is_long else 1), is_nice)
 
@@ -199,6 +216,9 @@ class Abuse:
     few: int | None = None  # connections in the short test, if fewer; 0 leaves the abuse out
     logs_in: bool = False
     has_own_address: bool = False  # a connection has no user before its first request
+    accounts: int = 1  # the connections take turns at these many users or addresses
+    prepare: Callable | None = None  # gets root's client
+    reserves: int = HARD_CAP  # by how much it may bring a server closer to the cap
 
     def runs_in(self, scene, is_long):
         if scene == "addresses" and self.logs_in:
@@ -211,6 +231,21 @@ def mixed(*kinds):
     turns = itertools.cycle(kinds)
     return lambda flood: next(turns)(flood)
 
+
+def make_runs(root):
+    """A read of the past opens every run of a checkpoint."""
+    for _ in range(14):
+        root.put(b"ann/small/1")
+        root.call("Branch/Checkpoint", authtest.request("Branch/Checkpoint"))
+
+
+EVERY_KIND = (
+    grpc("KV/Txn", {"success": MANY_GETS}),
+    grpc("KV/Range", span(b"ann/large/"), calls=16, takes_responses=False),
+    grpc("KV/Put", {"key": b"ann/k", "value": bytes(1400000)}, calls=16),
+    grpc("KV/Put", {"key": b"ann/k", "value": bytes(MIB)}, calls=8, withhold=1),
+    grpc("Watch/Watch", watch(b"ann/", prev_kv=True), calls=100, messages=50, takes_responses=False),
+    http("GET", "keys?prefix=ann/large/", reads=False))
 
 # What leaves something behind comes last.
 ABUSES = [
@@ -230,13 +265,9 @@ ABUSES = [
     Abuse("REST responses that nobody reads", http("GET", "keys?prefix=ann/large/", reads=False), 64, few=8),
     Abuse("uploads that never end", grpc("KV/Put", {"key": b"ann/k", "value": bytes(MIB)}, calls=8, withhold=1), 16),
     Abuse("REST uploads that never end", http("PUT", "keys/ann/k", bytes(MIB), withhold=1), 64, user=None),
-    Abuse("every kind of memory at once", mixed(
-        grpc("KV/Txn", {"success": MANY_GETS}),
-        grpc("KV/Range", span(b"ann/large/"), calls=16, takes_responses=False),
-        grpc("KV/Put", {"key": b"ann/k", "value": bytes(1400000)}, calls=16),
-        grpc("KV/Put", {"key": b"ann/k", "value": bytes(MIB)}, calls=8, withhold=1),
-        grpc("Watch/Watch", watch(b"ann/", prev_kv=True), calls=100, messages=50, takes_responses=False),
-        http("GET", "keys?prefix=ann/large/", reads=False)), 48, 16, few=0),
+    Abuse("every kind of memory at once", mixed(*EVERY_KIND), 48, 16, few=0),
+    Abuse("every kind of memory, one account each", mixed(*EVERY_KIND), 48, 16, few=0, accounts=6),
+    Abuse("every kind of memory from each of five accounts", mixed(*EVERY_KIND), 120, 16, few=0, accounts=5),
     Abuse("transactions with 7,200 range comparisons",
           grpc("KV/Txn", {"success": COMPARISONS + [put(b"ann/k")]}), 4, 1, few=1),
     Abuse("the same comparisons without a write", grpc("KV/Txn", {"success": COMPARISONS}, calls=8), 1, 1, few=0),
@@ -266,7 +297,12 @@ ABUSES = [
           http("POST", "scripts/m/functions/spin:call", {"args": 10 ** 9}, hangs_up=True), 8, 40,
           has_own_address=True),
     Abuse("lists of restore points", grpc("Branch/Window", {}, calls=200), 1, 8, user="guest", also="addresses"),
-    Abuse("histories", grpc("Branch/History", {"key": b"ann/small/1"}, calls=200), 1, 2),
+    Abuse("histories", grpc("Branch/History", {"key": b"ann/small/1"}, calls=200), 4, 20, accounts=4, prepare=make_runs,
+          reserves=160 * MIB),
+    Abuse("histories of a large key", grpc("Branch/History", {"key": b"ann/k"}, calls=8), 4, 1, accounts=4, few=0),
+    Abuse("differences of everything", grpc("Branch/Diff", {
+        **span(b"ann/"), "before_revision": 30, "count_writes": True}, calls=8), 4, 1, accounts=4, few=0),
+    Abuse("lists of revisions", grpc("Branch/Revisions", {**span(b"ann/"), "limit": 10000}, calls=8), 4, 1, accounts=4, few=0),
     Abuse("histories over REST", http("GET", "history/ann/small/1"), 64, 2),
     Abuse("keepalives", grpc("Lease/LeaseKeepAlive", {"ID": ANNS_LEASE}, messages=500), 4, 4000, also="follower"),
     Abuse("lists of a lease's keys", grpc("Lease/LeaseTimeToLive", {"ID": ANNS_LEASE, "keys": True}, calls=500), 2, 50),

@@ -165,7 +165,8 @@ def running(scene, abuse):
 
 def suffer(scene, bob, abuse):
     """Returns what went wrong, and the responses that the abuse got."""
-    scene.peak = 0
+    scene.peak = scene.reserved = 0
+    reserved = scene.memory("VmData")
     with running(scene, abuse) as flood:
         wrong = [] if flood.begun.wait(4 * CALL_SECONDS) else ["the abuse did not begin"]
         if abuse.enough == 0:  # let the server produce all that the abuse makes it hold
@@ -182,6 +183,8 @@ def suffer(scene, bob, abuse):
     wrong += ["the server has ended:\n" + server.log_tail(3) for server in scene.servers if not server.running()]
     if scene.peak > MEMORY_LIMIT and not os.environ.get("T4_SANITIZER"):
         wrong.append("the server took %d MiB" % (scene.peak // MIB))
+    if scene.reserved - reserved > abuse.reserves and not os.environ.get("T4_SANITIZER"):
+        wrong.append("the server reserved %d MiB more" % ((scene.reserved - reserved) // MIB))
     return wrong, flood.outcomes
 
 

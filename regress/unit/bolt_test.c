@@ -229,6 +229,32 @@ sorted(size_t n, size_t memory)
     sort_free(s);
 }
 
+/* Values of 0 to 100,000 bytes, each filled with its key. */
+static void
+large_values_do_not_pile_up(void **state)
+{
+    struct sort *s = sort_new(env_posix(), scratch_parent(), 1 << 17);
+    static uint8_t bytes[100000];
+    struct t4_slice key, value;
+    struct error error;
+
+    (void)state;
+    for (unsigned i = 0; i < 251; i++) {
+        memset(bytes, (int)(i * 97 % 251), sizeof bytes);
+        assert_int_equal(
+            sort_add(s, slice_of(bytes, 1), slice_of(bytes, bytes[0] * 400u), &error),
+            T4_OK);
+    }
+    for (unsigned i = 0; i < 251; i++) {
+        memset(bytes, (int)i, sizeof bytes);
+        assert_int_equal(sort_next(s, &key, &value, &error), T4_OK);
+        assert_true(key.data[0] == i && slice_equal(value, slice_of(bytes, i * 400)));
+        assert_in_range(sort_bytes(s), 1, 2 << 20);
+    }
+    assert_int_equal(sort_next(s, &key, &value, &error), T4_E_NOTFOUND);
+    sort_free(s);
+}
+
 static void
 sorting(void **state)
 {
@@ -245,7 +271,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(there_and_back), cmocka_unit_test(contract),
         cmocka_unit_test(flipped_bits),   cmocka_unit_test(any_bytes),
-        cmocka_unit_test(sorting),
+        cmocka_unit_test(sorting),        cmocka_unit_test(large_values_do_not_pile_up),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -2,6 +2,7 @@
  * history_test.c - no reader of the log computes a state from a part of an entry.
  *
  * The damage lies inside a segment with a valid checksum, so only decoding can find it.
+ * Also: a view of the past stays within its account's memory.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -9,9 +10,12 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 
+#include "base/env/coarse.h"
+#include "base/usage/budget.h"
 #include "checkpoint_bed.h"
 #include "data/past/past.h"
 
@@ -73,6 +77,98 @@ test_a_leftover_byte_is_damage(void **state)
     expect("leftover", 1, T4_E_CORRUPT);
 }
 
+#define KEYS 1000u
+#define VALUE_BYTES 2000u
+#define MIB (UINT64_C(1) << 20)
+
+/* The values hardly compress. */
+static void
+make_pair(unsigned n, char key[8], char value[VALUE_BYTES + 1])
+{
+    uint64_t x = n + 1;
+
+    snprintf(key, 8, "%04u", n % KEYS);
+    for (unsigned i = 0; i < VALUE_BYTES; i++, x = x * 6364136223846793005u + 1)
+        value[i] = (char)(1 + (x >> 56) % 255);
+    value[VALUE_BYTES] = '\0';
+}
+
+/* Checks all keys.  Returns the most that was charged, or 0 after a refusal. */
+static uint64_t
+walk(struct lead *l, struct past *past)
+{
+    struct past_view_options view = {.database.store = l->store};
+    char key[8], value[VALUE_BYTES + 1];
+    enum objectlog_found found;
+    struct past_view *v;
+    struct error error;
+    uint64_t most = 0;
+    t4_status status;
+    unsigned n = 0;
+    t4_kv kv;
+
+    assert_int_equal(objectlog_open(&l->options, &view.database.log, &found, &error),
+                     T4_OK);
+    status = past_open(past, &view, &v, &error);
+    while (status == T4_OK && (status = past_next(v, &kv, &error)) == T4_OK) {
+        make_pair(n++, key, value);
+        assert_true(slice_equal(kv.key, slice_str(key)) &&
+                    slice_equal(kv.value, slice_str(value)));
+        if (usage_held(past->account, USAGE_WORK_MEMORY) > most)
+            most = usage_held(past->account, USAGE_WORK_MEMORY);
+    }
+    past_close(v);
+    objectlog_close(view.database.log);
+    assert_int_equal(usage_held(past->account, USAGE_WORK_MEMORY), 0);
+    assert_true(status == T4_DONE ? n == KEYS : status == T4_E_NOMEM);
+    return status == T4_DONE ? most : 0;
+}
+
+static void
+test_a_view_needs_less_when_memory_is_short(void **state)
+{
+    struct usage *table = usage_new(1, coarse_now_ns);
+    struct usage_account *server = usage_server(table);
+    const struct usage_refusal *refusal = NULL;
+    struct past past = {.env = env_posix(),
+                        .tmp = lead_folder(),
+                        .account =
+                            usage_account_get(server, USAGE_USER, slice_str("ann")),
+                        .refusal = &refusal};
+    char key[8], value[VALUE_BYTES + 1];
+    struct log_model model = {0};
+    struct error error;
+    struct lead l;
+
+    (void)state;
+    for (unsigned n = 0; n < KEYS; n++) {
+        make_pair(n, key, value);
+        log_model_put(&model, key, value);
+    }
+    lead_init(&l, "short", NULL, &model, 1);
+    assert_int_equal(lead_take(&l, &error), T4_OK);
+    assert_int_equal(lead_upload(&l, KEYS, &error), T4_OK);
+    usage_set_limit(server, USAGE_WORK_MEMORY, 100 * MIB);
+    assert_in_range(walk(&l, &past), KEYS * VALUE_BYTES, 4 * MIB); /* the sorted log */
+
+    lead_do(&l, WORK_CHECKPOINT);
+    assert_in_range(walk(&l, &past), MIB / 2, 4 * MIB); /* a whole file */
+    usage_force(usage_local(table), USAGE_WORK_MEMORY, 60 * MIB);
+    assert_in_range(walk(&l, &past), MIB / 4, MIB / 2 - 1); /* a few blocks */
+    usage_release(usage_local(table), USAGE_WORK_MEMORY, 60 * MIB);
+
+    usage_set_limit(server, USAGE_WORK_MEMORY, MIB / 16);
+    assert_int_equal(walk(&l, &past), 0);
+    assert_ptr_equal(refusal, &budget_too_large);
+    usage_set_privileged(past.account, true);
+    assert_in_range(walk(&l, &past), 1, MIB / 2);
+
+    usage_account_unref(past.account);
+    usage_free(table);
+    lead_free(&l);
+    log_model_free(&model);
+}
+
 int
 main(void)
 {
@@ -80,6 +176,7 @@ main(void)
         cmocka_unit_test(test_a_whole_entry_is_read),
         cmocka_unit_test(test_a_cut_mutation_is_damage),
         cmocka_unit_test(test_a_leftover_byte_is_damage),
+        cmocka_unit_test(test_a_view_needs_less_when_memory_is_short),
     };
     int failed = cmocka_run_group_tests_name("history", tests, NULL, NULL);
 

@@ -106,6 +106,7 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
                                .arg = r,
                                .is_limited = &r->travel.is_limited,
                                .refusal = &refusal,
+                               .limit = &r->node.refusal,
                                .cause = &cause};
     struct error error = {0};
     t4_status status = travel_run(&c, r->travel.request, report, &error);
@@ -120,6 +121,8 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
     if (status == T4_E_CANCELLED)
         return travel_op_writes(r->travel.request->op) ? ETCD_UNKNOWN_OUTCOME
                                                        : ETCD_STOPPED;
+    if (status == T4_E_NOMEM && r->node.refusal != NULL)
+        return ETCD_OVER_LIMIT;
     error.status = status;
     return refusal != ETCD_OK ? refusal : fail(r, &error, cause);
 }

@@ -25,13 +25,21 @@ travel_branch_options(const struct travel_context *c)
                                    .confined = c->is_confined};
 }
 
+struct usage_account *
+travel_account(const struct travel_context *c)
+{
+    return c->budget != NULL ? c->budget->account : NULL;
+}
+
 struct past
 travel_past(const struct travel_context *c)
 {
     return (struct past){.env = c->env,
                          .tmp = c->tmp,
                          .timeout_ns = c->timeout_ns,
-                         .cancelled = c->cancelled};
+                         .cancelled = c->cancelled,
+                         .account = travel_account(c),
+                         .refusal = c->limit};
 }
 
 struct history_options
@@ -272,7 +280,7 @@ travel_submit(const struct travel_context *c, struct node *node, struct travel_w
 
     w->context = c;
     w->node = node;
-    r->account = c->budget != NULL && node == c->node ? c->budget->account : NULL;
+    r->account = node == c->node ? travel_account(c) : NULL;
     r->done = answered;
     r->failure = &w->failure;
     w->is_answered = false;

@@ -68,6 +68,15 @@ plan_free(struct plan *p)
     buffer_free(&p->record);
     buffer_free(&p->ended_leases);
     owned_free(p->root);
+    usage_hold(&p->held, NULL, USAGE_WORK_MEMORY, 0);
+}
+
+/* The plan has its own limit, and only one is made at a time, so this is never refused. */
+static void
+hold(struct plan *p, unsigned copies)
+{
+    usage_hold(&p->held, travel_account(p->context), USAGE_WORK_MEMORY,
+               copies * p->bytes + p->base_bytes);
 }
 
 static struct item *
@@ -99,6 +108,7 @@ plan_add(void *plan, const t4_difference *d)
     if (has_base)
         item.base = travel_copy_kv(p->memory, d->before, false);
     buffer_append(&p->items, &item, sizeof item);
+    hold(p, 1);
     return true;
 }
 
@@ -986,5 +996,6 @@ plan_apply(struct plan *p, const char *name, const struct past_database *target,
     if (p->request->dry_run && (c->node == NULL || !travel_is_own(c, target->store)) &&
         (status = preview(p, target, error)) != T4_DONE)
         return status;
+    hold(p, 2); /* it is encoded as a transaction */
     return apply_through_node(p, name, target, error);
 }

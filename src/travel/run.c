@@ -125,12 +125,23 @@ must_wait_for_store(const struct travel_context *c, const struct travel_request 
     return q->op != TRAVEL_WINDOW || q->moment_only || !restore.is_running;
 }
 
+/* A page must leave half of work_memory for the views that fill it. */
+static int64_t
+largest_page(const struct travel_context *c)
+{
+    uint64_t most = c->node_options->backlog_bytes / 8;
+    uint64_t share = usage_capacity(travel_account(c), USAGE_WORK_MEMORY) / 2 /
+                     (4u + (c->budget != NULL ? c->budget->cost.copies : 0u));
+
+    return (int64_t)(share < most ? share : most);
+}
+
 t4_status
 travel_run(const struct travel_context *c, const struct travel_request *q,
            t4_report *report, struct error *error)
 {
     const char *problem = check(q);
-    int64_t most = (int64_t)(c->node_options->backlog_bytes / 8);
+    int64_t most = largest_page(c);
     struct travel_request limited = *q;
     t4_status status;
 

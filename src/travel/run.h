@@ -30,7 +30,7 @@ struct travel_context {
 
     /* Only for the service. */
     struct node *node;     /* the open database */
-    struct budget *budget; /* for the report; its account also pays for writes */
+    struct budget *budget; /* for the report; its account also pays for the rest */
     bool is_confined; /* the request may only name this database and its descendants */
     /* Checks the caller's permission again, at the place `e` in the log if that is given. */
     enum etcd_error (*admit)(void *arg, struct evaluation *e);
@@ -43,7 +43,9 @@ struct travel_context {
     void *arg;
     const bool
         *is_limited; /* the caller is not root; admit() updates it.  May be NULL. */
-    enum etcd_error *refusal;  /* receives the error if `node` refuses something */
+    enum etcd_error *refusal; /* receives the error if `node` refuses something */
+    const struct usage_refusal *
+        *limit;                /* receives the reason if the account has no memory */
     enum failure_cause *cause; /* receives what the status cannot tell.  May be NULL. */
 };
 

@@ -61,6 +61,7 @@ struct branch_options travel_branch_options(const struct travel_context *c);
 struct history_options travel_history_options(const struct travel_context *c,
                                               const struct past_database *d);
 struct history_moment travel_moment(t4_moment m);
+struct usage_account *travel_account(const struct travel_context *c);
 struct past travel_past(const struct travel_context *c);
 /* Is this the database that received the request? */
 bool travel_is_own(const struct travel_context *c, const struct object_store *store);
@@ -181,7 +182,8 @@ struct plan {
     struct buffer items, operations;    /* arrays, in the order of the keys */
     uint64_t keys, bytes, base_bytes;   /* including what was too much to keep */
     uint64_t max_bytes, max_base_bytes; /* to write, and of old values to remember */
-    bool lists_effects;                 /* the items are what a dry run produced */
+    struct usage_holding held;
+    bool lists_effects; /* the items are what a dry run produced */
     struct buffer
         ended_leases; /* an array, in the order of the ids as unsigned numbers */
     /* If only some keys come back, the old holder must not believe that it has them all. */

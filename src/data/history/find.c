@@ -8,6 +8,8 @@
  */
 #include <inttypes.h>
 
+#include "base/usage/usage.h"
+#include "base/usage/workers.h"
 #include "data/history/history.h"
 #include "format/entry.h"
 
@@ -132,6 +134,7 @@ static bool
 read_running(const struct history_options *o, struct replay *r, t4_status *status,
              struct error *error)
 {
+    struct usage_holding memory = {0}; /* the reader's buffer */
     struct wal_reader *reader;
     struct t4_slice bytes;
     struct error ignored;
@@ -143,9 +146,13 @@ read_running(const struct history_options *o, struct replay *r, t4_status *statu
         wal_reader_open_at(o->wal, index + 1, &reader, &ignored) != T4_OK)
         return false;
     while (*status == T4_OK &&
-           wal_reader_next(reader, o->committed, &index, &bytes, &ignored) == T4_OK)
+           wal_reader_next(reader, o->committed, &index, &bytes, &ignored) == T4_OK) {
+        if (bytes.len > memory.amount)
+            usage_hold(&memory, workers_account(), USAGE_WORK_MEMORY, bytes.len);
         *status = take_entry(r, index, bytes, error);
+    }
     wal_reader_close(reader);
+    usage_hold(&memory, NULL, USAGE_WORK_MEMORY, 0);
     if (r->passed)
         *status = T4_OK;
     return r->passed || *status != T4_OK || index == o->committed;

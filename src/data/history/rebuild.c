@@ -14,9 +14,11 @@
  */
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/usage/usage.h"
+#include "base/usage/workers.h"
 #include "data/history/history.h"
 
-/* If more changes of one file's keys than this must be sorted in memory, we give up. */
+/* We give up if the changes of one file's keys exceed this, or a client's share of memory. */
 #define SORTED_MAX (UINT64_C(512) << 20)
 
 struct rebuild {
@@ -24,7 +26,8 @@ struct rebuild {
     const struct run_index *run;
     const struct run_sst *file;
     struct sst_sorter changes;
-    struct buffer end; /* the first internal key after the file's last one */
+    struct usage_holding memory; /* of the changes */
+    struct buffer end;           /* the first internal key after the file's last one */
     /* Runs of the checkpoint that we start from, newest first. */
     struct run_reader *older;
     uint32_t n_older;
@@ -45,7 +48,10 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
 
     if (status != T4_OK)
         return status;
-    return r->changes.region.bytes <= SORTED_MAX
+    usage_hold(&r->memory, workers_account(), USAGE_WORK_MEMORY, r->changes.region.bytes);
+    return r->memory.amount <= SORTED_MAX &&
+                   r->memory.amount <=
+                       usage_capacity(r->memory.account, USAGE_WORK_MEMORY) / 2
                ? T4_OK
                : error_set(error, T4_E_NOMEM, "too much was written to these keys");
 }
@@ -57,6 +63,7 @@ begin_anew(struct rebuild *r)
         run_reader_close(&r->older[i]);
     r->n_older = 0;
     sst_sorter_clear(&r->changes);
+    usage_hold(&r->memory, NULL, USAGE_WORK_MEMORY, 0);
 }
 
 /* Opens the runs of an older checkpoint, limited to the file's first and last key. */

@@ -3,6 +3,7 @@
  *
  * A lookup fetches a file's index and one block.  If anything about that fails, we fetch
  * the whole file instead, which retries, checks the SHA-256 and repairs damage.
+ * A walk fetches whole files while memory is plentiful, and otherwise a few blocks at a time.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -12,6 +13,8 @@
 
 /* After these and an eighth of its blocks, one request for the whole file is cheaper. */
 #define SINGLE_BLOCKS_MAX 6u
+/* Of work_memory.  A diff has up to 128 open files, which then take a quarter of it. */
+#define WINDOW_PART 512u
 
 t4_status
 past_check_cancelled(const struct past *p, struct error *error)
@@ -43,6 +46,17 @@ past_run_prefetch(struct past_view *v, const struct checkpoint_run *name)
         object_ahead(v->database.store, slice_str(key), RUN_OBJECT_MAX);
 }
 
+static size_t
+index_bytes(const struct run_index *index)
+{
+    size_t bytes =
+        index->filter.bits.len + index->system.len + index->n * sizeof *index->sst;
+
+    for (size_t i = 0; i < index->n; i++)
+        bytes += index->sst[i].info.first.len + index->sst[i].info.last.len;
+    return bytes;
+}
+
 t4_status
 past_run_open(struct past_view *v, const struct checkpoint_run *name,
               struct past_run **out, struct error *error)
@@ -56,16 +70,17 @@ past_run_open(struct past_view *v, const struct checkpoint_run *name,
 
         if (status != T4_OK)
             return status;
+        p->bytes_read += index_bytes(&index);
+        if (!past_can_spare(p, index.filter.bits.len))
+            sst_filter_free(&index.filter);
         run = mem_alloc(sizeof *run);
         *run = (struct past_run){.next = p->runs, .index = index};
         memcpy(run->sha256, name->sha256, SHA256_BYTES);
         p->runs = run;
-        p->bytes_read +=
-            index.filter.bits.len + index.system.len + index.n * sizeof *index.sst;
     }
     run->references++;
     *out = run;
-    return T4_OK;
+    return past_hold(p, &run->held, index_bytes(&run->index), error);
 }
 
 void
@@ -78,6 +93,7 @@ past_run_close(struct past *p, struct past_run *run)
     while (*link != run)
         link = &(*link)->next;
     *link = run->next;
+    past_hold(p, &run->held, 0, NULL);
     run_index_free(&run->index);
     mem_free(run);
 }
@@ -97,28 +113,53 @@ fetch_part(struct past_file *f, uint64_t offset, size_t n, struct buffer *out)
     return status == T4_OK && out->len == n;
 }
 
+static size_t
+size_of(const struct past_file *f)
+{
+    return (size_t)f->run->index.sst[f->which].info.object_bytes;
+}
+
+static t4_status
+hold(struct past_file *f, size_t whole_bytes, struct error *error)
+{
+    return past_hold(f->past, &f->held,
+                     f->tail.capacity + f->block.capacity + whole_bytes, error);
+}
+
 static t4_status
 fetch_whole(struct past_file *f, struct error *error)
 {
-    t4_status status =
-        run_fetch_file(f->database.log, &f->run->index, f->which, true, &f->whole, error);
+    t4_status status = hold(f, size_of(f), error);
 
+    if (status != T4_OK)
+        return status;
+    status =
+        run_fetch_file(f->database.log, &f->run->index, f->which, true, &f->whole, error);
     f->past->bytes_read += f->whole.len;
     if (status != T4_OK)
         buffer_clear(&f->whole);
     return status;
 }
 
+/* False: the whole file is better, or the block is damaged. */
 static bool
 has_block(struct past_file *f, uint64_t offset, size_t n, uint32_t crc)
 {
-    if (f->block.len == n && f->block_offset == offset)
-        return true;
-    f->block_offset = offset;
-    return f->blocks_fetched++ <
-               SINGLE_BLOCKS_MAX +
-                   f->run->index.sst[f->which].info.raw_bytes / SST_BLOCK_BYTES / 8 &&
-           fetch_part(f, offset, n, &f->block) && crc32c(0, f->block.data, n) == crc;
+    uint64_t length = usage_capacity(f->past->account, USAGE_WORK_MEMORY) / WINDOW_PART;
+
+    if (offset < f->block_offset || offset + n > f->block_offset + f->block.len) {
+        if (f->single_blocks == 0 && past_can_spare(f->past, size_of(f)))
+            return false;
+        if (f->single_blocks > 0 || length < n)
+            length = n;
+        else if (length > size_of(f) - offset)
+            length = size_of(f) - offset;
+        f->single_blocks -= f->single_blocks > 0;
+        f->block_offset = offset;
+        if (!fetch_part(f, offset, (size_t)length, &f->block))
+            return false;
+    }
+    return crc32c(0, f->block.data + (offset - f->block_offset), n) == crc;
 }
 
 static t4_status
@@ -128,9 +169,14 @@ fetch_block(void *arg, uint64_t offset, uint32_t crc, struct t4_slice *block,
     struct past_file *f = arg;
     t4_status status = T4_OK;
 
-    if (f->whole.len == 0 && !has_block(f, offset, block->len, crc))
+    if (f->whole.len == 0 && has_block(f, offset, block->len, crc)) {
+        block->data = f->block.data + (offset - f->block_offset);
+        return hold(f, 0, error);
+    }
+    if (f->whole.len == 0)
         status = fetch_whole(f, error);
-    block->data = f->whole.len > 0 ? f->whole.data + offset : f->block.data;
+    if (status == T4_OK)
+        block->data = f->whole.data + offset;
     return status;
 }
 
@@ -169,14 +215,19 @@ past_file_open(struct past_view *v, struct past_run *run, size_t which, bool who
                                 .database = v->database,
                                 .run = run,
                                 .which = which};
+        if (!whole)
+            f->single_blocks = SINGLE_BLOCKS_MAX +
+                               (uint32_t)(name->info.raw_bytes / SST_BLOCK_BYTES / 8);
         memcpy(f->key, key, sizeof key);
         run->references++;
         v->past->files = f;
     }
     f->references++;
     *out = f;
-    if (f->sst != NULL || (!whole && open_tail(f, &name->info)))
+    if (f->sst != NULL)
         return T4_OK;
+    if (!(whole && past_can_spare(f->past, size_of(f))) && open_tail(f, &name->info))
+        return hold(f, 0, error);
     status = fetch_whole(f, error);
     return status == T4_OK ? sst_open(buffer_slice(&f->whole), &f->sst, error) : status;
 }
@@ -191,6 +242,7 @@ past_file_close(struct past_file *f)
     for (link = &f->past->files; *link != f; link = &(*link)->next)
         continue;
     *link = f->next;
+    past_hold(f->past, &f->held, 0, NULL);
     sst_close(f->sst);
     buffer_free(&f->tail);
     buffer_free(&f->block);

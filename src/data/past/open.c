@@ -49,6 +49,12 @@ past_bounds(uint8_t space, struct t4_slice key, struct t4_slice range_end,
 /* --- the log ------------------------------------------------------------------------ */
 
 static t4_status
+hold_changes(struct past_view *v, struct error *error)
+{
+    return past_hold(v->past, &v->layer[0].held, sort_bytes(v->changes), error);
+}
+
+static t4_status
 take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
     struct past_view *v = arg;
@@ -59,8 +65,9 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
     t4_status status = past_check_cancelled(v->past, error);
 
     v->past->bytes_read += bytes.len;
-    return status == T4_OK ? history_sort_entry(&target, index, bytes, NULL, error)
-                           : status;
+    if (status == T4_OK)
+        status = history_sort_entry(&target, index, bytes, NULL, error);
+    return status == T4_OK ? hold_changes(v, error) : status;
 }
 
 /* --- the checkpoint ----------------------------------------------------------------- */
@@ -121,6 +128,7 @@ find(struct past_view *v, const struct history_moment *moment,
         return status;
     status = history_replay(&h, moment, base, take_entry, v, &point, error);
     object_ahead_end(v->database.store); /* the replay may have stopped early */
+    sst_sorter_free(&v->scratch);
     v->moment = (t4_moment){point.revision, (int64_t)point.time_ms,
                             moment->is_checkpoint ? (int64_t)point.index : 0};
     if (status != T4_E_INVALID)
@@ -138,18 +146,25 @@ find(struct past_view *v, const struct history_moment *moment,
 static t4_status
 add_system_records(struct past_view *v, const struct run_index *run, struct error *error)
 {
+    struct buffer from = {0}, to = {0};
     struct t4_slice key, value;
     struct sst_cursor cursor;
     struct sst *sst;
     t4_status status = sst_open(buffer_slice(&run->system), &sst, error);
 
+    record_key_encode(&from, buffer_slice(&v->lo), STAMP_NEWEST);
+    record_key_encode(&to, buffer_slice(&v->hi), STAMP_NEWEST);
     sst_cursor_init(&cursor, sst);
-    while (status == T4_OK &&
-           (status = sst_cursor_next(&cursor, &key, &value, error)) == T4_OK)
-        status = sort_add(v->changes, key, value, error);
+    if (status == T4_OK)
+        status = sst_cursor_seek(&cursor, buffer_slice(&from), &key, &value, error);
+    while (status == T4_OK && slice_compare(key, buffer_slice(&to)) < 0 &&
+           (status = sort_add(v->changes, key, value, error)) == T4_OK)
+        status = sst_cursor_next(&cursor, &key, &value, error);
     sst_cursor_free(&cursor);
     sst_close(sst);
-    return status == T4_E_NOTFOUND ? T4_OK : status;
+    buffer_free(&from);
+    buffer_free(&to);
+    return status == T4_OK || status == T4_E_NOTFOUND ? hold_changes(v, error) : status;
 }
 
 static t4_status
@@ -216,6 +231,7 @@ past_close(struct past_view *v)
     if (v == NULL)
         return;
     for (struct layer *l = v->layer; l < v->layer + v->n_layers; l++) {
+        past_hold(v->past, &l->held, 0, NULL);
         sst_cursor_free(&l->cursor);
         past_file_close(l->file);
         past_run_close(v->past, l->run);

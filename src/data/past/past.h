@@ -12,6 +12,7 @@
 #ifndef PAST_PAST_H
 #define PAST_PAST_H
 
+#include "base/usage/usage.h"
 #include "data/history/history.h"
 #include "format/entry.h"
 #include "include/t4.h"
@@ -22,8 +23,12 @@ struct past {
     const char *tmp; /* a folder for sorting on disk */
     uint64_t timeout_ns;
     const _Atomic bool *cancelled; /* may be NULL */
+    /* It pays for the views' memory; may be NULL.  Any call may then fail with NOMEM. */
+    struct usage_account *account;
+    const struct usage_refusal **refusal; /* receives the reason */
 
     uint64_t bytes_read;
+    uint64_t held, charged, waited_ns;
     struct past_run *runs; /* open ones, so that two views fetch them only once */
     struct past_file *files;
 };

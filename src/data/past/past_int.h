@@ -15,6 +15,7 @@ struct past_run {
     uint32_t references;
     uint8_t sha256[SHA256_BYTES];
     struct run_index index;
+    size_t held;
 };
 
 struct past_file {
@@ -28,7 +29,8 @@ struct past_file {
     struct sst *sst;
     struct buffer tail, block, whole; /* what was fetched; each may be empty */
     uint64_t block_offset;
-    uint32_t blocks_fetched;
+    uint32_t single_blocks; /* that may still be fetched one by one */
+    size_t held;
 };
 
 /* A position in one run, or in the sorted changes of the log. */
@@ -43,6 +45,7 @@ struct layer {
     struct t4_slice ikey;
     struct version version;
     struct buffer scratch;
+    size_t held; /* by the cursor, or by the sort */
 };
 
 struct past_view {
@@ -64,6 +67,11 @@ struct past_view {
     uint32_t current_layer;
     uint64_t below;
 };
+
+/* memory.c.  Sets what one part holds, which is in *held.  Less than before never fails. */
+t4_status past_hold(struct past *p, size_t *held, size_t bytes, struct error *error);
+/* Is there room for memory that only saves requests to the store? */
+bool past_can_spare(const struct past *p, uint64_t bytes);
 
 /* files.c */
 t4_status past_check_cancelled(const struct past *p, struct error *error);

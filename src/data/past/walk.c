@@ -16,6 +16,7 @@ static t4_status
 step(struct past_view *v, struct layer *l, const struct buffer *seek, struct error *error)
 {
     struct t4_slice key, value;
+    size_t held;
     t4_status status;
 
     if (l->run == NULL)
@@ -34,7 +35,8 @@ step(struct past_view *v, struct layer *l, const struct buffer *seek, struct err
                   l->run != NULL ? l->file->key : "the log");
         return error_hint(error, "check the store with t4 verify");
     }
-    return T4_OK;
+    held = l->run != NULL ? l->cursor.raw.capacity : sort_bytes(v->changes);
+    return held == l->held ? T4_OK : past_hold(v->past, &l->held, held, error);
 }
 
 static t4_status

@@ -6,7 +6,8 @@
  * PARTS_MAX parts, they are merged into one, in a new file.
  *
  * A record on disk: u32 CRC-32C of the rest · u32 length of the key · u32 length of the value ·
- * key · value.
+ * key · value.  A large value stays on the disk until its record is returned, or the heap would
+ * hold one for each part.  So the CRC leaves it out, and its own CRC follows it.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -18,7 +19,9 @@
 
 #define PARTS_MAX 64u
 #define HEAD_BYTES 12u
-#define READ_BYTES (256u << 10) /* per read, from each part */
+#define CRC_BYTES 4u
+#define READ_BYTES (256u << 10) /* at most, per read from each part */
+#define LARGE_VALUE (32u << 10)
 #define WRITE_BYTES (1u << 20)
 
 /* A sorted part of the file, with its current record. */
@@ -26,7 +29,8 @@ struct part {
     uint64_t next, end; /* the bytes of the file that are not read yet */
     struct buffer raw;  /* bytes that were read; those from `at` on are not used yet */
     size_t at;
-    struct t4_slice key, value; /* in `raw` */
+    struct t4_slice key, value; /* in `raw`, except for a large value */
+    uint64_t value_at;          /* of a large value, in the file */
 };
 
 struct sort {
@@ -37,7 +41,9 @@ struct sort {
     struct sst_source in_memory;
     struct env_file *file; /* NULL: everything is in memory */
     uint64_t file_end;
-    struct buffer out; /* not written yet */
+    struct buffer out;   /* not written yet */
+    struct buffer large; /* the last large value that was returned */
+    size_t parts_bytes;  /* of their buffers */
     struct part part[PARTS_MAX];
     uint32_t n_parts;
     struct part *heap[PARTS_MAX]; /* smallest key first */
@@ -67,8 +73,16 @@ sort_free(struct sort *s)
         s->env->close(s->env->state, s->file);
     sst_sorter_free(&s->sorter);
     buffer_free(&s->out);
+    buffer_free(&s->large);
     mem_free(s->dir);
     mem_free(s);
+}
+
+size_t
+sort_bytes(const struct sort *s)
+{
+    return sst_sorter_bytes(&s->sorter) + s->out.capacity + s->large.capacity +
+           s->parts_bytes;
 }
 
 /* --- writing ------------------------------------------------------------------------ */
@@ -97,14 +111,17 @@ write_all(struct sort *s, struct sst_source source, struct env_file *file, uint6
     t4_status status;
 
     while ((status = source.next(source.state, &key, &value, error)) == T4_OK) {
-        size_t at = s->out.len;
+        size_t at = s->out.len, apart = value.len >= LARGE_VALUE ? value.len : 0;
 
         buffer_append_u32(&s->out, 0);
         buffer_append_u32(&s->out, (uint32_t)key.len);
         buffer_append_u32(&s->out, (uint32_t)value.len);
         buffer_append_slice(&s->out, key);
         buffer_append_slice(&s->out, value);
-        put_u32le(s->out.data + at, crc32c(0, s->out.data + at + 4, s->out.len - at - 4));
+        put_u32le(s->out.data + at,
+                  crc32c(0, s->out.data + at + 4, s->out.len - at - 4 - apart));
+        if (apart > 0)
+            buffer_append_u32(&s->out, crc32c(0, value.data, value.len));
         if (s->out.len >= WRITE_BYTES && (status = flush(s, file, end, error)) != T4_OK)
             return status;
     }
@@ -186,11 +203,25 @@ changed(struct sort *s, struct error *error)
                      s->dir);
 }
 
+static t4_status
+append_from_file(struct sort *s, uint64_t offset, size_t n, struct buffer *out,
+                 struct error *error)
+{
+    size_t got;
+    t4_status status = s->env->pread(s->env->state, s->file, buffer_reserve(out, n), n,
+                                     offset, &got, error);
+
+    if (status != T4_OK)
+        return status;
+    out->len += got;
+    return got == n ? T4_OK : changed(s, error);
+}
+
 /* Makes at least n bytes of the part available after `at`, if it has that many. */
 static t4_status
 fill(struct sort *s, struct part *p, size_t n, struct error *error)
 {
-    size_t left = p->raw.len - p->at, want, got;
+    size_t left = p->raw.len - p->at, share = s->memory / PARTS_MAX, want;
     t4_status status;
 
     if (left >= n)
@@ -199,20 +230,42 @@ fill(struct sort *s, struct part *p, size_t n, struct error *error)
         memmove(p->raw.data, p->raw.data + p->at, left);
     p->raw.len = left;
     p->at = 0;
-    want = n - left > READ_BYTES ? n - left : READ_BYTES;
+    share = share < READ_BYTES ? share : READ_BYTES;
+    want = (n > share ? n : share) - left;
     if (want > p->end - p->next)
         want = (size_t)(p->end - p->next);
     if (left + want < n)
         return changed(s, error);
-    status = s->env->pread(s->env->state, s->file, buffer_reserve(&p->raw, want), want,
-                           p->next, &got, error);
-    if (status != T4_OK)
-        return status;
-    if (got != want)
+    s->parts_bytes -= p->raw.capacity;
+    status = append_from_file(s, p->next, want, &p->raw, error);
+    s->parts_bytes += p->raw.capacity;
+    p->next += want;
+    return status;
+}
+
+static t4_status
+skip_large_value(struct sort *s, struct part *p, struct error *error)
+{
+    size_t left = p->raw.len - p->at, n = p->value.len + CRC_BYTES;
+
+    p->value_at = p->next - left;
+    p->at += n < left ? n : left;
+    p->next += n < left ? 0 : n - left;
+    return p->next <= p->end ? T4_OK : changed(s, error);
+}
+
+static t4_status
+read_large_value(struct sort *s, struct part *p, struct error *error)
+{
+    size_t n = p->value.len;
+    t4_status status;
+
+    buffer_clear(&s->large);
+    status = append_from_file(s, p->value_at, n + CRC_BYTES, &s->large, error);
+    p->value.data = s->large.data;
+    if (status == T4_OK && crc32c(0, s->large.data, n) != get_u32le(s->large.data + n))
         return changed(s, error);
-    p->raw.len += got;
-    p->next += got;
-    return T4_OK;
+    return status;
 }
 
 /* Moves the part to its next record.  NOTFOUND: there are no more. */
@@ -231,9 +284,9 @@ part_next(struct sort *s, struct part *p, struct error *error)
     head = p->raw.data + p->at;
     key_len = get_u32le(head + 4);
     value_len = get_u32le(head + 8);
-    size = HEAD_BYTES + key_len + value_len;
-    if (size > HEAD_BYTES + SORT_RECORD_MAX)
+    if (key_len + value_len > SORT_RECORD_MAX)
         return changed(s, error); /* we never write such a size */
+    size = HEAD_BYTES + key_len + (value_len < LARGE_VALUE ? value_len : 0);
     status = fill(s, p, size, error);
     if (status != T4_OK)
         return status;
@@ -243,7 +296,7 @@ part_next(struct sort *s, struct part *p, struct error *error)
     p->key = slice_of(head + HEAD_BYTES, key_len);
     p->value = slice_of(head + HEAD_BYTES + key_len, value_len);
     p->at += size;
-    return T4_OK;
+    return value_len < LARGE_VALUE ? T4_OK : skip_large_value(s, p, error);
 }
 
 /* Moves the part at place i of the heap down to where it belongs. */
@@ -287,10 +340,10 @@ static t4_status
 merge_next(void *state, struct t4_slice *key, struct t4_slice *value, struct error *error)
 {
     struct sort *s = state;
+    t4_status status;
 
     if (s->moved) {
-        t4_status status = part_next(s, s->heap[0], error);
-
+        status = part_next(s, s->heap[0], error);
         if (status == T4_E_NOTFOUND)
             s->heap[0] = s->heap[--s->n_heap];
         else if (status != T4_OK)
@@ -302,10 +355,12 @@ merge_next(void *state, struct t4_slice *key, struct t4_slice *value, struct err
     if (s->n_heap == 0)
         return T4_E_NOTFOUND;
     ASSERT(s->n_heap < 2 || slice_compare(s->heap[0]->key, s->heap[1]->key) <= 0);
+    status = s->heap[0]->value.len < LARGE_VALUE ? T4_OK
+                                                 : read_large_value(s, s->heap[0], error);
     *key = s->heap[0]->key;
     *value = s->heap[0]->value;
     s->moved = true;
-    return T4_OK;
+    return status;
 }
 
 static t4_status
@@ -320,6 +375,8 @@ begin_reading(struct sort *s, struct error *error)
     }
     if (s->sorter.n > 0)
         status = end_part(s, error);
+    sst_sorter_free(&s->sorter);
+    buffer_free(&s->out);
     return status == T4_OK ? begin_merge(s, error) : status;
 }
 

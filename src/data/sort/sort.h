@@ -37,6 +37,8 @@ t4_status sort_add(struct sort *s, struct t4_slice key, struct t4_slice value,
 t4_status sort_next(struct sort *s, struct t4_slice *key, struct t4_slice *value,
                     struct error *error);
 struct sst_source sort_source(struct sort *s);
+/* What it holds now: at most about twice `memory`, and two of its largest records. */
+size_t sort_bytes(const struct sort *s);
 
 /*
  * Creates a temporary file below dir, and removes its name.  If a crash comes in between,

@@ -6,6 +6,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/usage/usage.h"
+#include "base/usage/workers.h"
 #include "format/entry.h"
 #include "log/objectlog/objectlog_int.h"
 
@@ -61,6 +63,7 @@ objectlog_accept(struct objectlog *c, const char *key, struct t4_slice object,
                  objectlog_entry_fn *fn, void *arg, struct objectlog_tail *t,
                  struct error *error)
 {
+    struct usage_holding memory = {0};
     struct segment s;
     t4_status status = segment_decode(object, &s);
 
@@ -87,7 +90,9 @@ objectlog_accept(struct objectlog *c, const char *key, struct t4_slice object,
         return objectlog_broken(key, error,
                                 "its first entry does not follow the last one before it");
     sha256(object, t->hash);
+    usage_hold(&memory, workers_account(), USAGE_WORK_MEMORY, object.len + s.raw_bytes);
     status = deliver(c, key, &s, fn, arg, error);
+    usage_hold(&memory, NULL, USAGE_WORK_MEMORY, 0);
     t->last_index = s.last_index;
     t->foreign_fence = false;
     t->segments++;
@@ -203,6 +208,8 @@ objectlog_read(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
         if (status == T4_OK)
             status = read_slots(c, fn, arg, &t, &at_tail, error);
     }
+    buffer_free(&c->object); /* they are as large as the largest segment */
+    buffer_free(&c->raw);
     if (status != T4_OK)
         return status;
     restore = manifest_restore_after(&c->manifest, t.last_index);

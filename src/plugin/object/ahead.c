@@ -7,6 +7,9 @@
  * object was missing or its fetch failed, object_get() asks the store again, so a hint
  * can never make an answer wrong.
  *
+ * For a client's request, the objects must fit into a part of work_memory.  Their sizes are
+ * unknown, so each fetch gets a limit, and the others wait until one is taken.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
@@ -15,14 +18,18 @@
 #include "plugin/object/object_int.h"
 
 #define ITEMS_MAX 64u /* room for all run indexes of a checkpoint */
+#define MEMORY_PART 16u
+#define CLIENT_FETCHES_MAX 16u
+#define STACK_BYTES ((size_t)1 << 20) /* a limit on memory may count unused stacks too */
 
 struct ahead_item {
     struct object_store *store;
+    struct usage_account *account; /* a reference */
     struct buffer key, object;
     size_t limit;
     struct t4_object_info info;
     t4_status status;
-    bool done; /* [lock] */
+    bool is_started, done; /* [lock] */
     struct thread thread;
     struct ahead_item *next;
 };
@@ -43,6 +50,8 @@ fetch(void *arg)
     i->info.size = sizeof i->info;
     i->status = object_get_now(i->store, buffer_slice(&i->key), 0, T4_TO_THE_END,
                                i->limit, 0, &i->object, &i->info, NULL);
+    usage_spend(i->account, USAGE_BUCKET_REQUESTS, 1); /* this thread has no account */
+    usage_force(i->account, USAGE_WORK_MEMORY, i->object.capacity);
     mutex_lock(&a->lock);
     i->done = true;
     condition_broadcast(&a->came);
@@ -53,7 +62,10 @@ fetch(void *arg)
 static void
 free_item(struct ahead_item *i)
 {
-    thread_join(&i->thread);
+    if (i->is_started)
+        thread_join(&i->thread);
+    usage_release(i->account, USAGE_WORK_MEMORY, i->object.capacity);
+    usage_account_unref(i->account);
     buffer_free(&i->key);
     buffer_free(&i->object);
     mem_free(i);
@@ -70,24 +82,45 @@ find(struct ahead *a, struct t4_slice key)
     return link;
 }
 
+/* [lock] Starts fetches in the order of the hints, while there are memory and threads. */
+static void
+start_waiting(struct ahead *a)
+{
+    for (struct ahead_item *i = a->items; i != NULL; i = i->next) {
+        uint64_t room = usage_capacity(i->account, USAGE_WORK_MEMORY) / MEMORY_PART;
+        uint64_t limit = 2 * (uint64_t)a->last_bytes;
+
+        if (i->is_started)
+            continue;
+        if (limit < room / CLIENT_FETCHES_MAX)
+            limit = room / CLIENT_FETCHES_MAX;
+        if (limit > i->limit)
+            limit = i->limit;
+        if (a->reserved + limit > room)
+            return;
+        i->limit = (size_t)limit;
+        i->is_started = thread_try_start(&i->thread, "t4-ahead", fetch, i, STACK_BYTES);
+        if (!i->is_started)
+            return;
+        a->reserved += limit;
+    }
+}
+
 void
 object_ahead(struct object_store *s, struct t4_slice key, size_t limit)
 {
     struct ahead *a = &s->ahead;
-    struct ahead_item *i;
+    struct ahead_item **link, *i;
 
     mutex_lock(&a->lock);
-    if (a->n < ITEMS_MAX && *find(a, key) == NULL) {
-        i = mem_zalloc(sizeof *i);
+    if (a->n < ITEMS_MAX && *(link = find(a, key)) == NULL) {
+        i = *link = mem_zalloc(sizeof *i);
         i->store = s;
+        i->account = usage_account_ref(workers_account());
         i->limit = limit;
         buffer_append_slice(&i->key, key);
-        i->next = a->items;
-        a->items = i;
         a->n++;
-        usage_spend(workers_account(), USAGE_BUCKET_REQUESTS,
-                    1); /* the new thread has none */
-        thread_start(&i->thread, "t4-ahead", fetch, i);
+        start_waiting(a);
     }
     mutex_unlock(&a->lock);
 }
@@ -97,28 +130,23 @@ ahead_take(struct object_store *s, struct t4_slice key, size_t limit, struct buf
            struct t4_object_info *info)
 {
     struct ahead *a = &s->ahead;
-    struct ahead_item **link, *i = NULL;
+    struct ahead_item **link, *i;
     bool good;
 
     mutex_lock(&a->lock);
-    /*
-     * Waiting releases the lock, and the list may change meanwhile: search again each
-     * time.
-     */
-    while (a->n > 0 && *(link = find(a, key)) != NULL) {
-        i = *link;
-        if (i->done) {
-            *link = i->next;
-            a->n--;
-            break;
-        }
-        i = NULL;
+    /* Waiting releases the lock, and the list may change meanwhile. */
+    while ((i = *(link = find(a, key))) != NULL && i->is_started && !i->done)
         condition_wait(&a->came, &a->lock);
+    if (i != NULL) {
+        *link = i->next;
+        a->n--;
+        a->reserved -= i->is_started ? i->limit : 0;
+        start_waiting(a);
     }
     mutex_unlock(&a->lock);
     if (i == NULL)
         return false;
-    good = i->status == T4_OK && i->object.len <= limit;
+    good = i->is_started && i->status == T4_OK && i->object.len <= limit;
     if (good) {
         buffer_append_slice(out, buffer_slice(&i->object));
         if (info != NULL)
@@ -138,6 +166,7 @@ object_ahead_end(struct object_store *s)
     all = a->items;
     a->items = NULL;
     a->n = 0;
+    a->reserved = 0;
     mutex_unlock(&a->lock);
     while (all != NULL) {
         struct ahead_item *next = all->next;

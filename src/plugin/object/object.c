@@ -255,9 +255,16 @@ object_get(struct object_store *s, struct t4_slice key, uint64_t offset, uint64_
            size_t limit, uint64_t timeout_ns, struct buffer *out,
            struct t4_object_info *info, struct error *error)
 {
-    if (offset == 0 && length == T4_TO_THE_END && ahead_take(s, key, limit, out, info))
-        return T4_OK;
-    return object_get_now(s, key, offset, length, limit, timeout_ns, out, info, error);
+    bool is_whole = offset == 0 && length == T4_TO_THE_END;
+    size_t before = out->len;
+    t4_status status =
+        is_whole && ahead_take(s, key, limit, out, info)
+            ? T4_OK
+            : object_get_now(s, key, offset, length, limit, timeout_ns, out, info, error);
+
+    if (is_whole && status == T4_OK)
+        s->ahead.last_bytes = out->len - before;
+    return status;
 }
 
 t4_status

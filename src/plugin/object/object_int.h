@@ -26,8 +26,10 @@ struct ahead_item;
 struct ahead {
     struct mutex lock; /* leaf */
     struct condition came;
-    struct ahead_item *items; /* [lock] */
-    uint32_t n;               /* [lock] */
+    struct ahead_item *items;  /* [lock] */
+    uint32_t n;                /* [lock] */
+    uint64_t reserved;         /* [lock] the limits of the items that have started */
+    _Atomic size_t last_bytes; /* of the last whole object that was read */
 };
 
 struct object_store {
