@@ -955,6 +955,64 @@ test_recent_keys_are_cached(void **unused)
     mem_free(m);
 }
 
+/* --- the cost of a compaction ------------------------------------------------------- */
+
+static __typeof__(((struct t4_engine_ops *)NULL)->next) real_next;
+
+static t4_status
+counted_next(struct t4_iter *it, struct t4_slice *key, struct t4_slice *value)
+{
+    seeks.calls++;
+    return real_next(it, key, value);
+}
+
+/* Compacts to the newest revision, which must leave 1,000 records.  Returns its moves. */
+static unsigned
+compaction_moves(struct model *m)
+{
+    unsigned moves;
+
+    seeks.calls = 0;
+    mvcc_compact(m->mvcc, m->revision);
+    work(m, 100000);
+    moves = seeks.calls;
+    assert_int_equal(records_in_engine(m), 1000);
+    return moves;
+}
+
+static void
+test_compaction_visits_written_keys(void **unused)
+{
+    struct model *m = mem_zalloc(sizeof *m);
+    struct mvcc_state state;
+
+    (void)unused;
+    bed_init(&m->bed, "memory", NULL);
+    seeks.seek = m->bed.ops.seek;
+    m->bed.ops.seek = counted_seek;
+    real_next = m->bed.ops.next;
+    m->bed.ops.next = counted_next;
+    bed_open(&m->bed);
+    model_open(m, &state);
+    for (int round = 0; round < 3; round++) {
+        for (int i = 0; i < (round == 2 ? 12 : 1); i++) /* 12 overflow the lists */
+            flush_keys(m, 0, 999, 1);
+        if (round == 1) { /* so that they are lost */
+            mvcc_free(m->mvcc);
+            model_open(m, &state);
+        }
+        flush_keys(m, 500, 501, 1);
+        assert_true(compaction_moves(m) >= 1000);
+        flush_keys(m, 998, 999, 1);
+        flush_keys(m, 7, 8, 1);
+        assert_in_range(compaction_moves(m), 8, 20);
+    }
+    mvcc_free(m->mvcc);
+    bed_close(&m->bed);
+    bed_destroy(&m->bed);
+    mem_free(m);
+}
+
 int
 main(void)
 {
@@ -965,6 +1023,7 @@ main(void)
         cmocka_unit_test(test_scan_merges_by_stamp),
         cmocka_unit_test(test_compaction_repeats_what_failed),
         cmocka_unit_test(test_recent_keys_are_cached),
+        cmocka_unit_test(test_compaction_visits_written_keys),
         cmocka_unit_test(test_memory),
         cmocka_unit_test(test_lmdb),
         cmocka_unit_test(test_scans_race_memory),

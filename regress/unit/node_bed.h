@@ -31,7 +31,8 @@
 
 /* --- an engine that can stall or fill up -------------------------------------------- */
 
-enum gate { GATE_OPEN, GATE_CLOSED, GATE_FULL };
+/* GATE_ONCE closes after one write. */
+enum gate { GATE_OPEN, GATE_CLOSED, GATE_FULL, GATE_ONCE };
 
 static struct {
     struct mutex lock;
@@ -60,6 +61,8 @@ gated_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, 
     while (engine_gate.gate == GATE_CLOSED)
         condition_wait(&engine_gate.changed, &engine_gate.lock);
     full = engine_gate.gate == GATE_FULL;
+    if (engine_gate.gate == GATE_ONCE)
+        engine_gate.gate = GATE_CLOSED;
     mutex_unlock(&engine_gate.lock);
     return full ? T4_E_NOSPACE : engine_gate.write(e, call, ops, n, flushed);
 }

@@ -46,6 +46,38 @@ test_writers_wait_for_the_flush(void **unused)
     mem_free(c);
 }
 
+/* Writers that wait do not wait for a whole flush: each slice lets some of them in. */
+static void
+test_each_slice_lets_writers_in(void **unused)
+{
+    enum { PER_MEMTABLE = 20, PUTS = 6 * PER_MEMTABLE };
+    struct call *c = mem_zalloc(PUTS * sizeof *c);
+    struct place p;
+
+    (void)unused;
+    place_init(&p, "memory");
+    p.options.backlog_bytes = 256 * 1024 * KIB;
+    p.options.database.memtable_bytes = PER_MEMTABLE * 256 * KIB; /* two slices */
+    place_open(&p);
+    gate_set(GATE_CLOSED);
+    for (unsigned i = 0; i < PUTS; i++) {
+        put_prepare(&c[i], i, 256 * KIB);
+        call_start(&p, &c[i]);
+    }
+    assert_int_equal(call_wait(&c[4 * PER_MEMTABLE - 1]), ETCD_OK);
+    assert_false(call_is_done(&c[4 * PER_MEMTABLE + 5]));
+    gate_set(GATE_ONCE);
+    assert_int_equal(call_wait(&c[4 * PER_MEMTABLE + 5]), ETCD_OK);
+    assert_false(call_is_done(&c[5 * PER_MEMTABLE]));
+    gate_set(GATE_OPEN);
+    for (unsigned i = 0; i < PUTS; i++) {
+        assert_int_equal(call_wait(&c[i]), ETCD_OK);
+        call_free(&c[i]);
+    }
+    place_destroy(&p);
+    mem_free(c);
+}
+
 /* One entry may exceed the limit on unflushed data. It must not block other writers. */
 static void
 put_beside_a_large_deletion(enum node_op op)
@@ -1063,6 +1095,7 @@ main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_writers_wait_for_the_flush),
+        cmocka_unit_test(test_each_slice_lets_writers_in),
         cmocka_unit_test(test_nobody_waits_for_a_large_deletion),
         cmocka_unit_test(test_a_full_engine_sets_the_waiting_going),
         cmocka_unit_test(test_every_physical_compaction_ends),

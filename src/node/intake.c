@@ -19,7 +19,7 @@
 
 #define TURN_REQUESTS 256
 #define TURN_NS 1000000u
-#define FROZEN_STALL 4u    /* evaluation stalls at this many frozen memtables */
+#define FROZEN_STALL 4u    /* evaluation stalls at this many full memtables */
 #define REQUEST_BYTES 512u /* memory overhead of a queued request */
 #define UNTIMED_NS 2000u   /* what a plain put is assumed to take */
 #define REPORT_NS 100000u  /* an account learns of its time in amounts of this size */
@@ -50,19 +50,23 @@ cost_of(const struct node_request *r)
  * True while the flush or the log's disk must catch up. A full disk never stalls us: the
  * wait could last forever, and evaluation must refuse puts and let deletes through. Nor
  * does one huge memtable, which a single large deletion can produce.
+ *
+ * The limit rises with each slice of the engine thread, so nobody waits for a whole flush.
  */
 static bool
 must_wait(const struct intake *in)
 {
     struct mvcc *mvcc = in->core->mvcc;
     uint64_t backlog = in->core->options.backlog_bytes;
+    uint64_t most = FROZEN_STALL * in->core->options.database.memtable_bytes;
     uint32_t frozen = mvcc_frozen_count(mvcc);
 
     if (atomic_load(&in->limits->disk_full)) /* puts are already refused */
         return false;
+    if (most > backlog / 2)
+        most = backlog / 2;
     return atomic_load(&in->log_buffer->unsynced_bytes) > backlog / 8 ||
-           frozen >= FROZEN_STALL ||
-           (frozen > 1 && mvcc_frozen_bytes(mvcc) > backlog / 2);
+           (frozen > 1 && mvcc_held_bytes(mvcc) > most + mvcc_headway(mvcc));
 }
 
 /* We do not stall on a full disk, so this is then the only limit on memtables. */

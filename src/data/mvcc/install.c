@@ -104,6 +104,7 @@ mvcc_seed(struct mvcc *m, const struct mvcc_state *state,
     buffer_free(&encoded);
     if (status != T4_OK)
         return status;
+    written_reset(&m->written, state->revision);
     atomic_store(&m->flushed, state->flushed);
     atomic_store(&m->flushed_revision, state->revision);
     tally_reset(&m->tally, state->revision);

@@ -1,6 +1,6 @@
 /*
- * mvcc.c - opening, writing, views and point reads.  Walks: walk.c; flush and compaction:
- * work.c.  See mvcc.h.
+ * mvcc.c - opening, writing, views and point reads.  Walks: walk.c; flush: work.c;
+ * compaction: compact.c.  See mvcc.h.
  *
  * State record: engine key 0x01 "state" (below every space), written with the last slice
  * of each flush.  Value: u8 format (1) · u64 index · i64 revision · u64 time_ms · u64
@@ -149,6 +149,7 @@ mvcc_open(const struct mvcc_options *options, struct mvcc **out, struct mvcc_sta
     install_init(m);
     mutex_init(&m->excerpts.lock);
     tally_init(&m->tally, state->revision);
+    written_reset(&m->written, state->flushed > 0 ? state->revision : -1);
     atomic_init(&m->flushed, state->flushed);
     atomic_init(&m->flushed_revision, state->revision);
     m->active = memtable_new(options->memtable_bytes, m->hash_seed, options->pool);
@@ -192,6 +193,7 @@ mvcc_free(struct mvcc *m)
     mem_free(m->job.op);
     mem_free(m->running_hash.sum);
     install_free(m);
+    written_reset(&m->written, -1);
     excerpts_clear(&m->excerpts);
     mutex_destroy(&m->excerpts.lock);
     tally_free(&m->tally);

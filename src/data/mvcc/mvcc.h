@@ -115,6 +115,11 @@ void mvcc_roll_back(struct mvcc *m, uint64_t index, int64_t revision);
 /* Bytes in frozen memtables; callers that insert must slow down when this grows. */
 uint64_t mvcc_frozen_bytes(struct mvcc *m);
 uint32_t mvcc_frozen_count(struct mvcc *m);
+/*
+ * How near the engine thread is to freeing the oldest memtable, from 0 to a memtable's size.  It
+ * grows with every slice.  So callers that wait can insert that much meanwhile.
+ */
+uint64_t mvcc_headway(struct mvcc *m);
 /* Bytes in all memtables, as of the newest entry.  Any thread. */
 uint64_t mvcc_held_bytes(struct mvcc *m);
 /*

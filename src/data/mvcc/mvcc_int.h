@@ -12,11 +12,13 @@
 #include "data/mvcc/recent.h"
 #include "data/mvcc/running_hash.h"
 #include "data/mvcc/tally.h"
+#include "data/mvcc/written.h"
 
 /* The bounds of space 'k'. */
 #define KEYS_BEGIN slice_of("k", 1)
 #define KEYS_END slice_of("l", 1)
 
+#define COMPACT_TURN 20000u /* records that a compaction examines between two flushes */
 #define TABLES_MAX (MVCC_SOURCES_MAX - 1) /* active and frozen memtables of a view */
 
 /* A constant set of memtables, newest first.  It holds a reference to each. */
@@ -31,10 +33,14 @@ struct mvcc_view {
 struct mvcc_job {
     struct memtable *flushing;       /* NULL: none */
     const struct memtable_key *next; /* the first key that is not written yet */
+    uint64_t keys_done;              /* those before it */
     uint64_t flush_began_ns;
     bool flush_stuck; /* the last slice of a flush found no space */
     bool compacting;
     bool compaction_next;       /* a flush has ended, and now compaction has its turn */
+    bool only_written;          /* it visits the keys of written.h, not all */
+    uint32_t turn_records;      /* examined in this turn */
+    size_t slice_deletes;       /* written in this slice */
     size_t deletes_max;         /* per write; 0: a whole slice */
     int64_t compact_to;         /* revision of the running compaction */
     struct buffer position;     /* the encoded key at which compaction continues */
@@ -60,7 +66,9 @@ struct mvcc {
     _Atomic uint64_t active_bytes;
     _Atomic uint64_t bytes_frozen, bytes_flushed; /* totals */
     _Atomic uint32_t frozen_count;
-    struct mvcc_job job; /* [engine thread] */
+    _Atomic uint64_t headway; /* mvcc_headway() */
+    struct mvcc_job job;      /* [engine thread] */
+    struct written written;   /* [engine thread] */
     struct tally tally;
     struct excerpts excerpts;
     struct running_hash running_hash; /* [commit role] */
@@ -107,6 +115,11 @@ void mvcc_slice_delete(struct mvcc_job *job, struct t4_slice key);
 t4_status mvcc_slice_write(struct mvcc *m, uint64_t flushed, struct error *error);
 t4_status mvcc_slice_write_unsynced(struct mvcc *m, uint64_t flushed,
                                     struct error *error);
+
+/* compact.c */
+void compact_begin(struct mvcc *m, int64_t revision);
+/* Ends after a slice's worth of deletes, or with the turn. */
+t4_status compact_slice(struct mvcc *m, struct error *error);
 
 /* install.c */
 void install_init(struct mvcc *m);

@@ -1,6 +1,6 @@
 /*
- * work.c - the engine thread's work: flushes memtables and removes what compaction
- * allows, one slice at a time.  (install.c fills an engine from a checkpoint.)
+ * work.c - the engine thread's work: flushes memtables one slice at a time, and gives turns
+ * to compact.c and install.c.
  *
  * Why slices: one large engine transaction took 312 MB of memory and stalled the log's
  * fdatasync for 148 ms (measured).  A crash between slices does no harm: replay inserts
@@ -19,8 +19,6 @@
 
 #define SLICE_BYTES (4u * 1024 * 1024)
 #define SLOW_NS UINT64_C(100000000) /* 100 ms, above which etcd counts an apply as slow */
-#define COMPACT_SCAN 20000u         /* records that one slice of a compaction examines */
-#define LARGE_VALUE 2048u /* too large for a tombstone, and for a leaf page of LMDB */
 
 /* --- a slice's operations ----------------------------------------------------------- */
 
@@ -189,9 +187,12 @@ flush_done(struct mvcc *m)
 {
     struct memtable *t = m->job.flushing;
 
+    written_add(&m->written, t, atomic_load(&m->flushed_revision),
+                m->options.memtable_bytes / 2);
     atomic_store_explicit(&m->flushed_revision, t->last_revision, memory_order_release);
     atomic_store_explicit(&m->flushed, t->last_index, memory_order_release);
     mvcc_view_flushed(m, t);
+    atomic_store(&m->headway, 0);
     atomic_fetch_add(&m->bytes_flushed, memtable_bytes(t));
     atomic_fetch_sub(&m->frozen_count, 1);
     memtable_unref(t);
@@ -232,6 +233,7 @@ flush_slice(struct mvcc *m, struct error *error)
     const struct memtable_key *k = job->next;
     struct t4_snap *snap;
     uint64_t flushed = mvcc_flushed_index(m);
+    uint64_t keys_done = job->keys_done, quarter = m->options.memtable_bytes / 4;
     int64_t wanted;
     t4_status status = engine_snap(m->options.engine, &snap);
 
@@ -243,6 +245,7 @@ flush_slice(struct mvcc *m, struct error *error)
             memtable_key_prefetch(memtable_key_next(k));
         status = flush_key(m, snap, k);
         k = memtable_key_next(k);
+        keys_done++;
     }
     if (snap != NULL)
         engine_snap_end(m->options.engine, snap);
@@ -276,251 +279,11 @@ flush_slice(struct mvcc *m, struct error *error)
     if (status != T4_OK)
         return status; /* job->next is still the first key of this slice */
     job->next = k;
-    return k == NULL ? flush_done(m) : T4_OK;
-}
-
-/* --- compaction --------------------------------------------------------------------- */
-
-/* Stamps of one key's versions that a compaction will delete, newest first. */
-struct doomed {
-    uint64_t *stamp;
-    size_t n, capacity;
-};
-
-static void
-doomed_add(struct doomed *d, uint64_t stamp)
-{
-    if (d->n == d->capacity) {
-        d->capacity = d->capacity > 0 ? 2 * d->capacity : 64;
-        d->stamp = mem_realloc(d->stamp, d->capacity * sizeof *d->stamp);
-    }
-    d->stamp[d->n++] = stamp;
-}
-
-/*
- * An engine that copies on write needs room even for deletes.  So after a lack of space,
- * the next try writes fewer at a time, and each success doubles their number again.
- */
-static t4_status
-write_deletes(struct mvcc *m, struct error *error)
-{
-    struct mvcc_job *job = &m->job;
-    size_t n = job->n_ops;
-    t4_status status = mvcc_slice_write(m, mvcc_flushed_index(m), error);
-
-    if (status == T4_E_NOSPACE)
-        job->deletes_max = n / 8 + 1;
-    else if (job->deletes_max < m->options.flush_slice)
-        job->deletes_max *= 2;
-    return status;
-}
-
-/* Would this many more deletes complete a write? */
-static bool
-deletes_are_due(const struct mvcc *m, size_t more)
-{
-    size_t n = m->job.n_ops + more;
-
-    return mvcc_slice_full(m) || n >= m->options.flush_slice ||
-           (m->job.deletes_max > 0 && n >= m->job.deletes_max);
-}
-
-/*
- * Deletes the oldest version first and the tombstone last.  So wherever this is cut off,
- * no reader and no crash brings an older version back.
- */
-static t4_status
-doomed_delete(struct mvcc *m, struct doomed *d, struct t4_slice ikey, struct error *error)
-{
-    struct buffer key = {0};
-    t4_status status = T4_OK;
-
-    if (m->options.metrics != NULL)
-        metric_add(m->options.metrics, METRIC_COMPACTED_VERSIONS, (int64_t)d->n);
-    while (status == T4_OK && d->n > 0) {
-        buffer_clear(&key);
-        record_key_encode(&key, ikey, d->stamp[--d->n]);
-        mvcc_slice_delete(&m->job, buffer_slice(&key));
-        if (deletes_are_due(m, 0) && d->n > m->job.n_ops / 8) /* a few more may join */
-            status = write_deletes(m, error);
-    }
-    buffer_free(&key);
-    return status;
-}
-
-struct compact_scan {
-    struct engine *engine;
-    struct t4_snap *snap;
-    struct t4_iter *it;
-    struct buffer ikey, scratch;
-    struct buffer skipped_key; /* of the previous record, if that was not verified */
-    struct t4_slice skipped_value;
-    struct doomed doomed;
-    uint32_t seen; /* records in this slice */
-    bool kept;     /* the version that is valid at the target was found, and stays */
-};
-
-/*
- * Verifies a record, unless no delete depends on it and it is large or newer than the
- * target.  A delete depends on the record itself, on the one that supersedes it, and on the
- * one after it, which says where the key ends.
- */
-static t4_status
-verify_if_needed(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
-                 struct t4_slice value, bool superseded, bool is_newer, struct version *v)
-{
-    if (superseded && s->skipped_key.len > 0 &&
-        mvcc_record_decode(m, buffer_slice(&s->skipped_key), s->skipped_value, v) !=
-            T4_OK)
-        return T4_E_CORRUPT;
-    buffer_clear(&s->skipped_key);
-    if (superseded || s->doomed.n > 0 || (value.len < LARGE_VALUE && !is_newer))
-        return mvcc_record_decode(m, key, value, v);
-    buffer_append_slice(&s->skipped_key, key);
-    s->skipped_value = value;
+    if (k == NULL)
+        return flush_done(m);
+    job->keys_done = keys_done;
+    atomic_store(&m->headway, quarter + 3 * quarter * keys_done / t->keys);
     return T4_OK;
-}
-
-/*
- * Examines one record, and notes it if it may go.  Within a key, records come newest
- * first.  A tombstone of the target revision itself stays (as in etcd), because a watch
- * may start there.
- */
-static t4_status
-scan_record(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
-            struct t4_slice value, struct error *error)
-{
-    struct t4_slice ikey;
-    uint64_t stamp;
-    struct version v = {0};
-    bool valid = record_key_decode(key, &s->scratch, &ikey, &stamp);
-    bool same_key = valid && slice_equal(ikey, buffer_slice(&s->ikey));
-    bool is_newer = valid && stamp > (uint64_t)m->job.compact_to;
-
-    if (!valid)
-        mvcc_record_decode(m, key, value, &v); /* reports the damage */
-    if (!valid ||
-        verify_if_needed(m, s, key, value, same_key && s->kept, is_newer, &v) != T4_OK) {
-        error_set(error, T4_E_CORRUPT,
-                  "a record of the storage engine is damaged (found by compaction)");
-        return error_hint(
-            error, "stop the server and delete the engine's folder: the next start "
-                   "restores it from the log");
-    }
-    /*
-     * A new key begins, so all versions of the last one are known: delete in its safe
-     * order.
-     */
-    if (!same_key) {
-        t4_status status = doomed_delete(m, &s->doomed, buffer_slice(&s->ikey), error);
-
-        if (status != T4_OK)
-            return status;
-        buffer_clear(&s->ikey);
-        buffer_append_slice(&s->ikey, ikey);
-        s->kept = false;
-    }
-    if (is_newer)
-        return T4_OK;
-    if (s->kept || (v.flags & VERSION_TOMBSTONE && stamp < (uint64_t)m->job.compact_to))
-        doomed_add(&s->doomed, stamp);
-    s->kept = true;
-    return T4_OK;
-}
-
-/* Scans from the job's position.  *end: it has reached the end of space 'k'. */
-static t4_status
-scan_step(struct mvcc *m, struct compact_scan *s, bool *end, struct error *error)
-{
-    struct t4_slice key, value;
-    t4_status status = engine_snap(s->engine, &s->snap);
-
-    if (status == T4_OK)
-        status = engine_iter(s->engine, s->snap, &s->it);
-    if (status == T4_OK)
-        status =
-            engine_seek(s->engine, s->it, buffer_slice(&m->job.position), &key, &value);
-    *end = false;
-    for (; status == T4_OK; s->seen++) {
-        if (key.data[0] != SPACE_KEYS) {
-            status = T4_E_NOTFOUND;
-            break;
-        }
-        /* Stop only between two keys, so that the next step starts with a whole one. */
-        if ((s->seen >= COMPACT_SCAN || deletes_are_due(m, s->doomed.n)) &&
-            s->ikey.len > 0) {
-            struct t4_slice ikey;
-            uint64_t stamp;
-
-            if (record_key_decode(key, &s->scratch, &ikey, &stamp) &&
-                !slice_equal(ikey, buffer_slice(&s->ikey)) && record_verify(key, value)) {
-                buffer_clear(&m->job.position);
-                buffer_append_slice(&m->job.position, key);
-                return T4_OK;
-            }
-        }
-        status = scan_record(m, s, key, value, error);
-        if (status != T4_OK)
-            return status;
-        status = engine_next(s->engine, s->it, &key, &value);
-    }
-    *end = status == T4_E_NOTFOUND;
-    if (*end)
-        return T4_OK;
-    return error_set(error, mvcc_note_damage(m, status),
-                     "cannot read the storage engine during a compaction: %s",
-                     status_text(status));
-}
-
-/* Scans until there are enough deletes for a write, and writes them. */
-static t4_status
-compact_step(struct mvcc *m, uint32_t *seen, bool *end, struct error *error)
-{
-    struct compact_scan s = {.engine = m->options.engine, .seen = *seen};
-    struct buffer from = {0};
-    t4_status status;
-
-    buffer_append_slice(&from, buffer_slice(&m->job.position));
-    mvcc_slice_clear(&m->job);
-    status = scan_step(m, &s, end, error);
-    if (s.it != NULL)
-        engine_iter_end(s.engine, s.it);
-    if (s.snap != NULL)
-        engine_snap_end(s.engine, s.snap);
-    /* Without the snapshot, the engine can reuse the space that these free. */
-    if (status == T4_OK)
-        status = doomed_delete(m, &s.doomed, buffer_slice(&s.ikey), error);
-    if (status == T4_OK && m->job.n_ops > 0)
-        status = write_deletes(m, error);
-    if (status != T4_OK) { /* no space or memory: repeat the whole step later */
-        buffer_clear(&m->job.position);
-        buffer_append_slice(&m->job.position, buffer_slice(&from));
-    }
-    buffer_free(&from);
-    buffer_free(&s.ikey);
-    buffer_free(&s.scratch);
-    buffer_free(&s.skipped_key);
-    mem_free(s.doomed.stamp);
-    *seen = s.seen;
-    return status;
-}
-
-static t4_status
-compact_slice(struct mvcc *m, struct error *error)
-{
-    t4_status status = T4_OK;
-    uint32_t seen = 0;
-    bool end = false;
-
-    CHECK(m->job.flushing == NULL && !atomic_load(&m->incomplete));
-    while (status == T4_OK && !end && seen < COMPACT_SCAN)
-        status = compact_step(m, &seen, &end, error);
-    if (status == T4_OK && end) {
-        m->job.compacting = false;
-        tally_after_compaction(&m->tally);
-        atomic_store(&m->compact_done, m->job.compact_to);
-    }
-    return status;
 }
 
 /* --- choosing what to do ------------------------------------------------------------ */
@@ -566,12 +329,35 @@ mvcc_has_work(struct mvcc *m)
            compaction_is_due(m, &wanted);
 }
 
+/* A turn may take several slices.  Together they count for up to a quarter of the headway. */
+static t4_status
+compaction_turn(struct mvcc *m, struct error *error)
+{
+    struct mvcc_job *job = &m->job;
+    uint64_t quarter = m->options.memtable_bytes / 4;
+    uint64_t headway = atomic_load(&m->headway) + quarter / 8;
+    t4_status status = compact_slice(m, error);
+    bool goes_on = status == T4_OK && job->compacting && job->turn_records < COMPACT_TURN;
+
+    atomic_store(&m->headway, headway < quarter ? headway : quarter);
+    if (!goes_on)
+        job->turn_records = 0;
+    /* While a flush finds no space, finish the whole compaction first. */
+    job->compaction_next = goes_on || (job->flush_stuck && status == T4_OK);
+    return status;
+}
+
+uint64_t
+mvcc_headway(struct mvcc *m)
+{
+    return atomic_load(&m->headway);
+}
+
 t4_status
 mvcc_work(struct mvcc *m, uint64_t *pause_ns, struct error *error)
 {
     struct mvcc_job *job = &m->job;
     int64_t wanted = 0;
-    t4_status status;
     bool compact;
 
     ONE_THREAD(&m->engine_thread);
@@ -579,13 +365,14 @@ mvcc_work(struct mvcc *m, uint64_t *pause_ns, struct error *error)
     compact = job->compacting || compaction_is_due(m, &wanted);
     /*
      * A running flush continues before anything else.  Compaction waits for its end, and
-     * gets one slice after each flush, so that steady writes do not starve it.
+     * gets one turn after each flush, so that steady writes do not starve it.
      */
     if (job->flushing == NULL && !(compact && job->compaction_next) && flush_is_due(m)) {
         job->flushing = mvcc_oldest_frozen(m);
         atomic_store(&m->flush_reach, job->flushing->last_index);
         tally_before_flush(m, job->flushing->last_revision);
         job->next = memtable_seek(job->flushing, slice_of("", 0));
+        job->keys_done = 0;
         job->flush_began_ns = m->options.env->boot_ns(m->options.env->state);
     }
     if (job->flushing != NULL)
@@ -595,16 +382,9 @@ mvcc_work(struct mvcc *m, uint64_t *pause_ns, struct error *error)
     job->compaction_next = false;
     if (!compact)
         return T4_E_NOTFOUND;
-    if (!job->compacting) {
-        job->compacting = true;
-        job->compact_to = wanted;
-        buffer_clear(&job->position);
-        buffer_append_u8(&job->position, SPACE_KEYS);
-    }
-    status = compact_slice(m, error);
-    /* While a flush finds no space, finish the whole compaction first. */
-    job->compaction_next = job->flush_stuck && status == T4_OK;
-    return status;
+    if (!job->compacting)
+        compact_begin(m, wanted);
+    return compaction_turn(m, error);
 }
 
 bool
