@@ -25,11 +25,22 @@ freeze_done(struct node_request *r)
 }
 
 static void
+request_freeze(struct engine_thread *t)
+{
+    if (mvcc_frozen_count(t->core->mvcc) == 0 && request_local_is_taken(t->core))
+        intake_submit_own(t->intake, &t->freeze, NODE_INTERNAL_FREEZE, freeze_done);
+}
+
+/* A physical compaction also starts a flush. It is a client's only way to ask for one. */
+static void
 answer_compactions(struct engine_thread *t)
 {
-    request_answer_all(engine_work_take_compactions(
-                           t->engine_work, mvcc_compacted_physically(t->core->mvcc)),
-                       ETCD_OK);
+    struct node_request *done = engine_work_take_compactions(
+        t->engine_work, mvcc_compacted_physically(t->core->mvcc));
+
+    if (done != NULL)
+        request_freeze(t);
+    request_answer_all(done, ETCD_OK);
 }
 
 /*
@@ -70,9 +81,8 @@ go_on(struct engine_thread *t, uint64_t pause)
 static void
 idle(struct engine_thread *t, bool wants_freeze)
 {
-    if (wants_freeze && mvcc_frozen_count(t->core->mvcc) == 0 &&
-        request_local_is_taken(t->core))
-        intake_submit_own(t->intake, &t->freeze, NODE_INTERNAL_FREEZE, freeze_done);
+    if (wants_freeze)
+        request_freeze(t);
     engine_work_sleep(t->engine_work, counting_step(t->counting) ? MILLISECOND : 0);
 }
 
