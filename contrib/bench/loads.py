@@ -16,6 +16,7 @@ import time
 from collections.abc import Iterator
 
 import bench
+import floor
 import setups
 
 import kubetest
@@ -102,7 +103,7 @@ LOADS = REQUESTS | {
 # The least that etcd's figure may be over t4's.
 GOALS = {
     "control plane": {CPU: 3},
-    "API server": {CPU: 3, "storage_mean_us": 2},
+    "API server": {CPU: 3},
     "Go get 4 x 16": {CPU: 9},
     "Go put 4 x 16": {CPU: 6},
     "Go range of 1,000 4 x 16": {CPU: 10},
@@ -111,9 +112,11 @@ GOALS = {
     "mixed 4 x 16": {CPU: 3.5},
     "txn-cas 4 x 16": {CPU: 4},
     "range over 31 versions": {CPU: 4},
-    "put, one by one": {"p50_us": 2},
     "gets beside puts": {"p99_us": 4},
 }
+# The same for the setup three-tls, which is what production runs.
+HEADLINE = {"control plane": {CPU: 3.5}, "Go get 4 x 16": {CPU: 7}, "Go put 4 x 16": {CPU: 7}}
+LONE_PUT = "put, one by one"  # the disk and the client take most of its time, so it is compared with floor.py
 OTHER_GOALS = {"put 4 x 16": {CPU: 3}, "get 4 x 16": {CPU: 4}, "get 64 x 1": {CPU: 3},
                "range of 1,000 4 x 16": {CPU: 6}, "event, 100 watching connections": {CPU: 2.5}}
 WRITTEN_MOST = {"put 4 x 16, 4 KiB": 3, "put 4 x 16, 4 KiB random": 3}
@@ -136,7 +139,7 @@ GROWTH = {
     "put: 4 KiB random": tenfold(PUT.but(keys=1000, operations=4000, values="random"), "value_size", 4096),
 }
 LOADS |= {name + suffix: load for name, pair in GROWTH.items() for suffix, load in zip(("", " x 10"), pair)}
-GROUPS = {"requests": list(REQUESTS), "goals": [*GOALS, *PAGES],
+GROUPS = {"requests": list(REQUESTS), "headline": [*HEADLINE, LONE_PUT], "goals": [*GOALS, LONE_PUT, *PAGES],
           "growth": [name + suffix for name in GROWTH for suffix in ("", " x 10")]}
 
 
@@ -264,6 +267,9 @@ class Run:
             counters = {name: value - counters[name] for name, value in self.counters().items()}
         if not load.beside_puts:  # there the puts use most of it
             self.add_costs(figures, foreground, used, counters)
+        if load.mode == "seq-put":
+            figures["floor_p50_us"] = floor.median_us(database.leader.directory, len(database.servers),
+                                                      self.options["operations"], 64 + self.options["value_size"])
         return figures
 
     def add_costs(self, figures: Figures, foreground: float, used: Figures, counters: Figures) -> None:

@@ -9,6 +9,7 @@ import ctypes
 import json
 import os
 import pathlib
+import shutil
 import time
 import urllib.request
 
@@ -19,7 +20,9 @@ import clustertest
 import t4test
 from etcdclient import Client, api, grpc
 
-SETUPS = {"plain": "one server", "tls": "TLS", "users": "users", "three": "three servers"}
+SETUPS = {"plain": "one server", "tls": "TLS", "users": "users", "three": "three servers",
+          "three-tls": "three servers with TLS"}
+CLUSTERS = {"three", "three-tls"}
 SETTLE = float(os.environ.get("SETTLE", "61"))
 QUOTA = "--quota-backend-bytes=%d" % (16 << 30)
 QUIET_SECONDS = 0.15  # etcd commits to its backend every 0.1 s
@@ -32,6 +35,15 @@ def cpu_seconds(server: t4test.Server) -> float:
     return time.clock_gettime(clock.value)
 
 
+def wakeups(server: t4test.Server) -> int:
+    """How often its threads have gone to sleep, which includes the waits within a sync."""
+    total = 0
+    for task in os.listdir("/proc/%d/task" % server.process.pid):
+        with contextlib.suppress(OSError):  # the thread has ended
+            total += bench.process_figure(server, "task/%s/status" % task, "voluntary_ctxt_switches")
+    return total
+
+
 def device_bytes(path: str) -> int | None:
     """Bytes that all processes have written to the block device that holds `path`."""
     device = os.stat(path).st_dev
@@ -39,9 +51,32 @@ def device_bytes(path: str) -> int | None:
     return 512 * int(stat.read_text().split()[6]) if stat.exists() else None
 
 
+def add_tls(servers: list[t4test.Server]) -> None:
+    """Gives the servers a port that demands a client certificate. They share one CA."""
+    for server in servers:
+        for name in ("ca.pem", "ca.key") if server is not servers[0] else ():
+            shutil.copy(os.path.join(servers[0].directory, name), server.directory)
+        server.add_tls("--trusted-ca-file=ca.pem", "--client-cert-auth")
+
+
+def tls_access(server: t4test.Server) -> dict[str, str]:
+    """The options that a load client needs for that port."""
+    return {option: os.path.join(server.directory, name) for option, name in (
+        ("cacert", "ca.pem"), ("cert", "client.pem"), ("key", "client.key"))}
+
+
 class EtcdCluster:
-    def __init__(self, *options: str) -> None:
+    """With `tls` the peers use it too, as t4's always do."""
+
+    def __init__(self, *options: str, tls: bool = False) -> None:
         self.servers = [bench.Etcd(options) for _ in range(3)]
+        if tls:
+            add_tls(self.servers)
+            for server in self.servers:
+                server.peer = server.peer.replace("http:", "https:")
+                server.options += ["--peer-cert-file=server.pem", "--peer-key-file=server.key",
+                                   "--peer-client-cert-file=client.pem", "--peer-client-key-file=client.key",
+                                   "--peer-trusted-ca-file=ca.pem", "--peer-client-cert-auth"]
         peers = ",".join("%d=%s" % (server.port, server.peer) for server in self.servers)
         for server in self.servers:
             server.options += ["--name=%d" % server.port, "--initial-cluster=" + peers]
@@ -65,19 +100,22 @@ class Database(contextlib.ExitStack):
     def __init__(self, name: str, setup: str) -> None:
         super().__init__()
         self.name, self.setup = name, setup
+        self.has_tls = setup.endswith("tls")
         self.access: dict[str, str] = {}  # options for the load clients
 
     def start(self) -> None:
         self.servers = self.start_etcd() if self.name == "etcd" else self.start_t4()
         self.leader = self.servers[0]
+        if self.has_tls:
+            self.access = tls_access(self.leader)
         self.endpoints = ["https://127.0.0.1:%d" % server.tls_port if server.tls_port
                           else "http://" + server.address for server in self.servers]
         self.admin = self.enable_users() if self.setup == "users" else Client(self.leader.address)
         self.callback(self.admin.close)
 
     def start_etcd(self) -> list[t4test.Server]:
-        if self.setup == "three":
-            return [self.enter_context(server) for server in EtcdCluster(QUOTA).settle()]
+        if self.setup in CLUSTERS:
+            return [self.enter_context(server) for server in EtcdCluster(QUOTA, tls=self.has_tls).settle()]
         return self.start_single(bench.Etcd([QUOTA]))
 
     def start_t4(self) -> list[t4test.Server]:
@@ -88,19 +126,20 @@ class Database(contextlib.ExitStack):
                 server.options.append("--grpc-transport=core")
             return server
 
-        if self.setup != "three":
+        if self.setup not in CLUSTERS:
             return self.start_single(configure(bench.T4([QUOTA])))
         cluster = self.enter_context(t4_cluster(QUOTA))
-        for _ in range(3):
-            configure(cluster.add()).start(wait=False)
+        servers = [configure(cluster.add()) for _ in range(3)]
+        if self.has_tls:
+            add_tls(servers)
+        for server in servers:
+            server.start(wait=False)
         return cluster.settle()
 
     def start_single(self, server: t4test.Server) -> list[t4test.Server]:
         self.enter_context(server)
-        if self.setup == "tls":
-            server.add_tls("--trusted-ca-file=ca.pem", "--client-cert-auth")
-            self.access = {option: os.path.join(server.directory, name) for option, name in (
-                ("cacert", "ca.pem"), ("cert", "client.pem"), ("key", "client.key"))}
+        if self.has_tls:
+            add_tls([server])
         elif self.setup == "users":
             server.options += [authtest.FAST, "--auth-token-ttl=86400"]
         return [server.start()]
@@ -123,10 +162,7 @@ class Database(contextlib.ExitStack):
         total = collections.Counter(cpu=self.cpu_seconds())
         for server in self.servers:
             total["dirtied"] += bench.process_figure(server, "io", "write_bytes")
-            for task in os.listdir("/proc/%d/task" % server.process.pid):
-                with contextlib.suppress(OSError):  # the thread has ended
-                    total["wakeups"] += bench.process_figure(server, "task/%s/status" % task,
-                                                             "voluntary_ctxt_switches")
+            total["wakeups"] += wakeups(server)
         total["written"] = device_bytes(self.leader.directory) or total["dirtied"]
         return total
 
@@ -143,19 +179,22 @@ class Database(contextlib.ExitStack):
             time.sleep(SETTLE)  # 0.1.0 only makes checkpoints on its own schedule
         while True:
             usage = self.usage_when_idle()  # first, because a scrape takes CPU time too
-            if bench.metric(self.leader, "t4_engine_flushed_index") >= index:
+            if all(bench.metric(server, "t4_engine_flushed_index") >= index for server in self.servers):
                 return usage
-            self.flush()  # t4 skips a flush while many memtables are waiting
+            self.flush()  # t4 skips a flush while another is under way
 
     def flush(self) -> int:
-        """Starts the leader's flush with a physical compaction of one revision. Returns the log index."""
-        self.admin.put(b"flush")
+        """Starts each server's flush with a physical compaction of one revision. Returns the log index."""
+        clients = [self.admin, *(server.client for server in self.servers[1:])]
+        for _ in clients:
+            self.admin.put(b"flush")
         request = urllib.request.Request("http://%s/status" % self.leader.metrics_address)
         if self.admin.token:
             request.add_header("Authorization", self.admin.token)
         with clustertest.DIRECT.open(request, timeout=60) as page:
             status = json.load(page)
-        self.admin.compact(max(int(status["compacted_revision"]), 0) + 1, physical=True)
+        for revision, client in enumerate(clients, max(int(status["compacted_revision"]), 0) + 1):
+            client.compact(revision, physical=True)
         return int(status["index"])
 
     def usage_when_idle(self) -> collections.Counter:

@@ -69,15 +69,27 @@ def requests():
         TAP.ok(wrong.returncode == 1 and "expected 10 of" in wrong.stderr, "a wrong count fails the load", wrong)
 
 
+def three_servers():
+    with setups.Database("t4", "three-tls") as database:
+        figures = loads.Run(loads.LOADS[loads.LONE_PUT], database).round()
+        flushed = [bench.metric(server, "t4_engine_flushed_index") for server in database.servers]
+        TAP.ok(min(flushed) > figures["operations"], "a round on three servers ends with a flush on each", flushed)
+        TAP.ok(figures["floor_p50_us"] > 0 and figures["server_wakeups_per_op"] > 2,
+               "a lone put on three servers with TLS has its floor and its wake-ups", figures)
+
+
 def verdicts():
     compare = runpy.run_path(os.path.join(BENCH, "compare"))
-    names = ["max_us", *compare["COLUMNS"].values(), *compare["PLANE_COLUMNS"].values()]
+    names = ["max_us", "floor_p50_us", *compare["COLUMNS"].values(), *compare["PLANE_COLUMNS"].values()]
     servers = {"t4": [dict.fromkeys(names, n) for n in (1, 4, 90)], "etcd": [dict.fromkeys(names, 20)]}
     with contextlib.redirect_stdout(io.StringIO()) as out:
-        compare["report"](dict.fromkeys(loads.LOADS, servers), "plain")
+        for setup in ("plain", "three-tls"):
+            compare["report"](dict.fromkeys(loads.LOADS, servers), setup)
     text = " ".join(out.getvalue().split())
     for row in ("control plane: CPU, etcd / t4 | at least 3 | 5.00 | met",
                 "Go get 4 x 16: CPU, etcd / t4 | at least 9 | 5.00 | **missed**",
+                "control plane: CPU, etcd / t4 | at least 3.5 | 5.00 | met",
+                "Go get 4 x 16: CPU, etcd / t4 | at least 7 | 5.00 | **missed**",
                 "4 KiB random: written per byte | at most 3 | 4.00 | **missed**"):
         TAP.ok(row in text, "the report has: " + row, out.getvalue())
 
@@ -92,6 +104,7 @@ if bench.HAS_GO:
 else:
     TAP.diag("no Go here, so only the C client is tested")
 requests()
+three_servers()
 verdicts()
 charts()
 TAP.done()
