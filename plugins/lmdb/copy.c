@@ -88,6 +88,7 @@ copy_drop(struct t4_engine *e)
     copy_clean(e->dir); /* if it cannot remove something, the next start will */
     host->free(host, c);
     e->copy = NULL;
+    e->copied = 0;
 }
 
 /*
@@ -307,7 +308,7 @@ t4_status
 store_defragment(struct t4_engine *e, struct t4_call *call, int32_t *more)
 {
     bool end = false;
-    uint64_t file = 0, in_use = 0, records;
+    uint64_t file = 0, in_use = 0, records = 0;
     t4_status st = T4_OK;
 
     *more = 0;
@@ -318,6 +319,7 @@ store_defragment(struct t4_engine *e, struct t4_call *call, int32_t *more)
                         "cannot write a copy of data.mdb");
     if (st == T4_OK && environment_stats(e->copy->to, &file, &in_use, &records) == 0)
         st = check_room(e, call, in_use);
+    e->copied = records;
     if (st == T4_OK)
         st = step(e, call, &end);
     if (st == T4_OK && end)

@@ -693,6 +693,8 @@ store_stats(struct t4_engine *e, struct t4_engine_stats *out)
                                &out->records);
 
     environment_release(e, environment);
+    if (out->size > offsetof(struct t4_engine_stats, copied_records))
+        out->copied_records = e->copied;
     return store_status(rc);
 }
 

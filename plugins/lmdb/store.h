@@ -113,6 +113,7 @@ struct t4_engine {
     struct copy *copy;           /* [writer] NULL: no defragmentation */
     bool keeps_reserve;          /* [writer] puts leave the pages of the last commit */
     _Atomic uint64_t flushed;    /* committed.flushed, for any thread */
+    _Atomic uint64_t copied;     /* records in the new file of a defragmentation */
 };
 
 /* A write transaction. */

@@ -11,6 +11,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import codecs
+import json
 import os
 import pty
 import re
@@ -23,6 +24,8 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+import diskfault  # noqa: E402
+import storetest  # noqa: E402
 import t4test  # noqa: E402
 
 TAP = t4test.Tap()
@@ -163,6 +166,41 @@ def long_commands():
                server.log())
 
 
+def work_in_the_server():
+    def status(*flags):
+        with start(["status", *flags], subprocess.PIPE, server.address) as process:
+            return process.stdout.read()
+
+    with t4test.T4() as server:
+        store = storetest.Store("file://%s/bucket" % server.directory, parent=server.directory)
+        server.options += store.options()
+        disk = diskfault.Disk(server)
+        server.start()
+        # The second defragmentation must not have to wait for a flush.
+        for words in [["put", "k", "v"]] * 3 + [["defrag"]]:
+            assert ends(start(words, subprocess.DEVNULL, server.address))[0] == 0
+        disk.says("engine")
+        store.control("hold put branches/0")
+        defrag, fork = (OnTerminal(words, server.address) for words in (["defrag"], ["branch", "fork", "x"]))
+        TAP.ok(fork.until(r"the server is writing a checkpoint: 100% \(0:"), "a fork shows the server's progress",
+               fork.text[-300:])
+        TAP.ok(defrag.until(r"the server is copying the engine's file \(0:0[6-9]"),
+               "so does a defragmentation, which outlasts the default timeout", defrag.text[-300:])
+        tasks = {task["method"]: task for task in json.loads(status("--json"))["tasks"]}
+        TAP.ok(set(tasks) == {"Defragment", "Fork"} and tasks["Fork"]["done"] == tasks["Fork"]["total"] >= 3 and
+               re.search(r"working on.*Fork: writing a checkpoint: \d of \d entries, 100%", status()),
+               "the status lists both", tasks)
+        disk.good()
+        store.control()
+        TAP.equal([command.process.wait(SECONDS) for command in (defrag, fork)], [0, 0], "both succeed")
+        TAP.ok("tasks" not in json.loads(status("--json")), "... and leave the status")
+        store.control("hold get wal/")
+        verify = OnTerminal(["verify", *store.options()], server.address)
+        TAP.ok(verify.until(r"checking the store: \d+ of \d+ MiB, \d+%"), "a command shows its own count", verify.text[-300:])
+        for command in defrag, fork, verify:
+            command.end()
+
+
 def escapes(server):
     key = "e/\x1b[2J\x9b\r"
     ends(start(["put", key + "!", "é" * 3000 + "\tend"], subprocess.DEVNULL, server.address))
@@ -177,6 +215,7 @@ def escapes(server):
 
 def main():
     long_commands()
+    work_in_the_server()
     with t4test.T4() as server:
         server.start()
         snapshot = os.path.join(server.directory, "snapshot")

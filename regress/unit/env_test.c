@@ -19,7 +19,10 @@
 #include <unistd.h>
 
 #include "base/env/env.h"
+#include "base/env/task.h"
 #include "base/env/text.h"
+#include "base/log.h"
+#include "base/units.h"
 #include "scratch.h"
 
 static char dir[SCRATCH_ROOM];
@@ -298,6 +301,51 @@ no_text_is_refused_by_line(void **state)
     buffer_free(&text);
 }
 
+static uint64_t
+set_time(void *ns)
+{
+    return *(uint64_t *)ns;
+}
+
+static void
+keep_event(void *events, enum log_level level, const char *event)
+{
+    (void)level;
+    buffer_printf(events, "%s\n", event);
+}
+
+static void
+tasks_are_logged_every_ten_seconds(void **state)
+{
+    uint64_t now = 0;
+    struct env clock = {.state = &now, .boot_ns = set_time};
+    struct buffer events = {0};
+    struct log_sink sink = {LOG_LEVEL_INFO, keep_event, &events};
+    struct task_list list;
+    struct task task;
+
+    (void)state;
+    log_set_sink(&sink);
+    task_list_init(&list, &clock, true);
+    task_begin(&task, &list, "Snapshot");
+    task_step(task_current(), "sorting", TASK_RECORDS, 20);
+    for (now = SECOND; now <= 25 * SECOND; now += SECOND) {
+        task_advance(task_current(), TASK_BYTES, 1000);
+        task_advance(task_current(), TASK_RECORDS, 2);
+    }
+    task_end(&task);
+    assert_null(task_current());
+    task_list_destroy(&list);
+    log_set_sink(NULL);
+    buffer_append_u8(&events, '\0');
+    assert_string_equal(events.data,
+                        "still working task=Snapshot step=\"sorting: 18 of 20 records, "
+                        "90%\" seconds=10\n"
+                        "still working task=Snapshot step=\"sorting: 38 of 38 records, "
+                        "100%\" seconds=20\n");
+    buffer_free(&events);
+}
+
 int
 main(void)
 {
@@ -310,6 +358,7 @@ main(void)
         cmocka_unit_test_setup_teardown(space_clocks_and_chance, set_up, tear_down),
         cmocka_unit_test_setup_teardown(text_in_any_form, set_up, tear_down),
         cmocka_unit_test_setup_teardown(no_text_is_refused_by_line, set_up, tear_down),
+        cmocka_unit_test(tasks_are_logged_every_ten_seconds),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

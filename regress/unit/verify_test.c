@@ -57,12 +57,10 @@ on_note(void *arg, const char *what)
 }
 
 static void
-on_progress(void *arg, const char *phase, uint64_t done, uint64_t total)
+on_phase(void *arg, const char *phase)
 {
     struct outcome *o = arg;
 
-    (void)done;
-    (void)total;
     if (o->phase == NULL || strcmp(o->phase, phase) != 0)
         return;
     o->phase = NULL;
@@ -81,7 +79,7 @@ run(struct stock *w, struct outcome *o, bool deep, uint32_t parallel)
                                      .arg = o,
                                      .bad = on_bad,
                                      .note = on_note,
-                                     .progress = on_progress};
+                                     .phase = on_phase};
     struct error error = {0};
     t4_status status;
 

@@ -15,6 +15,9 @@
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/named_branch.h"
+#include "cli/server_task.h"
+#include "cli/words.h"
+#include "server/progress.h"
 #include "server/run.h"
 
 /* --- one endpoint at a time  -------------------------------------------------------------- */
@@ -373,11 +376,25 @@ static int
 defragment(struct round *r, struct client *c, const char *endpoint, struct error *error)
 {
     Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
-    Etcdserverpb__DefragmentResponse *answer;
+    Etcdserverpb__DefragmentResponse *answer = NULL;
+    struct invocation *v = r->s->v;
+    int64_t timeout_ns = v->client.command_timeout_ns;
     uint64_t began = posix_now_ns();
-    int code = ask(r, c, "/etcdserverpb.Maintenance/Defragment", &request,
-                   &etcdserverpb__defragment_response__descriptor, &answer, error);
+    struct server_task task;
+    int code = client_connect(c, (uint64_t)timeout_ns, error) != T4_OK;
 
+    progress_begin(v->name, "the server continues; t4 status shows its progress", NULL);
+    progress_show("waiting for the server");
+    server_task_follow(&task, v, c, "Defragment");
+    /* The work grows with the data, so the default of a few seconds does not apply. */
+    if (!flag_given(v, "command-timeout"))
+        v->client.command_timeout_ns = (int64_t)CLIENT_FOREVER;
+    if (code == 0)
+        code = ask(r, c, "/etcdserverpb.Maintenance/Defragment", &request,
+                   &etcdserverpb__defragment_response__descriptor, &answer, error);
+    v->client.command_timeout_ns = timeout_ns;
+    progress_end();
+    server_task_free(&task);
     client_free_answer(answer);
     if (code == 0)
         printf("Finished defragmenting etcd member[%s]. took %.6fms\n", endpoint,

@@ -17,8 +17,10 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/env/task.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
+#include "cli/server_task.h"
 #include "cli/words.h"
 #include "format/codec/codec.h"
 #include "server/progress.h"
@@ -210,13 +212,15 @@ static void
 show_progress(void *arg, uint64_t bytes, uint64_t all)
 {
     (void)arg;
-    progress_show("%.1f of %.1f MiB", (double)bytes / (1 << 20), (double)all / (1 << 20));
+    task_step(task_current(), "downloading", TASK_BYTES, all);
+    task_advance(task_current(), TASK_BYTES, bytes);
 }
 
 static int
 save_to(struct saving *v)
 {
     struct error error = {0};
+    struct server_task task;
     t4_status status;
 
     if (snprintf(v->part, sizeof v->part, "%s.part", v->path) >= (int)sizeof v->part)
@@ -225,8 +229,10 @@ save_to(struct saving *v)
                    "no partial file is left; run the command again to start over",
                    v->part);
     progress_show("waiting for the server, which sorts its history first");
+    server_task_follow(&task, v->s->v, v->s->client, "Snapshot");
     status = download(v, &error);
     progress_end();
+    server_task_free(&task);
     if (status == T4_OK) {
         printf("Snapshot saved at %s\n", v->path);
         if (v->version[0] != '\0')

@@ -16,6 +16,7 @@
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
 #include "cli/kv_words.h"
+#include "cli/server_task.h"
 #include "cli/unused.h"
 #include "cli/words.h"
 #include "data/branch/branch.h"
@@ -511,6 +512,7 @@ int
 travel_ask_over(struct travel_link *l, const struct travel_request *q, t4_report **out)
 {
     struct error error = {0};
+    struct server_task task = {0};
 
     progress_begin(l->v->name,
                    travel_op_writes(q->op) && !q->dry_run
@@ -518,8 +520,11 @@ travel_ask_over(struct travel_link *l, const struct travel_request *q, t4_report
                        : "nothing was changed",
                    NULL);
     progress_show("waiting for the %s", l->client != NULL ? "server" : "store");
+    if (l->client != NULL)
+        server_task_follow(&task, l->v, l->client, travel_op_name(q->op));
     travel_send(l, q, out, &error);
     progress_end();
+    server_task_free(&task);
     return *out != NULL ? EXIT_OK : travel_complain(l->v, &error);
 }
 

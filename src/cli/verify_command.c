@@ -79,16 +79,6 @@ on_note(void *arg, const char *what)
 }
 
 static void
-on_progress(void *arg, const char *phase, uint64_t done, uint64_t total)
-{
-    (void)arg;
-    if (total > 0)
-        progress_show("%s: %" PRIu64 " of %" PRIu64, phase, done, total);
-    else
-        progress_show("%s: %" PRIu64, phase, done);
-}
-
-static void
 report_array(struct report *r, const char *key, const struct buffer *items)
 {
     struct buffer all = {0};
@@ -197,8 +187,7 @@ verify_opened(const struct invocation *v, const struct run_options *o,
                                      .tmp = f->tmp,
                                      .arg = &p,
                                      .bad = on_bad,
-                                     .note = on_note,
-                                     .progress = on_progress};
+                                     .note = on_note};
     struct verify_result result;
     struct error error = {0};
     t4_status status;

@@ -175,6 +175,8 @@ struct t4_engine_stats {
     uint64_t records;      /* key/value pairs stored */
     uint64_t file_bytes;   /* disk space that the engine uses (0: in memory only) */
     uint64_t in_use_bytes; /* the part of file_bytes that the engine cannot reuse */
+    /* Since 1.4, so check `size`.  How far a defragmentation has got; 0: unknown. */
+    uint64_t copied_records;
 };
 
 /* caps: writes survive a restart after sync() has returned. */

@@ -26,6 +26,7 @@ core_init(struct core *c, const struct node_options *o)
         o->env->random(o->env->state, &seed, sizeof seed);
         c->usage = usage_new(seed, coarse_now_ns);
     }
+    task_list_init(&c->tasks, o->env, true);
     mutex_init(&c->lead_change.lock);
     mutex_init(&c->divergence.lock);
     condition_init(&c->divergence.changed);
@@ -44,6 +45,7 @@ core_free(struct core *c)
     if (c->engine != NULL)
         engine_close(c->engine);
     identity_close(c);
+    task_list_destroy(&c->tasks);
     mutex_destroy(&c->lead_change.lock);
     condition_destroy(&c->divergence.changed);
     mutex_destroy(&c->divergence.lock);

@@ -18,6 +18,7 @@
 #include <stdatomic.h>
 
 #include "base/blocks.h"
+#include "base/env/task.h"
 #include "base/env/thread.h"
 #include "data/lease/lease.h"
 #include "data/mvcc/mvcc.h"
@@ -43,6 +44,7 @@ struct core {
     struct env_file *lock_file;
     struct metrics metrics;
     struct usage *usage;
+    struct task_list tasks;
     struct block_pool pool; /* for memtables and checkpoints */
 
     struct engine *engine;

@@ -19,13 +19,27 @@
 
 #define FROZEN_FIRST 2u     /* with this many frozen memtables, flushing has priority */
 #define FLUSHES_PER_STEP 4u /* and we step only once in this many turns */
+#define COPYING "copying the engine's file"
 
-static uint64_t
-file_bytes(struct defragmentation *d)
+static struct t4_engine_stats
+stats_of(struct defragmentation *d)
 {
-    struct t4_engine_stats stats = {.size = sizeof stats};
+    struct t4_engine_stats stats;
 
-    return engine_stats(d->core->engine, &stats) == T4_OK ? stats.file_bytes : 0;
+    return engine_stats(d->core->engine, &stats) == T4_OK ? stats
+                                                          : (struct t4_engine_stats){0};
+}
+
+static void
+report_progress(struct defragmentation *d)
+{
+    struct t4_engine_stats stats = stats_of(d);
+
+    if (d->copied == 0 && stats.copied_records > 0) /* some engines do not count */
+        task_step(&d->task, COPYING, TASK_RECORDS, stats.records);
+    task_advance(&d->task, TASK_RECORDS,
+                 stats.copied_records > d->copied ? stats.copied_records - d->copied : 0);
+    d->copied = stats.copied_records;
 }
 
 /* Takes all waiting requests for one run. Returns false if there are none. */
@@ -59,9 +73,10 @@ finish(struct defragmentation *d, t4_status status, const struct error *error)
     char before[24], after[24], ms[24];
 
     d->is_running = false;
+    task_end(&d->task);
     metric_set(&d->core->metrics, METRIC_DEFRAGMENTING, 0);
     snprintf(before, sizeof before, "%" PRIu64, d->bytes_before);
-    snprintf(after, sizeof after, "%" PRIu64, file_bytes(d));
+    snprintf(after, sizeof after, "%" PRIu64, stats_of(d).file_bytes);
     snprintf(ms, sizeof ms, "%" PRIu64, ns / 1000000);
     if (status == T4_OK) {
         metric_observe(&d->core->metrics, METRIC_DEFRAGMENT_SECONDS, ns);
@@ -97,7 +112,10 @@ defragment_step(struct defragmentation *d, bool well, bool *wants_freeze)
         d->is_running = true;
         metric_set(&d->core->metrics, METRIC_DEFRAGMENTING, 1);
         d->began_ns = core_now(d->core);
-        d->bytes_before = file_bytes(d);
+        d->bytes_before = stats_of(d).file_bytes;
+        d->copied = 0;
+        task_begin(&d->task, &d->core->tasks, "Defragment");
+        task_step(&d->task, COPYING, TASK_UNCOUNTED, 0);
     }
     if (mvcc_frozen_count(d->core->mvcc) >= FROZEN_FIRST &&
         ++d->turn % FLUSHES_PER_STEP != 0)
@@ -107,12 +125,17 @@ defragment_step(struct defragmentation *d, bool well, bool *wants_freeze)
         core_fatal(d->core, &error);
     if (status != T4_OK || !more)
         finish(d, status, &error);
+    else
+        report_progress(d);
     return true;
 }
 
 void
 defragment_refuse(struct defragmentation *d)
 {
+    if (d->is_running)
+        task_end(&d->task);
+    d->is_running = false;
     request_answer_all(d->served, ETCD_STOPPED);
     d->served = NULL;
     request_answer_all(engine_work_take_defragmentations(d->engine_work), ETCD_STOPPED);

@@ -21,6 +21,8 @@ struct defragmentation {
     bool is_running;
     uint32_t turn;
     uint64_t began_ns, bytes_before;
+    struct task task;
+    uint64_t copied; /* records */
 };
 
 /*

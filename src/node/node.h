@@ -398,6 +398,8 @@ struct node_state_job {
 };
 /* Queues a job. Returns false if too many are waiting. Any thread. */
 bool node_state_submit(struct node *n, struct node_state_job *job);
+/* Closes a temporary file on that thread, because freeing gigabytes takes seconds. */
+void node_state_discard(struct node *n, struct env_file *file);
 
 struct node_kv_hash {
     struct response_header header; /* with the current revision */
@@ -464,6 +466,8 @@ void node_status(struct node *n, struct node_status *out);
 /* The node must have a store. See log/leadership/lag.h. */
 struct lag_history;
 void node_lag_history(struct node *n, struct lag_history *out);
+/* The long work in progress. See base/env/task.h. */
+struct task_list *node_tasks(struct node *n);
 /* Header with ids, term and the published revision. */
 void node_header(struct node *n, struct response_header *out);
 /* Brings the gauges (revision, sizes, queue) up to date before metrics are rendered. */

@@ -56,6 +56,12 @@ node_usage(struct node *n)
     return n->core.usage;
 }
 
+struct task_list *
+node_tasks(struct node *n)
+{
+    return &n->core.tasks;
+}
+
 const char *
 node_error_text(const struct node_request *r)
 {

@@ -64,6 +64,38 @@ node_state_submit(struct node *n, struct node_state_job *job)
     return accepted;
 }
 
+struct discard {
+    struct job job;
+    struct env *env;
+    struct env_file *file;
+};
+
+static void
+run_discard(struct job *job)
+{
+    struct discard *d = container_of(job, struct discard, job);
+
+    d->env->close(d->env->state, d->file);
+    mem_free(d);
+}
+
+void
+node_state_discard(struct node *n, struct env_file *file)
+{
+    struct whole_state *s = &n->whole_state;
+    struct discard *d = mem_alloc(sizeof *d);
+    bool is_running;
+
+    *d = (struct discard){{.run = run_discard}, s->core->options.env, file};
+    mutex_lock(&s->lock);
+    is_running = s->worker != NULL;
+    if (is_running)
+        workers_submit(s->worker, &d->job);
+    mutex_unlock(&s->lock);
+    if (!is_running)
+        run_discard(&d->job);
+}
+
 void
 whole_state_stop(struct whole_state *s)
 {
@@ -81,6 +113,7 @@ whole_state_stop(struct whole_state *s)
 struct work {
     struct whole_state *state;
     struct node_state_job *job;
+    struct task task;
     uint32_t epoch;              /* of the engine that we read */
     struct published now;        /* the position that we read at */
     struct lease_record *leases; /* by id, taken as unsigned */
@@ -214,9 +247,12 @@ open_history(struct work *w, int64_t revision, struct revisions **out,
         .stop = is_over,
         .arg = w,
     };
+    struct t4_engine_stats stats = {.size = sizeof stats};
+    t4_status status;
 
-    t4_status status = revisions_open(&options, revision, out, error);
-
+    core_engine_stats(w->state->core, &stats);
+    task_step(&w->task, "sorting the history", TASK_RECORDS, stats.records);
+    status = revisions_open(&options, revision, out, error);
     if (w->epoch != atomic_load(&w->state->filling->epoch))
         return error_set(error, T4_E_UNAVAILABLE, "the storage engine was replaced");
     return status;
@@ -257,11 +293,13 @@ facts_of(const struct work *w)
 
 /* Waits for hydration, unless the call has been cancelled. */
 static enum etcd_error
-begin(struct work *w, struct whole_state *s, struct node_state_job *job)
+begin(struct work *w, struct whole_state *s, struct node_state_job *job,
+      const char *method)
 {
     t4_status status;
 
     *w = (struct work){.state = s, .job = job, .epoch = atomic_load(&s->filling->epoch)};
+    task_begin(&w->task, &s->core->tasks, method);
     if (is_over(w))
         return ETCD_STOPPED;
     status = filling_fetch_all(s->filling);
@@ -273,6 +311,7 @@ begin(struct work *w, struct whole_state *s, struct node_state_job *job)
 static void
 end(struct work *w)
 {
+    task_end(&w->task);
     mem_free(w->leases);
     catalog_unref(w->catalog);
     accounts_unref(w->accounts);
@@ -317,7 +356,7 @@ node_hash_kv(struct node *n, struct node_state_job *job, int64_t revision,
              struct node_kv_hash *out)
 {
     struct work w;
-    enum etcd_error e = begin(&w, &n->whole_state, job);
+    enum etcd_error e = begin(&w, &n->whole_state, job, "HashKV");
 
     if (e == ETCD_OK)
         e = hash_kv(&w, revision, out);
@@ -334,17 +373,19 @@ typedef t4_status use_fn(const struct work *w, struct revisions *h,
 /* `room` is the temporary space needed, in engine sizes. `what` is logged on failure. */
 static enum etcd_error
 with_everything(struct node *n, struct node_state_job *job, uint64_t room,
-                const char *what, use_fn *use, void *out)
+                const char *method, const char *what, use_fn *use, void *out)
 {
     struct error error = {0};
     struct snapshot_facts facts;
     struct revisions *h = NULL;
     struct work w;
-    enum etcd_error e = begin(&w, &n->whole_state, job);
+    enum etcd_error e = begin(&w, &n->whole_state, job, method);
     t4_status status;
 
-    if (e != ETCD_OK)
+    if (e != ETCD_OK) {
+        end(&w);
         return e;
+    }
     status = check_room(&n->whole_state, room, &error);
     if (status == T4_OK)
         status = open_now(&w, &h, &error);
@@ -369,7 +410,8 @@ use_for_hash(const struct work *w, struct revisions *h,
 enum etcd_error
 node_hash(struct node *n, struct node_state_job *job, struct node_kv_hash *out)
 {
-    enum etcd_error e = with_everything(n, job, 1, "Hash failed", use_for_hash, out);
+    enum etcd_error e =
+        with_everything(n, job, 1, "Hash", "Hash failed", use_for_hash, out);
 
     node_header(n, &out->header);
     return e;
@@ -404,8 +446,8 @@ node_snapshot(struct node *n, struct node_state_job *job, struct env_file **file
               uint64_t *size)
 {
     struct snapshot_result result = {NULL, 0};
-    enum etcd_error e =
-        with_everything(n, job, 2, "a snapshot failed", use_for_snapshot, &result);
+    enum etcd_error e = with_everything(n, job, 2, "Snapshot", "a snapshot failed",
+                                        use_for_snapshot, &result);
 
     *file = result.file;
     *size = result.size;

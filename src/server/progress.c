@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "base/env/env.h"
-#include "base/env/thread.h"
+#include "base/env/task.h"
 #include "base/log.h"
 #include "base/units.h"
 
@@ -25,10 +25,16 @@ static struct {
     struct mutex lock;
     struct condition ended;
     struct thread thread;
-    char text[200];    /* [lock] */
+    struct task_list tasks;
+    struct task task;
+    void (*ask)(void *arg, char *text, size_t n); /* [lock] */
+    void *arg;                                    /* [lock] */
+
+    char answer[TASK_TEXT_BYTES]; /* [thread] */
+    uint64_t asked_ns;            /* [thread] */
+
     bool end, held;    /* [lock] */
     bool line;         /* [lock] a progress line is on the terminal */
-    uint64_t began_ns; /* [const] */
     uint64_t shown_ns; /* [lock] */
     bool in_log;       /* [const] */
     bool running;      /* of the main thread */
@@ -48,20 +54,45 @@ clear_line(void)
     progress.line = false;
 }
 
+/* Releases the lock meanwhile, because the answer comes over the network. */
 static void
-draw(uint64_t now)
+refresh_answer(uint64_t now)
 {
-    uint64_t seconds = (now - progress.began_ns) / SECOND;
-    char number[24];
+    void (*ask)(void *arg, char *text, size_t n) = progress.ask;
+    void *arg = progress.arg;
 
+    if (ask == NULL || now - progress.asked_ns < SECOND)
+        return;
+    progress.asked_ns = now;
+    progress.answer[0] = '\0';
+    mutex_unlock(&progress.lock);
+    ask(arg, progress.answer, sizeof progress.answer);
+    mutex_lock(&progress.lock);
+}
+
+static void
+draw(const struct task_view *task, uint64_t now)
+{
+    uint64_t seconds = (now - task->began_ns) / SECOND;
+    char own[TASK_TEXT_BYTES], number[24];
+    const char *text = own;
+
+    task_describe(task, own);
+    if (task->unit == TASK_UNCOUNTED) {
+        refresh_answer(now);
+        if (progress.answer[0] != '\0')
+            text = progress.answer;
+    }
+    if (progress.held)
+        return;
     if (progress.in_log) {
         if (progress.shown_ns != 0 && now - progress.shown_ns < LOG_EVERY_NS)
             return;
         snprintf(number, sizeof number, "%" PRIu64, seconds);
-        LOG_INFO("still starting", "step", progress.text, "seconds", number, NULL);
+        LOG_INFO("still starting", "step", text, "seconds", number, NULL);
     } else {
         clear_line();
-        fprintf(stderr, "%s (%" PRIu64 ":%02" PRIu64 ")", progress.text, seconds / 60,
+        fprintf(stderr, "%s (%" PRIu64 ":%02" PRIu64 ")", text, seconds / 60,
                 seconds % 60);
         progress.line = true;
     }
@@ -76,11 +107,13 @@ tick(void *arg)
     mutex_lock(&progress.lock);
     while (!progress.end) {
         uint64_t now = env->boot_ns(env->state);
+        struct task_view task;
 
-        if (!progress.held && progress.text[0] != '\0' &&
-            now - progress.began_ns >= QUIET_NS)
-            draw(now);
-        condition_wait_for(&progress.ended, &progress.lock, TICK_NS);
+        if (task_list_look(&progress.tasks, &task, 1) == 1 &&
+            now >= task.began_ns + QUIET_NS)
+            draw(&task, now);
+        if (!progress.end)
+            condition_wait_for(&progress.ended, &progress.lock, TICK_NS);
     }
     clear_line();
     mutex_unlock(&progress.lock);
@@ -90,13 +123,13 @@ tick(void *arg)
 static void
 begin(bool in_log)
 {
-    struct env *env = env_posix();
-
     progress.in_log = in_log;
-    progress.began_ns = env->boot_ns(env->state);
     progress.shown_ns = 0;
     progress.end = progress.held = false;
-    progress.text[0] = '\0';
+    progress.ask = NULL;
+    progress.answer[0] = '\0';
+    task_list_init(&progress.tasks, env_posix(), false);
+    task_begin(&progress.task, &progress.tasks, "");
     mutex_init(&progress.lock);
     condition_init(&progress.ended);
     thread_start(&progress.thread, "t4-progress", tick, NULL);
@@ -155,14 +188,25 @@ progress_begin_start(void)
 void
 progress_show(const char *format, ...)
 {
+    char text[TASK_STEP_BYTES];
     va_list ap;
 
     if (!progress.running)
         return;
-    mutex_lock(&progress.lock);
     va_start(ap, format);
-    vsnprintf(progress.text, sizeof progress.text, format, ap);
+    vsnprintf(text, sizeof text, format, ap);
     va_end(ap);
+    task_step(&progress.task, text, TASK_UNCOUNTED, 0);
+}
+
+void
+progress_ask(void (*ask)(void *arg, char *text, size_t n), void *arg)
+{
+    if (!progress.running)
+        return;
+    mutex_lock(&progress.lock);
+    progress.ask = ask;
+    progress.arg = arg;
     mutex_unlock(&progress.lock);
 }
 
@@ -192,6 +236,8 @@ progress_end(void)
     condition_signal(&progress.ended);
     mutex_unlock(&progress.lock);
     thread_join(&progress.thread);
+    task_end(&progress.task);
+    task_list_destroy(&progress.tasks);
     condition_destroy(&progress.ended);
     mutex_destroy(&progress.lock);
     progress.running = false;

@@ -5,6 +5,9 @@
  * time ticks even when nothing else changes. A starting server writes its progress to the
  * log instead, terminal or not.
  *
+ * The line shows the main thread's task (base/env/task.h), so the steps of the code below
+ * appear without further calls.
+ *
  * A process has one report at a time. Any thread may call progress_show(); the rest is
  * for the main thread.
  *
@@ -14,6 +17,7 @@
 #define SERVER_PROGRESS_H
 
 #include <stdbool.h>
+#include <stddef.h>
 
 /*
  * On Ctrl-C or SIGTERM the process prints "t4 COMMAND: interrupted: " and `interrupted`,
@@ -25,6 +29,11 @@ void progress_begin(const char *command, const char *interrupted, const char *un
 void progress_begin_start(void);
 /* Sets the message, such as "120 of 400 objects". Cheap enough for every step. */
 void progress_show(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/*
+ * While the line is visible and counts nothing, its thread calls ask() once a second.  Any
+ * text that ask() writes replaces the message.
+ */
+void progress_ask(void (*ask)(void *arg, char *text, size_t n), void *arg);
 /* Hides the progress line while the caller prints. */
 void progress_hold(bool hold);
 /* Erases the line and restores the default signal handling. */

@@ -94,10 +94,7 @@ service_snapshot_is_cancelled(const struct service_snapshot *d)
 void
 service_snapshot_end(struct service_snapshot *d)
 {
-    if (d->file != NULL) {
-        struct env *env = node_env(d->service->node);
-
-        env->close(env->state, d->file);
-    }
+    if (d->file != NULL)
+        node_state_discard(d->service->node, d->file);
     sha256_stream_free(d->hash);
 }

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/env/task.h"
 #include "format/wire/fields.h"
 #include "node/cluster.h"
 #include "plugin/object/place.h"
@@ -129,6 +130,24 @@ write_health(struct chain *out, const struct member_health *m)
     wire_message_field(out, PB_DESCRIBE_RESPONSE_MEMBERS, &one);
 }
 
+/* Any user may ask, so the amounts stay out. */
+static void
+write_tasks(struct chain *out, struct node *node)
+{
+    struct task_view task[TASKS_SHOWN];
+    size_t n = task_list_look(node_tasks(node), task, TASKS_SHOWN);
+
+    for (size_t i = 0; i < n; i++) {
+        struct chain one;
+
+        chain_init(&one);
+        wire_bytes_field(&one, PB_TASK_METHOD, slice_str(task[i].name));
+        wire_bytes_field(&one, PB_TASK_STEP, slice_str(task[i].step));
+        wire_varint_field(&one, PB_TASK_PERCENT, (uint64_t)task_percent(&task[i]));
+        wire_message_field(out, PB_DESCRIBE_RESPONSE_TASKS, &one);
+    }
+}
+
 void
 service_describe(struct service_request *r)
 {
@@ -147,5 +166,6 @@ service_describe(struct service_request *r)
         write_health(out, &cluster.member[i]);
     wire_bytes_field(out, PB_DESCRIBE_RESPONSE_SUMMARY, slice_str(cluster.summary));
     wire_varint_field(out, PB_DESCRIBE_RESPONSE_KNOWS_SYNC_SET, cluster.knows_sync_set);
+    write_tasks(out, r->service->node);
     service_answer(r, ETCD_OK);
 }

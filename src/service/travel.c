@@ -7,6 +7,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/env/task.h"
 #include "base/memory.h"
 #include "base/usage/usage.h"
 #include "service/service_int.h"
@@ -109,8 +110,15 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
                                .limit = &r->node.refusal,
                                .cause = &cause};
     struct error error = {0};
-    t4_status status = travel_run(&c, r->travel.request, report, &error);
+    enum travel_op op = r->travel.request->op;
+    struct task task;
+    t4_status status;
 
+    if (lane_of(op) != READS)
+        task_begin(&task, node_tasks(s->node), travel_op_name(op));
+    status = travel_run(&c, r->travel.request, report, &error);
+    if (lane_of(op) != READS)
+        task_end(&task);
     if (r->travel.is_limited) /* it depends on other users' keys */
         report->bytes_read = 0;
     if (status == T4_OK)

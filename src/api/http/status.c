@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/env/task.h"
 #include "base/json_writer.h"
 #include "base/report.h"
 #include "node/cluster.h"
@@ -153,6 +154,36 @@ restore(struct report *r, struct node *node)
         report_i64(r, "restore_revision", "restore, revision", v.revision);
 }
 
+static void
+tasks(struct report *r, struct node *node)
+{
+    struct task_view task[TASKS_SHOWN];
+    size_t n = task_list_look(node_tasks(node), task, TASKS_SHOWN);
+    uint64_t now = env_now_ns(node_env(node));
+    struct buffer list = {0};
+
+    jw_array(&list, NULL);
+    for (const struct task_view *t = task; t < task + n; t++) {
+        char text[TASK_TEXT_BYTES], line[TASK_TEXT_BYTES + 40];
+
+        task_describe(t, text);
+        snprintf(line, sizeof line, "%s: %s", t->name, text);
+        report_text(r, NULL, "working on", line);
+        jw_object(&list, NULL);
+        jw_text(&list, "method", t->name);
+        jw_text(&list, "step", t->step);
+        jw_text(&list, "unit", task_unit_name(t->unit));
+        jw_unsigned(&list, "done", t->done);
+        jw_unsigned(&list, "total", t->total);
+        jw_unsigned(&list, "milliseconds", (now - t->began_ns) / 1000000);
+        jw_object_end(&list);
+    }
+    jw_array_end(&list);
+    if (n > 0)
+        report_json(r, "tasks", buffer_slice(&list));
+    buffer_free(&list);
+}
+
 /* Returns the commit rule, or NULL on a follower. */
 static const char *
 cluster(struct report *r, struct node *node, const struct node_health *h)
@@ -268,6 +299,7 @@ status_render(struct service *service, bool text, struct buffer *out)
     if (s.began_from_checkpoint)
         hydration(&r, &s.hydration);
     restore(&r, node);
+    tasks(&r, node);
     report_text(&r, "engine", "engine", s.engine_name);
     report_u64(&r, "engine_bytes", "engine, bytes", s.db_bytes);
     report_u64(&r, "engine_in_use_bytes", "engine, bytes in use", s.db_in_use_bytes);

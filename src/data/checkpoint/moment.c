@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "data/checkpoint/moment.h"
+#include "base/env/task.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "format/entry.h"
 #include "format/record.h"
@@ -62,6 +63,7 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
     struct mutation change;
     struct entry e;
 
+    task_advance(task_current(), TASK_ENTRIES, 1);
     entry_decode_head(&r, &e);
     for (uint32_t i = 0; i < e.mutations && entry_next(&r, &change); i++)
         if (change.space == SPACE_SYSTEM)
@@ -85,6 +87,7 @@ moment_open(struct moment *m, const struct history_options *source,
     t4_status status;
 
     *m = (struct moment){.source = *source};
+    task_step(task_current(), "reading the log", TASK_ENTRIES, 0);
     status = history_base(source, when, &m->base, error);
     if (status == T4_OK)
         status = read_runs(m, error);
@@ -104,6 +107,13 @@ moment_close(struct moment *m)
 /* --- writing ------------------------------------------------------------------------ */
 
 static t4_status
+build_entry(void *builder, uint64_t index, struct t4_slice bytes, struct error *error)
+{
+    task_advance(task_current(), TASK_ENTRIES, 1);
+    return builder_entry(builder, index, bytes, error);
+}
+
+static t4_status
 feed_builder(struct moment *m, struct builder *b, struct error *error)
 {
     struct history_moment when = {.index = m->point.index};
@@ -113,9 +123,9 @@ feed_builder(struct moment *m, struct builder *b, struct error *error)
     t4_status status = T4_OK;
 
     if (m->is_too_long)
-        return history_replay(&m->source, &when, &m->base, builder_entry, b, &end, error);
+        return history_replay(&m->source, &when, &m->base, build_entry, b, &end, error);
     while (status == T4_OK && segment_entry_next(&r, &entry))
-        status = builder_entry(b, b->after + 1, entry, error);
+        status = build_entry(b, b->after + 1, entry, error);
     return status;
 }
 
@@ -131,6 +141,8 @@ moment_write_runs(struct moment *m, struct objectlog *to, uint64_t term, uint64_
     memcpy(list.run, m->base.run, sizeof list.run);
     builder_begin(&b, &target, &list, m->base.index, m->point.index, m->point.compacted,
                   BUILD_BYTES);
+    task_step(task_current(), "writing a checkpoint", TASK_ENTRIES,
+              m->point.index - m->base.index);
     status = feed_builder(m, &b, error);
     if (status == T4_OK)
         status = builder_end(&b, error);

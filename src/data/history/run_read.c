@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/env/task.h"
 #include "base/memory.h"
 #include "data/history/history.h"
 #include "format/record.h"
@@ -129,6 +130,7 @@ open_next(struct run_reader *r, struct error *error)
         if (status != T4_OK)
             return status;
         r->next++;
+        task_advance(task_current(), TASK_BYTES, r->object.len);
     } else {
         return T4_E_NOTFOUND;
     }

@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/env/task.h"
 #include "base/memory.h"
 #include "data/history/history.h"
 #include "data/sort/sort.h"
@@ -37,6 +38,7 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
                                          .lo = buffer_slice(&h->lo),
                                          .hi = buffer_slice(&h->hi)};
 
+    task_advance(task_current(), TASK_ENTRIES, 1);
     return history_sort_entry(&target, index, bytes, NULL, error);
 }
 
@@ -67,6 +69,7 @@ build(struct history *h, const struct history_options *o,
         status = run_reader_open(&h->run[h->n_runs++], h->log, &base.run[i], true, error);
     if (status == T4_OK && o->last.len > 0)
         limit(h, o->first, o->last);
+    task_step(task_current(), "sorting the log", TASK_ENTRIES, 0);
     return status == T4_OK
                ? history_replay(o, moment, &base, take_entry, h, &h->point, error)
                : status;
@@ -97,11 +100,23 @@ history_point(const struct history *h)
     return &h->point;
 }
 
+static uint64_t
+bytes_to_read(const struct history *h)
+{
+    uint64_t bytes = 0;
+
+    for (const struct run_reader *r = h->run; r < h->run + h->n_runs; r++)
+        for (size_t i = r->next; i < r->end; i++)
+            bytes += r->run.sst[i].info.object_bytes;
+    return bytes;
+}
+
 struct sst_source
 history_records(struct history *h, int64_t revision)
 {
     int64_t compacted = h->point.compacted > 0 ? h->point.compacted : 0;
 
+    task_step(task_current(), "reading the checkpoint", TASK_BYTES, bytes_to_read(h));
     h->source = mem_zalloc((h->n_runs + 1) * sizeof *h->source);
     h->source[0] = sort_source(h->changes);
     for (uint32_t i = 0; i < h->n_runs; i++)

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
+#include "base/env/task.h"
 #include "base/memory.h"
 #include "data/snapshot/restore_int.h"
 #include "data/snapshot/schema.h"
@@ -26,6 +27,7 @@ snapshot_hash_file(struct snapshot_file *f, struct error *error)
     uint8_t *piece = mem_alloc(READ_BYTES);
     t4_status status = T4_OK;
 
+    task_step(task_current(), "hashing the file", TASK_BYTES, f->bytes);
     for (uint64_t at = 0; at < f->bytes && status == T4_OK;) {
         uint64_t left = f->bytes - at;
         size_t got = 0;
@@ -37,6 +39,7 @@ snapshot_hash_file(struct snapshot_file *f, struct error *error)
             status = error_set(error, T4_E_IO, "it became shorter while being read");
         sha256_add(s, slice_of(piece, got));
         at += got;
+        task_advance(task_current(), TASK_BYTES, got);
     }
     sha256_end(s, f->sha256);
     sha256_stream_free(s);
@@ -237,6 +240,7 @@ sum_up(struct snapshot_file *f, const char *bucket, struct versions *vs,
         status = bolt_reader_next(f->reader, &key, &value, error);
         if (status != T4_OK)
             break;
+        task_advance(task_current(), TASK_BYTES, key.len + value.len);
         out->hash = crc32c(out->hash, key.data, key.len);
         out->hash = crc32c(out->hash, value.data, value.len);
         if (in_key)
@@ -261,6 +265,7 @@ snapshot_status(struct snapshot_file *f, const char *dir, struct snapshot_status
     t4_status status = bolt_reader_bucket(f->reader, NULL, error);
 
     *out = (struct snapshot_status){.bytes = bolt_reader_bytes(f->reader)};
+    task_step(task_current(), "counting keys", TASK_BYTES, f->bytes);
     while (status == T4_OK && n < BUCKETS_MAX) {
         status = bolt_reader_next(f->reader, &key, &value, error);
         if (status != T4_OK)

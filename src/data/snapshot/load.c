@@ -16,6 +16,7 @@
 #include <stdlib.h>
 
 #include "base/encode.h"
+#include "base/env/task.h"
 #include "base/memory.h"
 #include "data/lease/lease.h"
 #include "data/script/catalog.h"
@@ -259,6 +260,7 @@ read_version(void *state, struct revisions_record *r, struct error *error)
                              "the bucket %s has a malformed key after revision %" PRId64,
                              BUCKET_KEY, l->revision);
         l->revision = revision;
+        task_advance(task_current(), TASK_BYTES, key.len + value.len);
     } while (value.len == 0 && !r->tombstone);
     if (!load_decode_key_value(value, &r->kv))
         return refused(revision, sub, T4_E_CORRUPT, "cannot be decoded", error);
@@ -296,6 +298,7 @@ read_keys(struct load *l, struct error *error)
 
     if (status == T4_E_NOTFOUND)
         return no_bucket(BUCKET_KEY, error);
+    task_step(task_current(), "reading the snapshot", TASK_BYTES, l->f->bytes);
     while (status == T4_OK && (status = read_version(l, &r, error)) == T4_OK)
         status = add_version(l, &r, error);
     if (l->revision < l->compacted)

@@ -20,6 +20,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/env/task.h"
 #include "data/checkpoint/claim.h"
 #include "data/snapshot/restore_int.h"
 
@@ -132,6 +133,7 @@ next_record(void *state, struct t4_slice *key, struct t4_slice *value,
 {
     struct restore *r = state;
 
+    task_advance(task_current(), TASK_RECORDS, 1);
     if (r->options->progress != NULL && r->done < r->all)
         r->options->progress(r->options->arg, ++r->done, r->all);
     return r->records.next(r->records.state, key, value, error);
@@ -158,6 +160,7 @@ write_state(struct restore *r, struct load *l, struct snapshot_restored *out,
     seed.compacted = out->compacted;
     r->records = load_source(l);
     r->all = out->records;
+    task_step(task_current(), "writing to the store", TASK_RECORDS, r->all);
     status =
         checkpoint_seed(r->claim.log, &seed, (struct sst_source){next_record, r}, error);
     /* The writer reports INVALID for a record that does not follow the one before it. */

@@ -13,6 +13,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/crc32c.h"
+#include "base/env/task.h"
 #include "base/memory.h"
 #include "data/snapshot/schema.h"
 #include "data/snapshot/snapshot.h"
@@ -27,6 +28,7 @@ struct revisions {
     int64_t revision, compacted;
     bool any_alive; /* a key exists at `revision` */
     struct sort *sort;
+    uint64_t added;
     uint32_t given;
 
     /* Only used while reading the engine. */
@@ -66,6 +68,8 @@ add_version(struct revisions *h, struct t4_slice ikey, const struct version *v,
     buffer_append_slice(b, v->value);
     h->any_alive |= h->newer == 0 && !tombstone;
     h->newer = v->stamp;
+    h->added++;
+    task_advance(task_current(), TASK_RECORDS, 1);
     return sort_add(h->sort, slice_of(order, sizeof order), buffer_slice(b), error);
 }
 
@@ -154,6 +158,7 @@ revisions_open(const struct revisions_options *options, int64_t revision,
     if (status == T4_OK && h->compacted > revision)
         status =
             error_set(error, T4_E_PRECONDITION, "the revision was compacted meanwhile");
+    task_step(task_current(), "merging the sorted history", TASK_RECORDS, h->added);
     if (status == T4_OK)
         *out = h;
     else
@@ -225,6 +230,7 @@ revisions_next(struct revisions *h, struct revisions_record *r, struct error *er
         if (status != T4_OK)
             return status;
         decode(order, record, r);
+        task_advance(task_current(), TASK_RECORDS, 1);
     } while (is_compacted(h, r));
     return T4_OK;
 }

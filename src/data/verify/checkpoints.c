@@ -197,7 +197,7 @@ check_checkpoints(struct verify *v, struct error *error)
 
         k->verdict = BAD;
         checkpoint_key(k->key, name->term, name->revision, name->index);
-        verify_progress(v, PHASE, i, n);
+        verify_phase(v, PHASE);
         status = read_object(v, i, error);
         if (status == T4_OK && k->verdict == FINE)
             status = check_runs(v, i, error);

@@ -57,6 +57,7 @@ fetch_object(struct verify *v, const char *key, size_t limit, struct buffer *out
         v->result->objects++;
         v->result->bytes += out->len;
         mutex_unlock(&v->lock);
+        task_advance(v->task, TASK_BYTES, out->len);
     }
     return status;
 }
@@ -99,7 +100,7 @@ take_in_turn(struct crew *c, struct fetched *f)
         error = f->error;
     } else if (!over) {
         status = c->plan->take(c->plan->arg, f, &error);
-        verify_progress(c->v, c->plan->phase, f->i + 1, c->plan->n);
+        verify_phase(c->v, c->plan->phase);
     }
     mutex_lock(&c->lock);
     if (!over && status != T4_OK) {
@@ -250,7 +251,9 @@ take_key(void *arg, struct t4_slice key, const struct t4_object_info *info)
         add_object(l, &o);
     } else {
         take_unknown(p, key);
+        return T4_OK;
     }
+    l->bytes += info->length;
     return T4_OK;
 }
 
@@ -281,7 +284,8 @@ list(struct verify *v, const char *prefix, struct listing *out, struct error *er
                              PAGE_KEYS, v->options->timeout_ns, take_key, &p, error);
         if (status == T4_OK) {
             tries = 0;
-            verify_progress(v, "listing", out->all, 0);
+            verify_phase(v, "listing");
+            task_advance(v->task, TASK_OBJECTS, p.given);
             if (p.given < PAGE_KEYS)
                 break;
         } else if (!pause_before_next(v, ++tries, status)) {
@@ -299,7 +303,12 @@ list(struct verify *v, const char *prefix, struct listing *out, struct error *er
 t4_status
 fetch_listing(struct verify *v, struct error *error)
 {
-    return list(v, "", &v->listing, error);
+    t4_status status;
+
+    task_step(v->task, "listing the store", TASK_OBJECTS, 0);
+    status = list(v, "", &v->listing, error);
+    task_step(v->task, "checking the store", TASK_BYTES, v->listing.bytes);
+    return status;
 }
 
 t4_status

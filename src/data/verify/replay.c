@@ -208,11 +208,11 @@ compare(struct verify *v, const char *key, struct reading *is, struct reading *m
         if (is->over && must->over)
             return T4_OK;
         order = is->over ? 1 : must->over ? -1 : slice_compare(is->key, must->key);
-        record_text(text, sizeof text, order < 0 ? is->key : must->key);
         if (order == 0 && slice_equal(is->value, must->value)) {
             v->result->compared++;
             continue;
         }
+        record_text(text, sizeof text, order < 0 ? is->key : must->key);
         verify_bad(v, key, "%s the log: record %s",
                    order < 0   ? "holds a record that differs from"
                    : order > 0 ? "lacks a record of"
@@ -236,6 +236,7 @@ take_entry(void *arg, const struct entry *e, struct t4_slice bytes, struct error
 {
     struct between *b = arg;
 
+    task_advance(task_current(), TASK_ENTRIES, 1);
     b->any = true;
     b->index = e->index;
     b->time_ms = e->time_ms;
@@ -255,6 +256,27 @@ struct stretch {
     uint32_t n_from, n_to;        /* their runs that the other one does not have */
     bool is_base;                 /* there is nothing below those runs */
 };
+
+static void
+begin_step(const struct stretch *s, const char *what, enum task_unit unit, uint64_t total)
+{
+    uint32_t n = s->v->manifest.n_checkpoints;
+    char step[TASK_STEP_BYTES];
+
+    snprintf(step, sizeof step, "%s (part %u of %u)", what,
+             s->to != NULL ? n - (uint32_t)(s->to - s->v->kept) : n + 1, n + 1);
+    task_step(s->v->task, step, unit, total);
+}
+
+static uint64_t
+bytes_of_runs(const struct kept *k, uint32_t n)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t i = 0; i < n; i++)
+        bytes += k->object.run[i].bytes;
+    return bytes;
+}
 
 /* Runs are listed newest first, so those that both have are at the end. */
 static void
@@ -347,8 +369,12 @@ replay(const struct stretch *s, struct between *b, struct error *error)
     const struct checkpoint_object *from = s->from != NULL ? &s->from->object : &nothing;
     const struct chain_floor *to = s->to != NULL ? &s->to->object.place : &s->v->tail;
     struct side *side = NULL;
-    t4_status status = read_log(s->v, &from->place, to, take_entry, b, error);
+    t4_status status;
 
+    begin_step(s, "replaying the log", TASK_ENTRIES, to->last_index - from->index);
+    status = read_log(s->v, &from->place, to, take_entry, b, error);
+    begin_step(s, "comparing", TASK_BYTES,
+               bytes_of_runs(s->from, s->n_from) + bytes_of_runs(s->to, s->n_to));
     if (status == T4_OK && s->to != NULL)
         status = compare_heads(s, b);
     if (status == T4_OK)
@@ -466,7 +492,7 @@ check_deep(struct verify *v, struct error *error)
     if (status == T4_OK && whole && is_wanted(v, UINT32_MAX))
         status = replay_stretch(v, UINT32_MAX, n > 0 ? n - 1 : UINT32_MAX, error);
     for (uint32_t i = n; i-- > 0 && status == T4_OK;) {
-        verify_progress(v, "replaying", n - i, n);
+        verify_phase(v, "replaying");
         if (is_wanted(v, i))
             status = replay_stretch(v, i, i > 0 ? i - 1 : UINT32_MAX, error);
     }

@@ -52,10 +52,10 @@ verify_note(struct verify *v, const char *format, ...)
 }
 
 void
-verify_progress(struct verify *v, const char *phase, uint64_t done, uint64_t total)
+verify_phase(struct verify *v, const char *phase)
 {
-    if (v->options->progress != NULL)
-        v->options->progress(v->options->arg, phase, done, total);
+    if (v->options->phase != NULL)
+        v->options->phase(v->options->arg, phase);
 }
 
 /* --- cluster, lock, manifest -------------------------------------------------------- */
@@ -460,6 +460,7 @@ verify_store(const struct verify_options *options, struct verify_result *result,
     *result = (struct verify_result){0};
     v->options = options;
     v->result = result;
+    v->task = task_current();
     v->log_is_good = true;
     mutex_init(&v->lock);
     condition_init(&v->wake);

@@ -39,7 +39,8 @@ struct verify_options {
     /* An object is missing or wrong; `what` continues its name. */
     void (*bad)(void *arg, const char *object, const char *what);
     void (*note)(void *arg, const char *what); /* worth knowing, but not damage */
-    void (*progress)(void *arg, const char *phase, uint64_t done, uint64_t total);
+    /* For tests that act in the middle of a run.  Progress goes to the caller's task. */
+    void (*phase)(void *arg, const char *phase);
 };
 #define VERIFY_PARALLEL_MAX 64
 

@@ -17,6 +17,7 @@
 #ifndef VERIFY_VERIFY_INT_H
 #define VERIFY_VERIFY_INT_H
 
+#include "base/env/task.h"
 #include "base/env/thread.h"
 #include "data/sort/sort.h"
 #include "data/verify/verify.h"
@@ -83,6 +84,7 @@ struct listing {
     uint64_t *slot; /* ascending */
     size_t n_slots, slot_capacity;
     uint64_t all;
+    uint64_t bytes; /* of the log and the checkpoints */
 };
 
 /* --- checkpoints -------------------------------------------------------------------- */
@@ -121,6 +123,7 @@ struct place_mark {
 struct verify {
     const struct verify_options *options;
     struct verify_result *result;
+    struct task *task; /* the caller's */
     struct mutex lock; /* protects result->objects and bytes */
     struct condition wake;
 
@@ -147,7 +150,7 @@ void verify_bad(struct verify *v, const char *object, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 void verify_note(struct verify *v, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-void verify_progress(struct verify *v, const char *phase, uint64_t done, uint64_t total);
+void verify_phase(struct verify *v, const char *phase);
 /*
  * Reads the manifest again into v->now.  If it is damaged, v->now keeps the one before.
  */
