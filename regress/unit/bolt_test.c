@@ -88,6 +88,36 @@ there_and_back(void **state)
     write_and_read(300, 20000); /* pages that overflow */
 }
 
+/* A leaf for each of these would be half empty. */
+static void
+medium_values_fill_their_pages(void **state)
+{
+    static const uint8_t value[4200];
+
+    (void)state;
+    for (size_t bytes = 2100; bytes <= sizeof value; bytes *= 2) {
+        struct bolt_writer *w;
+        struct memory_file m;
+        struct error error;
+        uint64_t size;
+        char key[16];
+
+        memory_file_init(&m);
+        w = bolt_writer_new(&m.env, memory_file_of(&m));
+        assert_int_equal(bolt_writer_bucket(w, slice_str("b"), &error), T4_OK);
+        for (int i = 0; i < 500; i++) {
+            snprintf(key, sizeof key, "%04d", i);
+            assert_int_equal(
+                bolt_writer_put(w, slice_str(key), slice_of(value, bytes), &error),
+                T4_OK);
+        }
+        assert_int_equal(bolt_writer_finish(w, &size, &error), T4_OK);
+        assert_in_range(size, 500 * bytes, 600 * bytes);
+        bolt_writer_free(w);
+        memory_file_free(&m);
+    }
+}
+
 static void
 contract(void **state)
 {
@@ -269,9 +299,13 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(there_and_back), cmocka_unit_test(contract),
-        cmocka_unit_test(flipped_bits),   cmocka_unit_test(any_bytes),
-        cmocka_unit_test(sorting),        cmocka_unit_test(large_values_do_not_pile_up),
+        cmocka_unit_test(medium_values_fill_their_pages),
+        cmocka_unit_test(there_and_back),
+        cmocka_unit_test(contract),
+        cmocka_unit_test(flipped_bits),
+        cmocka_unit_test(any_bytes),
+        cmocka_unit_test(sorting),
+        cmocka_unit_test(large_values_do_not_pile_up),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

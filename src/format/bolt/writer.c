@@ -8,7 +8,7 @@
  * of its children.  If one page is not enough, it overflows into the following ones.
  * Numbers: layout.h.
  *
- * Pages are written once, in order: a leaf when the next record does not fit, a branch
+ * Pages are written once, in order: a leaf when it is full enough, a branch
  * when the next child does not.  So memory holds one page of each level.  The metas come
  * last, so a file that was cut off is not valid.
  *
@@ -174,15 +174,22 @@ end_page(struct bolt_writer *w, uint32_t level, struct error *error)
     return status;
 }
 
-/* Makes room in the page of a level for an element with n bytes of data. */
+/*
+ * Makes room in the page of a level for an element with n bytes of data.  A leaf that would
+ * waste more than an eighth of its pages overflows instead: with a leaf each, values of 4 KiB
+ * would double the file.  A leaf of eight pages never wastes that much.
+ */
 static t4_status
 make_room(struct bolt_writer *w, uint32_t level, size_t n, struct error *error)
 {
     struct page *p = &w->level[level];
+    size_t pages = (page_size(p) + PAGE_BYTES - 1) / PAGE_BYTES;
+    size_t unused = pages * PAGE_BYTES - page_size(p);
 
-    return p->count > 0 && page_size(p) + ELEMENT + n > PAGE_BYTES
-               ? end_page(w, level, error)
-               : T4_OK;
+    if (p->count == 0 || ELEMENT + n <= unused ||
+        (level == 0 && unused > pages * PAGE_BYTES / 8))
+        return T4_OK;
+    return end_page(w, level, error);
 }
 
 static uint8_t *
