@@ -9,6 +9,8 @@ import os
 import pathlib
 import sys
 
+import t4test
+
 ROOT = pathlib.Path("/sys/fs/cgroup")
 
 
@@ -53,6 +55,14 @@ class Group:
         """Returns a command line that runs argv in the group, under the same process id."""
         return ["sh", "-c", 'echo $$ >"$0" && exec "$@"', str(self.path / "cgroup.procs"), *argv]
 
-    def close(self) -> None:
-        """Call it after the processes have ended."""
+    def confine(self, server: t4test.Server) -> None:
+        """Makes the server start in the group from now on."""
+        argv = server.argv
+        server.argv = lambda: self.command(argv())
+
+    def __enter__(self) -> "Group":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        """The processes must have ended."""
         self.path.rmdir()
