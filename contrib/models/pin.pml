@@ -2,7 +2,8 @@
  * pin.pml - garbage collection, racing with new users of an object.
  *
  * The manifest's list reaches object X, which the leader may retire. The leader stores
- * object Y for an unfinished checkpoint (a fold), and names it in a later manifest. Two
+ * object Y for a fold, and names it in a later manifest. It may publish other checkpoints
+ * in between, so a round spares Y while its manifest has the fold's inputs. Two
  * rounds of removal run at any time and may stall indefinitely before each deletion,
  * which covers a deposed leader's round. A pinner (a branch or a restore) wants to keep
  * X.
@@ -10,8 +11,8 @@
  * Checks that every listed or pinned object exists.
  *
  * The steps map to src/data/checkpoint. read_list, read_pins and delete are collect() in
- * collect.c. take_off is list_retire() in retire.c. put_y and name_y are publish_fold()
- * and publish() in publish.c. The pinner belongs to the branch code.
+ * collect.c. take_off is list_retire() in retire.c. put_y and name_y are folding_begin()
+ * and publish(), and `inputs` is is_spared(). The pinner belongs to the branch code.
  *
  * Wrong variants, each of which spin must reject:
  *  -DEXIST     the pinner checks that the object exists, not that the list reaches it
@@ -19,25 +20,33 @@
  *  -DREUSE     a new manifest names an existing object that the previous manifest
  *              did not reach
  *  -DNAMED     an unfinished object carries the newest checkpoint's index, not a higher one
- *  -DBETWEEN   another checkpoint is published while a fold is being written
+ *  -DBETWEEN   another checkpoint is published during a fold, but rounds do not spare it
+ *
+ * -DWAITS is correct too: as in data formats 2 and 3, checkpoints wait for the fold instead.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #define NEWEST_MAX 3
-#ifdef BETWEEN
-#define MAY_PUBLISH true
-#else
+#if defined(WAITS) || defined(NAMED)
 #define MAY_PUBLISH (!y_made || y_listed)
+#else
+#define MAY_PUBLISH true
+#endif
+#if defined(WAITS) || defined(NAMED) || defined(BETWEEN)
+#define SPARED false
+#else
+#define SPARED inputs
 #endif
 
 bit listed = 1, exists = 1;                      /* X */
 bit y_made = 0, y_listed = 0, y_exists = 0;      /* Y */
+bit has_inputs = 1;                              /* the newest checkpoint has Y's inputs */
 byte y_index = 0, newest = 1;                    /* of checkpoints */
 bit pin = 0, pinned = 0;
 
 proctype Collector()
 {
-    bit seen, seen_y, found_y, p;
+    bit seen, seen_y, found_y, inputs, p;
     byte n;
 
     do
@@ -45,7 +54,7 @@ proctype Collector()
 #ifdef PINFIRST
         p = pin;
 #endif
-        atomic { seen = listed; seen_y = y_listed; n = newest }; /* read_list: one object */
+        atomic { seen = listed; seen_y = y_listed; n = newest; inputs = has_inputs }; /* read_list */
         found_y = y_exists;                                      /* the listing of the store */
 #ifndef PINFIRST
         p = pin;                                                 /* read_pins */
@@ -55,9 +64,10 @@ proctype Collector()
         :: else
         fi;
         if
-        :: !p && found_y && !seen_y && y_index <= n -> y_exists = 0
+        :: !p && found_y && !seen_y && y_index <= n && !SPARED -> y_exists = 0
         :: else
-        fi
+        fi;
+        atomic { seen = 0; seen_y = 0; found_y = 0; inputs = 0; p = 0; n = 0 } /* fewer states */
     :: break
     od
 }
@@ -75,7 +85,10 @@ proctype Leader()
 #endif
        }
     :: atomic {                                                  /* name_y */
-        y_made && !y_listed && newest < NEWEST_MAX -> y_listed = 1; newest = newest + 1
+        y_made && has_inputs && newest < NEWEST_MAX -> y_listed = 1; has_inputs = 0; newest = newest + 1
+       }
+    :: atomic {                                                  /* another fold takes the inputs */
+        has_inputs && newest < NEWEST_MAX -> has_inputs = 0; newest = newest + 1
        }
     :: atomic {                                                  /* another checkpoint */
         newest < NEWEST_MAX && MAY_PUBLISH -> newest = newest + 1

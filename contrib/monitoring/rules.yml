@@ -115,6 +115,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write checkpoints or remove old ones."
 
+      - alert: T4RecoverySlow
+        expr: t4_recovery_estimate_seconds{job=~".*t4.*"} > 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A replacement for {{ $labels.instance }} would replay the log for {{ $value | humanizeDuration }}."
+
       - alert: T4RevisionJumped
         expr: |
           max by (job, namespace) (t4_revision{job=~".*t4.*"})

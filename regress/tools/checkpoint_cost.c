@@ -191,7 +191,7 @@ amplification(struct leader *l, const struct checkpoint_object *newest)
     if (newest->n_runs < 2)
         return 1;
     memcpy(list.run, newest->run, sizeof list.run);
-    if (fold_list(&target, &list, &error) != T4_OK)
+    if (fold_list(&target, &list, list.n, &error) != T4_OK)
         fail(&error);
     return (double)runs_bytes(newest) / (double)list.run[0].bytes;
 }
@@ -245,10 +245,12 @@ main(int argc, char **argv)
         }
         printf("checkpoint %u: %" PRIu32 " runs, %" PRIu64 " bytes, %.2f of one base\n",
                checkpoints, newest->n_runs, runs_bytes(newest), ratio);
-        if (fold_is_due(newest->run, newest->n_runs, FOLD_RUNS)) {
+        if (checkpointer_do(l.checkpointer, WORK_FOLD, &error) != T4_OK)
+            fail(&error);
+        if (l.checkpointer->folds != NULL) {
+            if (l.checkpointer->folds->status != T4_OK)
+                fail(&l.checkpointer->folds->error);
             before = now;
-            if (checkpointer_do(l.checkpointer, WORK_FOLD, &error) != T4_OK)
-                fail(&error);
             now = (uint64_t)metric_get(&l.metrics, METRIC_CHECKPOINT_UPLOADED);
             uploaded += now - before;
             printf("fold: %" PRIu64 " bytes put, %" PRId64 " kept so far\n", now - before,

@@ -342,6 +342,16 @@ lead_upload(struct lead *l, uint64_t last, struct error *error)
     return status;
 }
 
+/* Every third fold leaves the lowest run alone. */
+static t4_status
+fold(struct checkpointer *c, uint32_t runs, struct error *error)
+{
+    bool is_tier = runs > 2 && c->options.build_bytes < 1000 && c->mark.index % 3 == 0;
+    t4_status status = folding_begin(c, runs - is_tier, error);
+
+    return status == T4_OK && c->folds->status != T4_OK ? folding_step(c, error) : status;
+}
+
 t4_status
 lead_work(struct lead *l, unsigned work, struct error *error)
 {
@@ -356,8 +366,8 @@ lead_work(struct lead *l, unsigned work, struct error *error)
         c->mark.index > objectlog_manifest(c->log)->newest.index)
         status = checkpointer_do(c, WORK_CHECKPOINT, error);
     if (status == T4_OK && (work & WORK_FOLD) &&
-        objectlog_manifest(c->log)->newest.n_runs > 1 && !c->has_fold)
-        status = checkpointer_do(c, WORK_FOLD, error);
+        objectlog_manifest(c->log)->newest.n_runs > 1 && c->folds == NULL)
+        status = fold(c, objectlog_manifest(c->log)->newest.n_runs, error);
     if (status == T4_OK && (work & WORK_COLLECT))
         status = checkpointer_do(c, WORK_COLLECT, error);
     return status;

@@ -173,6 +173,8 @@ walk(const char *name, const char *seed, uint64_t chance_seed, unsigned steps)
         struct error error = {0};
         t4_status status = walk_step(&l, &c, &error);
 
+        if (seed == NULL && i == steps / 2) /* later terms write the newer files */
+            status = objectlog_raise_format(l.chain, DATA_FORMAT_NEWEST, &error);
         if (status == T4_E_CORRUPT || status == T4_E_INVALID)
             fail_msg("step %u: %s (%s)", i, error.message, error.hint);
         /* A failure loses the chain's position, so start over as the thread does. */
@@ -285,9 +287,9 @@ test_same_interval_same_objects(void **unused)
     assert_int_equal(manifest(&a)->newest.n_runs, manifest(&b)->newest.n_runs);
     assert_memory_equal(manifest(&a)->newest.run, manifest(&b)->newest.run,
                         sizeof manifest(&a)->newest.run);
-    assert_true(a.checkpointer->has_fold && b.checkpointer->has_fold);
-    assert_memory_equal(a.checkpointer->fold.run[0].sha256,
-                        b.checkpointer->fold.run[0].sha256, HASH_BYTES);
+    assert_true(a.checkpointer->folds != NULL && b.checkpointer->folds != NULL);
+    assert_memory_equal(a.checkpointer->folds->after.run[0].sha256,
+                        b.checkpointer->folds->after.run[0].sha256, HASH_BYTES);
     assert_store_is_whole(&a);
     lead_free(&a);
     lead_free(&b);
@@ -393,6 +395,104 @@ test_when_to_fold(void **unused)
     assert_true(fold_is_due(r, 3, 16));
 }
 
+/* Returns how often folds write a byte, if `live` runs' worth of keys is updated at random. */
+static double
+rewrites(uint64_t live)
+{
+    const uint64_t part = 10 << 20, parts = 6 * live;
+    struct run_list list = {{{.bytes = live * part, .term = 1, .is_base = true}}, 1};
+    uint64_t written = 0;
+
+    for (uint64_t i = 1; i <= parts; i++) {
+        struct checkpoint_run made = {.bytes = part, .term = 1, .index = i};
+        uint32_t span;
+
+        run_list_replace(&list, 0, 0, &made);
+        assert_true(list.n <= 2 * FOLD_RUNS);
+        assert_true(runs_size(list.run, list.n) <= 2 * live * part);
+        span =
+            fold_due_span(list.run, list.n,
+                          &(struct fold_rules){.runs = FOLD_RUNS, .available = list.n});
+        if (span == 0)
+            continue;
+        made.is_base = span == list.n;
+        made.bytes = made.is_base ? live * part : runs_size(list.run, span);
+        written += made.bytes;
+        run_list_replace(&list, 0, span, &made);
+    }
+    return (double)written / (double)(parts * part);
+}
+
+static void
+test_folds_of_large_databases(void **unused)
+{
+    struct fold_rules rules = {.runs = FOLD_RUNS, .available = FOLD_RUNS};
+    struct checkpoint_run r[FOLD_RUNS];
+
+    (void)unused;
+    assert_true(rewrites(32) <= 2);   /* 1 GB */
+    assert_true(rewrites(320) <= 2);  /* 10 GB */
+    assert_true(rewrites(3200) <= 3); /* 100 GB */
+    /* The base may be all garbage under a few tombstones, so it does not stay for ever. */
+    for (uint32_t i = 0; i < FOLD_RUNS; i++)
+        r[i] = (struct checkpoint_run){.bytes = 1000, .term = 1};
+    r[FOLD_RUNS - 1].bytes = 1u << 30;
+    assert_int_equal(fold_due_span(r, FOLD_RUNS, &rules), 0);
+    rules.base_age_ms = 4 * 3600 * 1000;
+    assert_int_equal(fold_due_span(r, FOLD_RUNS, &rules), FOLD_RUNS);
+}
+
+static void
+add_checkpoint(struct lead *l, struct chance *c)
+{
+    log_model_entry(l->model, c);
+    log_model_put(l->model, "key", "value");
+    upload(l, l->model->n);
+    lead_do(l, WORK_CHECKPOINT);
+}
+
+/* Checkpoints, a second fold, removal and `t4 gc` all happen before the first fold ends. */
+static void
+test_a_long_fold(void **unused)
+{
+    struct log_model model = {.keys = 20, .value_bytes = 20};
+    struct chance c = {test_seed()};
+    struct error error = {0};
+    struct gc_result result;
+    struct fold *slow;
+    struct lead l;
+
+    (void)unused;
+    lead_init(&l, "long", NULL, &model, 5);
+    take(&l);
+    assert_int_equal(objectlog_raise_format(l.chain, DATA_FORMAT_LONG_FOLDS, &error),
+                     T4_OK);
+    for (int i = 0; i < 3; i++)
+        add_checkpoint(&l, &c);
+    lead_do(&l, WORK_FOLD);
+    slow = l.checkpointer->folds;
+    slow->has_ended = false;
+    for (int i = 0; i < 4; i++)
+        add_checkpoint(&l, &c);
+    lead_do(&l, WORK_COLLECT);
+    assert_int_equal(folding_step(l.checkpointer, &error), T4_OK);
+    add_checkpoint(&l, &c);
+    assert_int_equal(manifest(&l)->newest.n_runs, 3 + 1 + 1);
+    lead_do(&l, WORK_COLLECT);
+    assert_int_equal(checkpoint_gc(&(struct gc_options){.env = env_posix(),
+                                                        .store = l.store,
+                                                        .timeout_ns = 20 * SECOND},
+                                   &result, &error),
+                     T4_OK);
+    slow->has_ended = true;
+    add_checkpoint(&l, &c);
+    assert_int_equal(manifest(&l)->newest.n_runs, 1 + 1 + 2);
+    assert_null(l.checkpointer->folds);
+    assert_store_is_whole(&l);
+    lead_free(&l);
+    log_model_free(&model);
+}
+
 /*
  * Deletes and compacts everything, which needs a revision that changes no key (like a
  * reset). A checkpoint without runs is still valid.
@@ -421,7 +521,7 @@ test_nothing_is_left(void **unused)
     upload(&l, model.n);
     lead_do(&l, WORK_CHECKPOINT | WORK_FOLD);
     assert_int_equal(manifest(&l)->newest.n_runs, 2);
-    assert_true(l.checkpointer->has_fold && l.checkpointer->fold.n == 0);
+    assert_true(l.checkpointer->folds != NULL && l.checkpointer->folds->after.n == 0);
     log_model_add(&model, &(struct entry){.kind = ENTRY_NORMAL, .revision = 4}, &none, 1);
     upload(&l, model.n);
     lead_do(&l, WORK_CHECKPOINT);
@@ -1104,6 +1204,8 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_when_to_fold),
+        cmocka_unit_test(test_folds_of_large_databases),
+        cmocka_unit_test(test_a_long_fold),
         cmocka_unit_test(test_the_list),
         cmocka_unit_test(test_what_comes_off_the_list),
         cmocka_unit_test(test_a_pause_in_writing),

@@ -162,6 +162,53 @@ settle(struct intake *in)
     }
 }
 
+/* --- waiting for a time --------------------------------------------------------------------- */
+
+static uint64_t
+allowed_rate(const struct intake *in, uint64_t now)
+{
+    uint64_t rate = atomic_load(&in->limits->pace);
+
+    return now < atomic_load(&in->limits->pace_until_ns) ? rate : 0;
+}
+
+/* [lock] Returns true if the request must wait before it enters the queue. */
+static bool
+is_paced(struct intake *in, struct node_request *r)
+{
+    uint64_t now;
+
+    if (atomic_load(&in->limits->pace) == 0 && in->pacing.held.length == 0)
+        return false;
+    now = core_now(in->core);
+    if (!pacing_hold(&in->pacing, r, allowed_rate(in, now), now))
+        return false;
+    metric_add(&in->core->metrics, METRIC_WRITES_PACED, 1);
+    return true;
+}
+
+/* [lock] */
+static bool
+has_waiting(const struct intake *in)
+{
+    return fair_has_paused(&in->queue) || in->pacing.held.length > 0;
+}
+
+/* [lock] Resumes the paused lanes and paced writes that are due. Returns when more are, or 0. */
+static uint64_t
+resume(struct intake *in, uint64_t now)
+{
+    uint64_t rate = allowed_rate(in, now), due;
+    struct node_request *r;
+
+    while ((r = pacing_next(&in->pacing, rate, now)) != NULL)
+        fair_push(&in->queue, &r->queued, r->account, false);
+    due = fair_resume(&in->queue, now);
+    if (in->pacing.held.length > 0 && (due == 0 || in->pacing.due_ns < due))
+        due = in->pacing.due_ns;
+    return due;
+}
+
 /* --- the queue ------------------------------------------------------------------------------ */
 
 static bool
@@ -208,8 +255,8 @@ take(struct intake *in, struct evaluation *e, bool worker, bool *heavy)
 
     mutex_lock(&in->lock);
     settle(in);
-    if (fair_has_paused(&in->queue))
-        fair_resume(&in->queue, core_now(in->core));
+    if (has_waiting(in))
+        resume(in, core_now(in->core));
     lane = next_lane(in, stalls);
     if (lane != NULL) {
         r = request_of(lane->head);
@@ -263,7 +310,8 @@ look_ahead(struct intake *in)
 static void
 call_worker(struct intake *in)
 {
-    if (in->queue.length > 0 && !atomic_exchange(&in->drain_queued, true)) {
+    if (in->queue.length + in->pacing.held.length > 0 &&
+        !atomic_exchange(&in->drain_queued, true)) {
         metric_add(&in->core->metrics, METRIC_COMMIT_WAKEUPS, 1);
         workers_submit(in->worker, &in->drain);
         if (in->wakes_ns != 0)
@@ -279,7 +327,7 @@ wake_worker(struct intake *in)
     mutex_unlock(&in->lock);
 }
 
-/* True if a request could be taken. Otherwise the worker will see to the paused lanes. */
+/* True if a request could be taken. Otherwise the worker will see to those that wait. */
 static bool
 has_work(struct intake *in, bool stalls, bool worker)
 {
@@ -287,8 +335,8 @@ has_work(struct intake *in, bool stalls, bool worker)
     bool found;
 
     mutex_lock(&in->lock);
-    if (fair_has_paused(&in->queue))
-        due = fair_resume(&in->queue, core_now(in->core));
+    if (has_waiting(in))
+        due = resume(in, core_now(in->core));
     found = next_lane(in, stalls) != NULL;
     if (!found && !worker && due != 0 && (in->wakes_ns == 0 || due < in->wakes_ns))
         call_worker(in);
@@ -296,18 +344,18 @@ has_work(struct intake *in, bool stalls, bool worker)
     return found;
 }
 
-/* [worker] Returns true when a paused lane is due, or false if the job should end. */
+/* [worker] Returns true when a waiting request is due, or false if the job should end. */
 static bool
 await_paused(struct intake *in)
 {
     bool is_due = false;
 
     mutex_lock(&in->lock);
-    if (fair_has_paused(&in->queue)) {
+    if (has_waiting(in)) {
         uint64_t now = core_now(in->core);
         uint32_t ready = in->queue.n_ready;
 
-        in->wakes_ns = fair_resume(&in->queue, now);
+        in->wakes_ns = resume(in, now);
         is_due = in->queue.n_ready > ready;
         if (!is_due && in->wakes_ns != 0 && !in->closed && !in->drain_queued) {
             condition_wait_for(&in->woken, &in->lock, in->wakes_ns - now);
@@ -345,7 +393,7 @@ intake_length(struct intake *in)
     uint32_t n;
 
     mutex_lock(&in->lock);
-    n = in->queue.length;
+    n = in->queue.length + in->pacing.held.length;
     mutex_unlock(&in->lock);
     return n;
 }
@@ -539,7 +587,7 @@ enqueue(struct intake *in, struct node_request *r)
         in->own_bytes += cost_of(r);
     if (error != ETCD_OK) {
         give_back_room(in, r);
-    } else {
+    } else if (!is_paced(in, r)) {
         /* Without an account it shares the lane of the expiry, so it is in order anyway. */
         fair_push(&in->queue, &r->queued, r->account, is_keepalive && r->account != NULL);
         if (is_keepalive)
@@ -626,6 +674,7 @@ void
 intake_free(struct intake *in)
 {
     fair_free(&in->queue);
+    fair_free(&in->pacing.held);
     condition_destroy(&in->woken);
     mutex_destroy(&in->lock);
 }
@@ -656,7 +705,7 @@ intake_stop(struct intake *in)
     role_take(in->role);
     mutex_lock(&in->lock);
     settle(in);
-    fair_resume(&in->queue, UINT64_MAX);
+    resume(in, UINT64_MAX);
     for (; (l = fair_next(&in->queue)) != NULL; end = &(*end)->next) {
         *end = request_of(fair_take(&in->queue, l, &l->head));
         fair_done(&in->queue, l, 0);

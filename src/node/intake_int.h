@@ -14,7 +14,7 @@
  *  (1) Evaluation stalls while FROZEN_STALL memtables wait to be flushed or too many bytes
  *      wait for the log's disk. Requests stay in the queue, whose size is limited, until
  *      the engine thread or the sync thread calls intake_resume().
- *  (2) A client's keepalive never stalls, and is never refused for lack of room.
+ *  (2) A client's keepalive never stalls, is never paced, and is never refused for lack of room.
  *  (3) No lease expires while a keepalive that arrived in time waits here.
  *
  * Threads: any.
@@ -29,6 +29,7 @@
 #include "node/filling_int.h"
 #include "node/limits_int.h"
 #include "node/log_buffer_int.h"
+#include "node/pacing_int.h"
 #include "node/role_int.h"
 
 struct intake {
@@ -43,6 +44,7 @@ struct intake {
 
     struct mutex lock;
     struct fair_queue queue;            /* [lock] */
+    struct pacing pacing;               /* [lock] writes on their way to the queue */
     uint64_t own_bytes;                 /* [lock] of the requests without an account */
     bool closed;                        /* [lock] stopping: refuse new requests */
     _Atomic uint32_t keepalives_coming; /* have arrived, but are not in the queue yet */
@@ -57,10 +59,11 @@ struct intake {
     struct workers *worker;
     struct job drain;
     _Atomic bool drain_queued;
-    struct condition woken; /* [lock] the worker waits here for a paused lane */
-    uint64_t wakes_ns;      /* [lock] until then; 0: it does not wait */
-    _Atomic bool stalled;   /* the queue waits for a flush: intake_resume() */
-    uint32_t n_turns;       /* [role] for metric_sample() */
+    struct condition
+        woken; /* [lock] the worker waits here for a paused lane or a paced write */
+    uint64_t wakes_ns;    /* [lock] until then; 0: it does not wait */
+    _Atomic bool stalled; /* the queue waits for a flush: intake_resume() */
+    uint32_t n_turns;     /* [role] for metric_sample() */
 };
 
 void intake_init(struct intake *in);

@@ -214,6 +214,15 @@ on_space(void *arg, struct checkpoint_space *space)
 }
 
 static void
+on_pace(void *arg, uint64_t bytes_per_second, uint64_t until_ns)
+{
+    struct limits *limits = ((struct lead *)arg)->limits;
+
+    atomic_store(&limits->pace_until_ns, until_ns);
+    atomic_store(&limits->pace, bytes_per_second);
+}
+
+static void
 on_tend_branches(void *arg, bool daily)
 {
     const struct node_options *o = &((struct lead *)arg)->core->options;
@@ -257,6 +266,7 @@ start_checkpoints(struct lead *l, uint64_t term, const struct checkpoint_mark *m
         .filling = on_filling,
         .held = on_held,
         .space = on_space,
+        .pace = on_pace,
         .tend_branches = on_tend_branches,
         .deposed = on_manifest_taken,
     };

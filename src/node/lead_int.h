@@ -18,7 +18,7 @@ struct lead {
     struct core *core;
     struct role *role;
     struct filling *filling;
-    const struct limits *limits;
+    struct limits *limits;
     struct publication *publication;
     struct replacement *replacement;
     /* NULL until this leader has written its first segment. */

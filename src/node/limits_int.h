@@ -39,6 +39,8 @@ struct limits {
     _Atomic bool nospace, corrupt; /* alarms of any member, in the list below */
     /* Bytes that the engine held, less those flushed until then: see limits_measure(). */
     _Atomic uint64_t engine_measure;
+    /* What the checkpointer allows writers: bytes per second (0: any), and until when. */
+    _Atomic uint64_t pace, pace_until_ns;
     struct mutex lock;
     struct alarm alarms[NODE_ALARMS_MAX]; /* [lock] changed by the role only */
     uint32_t n_alarms;                    /* [lock] */

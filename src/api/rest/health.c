@@ -209,6 +209,12 @@ get_durability(struct rest_call *c)
         rest_set_int(o, "revision", s->checkpoint.revision);
         rest_set_int(o, "time", (int64_t)s->checkpoint.time_ms);
     }
+    if (s->checkpoint.recovery_ms != 0) {
+        o = rest_object(c->out, "recovery");
+        rest_set_int(o, "ms", (int64_t)s->checkpoint.recovery_ms);
+        rest_set_int(o, "log_bytes", (int64_t)s->checkpoint.pending_bytes);
+        rest_set_bool(o, "writes_paced", s->checkpoint.paces);
+    }
     add_lag_history(c, &h);
 }
 
@@ -273,6 +279,12 @@ static const struct rest_field durability_fields[] = {
     OPTIONAL("checkpoint", OBJECT, "The newest checkpoint.",
              .of = FIELDS(REQUIRED("revision", INT64, "Its revision."),
                           REQUIRED("time", TIME, "Its time."))),
+    OPTIONAL("recovery", OBJECT, "What a start on an empty disk would take now.",
+             .of =
+                 FIELDS(REQUIRED("ms", INT, "The estimated time until its first answer."),
+                        REQUIRED("log_bytes", INT, "The log that it would replay."),
+                        REQUIRED("writes_paced", BOOL,
+                                 "Writes are being slowed down to limit that log."))),
     REQUIRED("lag_history", OBJECT,
              "One item for each minute that this server has led, oldest first.",
              .list = true,

@@ -28,17 +28,6 @@ archive_is_due_locked(const struct checkpointer *c)
            (c->raw_bytes >= due_bytes && c->mark.place.next_slot > c->floor_slot);
 }
 
-bool
-archive_is_due(struct checkpointer *c)
-{
-    bool due;
-
-    mutex_lock(&c->lock);
-    due = archive_is_due_locked(c);
-    mutex_unlock(&c->lock);
-    return due;
-}
-
 static void
 note_floor(struct checkpointer *c, const struct archive *a)
 {

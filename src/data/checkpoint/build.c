@@ -15,6 +15,30 @@
 #include "data/checkpoint/checkpoint_int.h"
 
 void
+run_list_replace(struct run_list *list, uint32_t at, uint32_t n,
+                 const struct checkpoint_run *with)
+{
+    uint32_t added = with != NULL;
+
+    CHECK(at + n <= list->n && list->n - n + added <= CHECKPOINT_RUNS_MAX);
+    memmove(&list->run[at + added], &list->run[at + n],
+            (list->n - at - n) * sizeof list->run[0]);
+    list->n = list->n - n + added;
+    if (with != NULL)
+        list->run[at] = *with;
+}
+
+uint64_t
+runs_size(const struct checkpoint_run *run, uint32_t n)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t i = 0; i < n; i++)
+        bytes += run[i].bytes;
+    return bytes;
+}
+
+void
 builder_begin(struct builder *b, struct run_target *target, struct run_list *list,
               uint64_t after, uint64_t last, int64_t compacted, uint64_t part_bytes)
 {
@@ -40,7 +64,27 @@ builder_free(struct builder *b)
 t4_status
 builder_make_room(struct builder *b, struct error *error)
 {
-    return b->list->n < RUNS_HIGH ? T4_OK : fold_list(b->target, b->list, error);
+    struct run_list *list = b->list;
+    uint32_t available = list->n, own;
+    struct fork_point shared;
+    t4_status status = T4_OK;
+
+    if (list->n >= RUNS_HIGH && b->await_room != NULL)
+        status = b->await_room(b->arg, list, &available, error);
+    if (status != T4_OK || list->n < RUNS_HIGH)
+        return status;
+    status = fold_find_shared(b->target->log, &shared, error);
+    if (status != T4_OK)
+        return status;
+    own = fold_span(list->run, list->n, shared);
+    return fold_list(b->target, list,
+                     fold_tier(list->run, own < available ? own : available), error);
+}
+
+uint64_t
+builder_progress(const struct builder *b)
+{
+    return b->done_bytes + (b->part.n > 0 ? b->bytes * b->part.next / b->part.n : 0);
 }
 
 /* Sorts the part, reduces it, and writes it as a run if anything is left. */
@@ -64,12 +108,10 @@ end_part(struct builder *b, uint64_t last, struct error *error)
     status = run_write(b->target, &records, &run, &made, error);
     sst_reduce_free(&reduce);
     run_index_free(&run);
-    if (status == T4_OK) {
-        memmove(&b->list->run[1], &b->list->run[0], b->list->n * sizeof b->list->run[0]);
-        b->list->run[0] = made;
-        b->list->n++;
-    }
+    if (status == T4_OK)
+        run_list_replace(b->list, 0, 0, &made);
     sst_sorter_clear(&b->part);
+    b->done_bytes += b->bytes;
     b->bytes = 0;
     b->part_first = last;
     return status == T4_E_NOTFOUND ? T4_OK : status;

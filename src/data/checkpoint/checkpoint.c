@@ -6,7 +6,7 @@
  * checkpoint, an entry that is old enough, or enough raw slots for an archive.  If
  * nothing is written, nothing is due, except one look at the store per day.  A failure is
  * shown, counted, and tried again after a pause, because no request depends on this
- * thread.
+ * thread.  lag.c slows writers down if the thread works, but cannot keep up.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -38,12 +38,26 @@ checkpointer_now(const struct checkpointer *c)
  * ------------------------------------------------------------------
  */
 
+/* A long round of removal is progress too, so pacing must not lapse. */
+static void
+on_removing(void *arg, const char *key, uint64_t bytes)
+{
+    struct checkpointer *c = arg;
+
+    (void)key, (void)bytes;
+    mutex_lock(&c->lock);
+    lag_note_progress(c, 0);
+    mutex_unlock(&c->lock);
+}
+
 struct checkpointer *
 checkpointer_new(const struct checkpointer_options *options)
 {
     struct checkpointer *c = mem_zalloc(sizeof *c);
 
     c->options = *options;
+    c->collector.removing = on_removing;
+    c->collector.arg = c;
     c->space.room = c->space.history_bytes = UINT64_MAX;
     if (c->options.least_interval_ns == 0)
         c->options.least_interval_ns =
@@ -70,6 +84,7 @@ checkpointer_mark(struct checkpointer *c, const struct checkpoint_mark *mark)
     c->raw_bytes += mark->bytes;
     if (c->first_ns == 0)
         c->first_ns = now;
+    lag_update(c);
     condition_signal(&c->wake);
     mutex_unlock(&c->lock);
 }
@@ -81,6 +96,8 @@ checkpointer_stop(struct checkpointer *c)
     c->stop = true;
     if (c->log != NULL)
         objectlog_stop(c->log);
+    folding_interrupt(c);
+    lag_update(c);
     condition_signal(&c->wake);
     mutex_unlock(&c->lock);
 }
@@ -106,7 +123,7 @@ checkpointer_look(struct checkpointer *c, struct checkpoint_view *out)
 {
     mutex_lock(&c->lock);
     *out = c->view;
-    out->pending_bytes = c->bytes;
+    lag_describe(c, out);
     mutex_unlock(&c->lock);
 }
 
@@ -146,28 +163,7 @@ has_enough_log(const struct checkpointer *c)
 uint64_t
 checkpoint_bytes(const struct checkpoint_object *o)
 {
-    uint64_t bytes = 0;
-
-    for (uint32_t i = 0; i < o->n_runs; i++)
-        bytes += o->run[i].bytes;
-    return bytes;
-}
-
-/* With limited room a fold must fit, and is also due if it halves the checkpoint. */
-static bool
-wants_fold(const struct checkpointer *c, const struct checkpoint_object *newest)
-{
-    uint64_t before = checkpoint_bytes(newest), after = before;
-    uint32_t span = fold_span(newest->run, newest->n_runs, c->shared);
-
-    if ((span < newest->n_runs || before < c->space.unfolded_bytes) &&
-        c->space.room == UINT64_MAX)
-        return span >= c->options.fold_runs;
-    if (c->space.room != UINT64_MAX && newest->compacted >= c->space.compacted)
-        after = smaller(before, c->space.live_bytes);
-    return after <= c->space.room &&
-           (fold_is_due(newest->run, newest->n_runs, (uint32_t)c->options.fold_runs) ||
-            (newest->n_runs >= 2 && after < before / 2));
+    return runs_size(o->run, o->n_runs);
 }
 
 static void
@@ -179,17 +175,19 @@ earlier(uint64_t *next, uint64_t at)
 
 /*
  * [lock] Returns when the next checkpoint is due; UINT64_MAX: there is nothing to put
- * into one, or no room for it.
+ * into one, no room for it, or a fold goes first.
  */
 static uint64_t
 checkpoint_at(const struct checkpointer *c, uint64_t now)
 {
-    uint64_t at, least = c->published_ns + least_interval(c);
+    uint64_t at,
+        least = c->published_ns + least_interval(c) / (has_enough_log(c) ? 2 : 1);
 
     ASSERT(mutex_is_held(&c->lock));
-    if (c->first_ns == 0 || smaller(c->bytes, c->space.live_bytes) >= c->space.room)
+    if (c->first_ns == 0 || smaller(c->bytes, c->space.live_bytes) >= c->space.room ||
+        folding_holds_checkpoints(c))
         return UINT64_MAX;
-    if (c->hurried > c->view.index)
+    if (c->hurried > c->view.index || lag_is_urgent(c))
         return now;
     at = has_enough_log(c) ? now : c->first_ns + c->options.set.interval_ns;
     return c->published_ns != 0 && at < least ? least : at;
@@ -212,7 +210,6 @@ collect_at(const struct checkpointer *c)
 static unsigned
 due(const struct checkpointer *c, uint64_t now, bool is_held, uint64_t *sleep_ns)
 {
-    const struct checkpoint_object *newest;
     uint64_t next = UINT64_MAX, at;
     unsigned work = 0;
 
@@ -229,18 +226,13 @@ due(const struct checkpointer *c, uint64_t now, bool is_held, uint64_t *sleep_ns
     }
     if (c->log == NULL)
         return WORK_OPEN;
-    newest = &objectlog_manifest(c->log)->newest;
     if (archive_is_due_locked(c))
         work |= WORK_ARCHIVE;
     at = checkpoint_at(c, now);
     earlier(&next, at);
     if (at <= now)
         work |= WORK_CHECKPOINT;
-    /*
-     * The next checkpoint will name the fold, so without new writes a fold would be
-     * useless.
-     */
-    if (!c->has_fold && c->first_ns != 0 && wants_fold(c, newest))
+    if (folding_has_work(c))
         work |= WORK_FOLD;
     at = collect_at(c);
     earlier(&next, at);
@@ -255,7 +247,7 @@ wait_for_work(struct checkpointer *c)
 {
     unsigned work = 0;
 
-    while (work == 0) {
+    for (bool was_idle = false; work == 0; was_idle = true) {
         bool is_held = c->options.held != NULL && c->options.held(c->options.arg);
         uint64_t sleep_ns = 0;
 
@@ -263,6 +255,10 @@ wait_for_work(struct checkpointer *c)
         mutex_lock(&c->lock);
         work = due(c, checkpointer_now(c), is_held, &sleep_ns);
         c->busy = work != 0;
+        c->lag.is_blocked = lag_is_urgent(c) && !(work & WORK_CHECKPOINT);
+        if (was_idle)
+            lag_begin_window(c);
+        lag_update(c);
         condition_broadcast(&c->idle);
         if (work == 0 && c->log != NULL)
             c->last_work = 0;
@@ -281,10 +277,13 @@ wait_for_work(struct checkpointer *c)
 static unsigned
 take_turn(struct checkpointer *c, unsigned work)
 {
+    /* An archive takes ARCHIVE_TARGET or more, so this many catch up with a checkpoint. */
+    uint64_t archives = ARCHIVES_PER_TURN + c->published_bytes / ARCHIVE_TARGET;
+
     if (work == WORK_OPEN)
         return work;
     /* An archive is a small step, and they must keep up with the writers. */
-    if ((work & ~c->failing & WORK_ARCHIVE) && c->archives_in_a_row++ < ARCHIVES_PER_TURN)
+    if ((work & ~c->failing & WORK_ARCHIVE) && c->archives_in_a_row++ < archives)
         return WORK_ARCHIVE;
     c->archives_in_a_row = 0;
     do
@@ -417,6 +416,7 @@ open_log(struct checkpointer *c, struct error *error)
     if (status != T4_OK)
         return status;
     c->suspect = false;
+    folding_follow_manifest(c);
     show(c);
     if (objectlog_manifest(log)->newest.index > 0 && c->options.covered != NULL)
         c->options.covered(c->options.arg, objectlog_manifest(log)->newest.index);
@@ -449,15 +449,16 @@ checkpointer_between(void *arg, struct error *error)
     return stop ? error_set(error, T4_E_CANCELLED, "stopped") : T4_OK;
 }
 
-t4_status
-checkpointer_between_archiving(void *arg, struct error *error)
+struct run_target
+checkpointer_target(const struct checkpointer *c, struct objectlog *log, uint64_t index)
 {
-    struct checkpointer *c = arg;
-    t4_status status = checkpointer_between(c, error);
-
-    while (status == T4_OK && !(c->failing & WORK_ARCHIVE) && archive_is_due(c))
-        status = archive_step(c, error);
-    return status;
+    return (struct run_target){.log = log,
+                               .term = c->options.term,
+                               .index = index,
+                               .metrics = c->options.metrics,
+                               .hashes_index = objectlog_lock(log)->data_format >=
+                                               DATA_FORMAT_INDEX_HASHES,
+                               .uploads_early = true};
 }
 
 static t4_status
@@ -486,8 +487,10 @@ checkpoint(struct checkpointer *c, struct error *error)
     if (status != T4_OK)
         return status;
     c->published_ns = checkpointer_now(c);
+    c->published_bytes = bytes;
     mutex_lock(&c->lock);
     c->bytes -= bytes;
+    c->lag.built = 0;
     c->first_ns = c->mark.index > mark.index ? c->published_ns : 0;
     mutex_unlock(&c->lock);
     show(c);
@@ -543,7 +546,7 @@ checkpointer_do(struct checkpointer *c, unsigned work, struct error *error)
     if (work & WORK_CHECKPOINT)
         return checkpoint(c, error);
     if (work & WORK_FOLD)
-        return publish_fold(c, error);
+        return folding_step(c, error);
     return collect_round(c, error);
 }
 
@@ -561,6 +564,8 @@ note_failure(struct checkpointer *c, t4_status status, const struct error *error
     c->retry_ns = checkpointer_now(c) + (pause < RETRY_MAX_NS ? pause : RETRY_MAX_NS);
     mutex_lock(&c->lock);
     c->view.failing = true;
+    c->lag.built = 0;
+    lag_update(c);
     snprintf(c->view.why, sizeof c->view.why, "%s", error->message);
     mutex_unlock(&c->lock);
     if (c->options.metrics != NULL)
@@ -583,20 +588,33 @@ note_success(struct checkpointer *c)
     mutex_unlock(&c->lock);
 }
 
+/* Work that is no longer due is no longer failing.  A fold that has only begun may be. */
+static void
+note_done(struct checkpointer *c, unsigned still_due)
+{
+    mutex_lock(&c->lock);
+    lag_note_progress(c, 0);
+    if (folding_is_under_way(c) || folding_has_work(c))
+        still_due |= WORK_FOLD;
+    mutex_unlock(&c->lock);
+    c->failing &= still_due;
+}
+
 static void *
 checkpoint_main(void *arg)
 {
     struct checkpointer *c = arg;
     unsigned work;
 
-    thread_yield_to_others();
     while (((work = wait_for_work(c)) & WORK_STOP) == 0) {
         struct error error = {0};
         unsigned kind = take_turn(c, work);
         t4_status status = checkpointer_do(c, kind, &error);
 
-        if (kind != WORK_OPEN) /* work that is no longer due is no longer failing */
-            c->failing = status == T4_OK ? c->failing & work & ~kind : c->failing | kind;
+        if (kind != WORK_OPEN && status == T4_OK)
+            note_done(c, work & ~kind);
+        else if (kind != WORK_OPEN)
+            c->failing |= kind;
         if (status == T4_E_PRECONDITION) {
             if (c->options.deposed != NULL)
                 c->options.deposed(c->options.arg, &error);
@@ -608,7 +626,10 @@ checkpoint_main(void *arg)
             note_failure(c, status, &error);
     }
     mutex_lock(&c->lock);
+    folding_interrupt(c);
     c->busy = false;
+    c->lag.is_blocked = true;
+    lag_update(c);
     condition_broadcast(&c->idle);
     mutex_unlock(&c->lock);
     return NULL;
@@ -633,6 +654,7 @@ checkpointer_pause(struct checkpointer *c)
     while (c->busy)
         condition_wait(&c->idle, &c->lock);
     mutex_unlock(&c->lock);
+    folding_cancel(c);
     close_log(c); /* the thread will start again from what the store says */
     c->failing = 0;
 }
@@ -644,7 +666,6 @@ checkpointer_restored(struct checkpointer *c, const struct checkpoint_object *re
     c->mark =
         (struct checkpoint_mark){.index = restored->index, .place = restored->place};
     c->first_ns = 0;
-    c->has_fold = false;
     mutex_unlock(&c->lock);
 }
 
@@ -665,6 +686,7 @@ checkpointer_free(struct checkpointer *c)
     checkpointer_stop(c);
     if (c->started)
         thread_join(&c->thread);
+    folding_cancel(c);
     objectlog_close(c->log);
     collector_free(&c->collector);
     condition_destroy(&c->wake);

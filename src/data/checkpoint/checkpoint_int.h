@@ -1,18 +1,5 @@
 /*
- * checkpoint_int.h - shared by the files of this folder.
- *
- * checkpoint.c  the handle and its thread: what is due when, failures
- * publish.c     turns a mark into a checkpoint in the manifest; drops one if the list is
- * full
- * survey.c      finds out whether an interval of the log deserves a checkpoint
- * build.c       turns an interval of the log into runs
- * fold.c        folds runs into one base
- * run_write.c   turns sorted records into files and a run index in the store
- * archive.c     moves raw slots of the chain into archives
- * collect.c     finds and removes objects that are no longer needed
- * pins.c        decides whether the registry of branches allows that
- * seed.c        creates a store that begins with a checkpoint
- * retire.c      decides which checkpoints come off the list (pure)
+ * checkpoint_int.h - shared by the files of this folder, which README.md lists.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -35,7 +22,9 @@
 #define BUILD_BYTES (32u << 20)
 #define FOLD_RUNS 16u
 /* With this many runs, a checkpoint folds them before it is published. */
-#define RUNS_HIGH 48u
+#define RUNS_HIGH 60u
+#define FOLDS_MAX (CHECKPOINT_RUNS_MAX / 2) /* each has two runs at least */
+#define UPLOADS_MAX 3u
 
 /*
  * --- writing a run
@@ -69,19 +58,41 @@ struct fork_point {
     uint64_t term, index;
 };
 
+struct file_upload {
+    const struct run_target *target; /* NULL: none is in flight */
+    char key[SST_KEY_BYTES];
+    struct buffer object;
+    struct thread thread;
+    t4_status status;
+    struct error error;
+};
+
 /* Where to write new objects. */
 struct run_target {
     struct objectlog *log;
     uint64_t term, index;         /* of the checkpoint that they are for */
     const struct file_set *reuse; /* files that may be named again; NULL: none */
     struct metrics *metrics;      /* may be NULL */
-    struct fork_point shared;     /* set by fold_list() */
+    bool hashes_index;            /* write files of the cheaper format */
+    bool uploads_early;           /* do not wait for one file before making the next */
+    uint32_t folded;              /* runs; set by fold_list() */
     uint64_t uploaded, reused;    /* total bytes so far */
     bool resumes;                 /* look for each file before uploading it */
     /* Called between two files.  Any status but OK ends the writing.  May be NULL. */
     t4_status (*between)(void *arg, struct error *error);
     void *arg;
+    struct file_upload upload[UPLOADS_MAX];
+    unsigned n_uploads; /* so far */
 };
+
+/* The key contains the hash of the body, so anything else under it is damaged and replaced. */
+t4_status uploads_put(const struct run_target *t, const char *key, struct t4_slice body,
+                      struct error *error);
+/* Exchanges *object for a spare buffer.  A failure is that of an earlier upload. */
+t4_status uploads_begin(struct run_target *t, const char key[SST_KEY_BYTES],
+                        struct buffer *object, struct error *error);
+/* Waits for all uploads.  Returns `status`, or if that is OK, the first failure. */
+t4_status uploads_end(struct run_target *t, t4_status status, struct error *error);
 
 /*
  * Writes reduced records as a run.  The caller sets the members of `run` from first_index
@@ -115,16 +126,30 @@ struct run_list {
     uint32_t n;
 };
 
+/* Replaces n runs from `at` on with one, or with none if that is NULL. */
+void run_list_replace(struct run_list *list, uint32_t at, uint32_t n,
+                      const struct checkpoint_run *with);
+uint64_t runs_size(const struct checkpoint_run *run,
+                   uint32_t n); /* bytes of their files */
+
 struct builder {
     struct run_target *target;
     struct run_list *list; /* new runs are added at its head */
     int64_t compacted;     /* the compacted revision at the end */
     uint64_t after, last;  /* the interval */
     uint64_t part_bytes;   /* log per run */
+    /*
+     * Called if the list is full.  It may shorten the list, and says how many of the newest
+     * runs the builder may fold.  NULL: all.
+     */
+    t4_status (*await_room)(void *arg, struct run_list *list, uint32_t *available,
+                            struct error *error);
+    void *arg;
 
     struct sst_sorter part;
     /* Log in the current part; the part begins after entry part_first. */
     uint64_t bytes, part_first;
+    uint64_t done_bytes; /* log in earlier parts */
     int64_t revision;
 };
 
@@ -134,11 +159,13 @@ void builder_begin(struct builder *b, struct run_target *target, struct run_list
 log_entry_fn builder_entry; /* arg: struct builder */
 /* Writes the last part.  INVALID: not all entries were given. */
 t4_status builder_end(struct builder *b, struct error *error);
-/* Folds the list into one run if it has RUNS_HIGH or more. */
+/* How much of the log is in files by now. */
+uint64_t builder_progress(const struct builder *b);
+/* Folds runs if the list has RUNS_HIGH or more. */
 t4_status builder_make_room(struct builder *b, struct error *error);
 void builder_free(struct builder *b);
 
-/* True if the upper runs are so large, compared with the rest, that folding is due. */
+/* For a small checkpoint: true if it has `most` runs, or if the upper ones are large. */
 bool fold_is_due(const struct checkpoint_run *run, uint32_t n, uint32_t most);
 /*
  * How many of the newest runs a fold should merge.  That is all of them, unless the
@@ -146,11 +173,27 @@ bool fold_is_due(const struct checkpoint_run *run, uint32_t n, uint32_t most);
  */
 uint32_t fold_span(const struct checkpoint_run *run, uint32_t n,
                    struct fork_point shared);
+t4_status fold_find_shared(struct objectlog *log, struct fork_point *shared,
+                           struct error *error);
+/* How many of the newest n runs belong together by their size. */
+uint32_t fold_tier(const struct checkpoint_run *run, uint32_t n);
+
+struct fold_rules {
+    uint32_t runs;      /* checkpointer_options.fold_runs */
+    uint32_t available; /* the newest runs that no other fold has taken */
+    struct fork_point shared;
+    uint64_t unfolded_bytes; /* as in checkpoint_space */
+    uint64_t base_age_ms;
+};
+/* How many of the newest runs should be folded now; 0: none. */
+uint32_t fold_due_span(const struct checkpoint_run *run, uint32_t n,
+                       const struct fold_rules *rules);
 /*
- * Merges the list's newest fold_span() runs into one.  Files that come out unchanged keep
- * their names.
+ * Merges the list's newest `span` runs into one, or all if only a base has room for the
+ * result.  Files that come out unchanged keep their names.
  */
-t4_status fold_list(struct run_target *t, struct run_list *list, struct error *error);
+t4_status fold_list(struct run_target *t, struct run_list *list, uint32_t span,
+                    struct error *error);
 
 /* --- the list ----------------------------------------------------------------------- */
 
@@ -207,6 +250,11 @@ struct collector {
     /* May be NULL. */
     void (*removing)(void *arg, const char *key, uint64_t bytes);
 
+    /* The indexes of folds that no checkpoint names yet. */
+    uint64_t spared[FOLDS_MAX];
+    uint32_t n_spared;
+    bool spares_any_fold; /* another process leads, and its folds are unknown */
+
     struct known_run *known;
     struct known_pin *pins;
     uint64_t registry_counter; /* the highest one seen */
@@ -235,6 +283,30 @@ t4_status pins_read(struct collector *g, bool thorough, const struct registry **
 
 /* --- the handle --------------------------------------------------------------------- */
 
+/* A fold that no checkpoint names yet. */
+struct fold {
+    struct checkpointer *owner;
+    struct objectlog *log; /* its own handle */
+    uint64_t index;        /* in the names of its objects */
+    struct run_list before;
+    struct run_list after;        /* belongs to its thread until it has ended */
+    uint32_t span;                /* [lock] its inputs are the newest runs of `before` */
+    bool is_cancelled, has_ended; /* [lock] */
+    t4_status status;             /* [lock] once it has ended */
+    struct error error;
+    struct thread thread;
+    struct fold *next;
+};
+
+struct checkpoint_lag {
+    uint64_t built;       /* log that the checkpoint in progress has put into files */
+    uint64_t progress_ns; /* when the checkpointer last got something done */
+    uint64_t speed;       /* bytes of log per second of work */
+    uint64_t window_ns, window_bytes; /* for the next measurement of the speed */
+    uint64_t rate;                    /* what writers were last allowed */
+    bool is_blocked;                  /* a checkpoint is urgent, but may not begin */
+};
+
 struct checkpointer {
     struct checkpointer_options options;
 
@@ -252,6 +324,9 @@ struct checkpointer {
     struct condition idle;
     struct checkpoint_view view; /* [lock] */
     struct condition shown;      /* the view has changed */
+    struct checkpoint_lag lag;   /* [lock] */
+    struct fold *folds;          /* newest first; take the lock to change the list */
+    bool awaits_fold;            /* [lock] */
     struct thread thread;
     bool started;
 
@@ -265,14 +340,13 @@ struct checkpointer {
     unsigned failing;   /* the kinds of work whose last attempt failed */
     unsigned last_work; /* the kind that ran last; 0: the thread was idle since */
     unsigned archives_in_a_row;
+    uint64_t published_bytes;      /* log in the last checkpoint */
     struct checkpoint_space space; /* as of the last look at what is due */
     bool suspect; /* part of a checkpoint was damaged, perhaps of the newest one */
     bool dirty;   /* there may be new garbage since the last round */
-    bool has_fold;
-    uint32_t fold_inputs; /* how many of the last runs were folded ... */
-    struct checkpoint_run folded_run[CHECKPOINT_RUNS_MAX];
-    struct run_list fold;     /* ... into these */
-    struct fork_point shared; /* as of the last fold */
+    struct fork_point shared;   /* as of the last fold */
+    struct checkpoint_run base; /* the lowest run of the newest checkpoint ... */
+    uint64_t base_ms;           /* ... and the time of the first one that had it */
 };
 
 enum work {
@@ -289,14 +363,42 @@ uint64_t checkpoint_bytes(const struct checkpoint_object *o); /* of its runs' fi
 uint64_t checkpointer_now(const struct checkpointer *c);
 /* Called between two files of a run.  CANCELLED: told to stop. */
 t4_status checkpointer_between(void *c, struct error *error);
-/* The same, but also makes archives that are due, because a fold may take long. */
-t4_status checkpointer_between_archiving(void *c, struct error *error);
+struct run_target checkpointer_target(const struct checkpointer *c, struct objectlog *log,
+                                      uint64_t index);
+
+/* folding.c */
+bool folding_has_work(const struct checkpointer *c);          /* [lock] */
+bool folding_is_under_way(const struct checkpointer *c);      /* [lock] */
+bool folding_holds_checkpoints(const struct checkpointer *c); /* [lock] */
+/* Reports a fold that has failed, or begins one that is due. */
+t4_status folding_step(struct checkpointer *c, struct error *error);
+/* Folds the newest runs.  If the checkpointer has no thread, this waits for the result. */
+t4_status folding_begin(struct checkpointer *c, uint32_t span, struct error *error);
+/* [lock] Replaces the inputs of finished folds with their results. */
+void folding_apply(const struct checkpointer *c, struct run_list *list);
+/* For builder.await_room. */
+t4_status folding_await_room(void *c, struct run_list *list, uint32_t *available,
+                             struct error *error);
+/* Forgets the folds whose inputs the newest checkpoint no longer has. */
+void folding_follow_manifest(struct checkpointer *c);
+void folding_interrupt(struct checkpointer *c); /* [lock] any thread; does not wait */
+void folding_cancel(struct checkpointer *c);
+/* The most that their results take in the store. */
+uint64_t folding_unnamed_bytes(struct checkpointer *c);
+
+/* lag.c: all need the lock. */
+bool lag_is_urgent(const struct checkpointer *c);
+/* Tells the writers how fast they may be. */
+void lag_update(struct checkpointer *c);
+void lag_note_progress(struct checkpointer *c, uint64_t built);
+/* The thread was idle, which says nothing about its speed. */
+void lag_begin_window(struct checkpointer *c);
+void lag_describe(const struct checkpointer *c, struct checkpoint_view *out);
 
 /* publish.c: turns the log up to the mark into a checkpoint. */
 t4_status publish(struct checkpointer *c, const struct checkpoint_mark *mark,
                   struct error *error);
 t4_status publish_survey(struct checkpointer *c, uint64_t last, struct error *error);
-t4_status publish_fold(struct checkpointer *c, struct error *error);
 /* Writes `next` as the manifest, with our term and generation. */
 t4_status publish_manifest(struct checkpointer *c, struct manifest_object *next,
                            struct error *error);
@@ -322,7 +424,6 @@ t4_status publish_retirement(struct checkpointer *c, struct error *error);
 void publish_retirement_of_damaged(struct checkpointer *c);
 
 /* archive.c */
-bool archive_is_due(struct checkpointer *c);
 bool archive_is_due_locked(const struct checkpointer *c); /* [lock] */
 t4_status archive_step(struct checkpointer *c, struct error *error);
 

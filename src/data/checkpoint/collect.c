@@ -5,7 +5,7 @@
  * lists the store, and only then deletes.  An object goes if neither of the two reaches
  * it, and if it is as old as the newest checkpoint or has a lower term.  A later manifest
  * only names objects that the replaced one reaches, or newer ones.  So a removal may come
- * late without harm.
+ * late without harm.  Folds are the exception: see is_spared().
  *
  * Raw segments go when an archive holds them.  This process knows those of archives that
  * it has made.  To find others, and late PUTs of former leaders, it lists wal/ from the
@@ -287,6 +287,23 @@ is_old(const struct manifest_object *m, uint64_t term, uint64_t index)
     return m->n_checkpoints > 0 && term == m->newest.term && index <= m->newest.index;
 }
 
+/*
+ * True for the objects of a fold that a later checkpoint may name.  The newest checkpoint
+ * still has all inputs of such a fold, and they have lower indexes.
+ */
+static bool
+is_spared(const struct collector *g, const struct manifest_object *m, uint64_t term,
+          uint64_t index)
+{
+    bool spared = false;
+
+    for (uint32_t i = 0; i < g->n_spared; i++)
+        spared |= index == g->spared[i];
+    for (uint32_t i = 0; g->spares_any_fold && i < m->newest.n_runs; i++)
+        spared |= index > m->newest.run[i].index;
+    return spared && term == m->term;
+}
+
 static bool
 is_listed(const struct manifest_object *m, uint64_t term, int64_t revision,
           uint64_t index)
@@ -320,10 +337,10 @@ look_at(void *arg, struct t4_slice key, const struct t4_object_info *info)
         goes = is_old(s->m, term, index) && !is_listed(s->m, term, revision, index) &&
                !is_pinned(s->g, term, index);
     else if (run_key_parse(key, hash, &term, &index))
-        goes = is_old(s->m, term, index) &&
+        goes = is_old(s->m, term, index) && !is_spared(s->g, s->m, term, index) &&
                !file_set_has(&s->needed->runs, hash, term, index);
     else if (sst_key_parse(key, hash, &term, &index))
-        goes = is_old(s->m, term, index) &&
+        goes = is_old(s->m, term, index) && !is_spared(s->g, s->m, term, index) &&
                !file_set_has(&s->needed->files, hash, term, index);
     else if (archive_key_parse(key, &term, &index)) /* term and index hold slots here */
         goes = index < s->m->archive.next_slot;
@@ -629,7 +646,13 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
     if (status == T4_OK && objectlog_lock(g.log)->move <= MOVE_DONE)
         status = objectlog_refuse_marked(g.log, error);
     if (status == T4_OK) {
+        const struct lock_object *lock = objectlog_lock(g.log);
+
         g.term = objectlog_manifest(g.log)->term;
+        /* The lock may have been read before the manifest's term began. */
+        g.spares_any_fold =
+            lock->term < g.term ||
+            (!lock->released && lock->data_format >= DATA_FORMAT_LONG_FOLDS);
         if (o->dry_run)
             show_retirements(o, objectlog_manifest(g.log));
         status = collect_beside_server(&g, error);

@@ -1,9 +1,13 @@
 /*
- * fold.c - folds runs into one base.
+ * fold.c - which runs to fold, and their merge.
  *
  * Every checkpoint reaches back to the first entry of the log, so all of its runs
  * together can become a base.  That removes superseded versions and tombstones that
  * nobody can read any more.  One file of each run is in memory at a time.
+ *
+ * Rewriting a large base for every few new runs would make the cost of a write grow with
+ * the database.  So the base waits until as much lies above it.  Until then, folds of the
+ * newest runs of similar size (a tier) limit the number of runs.
  *
  * Runs that are shared with a parent or a child stay as they are while the newer runs are
  * small.  A few scattered writes would otherwise rewrite every shared file.
@@ -15,7 +19,11 @@
 #include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
 
-#define SHARED_RUNS_MAX (RUNS_HIGH - FOLD_RUNS)
+#define SHARED_RUNS_MAX 32u
+#define SMALL_BYTES (16u << 20) /* runs of this total size are not worth tiers */
+#define TIER_RUNS_LEAST 8u
+/* Deletions leave little above the base, but may have made most of it garbage. */
+#define BASE_AGE_MS (UINT64_C(3) * 3600 * 1000)
 
 /*
  * The next checkpoint will name the fold.  So this already counts what that one will add,
@@ -55,22 +63,57 @@ fold_span(const struct checkpoint_run *run, uint32_t n, struct fork_point shared
     return folded * 2 >= rest ? n : span;
 }
 
-static t4_status
-find_shared(struct run_target *t, struct error *error)
+/* A run joins only if the result is three times its size, so no byte is rewritten often. */
+uint32_t
+fold_tier(const struct checkpoint_run *run, uint32_t n)
+{
+    uint32_t span = 0;
+    uint64_t bytes = 0;
+
+    while (span < n && (span < TIER_RUNS_LEAST || run[span].bytes <= bytes / 2 ||
+                        bytes + run[span].bytes <= SMALL_BYTES))
+        bytes += run[span++].bytes;
+    return span;
+}
+
+uint32_t
+fold_due_span(const struct checkpoint_run *run, uint32_t n,
+              const struct fold_rules *rules)
+{
+    uint32_t own = fold_span(run, n, rules->shared);
+    uint32_t available = own < rules->available ? own : rules->available;
+    uint64_t bytes = runs_size(run, n);
+    bool size_counts = bytes >= rules->unfolded_bytes,
+         are_many = available >= rules->runs;
+
+    if (available < 2)
+        return 0;
+    if (available < n)
+        return are_many ? fold_tier(run, available) : 0;
+    if (bytes <= SMALL_BYTES)
+        return are_many || (size_counts && fold_is_due(run, n, rules->runs)) ? n : 0;
+    if ((size_counts && bytes >= 2 * run[n - 1].bytes) ||
+        (are_many && rules->base_age_ms >= BASE_AGE_MS))
+        return n;
+    return n >= 2 * rules->runs ? fold_tier(run, n) : 0;
+}
+
+t4_status
+fold_find_shared(struct objectlog *log, struct fork_point *shared, struct error *error)
 {
     const struct ancestry *ancestry;
     const struct registry *r;
-    t4_status status = objectlog_ancestry(t->log, &ancestry, error);
+    t4_status status = objectlog_ancestry(log, &ancestry, error);
 
     if (status != T4_OK)
         return status;
-    t->shared = (struct fork_point){ancestry_inherited(ancestry), UINT64_MAX};
-    status = objectlog_read_registry(t->log, &r, error);
+    *shared = (struct fork_point){ancestry_inherited(ancestry), UINT64_MAX};
+    status = objectlog_read_registry(log, &r, error);
     for (size_t i = 0; status == T4_OK && i < r->n; i++) {
         const struct checkpoint_name *c = &r->line[i].checkpoint;
 
-        if (is_after(t->shared, c->term, c->index))
-            t->shared = (struct fork_point){c->term, c->index};
+        if (is_after(*shared, c->term, c->index))
+            *shared = (struct fork_point){c->term, c->index};
     }
     return status == T4_E_CORRUPT ? T4_OK : status; /* sharing only saves space */
 }
@@ -88,6 +131,7 @@ open_inputs(struct run_target *t, const struct checkpoint_run *runs, uint32_t n,
         status = run_reader_open(&in[i], t->log, &runs[i], true, error);
         if (status != T4_OK)
             return status;
+        in[i].checks_blocks = true;
         source[i] = run_reader_source(&in[i]);
         for (size_t k = 0; k < in[i].run.n; k++)
             file_set_add(files, in[i].run.sst[k].info.sha256, in[i].run.sst[k].term,
@@ -136,29 +180,19 @@ fold_runs(struct run_target *t, const struct checkpoint_run *runs, uint32_t n,
 }
 
 t4_status
-fold_list(struct run_target *t, struct run_list *list, struct error *error)
+fold_list(struct run_target *t, struct run_list *list, uint32_t span, struct error *error)
 {
     struct checkpoint_run folded;
-    uint32_t span, made;
-    t4_status status = find_shared(t, error);
+    t4_status status = fold_runs(t, list->run, span, span == list->n, &folded, error);
 
-    if (status != T4_OK)
-        return status;
-    span = fold_span(list->run, list->n, t->shared);
-    if (span == 0)
-        return T4_OK;
-    status = fold_runs(t, list->run, span, span == list->n, &folded, error);
     /* Tombstones of system records may have filled the index.  Only a base drops them. */
     if (status == T4_E_NOSPACE && span < list->n) {
         span = list->n;
         status = fold_runs(t, list->run, span, true, &folded, error);
     }
-    if (status != T4_OK && status != T4_E_NOTFOUND)
+    t->folded = span;
+    if (status != T4_OK && status != T4_E_NOTFOUND) /* that means: no record is left */
         return status;
-    made = status == T4_OK; /* otherwise no record is left */
-    memmove(&list->run[made], &list->run[span], (list->n - span) * sizeof folded);
-    list->n -= span - made;
-    if (made > 0)
-        list->run[0] = folded;
+    run_list_replace(list, 0, span, status == T4_OK ? &folded : NULL);
     return T4_OK;
 }

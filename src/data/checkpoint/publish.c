@@ -5,11 +5,6 @@
  * manifest, which names it.  If that fails, the objects are orphans.  They are removed
  * once there is a newer checkpoint (or a newer leader).
  *
- * A fold is made between two checkpoints from the runs of the newest one, and the next
- * one names it.  Its objects have an index above the newest checkpoint's, so that they do
- * not look like orphans meanwhile.  That is why no checkpoint is published while a fold
- * is being written.
- *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
@@ -35,35 +30,38 @@ publish_survey(struct checkpointer *c, uint64_t last, struct error *error)
                     c->survey.index, last, survey_entry, &c->survey, error);
 }
 
-/*
- * Starts with the runs of the newest checkpoint, with the folded ones replaced by their
- * fold.
- */
 static void
-begin_list(const struct checkpointer *c, struct run_list *list)
+take_finished_folds(struct checkpointer *c, struct run_list *list)
 {
-    const struct checkpoint_object *newest = &objectlog_manifest(c->log)->newest;
-
-    *list = (struct run_list){.n = newest->n_runs};
-    memcpy(list->run, newest->run, newest->n_runs * sizeof list->run[0]);
-    if (!c->has_fold || c->fold_inputs != list->n ||
-        memcmp(list->run, c->folded_run, list->n * sizeof list->run[0]) != 0)
-        return;
-    *list = c->fold;
+    mutex_lock(&c->lock);
+    folding_apply(c, list);
+    mutex_unlock(&c->lock);
 }
 
 struct building {
     struct builder builder;
-    struct survey *survey;
+    struct checkpointer *c;
 };
+
+static t4_status
+between_files(void *arg, struct error *error)
+{
+    struct building *b = arg;
+
+    mutex_lock(&b->c->lock);
+    lag_note_progress(b->c, builder_progress(&b->builder));
+    mutex_unlock(&b->c->lock);
+    return checkpointer_between(b->c, error);
+}
 
 /* Completes the survey on the way. */
 static t4_status
 build_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
     struct building *b = arg;
+    struct survey *survey = &b->c->survey;
     t4_status status =
-        index > b->survey->index ? survey_entry(b->survey, index, bytes, error) : T4_OK;
+        index > survey->index ? survey_entry(survey, index, bytes, error) : T4_OK;
 
     return status == T4_OK ? builder_entry(&b->builder, index, bytes, error) : status;
 }
@@ -81,20 +79,21 @@ build(struct checkpointer *c, struct run_list *list, const struct checkpoint_mar
       struct error *error)
 {
     const struct checkpoint_object *newest = &objectlog_manifest(c->log)->newest;
-    struct run_target target = {.log = c->log,
-                                .term = c->options.term,
-                                .index = mark->index,
-                                .metrics = c->options.metrics,
-                                .between = checkpointer_between,
-                                .arg = c};
+    struct run_target target = checkpointer_target(c, c->log, mark->index);
     struct chain_floor place = newest->place;
     int64_t compacted = compacted_at(&c->survey, mark);
-    struct building b = {.survey = &c->survey};
+    struct building b = {.c = c};
     t4_status status;
 
+    *list = (struct run_list){.n = newest->n_runs};
+    memcpy(list->run, newest->run, newest->n_runs * sizeof list->run[0]);
+    target.between = between_files;
+    target.arg = &b;
     builder_begin(&b.builder, &target, list, newest->index, mark->index, compacted,
                   c->options.build_bytes);
     b.builder.part.region.pool = c->options.pool;
+    b.builder.await_room = folding_await_room;
+    b.builder.arg = c;
     status = log_read(c->log, c->options.wal, &place, newest->index, mark->index,
                       build_entry, &b, error);
     if (status == T4_OK && c->survey.compacted != compacted) /* the next try knows it */
@@ -181,10 +180,10 @@ publish(struct checkpointer *c, const struct checkpoint_mark *mark, struct error
 
     if (status != T4_OK)
         return status;
-    begin_list(c, &list);
     status = build(c, &list, mark, error);
     if (status != T4_OK)
         return error_wrap(error, "the checkpoint at entry %" PRIu64, mark->index), status;
+    take_finished_folds(c, &list);
     fill(c, mark, &list, &o);
     status = checkpoint_put(c->log, &o, sha, error);
     if (status != T4_OK)
@@ -194,44 +193,13 @@ publish(struct checkpointer *c, const struct checkpoint_mark *mark, struct error
     status = publish_manifest(c, &next, error);
     if (status != T4_OK)
         return status;
-    c->has_fold = false; /* this checkpoint has named it */
+    folding_follow_manifest(c);
     c->dirty = true;
     c->survey = (struct survey){.index = o.index,
                                 .revision = o.revision,
                                 .compacted = o.compacted,
                                 .time_ms = o.time_ms};
     report(c, &o, began);
-    return T4_OK;
-}
-
-t4_status
-publish_fold(struct checkpointer *c, struct error *error)
-{
-    const struct checkpoint_object *newest = &objectlog_manifest(c->log)->newest;
-    struct run_target target = {.log = c->log,
-                                .term = c->options.term,
-                                .index = newest->index + 1,
-                                .metrics = c->options.metrics,
-                                .between = checkpointer_between_archiving,
-                                .arg = c};
-    uint64_t began = checkpointer_now(c);
-    t4_status status;
-
-    c->fold_inputs = newest->n_runs;
-    memcpy(c->folded_run, newest->run, newest->n_runs * sizeof newest->run[0]);
-    c->has_fold = false;
-    begin_list(c, &c->fold);
-    status = fold_list(&target, &c->fold, error);
-    if (status != T4_OK)
-        return error_wrap(error, "folding the runs of the newest checkpoint"), status;
-    c->shared = target.shared;
-    c->has_fold = true;
-    if (c->options.metrics != NULL) {
-        metric_add(c->options.metrics, METRIC_CHECKPOINT_FOLDS, 1);
-        metric_add(c->options.metrics, METRIC_CHECKPOINT_REUSED, (int64_t)target.reused);
-        metric_observe(c->options.metrics, METRIC_CHECKPOINT_SECONDS,
-                       checkpointer_now(c) - began);
-    }
     return T4_OK;
 }
 
@@ -316,11 +284,10 @@ cut_log(struct checkpointer *c, struct manifest_object *next, bool *changed,
  * assumes that they are of equal size; the next round measures again.
  */
 static uint32_t
-checkpoints_over_limit(const struct checkpointer *c, const struct manifest_object *m)
+checkpoints_over_limit(struct checkpointer *c, const struct manifest_object *m)
 {
     uint64_t kept = c->collector.result.kept_bytes, limit = c->space.history_bytes;
-    uint64_t present =
-        checkpoint_bytes(&m->newest) + (c->has_fold ? c->fold.run[0].bytes : 0);
+    uint64_t present = checkpoint_bytes(&m->newest) + folding_unnamed_bytes(c);
     uint64_t history = kept > present ? kept - present : 0;
 
     if (history <= limit || m->n_checkpoints < 2)

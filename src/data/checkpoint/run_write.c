@@ -107,35 +107,10 @@ count_upload(struct run_target *t, uint64_t bytes)
         metric_add(t->metrics, METRIC_CHECKPOINT_UPLOADED, (int64_t)bytes);
 }
 
-static t4_status
-note_found(void *found, struct t4_slice key, const struct t4_object_info *info)
-{
-    (void)key;
-    (void)info;
-    *(bool *)found = true;
-    return T4_OK;
-}
-
-/*
- * The key contains the hash of these bytes, so anything else under it is damaged: replace
- * it.
- */
-static t4_status
-create(struct run_target *t, const char *key, struct t4_slice body, struct error *error)
-{
-    bool found = false;
-    t4_status status =
-        t->resumes ? objectlog_walk(t->log, key, "", note_found, &found, error) : T4_OK;
-
-    if (status == T4_OK && !found)
-        status = objectlog_create(t->log, key, body, error);
-    return status == T4_E_EXISTS ? objectlog_replace(t->log, key, body, error) : status;
-}
-
 /* Puts the writer's current file into the store and into the run. */
 static t4_status
 finish_file(struct run_target *t, struct sst_writer *w, struct buffer *object,
-            struct run_index *run, uint64_t *bytes, struct error *error)
+            struct run_index *run, uint64_t *bytes, bool is_last, struct error *error)
 {
     const struct file_name *same;
     char key[SST_KEY_BYTES];
@@ -148,14 +123,17 @@ finish_file(struct run_target *t, struct sst_writer *w, struct buffer *object,
     same = t->reuse != NULL ? file_set_find(t->reuse, info.sha256) : NULL;
     if (same != NULL) {
         t->reused += info.object_bytes;
-        return run_index_add(run, &info, same->term, same->index, error);
+        status = run_index_add(run, &info, same->term, same->index, error);
+    } else {
+        sst_key(key, info.sha256, t->term, t->index);
+        status = t->uploads_early && !is_last
+                     ? uploads_begin(t, key, object, error)
+                     : uploads_put(t, key, buffer_slice(object), error);
+        if (status != T4_OK)
+            return status;
+        count_upload(t, info.object_bytes);
+        status = run_index_add(run, &info, t->term, t->index, error);
     }
-    sst_key(key, info.sha256, t->term, t->index);
-    status = create(t, key, buffer_slice(object), error);
-    if (status != T4_OK)
-        return status;
-    count_upload(t, info.object_bytes);
-    status = run_index_add(run, &info, t->term, t->index, error);
     if (status == T4_OK && t->between != NULL)
         status = t->between(t->arg, error);
     return status;
@@ -178,7 +156,7 @@ write_files(struct run_target *t, struct sst_source *records, struct sst_writer 
             status = sst_writer_add(system, key, value, error);
         } else if (status == T4_OK) {
             if (sst_writer_records(w) > 0 && sst_cut_here(w, key))
-                status = finish_file(t, w, &object, run, bytes, error);
+                status = finish_file(t, w, &object, run, bytes, false, error);
             if (status == T4_OK)
                 status = sst_writer_add(w, key, value, error);
         }
@@ -186,12 +164,13 @@ write_files(struct run_target *t, struct sst_source *records, struct sst_writer 
             break;
     }
     if (status == T4_E_NOTFOUND) /* the end of the records */
-        status = sst_writer_records(w) > 0 ? finish_file(t, w, &object, run, bytes, error)
-                                           : T4_OK;
+        status = sst_writer_records(w) > 0
+                     ? finish_file(t, w, &object, run, bytes, true, error)
+                     : T4_OK;
     if (status == T4_OK && sst_writer_records(system) > 0)
         status = sst_writer_finish(system, &run->system, &info, error);
     buffer_free(&object);
-    return status;
+    return uploads_end(t, status, error);
 }
 
 static t4_status
@@ -207,7 +186,7 @@ put_index(struct run_target *t, const struct run_index *run, struct checkpoint_r
     run_key(key, out->sha256, t->term, t->index);
     /* Readers would take a larger index for a damaged one. */
     status = object.len <= RUN_OBJECT_MAX
-                 ? create(t, key, buffer_slice(&object), error)
+                 ? uploads_put(t, key, buffer_slice(&object), error)
                  : error_set(error, T4_E_NOSPACE,
                              "the leases, modules and stored results of calls exceed the "
                              "%u MiB that a checkpoint has for them",
@@ -230,6 +209,8 @@ run_write(struct run_target *t, struct sst_source *records, struct run_index *ru
 
     *out = (struct checkpoint_run){
         .term = t->term, .index = t->index, .is_base = run->is_base};
+    if (t->hashes_index)
+        sst_writer_set_format(w, SST_HASHES_INDEX);
     status = write_files(t, records, w, system, run, &out->bytes, error);
     sst_writer_free(system);
     sst_writer_free(w);

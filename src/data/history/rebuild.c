@@ -85,18 +85,20 @@ open_older(struct rebuild *r, const struct checkpoint_object *o, struct error *e
 /* --- the file ----------------------------------------------------------------------- */
 
 static t4_status
-write_file(struct sst_source *records, struct buffer *object, struct sst_info *info,
+write_file(struct sst_source *records, const struct sst_info *lost, struct buffer *object,
            struct error *error)
 {
     struct sst_writer *w = sst_writer_new(NULL);
     struct t4_slice key, value;
+    struct sst_info info;
     t4_status status;
 
+    sst_writer_imitate(w, lost);
     while ((status = records->next(records->state, &key, &value, error)) == T4_OK &&
            (status = sst_writer_add(w, key, value, error)) == T4_OK)
         ;
     if (status == T4_E_NOTFOUND)
-        status = sst_writer_finish(w, object, info, error);
+        status = sst_writer_finish(w, object, &info, error);
     sst_writer_free(w);
     return status;
 }
@@ -109,7 +111,6 @@ make_file(struct rebuild *r, struct buffer *object, struct error *error)
     struct sst_reduce reduce = {.compacted = r->run->compacted,
                                 .is_base = r->run->is_base};
     struct sst_source records;
-    struct sst_info info;
     t4_status status;
 
     source[0] = sst_sorter_source(&r->changes);
@@ -118,7 +119,7 @@ make_file(struct rebuild *r, struct buffer *object, struct error *error)
     merge = sst_merge_new(source, r->n_older + 1);
     reduce.source = sst_merge_source(merge);
     records = sst_reduce_source(&reduce);
-    status = write_file(&records, object, &info, error);
+    status = write_file(&records, &r->file->info, object, error);
     if (status == T4_OK)
         status = sst_check_object(buffer_slice(object), &r->file->info, error);
     sst_reduce_free(&reduce);

@@ -361,9 +361,11 @@ t4_status
 objectlog_create(struct objectlog *c, const char *key, struct t4_slice body,
                  struct error *error)
 {
-    t4_status status = objectlog_put(c, key, body, NULL, is_same_body, &body, TRY,
-                                     &c->object, NULL, error);
+    struct buffer there = {0}; /* not the handle's, since several threads may call this */
+    t4_status status =
+        objectlog_put(c, key, body, NULL, is_same_body, &body, TRY, &there, NULL, error);
 
+    buffer_free(&there);
     /* CORRUPT: a sealed store does not return the bytes of a damaged object. */
     if (status == T4_E_PRECONDITION || status == T4_E_CORRUPT)
         return error_set(error, T4_E_EXISTS,

@@ -1,0 +1,202 @@
+/*
+ * pacing_test.c - writers, their pacing and a slow checkpointer, on a simulated clock.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "data/checkpoint/checkpoint_int.h"
+#include "node/pacing_int.h"
+#include "node/request_int.h"
+
+#define MB UINT64_C(1000000)
+#define LIMIT (1000 * MB)
+#define WRITERS 8
+
+/* Each writer sends its next request a millisecond after the last one has passed. */
+struct world {
+    struct env env;
+    struct checkpointer *c;
+    struct pacing pacing;
+    struct node_request request[WRITERS];
+    uint64_t sent_ns[WRITERS]; /* 0: no request is held */
+    uint64_t now, rate, until_ns;
+    uint64_t building; /* the size of the checkpoint in progress */
+    uint64_t written, most_lag, longest_wait_ns;
+};
+
+static uint64_t
+clock_of(void *world)
+{
+    return ((struct world *)world)->now;
+}
+
+static void
+on_pace(void *world, uint64_t rate, uint64_t until_ns)
+{
+    ((struct world *)world)->rate = rate;
+    ((struct world *)world)->until_ns = until_ns;
+}
+
+static void
+begin(struct world *w, uint64_t max_lag)
+{
+    *w = (struct world){.env = {.state = w, .boot_ns = clock_of}, .now = 100 * SECOND};
+    w->c = checkpointer_new(&(struct checkpointer_options){
+        .env = &w->env,
+        .set = {.interval_bytes = MB, .max_lag_bytes = max_lag},
+        .arg = w,
+        .pace = on_pace});
+    for (int i = 0; i < WRITERS; i++)
+        w->request[i] = (struct node_request){.op = NODE_PUT, .bytes = 100000};
+}
+
+static void
+end(struct world *w)
+{
+    while (pacing_next(&w->pacing, 0, w->now) != NULL)
+        ;
+    fair_free(&w->pacing.held);
+    checkpointer_free(w->c);
+}
+
+static void
+pass(struct world *w, const struct node_request *r)
+{
+    uint64_t *sent = &w->sent_ns[r - w->request];
+
+    if (w->now - *sent > w->longest_wait_ns)
+        w->longest_wait_ns = w->now - *sent;
+    *sent = 0;
+    w->written += r->bytes;
+    checkpointer_mark(w->c, &(struct checkpoint_mark){.bytes = r->bytes});
+}
+
+static void
+build(struct world *w, uint64_t bytes)
+{
+    struct checkpointer *c = w->c;
+
+    mutex_lock(&c->lock);
+    w->most_lag = c->bytes > w->most_lag ? c->bytes : w->most_lag;
+    if (w->building == 0 && lag_is_urgent(c))
+        w->building = c->bytes;
+    if (w->building > 0 && bytes > 0)
+        lag_note_progress(c, c->lag.built + bytes);
+    if (c->lag.built >= w->building) {
+        c->bytes -= w->building;
+        c->lag.built = w->building = 0;
+    }
+    mutex_unlock(&c->lock);
+}
+
+/* Returns the bytes written meanwhile.  `speed` is the checkpointer's. */
+static uint64_t
+run(struct world *w, uint64_t ms, uint64_t speed)
+{
+    uint64_t before = w->written;
+
+    for (; ms > 0; ms--, w->now += MILLISECOND) {
+        uint64_t rate = w->now < w->until_ns ? w->rate : 0;
+        struct node_request *r;
+
+        for (int i = 0; i < WRITERS; i++) {
+            if (w->sent_ns[i] != 0)
+                continue;
+            w->sent_ns[i] = w->now;
+            if (!pacing_hold(&w->pacing, &w->request[i], rate, w->now))
+                pass(w, &w->request[i]);
+        }
+        while ((r = pacing_next(&w->pacing, rate, w->now)) != NULL)
+            pass(w, r);
+        build(w, speed / 1000);
+    }
+    return w->written - before;
+}
+
+#define FULL_SPEED (800 * MB) /* of the writers */
+
+static void
+test_writers_settle_at_the_speed_of_checkpoints(void **unused)
+{
+    struct world w;
+
+    (void)unused;
+    begin(&w, LIMIT);
+    run(&w, 20000, 50 * MB);
+    for (int i = 0; i < 300; i++) /* across several checkpoints */
+        assert_in_range(run(&w, 100, 50 * MB), 4 * MB, 6 * MB);
+    assert_in_range(w.most_lag, LIMIT / 2, LIMIT);
+    end(&w);
+}
+
+static void
+test_no_write_waits_long(void **unused)
+{
+    struct world w;
+
+    (void)unused;
+    begin(&w, LIMIT);
+    run(&w, 30000, MB);
+    assert_int_equal(w.longest_wait_ns, PACING_MAX_NS);
+    end(&w);
+}
+
+static void
+test_only_slowness_paces(void **unused)
+{
+    struct world w;
+
+    (void)unused;
+    begin(&w, LIMIT);
+    assert_int_equal(run(&w, 1000, 2 * FULL_SPEED), FULL_SPEED);
+    run(&w, 10000, 50 * MB);
+    run(&w, 6000, 0); /* the store hangs */
+    assert_int_equal(run(&w, 1000, 0), FULL_SPEED);
+    run(&w, 10000, 50 * MB); /* it is back, and the lag is far above the limit */
+    assert_in_range(run(&w, 1000, 50 * MB), 20 * MB, 30 * MB);
+    w.c->view.failing = true;
+    run(&w, 100, 50 * MB);
+    assert_int_equal(run(&w, 1000, 50 * MB), FULL_SPEED);
+    end(&w);
+    begin(&w, 0);
+    assert_int_equal(run(&w, 1000, MB), FULL_SPEED);
+    end(&w);
+}
+
+static void
+test_only_writes_of_clients_wait(void **unused)
+{
+    static const int others[] = {NODE_LEASE_KEEPALIVE, NODE_LEASE_TIME_TO_LIVE,
+                                 NODE_BARRIER, NODE_ALARM, NODE_INTERNAL_EXPIRE};
+    struct world w;
+
+    (void)unused;
+    begin(&w, LIMIT);
+    run(&w, 10000, MB);
+    assert_true(w.pacing.held.length > 0);
+    for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
+        struct node_request r = {.op = (enum node_op)others[i]};
+
+        assert_false(pacing_hold(&w.pacing, &r, w.rate, w.now));
+    }
+    end(&w);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_writers_settle_at_the_speed_of_checkpoints),
+        cmocka_unit_test(test_no_write_waits_long),
+        cmocka_unit_test(test_only_slowness_paces),
+        cmocka_unit_test(test_only_writes_of_clients_wait),
+    };
+
+    return cmocka_run_group_tests_name("pacing", tests, NULL, NULL);
+}

@@ -1,0 +1,363 @@
+/*
+ * folding.c - the folds that run beside the checkpointer, each on a thread of its own.
+ *
+ * A fold takes the newest runs of the newest checkpoint that no other fold has taken.  Later
+ * checkpoints put their runs on top, and the first one after the fold's end names its result
+ * instead of its inputs.  So a long fold of the base holds up neither checkpoints nor the
+ * short folds of their runs.
+ *
+ * The objects of a fold have the index after that of the checkpoint where it began.  Once
+ * there is a newer checkpoint they look like orphans, so every removal spares them.  The
+ * `t4 gc` of older releases does not, so in their formats checkpoints wait for the fold.
+ *
+ * Threads: the checkpointer's, except for fold_main() and what it calls.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "base/memory.h"
+#include "data/checkpoint/checkpoint_int.h"
+
+#define FREE_RUNS_LEAST 8u /* folding fewer gains too little room for its cost */
+#define LOOK_NS (SECOND / 10)
+
+/* --- on the fold's thread ----------------------------------------------------------- */
+
+static t4_status
+between_files(void *arg, struct error *error)
+{
+    struct fold *f = arg;
+    struct checkpointer *c = f->owner;
+    bool ends;
+
+    mutex_lock(&c->lock);
+    ends = f->is_cancelled;
+    if (c->awaits_fold) /* then this is the checkpoint's progress */
+        lag_note_progress(c, c->lag.built);
+    mutex_unlock(&c->lock);
+    return ends ? error_set(error, T4_E_CANCELLED, "stopped") : T4_OK;
+}
+
+static void *
+fold_main(void *arg)
+{
+    struct fold *f = arg;
+    struct checkpointer *c = f->owner;
+    struct metrics *metrics = c->options.metrics;
+    struct run_target target = checkpointer_target(c, f->log, f->index);
+    uint64_t began = checkpointer_now(c);
+    t4_status status;
+
+    target.between = between_files;
+    target.arg = f;
+    status = fold_list(&target, &f->after, f->span, &f->error);
+    if (status == T4_OK && metrics != NULL) {
+        metric_add(metrics, METRIC_CHECKPOINT_FOLDS, 1);
+        metric_add(metrics, METRIC_CHECKPOINT_REUSED, (int64_t)target.reused);
+        metric_observe(metrics, METRIC_CHECKPOINT_SECONDS, checkpointer_now(c) - began);
+    }
+    mutex_lock(&c->lock);
+    f->span = target.folded;
+    f->status = status;
+    f->has_ended = true;
+    condition_broadcast(&c->wake);
+    mutex_unlock(&c->lock);
+    return NULL;
+}
+
+/* --- folds and lists ---------------------------------------------------------------- */
+
+static bool
+is_same_run(const struct checkpoint_run *a, const struct checkpoint_run *b)
+{
+    return a->term == b->term && a->index == b->index &&
+           memcmp(a->sha256, b->sha256, sizeof a->sha256) == 0;
+}
+
+/* [lock] Returns where the fold's inputs begin among the runs, or n if one is missing. */
+static uint32_t
+find_inputs(const struct fold *f, const struct checkpoint_run *run, uint32_t n)
+{
+    uint32_t at = 0;
+
+    while (at < n && !is_same_run(&run[at], &f->before.run[0]))
+        at++;
+    for (uint32_t i = 0; i < f->span; i++)
+        if (at + i >= n || !is_same_run(&run[at + i], &f->before.run[i]))
+            return n;
+    return at;
+}
+
+/* [lock] How many of the newest runs no fold has taken. */
+static uint32_t
+free_runs(const struct checkpointer *c, const struct checkpoint_run *run, uint32_t n)
+{
+    uint32_t least = n;
+
+    for (const struct fold *f = c->folds; f != NULL; f = f->next) {
+        uint32_t at = find_inputs(f, run, n);
+
+        least = at < least ? at : least;
+    }
+    return least;
+}
+
+void
+folding_apply(const struct checkpointer *c, struct run_list *list)
+{
+    ASSERT(mutex_is_held(&c->lock));
+    for (const struct fold *f = c->folds; f != NULL; f = f->next) {
+        uint32_t at = find_inputs(f, list->run, list->n);
+
+        if (f->has_ended && f->status == T4_OK && at < list->n)
+            run_list_replace(list, at, f->span,
+                             f->after.n + f->span > f->before.n ? f->after.run : NULL);
+    }
+}
+
+bool
+folding_is_under_way(const struct checkpointer *c)
+{
+    ASSERT(mutex_is_held(&c->lock));
+    for (const struct fold *f = c->folds; f != NULL; f = f->next)
+        if (!f->has_ended)
+            return true;
+    return false;
+}
+
+bool
+folding_holds_checkpoints(const struct checkpointer *c)
+{
+    /* With little room, a checkpoint could also take the space that the fold needs. */
+    return folding_is_under_way(c) &&
+           (objectlog_lock(c->log)->data_format < DATA_FORMAT_LONG_FOLDS ||
+            c->space.room != UINT64_MAX);
+}
+
+/* [lock] */
+static struct fold *
+find_failed(const struct checkpointer *c)
+{
+    struct fold *f = c->folds;
+
+    while (f != NULL && (!f->has_ended || f->status == T4_OK))
+        f = f->next;
+    return f;
+}
+
+t4_status
+folding_await_room(void *arg, struct run_list *list, uint32_t *available,
+                   struct error *error)
+{
+    struct checkpointer *c = arg;
+
+    mutex_lock(&c->lock);
+    for (;;) {
+        folding_apply(c, list);
+        *available = free_runs(c, list->run, list->n);
+        if (list->n < RUNS_HIGH || *available >= FREE_RUNS_LEAST || c->stop || c->paused)
+            break;
+        if (!folding_is_under_way(c)) { /* the folds that took the runs have failed */
+            *available = list->n;
+            break;
+        }
+        c->awaits_fold = true;
+        condition_wait_for(&c->wake, &c->lock, LOOK_NS);
+        c->awaits_fold = false;
+    }
+    mutex_unlock(&c->lock);
+    return checkpointer_between(c, error);
+}
+
+/* --- what is due -------------------------------------------------------------------- */
+
+/* With limited room a fold must fit, and is also due if it halves the checkpoint. */
+static bool
+is_due_with_little_room(const struct checkpointer *c,
+                        const struct checkpoint_object *newest)
+{
+    uint64_t before = checkpoint_bytes(newest), after = before;
+
+    if (newest->compacted >= c->space.compacted && c->space.live_bytes < before)
+        after = c->space.live_bytes;
+    return c->folds == NULL && after <= c->space.room &&
+           (fold_is_due(newest->run, newest->n_runs, (uint32_t)c->options.fold_runs) ||
+            (newest->n_runs >= 2 && after < before / 2));
+}
+
+/* [lock] How many of the newest checkpoint's runs should be folded now; 0: none. */
+static uint32_t
+due_span(const struct checkpointer *c)
+{
+    const struct checkpoint_object *newest = &objectlog_manifest(c->log)->newest;
+    struct fold_rules rules = {.runs = (uint32_t)c->options.fold_runs,
+                               .available = free_runs(c, newest->run, newest->n_runs),
+                               .shared = c->shared,
+                               .unfolded_bytes = c->space.unfolded_bytes,
+                               .base_age_ms = newest->time_ms - c->base_ms};
+
+    if (c->space.room == UINT64_MAX)
+        return fold_due_span(newest->run, newest->n_runs, &rules);
+    return is_due_with_little_room(c, newest)
+               ? fold_span(newest->run, newest->n_runs, c->shared)
+               : 0;
+}
+
+bool
+folding_has_work(const struct checkpointer *c)
+{
+    /* Only a later checkpoint can name a fold, so without new writes it would be useless. */
+    return find_failed(c) != NULL || (c->first_ns != 0 && due_span(c) > 0);
+}
+
+/* --- beginning and ending ----------------------------------------------------------- */
+
+/* Tells the collector which objects to spare. */
+static void
+spare(struct checkpointer *c)
+{
+    c->collector.n_spared = 0;
+    for (const struct fold *f = c->folds; f != NULL; f = f->next)
+        c->collector.spared[c->collector.n_spared++] = f->index;
+}
+
+static void
+drop(struct checkpointer *c, struct fold *f)
+{
+    struct fold **link = &c->folds;
+
+    mutex_lock(&c->lock);
+    while (*link != f)
+        link = &(*link)->next;
+    *link = f->next;
+    f->is_cancelled = true;
+    mutex_unlock(&c->lock);
+    objectlog_stop(f->log);
+    if (c->started)
+        thread_join(&f->thread);
+    objectlog_close(f->log);
+    mem_free(f);
+    spare(c);
+}
+
+t4_status
+folding_begin(struct checkpointer *c, uint32_t span, struct error *error)
+{
+    const struct checkpoint_object *newest = &objectlog_manifest(c->log)->newest;
+    enum objectlog_found found;
+    struct objectlog *log;
+    struct fold *f;
+    t4_status status = objectlog_open(objectlog_options(c->log), &log, &found, error);
+
+    if (status != T4_OK)
+        return status;
+    CHECK(c->collector.n_spared < FOLDS_MAX);
+    f = mem_alloc(sizeof *f);
+    *f = (struct fold){.owner = c,
+                       .log = log,
+                       .index = newest->index + 1,
+                       .span = span,
+                       .before.n = newest->n_runs,
+                       .next = c->folds};
+    memcpy(f->before.run, newest->run, sizeof f->before.run);
+    f->after = f->before;
+    mutex_lock(&c->lock);
+    c->folds = f;
+    mutex_unlock(&c->lock);
+    spare(c);
+    if (c->started)
+        thread_start(&f->thread, "t4-fold", fold_main, f);
+    else
+        fold_main(f);
+    return T4_OK;
+}
+
+t4_status
+folding_step(struct checkpointer *c, struct error *error)
+{
+    struct fold *failed;
+    uint32_t span;
+    t4_status status;
+
+    mutex_lock(&c->lock);
+    failed = find_failed(c);
+    mutex_unlock(&c->lock);
+    if (failed != NULL) {
+        status = failed->status;
+        *error = failed->error;
+        drop(c, failed);
+    } else if ((status = fold_find_shared(c->log, &c->shared, error)) == T4_OK) {
+        mutex_lock(&c->lock);
+        span = due_span(c);
+        mutex_unlock(&c->lock);
+        if (span > 0)
+            status = folding_begin(c, span, error);
+    }
+    if (status != T4_OK)
+        error_wrap(error, "folding the runs of the newest checkpoint");
+    return status;
+}
+
+/* A base dates from the oldest listed checkpoint that may have named it. */
+static void
+note_base(struct checkpointer *c, const struct manifest_object *m)
+{
+    const struct checkpoint_run *base;
+
+    if (m->newest.n_runs == 0)
+        return;
+    base = &m->newest.run[m->newest.n_runs - 1];
+    if (is_same_run(base, &c->base))
+        return;
+    c->base_ms = m->newest.time_ms;
+    for (uint32_t i = 0; i < m->n_checkpoints && m->checkpoint[i].index >= base->index;
+         i++)
+        c->base_ms = m->checkpoint[i].time_ms;
+    c->base = *base;
+}
+
+void
+folding_follow_manifest(struct checkpointer *c)
+{
+    const struct manifest_object *m = objectlog_manifest(c->log);
+
+    for (struct fold *f = c->folds, *next; f != NULL; f = next) {
+        bool is_needed;
+
+        next = f->next;
+        mutex_lock(&c->lock);
+        is_needed = find_inputs(f, m->newest.run, m->newest.n_runs) < m->newest.n_runs;
+        mutex_unlock(&c->lock);
+        if (!is_needed)
+            drop(c, f);
+    }
+    note_base(c, m);
+}
+
+void
+folding_interrupt(struct checkpointer *c)
+{
+    ASSERT(mutex_is_held(&c->lock));
+    for (struct fold *f = c->folds; f != NULL; f = f->next) {
+        f->is_cancelled = true;
+        objectlog_stop(f->log);
+    }
+}
+
+void
+folding_cancel(struct checkpointer *c)
+{
+    while (c->folds != NULL)
+        drop(c, c->folds);
+}
+
+uint64_t
+folding_unnamed_bytes(struct checkpointer *c)
+{
+    uint64_t bytes = 0;
+
+    mutex_lock(&c->lock);
+    for (const struct fold *f = c->folds; f != NULL; f = f->next)
+        bytes += f->has_ended ? f->after.run[0].bytes : runs_size(f->before.run, f->span);
+    mutex_unlock(&c->lock);
+    return bytes;
+}
