@@ -19,6 +19,9 @@
 
 /* We stop reading from a client that has this many unanswered creates. */
 #define OWED_MAX 1024u
+#define OWED_WHEN_SHORT 16u /* if its account has no room in watch_memory */
+#define QUEUED_BYTES 768u   /* struct queued, and the first block of its message */
+#define CHARGE_MESSAGES 8u  /* one charge covers this many queued ones */
 
 struct queued {
     struct queued *next;
@@ -30,13 +33,15 @@ struct watch_call {
     struct stream stream;
     struct service_watch watch;
     struct mutex lock;
-    struct watch_stream *hub;    /* [lock] NULL before opening and after closing */
-    uint32_t owed;               /* [lock] upper bound on unanswered creates */
-    bool paused;                 /* [lock] not reading */
-    bool sending;                /* [lock] the stream has a message */
-    struct queued *first, *last; /* [lock] the messages that follow it */
-    size_t burst_bytes;          /* [lock] accepted since the hub last waited */
-    bool hub_waits;              /* [lock] until all of them are sent */
+    struct watch_stream *hub;          /* [lock] NULL before opening and after closing */
+    uint32_t owed;                     /* [lock] upper bound on unanswered creates */
+    bool paused;                       /* [lock] not reading */
+    bool sending;                      /* [lock] the stream has a message */
+    struct queued *first, *last;       /* [lock] the messages that follow it */
+    uint32_t n_queued;                 /* [lock] since the queue was last empty */
+    struct usage_holding queue_memory; /* [lock] */
+    size_t burst_bytes;                /* [lock] accepted since the hub last waited */
+    bool hub_waits;                    /* [lock] until all of them are sent */
 };
 
 static struct watch_call *
@@ -46,6 +51,20 @@ watch_of(struct stream *s)
 }
 
 /* --- the hub's transport ------------------------------------------------------------------ */
+
+static bool
+is_short_of_memory(const struct watch_call *w)
+{
+    return !usage_has_room(w->stream.admission.account, USAGE_WATCH_MEMORY, 1);
+}
+
+/* [lock] */
+static void
+charge_queue(struct watch_call *w, uint32_t messages)
+{
+    usage_hold(&w->queue_memory, w->stream.admission.account, USAGE_WATCH_MEMORY,
+               (uint64_t)messages * QUEUED_BYTES);
+}
 
 /* [lock] */
 static void
@@ -58,6 +77,10 @@ enqueue(struct watch_call *w, struct chain *message, bool more)
     q->more = more;
     *(w->first != NULL ? &w->last->next : &w->first) = q;
     w->last = q;
+    if (w->n_queued++ % CHARGE_MESSAGES == 0) {
+        w->hub_waits |= is_short_of_memory(w);
+        charge_queue(w, w->n_queued + (w->hub_waits ? 0 : CHARGE_MESSAGES - 1));
+    }
 }
 
 static void
@@ -160,7 +183,8 @@ watch_message(struct stream *s, const ProtobufCMessage *message)
         switch (m->request_union_case) {
         case ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST:
             create(w->hub, m->create_request);
-            w->paused = ++w->owed >= OWED_MAX;
+            w->paused = ++w->owed >= OWED_MAX ||
+                        (w->owed >= OWED_WHEN_SHORT && is_short_of_memory(w));
             break;
         case ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CANCEL_REQUEST:
             watch_stream_cancel(w->hub, m->cancel_request->watch_id);
@@ -192,6 +216,10 @@ watch_sent(struct stream *s)
     mutex_lock(&w->lock);
     q = w->first;
     w->sending = q != NULL;
+    if (q == NULL && w->n_queued > 0) {
+        w->n_queued = 0;
+        charge_queue(w, 0);
+    }
     if (q != NULL) {
         w->first = q->next;
     } else if (w->hub_waits && w->hub != NULL) {
@@ -228,6 +256,7 @@ watch_release(struct stream *s)
         chain_free(&q->message);
         mem_free(q);
     }
+    charge_queue(w, 0);
     mutex_destroy(&w->lock);
 }
 
