@@ -260,15 +260,20 @@ accounts_cannot_fill_every_pool_of_memory(void **state)
         }
         assert_true(usage_has_room(greedy[0], USAGE_RESPONSE_MEMORY, 1000));
         assert_true(usage_has_room(modest, USAGE_RESPONSE_MEMORY, capacity / 8));
-        usage_force(greedy[2], USAGE_EVENT_MEMORY, capacity);
+        usage_force(greedy[2], USAGE_WATCH_MEMORY, capacity);
         assert_true(usage_has_room(modest, USAGE_RESPONSE_MEMORY, capacity / 16));
-        usage_release(greedy[2], USAGE_EVENT_MEMORY, capacity);
+        usage_release(greedy[2], USAGE_WATCH_MEMORY, capacity);
         usage_release(greedy[1], USAGE_BACKLOG, capacity);
         assert_true(usage_has_room(greedy[2], USAGE_RESPONSE_MEMORY, capacity));
         usage_release(greedy[0], USAGE_WORK_MEMORY, capacity);
         for (int i = 0; i < 3; i++)
             usage_account_unref(greedy[i]);
     }
+    /* Many streams wait for the same events. */
+    usage_set_limit(server, USAGE_EVENT_MEMORY, capacity / 4);
+    usage_force(modest, USAGE_EVENT_MEMORY, 100 * capacity);
+    assert_true(usage_has_room(modest, USAGE_WORK_MEMORY, capacity));
+    usage_release(modest, USAGE_EVENT_MEMORY, 100 * capacity);
     usage_account_unref(modest);
 }
 

@@ -544,7 +544,7 @@ pin(const struct inquiry *q, struct service_request *r)
  * Copies what the users and roles say about the caller into its account, unless another thread
  * has already copied a newer version.
  */
-static void
+static __attribute__((noinline)) void
 describe_account(const struct inquiry *q, struct usage_account *account)
 {
     struct service *s = q->service;

@@ -101,8 +101,9 @@ without_excess(const struct usage_counter *c, uint64_t total, uint64_t mine)
 
 /* Repeats until no other thread has changed the amount meanwhile. */
 static void
-update_excess(struct usage_counter *c, struct usage_counter *above)
+update_excess(struct usage_counter *c)
 {
+    struct usage_counter *above = c->above;
     uint64_t amount;
 
     do {
@@ -114,40 +115,47 @@ update_excess(struct usage_counter *c, struct usage_counter *above)
     } while (amount != c->amount);
 }
 
+/*
+ * Finishes a change of `own` that has got as far as `at`.  n may be negative, modulo 2^64.  Not
+ * inlined, so that the usual charge saves no registers.
+ */
 static __attribute__((noinline)) void
-update_excesses(struct usage_account *a, enum usage_pool pool)
+add_with_excess(struct usage_counter *own, struct usage_counter *at, uint64_t n)
 {
-    for (; a->parent != NULL; a = a->parent)
-        update_excess(&a->counter[pool], &a->parent->counter[pool]);
+    while ((at = at->above) != NULL)
+        at->amount += n;
+    for (; own->above != NULL; own = own->above)
+        update_excess(own);
 }
 
 /*
- * Returns true if the account and all above it are within their limits.  An account can only
+ * Returns true if this counter and all above it are within their limits.  An account can only
  * exceed the capacity if the total does, so there is usually no excess to update.
  */
 static inline bool
-add(struct usage_account *a, enum usage_pool pool, uint64_t n)
+add(struct usage_counter *own, uint64_t n)
 {
-    bool is_within = true;
-
-    for (struct usage_account *at = a; at != NULL; at = at->parent) {
-        struct usage_counter *c = &at->counter[pool];
-
-        if (atomic_fetch_add(&c->amount, n) + n > c->limit || c->excess_below != 0)
-            is_within = false;
-    }
-    if (!is_within)
-        update_excesses(a, pool);
-    return is_within;
+    for (struct usage_counter *c = own; c != NULL; c = c->above)
+        if ((c->amount += n) > c->limit || c->excess_below != 0) {
+            add_with_excess(own, c, n);
+            return false;
+        }
+    return true;
 }
 
+/*
+ * An event is charged to every stream that waits for it, but exists once.  The hub keeps all
+ * events within about twice their pool.
+ */
 static uint64_t
-memory_of(const struct usage_account *a)
+memory_of(const struct usage_account *a, uint64_t event_capacity)
 {
-    uint64_t bytes = 0;
+    uint64_t events = a->counter[USAGE_EVENT_MEMORY].amount;
+    uint64_t bytes = events / 2 < event_capacity ? events : 2 * event_capacity;
 
     for (int pool = 0; pool < USAGE_POOL_COUNT; pool++)
-        if (usage_pools[pool].unit == USAGE_UNIT_BYTES && !usage_pools[pool].is_spent)
+        if (usage_pools[pool].unit == USAGE_UNIT_BYTES && !usage_pools[pool].is_spent &&
+            pool != USAGE_EVENT_MEMORY)
             bytes += atomic_load_explicit(&a->counter[pool].amount, RELAXED);
     return bytes;
 }
@@ -160,10 +168,13 @@ memory_of(const struct usage_account *a)
 static bool
 holds_too_much_memory(const struct usage_account *a, uint64_t pending)
 {
-    uint64_t work = usage_capacity(a, USAGE_WORK_MEMORY), mine = memory_of(a) + pending;
+    uint64_t work = usage_capacity(a, USAGE_WORK_MEMORY);
+    uint64_t events = usage_capacity(a, USAGE_EVENT_MEMORY),
+             mine = memory_of(a, events) + pending;
 
     return work != USAGE_UNLIMITED && mine > work / 16 &&
-           !usage_is_within_share(2 * work, memory_of(a->parent) + pending, mine, false);
+           !usage_is_within_share(2 * work, memory_of(a->parent, events) + pending, mine,
+                                  false);
 }
 
 /* `pending` is a charge that has not been added yet. */
@@ -199,7 +210,7 @@ usage_charge(struct usage_account *a, enum usage_pool pool, uint64_t n)
     const struct usage_refusal *refusal;
 
     if (a == NULL || n == 0 ||
-        (add(a, pool, n) && a->counter[pool].amount <= MODEST_BYTES))
+        (add(&a->counter[pool], n) && a->counter[pool].amount <= MODEST_BYTES))
         return NULL;
     refusal = judge(a, pool, 0);
     if (refusal == NULL)
@@ -225,14 +236,24 @@ usage_has_room(const struct usage_account *a, enum usage_pool pool, uint64_t n)
 void
 usage_force(struct usage_account *a, enum usage_pool pool, uint64_t n)
 {
-    add(a, pool, n);
+    if (a != NULL)
+        add(&a->counter[pool], n);
 }
 
 void
 usage_release(struct usage_account *a, enum usage_pool pool, uint64_t n)
 {
     ASSERT(a == NULL || (!usage_pools[pool].is_spent && a->counter[pool].amount >= n));
-    add(a, pool, -n);
+    if (a == NULL)
+        return;
+    for (struct usage_counter *own = &a->counter[pool], *c = own; c != NULL;
+         c = c->above) {
+        c->amount -= n;
+        if (c->excess_below != 0) {
+            add_with_excess(own, c, -n);
+            return;
+        }
+    }
 }
 
 void

@@ -25,8 +25,10 @@ create(struct usage *u, struct usage_account *parent, enum usage_kind kind,
     a->parent = usage_account_ref(parent);
     a->kind = kind;
     a->references = 1;
-    for (int pool = 0; pool < USAGE_POOL_COUNT; pool++)
+    for (int pool = 0; pool < USAGE_POOL_COUNT; pool++) {
         atomic_init(&a->counter[pool].limit, USAGE_UNLIMITED);
+        a->counter[pool].above = parent != NULL ? &parent->counter[pool] : NULL;
+    }
     a->name_bytes = name.len;
     if (name.len > 0)
         memcpy(a->name, name.data, name.len);

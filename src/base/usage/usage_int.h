@@ -15,6 +15,7 @@ struct usage_counter {
     _Atomic uint64_t amount; /* held now, or spent in all */
     _Atomic uint64_t limit;
     _Atomic uint64_t refusals;
+    struct usage_counter *above; /* [const] the parent's */
     /* Only for held pools: what exceeds the parent's capacity, and the children's sum. */
     _Atomic uint64_t excess, excess_below;
     /* Only for spent pools. */
