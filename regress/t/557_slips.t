@@ -179,6 +179,8 @@ def certificates():
     expect("cert --host=old.example", prints="old.example\n")
     expect("cert --host=new.example", says="not valid for old.example", prints="it replaces a certificate for")
     expect("cert --client=ann --p12-password-file=secret", prints="ann.p12")
+    expect("cert --client=ann", 2, says="ann.p12 has a password")
+    expect("cert --client=ann --p12-password-file=secret", prints="with your password")
     for name, password in (("client", ""), ("ann", "hunter2")):
         done = subprocess.run(["openssl", "pkcs12", "-in", FOLDER / "t4-certs" / (name + ".p12"), "-nodes",
                                "-passin", "pass:" + password], capture_output=True, text=True)

@@ -157,6 +157,8 @@ cert(struct invocation *v)
         printf("created the CA %s/ca.pem; keep ca.key away from servers and clients\n",
                f->dir);
     if (status == T4_OK)
+        status = authority_check_bundle(authority, &client, &error);
+    if (status == T4_OK)
         status = issue_server(v, authority, made, server, &error);
     if (status == T4_OK)
         status = issue(v, authority, &client, &error);

@@ -135,6 +135,31 @@ write_bundle(const struct authority *a, const struct certificate_request *r,
     return status;
 }
 
+t4_status
+authority_check_bundle(const struct authority *a, const struct certificate_request *r,
+                       struct error *error)
+{
+    char path[PATH_BYTES];
+    PKCS12 *old;
+    BIO *file;
+    bool has_password;
+
+    if (r->bundle_password != NULL)
+        return T4_OK;
+    format_path(a, r->name, ".p12", path);
+    file = BIO_new_file(path, "rb");
+    old = file != NULL ? d2i_PKCS12_bio(file, NULL) : NULL;
+    has_password = old != NULL && PKCS12_parse(old, "", NULL, NULL, NULL) != 1;
+    PKCS12_free(old);
+    BIO_free(file);
+    tls_reason(); /* clears OpenSSL's errors */
+    if (!has_password)
+        return T4_OK;
+    error_set(error, T4_E_INVALID, "%s has a password, and the new file would have none",
+              path);
+    return error_hint(error, "give --p12-password-file, or delete that file first");
+}
+
 /* --- certificates -------------------------------------------------------------------------- */
 
 static bool

@@ -35,6 +35,10 @@ struct certificate_request {
 /* INVALID: the name or a host is malformed. */
 t4_status certificate_request_check(const struct certificate_request *r,
                                     struct error *error);
+/* INVALID: the request would replace a NAME.p12 that has a password by one without. */
+t4_status authority_check_bundle(const struct authority *a,
+                                 const struct certificate_request *r,
+                                 struct error *error);
 t4_status authority_issue(struct authority *a, const struct certificate_request *r,
                           struct error *error);
 /* Appends the hosts of an existing certificate, comma-separated.  Nothing if it has none. */
