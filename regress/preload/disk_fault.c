@@ -12,7 +12,7 @@
  *   eio                      fdatasync, fsync and writes through O_DSYNC fail with EIO
  *   once                     only the first of those fails. Later ones succeed, although
  *                            the kernel has lost the data of the first
- *   hang                     a sync on a polling thread creates CONTROL.hung, and waits
+ *   hang                     a sync on a thread that reads a socket creates CONTROL.hung, and waits
  *   engine                   so does a sync on the engine thread
  *   zeros                    so does the write of a page of zeros, on any thread
  *   write                    writes fail with EIO
@@ -274,7 +274,7 @@ hang_if_polling(void)
     char name[16] = "";
 
     pthread_getname_np(pthread_self(), name, sizeof name);
-    if (strcmp(name, "t4-grpc") == 0)
+    if (strcmp(name, "t4-grpc") == 0 || strcmp(name, "t4-peer") == 0)
         hang_during(FAULT_HANG);
     else if (strcmp(name, "t4-engine") == 0)
         hang_during(FAULT_ENGINE);

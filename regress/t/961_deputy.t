@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""961_deputy.t - the disk hangs while the polling thread syncs a lone write itself.
+"""961_deputy.t - the disk hangs while the thread that has read a lone write syncs it itself.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -13,6 +13,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import t4test
+from clustertest import Cluster, retry, wait_for
 from diskfault import Disk
 from etcdclient import Client
 from storetest import metric, until
@@ -21,21 +22,28 @@ TAP = t4test.Tap()
 POOL = concurrent.futures.ThreadPoolExecutor()
 
 
+def put_until_hung(disk, client, thread):
+    """Returns the key and the future of the put in whose sync that thread hangs."""
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(disk.path + ".hung")
+    disk.says("hang")
+    for number in range(100):  # another thread may take the first write after a pause
+        key = b"%s/%d" % (thread.encode(), number)
+        stuck = POOL.submit(client.put, key)
+        until(lambda: stuck.done() or os.path.exists(disk.path + ".hung"))
+        if not stuck.done():
+            break
+    TAP.ok(not stuck.done(), thread + " syncs a lone write")
+    return key, stuck
+
+
 @contextlib.contextmanager
 def hanging():
     """Yields a server whose polling thread hangs in the sync of the put `stuck` of `key`."""
     with t4test.T4(["--grpc-transport=own"]) as server:
         disk = Disk(server)
-        disk.says("hang")
         with contextlib.closing(Client(server.start().address)) as client:
-            for number in range(100):  # the sync thread takes the first write after a pause
-                key = b"lone/%d" % number
-                stuck = POOL.submit(client.put, key)
-                until(lambda: stuck.done() or os.path.exists(disk.path + ".hung"))
-                if not stuck.done():
-                    break
-            TAP.ok(not stuck.done(), "the polling thread syncs a lone write")
-            yield server, disk, client, key, stuck
+            yield server, disk, client, *put_until_hung(disk, client, "the polling thread")
 
 
 def others_are_served():
@@ -75,7 +83,59 @@ def server_stops():
             TAP.equal(client.range(key).count, 1, "the write survives")
 
 
+def is_evaluated(leader, client, key):
+    """Sends a put, and returns its future once the leader has evaluated it."""
+    puts = metric(leader, "etcd_mvcc_put_total")
+    put = POOL.submit(client.put, key)
+    wait_for("the leader to evaluate a put", lambda: metric(leader, "etcd_mvcc_put_total") > puts)
+    return put
+
+
+def follower_hangs(leader, follower, disk):
+    key, stuck = put_until_hung(disk, leader.client, "a follower's reading thread")
+    TAP.equal(leader.client.range(key).count, 0, "that follower still confirms reads")
+    second = is_evaluated(leader, leader.client, key)
+    TAP.ok(not stuck.done() and not second.done(), "it acknowledges no write")
+    disk.good()
+    TAP.equal(second.result().header.revision - stuck.result().header.revision, 1, "both commit afterwards")
+    TAP.equal(follower.client.range(key).kvs[0].version, 2, "the follower has both")
+
+
+def leader_hangs(leader, follower, disk):
+    key, stuck = put_until_hung(disk, leader.client, "the leader's polling thread")
+    TAP.equal([server.client.range(key).count for server in (leader, follower)], [0, 0], "reads go on meanwhile")
+    disk.good()
+    stuck.result()
+
+    key, stuck = put_until_hung(disk, follower.client, "the leader's reading thread")
+    second = is_evaluated(leader, follower.client, key)
+    TAP.ok(not stuck.done() and not second.done(), "it takes more forwarded writes, and acknowledges none")
+    follower.kill()
+    follower.start(wait=False)
+    wait_for("a leader", lambda: follower.client.status().leader)
+    third = is_evaluated(leader, follower.client, key)
+    disk.good()
+    third.result()
+    TAP.equal(retry(follower.client.range, key).kvs[0].version, 3, "a new connection replaces the one that hung")
+
+
+def cluster_hangs():
+    with Cluster("--grpc-transport=own", "--election-timeout=60000") as cluster:
+        disks = {server: Disk(server) for server in (cluster.add(), cluster.add())}
+        for server in disks:
+            server.start(wait=False)
+        leader, follower = cluster.settle()
+        follower_hangs(leader, follower, disks[follower])
+        leader_hangs(leader, follower, disks[leader])
+
+        cluster.settle()
+        _, stuck = put_until_hung(disks[follower], leader.client, "the restarted follower's reading thread")
+        disks[follower].says("eio")
+        TAP.equal((follower.wait(), stuck.done()), (1, False), "if that sync fails, it exits and acknowledges nothing")
+
+
 others_are_served()
 sync_fails()
 server_stops()
+cluster_hangs()
 TAP.done()

@@ -39,6 +39,8 @@ struct node_cluster_options {
      * messages. It runs under the node's lock, so it must not block or call the node.
      */
     void (*send)(void *arg, uint64_t peer, struct t4_slice message);
+    /* The same for the notice of a commit, which may arrive out of order. NULL: use send(). */
+    void (*send_notice)(void *arg, uint64_t peer, struct t4_slice message);
     /* The view's leader, term, is_ready or has_left changed. No lock is held. */
     void (*changed)(void *arg);
 };

@@ -323,17 +323,20 @@ hear_leader(struct member *m, struct peer_message *p)
 {
     struct cluster_msg *msg = &p->msg;
     bool has_joined = msg->commit > 0 || msg->last > 0;
+    /* A notice may overtake other messages, or fall behind them. */
+    bool is_newest = msg->term != m->machine.term || msg->seq >= m->machine.seq;
 
     if (msg->term < m->machine.promise)
         return;
     m->heard_term = msg->term;
     if (msg->able)
         m->heard_at = m->machine.now;
-    m->heard.accepts = p->news.accepts;
+    if (is_newest)
+        m->heard.accepts = p->news.accepts;
     if (has_joined && p->news.generation != m->own.generation) {
         msg->install = true;
         msg->prev = msg->last = UINT64_MAX;
-    } else if (has_joined) {
+    } else if (has_joined && is_newest) {
         /* Its place in the chain is ours only if our log is known to be the same. */
         if (msg->term == m->machine.term &&
             m->machine.matched >= p->news.place.last_index)
@@ -463,6 +466,7 @@ member_new(struct node *n)
     m->intake = &n->intake;
     m->lead = &n->lead;
     m->nudge.run = member_log_nudge;
+    m->ask.run = member_ask;
     m->reader.member = m->swapper.member = m;
     m->unasked.tail = &m->unasked.head;
     m->asked.tail = &m->asked.head;
@@ -499,6 +503,8 @@ node_cluster_start(struct node *n, const struct node_cluster_options *o)
 
     mutex_lock(&m->lock);
     m->options = *o;
+    if (o->send_notice == NULL)
+        m->options.send_notice = o->send;
     m->peer[SELF].id = n->core.identity.member_id;
     m->read_id = random[0]; /* a response to an earlier process must not match */
     cluster_start(&m->machine, &protocol, core_now(m->core) / 1000, random[1],
@@ -537,6 +543,7 @@ member_free(struct member *m)
 {
     if (m == NULL)
         return;
+    deferred_wait(&m->ask);
     deferred_wait(&m->nudge);
     for (uint32_t i = 0; i < CLUSTER_MAX; i++)
         member_close_reader(&m->peer[i]);

@@ -8,11 +8,12 @@
  *   member.c        the interface in cluster.h, and the timer thread
  *
  * The state machine has no thread. Whichever thread has an event takes the lock and steps.
- * If that leaves only a small turn for the sleeping log thread, it takes the turn, too.
+ * If that leaves a routine turn for the sleeping log thread, it takes the turn, too. A turn
+ * that uses the disk needs a deputy (base/env/defer.h), so heartbeats never wait for it.
  *
  * Invariants
  *  (1) One thread writes the log at a time: the sync thread during our own term, and the
- *      log thread otherwise.
+ *      log thread otherwise. Either may lend its turn to another thread.
  *  (2) A follower applies only committed entries. A leader that steps down first discards
  *      all that it evaluated and did not publish.
  *  (3) A server takes no entries and no read index from a leader of another generation.
@@ -80,12 +81,15 @@ struct member {
     struct thread timer_thread, log_thread;
     bool has_threads;
     struct deferred nudge;   /* runs member_log_nudge() */
+    struct deferred ask;     /* runs member_ask() */
     _Atomic uint64_t leader; /* as in the view */
 
     struct mutex lock; /* protects all of the following, up to the log thread's part */
     struct condition log_wake, timer_wake, left;
     bool is_running;
     bool log_sleeps, log_is_lent; /* the log thread; another thread is taking its turn */
+    bool log_has_failed;          /* in such a turn */
+    uint64_t loans;               /* how many have used the disk */
     struct cluster machine;
     struct cluster_actions actions;
     struct member_peer peer[CLUSTER_MAX];
@@ -115,7 +119,9 @@ struct member {
 
     /* Reads move from one list to the next. */
     struct wait_list unasked, asked, confirmed;
-    uint32_t n_waits;
+    uint32_t n_waits, n_unasked, n_asked;
+    uint32_t readers;         /* in those two lists when the last round ended */
+    uint64_t gather_until_ns; /* the next round waits for as many until then; or 0 */
     uint64_t read_id, read_sent;
     bool has_confirmed; /* the log thread must look at `confirmed` */
 
@@ -146,6 +152,8 @@ bool member_leads(const struct member *m);
 /* True if a leader that is handing over has nothing left to propose, and must say so. */
 bool member_has_drained(const struct member *m);
 bool member_log_has_work(const struct member *m);
+/* True if the waiting reads should get their round now. */
+bool member_round_is_due(const struct member *m, uint64_t now_ns);
 /* Returns a server's number, or CLUSTER_MAX if it has none. */
 uint32_t member_find(const struct member *m, uint64_t id);
 /* The same, but assigns a number if one outside `keep` is free. */
@@ -174,6 +182,8 @@ void member_resign(struct member *m);
 /* Waits for a read index; with w->term, one that we confirm as the leader of that term. */
 bool member_confirm(struct member *m, struct leadership_wait *w);
 bool member_await_revision(struct member *m, int64_t revision, struct leadership_wait *w);
+/* Starts a round for the reads of a batch. */
+void member_ask(struct deferred *d);
 /* Ends the waits that the published state satisfies. */
 void member_release(struct member *m, struct published now);
 /* Fails the waits that timed out or cannot succeed any more. */

@@ -19,9 +19,10 @@
 
 #define QUIET_NS (1000 * MILLISECOND)
 #define APPLY_ENTRIES 1024u /* per turn, beyond the number that the turn wrote */
-/* A borrower also reads heartbeats, so its turn must be short. */
+/* A borrower without a deputy also reads heartbeats, so its turn must be short. */
 #define BORROWED_REQUESTS 4u
 #define BORROWED_BYTES 65536u
+#define BORROWED_TURNS 16u /* in a row, with a deputy */
 
 /* Returns false if the node is stopping. */
 static bool
@@ -102,6 +103,31 @@ close_apply_reader(struct member *m)
     m->apply_reader = NULL;
 }
 
+/* [lock] */
+static bool
+waits_are_brief(const struct member *m)
+{
+    uint32_t n = 0;
+
+    for (const struct leadership_wait *w = m->confirmed.head; w != NULL; w = w->next)
+        if (!w->is_brief || ++n > BORROWED_REQUESTS)
+            return false;
+    return true;
+}
+
+/* Responses then share their packets with the watch events of the same writes. */
+static void
+release_if_brief(struct member *m)
+{
+    bool is_brief;
+
+    mutex_lock(&m->lock);
+    is_brief = m->confirmed.head != NULL && waits_are_brief(m);
+    mutex_unlock(&m->lock);
+    if (is_brief)
+        member_release(m, publication_now(m->publication));
+}
+
 static t4_status
 apply(struct member *m, uint64_t commit, struct error *error)
 {
@@ -120,8 +146,10 @@ apply(struct member *m, uint64_t commit, struct error *error)
         status = recover_follow(e, m->apply_reader, commit, error);
     leases_changed(e);
     leave_role(m);
-    if (is_batch)
+    if (is_batch) {
+        release_if_brief(m);
         defer_end();
+    }
     return status;
 }
 
@@ -559,35 +587,63 @@ struct turn {
     bool leads, accepts, must_reset, must_record, is_quiet;
 };
 
+/* [lock] */
+static struct turn
+begin_turn(struct member *m, bool is_quiet)
+{
+    struct turn t = {.tasks = m->tasks,
+                     .commit = m->machine.commit,
+                     .heard = m->heard,
+                     .data_format = m->own.data_format,
+                     .leads = member_leads(m),
+                     .accepts = cluster_accepts(&m->machine),
+                     .must_reset = m->must_reset,
+                     .must_record = m->must_record,
+                     .is_quiet = is_quiet};
+
+    m->tasks = m->last_task = NULL;
+    return t;
+}
+
+/* [lock] Sleeps until a signal. True: the log has not been used for a second. */
+static bool
+rest(struct member *m)
+{
+    uint64_t loans = m->loans;
+
+    if (m->gather_until_ns != 0) { /* we keep the time for the waiting reads */
+        uint64_t now = core_now(m->core);
+
+        if (now < m->gather_until_ns)
+            condition_wait_for(&m->log_wake, &m->lock, m->gather_until_ns - now);
+        member_step(m, (struct cluster_event){.kind = EV_READ}, NULL);
+        return false;
+    }
+    if (m->led_term != 0 || (!m->log_is_lent && m->is_marked)) {
+        condition_wait(&m->log_wake, &m->lock);
+        return false;
+    }
+    return !condition_wait_for(&m->log_wake, &m->lock, QUIET_NS) && !m->log_is_lent &&
+           loans == m->loans;
+}
+
 static bool
 wait_for_turn(struct member *m, struct turn *t)
 {
-    bool is_quiet = false, is_running;
+    bool is_quiet = false, goes_on;
 
     mutex_lock(&m->lock);
     m->log_sleeps = true;
-    while (m->is_running && !is_quiet && !member_log_has_work(m))
-        if (m->is_marked || m->led_term != 0)
-            condition_wait(&m->log_wake, &m->lock);
-        else
-            is_quiet = !condition_wait_for(&m->log_wake, &m->lock, QUIET_NS);
+    while (m->is_running && !is_quiet && (m->log_is_lent || !member_log_has_work(m)))
+        is_quiet = rest(m);
     m->log_sleeps = false;
     while (m->log_is_lent)
         condition_wait(&m->log_wake, &m->lock);
-    is_running = m->is_running;
-    *t = (struct turn){.tasks = m->tasks,
-                       .commit = m->machine.commit,
-                       .heard = m->heard,
-                       .data_format = m->own.data_format,
-                       .leads = member_leads(m),
-                       .accepts = cluster_accepts(&m->machine),
-                       .must_reset = m->must_reset,
-                       .must_record = m->must_record,
-                       .is_quiet = is_quiet};
-    if (is_running)
-        m->tasks = m->last_task = NULL;
+    goes_on = m->is_running && !m->log_has_failed;
+    if (goes_on)
+        *t = begin_turn(m, is_quiet);
     mutex_unlock(&m->lock);
-    return is_running;
+    return goes_on;
 }
 
 static t4_status
@@ -624,18 +680,6 @@ follow(struct member *m, const struct turn *turn, struct error *error)
     return status;
 }
 
-/* [lock] */
-static bool
-waits_are_brief(const struct member *m)
-{
-    uint32_t n = 0;
-
-    for (const struct leadership_wait *w = m->confirmed.head; w != NULL; w = w->next)
-        if (!w->is_brief || ++n > BORROWED_REQUESTS)
-            return false;
-    return true;
-}
-
 /* [lock] True if the next turn only publishes a small group, and releases a few gets. */
 static bool
 turn_is_small(const struct member *m)
@@ -650,22 +694,107 @@ turn_is_small(const struct member *m)
                                   m->newest.len <= BORROWED_BYTES));
 }
 
+/* [lock] True if the next turn only writes and applies the leader's entries. */
+static bool
+turn_is_routine(const struct member *m)
+{
+    for (const struct log_task *t = m->tasks; t != NULL; t = t->next)
+        if (t->kind != ACT_APPEND)
+            return false;
+    return m->led_term == 0 && !m->must_reset && !m->must_record &&
+           member_log_has_work(m);
+}
+
+/* False: it has failed, and no other turn may follow. */
+static bool
+run_turn(struct member *m, const struct turn *turn)
+{
+    uint64_t applied = m->applied;
+    struct error error = {0};
+    t4_status status = T4_OK;
+
+    if (turn->leads) {
+        CHECK(turn->tasks == NULL);
+        defer_begin();
+        publish(m);
+        defer_end();
+        steer(m, turn->accepts);
+    } else {
+        status = follow(m, turn, &error);
+    }
+    member_free_tasks(turn->tasks);
+    defer_begin();
+    member_release(m, publication_now(m->publication));
+    defer_end();
+    if (status == T4_OK && turn->must_record)
+        record_catching_up(m);
+    /* Not before a commit has arrived, or a lone write's watchers would wait for it. */
+    if (status == T4_OK && m->led_term == 0 && m->applied > applied)
+        status = wal_zero_ahead(m->core->wal, &error);
+    if (status != T4_OK && !atomic_load(&m->core->stopping))
+        core_fatal(m->core, &error);
+    return status == T4_OK;
+}
+
+/* [lock] While reads gather, the log thread must wake anyway, to keep their time. */
+static bool
+may_borrow(const struct member *m)
+{
+    return m->is_running && m->log_sleeps && !m->log_has_failed &&
+           m->gather_until_ns == 0;
+}
+
+/* [lock], which it releases meanwhile. Takes routine turns if a deputy can stand in. */
+static void
+follow_here(struct member *m)
+{
+    bool is_out;
+
+    mutex_unlock(&m->lock);
+    is_out = defer_step_out();
+    mutex_lock(&m->lock);
+    if (!is_out)
+        return;
+    for (uint32_t i = 0; i < BORROWED_TURNS && may_borrow(m) && turn_is_routine(m); i++) {
+        struct turn turn = begin_turn(m, false);
+        bool is_done;
+
+        mutex_unlock(&m->lock);
+        is_done = run_turn(m, &turn);
+        mutex_lock(&m->lock);
+        m->log_has_failed = !is_done;
+        m->loans++;
+    }
+    mutex_unlock(&m->lock);
+    defer_step_in();
+    mutex_lock(&m->lock);
+}
+
 void
 member_log_nudge(struct deferred *d)
 {
     struct member *m = container_of(d, struct member, nudge);
-    bool wake;
+    bool wake = false;
 
     mutex_lock(&m->lock);
-    if (m->is_running && m->log_sleeps && !m->log_is_lent && turn_is_small(m)) {
+    if (!m->log_is_lent && may_borrow(m)) {
+        bool was_marked = m->is_marked;
+
         m->log_is_lent = true;
-        mutex_unlock(&m->lock);
-        publish(m);
-        member_release(m, publication_now(m->publication));
-        mutex_lock(&m->lock);
+        if (turn_is_small(m)) {
+            mutex_unlock(&m->lock);
+            publish(m);
+            member_release(m, publication_now(m->publication));
+            mutex_lock(&m->lock);
+        } else if (turn_is_routine(m)) {
+            follow_here(m);
+        }
         m->log_is_lent = false;
+        wake = was_marked && !m->is_marked; /* it must wait for a quiet second again */
     }
-    wake = !m->log_sleeps || member_log_has_work(m);
+    /* Otherwise the borrower does this after its turn. */
+    wake |= !m->log_is_lent &&
+            (!m->log_sleeps || m->gather_until_ns != 0 || member_log_has_work(m));
     mutex_unlock(&m->lock);
     if (wake) /* after unlocking, or the thread would wake only to wait for the lock */
         condition_signal(&m->log_wake);
@@ -675,34 +804,10 @@ void *
 member_log_main(void *member)
 {
     struct member *m = member;
-    struct error error = {0};
-    t4_status status = T4_OK;
     struct turn turn;
 
-    while (status == T4_OK && wait_for_turn(m, &turn)) {
-        uint64_t applied = m->applied;
-
-        if (turn.leads) {
-            CHECK(turn.tasks == NULL);
-            defer_begin();
-            publish(m);
-            defer_end();
-            steer(m, turn.accepts);
-        } else {
-            status = follow(m, &turn, &error);
-        }
-        member_free_tasks(turn.tasks);
-        defer_begin();
-        member_release(m, publication_now(m->publication));
-        defer_end();
-        if (status == T4_OK && turn.must_record)
-            record_catching_up(m);
-        /* Not before a commit has arrived, or a lone write's watchers would wait for it. */
-        if (status == T4_OK && m->led_term == 0 && m->applied > applied)
-            status = wal_zero_ahead(m->core->wal, &error);
-    }
+    while (wait_for_turn(m, &turn) && run_turn(m, &turn))
+        continue;
     close_apply_reader(m);
-    if (status != T4_OK && !atomic_load(&m->core->stopping))
-        core_fatal(m->core, &error);
     return NULL;
 }

@@ -14,6 +14,7 @@
 #define FLIGHT_BYTES (4u << 20) /* unacknowledged per peer, plus one entry of any size */
 #define LAG_MAX_US 5000000u     /* a server that is further behind is not ready */
 #define BUFFER_KEEP (16u << 20)
+#define READERS_MIN 8u /* fewer never wait for each other */
 
 /* --- peers -------------------------------------------------------------------------- */
 
@@ -167,7 +168,8 @@ send_message(struct member *m, const struct cluster_msg *msg)
         add_pulled_entries(m, msg);
     else if (msg->last > msg->prev)
         add_entries(m, msg);
-    m->options.send(m->options.arg, m->peer[msg->to].id, buffer_slice(&m->message));
+    (msg->is_notice ? m->options.send_notice : m->options.send)(
+        m->options.arg, m->peer[msg->to].id, buffer_slice(&m->message));
     if (m->message.capacity > BUFFER_KEEP)
         buffer_free(&m->message);
 }
@@ -291,10 +293,34 @@ wait_list_move(struct wait_list *to, struct wait_list *from)
     *from = (struct wait_list){.tail = &from->head};
 }
 
+/*
+ * A round costs as much as dozens of gets. Many busy readers would split into small rounds, so
+ * the next one waits briefly for those that this one releases, as a group of writes does.
+ */
+static void
+gather_readers(struct member *m)
+{
+    const struct cluster *c = &m->machine;
+    uint64_t most = m->core->options.database.commit_delay_ns;
+    uint64_t ns = 4 * (c->now - m->read_sent) * 1000;
+
+    m->readers = m->n_asked + m->n_unasked;
+    m->n_asked = 0;
+    if (m->readers >= READERS_MIN && most > 0)
+        m->gather_until_ns = c->now * 1000 + (ns < most ? ns : most);
+}
+
+bool
+member_round_is_due(const struct member *m, uint64_t now_ns)
+{
+    return m->asked.head == NULL && m->unasked.head != NULL &&
+           (m->n_unasked >= m->readers || now_ns >= m->gather_until_ns);
+}
+
 static void
 confirm_reads(struct member *m, const struct cluster_action *a)
 {
-    if (a->id != m->read_id)
+    if (a->id != m->read_id || m->asked.head == NULL)
         return;
     for (struct leadership_wait *w = m->asked.head; w != NULL; w = w->next) {
         bool is_valid = w->term == 0 || (member_leads(m) && w->term == m->led_term);
@@ -303,6 +329,7 @@ confirm_reads(struct member *m, const struct cluster_action *a)
     }
     wait_list_move(&m->confirmed, &m->asked);
     m->has_confirmed = true;
+    gather_readers(m);
 }
 
 /* --- stepping ----------------------------------------------------------------------- */
@@ -403,8 +430,10 @@ perform(struct member *m, const struct cluster_action *a, const struct peer_mess
     case ACT_LOCK_SWAP: queue_swap(m, a); break;
     case ACT_SEND: send_message(m, &a->msg); break;
     case ACT_COMMIT:
-        if (member_leads(m))
+        if (member_leads(m)) {
             m->led_commit = a->index;
+            defer(&m->nudge); /* before the notices leave, so that responses join them */
+        }
         break;
     case ACT_ROLE:
         if (a->role == CLUSTER_FOLLOWER)
@@ -440,8 +469,13 @@ ask_for_read_index(struct member *m)
 {
     const struct cluster *c = &m->machine;
 
-    if (m->asked.head == NULL && m->unasked.head != NULL) {
+    if (m->gather_until_ns != 0 && core_now(m->core) >= m->gather_until_ns)
+        m->gather_until_ns = 0;
+    if (member_round_is_due(m, 0)) {
         wait_list_move(&m->asked, &m->unasked);
+        m->n_asked = m->n_unasked;
+        m->n_unasked = 0;
+        m->gather_until_ns = 0;
         m->read_id++;
     } else if (m->asked.head == NULL || c->now - m->read_sent < 2 * c->o.heartbeat) {
         return;
@@ -470,7 +504,7 @@ member_step(struct member *m, struct cluster_event event, const struct peer_mess
     ask_for_read_index(m);
     if (m->machine.role == CLUSTER_LEADER)
         leadership_delay_uploads(m->core->leadership, !cluster_needs_chain(&m->machine));
-    if (member_log_has_work(m) && !defer(&m->nudge))
+    if (member_log_has_work(m) && !defer(&m->nudge) && !m->log_is_lent)
         condition_signal(&m->log_wake);
 }
 

@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/memory.h"
 #include "node/member_int.h"
 
 #define WAITS_MAX 65536u
@@ -19,21 +20,33 @@ append(struct wait_list *list, struct leadership_wait *w)
 static bool
 begin_wait(struct member *m, struct wait_list *list, struct leadership_wait *w)
 {
+    uint64_t now = core_now(m->core);
     bool taken;
 
     w->index = 0;
-    w->until_ns = core_now(m->core) + WAIT_NS;
+    w->until_ns = now + WAIT_NS;
     mutex_lock(&m->lock);
     taken = m->is_running && m->n_waits < WAITS_MAX;
     if (taken) {
         m->n_waits++;
         append(list, w);
+        m->n_unasked += list == &m->unasked;
         m->has_confirmed |= list == &m->confirmed;
-        if (m->asked.head == NULL || m->has_confirmed)
+        if (list == &m->confirmed || (member_round_is_due(m, now) && !defer(&m->ask)))
             member_step(m, (struct cluster_event){.kind = EV_READ}, NULL);
     }
     mutex_unlock(&m->lock);
     return taken;
+}
+
+void
+member_ask(struct deferred *d)
+{
+    struct member *m = container_of(d, struct member, ask);
+
+    mutex_lock(&m->lock);
+    member_step(m, (struct cluster_event){.kind = EV_READ}, NULL);
+    mutex_unlock(&m->lock);
 }
 
 bool

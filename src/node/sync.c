@@ -78,20 +78,21 @@ mark_end(struct sync *s, struct error *error)
 
 /* In a cluster, writes a group or a mark (NULL) only while our term lasts. */
 static t4_status
-write_in_term(struct sync *s, struct log_group *g, struct error *error)
+write_in_term(struct sync *s, struct log_group *g, bool *leads, struct error *error)
 {
-    t4_status status = T4_OK;
-    bool leads;
-
     defer_begin(); /* so that the group goes to the peers without the member's lock */
-    leads = member_begin_write(s->core->member, g);
+    *leads = member_begin_write(s->core->member, g);
     defer_end();
-    if (leads)
-        status = g != NULL ? write_group(s, g, error) : mark_end(s, error);
-    if (status != T4_OK)
-        return status;
+    if (!*leads)
+        return T4_OK;
+    return g != NULL ? write_group(s, g, error) : mark_end(s, error);
+}
+
+static void
+tell_member(struct sync *s, struct log_group *g, bool was_written)
+{
     defer_begin();
-    if (leads)
+    if (was_written)
         member_end_write(s->core->member, g);
     else if (g != NULL)
         wal_release(s->core->wal, g->bytes);
@@ -99,7 +100,6 @@ write_in_term(struct sync *s, struct log_group *g, struct error *error)
         log_buffer_done(s->log_buffer, g);
     intake_resume(s->intake);
     defer_end();
-    return T4_OK;
 }
 
 static t4_status
@@ -150,8 +150,12 @@ sync_main(void *arg)
         if (event == LOG_GROUP)
             pace_note(&pace, g->wal.entries);
         if (s->core->member != NULL) {
+            bool leads;
+
             marked = event != LOG_GROUP;
-            status = write_in_term(s, marked ? NULL : g, &error);
+            status = write_in_term(s, marked ? NULL : g, &leads, &error);
+            if (status == T4_OK)
+                tell_member(s, marked ? NULL : g, leads);
         } else if (event == LOG_GROUP) {
             status = write_group(s, g, &error);
             if (status == T4_OK)
@@ -173,6 +177,7 @@ sync_main(void *arg)
 static t4_status
 commit_here(struct sync *s)
 {
+    bool is_member = s->core->member != NULL, leads = false;
     struct log_group *g;
     struct error error;
     t4_status status;
@@ -180,11 +185,13 @@ commit_here(struct sync *s)
     if (!defer_step_out())
         return T4_OK;
     g = log_buffer_take_borrowed(s->log_buffer);
-    status = write_group(s, g, &error);
+    status = is_member ? write_in_term(s, g, &leads, &error) : write_group(s, g, &error);
     if (status != T4_OK)
         fail(s, &error);
     defer_step_in();
-    if (status == T4_OK)
+    if (status == T4_OK && is_member)
+        tell_member(s, g, leads);
+    else if (status == T4_OK)
         tell(s, g);
     return status;
 }
@@ -198,8 +205,7 @@ commit(struct deferred *d)
 {
     struct sync *s = container_of(d, struct sync, commit);
 
-    if (s->core->member == NULL && !wal_wants_zeros(s->core->wal) &&
-        log_buffer_borrow(s->log_buffer))
+    if (!wal_wants_zeros(s->core->wal) && log_buffer_borrow(s->log_buffer))
         log_buffer_give_back(s->log_buffer, commit_here(s) != T4_OK);
     else if (log_buffer_expects_many(s->log_buffer))
         defer_report_slack(gather_ns(s) / 4);

@@ -115,6 +115,14 @@ send_replication(void *arg, uint64_t peer, struct t4_slice message)
 }
 
 static void
+send_notice(void *arg, uint64_t peer, struct t4_slice message)
+{
+    struct peers *p = arg;
+
+    network_send_notice(p->network, peer, message);
+}
+
+static void
 on_view_changed(void *arg)
 {
     struct peers *p = arg;
@@ -440,6 +448,7 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
                                     .check_ns = set->check_ns,
                                     .arg = p,
                                     .send = send_replication,
+                                    .send_notice = send_notice,
                                     .changed = on_view_changed});
     roster_start(p->roster);
     network_start(p->network);

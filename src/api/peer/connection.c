@@ -72,6 +72,7 @@ peer_connection_free(struct peer_connection *c)
         close(c->wake);
     tls_free(c->session);
     tls_wire_free(&c->wire);
+    buffer_free(&c->notice);
     buffer_free(&c->in.bytes);
     buffer_free(&c->out.bytes);
     mutex_destroy(&c->lock);
@@ -96,9 +97,8 @@ peer_connection_finish(struct peer_connection *c)
 
 /* --- sending ------------------------------------------------------------------------ */
 
-/* [lock] */
-static bool
-has_output(const struct peer_connection *c)
+bool
+peer_connection_has_output(const struct peer_connection *c)
 {
     return c->wire.out.len > 0 || queue_length(&c->out) > 0;
 }
@@ -170,7 +170,7 @@ peer_connection_flush(struct peer_connection *c)
     mutex_lock(&c->lock);
     if (c->wire.out.len == 0) /* or the socket is full, and the thread waits for room */
         flush(c);
-    wake = c->asleep && has_output(c);
+    wake = c->asleep && peer_connection_has_output(c);
     c->asleep = c->asleep && !wake;
     mutex_unlock(&c->lock);
     if (wake)
@@ -220,7 +220,7 @@ exchange(struct peer_connection *c)
         int events;
 
         flush(c);
-        c->asleep = !has_output(c);
+        c->asleep = !peer_connection_has_output(c);
         if (c->asleep && c->finishing)
             shutdown(c->fd, SHUT_WR);
         events = c->asleep ? POLLIN : POLLIN | POLLOUT;

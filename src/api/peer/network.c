@@ -1,12 +1,13 @@
 /*
  * network.c - keeps one connection per peer and channel.
  *
- * Each connection has a thread, from the dial to the close. One more thread starts the dials
- * and joins the threads that have finished.
+ * Each connection has a thread, from the dial to the close, and may get a second one
+ * (standby.c). One more thread starts the dials and joins the threads that have finished.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <stdio.h>
+#include <sys/socket.h>
 
 #include "api/peer/network_int.h"
 #include "base/log.h"
@@ -21,6 +22,7 @@
 #define LINGER_MS 1000u
 #define UNLISTED_MS 15000u /* lets a removed server hand over and leave */
 #define REPLACE_AFTER_MS 5000u
+#define NOTICE_BEHIND_MAX 16384u /* more unsent bytes than this would delay it */
 
 /* [lock] */
 static void
@@ -152,42 +154,23 @@ deliver_frame(struct peer_connection *c, const struct frame *f)
 
     if (f->kind == FRAME_MESSAGE)
         return o->message(o->arg, c->peer, c->channel, f->body);
+    if (f->kind == FRAME_NOTICE)
+        return o->message(o->arg, c->peer, CHANNEL_REPLICATION, f->body);
     if (f->kind == FRAME_TWIN)
         return twin_on_report(c, f->body);
     if (f->kind == FRAME_ALIVE)
         return twin_on_alive(c, f->body);
     if (f->kind == FRAME_REPORT)
         keep_report(c, f->body);
+    if (f->kind == FRAME_TAKES_NOTICES) {
+        mutex_lock(&c->network->lock);
+        c->takes_notices = true;
+        mutex_unlock(&c->network->lock);
+    }
     if (f->kind == FRAME_ROSTER && f->body.len >= 8 &&
         get_u64le(f->body.data) != roster_version(o->roster))
         roster_refresh(o->roster, 0);
     return true;
-}
-
-/* Frames that arrived together are one batch, so their answers leave together. */
-static void
-deliver_frames(struct peer_connection *c)
-{
-    bool is_valid = true;
-    struct frame f;
-
-    c->frame_max = UINT32_MAX;
-    c->deadline_ms = NO_DEADLINE;
-    send_roster_version(c);
-    while (is_valid && peer_connection_receive(c, &f)) {
-        defer_begin();
-        do
-            is_valid = deliver_frame(c, &f);
-        while (is_valid && peer_connection_has_frame(c) &&
-               peer_connection_receive(c, &f));
-        defer_end();
-    }
-    if (is_valid)
-        return;
-    LOG_WARN("a peer sent a malformed message; reconnecting", NULL);
-    mutex_lock(&c->lock);
-    c->count[COUNT_MALFORMED]++;
-    mutex_unlock(&c->lock);
 }
 
 static void
@@ -207,6 +190,72 @@ set_state(struct peer_connection *c, enum connection_state state)
     mutex_unlock(&n->lock);
 }
 
+/* Frames that arrived together are one batch, so their answers leave together. */
+static bool
+deliver_batch(struct peer_connection *c, struct reading *r)
+{
+    bool is_valid;
+    struct frame f;
+
+    if (!peer_connection_receive(c, &f))
+        return false;
+    defer_begin();
+    do
+        is_valid = deliver_frame(c, &f);
+    while (is_valid && peer_connection_has_frame(c) && peer_connection_receive(c, &f));
+    defer_set_deputy(is_valid ? &r->deputy : NULL);
+    defer_end();
+    defer_set_deputy(NULL);
+    if (!is_valid) {
+        LOG_WARN("a peer sent a malformed message; reconnecting", NULL);
+        mutex_lock(&c->lock);
+        c->count[COUNT_MALFORMED]++;
+        mutex_unlock(&c->lock);
+    }
+    return is_valid;
+}
+
+static void *standby_main(void *connection);
+
+/* Reads until the other thread takes over (true), or the connection ends (false). */
+static bool
+read_frames(struct peer_connection *c)
+{
+    const struct network_options *o = &c->network->options;
+    struct reading r = standby_reading(c, standby_main);
+
+    while (deliver_batch(c, &r))
+        if (r.is_relieved)
+            return true;
+    standby_dismiss(c);
+    set_state(c, CONNECTION_CLOSING);
+    o->down(o->arg, c->peer, c->channel);
+    shutdown(c->fd, SHUT_RDWR); /* a disk that hangs would delay the close */
+    set_state(c, CONNECTION_DOWN);
+    return false;
+}
+
+static void *
+standby_main(void *connection)
+{
+    while (standby_wait(connection) && read_frames(connection))
+        continue;
+    return NULL;
+}
+
+static void
+serve(struct peer_connection *c)
+{
+    c->frame_max = UINT32_MAX;
+    c->deadline_ms = NO_DEADLINE;
+    send_roster_version(c);
+    if (c->channel == CHANNEL_REQUESTS)
+        peer_connection_send(c, FRAME_TAKES_NOTICES, slice_str(""));
+    while (read_frames(c) && standby_wait(c))
+        continue;
+    standby_join(c);
+}
+
 static void *
 connection_main(void *arg)
 {
@@ -218,9 +267,7 @@ connection_main(void *arg)
         twin_talk(c);
     } else if (is_authentic && twin_admit(c) && become_open(c) &&
                o->up(o->arg, c->peer, c->channel)) {
-        deliver_frames(c);
-        set_state(c, CONNECTION_CLOSING);
-        o->down(o->arg, c->peer, c->channel);
+        serve(c);
     }
     set_state(c, CONNECTION_CLOSED);
     return NULL;
@@ -433,6 +480,22 @@ network_main(void *arg)
 
 /* --- the interface ------------------------------------------------------------------ */
 
+/* [lock] Queues c's notice, on the peer's other connection if that saves a packet. */
+static void
+queue_notice(struct peer_connection *c)
+{
+    struct peer_connection *other;
+
+    if (c->notice.len == 0)
+        return;
+    other = network_find(c->network, c->peer, CHANNEL_REQUESTS, CONNECTION_OPEN);
+    if (c->is_due || other == NULL || !other->is_due || !other->takes_notices ||
+        peer_connection_unsent(other) > NOTICE_BEHIND_MAX ||
+        !peer_connection_queue(other, FRAME_NOTICE, buffer_slice(&c->notice)))
+        c->is_due |= peer_connection_queue(c, FRAME_MESSAGE, buffer_slice(&c->notice));
+    buffer_clear(&c->notice);
+}
+
 /* The messages of a batch share one system call per connection. */
 static void
 flush_due(struct deferred *d)
@@ -440,6 +503,8 @@ flush_due(struct deferred *d)
     struct network *n = container_of(d, struct network, flush);
 
     mutex_lock(&n->lock);
+    for (struct peer_connection *c = n->connections; c != NULL; c = c->next)
+        queue_notice(c);
     for (struct peer_connection *c = n->connections; c != NULL; c = c->next) {
         if (c->is_due && c->state == CONNECTION_OPEN)
             peer_connection_flush(c);
@@ -562,6 +627,24 @@ network_send(struct network *n, uint64_t peer, enum channel channel,
         count(n, peer, COUNT_UNSENT);
     mutex_unlock(&n->lock);
     return sent;
+}
+
+void
+network_send_notice(struct network *n, uint64_t peer, struct t4_slice message)
+{
+    struct peer_connection *c;
+
+    if (!defer(&n->flush)) {
+        network_send(n, peer, CHANNEL_REPLICATION, message);
+        return;
+    }
+    mutex_lock(&n->lock);
+    c = network_find(n, peer, CHANNEL_REPLICATION, CONNECTION_OPEN);
+    if (c != NULL) {
+        queue_notice(c); /* an earlier one */
+        buffer_append_slice(&c->notice, message);
+    }
+    mutex_unlock(&n->lock);
 }
 
 void

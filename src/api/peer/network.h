@@ -29,8 +29,8 @@ struct network_options {
     uint64_t timeout_ms; /* a peer whose kernel is silent this long is disconnected */
 
     /*
-     * For one peer and channel the calls never overlap, and come in this order. No lock is
-     * held. Returning false closes the connection.
+     * For one peer and channel the calls never overlap, and come in this order. Only a
+     * notice may come at any time. No lock is held. Returning false closes the connection.
      */
     bool (*up)(void *arg, uint64_t peer, enum channel channel);
     bool (*message)(void *arg, uint64_t peer, enum channel channel,
@@ -61,6 +61,11 @@ void network_roster_changed(struct network *n);
 /* Sends a copy without blocking. False: there is no connection, or its queue is full. */
 bool network_send(struct network *n, uint64_t peer, enum channel channel,
                   struct t4_slice message);
+/*
+ * The same for a replication message that may arrive out of order. If the caller's batch also
+ * has a message for that peer's other channel, the two travel together.
+ */
+void network_send_notice(struct network *n, uint64_t peer, struct t4_slice message);
 /* Closes the connection. The network then dials again. */
 void network_reset(struct network *n, uint64_t peer, enum channel channel);
 bool network_is_connected(struct network *n, uint64_t peer);

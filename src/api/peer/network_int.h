@@ -21,7 +21,9 @@ enum frame_kind {
     FRAME_ROSTER,
     FRAME_TWIN,
     FRAME_ALIVE,
-    FRAME_REPORT
+    FRAME_REPORT,
+    FRAME_TAKES_NOTICES,
+    FRAME_NOTICE
 };
 
 struct frame {
@@ -42,6 +44,7 @@ enum connection_state {
     CONNECTION_OPENING,
     CONNECTION_OPEN,    /* the only one for its peer and channel */
     CONNECTION_CLOSING, /* its successor must wait until down() has returned */
+    CONNECTION_DOWN,    /* a thread that has stepped out may still be at work */
     CONNECTION_CLOSED   /* its thread may be joined */
 };
 
@@ -87,6 +90,8 @@ struct peer_connection {
     struct peer_connection *next; /* [network.lock] */
     enum connection_state state;  /* [network.lock] */
     bool is_due;                  /* [network.lock] network.flush must flush it */
+    bool takes_notices;           /* [network.lock] the peer knows FRAME_NOTICE */
+    struct buffer notice;         /* [network.lock] waits for the end of a batch */
     uint64_t listed_ms;           /* [network.lock] when the roster last had the peer */
     uint8_t report[NETWORK_REPORT_MAX]; /* [network.lock] the peer's last one */
     size_t report_len;                  /* [network.lock] */
@@ -94,7 +99,7 @@ struct peer_connection {
     /* [network.lock] While it waits to hear from its twin: where to put the answer. */
     struct process_info *incumbent;
 
-    /* [thread] */
+    /* [the thread that reads] */
     struct byte_queue in; /* decrypted */
     size_t frame_max;
     uint64_t deadline_ms;
@@ -107,6 +112,22 @@ struct peer_connection {
     uint64_t count[PEER_COUNTS]; /* since counts_collect() */
     bool asleep;                 /* the thread waits for input only */
     bool finishing;              /* close the sending side once the queue is empty */
+    struct {
+        struct thread thread; /* the second one; either may be the standby */
+        int epoll;
+        bool has_thread;
+        bool is_ready;  /* a thread stands by */
+        bool is_needed; /* the reader has stepped out, and nobody has replaced it */
+        bool is_over;
+    } standby;
+};
+
+/* One thread's spell as a connection's reader. */
+struct reading {
+    struct deputy deputy;
+    struct peer_connection *connection;
+    void *(*standby_main)(void *connection);
+    bool is_relieved; /* the other thread reads now */
 };
 
 /* The twin that the log has named last. */
@@ -176,6 +197,9 @@ void peer_connection_send(struct peer_connection *c, enum frame_kind kind,
 void peer_connection_finish(struct peer_connection *c);
 void peer_connection_cancel(struct peer_connection *c);
 
+/* [connection.lock] */
+bool peer_connection_has_output(const struct peer_connection *c);
+
 /* These block, on the connection's thread. */
 t4_status peer_connection_dial(struct peer_connection *c, struct error *error);
 t4_status peer_connection_secure(struct peer_connection *c, struct error *error);
@@ -197,6 +221,15 @@ void counts_sample_round_trip(const struct peer_connection *c);
  * cluster. NOTFOUND: it is a probe, and this is not its twin.
  */
 t4_status hello_exchange(struct peer_connection *c, struct error *error);
+
+/* --- standby.c ---------------------------------------------------------------------- */
+
+/* Its deputy starts the second thread when it is first needed. */
+struct reading standby_reading(struct peer_connection *c, void *(*standby_main)(void *));
+/* Waits until this thread must read. False: the reader has called standby_dismiss(). */
+bool standby_wait(struct peer_connection *c);
+void standby_dismiss(struct peer_connection *c);
+void standby_join(struct peer_connection *c); /* on the first thread */
 
 /* --- twin.c ------------------------------------------------------------------------- */
 

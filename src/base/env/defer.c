@@ -15,6 +15,7 @@
 static _Thread_local struct {
     struct deferred *work[BATCH_MAX];
     uint32_t next, n, depth;
+    uint32_t suspended; /* the length of the batch that the thread has stepped out of */
     uint64_t slack_ns;
     struct deputy *deputy;
 } batch;
@@ -36,7 +37,7 @@ defer_end(void)
             d->run(d);
             atomic_fetch_sub(&d->n_pending, 1);
         }
-        batch.next = batch.n = 0;
+        batch.next = batch.n = batch.suspended;
     }
     batch.depth--;
 }
@@ -87,12 +88,19 @@ bool
 defer_step_out(void)
 {
     ASSERT(batch.depth == 1 && batch.next > 0);
-    return batch.deputy != NULL && batch.next == batch.n &&
-           batch.deputy->take_over(batch.deputy);
+    if (batch.deputy == NULL || batch.suspended > 0 || batch.next < batch.n ||
+        !batch.deputy->take_over(batch.deputy))
+        return false;
+    batch.suspended = batch.n;
+    batch.depth = 0;
+    return true;
 }
 
 void
 defer_step_in(void)
 {
+    ASSERT(batch.depth == 0 && batch.suspended > 0);
+    batch.suspended = 0;
+    batch.depth = 1;
     batch.deputy->hand_back(batch.deputy);
 }

@@ -47,7 +47,10 @@ struct deputy {
 
 /* Sets this thread's deputy.  NULL: none. */
 void defer_set_deputy(struct deputy *d);
-/* For deferred work.  True: it may now wait, and must then call defer_step_in(). */
+/*
+ * For deferred work.  True: it may now wait, and must then call defer_step_in().  Until then
+ * the thread is outside its batch.  It can run others, but cannot step out of those.
+ */
 bool defer_step_out(void);
 void defer_step_in(void);
 
