@@ -285,6 +285,44 @@ large_values_do_not_pile_up(void **state)
     sort_free(s);
 }
 
+static uint64_t bytes_written;
+
+static t4_status
+counting_pwrite(void *state, struct env_file *file, const void *data, size_t n,
+                uint64_t offset, struct error *error)
+{
+    bytes_written += n;
+    return env_posix()->pwrite(state, file, data, n, offset, error);
+}
+
+/* 70 parts, which at the default size are a database of just over 2 GiB. */
+static void
+many_parts_are_written_once(void **state)
+{
+    static uint8_t bytes[1 << 18];
+    const size_t memory = 9 * sizeof bytes, n = 70 * 9;
+    struct env env = *env_posix();
+    struct sort *s = sort_new(&env, scratch_parent(), memory);
+    struct t4_slice key, value;
+    struct error error;
+
+    (void)state;
+    env.pwrite = counting_pwrite;
+    for (size_t i = 0; i < n; i++) {
+        put_u64be(bytes, i * 11 % n);
+        assert_int_equal(
+            sort_add(s, slice_of(bytes, 8), slice_of(bytes, sizeof bytes - 100), &error),
+            T4_OK);
+    }
+    for (size_t i = 0; i < n; i++) {
+        assert_int_equal(sort_next(s, &key, &value, &error), T4_OK);
+        assert_int_equal(get_u64be(value.data), i);
+        assert_in_range(sort_bytes(s), 1, 2 * memory);
+    }
+    assert_in_range(bytes_written, 1, n * sizeof bytes);
+    sort_free(s);
+}
+
 static void
 sorting(void **state)
 {
@@ -305,6 +343,7 @@ main(void)
         cmocka_unit_test(flipped_bits),
         cmocka_unit_test(any_bytes),
         cmocka_unit_test(sorting),
+        cmocka_unit_test(many_parts_are_written_once),
         cmocka_unit_test(large_values_do_not_pile_up),
     };
 

@@ -2,8 +2,9 @@
  * sort.c - sorts records on disk.
  *
  * Parts of `memory` bytes are sorted in memory (format/sst/sorter.c), and written one after the
- * other into one temporary file.  Reading merges them with a heap.  When there are
- * PARTS_MAX parts, they are merged into one, in a new file.
+ * other into one temporary file.  Reading merges them with a heap.  The heap takes as
+ * many parts as it has memory for, so the default sorts 32 GiB with one write of each record.
+ * Beyond that, the parts so far are first merged into one, in a new file.
  *
  * A record on disk: u32 CRC-32C of the rest · u32 length of the key · u32 length of the value ·
  * key · value.  A large value stays on the disk until its record is returned, or the heap would
@@ -17,7 +18,7 @@
 #include "base/crc32c.h"
 #include "base/memory.h"
 
-#define PARTS_MAX 64u
+#define PARTS_LEAST 64u /* that are merged at once, however little memory there is */
 #define HEAD_BYTES 12u
 #define CRC_BYTES 4u
 #define READ_BYTES (256u << 10) /* at most, per read from each part */
@@ -44,9 +45,9 @@ struct sort {
     struct buffer out;   /* not written yet */
     struct buffer large; /* the last large value that was returned */
     size_t parts_bytes;  /* of their buffers */
-    struct part part[PARTS_MAX];
-    uint32_t n_parts;
-    struct part *heap[PARTS_MAX]; /* smallest key first */
+    struct part *part;
+    uint32_t n_parts, parts_max;
+    struct part **heap; /* smallest key first */
     uint32_t n_heap;
     bool reading, moved; /* moved: heap[0] was returned, so it must advance first */
 };
@@ -59,6 +60,9 @@ sort_new(struct env *env, const char *dir, size_t memory)
     s->env = env;
     s->dir = mem_strdup(dir);
     s->memory = memory > 0 ? memory : SORT_MEMORY;
+    s->parts_max = s->memory / LARGE_VALUE > PARTS_LEAST
+                       ? (uint32_t)(s->memory / LARGE_VALUE)
+                       : PARTS_LEAST;
     return s;
 }
 
@@ -67,8 +71,10 @@ sort_free(struct sort *s)
 {
     if (s == NULL)
         return;
-    for (uint32_t i = 0; i < PARTS_MAX; i++)
+    for (uint32_t i = 0; s->part != NULL && i < s->parts_max; i++)
         buffer_free(&s->part[i].raw);
+    mem_free(s->part);
+    mem_free(s->heap);
     if (s->file != NULL)
         s->env->close(s->env->state, s->file);
     sst_sorter_free(&s->sorter);
@@ -166,9 +172,13 @@ end_part(struct sort *s, struct error *error)
     uint64_t begin;
     t4_status status = T4_OK;
 
+    if (s->part == NULL) {
+        s->part = mem_zalloc(s->parts_max * sizeof *s->part);
+        s->heap = mem_alloc(s->parts_max * sizeof *s->heap);
+    }
     if (s->file == NULL)
         status = temporary_open(s->env, s->dir, &s->file, error);
-    if (status == T4_OK && s->n_parts == PARTS_MAX)
+    if (status == T4_OK && s->n_parts == s->parts_max)
         status = merge_parts(s, error);
     if (status != T4_OK)
         return status;
@@ -221,7 +231,8 @@ append_from_file(struct sort *s, uint64_t offset, size_t n, struct buffer *out,
 static t4_status
 fill(struct sort *s, struct part *p, size_t n, struct error *error)
 {
-    size_t left = p->raw.len - p->at, share = s->memory / PARTS_MAX, want;
+    size_t left = p->raw.len - p->at, want;
+    size_t share = s->memory / (s->n_parts > PARTS_LEAST ? 2 * s->n_parts : PARTS_LEAST);
     t4_status status;
 
     if (left >= n)
