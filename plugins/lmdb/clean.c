@@ -18,7 +18,8 @@
 
 #define DEAD_ALLOWANCE (1u << 20) /* not worth a transaction */
 #define STEP_PACKS 64             /* per transaction */
-#define MAX_STEPS 64              /* per write */
+#define USUAL_STEPS 2             /* per write, so that writers do not wait long for it */
+#define MAX_STEPS 64              /* per write, while there is too much */
 /* The worst case: each entry of the pack changes another leaf. */
 #define ROOM_PER_PACK (16 * PACK_BYTES)
 
@@ -26,6 +27,13 @@ static bool
 is_wasteful(const struct state *s)
 {
     return s->dead > s->live / 2 + DEAD_ALLOWANCE;
+}
+
+/* Between the two limits, later writes share the work that a large delete causes. */
+static bool
+is_too_wasteful(const struct state *s)
+{
+    return s->dead > s->live / 16 * 9 + DEAD_ALLOWANCE;
 }
 
 static bool
@@ -39,9 +47,8 @@ has_open_snapshots(struct t4_engine *e)
     return any;
 }
 
-/* Returns the free bytes of the disk or of the map, whichever has fewer. */
-static uint64_t
-room(struct t4_engine *e)
+uint64_t
+store_room(struct t4_engine *e)
 {
     uint64_t file, in_use, records, taken;
     struct statvfs fs;
@@ -60,9 +67,9 @@ room(struct t4_engine *e)
 static int
 move_entry(struct writer *w, struct t4_slice key, struct reference here)
 {
-    MDB_val k = {key.len, (void *)(uintptr_t)key.data}, stored;
+    MDB_val stored;
     uint8_t expected[REFERENCE_SIZE];
-    int rc = mdb_cursor_get(w->keys, &k, &stored, MDB_SET);
+    int rc = writer_find(w, key, &stored);
 
     if (rc != 0)
         return rc == MDB_NOTFOUND ? 0 : rc;
@@ -122,15 +129,6 @@ can_free(const struct t4_engine *e)
     return e->current->guard == NULL;
 }
 
-/* Keeps only the errors that the host must know. */
-static int
-serious(int rc)
-{
-    t4_status status = store_status(rc);
-
-    return status == T4_E_CORRUPT || status == T4_E_IO ? rc : 0;
-}
-
 int
 clean_excess(struct t4_engine *e)
 {
@@ -139,13 +137,15 @@ clean_excess(struct t4_engine *e)
     if (!can_free(e))
         return 0;
     for (int i = 0; i < MAX_STEPS && rc == 0 && is_wasteful(&e->committed); i++) {
-        uint64_t packs = room(e) / 2 / ROOM_PER_PACK;
+        uint64_t packs = store_room(e) / 2 / ROOM_PER_PACK;
 
+        if (i >= USUAL_STEPS && !is_too_wasteful(&e->committed))
+            break;
         if (packs == 0) /* leave the rest to deletes and to the log */
             break;
         rc = step(e, MIN(packs, STEP_PACKS));
     }
-    return serious(rc);
+    return store_serious(rc);
 }
 
 int
@@ -158,5 +158,5 @@ clean_for_space(struct t4_engine *e)
     /* A single pack needs few pages, and frees those for a later step. */
     for (int i = 0; i < MAX_STEPS && rc == 0 && e->committed.dead > 0; i++)
         rc = step(e, 1);
-    return serious(rc);
+    return store_serious(rc);
 }

@@ -131,19 +131,10 @@ check_room(struct t4_engine *e, struct t4_call *call, uint64_t copied)
 
 /* --- the copy ----------------------------------------------------------------------- */
 
-static int
-compare(struct t4_slice a, struct t4_slice b)
-{
-    size_t n = a.len < b.len ? a.len : b.len;
-    int order = n > 0 ? memcmp(a.data, b.data, n) : 0;
-
-    return order != 0 ? order : a.len < b.len ? -1 : a.len > b.len;
-}
-
 static bool
 is_copied(const struct copy *c, struct t4_slice key)
 {
-    return compare(key, (struct t4_slice){c->position, c->position_len}) <= 0;
+    return compare_keys(key, (struct t4_slice){c->position, c->position_len}) <= 0;
 }
 
 void
@@ -206,7 +197,7 @@ copy_records(struct copy *c, struct t4_iter *it, struct writer *w, uint64_t most
     int rc = 0;
 
     *st = store_seek(it, from, &key, &value);
-    if (*st == T4_OK && compare(key, from) == 0)
+    if (*st == T4_OK && compare_keys(key, from) == 0)
         *st = store_next(it, &key, &value);
     while (*st == T4_OK && bytes < most) {
         if (key.len > MAX_KEY)

@@ -11,7 +11,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "store.h"
+#include "journal.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -51,6 +51,14 @@ store_status(int rc)
     case EPERM: return T4_E_DENIED;
     }
     return rc > 0 || rc == MDB_PANIC ? T4_E_IO : T4_E_INTERNAL;
+}
+
+int
+store_serious(int rc)
+{
+    t4_status status = store_status(rc);
+
+    return status == T4_E_CORRUPT || status == T4_E_IO ? rc : 0;
 }
 
 /*
@@ -363,10 +371,14 @@ load_tables(struct environment *environment, bool reading, uint64_t new_format,
             struct state *state)
 {
     MDB_txn *txn;
-    int rc = mdb_txn_begin(environment->env, NULL, reading ? MDB_RDONLY : 0, &txn);
+    MDB_stat st;
+    int rc = mdb_env_stat(environment->env, &st);
 
+    if (rc == 0)
+        rc = mdb_txn_begin(environment->env, NULL, reading ? MDB_RDONLY : 0, &txn);
     if (rc != 0)
         return rc;
+    environment->page_bytes = st.ms_psize;
     rc = open_tables(environment, txn, 0);
     if (rc == MDB_NOTFOUND && !reading)
         rc = create_tables(environment, txn, new_format);
@@ -374,6 +386,8 @@ load_tables(struct environment *environment, bool reading, uint64_t new_format,
         rc = state_load(environment, txn, state);
     if (rc == 0 && state->format == FORMAT_PACKS)
         rc = open_pack_tables(environment, txn, 0);
+    if (rc == 0 && !reading)
+        rc = pending_load(environment, txn, state, &environment->pending);
     if (rc == MDB_NOTFOUND)
         rc = MDB_INVALID;
     if (rc != 0) {
@@ -429,6 +443,7 @@ environment_close(const struct store *store, struct environment *environment)
     if (environment->guard != NULL)
         mdb_txn_abort(environment->guard);
     mdb_env_close(environment->env);
+    pending_release(environment->pending);
     store->host->free(store->host, environment->skips);
     store->host->free(store->host, environment);
 }
@@ -593,6 +608,7 @@ store_open_reading(void *plugin, struct t4_call *call, struct t4_slice dir,
 
     if (e == NULL)
         return st;
+    e->reading = true;
     do {
         if (e->current != NULL)
             environment_release(e, e->current);
@@ -677,7 +693,7 @@ environment_stats(struct environment *environment, uint64_t *file, uint64_t *in_
         rc = errno;
     if (rc != 0)
         return rc;
-    *records = all - state.layers; /* the host did not write the links */
+    *records = all - state.layers + state.journal.records; /* the host wrote no links */
     *file = (uint64_t)st.st_size;
     *in_use = pages * page;
     if (state.dead < *in_use) /* always, unless the state is damaged */
@@ -713,6 +729,7 @@ load(const struct t4_host *host, struct t4_call *call, const struct t4_values *v
     s->map_size = (uint64_t)values->value[0].number;
     s->copy_step = (uint64_t)values->value[1].number;
     s->network_disk = values->n > 2 && values->value[2].number != 0;
+    s->journal_above = values->n > 3 ? (uint64_t)values->value[3].number : UINT64_MAX;
     *plugin = s;
     return T4_OK;
 }
@@ -770,6 +787,15 @@ static const struct t4_option options[] = {
         .default_value = "false",
         .doc = "allow a new engine on a network file system, although LMDB's file may be "
                "damaged there",
+    },
+    {
+        .name = "journal_above",
+        .type = T4_OPTION_SIZE,
+        .default_value = "8 MB",
+        .min = "0",
+        .max = "64 TB",
+        .doc = "the size of the tree of keys above which its changes are collected in a "
+               "journal",
     },
 };
 

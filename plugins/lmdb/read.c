@@ -11,6 +11,8 @@
  * deeper layer, it is put back on the link through which it came; that link's key is
  * still in the iterator's buffer.  Short keys are returned directly from the map.
  *
+ * If there is a journal, a snapshot holds its index, and an iterator merges that with the tree.
+ *
  * Entry points: store_snap(), store_get(), store_iter(), store_seek(), ...
  * Runs on: any thread, one at a time per snapshot.
  *
@@ -22,7 +24,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "store.h"
+#include "journal.h"
 
 #include <errno.h>
 
@@ -58,14 +60,24 @@ struct t4_iter {
     unsigned depth;
     uint64_t ids[MAX_DEPTH];
     uint8_t *key; /* from host->alloc; NULL until the first long key */
+    /* With a journal: each side is at its nearest key from the current one in this direction. */
+    struct merge {
+        bool forward;
+        bool on_tree, on_entry;     /* which sides are at the current key itself */
+        struct t4_slice key, value; /* of the tree; key.data NULL: it has ended */
+        size_t entry;               /* SIZE_MAX: before the first */
+    } merge;
 };
+
+#define BEFORE_ALL ((struct merge){.entry = SIZE_MAX})
 
 struct t4_snap {
     struct t4_engine *engine;
     struct environment *environment;
     MDB_txn *txn;
-    struct skips *skips;  /* borrowed, or NULL */
-    struct t4_snap *next; /* idle */
+    struct pending *pending; /* NULL: there is no journal */
+    struct skips *skips;     /* borrowed, or NULL */
+    struct t4_snap *next;    /* idle */
     uint64_t turn;    /* counts the uses: a cursor from an earlier use must be renewed */
     bool first_taken; /* is `first` in use? */
     struct t4_iter first; /* an iterator that needs no allocation */
@@ -98,52 +110,77 @@ snap_close(struct t4_snap *s)
     host->free(host, s);
 }
 
-/*
- * Returns an idle snapshot, or NULL and a reference to the current environment, for a new
- * one.
- */
+/* [lock] Returns a snapshot that is not renewed yet, or NULL.  Drops the lock to make one. */
 static struct t4_snap *
-take_idle(struct t4_engine *e, struct environment **environment)
+take_snap(struct t4_engine *e, int *rc)
 {
-    struct t4_snap *s;
+    const struct t4_host *host = e->store->host;
+    struct environment *environment = e->current;
+    struct t4_snap *s = e->idle;
 
-    pthread_mutex_lock(&e->lock);
-    s = e->idle;
+    *rc = 0;
     if (s != NULL) {
         e->idle = s->next;
         e->n_idle--;
-    } else {
-        *environment = e->current;
-        e->current->references++;
+        return s;
     }
+    environment->references++;
     pthread_mutex_unlock(&e->lock);
+    s = host->alloc(host, sizeof *s);
+    if (s == NULL) {
+        environment_release(e, environment);
+        *rc = ENOMEM;
+    } else {
+        memset(s, 0, sizeof *s);
+        s->engine = e;
+        s->environment = environment;
+        s->first.snap = s;
+        *rc = mdb_txn_begin(environment->env, NULL, MDB_RDONLY, &s->txn);
+        if (*rc == 0)
+            mdb_txn_reset(s->txn);
+    }
+    pthread_mutex_lock(&e->lock);
     return s;
+}
+
+/* [lock] Under the lock, the transaction and the journal's index belong to the same commit. */
+static int
+renew(struct t4_snap *s)
+{
+    const struct environment *environment = s->environment;
+    int rc = mdb_txn_renew(s->txn);
+
+    if (rc != 0)
+        return rc;
+    s->pending = environment->next_txn != 0 && mdb_txn_id(s->txn) >= environment->next_txn
+                     ? environment->next_pending
+                     : environment->pending;
+    if (s->pending != NULL)
+        s->pending->references++;
+    return 0;
 }
 
 t4_status
 store_snap(struct t4_engine *e, struct t4_snap **out)
 {
-    const struct t4_host *host = e->store->host;
-    struct environment *environment = NULL;
-    struct t4_snap *s = take_idle(e, &environment);
+    struct t4_snap *s;
     int rc;
 
-    if (s != NULL) {
-        rc = mdb_txn_renew(s->txn);
-    } else {
-        s = host->alloc(host, sizeof *s);
-        if (s == NULL) {
-            environment_release(e, environment);
-            return T4_E_NOMEM;
-        }
-        memset(s, 0, sizeof *s);
-        s->engine = e;
-        s->environment = environment;
-        s->first.snap = s;
-        rc = mdb_txn_begin(environment->env, NULL, MDB_RDONLY, &s->txn);
+    pthread_mutex_lock(&e->lock);
+    s = take_snap(e, &rc);
+    if (rc == 0)
+        rc = renew(s);
+    pthread_mutex_unlock(&e->lock);
+    if (rc == 0 && e->reading) { /* the writer's index is in another process */
+        struct state state;
+
+        rc = must_exist(state_load(s->environment, s->txn, &state));
+        if (rc == 0)
+            rc = pending_load(s->environment, s->txn, &state, &s->pending);
     }
     if (rc != 0) {
-        snap_close(s);
+        if (s != NULL)
+            snap_close(s);
         return store_status(rc);
     }
     s->turn++;
@@ -161,6 +198,8 @@ store_snap_end(struct t4_snap *s)
     s->skips = NULL;
     mdb_txn_reset(s->txn);
     pthread_mutex_lock(&e->lock);
+    pending_release(s->pending);
+    s->pending = NULL;
     if (e->n_idle < MAX_IDLE && s->environment == e->current) {
         s->next = e->idle;
         e->idle = s;
@@ -210,9 +249,15 @@ store_get(struct t4_snap *s, struct t4_slice key, struct t4_slice *value)
     const struct environment *environment = s->environment;
     struct record r;
     uint64_t layer = 0;
+    size_t hint = 0;
+    const uint8_t *entry = pending_find(s->pending, key, &hint);
     MDB_val v;
     int rc;
 
+    if (entry != NULL) {
+        v = journal_reference(entry);
+        return entry[0] == JOURNAL_PUT ? resolve(s, &v, value) : T4_E_NOTFOUND;
+    }
     if (key.len == 0 || key.len > MAX_KEY)
         return T4_E_NOTFOUND;
     for (unsigned level = 0;; level++) {
@@ -352,7 +397,8 @@ give(struct t4_iter *it, const MDB_val *key, const MDB_val *value,
     if (it->depth == 0) {
         it->place = key->mv_data;
         *out_key = it->current = (struct t4_slice){key->mv_data, n};
-        if (is_reference(it->snap->environment, value))
+        /* The journal may override the record, and then its pack may be gone. */
+        if (is_reference(it->snap->environment, value) && it->snap->pending == NULL)
             return resolve(it->snap, value, out_value);
         return T4_OK;
     }
@@ -411,6 +457,7 @@ store_iter(struct t4_snap *s, struct t4_iter **out)
     it->at = BEFORE;
     it->depth = 0;
     it->n_skips = 0;
+    it->merge = BEFORE_ALL;
     rc = ready(it, &it->keys, &it->keys_turn, s->environment->keys);
     if (rc != 0) {
         if (it != &s->first)
@@ -490,9 +537,9 @@ has_skips(struct t4_iter *it)
     return s->skips != NULL;
 }
 
-t4_status
-store_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
-           struct t4_slice *out_value)
+static t4_status
+tree_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
+          struct t4_slice *out_value)
 {
     const void *from = it->place;
     const struct landing *known;
@@ -540,8 +587,8 @@ prefetch_below(const MDB_val *key)
         __builtin_prefetch((const void *)((uintptr_t)key->mv_data - back));
 }
 
-t4_status
-store_next(struct t4_iter *it, struct t4_slice *out_key, struct t4_slice *out_value)
+static inline t4_status
+tree_next(struct t4_iter *it, struct t4_slice *out_key, struct t4_slice *out_value)
 {
     MDB_val k, v;
     int rc;
@@ -556,8 +603,8 @@ store_next(struct t4_iter *it, struct t4_slice *out_key, struct t4_slice *out_va
     return settle(it, true, rc, &k, &v, out_key, out_value);
 }
 
-t4_status
-store_prev(struct t4_iter *it, struct t4_slice *out_key, struct t4_slice *out_value)
+static t4_status
+tree_prev(struct t4_iter *it, struct t4_slice *out_key, struct t4_slice *out_value)
 {
     MDB_val k, v;
     int rc;
@@ -566,4 +613,111 @@ store_prev(struct t4_iter *it, struct t4_slice *out_key, struct t4_slice *out_va
         return T4_E_NOTFOUND;
     rc = step(it, &k, &v, it->at == BEHIND ? MDB_LAST : MDB_PREV);
     return settle(it, false, rc, &k, &v, out_key, out_value);
+}
+
+/* --- the tree and the journal together ---------------------------------------------- */
+
+/* Notes the result of a movement in the tree. */
+static t4_status
+tree_moved(struct t4_iter *it, t4_status status)
+{
+    if (status == T4_E_NOTFOUND)
+        it->merge.key.data = NULL;
+    else if (status != T4_OK)
+        it->merge = BEFORE_ALL;
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+/* Moves the sides that are at the current key. */
+static t4_status
+merge_advance(struct t4_iter *it)
+{
+    struct merge *m = &it->merge;
+
+    if (m->on_entry)
+        m->entry += m->forward ? 1 : SIZE_MAX;
+    if (!m->on_tree)
+        return T4_OK;
+    return tree_moved(it, m->forward ? tree_next(it, &m->key, &m->value)
+                                     : tree_prev(it, &m->key, &m->value));
+}
+
+/* Returns the nearer key of both sides, and passes those that the journal deletes. */
+static t4_status
+merge_settle(struct t4_iter *it, t4_status status, struct t4_slice *key,
+             struct t4_slice *value)
+{
+    const struct pending *p = it->snap->pending;
+    struct merge *m = &it->merge;
+
+    for (; status == T4_OK; status = merge_advance(it)) {
+        const uint8_t *entry = m->entry < p->n ? p->entry[m->entry] : NULL;
+        MDB_val stored = val_of(m->value);
+
+        m->on_tree = m->key.data != NULL;
+        m->on_entry = entry != NULL;
+        if (m->on_tree && m->on_entry) {
+            int order = compare_keys(m->key, journal_key(entry));
+
+            m->on_tree = order == 0 || (order < 0) == m->forward;
+            m->on_entry = order == 0 || !m->on_tree;
+        }
+        if (m->on_entry) {
+            if (m->entry + 2 < p->n)
+                __builtin_prefetch(p->entry[m->entry + 2] + JOURNAL_HEAD);
+            if (entry[0] != JOURNAL_PUT)
+                continue;
+            *key = journal_key(entry);
+            stored = journal_reference(entry);
+            return resolve(it->snap, &stored, value);
+        }
+        if (!m->on_tree)
+            return T4_E_NOTFOUND;
+        *key = m->key;
+        *value = m->value;
+        if (it->depth == 0 && is_reference(it->snap->environment, &stored))
+            return resolve(it->snap, &stored, value);
+        return T4_OK;
+    }
+    return status;
+}
+
+static t4_status
+merge_step(struct t4_iter *it, bool forward, struct t4_slice *key, struct t4_slice *value)
+{
+    struct merge *m = &it->merge;
+
+    if (m->forward != forward) /* both sides must cross the current key */
+        m->on_tree = m->on_entry = true;
+    m->forward = forward;
+    return merge_settle(it, merge_advance(it), key, value);
+}
+
+t4_status
+store_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
+           struct t4_slice *out_value)
+{
+    const struct pending *p = it->snap->pending;
+    struct merge *m = &it->merge;
+
+    if (p == NULL)
+        return tree_seek(it, key, out_key, out_value);
+    m->entry = pending_seek(p, key, m->entry <= p->n ? m->entry : 0);
+    m->forward = true;
+    return merge_settle(it, tree_moved(it, tree_seek(it, key, &m->key, &m->value)),
+                        out_key, out_value);
+}
+
+t4_status
+store_next(struct t4_iter *it, struct t4_slice *key, struct t4_slice *value)
+{
+    return it->snap->pending == NULL ? tree_next(it, key, value)
+                                     : merge_step(it, true, key, value);
+}
+
+t4_status
+store_prev(struct t4_iter *it, struct t4_slice *key, struct t4_slice *value)
+{
+    return it->snap->pending == NULL ? tree_prev(it, key, value)
+                                     : merge_step(it, false, key, value);
 }

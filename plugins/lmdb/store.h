@@ -5,6 +5,7 @@
  *   write.c   transactions, long keys on the way in
  *   packs.c   medium values, stored together
  *   clean.c   frees packs that are mostly dead
+ *   journal.c changes of references that wait for their leaf; pending.c: their index
  *   read.c    snapshots, get, iterators
  *   skips.c   a cache for seeks that skip a prefix
  *   readers.c the table of readers, and readers in other processes
@@ -16,7 +17,8 @@
  *           <first 480 bytes of a longer key> 00         -> layer id, u64 little endian
  *   layers  <layer id, u64 big endian> <1 to 480 bytes>  -> value
  *           <layer id> <next 480 bytes of a longer rest> 00 -> layer id
- *   state   "state" -> struct state, little endian, STATE_SIZE bytes
+ *   state   "state" -> struct state, little endian: STATE_SIZE bytes, more with a journal
+ *           'j' <block id, u64 big endian> -> entries of the journal (journal.h)
  *   packs   <pack id, u64 big endian> -> entries: u16 lengths of key and value, key, value
  *   usage   <pack id>                 -> u16 size of the pack, u16 bytes of live entries
  *   sparse  <grade, u8> <pack id, 7 bytes> -> nothing
@@ -62,7 +64,25 @@
 
 #define STATE_KEY "state"
 #define STATE_SIZE 56
-#define PLAIN_STATE_SIZE 32 /* format 1 ends after `layers` */
+#define PLAIN_STATE_SIZE 32                  /* format 1 ends after `layers` */
+#define JOURNAL_STATE_SIZE (STATE_SIZE + 33) /* the position follows */
+
+/* All zeros while there is none. */
+struct journal {
+    uint64_t first, next; /* its blocks have the ids from `first` to before `next` */
+    uint64_t entries;     /* in all of them */
+    uint64_t records;     /* how many more there are than in `keys`, modulo 2^64 */
+    uint8_t sweep;        /* the number of the current one */
+    size_t position_len;
+    uint8_t position[CHUNK]; /* it has passed the keys below this one */
+};
+
+/* Blocks of the journal in memory.  Each has block_bytes, including the zeros at its end. */
+struct blocks {
+    uint8_t *bytes; /* from malloc() */
+    size_t len, block_bytes, entries;
+    uint64_t first; /* its id */
+};
 
 struct state {
     uint64_t format;
@@ -71,13 +91,15 @@ struct state {
     uint64_t layers;     /* number of layers, and so of links */
     uint64_t next_pack;  /* the first unused id */
     uint64_t live, dead; /* bytes of the entries in all packs */
+    struct journal journal;
 };
 
 struct store { /* the plugin's state, which load() returns */
     const struct t4_host *host;
     uint64_t map_size;
-    uint64_t copy_step; /* how much one step of a defragmentation copies */
-    bool network_disk;  /* may a new file be on a network file system? */
+    uint64_t copy_step;     /* how much one step of a defragmentation copies */
+    uint64_t journal_above; /* bytes of leaves */
+    bool network_disk;      /* may a new file be on a network file system? */
 };
 
 /*
@@ -89,6 +111,13 @@ struct environment {
     MDB_dbi keys, layers, state;  /* [const] */
     bool has_packs;               /* [const] false in format 1 */
     MDB_dbi packs, usage, sparse; /* [const] */
+    size_t page_bytes;            /* [const] */
+    /*
+     * [lock] changed by the writer.  The journal's index, or NULL.  While transaction `next_txn`
+     * commits, snapshots that already see it take the other one.
+     */
+    struct pending *pending, *next_pending;
+    size_t next_txn; /* 0: none */
     /* [writer] a snapshot that protects readers in other processes. */
     MDB_txn *guard;
     /* [lock] one for the engine, and one for each snapshot, even if it is idle. */
@@ -104,7 +133,8 @@ struct copy; /* a defragmentation in progress */
 struct t4_engine {
     const struct store *store; /* [const] */
     char *dir;                 /* [const] */
-    int lock_fd; /* [const] once open; -1: LMDB uses lock.mdb, see readers.c */
+    int lock_fd;  /* [const] once open; -1: LMDB uses lock.mdb, see readers.c */
+    bool reading; /* [const] once open; another process may be writing */
     pthread_mutex_t lock;
     struct environment *current; /* [lock] changed by the writer */
     struct t4_snap *idle;        /* [lock] ended snapshots of `current`, for reuse */
@@ -112,6 +142,7 @@ struct t4_engine {
     struct state committed;      /* [writer] after the last commit */
     struct copy *copy;           /* [writer] NULL: no defragmentation */
     bool keeps_reserve;          /* [writer] puts leave the pages of the last commit */
+    uint64_t pending_limit;      /* [writer] as of the last transaction's start */
     _Atomic uint64_t flushed;    /* committed.flushed, for any thread */
     _Atomic uint64_t copied;     /* records in the new file of a defragmentation */
 };
@@ -126,7 +157,35 @@ struct writer {
     unsigned append; /* MDB_APPEND: keys come in order, after all existing ones */
     bool avoid_packs;
     uint16_t filled; /* bytes in the open pack */
+    /* Only in the current file: */
+    const struct pending *pending; /* as of the last commit, or NULL */
+    size_t hint;                   /* for searches in it */
+    bool defers;                   /* changes of references go to the journal */
+    struct blocks fresh;           /* its new entries */
+    bool sweeps;
+    size_t applied_begin, applied_end; /* in `pending` */
 };
+
+static inline MDB_val
+val_of(struct t4_slice s)
+{
+    return (MDB_val){s.len, (void *)(uintptr_t)s.data};
+}
+
+static inline struct t4_slice
+slice_of_val(const MDB_val *v)
+{
+    return (struct t4_slice){v->mv_data, v->mv_size};
+}
+
+static inline int
+compare_keys(struct t4_slice a, struct t4_slice b)
+{
+    size_t n = a.len < b.len ? a.len : b.len;
+    int order = n > 0 ? memcmp(a.data, b.data, n) : 0;
+
+    return order != 0 ? order : a.len < b.len ? -1 : a.len > b.len;
+}
 
 /* Ids in keys are big endian, so that they sort as numbers. */
 static inline uint64_t
@@ -257,8 +316,12 @@ must_exist(int rc)
 int store_cause(const struct environment *environment, int rc);
 /* Converts an error number of LMDB or the system to a status. */
 t4_status store_status(int rc);
+/* For work that a later write repeats: returns only the errors that the host must know. */
+int store_serious(int rc);
+/* Returns the free bytes of the disk or of the map, whichever has fewer.  [writer] */
+uint64_t store_room(struct t4_engine *e);
 /*
- * The same, with a report: what was attempted (in `environment`, which may be NULL), why
+ * Like store_status(), with a report: what was attempted (in `environment`, which may be NULL), why
  * it failed, what to do.
  */
 t4_status store_fail(const struct t4_engine *e, const struct environment *environment,
@@ -305,6 +368,8 @@ int writer_begin(struct writer *w, struct environment *environment,
                  const struct state *state);
 int writer_put(struct writer *w, struct t4_slice key, struct t4_slice value);
 int writer_delete(struct writer *w, struct t4_slice key);
+/* Finds the value of a short key in `keys` or in the journal, and does not resolve it. */
+int writer_find(struct writer *w, struct t4_slice key, MDB_val *value);
 int writer_commit(struct writer *w);
 void writer_abort(struct writer *w);
 /* The same for the current file.  The end commits if `rc` is 0, and aborts otherwise. */

@@ -18,13 +18,19 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "store.h"
+#include "journal.h"
 
-/* Releases that know only format 1 rebuild an engine whose state has another size. */
+/*
+ * Older releases rebuild an engine whose state has a size that they do not know, but refuse an
+ * unknown number.  That is why a journal changes only the size.
+ */
 static size_t
-state_size(uint64_t format)
+state_size(const struct state *s)
 {
-    return format == FORMAT_PLAIN ? PLAIN_STATE_SIZE : STATE_SIZE;
+    if (s->format == FORMAT_PLAIN)
+        return PLAIN_STATE_SIZE;
+    return s->journal.entries > 0 ? JOURNAL_STATE_SIZE + s->journal.position_len
+                                  : STATE_SIZE;
 }
 
 int
@@ -32,7 +38,7 @@ state_load(const struct environment *environment, MDB_txn *txn, struct state *ou
 {
     MDB_val key = {sizeof STATE_KEY - 1, (void *)(uintptr_t)STATE_KEY}, value;
     int rc = mdb_get(txn, environment->state, &key, &value);
-    uint8_t p[STATE_SIZE] = {0};
+    uint8_t p[JOURNAL_STATE_SIZE + CHUNK] = {0};
     uint64_t format;
 
     if (rc != 0)
@@ -42,7 +48,7 @@ state_load(const struct environment *environment, MDB_txn *txn, struct state *ou
     format = load_u64(value.mv_data);
     if (format != FORMAT_PLAIN && format != FORMAT_PACKS)
         return MDB_VERSION_MISMATCH;
-    if (value.mv_size != state_size(format))
+    if (value.mv_size > sizeof p)
         return MDB_CORRUPTED;
     memcpy(p, value.mv_data, value.mv_size);
     *out = (struct state){
@@ -53,15 +59,23 @@ state_load(const struct environment *environment, MDB_txn *txn, struct state *ou
         .next_pack = load_u64(p + 32),
         .live = load_u64(p + 40),
         .dead = load_u64(p + 48),
+        .journal = {.first = load_u64(p + 56),
+                    .next = load_u64(p + 64),
+                    .entries = load_u64(p + 72),
+                    .records = load_u64(p + 80),
+                    .sweep = p[88]},
     };
-    return 0;
+    if (value.mv_size > JOURNAL_STATE_SIZE)
+        out->journal.position_len = value.mv_size - JOURNAL_STATE_SIZE;
+    memcpy(out->journal.position, p + JOURNAL_STATE_SIZE, CHUNK);
+    return value.mv_size == state_size(out) ? 0 : MDB_CORRUPTED;
 }
 
 int
 state_save(const struct environment *environment, MDB_txn *txn, const struct state *s)
 {
     MDB_val key = {sizeof STATE_KEY - 1, (void *)(uintptr_t)STATE_KEY}, value;
-    uint8_t bytes[STATE_SIZE];
+    uint8_t bytes[JOURNAL_STATE_SIZE + CHUNK];
 
     store_u64(bytes, s->format);
     store_u64(bytes + 8, s->flushed);
@@ -70,7 +84,13 @@ state_save(const struct environment *environment, MDB_txn *txn, const struct sta
     store_u64(bytes + 32, s->next_pack);
     store_u64(bytes + 40, s->live);
     store_u64(bytes + 48, s->dead);
-    value = (MDB_val){state_size(s->format), bytes};
+    store_u64(bytes + 56, s->journal.first);
+    store_u64(bytes + 64, s->journal.next);
+    store_u64(bytes + 72, s->journal.entries);
+    store_u64(bytes + 80, s->journal.records);
+    bytes[88] = s->journal.sweep;
+    memcpy(bytes + JOURNAL_STATE_SIZE, s->journal.position, CHUNK);
+    value = (MDB_val){state_size(s), bytes};
     return mdb_put(txn, environment->state, &key, &value, 0);
 }
 
@@ -119,10 +139,54 @@ release(struct writer *w, const MDB_val *key, const MDB_val *value)
     return pack_release(w, key->mv_size, reference_load(value->mv_data));
 }
 
-static MDB_val
-val_of(struct t4_slice s)
+int
+writer_find(struct writer *w, struct t4_slice key, MDB_val *value)
 {
-    return (MDB_val){s.len, (void *)(uintptr_t)s.data};
+    const uint8_t *entry = pending_find(w->pending, key, &w->hint);
+    MDB_val k = val_of(key);
+
+    if (entry == NULL)
+        return mdb_cursor_get(w->keys, &k, value, MDB_SET);
+    *value = journal_reference(entry);
+    return entry[0] == JOURNAL_PUT ? 0 : MDB_NOTFOUND;
+}
+
+/*
+ * Puts a value into `keys`, or deletes it (NULL), if the journal has the key or should get it.
+ * MDB_NOTFOUND: neither, and nothing was done.
+ */
+static int
+change_with_journal(struct writer *w, const MDB_val *key, MDB_val *value)
+{
+    const uint8_t *entry = pending_find(w->pending, slice_of_val(key), &w->hint);
+    bool defers = w->defers && (value == NULL || is_reference(w->environment, value));
+    bool in_leaf, existed;
+    MDB_val k = *key, old;
+    int rc;
+
+    if (entry == NULL && !defers)
+        return MDB_NOTFOUND;
+    rc = mdb_cursor_get(w->keys, &k, &old, MDB_SET);
+    if (rc != 0 && rc != MDB_NOTFOUND)
+        return rc;
+    in_leaf = rc == 0;
+    if (entry == NULL && (in_leaf ? !is_reference(w->environment, &old) : value == NULL))
+        return MDB_NOTFOUND;
+    existed = entry != NULL ? entry[0] == JOURNAL_PUT : in_leaf;
+    if (entry != NULL)
+        old = journal_reference(entry);
+    if (existed && (rc = pack_release(w, key->mv_size, reference_load(old.mv_data))) != 0)
+        return must_exist(rc);
+    if (defers && (value != NULL || in_leaf)) {
+        w->state.journal.records += (uint64_t)(value != NULL) - existed;
+        return journal_add(w, value != NULL ? JOURNAL_PUT : JOURNAL_DELETE, key, value);
+    }
+    w->state.journal.records += (uint64_t)in_leaf - existed;
+    rc = journal_add(w, JOURNAL_CANCEL, key, NULL);
+    k = *key;
+    if (rc == 0 && value != NULL)
+        return mdb_cursor_put(w->keys, &k, value, 0);
+    return rc == 0 && in_leaf ? mdb_cursor_del(w->keys, 0) : rc;
 }
 
 static bool
@@ -140,6 +204,9 @@ put_in_keys(struct writer *w, MDB_val *key, MDB_val value)
 
     if (w->append)
         return mdb_cursor_put(w->keys, key, &value, MDB_APPEND);
+    rc = change_with_journal(w, key, &value);
+    if (rc != MDB_NOTFOUND)
+        return rc;
     old = value; /* LMDB replaces it if the key exists */
     rc = mdb_cursor_put(w->keys, key, &old, MDB_NOOVERWRITE);
     if (rc != MDB_KEYEXIST)
@@ -190,8 +257,11 @@ static int
 erase(struct writer *w, unsigned level, struct record *r)
 {
     MDB_val key = r->key, value;
-    int rc = mdb_cursor_get(cursor_at(w, level), &key, &value, MDB_SET);
+    int rc = level == 0 ? change_with_journal(w, &key, NULL) : MDB_NOTFOUND;
 
+    if (rc != MDB_NOTFOUND)
+        return rc;
+    rc = mdb_cursor_get(cursor_at(w, level), &key, &value, MDB_SET);
     if (rc == 0 && level == 0)
         rc = release(w, &key, &value);
     return rc != 0 ? rc : mdb_cursor_del(cursor_at(w, level), 0);
@@ -290,6 +360,8 @@ writer_abort(struct writer *w)
     if (w->txn != NULL)
         mdb_txn_abort(w->txn); /* also frees its cursors, as a commit does */
     w->txn = NULL;
+    free(w->fresh.bytes);
+    w->fresh.bytes = NULL;
 }
 
 int
@@ -297,16 +369,54 @@ transaction_begin(struct t4_engine *e, struct writer *w)
 {
     int rc = readers_mind(e);
 
-    return rc != 0 ? rc : writer_begin(w, e->current, &e->committed);
+    if (rc == 0)
+        rc = writer_begin(w, e->current, &e->committed);
+    if (rc == 0)
+        journal_begin(e, w);
+    return rc;
+}
+
+/* Snapshots see the commit before it returns, so they must find its index beforehand. */
+static int
+commit_with_journal(struct t4_engine *e, struct writer *w)
+{
+    struct environment *environment = w->environment;
+    struct pending *next = NULL;
+    int rc = pending_build(w, &next);
+
+    if (rc == 0)
+        rc = journal_save(w, &next->own);
+    if (rc != 0 || w->state.journal.entries == 0) {
+        pending_release(next);
+        next = NULL;
+    }
+    if (rc != 0) {
+        writer_abort(w);
+        return rc;
+    }
+    pthread_mutex_lock(&e->lock);
+    environment->next_pending = next;
+    environment->next_txn = mdb_txn_id(w->txn);
+    pthread_mutex_unlock(&e->lock);
+    rc = writer_commit(w);
+    pthread_mutex_lock(&e->lock);
+    pending_release(rc == 0 ? environment->pending : next);
+    if (rc == 0)
+        environment->pending = next;
+    environment->next_txn = 0;
+    pthread_mutex_unlock(&e->lock);
+    return rc;
 }
 
 int
 transaction_end(struct t4_engine *e, struct writer *w, int rc)
 {
-    if (rc == 0)
-        rc = writer_commit(w);
-    else
+    if (rc != 0)
         writer_abort(w);
+    else if (w->fresh.entries > 0 || w->sweeps)
+        rc = commit_with_journal(e, w);
+    else
+        rc = writer_commit(w);
     if (rc == 0)
         e->committed = w->state;
     return store_cause(e->current, rc);
@@ -350,6 +460,60 @@ apply_ops(struct writer *w, const struct t4_op *ops, size_t n)
 }
 
 static int
+by_key_and_place(const void *a, const void *b)
+{
+    const struct t4_op *x = *(const struct t4_op *const *)a,
+                       *y = *(const struct t4_op *const *)b;
+    int order = compare_keys(x->key, y->key);
+
+    return order != 0 ? order : (x > y) - (x < y);
+}
+
+/* True if the sorted ops put values into packs, and no existing key lies between those. */
+static bool
+fills_a_gap(struct writer *w, const struct t4_op *ops, size_t n)
+{
+    MDB_val key, value;
+    int rc;
+
+    for (; n > 0 && !is_packed(w, ops); n--)
+        ops++;
+    while (n > 0 && !is_packed(w, &ops[n - 1]))
+        n--;
+    if (n == 0)
+        return false;
+    key = val_of(ops[0].key);
+    rc = mdb_cursor_get(w->keys, &key, &value, MDB_SET_RANGE);
+    return rc != 0 || compare_keys(slice_of_val(&key), ops[n - 1].key) > 0;
+}
+
+/* Applies only the last op for each key, as the journal requires. */
+static int
+apply_sorted(struct writer *w, const struct t4_op *ops, size_t n)
+{
+    const struct t4_op **order = malloc((n + 1) * sizeof *order);
+    struct t4_op *last = malloc((n + 1) * sizeof *last);
+    size_t kept = 0;
+    int rc = ENOMEM;
+
+    if (order != NULL && last != NULL) {
+        for (size_t i = 0; i < n; i++)
+            order[i] = &ops[i];
+        qsort(order, n, sizeof *order, by_key_and_place);
+        for (size_t i = 0; i < n; i++)
+            if (i + 1 == n || compare_keys(order[i]->key, order[i + 1]->key) != 0)
+                last[kept++] = *order[i];
+        if (fills_a_gap(w, last,
+                        kept)) /* as from a checkpoint: they share their leaves */
+            w->defers = false;
+        rc = apply_ops(w, last, kept);
+    }
+    free(order);
+    free(last);
+    return rc;
+}
+
+static int
 try_write(struct t4_engine *e, const struct t4_op *ops, size_t n, uint64_t flushed,
           bool avoid_packs)
 {
@@ -359,8 +523,10 @@ try_write(struct t4_engine *e, const struct t4_op *ops, size_t n, uint64_t flush
     if (rc != 0)
         return rc;
     w.avoid_packs |= avoid_packs;
+    w.defers &= !avoid_packs;
     w.state.flushed = flushed;
-    return transaction_end(e, &w, apply_ops(&w, ops, n));
+    rc = w.defers || w.pending != NULL ? apply_sorted(&w, ops, n) : apply_ops(&w, ops, n);
+    return transaction_end(e, &w, rc);
 }
 
 static bool
@@ -406,5 +572,7 @@ store_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, 
     if (e->copy != NULL)
         copy_follow(e, ops, n);
     rc = clean_excess(e);
+    if (rc == 0)
+        rc = journal_sweep(e);
     return rc == 0 ? T4_OK : store_fail(e, environment, call, rc, "cannot reclaim space");
 }

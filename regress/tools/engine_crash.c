@@ -149,13 +149,13 @@ struct store {
 static void
 store_open(struct store *s, const char *dir)
 {
-    struct plugin_setting setting = {"map_size", "256MB"};
+    struct plugin_setting setting[] = {{"map_size", "256MB"}, {"journal_above", "0"}};
     struct t4_engine_ops ops;
     struct mvcc_options o = {
         .cluster_id = 1, .lineage = 2, .memtable_bytes = 40000, .flush_slice = 12};
     struct error e;
 
-    if (plugin_load(NULL, "lmdb", &setting, 1, &s->plugin, &e) != T4_OK ||
+    if (plugin_load(NULL, "lmdb", setting, 2, &s->plugin, &e) != T4_OK ||
         plugin_role(s->plugin, T4_ROLE_ENGINE, "lmdb", &ops, sizeof ops, &e) != T4_OK ||
         engine_open(&ops, plugin_state(s->plugin), "lmdb", dir, &s->engine, &e) !=
             T4_OK) {

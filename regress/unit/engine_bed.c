@@ -46,12 +46,15 @@ build_folder(const char *folder)
     return path;
 }
 
+const char *bed_journal_above = "8 MB";
+
 void
 bed_init(struct bed *b, const char *kind, const char *map_size)
 {
     const struct plugin_setting setting[] = {
         {"map_size", map_size != NULL ? map_size : "1 GB"},
         {"copy_step", "64 kB"}, /* many steps, even for a small file */
+        {"journal_above", bed_journal_above},
     };
     struct error error = {0};
 
@@ -64,7 +67,7 @@ bed_init(struct bed *b, const char *kind, const char *map_size)
         return;
     }
     setenv("T4_PLUGIN_DIR", build_folder("plugins"), 0);
-    if (plugin_load(NULL, kind, setting, 2, &b->plugin, &error) != T4_OK)
+    if (plugin_load(NULL, kind, setting, 3, &b->plugin, &error) != T4_OK)
         fail_msg("%s (%s)", error.message, error.hint);
     assert_int_equal(
         plugin_role(b->plugin, T4_ROLE_ENGINE, kind, &b->ops, sizeof b->ops, &error),

@@ -26,6 +26,8 @@ struct bed {
     char dir[PATH_MAX];
 };
 
+extern const char *bed_journal_above; /* LMDB's setting for the next beds */
+
 /* map_size may be NULL (1 GB).  Failures end the test. */
 void bed_init(struct bed *b, const char *kind, const char *map_size);
 void bed_open(struct bed *b);

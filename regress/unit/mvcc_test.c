@@ -1030,5 +1030,6 @@ main(void)
         cmocka_unit_test(test_scans_race_lmdb),
     };
 
+    bed_journal_above = "0";
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /*
- * packs_test.c - LMDB's packs: content, space, a full map, and damage.
+ * packs_test.c - LMDB's packs and journal: content, space, a full map, and damage.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -135,6 +135,63 @@ assert_content(struct t4_snap *s, const struct t4_slice *expected)
     engine_snap_end(bed.engine, s);
 }
 
+/* Seeks and steps both ways among the first `used` keys, which must be all. */
+static void
+assert_moves(size_t used)
+{
+    struct t4_snap *s = snap();
+    struct t4_iter *it;
+    long at = -1, end = (long)used;
+    uint64_t records = 0;
+
+    assert_int_equal(engine_iter(bed.engine, s, &it), T4_OK);
+    for (int i = 0; i < 200; i++) {
+        uint64_t move = chance_below(&chance, 9);
+        long step = move < 4 ? -1 : 1;
+        struct t4_slice key, value;
+        t4_status status;
+
+        if (move == 8) { /* often near an end */
+            at = (long)(used - 3 + chance_below(&chance, i % 2 ? 6 : used)) % end;
+            status = engine_seek(bed.engine, it, slice_str(names[at]), &key, &value);
+        } else {
+            at += at + step >= -1 && at + step <= end ? step : 0;
+            status = step > 0 ? engine_next(bed.engine, it, &key, &value)
+                              : engine_prev(bed.engine, it, &key, &value);
+        }
+        while (at >= 0 && at < end && model[at].data == NULL)
+            at += step;
+        assert_int_equal(status, at >= 0 && at < end ? T4_OK : T4_E_NOTFOUND);
+        assert_true(status != T4_OK || (slice_equal(key, slice_str(names[at])) &&
+                                        slice_equal(value, model[at])));
+    }
+    engine_iter_end(bed.engine, it);
+    for (size_t i = 0; i < used; i++) {
+        struct t4_slice value;
+
+        records += model[i].data != NULL;
+        assert_int_equal(engine_get(bed.engine, s, slice_str(names[i]), &value),
+                         model[i].data != NULL ? T4_OK : T4_E_NOTFOUND);
+    }
+    engine_snap_end(bed.engine, s);
+    assert_int_equal(stats().records, records);
+}
+
+/* A second handle stands for a reader in another process. */
+static void
+assert_content_for_others(void)
+{
+    struct engine *writer = bed.engine;
+    struct error error;
+
+    assert_int_equal(engine_open_reading(&bed.ops, plugin_state(bed.plugin), "lmdb",
+                                         bed.dir, &bed.engine, &error),
+                     T4_OK);
+    assert_content(snap(), model);
+    engine_close(bed.engine);
+    bed.engine = writer;
+}
+
 static void
 change_at_random(size_t key)
 {
@@ -171,7 +228,10 @@ test_mixed_writes_match_a_model(void **unused)
         if (copying || round % 40 == 0)
             assert_int_equal(engine_defragment(bed.engine, &copying, &error), T4_OK);
         assert_content(old, before);
-        if (round % 30 == 0) {
+        assert_moves(USED);
+        if (round % 10 == 0)
+            assert_content_for_others();
+        if (round % 30 == 0 || (round < 30 && round % 3 == 0)) {
             bed_close(&bed);
             bed_open(&bed);
         }
@@ -286,7 +346,7 @@ test_cleaning_goes_on_after_a_full_map(void **unused)
 
 /* Inverts the byte at `offset` from each copy of `text` in the file. */
 static void
-invert(const char *text, int offset)
+invert_closed(const char *text, int offset)
 {
     size_t size = stats().file_bytes;
     char path[PATH_MAX + 16];
@@ -303,6 +363,12 @@ invert(const char *text, int offset)
         p[offset] ^= 0xff;
     munmap(file, size);
     close(fd);
+}
+
+static void
+invert(const char *text, int offset)
+{
+    invert_closed(text, offset);
     bed_open(&bed);
 }
 
@@ -349,6 +415,98 @@ test_cleaning_finds_a_damaged_entry(void **unused)
     assert_int_equal(status, T4_E_CORRUPT);
 }
 
+/* --- the journal -------------------------------------------------------------------- */
+
+static uint64_t
+bytes_written(void)
+{
+    unsigned long long bytes = 0;
+    FILE *io = fopen("/proc/self/io", "r");
+
+    if (io == NULL)
+        skip();
+    assert_int_equal(fscanf(io, "rchar: %*u wchar: %llu", &bytes), 1);
+    fclose(io);
+    return bytes;
+}
+
+/* Without the journal, each of these updates writes more than 6 kB. */
+static void
+test_updates_share_their_leaves(void **unused)
+{
+    uint64_t before;
+
+    (void)unused;
+    begin(NULL);
+    for (size_t i = 0; i < KEYS; i++) {
+        memset(names[i] + 9, 'x', 140);
+        put(i, 600);
+    }
+    commit();
+    before = bytes_written();
+    for (size_t i = 1; i <= KEYS; i++)
+        put(chance_below(&chance, KEYS), 600);
+    commit();
+    assert_in_range((bytes_written() - before) / KEYS, 600, 3500);
+    bed_close(&bed);
+    bed_open(&bed);
+    assert_content(snap(), model);
+}
+
+/* The index stays small, so only the journal's own limit can start the sweep. */
+static void
+test_few_keys_do_not_fill_the_journal(void **unused)
+{
+    uint64_t before;
+
+    (void)unused;
+    begin(NULL);
+    for (size_t i = 0; i < 1000; i++)
+        put(i, 600);
+    commit();
+    before = stats().in_use_bytes;
+    for (int round = 0; round < 500; round++) {
+        put(1, 600);
+        put(998, 600);
+        commit();
+    }
+    assert_in_range(stats().in_use_bytes, 0, before + MIB / 2);
+    assert_content(snap(), model);
+}
+
+static void
+test_damaged_journal(void **unused)
+{
+    struct error error;
+
+    (void)unused;
+    begin(NULL);
+    for (size_t i = 0; i < 1000; i += 2)
+        put(i, 600);
+    commit();
+    put(1, 600);
+    put(999, 600);
+    commit();
+    invert_closed("key/00999" MAGIC, -1); /* the high byte of the key's length */
+    assert_int_equal(engine_open(&bed.ops, plugin_state(bed.plugin), "lmdb", bed.dir,
+                                 &bed.engine, &error),
+                     T4_E_CORRUPT);
+    bed.engine = NULL;
+}
+
+static int
+use_journal(void **unused)
+{
+    (void)unused;
+    bed_journal_above = "0";
+    return 0;
+}
+
+#define WITH_JOURNAL(test)                                                               \
+    {                                                                                    \
+#test " with a journal", test, use_journal, end, NULL                            \
+    }
+
 int
 main(void)
 {
@@ -360,6 +518,13 @@ main(void)
         cmocka_unit_test_teardown(test_cleaning_goes_on_after_a_full_map, end),
         cmocka_unit_test_teardown(test_damaged_reference, end),
         cmocka_unit_test_teardown(test_cleaning_finds_a_damaged_entry, end),
+        WITH_JOURNAL(test_mixed_writes_match_a_model),
+        WITH_JOURNAL(test_survivors_do_not_hold_space),
+        WITH_JOURNAL(test_deletes_make_room_in_a_full_map),
+        WITH_JOURNAL(test_cleaning_goes_on_after_a_full_map),
+        WITH_JOURNAL(test_updates_share_their_leaves),
+        WITH_JOURNAL(test_few_keys_do_not_fill_the_journal),
+        WITH_JOURNAL(test_damaged_journal),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

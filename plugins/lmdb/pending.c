@@ -1,0 +1,262 @@
+/*
+ * pending.c - the index of the journal: a sorted array of pointers to entries.  See journal.h.
+ *
+ * Each transaction that changes the journal makes a new array, so readers need no lock.  That
+ * copies 8 bytes for each entry, which costs far less than the leaves that it spares.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/param.h>
+
+#include "journal.h"
+
+#define GALLOP_MAX 64    /* beyond this distance, a hint is of little use */
+#define SIZE_STEP 16384u /* entries; arrays of equal size can reuse each other's memory */
+
+static bool
+is_before(const uint8_t *entry, struct t4_slice key)
+{
+    return compare_keys(journal_key(entry), key) < 0;
+}
+
+size_t
+pending_seek(const struct pending *p, struct t4_slice key, size_t hint)
+{
+    size_t lo = 0, hi = p->n;
+
+    if (hint > 0 && is_before(p->entry[hint - 1], key)) {
+        lo = hint;
+        for (size_t step = 1; step <= GALLOP_MAX && lo + step <= hi; step *= 4) {
+            if (is_before(p->entry[lo + step - 1], key))
+                lo += step;
+            else
+                hi = lo + step - 1;
+        }
+    }
+    while (lo < hi) {
+        size_t middle = lo + (hi - lo) / 2;
+
+        /* Each step misses the cache, so start on both of the possible next ones. */
+        __builtin_prefetch(p->entry[lo + (middle - lo) / 2] + JOURNAL_HEAD);
+        __builtin_prefetch(p->entry[middle + (hi - middle) / 2] + JOURNAL_HEAD);
+        if (is_before(p->entry[middle], key))
+            lo = middle + 1;
+        else
+            hi = middle;
+    }
+    return lo;
+}
+
+const uint8_t *
+pending_find(const struct pending *p, struct t4_slice key, size_t *hint)
+{
+    size_t at;
+
+    if (p == NULL)
+        return NULL;
+    at = *hint = pending_seek(p, key, *hint);
+    return at < p->n && compare_keys(journal_key(p->entry[at]), key) == 0 ? p->entry[at]
+                                                                          : NULL;
+}
+
+static struct pending *
+pending_new(size_t capacity)
+{
+    struct pending *p =
+        malloc(sizeof *p + roundup(capacity, SIZE_STEP) * sizeof p->entry[0]);
+
+    if (p != NULL)
+        *p = (struct pending){.references = 1};
+    return p;
+}
+
+void
+pending_release(struct pending *p)
+{
+    if (p == NULL || --p->references > 0)
+        return;
+    free(p->own.bytes);
+    free(p);
+}
+
+/* --- from the file ------------------------------------------------------------------ */
+
+struct numbered {
+    const uint8_t *entry;
+    size_t number; /* higher is newer */
+};
+
+static int
+by_key_and_age(const void *a, const void *b)
+{
+    const struct numbered *x = a, *y = b;
+    int order = compare_keys(journal_key(x->entry), journal_key(y->entry));
+
+    return order != 0 ? order : (x->number > y->number) - (x->number < y->number);
+}
+
+/* Without this, each page fault would read far more of the file than one block. */
+static int
+read_ahead(const struct environment *environment, MDB_txn *txn, const struct journal *j)
+{
+    for (uint64_t id = j->first; id < j->next; id++) {
+        struct t4_slice block;
+        int rc = journal_block(environment, txn, id, &block);
+        size_t head;
+
+        if (rc != 0)
+            return rc;
+        head = (uintptr_t)block.data % environment->page_bytes;
+        madvise((void *)((uintptr_t)block.data - head), head + block.len, MADV_WILLNEED);
+    }
+    return 0;
+}
+
+/* Lists the entries that are not applied yet, the oldest first. */
+static int
+list_entries(const struct environment *environment, MDB_txn *txn, const struct state *s,
+             struct numbered *list, size_t *n)
+{
+    uint64_t seen = 0;
+
+    for (uint64_t id = s->journal.first; id < s->journal.next; id++) {
+        struct t4_slice block;
+        const uint8_t *entry;
+        int rc = journal_block(environment, txn, id, &block);
+
+        while (rc == 0 && (rc = journal_next(&block, &entry)) == 0) {
+            if (++seen > s->journal.entries)
+                return MDB_CORRUPTED;
+            if (!journal_is_applied(s, entry))
+                list[(*n)++] = (struct numbered){entry, seen};
+        }
+        if (rc != MDB_NOTFOUND)
+            return rc;
+    }
+    return seen == s->journal.entries ? 0 : MDB_CORRUPTED;
+}
+
+int
+pending_load(const struct environment *environment, MDB_txn *txn, const struct state *s,
+             struct pending **out)
+{
+    const struct journal *j = &s->journal;
+    struct numbered *list;
+    struct pending *p = NULL;
+    size_t n = 0;
+    int rc = read_ahead(environment, txn, j);
+
+    *out = NULL;
+    if (rc != 0 || j->entries == 0)
+        return rc;
+    if (j->first >= j->next || j->entries / PACK_BYTES > j->next - j->first)
+        return MDB_CORRUPTED;
+    list = malloc(j->entries * sizeof *list);
+    rc = list != NULL ? list_entries(environment, txn, s, list, &n) : ENOMEM;
+    if (rc == 0 && (p = pending_new(n)) == NULL)
+        rc = ENOMEM;
+    if (rc == 0) {
+        qsort(list, n, sizeof *list, by_key_and_age);
+        for (size_t i = 0; i < n; i++)
+            if (list[i].entry[0] != JOURNAL_CANCEL &&
+                (i + 1 == n || is_before(list[i].entry, journal_key(list[i + 1].entry))))
+                p->entry[p->n++] = list[i].entry;
+    }
+    free(list);
+    *out = p;
+    return rc;
+}
+
+/* --- from the previous index -------------------------------------------------------- */
+
+/* Finds the addresses that the blocks have now that they are committed. */
+static int
+locate(const struct writer *w, const struct blocks *b, const uint8_t **address)
+{
+    for (size_t i = 0; i * b->block_bytes < b->len; i++) {
+        struct t4_slice block;
+        int rc = journal_block(w->environment, w->txn, b->first + i, &block);
+
+        if (rc != 0)
+            return rc;
+        address[i] = block.data;
+    }
+    return 0;
+}
+
+static void
+copy_entries(struct pending *to, const struct pending *from, size_t begin, size_t end,
+             const uint8_t *const *address)
+{
+    const struct blocks own = from->own;
+    const uint8_t **out = to->entry + to->n;
+
+    for (size_t i = begin; i < end; i++) {
+        size_t at = (uintptr_t)from->entry[i] - (uintptr_t)own.bytes;
+
+        *out++ = at < own.len ? address[at / own.block_bytes] + at % own.block_bytes
+                              : from->entry[i];
+    }
+    to->n += end - begin;
+}
+
+static void
+sort_fresh(const struct blocks *b, struct numbered *list)
+{
+    size_t n = 0;
+
+    for (size_t at = 0; at < b->len; at += b->block_bytes) {
+        struct t4_slice block = {b->bytes + at, MIN(b->block_bytes, b->len - at)};
+
+        for (const uint8_t *entry; journal_next(&block, &entry) == 0; n++)
+            list[n] = (struct numbered){entry, n};
+    }
+    qsort(list, n, sizeof *list, by_key_and_age);
+}
+
+int
+pending_build(struct writer *w, struct pending **out)
+{
+    static const struct pending empty;
+    const struct pending *old = w->pending != NULL ? w->pending : &empty;
+    size_t blocks = old->own.len > 0 ? howmany(old->own.len, old->own.block_bytes) : 0;
+    const uint8_t **address = malloc((blocks + 1) * sizeof *address);
+    struct numbered *fresh = malloc((w->fresh.entries + 1) * sizeof *fresh);
+    struct pending *p = pending_new(old->n + w->fresh.entries);
+    size_t done = w->applied_end;
+    int rc = address != NULL && fresh != NULL && p != NULL ? locate(w, &old->own, address)
+                                                           : ENOMEM;
+
+    if (rc == 0) {
+        /* A transaction either applies entries or adds some. */
+        copy_entries(p, old, 0, w->applied_begin, address);
+        sort_fresh(&w->fresh, fresh);
+        for (size_t i = 0; i < w->fresh.entries; i++) {
+            size_t at = done;
+            bool replaces = pending_find(old, journal_key(fresh[i].entry), &at) != NULL;
+
+            if (at < done) /* the entries in the file are no longer sorted */
+                rc = MDB_CORRUPTED;
+            if (rc != 0)
+                break;
+            copy_entries(p, old, done, at, address);
+            done = at + replaces;
+            if (fresh[i].entry[0] != JOURNAL_CANCEL)
+                p->entry[p->n++] = fresh[i].entry;
+        }
+    }
+    if (rc == 0) {
+        copy_entries(p, old, done, old->n, address);
+        p->own = w->fresh;
+        w->fresh.bytes = NULL;
+        *out = p;
+    } else {
+        pending_release(p);
+    }
+    free(address);
+    free(fresh);
+    return rc;
+}
