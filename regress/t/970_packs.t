@@ -75,6 +75,21 @@ def stored_and_damaged():
         TAP.ok(see(server.start()) == expected, "the next start rebuilds the engine")
 
 
+def stored_journal():
+    with t4test.T4() as server:
+        expected = unpack(os.path.join(HERE, "..", "upgrade", "journal4.tar.xz"), server)
+        settle(server)
+        TAP.ok(see(server.start()) == expected and "rebuilding" not in server.log(),
+               "a stored engine with a journal is read as it is", server.log_tail())
+        with connect(server) as client:
+            client.compact(client.put(b"key/000", b"new").header.revision, True)
+        expected = see(server)
+        server.stop()
+        TAP.ok(see(server.start()) == expected and "rebuilding" not in server.log(),
+               "and again after the sweep has ended that journal", server.log_tail())
+
+
 convert()
 stored_and_damaged()
+stored_journal()
 TAP.done()

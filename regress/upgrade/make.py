@@ -13,6 +13,7 @@
   make.py T4 quotas     makes quotas4.tar.xz: a store with quotas, and a lease that has an owner
   make.py T4 receipts   makes receipts4.tar.xz: a store in which ann has used up the room for receipts
   make.py T4 packs      makes packs3.tar.xz: a data directory with format 2 of LMDB's tables
+  make.py T4 journal    makes journal4.tar.xz: a data directory whose engine has a journal
 
 Run it once for each data directory format, with a t4 that writes that format, and keep the
 archives. It needs T4_BUILD_DIR (for the client's stubs) and that t4's T4_PLUGIN_DIR.  It stops the
@@ -101,10 +102,18 @@ def write_medium_values(_server, client):
         client.compact(revision, True)
 
 
-def make(name, store=None, fill=write):
+def write_journal(_server, client):
+    """Leaves puts, deletes and cancels in the journal, and a sweep under way."""
+    for step in (1, 7, 11, 37, 41):
+        for number in range(0, 400, step):
+            revision = client.put(b"key/%03d" % number, b"%04d" % (number + step) * 150).header.revision
+        client.compact(revision, True)
+
+
+def make(name, store=None, fill=write, options=()):
     where = ["--object-store=" + store.plain_url] if store else []
     with t4test.T4(["--segment-max-size-mb=1", "--checkpoint-interval=100ms",
-                    "--upload-max-age=100ms"] + where) as server:
+                    "--upload-max-age=100ms", *where, *options]) as server:
         client = Client(server.start().address)
         fill(server, client)
         expected = everything(client)
@@ -238,7 +247,8 @@ def main():
     t4test.T4.binary = os.path.abspath(sys.argv[1])
     makers = {"mirror3": make_mirror, "merges4": make_merges, "members4": make_members, "revoked4": make_revoked,
               "deployed4": make_deployed, "quotas4": make_quotas, "receipts4": make_receipts, "features3": make_features,
-              "packs3": lambda name: make(name, fill=write_medium_values)}
+              "packs3": lambda name: make(name, fill=write_medium_values),
+              "journal4": lambda name: make(name, fill=write_journal, options=["--plugin-option=lmdb.journal_above=0"])}
     for name, maker in makers.items():
         if name[:-1] == sys.argv[2]:
             maker(os.path.join(HERE, name + ".tar.xz"))
