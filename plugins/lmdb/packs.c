@@ -14,7 +14,6 @@
  */
 #include "store.h"
 
-#define SMALL_VALUE_MAX 512
 #define GRADES 6       /* a pack's grade is its live share, in sixths */
 #define GRADE_SHIFT 56 /* in a key of `sparse` */
 

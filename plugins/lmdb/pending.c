@@ -8,7 +8,6 @@
  */
 #include <errno.h>
 #include <stdlib.h>
-#include <sys/mman.h>
 #include <sys/param.h>
 
 #include "journal.h"
@@ -105,12 +104,10 @@ read_ahead(const struct environment *environment, MDB_txn *txn, const struct jou
     for (uint64_t id = j->first; id < j->next; id++) {
         struct t4_slice block;
         int rc = journal_block(environment, txn, id, &block);
-        size_t head;
 
         if (rc != 0)
             return rc;
-        head = (uintptr_t)block.data % environment->page_bytes;
-        madvise((void *)((uintptr_t)block.data - head), head + block.len, MADV_WILLNEED);
+        request_pages(environment, block);
     }
     return 0;
 }

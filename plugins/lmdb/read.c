@@ -28,6 +28,9 @@
 
 #include <errno.h>
 
+#define LARGE_FILE ((size_t)256 << 20)
+#define STAMP_SIZE 8
+
 #define MAX_IDLE 64 /* ended snapshots to keep */
 /* An iterator asks for the table of skips.c after this many, so short scans never do. */
 #define SKIPS_PER_BORROW 8
@@ -693,8 +696,8 @@ merge_step(struct t4_iter *it, bool forward, struct t4_slice *key, struct t4_sli
     return merge_settle(it, merge_advance(it), key, value);
 }
 
-t4_status
-store_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
+static t4_status
+merge_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
            struct t4_slice *out_value)
 {
     const struct pending *p = it->snap->pending;
@@ -706,6 +709,38 @@ store_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
     m->forward = true;
     return merge_settle(it, tree_moved(it, tree_seek(it, key, &m->key, &m->value)),
                         out_key, out_value);
+}
+
+/*
+ * A page fault makes the kernel read hundreds of KiB around the page.  Scans need that, but for
+ * single values of a file that does not fit in memory, it floods the disk and the cache.  So
+ * we request just the value's pages.  A small file is not worth the system call.
+ */
+static void
+request_value(const struct environment *environment, struct t4_slice value)
+{
+    MDB_envinfo info;
+
+    if (value.len > SMALL_VALUE_MAX && mdb_env_info(environment->env, &info) == 0 &&
+        info.me_last_pgno > LARGE_FILE / environment->page_bytes)
+        request_pages(environment, value);
+}
+
+t4_status
+store_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
+           struct t4_slice *out_value)
+{
+    struct t4_slice found;
+    t4_status st = merge_seek(it, key, &found, out_value);
+
+    if (st != T4_OK)
+        return st;
+    /* The host reads one key by seeking it with another stamp.  Scans seek other keys. */
+    if (found.len == key.len && key.len > STAMP_SIZE &&
+        memcmp(found.data, key.data, key.len - STAMP_SIZE) == 0)
+        request_value(it->snap->environment, *out_value);
+    *out_key = found;
+    return T4_OK;
 }
 
 t4_status

@@ -43,6 +43,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <string.h>
+#include <sys/mman.h>
 
 #include "t4_plugin.h"
 
@@ -55,6 +56,7 @@
 #define MAX_DEPTH (MAX_KEY / CHUNK + 1) /* layers above a key's last record */
 
 #define PACK_BYTES (65536 - 16) /* whole pages, with LMDB's header */
+#define SMALL_VALUE_MAX 512     /* such a value stays in its leaf */
 #define ENTRY_HEAD 4
 #define REFERENCE_SIZE 16
 #define REFERENCE_MAGIC "\377ref"
@@ -185,6 +187,15 @@ compare_keys(struct t4_slice a, struct t4_slice b)
     int order = n > 0 ? memcmp(a.data, b.data, n) : 0;
 
     return order != 0 ? order : a.len < b.len ? -1 : a.len > b.len;
+}
+
+/* Starts to read exactly these bytes of the file.  A page fault would read far more. */
+static inline void
+request_pages(const struct environment *environment, struct t4_slice bytes)
+{
+    size_t head = (uintptr_t)bytes.data % environment->page_bytes;
+
+    madvise((void *)((uintptr_t)bytes.data - head), head + bytes.len, MADV_WILLNEED);
 }
 
 /* Ids in keys are big endian, so that they sort as numbers. */
