@@ -9,7 +9,6 @@ import dataclasses
 import json
 import os
 import re
-import signal
 import subprocess
 import sys
 import time
@@ -242,22 +241,12 @@ class Run:
             finally:
                 client.kill()
 
-    @contextlib.contextmanager
-    def profiler(self) -> Iterator[None]:
-        with subprocess.Popen(["perf", "record", "-q", "-g", "-o", os.environ["PERF"],
-                               "-p", str(self.database.leader.process.pid)]) as perf:
-            try:
-                time.sleep(1)
-                yield
-            finally:
-                perf.send_signal(signal.SIGINT)
-
     def round(self) -> Figures:
         database, load = self.database, self.load
         with contextlib.ExitStack() as stack:
             client = self.go_client or stack.enter_context(Client(database, load.mode, self.options))
             if "PERF" in os.environ and database.name == "t4":
-                stack.enter_context(self.profiler())
+                stack.enter_context(database.profiler(os.environ["PERF"]))
             counters, before = self.counters(), database.usage()
             with self.writer() if load.beside_puts else contextlib.nullcontext():
                 figures = client.round()

@@ -10,8 +10,11 @@ import json
 import os
 import pathlib
 import shutil
+import signal
+import subprocess
 import time
 import urllib.request
+from collections.abc import Iterator
 
 import bench
 
@@ -165,6 +168,16 @@ class Database(contextlib.ExitStack):
             total["wakeups"] += wakeups(server)
         total["written"] = device_bytes(self.leader.directory) or total["dirtied"]
         return total
+
+    @contextlib.contextmanager
+    def profiler(self, output: str, *options: str) -> Iterator[None]:
+        with subprocess.Popen(["perf", "record", "-q", "-g", *options, "-o", output,
+                               "-p", str(self.leader.process.pid)]) as perf:
+            try:
+                time.sleep(1)
+                yield
+            finally:
+                perf.send_signal(signal.SIGINT)
 
     def finish_work(self) -> collections.Counter:
         """Makes t4 flush, upload and checkpoint now. Returns the usage once the servers are idle."""
