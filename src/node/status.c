@@ -179,9 +179,14 @@ node_on_lead_change(struct node *n, void (*fn)(void *arg), void *arg)
 static int64_t
 refresh_store_metrics(struct node *n)
 {
+    struct checkpoint_view checkpoint = {0};
     struct leadership_view v;
     struct metrics *m = &n->core.metrics;
 
+    if (node_leads(n))
+        look_at_checkpoints(&n->lead, &checkpoint);
+    metric_set(m, METRIC_CHECKPOINT_LAG, (int64_t)checkpoint.pending_bytes);
+    metric_set(m, METRIC_RECOVERY_MS, (int64_t)checkpoint.recovery_ms);
     leadership_look(n->core.leadership, &v);
     metric_set(
         m, METRIC_STORE_LAG,

@@ -86,9 +86,12 @@ run_reader_close(struct run_reader *r)
     run_index_free(&r->run);
 }
 
-t4_status
-run_fetch_file(struct objectlog *log, const struct run_index *run, size_t which,
-               bool mends, struct buffer *object, struct error *error)
+typedef t4_status check_fn(struct t4_slice object, const struct sst_info *info,
+                           struct error *error);
+
+static t4_status
+fetch_file(struct objectlog *log, const struct run_index *run, size_t which, bool mends,
+           check_fn *check, struct buffer *object, struct error *error)
 {
     const struct run_sst *file = &run->sst[which];
     char key[SST_KEY_BYTES];
@@ -96,13 +99,17 @@ run_fetch_file(struct objectlog *log, const struct run_index *run, size_t which,
     t4_status status;
 
     sst_key(key, file->info.sha256, file->term, file->index);
+    /* A merge has a buffer for each run, so none should keep the size of its largest file. */
+    buffer_free(object);
+    if (file->info.object_bytes <= SST_OBJECT_MAX)
+        buffer_reserve(object, file->info.object_bytes);
     status = objectlog_fetch(log, key, SST_OBJECT_MAX, object, error);
     if (status == T4_E_NOTFOUND)
         status =
             error_set(error, T4_E_CORRUPT,
                       "the object %s is missing, although a checkpoint needs it", key);
-    else if (status == T4_OK && (status = sst_check_object(buffer_slice(object),
-                                                           &file->info, error)) != T4_OK)
+    else if (status == T4_OK &&
+             (status = check(buffer_slice(object), &file->info, error)) != T4_OK)
         error_wrap(error, "the object %s", key);
     if (status != T4_E_CORRUPT)
         return status;
@@ -110,6 +117,13 @@ run_fetch_file(struct objectlog *log, const struct run_index *run, size_t which,
     if (!mends || rebuild_file(log, run, which, object, &reason) != T4_OK)
         return T4_E_CORRUPT;
     return T4_OK;
+}
+
+t4_status
+run_fetch_file(struct objectlog *log, const struct run_index *run, size_t which,
+               bool mends, struct buffer *object, struct error *error)
+{
+    return fetch_file(log, run, which, mends, sst_check_object, object, error);
 }
 
 static t4_status
@@ -124,7 +138,9 @@ open_next(struct run_reader *r, struct error *error)
         if (status != T4_OK)
             return error_wrap(error, "reading the system records of a run"), status;
     } else if (r->next < r->end) {
-        status = run_fetch_file(r->log, &r->run, r->next, r->mends, &r->object, error);
+        status = fetch_file(r->log, &r->run, r->next, r->mends,
+                            r->checks_blocks ? sst_check_blocks : sst_check_object,
+                            &r->object, error);
         if (status == T4_OK)
             status = sst_open(buffer_slice(&r->object), &r->sst, error);
         if (status != T4_OK)
