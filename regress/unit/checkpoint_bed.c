@@ -44,10 +44,10 @@ log_model_add(struct log_model *m, struct entry *e, const struct mutation *mutat
         const struct mutation *u = &mutation[i];
         struct buffer ikey = {0};
         struct record r = {.stamp = u->space == 'k' ? (uint64_t)e->revision : e->index,
-                           .tombstone = u->flags != 0};
+                           .tombstone = u->flags == MUTATION_TOMBSTONE};
         struct version v = {.stamp = r.stamp,
                             .sub = u->space == 'k' ? sub++ : 0,
-                            .flags = u->flags,
+                            .flags = u->flags & MUTATION_TOMBSTONE,
                             .create_revision = u->create_revision,
                             .version = u->version,
                             .lease = u->lease,
@@ -77,11 +77,26 @@ newest_revision(const struct log_model *m)
     return m->n > 0 ? m->revision[m->n - 1] : 1;
 }
 
+static bool
+exists(const struct log_model *m, struct t4_slice key)
+{
+    for (size_t i = m->all.n; i-- > 0;) {
+        const struct buffer *ikey = &m->all.r[i].ikey;
+
+        if (ikey->len == 1 + key.len && ikey->data[0] == SPACE_KEYS &&
+            memcmp(ikey->data + 1, key.data, key.len) == 0)
+            return !m->all.r[i].tombstone;
+    }
+    return false;
+}
+
 void
 log_model_put(struct log_model *m, const char *key, const char *value)
 {
     struct entry e = {.kind = ENTRY_NORMAL, .revision = newest_revision(m) + 1};
     struct mutation u = {.space = SPACE_KEYS,
+                         .flags = exists(m, slice_str(key)) ? MUTATION_RECREATES
+                                                            : MUTATION_CREATES,
                          .key = slice_str(key),
                          .value = slice_str(value),
                          .create_revision = e.revision,
@@ -144,11 +159,16 @@ log_model_entry(struct log_model *m, struct chance *c)
             u[i].value = buffer_slice(&value[i]);
     }
     e.revision += user;
-    for (size_t i = 0; i < n; i++)
-        if (u[i].space == SPACE_KEYS && u[i].flags == 0) {
+    for (size_t i = 0; i < n; i++) {
+        bool existed = u[i].space == SPACE_KEYS && exists(m, u[i].key);
+
+        /* As in a server's log, only a key that exists is deleted. */
+        if (u[i].space == SPACE_KEYS && (u[i].flags == 0 || !existed)) {
+            u[i].flags = existed ? MUTATION_RECREATES : MUTATION_CREATES;
             u[i].create_revision = e.revision;
             u[i].version = 1;
         }
+    }
     log_model_add(m, &e, u, n);
     for (size_t i = 0; i < n; i++)
         buffer_free(&value[i]);
@@ -513,7 +533,40 @@ add_file(struct objectlog *log, const struct run_sst *file, struct records *out)
 }
 
 /* All runs, merged and reduced as a reader would, must equal the model's state. */
-static void
+static int64_t
+counted_below(struct objectlog *log, const struct run_index *run, struct t4_slice ikey)
+{
+    struct buffer object = {0};
+    struct error error = {0};
+    struct sst *file = NULL;
+    size_t which;
+    int64_t net;
+
+    if (run_count_needs_file(run, ikey, &which)) {
+        assert_int_equal(run_fetch_file(log, run, which, false, &object, &error), T4_OK);
+        assert_int_equal(sst_open(buffer_slice(&object), &file, &error), T4_OK);
+    }
+    assert_int_equal(run_count_below(run, ikey, file, &net, &error), T4_OK);
+    sst_close(file);
+    buffer_free(&object);
+    return net;
+}
+
+static int64_t
+live_below(const struct records *state, struct t4_slice ikey)
+{
+    int64_t live = 0;
+
+    for (const struct record *r = state->r;
+         r < state->r + state->n && slice_compare(buffer_slice(&r->ikey), ikey) < 0; r++)
+        live += !r->tombstone &&
+                (r == state->r ||
+                 !slice_equal(buffer_slice(&r->ikey), buffer_slice(&r[-1].ikey)));
+    return live;
+}
+
+/* Returns true if it has counts in several runs. */
+static bool
 assert_checkpoint(struct objectlog *log, const struct checkpoint_object *o,
                   const struct log_model *m)
 {
@@ -522,7 +575,12 @@ assert_checkpoint(struct objectlog *log, const struct checkpoint_object *o,
     struct sst_reduce reduce = {.compacted = o->compacted > 0 ? o->compacted : 0,
                                 .is_base = true};
     struct error error = {0};
+    bool has_counts = true;
+    int64_t below = 0, total = 0;
+    char middle[16];
 
+    snprintf(middle, sizeof middle, "k%05u/1",
+             m->keys > 0 ? (unsigned)o->index % m->keys : 0);
     assert_int_equal(o->revision, m->revision[o->index - 1]);
     assert_int_equal(o->compacted, m->compacted[o->index - 1]);
     assert_int_equal(o->time_ms, m->time_ms[o->index - 1]);
@@ -535,15 +593,25 @@ assert_checkpoint(struct objectlog *log, const struct checkpoint_object *o,
             add_file(log, &run.sst[k], &all);
         if (run.system.len > 0)
             add_records(buffer_slice(&run.system), &all);
+        assert_true(!run.counted ||
+                    objectlog_lock(log)->data_format >= DATA_FORMAT_COUNTS);
+        has_counts &= run.counted;
+        below += has_counts ? counted_below(log, &run, slice_str(middle)) : 0;
+        total += has_counts ? counted_below(log, &run, slice_str("l")) : 0;
         run_index_free(&run);
     }
     records_sort(&all);
     log_model_state(m, o->index, &want);
+    if (has_counts) {
+        assert_int_equal(below, live_below(&want, slice_str(middle)));
+        assert_int_equal(total, live_below(&want, slice_str("l")));
+    }
     reduce.source = array_source(&array, &all);
     assert_source_gives(sst_reduce_source(&reduce), &want);
     sst_reduce_free(&reduce);
     records_free(&all);
     records_free(&want);
+    return has_counts && o->n_runs > 1;
 }
 
 struct reading {
@@ -599,7 +667,7 @@ assert_store_is_whole(struct lead *l)
 
         if (objectlog_fetch_checkpoint(log, &m.checkpoint[i], &o, &error) != T4_OK)
             fail_msg("%s", error.message);
-        assert_checkpoint(log, &o, l->model);
+        l->model->has_seen_counts |= assert_checkpoint(log, &o, l->model);
         assert_int_equal(read_from(l, log, &o.place), T4_OK);
     }
     assert_int_equal(read_from(l, log, &m.archive), T4_OK);

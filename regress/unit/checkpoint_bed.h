@@ -26,10 +26,11 @@ struct log_model {
     size_t *records; /* records in `all` up to each entry */
     uint64_t n;
     size_t capacity;
-    struct records all; /* in log order */
-    unsigned keys;      /* number of distinct keys written */
-    size_t value_bytes; /* values have 1 to twice this many bytes */
-    bool random_values; /* incompressible values */
+    struct records all;   /* in log order */
+    unsigned keys;        /* number of distinct keys written */
+    size_t value_bytes;   /* values have 1 to twice this many bytes */
+    bool random_values;   /* incompressible values */
+    bool has_seen_counts; /* assert_store_is_whole() has compared those of several runs */
 };
 
 /* Appends a random entry: puts, deletes, leases, attachments or, rarely, a compaction. */

@@ -199,7 +199,7 @@ walk(const char *name, const char *seed, uint64_t chance_seed, unsigned steps)
         (unsigned long long)objectlog_manifest(l.chain)->archive.next_slot,
         (unsigned long long)objectlog_manifest(l.chain)->floor.next_slot, made, gone);
     if (seed == NULL)
-        assert_true(made > gone);
+        assert_true(made > gone && model.has_seen_counts);
     lead_free(&l);
     log_model_free(&model);
 }

@@ -1,8 +1,8 @@
 /*
- * count_test.c - the caches of counts and excerpts are exact, and they save the walks.
+ * count_test.c - stored counts and cached excerpts are exact, and they save the walks.
  *
- * A seeded history compares ranges with plain walks, on both engines.  The tests of cost
- * count the engine's seeks and steps, not time.
+ * A seeded history compares ranges with plain walks, on both engines, with crashes between
+ * any two slices.  The tests of cost count the engine's seeks and steps, not time.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -14,21 +14,32 @@
 #include <cmocka.h>
 #include <stdlib.h>
 
-#include "data/mvcc/tally.h"
+#include "base/env/thread.h"
+#include "data/mvcc/count.h"
 #include "data/txn/txn.h"
 #include "engine_bed.h"
 #include "format/wire/decode.h"
 
 #define KEYS (20 * INTERVAL_KEYS)
+#define REVISIONS_MAX 20000
 #define LONG_LIST (400 * INTERVAL_KEYS)
 /* A page may walk a few intervals.  Assertions add two walks of 200 keys. */
 #define PAGE_STEPS (8 * INTERVAL_KEYS + 900)
 
+enum write { PUT, DELETE, DELETE_AND_PUT };
+
+struct logged {
+    enum write how;
+    uint64_t first, n;
+};
+
 struct world {
+    struct logged *log; /* by revision */
     struct bed bed;
     struct mvcc *mvcc;
     struct chance chance;
     int64_t revision, compacted; /* each entry has its revision as its index */
+    bool log_is_old;             /* its entries do not say which puts create a key */
     _Atomic int64_t published;
     _Atomic bool stop;
     _Atomic unsigned wrong;
@@ -54,6 +65,32 @@ counted_next(struct t4_iter *it, struct t4_slice *key, struct t4_slice *value)
     return plain.next(it, key, value);
 }
 
+/* An older release writes everything but the counts. */
+static t4_status
+write_as_before(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops,
+                size_t n, uint64_t flushed)
+{
+    struct t4_op *kept = calloc(n + 1, sizeof *kept);
+    size_t n_kept = 0;
+    t4_status status;
+
+    for (size_t i = 0; i < n; i++)
+        if (ops[i].key.data[0] != 1 || slice_equal(ops[i].key, slice_str("\1state")))
+            kept[n_kept++] = ops[i];
+    status = plain.write(e, call, kept, n_kept, flushed);
+    free(kept);
+    return status;
+}
+
+static bool is_older_release;
+
+static t4_status
+chosen_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, size_t n,
+             uint64_t flushed)
+{
+    return (is_older_release ? write_as_before : plain.write)(e, call, ops, n, flushed);
+}
+
 /* --- a database --------------------------------------------------------------------- */
 
 static void
@@ -67,30 +104,33 @@ static void
 start(struct world *w)
 {
     struct mvcc_options o = {
-        .engine = w->bed.engine, .memtable_bytes = 200 * KEYS, .flush_slice = KEYS};
+        .engine = w->bed.engine, .memtable_bytes = 200 * KEYS, .flush_slice = KEYS / 4};
     struct mvcc_state state;
 
     assert_int_equal(mvcc_open(&o, &w->mvcc, &state, NULL), T4_OK);
     w->revision = state.revision;
-    publish(w);
 }
 
 static void
 world_open(struct world *w, const char *engine)
 {
-    *w = (struct world){.chance = {test_seed()}};
+    *w = (struct world){.chance = {test_seed()},
+                        .log = calloc(REVISIONS_MAX, sizeof *w->log)};
     bed_init(&w->bed, engine, NULL);
     plain = w->bed.ops;
     w->bed.ops.seek = counted_seek;
     w->bed.ops.next = counted_next;
+    w->bed.ops.write = chosen_write;
     bed_open(&w->bed);
     start(w);
+    publish(w);
 }
 
 static void
 world_close(struct world *w)
 {
     mvcc_free(w->mvcc);
+    free(w->log);
     bed_destroy(&w->bed);
 }
 
@@ -119,6 +159,7 @@ restart(struct world *w)
     flush(w);
     mvcc_free(w->mvcc);
     start(w);
+    publish(w);
 }
 
 /* An internal key.  Its number is in binary, so it contains zero bytes. */
@@ -137,35 +178,55 @@ name_of(uint64_t number)
     return n;
 }
 
-enum write { PUT, DELETE, DELETE_AND_PUT };
-
 /* Writes keys [first, first + n) as one revision, and does not publish it. */
 static void
 write_keys(struct world *w, enum write how, uint64_t first, uint64_t n)
 {
-    static const uint8_t zeros[1100];
+    static const uint8_t zeros[2100];
     struct mvcc_reader r;
 
     w->revision++;
+    assert_true(w->revision < REVISIONS_MAX);
+    w->log[w->revision] = (struct logged){how, first, n};
     assert_int_equal(mvcc_read_begin(w->mvcc, &r), T4_OK);
     for (uint64_t i = first; i < first + n; i++) {
         struct version old, v = {.stamp = (uint64_t)w->revision};
         struct name name = name_of(i);
+        bool existed =
+            mvcc_get(&r, IKEY(name), v.stamp - 1, &old) == T4_OK && old.flags == 0;
 
         if (how == DELETE)
             v.flags = VERSION_TOMBSTONE;
-        else if (how == PUT && mvcc_get(&r, IKEY(name), STAMP_NEWEST, &old) == T4_OK &&
-                 old.flags == 0)
-            v.create_revision = old.create_revision;
         else
-            v.create_revision = w->revision;
-        if (how != DELETE) /* a few values are too large for an excerpt */
+            v.create_revision = how == PUT && existed ? old.create_revision : w->revision;
+        if (!w->log_is_old)
+            v.change = existed == (how != DELETE) ? CHANGE_NONE
+                       : existed                  ? CHANGE_DELETES
+                                                  : CHANGE_CREATES;
+        if (how !=
+            DELETE) /* a few are too large for an excerpt, and for a count to read */
             v.value = slice_of(zeros, i % 200 == 99 ? sizeof zeros
                                                     : chance_below(&w->chance, 4));
         mvcc_insert(w->mvcc, IKEY(name), &v);
     }
     mvcc_read_end(&r);
     mvcc_entry_done(w->mvcc, (uint64_t)w->revision, w->revision, 0);
+}
+
+/* Loses the memtables, perhaps in the middle of a flush, and replays the log. */
+static void
+crash(struct world *w)
+{
+    int64_t newest = w->revision;
+
+    mvcc_free(w->mvcc);
+    start(w);
+    while (w->revision < newest) {
+        struct logged entry = w->log[w->revision + 1];
+
+        write_keys(w, entry.how, entry.first, entry.n);
+    }
+    publish(w);
 }
 
 /* --- ways to count ------------------------------------------------------------------ */
@@ -325,12 +386,14 @@ make_history(struct world *w)
         w->compacted +=
             (int64_t)chance_below(&w->chance, (uint64_t)(w->revision - w->compacted + 1));
         break;
-    case 2: mvcc_freeze(w->mvcc); break;
+    case 2:
+    case 3: mvcc_freeze(w->mvcc); break;
+    case 4: w->log_is_old = !w->log_is_old; break;
     default: break;
     }
     publish(w);
     mvcc_compact(w->mvcc, w->compacted);
-    if (chance_below(&w->chance, 3) == 0)
+    if (chance_below(&w->chance, 2) == 0)
         work(w);
 }
 
@@ -356,6 +419,8 @@ test_counts_match_walks(void **engine)
         mvcc_read_end(&slow);
         if (round % 20 == 0)
             restart(&w);
+        else if (mvcc_is_flushing(w.mvcc) || round % 7 == 0)
+            crash(&w);
     }
     world_close(&w);
 }
@@ -469,24 +534,6 @@ test_a_restore_forgets_the_counts(void **engine)
     world_close(&w);
 }
 
-/* A count at the published revision would miss them, and no other count would follow. */
-static void
-test_unpublished_keys_stay_uncounted(void **engine)
-{
-    struct world w;
-
-    world_open(&w, *engine);
-    assert_true(mvcc_take_uncounted(w.mvcc, 10, w.published));
-    write_keys(&w, PUT, 0, 10);
-    assert_false(mvcc_take_uncounted(w.mvcc, 10, w.published));
-    publish(&w);
-    assert_true(mvcc_take_uncounted(w.mvcc, 10, w.published));
-    write_keys(&w, PUT, 0, 19); /* only nine are new */
-    publish(&w);
-    assert_false(mvcc_take_uncounted(w.mvcc, 10, w.published));
-    world_close(&w);
-}
-
 /* LMDB remembers the seeks that skip old versions, but only until the next write. */
 static void
 test_repeated_walks_over_many_versions(void **engine)
@@ -536,7 +583,7 @@ test_a_page_does_not_walk_the_list(void **engine)
     write_keys(&w, DELETE, 0, 1);
     restart(&w);
     assert_int_equal(page(&w, 0, pinned), LONG_LIST);
-    assert_in_range(steps, LONG_LIST, 2 * LONG_LIST); /* only the first one does */
+    assert_in_range(steps, 1, PAGE_STEPS);
     for (int i = 1; i < 40; i++) {
         uint64_t first = (uint64_t)i * LONG_LIST / 40;
 
@@ -554,6 +601,170 @@ test_a_page_does_not_walk_the_list(void **engine)
     world_close(&w);
 }
 
+/* Changes all over the list leave no interval as it was. */
+static void
+test_a_page_in_the_past_does_not_walk_what_has_changed(void **engine)
+{
+    struct world w;
+    int64_t pinned;
+
+    world_open(&w, *engine);
+    write_keys(&w, PUT, 0, LONG_LIST);
+    pinned = w.revision;
+    for (uint64_t key = 0; key < LONG_LIST; key += INTERVAL_KEYS / 2)
+        write_keys(&w, DELETE, key, 1);
+    restart(&w);
+    assert_int_equal(page(&w, 0, w.revision), LONG_LIST - 800);
+    assert_int_equal(page(&w, 5, pinned + 1), LONG_LIST - 5);
+    assert_in_range(steps, 1, PAGE_STEPS);
+    world_close(&w);
+}
+
+static uint64_t
+records(struct world *w)
+{
+    struct t4_engine_stats stats = {.size = sizeof stats};
+
+    assert_int_equal(engine_stats(w->bed.engine, &stats), T4_OK);
+    return stats.records;
+}
+
+static void
+test_counts_of_an_older_release_are_void(void **engine)
+{
+    struct world w;
+    int64_t pinned;
+
+    world_open(&w, *engine);
+    write_keys(&w, PUT, 0, LONG_LIST);
+    restart(&w);
+    is_older_release = true;
+    write_keys(&w, DELETE, 100, 100);
+    publish(&w);
+    mvcc_freeze(w.mvcc);
+    while (mvcc_flushed_index(w.mvcc) < (uint64_t)w.revision)
+        work(&w);
+    is_older_release = false;
+    crash(&w);
+    pinned = w.revision - 1;
+    assert_int_equal(page(&w, 0, w.revision), LONG_LIST - 100);
+    /* They are made again in slices, and writes go on in between. */
+    for (uint64_t i = 0; i < 6; i++) {
+        write_keys(&w, DELETE, LONG_LIST - 1 - i * 900 * (INTERVAL_KEYS / 16), 1);
+        publish(&w);
+        mvcc_freeze(w.mvcc);
+        assert_true(work(&w));
+        assert_int_equal(page(&w, 0, w.revision), LONG_LIST - 101 - i);
+    }
+    flush(&w);
+    assert_int_equal(page(&w, 0, w.revision), LONG_LIST - 106);
+    assert_in_range(steps, 1, PAGE_STEPS);
+    /* The journal does not reach back so far, so this walks the changed intervals. */
+    assert_int_equal(page(&w, 0, pinned), LONG_LIST);
+    assert_in_range(steps, 1, 2 * PAGE_STEPS);
+    world_close(&w);
+}
+
+static void
+test_the_counts_shrink_with_the_data(void **engine)
+{
+    struct world w;
+
+    world_open(&w, *engine);
+    write_keys(&w, PUT, 0, LONG_LIST);
+    flush(&w);
+    assert_true(records(&w) > LONG_LIST + 10);
+    write_keys(&w, DELETE, 0, LONG_LIST);
+    write_keys(&w, PUT, 0, 1);
+    mvcc_compact(w.mvcc, w.compacted = w.revision);
+    flush(&w);
+    assert_int_equal(records(&w), 4); /* the key, the state, the head and one group */
+    world_close(&w);
+}
+
+static void
+test_a_damaged_count_is_noticed(void **engine)
+{
+    struct t4_op op = {.kind = T4_OP_PUT};
+    struct buffer value = {0};
+    struct mvcc_reader r;
+    struct t4_iter *it;
+    struct world w;
+
+    world_open(&w, *engine);
+    write_keys(&w, PUT, 0, KEYS);
+    flush(&w);
+    assert_int_equal(mvcc_read_begin(w.mvcc, &r), T4_OK);
+    assert_int_equal(engine_iter(w.bed.engine, r.snap, &it), T4_OK);
+    assert_int_equal(engine_seek(w.bed.engine, it, slice_of("\1n\0\0\0\0\0\0\0\0tl", 12),
+                                 &op.key, &op.value),
+                     T4_OK);
+    key_assign(&value, op.value);
+    value.data[0] ^= 1;
+    op.value = buffer_slice(&value);
+    assert_int_equal(engine_write(w.bed.engine, &op, 1, (uint64_t)w.revision, NULL),
+                     T4_OK);
+    engine_iter_end(w.bed.engine, it);
+    mvcc_read_end(&r);
+    assert_int_equal(page(&w, 0, w.revision), -1);
+    buffer_free(&value);
+    world_close(&w);
+}
+
+static bool
+holds_nothing(void *arg, struct t4_slice ikey)
+{
+    (void)arg;
+    (void)ikey;
+    return false;
+}
+
+/* Since revision 10, or INT64_MIN. */
+static int64_t
+growth(struct world *w, uint64_t first, int64_t revision)
+{
+    struct name lo = name_of(first);
+    struct mvcc_reader r;
+    t4_status status;
+    int64_t keys;
+
+    publish(w);
+    assert_int_equal(mvcc_read_begin(w->mvcc, &r), T4_OK);
+    status = mvcc_count_growth(&r, IKEY(lo), slice_str("l"), 10, revision, &keys);
+    mvcc_read_end(&r);
+    assert_true(status == T4_OK || status == T4_E_UNAVAILABLE);
+    return status == T4_OK ? keys : INT64_MIN;
+}
+
+static void
+test_growth_needs_no_keys_of_the_checkpoint(void **engine)
+{
+    struct mvcc_state state = {.flushed = 10, .revision = 10};
+    struct world w;
+
+    world_open(&w, *engine);
+    assert_int_equal(
+        mvcc_seed(w.mvcc, &state, &(struct mvcc_piece){0}, slice_str("m"), NULL), T4_OK);
+    mvcc_hydrate(w.mvcc, holds_nothing, NULL);
+    w.revision = state.revision;
+    write_keys(&w, PUT, 0, KEYS);
+    write_keys(&w, DELETE, 0, 10);
+    w.compacted = w.revision;
+    flush(&w);
+    write_keys(&w, DELETE_AND_PUT, 5, 10);
+    assert_int_equal(growth(&w, 7, 11), KEYS - 7);
+    assert_int_equal(growth(&w, 7, 13), KEYS - 7);
+    assert_int_equal(growth(&w, 0, 13), KEYS - 5);
+    /* The checkpoint may have this key. */
+    w.log_is_old = true;
+    write_keys(&w, PUT, 2 * KEYS, 1);
+    assert_int_equal(growth(&w, 0, 13), KEYS - 5);
+    assert_int_equal(growth(&w, 0, 14), INT64_MIN);
+    flush(&w);
+    assert_int_equal(growth(&w, 0, 14), INT64_MIN);
+    world_close(&w);
+}
+
 static void
 test_the_head_of_a_queue_skips_deleted_keys(void **engine)
 {
@@ -564,6 +775,7 @@ test_the_head_of_a_queue_skips_deleted_keys(void **engine)
     write_keys(&w, DELETE, 0, LONG_LIST - 100);
     flush(&w);
     assert_int_equal(page(&w, 0, w.revision), 100);
+    assert_in_range(steps, 1, PAGE_STEPS);
     for (uint64_t left = 100; left > 0; left -= 5) {
         write_keys(&w, DELETE, LONG_LIST - left, 5);
         assert_int_equal(page(&w, 0, w.revision), left - 5);
@@ -604,9 +816,13 @@ main(void)
         ON(test_counts_beside_a_writer, "memory"),
         ON(test_excerpts_outlive_only_other_writes, "lmdb"),
         ON(test_a_restore_forgets_the_counts, "memory"),
-        ON(test_unpublished_keys_stay_uncounted, "memory"),
+        ON(test_counts_of_an_older_release_are_void, "lmdb"),
+        ON(test_growth_needs_no_keys_of_the_checkpoint, "memory"),
+        ON(test_the_counts_shrink_with_the_data, "memory"),
+        ON(test_a_damaged_count_is_noticed, "memory"),
         ON(test_repeated_walks_over_many_versions, "lmdb"),
         ON(test_a_page_does_not_walk_the_list, "lmdb"),
+        ON(test_a_page_in_the_past_does_not_walk_what_has_changed, "memory"),
         ON(test_a_count_in_the_past_skips_the_versions_of_a_hot_key, "memory"),
         ON(test_the_head_of_a_queue_skips_deleted_keys, "memory"),
     };

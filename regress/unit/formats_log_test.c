@@ -15,6 +15,7 @@
 
 #include <cmocka.h>
 
+#include "base/memory.h"
 #include "data/mvcc/mvcc_int.h"
 #include "formats_page.h"
 #include "log/wal/wal_int.h"
@@ -84,6 +85,28 @@ state_record(void **state)
     formats_same(&record, "engine-state");
 }
 
+static void
+count_records(void **state)
+{
+    struct count_head head = {
+        .flushed = INDEX, .since = 1, .chunks = 1, .has_table = true};
+    struct change change = {slice_str("kgreeting"), REVISION, CHANGE_CREATES};
+    struct group group = {0};
+    struct mvcc m = {0};
+
+    (void)state;
+    count_head_put(&m, &head);
+    group_append(&group, KEYS_BEGIN,
+                 (struct interval){.keys = 1, .load = 1, .changed = REVISION});
+    key_assign(&group.end, KEYS_END);
+    group_put(&m, &head, &group);
+    journal_put(&m, &head, &change, 1);
+    formats_same(&m.job.values, "engine-counts");
+    group_free(&group);
+    buffer_free(&m.job.keys);
+    mem_free(m.job.op);
+}
+
 int
 main(void)
 {
@@ -91,6 +114,7 @@ main(void)
         cmocka_unit_test(entries_and_records),
         cmocka_unit_test(segment_files),
         cmocka_unit_test(state_record),
+        cmocka_unit_test(count_records),
     };
 
     return cmocka_run_group_tests(tests, formats_page_open, formats_page_close);

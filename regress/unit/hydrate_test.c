@@ -20,7 +20,7 @@
 
 #include "base/env/thread.h"
 #include "base/memory.h"
-#include "data/hydrate/hydrate.h"
+#include "data/hydrate/page.h"
 #include "engine_bed.h"
 #include "format/entry.h"
 #include "format/sst/sst.h"
@@ -105,6 +105,40 @@ put_file(struct world *w, struct sst_writer *writer, struct run_index *run)
     buffer_free(&object);
 }
 
+static const struct past *
+past_at(const struct world *w, unsigned k, int64_t revision)
+{
+    const struct past *found = NULL;
+
+    for (size_t i = 0; i < w->n[k] && w->history[k][i].revision <= revision; i++)
+        found = &w->history[k][i];
+    return found;
+}
+
+static bool
+exists_at(const struct world *w, unsigned k, int64_t revision)
+{
+    const struct past *p = past_at(w, k, revision);
+
+    return p != NULL && !p->deleted;
+}
+
+static void
+add_counts(const struct world *w, struct run_index *run, int64_t first, int64_t last)
+{
+    unsigned keys = 0;
+
+    run->counted = true;
+    for (unsigned k = 0; k < KEYS && !run->is_base; k++) {
+        if (past_at(w, k, last) == past_at(w, k, first))
+            continue;
+        if (keys % 8 == 0)
+            buffer_append_u8(&run->existed, 0);
+        run->existed.data[keys / 8] |= (uint8_t)(exists_at(w, k, first) << keys % 8);
+        keys++;
+    }
+}
+
 /* Stores the versions with first < revision <= last as a run. */
 static void
 put_run(struct world *w, unsigned number, int64_t first, int64_t last)
@@ -153,6 +187,7 @@ put_run(struct world *w, unsigned number, int64_t first, int64_t last)
     assert_int_equal(
         sst_writer_add(system, buffer_slice(&key), buffer_slice(&value), NULL), T4_OK);
     assert_int_equal(sst_writer_finish(system, &run->system, &info, NULL), T4_OK);
+    add_counts(w, run, first, last);
     run_index_encode(&object, run);
     sha256(buffer_slice(&object), name->sha256);
     name->term = 3;
@@ -362,22 +397,27 @@ came(struct hydration_wait *wait, t4_status status)
     mutex_unlock(&w->lock);
 }
 
-/* Waits until the range is ready, or returns its failure. */
+/* Waits until the range or else the page is ready, or returns its failure. */
 static t4_status
-await(struct world *w, struct t4_slice lo, struct t4_slice hi)
+await_either(struct world *w, struct t4_slice lo, struct t4_slice hi,
+             struct hydration_page *page, enum page_state *state)
 {
     for (;;) {
         struct waiting x = {.wait = {.done = came}, .w = w};
+        enum hydration_answer answer;
 
         hydration_wait_begin(&x.wait);
-        hydration_ask(w->hydration, &x.wait, lo, hi);
-        switch (hydration_wait_end(w->hydration, &x.wait, UINT64_C(60000000000))) {
-        case HYDRATION_READY: return T4_OK;
-        case HYDRATION_REFUSED: return x.wait.status;
-        default: break;
-        }
+        if (page != NULL)
+            *state = hydration_ask_page(w->hydration, &x.wait, page);
+        else
+            hydration_ask(w->hydration, &x.wait, lo, hi);
+        answer = hydration_wait_end(w->hydration, &x.wait, UINT64_C(60000000000));
+        if (answer == HYDRATION_REFUSED)
+            return x.wait.status;
+        if (answer == HYDRATION_READY && (page == NULL || *state != PAGE_AGAIN))
+            return T4_OK;
         mutex_lock(&w->lock);
-        while (!x.over)
+        while (answer == HYDRATION_WAITS && !x.over)
             condition_wait(&w->wake, &w->lock);
         mutex_unlock(&w->lock);
         if (x.status != T4_OK)
@@ -385,14 +425,10 @@ await(struct world *w, struct t4_slice lo, struct t4_slice hi)
     }
 }
 
-static const struct past *
-past_at(const struct world *w, unsigned k, int64_t revision)
+static t4_status
+await(struct world *w, struct t4_slice lo, struct t4_slice hi)
 {
-    const struct past *found = NULL;
-
-    for (size_t i = 0; i < w->n[k] && w->history[k][i].revision <= revision; i++)
-        found = &w->history[k][i];
-    return found;
+    return await_either(w, lo, hi, NULL, NULL);
 }
 
 static void
@@ -585,6 +621,54 @@ test_a_key_fetches_its_files_only(void **unused)
     world_free(w);
 }
 
+/* Asks for a page of the range, checks what is promised, and returns whether it was counted. */
+static bool
+check_page(struct world *w, unsigned from, unsigned to, uint64_t keys, int64_t revision)
+{
+    struct buffer lo = {0}, hi = {0};
+    struct hydration_page page = {ikey_of(&lo, from), ikey_of(&hi, to), revision, keys,
+                                  0};
+    enum page_state state;
+    unsigned end = from;
+    uint64_t count = 0;
+
+    assert_int_equal(await_either(w, page.lo, page.hi, &page, &state), T4_OK);
+    for (unsigned k = (from + 1) / 2; k < (to + 1) / 2; k++)
+        if (exists_at(w, k, revision) && ++count <= keys)
+            end = 2 * k + 1;
+    check_range(w, from, state == PAGE_COUNTED ? end : to, revision);
+    if (state == PAGE_COUNTED)
+        assert_int_equal(page.count, count);
+    buffer_free(&lo);
+    buffer_free(&hi);
+    return state == PAGE_COUNTED;
+}
+
+static void
+test_a_page_fetches_its_own_keys_only(void **unused)
+{
+    struct world *w = world_new("lmdb");
+    struct hydration_view view;
+
+    (void)unused;
+    for (unsigned life = 0; life < 2; life++) {
+        begin(w, true);
+        for (int i = 0; i < 3; i++)
+            assert_true(check_page(
+                w, (unsigned)chance_below(&w->chance, KEYS / 4),
+                2 * KEYS - (unsigned)chance_below(&w->chance, KEYS / 8), 0, REVISIONS));
+        assert_true(check_page(w, 3, 2 * KEYS, 10, REVISIONS));
+        hydration_look(w->hydration, &view);
+        assert_in_range(view.units_done, 1, view.units - 1);
+        if (life == 0)
+            finish(w);
+    }
+    check_page(w, 3, 2 * KEYS, KEYS * 3 / 4, REVISIONS);
+    assert_false(check_page(w, 3, 2 * KEYS, 10, REVISIONS - 1));
+    finish(w);
+    world_free(w);
+}
+
 /* --- damage ------------------------------------------------------------------------- */
 
 /* Removes or corrupts the first file of the base. */
@@ -637,6 +721,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_key_fetches_its_files_only),
+        cmocka_unit_test(test_a_page_fetches_its_own_keys_only),
         cmocka_unit_test(test_memory),
         cmocka_unit_test(test_lmdb),
         cmocka_unit_test(test_a_missing_file),

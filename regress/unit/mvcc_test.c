@@ -874,7 +874,7 @@ static t4_status
 counted_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
              struct t4_slice *out_value)
 {
-    seeks.calls++;
+    seeks.calls += key.data[0] != 1; /* not for the stored counts */
     return seeks.seek(it, key, out_key, out_value);
 }
 

@@ -449,7 +449,7 @@ test_newer_formats_are_told_apart(void **unused)
     for (size_t at = 8; at <= 12; at += 4) {
         buffer_clear(&object);
         small_run(&object);
-        object.data[at] = 2;
+        object.data[at] = 3;
         put_u32le(object.data + object.len - 4, crc32c(0, object.data, object.len - 4));
         assert_int_equal(run_index_decode(buffer_slice(&object), &run, &error),
                          T4_E_UNSUPPORTED);

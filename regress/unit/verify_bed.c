@@ -554,6 +554,16 @@ bend_run(struct stock *w, struct run_index *run, bool upper, bool folded)
     case LIE_RUN_STAMP: run->last_index -= folded ? 40 : 0; break;
     case LIE_FILE_SHARED:
     case LIE_FILE_COUNT: file->info.records -= folded; break;
+    case LIE_FILE_LIVE:
+        run->counted = folded;
+        file->info.live -= folded;
+        break;
+    case LIE_KEYS_EXISTED: /* none did */
+        run->counted = true;
+        for (size_t i = 0, keys = 0; upper && i < run->n; i++)
+            for (keys += run->sst[i].info.keys; 8 * run->existed.len < keys;)
+                buffer_append_u8(&run->existed, 0);
+        break;
     case LIE_FILE_CONTENT: file->info.content[0] ^= folded; break;
     case LIE_FILE_NEWER: file->index += folded ? 1000 : 0; break;
     case LIE_FILE_BOUND:

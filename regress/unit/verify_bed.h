@@ -55,6 +55,7 @@ enum lie {
     LIE_RUN_STAMP,
     LIE_RUN_INTERVAL,
     LIE_FILE_COUNT,
+    LIE_FILE_LIVE,
     LIE_FILE_BOUND,
     LIE_FILE_CONTENT,
     LIE_FILE_NEWER,
@@ -88,6 +89,7 @@ enum lie {
     LIE_FIRST_LESS,
     LIE_SYSTEM_LESS,
     LIE_SYSTEM_MORE,
+    LIE_KEYS_EXISTED,
     LIES
 };
 

@@ -511,6 +511,7 @@ static const struct {
     {LIE_RUN_STAMP, "sst/", "outside the run's interval", false},
     {LIE_RUN_INTERVAL, "run/", "no entries of the log", false},
     {LIE_FILE_COUNT, "sst/", "differs from the run's index", false},
+    {LIE_FILE_LIVE, "sst/", "are live, but the run's index says", false},
     {LIE_FILE_BOUND, "sst/", "differs from the run's index", false},
     {LIE_FILE_CONTENT, "sst/", "differs from the run's index", false},
     {LIE_FILE_NEWER, "run/", "newer than the run itself", false},
@@ -542,6 +543,7 @@ static const struct {
     {LIE_FIRST_LESS, "checkpoint/", "lacks a record of the log", true},
     {LIE_SYSTEM_LESS, "checkpoint/", "lacks a record of the log", true},
     {LIE_SYSTEM_MORE, "checkpoint/", "holds a record that differs from", true},
+    {LIE_KEYS_EXISTED, "checkpoint/", "has wrong counts", true},
 };
 
 static void

@@ -12,6 +12,7 @@
   make.py T4 revoked    makes revoked4.tar.xz: a store in which the JWTs of a user were revoked
   make.py T4 quotas     makes quotas4.tar.xz: a store with quotas, and a lease that has an owner
   make.py T4 receipts   makes receipts4.tar.xz: a store in which ann has used up the room for receipts
+  make.py T4 counts     makes counts4.tar.xz: a data directory with counts in its engine and in its checkpoints
   make.py T4 packs      makes packs3.tar.xz: a data directory with format 2 of LMDB's tables
   make.py T4 journal    makes journal4.tar.xz: a data directory whose engine has a journal
 
@@ -108,6 +109,27 @@ def write_journal(_server, client):
         for number in range(0, 400, step):
             revision = client.put(b"key/%03d" % number, b"%04d" % (number + step) * 150).header.revision
         client.compact(revision, True)
+
+
+def write_counted(server, client):
+    """Leaves a table with several intervals, a journal, a run above the base, and creates that only the log has."""
+    def put(numbers):
+        client.txn(success=[api.RequestOp(request_put=api.PutRequest(key=b"key/%03d" % n)) for n in numbers])
+
+    def settle():
+        index = metric(server, "t4_log_index")
+        until(lambda: metric(server, "t4_checkpoint_index") >= index)
+        client.call("Maintenance/Defragment", api.DefragmentRequest())  # flushes the memtables
+
+    for first in range(0, 500, 100):
+        put(range(first, first + 100))
+    client.compact(5)
+    settle()
+    client.delete(b"key/100", b"key/110")
+    put([105, 200, 500])
+    settle()
+    client.delete(b"key/300")
+    put([101, 501])
 
 
 def make(name, store=None, fill=write, options=()):
@@ -247,6 +269,7 @@ def main():
     t4test.T4.binary = os.path.abspath(sys.argv[1])
     makers = {"mirror3": make_mirror, "merges4": make_merges, "members4": make_members, "revoked4": make_revoked,
               "deployed4": make_deployed, "quotas4": make_quotas, "receipts4": make_receipts, "features3": make_features,
+              "counts4": lambda name: make(name, fill=write_counted),
               "packs3": lambda name: make(name, fill=write_medium_values),
               "journal4": lambda name: make(name, fill=write_journal, options=["--plugin-option=lmdb.journal_above=0"])}
     for name, maker in makers.items():

@@ -7,7 +7,8 @@
  *   varint compact_revision (kinds 2 and 3) · kind 3: varint generation · varint base_index ·
  *   varint base_revision · format 2: origin (origin.c) ·
  *   varint number of mutations, then for each:
- *     u8 space ('k', 's', 'l') · u8 flags (1 tombstone) · varint key length · key
+ *     u8 space ('k', 's', 'l') · u8 flags (1 tombstone, 2 creates, 4 recreates) ·
+ *     varint key length · key
  *     without the tombstone flag: varint value length · value
  *     and in space 'k': varint create_revision · varint version · varint lease (as uint64)
  *
@@ -108,7 +109,9 @@ entry_next(struct byte_reader *r, struct mutation *m)
     if (m->space != SPACE_KEYS && m->space != SPACE_SYSTEM &&
         m->space != SPACE_ATTACHMENTS)
         r->bad = true;
-    if (m->flags & ~MUTATION_TOMBSTONE)
+    if (m->flags > MUTATION_TOMBSTONE &&
+        (m->space != SPACE_KEYS ||
+         (m->flags != MUTATION_CREATES && m->flags != MUTATION_RECREATES)))
         r->bad = true;
     if (!(m->flags & MUTATION_TOMBSTONE)) {
         m->value = reader_counted(r);
@@ -127,6 +130,17 @@ entry_end(const struct byte_reader *r)
     return !r->bad && r->next == r->end;
 }
 
+/* No release has logged the delete of a key that did not exist. */
+static enum key_change
+change_of(const struct mutation *m)
+{
+    if (m->flags & MUTATION_TOMBSTONE)
+        return CHANGE_DELETES;
+    if (m->flags & MUTATION_CREATES)
+        return CHANGE_CREATES;
+    return m->flags & MUTATION_RECREATES || m->version > 1 ? CHANGE_NONE : CHANGE_UNKNOWN;
+}
+
 void
 mutation_version(const struct entry *e, const struct mutation *m, uint32_t *sub,
                  struct buffer *ikey, struct version *v)
@@ -139,6 +153,7 @@ mutation_version(const struct entry *e, const struct mutation *m, uint32_t *sub,
     *v = (struct version){.stamp = user ? (uint64_t)e->revision : e->index,
                           .sub = user ? (*sub)++ : 0,
                           .flags = m->flags & MUTATION_TOMBSTONE ? VERSION_TOMBSTONE : 0,
+                          .change = (uint8_t)change_of(m),
                           .create_revision = m->create_revision,
                           .version = m->version,
                           .lease = m->lease,

@@ -151,6 +151,14 @@ apply_require_format(struct evaluation *e, uint32_t data_format)
     return status == T4_E_NOSPACE ? ETCD_NO_SPACE : ETCD_FORMAT_TOO_OLD;
 }
 
+static void
+add_mutation(struct evaluation *e, struct mutation m)
+{
+    if (e->core->identity.format < DATA_FORMAT_COUNTS)
+        m.flags &= MUTATION_TOMBSTONE;
+    entry_add(&e->entry, &m);
+}
+
 enum etcd_error
 apply_effects(struct evaluation *e, const struct effects *f)
 {
@@ -176,7 +184,7 @@ apply_effects(struct evaluation *e, const struct effects *f)
     buffer_clear(&e->entry);
     entry_encode_head(&e->entry, &head);
     for (size_t i = 0; i < f->n; i++)
-        entry_add(&e->entry, &f->mutation[i]);
+        add_mutation(e, f->mutation[i]);
     for (size_t i = 0; i < f->n_extra; i++)
         entry_add(&e->entry, &f->extra[i]);
     for (size_t i = 0; i < n_figures; i++)

@@ -83,7 +83,7 @@ idle(struct engine_thread *t, bool wants_freeze)
 {
     if (wants_freeze)
         request_freeze(t);
-    engine_work_sleep(t->engine_work, counting_step(t->counting) ? MILLISECOND : 0);
+    engine_work_sleep(t->engine_work, 0);
 }
 
 static void
@@ -157,7 +157,6 @@ engine_thread_stop(struct engine_thread *t)
 {
     engine_work_stop(t->engine_work);
     thread_join(&t->thread);
-    counting_end(t->counting);
 }
 
 void

@@ -11,6 +11,8 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "data/history/history.h"
+#include "data/hydrate/page.h"
+#include "data/txn/page.h"
 #include "format/entry.h"
 #include "node/filling_int.h"
 #include "node/mirror.h"
@@ -239,13 +241,8 @@ ask_key(struct question *q, struct t4_slice key, int64_t revision)
 }
 
 static void
-ask_range(struct question *q, struct t4_slice key, struct t4_slice range_end,
-          int64_t revision)
+set_bounds(struct question *q, struct t4_slice key, struct t4_slice range_end)
 {
-    if (range_is_single(range_end)) {
-        ask_key(q, key, revision);
-        return;
-    }
     buffer_clear(&q->lo);
     buffer_clear(&q->hi);
     buffer_append_u8(&q->lo, SPACE_KEYS);
@@ -254,8 +251,37 @@ ask_range(struct question *q, struct t4_slice key, struct t4_slice range_end,
     buffer_append_u8(&q->hi, range_is_open(range_end) ? SPACE_KEYS + 1 : SPACE_KEYS);
     if (!range_is_open(range_end))
         buffer_append_slice(&q->hi, range_end);
+}
+
+static void
+ask_range(struct question *q, struct t4_slice key, struct t4_slice range_end,
+          int64_t revision)
+{
+    if (range_is_single(range_end)) {
+        ask_key(q, key, revision);
+        return;
+    }
+    set_bounds(q, key, range_end);
     hydration_ask(q->filling->hydration, q->wait, buffer_slice(&q->lo),
                   buffer_slice(&q->hi));
+}
+
+/* Sets *count, to -1 if the whole range is asked for.  False: READY means "ask again". */
+static bool
+ask_page(struct question *q, const struct range_request *r, int64_t revision,
+         int64_t *count)
+{
+    /* One more key than the limit tells whether there are more. */
+    struct hydration_page page = {.revision = revision,
+                                  .keys = r->count_only ? 0 : (uint64_t)r->limit + 1};
+    enum page_state state;
+
+    set_bounds(q, r->key, r->range_end);
+    page.lo = buffer_slice(&q->lo);
+    page.hi = buffer_slice(&q->hi);
+    state = hydration_ask_page(q->filling->hydration, q->wait, &page);
+    *count = state == PAGE_COUNTED ? page.count : -1;
+    return state != PAGE_AGAIN;
 }
 
 /* Asks for a lease's key list and, with `keys`, for the keys already visible in it. */
@@ -355,6 +381,18 @@ filling_range_ready(struct filling *f, const struct range_request *r,
         return HYDRATION_READY;
     if (begin(&q, f, w))
         ask_range(&q, r->key, r->range_end, r->revision);
+    return end(&q);
+}
+
+enum hydration_answer
+filling_page_ready(struct filling *f, const struct range_request *r, int64_t revision,
+                   struct hydration_wait *w)
+{
+    struct question q;
+    int64_t count;
+
+    if (begin(&q, f, w))
+        ask_page(&q, r, revision, &count);
     return end(&q);
 }
 
@@ -532,9 +570,12 @@ fetched(struct hydration_wait *w, t4_status status)
     mutex_unlock(&f->lock);
 }
 
-/* Blocks until what `o` reads is on this disk. Retries after failures unless `once`. */
+/*
+ * Blocks until what `o` reads is on this disk. Retries after failures unless `once`.  With
+ * `count`, it is a page (ask_page()) with a revision.
+ */
 static t4_status
-fetch(struct filling *f, const struct operation *o, bool once)
+fetch(struct filling *f, const struct operation *o, bool once, int64_t *count)
 {
     struct fetching w = {.wait = {.done = fetched}};
     t4_status status = T4_OK;
@@ -545,13 +586,19 @@ fetch(struct filling *f, const struct operation *o, bool once)
            !filling_is_complete(f)) {
         enum hydration_answer answer;
         struct question q;
+        bool is_final = true, began;
 
         if (once && status != T4_OK)
             break;
-        if (begin(&q, f, &w.wait))
+        began = begin(&q, f, &w.wait);
+        if (began && count != NULL)
+            is_final = ask_page(&q, &o->range, o->range.revision, count);
+        else if (began)
             ask_operation(&q, o);
         answer = end(&q);
         status = answer == HYDRATION_REFUSED ? w.wait.status : T4_OK;
+        if (answer == HYDRATION_READY && !is_final)
+            continue;
         if (answer != HYDRATION_WAITS)
             break;
         mutex_lock(&w.lock);
@@ -572,7 +619,7 @@ filling_fetch(void *arg, struct t4_slice key, int64_t revision)
     struct operation o = {.kind = OPERATION_RANGE,
                           .range = {.key = key, .revision = revision}};
 
-    fetch(arg, &o, false);
+    fetch(arg, &o, false, NULL);
 }
 
 t4_status
@@ -583,13 +630,13 @@ filling_fetch_all(struct filling *f)
         .kind = OPERATION_RANGE,
         .range = {.key = slice_of("", 1), .range_end = slice_of("", 1)}};
 
-    return fetch(f, &o, true);
+    return fetch(f, &o, true, NULL);
 }
 
 static enum etcd_error
-confirm(struct filling *f, const struct operation *o)
+confirm(struct filling *f, const struct operation *o, int64_t *count)
 {
-    t4_status status = fetch(f, o, true);
+    t4_status status = fetch(f, o, true, count);
 
     return status == T4_OK ? ETCD_OK : filling_error(status);
 }
@@ -599,7 +646,19 @@ filling_confirm_range(struct filling *f, const struct range_request *r)
 {
     return filling_is_complete(f)
                ? ETCD_OK
-               : confirm(f, &(struct operation){.kind = OPERATION_RANGE, .range = *r});
+               : confirm(f, &(struct operation){.kind = OPERATION_RANGE, .range = *r},
+                         NULL);
+}
+
+enum etcd_error
+filling_confirm_page(struct filling *f, const struct range_request *r, int64_t revision,
+                     int64_t *count)
+{
+    struct operation o = {.kind = OPERATION_RANGE, .range = *r};
+
+    o.range.revision = revision;
+    *count = -1;
+    return confirm(f, &o, count);
 }
 
 enum etcd_error
@@ -607,7 +666,7 @@ filling_confirm_txn(struct filling *f, const struct txn_request *r)
 {
     return filling_is_complete(f)
                ? ETCD_OK
-               : confirm(f, &(struct operation){.kind = OPERATION_TXN, .txn = *r});
+               : confirm(f, &(struct operation){.kind = OPERATION_TXN, .txn = *r}, NULL);
 }
 
 enum etcd_error

@@ -59,7 +59,16 @@ enum hydration_answer filling_txn_ready(struct filling *f, const struct txn_requ
  */
 enum etcd_error filling_confirm_range(struct filling *f, const struct range_request *r);
 enum etcd_error filling_confirm_txn(struct filling *f, const struct txn_request *r);
-/* The same for a request on its way to evaluation. */
+/*
+ * A page (range_is_page()) at a published revision needs only its own keys, if the checkpoint
+ * has counts.  The first function is only a hint that the second will not block.  That one
+ * returns the number of keys in the range, or -1 if the whole range is here.
+ */
+enum hydration_answer filling_page_ready(struct filling *f, const struct range_request *r,
+                                         int64_t revision, struct hydration_wait *w);
+enum etcd_error filling_confirm_page(struct filling *f, const struct range_request *r,
+                                     int64_t revision, int64_t *count);
+/* As filling_range_ready(), for a request on its way to evaluation. */
 enum hydration_answer filling_request_ready(struct filling *f, struct node_request *r);
 /*
  * True if the list of this lease's keys is here, and with `keys` their versions too.

@@ -64,8 +64,6 @@ notice_writers(struct keeper *k, uint64_t now)
     k->has_writers = last != k->last_index;
     k->last_index = last;
     k->last_look_ns = now;
-    if (!k->has_writers)
-        counting_ask(k->counting);
     return LOOK_NS;
 }
 

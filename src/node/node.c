@@ -44,12 +44,7 @@ connect(struct node *n)
                             .log_buffer = &n->log_buffer,
                             .publication = &n->publication,
                             .intake = &n->intake};
-    n->counting = (struct counting){.core = core,
-                                    .engine_work = &n->engine_work,
-                                    .limits = &n->limits,
-                                    .publication = &n->publication};
     n->engine_thread = (struct engine_thread){.core = core,
-                                              .counting = &n->counting,
                                               .engine_work = &n->engine_work,
                                               .limits = &n->limits,
                                               .intake = &n->intake};
@@ -58,7 +53,6 @@ connect(struct node *n)
                                 .limits = &n->limits,
                                 .publication = &n->publication,
                                 .intake = &n->intake,
-                                .counting = &n->counting,
                                 .checkpoints = &n->lead.checkpoints,
                                 .next_expiry_ns = &n->evaluation.next_expiry_ns,
                                 .must_count = &n->evaluation.prefixes.is_unsettled};

@@ -50,7 +50,6 @@ struct node {
     struct intake intake;
     struct sync sync;
     /* upkeep */
-    struct counting counting;
     struct engine_thread engine_thread;
     struct keeper keeper;
     struct lead lead;

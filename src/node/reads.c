@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "data/txn/page.h"
 #include "node/node_int.h"
 #include "node/quotas.h"
 
@@ -81,22 +82,74 @@ node_prefix_bytes(struct node *n, struct t4_slice prefix, int64_t *bytes)
     return etcd_read_error(status);
 }
 
-enum etcd_error
-node_range(struct node *n, const struct range_request *r, uint32_t max_keys,
+static enum etcd_error
+read_range(struct node *n, const struct range_request *r, uint32_t max_keys,
            bool *too_long, struct budget *budget, struct chain *out)
 {
     struct published now;
     struct response_header header;
     struct mvcc_reader reader;
-    enum etcd_error error;
+    enum etcd_error error = begin_filled(n, r, NULL, &now, &header, &reader);
 
-    do {
-        error = begin_filled(n, r, NULL, &now, &header, &reader);
+    if (error != ETCD_OK)
+        return error;
+    error =
+        range_read(&reader, r, now.revision, &header, max_keys, too_long, budget, out);
+    mvcc_read_end(&reader);
+    return error;
+}
+
+static bool
+is_early_page(struct node *n, const struct range_request *r)
+{
+    return !filling_is_complete(&n->filling) && range_is_page(r);
+}
+
+/* Which keys a page needs depends on its revision, so that is fixed first.  May block. */
+static enum etcd_error
+read_early_page(struct node *n, const struct range_request *r, struct budget *budget,
+                struct chain *out)
+{
+    for (;;) {
+        uint32_t epoch = atomic_load(&n->filling.epoch);
+        int64_t latest = publication_now(&n->publication).revision, count;
+        struct response_header header = core_header(&n->core, latest);
+        struct mvcc_reader reader;
+        enum etcd_error error =
+            r->revision > latest
+                ? ETCD_FUTURE_REVISION
+                : filling_confirm_page(&n->filling, r,
+                                       r->revision > 0 ? r->revision : latest, &count);
+        bool is_same_engine;
+
+        if (error == ETCD_OK)
+            error = etcd_read_error(mvcc_read_begin(n->core.mvcc, &reader));
         if (error != ETCD_OK)
             return error;
-        error = range_read(&reader, r, now.revision, &header, max_keys, too_long, budget,
-                           out);
+        is_same_engine = epoch == atomic_load(&n->filling.epoch);
+        if (is_same_engine)
+            error = range_read_page(&reader, r, latest, &header, count, budget, out);
         mvcc_read_end(&reader);
+        if (is_same_engine)
+            return error;
+    }
+}
+
+enum etcd_error
+node_range(struct node *n, const struct range_request *r, uint32_t max_keys,
+           bool *too_long, struct budget *budget, struct chain *out)
+{
+    enum etcd_error error = ETCD_OK;
+
+    do {
+        bool is_early = is_early_page(n, r);
+
+        if (too_long != NULL)
+            *too_long = is_early && max_keys > 0;
+        if (!is_early)
+            error = read_range(n, r, max_keys, too_long, budget, out);
+        else
+            error = max_keys > 0 ? ETCD_OK : read_early_page(n, r, budget, out);
         /* The newest revision is never compacted, so a compaction overtook us. */
     } while (error == ETCD_COMPACTED && r->revision <= 0);
     if (too_long != NULL && *too_long)
@@ -200,8 +253,17 @@ enum hydration_answer
 node_range_ready(struct node *n, const struct range_request *r, struct hydration_wait *w)
 {
     bool needs_proof = !r->serializable; /* another thread may free r once it waits */
-    enum hydration_answer answer = filling_range_ready(&n->filling, r, w);
+    enum hydration_answer answer = HYDRATION_READY;
 
+    if (is_early_page(n, r)) {
+        int64_t latest = publication_now(&n->publication).revision;
+
+        if (r->revision <= latest)
+            answer = filling_page_ready(&n->filling, r,
+                                        r->revision > 0 ? r->revision : latest, w);
+    } else {
+        answer = filling_range_ready(&n->filling, r, w);
+    }
     /* Renew the lease during the fetch.  The caller still checks it after the read (I5). */
     if (answer == HYDRATION_WAITS && needs_proof)
         core_is_proven(&n->core);

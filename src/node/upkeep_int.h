@@ -2,7 +2,6 @@
  * upkeep_int.h - a node's two maintenance threads.
  *
  *   engine_thread.c  flush, compaction and defragmentation, in slices
- *   counting.c       counts the keys on the engine thread, when the keeper sees no writes
  *   keeper.c         a table of chores: preparing segments, disk space, lease expiry
  *
  * Both submit ordinary requests for work that needs the commit role.
@@ -18,30 +17,11 @@
 #include "node/defragment_int.h"
 #include "node/intake_int.h"
 
-/* counting.c */
-struct counting {
-    struct core *core;
-    struct engine_work *engine_work;
-    struct limits *limits;
-    struct publication *publication;
-    _Atomic bool is_wanted;
-    struct buffer at; /* [engine thread] the next key; empty: the first */
-    int64_t keys;     /* [engine thread] before it */
-};
-
-/* [keeper thread] Call it while nobody writes.  Starts a count if one is due. */
-void counting_ask(struct counting *c);
-/* [engine thread] Returns true if more steps are due. */
-bool counting_step(struct counting *c);
-/* Call it on the engine thread, or after that has ended. */
-void counting_end(struct counting *c);
-
 struct engine_thread {
     struct core *core;
     struct engine_work *engine_work;
     struct limits *limits;
     struct intake *intake;
-    struct counting *counting;
     struct defragmentation defragmentation;
     struct own_request freeze;
     struct thread thread;
@@ -58,7 +38,6 @@ struct keeper {
     struct limits *limits;
     struct publication *publication;
     struct intake *intake;
-    struct counting *counting;
     struct checkpointer *_Atomic const *checkpoints; /* points to NULL until they start */
     const _Atomic uint64_t *next_expiry_ns; /* its only views of the evaluation */
     const _Atomic bool *must_count;

@@ -136,8 +136,17 @@ is_here(struct service_request *r)
     r->hydration.done = data_came;
     if (r->op == SERVICE_TXN)
         answer = node_txn_ready(n, &r->node.txn, &r->hydration);
-    else if (r->op == SERVICE_RANGE || r->op == SERVICE_RANGE_PIECE)
+    else if (r->op == SERVICE_RANGE)
         answer = node_range_ready(n, &r->range, &r->hydration);
+    else if (r->op ==
+             SERVICE_RANGE_PIECE) /* pieces count in the engine, so they need it all */
+        answer = node_range_ready(
+            n,
+            &(struct range_request){.key = r->range.key,
+                                    .range_end = r->range.range_end,
+                                    .revision = r->range.revision,
+                                    .serializable = r->range.serializable},
+            &r->hydration);
     if (answer == HYDRATION_REFUSED)
         service_refuse(r, node_hydration_error(r->hydration.status));
     return answer == HYDRATION_READY;

@@ -142,6 +142,7 @@ write_runs(struct fork *f, struct error *error)
                                                   .index = c->index,
                                                   .time_ms = c->time_ms,
                                                   .revision = c->revision}};
+    f->moment.data_format = f->data_format;
     status = set_ancestry(f, error);
     if (status == T4_OK)
         status = moment_write_runs(&f->moment, f->branch.log, c->term, c->index, error);

@@ -91,9 +91,7 @@ builder_progress(const struct builder *b)
 static t4_status
 end_part(struct builder *b, uint64_t last, struct error *error)
 {
-    struct sst_reduce reduce = {.source = sst_sorter_source(&b->part),
-                                .compacted = b->compacted,
-                                .is_base = b->part_first == 0};
+    struct sst_reduce reduce = {.compacted = b->compacted, .is_base = b->part_first == 0};
     struct run_index run = {.first_index = b->part_first,
                             .last_index = last,
                             .last_revision = b->revision,
@@ -101,11 +99,14 @@ end_part(struct builder *b, uint64_t last, struct error *error)
                             .is_base = b->part_first == 0};
     struct sst_source records = sst_reduce_source(&reduce);
     struct checkpoint_run made;
+    struct run_counter counter;
     t4_status status = builder_make_room(b, error);
 
     if (status != T4_OK)
         return status;
+    reduce.source = run_count_sorted(&counter, &run, &b->part);
     status = run_write(b->target, &records, &run, &made, error);
+    run_counter_free(&counter);
     sst_reduce_free(&reduce);
     run_index_free(&run);
     if (status == T4_OK)

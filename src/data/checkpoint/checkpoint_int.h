@@ -70,7 +70,8 @@ struct file_upload {
 /* Where to write new objects. */
 struct run_target {
     struct objectlog *log;
-    uint64_t term, index;         /* of the checkpoint that they are for */
+    uint64_t term, index; /* of the checkpoint that they are for */
+    uint32_t data_format; /* of a store that has no lock yet; otherwise 0 will do */
     const struct file_set *reuse; /* files that may be named again; NULL: none */
     struct metrics *metrics;      /* may be NULL */
     bool hashes_index;            /* write files of the cheaper format */

@@ -153,20 +153,24 @@ fold_runs(struct run_target *t, const struct checkpoint_run *runs, uint32_t n,
 
     if (status == T4_OK) {
         struct sst_merge *merge = sst_merge_new(source, n);
-        struct sst_reduce reduce = {.source = sst_merge_source(merge),
-                                    .compacted = in[0].run.compacted,
-                                    .is_base = is_base};
+        struct sst_reduce reduce = {.compacted = in[0].run.compacted, .is_base = is_base};
         struct run_index base = {.first_index = is_base ? 0 : in[n - 1].run.first_index,
                                  .last_index = in[0].run.last_index,
                                  .last_revision = in[0].run.last_revision,
                                  .compacted = in[0].run.compacted,
                                  .is_base = is_base};
         struct sst_source records = sst_reduce_source(&reduce);
+        const struct run_index *input[CHECKPOINT_RUNS_MAX] = {0};
+        struct run_counter counter;
 
+        for (uint32_t i = 0; i < n; i++)
+            input[i] = &in[i].run;
+        reduce.source = run_count_merged(&counter, &base, merge, input, n);
         /* The inputs are on the manifest's list, so their files may be named again. */
         t->reuse = &files;
         status = run_write(t, &records, &base, out, error);
         t->reuse = reuse;
+        run_counter_free(&counter);
         run_index_free(&base);
         sst_reduce_free(&reduce);
         sst_merge_free(merge);

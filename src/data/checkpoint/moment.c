@@ -133,7 +133,8 @@ t4_status
 moment_write_runs(struct moment *m, struct objectlog *to, uint64_t term, uint64_t index,
                   struct error *error)
 {
-    struct run_target target = {.log = to, .term = term, .index = index};
+    struct run_target target = {
+        .log = to, .term = term, .index = index, .data_format = m->data_format};
     struct run_list list = {.n = m->base.n_runs};
     struct builder b;
     t4_status status;
@@ -193,7 +194,8 @@ t4_status
 moment_write_system(struct moment *m, struct objectlog *to, struct system_records *system,
                     struct checkpoint_object *c, struct error *error)
 {
-    struct run_target target = {.log = to, .term = c->term, .index = c->index};
+    struct run_target target = {
+        .log = to, .term = c->term, .index = c->index, .data_format = m->data_format};
     struct run_index run = {.first_index = m->point.index,
                             .last_index = c->index,
                             .last_revision = c->revision,

@@ -31,6 +31,7 @@ struct moment {
     bool is_too_long;
     struct checkpoint_run run[CHECKPOINT_RUNS_MAX];
     uint32_t n_runs;
+    uint32_t data_format; /* set it before writing to a store that has no lock yet */
 };
 
 /* Only reads.  Errors: as history_replay().  Close the moment even after a failure. */

@@ -219,5 +219,8 @@ run_write(struct run_target *t, struct sst_source *records, struct run_index *ru
     if (status == T4_OK && !run->is_base)
         sst_filter_build(&filter, &run->filter);
     sst_filter_builder_free(&filter);
+    run->counted = (t->data_format >= DATA_FORMAT_COUNTS ||
+                    objectlog_lock(t->log)->data_format >= DATA_FORMAT_COUNTS) &&
+                   run_can_count(run);
     return status == T4_OK ? put_index(t, run, out, error) : status;
 }

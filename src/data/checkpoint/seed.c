@@ -97,8 +97,13 @@ checkpoint_seed(struct objectlog *log, const struct checkpoint_seed *seed,
     struct lock_object lock;
     struct manifest_object manifest;
     uint8_t sha[SHA256_BYTES];
-    struct run_target target = {
-        .log = log, .term = TERM, .index = seed->index, .resumes = seed->resumes};
+    uint32_t data_format =
+        seed->data_format != 0 ? seed->data_format : DATA_FORMAT_NEWEST;
+    struct run_target target = {.log = log,
+                                .term = TERM,
+                                .index = seed->index,
+                                .data_format = data_format,
+                                .resumes = seed->resumes};
     t4_status status = write_base(&target, seed, records, &o, error);
 
     if (status == T4_OK)
@@ -106,9 +111,7 @@ checkpoint_seed(struct objectlog *log, const struct checkpoint_seed *seed,
     if (status != T4_OK)
         return status;
     /* The manifest refers to the checkpoint, so it must be written after it. */
-    checkpoint_first_objects(
-        &o, sha, seed->data_format != 0 ? seed->data_format : DATA_FORMAT_NEWEST, &lock,
-        &manifest);
+    checkpoint_first_objects(&o, sha, data_format, &lock, &manifest);
     lock.holder = seed->holder;
     lock.rule = seed->rule;
     return objectlog_bootstrap_as(log, &lock, &manifest, error);

@@ -31,14 +31,15 @@ add_change(const struct change_target *t, const struct entry *e, const struct mu
     mutation_version(e, m, sub, &s->ikey, &v);
     if (!is_within(t, buffer_slice(&s->ikey)))
         return T4_OK;
+    if (t->disk == NULL) {
+        sst_sorter_put_version(s, &v);
+        return T4_OK;
+    }
     buffer_clear(&s->key);
     buffer_clear(&s->value);
     record_key_encode(&s->key, buffer_slice(&s->ikey), v.stamp);
     record_value_encode(&s->value, buffer_slice(&s->key), &v);
-    if (t->disk != NULL)
-        return sort_add(t->disk, buffer_slice(&s->key), buffer_slice(&s->value), error);
-    sst_sorter_put(s, buffer_slice(&s->key), buffer_slice(&s->value));
-    return T4_OK;
+    return sort_add(t->disk, buffer_slice(&s->key), buffer_slice(&s->value), error);
 }
 
 t4_status

@@ -485,6 +485,56 @@ fetch_task(struct hydration *h, struct task *t, struct error *error)
     return status;
 }
 
+/* `f`: the file of the run that has to be read, or NULL. */
+static t4_status
+count_below(struct hydration *h, const struct run_index *run, struct file *f,
+            struct t4_slice ikey, int64_t *net, struct error *error)
+{
+    struct sst *sst = NULL;
+    t4_status status;
+
+    if (f == NULL)
+        return run_count_below(run, ikey, NULL, net, error);
+    mutex_lock(&h->lock);
+    status = hold(h, f, error);
+    mutex_unlock(&h->lock);
+    if (status != T4_OK)
+        return status;
+    status = sst_open(buffer_slice(&f->object), &sst, error);
+    if (status == T4_OK)
+        status = run_count_below(run, ikey, sst, net, error);
+    if (status != T4_OK)
+        error_wrap(error, "counting the keys in a file of the checkpoint");
+    sst_close(sst);
+    mutex_lock(&h->lock);
+    let_go(h, f);
+    mutex_unlock(&h->lock);
+    return status;
+}
+
+t4_status
+fetch_rank(struct hydration *h, struct t4_slice ikey, int64_t *rank, struct error *error)
+{
+    struct file *of_run[CHECKPOINT_RUNS_MAX] = {0}, *needed[CHECKPOINT_RUNS_MAX] = {0};
+    t4_status status = T4_OK;
+    size_t n = 0, which;
+
+    for (uint32_t r = 0; r < h->checkpoint.n_runs; r++)
+        if (run_count_needs_file(&h->run[r], ikey, &which))
+            needed[n++] = of_run[r] = &h->file[r][which];
+    mutex_lock(&h->lock);
+    ask_ahead(h, needed, n);
+    mutex_unlock(&h->lock);
+    *rank = 0;
+    for (uint32_t r = 0; r < h->checkpoint.n_runs && status == T4_OK; r++) {
+        int64_t net = 0;
+
+        status = count_below(h, &h->run[r], of_run[r], ikey, &net, error);
+        *rank += net;
+    }
+    return status;
+}
+
 t4_status
 fetch_system(struct hydration *h, struct mvcc_piece *out, struct error *error)
 {

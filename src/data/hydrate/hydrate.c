@@ -18,6 +18,7 @@
 #include "base/memory.h"
 #include "base/units.h"
 #include "data/hydrate/hydrate_int.h"
+#include "data/mvcc/count.h"
 #include "format/entry.h"
 
 #define TASKS_MAX 4096u        /* for keys and parts of units */
@@ -213,7 +214,8 @@ static struct task *
 find_task(struct hydration *h, uint32_t unit, struct t4_slice lo, struct t4_slice hi)
 {
     for (struct task *t = h->all; t != NULL; t = t->all_next)
-        if (t->unit == unit && !t->whole && slice_equal(buffer_slice(&t->lo), lo) &&
+        if (t->unit == unit && !t->whole && !t->ranks &&
+            slice_equal(buffer_slice(&t->lo), lo) &&
             slice_equal(buffer_slice(&t->hi), hi))
             return t;
     return NULL;
@@ -293,6 +295,61 @@ hydration_ask(struct hydration *h, struct hydration_wait *w, struct t4_slice lo,
     else if (slice_compare(lo, hi) < 0)
         ask_units(h, w, lo, hi);
     mutex_unlock(&h->lock);
+}
+
+bool
+hydration_has_range(struct hydration *h, struct hydration_wait *w, struct t4_slice lo,
+                    struct t4_slice hi)
+{
+    uint32_t pending;
+    bool has;
+
+    mutex_lock(&h->lock);
+    pending = w->pending;
+    if (h->stopping)
+        w->status = T4_E_CANCELLED;
+    else
+        ask_units(h, w, lo, hi);
+    has = w->pending == pending && w->status == T4_OK;
+    mutex_unlock(&h->lock);
+    return has;
+}
+
+/* [lock] */
+static void
+ask_rank(struct hydration *h, struct hydration_wait *w, struct t4_slice ikey)
+{
+    struct task *t = h->all;
+
+    while (t != NULL && !(t->ranks && slice_equal(buffer_slice(&t->lo), ikey)))
+        t = t->all_next;
+    if (h->stopping || (t == NULL && h->n_small >= TASKS_MAX)) {
+        w->status = h->stopping ? T4_E_CANCELLED : T4_E_BUSY;
+        return;
+    }
+    if (t == NULL) {
+        t = new_task(h, 0, ikey, slice_of(NULL, 0));
+        t->ranks = true;
+        queue(h, t);
+    }
+    hang_on(&t->waits, w);
+}
+
+bool
+hydration_has_rank(struct hydration *h, struct hydration_wait *w, struct t4_slice ikey,
+                   int64_t *rank)
+{
+    uint32_t i = 0;
+
+    mutex_lock(&h->lock);
+    while (i < RANKS_KEPT && !slice_equal(buffer_slice(&h->rank[i].ikey), ikey))
+        i++;
+    if (i < RANKS_KEPT)
+        *rank = h->rank[i].keys;
+    else if (h->n_done < h->n_units) /* otherwise the threads may have ended */
+        ask_rank(h, w, ikey);
+    mutex_unlock(&h->lock);
+    return i < RANKS_KEPT;
 }
 
 enum hydration_answer
@@ -396,6 +453,10 @@ piece_done(struct mvcc_piece *p)
     h->installing -= p->records.len;
     if (t->whole) {
         map_unit_done(h, t->unit);
+        while (h->first_missing < h->n_units && h->unit[h->first_missing].done)
+            h->first_missing++;
+        if (h->first_missing > 0)
+            mvcc_installed_below(h->options.mvcc, map_unit_end(h, h->first_missing - 1));
         if (h->n_done == h->n_units)
             h->why[0] = '\0';
         news = is_news(h);
@@ -575,6 +636,27 @@ drop_task(struct hydration *h, struct task *t, t4_status status)
     mutex_lock(&h->lock);
 }
 
+/* Needs the lock, and releases it meanwhile. */
+static t4_status
+find_rank(struct hydration *h, const struct task *t, struct error *error)
+{
+    struct rank *kept;
+    t4_status status;
+    int64_t keys;
+
+    if (h->n_done == h->n_units) /* nobody needs it, and the checkpoint may be gone */
+        return T4_OK;
+    mutex_unlock(&h->lock);
+    status = fetch_rank(h, buffer_slice(&t->lo), &keys, error);
+    mutex_lock(&h->lock);
+    if (status != T4_OK)
+        return status;
+    kept = &h->rank[h->n_ranks++ % RANKS_KEPT];
+    key_assign(&kept->ikey, buffer_slice(&t->lo));
+    kept->keys = keys;
+    return T4_OK;
+}
+
 /*
  * Runs one task.  Once its unit is done, nothing more goes to the engine thread.  Pieces
  * queued by then are installed before the compaction that may follow completion.  Later
@@ -589,12 +671,14 @@ run_task(struct hydration *h, struct task *t)
 
     ASSERT(mutex_is_held(&h->lock));
     t->begun = true;
-    if (!h->unit[t->unit].done) {
+    if (t->ranks) {
+        status = find_rank(h, t, &error);
+    } else if (!h->unit[t->unit].done) {
         mutex_unlock(&h->lock);
         status = fetch_task(h, t, &error);
         mutex_lock(&h->lock);
     }
-    if (status == T4_OK && h->unit[t->unit].done) {
+    if (status == T4_OK && (t->ranks || h->unit[t->unit].done)) {
         drop_task(h, t, T4_OK);
         return;
     }
@@ -819,6 +903,8 @@ hydration_free(struct hydration *h)
     fetch_free(h);
     map_free(h);
     buffer_free(&h->mark_bits);
+    for (uint32_t i = 0; i < RANKS_KEPT; i++)
+        buffer_free(&h->rank[i].ikey);
     condition_destroy(&h->came);
     condition_destroy(&h->work);
     mutex_destroy(&h->lock);

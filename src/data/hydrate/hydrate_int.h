@@ -3,6 +3,7 @@
  *
  * map.c      units and intervals: what is ready; the mark
  * fetch.c    objects of the store and their cache; merges the records of one task
+ * page.c     what a page of a list needs
  * hydrate.c  the handle: threads, questions, waits, progress
  *
  * Lock: hydration.lock is a leaf.  Requests to the store, merging and callbacks run
@@ -48,6 +49,7 @@ struct task {
     struct hydration *h;
     uint32_t unit;
     bool whole, point; /* for the whole unit; for one key */
+    bool ranks;        /* it installs nothing, but finds the rank of lo (page.c) */
     bool begun;        /* [lock] it has left its queue */
     struct buffer lo, hi;
     struct wait_link *waits;           /* [lock] */
@@ -66,6 +68,13 @@ struct file {
     uint32_t users;             /* [lock] */
     uint64_t hopeless_until_ns; /* [lock] do not try to make it again before this */
     struct file *newer, *older; /* [lock] if READY and unused: a list by age */
+};
+
+#define RANKS_KEPT 1024u
+
+struct rank {
+    struct buffer ikey;
+    int64_t keys;
 };
 
 struct hydration {
@@ -89,6 +98,7 @@ struct hydration {
     struct task *all; /* [lock] all tasks */
     /* [lock] tasks for parts of units; background tasks. */
     uint32_t n_small, n_background;
+    uint32_t first_missing;          /* [lock] all units before it are done */
     unsigned n_merging;              /* [lock] threads that work on a whole unit */
     uint64_t installing;             /* [lock] bytes passed to the engine thread */
     struct wait_link *loading_waits; /* [lock] */
@@ -97,12 +107,20 @@ struct hydration {
     struct file *newest, *oldest; /* [lock] unused files */
     uint64_t cached;              /* [lock] bytes of READY files */
     uint64_t bytes, bytes_done, fetched, began_ns, told_ns; /* [lock] */
-    uint64_t started_ns; /* [const] when the threads started */
-    char why[512];       /* [lock] */
-    bool why_passes;     /* [lock] */
+    struct rank rank[RANKS_KEPT]; /* [lock] a ring of the newest ones */
+    uint64_t n_ranks;             /* [lock] */
+    uint64_t started_ns;          /* [const] when the threads started */
+    char why[512];                /* [lock] */
+    bool why_passes;              /* [lock] */
     struct thread *thread;
     uint32_t n_threads;
 };
+
+/* hydrate.c: both return true if it is there now, and otherwise ask for it.  Once loaded. */
+bool hydration_has_range(struct hydration *h, struct hydration_wait *w,
+                         struct t4_slice lo, struct t4_slice hi);
+bool hydration_has_rank(struct hydration *h, struct hydration_wait *w,
+                        struct t4_slice ikey, int64_t *rank);
 
 /* map.c */
 /*
@@ -135,6 +153,9 @@ t4_status fetch_runs(struct hydration *h, struct error *error);
 bool fetch_may_hold(const struct hydration *h, struct t4_slice lo, struct t4_slice hi);
 /* Fetches and merges the records for the task's piece. */
 t4_status fetch_task(struct hydration *h, struct task *task, struct error *error);
+/* Counts the checkpoint's keys below ikey.  All runs must have counts. */
+t4_status fetch_rank(struct hydration *h, struct t4_slice ikey, int64_t *rank,
+                     struct error *error);
 /*
  * Fetches one of the files that will soon be needed.  Needs the lock, and releases it
  * meanwhile.

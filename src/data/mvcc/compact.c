@@ -10,8 +10,6 @@
 #include "data/mvcc/mvcc_int.h"
 #include "format/entry.h"
 
-#define LARGE_VALUE 2048u /* too large for a tombstone, and for a leaf page of LMDB */
-
 /* Stamps of one key's versions that a compaction will delete, newest first. */
 struct doomed {
     uint64_t *stamp;
@@ -301,7 +299,6 @@ compact_slice(struct mvcc *m, struct error *error)
     if (status == T4_OK && end) {
         job->compacting = false;
         written_end(&m->written, job->compact_to);
-        tally_after_compaction(&m->tally);
         atomic_store(&m->compact_done, m->job.compact_to);
     }
     return status;

@@ -107,7 +107,7 @@ mvcc_seed(struct mvcc *m, const struct mvcc_state *state,
     written_reset(&m->written, state->revision);
     atomic_store(&m->flushed, state->flushed);
     atomic_store(&m->flushed_revision, state->revision);
-    tally_reset(&m->tally, state->revision);
+    counts_restart(&m->counts);
     return T4_OK;
 }
 
@@ -151,6 +151,7 @@ void
 mvcc_hydrated(struct mvcc *m)
 {
     atomic_store(&m->incomplete, false);
+    counts_restart(&m->counts);
 }
 
 bool

@@ -34,7 +34,8 @@ key_new(struct memtable *t, struct t4_slice ikey, uint32_t height)
     atomic_init(&k->hash_next, NULL);
     k->data = data;
     k->length = (uint32_t)ikey.len;
-    k->height = height;
+    k->height = (uint16_t)height;
+    k->has_changes = false;
     for (uint32_t i = 0; i < height; i++)
         atomic_init(&k->next[i], NULL);
     return k;
@@ -57,7 +58,7 @@ memtable_new(uint64_t bytes_hint, uint64_t hash_seed, struct block_pool *pool)
     t->key_region.pool = t->version_region.pool = pool;
     t->random = hash_seed | 1;
     atomic_init(&t->references, 1);
-    t->last_added = t->last_taken = &t->changes;
+    t->last_added = &t->changes;
     t->head = key_new(t, slice_of(NULL, 0), MEMTABLE_HEIGHT_MAX);
     return t;
 }
@@ -67,6 +68,10 @@ memtable_delete(struct memtable *t)
 {
     if (t == NULL)
         return;
+    for (struct sorted_changes *b = t->sorted, *next; b != NULL; b = next) {
+        next = b->next;
+        mem_free(b);
+    }
     region_free(&t->key_region);
     region_free(&t->version_region);
     mem_free(t->bucket);
@@ -207,7 +212,7 @@ link_key(struct memtable *t, struct memtable_key *k)
     atomic_fetch_add_explicit(&t->keys, 1, memory_order_relaxed);
 }
 
-static const struct memtable_key *
+static struct memtable_key *
 insert(struct memtable *t, struct t4_slice ikey, const struct version *v)
 {
     struct memtable_key *k = (struct memtable_key *)memtable_find(t, ikey);
@@ -225,6 +230,7 @@ insert(struct memtable *t, struct t4_slice ikey, const struct version *v)
     n->older = older;
     n->jump = older;
     n->depth = 0;
+    atomic_init(&n->change, CHANGE_NONE);
     if (older != NULL) {
         n->depth = older->depth + 1;
         /*
@@ -254,29 +260,49 @@ memtable_insert(struct memtable *t, struct t4_slice ikey, const struct version *
     insert(t, ikey, v);
 }
 
-void
-memtable_insert_change(struct memtable *t, struct t4_slice ikey, const struct version *v)
+static void
+queue_change(struct memtable *t, struct memtable_key *k, struct memtable_version *v,
+             enum key_change what)
 {
     struct memtable_change *change = allocate(t, &t->version_region, sizeof *change);
 
+    k->has_changes = true;
+    atomic_store_explicit(&v->change, (uint8_t)what, memory_order_relaxed);
     atomic_init(&change->next, NULL);
-    change->key = insert(t, ikey, v);
-    change->version = memtable_version_at(change->key, STAMP_NEWEST);
-    atomic_fetch_add_explicit(&t->changes_waiting, 1, memory_order_relaxed);
+    change->key = k;
+    change->version = v;
     atomic_store_explicit(&t->last_added->next, change, memory_order_release);
     t->last_added = change;
+    atomic_fetch_add_explicit(&t->n_changes, 1, memory_order_release);
 }
 
-const struct memtable_change *
-memtable_take_change(struct memtable *t, uint64_t stamp)
+void
+memtable_insert_change(struct memtable *t, struct t4_slice ikey, const struct version *v)
 {
-    struct memtable_change *change =
-        atomic_load_explicit(&t->last_taken->next, memory_order_acquire);
+    struct memtable_key *k = insert(t, ikey, v);
+    struct memtable_version *n = atomic_load_explicit(&k->newest, memory_order_relaxed);
+    enum key_change what =
+        n->older != NULL ? version_change(v, !(n->older->v.flags & VERSION_TOMBSTONE))
+                         : (enum key_change)v->change;
 
-    if (change == NULL || change->version->v.stamp > stamp)
-        return NULL;
-    atomic_fetch_sub_explicit(&t->changes_waiting, 1, memory_order_relaxed);
-    return t->last_taken = change;
+    if (what != CHANGE_NONE)
+        queue_change(t, k, n, what);
+}
+
+void
+memtable_copy_changes(struct memtable *to, const struct memtable *from, uint64_t stamp)
+{
+    for (const struct memtable_change *c = from->changes.next;
+         c != NULL && c->version->v.stamp <= stamp; c = c->next) {
+        struct memtable_key *k =
+            (struct memtable_key *)memtable_find(to, memtable_key_slice(c->key));
+        const struct memtable_version *v = memtable_version_at(k, c->version->v.stamp);
+
+        while (v->depth > c->version->depth)
+            v = v->older;
+        queue_change(to, k, (struct memtable_version *)v,
+                     memtable_version_change(c->version));
+    }
 }
 
 const struct memtable_version *

@@ -30,7 +30,9 @@
 
 struct memtable_version {
     struct memtable_version *older, *jump;
-    uint64_t depth; /* number of older versions */
+    uint32_t depth; /* number of older versions */
+    _Atomic uint8_t
+        change; /* enum key_change; whoever finds out an unknown one stores it */
     struct version v;
 };
 
@@ -39,15 +41,26 @@ struct memtable_key {
     _Atomic(struct memtable_key *) hash_next;
     const uint8_t *data; /* the ikey */
     uint32_t length;
-    uint32_t height;
+    uint16_t height;
+    bool has_changes; /* a version of it is in their queue; [writer] until frozen */
     _Atomic(struct memtable_key *) next[]; /* [height] */
 };
 
-/* A version that may have created or deleted its key.  The tally reads these. */
+/* A version that may have created or deleted its key.  Counts read these. */
 struct memtable_change {
     _Atomic(struct memtable_change *) next; /* in the order of revisions */
     const struct memtable_key *key;
     const struct memtable_version *version;
+};
+
+/* Consecutive changes, sorted by a reader (count_changes.c). */
+struct sorted_changes {
+    _Atomic(struct sorted_changes *) next;
+    const struct memtable_change *last;
+    struct sorted_change {
+        const struct memtable_key *key;
+        int net; /* creates minus deletes, up to and including this one */
+    } at[];
 };
 
 struct memtable {
@@ -62,8 +75,8 @@ struct memtable {
     struct region key_region, version_region;
     struct memtable_change changes;     /* the head of their queue */
     struct memtable_change *last_added; /* [writer] */
-    struct memtable_change *last_taken; /* [tally.lock] */
-    _Atomic uint64_t changes_waiting;
+    _Atomic uint64_t n_changes;
+    _Atomic(struct sorted_changes *) sorted;
     /*
      * From the newest entry in it; [writer] until the memtable is frozen, then constant.
      */
@@ -113,8 +126,21 @@ void memtable_prefetch(const struct memtable *t, uint8_t space,
 /* Like memtable_insert(), and queues the version as a change.  Not for an overlay. */
 void memtable_insert_change(struct memtable *t, struct t4_slice ikey,
                             const struct version *v);
-/* Takes the oldest change from the queue if its stamp is <= `stamp`, or returns NULL. */
-const struct memtable_change *memtable_take_change(struct memtable *t, uint64_t stamp);
+/* `to` has copies of the versions up to the stamp.  Queues those that `from` has queued. */
+void memtable_copy_changes(struct memtable *to, const struct memtable *from,
+                           uint64_t stamp);
+static inline enum key_change
+memtable_version_change(const struct memtable_version *v)
+{
+    return (enum key_change)atomic_load_explicit(&v->change, memory_order_relaxed);
+}
+static inline enum key_change
+version_change(const struct version *v, bool existed)
+{
+    bool exists = !(v->flags & VERSION_TOMBSTONE);
+
+    return exists == existed ? CHANGE_NONE : exists ? CHANGE_CREATES : CHANGE_DELETES;
+}
 /* For ASSERT: checks the order and the reachability of all keys and versions.  Slow. */
 bool memtable_is_sound(const struct memtable *t);
 

@@ -148,7 +148,7 @@ mvcc_open(const struct mvcc_options *options, struct mvcc **out, struct mvcc_sta
     condition_init(&m->gate_changed);
     install_init(m);
     mutex_init(&m->excerpts.lock);
-    tally_init(&m->tally, state->revision);
+    counts_init(&m->counts);
     written_reset(&m->written, state->flushed > 0 ? state->revision : -1);
     atomic_init(&m->flushed, state->flushed);
     atomic_init(&m->flushed_revision, state->revision);
@@ -196,7 +196,7 @@ mvcc_free(struct mvcc *m)
     written_reset(&m->written, -1);
     excerpts_clear(&m->excerpts);
     mutex_destroy(&m->excerpts.lock);
-    tally_free(&m->tally);
+    counts_free(&m->counts);
     condition_destroy(&m->gate_changed);
     mutex_destroy(&m->view_lock);
     mem_free(m);
@@ -266,18 +266,23 @@ mvcc_oldest_frozen(struct mvcc *m)
     return t;
 }
 
+static bool
+may_change_count(const struct version *v)
+{
+    if (v->change != CHANGE_UNKNOWN)
+        return v->change != CHANGE_NONE;
+    return v->flags & VERSION_TOMBSTONE || v->create_revision == (int64_t)v->stamp;
+}
+
 void
 mvcc_insert(struct mvcc *m, struct t4_slice ikey, const struct version *v)
 {
     ONE_THREAD(&m->commit_role);
     running_hash_version(&m->running_hash, ikey, v);
-    if (ikey.data[0] == SPACE_KEYS &&
-        (v->flags & VERSION_TOMBSTONE || v->create_revision == (int64_t)v->stamp)) {
+    if (ikey.data[0] == SPACE_KEYS && may_change_count(v))
         memtable_insert_change(m->active, ikey, v);
-        tally_note_change(&m->tally, (int64_t)v->stamp);
-    } else {
+    else
         memtable_insert(m->active, ikey, v);
-    }
 }
 
 void
@@ -364,6 +369,7 @@ copy_through(struct memtable *to, const struct memtable *from, uint64_t index,
             memtable_insert(to, memtable_key_slice(k), &kept[--n]);
         mem_free(kept);
     }
+    memtable_copy_changes(to, from, (uint64_t)revision);
     to->last_index = to->keys > 0 ? index : 0;
     to->last_revision = revision;
     to->time_ms = from->time_ms;
@@ -379,8 +385,6 @@ mvcc_roll_back(struct mvcc *m, uint64_t index, int64_t revision)
     ONE_THREAD(&m->commit_role);
     CHECK(index >= atomic_load(&m->committed));
     running_hash_restart(&m->running_hash, index);
-    /* This comes first, because the copy below has no queue of changes. */
-    tally_reset(&m->tally, revision);
     excerpts_clear(&m->excerpts);
     mutex_lock(&m->view_lock);
     do
@@ -497,17 +501,6 @@ mvcc_read_end(struct mvcc_reader *r)
     buffer_free(&r->scratch);
     buffer_free(&r->key);
     *r = (struct mvcc_reader){0};
-}
-
-bool
-mvcc_reader_is_current(const struct mvcc_reader *r)
-{
-    bool current;
-
-    mutex_lock(&r->mvcc->view_lock);
-    current = r->view->table[0] == r->mvcc->view->table[0];
-    mutex_unlock(&r->mvcc->view_lock);
-    return current;
 }
 
 t4_status

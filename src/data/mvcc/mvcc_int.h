@@ -7,11 +7,11 @@
 #define MVCC_MVCC_INT_H
 
 #include "base/env/thread.h"
+#include "data/mvcc/count_int.h"
 #include "data/mvcc/excerpt.h"
 #include "data/mvcc/memtable.h"
 #include "data/mvcc/recent.h"
 #include "data/mvcc/running_hash.h"
-#include "data/mvcc/tally.h"
 #include "data/mvcc/written.h"
 
 /* The bounds of space 'k'. */
@@ -19,6 +19,8 @@
 #define KEYS_END slice_of("l", 1)
 
 #define COMPACT_TURN 20000u /* records that a compaction examines between two flushes */
+#define LARGE_VALUE 2048u   /* too large for a tombstone, and for a leaf page of LMDB */
+
 #define TABLES_MAX (MVCC_SOURCES_MAX - 1) /* active and frozen memtables of a view */
 
 /* A constant set of memtables, newest first.  It holds a reference to each. */
@@ -41,6 +43,7 @@ struct mvcc_job {
     bool only_written;          /* it visits the keys of written.h, not all */
     uint32_t turn_records;      /* examined in this turn */
     size_t slice_deletes;       /* written in this slice */
+    bool counts_next;           /* the same for the counts */
     size_t deletes_max;         /* per write; 0: a whole slice */
     int64_t compact_to;         /* revision of the running compaction */
     struct buffer position;     /* the encoded key at which compaction continues */
@@ -69,7 +72,7 @@ struct mvcc {
     _Atomic uint64_t headway; /* mvcc_headway() */
     struct mvcc_job job;      /* [engine thread] */
     struct written written;   /* [engine thread] */
-    struct tally tally;
+    struct counts counts;
     struct excerpts excerpts;
     struct running_hash running_hash; /* [commit role] */
 
@@ -101,8 +104,10 @@ t4_status mvcc_record_decode(struct mvcc *m, struct t4_slice key, struct t4_slic
 /* mvcc.c: does the key exist at the stamp? */
 t4_status mvcc_exists(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
                       bool *exists);
-/* mvcc.c: true if the reader's view has the active memtable, and so sees all writes. */
-bool mvcc_reader_is_current(const struct mvcc_reader *r);
+
+/* walk.c: begins a walk that ignores the memtables, with `heads_only`. */
+void mvcc_walk_engine(struct mvcc_walk *w, struct mvcc_reader *r, struct t4_slice lo,
+                      struct t4_slice hi, int64_t revision);
 
 /* replace.c: mvcc_pin() with view_lock held. */
 bool mvcc_pin_locked(struct mvcc *m);

@@ -68,6 +68,21 @@ source_set(struct mvcc_walk *w, uint32_t i, const struct memtable_key *k)
         memtable_key_prefetch(k);
 }
 
+static void
+begin_engine(struct mvcc_walk *w, struct t4_slice lo, uint64_t lo_stamp)
+{
+    struct mvcc_reader *r = w->reader;
+
+    if (r->iter == NULL) {
+        w->failed = engine_iter(r->mvcc->options.engine, r->snap, &r->iter);
+        if (w->failed != T4_OK)
+            return;
+    }
+    buffer_clear(&r->scratch);
+    record_key_encode(&r->scratch, lo, lo_stamp);
+    w->failed = engine_seek_to(w, buffer_slice(&r->scratch));
+}
+
 /* Starts with the versions of lo at or below lo_stamp. */
 static void
 begin(struct mvcc_walk *w, struct mvcc_reader *r, struct t4_slice lo, uint64_t lo_stamp,
@@ -84,14 +99,16 @@ begin(struct mvcc_walk *w, struct mvcc_reader *r, struct t4_slice lo, uint64_t l
         source_set(w, w->sources++, memtable_seek(r->overlay, lo));
     for (uint32_t i = 0; i < r->view->n; i++)
         source_set(w, w->sources++, memtable_seek(r->view->table[i], lo));
-    if (r->iter == NULL) {
-        w->failed = engine_iter(r->mvcc->options.engine, r->snap, &r->iter);
-        if (w->failed != T4_OK)
-            return;
-    }
-    buffer_clear(&r->scratch);
-    record_key_encode(&r->scratch, lo, lo_stamp);
-    w->failed = engine_seek_to(w, buffer_slice(&r->scratch));
+    begin_engine(w, lo, lo_stamp);
+}
+
+void
+mvcc_walk_engine(struct mvcc_walk *w, struct mvcc_reader *r, struct t4_slice lo,
+                 struct t4_slice hi, int64_t revision)
+{
+    *w = (struct mvcc_walk){
+        .reader = r, .hi = hi, .stamp = (uint64_t)revision, .heads_only = true};
+    begin_engine(w, lo, STAMP_NEWEST);
 }
 
 void
@@ -189,6 +206,12 @@ engine_next_version(struct mvcc_walk *w)
 static t4_status
 engine_version(const struct mvcc_walk *w, struct version *v)
 {
+    if (w->heads_only && w->engine_value.len >= LARGE_VALUE) {
+        /* Its key exists, and was created no later than this. */
+        *v = (struct version){.stamp = w->engine_stamp,
+                              .create_revision = (int64_t)w->engine_stamp};
+        return T4_OK;
+    }
     v->stamp = w->engine_stamp;
     return mvcc_record_decode(w->reader->mvcc, w->engine_key, w->engine_value, v);
 }

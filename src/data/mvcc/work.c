@@ -197,7 +197,7 @@ flush_done(struct mvcc *m)
     atomic_fetch_sub(&m->frozen_count, 1);
     memtable_unref(t);
     m->job.flushing = NULL;
-    m->job.compaction_next = true;
+    m->job.compaction_next = m->job.counts_next = true;
     if (m->options.metrics != NULL) {
         metric_add(m->options.metrics, METRIC_FLUSHES, 1);
         metric_observe(m->options.metrics, METRIC_FLUSH_SECONDS,
@@ -249,6 +249,8 @@ flush_slice(struct mvcc *m, struct error *error)
     }
     if (snap != NULL)
         engine_snap_end(m->options.engine, snap);
+    if (status == T4_OK && k == NULL)
+        status = counts_flush(m, t);
     if (status != T4_OK)
         return error_set(error, status,
                          "cannot read the storage engine during a flush: %s",
@@ -326,7 +328,7 @@ mvcc_has_work(struct mvcc *m)
     int64_t wanted;
 
     return flush_is_due(m) || m->job.compacting || install_is_due(m) ||
-           compaction_is_due(m, &wanted);
+           compaction_is_due(m, &wanted) || counts_are_due(m);
 }
 
 /* A turn may take several slices.  Together they count for up to a quarter of the headway. */
@@ -362,6 +364,17 @@ mvcc_work(struct mvcc *m, uint64_t *pause_ns, struct error *error)
 
     ONE_THREAD(&m->engine_thread);
     *pause_ns = m->options.flush_pause_ns;
+    /* The counts get one slice after each flush, and more while no flush waits. */
+    if (job->flushing == NULL && counts_are_due(m) &&
+        (job->counts_next || !flush_is_due(m))) {
+        t4_status status = counts_work(m, error);
+
+        job->counts_next = false;
+        if (status != T4_E_NOTFOUND) {
+            *pause_ns = 0; /* it has not synced */
+            return status;
+        }
+    }
     compact = job->compacting || compaction_is_due(m, &wanted);
     /*
      * A running flush continues before anything else.  Compaction waits for its end, and
@@ -370,7 +383,6 @@ mvcc_work(struct mvcc *m, uint64_t *pause_ns, struct error *error)
     if (job->flushing == NULL && !(compact && job->compaction_next) && flush_is_due(m)) {
         job->flushing = mvcc_oldest_frozen(m);
         atomic_store(&m->flush_reach, job->flushing->last_index);
-        tally_before_flush(m, job->flushing->last_revision);
         job->next = memtable_seek(job->flushing, slice_of("", 0));
         job->keys_done = 0;
         job->flush_began_ns = m->options.env->boot_ns(m->options.env->state);

@@ -358,6 +358,9 @@ finish(struct txn *t)
         if (t->previous[i].superseded || t->mutations[i].space != SPACE_KEYS ||
             (!t->previous[i].existed && (t->mutations[i].flags & MUTATION_TOMBSTONE)))
             continue;
+        if (t->mutations[i].version == 1)
+            t->mutations[i].flags =
+                t->previous[i].existed ? MUTATION_RECREATES : MUTATION_CREATES;
         t->mutations[keys] = t->mutations[i];
         t->previous[keys++] = t->previous[i];
     }

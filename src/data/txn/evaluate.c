@@ -186,7 +186,7 @@ do_range(struct txn *t, const struct range_request *r,
          const struct response_header *header, struct chain *out)
 {
     struct range_source source = {t->reader, r->revision > 0 ? r->revision : t->revision,
-                                  txn_seen_revision(t), t->budget};
+                                  txn_seen_revision(t), t->budget, NULL};
     struct key_value kv;
     struct version v;
     bool live;

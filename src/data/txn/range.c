@@ -13,6 +13,7 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
+#include "data/txn/page.h"
 #include "data/txn/txn_int.h"
 #include "format/wire/fields.h"
 
@@ -427,7 +428,9 @@ range_encode(const struct range_source *source, const struct range_request *r,
     else if (!r->count_only)
         count = pass(source, r, &walk, max_keys, needs_sort(r) ? &found : NULL, out,
                      &matched);
-    if (budget->refusal == NULL)
+    if (source->count != NULL)
+        count = *source->count;
+    else if (budget->refusal == NULL)
         count += range_walk_count_rest(&walk, NULL);
     e = range_walk_end(&walk);
     if (e == ETCD_OK && !walk.gave_up && budget->refusal == NULL) {
@@ -483,7 +486,7 @@ range_read(struct mvcc_reader *reader, const struct range_request *r, int64_t la
     if (!range_is_single(r->range_end)) {
         struct budget unlimited = {0};
         struct range_source source = {reader, revision, revision,
-                                      budget != NULL ? budget : &unlimited};
+                                      budget != NULL ? budget : &unlimited, NULL};
 
         return range_encode(&source, r, header, max_keys, too_long, out);
     }
@@ -494,6 +497,31 @@ range_read(struct mvcc_reader *reader, const struct range_request *r, int64_t la
         kv = key_value_of(r->key, &v, revision);
     range_encode_single(r, live ? &kv : NULL, header, out);
     return ETCD_OK;
+}
+
+bool
+range_is_page(const struct range_request *r)
+{
+    return !range_is_single(r->range_end) && r->key.len <= KEY_BYTES_MAX &&
+           r->range_end.len <= KEY_BYTES_MAX &&
+           (r->count_only || (r->limit > 0 && !has_filters(r) && !needs_sort(r)));
+}
+
+enum etcd_error
+range_read_page(struct mvcc_reader *reader, const struct range_request *r, int64_t latest,
+                const struct response_header *header, int64_t count,
+                struct budget *budget, struct chain *out)
+{
+    int64_t revision = r->revision > 0 ? r->revision : latest;
+    struct budget unlimited = {0};
+    struct range_source source = {reader, revision, revision,
+                                  budget != NULL ? budget : &unlimited,
+                                  count >= 0 ? &count : NULL};
+    bool too_long;
+
+    if (revision < mvcc_compacted(reader->mvcc))
+        return ETCD_COMPACTED;
+    return range_encode(&source, r, header, 0, &too_long, out);
 }
 
 /* --- chunks ------------------------------------------------------------------------- */

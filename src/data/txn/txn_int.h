@@ -126,6 +126,7 @@ struct range_source {
     /* Higher stamps are a transaction's own writes, and are shown as this revision. */
     int64_t newest;
     struct budget *budget;
+    const int64_t *count; /* of the range, if it is known; or NULL */
 };
 
 static inline struct key_value

@@ -19,9 +19,8 @@
 #include <stdio.h>
 
 #include "base/memory.h"
+#include "data/verify/counts_int.h"
 #include "data/verify/verify_int.h"
-
-#define SOURCES_MAX (2 * CHECKPOINT_RUNS_MAX + 1)
 
 /* --- the records of runs ------------------------------------------------------------ */
 
@@ -38,6 +37,7 @@ struct side {
     struct run_input *run;
     uint32_t n_runs;
     struct sst_source source[SOURCES_MAX];
+    const struct run_index *index[SOURCES_MAX]; /* for a source of files */
     size_t n;
 };
 
@@ -83,6 +83,7 @@ open_run(struct run_input *in, const struct checkpoint_run *name, struct side *s
         return status;
     sst_filter_free(&in->index.filter);
     in->files = (struct file_walk){.load = load_file, .arg = in};
+    s->index[s->n] = &in->index;
     s->source[s->n++] = file_walk_source(&in->files);
     if (in->index.system.len == 0)
         return T4_OK;
@@ -331,30 +332,31 @@ compare_heads(const struct stretch *s, const struct between *b)
     return T4_E_CANCELLED;
 }
 
-/* Counts the keys of the newest state. */
+/* Counts the keys of the newest state, and checks the counts of its checkpoint. */
 static t4_status
 count_final(const struct stretch *s, struct side *all, const struct between *b,
             struct error *error)
 {
     struct verify_result *result = s->v->result;
-    struct buffer last = {0};
+    struct existence_check check = {.run = all->index};
+    struct file_count count = {0};
     struct reading r;
     t4_status status;
 
     reading_begin(&r, all, b->compacted, true);
-    while ((status = reading_next(&r, error)) == T4_OK && !r.over) {
-        struct t4_slice key = slice_of(r.key.data, r.key.len - 8); /* without the stamp */
-        struct version v;
-
-        if (r.key.data[0] != SPACE_KEYS || slice_equal(key, buffer_slice(&last)))
-            continue;
-        buffer_clear(&last);
-        buffer_append_slice(&last, key);
-        if (record_value_decode(r.value, &v) && !(v.flags & VERSION_TOMBSTONE))
-            result->final_keys++;
-    }
+    check.merge = r.merge;
+    r.reduce.source = existence_check_source(&check);
+    while ((status = reading_next(&r, error)) == T4_OK && !r.over)
+        file_count_add(&count, r.key, r.value);
     reading_end(&r);
-    buffer_free(&last);
+    buffer_free(&count.last);
+    buffer_free(&check.last);
+    if (status == T4_OK && check.wrong > 0)
+        verify_bad(s->v, s->from->key,
+                   "has wrong counts: its runs say of %" PRIu64
+                   " keys that they existed before when they did not, or the reverse",
+                   check.wrong);
+    result->final_keys += count.live;
     result->final_index = b->index;
     result->final_revision = b->revision;
     result->has_final = status == T4_OK;

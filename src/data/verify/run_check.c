@@ -13,6 +13,7 @@
 
 #include "base/hash.h"
 #include "base/memory.h"
+#include "data/verify/counts_int.h"
 #include "data/verify/verify_int.h"
 
 /* --- one file, on any thread -------------------------------------------------------- */
@@ -62,11 +63,13 @@ stamp_fits(const struct run_index *run, uint8_t space, uint64_t stamp)
                                : stamp > run->first_index && stamp <= run->last_index;
 }
 
-/* Checks the records of a file, or those of space 's' in the index. */
+/* Checks the records of a file or, without its `info`, those of space 's' in the index. */
 static t4_status
-check_records(const struct run_index *run, const struct sst *sst, bool system,
-              struct error *error)
+check_records(const struct run_index *run, const struct sst *sst,
+              const struct sst_info *info, struct error *error)
 {
+    bool system = info == NULL;
+    struct file_count count = {0};
     struct buffer scratch = {0};
     struct sst_cursor cursor;
     struct t4_slice key, value, ikey;
@@ -92,8 +95,16 @@ check_records(const struct run_index *run, const struct sst *sst, bool system,
                                stamp);
         if (status != T4_OK)
             break;
+        file_count_add(&count, key, value);
     }
+    if (status == T4_E_NOTFOUND && !system && run->counted &&
+        (count.keys != info->keys || count.live != info->live))
+        status = error_set(error, T4_E_CORRUPT,
+                           "has %" PRIu64 " keys of which %" PRIu64
+                           " are live, but the run's index says %" PRIu64 " and %" PRIu64,
+                           count.keys, count.live, info->keys, info->live);
     sst_cursor_free(&cursor);
+    buffer_free(&count.last);
     buffer_free(&scratch);
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
@@ -114,7 +125,7 @@ look_at_file(void *arg, struct fetched *f)
     if (f->status == T4_OK)
         f->status = compare_info(sst, info, &f->error);
     if (f->status == T4_OK)
-        f->status = check_records(&c->index, sst, false, &f->error);
+        f->status = check_records(&c->index, sst, info, &f->error);
     sst_close(sst);
 }
 
@@ -133,6 +144,7 @@ facts_of(const struct run_index *run, const struct run_sst *file)
     h = hash_mix(h ^ i->object_bytes, hash_u64(i->raw_bytes));
     h = hash_mix(h ^ i->records, hash_u64(i->min_stamp));
     h = hash_mix(h ^ i->max_stamp, hash_u64(file->index));
+    h = hash_mix(h ^ i->keys, hash_u64(i->live));
     /* With another run's filter and interval the file must be checked again. */
     if (run->filter.keys != 0 || i->last.data[0] != SPACE_KEYS)
         h = hash_mix(h ^ run->first_index, hash_u64(run->last_index) ^ run->filter.keys);
@@ -224,7 +236,7 @@ check_system(struct run_check *c, struct error *error)
     if (status == T4_OK)
         status = sst_verify(sst, error);
     if (status == T4_OK)
-        status = check_records(&c->index, sst, true, error);
+        status = check_records(&c->index, sst, NULL, error);
     if (status == T4_OK) {
         sst_get_info(sst, &info);
         c->records += info.records;

@@ -180,6 +180,12 @@ sst_merge_source(struct sst_merge *m)
     return (struct sst_source){merge_source_next, m};
 }
 
+size_t
+sst_merge_origin(const struct sst_merge *m)
+{
+    return (size_t)(m->given - m->input);
+}
+
 /* --- reducing ----------------------------------------------------------------------- */
 
 /*

@@ -3,7 +3,7 @@
  *
  * The object, integers little endian:
  *    0  8 bytes  "t4run\r\n\032"
- *    8  u32      format (1) · u32 CODEC_VERSION
+ *    8  u32      format (1; 2 with counts) · u32 CODEC_VERSION
  *   16  u8 flags (1: base) · u8 packing of the bounds (0 plain, 1 zstd) · u16 zero
  *   20  u32      number of files
  *   24  u64      first index (exclusive) · u64 last index
@@ -11,14 +11,18 @@
  *   56  u64      keys of the filter · u64 bytes of the filter (filter.c)
  *   72  u64      bytes of the bounds before packing · u64 after packing
  *   88  u64      bytes of the system records, an SST (writer.c); 0: none
- *   96  for each file, 120 bytes:
+ *   96  only in format 2: u64 bytes of the counts
+ *       for each file, 120 bytes:
  *       32 bytes SHA-256 · 32 bytes SHA-256 of its raw records
  *       u64 term · u64 index of the checkpoint that wrote it first
  *       u64 bytes of the object · u64 raw bytes · u64 records
  *       u64 smallest stamp in space 'k' · u64 largest (both 0: no such record)
  *       then the bounds, packed: for each file varint length, smallest internal key,
  *       varint length, largest internal key
- *       then the filter, then the system records, then u32 CRC-32C of everything before
+ *       then the filter, then the system records
+ *       then the counts: for each file varint keys · varint live keys; unless it is a base,
+ *       a bit for each key, lowest first: it existed before the run (counts.c)
+ *       then u32 CRC-32C of everything before
  *
  * The writer only packs bounds if that shrinks them at most BOUNDS_FACTOR times.  So a
  * reader can refuse an object that claims more.
@@ -33,7 +37,8 @@
 #include "format/sst/sst_int.h"
 
 #define RUN_MAGIC "t4run\r\n\032"
-#define RUN_FORMAT 1u
+#define FORMAT_PLAIN 1u
+#define FORMAT_COUNTED 2u
 #define HEAD_BYTES 96u
 #define FILE_BYTES 120u
 #define FLAG_BASE 1u
@@ -77,6 +82,7 @@ run_index_free(struct run_index *run)
     mem_free(run->sst);
     sst_filter_free(&run->filter);
     buffer_free(&run->system);
+    buffer_free(&run->existed);
     *run = (struct run_index){0};
 }
 
@@ -122,12 +128,12 @@ pack_bounds(const struct run_index *run, struct buffer *raw, struct buffer *pack
 void
 run_index_encode(struct buffer *out, const struct run_index *run)
 {
-    struct buffer raw = {0}, packed = {0};
+    struct buffer raw = {0}, packed = {0}, counts = {0};
     uint8_t how = pack_bounds(run, &raw, &packed);
     size_t start = out->len;
 
     buffer_append(out, RUN_MAGIC, MAGIC_BYTES);
-    buffer_append_u32(out, RUN_FORMAT);
+    buffer_append_u32(out, run->counted ? FORMAT_COUNTED : FORMAT_PLAIN);
     buffer_append_u32(out, CODEC_VERSION);
     buffer_append_u8(out, run->is_base ? FLAG_BASE : 0);
     buffer_append_u8(out, how);
@@ -142,23 +148,30 @@ run_index_encode(struct buffer *out, const struct run_index *run)
     buffer_append_u64(out, raw.len);
     buffer_append_u64(out, packed.len);
     buffer_append_u64(out, run->system.len);
+    if (run->counted) {
+        run_counts_encode(&counts, run);
+        buffer_append_u64(out, counts.len);
+    }
     for (size_t i = 0; i < run->n; i++)
         append_file(out, &run->sst[i]);
     buffer_append_slice(out, buffer_slice(&packed));
     buffer_append_slice(out, buffer_slice(&run->filter.bits));
     buffer_append_slice(out, buffer_slice(&run->system));
+    buffer_append_slice(out, buffer_slice(&counts));
     buffer_append_u32(out, crc32c(0, out->data + start, out->len - start));
     buffer_free(&raw);
     buffer_free(&packed);
+    buffer_free(&counts);
 }
 
 /* --- decoding ----------------------------------------------------------------------- */
 
 /* Fields of the head that struct run_index does not have. */
 struct head {
+    bool counted;
     uint8_t how;
     uint32_t files;
-    uint64_t raw_bounds, packed_bounds, filter_bytes, system_bytes;
+    uint64_t raw_bounds, packed_bounds, filter_bytes, system_bytes, count_bytes;
 };
 
 static t4_status
@@ -174,17 +187,17 @@ check_envelope(struct t4_slice object, struct error *error)
         return sst_damaged(error, "the index of the run fails its checksum");
     format = get_u32le(object.data + MAGIC_BYTES);
     codec = get_u32le(object.data + MAGIC_BYTES + 4);
-    if (format != RUN_FORMAT || codec != CODEC_VERSION)
+    if ((format != FORMAT_PLAIN && format != FORMAT_COUNTED) || codec != CODEC_VERSION)
         return sst_unsupported(error, "index of the run", format, codec);
     return T4_OK;
 }
 
-/* `rest`: the object's bytes after the head, without the checksum. */
 static bool
-read_head(struct byte_reader *r, size_t rest, struct run_index *run, struct head *h)
+read_head(struct byte_reader *r, struct run_index *run, struct head *h)
 {
     uint8_t flags = reader_u8(r);
     uint64_t revision, compacted;
+    size_t rest;
 
     h->how = reader_u8(r);
     if (reader_u8(r) != 0 || reader_u8(r) != 0 || flags > FLAG_BASE ||
@@ -203,6 +216,10 @@ read_head(struct byte_reader *r, size_t rest, struct run_index *run, struct head
     h->raw_bounds = reader_u64(r);
     h->packed_bounds = reader_u64(r);
     h->system_bytes = reader_u64(r);
+    h->count_bytes = h->counted ? reader_u64(r) : 0;
+    if (r->bad || h->count_bytes > reader_left(r))
+        return false;
+    rest = reader_left(r) - (size_t)h->count_bytes;
     /* All sizes must add up exactly before anything is allocated for them. */
     if (run->first_index > run->last_index || revision > INT64_MAX ||
         compacted > INT64_MAX || h->files > rest / FILE_BYTES)
@@ -278,6 +295,9 @@ read_parts(struct byte_reader *r, const struct head *h, struct run_index *run,
     }
     if (status == T4_OK)
         status = read_files(&files, bounds, h, run, error);
+    if (status == T4_OK && h->counted &&
+        !run_counts_decode(reader_bytes(r, (size_t)h->count_bytes), run))
+        status = sst_damaged(error, "the counts of the files are damaged");
     buffer_free(&unpacked);
     return status;
 }
@@ -294,7 +314,8 @@ run_index_decode(struct t4_slice object, struct run_index *run, struct error *er
         return status;
     r = reader_of(slice_of(object.data, object.len - CRC_BYTES));
     reader_bytes(&r, MAGIC_BYTES + 8);
-    if (!read_head(&r, object.len - CRC_BYTES - HEAD_BYTES, run, &h))
+    h.counted = get_u32le(object.data + MAGIC_BYTES) == FORMAT_COUNTED;
+    if (!read_head(&r, run, &h))
         status = sst_damaged(error, "the head of the run's index is damaged");
     if (status == T4_OK)
         status = read_parts(&r, &h, run, error);

@@ -18,7 +18,8 @@
 struct sorter_record {
     const uint8_t *key; /* the value follows it */
     uint32_t key_len, value_len;
-    size_t number; /* keeps equal keys in the order in which they came */
+    uint32_t number; /* keeps equal keys in the order in which they came */
+    uint8_t change;  /* enum key_change */
     uint64_t word; /* eight bytes of the key, so that most comparisons need not read it */
 };
 
@@ -29,11 +30,18 @@ sst_sorter_add(struct sst_sorter *s, const struct entry *e, const struct mutatio
     struct version v;
 
     mutation_version(e, m, sub, &s->ikey, &v);
+    sst_sorter_put_version(s, &v);
+}
+
+void
+sst_sorter_put_version(struct sst_sorter *s, const struct version *v)
+{
     buffer_clear(&s->key);
     buffer_clear(&s->value);
-    record_key_encode(&s->key, buffer_slice(&s->ikey), v.stamp);
-    record_value_encode(&s->value, buffer_slice(&s->key), &v);
+    record_key_encode(&s->key, buffer_slice(&s->ikey), v->stamp);
+    record_value_encode(&s->value, buffer_slice(&s->key), v);
     sst_sorter_put(s, buffer_slice(&s->key), buffer_slice(&s->value));
+    s->record[s->n - 1].change = v->change;
 }
 
 void
@@ -52,7 +60,7 @@ sst_sorter_put(struct sst_sorter *s, struct t4_slice key, struct t4_slice value)
     s->record[s->n] = (struct sorter_record){.key = bytes,
                                              .key_len = (uint32_t)key.len,
                                              .value_len = (uint32_t)value.len,
-                                             .number = s->n};
+                                             .number = (uint32_t)s->n};
     s->n++;
 }
 
@@ -186,6 +194,12 @@ sst_sorter_source(struct sst_sorter *s)
     sort_from(s->record, s->n, 0, STEPS_MAX);
     s->next = 0;
     return (struct sst_source){next_sorted, s};
+}
+
+enum key_change
+sst_sorter_change(const struct sst_sorter *s)
+{
+    return (enum key_change)s->record[s->next - 1].change;
 }
 
 void

@@ -57,6 +57,8 @@ struct sst_info {
     uint64_t records;
     struct t4_slice first, last; /* smallest and largest internal key (format/record.h) */
     uint64_t min_stamp, max_stamp; /* of records in space 'k'; both 0: there are none */
+    /* Keys in space 'k', and those whose newest version is a put.  The file does not say. */
+    uint64_t keys, live;
 };
 
 /*
@@ -210,6 +212,7 @@ struct sst_source sst_cursor_source(struct sst_cursor *c); /* from the current p
 struct entry;
 struct mutation;
 struct sorter_record;
+struct version;
 struct sst_sorter {
     struct region region;           /* the records' bytes */
     struct buffer ikey, key, value; /* scratch */
@@ -221,6 +224,8 @@ void sst_sorter_add(struct sst_sorter *s, const struct entry *e, const struct mu
                     uint32_t *sub);
 /* Adds any bytes, sorted by `key`. */
 void sst_sorter_put(struct sst_sorter *s, struct t4_slice key, struct t4_slice value);
+/* Adds a version of the internal key in s->ikey. */
+void sst_sorter_put_version(struct sst_sorter *s, const struct version *v);
 size_t sst_sorter_bytes(const struct sst_sorter *s); /* bytes that it holds */
 struct sst_source sst_sorter_source(struct sst_sorter *s);
 void sst_sorter_clear(struct sst_sorter *s);
@@ -238,6 +243,8 @@ void sst_merge_free(struct sst_merge *m); /* NULL is allowed */
 t4_status sst_merge_next(struct sst_merge *m, struct t4_slice *key,
                          struct t4_slice *value, struct error *error);
 struct sst_source sst_merge_source(struct sst_merge *m);
+/* The number of the source that the last record came from. */
+size_t sst_merge_origin(const struct sst_merge *m);
 
 /*
  * Returns the records of a source, without those that nobody can read any more.
@@ -291,6 +298,11 @@ struct run_index {
      * server that starts from a checkpoint needs them before it can lead.  Empty: none.
      */
     struct buffer system;
+    /* Counts (counts.c), from DATA_FORMAT_COUNTS on. */
+    bool counted; /* the files' `keys` and `live` are set, and so is `existed` */
+    /* A bit for each key of space 'k': it existed before the run.  Empty in a base. */
+    struct buffer existed;
+    uint64_t known_keys; /* while the run is made: how many of those bits are certain */
 };
 
 /*
@@ -334,5 +346,43 @@ bool sst_key_parse(struct t4_slice key, uint8_t hash[SHA256_BYTES], uint64_t *te
                    uint64_t *index);
 bool run_key_parse(struct t4_slice key, uint8_t hash[SHA256_BYTES], uint64_t *term,
                    uint64_t *index);
+
+/* --- the counts of a run (counts.c) ------------------------------------------------- */
+
+/* Passes records on to the reduction, and fills run->existed on the way. */
+struct run_counter {
+    struct run_index *run;
+    struct sst_source source;
+    const struct sst_sorter *sorter; /* the source is this or the merge */
+    const struct sst_merge *merge;
+    struct counted_input {
+        const struct run_index *run;
+        uint64_t keys; /* that it has given */
+    } * input;
+    size_t last_input;
+    struct buffer current; /* the current key, encoded, without its stamp */
+    uint64_t keys;
+    bool is_known; /* the current key's bit */
+};
+
+/* In place of sst_sorter_source().  run->is_base must be set. */
+struct sst_source run_count_sorted(struct run_counter *c, struct run_index *run,
+                                   struct sst_sorter *sorter);
+/* In place of sst_merge_source(), for a merge of these n whole runs. */
+struct sst_source run_count_merged(struct run_counter *c, struct run_index *run,
+                                   struct sst_merge *merge,
+                                   const struct run_index *const *input, size_t n);
+void run_counter_free(struct run_counter *c);
+/* Once all files are added: may run->counted be set? */
+bool run_can_count(const struct run_index *run);
+
+/* Returns the bit of the run's key with this number. */
+bool run_key_existed(const struct run_index *run, uint64_t number);
+/* True if run_count_below() has to read run->sst[*which]. */
+bool run_count_needs_file(const struct run_index *run, struct t4_slice ikey,
+                          size_t *which);
+/* Creates minus deletes of a counted run among the user keys below ikey. */
+t4_status run_count_below(const struct run_index *run, struct t4_slice ikey,
+                          const struct sst *file, int64_t *net, struct error *error);
 
 #endif

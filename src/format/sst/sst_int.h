@@ -6,6 +6,7 @@
 #ifndef SST_SST_INT_H
 #define SST_SST_INT_H
 
+#include "format/record.h"
 #include "format/sst/sst.h"
 
 #define SST_MAGIC "t4sst\r\n\032" /* 8 bytes */
@@ -39,6 +40,19 @@ key_stamp(struct t4_slice key)
 {
     return ~get_u64be(key.data + key.len - STAMP_BYTES);
 }
+
+static inline bool
+record_is_put(struct t4_slice value)
+{
+    return value.len > 0 && !(value.data[0] & VERSION_TOMBSTONE);
+}
+
+/* For the record that the sorter has returned last. */
+enum key_change sst_sorter_change(const struct sst_sorter *s);
+
+/* The part of a run index that has its counts.  Decode it after the files. */
+void run_counts_encode(struct buffer *out, const struct run_index *run);
+bool run_counts_decode(struct t4_slice bytes, struct run_index *run);
 
 /* Sets the message and a hint, and returns CORRUPT. */
 t4_status sst_damaged(struct error *error, const char *format, ...)

@@ -45,9 +45,10 @@ struct sst_writer {
     struct buffer last;   /* encoded key of the newest record */
     struct buffer first_scratch, last_scratch; /* decoded keys of an sst_info */
     uint64_t records;
-    uint64_t raw;       /* bytes of all records of the file */
-    uint64_t key_hash;  /* of the newest record's key */
-    uint64_t key_bytes; /* raw bytes of that key's records */
+    uint64_t keys, live; /* as in struct sst_info */
+    uint64_t raw;        /* bytes of all records of the file */
+    uint64_t key_hash;   /* of the newest record's key */
+    uint64_t key_bytes;  /* raw bytes of that key's records */
     uint64_t min_stamp, max_stamp;
     bool has_stamps; /* there is a record in space 'k' */
     uint32_t blocks;
@@ -184,6 +185,8 @@ accept(struct sst_writer *w, struct t4_slice key, struct t4_slice value, size_t 
     }
     w->key_hash = sst_hash(ikey);
     w->key_bytes = 0;
+    w->keys += ikey.data[0] == SPACE_KEYS;
+    w->live += ikey.data[0] == SPACE_KEYS && record_is_put(value);
     if (w->filter != NULL)
         sst_filter_add(w->filter, w->key_hash);
     return T4_OK;
@@ -263,7 +266,7 @@ writer_clear(struct sst_writer *w)
 {
     buffer_clear(&w->object);
     buffer_clear(&w->index);
-    w->records = w->raw = 0;
+    w->records = w->raw = w->keys = w->live = 0;
     w->min_stamp = w->max_stamp = 0;
     w->has_stamps = false;
     w->blocks = 0;
@@ -284,6 +287,8 @@ sst_writer_finish(struct sst_writer *w, struct buffer *object, struct sst_info *
         .records = w->records,
         .min_stamp = w->min_stamp,
         .max_stamp = w->max_stamp,
+        .keys = w->keys,
+        .live = w->live,
     };
     sha256_end(w->content, info->content);
     record_key_decode(buffer_slice(&w->first), &w->first_scratch, &info->first, &stamp);
