@@ -214,7 +214,7 @@ def by_hand():
         instance.start()
         load = Load(instance.address, "a")
         load.wait(500)
-        load.slow_down_after(0)  # checkpoints have a low priority, and the machine may be busy
+        load.slow_down_after(0)  # the machine may be busy
         until(lambda: metric(instance, "t4_checkpoints_total") >= 4)
         load.finish()
         TAP.ok(until(lambda: covered(instance)), "everything is in a checkpoint")

@@ -141,13 +141,13 @@ def first_role():
                   "without it, the first role raises a directory and its built-in store")
 
 
-def bucket(number):
+def bucket(number, name="bucket"):
     with t4test.T4(["--segment-max-size-mb=1"]) as server:
-        expected = unpack(os.path.join(HERE, "..", "upgrade", "bucket%d.tar.xz" % number), server)
+        expected = unpack(os.path.join(HERE, "..", "upgrade", "%s%d.tar.xz" % (name, number)), server)
         store = os.path.join(server.directory, "store")
         server.options += ["--object-store=file://" + store, "--take-over-now"]
         TAP.equal(differences(see(server.start()), expected), [],
-                  "bucket%d: an empty disk shows everything" % number)
+                  "%s%d: an empty disk shows everything" % (name, number))
         put(server, b"new")
         TAP.equal("newer data format" in add_role(server), number == 2, "roles need format 3")
         TAP.equal(formats(server, store), STATE[number], "and keeps its format")
@@ -367,6 +367,7 @@ def main():
     quotas()
     promoted_mirror()
     first_role()
+    bucket(4, "sorted")
     raised_bucket()
     offspring(3)
     offspring(FORMAT)

@@ -143,10 +143,10 @@ def registry():
         name = "a/x"
         must(end(family.begin("branch", "fork", name, "--reset-users", "--new-user-password-file=-"),
                  authtest.password_of("root") + "\n"))
-        for _ in range(49):
+        for _ in range(61):
             name += "/x"
             must(family.run("branch", "fork", name))
-        TAP.equal(len(everything(authtest.log_in(family.start(name), "root"))), 2, "a branch at depth 51 runs")
+        TAP.equal(len(everything(authtest.log_in(family.start(name), "root"))), 2, "a branch at depth 63 runs")
 
         family.store.control("hold put branches/0")
         seen = len(family.store.requests())

@@ -15,6 +15,7 @@
   make.py T4 counts     makes counts4.tar.xz: a data directory with counts in its engine and in its checkpoints
   make.py T4 packs      makes packs3.tar.xz: a data directory with format 2 of LMDB's tables
   make.py T4 journal    makes journal4.tar.xz: a data directory whose engine has a journal
+  make.py T4 sorted     makes sorted4.tar.xz: a store whose checkpoints have sorted files of format 2
 
 Run it once for each data directory format, with a t4 that writes that format, and keep the
 archives. It needs T4_BUILD_DIR (for the client's stubs) and that t4's T4_PLUGIN_DIR.  It stops the
@@ -144,6 +145,11 @@ def make(name, store=None, fill=write, options=()):
         pack(name, {"store": store.path} if store else {"data": server.data_dir}, expected)
 
 
+def make_bucket(name):
+    with DirStore() as store:
+        make(name, store)
+
+
 def make_features(name):
     os.environ.update(SEAL_KEY)
     with Family() as family, DirStore() as sealed:
@@ -270,6 +276,7 @@ def main():
     makers = {"mirror3": make_mirror, "merges4": make_merges, "members4": make_members, "revoked4": make_revoked,
               "deployed4": make_deployed, "quotas4": make_quotas, "receipts4": make_receipts, "features3": make_features,
               "counts4": lambda name: make(name, fill=write_counted),
+              "sorted4": make_bucket,
               "packs3": lambda name: make(name, fill=write_medium_values),
               "journal4": lambda name: make(name, fill=write_journal, options=["--plugin-option=lmdb.journal_above=0"])}
     for name, maker in makers.items():
@@ -277,8 +284,7 @@ def main():
             maker(os.path.join(HERE, name + ".tar.xz"))
             return
     make(os.path.join(HERE, "format%s.tar.xz" % sys.argv[2]))
-    with DirStore() as store:
-        make(os.path.join(HERE, "bucket%s.tar.xz" % sys.argv[2]), store)
+    make_bucket(os.path.join(HERE, "bucket%s.tar.xz" % sys.argv[2]))
 
 
 main()

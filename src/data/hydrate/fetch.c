@@ -187,12 +187,27 @@ unlist(struct hydration *h, struct file *f)
     f->newer = f->older = NULL;
 }
 
+/*
+ * The next unit needs most files of this one, which are in memory together anyway.  If the
+ * cache could not keep a file of each run, every unit would fetch all of them again.
+ */
+static uint64_t
+cache_limit(const struct hydration *h)
+{
+    uint64_t least = 0;
+
+    for (uint32_t r = 0; r < h->checkpoint.n_runs; r++)
+        if (h->run[r].n > 0) /* a key is more likely to lie in a large file */
+            least += 2 * h->checkpoint.run[r].bytes / h->run[r].n;
+    return least > h->options.memory / 2 ? least : h->options.memory / 2;
+}
+
 /* [lock] Frees unused files, the longest unused first, until there is room. */
 static void
 make_room(struct hydration *h)
 {
     ASSERT(mutex_is_held(&h->lock));
-    while (h->cached > h->options.memory / 2 && h->oldest != NULL) {
+    while (h->cached > cache_limit(h) && h->oldest != NULL) {
         struct file *f = h->oldest;
 
         unlist(h, f);
