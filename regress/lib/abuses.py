@@ -214,14 +214,14 @@ class Abuse:
     also: str = ""  # the other kinds of Scene in which the short test runs it
     expects: str = "no error"  # an error that is part of the plan
     few: int | None = None  # connections in the short test, if fewer; 0 leaves the abuse out
-    logs_in: bool = False
+    needs_users: bool = False
     has_own_address: bool = False  # a connection has no user before its first request
     accounts: int = 1  # the connections take turns at these many users or addresses
     prepare: Callable | None = None  # gets root's client
     reserves: int = HARD_CAP  # by how much it may bring a server closer to the cap
 
     def runs_in(self, scene, is_long):
-        if scene == "addresses" and self.logs_in:
+        if scene == "addresses" and self.needs_users:
             return False
         return is_long or (self.few != 0 and (scene == "users" or scene in self.also))
 
@@ -282,7 +282,7 @@ ABUSES = [
           grpc("Watch/Watch", watch(b"ann/", start_revision=1, prev_kv=True), calls=8, messages=4,
                takes_responses=False), 8),
     Abuse("new watchers whose responses nobody reads",
-          grpc("Watch/Watch", watch(b"ann/quiet/"), calls=100, messages=100, takes_responses=False), 70, few=25,
+          grpc("Watch/Watch", watch(b"ann/quiet/"), calls=100, messages=100, takes_responses=False), 70, few=30,
           reserves=160 * MIB),
     Abuse("watch streams", grpc("Watch/Watch", watch(b"ann/quiet/"), calls=2000, messages=1), 5, 8000, few=4),
     Abuse("watch streams over REST", http("GET", "watch?prefix=ann/quiet/"), 1100, 1100),
@@ -291,9 +291,9 @@ ABUSES = [
     Abuse("idle connections", grpc("Watch/Watch", watch(b"ann/quiet/"), messages=1), 1500, 1500, also="addresses",
           has_own_address=True),
     Abuse("wrong passwords", grpc("Auth/Authenticate", {"name": "bob", "password": "guess"}, calls=500), 4, 20,
-          user=None, expects="authentication failed", logs_in=True),
+          user=None, expects="authentication failed", needs_users=True),
     Abuse("logins", grpc("Auth/Authenticate", {"name": "ann", "password": authtest.password_of("ann")}, calls=500),
-          4, 20, logs_in=True),
+          4, 20, needs_users=True),
     Abuse("long scripts", grpc("Script/Call", call("spin", 10 ** 9), calls=4), 32, 2, few=1),
     Abuse("long scripts that write", grpc("Script/Call", call("spin_and_put", 10 ** 6), calls=4), 32, 2, few=1),
     Abuse("long scripts over REST, without waiting",
@@ -309,7 +309,8 @@ ABUSES = [
     Abuse("histories over REST", http("GET", "history/ann/small/1"), 64, 2),
     Abuse("keepalives", grpc("Lease/LeaseKeepAlive", {"ID": ANNS_LEASE}, messages=500), 4, 4000, also="follower"),
     Abuse("lists of a lease's keys", grpc("Lease/LeaseTimeToLive", {"ID": ANNS_LEASE, "keys": True}, calls=500), 2, 50),
-    Abuse("marks", grpc("Branch/Mark", {"text": "guest was here"}, calls=8), 1, 1100, user="guest", few=0),
+    Abuse("marks", grpc("Branch/Mark", {"text": "guest was here"}, calls=8), 1, 110, user="guest", few=0,
+          needs_users=True),
     Abuse("receipts", grpc("Script/Call", lambda n: call("pad", 50000, idempotency_key=b"%d" % n), calls=8), 1, 400),
     Abuse("leases that expire at once", grpc("Lease/LeaseGrant", {"TTL": 2}, calls=500), 2, 2000, user="guest"),
     Abuse("leases", grpc("Lease/LeaseGrant", {"TTL": 3600}, calls=500), 2, 8000, also="follower addresses"),

@@ -115,7 +115,7 @@ class Bob:
         page(self.scene.server.port, "/t4/v1/keys/bob/leader", self.client.token)
 
     def scripts(self):
-        assert self.client.run("counter.next", idempotency_key=b"%d" % next(self.numbers)) > self.receipt
+        assert self.client.run("counter.next", idempotency_key=b"bob %d" % next(self.numbers)) > self.receipt
         assert self.client.run("counter.next", idempotency_key=b"first") == self.receipt, "his receipt is gone"
 
     def history(self):
@@ -180,12 +180,12 @@ def suffer(scene, bob, abuse):
     scene.wait_idle()
     wrong += ["the abuse missed: " + outcome for outcome in flood.outcomes
               if MISSED.match(outcome) and abuse.expects not in outcome]
-    wrong += ["the server has ended:\n" + server.log_tail(3) for server in scene.servers if not server.running()]
+    wrong += ["the server has ended" for server in scene.servers if not server.running()]
     if scene.peak > MEMORY_LIMIT and not os.environ.get("T4_SANITIZER"):
         wrong.append("the server took %d MiB" % (scene.peak // MIB))
     if scene.reserved - reserved > abuse.reserves and not os.environ.get("T4_SANITIZER"):
         wrong.append("the server reserved %d MiB more" % ((scene.reserved - reserved) // MIB))
-    return wrong, flood.outcomes
+    return wrong + [server.log_tail(12) for server in scene.servers if wrong], flood.outcomes
 
 
 def run(kind, abuses):
