@@ -4,7 +4,7 @@
 We damage keys and values in a stopped server's file. A read of such a record gets an error or no
 response, never wrong bytes. The server exits, and the next start rebuilds the engine from the
 log and the object store. The same must hold for a file of garbage, for the engine's own state
-record, and when a compaction or the background count of keys finds the damage.
+record, for its stored counts, and when a compaction finds the damage.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -19,7 +19,7 @@ import t4test  # noqa: E402
 from storetest import metric, until  # noqa: E402
 
 TAP = t4test.Tap()
-# Values have 100 kB. From 16 MiB on, the background count could find the damage before a read does.
+# Values have 100 kB, so many keys fill a memtable.
 FEW, MANY = 120, 380
 
 
@@ -124,14 +124,14 @@ def by_compaction():
         whole_again(instance, FEW, "compaction", "was found damaged")
 
 
-def by_the_count():
+def in_the_counts():
     with t4test.T4([]) as instance:
         instance.start()
-        fill(instance, MANY)
-        TAP.ok(flip(instance, value_of(50)) > 0, "a value that no client reads is damaged")
+        fill(instance, FEW)
+        TAP.ok(flip(instance, b"\1counts\1") > 0, "the head of the stored counts is damaged")
         instance.start(wait=False)
-        TAP.equal(instance.wait(), 1, "the background count finds it")
-        whole_again(instance, MANY, "count", "was found damaged")
+        TAP.equal(instance.wait(), 1, "the engine's thread finds it")
+        whole_again(instance, FEW, "counts", "was found damaged")
 
 
 def at_start(name, damage):
@@ -186,7 +186,7 @@ def main():
     by_a_read("a key", b"kkey/000050", lambda client: client.range(b"key/", b"key0"))
     by_a_read("a stamp", b"kkey/000050\0\1\xff", lambda client: client.range(b"key/", b"key0"))
     by_compaction()
-    by_the_count()
+    in_the_counts()
     at_start("no engine's file", no_engine)
     at_start("the state", lambda instance: TAP.ok(flip(instance, b"\1state") > 0, "found"))
     wrong_root()

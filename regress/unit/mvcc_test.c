@@ -962,8 +962,10 @@ static __typeof__(((struct t4_engine_ops *)NULL)->next) real_next;
 static t4_status
 counted_next(struct t4_iter *it, struct t4_slice *key, struct t4_slice *value)
 {
-    seeks.calls++;
-    return real_next(it, key, value);
+    t4_status status = real_next(it, key, value);
+
+    seeks.calls += status != T4_OK || key->data[0] != 1;
+    return status;
 }
 
 /* Compacts to the newest revision, which must leave 1,000 records.  Returns its moves. */
