@@ -1,0 +1,32 @@
+/*
+ * sockets.h - TCP between the simulated machines.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef SIMULATION_SOCKETS_H
+#define SIMULATION_SOCKETS_H
+
+#include "os/kernel.h"
+
+/* One direction between two machines.  Faults change it at any time. */
+struct link {
+    unsigned cuts;         /* nothing passes while it is above 0 */
+    unsigned loss_percent; /* a lost packet is sent again, later each time */
+    uint64_t delay_ns;     /* at most; each packet takes at least half of it */
+};
+
+struct link *link_between(const struct machine *from, const struct machine *to);
+/* Call it before a power failure ends the processes: their peers then hear nothing. */
+void sockets_vanish(const struct machine *m);
+/* Resets all connections between the two, as a firewall that forgets them does. */
+void sockets_reset(const struct machine *a, const struct machine *b);
+
+/*
+ * For the simulator's own clients.  Returns a descriptor, or -1.  sys_read() and sys_write()
+ * never block on it: they fail with EAGAIN.
+ */
+int socket_dial(const struct machine *to, int port, uint64_t deadline);
+/* Waits for POLLIN, POLLOUT or an end.  False: the deadline came first. */
+bool socket_wait(int fd, unsigned events, uint64_t deadline);
+
+#endif

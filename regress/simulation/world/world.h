@@ -1,0 +1,129 @@
+/*
+ * world.h - one run: its settings, its servers, and what the faults have done.
+ *
+ * A run has these phases, each on the operator's machine:
+ *   world_begin -> clients_begin -> faults and operations -> faults end -> clients_end
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef SIMULATION_WORLD_H
+#define SIMULATION_WORLD_H
+
+#include "os/kernel.h"
+
+#define SERVERS_MOST 5
+#define CLIENT_PORT 3379
+#define PEER_PORT 3380
+#define PROBE_PORT 3381
+#define DATA_DIR "/data/t4"
+#define STORE_URL "sim://bucket/db" /* other paths in that bucket are free to use */
+
+struct server {
+    struct machine *machine;
+    struct sim_process *process; /* the newest; it may have ended */
+    char name[16];               /* its --name, which a clone shares */
+    bool is_replica;
+    bool is_busy;     /* a fault or an operation has it; see server_take() */
+    bool is_crippled; /* it has a lasting fault, so nothing is expected of it */
+    bool is_damaged;  /* it may exit at any time, when it meets a flipped bit */
+    bool is_moved;    /* it starts with --moved */
+    bool may_exit; /* until its next start: it is not restarted, and that is no failure */
+    struct server *twin;          /* its clone or its original */
+    const char *const *own_flags; /* instead of the cluster's; for a branch or a copy */
+    struct waiters restarted;
+};
+
+struct world {
+    uint64_t seed;
+    struct machine *operator; /* runs the clients and the commands; it never fails */
+    struct server *servers[SERVERS_MOST];
+    unsigned n_servers;
+    struct server *clone; /* while one runs beside its original; clients use it too */
+
+    /* What the seed has chosen. */
+    bool is_cluster;        /* the servers have --peer-listen; otherwise there is one */
+    bool has_bucket;        /* otherwise the one server uses its built-in store */
+    bool waits_forever;     /* --member-wait=forever */
+    bool commits_by_upload; /* a write is in the bucket before it is acknowledged */
+    uint64_t election_ns, member_wait_ns;
+    uint64_t chaos_ns;     /* how long faults and operations go on */
+    unsigned request_rate; /* of all clients together, per second */
+
+    bool is_calm; /* the faults and operations are over */
+    /* The largest share by which a clock runs fast or slow, in millionths. */
+    uint32_t drift_ppm;
+};
+
+extern struct world world;
+
+/* --- servers.c ----------------------------------------------------------------------- */
+
+/* A server on a new machine.  It is not one of world.servers, and does not run yet. */
+struct server *server_new(const char *name);
+/* Runs `t4 run`.  If that exits by itself without a good reason, the run fails. */
+void server_start(struct server *s);
+/* Ends it with SIGKILL or SIGTERM, and waits.  It stays down until server_start(). */
+void server_end(struct server *s, int signal);
+/* Cuts the machine's power.  The server stays down until server_start(). */
+void server_lose_power(struct server *s);
+bool server_runs(const struct server *s);
+/* False: another fault or operation has it.  Clear is_busy afterwards. */
+bool server_take(struct server *s);
+/* One of world.servers, at random. */
+struct server *server_any(void);
+/* The one that says that it leads, or NULL.  It asks them, so it takes time. */
+struct server *server_leader(void);
+/* The leader half of the time. */
+struct server *server_victim(void);
+/* GETs a page of the probes' port.  Returns the status, or 0.  `body` may be NULL. */
+int server_page(struct server *s, const char *path, struct buffer *body);
+
+/*
+ * Runs `t4 WORDS...` on a machine, for commands that need no server.  It is killed after
+ * `limit_ns`.  The result has the status and the output, and stays valid.
+ */
+const struct sim_process *command_run_on(struct machine *m, uint64_t limit_ns,
+                                         const char *const *words);
+
+/* --- faults.c ------------------------------------------------------------------------ */
+
+/* A fault or an operation.  run() may take long, and returns false if it did nothing. */
+struct action {
+    const char *name;
+    unsigned weight;
+    bool (*run)(void);
+};
+
+/* Each list ends with a NULL name.  A seed uses a subset of each. */
+extern const struct action process_faults[], network_faults[], clock_faults[],
+    disk_faults[], store_faults[], operations[];
+
+/* What the checks must make allowance for. */
+enum trouble {
+    TROUBLE_ANY,      /* any fault: a leader may be missing, or a request may be slow */
+    TROUBLE_SILENCE,  /* a server was down, frozen, hung or cut off */
+    TROUBLE_BAD_DISK, /* a disk lacked what it had synced, until its server caught up */
+    TROUBLES
+};
+
+/* They nest.  Every fault is TROUBLE_ANY by itself. */
+void trouble_begin(enum trouble kind);
+void trouble_end(enum trouble kind);
+/* For how much of that interval of true time was there such trouble? */
+uint64_t trouble_during(enum trouble kind, uint64_t from, uint64_t to);
+
+/* --- the clients (../clients) -------------------------------------------------------- */
+
+/* Waits for the new cluster, sets up users and scripts, and starts the clients. */
+void clients_begin(void);
+/*
+ * Returns once every server that is not crippled is ready and has taken a write.  Fails the
+ * run if that takes too long.
+ */
+void clients_expect_service(const char *after_what);
+/* After the faults: stops the clients and the servers, and makes all remaining checks. */
+void clients_end(void);
+/* Sees each line that a server logs.  It runs in the server's task, and must not wait. */
+void clients_see_log(const struct server *s, const char *line);
+
+#endif
