@@ -140,7 +140,7 @@ look_up(const struct inode *folder, const char *name, size_t *at)
     size_t low = 0, high = folder->n_names;
 
     while (low < high) {
-        int order = strcmp(name, folder->names[*at = (low + high) / 2].text);
+        int order = strcmp(name, folder->names[ *at = (low + high) / 2].text);
 
         if (order == 0)
             return folder->names[*at].inode;
@@ -213,8 +213,8 @@ find(struct disk *d, struct inode *at, const char *path, bool follows, unsigned 
             int result;
 
             content_read(&out->inode->content, target, out->inode->content.size, 0);
-            result =
-                depth < SYMLINKS_MOST ? find(d, at, target, true, depth + 1, out) : -ELOOP;
+            result = depth < SYMLINKS_MOST ? find(d, at, target, true, depth + 1, out)
+                                           : -ELOOP;
             if (result < 0)
                 return result;
         }
@@ -410,14 +410,16 @@ disk_free_bytes(const struct disk *d)
     uint64_t taken = d->used_bytes + d->health.foreign_bytes;
 
     return (d->health.volume_bytes - MIN(taken, d->health.volume_bytes)) / PAGE_BYTES *
-PAGE_BYTES;
+           PAGE_BYTES;
 }
 
 void
 disk_wait(struct disk *d, enum disk_access access)
 {
     const struct disk_health *h = &d->health;
-    uint64_t ns = access == DISK_SYNC ? h->sync_ns : access == DISK_WRITE ? h->write_ns : 0;
+    uint64_t ns = access == DISK_SYNC    ? h->sync_ns
+                  : access == DISK_WRITE ? h->write_ns
+                                         : 0;
 
     if (ns > 0)
         sim_sleep(sim_between(ns / 2, ns + ns / 2));

@@ -323,7 +323,8 @@ conflict(const struct inode *i, const struct byte_lock *wanted)
         for (const struct byte_lock *l = f->locks; l < f->locks + LOCKS_MOST; l++)
             if (l->owner != NULL && l->owner != wanted->owner &&
                 l->byte == wanted->byte && l->type != F_UNLCK &&
-                wanted->type != F_UNLCK && (l->type == F_WRLCK || wanted->type == F_WRLCK))
+                wanted->type != F_UNLCK &&
+                (l->type == F_WRLCK || wanted->type == F_WRLCK))
                 return l;
     return NULL;
 }
