@@ -46,8 +46,9 @@ struct world {
     bool waits_forever;     /* --member-wait=forever */
     bool commits_by_upload; /* a write is in the bucket before it is acknowledged */
     uint64_t election_ns, member_wait_ns;
-    uint64_t chaos_ns;     /* how long faults and operations go on */
-    unsigned request_rate; /* of all clients together, per second */
+    uint64_t store_latency_ns, disk_latency_ns; /* at most, without a fault */
+    uint64_t chaos_ns;                          /* how long faults and operations go on */
+    unsigned request_rate;                      /* of all clients together, per second */
 
     bool is_calm; /* the faults and operations are over */
     /* The largest share by which a clock runs fast or slow, in millionths. */
@@ -100,9 +101,10 @@ extern const struct action process_faults[], network_faults[], clock_faults[],
 
 /* What the checks must make allowance for. */
 enum trouble {
-    TROUBLE_ANY,      /* any fault: a leader may be missing, or a request may be slow */
-    TROUBLE_SILENCE,  /* a server was down, frozen, hung or cut off */
-    TROUBLE_BAD_DISK, /* a disk lacked what it had synced, until its server caught up */
+    TROUBLE_ANY,       /* any fault: a leader may be missing, or a request may be slow */
+    TROUBLE_SILENCE,   /* a server was down, frozen, hung or cut off */
+    TROUBLE_BAD_DISK,  /* a disk lacked what it had synced, until its server caught up */
+    TROUBLE_FULL_DISK, /* a disk was full; NOSPACE may last some seconds longer */
     TROUBLES
 };
 
@@ -121,6 +123,8 @@ void clients_begin(void);
  * run if that takes too long.
  */
 void clients_expect_service(const char *after_what);
+/* True if it is ready, and serves a linearizable read and a write now.  It takes time. */
+bool clients_are_served_by(struct server *s);
 /* After the faults: stops the clients and the servers, and makes all remaining checks. */
 void clients_end(void);
 /* Sees each line that a server logs.  It runs in the server's task, and must not wait. */

@@ -1,0 +1,57 @@
+/*
+ * store.h - an object store in memory, with the scheme sim, that all machines share.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef SIMULATION_STORE_H
+#define SIMULATION_STORE_H
+
+#include "os/kernel.h"
+#include "t4_plugin.h"
+
+t4_plugin_entry_fn store_plugin_entry;
+
+/* What kind of store it is.  Set it before the first request. */
+struct store_settings {
+    /* No fault affects this machine, and its clock is the store's. */
+    const struct machine *neighbor;
+    uint64_t latency_ns;     /* of a request, at most */
+    bool tags_by_content;    /* as in S3: equal bytes have equal tags */
+    bool one_write_a_second; /* to each object, as in Google's store */
+};
+
+extern struct store_settings store_settings;
+
+struct store_fault {
+    const struct machine *machine; /* NULL: all */
+    const char *part;              /* only keys that contain this; NULL: all */
+    uint64_t latency_ns;
+    bool hangs; /* requests wait until the fault ends, and then run */
+    /* Percentages of the requests. */
+    unsigned throttled;
+    unsigned failed; /* without an effect */
+    unsigned lost;   /* only the answer is lost */
+    unsigned late;   /* a write fails, but takes effect seconds later */
+    struct store_fault *next;
+};
+
+/* The fault must stay valid until it is removed. */
+void store_add_fault(struct store_fault *f);
+void store_remove_fault(const struct store_fault *f);
+/* For partitions: the machine's requests hang.  Calls nest. */
+void store_cut_off(const struct machine *m, bool is_cut);
+/* True if no fault affects that machine now. */
+bool store_is_well(const struct machine *m);
+
+/* Runs `spring` in the task of each such request.  It may end the process. */
+struct store_trap {
+    uint32_t kind; /* T4_REQUEST_* */
+    const char *part;
+    bool
+        is_after; /* after the request has taken effect, or else while it is on its way */
+    void (*spring)(void);
+};
+
+extern const struct store_trap *store_trap;
+
+#endif

@@ -1,0 +1,566 @@
+/*
+ * disk_faults.c - disks that are full, slow, hung, failing, damaged, old, cloned or lost.
+ *
+ * The faults stay within what t4 promises.  One disk at a time is bad, which means that it
+ * lacks something that it had synced.  A server that has the only copy of a write keeps it.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/param.h>
+
+#include "os/disk.h"
+#include "os/sockets.h"
+#include "world/storage.h"
+
+#define HEALING_NS (2 * MINUTE)
+#define POLL_NS (200 * MILLISECOND)
+
+static bool is_unwell[SIM_MACHINES];
+static bool is_taken;  /* the right to spoil a disk */
+static bool is_spoilt; /* and it has been used */
+/* By machine: the oldest image, and the newest. */
+static struct disk *images[SIM_MACHINES][2];
+
+/* --- helpers ------------------------------------------------------------------------ */
+
+static void
+nap(uint64_t least_ms, uint64_t most_ms)
+{
+    sim_sleep(sim_between(least_ms * MILLISECOND, most_ms * MILLISECOND));
+}
+
+static void
+stay_down(void)
+{
+    nap(0, SIM_PICK(uint64_t, 100, 2000, 2000, 9000));
+}
+
+static struct disk *
+disk_of(const struct server *s)
+{
+    return s->machine->disk;
+}
+
+static void
+crash(struct server *s)
+{
+    if (sim_percent(50))
+        server_end(s, SIGKILL);
+    else
+        server_lose_power(s);
+}
+
+/* Takes and crashes, in one instant, all other servers that are free.  NULL ends the list. */
+static void
+crash_with_others(struct server *s, struct server *others[SERVERS_MOST])
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < world.n_servers; i++)
+        if (world.servers[i] != s && server_take(world.servers[i]))
+            others[n++] = world.servers[i];
+    others[n] = NULL;
+    for (unsigned i = 0; i < n; i++)
+        sim_signal(others[i]->process, SIGSTOP);
+    crash(s);
+    for (unsigned i = 0; i < n; i++)
+        crash(others[i]);
+}
+
+static void
+start_others(struct server *const *others, uint64_t most_ms)
+{
+    for (; *others != NULL; others++) {
+        nap(most_ms / 15, most_ms);
+        server_start(*others);
+        (*others)->is_busy = false;
+    }
+}
+
+/* --- disks that keep their data ----------------------------------------------------- */
+
+bool
+disk_is_well(const struct machine *m)
+{
+    return !is_unwell[m->index];
+}
+
+/* The fault may change the disk's health as it likes. */
+static bool
+run_unwell(void (*fault)(struct server *, struct disk_health *))
+{
+    struct server *s = server_victim();
+    struct disk_health usual;
+
+    if (!server_take(s))
+        return false;
+    usual = *disk_health(disk_of(s));
+    is_unwell[s->machine->index] = true;
+    trouble_begin(TROUBLE_SILENCE);
+    fault(s, disk_health(disk_of(s)));
+    *disk_health(disk_of(s)) = usual;
+    disk_resume(disk_of(s));
+    sim_note("%s: the disk is well", s->machine->name);
+    if (s->may_exit) { /* it may be about to */
+        server_end(s, SIGKILL);
+        server_start(s);
+    }
+    trouble_end(TROUBLE_SILENCE);
+    is_unwell[s->machine->index] = false;
+    s->is_busy = false;
+    return true;
+}
+
+static void
+be_slow(struct server *s, struct disk_health *h)
+{
+    h->sync_ns = SIM_PICK(uint64_t, 20, 100, 400) * MILLISECOND;
+    h->write_ns = sim_percent(30) ? h->sync_ns / 100 : 0;
+    sim_note("%s: a sync takes %" PRIu64 " ms", s->machine->name,
+             h->sync_ns / MILLISECOND);
+    nap(1000, 10000);
+}
+
+static void
+hang(struct server *s, struct disk_health *h)
+{
+    h->syncs_hang = true;
+    h->everything_hangs = sim_percent(30);
+    sim_note("%s: %s", s->machine->name,
+             h->everything_hangs ? "the disk hangs" : "syncs hang");
+    nap(300, SIM_PICK(uint64_t, 2000, 5000, 20000));
+}
+
+static void
+fill(struct server *s, struct disk_health *h)
+{
+    uint64_t left = SIM_PICK(uint64_t, 0, 0, 8 << 10, 64 << 10, 1 << 20);
+
+    trouble_begin(TROUBLE_FULL_DISK);
+    h->foreign_bytes +=
+        disk_free_bytes(disk_of(s)) - MIN(left, disk_free_bytes(disk_of(s)));
+    h->copies_on_write = sim_percent(30);
+    /* It may exit if an overwrite fails, or if it has to set up its directory. */
+    s->may_exit = h->copies_on_write || s->is_damaged || is_taken;
+    sim_note("%s: the disk has %" PRIu64 " bytes left%s", s->machine->name, left,
+             h->copies_on_write ? ", and copies on write" : "");
+    nap(500, 10000);
+    if (sim_percent(30)) {
+        bool may_exit = s->may_exit;
+
+        crash(s);
+        server_start(s);
+        s->may_exit = may_exit;
+        nap(500, 10000);
+    }
+    trouble_end(TROUBLE_FULL_DISK);
+}
+
+static void
+fail(struct server *s, struct disk_health *h)
+{
+    unsigned percent = SIM_PICK(unsigned, 5, 30, 100);
+    bool of_syncs = sim_percent(70);
+
+    *(of_syncs ? &h->failing_syncs : &h->failing_writes) = percent;
+    s->may_exit = true;
+    sim_note("%s: %u%% of the %s fail", s->machine->name, percent,
+             of_syncs ? "syncs" : "writes");
+    sim_wait_for_end(s->process, sim_now() + 3 * SECOND);
+    /* Until the machine restarts, its cache shows data that will never be on the disk. */
+    if (of_syncs)
+        server_lose_power(s);
+    stay_down();
+}
+
+static bool
+slow_disk(void)
+{
+    return run_unwell(be_slow);
+}
+
+static bool
+hung_disk(void)
+{
+    return run_unwell(hang);
+}
+
+static bool
+full_disk(void)
+{
+    return run_unwell(fill);
+}
+
+static bool
+failing_disk(void)
+{
+    return run_unwell(fail);
+}
+
+/* The engine is only a cache, so this is no bad disk. */
+static bool
+spoil_engine(bool removes)
+{
+    struct server *s = server_victim();
+
+    if (!server_take(s))
+        return false;
+    server_end(s, SIM_PICK(int, SIGKILL, SIGTERM));
+    if (removes) {
+        sim_note("%s loses its engine", s->machine->name);
+        disk_remove(disk_of(s), DATA_DIR "/engine");
+    } else {
+        s->is_damaged = true;
+        for (uint64_t n = sim_between(1, 5); n > 0; n--)
+            damage_engine(s->machine);
+    }
+    stay_down();
+    server_start(s);
+    s->is_busy = false;
+    return true;
+}
+
+static bool
+lost_engine(void)
+{
+    return spoil_engine(true);
+}
+
+static bool
+damaged_engine(void)
+{
+    return spoil_engine(false);
+}
+
+/* --- one bad disk at a time --------------------------------------------------------- */
+
+bool
+bad_disk_take(void)
+{
+    if (is_taken)
+        return false;
+    is_taken = true;
+    return true;
+}
+
+static void
+begin_spoiling(void)
+{
+    is_spoilt = true;
+    trouble_begin(TROUBLE_BAD_DISK);
+}
+
+static bool
+has_caught_up(struct server *s)
+{
+    uint64_t deadline = sim_now() + HEALING_NS;
+
+    while (!clients_are_served_by(s)) {
+        if (sim_now() > deadline || s->is_crippled)
+            return false;
+        sim_sleep(POLL_NS);
+    }
+    sim_note("%s has caught up", s->machine->name);
+    return true;
+}
+
+void
+bad_disk_release(struct server *s)
+{
+    if (s != NULL && !has_caught_up(s))
+        return; /* its disk stays the bad one */
+    if (s != NULL)
+        s->is_moved = false;
+    if (is_spoilt)
+        trouble_end(TROUBLE_BAD_DISK);
+    is_taken = is_spoilt = false;
+}
+
+/* Takes a server whose writes are all somewhere else too, and the right to spoil its disk. */
+static struct server *
+take_victim(void)
+{
+    struct server *s;
+
+    if (is_taken || !(world.is_cluster || world.commits_by_upload))
+        return NULL;
+    s = server_victim();
+    if (is_taken || !server_take(s))
+        return NULL;
+    is_taken = true;
+    if (disk_get_file(disk_of(s), DATA_DIR "/identity", NULL))
+        return s;
+    s->is_busy = is_taken = false;
+    return NULL;
+}
+
+static bool
+release_victim(struct server *s)
+{
+    s->is_busy = false;
+    bad_disk_release(s);
+    return true;
+}
+
+/* Half of the time all servers crash, and the one with the bad disk starts first. */
+static void
+crash_and_spoil(struct server *s, void (*spoil)(struct server *, void *), void *arg)
+{
+    struct server *others[SERVERS_MOST] = {NULL};
+
+    if (sim_percent(50))
+        crash_with_others(s, others);
+    else
+        crash(s);
+    begin_spoiling();
+    spoil(s, arg);
+    if (others[0] == NULL)
+        stay_down();
+    server_start(s);
+    start_others(others, 3000);
+}
+
+/* --- flipped bits in the log -------------------------------------------------------- */
+
+static void
+flip_in_log(struct server *s, void *flip)
+{
+    s->is_damaged = true;
+    /* A single server refuses to start after any other damage. */
+    *(struct flip *)flip = damage_log(s->machine, !world.is_cluster);
+}
+
+static bool
+damaged_log(void)
+{
+    struct server *s = take_victim();
+    struct flip flip;
+
+    if (s == NULL)
+        return false;
+    crash_and_spoil(s, flip_in_log, &flip);
+    s->is_busy = false;
+    if (!has_caught_up(s))
+        return true;
+    /* A start does not read old segments.  Damage there would later be a second bad disk. */
+    sim_sleep(SECOND); /* a watch may find it first */
+    if (flip.path[0] != '\0' && repair_log(s->machine, &flip)) {
+        if (!server_take(s))
+            return true;
+        server_end(s, SIGKILL);
+        server_start(s);
+        s->is_busy = false;
+    }
+    bad_disk_release(s);
+    return true;
+}
+
+/* --- images ------------------------------------------------------------------------- */
+
+static struct disk *
+take_image(const struct server *s)
+{
+    struct disk **place = images[s->machine->index];
+
+    place += place[0] != NULL;
+    if (*place != NULL)
+        disk_free(*place);
+    sim_note("%s: an image of the disk is taken", s->machine->name);
+    return *place = disk_image(disk_of(s));
+}
+
+static void
+forget_images(const struct server *s)
+{
+    for (int i = 0; i < 2; i++) {
+        if (images[s->machine->index][i] != NULL)
+            disk_free(images[s->machine->index][i]);
+        images[s->machine->index][i] = NULL;
+    }
+}
+
+/* An old one, or one from a moment ago, when the server may have been in the sync set. */
+static struct disk *
+some_image(const struct server *s)
+{
+    struct disk *image = images[s->machine->index][sim_below(2)];
+
+    if (image != NULL && sim_percent(50))
+        return image;
+    image = take_image(s);
+    nap(0, SIM_PICK(uint64_t, 300, 3000));
+    return image;
+}
+
+/* It needs the right too, because an image of a bad disk would bring the fault back later. */
+static bool
+image_for_later(void)
+{
+    struct server *s = take_victim();
+
+    if (s == NULL)
+        return false;
+    take_image(s);
+    s->is_busy = is_taken = false;
+    return true;
+}
+
+static void
+go_back(struct server *s, void *image)
+{
+    sim_note("%s: the disk goes back to an image", s->machine->name);
+    disk_restore(disk_of(s), image);
+}
+
+static bool
+old_disk(void)
+{
+    struct server *s = take_victim();
+
+    if (s == NULL)
+        return false;
+    crash_and_spoil(s, go_back, some_image(s));
+    return release_victim(s);
+}
+
+/* --- clones ------------------------------------------------------------------------- */
+
+/* Cuts or joins the clone and its original, or the clone and all servers. */
+static void
+isolate(const struct server *clone, bool from_all, bool is_cut)
+{
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        const struct machine *m = world.servers[i]->machine;
+
+        if (from_all || world.servers[i] == clone->twin) {
+            link_between(clone->machine, m)->cuts = is_cut;
+            link_between(m, clone->machine)->cuts = is_cut;
+        }
+    }
+}
+
+static void
+run_clone(struct server *clone)
+{
+    bool is_cut = sim_percent(50), from_all = sim_percent(50);
+
+    sim_note("a clone of %s starts%s", clone->name,
+             !is_cut    ? ""
+             : from_all ? ", cut off from all"
+                        : ", cut off from its original");
+    if (is_cut) {
+        trouble_begin(TROUBLE_SILENCE);
+        isolate(clone, from_all, true);
+    }
+    server_start(clone);
+    clone->may_exit = true;
+    world.clone = clone;
+    sim_wait_for_end(clone->process, sim_now() + sim_between(2 * SECOND, 7 * SECOND));
+    if (is_cut) {
+        isolate(clone, from_all, false);
+        sim_wait_for_end(clone->process, sim_now() + 2 * SECOND);
+        trouble_end(TROUBLE_SILENCE);
+    }
+    world.clone = NULL;
+    server_end(clone, SIGKILL);
+}
+
+static bool
+cloned_disk(void)
+{
+    static struct server *clone;
+    struct server *s = world.is_cluster ? take_victim() : NULL;
+
+    if (s == NULL)
+        return false;
+    if (clone == NULL)
+        clone = server_new("clone");
+    disk_restore(disk_of(clone), some_image(s));
+    snprintf(clone->name, sizeof clone->name, "%s", s->name);
+    clone->is_damaged = s->is_damaged;
+    clone->is_replica = s->is_replica;
+    clone->twin = s;
+    s->twin = clone;
+    begin_spoiling();
+    run_clone(clone);
+    release_victim(s);
+    s->twin = NULL;
+    return true;
+}
+
+/* --- other volumes ------------------------------------------------------------------ */
+
+static void
+copy_files(struct server *s, void *arg)
+{
+    (void)arg;
+    sim_note("%s: the files are copied to another volume", s->machine->name);
+    disk_copy_files(disk_of(s));
+    s->is_moved = true;
+}
+
+static bool
+moved_disk(void)
+{
+    struct server *s = take_victim();
+
+    if (s == NULL)
+        return false;
+    crash_and_spoil(s, copy_files, NULL);
+    return release_victim(s);
+}
+
+void
+bad_disk_wipe(struct server *s)
+{
+    sim_note("%s: the disk is wiped", s->machine->name);
+    begin_spoiling();
+    forget_images(s);
+    disk_remove(disk_of(s), DATA_DIR);
+}
+
+static bool
+wiped_disk(void)
+{
+    /* The member that it was never answers again, so nobody may wait for it without a limit. */
+    struct server *s = world.is_cluster && world.waits_forever ? NULL : take_victim();
+
+    if (s == NULL)
+        return false;
+    trouble_begin(TROUBLE_SILENCE);
+    server_end(s, SIGKILL);
+    bad_disk_wipe(s);
+    stay_down();
+    server_start(s);
+    release_victim(s);
+    trouble_end(TROUBLE_SILENCE);
+    return true;
+}
+
+/* All crash, and one stays down for longer than the others wait.  No disk is bad meanwhile. */
+static bool
+absent_disk(void)
+{
+    struct server *s = world.n_servers > 1 ? take_victim() : NULL, *others[SERVERS_MOST];
+
+    if (s == NULL)
+        return false;
+    crash_with_others(s, others);
+    start_others(others, 0);
+    sim_sleep((world.waits_forever ? 0 : world.member_wait_ns) + 4 * SECOND);
+    server_start(s);
+    return release_victim(s);
+}
+
+const struct action disk_faults[] = {
+    {"slow-disk", 2, slow_disk},     {"hung-disk", 3, hung_disk},
+    {"full-disk", 3, full_disk},     {"failing-disk", 2, failing_disk},
+    {"lost-engine", 2, lost_engine}, {"damaged-engine", 2, damaged_engine},
+    {"damaged-log", 4, damaged_log}, {"image", 2, image_for_later},
+    {"old-disk", 4, old_disk},       {"cloned-disk", 3, cloned_disk},
+    {"moved-disk", 2, moved_disk},   {"wiped-disk", 2, wiped_disk},
+    {"absent-disk", 1, absent_disk}, {NULL, 0, NULL},
+};

@@ -1,0 +1,164 @@
+/*
+ * store_faults.c - a bucket that is slow, throttled, down, hung or flaky.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <signal.h>
+
+#include "world/storage.h"
+
+void
+storage_begin(void)
+{
+    store_settings.neighbor = world.operator;
+    store_settings.latency_ns = SIM_PICK(uint64_t, 2, 10, 10, 40, 120) * MILLISECOND;
+    store_settings.tags_by_content = sim_percent(50);
+    store_settings.one_write_a_second = sim_percent(15);
+    world.store_latency_ns =
+        store_settings.latency_ns + (store_settings.one_write_a_second ? SECOND : 0);
+    world.disk_latency_ns = 6 * MILLISECOND; /* see disk_new() */
+}
+
+/* --- for a while -------------------------------------------------------------------- */
+
+/* It affects one server or all, and some keys or all. */
+static bool
+run_fault(const char *what, struct store_fault f)
+{
+    if (!world.has_bucket)
+        return false;
+    if (sim_percent(50))
+        f.machine = server_victim()->machine;
+    if (sim_percent(40))
+        f.part = SIM_PICK(const char *, "manifest", "leader-lock", "servers", "wal/",
+                          "sst/", "checkpoint/");
+    sim_note("the bucket %s for %s, for keys with \"%s\"", what,
+             f.machine != NULL ? f.machine->name : "all", f.part != NULL ? f.part : "");
+    store_add_fault(&f);
+    sim_sleep(sim_between(SECOND / 2, SIM_PICK(uint64_t, 3, 6, 6, 30) * SECOND));
+    store_remove_fault(&f);
+    sim_note("the bucket no longer %s", what);
+    return true;
+}
+
+static bool
+store_outage(void)
+{
+    return run_fault("fails", (struct store_fault){.failed = 100});
+}
+
+static bool
+hung_store(void)
+{
+    return run_fault("hangs", (struct store_fault){.hangs = true});
+}
+
+static bool
+slow_store(void)
+{
+    uint64_t ns = SIM_PICK(uint64_t, 50, 200, 800, 2500) * MILLISECOND;
+
+    return run_fault("lags", (struct store_fault){.latency_ns = ns});
+}
+
+static bool
+throttled_store(void)
+{
+    unsigned percent = SIM_PICK(unsigned, 20, 60, 100);
+
+    return run_fault("throttles", (struct store_fault){.throttled = percent});
+}
+
+static bool
+flaky_store(void)
+{
+    unsigned percent = SIM_PICK(unsigned, 10, 15, 50);
+
+    return run_fault(
+        "loses requests and answers",
+        (struct store_fault){.failed = 10, .lost = percent, .late = percent});
+}
+
+/* --- traps -------------------------------------------------------------------------- */
+
+static struct {
+    int signal;
+    struct server *caught;
+    struct waiters sprung;
+    bool is_set;
+} trap;
+
+static void
+spring(void)
+{
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        struct server *s = world.servers[i];
+
+        if (s->process != sim_self() || !server_take(s))
+            continue;
+        sim_note("%s in a request for a key with \"%s\"",
+                 trap.signal == SIGKILL ? "killed" : "frozen", store_trap->part);
+        store_trap = NULL;
+        trap.caught = s;
+        s->may_exit = trap.signal == SIGKILL;
+        sim_wake_all(&trap.sprung);
+        sim_signal(s->process, trap.signal);
+        return;
+    }
+}
+
+/* Kills or freezes a server in the middle of a request. */
+static bool
+store_trap_fault(void)
+{
+    static const struct store_trap places[] = {
+        {.kind = T4_REQUEST_PUT, .part = "leader-lock"},
+        {.kind = T4_REQUEST_PUT, .part = "manifest"},
+        {.kind = T4_REQUEST_PUT, .part = "wal/"},
+        {.kind = T4_REQUEST_PUT, .part = "checkpoint/"},
+        {.kind = T4_REQUEST_PUT, .part = ""},
+        {.kind = T4_REQUEST_GET, .part = "sst/"},
+        {.kind = T4_REQUEST_GET, .part = "run/"},
+        {.kind = T4_REQUEST_GET, .part = "wal/"},
+        {.kind = T4_REQUEST_GET, .part = ""},
+        {.kind = T4_REQUEST_LIST, .part = ""},
+        {.kind = T4_REQUEST_DELETE, .part = ""},
+    };
+    struct store_trap t = places[sim_below(sizeof places / sizeof places[0])];
+    struct server *s;
+
+    if (!world.has_bucket || trap.is_set)
+        return false;
+    t.is_after = sim_percent(50);
+    t.spring = spring;
+    trap.signal = SIM_PICK(int, SIGKILL, SIGSTOP);
+    trap.caught = NULL;
+    trap.is_set = true;
+    store_trap = &t;
+    sim_wait(&trap.sprung, sim_now() + 6 * SECOND);
+    store_trap = NULL;
+    if ((s = trap.caught) != NULL) {
+        trouble_begin(TROUBLE_SILENCE);
+        if (trap.signal == SIGKILL)
+            server_end(s, SIGKILL);
+        sim_sleep(sim_below(SIM_PICK(uint64_t, 1, 3, 9, 20) * SECOND));
+        if (trap.signal == SIGKILL)
+            server_start(s);
+        else
+            sim_signal(s->process, SIGCONT);
+        trouble_end(TROUBLE_SILENCE);
+        s->is_busy = false;
+    }
+    trap.is_set = false;
+    return s != NULL;
+}
+
+const struct action store_faults[] = {
+    {"store-outage", 2, store_outage},
+    {"hung-store", 2, hung_store},
+    {"slow-store", 2, slow_store},
+    {"throttled-store", 1, throttled_store},
+    {"flaky-store", 4, flaky_store},
+    {"store-trap", 4, store_trap_fault},
+    {NULL, 0, NULL},
+};
