@@ -97,15 +97,19 @@ struct machine {
     char name[16], ip[16];
     struct disk *disk;
     int64_t wall_offset_ns;
-    /* The rest is private to clock.c. */
+    bool is_off; /* from a power failure to its next process */
+    /* The rest is private to the kernel. */
+    struct sim_process *processes;
     int32_t drift_ppm;
-    uint64_t changed_at, boot_then;
+    uint64_t changed_at, boot_then, wall_then;
 };
 
 /* It has an empty disk. */
 struct machine *machine_new(const char *name);
 uint64_t machine_boot_ns(const struct machine *m);
 uint64_t machine_wall_ns(const struct machine *m);
+/* Ends its processes without a word to their peers, and loses what is not synced. */
+void machine_lose_power(struct machine *m);
 /* From now on, its clocks run faster by this many millionths. */
 void machine_set_drift(struct machine *m, int32_t ppm);
 
@@ -118,13 +122,20 @@ struct sim_process {
     int exit_status;      /* 128 and the number, after a signal */
     struct buffer output; /* its standard output and error, and its log */
     struct waiters ended;
+    /* Sees each line of the output, in the task that wrote it.  May be NULL. */
+    void (*on_line)(void *arg, const char *line);
+    void *on_line_arg;
     /* The rest is private to the kernel. */
     struct descriptor *descriptors[SIM_DESCRIPTORS];
+    struct sim_process *next; /* on its machine */
     struct task *tasks;
+    struct waiters parked; /* could run, if the process were not frozen */
     struct mapping *mappings;
     struct signals *signals;
+    size_t line_start; /* in output */
     uint64_t steps_left;
     int step_signal;
+    bool has_signal_due;
 };
 
 struct sim_process *sim_spawn(struct machine *m, int (*main)(void *arg), void *arg);
@@ -146,6 +157,10 @@ bool sim_wait_for_end(struct sim_process *p, uint64_t deadline);
 struct descriptor {
     const struct descriptor_kind *kind;
     int flags; /* of open() and F_SETFL */
+    /* descriptor_add() sets the rest. */
+    uint64_t serial; /* unique; the inode of what is not a file */
+    unsigned references;
+    struct interest *interests; /* who polls it */
 };
 
 /* Results are those of the system calls, but an error is -errno.  NULL: it is invalid. */

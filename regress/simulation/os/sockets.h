@@ -12,12 +12,10 @@
 struct link {
     unsigned cuts;         /* nothing passes while it is above 0 */
     unsigned loss_percent; /* a lost packet is sent again, later each time */
-    uint64_t delay_ns;     /* at most; each packet takes at least half of it */
+    uint64_t delay_ns;     /* at most */
 };
 
 struct link *link_between(const struct machine *from, const struct machine *to);
-/* Call it before a power failure ends the processes: their peers then hear nothing. */
-void sockets_vanish(const struct machine *m);
 /* Resets all connections between the two, as a firewall that forgets them does. */
 void sockets_reset(const struct machine *a, const struct machine *b);
 
@@ -28,5 +26,7 @@ void sockets_reset(const struct machine *a, const struct machine *b);
 int socket_dial(const struct machine *to, int port, uint64_t deadline);
 /* Waits for POLLIN, POLLOUT or an end.  False: the deadline came first. */
 bool socket_wait(int fd, unsigned events, uint64_t deadline);
+/* Returns the result of ioctl(), or -errno. */
+int socket_ioctl(struct descriptor *d, unsigned long request, void *arg);
 
 #endif

@@ -1,0 +1,230 @@
+/*
+ * faults.c - chooses the faults and operations of a run, and keeps a record of the trouble.
+ *
+ * A seed uses only some of them.  With all at once, one kind would hide the next: servers that
+ * crash all the time never get far enough for anything else to go wrong.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/memory.h"
+#include "os/disk.h"
+#include "os/store.h"
+#include "world/world_int.h"
+
+#define CHOICES_MOST 256
+
+static const struct action *const fault_lists[] = {
+    process_faults, network_faults, clock_faults, disk_faults, store_faults, NULL};
+static const struct action *const operation_lists[] = {operations, NULL};
+
+/* --- trouble ------------------------------------------------------------------------- */
+
+static struct record {
+    unsigned depth;
+    size_t n;
+    struct span {
+        uint64_t from, to; /* SIM_NEVER while it lasts */
+    } *spans;
+} records[TROUBLES];
+
+void
+trouble_begin(enum trouble kind)
+{
+    struct record *r = &records[kind];
+
+    if (r->depth++ > 0)
+        return;
+    r->spans = mem_realloc(r->spans, (r->n + 1) * sizeof *r->spans);
+    r->spans[r->n++] = (struct span){sim_now(), SIM_NEVER};
+}
+
+void
+trouble_end(enum trouble kind)
+{
+    struct record *r = &records[kind];
+
+    CHECK(r->depth > 0);
+    if (--r->depth == 0)
+        r->spans[r->n - 1].to = sim_now();
+}
+
+uint64_t
+trouble_during(enum trouble kind, uint64_t from, uint64_t to)
+{
+    const struct record *r = &records[kind];
+    uint64_t ns = 0;
+
+    for (size_t i = r->n; i-- > 0 && r->spans[i].to > from;)
+        if (r->spans[i].from < to)
+            ns += (r->spans[i].to < to ? r->spans[i].to : to) -
+                  (r->spans[i].from > from ? r->spans[i].from : from);
+    return ns;
+}
+
+/* --- choosing ------------------------------------------------------------------------ */
+
+struct menu {
+    const struct action *choices[CHOICES_MOST]; /* each as often as its weight */
+    size_t n;
+    uint64_t pause_ns; /* at most, between two */
+    bool is_trouble;
+};
+
+static uint64_t end_ns;
+static unsigned n_running;
+static struct waiters all_done;
+
+static bool
+lists_have(const struct action *const *lists, const char *name)
+{
+    for (; *lists != NULL; lists++)
+        for (const struct action *a = *lists; a->name != NULL; a++)
+            if (strcmp(a->name, name) == 0)
+                return true;
+    return false;
+}
+
+bool
+faults_know(const char *name)
+{
+    return lists_have(fault_lists, name) || lists_have(operation_lists, name) ||
+           strcmp(name, "lasting") == 0 || strcmp(name, "none") == 0;
+}
+
+static bool
+is_chosen(const char *name, unsigned percent)
+{
+    char word[64];
+
+    snprintf(word, sizeof word, ",%s,", name);
+    return wishes.only != NULL ? strstr(wishes.only, word) != NULL : sim_percent(percent);
+}
+
+static void
+fill(struct menu *m, const struct action *const *lists)
+{
+    unsigned percent = SIM_PICK(unsigned, 15, 30, 60, 100);
+
+    for (; *lists != NULL; lists++)
+        for (const struct action *a = *lists; a->name != NULL; a++)
+            for (unsigned i = is_chosen(a->name, percent) ? a->weight : 0; i > 0; i--) {
+                CHECK(m->n < CHOICES_MOST);
+                m->choices[m->n++] = a;
+            }
+}
+
+static void
+act(void *arg)
+{
+    const struct menu *m = arg;
+
+    for (;;) {
+        uint64_t next = sim_now() + sim_between(m->pause_ns / 16, m->pause_ns);
+        const struct action *a;
+
+        sim_wait(NULL, next < end_ns ? next : end_ns);
+        if (sim_now() >= end_ns)
+            break;
+        a = m->choices[sim_below(m->n)];
+        if (m->is_trouble)
+            trouble_begin(TROUBLE_ANY);
+        if (a->run())
+            sim_count(a->name);
+        if (m->is_trouble)
+            trouble_end(TROUBLE_ANY);
+    }
+    n_running--;
+    sim_wake_all(&all_done);
+}
+
+static void
+start(const char *name, struct menu *m, unsigned n_tasks)
+{
+    m->pause_ns = SIM_PICK(uint64_t, 2, 6, 6, 20, 40) * SECOND;
+    for (; m->n > 0 && n_tasks > 0; n_tasks--, n_running++)
+        sim_start(name, act, m);
+}
+
+void
+faults_run(void)
+{
+    static struct menu faults = {.is_trouble = true}, work;
+
+    end_ns = sim_now() + world.chaos_ns;
+    fill(&faults, fault_lists);
+    fill(&work, operation_lists);
+    start("faults", &faults, SIM_PICK(unsigned, 1, 1, 2, 2, 3));
+    start("operations", &work, SIM_PICK(unsigned, 1, 2));
+    sim_wait(NULL, end_ns);
+    while (n_running > 0)
+        sim_wait(&all_done, SIM_NEVER);
+}
+
+/* --- lasting faults ------------------------------------------------------------------ */
+
+enum lasting { DOWN, OFF, FROZEN, DEAF, MUTE, ALONE, STORELESS, HUNG, LASTING_KINDS };
+
+static void
+set_crippled(struct server *s, enum lasting how, bool on)
+{
+    s->is_crippled = on;
+    if (how == DOWN && on)
+        server_end(s, SIGKILL);
+    else if (how == OFF && on)
+        server_lose_power(s);
+    else if (how <= OFF)
+        server_start(s);
+    else if (how == FROZEN)
+        sim_signal(s->process, on ? SIGSTOP : SIGCONT);
+    else if (how <= ALONE)
+        network_cut(s, ~0u, (enum cut_way)(CUT_IN + (how - DEAF)), on ? 1 : -1);
+    else if (how == STORELESS)
+        store_cut(s->machine, on);
+    else if (on)
+        disk_health(s->machine->disk)->syncs_hang = true;
+    else
+        disk_resume(s->machine->disk);
+}
+
+void
+faults_cripple_minority(void)
+{
+    static const char *const names[LASTING_KINDS] = {
+        "is down",         "has no power",         "is frozen",  "hears no peer",
+        "reaches no peer", "is cut off from peers", "has no store", "has a disk that hangs"};
+    unsigned voters = world.n_servers - world.servers[world.n_servers - 1]->is_replica;
+    struct server *victims[SERVERS_MOST];
+    enum lasting kinds[SERVERS_MOST];
+    unsigned n = 0;
+
+    if (voters < 3 || !is_chosen("lasting", 50))
+        return;
+    clients_expect_service("the faults");
+    trouble_begin(TROUBLE_ANY);
+    trouble_begin(TROUBLE_SILENCE);
+    for (unsigned i = 0; i < (voters - 1) / 2; i++) {
+        struct server *s = server_victim();
+
+        if (s->is_crippled)
+            continue;
+        victims[n] = s;
+        kinds[n] = (enum lasting)sim_below(LASTING_KINDS);
+        sim_note("from now on, %s %s", s->name, names[kinds[n]]);
+        set_crippled(s, kinds[n++], true);
+    }
+    for (int i = 0; i < 3; i++) {
+        sim_sleep(sim_between(SECOND, 10 * SECOND));
+        clients_expect_service("a lasting fault of a minority");
+    }
+    sim_note("the lasting faults end");
+    while (n-- > 0)
+        set_crippled(victims[n], kinds[n], false);
+    trouble_end(TROUBLE_SILENCE);
+    trouble_end(TROUBLE_ANY);
+    sim_count("lasting");
+}

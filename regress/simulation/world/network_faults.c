@@ -1,0 +1,125 @@
+/*
+ * network_faults.c - links between servers that are cut, slow or lossy.
+ *
+ * The clients' links stay whole, so a server that is cut off is still asked.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+
+#include "os/sockets.h"
+#include "os/store.h"
+#include "world/world_int.h"
+
+#define ALL_SERVERS (~0u)
+
+static void
+let_it_last(void)
+{
+    uint64_t most = SIM_PICK(uint64_t, 2, 5, 10, 30) * SECOND;
+
+    trouble_begin(TROUBLE_SILENCE);
+    sim_sleep(sim_between(SECOND / 4, most));
+    trouble_end(TROUBLE_SILENCE);
+}
+
+void
+network_cut(const struct server *s, unsigned others, enum cut_way way, int change)
+{
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        const struct machine *other = world.servers[i]->machine;
+
+        if (other == s->machine || !(others >> i & 1))
+            continue;
+        if (way & CUT_IN)
+            link_between(other, s->machine)->cuts += (unsigned)change;
+        if (way & CUT_OUT)
+            link_between(s->machine, other)->cuts += (unsigned)change;
+    }
+}
+
+static bool
+partition(void)
+{
+    static const char *const ways[] = {"", "hears nothing from", "cannot send to",
+                                       "is cut off from"};
+    struct server *s = server_victim();
+    unsigned others = sim_percent(50) ? ALL_SERVERS : (unsigned)sim_below(1u << SERVERS_MOST);
+    enum cut_way way = SIM_PICK(enum cut_way, CUT_IN, CUT_OUT, CUT_BOTH, CUT_BOTH);
+    bool from_store = world.has_bucket && sim_percent(30);
+
+    if (!world.is_cluster)
+        return false;
+    sim_note("%s %s servers 0x%x%s", s->name, ways[way], others & 0x1f,
+             from_store ? ", and cannot reach the store" : "");
+    network_cut(s, others, way, 1);
+    if (from_store)
+        store_cut(s->machine, true);
+    let_it_last();
+    sim_note("%s's links are back", s->name);
+    network_cut(s, others, way, -1);
+    if (from_store)
+        store_cut(s->machine, false);
+    return true;
+}
+
+static void
+cut_group(unsigned group, int change)
+{
+    for (unsigned i = 0; i < world.n_servers; i++)
+        if (group >> i & 1)
+            network_cut(world.servers[i], ~group, CUT_BOTH, change);
+}
+
+static bool
+split(void)
+{
+    unsigned group = (unsigned)sim_below(1u << world.n_servers);
+
+    if (world.n_servers < 4)
+        return false;
+    sim_note("servers 0x%x are cut off from the others", group);
+    cut_group(group, 1);
+    let_it_last();
+    sim_note("the split ends");
+    cut_group(group, -1);
+    return true;
+}
+
+static bool
+degrade(void)
+{
+    const struct server *from = server_victim(), *to = server_any();
+    struct link *l = link_between(from->machine, to->machine);
+    uint64_t delay = SIM_PICK(uint64_t, 0, 20, 200, 900) * MILLISECOND;
+    unsigned loss = SIM_PICK(unsigned, 1, 10, 30);
+
+    if (from == to || l->loss_percent > 0)
+        return false;
+    sim_note("the link from %s to %s loses %u %%, and takes %" PRIu64 " ms more",
+             from->name, to->name, loss, delay / MILLISECOND);
+    l->delay_ns += delay;
+    l->loss_percent = loss;
+    let_it_last();
+    sim_note("the link from %s to %s is well", from->name, to->name);
+    l->delay_ns -= delay;
+    l->loss_percent = 0;
+    return true;
+}
+
+static bool
+reset(void)
+{
+    const struct server *s = server_victim();
+    const struct machine *other = sim_percent(30) ? world.operator : server_any()->machine;
+
+    sim_note("the connections between %s and %s are reset", s->name, other->name);
+    sockets_reset(s->machine, other);
+    return true;
+}
+
+const struct action network_faults[] = {{"partition", 6, partition},
+                                        {"split", 2, split},
+                                        {"bad-link", 2, degrade},
+                                        {"reset", 2, reset},
+                                        {NULL, 0, NULL}};

@@ -1,0 +1,191 @@
+/*
+ * process_faults.c - servers that crash, stop, lose power or freeze, and clocks that jump.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <signal.h>
+
+#include "world/world_int.h"
+
+static void
+sleep_up_to(uint64_t ms)
+{
+    sim_sleep(sim_below(ms * MILLISECOND));
+}
+
+/* Returns NULL if the victim is taken or down. */
+static struct server *
+take_victim(void)
+{
+    struct server *s = server_victim();
+
+    return server_runs(s) && server_take(s) ? s : NULL;
+}
+
+/* A timer nearly always finds a server idle.  Counting its steps finds it at work. */
+static void
+signal_at_work(struct server *s, int signal)
+{
+    struct sim_process *p = s->process;
+    uint64_t most = SIM_PICK(uint64_t, 300, 3000, 30000);
+
+    sim_signal_at_step(p, sim_between(1, most), signal);
+    for (int i = 0; i < 100 && p->steps_left > 0 && !p->has_ended; i++)
+        sim_sleep(50 * MILLISECOND);
+    sim_signal_at_step(p, 0, 0);
+    sim_signal(p, signal);
+}
+
+/* The kernel still writes what the process left, unless the power fails too. */
+static void
+crash(struct server *s)
+{
+    s->may_exit = true;
+    if (sim_percent(50)) {
+        signal_at_work(s, SIGKILL);
+    } else {
+        signal_at_work(s, SIGSTOP);
+        server_lose_power(s);
+    }
+}
+
+static void
+restart(struct server *s)
+{
+    sleep_up_to(SIM_PICK(uint64_t, 100, 2000, 2000, 9000, 30000));
+    server_start(s);
+    if (sim_percent(20)) { /* again, while it recovers */
+        crash(s);
+        sleep_up_to(1000);
+        server_start(s);
+    }
+    s->is_busy = false;
+}
+
+static bool
+crash_one(void)
+{
+    struct server *s = take_victim();
+
+    if (s == NULL)
+        return false;
+    crash(s);
+    restart(s);
+    return true;
+}
+
+static bool
+stop_one(void)
+{
+    struct server *s = take_victim();
+
+    if (s == NULL)
+        return false;
+    if (sim_percent(20)) { /* the stop does not get to its end */
+        s->may_exit = true;
+        sim_note("%s gets SIGTERM", s->name);
+        sim_signal(s->process, SIGTERM);
+        crash(s);
+    } else {
+        server_end(s, SIGTERM);
+    }
+    restart(s);
+    return true;
+}
+
+static void
+restart_in_task(void *server)
+{
+    restart(server);
+}
+
+static void
+stop_in_task(void *server)
+{
+    server_end(server, SIGTERM);
+    restart(server);
+}
+
+static bool
+end_all(void)
+{
+    enum { KILL, POWER, STOP } how = sim_below(3);
+    struct server *taken[SERVERS_MOST];
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < world.n_servers; i++)
+        if (server_runs(world.servers[i]) && server_take(world.servers[i]))
+            taken[n++] = world.servers[i];
+    for (unsigned i = 0; i < n; i++) {
+        if (how == KILL)
+            server_end(taken[i], SIGKILL);
+        else if (how == POWER)
+            server_lose_power(taken[i]);
+        sim_start("restart", how == STOP ? stop_in_task : restart_in_task, taken[i]);
+    }
+    for (unsigned i = 0; i < n; i++)
+        while (taken[i]->is_busy)
+            sim_sleep(SECOND / 2);
+    return n > 0;
+}
+
+static bool
+freeze_repeatedly(unsigned times, uint64_t most_ms)
+{
+    struct server *s = take_victim();
+
+    if (s == NULL)
+        return false;
+    for (unsigned i = 0; i < times; i++) {
+        struct sim_process *p = s->process;
+
+        trouble_begin(TROUBLE_SILENCE);
+        signal_at_work(s, SIGSTOP);
+        sim_note("%s is frozen", s->name);
+        sleep_up_to(most_ms);
+        sim_note("%s goes on", s->name);
+        sim_signal(p, SIGCONT);
+        trouble_end(TROUBLE_SILENCE);
+    }
+    s->is_busy = false;
+    return true;
+}
+
+static bool
+freeze(void)
+{
+    return freeze_repeatedly(1, SIM_PICK(uint64_t, 1500, 3000, 9000, 30000));
+}
+
+/* Mostly too short for a failover. */
+static bool
+stutter(void)
+{
+    return freeze_repeatedly(10, 400);
+}
+
+const struct action process_faults[] = {
+    {"crash", 6, crash_one}, {"term", 3, stop_one},   {"all", 1, end_all},
+    {"freeze", 4, freeze},   {"stutter", 2, stutter}, {NULL, 0, NULL}};
+
+/* --- clocks -------------------------------------------------------------------------- */
+
+static bool
+jump_clock(void)
+{
+    struct machine *m = server_victim()->machine;
+    int64_t most = SIM_PICK(int64_t, 1, 60, 3600, 400 * 86400) * (int64_t)SECOND;
+
+    m->wall_offset_ns = (int64_t)sim_below(2 * (uint64_t)most) - most;
+    sim_note("%s's wall clock is off by %" PRId64 " ms", m->name,
+             m->wall_offset_ns / 1000000);
+    sleep_up_to(10000);
+    if (sim_percent(70)) {
+        sim_note("%s's wall clock is right again", m->name);
+        m->wall_offset_ns = 0;
+    }
+    return true;
+}
+
+const struct action clock_faults[] = {{"clock", 2, jump_clock}, {NULL, 0, NULL}};

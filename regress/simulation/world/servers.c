@@ -1,0 +1,245 @@
+/*
+ * servers.c - starts and ends servers and commands, and restarts a server as systemd would.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "cli/commands.h"
+#include "os/sockets.h"
+#include "world/world_int.h"
+
+#define STOP_MOST_NS (60 * SECOND)
+#define PAGE_MOST_NS SECOND
+
+/* One process of a server. */
+struct life {
+    struct server *server;
+    struct sim_process *process;
+};
+
+/* --- commands ------------------------------------------------------------------------ */
+
+static int
+t4(void *words)
+{
+    char *const *argv = words;
+    int argc = 0;
+
+    while (argv[argc] != NULL)
+        argc++;
+    log_configure(LOG_LEVEL_WARN, LOG_FORMAT_TEXT); /* as main() does */
+    return command_run(&program, argc, argv, settings_environment());
+}
+
+const struct sim_process *
+command_run_on(struct machine *m, uint64_t limit_ns, const char *const *words)
+{
+    struct buffer line = {0};
+    struct sim_process *p;
+
+    for (const char *const *w = words; *w != NULL; w++)
+        buffer_printf(&line, " %s", *w);
+    sim_note("> t4%.*s", (int)line.len, (const char *)line.data);
+    buffer_free(&line);
+    p = sim_spawn(m, t4, (void *)(uintptr_t)words);
+    if (!sim_wait_for_end(p, sim_now() + limit_ns))
+        sim_signal(p, SIGKILL);
+    sim_note("< t4 %s: status %d", words[0], p->exit_status);
+    return p;
+}
+
+/* --- a server's life ----------------------------------------------------------------- */
+
+struct server *
+server_new(const char *name)
+{
+    struct server *s = mem_zalloc(sizeof *s);
+
+    snprintf(s->name, sizeof s->name, "%s", name);
+    s->machine = machine_new(name);
+    settings_prepare(s->machine);
+    return s;
+}
+
+bool
+server_runs(const struct server *s)
+{
+    return s->process != NULL && !s->process->has_ended;
+}
+
+static bool
+is_member(const struct server *s)
+{
+    for (unsigned i = 0; i < world.n_servers; i++)
+        if (world.servers[i] == s)
+            return true;
+    return false;
+}
+
+static const char *
+last_words(const struct sim_process *p)
+{
+    const char *text = (const char *)p->output.data, *error = NULL;
+
+    for (const char *at = text; (at = strstr(at, " ERROR ")) != NULL; at++)
+        error = at;
+    return error != NULL ? error : text + (p->output.len > 300 ? p->output.len - 300 : 0);
+}
+
+/* Has it ended for a reason that a fault has given it? */
+static bool
+had_to_stop(const struct server *s)
+{
+    return s->is_damaged ||
+           (s->twin != NULL && strstr(last_words(s->process), s->twin->machine->ip) != NULL);
+}
+
+static void
+supervise(void *arg)
+{
+    struct life life = *(struct life *)arg;
+    struct server *s = life.server;
+    bool is_missed;
+
+    mem_free(arg);
+    sim_wait_for_end(life.process, SIM_NEVER);
+    sim_note("%s has ended with status %d", s->machine->name, life.process->exit_status);
+    if (s->process == life.process && !s->may_exit && !had_to_stop(s))
+        sim_fail("exit", "%s ended by itself: %.600s", s->machine->name,
+                 last_words(s->process));
+
+    /* It is silent until it serves again, or its next process ends. */
+    is_missed = is_member(s);
+    if (is_missed) {
+        trouble_begin(TROUBLE_ANY);
+        trouble_begin(TROUBLE_SILENCE);
+    }
+    while (s->process == life.process && (is_missed || !s->may_exit)) {
+        sim_wait(&s->restarted, sim_now() + SECOND);
+        if (s->process == life.process && !s->may_exit && s != world.clone)
+            server_start(s);
+    }
+    while (is_missed && is_member(s) && server_runs(s) &&
+           server_page(s, "/readyz", NULL) != 200)
+        sim_sleep(SECOND / 2);
+    if (is_missed) {
+        trouble_end(TROUBLE_SILENCE);
+        trouble_end(TROUBLE_ANY);
+    }
+}
+
+static void
+see_line(void *arg, const char *line)
+{
+    clients_see_log(arg, line);
+}
+
+void
+server_start(struct server *s)
+{
+    struct life *life = mem_alloc(sizeof *life);
+
+    CHECK(!server_runs(s));
+    s->may_exit = false;
+    s->process = sim_spawn(s->machine, t4, (void *)(uintptr_t)settings_command(s));
+    s->process->on_line = see_line;
+    s->process->on_line_arg = s;
+    *life = (struct life){s, s->process};
+    sim_start("supervisor", supervise, life);
+    sim_wake_all(&s->restarted);
+}
+
+void
+server_end(struct server *s, int signal)
+{
+    s->may_exit = true;
+    if (!server_runs(s))
+        return;
+    sim_note("%s gets SIG%s", s->machine->name, sigabbrev_np(signal));
+    sim_signal(s->process, signal);
+    sim_signal(s->process, SIGCONT);
+    if (!sim_wait_for_end(s->process, sim_now() + STOP_MOST_NS))
+        sim_fail("stop-hangs", "%s still runs a minute after SIGTERM", s->machine->name);
+}
+
+void
+server_lose_power(struct server *s)
+{
+    s->may_exit = true;
+    sim_note("%s loses power", s->machine->name);
+    machine_lose_power(s->machine);
+}
+
+/* --- choosing one -------------------------------------------------------------------- */
+
+bool
+server_take(struct server *s)
+{
+    if (s->is_busy)
+        return false;
+    return s->is_busy = true;
+}
+
+struct server *
+server_any(void)
+{
+    return world.servers[sim_below(world.n_servers)];
+}
+
+int
+server_page(struct server *s, const char *path, struct buffer *body)
+{
+    uint64_t deadline = sim_now() + PAGE_MOST_NS;
+    int fd = socket_dial(s->machine, PROBE_PORT, deadline), status = 0;
+    struct buffer text = {0};
+    const char *start;
+    ssize_t n = 1;
+
+    if (fd < 0)
+        return 0;
+    buffer_printf(&text, "GET %s HTTP/1.0\r\nHost: %s\r\n\r\n", path, s->machine->ip);
+    sys_write(fd, text.data, text.len);
+    text.len = 0;
+    while (n > 0 && socket_wait(fd, POLLIN, deadline))
+        if ((n = sys_read(fd, buffer_reserve(&text, 16384), 16384)) > 0)
+            text.len += (size_t)n;
+    sys_close(fd);
+    buffer_append_u8(&text, '\0');
+    start = strstr((const char *)text.data, "\r\n\r\n");
+    if (n == 0 && start != NULL) {
+        status = atoi((const char *)text.data + strlen("HTTP/1.1 "));
+        if (body != NULL)
+            buffer_append(body, start + 4, strlen(start + 4));
+    }
+    buffer_free(&text);
+    return status;
+}
+
+struct server *
+server_leader(void)
+{
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        struct server *s = world.servers[i];
+
+        if (server_runs(s) && !s->process->is_frozen &&
+            server_page(s, "/healthz/leader", NULL) == 200)
+            return s;
+    }
+    return NULL;
+}
+
+struct server *
+server_victim(void)
+{
+    struct server *leader = sim_percent(50) ? server_leader() : NULL;
+
+    return leader != NULL ? leader : server_any();
+}

@@ -1,0 +1,192 @@
+/*
+ * settings.c - what a seed chooses before its servers start.
+ *
+ * Limits are mostly tiny, so that a few minutes meet what takes days in production.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "base/memory.h"
+#include "os/disk.h"
+#include "os/sockets.h"
+#include "world/world_int.h"
+
+#define WORDS_MOST 64
+#define KEY_FILE "/etc/seal.keys"
+
+#define PICK_TEXT(...) SIM_PICK(const char *, __VA_ARGS__)
+
+struct words {
+    const char *at[WORDS_MOST];
+    size_t n;
+};
+
+struct world world;
+struct wishes wishes;
+
+static struct words common, clustered; /* flags of all servers; of world.servers */
+static bool is_sealed;
+static uint64_t link_ns;
+
+__attribute__((format(printf, 2, 3))) static void
+add(struct words *w, const char *format, ...)
+{
+    va_list args;
+    char *word;
+
+    va_start(args, format);
+    CHECK(w->n + 1 < WORDS_MOST && vasprintf(&word, format, args) >= 0);
+    va_end(args);
+    w->at[w->n++] = word;
+}
+
+static void
+add_all(struct words *w, const char *const *more)
+{
+    for (; *more != NULL; more++)
+        add(w, "%s", *more);
+}
+
+static void
+choose_storage(void)
+{
+    add(&common, "--segment-size=1MiB");
+    add(&common, "--plugin-option=lmdb.map_size=64MB");
+    add(&common, "--plugin-option=lmdb.copy_step=%s", PICK_TEXT("4kB", "64kB", "4MB"));
+    add(&common, "--wal-keep-bytes=%s", PICK_TEXT("0", "0", "1GiB"));
+    add(&common, "--segment-max-age-sec=%s", PICK_TEXT("0", "1", "2", "10"));
+    add(&common, "--memory-limit=%s", PICK_TEXT("64MiB", "64MiB", "256MiB"));
+    add(&common, "--checkpoint-interval=%s", PICK_TEXT("300ms", "1s", "3s", "10s", "15m"));
+    add(&common, "--checkpoint-bytes=%s", PICK_TEXT("64KiB", "64MiB"));
+    add(&common, "--history-retention=%s", PICK_TEXT("0", "2s", "10s", "1h", "1h"));
+    add(&common, "--upload-max-age=%s", PICK_TEXT("50ms", "200ms", "2s", "10s"));
+    add(&common, "--upload-window=%" PRIu64, sim_between(1, 4));
+    add(&common, "--upload-segment-size=%s", PICK_TEXT("64KiB", "4MiB"));
+    add(&common, "--leadership-lease=%s", PICK_TEXT("1s", "2s", "6s"));
+    add(&common, "--object-store-timeout=4s");
+    if (is_sealed)
+        add(&common, "--plugin-option=seal.refresh=1s");
+}
+
+static void
+choose_service(void)
+{
+    add(&common, "--bcrypt-cost=4");
+    add(&common, "--call-key-prefix=/_call/");
+    add(&common, "--watch-progress-notify-interval=%s", PICK_TEXT("300ms", "1s", "5s"));
+    add(&common, "--shutdown-grace=1s");
+    add(&common, "--threads=%d", SIM_PICK(int, 1, 1, 2));
+    add(&common, "--commit-delay=%s", PICK_TEXT("0", "2ms"));
+}
+
+static void
+choose_cluster(void)
+{
+    world.election_ns = SIM_PICK(uint64_t, 500, 1000, 1000, 2000) * MILLISECOND;
+    world.member_wait_ns = SIM_PICK(uint64_t, 4, 12, 12) * SECOND;
+    world.waits_forever = sim_percent(60);
+    add(&clustered, "--election-timeout=%" PRIu64, world.election_ns / MILLISECOND);
+    add(&clustered, "--follower-wait-mode=%s",
+        PICK_TEXT("quorum", "quorum", "quorum", "all", "none"));
+    add(&clustered, "--peer-check-interval=%s", PICK_TEXT("5s", "1m"));
+    if (world.waits_forever)
+        add(&clustered, "--member-wait=forever");
+    else
+        add(&clustered, "--member-wait=%" PRIu64 "s", world.member_wait_ns / SECOND);
+}
+
+void
+settings_prepare(struct machine *m)
+{
+    static const char keys[] = "one:MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n";
+    static struct machine *earlier[SIM_MACHINES];
+
+    earlier[m->index] = m;
+    for (unsigned i = 0; i < m->index; i++)
+        link_between(m, earlier[i])->delay_ns = link_between(earlier[i], m)->delay_ns =
+            link_ns;
+    if (is_sealed)
+        disk_put_file(m->disk, KEY_FILE, keys, sizeof keys - 1, 0600);
+    if (m != world.operator)
+        machine_set_drift(m, (int32_t)sim_below(2 * world.drift_ppm + 1) -
+                                 (int32_t)world.drift_ppm);
+}
+
+void
+settings_choose(void)
+{
+    unsigned n = SIM_PICK(unsigned, 1, 1, 2, 3, 3, 3, 3, 3, 4, 5);
+
+    world.n_servers = wishes.servers != 0 ? wishes.servers : n;
+    world.is_cluster = world.n_servers > 1 || sim_percent(20);
+    world.has_bucket = world.is_cluster || sim_percent(70);
+    world.commits_by_upload = !world.is_cluster && world.has_bucket && sim_percent(60);
+    world.chaos_ns = SIM_PICK(uint64_t, 30, 60, 120, 300) * SECOND;
+    n = SIM_PICK(unsigned, 5, 20, 20, 20, 60);
+    world.request_rate = wishes.rate != 0 ? wishes.rate : n;
+    world.drift_ppm = SIM_PICK(uint32_t, 0, 100, 10000);
+    is_sealed = world.has_bucket && sim_percent(25);
+    link_ns = SIM_PICK(uint64_t, 0, 500000, 5 * MILLISECOND);
+
+    choose_storage();
+    choose_service();
+    if (world.has_bucket)
+        add(&clustered, "--object-store=" STORE_URL);
+    if (world.is_cluster)
+        choose_cluster();
+    else if (world.has_bucket && !world.commits_by_upload)
+        add(&clustered, "--wal-sync-upload=false");
+
+    disk_health(world.operator->disk)->volume_bytes = UINT64_C(1) << 30;
+    settings_prepare(world.operator);
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        char name[16];
+
+        snprintf(name, sizeof name, "n%u", i + 1);
+        world.servers[i] = server_new(name);
+    }
+    world.servers[world.n_servers - 1]->is_replica = world.n_servers > 2 && sim_percent(20);
+    sim_note("seed %" PRIu64 ": %u servers, %u requests a second, %" PRIu64
+             " s of faults, clocks drift by up to %" PRIu32 " ppm",
+             world.seed, world.n_servers, world.request_rate, world.chaos_ns / SECOND,
+             world.drift_ppm);
+}
+
+const char *const *
+settings_command(const struct server *s)
+{
+    struct words *w = mem_zalloc(sizeof *w);
+    const char *ip = s->machine->ip;
+
+    add(w, "run");
+    add(w, "--name=%s", s->name);
+    add(w, "--listen=%s:%d", ip, CLIENT_PORT);
+    add(w, "--metrics-addr=%s:%d", ip, PROBE_PORT);
+    add_all(w, common.at);
+    if (s->own_flags != NULL) {
+        add_all(w, s->own_flags);
+        return w->at;
+    }
+    add(w, "--data-dir=" DATA_DIR);
+    add_all(w, clustered.at);
+    if (world.is_cluster)
+        add(w, "--peer-listen=%s:%d", ip, PEER_PORT);
+    if (s->is_replica)
+        add(w, "--replica");
+    if (s->is_moved)
+        add(w, "--moved");
+    return w->at;
+}
+
+char *const *
+settings_environment(void)
+{
+    static char key_file[] = "T4_OBJECT_STORE_ENCRYPTION_KEY_FILE=" KEY_FILE;
+    static char *const variables[] = {key_file, NULL};
+
+    return is_sealed ? variables : variables + 1;
+}

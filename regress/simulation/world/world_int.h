@@ -1,0 +1,46 @@
+/*
+ * world_int.h - what the main program and the files of this folder share.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef SIMULATION_WORLD_INT_H
+#define SIMULATION_WORLD_INT_H
+
+#include "world/world.h"
+
+/* What the command line fixes.  The seed chooses whatever is 0 or NULL. */
+struct wishes {
+    unsigned servers, rate;
+    const char *only; /* names of faults and operations, between commas */
+};
+
+extern struct wishes wishes;
+
+/* --- settings.c ---------------------------------------------------------------------- */
+
+/* Fills `world`, and makes its servers. */
+void settings_choose(void);
+/* Gives a new machine what every server needs. */
+void settings_prepare(struct machine *m);
+/* The words after `t4`, up to a NULL. */
+const char *const *settings_command(const struct server *s);
+/* The variables of every process. */
+char *const *settings_environment(void);
+
+/* --- faults.c ------------------------------------------------------------------------ */
+
+/* Returns when world.chaos_ns has passed, and the last fault and operation have ended. */
+void faults_run(void);
+/* Cripples a minority for as long as the others need to serve again. */
+void faults_cripple_minority(void);
+/* Is that a fault or an operation? */
+bool faults_know(const char *name);
+
+/* --- network_faults.c ---------------------------------------------------------------- */
+
+enum cut_way { CUT_IN = 1, CUT_OUT = 2, CUT_BOTH = 3 };
+
+/* Cuts a server off from the other servers whose bits are set in `others`; -1 undoes it. */
+void network_cut(const struct server *s, unsigned others, enum cut_way way, int change);
+
+#endif
