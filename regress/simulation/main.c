@@ -61,7 +61,7 @@ operate(void *arg)
     sim_note("the faults and operations are over");
     world.is_calm = true;
     clients_end();
-    trace_pass();
+    run_pass();
 }
 
 static void
@@ -86,11 +86,12 @@ run_seed(struct job *j)
     setrlimit(RLIMIT_CPU, &(struct rlimit){CPU_SECONDS_MOST, CPU_SECONDS_MOST + 5});
     sigaction(SIGXCPU, &action, NULL);
     if (getenv("ASAN_OPTIONS") == NULL) { /* a sanitizer's report says more */
-        sigaltstack(&(stack_t){.ss_sp = signal_stack, .ss_size = sizeof signal_stack}, NULL);
+        sigaltstack(&(stack_t){.ss_sp = signal_stack, .ss_size = sizeof signal_stack},
+                    NULL);
         sigaction(SIGSEGV, &action, NULL);
         sigaction(SIGABRT, &action, NULL);
     }
-    trace_begin(j->seed, &j->outcome, timeline);
+    run_begin(j->seed, &j->outcome, timeline);
     descriptors_take_streams();
     world.seed = j->seed;
     world.operator= machine_new("operator");
@@ -123,11 +124,12 @@ report(const struct job *j, int status)
     if (!o->has_passed && o->check[0] == '\0')
         printf("seed %" PRIu64 " failed: crash: wait status 0x%x\n", j->seed, status);
     else if (!o->has_passed)
-        printf("seed %" PRIu64 " failed at %.3f s: %s: %s\n", j->seed, (double)o->ns / SECOND,
-               o->check, o->text);
+        printf("seed %" PRIu64 " failed at %.3f s: %s: %s\n", j->seed,
+               (double)o->ns / SECOND, o->check, o->text);
     if (!o->has_passed && !options.replays)
         printf("  replay it: make check-simulation SEED=%" PRIu64 "%s%.*s%s\n", j->seed,
-               options.wishes.len > 0 ? " SIMULATION_FLAGS='" : "", (int)options.wishes.len,
+               options.wishes.len > 0 ? " SIMULATION_FLAGS='" : "",
+               (int)options.wishes.len,
                options.wishes.len > 0 ? (const char *)options.wishes.data : "",
                options.wishes.len > 0 ? "'" : "");
     if (options.replays || options.lists)
@@ -187,8 +189,8 @@ sum_up(void)
                i + 1 < n ? ", " : "\n");
     printf("%" PRIu64 " seeds, %" PRIu64 " failed: %.2f simulated hours in %.0f s of CPU "
            "time, %.0f times as fast as real time\n",
-           total.seeds, total.failures, (double)total.ns / SECOND / 3600, total.cpu_seconds,
-           (double)total.ns / SECOND / total.cpu_seconds);
+           total.seeds, total.failures, (double)total.ns / SECOND / 3600,
+           total.cpu_seconds, (double)total.ns / SECOND / total.cpu_seconds);
 }
 
 /* --- the command line ---------------------------------------------------------------- */

@@ -405,7 +405,7 @@ disk_id(const struct disk *d)
 }
 
 uint64_t
-disk_free_bytes(const struct disk *d)
+disk_space_left(const struct disk *d)
 {
     uint64_t taken = d->used_bytes + d->health.foreign_bytes;
 

@@ -33,7 +33,7 @@ struct disk *disk_new(void);
 struct disk_health *disk_health(struct disk *d);
 /* Ends a hang. */
 void disk_resume(struct disk *d);
-uint64_t disk_free_bytes(const struct disk *d);
+uint64_t disk_space_left(const struct disk *d);
 /* Call it after the machine's processes have ended.  Unsynced writes may be lost or torn. */
 void disk_lose_power(struct disk *d);
 

@@ -54,7 +54,7 @@ file_open(struct inode *i, int flags)
 {
     struct file *f = mem_zalloc(sizeof *f);
 
-    f->descriptor = (struct descriptor){&file_kind, flags};
+    f->descriptor = (struct descriptor){&file_kind, .flags = flags};
     f->inode = i;
     f->next = i->files;
     i->files = f;
@@ -145,7 +145,7 @@ static uint64_t
 room_for(const struct inode *i)
 {
     return i->is_in_memory ? FILE_BYTES_MOST
-                           : MIN(FILE_BYTES_MOST, i->charged + disk_free_bytes(i->disk));
+                           : MIN(FILE_BYTES_MOST, i->charged + disk_space_left(i->disk));
 }
 
 static int
@@ -166,7 +166,7 @@ write_now(struct inode *i, const void *data, size_t n, uint64_t offset)
         return 0;
     if (disk_fails(i->disk, h->failing_writes))
         return -EIO;
-    if (offset >= room || (h->copies_on_write && disk_free_bytes(i->disk) == 0))
+    if (offset >= room || (h->copies_on_write && disk_space_left(i->disk) == 0))
         return no_space(i);
     n = MIN(n, room - offset);
     content_write(&i->content, data, n, offset);

@@ -29,8 +29,8 @@ struct outcome {
 };
 
 /* `timeline` may be NULL. */
-void trace_begin(uint64_t seed, struct outcome *outcome, FILE *timeline);
-_Noreturn void trace_pass(void);
+void run_begin(uint64_t seed, struct outcome *outcome, FILE *timeline);
+_Noreturn void run_pass(void);
 /* Adds to the entry with that name, or makes one. */
 void counts_add(struct count counts[COUNTS_MOST], const char *name, uint64_t n);
 

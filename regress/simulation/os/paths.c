@@ -71,7 +71,7 @@ create(struct place *p, mode_t mode)
 {
     struct inode *i;
 
-    if (S_ISDIR(mode) && !p->folder->is_in_memory && disk_free_bytes(own_disk()) == 0)
+    if (S_ISDIR(mode) && !p->folder->is_in_memory && disk_space_left(own_disk()) == 0)
         return -ENOSPC;
     i = inode_new(p->folder, mode);
     names_change(NULL, p, i);
@@ -360,8 +360,8 @@ describe_volume(const struct inode *i, struct statvfs *out)
         .f_bsize = PAGE_BYTES,
         .f_frsize = PAGE_BYTES,
         .f_blocks = disk_health(i->disk)->volume_bytes / PAGE_BYTES,
-        .f_bfree = disk_free_bytes(i->disk) / PAGE_BYTES,
-        .f_bavail = disk_free_bytes(i->disk) / PAGE_BYTES,
+        .f_bfree = disk_space_left(i->disk) / PAGE_BYTES,
+        .f_bavail = disk_space_left(i->disk) / PAGE_BYTES,
         .f_fsid = disk_id(i->disk),
         .f_namemax = NAME_MAX,
     };

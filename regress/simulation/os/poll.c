@@ -30,8 +30,9 @@ struct interest {
     struct descriptor *target; /* NULL once it is closed */
     struct interest *next_member, *next_of_target;
     struct epoll_event wanted;
-    bool is_armed;    /* EPOLLONESHOT clears it */
-    bool may_be_ready; /* it has changed since it was reported, or it is level-triggered */
+    bool is_armed; /* EPOLLONESHOT clears it */
+    bool
+        may_be_ready; /* it has changed since it was reported, or it is level-triggered */
 };
 
 /* --- interests ----------------------------------------------------------------------- */
@@ -103,7 +104,8 @@ deadline_of(int timeout_ms)
 static unsigned
 poller_events(struct descriptor *d)
 {
-    for (struct interest *i = ((struct poller *)d)->members; i != NULL; i = i->next_member)
+    for (struct interest *i = ((struct poller *)d)->members; i != NULL;
+         i = i->next_member)
         if (ready_events(i) != 0)
             return POLLIN;
     return 0;
@@ -297,8 +299,8 @@ counter_events(struct descriptor *d)
 
 SYS(int, eventfd, unsigned value, int flags)
 {
-    static const struct descriptor_kind kind = {close_counter, read_counter, write_counter,
-                                                .events = counter_events};
+    static const struct descriptor_kind kind = {close_counter, read_counter,
+                                                write_counter, .events = counter_events};
     struct counter *c = mem_alloc(sizeof *c);
 
     CHECK(flags & EFD_NONBLOCK);

@@ -68,7 +68,8 @@ machine_address(const struct machine *m)
 struct machine *
 machine_at(uint32_t address)
 {
-    return address - FIRST_ADDRESS < n_machines ? machines[address - FIRST_ADDRESS] : NULL;
+    return address - FIRST_ADDRESS < n_machines ? machines[address - FIRST_ADDRESS]
+                                                : NULL;
 }
 
 void

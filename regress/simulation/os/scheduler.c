@@ -71,7 +71,7 @@ time_pass(uint64_t ns)
 static struct due {
     uint64_t when, serial;
     struct timer *timer;
-} *heap;
+} * heap;
 static size_t n_timers, heap_room;
 static uint64_t timer_serial;
 

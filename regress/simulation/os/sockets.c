@@ -18,6 +18,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 
 #include "base/assert.h"
 #include "base/memory.h"
@@ -349,8 +350,8 @@ socket_events(struct descriptor *d)
     }
 }
 
-static const struct descriptor_kind socket_kind = {close_socket, read_socket, write_socket,
-                                                   .events = socket_events};
+static const struct descriptor_kind socket_kind = {close_socket, read_socket,
+                                                   write_socket, .events = socket_events};
 
 int
 socket_ioctl(struct descriptor *d, unsigned long request, void *arg)
@@ -530,7 +531,8 @@ SYS(int, getsockopt, int fd, int level, int name, int *value, socklen_t *length)
 SYS(int, getaddrinfo, const char *host, const char *port, const struct addrinfo *hints,
     struct addrinfo **out)
 {
-    struct sockaddr_in a = {.sin_family = AF_INET, .sin_port = htons((uint16_t)atoi(port))};
+    struct sockaddr_in a = {.sin_family = AF_INET,
+                            .sin_port = htons((uint16_t)atoi(port))};
 
     (void)hints;
     if (host == NULL || inet_pton(AF_INET, host, &a.sin_addr) != 1)

@@ -27,11 +27,13 @@ t4_plugin_entry_fn dir_plugin_entry, lmdb_plugin_entry, lua_plugin_entry,
 static struct library {
     const char *path;
     t4_plugin_entry_fn *entry;
-} libraries[] = {
-    {PLUGIN_DIR "/dir.so", dir_plugin_entry},   {PLUGIN_DIR "/lmdb.so", lmdb_plugin_entry},
-    {PLUGIN_DIR "/lua.so", lua_plugin_entry},   {PLUGIN_DIR "/rbac.so", rbac_plugin_entry},
-    {PLUGIN_DIR "/seal.so", seal_plugin_entry}, {PLUGIN_DIR "/sim.so", store_plugin_entry},
-    {NULL, NULL}};
+} libraries[] = {{PLUGIN_DIR "/dir.so", dir_plugin_entry},
+                 {PLUGIN_DIR "/lmdb.so", lmdb_plugin_entry},
+                 {PLUGIN_DIR "/lua.so", lua_plugin_entry},
+                 {PLUGIN_DIR "/rbac.so", rbac_plugin_entry},
+                 {PLUGIN_DIR "/seal.so", seal_plugin_entry},
+                 {PLUGIN_DIR "/sim.so", store_plugin_entry},
+                 {NULL, NULL}};
 
 void
 plugins_install(struct machine *m)
@@ -79,7 +81,8 @@ struct tls_session {
 };
 
 t4_status
-mutual_open(const struct peers_settings *set, struct mutual_tls **out, struct error *error)
+mutual_open(const struct peers_settings *set, struct mutual_tls **out,
+            struct error *error)
 {
     (void)set;
     (void)error;

@@ -67,7 +67,7 @@ sim_random_bytes(void *out, size_t n)
 /* --- the timeline -------------------------------------------------------------------- */
 
 void
-trace_begin(uint64_t seed, struct outcome *into, FILE *lines)
+run_begin(uint64_t seed, struct outcome *into, FILE *lines)
 {
     state = seed;
     state = draw(); /* or the next seed would draw nearly the same sequence */
@@ -152,7 +152,7 @@ leave(void)
 }
 
 void
-trace_pass(void)
+run_pass(void)
 {
     outcome->has_passed = true;
     leave();

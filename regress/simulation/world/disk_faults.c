@@ -141,7 +141,7 @@ fill(struct server *s, struct disk_health *h)
 
     trouble_begin(TROUBLE_FULL_DISK);
     h->foreign_bytes +=
-        disk_free_bytes(disk_of(s)) - MIN(left, disk_free_bytes(disk_of(s)));
+        disk_space_left(disk_of(s)) - MIN(left, disk_space_left(disk_of(s)));
     h->copies_on_write = sim_percent(30);
     /* It may exit if an overwrite fails, or if it has to set up its directory. */
     s->may_exit = h->copies_on_write || s->is_damaged || is_taken;

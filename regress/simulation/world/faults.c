@@ -29,7 +29,7 @@ static struct record {
     size_t n;
     struct span {
         uint64_t from, to; /* SIM_NEVER while it lasts */
-    } *spans;
+    } * spans;
 } records[TROUBLES];
 
 void
@@ -184,7 +184,7 @@ set_crippled(struct server *s, enum lasting how, bool on)
     else if (how <= ALONE)
         network_cut(s, ~0u, (enum cut_way)(CUT_IN + (how - DEAF)), on ? 1 : -1);
     else if (how == STORELESS)
-        store_cut(s->machine, on);
+        store_cut_off(s->machine, on);
     else if (on)
         disk_health(s->machine->disk)->syncs_hang = true;
     else
@@ -195,8 +195,9 @@ void
 faults_cripple_minority(void)
 {
     static const char *const names[LASTING_KINDS] = {
-        "is down",         "has no power",         "is frozen",  "hears no peer",
-        "reaches no peer", "is cut off from peers", "has no store", "has a disk that hangs"};
+        "is down",       "has no power",         "is frozen",
+        "hears no peer", "reaches no peer",      "is cut off from peers",
+        "has no store",  "has a disk that hangs"};
     unsigned voters = world.n_servers - world.servers[world.n_servers - 1]->is_replica;
     struct server *victims[SERVERS_MOST];
     enum lasting kinds[SERVERS_MOST];

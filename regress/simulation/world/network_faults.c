@@ -44,7 +44,8 @@ partition(void)
     static const char *const ways[] = {"", "hears nothing from", "cannot send to",
                                        "is cut off from"};
     struct server *s = server_victim();
-    unsigned others = sim_percent(50) ? ALL_SERVERS : (unsigned)sim_below(1u << SERVERS_MOST);
+    unsigned others =
+        sim_percent(50) ? ALL_SERVERS : (unsigned)sim_below(1u << SERVERS_MOST);
     enum cut_way way = SIM_PICK(enum cut_way, CUT_IN, CUT_OUT, CUT_BOTH, CUT_BOTH);
     bool from_store = world.has_bucket && sim_percent(30);
 
@@ -54,12 +55,12 @@ partition(void)
              from_store ? ", and cannot reach the store" : "");
     network_cut(s, others, way, 1);
     if (from_store)
-        store_cut(s->machine, true);
+        store_cut_off(s->machine, true);
     let_it_last();
     sim_note("%s's links are back", s->name);
     network_cut(s, others, way, -1);
     if (from_store)
-        store_cut(s->machine, false);
+        store_cut_off(s->machine, false);
     return true;
 }
 
@@ -111,7 +112,7 @@ static bool
 reset(void)
 {
     const struct server *s = server_victim();
-    const struct machine *other = sim_percent(30) ? world.operator : server_any()->machine;
+    const struct machine *other = sim_percent(30) ? world.operator: server_any()->machine;
 
     sim_note("the connections between %s and %s are reset", s->name, other->name);
     sockets_reset(s->machine, other);

@@ -165,9 +165,9 @@ stutter(void)
     return freeze_repeatedly(10, 400);
 }
 
-const struct action process_faults[] = {
-    {"crash", 6, crash_one}, {"term", 3, stop_one},   {"all", 1, end_all},
-    {"freeze", 4, freeze},   {"stutter", 2, stutter}, {NULL, 0, NULL}};
+const struct action process_faults[] = {{"crash", 6, crash_one}, {"term", 3, stop_one},
+                                        {"all", 1, end_all},     {"freeze", 4, freeze},
+                                        {"stutter", 2, stutter}, {NULL, 0, NULL}};
 
 /* --- clocks -------------------------------------------------------------------------- */
 

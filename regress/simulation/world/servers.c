@@ -98,8 +98,8 @@ last_words(const struct sim_process *p)
 static bool
 had_to_stop(const struct server *s)
 {
-    return s->is_damaged ||
-           (s->twin != NULL && strstr(last_words(s->process), s->twin->machine->ip) != NULL);
+    return s->is_damaged || (s->twin != NULL && strstr(last_words(s->process),
+                                                       s->twin->machine->ip) != NULL);
 }
 
 static void

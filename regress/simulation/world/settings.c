@@ -13,6 +13,7 @@
 #include "base/memory.h"
 #include "os/disk.h"
 #include "os/sockets.h"
+#include "world/storage.h"
 #include "world/world_int.h"
 
 #define WORDS_MOST 64
@@ -60,7 +61,8 @@ choose_storage(void)
     add(&common, "--wal-keep-bytes=%s", PICK_TEXT("0", "0", "1GiB"));
     add(&common, "--segment-max-age-sec=%s", PICK_TEXT("0", "1", "2", "10"));
     add(&common, "--memory-limit=%s", PICK_TEXT("64MiB", "64MiB", "256MiB"));
-    add(&common, "--checkpoint-interval=%s", PICK_TEXT("300ms", "1s", "3s", "10s", "15m"));
+    add(&common, "--checkpoint-interval=%s",
+        PICK_TEXT("300ms", "1s", "3s", "10s", "15m"));
     add(&common, "--checkpoint-bytes=%s", PICK_TEXT("64KiB", "64MiB"));
     add(&common, "--history-retention=%s", PICK_TEXT("0", "2s", "10s", "1h", "1h"));
     add(&common, "--upload-max-age=%s", PICK_TEXT("50ms", "200ms", "2s", "10s"));
@@ -142,6 +144,7 @@ settings_choose(void)
         add(&clustered, "--wal-sync-upload=false");
 
     disk_health(world.operator->disk)->volume_bytes = UINT64_C(1) << 30;
+    storage_begin();
     settings_prepare(world.operator);
     for (unsigned i = 0; i < world.n_servers; i++) {
         char name[16];
@@ -149,7 +152,8 @@ settings_choose(void)
         snprintf(name, sizeof name, "n%u", i + 1);
         world.servers[i] = server_new(name);
     }
-    world.servers[world.n_servers - 1]->is_replica = world.n_servers > 2 && sim_percent(20);
+    world.servers[world.n_servers - 1]->is_replica =
+        world.n_servers > 2 && sim_percent(20);
     sim_note("seed %" PRIu64 ": %u servers, %u requests a second, %" PRIu64
              " s of faults, clocks drift by up to %" PRIu32 " ppm",
              world.seed, world.n_servers, world.request_rate, world.chaos_ns / SECOND,
