@@ -1,8 +1,10 @@
 #!/usr/bin/python3
-"""mutants.py [--check | NAME...] - the simulator must catch each wrong variant of the protocol.
+"""mutants.py [--check | NAME...] - the simulators must catch each wrong variant.
 
-A mutant replaces one piece of text in a copy of the sources. The simulator gets a minute of CPU
-time to find it, without the help of the protocol's own assertions. --check only verifies that each piece still occurs exactly once.
+A mutant replaces pieces of text in a copy of the sources. The protocol's simulator gets a minute of CPU time
+to find one of MUTANTS, without the help of the protocol's own assertions. The simulation of whole servers
+gets ten minutes for one of SERVER_MUTANTS; `make check-mutants` tells it how that was built. LIMIT sets other
+seconds. --check only verifies that each piece still occurs exactly once.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -10,6 +12,7 @@ SPDX-License-Identifier: Apache-2.0
 import os
 import pathlib
 import re
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -17,6 +20,7 @@ import tempfile
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SOURCES = {path.name: path for folder in ("src/log/replication", "regress/simulator")
            for path in (ROOT / folder).glob("*.c")}
+SIMULATION = "regress/simulation/simulation"  # in the build folder
 COMPILE = [*os.environ.get("CC", "cc").split(), "-O2", "-w", "-D_GNU_SOURCE", f"-I{ROOT}/src",
            f"-I{ROOT}/regress/simulator", "-DBASE_ASSERT_H", "-DCHECK(x)=", "-DASSERT(x)="]
 BOTH_RULES = "lower(leader_durable(c, &c->set), leader_durable(c, pending_set(c)))"
@@ -76,42 +80,115 @@ MUTANTS = {
     "invite-one-successor": ("members.c", "c->peer[c->successor].was_invited = true;", ";"),
 }
 
+LEADER = "src/log/replication/leader.c"
+VOUCHES = "|| names_us(c, &c->set))"
+LEASE_CLOCK = "core_run_lease_clock( m->core, member_leads(m) &&"
 
-def mutate(name):
-    file, correct, wrong = MUTANTS[name]
-    text, n = re.subn(r"\s+".join(map(re.escape, correct.split())), wrong, SOURCES[file].read_text())
-    if n != 1:
-        sys.exit(f"mutant {name}: {file} has {n} occurrences of `{correct}`; update {__file__}")
-    return file, text
+# Each brings back a fault that a release had. name: [(path, correct text, wrong text)...]
+SERVER_MUTANTS = {
+    "flipped-bit-splits-cluster": [
+        (LEADER, VOUCHES, "|| names_us(c, &c->set) || c->o.lost_entries)"),
+        ("src/log/replication/follower.c", "c->fetching ? 0 : find_conflict(c, m)", "0")],
+    "old-disk-leads": [(LEADER, VOUCHES, "|| names_us(c, &c->set) || !c->o.lost_entries)")],
+    "cloned-leader": [("src/api/peer/twin.c", "!n->yields && must_yield(n, &own, twin)", "false")],
+    "moved-directory-cannot-lead": [
+        ("src/node/identity.c", "cluster_incarnation(c->identity.incarnation, random_id(c->options.env))",
+         "random_id(c->options.env)")],
+    "second-merge": [
+        ("src/travel/merge_base.c", "merge_is_recorded(m, key) ?", "false ?"),
+        ("src/travel/merge_base.c", "m->has_gap = !b->was_never_merged;", "")],
+    "lease-inherits-an-old-outage": [
+        ("src/node/member.c", LEASE_CLOCK,
+         """static const struct member *debtor;
+            static uint64_t ticks;
+            bool pays = debtor == m && ticks > 0 && member_leads(m) && m->leader != 0;
+            if (member_leads(m) && m->leader == 0)
+                ticks = debtor == m ? ticks + 1 : 1, debtor = m;
+            ticks -= pays;
+            core_run_lease_clock(m->core, !pays && member_leads(m) &&""")],
+    "lease-outlives-ttl-under-reads": [
+        ("src/node/member.c", LEASE_CLOCK, "core_run_lease_clock(m->core, m->asked.head == NULL && member_leads(m) &&")],
+    "filling-follower-loses-its-checkpoint": [("src/data/hydrate/fetch.c", "h->options.check_listed == NULL", "true")],
+    "restore-blocks-cluster-while-ready": [
+        ("src/node/restore.c", "c->member != NULL && r->due_ns != 0 && now >= r->due_ns", "false")],
+    "restore-lands-after-its-client-gave-up": [("src/service/service.c", "if (!service_needs_caller(r))", "if (true)")],
+    "hand-over-to-follower-without-bucket": [
+        ("src/log/replication/members.c", "c->peer[c->successor].was_invited = true;", ";")],
+    "cut-off-server-denies-granted-permission": [
+        ("src/service/permit.c", "case ETCD_PERMISSION_DENIED: case ETCD_USER_NOT_FOUND:", "case ETCD_USER_NOT_FOUND:")],
+    "gcs-first-start": [
+        ("src/log/leadership/clustered.c", "acquire_is_passing(status) && status != T4_E_DENIED", "false"),
+        ("src/log/objectlog/store.c", "tag != NULL || (how == TRY && *tries > 1)", "tag != NULL")],
+}
 
 
-def run(folder, *argv):
-    return subprocess.run(argv, cwd=folder, stdout=subprocess.PIPE, text=True, check=False)
+def mutate(name: str) -> dict[pathlib.Path, str]:
+    """Returns the new text of each file that the mutant changes."""
+    texts: dict[pathlib.Path, str] = {}
+    for file, correct, wrong in SERVER_MUTANTS.get(name) or [MUTANTS[name]]:
+        path = SOURCES.get(file, ROOT / file)
+        texts[path], n = re.subn(r"\s+".join(map(re.escape, correct.split())), wrong,
+                                 texts.get(path) or path.read_text())
+        if n != 1:
+            sys.exit(f"mutant {name}: {file} has {n} occurrences of `{correct}`; update {__file__}")
+    return texts
 
 
-def is_caught(name, folder):
-    file, text = mutate(name)
-    objects = [other[:-1] + "o" for other in SOURCES if other != file]
+def run(*argv: str | pathlib.Path) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=False)
+
+
+def protocol_catches(name: str, folder: pathlib.Path) -> bool:
+    if not (folder / "correct").exists():
+        subprocess.run([*COMPILE, "-c", *SOURCES.values()], cwd=folder, check=True)
+        subprocess.run([*COMPILE, "-o", "correct", *(file[:-1] + "o" for file in SOURCES)], cwd=folder, check=True)
+    (path, text), = mutate(name).items()
+    objects = [other[:-1] + "o" for other in SOURCES if other != path.name]
     subprocess.run([*COMPILE, "-o", "mutant", *objects, "-x", "c", "-"], input=text, text=True,
                    cwd=folder, check=True)
-    said = run(folder, "./mutant", "hunt", os.environ.get("LIMIT", "60")).stdout.strip()
-    print("%-32s%s" % (name, said), flush=True)
+    said = run(folder / "mutant", "hunt", os.environ.get("LIMIT", "60")).stdout.strip()
+    print(f"{name:42}{said}", flush=True)
     found = re.match(r"found .*?: ([\w-]+), seed (\d+)", said)
     if found is None:
         return False
     replay = ["seed", found[2]] if found[1] == "random" else ["trace", *found.groups()]
-    if run(folder, "./correct", *replay).returncode != 0:
+    if run(folder / "correct", *replay).returncode != 0:
         sys.exit("the correct protocol fails that run too")
     return True
 
 
-def main(names):
+def build_simulation(name: str, program: pathlib.Path) -> None:
+    """The changed objects come first, so the linker leaves the correct ones in the archive."""
+    compiler, linker, inputs = (shlex.split(os.environ[f"SIMULATION_{part}"]) for part in ("CC", "LINK", "INPUTS"))
+    objects = []
+    for path, text in mutate(name).items():
+        objects.append(f"{program}-{path.stem}.o")
+        subprocess.run([*compiler, "-w", "-c", "-o", objects[-1], "-x", "c", "-"], input=text, text=True, check=True)
+        subprocess.run(["objcopy", f"--redefine-syms={SIMULATION}.names", objects[-1]], check=True)
+    subprocess.run([*linker, "-o", program, *objects, *inputs], check=True)
+
+
+def simulation_catches(name: str, folder: pathlib.Path) -> bool:
+    build_simulation(name, folder / name)
+    said = run(folder / name, f"--seconds={os.environ.get('LIMIT', '600')}").stdout
+    found = re.search(r"^seed (\d+) failed.*?: ([\w-]+): ", said, re.MULTILINE)
+    spent = re.search(r"in (\d+ s) of CPU", said)
+    outcome = f"found: {found[2]}, seed {found[1]}" if found else "NOT FOUND"
+    print(f"{name:42}{outcome}, after {spent[1] if spent else said}", flush=True)
+    if found and run(SIMULATION, f"--seed={found[1]}").returncode != 0:
+        sys.exit("the correct server fails that seed too")
+    return found is not None
+
+
+def main(names: list[str]) -> bool:
+    everything = [*MUTANTS, *SERVER_MUTANTS]
     if names == ["--check"]:
-        return all(map(mutate, MUTANTS))
+        return all(map(mutate, everything))
     with tempfile.TemporaryDirectory() as folder:
-        subprocess.run([*COMPILE, "-c", *SOURCES.values()], cwd=folder, check=True)
-        subprocess.run([*COMPILE, "-o", "correct", *pathlib.Path(folder).glob("*.o")], cwd=folder, check=True)
-        return all([is_caught(name, folder) for name in names or MUTANTS])
+        caught = [(protocol_catches if name in MUTANTS else simulation_catches)(name, pathlib.Path(folder))
+                  for name in names or everything]
+    return all(caught)
 
 
-sys.exit(0 if main(sys.argv[1:]) else 1)
+if __name__ == "__main__":
+    sys.exit(0 if main(sys.argv[1:]) else 1)

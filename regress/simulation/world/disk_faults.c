@@ -16,6 +16,7 @@
 #include "world/storage.h"
 
 #define HEALING_NS (2 * MINUTE)
+#define TWINS_MOST_NS (30 * SECOND)
 #define POLL_NS (200 * MILLISECOND)
 
 static bool is_unwell[SIM_MACHINES];
@@ -442,6 +443,22 @@ isolate(const struct server *clone, bool from_all, bool is_cut)
     }
 }
 
+/* Twins that can reach each other and the bucket must not both go on. */
+static void
+expect_one_to_exit(const struct server *clone)
+{
+    const struct sim_process *original = clone->twin->process;
+    uint64_t began = sim_now();
+
+    while (server_runs(clone) && !original->has_ended && store_is_well(clone->machine) &&
+           store_is_well(original->machine) &&
+           trouble_during(TROUBLE_SILENCE, began, sim_now()) == 0) {
+        if (sim_now() > began + TWINS_MOST_NS)
+            sim_fail("twins", "%s and its clone both keep running", clone->name);
+        sim_sleep(POLL_NS);
+    }
+}
+
 static void
 run_clone(struct server *clone)
 {
@@ -464,6 +481,7 @@ run_clone(struct server *clone)
         sim_wait_for_end(clone->process, sim_now() + 2 * SECOND);
         trouble_end(TROUBLE_SILENCE);
     }
+    expect_one_to_exit(clone);
     world.clone = NULL;
     server_end(clone, SIGKILL);
 }
