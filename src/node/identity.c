@@ -171,6 +171,19 @@ identity_text(void *arg, const struct env_stat *st, struct buffer *out)
     text_end(out);
 }
 
+/*
+ * Makes the name of a new data directory durable.  This may fail without harm: we may not be
+ * allowed to read the parent of a directory that was prepared for us.
+ */
+static void
+sync_parent(const struct core *c)
+{
+    char *parent = env_path(c->data_dir, "..");
+
+    c->options.env->sync_dir(c->options.env->state, parent, NULL);
+    mem_free(parent);
+}
+
 t4_status
 identity_write(struct core *c, struct error *error)
 {
@@ -179,6 +192,8 @@ identity_write(struct core *c, struct error *error)
 
     if (status != T4_OK)
         return status;
+    if (c->identity.fresh)
+        sync_parent(c);
     place_write(c);
     c->identity.fresh = false;
     return T4_OK;
