@@ -30,7 +30,9 @@ struct world world;
 struct wishes wishes;
 
 static struct words common, clustered; /* flags of all servers; of world.servers */
+static struct machine *machines[SIM_MACHINES];
 static bool is_sealed;
+static unsigned current_key;
 static uint64_t link_ns;
 
 __attribute__((format(printf, 2, 3))) static void
@@ -101,18 +103,38 @@ choose_cluster(void)
         add(&clustered, "--member-wait=%" PRIu64 "s", world.member_wait_ns / SECOND);
 }
 
+/* Every version of the file has both keys, because a disk may go back to an earlier one. */
+static void
+put_keys(const struct machine *m)
+{
+    static const char *const keys[] = {
+        "one:MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=",
+        "two:ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA="};
+    char text[128];
+    int n =
+        snprintf(text, sizeof text, "%s\n%s\n", keys[current_key], keys[!current_key]);
+
+    disk_put_file(m->disk, KEY_FILE, text, (size_t)n, 0600);
+}
+
+bool
+settings_rotate_key(void)
+{
+    current_key = !current_key;
+    for (unsigned i = 0; is_sealed && i < SIM_MACHINES && machines[i] != NULL; i++)
+        put_keys(machines[i]);
+    return is_sealed;
+}
+
 void
 settings_prepare(struct machine *m)
 {
-    static const char keys[] = "one:MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n";
-    static struct machine *earlier[SIM_MACHINES];
-
-    earlier[m->index] = m;
+    machines[m->index] = m;
     for (unsigned i = 0; i < m->index; i++)
-        link_between(m, earlier[i])->delay_ns = link_between(earlier[i], m)->delay_ns =
+        link_between(m, machines[i])->delay_ns = link_between(machines[i], m)->delay_ns =
             link_ns;
     if (is_sealed)
-        disk_put_file(m->disk, KEY_FILE, keys, sizeof keys - 1, 0600);
+        put_keys(m);
     if (m != world.operator)
         machine_set_drift(m, (int32_t)sim_below(2 * world.drift_ppm + 1) -
                                  (int32_t)world.drift_ppm);

@@ -57,6 +57,9 @@ struct world {
 
 extern struct world world;
 
+/* Makes another key the one that seals new objects.  False: the store is not sealed. */
+bool settings_rotate_key(void);
+
 /* --- servers.c ----------------------------------------------------------------------- */
 
 /* A server on a new machine.  It is not one of world.servers, and does not run yet. */

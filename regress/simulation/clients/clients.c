@@ -1,0 +1,220 @@
+/*
+ * clients.c - chooses the clients of a run, paces them, and makes the checks at its end.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <signal.h>
+
+#include "base/memory.h"
+#include "clients/clients.h"
+
+enum need { NEEDS_NOTHING, NEEDS_SCRIPTS, NEEDS_AUTH };
+
+static const struct workload {
+    const char *name;
+    void (*step)(struct server *home);
+    unsigned percent;  /* of the seeds have it */
+    unsigned weight;   /* its share of the requests */
+    unsigned requests; /* of one step, roughly */
+    unsigned
+        tasks; /* 0: one for each server, so that a dead one does not stop the load */
+    enum need need;
+} workloads[] = {
+    {"writer", writer_step, 100, 40, 1, 0, NEEDS_NOTHING},
+    {"reader", reader_step, 100, 30, 1, 0, NEEDS_NOTHING},
+    {"watcher", watcher_step, 60, 5, 4, 1, NEEDS_NOTHING},
+    {"leaser", lease_step, 70, 10, 3, 2, NEEDS_NOTHING},
+    {"locker", lock_step, 50, 15, 3, 3, NEEDS_NOTHING},
+    {"counter", counter_step, 80, 10, 2, 2, NEEDS_SCRIPTS},
+    {"loader", module_step, 50, 3, 4, 1, NEEDS_SCRIPTS},
+    {"grantor", permission_step, 100, 10, 8, 2, NEEDS_AUTH},
+};
+
+#define WORKLOADS (sizeof workloads / sizeof *workloads)
+
+struct client {
+    const struct workload *workload;
+    struct server *home;
+    uint64_t interval_ns; /* between the starts of two steps, on average */
+};
+
+struct clients clients;
+
+/* Steps begin at multiples of this.  At a low rate, requests would otherwise never overlap. */
+static uint64_t beat_ns;
+static unsigned n_running;
+static struct waiters stopping, stopped;
+
+void
+nap(uint64_t low_ms, uint64_t high_ms)
+{
+    sim_sleep(sim_between(low_ms * MILLISECOND, high_ms * MILLISECOND));
+}
+
+static struct server *
+or_its_clone(struct server *s)
+{
+    return world.clone != NULL && world.clone->twin == s && sim_percent(50) ? world.clone
+                                                                            : s;
+}
+
+struct server *
+client_server(void)
+{
+    return or_its_clone(server_any());
+}
+
+void
+clients_see_log(const struct server *s, const char *line)
+{
+    if (s->own_flags == NULL)
+        rewinds_see_log(s, line);
+}
+
+/* --- the beginning ------------------------------------------------------------------- */
+
+static void
+run_client(void *arg)
+{
+    const struct client *c = arg;
+
+    for (uint64_t next = sim_now();;) {
+        next += sim_between(1, 2 * c->interval_ns);
+        sim_wait(&stopping, next / beat_ns * beat_ns);
+        if (clients.are_stopping)
+            break;
+        c->workload->step(or_its_clone(c->home));
+        /* It catches up on one second at most. */
+        if (next + SECOND < sim_now())
+            next = sim_now() - SECOND;
+    }
+    mem_free(arg);
+    n_running--;
+    sim_wake_all(&stopped);
+}
+
+static void
+start_clients(void)
+{
+    unsigned weights[WORKLOADS], total = 0;
+
+    for (size_t i = 0; i < WORKLOADS; i++) {
+        const struct workload *w = &workloads[i];
+        bool can_run = w->need == NEEDS_AUTH      ? clients.has_auth
+                       : w->need == NEEDS_SCRIPTS ? clients.has_scripts
+                                                  : true;
+
+        weights[i] = can_run && sim_percent(w->percent) ? w->weight : 0;
+        weights[i] *= SIM_PICK(unsigned, 1, 1, 3);
+        total += weights[i];
+    }
+    for (size_t i = 0; i < WORKLOADS; i++) {
+        const struct workload *w = &workloads[i];
+        unsigned tasks = w->tasks != 0 ? w->tasks : world.n_servers + 1;
+
+        for (unsigned j = 0; j < tasks && weights[i] > 0; j++, n_running++) {
+            struct client *c = mem_alloc(sizeof *c);
+
+            *c = (struct client){w, world.servers[j % world.n_servers],
+                                 SECOND * tasks * w->requests * total /
+                                     (world.request_rate * weights[i])};
+            sim_start(w->name, run_client, c);
+        }
+    }
+}
+
+/* No fault may lose the set-up, so it goes to the store. */
+static void
+set_up(void)
+{
+    T4__V1__WindowRequest upload = T4__V1__WINDOW_REQUEST__INIT;
+
+    if (sim_percent(50))
+        scripts_set_up();
+    if (sim_percent(40))
+        users_set_up();
+    clients_expect_service("the set-up");
+    clients.set_up_revision = history_floor();
+    ask_or_fail("Branch/Window", &upload);
+}
+
+void
+clients_begin(void)
+{
+    beat_ns = SIM_PICK(uint64_t, 1, 100 * MILLISECOND, 250 * MILLISECOND);
+    clients.padding = SIM_PICK(size_t, 200, 3000, 3000, PADDING_MOST);
+    clients_expect_service("the first start");
+    for (unsigned i = 0; i < world.n_servers; i++)
+        sim_start("historian", watch_everything, world.servers[i]);
+    set_up();
+    for (unsigned i = 0; i < world.n_servers; i++)
+        sim_start("monitor", service_monitor, world.servers[i]);
+    start_clients();
+}
+
+/* --- the end ------------------------------------------------------------------------- */
+
+static void
+compare_servers(void)
+{
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        struct server *s = world.servers[i];
+        /* These reads may be the first to meet a flipped bit, which costs a restart. */
+        uint64_t deadline = sim_now() + MINUTE;
+
+        for (;; nap(1000, 1000)) {
+            struct call c = {.server = s, .patience_ns = 20 * SECOND};
+
+            if (get(&c, &(struct reading){.span = span_of_prefix("/")}, false) &&
+                compare_hash(s, history_floor()))
+                break;
+            if (sim_now() > deadline)
+                sim_fail("final-read", "%s or its hash fails: %s", c.name, c.message);
+        }
+    }
+    if (!history_await(history_floor(), 10 * SECOND))
+        sim_fail("history-incomplete",
+                 "the watches end at revision %" PRId64 " of %" PRId64, history_known(),
+                 history_floor());
+}
+
+static void
+stop_servers(void)
+{
+    bool at_once = sim_percent(50);
+
+    clients.watches_are_stopping = true;
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        world.servers[i]->may_exit = true;
+        if (at_once && server_runs(world.servers[i]))
+            sim_signal(world.servers[i]->process, SIGTERM);
+    }
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        struct server *s = world.servers[i];
+
+        if (!at_once)
+            server_end(s, SIGTERM);
+        else if (!sim_wait_for_end(s->process, sim_now() + MINUTE))
+            sim_fail("stop-hangs", "%s still runs a minute after SIGTERM", s->name);
+        if (s->process->exit_status != 0 && !s->is_damaged)
+            sim_fail("exit", "%s ended with status %d after SIGTERM", s->name,
+                     s->process->exit_status);
+    }
+}
+
+void
+clients_end(void)
+{
+    clients_expect_service("the faults");
+    clients.are_stopping = true;
+    sim_wake_all(&stopping);
+    while (n_running > 0)
+        sim_wait(&stopped, SIM_NEVER);
+    leases_check_end();
+    compare_servers();
+    stop_servers();
+    collect_garbage();
+    verify_store(NULL);
+    copies_check();
+}

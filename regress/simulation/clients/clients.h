@@ -1,0 +1,126 @@
+/*
+ * clients.h - what the clients, the operations and the checks share.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef SIMULATION_CLIENTS_H
+#define SIMULATION_CLIENTS_H
+
+#include "clients/history.h"
+
+#define PADDING_MOST 40000
+#define TOKEN_BYTES 512
+/* Only below this prefix may a value be written twice, by an undo or a partial restore. */
+#define RESTORABLE "/p/"
+/* Keys with leases sort last, so that a check can leave them out. */
+#define LEASED "/z/"
+
+struct clients {
+    bool has_auth, has_scripts;
+    size_t padding;          /* of the largest values */
+    int64_t set_up_revision; /* older states lack the scripts */
+    bool are_stopping, watches_are_stopping;
+};
+
+extern struct clients clients;
+
+/* --- clients.c ----------------------------------------------------------------------- */
+
+void nap(uint64_t low_ms, uint64_t high_ms);
+/* Any server, or a clone. */
+struct server *client_server(void);
+
+/* --- session.c: calls as root, whose errors are judged ------------------------------- */
+
+void *ask(struct call *c, const char *method, const void *request);
+void ask_begin(struct call *c, const char *method, const void *request);
+void *ask_end(struct call *c);
+/* For the set-up, when nothing may fail. */
+void ask_or_fail(const char *method, const void *request);
+bool log_in(struct server *s, const char *user, char token[TOKEN_BYTES]);
+/* The value of a metric on a server's page, or -1. */
+int64_t metric_in(const struct buffer *page, const char *name);
+
+/* --- keys.c: requests that are checked against the history --------------------------- */
+
+/* Returns its revision, or 0. */
+int64_t put(struct call *c, const char *key, size_t padding, int64_t lease);
+/* The same in two steps. */
+struct value put_begin(struct call *c, const char *key, size_t padding, int64_t lease);
+int64_t put_end(struct call *c, const char *key, struct value *v);
+/* `r` is the question, and then has the answer, until the caller waits. */
+bool get(struct call *c, struct reading *r, bool is_serializable);
+bool delete_span(struct call *c, struct span span);
+Etcdserverpb__RangeRequest range_request(const struct reading *r);
+bool write_many(void);
+
+/* --- workloads: each function does one step ------------------------------------------ */
+
+void writer_step(struct server *home);
+void reader_step(struct server *home);
+void watcher_step(struct server *home);
+void lease_step(struct server *home);
+void lock_step(struct server *home);
+void counter_step(struct server *home);
+void module_step(struct server *home);
+void permission_step(struct server *home);
+
+/* A task that watches all keys on one server. */
+void watch_everything(void *server);
+void scripts_set_up(void);
+void scripts_check_events(const struct row *events, size_t n);
+void users_set_up(void);
+void leases_check_end(void);
+
+/* --- service.c: does the cluster work when it must? ---------------------------------- */
+
+/* A point on a clock that runs only while one leader demonstrably works. */
+struct service_mark {
+    uint64_t term, served_ns;
+};
+
+void service_saw(const struct server *s, uint64_t term, bool has_written);
+struct service_mark service_mark(void);
+/* For how long has the newest leader worked since then, at least? */
+uint64_t service_since(struct service_mark mark);
+/* The longest time that a round trip to a server, its disk and the store takes without faults. */
+uint64_t usual_latency(void);
+/* A task that checks one server while it takes no writes. */
+void service_monitor(void *server);
+
+/* --- operations ---------------------------------------------------------------------- */
+
+bool restore_all(void);
+bool restore_keys(void);
+bool read_past(void);
+bool merge_both_ways(void);
+bool fork_branch(void);
+bool copy_database(void);
+bool save_snapshot(void);
+bool move_leader(void);
+bool replace_member(void);
+
+/* False: the server did not answer. */
+bool compare_hash(struct server *s, int64_t revision);
+/* Runs `t4 verify --deep`.  `flag` may be NULL. */
+void verify_store(const char *flag);
+void collect_garbage(void);
+
+/* --- spares.c: further servers, for branches and copies ------------------------------ */
+
+struct spare {
+    struct server *server;
+    char token[TOKEN_BYTES];
+    char flags[3][64];
+    const char *words[4];
+};
+
+/* Makes the spare's machine if it has none yet. */
+struct machine *spare_machine(struct spare *s, const char *name);
+/* Starts it in /data/DIR.  False: it has not become ready, and has been stopped. */
+bool spare_start(struct spare *s, const char *dir, bool uses_bucket, const char *flag);
+struct call spare_call(struct spare *s);
+/* Serves the forks, copies and snapshots that were kept, and compares them with the model. */
+void copies_check(void);
+
+#endif

@@ -1,0 +1,227 @@
+/*
+ * copies.c - forks, copies and snapshots, and the spare servers that serve them.
+ *
+ * Each must hold the state of its revision, whatever has happened to the database since.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "clients/clients.h"
+#include "os/disk.h"
+
+#define SNAPSHOT_FILE "/data/snapshot.db"
+
+/* The first of each kind is kept until the end.  Starting a server costs too much for more. */
+static struct {
+    bool is_taken, is_complete;
+    char name[16];
+    int64_t revision;
+} fork_kept, copy_kept, snapshot_kept;
+static struct spare checker;
+
+/* --- spare servers ------------------------------------------------------------------- */
+
+struct machine *
+spare_machine(struct spare *s, const char *name)
+{
+    if (s->server == NULL)
+        s->server = server_new(name);
+    return s->server->machine;
+}
+
+bool
+spare_start(struct spare *s, const char *dir, bool uses_bucket, const char *flag)
+{
+    uint64_t deadline = sim_now() + 30 * SECOND;
+    size_t n = 0;
+
+    snprintf(s->flags[n++], sizeof s->flags[0], "--data-dir=/data/%s", dir);
+    if (uses_bucket)
+        snprintf(s->flags[n++], sizeof s->flags[0], "--object-store=" STORE_URL);
+    if (flag != NULL)
+        snprintf(s->flags[n++], sizeof s->flags[0], "%s", flag);
+    for (size_t i = 0; i < 4; i++)
+        s->words[i] = i < n ? s->flags[i] : NULL;
+    s->server->own_flags = s->words;
+    server_start(s->server);
+    s->server->may_exit = !world.is_calm; /* it needs the store for its first start */
+    while (server_runs(s->server) && sim_now() < deadline) {
+        sim_sleep(20 * MILLISECOND + 2 * usual_latency());
+        if (server_page(s->server, "/readyz", NULL) == 200 &&
+            (!clients.has_auth || log_in(s->server, "root", s->token)))
+            return true;
+    }
+    server_end(s->server, SIGKILL);
+    return false;
+}
+
+struct call
+spare_call(struct spare *s)
+{
+    return (struct call){s->server, 10 * SECOND, .token = s->token};
+}
+
+/* --- making them --------------------------------------------------------------------- */
+
+/* Returns the fork's revision, or 0. */
+static int64_t
+fork_by_command(const char *name)
+{
+    static const char label[] = "\"fork_revision\":";
+    const struct sim_process *p =
+        command_run_on(world.operator, MINUTE,
+                       (const char *[]){"branch", "fork", name, "--json",
+                                        "--object-store=" STORE_URL, NULL});
+    const char *at =
+        p->exit_status == 0 ? strstr((const char *)p->output.data, label) : NULL;
+
+    return at != NULL ? strtoll(at + strlen(label), NULL, 10) : 0;
+}
+
+static int64_t
+fork_by_request(const char *name)
+{
+    T4__V1__ForkRequest q = T4__V1__FORK_REQUEST__INIT;
+    struct call c = {.server = client_server(), .patience_ns = 15 * SECOND};
+    const T4__V1__Report *a;
+
+    q.branch = field_of(name);
+    q.revision = sim_percent(50) ? history_past() : 0;
+    if ((a = ask(&c, "Branch/Fork", &q)) == NULL)
+        return 0;
+    if ((q.revision != 0 ? a->at->revision != q.revision : a->at->revision < c.floor) &&
+        !may_have_lost(0))
+        sim_fail("stale-fork", "%s forked at revision %" PRId64 " instead of %" PRId64,
+                 c.name, a->at->revision, q.revision != 0 ? q.revision : c.floor);
+    return a->at->revision;
+}
+
+bool
+fork_branch(void)
+{
+    static unsigned n_forks;
+    struct span name = span_of_key("b%u", ++n_forks), span = span_of_prefix("/r/");
+    int64_t revision = world.has_bucket && sim_percent(25) ? fork_by_command(name.key)
+                                                           : fork_by_request(name.key);
+    T4__V1__ReadRequest read = T4__V1__READ_REQUEST__INIT;
+    T4__V1__UnforkRequest unfork = T4__V1__UNFORK_REQUEST__INIT;
+    struct call c = {.server = client_server(), .patience_ns = 10 * SECOND};
+    const T4__V1__Report *a;
+
+    if (revision == 0)
+        return false;
+    if (world.has_bucket && revision > clients.set_up_revision && !fork_kept.is_taken) {
+        fork_kept.is_taken = fork_kept.is_complete = true;
+        fork_kept.revision = revision;
+        snprintf(fork_kept.name, sizeof fork_kept.name, "%.15s", name.key);
+        return true;
+    }
+    nap(0, 5000);
+    read.branch = unfork.branch = name.key;
+    read.key = bytes_of(span.key);
+    read.range_end = bytes_of(span.end);
+    if ((a = ask(&c, "Branch/Read", &read)) != NULL)
+        history_read(&c, &(struct reading){span, revision, .count = (int64_t)a->n_kvs,
+                                           .kvs = a->kvs, .n = a->n_kvs});
+    ask(&(struct call){.server = client_server()}, "Branch/Unfork", &unfork);
+    return true;
+}
+
+bool
+copy_database(void)
+{
+    struct machine *m;
+    char flag[40];
+
+    if (!world.has_bucket || copy_kept.is_taken ||
+        (copy_kept.revision = history_past()) == 0)
+        return false;
+    copy_kept.is_taken = true;
+    m = spare_machine(&checker, "checker");
+    disk_remove(m->disk, "/data/copy");
+    /* The command reads only what has been uploaded. */
+    nap(0, 10000);
+    snprintf(flag, sizeof flag, "--to-revision=%" PRId64, copy_kept.revision);
+    copy_kept.is_complete =
+        command_run_on(m, MINUTE,
+                       (const char *[]){"restore", flag, "--from=" STORE_URL,
+                                        "--data-dir=/data/copy", NULL})
+                ->exit_status == 0 &&
+        revision_was_kept(copy_kept.revision);
+    return copy_kept.is_taken = copy_kept.is_complete;
+}
+
+bool
+save_snapshot(void)
+{
+    Etcdserverpb__SnapshotRequest q = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
+    struct call c = {.server = client_server(), .patience_ns = 15 * SECOND};
+    const Etcdserverpb__SnapshotResponse *a;
+    struct buffer file = {0};
+
+    ask_begin(&c, "Maintenance/Snapshot", &q);
+    while ((a = grpc_next(&c)) != NULL)
+        buffer_append(&file, a->blob.data, a->blob.len);
+    ask_end(&c);
+    if (c.code == CODE_OK) {
+        disk_put_file(spare_machine(&checker, "checker")->disk, SNAPSHOT_FILE, file.data,
+                      file.len, 0600);
+        snapshot_kept.is_complete = true;
+    }
+    buffer_free(&file);
+    return c.code == CODE_OK;
+}
+
+/* --- checking them ------------------------------------------------------------------- */
+
+/* Returns the server's revision.  `revision` 0: compare at that one. */
+static int64_t
+serve_and_compare(const char *dir, bool uses_bucket, const char *flag, int64_t revision)
+{
+    struct reading r = {.span = {"/", LEASED}};
+    Etcdserverpb__RangeRequest q = range_request(&r);
+    const Etcdserverpb__RangeResponse *a;
+    struct call c;
+    int64_t newest;
+
+    spare_machine(&checker, "checker");
+    if (!spare_start(&checker, dir, uses_bucket, flag))
+        sim_fail("does-not-serve", "the server of the %s does not become ready", dir);
+    c = spare_call(&checker);
+    if ((a = ask(&c, "KV/Range", &q)) == NULL)
+        sim_fail("does-not-serve", "the server of the %s answers \"%s\"", dir, c.message);
+    newest = a->header->revision;
+    history_read(&c, &(struct reading){r.span, revision != 0 ? revision : newest,
+                                       .count = a->count, .kvs = a->kvs, .n = a->n_kvs});
+    server_end(checker.server, SIGKILL);
+    disk_remove(checker.server->machine->disk, span_of_key("/data/%s", dir).key);
+    sim_count("checked copies");
+    return newest;
+}
+
+void
+copies_check(void)
+{
+    int64_t revision;
+
+    if (fork_kept.is_complete) {
+        struct span flag = span_of_key("--branch=%s", fork_kept.name);
+
+        verify_store(flag.key);
+        serve_and_compare("fork", true, flag.key, fork_kept.revision);
+    }
+    if (copy_kept.is_complete)
+        serve_and_compare("copy", false, NULL, copy_kept.revision);
+    if (snapshot_kept.is_complete)
+        serve_and_compare("snapshot", false, "--from-snapshot=" SNAPSHOT_FILE, 0);
+    if (world.has_bucket &&
+        (revision = serve_and_compare("bucket", true, NULL, 0)) < history_floor())
+        sim_fail("lost-write",
+                 "after a clean stop, the bucket ends at revision %" PRId64
+                 " of %" PRId64,
+                 revision, history_floor());
+}

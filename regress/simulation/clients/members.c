@@ -1,0 +1,149 @@
+/*
+ * members.c - moves the leader, and removes, adds and promotes members.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <signal.h>
+#include <stdio.h>
+
+#include "clients/clients.h"
+#include "world/storage.h"
+
+#define CHANGE_NS (2 * MINUTE)
+
+static const Etcdserverpb__StatusResponse *
+status_of(struct server *s)
+{
+    Etcdserverpb__StatusRequest q = ETCDSERVERPB__STATUS_REQUEST__INIT;
+
+    return ask(&(struct call){.server = s}, "Maintenance/Status", &q);
+}
+
+static uint64_t
+member_id(struct server *s)
+{
+    const Etcdserverpb__StatusResponse *a = status_of(s);
+
+    return a != NULL ? a->header->member_id : 0;
+}
+
+bool
+move_leader(void)
+{
+    Etcdserverpb__MoveLeaderRequest q = ETCDSERVERPB__MOVE_LEADER_REQUEST__INIT;
+    struct server *to = server_any();
+    struct call c = {.server = world.n_servers > 1 ? server_leader() : NULL};
+
+    if (c.server == NULL || c.server == to || (q.targetid = member_id(to)) == 0)
+        return false;
+    sim_note("%s is asked to hand over to %s", c.server->name, to->name);
+    c.patience_ns = 10 * SECOND;
+    trouble_begin(TROUBLE_ANY);
+    ask(&c, "Maintenance/MoveLeader", &q);
+    trouble_end(TROUBLE_ANY);
+    return c.code == CODE_OK;
+}
+
+/* After an unknown outcome, it repeats the request until it knows. */
+static bool
+remove_member(struct server *s)
+{
+    Etcdserverpb__MemberRemoveRequest q = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
+    uint64_t deadline = sim_now() + CHANGE_NS;
+
+    if ((q.id = member_id(s)) == 0)
+        return false;
+    for (bool is_open = false; sim_now() < deadline; nap(200, 1000)) {
+        struct call c = {.server = server_any(), .patience_ns = 10 * SECOND};
+
+        if (ask(&c, "Cluster/MemberRemove", &q) != NULL)
+            return true;
+        if (call_says(&c, "member not found"))
+            return is_open;
+        if (!(is_open |= !call_was_refused(&c)))
+            return false;
+    }
+    return !server_runs(s);
+}
+
+/* It leaves by itself.  One SIGTERM meanwhile is no reason to leave in a hurry. */
+static void
+see_off(struct server *s)
+{
+    uint64_t began = sim_now();
+    bool is_well = disk_is_well(s->machine) && !s->is_damaged && server_runs(s);
+
+    sim_note("%s has been removed", s->name);
+    sim_wait_for_end(s->process, began + sim_below(SIM_PICK(uint64_t, SECOND / 10, SECOND,
+                                                            MINUTE, MINUTE)));
+    server_end(s, SIGTERM);
+    if (is_well && s->process->exit_status != 0)
+        sim_fail("exit", "%s ended with status %d after its removal", s->name,
+                 s->process->exit_status);
+    /* Until a write succeeds without it, it may be in the sync set. */
+    while (sim_now() < began + CHANGE_NS && !clients_are_served_by(server_any()))
+        nap(200, 1000);
+}
+
+static void
+add_learner(const struct server *s)
+{
+    Etcdserverpb__MemberAddRequest q = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
+    char url[40];
+
+    snprintf(url, sizeof url, "https://%s:%d", s->machine->ip, PEER_PORT);
+    q.peerurls = (char *[]){url};
+    q.n_peerurls = 1;
+    q.islearner = true;
+    ask(&(struct call){.server = server_any()}, "Cluster/MemberAdd", &q);
+}
+
+static void
+promote(struct server *s)
+{
+    Etcdserverpb__MemberPromoteRequest q = ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
+
+    for (uint64_t deadline = sim_now() + CHANGE_NS; sim_now() < deadline;
+         nap(200, 1000)) {
+        const Etcdserverpb__StatusResponse *a =
+            clients_are_served_by(s) ? status_of(s) : NULL;
+
+        if (a == NULL)
+            continue;
+        if (!a->islearner)
+            return;
+        q.id = a->header->member_id;
+        if (ask(&(struct call){.server = server_any()}, "Cluster/MemberPromote", &q) !=
+            NULL)
+            sim_count("promotions");
+    }
+}
+
+bool
+replace_member(void)
+{
+    struct server *s = world.n_servers > 1 ? server_victim() : NULL;
+    bool is_removed, is_learner;
+
+    if (s == NULL || s->is_busy || !server_runs(s) || !bad_disk_take())
+        return false;
+    s->is_busy = s->may_exit = true;
+    trouble_begin(TROUBLE_ANY);
+    is_removed = remove_member(s);
+    if (is_removed) {
+        see_off(s);
+        bad_disk_wipe(s);
+    }
+    is_learner = is_removed && !s->is_replica && sim_percent(50);
+    if (is_learner)
+        add_learner(s);
+    if (!server_runs(s))
+        server_start(s);
+    s->may_exit = false;
+    if (is_learner)
+        promote(s);
+    s->is_busy = false;
+    bad_disk_release(is_removed ? s : NULL);
+    trouble_end(TROUBLE_ANY);
+    return is_removed;
+}

@@ -1,0 +1,205 @@
+/*
+ * rewinds.c - judges restores and jumps, the two ways in which the database goes back.
+ *
+ * An era is the revisions between two jumps.  sql-like-docs/guide/recovery.md says when a
+ * server may jump, and what that may lose.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+
+#include "base/memory.h"
+#include "clients/clients.h"
+
+#define JUMP (INT64_C(1) << 36)
+#define ERAS 256
+/* The store may fail for this long between the wait for a member and the jump. */
+#define JUMP_DELAY (10 * SECOND)
+/* A server needs this long to start, or to connect again. */
+#define REJOIN_TIME (2 * SECOND)
+
+struct era {
+    int64_t highest; /* that a client has seen */
+    int64_t kept;    /* a jump has dropped all above it; 0: not known */
+    bool may_lose;   /* that jump */
+};
+
+static struct era eras[ERAS];
+static int64_t era_now;
+static uint64_t advanced_at;
+static struct restore *newest_restore;
+
+static uint64_t
+earlier_by(uint64_t time, uint64_t ns)
+{
+    return time > ns ? time - ns : 0;
+}
+
+/* --- jumps --------------------------------------------------------------------------- */
+
+static bool
+can_jump(void)
+{
+    return world.is_cluster ? !world.waits_forever : !world.commits_by_upload;
+}
+
+bool
+may_have_lost(uint64_t since)
+{
+    return can_jump() && !world.commits_by_upload &&
+           trouble_during(TROUBLE_BAD_DISK, earlier_by(since, 1), sim_now()) > 0;
+}
+
+bool
+loss_lies_between(int64_t low, int64_t high)
+{
+    return low / JUMP < high / JUMP && eras[low / JUMP].may_lose;
+}
+
+bool
+revision_was_kept(int64_t revision)
+{
+    const struct era *e = &eras[revision / JUMP];
+
+    return !e->may_lose || revision <= e->kept;
+}
+
+static void
+check_loss(const struct era *e)
+{
+    if (e->kept != 0 && e->highest > e->kept && !e->may_lose)
+        sim_fail("lost-write",
+                 "a jump kept revision %" PRId64 ", but clients have seen %" PRId64
+                 " and no disk was bad",
+                 e->kept, e->highest);
+}
+
+static void
+judge_jump(const struct call *c, int64_t revision)
+{
+    uint64_t from = earlier_by(advanced_at, world.member_wait_ns + JUMP_DELAY);
+    bool has_reason =
+        world.is_cluster
+            ? trouble_during(TROUBLE_SILENCE, from, sim_now()) + REJOIN_TIME >=
+                  world.member_wait_ns
+            : trouble_during(TROUBLE_BAD_DISK, from, sim_now()) > 0;
+
+    if (!can_jump() || !has_reason)
+        sim_fail("needless-jump", "%s has jumped from revision %" PRId64 " to %" PRId64,
+                 c->name, eras[era_now].highest, revision);
+    eras[era_now].may_lose = may_have_lost(from);
+    era_now = revision / JUMP;
+    sim_count("jumps");
+}
+
+void
+rewinds_see_revision(const struct call *c, int64_t revision)
+{
+    struct era *e;
+
+    if (revision < 1 || revision / JUMP >= ERAS)
+        sim_fail("bad-response", "%s has the revision %" PRId64, c->name, revision);
+    e = &eras[revision / JUMP];
+    if (revision <= e->highest)
+        return;
+    if (revision / JUMP > era_now)
+        judge_jump(c, revision);
+    e->highest = revision;
+    advanced_at = sim_now();
+    check_loss(e);
+}
+
+/*
+ * Each jump adds JUMP + 2 to the last revision that it keeps.  If the watches have missed
+ * writes or a restore between two jumps, the result is too high, and proves nothing.
+ */
+static void
+check_jump(int64_t previous, int64_t base)
+{
+    struct era *e = &eras[previous / JUMP];
+    struct span all = span_of_prefix("/");
+    const char *key;
+
+    e->kept = base - (base / JUMP - previous / JUMP) * (JUMP + 2);
+    check_loss(e);
+    if (e->highest > e->kept)
+        sim_count("jumps that lost writes");
+    if (!e->may_lose && history_has(e->kept) &&
+        (key = history_difference(&all, e->kept, base, false)) != NULL)
+        sim_fail("bad-jump", "%s differs between revisions %" PRId64 " and %" PRId64, key,
+                 e->kept, base);
+}
+
+void
+rewinds_see_log(const struct server *s, const char *line)
+{
+    /* A server that returns after a loss may have applied what was lost. */
+    if (strstr(line, "DIVERGED: ") != NULL && !s->is_damaged && !may_have_lost(0))
+        sim_fail("diverged", "%s: %s", s->machine->name, line);
+}
+
+/* --- restores ------------------------------------------------------------------------ */
+
+bool
+restore_is_open(void)
+{
+    return newest_restore != NULL && newest_restore->closed_at == SIM_NEVER;
+}
+
+struct restore *
+restore_open(int64_t target)
+{
+    if (restore_is_open())
+        return NULL;
+    newest_restore = mem_alloc(sizeof *newest_restore);
+    *newest_restore = (struct restore){.target = target, .closed_at = SIM_NEVER};
+    return newest_restore;
+}
+
+void
+restore_close(struct restore *r)
+{
+    r->closed_at = sim_now();
+}
+
+bool
+may_have_rewound(uint64_t since)
+{
+    return (newest_restore != NULL && newest_restore->closed_at >= since) ||
+           may_have_lost(since);
+}
+
+static void
+check_restore(int64_t base)
+{
+    struct restore *r = newest_restore;
+    struct span all = span_of_prefix("/");
+    const char *key;
+
+    if (r == NULL || r->landed != 0)
+        sim_fail("unasked-restore",
+                 "nobody asked for a restore or a compaction at %" PRId64, base);
+    if (r->was_refused)
+        sim_fail("refused-but-applied", "a refused restore has made revision %" PRId64,
+                 base);
+    if (r->not_after != 0 && base > r->not_after)
+        sim_fail("late-restore",
+                 "the restore at %" PRId64 " has undone revision %" PRId64
+                 ", which its client wrote after giving up",
+                 base, r->not_after);
+    r->landed = base;
+    key = history_difference(&all, r->target, base, false);
+    if (key != NULL && revision_was_kept(r->target))
+        sim_fail("bad-restore", "%s differs between revisions %" PRId64 " and %" PRId64,
+                 key, r->target, base);
+    sim_count("checked restores");
+}
+
+void
+rewinds_see_base(int64_t previous, int64_t base)
+{
+    if (base / JUMP > previous / JUMP)
+        check_jump(previous, base);
+    else
+        check_restore(base);
+}

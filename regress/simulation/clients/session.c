@@ -1,0 +1,115 @@
+/*
+ * session.c - makes calls as root, and judges the errors that no fault explains.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "clients/clients.h"
+
+static char root_token[TOKEN_BYTES];
+static bool token_is_valid;
+static uint64_t next_login;
+
+bool
+log_in(struct server *s, const char *user, char token[TOKEN_BYTES])
+{
+    Etcdserverpb__AuthenticateRequest q = ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
+    const Etcdserverpb__AuthenticateResponse *a;
+    struct call c = {.server = s};
+
+    q.name = field_of(user);
+    q.password = field_of("secret");
+    grpc_begin(&c, "Auth/Authenticate", &q);
+    grpc_wait(&c, SIM_NEVER);
+    a = grpc_end(&c);
+    if (a != NULL)
+        snprintf(token, TOKEN_BYTES, "%s", a->token);
+    return a != NULL;
+}
+
+void
+ask_begin(struct call *c, const char *method, const void *request)
+{
+    if (c->token == NULL && clients.has_auth) {
+        /* A login costs more CPU than a hundred puts. */
+        if (!token_is_valid && sim_now() >= next_login) {
+            next_login = sim_now() + 500 * MILLISECOND;
+            token_is_valid = log_in(c->server, "root", root_token);
+        }
+        c->token = root_token;
+    }
+    c->floor = history_floor();
+    grpc_begin(c, method, request);
+}
+
+/* A follower passes on the errors of its leader. */
+static bool
+some_server_is_damaged(void)
+{
+    for (unsigned i = 0; i < world.n_servers; i++)
+        if (world.servers[i]->is_damaged)
+            return true;
+    return false;
+}
+
+static bool
+is_unexplained(const struct call *c)
+{
+    switch (c->code) {
+    case CODE_DATA_LOSS: return !some_server_is_damaged();
+    case CODE_DENIED: return c->token == root_token;
+    case CODE_INTERNAL: return trouble_during(TROUBLE_ANY, c->began, sim_now()) == 0;
+    default: return false;
+    }
+}
+
+void *
+ask_end(struct call *c)
+{
+    void *response = grpc_end(c);
+
+    if (c->token == root_token &&
+        (c->code == CODE_UNAUTHENTICATED || call_says(c, "user name is empty")))
+        token_is_valid = false;
+    if (is_unexplained(c))
+        sim_fail("unexplained-error", "%s got code %d: %s", c->name, (int)c->code,
+                 c->message);
+    sim_count(c->code == CODE_OK    ? "calls that succeeded"
+              : call_was_refused(c) ? "calls that were refused"
+                                    : "calls with an unknown outcome");
+    return response;
+}
+
+void *
+ask(struct call *c, const char *method, const void *request)
+{
+    ask_begin(c, method, request);
+    grpc_wait(c, SIM_NEVER);
+    return ask_end(c);
+}
+
+void
+ask_or_fail(const char *method, const void *request)
+{
+    struct call c = {.server = server_any(), .patience_ns = MINUTE};
+
+    if (ask(&c, method, request) == NULL)
+        sim_fail("set-up", "%s: %s", c.name, c.message);
+}
+
+int64_t
+metric_in(const struct buffer *page, const char *name)
+{
+    char start[80], digits[24];
+    size_t n = (size_t)snprintf(start, sizeof start, "\n%s ", name), left;
+    const uint8_t *at = page->len > 0 ? memmem(page->data, page->len, start, n) : NULL;
+
+    if (at == NULL)
+        return -1;
+    left = page->len - (size_t)(at - page->data) - n;
+    snprintf(digits, sizeof digits, "%.*s", left < 20 ? (int)left : 20,
+             (const char *)at + n);
+    return strtoll(digits, NULL, 10);
+}
