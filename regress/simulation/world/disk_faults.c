@@ -171,8 +171,14 @@ fail(struct server *s, struct disk_health *h)
     sim_note("%s: %u%% of the %s fail", s->machine->name, percent,
              of_syncs ? "syncs" : "writes");
     sim_wait_for_end(s->process, sim_now() + 3 * SECOND);
-    /* Until the machine restarts, its cache shows data that will never be on the disk. */
-    if (of_syncs)
+    server_end(s, SIGKILL);
+    h->failing_syncs = h->failing_writes = 0;
+    /* Until the machine restarts, its cache shows data that is not on the disk. */
+    if (sim_percent(50)) {
+        server_start(s);
+        nap(0, 5000);
+    }
+    if (sim_percent(70))
         server_lose_power(s);
     stay_down();
 }
