@@ -215,6 +215,6 @@ clients_end(void)
     compare_servers();
     stop_servers();
     collect_garbage();
-    verify_store(NULL);
+    verify_deeply(NULL);
     copies_check();
 }

@@ -103,7 +103,7 @@ bool replace_member(void);
 /* False: the server did not answer. */
 bool compare_hash(struct server *s, int64_t revision);
 /* Runs `t4 verify --deep`.  `flag` may be NULL. */
-void verify_store(const char *flag);
+void verify_deeply(const char *flag);
 void collect_garbage(void);
 
 /* --- spares.c: further servers, for branches and copies ------------------------------ */

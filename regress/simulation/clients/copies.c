@@ -211,7 +211,7 @@ copies_check(void)
     if (fork_kept.is_complete) {
         struct span flag = span_of_key("--branch=%s", fork_kept.name);
 
-        verify_store(flag.key);
+        verify_deeply(flag.key);
         serve_and_compare("fork", true, flag.key, fork_kept.revision);
     }
     if (copy_kept.is_complete)

@@ -156,7 +156,7 @@ last_output(const struct sim_process *p)
 }
 
 void
-verify_store(const char *flag)
+verify_deeply(const char *flag)
 {
     const struct sim_process *p = run_on_store("verify", "--deep", flag);
 
@@ -178,7 +178,7 @@ static bool
 verify(void)
 {
     if (world.has_bucket)
-        verify_store(NULL);
+        verify_deeply(NULL);
     return world.has_bucket;
 }
 

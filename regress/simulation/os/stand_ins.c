@@ -6,7 +6,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <grpc/support/time.h>
 #include <string.h>
 #include <sys/socket.h>
 
@@ -250,13 +249,4 @@ SYS(void, core_library_init, void)
 
 SYS(void, grpc_shutdown_blocking, void)
 {
-}
-
-/* The core would read the real clock. */
-SYS(gpr_timespec, gpr_convert_clock_type, gpr_timespec t, gpr_clock_type to)
-{
-    uint64_t now = machine_boot_ns(sim_self()->machine);
-
-    CHECK(t.clock_type == GPR_CLOCK_MONOTONIC && to == GPR_TIMESPAN);
-    return gpr_time_sub(t, gpr_time_from_nanos((int64_t)now, GPR_CLOCK_MONOTONIC));
 }
