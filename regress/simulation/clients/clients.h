@@ -100,7 +100,7 @@ bool save_snapshot(void);
 bool move_leader(void);
 bool replace_member(void);
 
-/* False: the server did not answer. */
+/* False: the server should be asked again. */
 bool compare_hash(struct server *s, int64_t revision);
 /* Runs `t4 verify --deep`.  `flag` may be NULL. */
 void verify_deeply(const char *flag);

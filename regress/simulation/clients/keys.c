@@ -285,7 +285,9 @@ writer_step(struct server *home)
     c.wants_upload = world.has_bucket && sim_percent(2);
     if (dice < 35)
         put(&c, key.key,
-            SIM_PICK(size_t, 0, 0, 0, 100, clients.padding / 10, clients.padding), 0);
+            dice < 2 ? clients.padding
+                     : SIM_PICK(size_t, 0, 0, 100, clients.padding / 10),
+            0);
     else if (dice < 43)
         put(&c, span_of_key("/t/%u", (unsigned)sim_below(4)).key, 0, 0);
     else if (dice < 70)

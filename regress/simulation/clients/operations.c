@@ -109,7 +109,7 @@ compare_hash(struct server *s, int64_t revision)
 
     q.revision = revision;
     if ((a = ask(&c, "Maintenance/HashKV", &q)) == NULL)
-        return false;
+        return call_says(&c, "no room for the temporary files");
     if (last.revision == revision && last.compacted == a->compact_revision) {
         if (last.hash != a->hash)
             sim_fail("hashes-differ", "%s and %s differ at revision %" PRId64, s->name,

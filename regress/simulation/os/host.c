@@ -90,7 +90,6 @@ GIVES(getegid, 0)
 GIVES(getpwuid, 0)
 GIVES(isatty, 0)
 GIVES(umask, 0)
-GIVES(dladdr, 0)
 /* These only tune. */
 GIVES(mallopt, 0)
 GIVES(malloc_trim, 0)

@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <dlfcn.h>
 #include <string.h>
 #include <sys/socket.h>
 
@@ -54,6 +55,14 @@ SYS(void *, dlopen, const char *path, int flags)
 SYS(void *, dlsym, const struct library *l, const char *name)
 {
     return l != NULL && strcmp(name, "t4_plugin_v1") == 0 ? (void *)l->entry : NULL;
+}
+
+/* All code is in one library, which has no path. */
+SYS(int, dladdr, const void *address, Dl_info *info)
+{
+    (void)address;
+    *info = (Dl_info){0};
+    return 1;
 }
 
 SYS(int, dlclose, void *library)
