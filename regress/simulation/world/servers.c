@@ -13,7 +13,9 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "cli/commands.h"
+#include "os/disk.h"
 #include "os/sockets.h"
+#include "os/store.h"
 #include "world/world_int.h"
 
 #define STOP_MOST_NS (60 * SECOND)
@@ -23,6 +25,8 @@
 struct life {
     struct server *server;
     struct sim_process *process;
+    bool
+        is_first; /* its directory does not know the store yet, so it cannot start without */
 };
 
 /* --- commands ------------------------------------------------------------------------ */
@@ -96,10 +100,16 @@ last_words(const struct sim_process *p)
 
 /* Has it ended for a reason that a fault has given it? */
 static bool
-had_to_stop(const struct server *s)
+had_to_stop(const struct life *life)
 {
-    return s->is_damaged || (s->twin != NULL && strstr(last_words(s->process),
-                                                       s->twin->machine->ip) != NULL);
+    const struct server *s = life->server;
+    const char *log = (const char *)life->process->output.data;
+    const char *why = last_words(life->process);
+    bool is_new = life->is_first || strstr(log, "as a new member") != NULL;
+
+    return s->is_damaged ||
+           (s->twin != NULL && strstr(why, s->twin->machine->ip) != NULL) ||
+           (is_new && !store_is_well(s->machine) && strstr(why, "object store") != NULL);
 }
 
 static void
@@ -112,7 +122,7 @@ supervise(void *arg)
     mem_free(arg);
     sim_wait_for_end(life.process, SIM_NEVER);
     sim_note("%s has ended with status %d", s->machine->name, life.process->exit_status);
-    if (s->process == life.process && !s->may_exit && !had_to_stop(s))
+    if (s->process == life.process && !s->may_exit && !had_to_stop(&life))
         sim_fail("exit", "%s ended by itself: %.600s", s->machine->name,
                  last_words(s->process));
 
@@ -152,7 +162,12 @@ server_start(struct server *s)
     s->process = sim_spawn(s->machine, t4, (void *)(uintptr_t)settings_command(s));
     s->process->on_line = see_line;
     s->process->on_line_arg = s;
-    *life = (struct life){s, s->process};
+    *life = (struct life){s, .process = s->process};
+    life->is_first =
+        s->own_flags != NULL ||
+        !disk_get_file(s->machine->disk,
+                       world.is_cluster ? DATA_DIR "/servers" : DATA_DIR "/store-memory",
+                       NULL);
     sim_start("supervisor", supervise, life);
     sim_wake_all(&s->restarted);
 }
