@@ -425,6 +425,20 @@ leader_disk_hangs(uint64_t seed)
     finish();
 }
 
+/* Its threads for the lock need no disk, and could answer every claim. */
+static void
+lone_leader_disk_hangs(uint64_t seed)
+{
+    cluster_of(seed, 2 + (int)(seed % 2));
+    for (int i = 0; i < S.nodes; i++)
+        S.n[i].c.o.mode = CLUSTER_WAIT_NONE;
+    sim_run(3 * SEC);
+    S.n[leader()].hangs = true;
+    sim_run(100 * MS);
+    expect_write_within(20 * SEC);
+    finish();
+}
+
 static void
 member_loses_disk(uint64_t seed)
 {
@@ -489,10 +503,51 @@ leader_without_store(uint64_t seed)
 static void
 leader_without_peers(uint64_t seed)
 {
-    bool was_slow;
     int a;
 
     cluster_of(seed, 3);
+    a = leader();
+    node_isolate(a, true);
+    expect_write_within(4 * SEC);
+    sim_run(25 * SEC);
+    if (leader() == a)
+        sim_fail("the majority has no leader");
+    expect_write_within(4 * SEC);
+    finish();
+}
+
+/* Two of five keep the lock's members to themselves. */
+static void
+members_in_a_minority(uint64_t seed)
+{
+    int a, b = 0;
+
+    sim_begin(seed, 5);
+    S.pace = 20 * MS;
+    sim_run(10 * SEC);
+    a = leader();
+    if (a < 0 || cluster_set_is_empty(&S.lock.set))
+        sim_fail("the servers do not become members");
+    while (b == a || S.lock.set.inc[b] == 0)
+        b++;
+    for (int k = 0; k < 5; k++)
+        if (k != a && k != b)
+            S.cut[a][k] = S.cut[k][a] = S.cut[b][k] = S.cut[k][b] = true;
+    sim_run(35 * SEC);
+    if (leader() == a || leader() == b)
+        sim_fail("the majority has no leader");
+    expect_write_within(4 * SEC);
+    finish();
+}
+
+/* Neither side is a majority, so a change of leader would help nobody. */
+static void
+half_without_leader(uint64_t seed)
+{
+    bool was_slow;
+    int a;
+
+    cluster_of(seed, 2);
     a = leader();
     S.spikes = 0;
     node_isolate(a, true);
@@ -970,11 +1025,14 @@ static const struct scenario SCENARIOS[] = {
     {"power-cuts", power_cuts},
     {"slow-disk-cut", slow_disk_cut},
     {"leader-disk-hangs", leader_disk_hangs},
+    {"lone-leader-disk-hangs", lone_leader_disk_hangs},
     {"member-loses-disk", member_loses_disk},
     {"all-lost", all_lost},
     {"members-gone", members_gone},
     {"leader-without-store", leader_without_store},
     {"leader-without-peers", leader_without_peers},
+    {"members-in-a-minority", members_in_a_minority},
+    {"half-without-leader", half_without_leader},
     {"one-link-cut", one_link_cut},
     {"all-apart", all_apart},
     {"flapping", flapping},

@@ -1176,6 +1176,26 @@ answered(int i, struct event *e)
     step(i, ev, NULL);
 }
 
+/* As service/member_health.c counts. */
+static enum cluster_majority
+majority_seen_by(int i)
+{
+    int voters = 0, unreachable = 0, leaderless = 0;
+
+    for (int k = 0; k < S.nodes; k++) {
+        if (S.n[k].c.o.replica)
+            continue;
+        voters++;
+        if (k != i && (!S.n[k].up || S.cut[i][k] || S.cut[k][i]))
+            unreachable++;
+        else
+            leaderless += cluster_is_leaderless(&S.n[k].c);
+    }
+    return 2 * leaderless > voters    ? MAJORITY_LEADERLESS
+           : 2 * unreachable > voters ? MAJORITY_UNREACHABLE
+                                      : MAJORITY_NEAR;
+}
+
 static void
 at_server(struct event *e)
 {
@@ -1184,6 +1204,7 @@ at_server(struct event *e)
 
     switch (e->kind) {
     case E_TICK:
+        n->c.o.majority = majority_seen_by(i);
         step(i,
              (struct cluster_event){.kind = EV_TICK, .full = n->full, .busy = n->hangs},
              NULL);

@@ -84,7 +84,8 @@ void node_cluster_look(struct node *n, struct node_cluster_view *out);
 
 /* How far each server is. One that is missing is not in the sync set. */
 struct node_progress {
-    uint32_t n; /* 0: this server knows nothing, because another one leads */
+    bool is_leaderless; /* this server has heard no leader for an election timeout */
+    uint32_t n;         /* 0: this server knows nothing, because another one leads */
     struct {
         uint64_t id;
         bool is_syncing; /* without a leader: by the lock, as it was last read */
@@ -93,6 +94,13 @@ struct node_progress {
 };
 
 void node_cluster_progress(struct node *n, struct node_progress *out);
+
+/*
+ * Reports how many listed servers may lead, and how many of them are unreachable from here, or
+ * leaderless. A leader yields to a majority that is cut off from it.
+ */
+void node_cluster_count(struct node *n, uint32_t voters, uint32_t unreachable,
+                        uint32_t leaderless);
 
 /* Waits until this server serves `revision`. False: it does, or cannot wait; no callback. */
 bool node_when_applied(struct node *n, int64_t revision, struct leadership_wait *w);

@@ -148,6 +148,7 @@ node_cluster_progress(struct node *n, struct node_progress *out)
     leads = c->role == CLUSTER_LEADER;
     has_read_lock = atomic_load(&m->leader) == 0 && m->store_error.status == T4_OK &&
                     c->lock.term != 0 && c->lock.term >= c->promise;
+    out->is_leaderless = cluster_is_leaderless(c);
     out->n = leads || has_read_lock ? c->o.nodes : 0;
     for (uint32_t i = 0; i < out->n; i++) {
         uint64_t match = i == SELF ? c->commit : c->peer[i].match;
@@ -158,6 +159,19 @@ node_cluster_progress(struct node *n, struct node_progress *out)
                              : match < c->commit  ? (int64_t)(c->commit - match)
                                                   : 0;
     }
+    mutex_unlock(&m->lock);
+}
+
+void
+node_cluster_count(struct node *n, uint32_t voters, uint32_t unreachable,
+                   uint32_t leaderless)
+{
+    struct member *m = n->core.member;
+
+    mutex_lock(&m->lock);
+    m->machine.o.majority = 2 * leaderless > voters    ? MAJORITY_LEADERLESS
+                            : 2 * unreachable > voters ? MAJORITY_UNREACHABLE
+                                                       : MAJORITY_NEAR;
     mutex_unlock(&m->lock);
 }
 

@@ -51,6 +51,9 @@ struct log_task {
     struct wal_group entries;
 };
 
+/* As the lock's claimant. t4 0.3.0 answers it as any other claim. */
+#define MAJORITY_CLAIMANT UINT64_MAX
+
 struct lock_version {
     struct lock_object body;
     struct t4_object_info info; /* its tag; in a swap, the tag to replace */

@@ -74,7 +74,8 @@ translate(struct member *m, const struct lock_object *l, struct cluster_lock *ou
                                  .term = l->term,
                                  .holder = l->holder,
                                  .lease = lease_of(l),
-                                 .claimed = l->claimant != 0};
+                                 .claimed = l->claimant != 0,
+                                 .for_majority = l->claimant == MAJORITY_CLAIMANT};
     for (uint32_t k = 0; k < l->n_members; k++) {
         uint32_t i = member_add(m, l->member[k].id, &out->set);
 

@@ -273,7 +273,9 @@ queue_swap(struct member *m, const struct cluster_action *a)
         l->counter = a->lock.version;
         put_u64le(l->put_id, a->lock.put_id);
         put_u64le(l->put_id + 8, m->machine.inc);
-        l->claimant = a->lock.claimed ? m->machine.inc : 0;
+        l->claimant = a->lock.for_majority ? MAJORITY_CLAIMANT
+                      : a->lock.claimed    ? m->machine.inc
+                                           : 0;
         if (!a->lock.claimed)
             describe_holder(m, &a->lock, l);
         raise_format(m, l);

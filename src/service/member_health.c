@@ -4,7 +4,8 @@
  * Each server sends its report twice a second, so any of them can answer at once, even if
  * another is frozen.  A report has the varints state, index and revision, then the reason
  * with a varint length, then the number of rows of node_cluster_progress().  A row is an id,
- * whether it syncs, and its lag plus one.  Readers ignore further bytes.
+ * whether it syncs, and its lag plus one.  Last comes whether the sender is leaderless.  Readers
+ * ignore further bytes.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -98,6 +99,7 @@ broadcast_report(const struct router *t)
         buffer_append_varint(&report, progress.server[i].is_syncing);
         buffer_append_varint(&report, (uint64_t)progress.server[i].lag + 1);
     }
+    buffer_append_varint(&report, progress.is_leaderless);
     t->peers.broadcast_report(t->peers.arg, buffer_slice(&report));
     buffer_free(&report);
 }
@@ -118,8 +120,10 @@ read_report(struct t4_slice report, struct member_health *m,
         p.server[p.n].is_syncing = reader_varint(&in) != 0;
         p.server[p.n].lag = (int64_t)(reader_varint(&in) - 1);
     }
+    p.is_leaderless = reader_varint(&in) != 0;
     if (in.bad)
         return;
+    m->is_leaderless = p.is_leaderless;
     set_state(m, state < MEMBER_NOT_READY ? (enum member_state)state : MEMBER_NOT_READY,
               "", reason);
     m->index = index;
@@ -205,6 +209,7 @@ service_cluster_health(const struct service *s, struct cluster_health *out)
     struct server_list list;
     struct node_health h;
     uint64_t leader = node_cluster_leader(s->node);
+    bool is_leaderless;
 
     *out = (struct cluster_health){0};
     service_health(s, &h);
@@ -215,6 +220,7 @@ service_cluster_health(const struct service *s, struct cluster_health *out)
     } else {
         roster_list(t->peers.roster, &list);
         node_cluster_progress(s->node, &progress);
+        is_leaderless = progress.is_leaderless;
         for (; out->n < list.n; out->n++) {
             const struct listed_server *listed = &list.server[out->n];
             struct member_health *m = &out->member[out->n];
@@ -224,6 +230,8 @@ service_cluster_health(const struct service *s, struct cluster_health *out)
             m->role = m->id == h.leader    ? "leader"
                       : listed->is_replica ? "replica"
                                            : "follower";
+            m->is_replica = listed->is_replica;
+            m->is_leaderless = m->id == t->self && is_leaderless;
             if (m->id == t->self)
                 look_at_self(s, m);
             else
@@ -237,6 +245,7 @@ service_cluster_health(const struct service *s, struct cluster_health *out)
 void
 member_health_tick(struct router *t, uint64_t now, bool leader_changed)
 {
+    uint32_t voters = 0, unreachable = 0, leaderless = 0;
     struct cluster_health c;
 
     if (now - t->reported_ns < REPORT_NS && !leader_changed)
@@ -246,4 +255,12 @@ member_health_tick(struct router *t, uint64_t now, bool leader_changed)
     service_cluster_health(t->service, &c);
     metric_set(t->service->metrics, METRIC_MEMBERS, c.n);
     metric_set(t->service->metrics, METRIC_MEMBERS_UNREACHABLE, c.n - c.n_reachable);
+    for (const struct member_health *m = c.member; m < c.member + c.n; m++) {
+        if (m->is_replica)
+            continue;
+        voters++;
+        unreachable += m->state == MEMBER_UNREACHABLE;
+        leaderless += m->is_leaderless;
+    }
+    node_cluster_count(t->service->node, voters, unreachable, leaderless);
 }

@@ -32,10 +32,11 @@ struct member_health {
     const char *role; /* "leader", "follower" or "replica" */
     enum member_state state;
     char reason[MEMBER_REASON_BYTES]; /* for that state, or empty */
-    bool is_syncing;                  /* it is in the sync set */
-    int64_t lag;                      /* committed entries that it lacks; -1: unknown */
-    int64_t revision;                 /* 0: unknown */
-    uint64_t index;                   /* of that revision */
+    bool is_replica, is_leaderless;
+    bool is_syncing;  /* it is in the sync set */
+    int64_t lag;      /* committed entries that it lacks; -1: unknown */
+    int64_t revision; /* 0: unknown */
+    uint64_t index;   /* of that revision */
 };
 
 struct cluster_health {

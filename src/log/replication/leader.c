@@ -353,7 +353,7 @@ leader_won(struct cluster *c)
     c->base = UINT64_MAX;
     c->chain_match = c->round = c->lock_proof = c->yield_at = 0;
     c->successor = c->target = CLUSTER_MAX;
-    c->o.take_over = c->has_no_successor = false;
+    c->o.take_over = c->has_no_successor = c->is_outvoted = false;
     c->fetching = true;
     step_action(c, ACT_CHAIN_TAKE)->term = c->term;
     memset(c->peer, 0, sizeof c->peer);
@@ -455,8 +455,9 @@ leader_tick(struct cluster *c, bool is_busy)
      * server outside any set can have much to fetch.
      */
     if (c->role != CLUSTER_JOINING ? c->synced == c->log.last && !is_busy
-                                   : cluster_set_is_empty(&c->set))
+                                   : cluster_set_is_empty(&c->set) && c->promise_seq == 0)
         c->working_at = c->now;
+    c->is_outvoted &= c->o.majority == MAJORITY_UNREACHABLE;
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (i != c->o.node && c->now - c->peer[i].last_sent >= c->o.heartbeat)
             leader_send(c, i);

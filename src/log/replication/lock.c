@@ -66,6 +66,7 @@ lock_swap(struct cluster *c, const struct cluster_lock *want)
     c->swap.want.put_id = step_random(c);
     if (c->role != CLUSTER_FOLLOWER) /* any swap by the holder answers a claim */
         c->swap.want.claimed = false;
+    c->swap.want.for_majority &= c->swap.want.claimed;
     send_swap(c);
 }
 
@@ -136,6 +137,12 @@ has_timed_out(const struct cluster *c, bool must_compare)
            c->patience * (c->leaving || c->full || must_compare ? 2 : 1);
 }
 
+bool
+cluster_is_leaderless(const struct cluster *c)
+{
+    return c->role == CLUSTER_FOLLOWER && !c->fetching && has_timed_out(c, false);
+}
+
 static void
 campaign(struct cluster *c, bool drop_holder)
 {
@@ -160,14 +167,22 @@ claim(struct cluster *c)
 {
     struct cluster_lock want = c->lock;
 
-    if (want.claimed) {
-        if (c->now - c->lock_seen >= want.lease + want.lease / 4)
-            campaign(c, true);
-    } else if (c->now >= c->claim_at) {
-        c->claim_at = c->now + c->o.lock_lease;
-        want.claimed = true;
-        lock_swap(c, &want);
-    }
+    want.for_majority = c->o.majority == MAJORITY_LEADERLESS;
+    if (want.claimed ||
+        c->now + (want.for_majority ? c->o.lock_lease / 2 : 0) < c->claim_at)
+        return;
+    c->claim_at = c->now + c->o.lock_lease;
+    want.claimed = true;
+    lock_swap(c, &want);
+}
+
+/* A leader that is of no use to most servers lets the claim run out. */
+static void
+answer_claim(struct cluster *c)
+{
+    c->is_outvoted |= c->lock.for_majority && c->o.majority == MAJORITY_UNREACHABLE;
+    if (!c->is_outvoted && c->now - c->working_at < c->o.stuck)
+        lock_swap(c, &c->lock);
 }
 
 static void
@@ -186,15 +201,21 @@ consider_campaign(struct cluster *c)
         step_action(c, ACT_LEFT)->alone = was_member;
         return;
     }
-    if (c->o.replica || l->lease == CLUSTER_FOREVER || (!object && !was_member))
+    /* With a disk that hangs, it would take the lock from one that could use it. */
+    if (c->o.replica || l->lease == CLUSTER_FOREVER ||
+        (c->promise_seq != 0 && c->now - c->promised_at >= c->o.stuck))
         return;
-    if (c->invited == l->term)
+    if (!object && !was_member) { /* the members get time to elect one of themselves */
+        if (c->o.majority == MAJORITY_LEADERLESS && c->now - c->heard >= c->o.stuck)
+            claim(c);
+    } else if (c->invited == l->term)
         campaign(c, c->inviter_abstains);
     else if (l->lease == 0 || own || c->o.take_over)
         campaign(c, false);
     else if (!has_timed_out(c, !object && !vouches))
         return;
-    else if (object || (c->asks_first && !vouches))
+    else if ((object || (c->asks_first && !vouches)) &&
+             (!l->claimed || c->now - c->lock_seen < l->lease + l->lease / 4))
         claim(c);
     else
         campaign(c, true);
@@ -224,7 +245,7 @@ lock_on_read(struct cluster *c, const struct cluster_event *ev)
     } else {
         c->lock_proof = ev->id;
         if (!c->swap.open && c->lock.claimed)
-            lock_swap(c, &c->lock);
+            answer_claim(c);
         leader_progress(c);
     }
 }
@@ -242,7 +263,9 @@ wants_read(const struct cluster *c)
     if (c->reads > 0 && cluster_needs_chain(c))
         return true;
     return c->now - c->read_at >=
-           (cluster_set_is_empty(&c->set) ? c->o.lock_lease / 2 : c->o.idle_read);
+           (cluster_set_is_empty(&c->set) || c->o.majority == MAJORITY_UNREACHABLE
+                ? c->o.lock_lease / 2
+                : c->o.idle_read);
 }
 
 void

@@ -47,7 +47,8 @@ best_set(const struct cluster *c)
     struct cluster_set set = {0};
     uint64_t servers = 1, n = 1, most;
 
-    if (c->o.mode == CLUSTER_WAIT_NONE)
+    /* The majority may take over only once the chain has everything. */
+    if (c->o.mode == CLUSTER_WAIT_NONE || c->is_outvoted)
         return set;
     for (uint32_t i = 0; i < c->o.nodes; i++) {
         servers += cluster_is_eligible(c, i);

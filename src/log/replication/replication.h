@@ -69,7 +69,15 @@ struct cluster_lock {
     struct cluster_set set;
     /* The holder answers a claim within this time. 0: released. CLUSTER_FOREVER: keep off. */
     uint64_t lease;
-    bool claimed; /* another server asks whether the holder is alive */
+    bool claimed;      /* another server asks whether the holder is alive */
+    bool for_majority; /* it does so for a majority that has no leader */
+};
+
+/* Where most of the servers that may lead are, as this one sees it. Only liveness needs it. */
+enum cluster_majority {
+    MAJORITY_NEAR,
+    MAJORITY_LEADERLESS, /* they reach this server, and hear no leader either */
+    MAJORITY_UNREACHABLE
 };
 
 /* Consecutive entries of one term, starting at index `first`. */
@@ -219,15 +227,16 @@ struct cluster_options {
     uint64_t
         member_wait; /* for silent members, while comparing logs; or CLUSTER_FOREVER */
     enum cluster_mode mode;
-    bool replica;       /* never a member, never a candidate */
-    bool take_over;     /* campaign as soon as that is safe */
-    uint64_t heartbeat; /* the longest interval between appends */
-    uint64_t wait;      /* election timeout */
-    uint64_t jitter;    /* the most that is added to `wait` at random */
-    uint64_t drop;      /* a member that is silent or stalled this long is dropped */
-    uint64_t settle;    /* a server that keeps up for that long is added */
-    uint64_t able;      /* a leader unconfirmed this long allows elections */
-    uint64_t stuck;     /* so does one whose sync or join takes this long */
+    bool replica;                   /* never a member, never a candidate */
+    enum cluster_majority majority; /* the caller may change it between steps */
+    bool take_over;                 /* campaign as soon as that is safe */
+    uint64_t heartbeat;             /* the longest interval between appends */
+    uint64_t wait;                  /* election timeout */
+    uint64_t jitter;                /* the most that is added to `wait` at random */
+    uint64_t drop;   /* a member that is silent or stalled this long is dropped */
+    uint64_t settle; /* a server that keeps up for that long is added */
+    uint64_t able;   /* a leader unconfirmed this long allows elections */
+    uint64_t stuck;  /* so does one whose sync or join takes this long */
     uint64_t
         lock_lease; /* without members, the leader reads the lock twice in this time */
     uint64_t idle_read; /* with members, it reads the lock at this interval */
@@ -274,8 +283,9 @@ struct cluster {
     uint64_t promise;
     struct cluster_log log;
     uint64_t synced, disk_seq, cut_seq;
-    bool fetching;     /* the caller is adding the chain to it */
-    uint64_t fetch_at; /* the earliest time for the next ACT_INSTALL */
+    uint64_t promise_seq, promised_at; /* of a promise that is not durable yet, or 0 */
+    bool fetching;                     /* the caller is adding the chain to it */
+    uint64_t fetch_at;                 /* the earliest time for the next ACT_INSTALL */
 
     enum cluster_role role;
     uint64_t term;   /* the current leader's; 0: none */
@@ -326,6 +336,7 @@ struct cluster {
     uint64_t round,
         lock_proof; /* ids: first of the newest round; read that showed our term */
     uint64_t confirmed_id, confirmed_at, working_at;
+    bool is_outvoted; /* a majority that it cannot reach has claimed the lock */
     struct cluster_peer peer[CLUSTER_MAX];
     struct cluster_read read[CLUSTER_READS];
     uint32_t reads;
@@ -361,6 +372,9 @@ bool cluster_awaits(const struct cluster *c, uint32_t peer);
 bool cluster_accepts(const struct cluster *c);
 /* Restarts the election timer. Safety never depends on that timer. */
 void cluster_defer_election(struct cluster *c);
+
+/* Whether this server follows, and has heard no able leader for an election timeout. */
+bool cluster_is_leaderless(const struct cluster *c);
 
 /* False if this leader has lately been unable to confirm its term, or to sync its log. */
 bool cluster_is_able(const struct cluster *c);

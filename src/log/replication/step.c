@@ -117,6 +117,10 @@ step_promise(struct cluster *c, uint64_t term)
     CHECK(term > c->promise); /* (3) */
     c->promise = term;
     step_write(c, ACT_PROMISE)->term = term;
+    if (c->promise_seq == 0) {
+        c->promise_seq = c->disk_seq;
+        c->promised_at = c->now;
+    }
 }
 
 void
@@ -250,6 +254,8 @@ on_synced(struct cluster *c, const struct cluster_event *ev)
     /* A sync from before a truncation does not cover what was written after it. */
     if (ev->seq >= c->cut_seq && ev->index > c->synced)
         c->synced = lower(ev->index, c->log.last);
+    if (ev->seq >= c->promise_seq)
+        c->promise_seq = 0;
     c->working_at = c->now;
     if (c->role == CLUSTER_FOLLOWER)
         follower_acknowledge(c);
