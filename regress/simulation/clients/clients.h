@@ -118,7 +118,7 @@ struct spare {
 /* Makes the spare's machine if it has none yet. */
 struct machine *spare_machine(struct spare *s, const char *name);
 /* Starts it in /data/DIR.  False: it has not become ready, and has been stopped. */
-bool spare_start(struct spare *s, const char *dir, bool uses_bucket, const char *flag);
+bool spare_start(struct spare *s, const char *dir, const char *store, const char *flag);
 struct call spare_call(struct spare *s);
 /* Serves the forks, copies and snapshots that were kept, and compares them with the model. */
 void copies_check(void);

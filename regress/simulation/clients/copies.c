@@ -15,12 +15,14 @@
 
 #define SNAPSHOT_FILE "/data/snapshot.db"
 
-/* The first of each kind is kept until the end.  Starting a server costs too much for more. */
-static struct {
-    bool is_taken, is_complete;
-    char name[16];
-    int64_t revision;
-} fork_kept, copy_kept, snapshot_kept;
+struct copy {
+    struct span name; /* of a branch, or a store's URL */
+    int64_t revision; /* 0: there is none */
+};
+
+/* One of each kind is kept until the end.  Starting a server costs too much for more. */
+static struct copy fork_kept, copy_kept;
+static bool has_snapshot;
 static struct spare checker;
 
 /* --- spare servers ------------------------------------------------------------------- */
@@ -34,14 +36,14 @@ spare_machine(struct spare *s, const char *name)
 }
 
 bool
-spare_start(struct spare *s, const char *dir, bool uses_bucket, const char *flag)
+spare_start(struct spare *s, const char *dir, const char *store, const char *flag)
 {
     uint64_t deadline = sim_now() + 30 * SECOND;
     size_t n = 0;
 
     snprintf(s->flags[n++], sizeof s->flags[0], "--data-dir=/data/%s", dir);
-    if (uses_bucket)
-        snprintf(s->flags[n++], sizeof s->flags[0], "--object-store=" STORE_URL);
+    if (world.has_bucket)
+        snprintf(s->flags[n++], sizeof s->flags[0], "--object-store=%s", store);
     if (flag != NULL)
         snprintf(s->flags[n++], sizeof s->flags[0], "%s", flag);
     for (size_t i = 0; i < 4; i++)
@@ -114,10 +116,9 @@ fork_branch(void)
 
     if (revision == 0)
         return false;
-    if (world.has_bucket && revision > clients.set_up_revision && !fork_kept.is_taken) {
-        fork_kept.is_taken = fork_kept.is_complete = true;
-        fork_kept.revision = revision;
-        snprintf(fork_kept.name, sizeof fork_kept.name, "%.15s", name.key);
+    if (world.has_bucket && revision > clients.set_up_revision &&
+        fork_kept.revision == 0) {
+        fork_kept = (struct copy){name, revision};
         return true;
     }
     nap(0, 5000);
@@ -134,25 +135,23 @@ fork_branch(void)
 bool
 copy_database(void)
 {
-    struct machine *m;
-    char flag[40];
+    static unsigned n_copies;
+    int64_t revision = history_past();
+    char to[40], into[48];
+    struct span url = span_of_key(STORE_URL "-copy%u", ++n_copies);
 
-    if (!world.has_bucket || copy_kept.is_taken ||
-        (copy_kept.revision = history_past()) == 0)
+    if (!world.has_bucket || revision == 0)
         return false;
-    copy_kept.is_taken = true;
-    m = spare_machine(&checker, "checker");
-    disk_remove(m->disk, "/data/copy");
-    /* The command reads only what has been uploaded. */
-    nap(0, 10000);
-    snprintf(flag, sizeof flag, "--to-revision=%" PRId64, copy_kept.revision);
-    copy_kept.is_complete =
-        command_run_on(m, MINUTE,
-                       (const char *[]){"restore", flag, "--from=" STORE_URL,
-                                        "--data-dir=/data/copy", NULL})
-                ->exit_status == 0 &&
-        revision_was_kept(copy_kept.revision);
-    return copy_kept.is_taken = copy_kept.is_complete;
+    nap(0, 10000); /* the command reads only what has been uploaded */
+    snprintf(to, sizeof to, "--to-revision=%" PRId64, revision);
+    snprintf(into, sizeof into, "--into=%s", url.key);
+    if (command_run_on(world.operator, MINUTE,
+                       (const char *[]){"restore", to, "--from=" STORE_URL, into, NULL})
+                ->exit_status != 0 ||
+        may_have_lost(0))
+        return false;
+    copy_kept = (struct copy){url, revision};
+    return true;
 }
 
 bool
@@ -170,7 +169,7 @@ save_snapshot(void)
     if (c.code == CODE_OK) {
         disk_put_file(spare_machine(&checker, "checker")->disk, SNAPSHOT_FILE, file.data,
                       file.len, 0600);
-        snapshot_kept.is_complete = true;
+        has_snapshot = true;
     }
     buffer_free(&file);
     return c.code == CODE_OK;
@@ -180,7 +179,7 @@ save_snapshot(void)
 
 /* Returns the server's revision.  `revision` 0: compare at that one. */
 static int64_t
-serve_and_compare(const char *dir, bool uses_bucket, const char *flag, int64_t revision)
+serve_and_compare(const char *dir, const char *store, const char *flag, int64_t revision)
 {
     struct reading r = {.span = {"/", LEASED}};
     Etcdserverpb__RangeRequest q = range_request(&r);
@@ -189,7 +188,7 @@ serve_and_compare(const char *dir, bool uses_bucket, const char *flag, int64_t r
     int64_t newest;
 
     spare_machine(&checker, "checker");
-    if (!spare_start(&checker, dir, uses_bucket, flag))
+    if (!spare_start(&checker, dir, store, flag))
         sim_fail("does-not-serve", "the server of the %s does not become ready", dir);
     c = spare_call(&checker);
     if ((a = ask(&c, "KV/Range", &q)) == NULL)
@@ -208,18 +207,19 @@ copies_check(void)
 {
     int64_t revision;
 
-    if (fork_kept.is_complete) {
-        struct span flag = span_of_key("--branch=%s", fork_kept.name);
+    if (fork_kept.revision != 0) {
+        struct span flag = span_of_key("--branch=%s", fork_kept.name.key);
 
         verify_deeply(flag.key);
-        serve_and_compare("fork", true, flag.key, fork_kept.revision);
+        serve_and_compare("fork", STORE_URL, flag.key, fork_kept.revision);
     }
-    if (copy_kept.is_complete)
-        serve_and_compare("copy", false, NULL, copy_kept.revision);
-    if (snapshot_kept.is_complete)
-        serve_and_compare("snapshot", false, "--from-snapshot=" SNAPSHOT_FILE, 0);
+    if (copy_kept.revision != 0)
+        serve_and_compare("copy", copy_kept.name.key, NULL, copy_kept.revision);
+    if (has_snapshot)
+        serve_and_compare("snapshot", STORE_URL "-snapshot",
+                          "--from-snapshot=" SNAPSHOT_FILE, 0);
     if (world.has_bucket &&
-        (revision = serve_and_compare("bucket", true, NULL, 0)) < history_floor())
+        (revision = serve_and_compare("bucket", STORE_URL, NULL, 0)) < history_floor())
         sim_fail("lost-write",
                  "after a clean stop, the bucket ends at revision %" PRId64
                  " of %" PRId64,

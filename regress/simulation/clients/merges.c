@@ -36,7 +36,7 @@ static bool
 serve_branch(const struct session *s)
 {
     return server_runs(brancher.server) ||
-           spare_start(&brancher, "branch", true,
+           spare_start(&brancher, "branch", STORE_URL,
                        span_of_key("--branch=%s", s->name.key).key);
 }
 

@@ -55,22 +55,34 @@ expect_removal(struct server *s, int64_t before, uint64_t since)
                  s->name);
 }
 
-/* The server that was asked is done when it responds, and the others soon after. */
+static bool
+overwrite_and_compact(struct server *s)
+{
+    int64_t revision = put(&(struct call){.server = s}, "/garbage", 0, 0);
+
+    return revision != 0 && history_await(revision, PATIENCE) && compact_at(s, revision, true);
+}
+
+/*
+ * The first round brings a version into each engine, and the second must remove it.  The
+ * server that was asked is done when it responds, and the others soon after.
+ */
 static bool
 compact_physically(void)
 {
     struct server *asked = server_any(), *other = server_any();
-    uint64_t began = sim_now();
-    int64_t before[2], revision;
+    uint64_t began = sim_now(), soon_ns = SECOND + 10 * usual_latency();
+    int64_t before[2];
 
+    if (!overwrite_and_compact(asked))
+        return false;
+    sim_sleep(soon_ns);
     before[0] = versions_removed(asked);
     before[1] = versions_removed(other);
-    if (put(&(struct call){.server = asked}, "/garbage", 0, 0) == 0 ||
-        (revision = put(&(struct call){.server = asked}, "/garbage", 0, 0)) == 0 ||
-        !history_await(revision, PATIENCE) || !compact_at(asked, revision, true))
+    if (!overwrite_and_compact(asked))
         return false;
     expect_removal(asked, before[0], began);
-    sim_sleep(2 * SECOND + 10 * usual_latency());
+    sim_sleep(soon_ns);
     expect_removal(other, before[1], began);
     return true;
 }
