@@ -2,7 +2,7 @@
 """822_failover.t - a cluster survives frozen and killed servers, lost disks and store outages.
 
 A loaded machine may cause extra elections, so requests are retried, and no check depends on
-which server leads. regress/cluster has the longer tests.
+which server leads. regress/simulation and regress/soak have the longer tests.
 
 SPDX-License-Identifier: Apache-2.0
 """

@@ -93,7 +93,8 @@ void sim_wake_all(struct waiters *w);
 struct disk;
 
 struct machine {
-    unsigned index; /* its address is 10.0.0.(index + 1) */
+    unsigned index;
+    uint32_t address; /* in host order */
     char name[16], ip[16];
     struct disk *disk;
     int64_t wall_offset_ns;
@@ -108,6 +109,8 @@ struct machine {
 struct machine *machine_new(const char *name);
 uint64_t machine_boot_ns(const struct machine *m);
 uint64_t machine_wall_ns(const struct machine *m);
+/* Gives it an address that no machine has had.  No process may be running on it. */
+void machine_renumber(struct machine *m);
 /* Ends its processes without a word to their peers, and loses what is not synced. */
 void machine_lose_power(struct machine *m);
 /* From now on, its clocks run faster by this many millionths. */

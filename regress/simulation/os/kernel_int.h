@@ -92,7 +92,6 @@ uint64_t clock_at(clockid_t clock, const struct timespec *when);
 
 /* NULL: no machine has this address, which is in host order. */
 struct machine *machine_at(uint32_t address);
-uint32_t machine_address(const struct machine *m);
 /* Gives t4's few global variables the values that this process has left. */
 void process_enter(struct sim_process *p);
 

@@ -5,6 +5,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <arpa/inet.h>
 #include <signal.h>
 #include <string.h>
 
@@ -52,24 +53,29 @@ machine_new(const char *name)
     m->index = n_machines;
     machines[n_machines++] = m;
     snprintf(m->name, sizeof m->name, "%s", name);
-    snprintf(m->ip, sizeof m->ip, "10.0.0.%u", m->index + 1);
+    machine_renumber(m);
     m->disk = disk_new();
     plugins_install(m);
     clock_boot(m);
     return m;
 }
 
-uint32_t
-machine_address(const struct machine *m)
+void
+machine_renumber(struct machine *m)
 {
-    return FIRST_ADDRESS + m->index;
+    static uint32_t next = FIRST_ADDRESS;
+
+    m->address = next++;
+    inet_ntop(AF_INET, &(uint32_t){htonl(m->address)}, m->ip, sizeof m->ip);
 }
 
 struct machine *
 machine_at(uint32_t address)
 {
-    return address - FIRST_ADDRESS < n_machines ? machines[address - FIRST_ADDRESS]
-                                                : NULL;
+    for (unsigned i = 0; i < n_machines; i++)
+        if (machines[i]->address == address)
+            return machines[i];
+    return NULL;
 }
 
 void

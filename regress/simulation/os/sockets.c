@@ -186,8 +186,11 @@ static void
 deliver(struct socket *s)
 {
     struct socket *to = s->peer;
+    size_t packet = link_between(s->machine, s->peer_machine)->packet_bytes;
     size_t room = BUFFER_BYTES - to->in.len, n = s->out.len < room ? s->out.len : room;
 
+    if (packet > 0 && n > packet)
+        n = packet;
     if (n > 1 && sim_below(64) == 0)
         n = sim_between(1, n);
     if (n > 0) {
@@ -374,7 +377,7 @@ socket_of(int fd)
 static int
 describe(const struct machine *m, uint16_t port, struct sockaddr *out, socklen_t *length)
 {
-    const struct sockaddr_in a = {AF_INET, htons(port), {htonl(machine_address(m))}, {0}};
+    const struct sockaddr_in a = {AF_INET, htons(port), {htonl(m->address)}, {0}};
 
     CHECK(*length >= sizeof a);
     memcpy(out, &a, *length = sizeof a);

@@ -101,10 +101,12 @@ degrade(void)
              from->name, to->name, loss, delay / MILLISECOND);
     l->delay_ns += delay;
     l->loss_percent = loss;
+    l->packet_bytes = SIM_PICK(size_t, 0, 1400, 16384);
     let_it_last();
     sim_note("the link from %s to %s is well", from->name, to->name);
     l->delay_ns -= delay;
     l->loss_percent = 0;
+    l->packet_bytes = 0;
     return true;
 }
 

@@ -94,6 +94,24 @@ stop_one(void)
     return true;
 }
 
+/* As a pod does. */
+static bool
+change_address(void)
+{
+    struct server *s = world.is_cluster ? take_victim() : NULL;
+
+    if (s == NULL)
+        return false;
+    if (sim_percent(50))
+        server_end(s, SIGTERM);
+    else
+        crash(s);
+    machine_renumber(s->machine);
+    sim_note("%s gets the address %s", s->name, s->machine->ip);
+    restart(s);
+    return true;
+}
+
 static void
 restart_in_task(void *server)
 {
@@ -165,9 +183,11 @@ stutter(void)
     return freeze_repeatedly(10, 400);
 }
 
-const struct action process_faults[] = {{"crash", 6, crash_one}, {"term", 3, stop_one},
-                                        {"all", 1, end_all},     {"freeze", 4, freeze},
-                                        {"stutter", 2, stutter}, {NULL, 0, NULL}};
+const struct action process_faults[] = {
+    {"crash", 6, crash_one}, {"term", 3, stop_one},
+    {"all", 1, end_all},     {"new-address", 1, change_address},
+    {"freeze", 4, freeze},   {"stutter", 2, stutter},
+    {NULL, 0, NULL}};
 
 /* --- clocks -------------------------------------------------------------------------- */
 

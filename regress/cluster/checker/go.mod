@@ -1,5 +1,0 @@
-module t4/regress/checker
-
-go 1.21
-
-require github.com/anishathalye/porcupine v1.3.1
