@@ -30,6 +30,7 @@
 #define PAGE_BYTES 4096u /* the size of a segment is a multiple of this */
 #define SMALL_GROUP_BYTES (16u * 1024)
 #define SMALL_GROUPS_MIN 8u
+#define REWRITE_BYTES (64u * 1024)
 #define ZERO_AHEAD_BYTES (512u * 1024)
 
 t4_status
@@ -143,6 +144,59 @@ prepare_dir(struct wal *w, struct error *error)
     return remove_leftovers(w, error);
 }
 
+/* Writes a part of a segment again, with the same bytes, and syncs it. */
+static t4_status
+rewrite(struct wal *w, uint64_t number, uint64_t at, uint64_t end, struct error *error)
+{
+    struct env *env = w->env;
+    char path[PATH_BYTES];
+    struct env_file *file;
+    t4_status status;
+
+    segment_path(w, number, path);
+    status = env->open(env->state, path, 0, &file, error);
+    if (status != T4_OK)
+        return status == T4_E_NOTFOUND ? T4_OK : status; /* it has just been dropped */
+    buffer_clear(&w->scratch);
+    for (size_t got = 1; status == T4_OK && got > 0 && at < end; at += got) {
+        size_t n = end - at < REWRITE_BYTES ? end - at : REWRITE_BYTES;
+        uint8_t *part = buffer_reserve(&w->scratch, n);
+
+        status = env->pread(env->state, file, part, n, at, &got, error);
+        if (status == T4_OK)
+            status = env->pwrite(env->state, file, part, got, at, error);
+    }
+    if (status == T4_OK)
+        status = env->datasync(env->state, file, error);
+    env->close(env->state, file);
+    return status == T4_OK || status == T4_E_NOSPACE ? status : wal_dead(w, error);
+}
+
+/*
+ * The last process may have ended because a sync failed.  Linux then keeps the pages in its
+ * cache, but counts them as written, so another sync would not save them.
+ */
+static t4_status
+rewrite_last_group(struct wal *w, struct error *error)
+{
+    t4_status status = T4_OK;
+
+    for (size_t i = 0; w->doubtful_offset != 0 && i <= w->active && status == T4_OK;
+         i++) {
+        const struct segment *s;
+        uint64_t at, end;
+
+        mutex_lock(&w->lock);
+        s = w->segments[i];
+        end = s->live && s->number >= w->doubtful_number ? s->end : 0;
+        mutex_unlock(&w->lock);
+        at = s->number == w->doubtful_number ? w->doubtful_offset : SEGMENT_HEADER_BYTES;
+        if (at < end)
+            status = rewrite(w, s->number, at, end, error);
+    }
+    return status;
+}
+
 /* Writes and syncs the start frame in an open segment. */
 static t4_status
 write_start(struct wal *w, struct segment *s, uint64_t offset, const struct frame *start,
@@ -192,6 +246,8 @@ wal_start(struct wal *w, uint64_t generation, uint64_t term, struct error *error
     status = wal_check_alive(w, error);
     if (status == T4_OK && !w->started) /* later, wal_prepare() may be creating a file */
         status = prepare_dir(w, error);
+    if (status == T4_OK && !w->started)
+        status = rewrite_last_group(w, error);
     if (status != T4_OK)
         return status;
     if (!w->started)

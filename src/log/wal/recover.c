@@ -39,6 +39,7 @@ struct scan {
     uint64_t end;     /* index of the newest entry so far */
     size_t tail;      /* position of the segment that holds it */
     uint64_t synced;  /* the largest synced_through seen */
+    uint64_t claimed; /* that of the last frame that was accepted */
     /* The log could not be followed any further; where, and at which entry: */
     bool stopped;
     uint64_t bad_index, bad_offset;
@@ -238,6 +239,11 @@ follow(struct scan *s, size_t position, struct cursor *c)
             return T4_OK;
         }
         note(s, &f);
+        if (s->w->doubtful_offset == 0 || f.synced_through != s->claimed) {
+            s->w->doubtful_number = seg->number;
+            s->w->doubtful_offset = seg->end;
+        }
+        s->claimed = f.synced_through;
         seg->end = c->offset;
     }
 }

@@ -163,6 +163,8 @@ struct wal {
     bool continues;   /* recovery: the last started segment can be continued */
     uint64_t flushed; /* as given to wal_open() */
     size_t damaged; /* position of a damaged tail that is not saved yet; SIZE_MAX: none */
+    /* Recovery: no later frame proves that a sync from this place on has succeeded. */
+    uint64_t doubtful_number, doubtful_offset; /* the offset is 0 if there is none */
     uint64_t generation, term;
     _Atomic uint64_t object_frontier; /* for the next frames */
     int64_t last_revision;            /* of entry `written`; -1: unknown */
