@@ -146,6 +146,8 @@ static void
 start(const char *name, struct menu *m, unsigned n_tasks)
 {
     m->pause_ns = SIM_PICK(uint64_t, 2, 6, 6, 20, 40) * SECOND;
+    if (m->pause_ns < world.chaos_ns / 10 && world.request_rate == 1)
+        m->pause_ns = world.chaos_ns / 10;
     for (; m->n > 0 && n_tasks > 0; n_tasks--, n_running++)
         sim_start(name, act, m);
 }

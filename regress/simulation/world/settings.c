@@ -151,6 +151,10 @@ settings_choose(void)
     world.commits_by_upload = !world.is_cluster && world.has_bucket && sim_percent(60);
     world.chaos_ns = SIM_PICK(uint64_t, 30, 60, 120, 300) * SECOND;
     n = SIM_PICK(unsigned, 5, 20, 20, 20, 60);
+    if (wishes.rate == 0 && sim_percent(15)) { /* some timers take many minutes */
+        world.chaos_ns = 1200 * SECOND;
+        n = 1;
+    }
     world.request_rate = wishes.rate != 0 ? wishes.rate : n;
     world.drift_ppm = SIM_PICK(uint32_t, 0, 100, 10000);
     is_sealed = world.has_bucket && sim_percent(25);
