@@ -29,6 +29,7 @@ struct key {
 
 struct revision {
     int64_t number;
+    uint64_t added_at;
     bool is_base;
     size_t n;
     struct row *events;
@@ -241,6 +242,14 @@ history_has(int64_t revision)
     return revision == 1 || (r != NULL && r->number == revision);
 }
 
+uint64_t
+history_added_at(int64_t revision)
+{
+    const struct revision *r = revision_from(revision);
+
+    return r != NULL ? r->added_at : sim_now();
+}
+
 int64_t
 history_floor(void)
 {
@@ -339,10 +348,11 @@ claim_submit(struct claim *c)
 }
 
 static void
-advance(const struct revision *r)
+advance(struct revision *r)
 {
     struct claim *c = waiting, *next;
 
+    r->added_at = sim_now();
     buffer_append(&revisions, r, sizeof *r);
     known = r->number;
     for (waiting = NULL; c != NULL; c = next) {

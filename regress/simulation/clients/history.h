@@ -71,6 +71,8 @@ int64_t history_known(void);
 /* False: the model has not reached that revision in time. */
 bool history_await(int64_t revision, uint64_t patience_ns);
 bool history_has(int64_t revision);
+/* When did the model reach that revision?  Now, if it has not yet. */
+uint64_t history_added_at(int64_t revision);
 /* A recent revision that the model has, after the set-up.  0: there is none. */
 int64_t history_past(void);
 /* NULL: the key does not exist at that revision.  Valid until the caller waits. */

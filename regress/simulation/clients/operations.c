@@ -60,7 +60,8 @@ overwrite_and_compact(struct server *s)
 {
     int64_t revision = put(&(struct call){.server = s}, "/garbage", 0, 0);
 
-    return revision != 0 && history_await(revision, PATIENCE) && compact_at(s, revision, true);
+    return revision != 0 && history_await(revision, PATIENCE) &&
+           compact_at(s, revision, true);
 }
 
 /*

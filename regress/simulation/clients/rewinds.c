@@ -7,6 +7,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/memory.h"
 #include "clients/clients.h"
@@ -22,6 +23,7 @@ struct era {
     int64_t highest; /* that a client has seen */
     int64_t kept;    /* a jump has dropped all above it; 0: not known */
     bool may_lose;   /* that jump */
+    bool was_logged; /* the jump to this era */
 };
 
 static struct era eras[ERAS];
@@ -87,6 +89,10 @@ judge_jump(const struct call *c, int64_t revision)
     if (!can_jump() || !has_reason)
         sim_fail("needless-jump", "%s has jumped from revision %" PRId64 " to %" PRId64,
                  c->name, eras[era_now].highest, revision);
+    /* Its server may have died before it could say so. */
+    if (!eras[revision / JUMP].was_logged &&
+        sim_now() > world.last_exit_at + world.member_wait_ns)
+        sim_fail("silent-jump", "no server has logged the jump to %" PRId64, revision);
     eras[era_now].may_lose = may_have_lost(from);
     era_now = revision / JUMP;
     sim_count("jumps");
@@ -133,6 +139,12 @@ check_jump(int64_t previous, int64_t base)
 void
 rewinds_see_log(const struct server *s, const char *line)
 {
+    const char *jump = strstr(line, " newest_kept=");
+    int64_t revision;
+
+    if (jump != NULL &&
+        sscanf(jump, " newest_kept=%*s revision=%" SCNd64, &revision) == 1)
+        eras[revision / JUMP % ERAS].was_logged = true;
     /* A server that returns after a loss may have applied what was lost. */
     if (strstr(line, "DIVERGED: ") != NULL && !s->is_damaged && !may_have_lost(0))
         sim_fail("diverged", "%s: %s", s->machine->name, line);

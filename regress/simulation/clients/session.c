@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "clients/clients.h"
+#include "os/disk.h"
 
 static char root_token[TOKEN_BYTES];
 static bool token_is_valid;
@@ -55,8 +56,22 @@ some_server_is_damaged(void)
 }
 
 static bool
+some_disk_was_full(void)
+{
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        struct disk *d = world.servers[i]->machine->disk;
+
+        if (disk_space_left(d) < disk_health(d)->volume_bytes / 2)
+            return true;
+    }
+    return trouble_during(TROUBLE_FULL_DISK, 0, sim_now()) > 0;
+}
+
+static bool
 is_unexplained(const struct call *c)
 {
+    if (call_says(c, "database space exceeded"))
+        return !some_disk_was_full();
     switch (c->code) {
     case CODE_DATA_LOSS: return !some_server_is_damaged();
     case CODE_DENIED: return c->token == root_token;

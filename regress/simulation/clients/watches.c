@@ -52,6 +52,17 @@ ask_for_progress(struct call *c)
     grpc_send(c, &q);
 }
 
+/* The other servers' watches would hide one that is stuck. */
+static void
+check_keeps_up(const struct call *c, const struct watch *w)
+{
+    uint64_t most = 4 * SECOND;
+
+    if (sim_now() > history_added_at(w->next) + most &&
+        trouble_during(TROUBLE_ANY, sim_now() - most, sim_now()) == 0)
+        sim_fail("watch-stuck", "%s still waits for revision %" PRId64, c->name, w->next);
+}
+
 /* Follows a watch on one server, until either side ends it. */
 static void
 follow(struct watch *w, struct server *s, uint64_t duration_ns)
@@ -81,6 +92,8 @@ follow(struct watch *w, struct server *s, uint64_t duration_ns)
         sim_fail("watch-cancelled",
                  "%s was due at revision %" PRId64 ", and only %" PRId64 " is compacted",
                  c.name, w->next, w->compacted);
+    if (c.code == CODE_DEADLINE && !w->is_roaming)
+        check_keeps_up(&c, w);
     ask_end(&c);
 }
 
