@@ -56,6 +56,8 @@ look_at_limits(struct node *n, struct node_health *h)
                 "NOSPACE: ", "the disk is full, writes are refused until there is room");
     else if (atomic_load(&n->limits.nospace))
         explain(h, "NOSPACE: ", "writes are refused until the alarm is disarmed");
+    else if (limits_disk_is_stuck(&n->limits))
+        explain(h, "the disk does not respond, ", "so writes wait");
     else if (metric_get(&n->core.metrics, METRIC_ANSWERS_CROWDED) > 0)
         explain(
             h, "clients are not reading their responses: ", "long reads wait for memory");

@@ -6,6 +6,7 @@
 #include "node/limits_int.h"
 
 #include "base/log.h"
+#include "base/units.h"
 #include "node/disk_int.h"
 
 void
@@ -30,7 +31,26 @@ show(struct limits *l)
     metric_set(&l->core->metrics, METRIC_CORRUPT, atomic_load(&l->corrupt));
 }
 
-/* --- a full disk ---------------------------------------------------------------------------- */
+/* --- a full or stuck disk ------------------------------------------------------------------- */
+
+void
+limits_wait_for_disk(struct limits *l, enum disk_waiter who, bool waits)
+{
+    atomic_store_explicit(&l->disk_wait_ns[who], waits ? core_now(l->core) : 0,
+                          memory_order_relaxed);
+}
+
+bool
+limits_disk_is_stuck(struct limits *l)
+{
+    for (int who = 0; who < DISK_WAITERS; who++) {
+        uint64_t since = atomic_load(&l->disk_wait_ns[who]);
+
+        if (since != 0 && core_now(l->core) > since + 2 * SECOND)
+            return true;
+    }
+    return false;
+}
 
 void
 limits_settle_space(struct limits *l)

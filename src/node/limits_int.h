@@ -28,6 +28,9 @@ struct alarm {
     uint64_t since; /* log index */
 };
 
+/* Who holds up writes while it waits for the disk. */
+enum disk_waiter { DISK_WAITER_LOG, DISK_WAITER_RESTORE, DISK_WAITERS };
+
 struct limits {
     struct core *core;
     const struct filling *filling;
@@ -37,6 +40,7 @@ struct limits {
     _Atomic bool disk_low;         /* full, or nearly: reclaim.c */
     _Atomic uint64_t store_needs;  /* bytes that the built-in store has yet to write */
     _Atomic bool nospace, corrupt; /* alarms of any member, in the list below */
+    _Atomic uint64_t disk_wait_ns[DISK_WAITERS]; /* since when; 0: it does not wait */
     /* Bytes that the engine held, less those flushed until then: see limits_measure(). */
     _Atomic uint64_t engine_measure;
     /* What the checkpointer allows writers: bytes per second (0: any), and until when. */
@@ -49,6 +53,9 @@ struct limits {
 void limits_init(struct limits *l, struct core *core, const struct filling *filling);
 void limits_free(struct limits *l);
 
+/* Brackets such a wait.  The disk is stuck once one has lasted for two seconds. */
+void limits_wait_for_disk(struct limits *l, enum disk_waiter who, bool waits);
+bool limits_disk_is_stuck(struct limits *l);
 /* Raises or clears the full-disk alarm.  Set engine_full or wal_full first. */
 void limits_settle_space(struct limits *l);
 /* Measures the engine for the quota.  [engine thread, or before it runs] */

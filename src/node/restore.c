@@ -489,6 +489,22 @@ leave_to_next_leader(struct restore *r, struct error *error)
     return error->status = T4_E_UNKNOWN;
 }
 
+/* A single server continues with the restored state in the same term. */
+static t4_status
+continue_alone(struct restore *r, struct evaluation *e, struct hydration *next,
+               struct error *error)
+{
+    if (replace_state(&r->node->replacement, e, next, error) != T4_OK)
+        return give_up(e->core, error);
+    leadership_skip(e->core->leadership, &r->checkpoint);
+    if (r->paused != NULL)
+        checkpointer_restored(r->paused, &r->checkpoint);
+    e->core->identity.generation = r->checkpoint.generation;
+    identity_write(e->core,
+                   &(struct error){0}); /* a start also reads it from the manifest */
+    return T4_OK;
+}
+
 static t4_status
 switch_over(struct restore *r, struct evaluation *e, struct error *error)
 {
@@ -517,15 +533,10 @@ switch_over(struct restore *r, struct evaluation *e, struct error *error)
         hydration_free(next);
         return status == T4_E_UNKNOWN ? give_up(e->core, error) : status;
     }
-    if (replace_state(&r->node->replacement, e, next, error) != T4_OK)
-        return give_up(e->core, error);
-    leadership_skip(e->core->leadership, &r->checkpoint);
-    if (r->paused != NULL)
-        checkpointer_restored(r->paused, &r->checkpoint);
-    e->core->identity.generation = r->checkpoint.generation;
-    identity_write(e->core,
-                   &(struct error){0}); /* a start also reads it from the manifest */
-    return T4_OK;
+    limits_wait_for_disk(&r->node->limits, DISK_WAITER_RESTORE, true);
+    status = continue_alone(r, e, next, error);
+    limits_wait_for_disk(&r->node->limits, DISK_WAITER_RESTORE, false);
+    return status;
 }
 
 /* Restoring the present (a promotion) must not lose writes that arrive meanwhile. */

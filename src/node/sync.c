@@ -147,6 +147,7 @@ sync_main(void *arg)
         struct log_group *g;
 
         event = log_buffer_take(s->log_buffer, gather_ns(s), !marked, &g);
+        limits_wait_for_disk(s->limits, DISK_WAITER_LOG, true);
         if (event == LOG_GROUP)
             pace_note(&pace, g->wal.entries);
         if (s->core->member != NULL) {
@@ -167,6 +168,7 @@ sync_main(void *arg)
         }
         if (status == T4_OK && event == LOG_GROUP && wal_wants_zeros(s->core->wal))
             status = zero_ahead(s, &error);
+        limits_wait_for_disk(s->limits, DISK_WAITER_LOG, false);
     }
     if (status != T4_OK)
         fail(s, &error);
@@ -185,7 +187,9 @@ commit_here(struct sync *s)
     if (!defer_step_out())
         return T4_OK;
     g = log_buffer_take_borrowed(s->log_buffer);
+    limits_wait_for_disk(s->limits, DISK_WAITER_LOG, true);
     status = is_member ? write_in_term(s, g, &leads, &error) : write_group(s, g, &error);
+    limits_wait_for_disk(s->limits, DISK_WAITER_LOG, false);
     if (status != T4_OK)
         fail(s, &error);
     defer_step_in();
