@@ -563,6 +563,19 @@ disk_remove(struct disk *d, const char *path)
 }
 
 void
+disk_restore_folder(struct disk *d, struct disk *image, const char *path)
+{
+    struct inode *old = inode_at(image, path);
+    struct place p;
+
+    disk_remove(d, path);
+    if (old != NULL && disk_find(d, NULL, path, false, &p) == 0) {
+        set_name(p.folder, p.name, copy_tree(d, old));
+        visit(old, forget_copy);
+    }
+}
+
+void
 disk_flip_bit(struct disk *d, const char *path, uint64_t offset, unsigned bit)
 {
     struct inode *i = inode_at(d, path);

@@ -41,6 +41,8 @@ void disk_lose_power(struct disk *d);
 struct disk *disk_image(const struct disk *d);
 /* Gives the disk the content of an image.  No process may have a file open. */
 void disk_restore(struct disk *d, const struct disk *image);
+/* The same for one folder.  It is removed if the image lacks it. */
+void disk_restore_folder(struct disk *d, struct disk *image, const char *path);
 void disk_free(struct disk *image);
 /* Gives all files new inode numbers and birth times, as copying them with cp does. */
 void disk_copy_files(struct disk *d);

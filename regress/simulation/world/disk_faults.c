@@ -433,6 +433,29 @@ old_disk(void)
     return release_victim(s);
 }
 
+/* The log may have a volume of its own.  Without an image, it is lost. */
+static void
+replace_log(struct server *s, void *image)
+{
+    sim_note("%s: only the log %s", s->machine->name,
+             image != NULL ? "goes back to an image" : "is lost");
+    if (image != NULL)
+        disk_restore_folder(disk_of(s), image, DATA_DIR "/wal");
+    else
+        disk_remove(disk_of(s), DATA_DIR "/wal");
+}
+
+static bool
+old_log(void)
+{
+    struct server *s = world.is_cluster ? take_victim() : NULL;
+
+    if (s == NULL)
+        return false;
+    crash_and_spoil(s, replace_log, sim_percent(50) ? some_image(s) : NULL);
+    return release_victim(s);
+}
+
 /* --- clones ------------------------------------------------------------------------- */
 
 /* Cuts or joins the clone and its original, or the clone and all servers. */
@@ -580,11 +603,19 @@ absent_disk(void)
 }
 
 const struct action disk_faults[] = {
-    {"slow-disk", 2, slow_disk},     {"hung-disk", 3, hung_disk},
-    {"full-disk", 3, full_disk},     {"failing-disk", 2, failing_disk},
-    {"lost-engine", 2, lost_engine}, {"damaged-engine", 2, damaged_engine},
-    {"damaged-log", 4, damaged_log}, {"image", 2, image_for_later},
-    {"old-disk", 4, old_disk},       {"cloned-disk", 3, cloned_disk},
-    {"moved-disk", 2, moved_disk},   {"wiped-disk", 2, wiped_disk},
-    {"absent-disk", 1, absent_disk}, {NULL, 0, NULL},
+    {"slow-disk", 2, slow_disk},
+    {"hung-disk", 3, hung_disk},
+    {"full-disk", 3, full_disk},
+    {"failing-disk", 2, failing_disk},
+    {"lost-engine", 2, lost_engine},
+    {"damaged-engine", 2, damaged_engine},
+    {"damaged-log", 4, damaged_log},
+    {"image", 2, image_for_later},
+    {"old-disk", 4, old_disk},
+    {"old-log", 3, old_log},
+    {"cloned-disk", 3, cloned_disk},
+    {"moved-disk", 2, moved_disk},
+    {"wiped-disk", 2, wiped_disk},
+    {"absent-disk", 1, absent_disk},
+    {NULL, 0, NULL},
 };
