@@ -236,6 +236,13 @@ progress_show(const char *format, ...)
 }
 
 void
+progress_ask(void (*ask)(void *arg, char *text, size_t n), void *arg)
+{
+    (void)ask;
+    (void)arg;
+}
+
+void
 progress_hold(bool hold)
 {
     (void)hold;

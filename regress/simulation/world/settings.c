@@ -66,6 +66,7 @@ choose_storage(void)
     add(&common, "--checkpoint-interval=%s",
         PICK_TEXT("300ms", "1s", "3s", "10s", "15m"));
     add(&common, "--checkpoint-bytes=%s", PICK_TEXT("64KiB", "64MiB"));
+    add(&common, "--checkpoint-max-lag=%s", PICK_TEXT("1MiB", "256MiB"));
     add(&common, "--history-retention=%s", PICK_TEXT("0", "2s", "10s", "1h", "1h"));
     add(&common, "--upload-max-age=%s", PICK_TEXT("50ms", "200ms", "2s", "10s"));
     add(&common, "--upload-window=%" PRIu64, sim_between(1, 4));
