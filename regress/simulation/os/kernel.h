@@ -65,12 +65,12 @@ uint64_t sim_now(void);
 /* Calls fn at that time, outside any task.  It must not wait. */
 void sim_at(uint64_t when, void (*fn)(void *arg), void *arg);
 
-struct task;
+struct sim_task;
 struct sim_process;
 
 /* Tasks that wait for something.  Start with zeros. */
 struct waiters {
-    struct task *first, *last;
+    struct sim_task *first, *last;
 };
 
 /* Starts a task in the current task's process. */
@@ -131,7 +131,7 @@ struct sim_process {
     /* The rest is private to the kernel. */
     struct descriptor *descriptors[SIM_DESCRIPTORS];
     struct sim_process *next; /* on its machine */
-    struct task *tasks;
+    struct sim_task *tasks;
     struct waiters parked; /* could run, if the process were not frozen */
     struct mapping *mappings;
     struct signals *signals;

@@ -45,18 +45,18 @@ struct timer {
 void timer_set(struct timer *t, uint64_t when);
 void timer_cancel(struct timer *t);
 
-struct task {
+struct sim_task {
     unsigned id;
     char name[16];
     struct sim_process *process;
-    struct task *sibling; /* the next one of the process */
+    struct sim_task *sibling; /* the next one of the process */
     void *(*fn)(void *arg);
     void *arg;
     bool has_ended;
     struct waiters joiners;
 
     struct waiters *waits_in; /* it is in no list while it runs */
-    struct task *previous, *next;
+    struct sim_task *previous, *next;
     struct timer timeout;
     bool has_timed_out;
 
@@ -66,17 +66,17 @@ struct task {
     sigjmp_buf context;
 };
 
-extern struct task *current_task; /* NULL in timers */
+extern struct sim_task *current_task; /* NULL in timers */
 
 /* Draws how eagerly tasks are switched, and runs them until the run passes or fails. */
 _Noreturn void scheduler_run(void);
-struct task *task_new(struct sim_process *p, const char *name, void *(*fn)(void *),
-                      void *arg);
-/* If it is the current one, call task_leave() next. */
-void task_end(struct task *t);
-_Noreturn void task_leave(void);
+struct sim_task *sim_task_new(struct sim_process *p, const char *name,
+                              void *(*fn)(void *), void *arg);
+/* If it is the current one, call sim_task_leave() next. */
+void sim_task_end(struct sim_task *t);
+_Noreturn void sim_task_leave(void);
 /* Lets the scheduler choose. */
-void task_pause(void);
+void sim_task_pause(void);
 /* Reading a clock takes a moment, so that no two readings are equal. */
 void time_pass(uint64_t ns);
 

@@ -28,7 +28,7 @@ extern _Atomic int log_level;
 struct signals {
     int (*main)(void *arg);
     void *arg;
-    struct task *main_task;
+    struct sim_task *main_task;
     sigset_t blocked, pending;
     pid_t senders[NSIG];
     void (*on_term)(int number, siginfo_t *info, void *context); /* NULL: it ends */
@@ -119,11 +119,11 @@ end(struct sim_process *p, int status)
     p->is_frozen = false;
     p->exit_status = status;
     while (p->tasks != NULL)
-        task_end(p->tasks);
+        sim_task_end(p->tasks);
     descriptors_end(p);
     sim_wake_all(&p->ended);
     if (p == sim_self())
-        task_leave();
+        sim_task_leave();
 }
 
 static void *
@@ -148,7 +148,7 @@ sim_spawn(struct machine *m, int (*main)(void *arg), void *arg)
     m->is_off = false;
     p->signals = mem_alloc(sizeof *p->signals);
     *p->signals = (struct signals){.main = main, .arg = arg};
-    p->signals->main_task = task_new(p, "main", process_main, p);
+    p->signals->main_task = sim_task_new(p, "main", process_main, p);
     descriptors_begin(p);
     return p;
 }
@@ -227,7 +227,7 @@ sim_signal(struct sim_process *p, int number)
     } else if (number == SIGSTOP) {
         p->is_frozen = true;
         if (p == sim_self())
-            task_pause();
+            sim_task_pause();
     } else if (number == SIGCONT) {
         p->is_frozen = false;
         sim_wake_all(&p->parked);
@@ -236,7 +236,7 @@ sim_signal(struct sim_process *p, int number)
         s->senders[number] = sim_self() != NULL ? sim_self()->pid : 0;
         sim_wake_all(&s->waiters);
         if (term_is_due(s))
-            task_new(p, "handler", handle_term, p);
+            sim_task_new(p, "handler", handle_term, p);
     }
 }
 

@@ -33,7 +33,7 @@ extern void __sanitizer_finish_switch_fiber(void *fake_stack, const void **botto
 extern void __asan_unpoison_memory_region(const volatile void *p, size_t n)
     __attribute__((weak));
 
-struct task *current_task;
+struct sim_task *current_task;
 
 static uint64_t now, idle_at;
 static struct waiters ready;
@@ -51,7 +51,7 @@ static uint64_t steps_to_switch = 1;
 static struct {
     void *place, *initial;
     size_t bytes;
-    struct task *owner;
+    struct sim_task *owner;
 } locals;
 
 uint64_t
@@ -151,7 +151,7 @@ sim_at(uint64_t when, void (*fn)(void *arg), void *arg)
 /* --- lists of tasks ------------------------------------------------------------------ */
 
 static void
-enlist(struct waiters *w, struct task *t)
+enlist(struct waiters *w, struct sim_task *t)
 {
     t->waits_in = w;
     t->previous = w->last;
@@ -161,7 +161,7 @@ enlist(struct waiters *w, struct task *t)
 }
 
 static void
-delist(struct task *t)
+delist(struct sim_task *t)
 {
     struct waiters *w = t->waits_in;
 
@@ -172,10 +172,10 @@ delist(struct task *t)
     t->waits_in = NULL;
 }
 
-static struct task *
+static struct sim_task *
 any_of(const struct waiters *w)
 {
-    struct task *t = w->first;
+    struct sim_task *t = w->first;
 
     while (t->next != NULL && sim_percent(50))
         t = t->next;
@@ -183,7 +183,7 @@ any_of(const struct waiters *w)
 }
 
 static void
-wake(struct task *t)
+wake(struct sim_task *t)
 {
     delist(t);
     timer_cancel(&t->timeout);
@@ -193,7 +193,7 @@ wake(struct task *t)
 static void
 time_out(struct timer *timer)
 {
-    struct task *t = container_of(timer, struct task, timeout);
+    struct sim_task *t = container_of(timer, struct sim_task, timeout);
 
     t->has_timed_out = true;
     wake(t);
@@ -248,7 +248,7 @@ switch_out(void)
 }
 
 void
-task_leave(void)
+sim_task_leave(void)
 {
     before_switch(NULL, scheduler_stack, scheduler_stack_bytes);
     siglongjmp(scheduler, 1);
@@ -259,12 +259,12 @@ task_main(void)
 {
     after_switch(NULL);
     current_task->fn(current_task->arg);
-    task_end(current_task);
-    task_leave();
+    sim_task_end(current_task);
+    sim_task_leave();
 }
 
 static void
-switch_to(struct task *t)
+switch_to(struct sim_task *t)
 {
     static ucontext_t first;
     static void *fake_stack;
@@ -307,7 +307,7 @@ step(void)
 }
 
 void
-task_pause(void)
+sim_task_pause(void)
 {
     enlist(&ready, current_task);
     switch_out();
@@ -316,7 +316,7 @@ task_pause(void)
 bool
 sim_wait(struct waiters *w, uint64_t deadline)
 {
-    struct task *t = current_task;
+    struct sim_task *t = current_task;
 
     step();
     t->has_timed_out = false;
@@ -347,7 +347,7 @@ sim_yield(void)
         sim_sleep(sim_below(stall_most_ns));
     else if (ready.first != NULL || (n_timers > 0 && heap[1].when <= now) ||
              current_task->process->has_signal_due || now - idle_at > BUSY_MOST_NS)
-        task_pause();
+        sim_task_pause();
 }
 
 /* --- the life of a task -------------------------------------------------------------- */
@@ -387,21 +387,21 @@ take_stack(void)
     return stack;
 }
 
-struct task *
-task_new(struct sim_process *p, const char *name, void *(*fn)(void *), void *arg)
+struct sim_task *
+sim_task_new(struct sim_process *p, const char *name, void *(*fn)(void *), void *arg)
 {
     static unsigned last_id;
-    struct task *t = mem_alloc(sizeof *t);
+    struct sim_task *t = mem_alloc(sizeof *t);
 
     if (locals.place == NULL)
         dl_iterate_phdr(find_locals, NULL);
-    *t = (struct task){.id = ++last_id,
-                       .process = p,
-                       .sibling = p->tasks,
-                       .fn = fn,
-                       .arg = arg,
-                       .timeout.fire = time_out,
-                       .stack = take_stack()};
+    *t = (struct sim_task){.id = ++last_id,
+                           .process = p,
+                           .sibling = p->tasks,
+                           .fn = fn,
+                           .arg = arg,
+                           .timeout.fire = time_out,
+                           .stack = take_stack()};
     t->locals = memcpy(mem_alloc(locals.bytes), locals.initial, locals.bytes);
     snprintf(t->name, sizeof t->name, "%s", name);
     p->tasks = t;
@@ -411,9 +411,9 @@ task_new(struct sim_process *p, const char *name, void *(*fn)(void *), void *arg
 
 /* The struct stays, because pthread_t is its address. */
 void
-task_end(struct task *t)
+sim_task_end(struct sim_task *t)
 {
-    struct task **link = &t->process->tasks;
+    struct sim_task **link = &t->process->tasks;
 
     while (*link != t)
         link = &(*link)->sibling;
@@ -442,7 +442,7 @@ sim_start(const char *name, void (*fn)(void *arg), void *arg)
     struct call *c = mem_alloc(sizeof *c);
 
     *c = (struct call){.fn = fn, .arg = arg};
-    task_new(sim_self(), name, run_call, c);
+    sim_task_new(sim_self(), name, run_call, c);
 }
 
 struct sim_process *
@@ -456,7 +456,7 @@ sim_self(void)
 static void
 run_next(void)
 {
-    struct task *t = any_of(&ready);
+    struct sim_task *t = any_of(&ready);
     struct sim_process *p = t->process;
 
     delist(t);

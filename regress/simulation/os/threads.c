@@ -33,14 +33,14 @@ SYS(int, pthread_create, pthread_t *out, const pthread_attr_t *attributes,
     void *(*fn)(void *), void *arg)
 {
     (void)attributes;
-    *out = (pthread_t)task_new(sim_self(), "thread", fn, arg);
+    *out = (pthread_t)sim_task_new(sim_self(), "thread", fn, arg);
     sim_yield();
     return 0;
 }
 
 SYS(int, pthread_join, pthread_t thread, void **result)
 {
-    struct task *t = (struct task *)thread;
+    struct sim_task *t = (struct sim_task *)thread;
 
     CHECK(result == NULL);
     while (!t->has_ended)
@@ -66,7 +66,7 @@ SYS(pid_t, gettid, void)
 
 SYS(int, pthread_setname_np, pthread_t thread, const char *name)
 {
-    struct task *t = (struct task *)thread;
+    struct sim_task *t = (struct sim_task *)thread;
 
     snprintf(t->name, sizeof t->name, "%s", name);
     return 0;
@@ -155,7 +155,7 @@ wait_until(pthread_cond_t *c, pthread_mutex_t *m, uint64_t deadline)
 
     give((struct sim_mutex *)m);
     if (sim_below(SPURIOUS_ONE_IN) == 0)
-        task_pause();
+        sim_task_pause();
     else
         was_woken = sim_wait(&((struct sim_condition *)c)->waiters, deadline);
     take((struct sim_mutex *)m);

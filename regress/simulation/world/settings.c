@@ -60,6 +60,7 @@ choose_storage(void)
     add(&common, "--segment-size=1MiB");
     add(&common, "--plugin-option=lmdb.map_size=64MB");
     add(&common, "--plugin-option=lmdb.copy_step=%s", PICK_TEXT("4kB", "64kB", "4MB"));
+    add(&common, "--plugin-option=lmdb.journal_above=%s", PICK_TEXT("0", "0", "8MB"));
     add(&common, "--wal-keep-bytes=%s", PICK_TEXT("0", "0", "1GiB"));
     add(&common, "--segment-max-age-sec=%s", PICK_TEXT("0", "1", "2", "10"));
     add(&common, "--memory-limit=%s", PICK_TEXT("64MiB", "64MiB", "256MiB"));
