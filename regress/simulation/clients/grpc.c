@@ -12,6 +12,7 @@
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/assert.h"
 #include "base/crc32c.h"
@@ -20,6 +21,8 @@
 #include "os/sockets.h"
 
 #define PREFIX_BYTES 5 /* of a message: a flag and its length */
+/* After this much silence, a client notices that its server has lost power. */
+#define KEEPALIVE_NS (2 * SECOND)
 
 struct connection {
     struct connection *next;
@@ -175,7 +178,6 @@ static struct connection *
 dial(const struct server *s, uint64_t deadline)
 {
     static nghttp2_session_callbacks *callbacks;
-    const struct sim_process *peer = s->process;
     int fd = socket_dial(s->machine, CLIENT_PORT, deadline);
     struct connection *k;
 
@@ -189,7 +191,7 @@ dial(const struct server *s, uint64_t deadline)
         nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_close);
     }
     k = mem_alloc(sizeof *k);
-    *k = (struct connection){.peer = peer, .fd = fd};
+    *k = (struct connection){.peer = s->process, .fd = fd};
     CHECK(nghttp2_session_client_new(&k->session, callbacks, k) == 0);
     CHECK(nghttp2_submit_settings(k->session, NGHTTP2_FLAG_NONE, NULL, 0) == 0);
     return k;
@@ -242,17 +244,19 @@ pump(struct call *c, uint64_t until)
 {
     struct connection *k = c->connection;
     uint64_t deadline = c->began + c->patience_ns;
+    uint64_t wake = MIN(MIN(until, deadline), sim_now() + KEEPALIVE_NS);
 
     flush(k);
     if (k->is_broken)
         give_up(c, CODE_UNAVAILABLE, "the connection was lost");
     else if (sim_now() >= deadline)
         give_up(c, CODE_DEADLINE, "the client gave up");
-    else if (socket_wait(k->fd, k->unsent.len > 0 ? POLLIN | POLLOUT : POLLIN,
-                         until < deadline ? until : deadline))
+    else if (socket_wait(k->fd, k->unsent.len > 0 ? POLLIN | POLLOUT : POLLIN, wake))
         receive(k);
+    else if (k->peer->has_ended)
+        k->is_broken = true;
     else
-        return until >= deadline;
+        return sim_now() < until;
     return true;
 }
 
