@@ -65,7 +65,7 @@ struct simdisk {
     t4_status fail_status;
     bool crashed, fail_write;
     uint8_t *kinds; /* by operation */
-    uint64_t capacity, bytes_read, clock, random;
+    uint64_t capacity, bytes_read, open_files, clock, random;
 
     const char *phase;
     char *sites[MAX_SITES];
@@ -314,6 +314,7 @@ sim_open(void *state, const char *path, unsigned flags, struct env_file **out,
             change_name(d, path, i = new_inode(d, false), NULL);
     }
     if (status == T4_OK) {
+        d->open_files++;
         *out = mem_zalloc(sizeof **out);
         (*out)->inode = i;
         (*out)->readonly = flags & ENV_READONLY;
@@ -330,6 +331,7 @@ sim_close(void *state, struct env_file *file)
 
     mutex_lock(&d->lock);
     d->inodes[file->inode].locked = false;
+    d->open_files--;
     mutex_unlock(&d->lock);
     mem_free(file->path);
     mem_free(file);
@@ -1070,4 +1072,10 @@ uint64_t
 simdisk_bytes_read(const struct simdisk *d)
 {
     return d->bytes_read;
+}
+
+uint64_t
+simdisk_open_files(const struct simdisk *d)
+{
+    return d->open_files;
 }

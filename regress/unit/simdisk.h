@@ -77,5 +77,6 @@ void simdisk_ignore(struct simdisk *d, const char *site); /* NULL: none */
  */
 uint8_t *simdisk_file(struct simdisk *d, const char *path, size_t *size);
 uint64_t simdisk_bytes_read(const struct simdisk *d);
+uint64_t simdisk_open_files(const struct simdisk *d);
 
 #endif

@@ -223,6 +223,8 @@ old_segments_are_not_read_at_start(void **state)
         put(&w, 100);
     }
     assert_int_equal(wal_segments(w.wal), 1001);
+    /* An open segment would keep its space after its deletion. */
+    assert_in_range(simdisk_open_files(w.disk), 1, 3);
     before = simdisk_bytes_read(w.disk);
     assert_int_equal(reopen(&w, w.count - 3), T4_OK);
     /*

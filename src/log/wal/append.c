@@ -108,12 +108,12 @@ remove_leftovers(struct wal *w, struct error *error)
 
 /* Closes the segment that a running log leaves, unless wal_sync() will. */
 static void
-leave_segment(struct wal *w)
+leave_segment(struct wal *w, size_t position)
 {
     struct segment *s;
 
     mutex_lock(&w->lock);
-    s = w->segments[w->active];
+    s = w->segments[position];
     mutex_unlock(&w->lock);
     if (s->file != NULL && !s->dirty) {
         w->env->close(w->env->state, s->file);
@@ -285,7 +285,7 @@ wal_start(struct wal *w, uint64_t generation, uint64_t term, struct error *error
         return status;
 
     if (begins && w->started)
-        leave_segment(w);
+        leave_segment(w, w->active);
     /* The frame is durable: only now may readers and later writes see the segment. */
     mutex_lock(&w->lock);
     if (begins)
@@ -589,6 +589,8 @@ commit_plan(struct wal *w, const struct wal_group *g)
         atomic_store(&w->wants, true);
     }
     mutex_unlock(&w->lock);
+    if (w->part_count > 1)
+        leave_segment(w, w->parts[0].position);
     /* This comes last: a reader that sees the new index must also find its segment. */
     atomic_store_explicit(&w->written, g->last_index, memory_order_release);
 }
