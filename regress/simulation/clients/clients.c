@@ -9,6 +9,8 @@
 #include "base/memory.h"
 #include "clients/clients.h"
 
+#define DESCRIPTORS_MOST 100 /* of a server, with the clients' idle connections */
+
 enum need { NEEDS_NOTHING, NEEDS_SCRIPTS, NEEDS_AUTH };
 
 static const struct workload {
@@ -156,6 +158,17 @@ clients_begin(void)
 /* --- the end ------------------------------------------------------------------------- */
 
 static void
+check_descriptors(const struct server *s)
+{
+    unsigned n = 0;
+
+    for (unsigned fd = 0; fd < SIM_DESCRIPTORS; fd++)
+        n += s->process->descriptors[fd] != NULL;
+    if (n > DESCRIPTORS_MOST)
+        sim_fail("leak", "%s has %u open descriptors", s->name, n);
+}
+
+static void
 compare_servers(void)
 {
     for (unsigned i = 0; i < world.n_servers; i++) {
@@ -172,6 +185,7 @@ compare_servers(void)
             if (sim_now() > deadline)
                 sim_fail("final-read", "%s or its hash fails: %s", c.name, c.message);
         }
+        check_descriptors(s);
     }
     if (!history_await(history_floor(), 10 * SECOND))
         sim_fail("history-incomplete",
