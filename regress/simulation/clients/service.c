@@ -161,6 +161,18 @@ check_takeover(struct stall *t)
                  (sim_now() - written_at) / MILLISECOND, t->server->name);
 }
 
+/* A server that is stopping turns new clients away, but still serves the old ones. */
+static bool
+says_it_cannot_serve(struct server *s)
+{
+    struct buffer page = {0};
+    bool says_so = server_page(s, "/readyz", &page) == 503 &&
+                   memmem(page.data, page.len, "stopping", strlen("stopping")) == NULL;
+
+    buffer_free(&page);
+    return says_so;
+}
+
 /* A server that is not ready must say so everywhere, or no alert fires. */
 static void
 check_agreement(struct server *s)
@@ -173,7 +185,7 @@ check_agreement(struct server *s)
     struct buffer page = {0};
 
     if (a != NULL && server_page(s, "/metrics", &page) == 200 &&
-        server_page(s, "/readyz", NULL) == 503 &&
+        says_it_cannot_serve(s) &&
         (a = ask(&(struct call){.server = s}, "Maintenance/Status", &q)) != NULL &&
         has_leader == (a->leader != 0) && sim_now() < c.began + 100 * MILLISECOND) {
         int64_t ready = metric_in(&page, "t4_ready");
