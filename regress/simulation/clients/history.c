@@ -464,10 +464,10 @@ note_write(const char *who, const struct row *e)
 {
     struct write *w = write_of(e->value);
 
-    if (e->value[0] != '#')
-        return;
-    if (w == NULL || strcmp(w->key, e->key) != 0)
+    if (w != NULL ? strcmp(w->key, e->key) != 0 : e->value[0] == '#')
         sim_fail("invented-write", "%s has %s, which no client wrote", who, show(e));
+    if (w == NULL)
+        return;
     if (w->was_refused)
         sim_fail("refused-but-applied", "%s has %s", who, show(e));
     if (w->applied > newest_base && strncmp(e->key, RESTORABLE, strlen(RESTORABLE)) != 0)

@@ -103,6 +103,13 @@ struct stall {
     unsigned n_not_ready;
 };
 
+/* The slowest one in the manual is that from a leader whose disk hangs. */
+static uint64_t
+failover_ns(void)
+{
+    return 6 * world.election_ns + 15 * usual_latency();
+}
+
 /* Changes whenever a fault begins or ends. */
 static uint32_t
 faults_now(void)
@@ -147,7 +154,7 @@ can_take_over(struct server *s)
 static void
 check_takeover(struct stall *t)
 {
-    uint64_t most = 2 * SECOND + 3 * world.election_ns + 15 * usual_latency();
+    uint64_t most = SECOND + failover_ns();
     uint32_t before = t->faults;
 
     if (sim_now() < written_at + LOOK_NS || !can_take_over(t->server) ||
@@ -205,7 +212,7 @@ check_agreement(struct server *s)
 static void
 check_readiness(struct stall *t)
 {
-    uint64_t most = 6 * SECOND + 2 * world.election_ns + 15 * usual_latency();
+    uint64_t most = 4 * SECOND + failover_ns();
     struct buffer page = {0};
     int status = server_page(t->server, "/readyz", &page);
 
