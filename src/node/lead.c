@@ -20,6 +20,8 @@
 #include "node/member_int.h"
 #include "node/replace_int.h"
 
+#define LOW_DISK_SEGMENTS                                                                \
+    8u                     /* of the log; beyond them, any entry is worth a checkpoint */
 #define UNFOLDED_SHARE 32u /* of the free disk space */
 #define SMALL_OBJECT_BYTES 65536u
 #define STOP_NS UINT64_C(10000000000)
@@ -200,7 +202,9 @@ on_space(void *arg, struct checkpoint_space *space)
     }
     if (!atomic_load(&l->limits->disk_low))
         return;
-    space->due_bytes = o->wal.segment_bytes;
+    /* A few entries can hold many segments, if those were closed early. */
+    space->due_bytes =
+        wal_segments(l->core->wal) > LOW_DISK_SEGMENTS ? 1 : o->wal.segment_bytes;
     if (!o->store_is_built_in)
         return;
     if (atomic_load(&l->limits->disk_full)) /* each checkpoint retires an older one */
