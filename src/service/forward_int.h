@@ -47,6 +47,7 @@ struct router {
     uint32_t n_serving, n_submitting;     /* requests from followers */
     struct forwarded *watched;            /* those among them that need their caller */
     bool leader_changed, stopping;
+    bool watches_callers; /* a request in `sent` must be cancelled if its client goes */
     struct {
         uint64_t id, until_ns;
         uint64_t sent,

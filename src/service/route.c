@@ -127,6 +127,10 @@ forward(struct router *t, struct service_request *r, uint64_t leader)
     sent = !t->stopping && t->peers.send(t->peers.arg, leader, buffer_slice(&message));
     if (sent)
         list_append(&t->sent[r->route.id % SENT_LISTS], r);
+    if (sent && service_needs_caller(r)) {
+        t->watches_callers = true;
+        condition_broadcast(&t->changed);
+    }
     mutex_unlock(&t->lock);
     buffer_free(&message);
     metric_add(t->service->metrics, METRIC_FORWARDED, sent);
@@ -427,8 +431,10 @@ abandon(struct router *t,
 
     list_init(&lost);
     mutex_lock(&t->lock);
+    t->watches_callers = false;
     for (struct request_list *sent = t->sent; sent < t->sent + SENT_LISTS; sent++)
         for (struct service_request **at = &sent->first; *at != NULL;) {
+            t->watches_callers |= service_needs_caller(*at);
             if (selects(t, *at, argument))
                 list_append(&lost, list_remove(sent, at));
             else
@@ -494,6 +500,13 @@ watch_leader(struct router *t, uint64_t now)
         t->peers.leaderless(t->peers.arg);
 }
 
+/* [lock] */
+static bool
+must_hurry(const struct router *t)
+{
+    return t->held.first != NULL || t->watches_callers;
+}
+
 static void *
 router_main(void *arg)
 {
@@ -504,9 +517,9 @@ router_main(void *arg)
         uint64_t now;
 
         mutex_lock(&t->lock);
-        if (!t->stopping && !t->leader_changed && t->held.first == NULL)
+        if (!t->stopping && !t->leader_changed && !must_hurry(t))
             condition_wait_for(&t->changed, &t->lock, TICK_NS);
-        if (!t->stopping && !t->leader_changed && t->held.first != NULL)
+        if (!t->stopping && !t->leader_changed && must_hurry(t))
             condition_wait_for(&t->changed, &t->lock, RETRY_NS);
         stopping = t->stopping;
         leader_changed = t->leader_changed;

@@ -42,12 +42,12 @@ impatient_call(void)
     return c;
 }
 
-/* Waits until the news that a client has gone has reached the leader. */
+/* Waits until the news that a client has gone has reached the leader, also from a follower. */
 static void
 let_cancellation_arrive(void)
 {
     sim_sleep(4 * link_between(world.operator, world.servers[0]->machine)->delay_ns +
-              5 * MILLISECOND);
+              15 * MILLISECOND);
 }
 
 /* A server that was frozen or cut off may pass a request on before its cancellation. */
