@@ -119,6 +119,18 @@ promote(struct server *s)
     }
 }
 
+/* A first start has more steps than any other. */
+static void
+interrupt_first_start(struct server *s)
+{
+    while (sim_percent(50)) {
+        server_start(s);
+        s->may_exit = true;
+        sim_sleep(sim_below(20 * world.store_latency_ns + 20 * world.disk_latency_ns));
+        server_end(s, SIGKILL);
+    }
+}
+
 bool
 replace_member(void)
 {
@@ -137,6 +149,8 @@ replace_member(void)
     is_learner = is_removed && !s->is_replica && sim_percent(50);
     if (is_learner)
         add_learner(s);
+    if (is_removed)
+        interrupt_first_start(s);
     if (!server_runs(s))
         server_start(s);
     s->may_exit = false;
