@@ -862,6 +862,23 @@ replace_engine(struct join *j, struct error *error)
     return status;
 }
 
+/*
+ * A new directory's log is about to get entries that are all in the store. Without this
+ * record, a start after a crash would take them for writes that only this disk has.
+ */
+static t4_status
+remember_origin(struct join *j, struct error *error)
+{
+    struct leadership *l = j->l;
+
+    if (j->had > 0 || l->memory.rule != 0 || l->options.built_in ||
+        objectlog_manifest(l->chain)->n_checkpoints == 0)
+        return T4_OK;
+    l->memory.rule = RULE_OBJECT;
+    l->memory.place = l->begun;
+    return acquire_note_counters(l, error);
+}
+
 /* Reads the chain into the local log; *tail is where it ends. */
 static t4_status
 read_chain(struct join *j, struct objectlog_tail *tail, struct error *error)
@@ -875,6 +892,8 @@ read_chain(struct join *j, struct objectlog_tail *tail, struct error *error)
     if (objectlog_manifest(l->chain)->generation > j->generation)
         j->generation = objectlog_manifest(l->chain)->generation;
     status = begin_reading(j, error);
+    if (status == T4_OK)
+        status = remember_origin(j, error);
     if (status == T4_OK)
         status = objectlog_read(l->chain, on_entry, j, tail, error);
     if (status == T4_OK && j->contradicted != 0)
