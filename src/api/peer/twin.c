@@ -7,6 +7,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
+#include <poll.h>
 #include <stdio.h>
 
 #include "api/peer/network_int.h"
@@ -295,6 +296,18 @@ log_twins(const struct peer_connection *c, const struct process_info *incumbent)
              address_of(&c->process, second), NULL);
 }
 
+/*
+ * Authentication may have waited for the store.  A process that has died meanwhile must not be
+ * reported to its successor, which might yield to it.
+ */
+static bool
+has_hung_up(const struct peer_connection *c)
+{
+    struct pollfd p = {.fd = c->fd, .events = POLLRDHUP};
+
+    return poll(&p, 1, 0) > 0;
+}
+
 bool
 twin_admit(struct peer_connection *c)
 {
@@ -304,6 +317,8 @@ twin_admit(struct peer_connection *c)
     bool refuses = false, logs;
     struct frame f;
 
+    if (has_hung_up(c))
+        return false;
     mutex_lock(&n->lock);
     if ((o = twin_find_incumbent(c)) != NULL) {
         known = o->process;
