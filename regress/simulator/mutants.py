@@ -110,7 +110,8 @@ SERVER_MUTANTS = {
         ("src/node/member.c", LEASE_CLOCK, "core_run_lease_clock(m->core, m->asked.head == NULL && member_leads(m) &&")],
     "filling-follower-loses-its-checkpoint": [("src/data/hydrate/fetch.c", "h->options.check_listed == NULL", "true")],
     "restore-blocks-cluster-while-ready": [
-        ("src/node/restore.c", "c->member != NULL && r->due_ns != 0 && now >= r->due_ns", "false")],
+        ("src/node/restore.c", "c->member != NULL && r->due_ns != 0 && now >= r->due_ns", "false"),
+        ("src/node/restore.c", "s->view.holds_writes && core_now(&r->node->core) - r->held_ns >= STALLED_NS", "false")],
     "restore-lands-after-its-client-gave-up": [("src/service/service.c", "if (!service_needs_caller(r))", "if (true)")],
     "hand-over-to-follower-without-bucket": [
         ("src/log/replication/members.c", "c->peer[c->successor].was_invited = true;", ";")],

@@ -110,15 +110,15 @@ replace(struct write *w)
     struct object *o = object_at(w->request.key);
     uint64_t tag;
 
+    if (o != NULL && store_settings.one_write_a_second &&
+        sim_now() < o->written_at + SECOND)
+        return T4_E_BUSY;
     if (w->condition == T4_PUT_IF_ABSENT && o != NULL)
         return T4_E_PRECONDITION;
     if (w->condition == T4_PUT_IF_MATCH &&
         (o == NULL || !slice_equal(buffer_slice(&w->if_match),
                                    slice_of(o->info.tag, o->info.tag_length))))
         return T4_E_PRECONDITION;
-    if (o != NULL && store_settings.one_write_a_second &&
-        sim_now() < o->written_at + SECOND)
-        return T4_E_BUSY;
     if (o == NULL) {
         size_t i = position_of(w->request.key);
 

@@ -227,6 +227,7 @@ spoil_engine(bool removes)
     stay_down();
     server_start(s);
     s->is_busy = false;
+    store_disturb_recovery(s);
     return true;
 }
 
@@ -582,6 +583,7 @@ wiped_disk(void)
     bad_disk_wipe(s);
     stay_down();
     server_start(s);
+    store_disturb_recovery(s);
     release_victim(s);
     trouble_end(TROUBLE_SILENCE);
     return true;

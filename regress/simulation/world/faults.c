@@ -193,6 +193,17 @@ set_crippled(struct server *s, enum lasting how, bool on)
         disk_resume(s->machine->disk);
 }
 
+/* A rolling update does not wait for repairs. */
+static void
+restart_gently(struct server *s)
+{
+    if (s->is_crippled || !server_take(s))
+        return;
+    server_end(s, SIGTERM);
+    server_start(s);
+    s->is_busy = false;
+}
+
 void
 faults_cripple_minority(void)
 {
@@ -222,6 +233,8 @@ faults_cripple_minority(void)
     }
     for (int i = 0; i < 3; i++) {
         sim_sleep(sim_between(SECOND, 10 * SECOND));
+        if (i > 0 && sim_percent(50))
+            restart_gently(server_victim());
         clients_expect_service("a lasting fault of a minority");
     }
     sim_note("the lasting faults end");

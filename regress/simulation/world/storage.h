@@ -12,6 +12,9 @@
 /* Chooses the kind of store, and sets the usual latencies in `world`. */
 void storage_begin(void);
 
+/* Call it when a server starts with an empty engine.  It may take long. */
+void store_disturb_recovery(const struct server *s);
+
 /* True if its disk is not full, slow, hung or failing now. */
 bool disk_is_well(const struct machine *m);
 

@@ -79,10 +79,29 @@ flaky_store(void)
         (struct store_fault){.failed = 10, .lost = percent, .late = percent});
 }
 
+/* A server that needs the bucket most is often the one that just started. */
+void
+store_disturb_recovery(const struct server *s)
+{
+    struct store_fault f = {.machine = s->machine, .part = "sst/"};
+
+    if (!world.has_bucket || !sim_percent(30))
+        return;
+    if (sim_percent(50))
+        f.hangs = true;
+    else
+        f.failed = 100;
+    sim_note("%s gets no sorted files from the bucket", s->machine->name);
+    store_add_fault(&f);
+    sim_sleep(sim_below(30 * SECOND));
+    store_remove_fault(&f);
+    sim_note("%s gets sorted files again", s->machine->name);
+}
+
 /* --- traps -------------------------------------------------------------------------- */
 
 static struct {
-    int signal;
+    enum effect { KILLED, FROZEN, CUT_OFF } effect;
     struct server *caught;
     struct waiters sprung;
     bool is_set;
@@ -91,23 +110,48 @@ static struct {
 static void
 spring(void)
 {
+    static const char *const names[] = {"killed", "frozen", "cut off from the bucket"};
+
     for (unsigned i = 0; i < world.n_servers; i++) {
         struct server *s = world.servers[i];
 
         if (s->process != sim_self() || !server_take(s))
             continue;
-        sim_note("%s in a request for a key with \"%s\"",
-                 trap.signal == SIGKILL ? "killed" : "frozen", store_trap->part);
+        sim_note("%s in a request for a key with \"%s\"", names[trap.effect],
+                 store_trap->part);
         store_trap = NULL;
         trap.caught = s;
-        s->may_exit = trap.signal == SIGKILL;
+        s->may_exit = trap.effect == KILLED;
         sim_wake_all(&trap.sprung);
-        sim_signal(s->process, trap.signal);
+        if (trap.effect == CUT_OFF)
+            store_cut_off(s->machine, true);
+        else
+            sim_signal(s->process, trap.effect == KILLED ? SIGKILL : SIGSTOP);
         return;
     }
 }
 
-/* Kills or freezes a server in the middle of a request. */
+static void
+let_go_later(struct server *s, enum effect effect)
+{
+    trouble_begin(TROUBLE_SILENCE);
+    if (effect == KILLED)
+        server_end(s, SIGKILL);
+    sim_sleep(sim_below(SIM_PICK(uint64_t, 1, 3, 9, 30) * SECOND));
+    if (effect == KILLED) {
+        server_start(s);
+    } else if (effect == FROZEN) {
+        sim_signal(s->process, SIGCONT);
+    } else {
+        sim_sleep(sim_below(20 * SECOND));
+        store_cut_off(s->machine, false);
+    }
+    sim_note("%s is out of the trap", s->machine->name);
+    trouble_end(TROUBLE_SILENCE);
+    s->is_busy = false;
+}
+
+/* Kills, freezes or cuts off a server in the middle of a request. */
 static bool
 store_trap_fault(void)
 {
@@ -131,24 +175,14 @@ store_trap_fault(void)
         return false;
     t.is_after = sim_percent(50);
     t.spring = spring;
-    trap.signal = SIM_PICK(int, SIGKILL, SIGSTOP);
+    trap.effect = SIM_PICK(enum effect, KILLED, FROZEN, CUT_OFF);
     trap.caught = NULL;
     trap.is_set = true;
     store_trap = &t;
-    sim_wait(&trap.sprung, sim_now() + 6 * SECOND);
+    sim_wait(&trap.sprung, sim_now() + 15 * SECOND);
     store_trap = NULL;
-    if ((s = trap.caught) != NULL) {
-        trouble_begin(TROUBLE_SILENCE);
-        if (trap.signal == SIGKILL)
-            server_end(s, SIGKILL);
-        sim_sleep(sim_below(SIM_PICK(uint64_t, 1, 3, 9, 20) * SECOND));
-        if (trap.signal == SIGKILL)
-            server_start(s);
-        else
-            sim_signal(s->process, SIGCONT);
-        trouble_end(TROUBLE_SILENCE);
-        s->is_busy = false;
-    }
+    if ((s = trap.caught) != NULL)
+        let_go_later(s, trap.effect);
     trap.is_set = false;
     return s != NULL;
 }
