@@ -328,7 +328,7 @@ crash_and_spoil(struct server *s, void (*spoil)(struct server *, void *), void *
     if (others[0] == NULL)
         stay_down();
     server_start(s);
-    start_others(others, 3000);
+    start_others(others, SIM_PICK(uint64_t, 3000, 10000));
 }
 
 /* --- flipped bits in the log -------------------------------------------------------- */
