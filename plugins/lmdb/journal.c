@@ -21,7 +21,8 @@
 #define STEP_ENTRIES 4096
 #define MAX_STEPS 8    /* per write */
 #define ROOM_FACTOR 16 /* times lmdb.journal_above */
-#define PAGE_HEAD 24   /* at most */
+#define JOURNAL_DATA_FORMAT 4u
+#define PAGE_HEAD 24 /* at most */
 
 /* --- blocks ------------------------------------------------------------------------- */
 
@@ -89,6 +90,12 @@ journal_is_applied(const struct state *s, const uint8_t *entry)
 
 /* --- adding entries ----------------------------------------------------------------- */
 
+void
+journal_keep_format(struct t4_engine *e, uint32_t data_format)
+{
+    e->forgoes_journal = data_format < JOURNAL_DATA_FORMAT;
+}
+
 /* Returns how many entries should wait.  0: the tree is small, or has few references. */
 static uint64_t
 pending_limit(const struct t4_engine *e, const struct writer *w)
@@ -96,7 +103,7 @@ pending_limit(const struct t4_engine *e, const struct writer *w)
     MDB_stat st;
     uint64_t bytes;
 
-    if (mdb_stat(w->txn, w->environment->keys, &st) != 0)
+    if (e->forgoes_journal || mdb_stat(w->txn, w->environment->keys, &st) != 0)
         return 0;
     bytes = (uint64_t)st.ms_leaf_pages * st.ms_psize;
     if (bytes <= e->store->journal_above || bytes > w->state.live)

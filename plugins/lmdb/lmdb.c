@@ -762,6 +762,7 @@ static const struct t4_engine_ops ops = {
     .stats = store_stats,
     .open_reading = store_open_reading,
     .defragment = store_defragment,
+    .keep_format = journal_keep_format,
 };
 
 static const struct t4_option options[] = {

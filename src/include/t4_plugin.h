@@ -213,6 +213,9 @@ struct t4_engine_stats {
  *    crash, the engine is as before the first step, or as after the last.  An error ends
  *    the defragmentation and leaves the engine as it was (NOSPACE: there is no room for
  *    the smaller file).  Only after IO is the engine unusable.
+ *  - The writing thread calls keep_format() before the first write, and again between
+ *    writes.  The operator may still go back to any release of t4 that reads
+ *    this format, so the engine should write only what that release's plugin can open.
  */
 struct t4_engine_ops {
     uint32_t size;
@@ -248,6 +251,8 @@ struct t4_engine_ops {
                               struct t4_engine **);
     /* May be NULL.  Shrinks the file to what it holds; see the contract. */
     t4_status (*defragment)(struct t4_engine *, struct t4_call *, int32_t *more);
+    /* Since 1.4; may be NULL.  Tells the database's data format; see the contract. */
+    void (*keep_format)(struct t4_engine *, uint32_t data_format);
 };
 
 /* --- role: object store ------------------------------------------------------------- */

@@ -99,9 +99,13 @@ static t4_status
 open_engine(struct core *c, const char *dir, struct error *error)
 {
     const struct t4_engine_ops *ops = c->options.engine_ops;
+    t4_status status =
+        engine_open(ops != NULL ? ops : engine_memory_ops(), c->options.engine_plugin,
+                    c->engine_name, dir, &c->engine, error);
 
-    return engine_open(ops != NULL ? ops : engine_memory_ops(), c->options.engine_plugin,
-                       c->engine_name, dir, &c->engine, error);
+    if (status == T4_OK)
+        engine_keep_format(c->engine, c->identity.format);
+    return status;
 }
 
 t4_status

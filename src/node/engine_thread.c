@@ -107,6 +107,7 @@ engine_main(void *arg)
         bool wants_freeze, defragmented;
 
         before = status;
+        engine_keep_format(t->core->engine, t->core->identity.format);
         status = mvcc_work(t->core->mvcc, &pause, &error);
         /* Measure before answering, so that the quota reflects the freed space. */
         if (status == T4_OK)

@@ -273,6 +273,13 @@ engine_sync(struct engine *e, struct error *error)
     return st == T4_OK ? T4_OK : report(e->name, error, st, "cannot sync");
 }
 
+void
+engine_keep_format(struct engine *e, uint32_t data_format)
+{
+    if (e->ops.keep_format != NULL)
+        e->ops.keep_format(e->handle, data_format);
+}
+
 t4_status
 engine_defragment(struct engine *e, bool *more, struct error *error)
 {

@@ -46,6 +46,8 @@ t4_status engine_sync(struct engine *e, struct error *error);
  * thread.
  */
 t4_status engine_defragment(struct engine *e, bool *more, struct error *error);
+/* Keeps its files readable by the releases of that data format.  On the writer's thread. */
+void engine_keep_format(struct engine *e, uint32_t data_format);
 t4_status engine_flushed(struct engine *e, uint64_t *out);
 t4_status engine_snap(struct engine *e, struct t4_snap **out);
 void engine_snap_end(struct engine *e, struct t4_snap *snap);
