@@ -63,6 +63,19 @@ look_at_limits(struct node *n, struct node_health *h)
             h, "clients are not reading their responses: ", "long reads wait for memory");
 }
 
+static void
+look_at_hydration(struct node *n, struct node_health *h)
+{
+    struct hydration_view v;
+
+    if (filling_is_complete(&n->filling) || !mvcc_pin(n->core.mvcc))
+        return;
+    hydration_look(n->filling.hydration, &v);
+    mvcc_unpin(n->core.mvcc);
+    if (v.why[0] != '\0')
+        explain(h, "some keys are not on this disk yet, and cannot be fetched: ", v.why);
+}
+
 void
 node_health(struct node *n, struct node_health *out)
 {
@@ -79,4 +92,6 @@ node_health(struct node *n, struct node_health *out)
     ASSERT(!out->is_ready || out->leader != 0);
     if (out->is_ready && out->why[0] == '\0')
         look_at_limits(n, out);
+    if (out->is_ready && out->why[0] == '\0')
+        look_at_hydration(n, out);
 }
