@@ -549,6 +549,39 @@ settle(struct leadership *l, const struct previous_lock *joint, struct error *er
     return settle_rule(l, joint, error);
 }
 
+/*
+ * True if the local log contains the chain up to the newest checkpoint, and remembers no
+ * better place. The leader of that checkpoint had this part, and so had all later ones.
+ */
+static bool
+contains_checkpoint(const struct leadership *l)
+{
+    const struct manifest_object *m = objectlog_manifest(l->chain);
+    const struct checkpoint_object *c = &m->newest;
+    /* A log that has lost its end no longer reaches the place that we remember. */
+    bool knows_better = l->memory.place.next_slot >= c->place.next_slot &&
+                        l->memory.place.last_index <= l->local_end;
+    struct newest last = {0};
+
+    if (m->n_checkpoints == 0 || knows_better || c->index > l->local_end ||
+        c->generation != l->ids.generation)
+        return false;
+    if (c->index <= l->applied)
+        return true;
+    wal_replay(l->wal, l->local_end - 1, l->local_end, note_newest, &last,
+               &(struct error){0});
+    return last.term >= c->term;
+}
+
+/* True if the log once agreed with this chain beyond its present end. */
+static bool
+has_lost_its_end(const struct leadership *l)
+{
+    return l->memory.cluster_id == l->ids.cluster_id &&
+           l->memory.lineage == l->ids.lineage &&
+           l->memory.place.last_index > l->local_end;
+}
+
 /* The last place where our log and the chain are known to agree, or zeros. */
 static struct chain_floor
 known_place(const struct leadership *l)
@@ -564,6 +597,8 @@ known_place(const struct leadership *l)
         l->memory.place.last_index <= l->local_end &&
         l->memory.place.last_index >= place.last_index)
         place = l->memory.place;
+    if (!l->is_clustered && has_lost_its_end(l) && contains_checkpoint(l))
+        place = objectlog_manifest(l->chain)->newest.place;
     /* `begun` reaches the memory only after the log has passed it. */
     return l->begun.last_index > place.last_index ? l->begun : place;
 }
@@ -794,7 +829,12 @@ drop_unproven(struct join *j, uint64_t proven, struct error *error)
 {
     const struct leadership *l = j->l;
     const struct lock_object *lock = objectlog_lock(l->chain);
+    uint64_t kept = l->log_begins > l->applied ? l->log_begins - 1 : l->applied;
 
+    /* The log may no longer reach back to the only place that is still known. */
+    if (!l->is_clustered && has_lost_its_end(l) && kept > proven &&
+        kept < objectlog_manifest(l->chain)->newest.index)
+        proven = kept;
     /* With synchronous upload, the checkpoint has whatever a single server acknowledged. */
     if (!is_member(l))
         return cut_tail(j, proven, l->memory.rule != RULE_OBJECT, error);
@@ -1025,30 +1065,6 @@ join_logs(struct leadership *l, const struct previous_lock *joint, uint64_t term
     l->ids.generation = j.generation;
     describe_join(&j, !whole, out);
     return status;
-}
-
-/*
- * True if a member's log contains the chain up to the newest checkpoint, and remembers no
- * better place. The leader of that checkpoint had this part, and so had all later ones.
- */
-static bool
-contains_checkpoint(struct leadership *l)
-{
-    const struct manifest_object *m = objectlog_manifest(l->chain);
-    const struct checkpoint_object *c = &m->newest;
-    /* A log that has lost its end no longer reaches the place that we remember. */
-    bool knows_better = l->memory.place.next_slot >= c->place.next_slot &&
-                        l->memory.place.last_index <= l->local_end;
-    struct newest last = {0};
-
-    if (m->n_checkpoints == 0 || knows_better || c->index > l->local_end ||
-        c->generation != l->ids.generation)
-        return false;
-    if (c->index <= l->applied)
-        return true;
-    wal_replay(l->wal, l->local_end - 1, l->local_end, note_newest, &last,
-               &(struct error){0});
-    return last.term >= c->term;
 }
 
 t4_status
