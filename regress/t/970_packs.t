@@ -5,6 +5,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -89,6 +90,20 @@ def stored_journal():
                "and again after the sweep has ended that journal", server.log_tail())
 
 
+def begins_journal(data_format):
+    with t4test.T4("--data-format=%d" % data_format, "--plugin-option=lmdb.journal_above=0") as server:
+        with connect(server.start()) as client:
+            for step in (1, 7, 11):
+                for number in range(0, 400, step):
+                    revision = client.put(b"key/%03d" % number, b"%04d" % step * 150).header.revision
+                client.compact(revision, True)
+        server.stop()
+        # LMDB stores a record's size before its key. A journal makes this record longer than seven numbers.
+        sizes = re.findall(rb"(.)\0{5}\x05\0state\x02\0{7}", engine_file(server).read_bytes(), re.DOTALL)
+        return max(sizes)[0] > 56
+
+
+TAP.equal((begins_journal(3), begins_journal(4)), (False, True), "a journal waits for data format 4")
 convert()
 stored_and_damaged()
 stored_journal()
