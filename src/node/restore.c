@@ -694,6 +694,10 @@ conclude(struct restore *r, t4_status status, struct error *error)
     begin_step(r, STEP_DONE);
     thread_join(&r->supervisor);
     note_stall(r);
+    /* The next leader removes our objects as garbage, which is no damage. */
+    if (status == T4_E_CORRUPT && !r->may_have_happened &&
+        check_leading(r, error) != T4_OK)
+        return error_hint(error, "nothing has changed; try again");
     if (r->may_have_happened || r->cancelled_by == NULL)
         return status;
     LOG_WARN("a restore was cancelled", "reason", r->cancelled_by, NULL);
