@@ -246,8 +246,11 @@ wal_start(struct wal *w, uint64_t generation, uint64_t term, struct error *error
     status = wal_check_alive(w, error);
     if (status == T4_OK && !w->started) /* later, wal_prepare() may be creating a file */
         status = prepare_dir(w, error);
-    if (status == T4_OK && !w->started)
+    if (status == T4_OK && !w->started) {
         status = rewrite_last_group(w, error);
+        if (status == T4_E_NOSPACE && reserve_give_up(w)) /* the disk copies on write */
+            status = rewrite_last_group(w, error);
+    }
     if (status != T4_OK)
         return status;
     if (!w->started)
