@@ -120,7 +120,7 @@ read_report(struct t4_slice report, struct member_health *m,
         p.server[p.n].is_syncing = reader_varint(&in) != 0;
         p.server[p.n].lag = (int64_t)(reader_varint(&in) - 1);
     }
-    p.is_leaderless = reader_varint(&in) != 0;
+    p.is_leaderless = reader_left(&in) > 0 && reader_varint(&in) != 0;
     if (in.bad)
         return;
     m->is_leaderless = p.is_leaderless;

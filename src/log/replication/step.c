@@ -117,10 +117,9 @@ step_promise(struct cluster *c, uint64_t term)
     CHECK(term > c->promise); /* (3) */
     c->promise = term;
     step_write(c, ACT_PROMISE)->term = term;
-    if (c->promise_seq == 0) {
-        c->promise_seq = c->disk_seq;
+    if (c->promise_seq == 0)
         c->promised_at = c->now;
-    }
+    c->promise_seq = c->disk_seq;
 }
 
 void
