@@ -50,8 +50,9 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
         return status;
     usage_hold(&r->memory, workers_account(), USAGE_WORK_MEMORY, r->changes.region.bytes);
     return r->memory.amount <= SORTED_MAX &&
-                   r->memory.amount <=
-                       usage_capacity(r->memory.account, USAGE_WORK_MEMORY) / 2
+                   (usage_is_privileged(r->memory.account) ||
+                    r->memory.amount <=
+                        usage_capacity(r->memory.account, USAGE_WORK_MEMORY) / 2)
                ? T4_OK
                : error_set(error, T4_E_NOMEM, "too much was written to these keys");
 }
