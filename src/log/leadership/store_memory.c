@@ -128,6 +128,11 @@ store_memory_write(struct leadership *l, struct error *error)
     t4_status status =
         env_replace_file(env, l->data_dir, NAME, memory_text, &l->memory, error);
 
+    /* Without this file, a server on a full disk could not even start to serve deletes. */
+    if (status == T4_E_NOSPACE && l->wal != NULL) {
+        wal_give_up_reserve(l->wal);
+        status = env_replace_file(env, l->data_dir, NAME, memory_text, &l->memory, error);
+    }
     if (status == T4_OK) {
         l->stored = l->memory;
         atomic_store(&l->remembered, l->memory.place.last_index);

@@ -241,6 +241,7 @@ void
 wal_give_up_reserve(struct wal *w)
 {
     mutex_lock(&w->create_lock);
+    reserve_check(w); /* wal_start() may not have looked yet */
     reserve_give_up(w);
     mutex_unlock(&w->create_lock);
 }
