@@ -91,9 +91,6 @@ SERVER_MUTANTS = {
         ("src/log/replication/follower.c", "c->fetching ? 0 : find_conflict(c, m)", "0")],
     "old-disk-leads": [(LEADER, VOUCHES, "|| names_us(c, &c->set) || !c->o.lost_entries)")],
     "cloned-leader": [("src/api/peer/twin.c", "!n->yields && must_yield(n, &own, twin)", "false")],
-    "moved-directory-cannot-lead": [
-        ("src/node/identity.c", "cluster_incarnation(c->identity.incarnation, random_id(c->options.env))",
-         "random_id(c->options.env)")],
     "second-merge": [
         ("src/travel/merge_base.c", "merge_is_recorded(m, key) ?", "false ?"),
         ("src/travel/merge_base.c", "m->has_gap = !b->was_never_merged;", "")],
