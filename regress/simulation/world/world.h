@@ -51,7 +51,7 @@ struct world {
     unsigned request_rate;                      /* of all clients together, per second */
 
     uint64_t last_exit_at; /* when a server's process last ended */
-    bool is_calm; /* the faults and operations are over */
+    bool is_calm;          /* the faults and operations are over */
     /* The largest share by which a clock runs fast or slow, in millionths. */
     uint32_t drift_ppm;
 };
