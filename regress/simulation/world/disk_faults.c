@@ -275,13 +275,31 @@ has_caught_up(struct server *s)
     return true;
 }
 
+/* The operator has looked at them.  They would fill so small a disk. */
+static void
+remove_saved_logs(const struct server *s)
+{
+    const char *name;
+    char path[300];
+
+    for (size_t i = 0; (name = disk_name_in(disk_of(s), DATA_DIR, i)) != NULL;) {
+        snprintf(path, sizeof path, DATA_DIR "/%s", name);
+        if (strncmp(name, "damaged-", 8) == 0 || strncmp(name, "wal-diverged-", 13) == 0)
+            disk_remove(disk_of(s), path);
+        else
+            i++;
+    }
+}
+
 void
 bad_disk_release(struct server *s)
 {
     if (s != NULL && !has_caught_up(s))
         return; /* its disk stays the bad one */
-    if (s != NULL)
+    if (s != NULL) {
         s->is_moved = false;
+        remove_saved_logs(s);
+    }
     if (is_spoilt)
         trouble_end(TROUBLE_BAD_DISK);
     is_taken = is_spoilt = false;
@@ -350,6 +368,12 @@ damaged_log(void)
     if (s == NULL)
         return false;
     crash_and_spoil(s, flip_in_log, &flip);
+    /* If its engine has that entry, a single server asks for the file to be restored. */
+    if (!world.is_cluster && sim_wait_for_end(s->process, sim_now() + SECOND) &&
+        strstr((const char *)s->process->output.data, "but was durable") != NULL) {
+        repair_log(s->machine, &flip);
+        flip.path[0] = '\0';
+    }
     s->is_busy = false;
     if (!has_caught_up(s))
         return true;
