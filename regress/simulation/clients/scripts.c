@@ -126,6 +126,8 @@ counter_step(struct server *home)
         if (got != 0 && sim_percent(70))
             break;
         nap(10, SIM_PICK(uint64_t, 200, 1500));
+        if (world.clock_ahead_until > began) /* the key may have expired */
+            break;
     }
     value_settle(&c, &id, written_at);
 }

@@ -191,19 +191,32 @@ const struct action process_faults[] = {
 
 /* --- clocks -------------------------------------------------------------------------- */
 
+static void
+set_clock(struct machine *m, int64_t offset_ns)
+{
+    const int64_t far = 60 * (int64_t)SECOND;
+
+    m->wall_offset_ns = offset_ns;
+    if (world.clock_ahead_until == SIM_NEVER)
+        world.clock_ahead_until = sim_now();
+    for (unsigned i = 0; i < world.n_servers; i++)
+        if (world.servers[i]->machine->wall_offset_ns > far)
+            world.clock_ahead_until = SIM_NEVER;
+}
+
 static bool
 jump_clock(void)
 {
     struct machine *m = server_victim()->machine;
     int64_t most = SIM_PICK(int64_t, 1, 60, 3600, 400 * 86400) * (int64_t)SECOND;
 
-    m->wall_offset_ns = (int64_t)sim_below(2 * (uint64_t)most) - most;
+    set_clock(m, (int64_t)sim_below(2 * (uint64_t)most) - most);
     sim_note("%s's wall clock is off by %" PRId64 " ms", m->name,
              m->wall_offset_ns / 1000000);
     sleep_up_to(10000);
     if (sim_percent(70)) {
         sim_note("%s's wall clock is right again", m->name);
-        m->wall_offset_ns = 0;
+        set_clock(m, 0);
     }
     return true;
 }

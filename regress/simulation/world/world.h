@@ -51,6 +51,8 @@ struct world {
     unsigned request_rate;                      /* of all clients together, per second */
 
     uint64_t last_exit_at; /* when a server's process last ended */
+    uint64_t
+        clock_ahead_until; /* a wall clock was minutes ahead until then, or still is */
     bool is_calm;          /* the faults and operations are over */
     /* The largest share by which a clock runs fast or slow, in millionths. */
     uint32_t drift_ppm;
