@@ -174,7 +174,7 @@ def large():
     done = subprocess.run(
         [sys.executable, "-B", "-c", script, t4test.BUILD_DIR], cwd=os.path.join(t4test.SRC_DIR, "contrib", "bench"),
         env=dict(os.environ, SIZE="0.004", WAIT="0", LATENCY="1", OPTIONS="--segment-max-age-sec=1",
-                 PARTS="page empty updates gets restart snapshot restore defrag verify fork copy follower rewind"), capture_output=True, text=True, check=False)
+                 PARTS="page empty updates gets restart snapshot restore defrag verify fork copy follower deep rewind"), capture_output=True, text=True, check=False)
     goals = [line for line in done.stdout.splitlines() if "at most" in line]
     TAP.ok(done.returncode == 0 and len(goals) == 7 and all("| met" in line or "missed" in line for line in goals),
            "contrib/bench/large runs on both servers, and gives each goal a verdict", done.stdout, done.stderr)
