@@ -311,6 +311,60 @@ overtaken(void **state)
     close_world(&w);
 }
 
+static bool
+compact_everything(void *arg)
+{
+    struct world *w = arg;
+
+    entry(w);
+    w->compacted = w->revision;
+    mvcc_publish(w->mvcc, (uint64_t)w->revision, w->compacted);
+    mvcc_freeze(w->mvcc);
+    mvcc_compact(w->mvcc, w->compacted);
+    work(w);
+    return false;
+}
+
+/* Half of the versions are in the engine, and half in a memtable. */
+static void
+held_against_compactions(void **state)
+{
+    static struct world w;
+    struct revisions_options options = {.env = env_posix(),
+                                        .dir = scratch_parent(),
+                                        .slice = 7,
+                                        .holds = true,
+                                        .stop = compact_everything,
+                                        .arg = &w};
+    struct revisions_record r;
+    struct revisions *h;
+    struct error error;
+    int64_t to;
+
+    open_world(&w, *state);
+    options.mvcc = w.mvcc;
+    for (int i = 0; i < 40; i++) {
+        entry(&w);
+        if (i == 20)
+            compact(&w, 2);
+    }
+    to = w.revision;
+    assert_int_equal(revisions_open(&options, to, &h, &error), T4_OK);
+    assert_int_equal(revisions_compacted(h), to);
+    for (size_t i = 0; w.past[i].revision <= to; i++) {
+        if (!is_kept(&w, i, to, to))
+            continue;
+        assert_int_equal(revisions_next(h, &r, &error), T4_OK);
+        assert_true(r.kv.mod_revision == w.past[i].revision && r.sub == w.past[i].sub);
+    }
+    assert_int_equal(revisions_next(h, &r, &error), T4_E_NOTFOUND);
+    revisions_free(h);
+    work(&w);
+    assert_int_equal(mvcc_compacted_physically(w.mvcc), w.compacted);
+    assert_int_equal(revisions_open(&options, to, &h, &error), T4_E_PRECONDITION);
+    close_world(&w);
+}
+
 int
 main(void)
 {
@@ -318,6 +372,7 @@ main(void)
         cmocka_unit_test_prestate(histories, "memory"),
         cmocka_unit_test_prestate(histories, "lmdb"),
         cmocka_unit_test_prestate(overtaken, "memory"),
+        cmocka_unit_test_prestate(held_against_compactions, "memory"),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

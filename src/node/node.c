@@ -64,8 +64,10 @@ connect(struct node *n)
                             .filling = &n->filling,
                             .limits = &n->limits,
                             .publication = &n->publication};
-    n->whole_state = (struct whole_state){
-        .core = core, .filling = &n->filling, .publication = &n->publication};
+    n->whole_state = (struct whole_state){.core = core,
+                                          .filling = &n->filling,
+                                          .publication = &n->publication,
+                                          .engine_work = &n->engine_work};
     mutex_init(&n->whole_state.lock);
 }
 

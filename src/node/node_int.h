@@ -23,6 +23,7 @@ struct whole_state {
     struct core *core;
     struct filling *filling;
     struct publication *publication;
+    struct engine_work *engine_work;
     struct mutex lock;      /* a REST handler can still submit while the node stops */
     struct workers *worker; /* [lock] NULL after node_stop() */
     char *temporary_dir;

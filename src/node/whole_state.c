@@ -237,13 +237,14 @@ read_system_records(struct work *w, struct error *error)
 }
 
 static t4_status
-open_history(struct work *w, int64_t revision, struct revisions **out,
+open_history(struct work *w, int64_t revision, bool holds, struct revisions **out,
              struct error *error)
 {
     struct revisions_options options = {
         .env = w->state->core->options.env,
         .dir = w->state->temporary_dir,
         .mvcc = w->state->core->mvcc,
+        .holds = holds,
         .stop = is_over,
         .arg = w,
     };
@@ -253,12 +254,17 @@ open_history(struct work *w, int64_t revision, struct revisions **out,
     core_engine_stats(w->state->core, &stats);
     task_step(&w->task, "sorting the history", TASK_RECORDS, stats.records);
     status = revisions_open(&options, revision, out, error);
+    if (holds)
+        engine_work_poke(w->state->engine_work);
     if (w->epoch != atomic_load(&w->state->filling->epoch))
         return error_set(error, T4_E_UNAVAILABLE, "the storage engine was replaced");
     return status;
 }
 
-/* Opens the current state, retrying if a compaction overtakes us. */
+/*
+ * Opens the current state. Reading it can take longer than a client waits between its
+ * compactions, so they must not overtake us. We retry if one came just before the hold.
+ */
 static t4_status
 open_now(struct work *w, struct revisions **out, struct error *error)
 {
@@ -267,7 +273,7 @@ open_now(struct work *w, struct revisions **out, struct error *error)
     for (int i = 0; i < REPEATS_MAX && status == T4_E_PRECONDITION; i++) {
         status = read_system_records(w, error);
         if (status == T4_OK)
-            status = open_history(w, w->now.revision, out, error);
+            status = open_history(w, w->now.revision, true, out, error);
     }
     return status;
 }
@@ -338,7 +344,7 @@ hash_kv(struct work *w, int64_t revision, struct node_kv_hash *out)
         return ETCD_OK;
     }
     if (status == T4_OK)
-        status = revision > 0 ? open_history(w, revision, &h, &error)
+        status = revision > 0 ? open_history(w, revision, false, &h, &error)
                               : open_now(w, &h, &error);
     if (status == T4_E_PRECONDITION)
         return ETCD_COMPACTED;

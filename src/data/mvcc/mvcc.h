@@ -276,6 +276,12 @@ t4_status mvcc_digest(struct mvcc *m, const struct digest_slice *slice, uint64_t
  * does it once enough is flushed.
  */
 void mvcc_compact(struct mvcc *m, int64_t revision);
+/*
+ * Keeps the state at `revision` and later until it is called with 0, whatever is compacted.
+ * This holds if mvcc_compacted(), read afterwards, is not above `revision`.  Any thread, but
+ * only one holder at a time.  The engine thread must be woken after the release.
+ */
+void mvcc_hold_history(struct mvcc *m, int64_t revision);
 /* The revision up to which compaction has physically removed versions. */
 int64_t mvcc_compacted_physically(struct mvcc *m);
 /* True if a compaction waits for versions that are still in a memtable. */

@@ -64,6 +64,7 @@ struct mvcc {
     _Atomic uint64_t flushed;   /* the engine holds everything up to here */
     _Atomic int64_t flushed_revision;
     _Atomic uint64_t flush_reach;   /* the last index of the newest flush that began */
+    _Atomic int64_t held_revision;  /* see mvcc_hold_history() */
     _Atomic int64_t compact_wanted; /* requested target of the physical compaction */
     _Atomic int64_t compact_done;
     _Atomic uint64_t active_bytes;

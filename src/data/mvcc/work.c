@@ -150,13 +150,22 @@ replace_in_engine(struct mvcc *m, struct t4_snap *snap, struct t4_slice ikey)
     return status == T4_E_NOTFOUND ? T4_OK : mvcc_note_damage(m, status);
 }
 
+/* How much of a compaction up to `revision` may be carried out now. */
+static int64_t
+removable(struct mvcc *m, int64_t revision)
+{
+    int64_t held = atomic_load(&m->held_revision);
+
+    return held > 0 && held < revision ? held : revision;
+}
+
 /* Adds everything that the engine needs of one key in the memtable. */
 static t4_status
 flush_key(struct mvcc *m, struct t4_snap *snap, const struct memtable_key *k)
 {
     struct t4_slice ikey = memtable_key_slice(k);
     const struct memtable_version *v = memtable_version_at(k, STAMP_NEWEST);
-    int64_t compacted = mvcc_compacted(m);
+    int64_t compacted = removable(m, mvcc_compacted(m));
     uint64_t last = 0;
 
     if (ikey.data[0] != SPACE_KEYS) {
@@ -217,7 +226,7 @@ compaction_is_due(struct mvcc *m, int64_t *wanted)
 {
     int64_t flushed = atomic_load(&m->flushed_revision);
 
-    *wanted = atomic_load(&m->compact_wanted);
+    *wanted = removable(m, atomic_load(&m->compact_wanted));
     if (atomic_load(&m->incomplete)) /* a checkpoint's older versions may still arrive */
         return false;
     if (m->job.flush_stuck && *wanted > flushed)
@@ -295,6 +304,12 @@ mvcc_compact(struct mvcc *m, int64_t revision)
 {
     if (revision > atomic_load(&m->compact_wanted))
         atomic_store(&m->compact_wanted, revision);
+}
+
+void
+mvcc_hold_history(struct mvcc *m, int64_t revision)
+{
+    atomic_store(&m->held_revision, revision);
 }
 
 int64_t

@@ -141,6 +141,7 @@ revisions_open(const struct revisions_options *options, int64_t revision,
 {
     struct revisions *h = mem_zalloc(sizeof *h);
     t4_status status;
+    bool is_held;
 
     *out = NULL;
     h->options = *options;
@@ -149,12 +150,19 @@ revisions_open(const struct revisions_options *options, int64_t revision,
         h->options.slice = SLICE;
     h->revision = revision;
     h->sort = sort_new(options->env, options->dir, options->memory);
-    status = read_engine(h, error);
+    if (options->holds)
+        mvcc_hold_history(options->mvcc, revision);
+    is_held = options->holds && mvcc_compacted(options->mvcc) <= revision;
+    status = is_held || !options->holds ? read_engine(h, error) : T4_OK;
+    if (options->holds)
+        mvcc_hold_history(options->mvcc, 0);
     /*
      * After the last reader: versions are removed only after the revision is published as
      * compacted.
      */
     h->compacted = mvcc_compacted(options->mvcc);
+    if (is_held && h->compacted > revision)
+        h->compacted = revision;
     if (status == T4_OK && h->compacted > revision)
         status =
             error_set(error, T4_E_PRECONDITION, "the revision was compacted meanwhile");

@@ -29,6 +29,7 @@ struct revisions_options {
     struct mvcc *mvcc;
     size_t memory;  /* how much to sort at a time; 0: the default of data/sort/sort.h */
     uint32_t slice; /* keys and versions to read with one reader; 0: 4,096 */
+    bool holds;     /* later compactions wait for the reading; see mvcc_hold_history() */
     bool (*stop)(void *arg);
     void *arg;
 };
@@ -38,14 +39,14 @@ struct revisions;
 /*
  * Reads all versions of user keys up to `revision` (which must be published) that no
  * compaction has removed yet.  Each slice has its own reader, so nothing of the engine is
- * held in between.  PRECONDITION: meanwhile there was a compaction above `revision`;
- * start again with a newer one.  CORRUPT, IO: from the engine.
+ * held in between.  PRECONDITION: there was a compaction above `revision`, before the call
+ * or, unless it `holds`, during it; start again with a newer one.  CORRUPT, IO: from the engine.
  */
 t4_status revisions_open(const struct revisions_options *options, int64_t revision,
                          struct revisions **out, struct error *error);
 void revisions_free(struct revisions *h); /* NULL is allowed */
 int64_t revisions_revision(const struct revisions *h);
-/* The compacted revision when the last version was read; -1: never compacted. */
+/* The compacted revision when the last version was read, at most the history's; -1: never. */
 int64_t revisions_compacted(const struct revisions *h);
 
 struct revisions_record {
