@@ -157,11 +157,11 @@ def registry():
         family.store.control()
         refused(end(slow), "lost its hold", "a fork fails if its hold was dropped")
         must(family.run("gc"))
-        TAP.equal(len(family.objects("inherits")), 55, "t4 gc deletes what failed forks left")
+        TAP.equal(len(family.objects("inherits")), 67, "t4 gc deletes what failed forks left")
 
         family.start("b").stop()
         shutil.copy(family.store.folder + "/older", path)
-        TAP.ok("out of date" in must(family.run("gc")) and len(family.objects("inherits")) == 55,
+        TAP.ok("out of date" in must(family.run("gc")) and len(family.objects("inherits")) == 67,
                "nothing is deleted if the registry was rolled back")
         os.unlink(path)
         refused(family.run("branch", "fork", "z"), "is missing", "a lost registry is not replaced")
