@@ -94,6 +94,11 @@ SERVER_MUTANTS = {
     "second-merge": [
         ("src/travel/merge_base.c", "merge_is_recorded(m, key) ?", "false ?"),
         ("src/travel/merge_base.c", "m->has_gap = !b->was_never_merged;", "")],
+    "physical-compaction-skips-followers": [
+        ("src/node/engine_thread.c", "wants_freeze = mvcc_compaction_needs_flush(t->core->mvcc);",
+         "wants_freeze = t->core->leading && mvcc_compaction_needs_flush(t->core->mvcc);")],
+    "cut-off-leader-reports-a-leader": [
+        ("src/node/status.c", "METRIC_HAS_LEADER, health.leader != 0", "METRIC_HAS_LEADER, health.leader || n->core.leading")],
     "lease-inherits-an-old-outage": [
         ("src/node/member.c", LEASE_CLOCK,
          """static const struct member *debtor;
