@@ -640,7 +640,8 @@ follow_generation(struct lead *l, const struct leadership_acquired *a,
     role_take(l->role);
     status = set_generation(l->core, a->generation, error);
     role_leave(l->role);
-    return status;
+    /* A full disk must not end a member. Its next start finds the generation in the log. */
+    return status == T4_E_NOSPACE ? T4_OK : status;
 }
 
 t4_status

@@ -8,6 +8,11 @@
  */
 #include "node/replace_int.h"
 
+#include "node/disk_int.h"
+
+/* With less room than this, the new engine and segment get the room of the log's reserve. */
+#define ROOM_BYTES (UINT64_C(4) << 20)
+
 /* The hub goes first, because it may be waiting for the engine thread to install a key. */
 static void
 stop_threads(struct replacement *r, struct evaluation *e)
@@ -39,6 +44,8 @@ replace_files(struct evaluation *e, struct hydration *next, struct error *error)
     filling_free(e->filling);
     e->filling->hydration = next;
     atomic_fetch_add(&e->filling->epoch, 1);
+    if (disk_free_bytes(c) < ROOM_BYTES)
+        wal_give_up_reserve(c->wal);
     status = core_open_engine(c, true, error);
     if (status != T4_OK)
         return status;
