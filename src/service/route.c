@@ -113,13 +113,14 @@ static bool
 forward(struct router *t, struct service_request *r, uint64_t leader)
 {
     uint64_t now = r->deadline_ns != 0 ? router_now(t) : 0;
+    struct t4_slice name = usage_account_name(r->node.account);
     struct buffer message = {0};
     bool sent;
 
     if (now > r->deadline_ns)
         return false;
     r->route.id =
-        t->next_id++ * SENT_LISTS + hash_u64((uintptr_t)r->node.account) % SENT_LISTS;
+        t->next_id++ * SENT_LISTS + hash_bytes(0, name.data, name.len) % SENT_LISTS;
     r->route.target = leader;
     trace_step(r->node.trace, TRACE_FORWARD);
     envelope_write_request(&message, r, r->deadline_ns - now);

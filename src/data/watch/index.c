@@ -96,7 +96,7 @@ order(const struct watcher *a, const struct watcher *b)
 {
     int c = slice_compare(a->key, b->key);
 
-    return c != 0 ? c : (a > b) - (a < b);
+    return c != 0 ? c : (a->serial > b->serial) - (a->serial < b->serial);
 }
 
 static void
@@ -197,7 +197,8 @@ watch_index_add(struct watch_index *ix, struct watcher *w)
 {
     if (!is_single(w)) {
         w->left = w->right = NULL;
-        w->priority = (uint32_t)hash_u64((uintptr_t)w ^ ix->seed);
+        w->serial = ix->added++;
+        w->priority = (uint32_t)hash_u64(w->serial ^ ix->seed);
         ix->root = insert(ix->root, w);
         return;
     }

@@ -37,7 +37,7 @@ struct batch;
  * them.
  */
 struct watch_index {
-    uint64_t seed, buckets, singles;
+    uint64_t seed, buckets, singles, added;
     struct watcher **bucket;
     struct watcher *root;
 };
@@ -80,6 +80,7 @@ struct watcher {
     struct watcher *left, *right;
     struct t4_slice key, end; /* in `bytes`; end empty: a single key, or `open` */
     struct t4_slice max_end;  /* largest end in the subtree; valid unless max_open */
+    uint64_t serial; /* orders equal keys; an address would differ from run to run */
     uint32_t priority;
     uint8_t place;       /* enum watcher_place */
     bool open, max_open; /* no upper bound: of the watcher, in the subtree */
