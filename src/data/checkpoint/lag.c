@@ -22,7 +22,7 @@
 #define SPREAD_SECONDS 2u
 #define LAPSE_NS (5 * SECOND)
 
-/* What a start on an empty disk takes, measured with 25 ms per request to the store. */
+/* What a start on an empty disk takes, estimated for 25 ms per request to the store. */
 #define START_MS 500u
 #define REPLAYED_BYTES_PER_MS 100000u
 #define REPLAYED_ENTRIES_PER_MS 500u
