@@ -185,6 +185,7 @@ serve_and_compare(const char *dir, const char *store, const char *flag, int64_t 
     Etcdserverpb__RangeRequest q = range_request(&r);
     const Etcdserverpb__RangeResponse *a;
     struct call c;
+    const char *ready;
     int64_t newest;
 
     spare_machine(&checker, "checker");
@@ -193,7 +194,9 @@ serve_and_compare(const char *dir, const char *store, const char *flag, int64_t 
     c = spare_call(&checker);
     if ((a = ask(&c, "KV/Range", &q)) == NULL)
         sim_fail("does-not-serve", "the server of the %s answers \"%s\"", dir, c.message);
-    newest = a->header->revision;
+    /* A lease may have expired here since, which the model does not know. */
+    ready = strstr((const char *)checker.server->process->output.data, " INFO ready ");
+    newest = strtoll(strstr(ready, " revision=") + strlen(" revision="), NULL, 10);
     history_read(&c, &(struct reading){r.span, revision != 0 ? revision : newest,
                                        .count = a->count, .kvs = a->kvs, .n = a->n_kvs});
     server_end(checker.server, SIGKILL);

@@ -7,7 +7,7 @@
 
 #include "clients/clients.h"
 
-#define COMMAND_NS (2 * MINUTE)
+#define COMMAND_NS (30 * MINUTE) /* a slow store may hold thousands of segments */
 
 /* --- compactions --------------------------------------------------------------------- */
 
