@@ -37,6 +37,7 @@ struct router {
     uint64_t led_ns;      /* [thread] when there last was a leader */
     uint64_t reported_ns; /* [thread] when we last broadcast our health */
     _Atomic bool leaderless;
+    _Atomic bool leader_stalls; /* by its last report, it cannot commit */
     _Atomic uint64_t next_id;
 
     struct mutex lock; /* protects the rest; held around peers.send() */

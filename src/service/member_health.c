@@ -4,8 +4,8 @@
  * Each server sends its report twice a second, so any of them can answer at once, even if
  * another is frozen.  A report has the varints state, index and revision, then the reason
  * with a varint length, then the number of rows of node_cluster_progress().  A row is an id,
- * whether it syncs, and its lag plus one.  Last comes whether the sender is leaderless.  Readers
- * ignore further bytes.
+ * whether it syncs, and its lag plus one.  Last come two flags: the sender is leaderless,
+ * and it leads but cannot commit.  Readers ignore further bytes.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -83,6 +83,7 @@ look_at_self(const struct service *s, struct member_health *m)
 static void
 broadcast_report(const struct router *t)
 {
+    struct node_cluster_view view;
     struct node_progress progress;
     struct member_health self;
     struct buffer report = {0};
@@ -100,6 +101,8 @@ broadcast_report(const struct router *t)
         buffer_append_varint(&report, (uint64_t)progress.server[i].lag + 1);
     }
     buffer_append_varint(&report, progress.is_leaderless);
+    node_cluster_look(t->service->node, &view);
+    buffer_append_varint(&report, view.leader == t->self && view.why[0] != '\0');
     t->peers.broadcast_report(t->peers.arg, buffer_slice(&report));
     buffer_free(&report);
 }
@@ -114,6 +117,7 @@ read_report(struct t4_slice report, struct member_health *m,
     uint64_t revision = reader_varint(&in);
     struct t4_slice reason = reader_counted(&in);
     struct node_progress p = {0};
+    bool holds_writes;
 
     for (uint64_t n = reader_varint(&in); p.n < n && p.n < NODE_PROGRESS_MAX; p.n++) {
         p.server[p.n].id = reader_varint(&in);
@@ -121,8 +125,10 @@ read_report(struct t4_slice report, struct member_health *m,
         p.server[p.n].lag = (int64_t)(reader_varint(&in) - 1);
     }
     p.is_leaderless = reader_left(&in) > 0 && reader_varint(&in) != 0;
+    holds_writes = reader_left(&in) > 0 && reader_varint(&in) != 0;
     if (in.bad)
         return;
+    m->holds_writes = holds_writes;
     m->is_leaderless = p.is_leaderless;
     set_state(m, state < MEMBER_NOT_READY ? (enum member_state)state : MEMBER_NOT_READY,
               "", reason);
@@ -245,6 +251,8 @@ service_cluster_health(const struct service *s, struct cluster_health *out)
 void
 member_health_tick(struct router *t, uint64_t now, bool leader_changed)
 {
+    uint64_t leader = node_cluster_leader(t->service->node);
+    bool leader_stalls = false;
     uint32_t voters = 0, unreachable = 0, leaderless = 0;
     struct cluster_health c;
 
@@ -256,11 +264,13 @@ member_health_tick(struct router *t, uint64_t now, bool leader_changed)
     metric_set(t->service->metrics, METRIC_MEMBERS, c.n);
     metric_set(t->service->metrics, METRIC_MEMBERS_UNREACHABLE, c.n - c.n_reachable);
     for (const struct member_health *m = c.member; m < c.member + c.n; m++) {
+        leader_stalls |= m->id == leader && m->holds_writes;
         if (m->is_replica)
             continue;
         voters++;
         unreachable += m->state == MEMBER_UNREACHABLE;
         leaderless += m->is_leaderless;
     }
+    t->leader_stalls = leader_stalls;
     node_cluster_count(t->service->node, voters, unreachable, leaderless);
 }

@@ -33,10 +33,11 @@ struct member_health {
     enum member_state state;
     char reason[MEMBER_REASON_BYTES]; /* for that state, or empty */
     bool is_replica, is_leaderless;
-    bool is_syncing;  /* it is in the sync set */
-    int64_t lag;      /* committed entries that it lacks; -1: unknown */
-    int64_t revision; /* 0: unknown */
-    uint64_t index;   /* of that revision */
+    bool holds_writes; /* it leads, but cannot commit; only known of other servers */
+    bool is_syncing;   /* it is in the sync set */
+    int64_t lag;       /* committed entries that it lacks; -1: unknown */
+    int64_t revision;  /* 0: unknown */
+    uint64_t index;    /* of that revision */
 };
 
 struct cluster_health {

@@ -12,6 +12,7 @@
 #include "format/wire/fields.h"
 #include "node/cluster.h"
 #include "plugin/object/place.h"
+#include "service/forward_int.h"
 #include "service/member_health.h"
 #include "service/mirror.h"
 #include "service/service_int.h"
@@ -47,6 +48,10 @@ service_health(const struct service *s, struct node_health *out)
         out->is_ready = false;
         snprintf(out->why, sizeof out->why,
                  "the mirror is not in sync with etcd; see t4 mirror status");
+    } else if (out->why[0] == '\0' && !out->leads && s->router != NULL &&
+               s->router->leader_stalls) {
+        snprintf(out->why, sizeof out->why,
+                 "writes wait at the leader; t4 member list shows why");
     }
 }
 
