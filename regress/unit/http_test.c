@@ -18,6 +18,7 @@
 
 #include "api/http/http.c"
 #include "base/env/coarse.h"
+#include "base/env/task.h"
 #include "base/usage/usage.h"
 #include "node/restore.h"
 #include "service/member_health.h"
@@ -45,6 +46,22 @@ struct metrics *
 node_metrics(struct node *n)
 {
     return &n->metrics;
+}
+
+struct env *
+node_env(const struct node *n)
+{
+    (void)n;
+    return env_posix();
+}
+
+struct task_list *
+node_tasks(struct node *n)
+{
+    static struct task_list none;
+
+    (void)n;
+    return &none;
 }
 
 /* The node stands in for its service, which has no users. */
