@@ -49,7 +49,7 @@ node_metrics(struct node *n)
 }
 
 struct env *
-node_env(const struct node *n)
+node_env(struct node *n)
 {
     (void)n;
     return env_posix();
