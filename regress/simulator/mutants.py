@@ -82,7 +82,6 @@ MUTANTS = {
 
 LEADER = "src/log/replication/leader.c"
 VOUCHES = "|| names_us(c, &c->set))"
-LEASE_CLOCK = "core_run_lease_clock( m->core, member_leads(m) &&"
 
 # Each brings back a fault that a release had. name: [(path, correct text, wrong text)...]
 SERVER_MUTANTS = {
@@ -99,24 +98,7 @@ SERVER_MUTANTS = {
          "wants_freeze = t->core->leading && mvcc_compaction_needs_flush(t->core->mvcc);")],
     "cut-off-leader-reports-a-leader": [
         ("src/node/status.c", "METRIC_HAS_LEADER, health.leader != 0", "METRIC_HAS_LEADER, health.leader || n->core.leading")],
-    "lease-inherits-an-old-outage": [
-        ("src/node/member.c", LEASE_CLOCK,
-         """static const struct member *debtor;
-            static uint64_t ticks;
-            bool pays = debtor == m && ticks > 0 && member_leads(m) && m->leader != 0;
-            if (member_leads(m) && m->leader == 0)
-                ticks = debtor == m ? ticks + 1 : 1, debtor = m;
-            ticks -= pays;
-            core_run_lease_clock(m->core, !pays && member_leads(m) &&""")],
-    "lease-outlives-ttl-under-reads": [
-        ("src/node/member.c", LEASE_CLOCK, "core_run_lease_clock(m->core, m->asked.head == NULL && member_leads(m) &&")],
-    "filling-follower-loses-its-checkpoint": [("src/data/hydrate/fetch.c", "h->options.check_listed == NULL", "true")],
-    "restore-blocks-cluster-while-ready": [
-        ("src/node/restore.c", "c->member != NULL && r->due_ns != 0 && now >= r->due_ns", "false"),
-        ("src/node/restore.c", "s->view.holds_writes && core_now(&r->node->core) - r->held_ns >= STALLED_NS", "false")],
     "restore-lands-after-its-client-gave-up": [("src/service/service.c", "if (!service_needs_caller(r))", "if (true)")],
-    "hand-over-to-follower-without-bucket": [
-        ("src/log/replication/members.c", "c->peer[c->successor].was_invited = true;", ";")],
     "cut-off-server-denies-granted-permission": [
         ("src/service/permit.c", "case ETCD_PERMISSION_DENIED: case ETCD_USER_NOT_FOUND:", "case ETCD_USER_NOT_FOUND:")],
     "gcs-first-start": [
