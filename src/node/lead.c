@@ -628,7 +628,7 @@ lead_prepare(struct lead *l, const struct recovered *r, struct leadership_acquir
     publication_advance(l->publication, e->now);
     status = set_generation(c, out->generation, error);
     role_leave(l->role);
-    return status;
+    return status == T4_E_NOSPACE ? T4_OK : status; /* the log has the generation too */
 }
 
 static t4_status
