@@ -22,6 +22,7 @@ TOP = Path(t4test.SRC_DIR)
 SIMULATION = os.path.join(t4test.BUILD_DIR, "regress/simulation/simulation")
 RECORD = TOP / "regress/simulation/traces"
 SEEDS = 4
+FEW = (f"--count={SEEDS}", "--rate=5", "--list", "--keep-going")
 # The C library's functions that t4 may call directly, because they ask nothing of the real machine.
 PURE = re.compile(r"""(__)?(mem|str|stp|v?a?sn?printf|v?f?printf|v?asprintf|sig(add|del|empty|fill|is|long|set|abbrev)|
     pthread_(\w*attr_|once|equal|[gs]etspecific|key_delete|mutex_consistent)|inet_|[hn]to[hn]|isoc\d+_|ctype_|f(get|put|open_?cookie)|
@@ -63,7 +64,7 @@ def fingerprint():
 
 if not os.path.exists(SIMULATION):
     tap.skip_all("the simulation needs LuaJIT, liblmdb.a and libmicrohttpd.a")
-first = traces(simulate(f"--count={SEEDS}", "--list", "--keep-going"))
+first = traces(simulate(*FEW))
 if sys.argv[1:] == ["--record"]:
     RECORD.write_text("\n".join([fingerprint(), *first, ""]))
     sys.exit()
@@ -75,7 +76,7 @@ tap.equal(sorted(name for name in from_libc - replaced if not PURE.fullmatch(nam
           "every call that could reach the real machine has a replacement in regress/simulation/os")
 
 tap.equal(len({line.split()[-1] for line in first}), SEEDS, "each seed has a trace of its own")
-elsewhere = simulate(f"--count={SEEDS}", "--list", "--keep-going", "--jobs=2", MALLOC_PERTURB_="165", TZ="Asia/Kolkata",
+elsewhere = simulate(*FEW, "--jobs=2", MALLOC_PERTURB_="165", TZ="Asia/Kolkata",
                      LC_ALL="C.UTF-8", T4_LOG_LEVEL="debug", OPENSSL_ia32cap="0", PADDING="x" * 5000,
                      GLIBC_TUNABLES="glibc.cpu.hwcaps=-AVX2,-AVX512F,-ERMS:glibc.malloc.tcache_count=0")
 tap.equal(sorted(traces(elsewhere)), sorted(first),
@@ -86,7 +87,7 @@ if recorded[0] == fingerprint():
 else:
     tap.diag(f"the recorded traces are for {recorded[0]}, but this is {fingerprint()}")
 
-replay = simulate("--seed=1", "--verbose").stdout
+replay = simulate("--seed=1", "--rate=5", "--verbose").stdout
 times = [float(time) for time in re.findall(r"^ *(\d+\.\d{6}) ", replay, re.MULTILINE)]
 tap.ok(re.search(r"^ *[\d.]+ n1 .* INFO ready ", replay, re.MULTILINE) and times == sorted(times),
        "a replay shows the servers' logs in one timeline")
@@ -94,7 +95,7 @@ tap.equal(replay.splitlines()[-1], first[0], "it ends with the same hash, howeve
 refused = simulate("--only=crash,earthquake")
 tap.ok(refused.returncode == 2 and "earthquake" in refused.stderr, "an unknown fault is refused")
 
-minute = simulate(f"--first={SEEDS + 1}", "--seconds=60")
+minute = simulate("--seconds=60")
 tap.ok(minute.returncode == 0 and re.search(r"^\d+ seeds, 0 failed", minute.stdout, re.MULTILINE),
        "a minute of seeds passes", minute.stdout, minute.stderr)
 tap.diag(minute.stdout.splitlines()[-1])
