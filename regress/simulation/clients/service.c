@@ -51,6 +51,10 @@ worth_of(uint64_t from, uint64_t to)
 {
     if (trouble_during(TROUBLE_ANY, from, to) == 0)
         return to - from;
+    /* A leader that is still loading a checkpoint needs the store to find a lease's keys. */
+    for (unsigned i = 0; i < world.n_servers; i++)
+        if (!store_is_well(world.servers[i]->machine))
+            return 0;
     if (trouble_during(TROUBLE_SILENCE, from, to) == 0 && to - from < 2 * SECOND)
         return (to - from) / 2;
     return 0;
