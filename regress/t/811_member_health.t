@@ -41,6 +41,8 @@ def views(server):
 
 def sees(server, expected, what):
     until(lambda: {m["name"]: tuple(map(m.get, FACTS)) for m in server.status()["members"]} == expected, 60)
+    # The status omits members that have not started, and the news of a removal may still be on its way.
+    until(lambda: len(Rest(server).get("/members")["items"]) == len(expected), 60)
     seen = views(server)
     tap.equal(seen, dict.fromkeys(seen, expected), what)
 

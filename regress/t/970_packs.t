@@ -91,7 +91,7 @@ def stored_journal():
 
 
 def begins_journal(data_format):
-    with t4test.T4("--data-format=%d" % data_format, "--plugin-option=lmdb.journal_above=0") as server:
+    with t4test.T4(["--data-format=%d" % data_format, "--plugin-option=lmdb.journal_above=0"]) as server:
         with connect(server.start()) as client:
             for step in (1, 7, 11):
                 for number in range(0, 400, step):

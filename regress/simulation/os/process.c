@@ -64,9 +64,10 @@ void
 machine_renumber(struct machine *m)
 {
     static uint32_t next = FIRST_ADDRESS;
+    uint32_t on_the_wire = htonl(next);
 
     m->address = next++;
-    inet_ntop(AF_INET, &(uint32_t){htonl(m->address)}, m->ip, sizeof m->ip);
+    inet_ntop(AF_INET, &on_the_wire, m->ip, sizeof m->ip);
 }
 
 struct machine *
