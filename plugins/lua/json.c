@@ -258,7 +258,7 @@ static bool
 decode_number(struct decoder *d)
 {
     const uint8_t *start = d->at;
-    bool whole, fits;
+    bool whole = false, fits;
     double n;
 
     if (!take_number(d, &whole))

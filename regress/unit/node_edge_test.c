@@ -9,6 +9,8 @@
  */
 #include "node_bed.h"
 
+#include "node/node_int.h"
+
 /* --- a slow engine, a full engine --------------------------------------------------- */
 
 /*
@@ -858,10 +860,29 @@ defragment(struct place *p)
     return error;
 }
 
+/* The engine's own records, such as its state and its counts, sort before all keys. */
+static uint64_t
+own_records(struct place *p)
+{
+    struct engine *e = p->node->core.engine;
+    struct t4_slice key, value;
+    struct t4_snap *s;
+    struct t4_iter *it;
+    uint64_t n = 0;
+
+    assert_int_equal(engine_snap(e, &s), T4_OK);
+    assert_int_equal(engine_iter(e, s, &it), T4_OK);
+    while (engine_next(e, it, &key, &value) == T4_OK && key.data[0] < 'k')
+        n++;
+    engine_iter_end(e, it);
+    engine_snap_end(e, s);
+    return n;
+}
+
 static void
 test_automatic_compaction(void **kind)
 {
-    enum { KEEP = 500, OWN = 2 /* the state, and the compacted revision */ };
+    enum { KEEP = 500, SYSTEM = 1 /* the compacted revision */ };
     struct revisions *h = mem_zalloc(sizeof *h);
     struct chance c = {test_seed()};
     struct node_status status;
@@ -889,8 +910,8 @@ test_automatic_compaction(void **kind)
         /* everything is flushed and compacted */
         assert_int_equal(defragment(&p), ETCD_OK);
         node_status(p.node, &status);
-        assert_int_equal(status.db_records,
-                         history_versions(h, h->revision - KEEP) + OWN);
+        assert_int_equal(status.db_records, history_versions(h, h->revision - KEEP) +
+                                                SYSTEM + own_records(&p));
         assert_true(status.db_bytes <= status.db_in_use_bytes + 131072);
     }
     place_destroy(&p);

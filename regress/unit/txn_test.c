@@ -574,7 +574,6 @@ many_keys(void **state)
     static char name[MANY][16];
     struct operation *ops = mem_zalloc((MANY + 3) * sizeof *ops);
     struct range_request all = {.key = S("k"), .range_end = S("l"), .limit = 1};
-    struct range_request whole = {.key = S("k"), .range_end = S("l")};
     struct range_request counted = {
         .key = S("k"), .range_end = S("l"), .count_only = true};
     struct response_header header = {0};
@@ -609,11 +608,15 @@ many_keys(void **state)
     /* A reader in a hurry gives up in time. */
     chain_init(&c);
     assert_int_equal(mvcc_read_begin(s.mvcc, &reader), T4_OK);
-    assert_int_equal(range_read(&reader, &whole, 3, &header, 100, &too_long, NULL, &c),
+    assert_int_equal(range_read(&reader, &all, 3, &header, 100, &too_long, NULL, &c),
                      ETCD_OK);
     assert_true(too_long);
     assert_int_equal(c.length, 0);
-    /* It has enough time for a page, because the counts are stored. */
+    /* Once their counts are stored, it has enough time. */
+    mvcc_read_end(&reader);
+    store_flush(&s);
+    assert_non_null(strstr(store_range(&s, &counted), " 60000}"));
+    assert_int_equal(mvcc_read_begin(s.mvcc, &reader), T4_OK);
     assert_int_equal(range_read(&reader, &all, 3, &header, 999, &too_long, NULL, &c),
                      ETCD_OK);
     assert_false(too_long);
