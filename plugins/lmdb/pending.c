@@ -235,7 +235,7 @@ pending_build(struct writer *w, struct pending **out)
             size_t at = done;
             bool replaces = pending_find(old, journal_key(fresh[i].entry), &at) != NULL;
 
-            if (at < done) /* the entries in the file are no longer sorted */
+            if (at < done) /* the stored entries are out of order */
                 rc = MDB_CORRUPTED;
             if (rc != 0)
                 break;

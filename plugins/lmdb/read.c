@@ -78,7 +78,7 @@ struct t4_snap {
     struct t4_engine *engine;
     struct environment *environment;
     MDB_txn *txn;
-    struct pending *pending; /* NULL: there is no journal */
+    struct pending *pending; /* NULL without a journal */
     struct skips *skips;     /* borrowed, or NULL */
     struct t4_snap *next;    /* idle */
     uint64_t turn;    /* counts the uses: a cursor from an earlier use must be renewed */

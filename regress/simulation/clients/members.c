@@ -66,7 +66,7 @@ remove_member(struct server *s)
     return !server_runs(s);
 }
 
-/* It leaves by itself.  One SIGTERM meanwhile is no reason to leave in a hurry. */
+/* A removed server exits by itself.  A single SIGTERM must not cut that short. */
 static void
 see_off(struct server *s)
 {

@@ -56,7 +56,7 @@ inode_touch(struct inode *i)
 {
     const struct sim_process *p = sim_self();
 
-    /* Outside a process there is no clock, but the time must still differ. */
+    /* Only processes have a clock, but other changes need distinct times too. */
     i->modified_ns = p != NULL ? machine_wall_ns(p->machine) : SECOND + sim_now();
 }
 

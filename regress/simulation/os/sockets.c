@@ -530,7 +530,7 @@ SYS(int, getsockopt, int fd, int level, int name, int *value, socklen_t *length)
     return 0;
 }
 
-/* There is no name server. */
+/* Resolves only numeric addresses. */
 SYS(int, getaddrinfo, const char *host, const char *port, const struct addrinfo *hints,
     struct addrinfo **out)
 {

@@ -207,7 +207,7 @@ failing_disk(void)
     return run_unwell(fail);
 }
 
-/* The engine is only a cache, so this is no bad disk. */
+/* The engine is only a cache, so this does not count as a bad disk. */
 static bool
 spoil_engine(bool removes)
 {

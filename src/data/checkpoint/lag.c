@@ -10,7 +10,7 @@
  *                   1/4                writers may fill the room up to 1/2 in SPREAD_SECONDS
  *
  * So writers settle at the checkpointer's speed.  They always get half of that speed, because
- * after an outage there is no room.  Only slowness causes pacing: it ends when checkpoints
+ * an outage may have used up the room.  Only slowness causes pacing: it ends when checkpoints
  * fail or cannot begin, and lapses when they make no progress.
  *
  * All functions need the checkpointer's lock.

@@ -104,7 +104,7 @@ void count_key_decode(struct byte_reader *in, struct buffer *key);
 
 /* --- the table (count_table.c) ------------------------------------------------------ */
 
-#define UNCOUNTED INT64_MAX /* as `changed`: there is no count */
+#define UNCOUNTED INT64_MAX /* in `changed`: not counted yet */
 
 /* It ends where the next one begins. */
 struct interval {
