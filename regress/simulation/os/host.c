@@ -93,7 +93,6 @@ GIVES(umask, 0)
 /* These only tune. */
 GIVES(mallopt, 0)
 GIVES(malloc_trim, 0)
-GIVES(setpriority, -1)
 GIVES(setrlimit, -1)
 GIVES(syscall, -1)
 GIVES(getifaddrs, -1)

@@ -11,7 +11,6 @@
 #include <errno.h>
 #include <signal.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -180,13 +179,4 @@ void
 thread_detach(struct thread *t)
 {
     check(pthread_detach(t->t), "cannot detach a thread");
-}
-
-void
-thread_yield_to_others(void)
-{
-    /*
-     * On Linux this changes only the calling thread.  If it is refused, nothing is lost.
-     */
-    setpriority(PRIO_PROCESS, (id_t)gettid(), 15);
 }

@@ -55,11 +55,6 @@ bool thread_try_start(struct thread *t, const char *name, void *(*fn)(void *), v
 void thread_join(struct thread *t);
 /* Instead of thread_join(), for a thread that nobody can wait for. */
 void thread_detach(struct thread *t);
-/*
- * Lowers the calling thread's priority if the system allows it: for work that nobody
- * waits for.
- */
-void thread_yield_to_others(void);
 
 /* Does the calling thread hold it?  Only for ASSERT: it needs --enable-cassert. */
 bool mutex_is_held(const struct mutex *m);
