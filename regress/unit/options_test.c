@@ -391,6 +391,7 @@ static const struct {
     {"initial-users", "/etc/t4/users.json", {""}},
     {"auth-trial", "true", {"", "x"}},
     {"auth-plugin", "ldap", {""}},
+    {"value-formats", "none", {""}},
     {"bcrypt-cost", "12", {""}},
     {"auth-threads", "2", {"", "65"}},
     {"script-dir", "/scripts", {""}},

@@ -104,6 +104,7 @@ print_roles(const struct t4_plugin *d)
         case T4_ROLE_ENGINE: printf("  storage engine: %s\n", r->name); break;
         case T4_ROLE_AUTH: printf("  auth: %s\n", r->name); break;
         case T4_ROLE_LANGUAGE: printf("  script language: %s\n", r->name); break;
+        case T4_ROLE_FORMAT: printf("  value format: %s\n", r->name); break;
         default: printf("  role of kind %u: %s\n", r->kind, r->name);
         }
     }

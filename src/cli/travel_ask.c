@@ -258,6 +258,9 @@ run_on_store(struct travel_link *l, const struct travel_request *q, t4_report **
     struct travel_context c = l->context;
     struct buffer hash = {0};
 
+    if (status == T4_OK && l->backends.formats == NULL)
+        status = backends_load_formats(&l->backends, &l->options.backends, error);
+    l->node.formats = l->backends.formats;
     if (status == T4_OK && q->root_password.len > 0)
         status =
             backends_hash_password(&l->options.backends, q->root_password, &hash, error);

@@ -22,7 +22,9 @@
  *   1.2  the auth table: t4_permission, t4_user, t4_identity and t4_auth_ops, frozen;
  *        the language role: t4_language_ops and the structs that it uses, frozen
  *   1.3  host->count_request()
- *   1.4  t4_identity.issued_ms
+ *   1.4  t4_identity.issued_ms; the engine's keep_format() and copied_records; the value
+ *        format role: t4_format_ops and the structs that it uses; t4_script_host.decode()
+ *        and t4_scan.object
  *
  * Types in the ABI are fixed-width integers, size_t and pointers.  Bytes are passed as
  * struct t4_slice; do not expect a NUL behind them.
@@ -491,6 +493,8 @@ struct t4_scan {
     struct t4_slice key, range_end; /* as in t4_permission */
     int64_t revision;               /* 0: the snapshot, with the script's own writes */
     int64_t limit;                  /* 0: none */
+    /* Since 1.4: only the keys of these objects, such as "deployment/web" in "shop". */
+    struct t4_slice object, name_space;
 };
 
 #define T4_KEEP_VALUE 1u /* flags of put(): etcd's ignore_value and ignore_lease */
@@ -549,6 +553,13 @@ struct t4_script_host {
     /* NULL except in the tests of `t4 script test`.  Both texts are JSON. */
     t4_status (*test)(struct t4_session *, struct t4_slice request,
                       struct t4_slice *response);
+    /*
+     * Since 1.4: what the server's value formats make of a row.  Both results are JSON.
+     * *name is empty if no format knows the key, and *value if none knows the value.
+     * `flags` are T4_RENDER_*.
+     */
+    t4_status (*decode)(struct t4_session *, const struct t4_row *, uint32_t flags,
+                        struct t4_slice *name, struct t4_slice *value);
 };
 
 #define T4_ON_CREATE 1u
@@ -700,12 +711,120 @@ struct t4_language_ops {
                 const struct t4_run *, struct t4_outcome *);
 };
 
+/* --- role: value format (since 1.4) ------------------------------------------------- */
+
+struct t4_selection; /* a set of keys; the plugin's handle */
+
+#define T4_NAME_IS_NAMESPACE 1u /* flag: the object is the namespace called `name` */
+/* What people call the object that a key holds. */
+struct t4_name {
+    uint32_t size;
+    uint32_t flags;             /* T4_NAME_* */
+    struct t4_slice kind;       /* such as "Deployment"; never empty */
+    struct t4_slice group;      /* tells kinds of the same name apart; may be empty */
+    struct t4_slice name_space; /* may be empty */
+    struct t4_slice name;
+    /*
+     * All keys that begin with this many bytes of the key have the same kind, group and
+     * namespace.  0: unknown.
+     */
+    size_t shared;
+};
+
+#define T4_RENDER_SECRETS 1u    /* flags: do not mask secret fields */
+#define T4_RENDER_TO_COMPARE 2u /* leave out what changes with every write */
+
+#define T4_WRITE_ROUTINE 1u  /* flags: a heartbeat, or other noise */
+#define T4_WRITE_DELETING 2u /* the object still exists, but its deletion has begun */
+#define T4_WRITE_TOOL 4u     /* `tool` is set */
+#define T4_TOOL_MAX 136
+/* What a format can tell about one write. */
+struct t4_write {
+    uint32_t size;
+    uint32_t flags;         /* T4_WRITE_* */
+    char tool[T4_TOOL_MAX]; /* the program that made it; ends with a NUL */
+};
+
+/* Objects as a person names them.  An empty member matches everything. */
+struct t4_selector {
+    uint32_t size;
+    uint32_t reserved;
+    struct t4_slice kind, name_space, name;
+};
+
+/* Any status but T4_OK ends the scan, which then returns that status. */
+typedef t4_status t4_row_fn(void *arg, const struct t4_row *);
+/* Old values that are about to be written again, and the database that gets them. */
+struct t4_review {
+    uint32_t size;
+    uint32_t reserved;
+    const struct t4_row *rows; /* sorted by key; version 0: the key will be deleted */
+    size_t n_rows;
+    void *arg;
+    /*
+     * Visits the present rows of a range (as in t4_permission), in order.  Do not call it
+     * from `visit`.  DENIED: the person who restores may not read the range.
+     */
+    t4_status (*scan)(void *arg, struct t4_slice key, struct t4_slice range_end,
+                      t4_row_fn *visit, void *visit_arg);
+    /* One sentence about one of the rows.  The host copies it. */
+    void (*warn)(void *arg, struct t4_slice key, const char *text);
+};
+
+/*
+ * Contract of a value format
+ *  - A format explains values to people.  It never changes what is stored or served.
+ *  - Keys and values are untrusted bytes.  Time, memory and output must stay in
+ *    proportion to their length.  NOTFOUND means "not mine", and the host then asks the
+ *    next format.
+ *  - Any thread may call any function, several at a time.  None may block, and each
+ *    result depends only on the arguments and the plugin's settings.
+ *  - name() and render() are required.  So are next() and selection_free(), if select()
+ *    is set.  The host zeroes each struct that it passes for a result, and sets `size`.
+ *  - name() must be cheap, because it runs for every key of a scan.  `value` is empty if
+ *    the host does not have it; with it, the kind may be more exact.  The slices point
+ *    into the key, the value, or memory that lasts until unload().
+ *  - render() passes one JSON value in UTF-8 to the sink.  CORRUPT: the value is this
+ *    format's, but damaged; the host then discards what the sink received, and shows
+ *    nothing of the value.  Masking replaces a string with another string, and changes
+ *    nothing else.  So the host can tell that a secret has changed without showing it.
+ *  - examine() sets those of the `wanted` flags that apply.  change->old.version is 0 if
+ *    the key is new or the host does not have its old value.  With only T4_WRITE_ROUTINE
+ *    wanted it must be cheap, because it runs for every write of a log.
+ *  - select() gives a range (as in t4_permission) that contains all selected keys.  It is
+ *    valid until selection_free().  INVALID: the selector is this format's, but wrong.
+ *  - next() returns OK if the key is selected.  Otherwise it returns NOTFOUND, and sets
+ *    *after to a greater key such that no key between the two is selected; or to an empty
+ *    slice if no greater key is selected.  *after is valid until the next call.  One
+ *    thread at a time uses a selection.
+ *  - review() warns of what will not come back as it was.  It ignores rows that are not
+ *    its own, and may block only in scan().  Its warnings contain no secret.
+ */
+struct t4_format_ops {
+    uint32_t size;
+    uint32_t min_minor;
+    uint64_t caps; /* none yet */
+    t4_status (*name)(void *plugin, struct t4_slice key, struct t4_slice value,
+                      struct t4_name *);
+    t4_status (*render)(void *plugin, struct t4_call *, const struct t4_row *,
+                        uint32_t flags, t4_sink_fn *, void *arg);
+    t4_status (*examine)(void *plugin, const struct t4_change *change, uint32_t wanted,
+                         struct t4_write *);
+    t4_status (*select)(void *plugin, struct t4_call *, const struct t4_selector *,
+                        struct t4_selection **, struct t4_slice *key,
+                        struct t4_slice *range_end);
+    t4_status (*next)(struct t4_selection *, struct t4_slice key, struct t4_slice *after);
+    void (*selection_free)(struct t4_selection *);
+    t4_status (*review)(void *plugin, struct t4_call *, const struct t4_review *);
+};
+
 /* --- the descriptor ----------------------------------------------------------------- */
 
 #define T4_ROLE_OBJECT 1u
 #define T4_ROLE_ENGINE 2u
 #define T4_ROLE_AUTH 3u
 #define T4_ROLE_LANGUAGE 4u
+#define T4_ROLE_FORMAT 5u
 struct t4_role {
     uint32_t kind;
     uint32_t reserved;

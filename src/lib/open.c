@@ -402,6 +402,7 @@ open_node(struct opening *o, const struct settings *set)
         options.engine_plugin = plugin_state(db->backends.engine_plugin);
     }
     options.store = db->backends.store;
+    options.formats = db->backends.formats;
     options.fatal = on_fatal;
     options.fatal_arg = db;
     options.deposed = on_deposed;
@@ -436,6 +437,8 @@ open_main(void *arg)
     st = lib_options_read(o->options, o->data_dir, &set, &backends, &o->error);
     if (st == T4_OK)
         st = backends_load_engine(&db->backends, &backends, &o->error);
+    if (st == T4_OK)
+        st = backends_load_formats(&db->backends, &backends, &o->error);
     if (st == T4_OK)
         st = backends_open_store(&db->backends, &backends, &o->error);
     if (st == T4_OK)

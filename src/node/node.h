@@ -45,6 +45,7 @@
 
 struct node;
 struct evaluation;
+struct formats;
 struct usage;
 struct usage_account;
 struct usage_refusal;
@@ -93,7 +94,8 @@ struct node_options {
     struct database_settings database;
     struct requests_settings requests;
     struct script_settings script;
-    const char *plugin_dir; /* of script languages; NULL: the default */
+    const char *plugin_dir;        /* of script languages; NULL: the default */
+    const struct formats *formats; /* of values; outlives the node; may be NULL */
 
     /*
      * Called once, on any thread, when the node must stop: the log's disk failed (I2), or

@@ -694,15 +694,38 @@ plugin_state(const struct plugin *p)
     return p->state;
 }
 
+bool
+plugin_is_installed(const char *dir, const char *name)
+{
+    char buffer[PATH_MAX];
+
+    return (dir != NULL && !is_missing(dir, name)) ||
+           !is_missing(default_dir(buffer), name);
+}
+
+struct plugin_setting *
+plugin_own_settings(const char *name, const struct plugin_setting *settings,
+                    size_t n_settings, size_t *n)
+{
+    struct plugin_setting *own = mem_zalloc((n_settings + 1) * sizeof *own);
+    size_t length = strlen(name);
+
+    *n = 0;
+    for (const struct plugin_setting *s = settings; n_settings-- > 0; s++)
+        if (strncmp(s->name, name, length) == 0 && s->name[length] == '.')
+            own[(*n)++] = (struct plugin_setting){s->name + length + 1, s->value};
+    return own;
+}
+
 /* --- roles -------------------------------------------------------------------------- */
 
 const char *
 plugin_role_kind(uint32_t kind)
 {
     static const char *const kinds[] = {"unknown", "object store", "storage engine",
-                                        "auth", "language"};
+                                        "auth",    "language",     "value format"};
 
-    return kinds[kind <= T4_ROLE_LANGUAGE ? kind : 0];
+    return kinds[kind <= T4_ROLE_FORMAT ? kind : 0];
 }
 
 static t4_status
@@ -796,11 +819,10 @@ t4_status
 plugin_load_language(const char *dir, const char *name, struct plugin **out,
                      struct t4_language_ops *ops, struct error *error)
 {
-    char buffer[PATH_MAX];
     t4_status st;
 
     *out = NULL;
-    if ((dir == NULL || is_missing(dir, name)) && is_missing(default_dir(buffer), name)) {
+    if (!plugin_is_installed(dir, name)) {
         if (strcmp(name, "lua") != 0)
             return error_set(error, T4_E_NOTFOUND,
                              "unknown script language \"%.32s\": the plugin directory "

@@ -34,6 +34,12 @@ t4_status plugin_load(const char *dir, const char *name,
 t4_status plugin_search(const char *dir, const char *name,
                         const struct plugin_setting *settings, size_t n_settings,
                         struct plugin **out, struct error *error);
+/* Would plugin_search() find a file? */
+bool plugin_is_installed(const char *dir, const char *name);
+/* Picks the settings "NAME.*", without that prefix.  Free the array with mem_free(). */
+struct plugin_setting *plugin_own_settings(const char *name,
+                                           const struct plugin_setting *settings,
+                                           size_t n_settings, size_t *n);
 /* The folder that plugin_load() would use for `dir`; may be `dir`, `buffer` or static. */
 const char *plugin_folder(const char *dir, char *buffer, size_t n);
 /* As plugin_load(), but without settings and without load(): to look at the descriptor. */

@@ -634,6 +634,8 @@ open_backends(struct server *s, struct error *error)
     st = backends_load_engine(&s->backends, options, error);
     if (st == T4_OK)
         st = load_auth(s, error);
+    if (st == T4_OK)
+        st = backends_load_formats(&s->backends, options, error);
     if (st == T4_OK && s->options.set.auth.audit_log != NULL)
         st = audit_file_open(s->options.set.auth.audit_log, &s->audit, error);
     if (st != T4_OK)
@@ -664,6 +666,7 @@ open_node(struct server *s, struct error *error)
         options.engine_plugin = plugin_state(s->backends.engine_plugin);
     }
     options.store = s->backends.store;
+    options.formats = s->backends.formats;
     options.fatal = fatal;
     options.fatal_arg = s;
     options.deposed = deposed;

@@ -46,11 +46,13 @@ struct travel_request {
     t4_moment before; /* DIFF: of `other`; REVISIONS, ACTIVITY: the start */
     const char *at_mark, *before_mark; /* labels, instead of these two moments */
     struct t4_slice key, range_end;    /* as in etcd; no key: all keys */
-    int64_t limit, max_bytes;          /* for the lists of the report */
-    int64_t strategy;                  /* T4_MERGE_* */
-    int64_t expires_ms;                /* FORK: from now */
-    struct t4_slice root_password;     /* FORK: replaces all users with this root */
-    struct t4_slice source_proof;      /* MERGE: see travel_prove_access() */
+    /* Within that range, only these objects, such as "deployment/web" in "shop". */
+    struct t4_slice object, name_space;
+    int64_t limit, max_bytes;      /* for the lists of the report */
+    int64_t strategy;              /* T4_MERGE_* */
+    int64_t expires_ms;            /* FORK: from now */
+    struct t4_slice root_password; /* FORK: replaces all users with this root */
+    struct t4_slice source_proof;  /* MERGE: see travel_prove_access() */
     bool keys_only, count_only, count_writes, skip_same;
     bool dry_run, with_users, keep_scripts;
     bool force, abort, keep_files;

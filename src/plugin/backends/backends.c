@@ -65,13 +65,7 @@ load_auth_layer(struct backends *b, const struct backends_options *o, const char
     for (size_t i = 0; i < b->n_auth; i++)
         if (strcmp(plugin_descriptor(b->auth[i].plugin)->name, name) == 0)
             return error_set(error, T4_E_INVALID, "--auth-plugin names %s twice", name);
-    own = mem_zalloc((o->n_auth_settings + 1) * sizeof *own);
-    for (size_t i = 0; i < o->n_auth_settings; i++) {
-        const struct plugin_setting *s = &o->auth_settings[i];
-
-        if (strncmp(s->name, list, length) == 0 && s->name[length] == '.')
-            own[n++] = (struct plugin_setting){s->name + length + 1, s->value};
-    }
+    own = plugin_own_settings(name, o->auth_settings, o->n_auth_settings, &n);
     st = plugin_search(o->place.plugin_dir, name, own, n, &layer->plugin, error);
     mem_free(own);
     if (st != T4_OK)
@@ -91,6 +85,14 @@ backends_load_auth(struct backends *b, const struct backends_options *o,
     while (st == T4_OK && (list = strchr(list, ',')) != NULL)
         st = load_auth_layer(b, o, ++list, error);
     return st;
+}
+
+t4_status
+backends_load_formats(struct backends *b, const struct backends_options *o,
+                      struct error *error)
+{
+    return formats_load(o->place.plugin_dir, o->place.value_formats, o->format_settings,
+                        o->n_format_settings, &b->formats, error);
 }
 
 t4_status
@@ -163,6 +165,7 @@ backends_close(struct backends *b)
         object_close(b->store);
     if (b->engine_plugin != NULL)
         plugin_unload(b->engine_plugin);
+    formats_free(b->formats);
     while (b->n_auth > 0)
         plugin_unload(b->auth[--b->n_auth].plugin);
     *b = (struct backends){0};

@@ -11,6 +11,7 @@
 #define BACKENDS_BACKENDS_H
 
 #include "base/settings/settings.h"
+#include "plugin/formats/formats.h"
 #include "plugin/object/object.h"
 #include "plugin/plugin.h"
 
@@ -27,7 +28,8 @@ struct backends_options {
     struct plugin_setting *engine_settings; /* for the engine, such as "map_size" */
     struct plugin_setting *store_settings;  /* for other plugins, such as "s3.region" */
     struct plugin_setting *auth_settings;   /* such as "rbac.bcrypt_cost" */
-    size_t n_engine_settings, n_store_settings, n_auth_settings;
+    struct plugin_setting *format_settings; /* such as "kubernetes.prefix" */
+    size_t n_engine_settings, n_store_settings, n_auth_settings, n_format_settings;
     const char *auth_plugin; /* names, separated by commas */
     char *url;               /* made from a bucket and a prefix; or NULL */
 };
@@ -52,6 +54,7 @@ struct backends {
     struct t4_engine_ops engine_ops;
     struct auth_layer auth[AUTH_STACK_MAX];
     size_t n_auth;              /* 0: not loaded */
+    struct formats *formats;    /* NULL: none */
     struct object_store *store; /* NULL: not open */
 };
 
@@ -60,6 +63,8 @@ t4_status backends_load_engine(struct backends *b, const struct backends_options
                                struct error *error);
 t4_status backends_load_auth(struct backends *b, const struct backends_options *o,
                              struct error *error);
+t4_status backends_load_formats(struct backends *b, const struct backends_options *o,
+                                struct error *error);
 /* Loads the first auth plugin just to hash one password.  *hash must be empty. */
 t4_status backends_hash_password(const struct backends_options *o,
                                  struct t4_slice password, struct buffer *hash,

@@ -105,6 +105,9 @@ backends_options_add(struct backends_options *o, const char *name, const char *v
     bool is_engine = n > 0 && strcmp(engine, "memory") != 0 && strlen(engine) == n &&
                      memcmp(engine, name, n) == 0;
     bool is_auth = n > 0 && list_contains(o->auth_plugin, name, n);
+    const char *formats = o->place.value_formats;
+    bool is_format =
+        n > 0 && list_contains(formats != NULL ? formats : FORMATS_DEFAULT, name, n);
 
     if (is_store)
         append(&o->store_settings, &o->n_store_settings, name, value);
@@ -112,7 +115,9 @@ backends_options_add(struct backends_options *o, const char *name, const char *v
         append(&o->engine_settings, &o->n_engine_settings, dot + 1, value);
     if (is_auth)
         append(&o->auth_settings, &o->n_auth_settings, name, value);
-    return is_store || is_engine || is_auth;
+    if (is_format)
+        append(&o->format_settings, &o->n_format_settings, name, value);
+    return is_store || is_engine || is_auth || is_format;
 }
 
 /* Adds the settings of the services in use. */
@@ -190,6 +195,7 @@ backends_options_free(struct backends_options *o)
     mem_free(o->engine_settings);
     mem_free(o->store_settings);
     mem_free(o->auth_settings);
+    mem_free(o->format_settings);
     mem_free(o->url);
     *o = (struct backends_options){0};
 }

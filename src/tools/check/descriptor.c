@@ -67,6 +67,7 @@ table_size(uint32_t kind)
     case T4_ROLE_ENGINE: return sizeof(struct t4_engine_ops);
     case T4_ROLE_AUTH: return sizeof(struct t4_auth_ops);
     case T4_ROLE_LANGUAGE: return sizeof(struct t4_language_ops);
+    case T4_ROLE_FORMAT: return sizeof(struct t4_format_ops);
     }
     return 0;
 }
