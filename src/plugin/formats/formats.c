@@ -147,6 +147,8 @@ formats_write_name(struct buffer *out, const char *member, const char *format,
     if (name->name_space.len > 0)
         jw_string(out, "namespace", name->name_space);
     jw_string(out, "name", name->name);
+    if (name->flags & T4_NAME_IS_NAMESPACE)
+        jw_bool(out, "is_namespace", true);
     jw_object_end(out);
 }
 
