@@ -329,6 +329,10 @@ ask_server(struct travel_link *l, const struct travel_request *q, t4_report **ou
         return error_hint(error, "this needs a t4 server newer than 0.3.0");
     if (code != 0)
         return travel_split_error(code, error);
+    if (*out != NULL && travel_selects(q) && !(*out)->selected) {
+        error_set(error, T4_E_INVALID, "the server is too old for this request");
+        return error_hint(error, "upgrade the server to a release newer than 0.3.0");
+    }
     return *out != NULL
                ? T4_OK
                : error_set(error, T4_E_INTERNAL, "the server sent a malformed response");

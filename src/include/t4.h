@@ -740,10 +740,29 @@ typedef struct t4_transaction {
     struct t4_slice name;   /* of the script, the trigger or the server's task */
     int64_t count, deleted; /* keys that it changed, and how many of them it deleted */
     size_t n_keys;
-    const struct t4_slice *keys; /* the first three */
+    const struct t4_slice *keys; /* up to three of them, deletions first */
     /* A restore of the whole database, which lists no keys: the revision brought back. */
     int64_t restored;
+    /* With T4_WITH_MANAGERS: the program that wrote, if a value format can tell. */
+    struct t4_slice manager;
+    /* With T4_WITH_CHANGES: what it did to `keys`, as far as the old values are kept. */
+    size_t n_changes;
+    const t4_difference **changes;
 } t4_transaction;
+
+/* Counts the changes of one kind of object or, if `kind` is empty, under one prefix. */
+typedef struct t4_tally {
+    struct t4_slice format, kind, group; /* as a value format names them */
+    struct t4_slice prefix;
+    int64_t count;
+    int64_t created, updated, deleted; /* only in a restore */
+} t4_tally;
+
+/* Something that a restore does not bring back as it was. */
+typedef struct t4_warning {
+    struct t4_slice key;
+    const char *text;
+} t4_warning;
 
 /* What a restore of the whole database does to a module or a trigger. */
 typedef struct t4_script_change {
@@ -781,6 +800,15 @@ typedef struct t4_report {
     const t4_script_change **scripts;
     int64_t leases; /* that had ended, and that an undo granted again */
     int64_t whole;  /* an undo restored the whole database */
+    /* The request's selection of objects, deletions or routine writes was applied. */
+    int64_t selected;
+    int64_t routine; /* changes that T4_SKIP_ROUTINE left out */
+    int64_t warned;  /* the number of warnings, including those beyond the list */
+    size_t n_tallies, n_warnings, n_routine_buckets, n_deleted_buckets;
+    const t4_tally **tallies; /* of the routine changes, or of all keys of a restore */
+    const t4_warning **warnings;
+    /* Two parts of `buckets`: routine changes, and deletions that are not routine. */
+    const int64_t *routine_buckets, *deleted_buckets;
 } t4_report;
 
 #define T4_MERGE_FAIL 0   /* after a conflict, write nothing */
@@ -795,6 +823,12 @@ typedef struct t4_report {
 #define T4_ABORT 32768u      /* promote: undo an interrupted promotion */
 #define T4_KEEP_FILES 65536u /* unfork: even if the branch has branches of its own */
 #define T4_KEEP_SCRIPTS 131072u /* restore, reset: keep today's modules and triggers */
+#define T4_SKIP_ROUTINE 262144u /* revisions, diff: only count heartbeats and the like */
+#define T4_DELETED_ONLY 524288u /* revisions: deletions; restore: keys that are missing */
+#define T4_WITH_MANAGERS 2097152u /* revisions: name the program that wrote */
+#define T4_WITH_CHANGES 4194304u  /* revisions: add the old and the new values */
+/* Restore: instead of `at`, the moment before the deletion of the objects began. */
+#define T4_BEFORE_DELETION 8388608u
 
 typedef struct t4_travel_options {
     size_t size;
@@ -806,11 +840,13 @@ typedef struct t4_travel_options {
     int64_t limit;            /* of each list; 0: only its size is limited, to 32 MiB */
     int64_t expires_ms;       /* fork: from now; 0: never */
     struct t4_slice root_password; /* fork: root becomes the only user */
+    /* Within the range, only these objects, such as "deployment/web" in "shop". */
+    struct t4_slice object, name_space;
 } t4_travel_options;
 #define T4_TRAVEL_OPTIONS_INIT                                                           \
     {                                                                                    \
         sizeof(t4_travel_options), 0, 0, {0, 0, 0}, {0, 0, 0}, {NULL, 0}, {NULL, 0}, 0,  \
-            0,                                                                           \
+            0, {NULL, 0}, {NULL, 0},                                                     \
         {                                                                                \
             NULL, 0                                                                      \
         }                                                                                \
@@ -829,7 +865,7 @@ typedef struct t4_travel_options {
 T4_API t4_status t4_read_at(t4_db *db, const char *branch,
                             const t4_travel_options *options, t4_report **out,
                             t4_error *error);
-/* The changes of options->key, newest first. */
+/* The changes of options->key, or of one object, newest first. */
 T4_API t4_status t4_history(t4_db *db, const char *branch,
                             const t4_travel_options *options, t4_report **out,
                             t4_error *error);

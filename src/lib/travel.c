@@ -67,6 +67,8 @@ ask(t4_db *db, struct travel_request q, const t4_travel_options *options,
     q.before = o.before;
     q.key = o.key;
     q.range_end = o.end;
+    q.object = o.object;
+    q.name_space = o.name_space;
     q.limit = o.limit;
     q.max_bytes = TRAVEL_PAGE_MAX;
     q.strategy = o.strategy;
@@ -81,6 +83,11 @@ ask(t4_db *db, struct travel_request q, const t4_travel_options *options,
     q.force = o.flags & T4_FORCE;
     q.abort = o.flags & T4_ABORT;
     q.keep_files = o.flags & T4_KEEP_FILES;
+    q.skip_routine = o.flags & T4_SKIP_ROUTINE;
+    q.deleted_only = o.flags & T4_DELETED_ONLY;
+    q.with_managers = o.flags & T4_WITH_MANAGERS;
+    q.with_changes = o.flags & T4_WITH_CHANGES;
+    q.before_deletion = o.flags & T4_BEFORE_DELETION;
     return lib_leave(&call, submit(db, &q, out, error));
 }
 
@@ -93,10 +100,12 @@ ask(t4_db *db, struct travel_request q, const t4_travel_options *options,
     }
 ONE_NAME(t4_read_at, TRAVEL_READ, LIST_FLAGS)
 ONE_NAME(t4_history, TRAVEL_HISTORY, T4_KEYS_ONLY)
-ONE_NAME(t4_revisions, TRAVEL_REVISIONS, 0)
+ONE_NAME(t4_revisions, TRAVEL_REVISIONS,
+         T4_SKIP_ROUTINE | T4_DELETED_ONLY | T4_WITH_MANAGERS | T4_WITH_CHANGES)
 ONE_NAME(t4_restore_list, TRAVEL_WINDOW, 0)
 ONE_NAME(t4_restore, TRAVEL_RESTORE,
-         LIST_FLAGS | T4_DRY_RUN | T4_WITH_USERS | T4_KEEP_SCRIPTS)
+         LIST_FLAGS | T4_DRY_RUN | T4_WITH_USERS | T4_KEEP_SCRIPTS | T4_DELETED_ONLY |
+             T4_BEFORE_DELETION)
 ONE_NAME(t4_branch_list, TRAVEL_LIST, 0)
 ONE_NAME(t4_branch_fork, TRAVEL_FORK, 0)
 ONE_NAME(t4_branch_reset, TRAVEL_RESET, T4_WITH_USERS | T4_KEEP_SCRIPTS)
@@ -109,7 +118,8 @@ t4_diff(t4_db *db, const char *before, const char *after,
 {
     struct travel_request q = {.op = TRAVEL_DIFF, .branch = after, .other = before};
 
-    return ask(db, q, options, LIST_FLAGS | T4_COUNT_WRITES, out, error);
+    return ask(db, q, options, LIST_FLAGS | T4_COUNT_WRITES | T4_SKIP_ROUTINE, out,
+               error);
 }
 
 t4_status

@@ -16,6 +16,7 @@
 #include "plugin/plugin.h"
 #include "service/predefined.h"
 #include "service/service_int.h"
+#include "travel/run.h"
 
 #define NOTHING slice_of(NULL, 0)
 
@@ -388,9 +389,9 @@ need_for_undo(struct inquiry *q, const struct service_travel *t)
 
 /* Today's permissions apply to the past.  Another branch has other users, so it needs root. */
 static enum etcd_error
-need_for_travel(struct inquiry *q, const struct service_travel *t)
+need_for_travel(struct inquiry *q, const struct service_travel *t,
+                const struct travel_request *r)
 {
-    const struct travel_request *r = t->request;
     struct t4_slice all = slice_of("", 1);
 
     if (travel_has_name(r->branch) || travel_has_name(r->other))
@@ -412,6 +413,24 @@ need_for_travel(struct inquiry *q, const struct service_travel *t)
         return need_admin(q);
     return r->key.len > 0 ? need(q, T4_ACCESS_READ, r->key, r->range_end)
                           : need(q, T4_ACCESS_READ, all, all);
+}
+
+/* Objects need the right for the range that holds them. */
+static enum etcd_error
+need_for_selection(struct inquiry *q, const struct service_travel *t)
+{
+    struct travel_request r = *t->request;
+    enum etcd_error error;
+
+    /* travel_run() refuses it for the same reason, before it reads anything. */
+    if (travel_select(node_options_of(q->service->node)->formats, &r,
+                      &(struct error){0}) != T4_OK)
+        return q->user != NULL ? ETCD_OK : need_admin(q);
+    error = need_for_travel(q, t, &r);
+    if (r.selection != NULL && q->denied_key.len > 0) /* it points into the selection */
+        q->denied_key = r.object.len > 0 ? r.object : r.name_space;
+    selection_free(r.selection);
+    return error;
 }
 
 /* True if one permission has the function, and all further ones before `end`, if any. */
@@ -491,7 +510,7 @@ need_for_request(struct inquiry *q, const struct service_request *r)
         return n->lease.keys ? need_lease(q, T4_ACCESS_READ, &n->lease.id)
                              : need_login(q);
 
-    case SERVICE_TRAVEL: return need_for_travel(q, &r->travel);
+    case SERVICE_TRAVEL: return need_for_selection(q, &r->travel);
     case SERVICE_REST:
         return r->rest.needs_admin ? need_role(q, r->rest.roles) : need_login(q);
     case SERVICE_AUTHENTICATE: return ETCD_OK;

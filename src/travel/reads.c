@@ -117,8 +117,10 @@ travel_note_change(void *page, const t4_difference *d)
 struct past_view_options
 travel_view_options(const struct travel_request *q, t4_moment at)
 {
-    return (struct past_view_options){
-        .moment = travel_moment(at), .key = q->key, .range_end = q->range_end};
+    return (struct past_view_options){.moment = travel_moment(at),
+                                      .key = q->key,
+                                      .range_end = q->range_end,
+                                      .selection = q->selection};
 }
 
 t4_status

@@ -34,7 +34,10 @@ summarize(const struct travel_request *q, const struct entry *e, struct byte_rea
             break;
         }
         if (m.space != SPACE_KEYS || (q->skip_routine && m.lease != 0) ||
-            (q->key.len > 0 && !range_contains(q->key, q->range_end, m.key)))
+            (q->key.len > 0 && !range_contains(q->key, q->range_end, m.key)) ||
+            (q->deleted_only && q->op == TRAVEL_REVISIONS &&
+             !(m.flags & MUTATION_TOMBSTONE)) ||
+            !selection_has(q->selection, m.key))
             continue;
         if (s.count < SAMPLE_KEYS)
             s.key[s.count] = m.key;

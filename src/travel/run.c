@@ -52,6 +52,8 @@ check_lists(const struct travel_request *q)
         return "the request names more than 10,000 keys or revisions";
     if (q->n_keys > 0 && q->key.len > 0)
         return "a restore takes either a range or a list of keys";
+    if (q->n_keys > 0 && travel_names_objects(q))
+        return "a restore takes either objects or a list of keys";
     for (size_t i = 0; i < q->n_keys; i++)
         if (q->keys[i].len == 0 || q->keys[i].len > KEY_BYTES_MAX)
             return "a key is empty or longer than 16 KiB";
@@ -82,15 +84,22 @@ check(const struct travel_request *q)
         return "the key is longer than 16 KiB";
     if (q->key.len > 0 && !writes_keys && !travel_op_reads_keys(q->op))
         return "this operation cannot be limited to some keys";
+    if (q->object.len + q->name_space.len > KEY_BYTES_MAX)
+        return "the name of the object is longer than 16 KiB";
+    /* A merge records its base for a whole range. */
+    if (travel_names_objects(q) && !restores && !travel_op_reads_keys(q->op))
+        return "this operation cannot be limited to some objects";
     if (q->dry_run && !writes_keys && q->op != TRAVEL_COLLECT)
         return "this operation has no dry run";
-    if (q->op == TRAVEL_HISTORY && (q->key.len == 0 || q->range_end.len > 0))
+    if (q->op == TRAVEL_HISTORY && !travel_names_objects(q) &&
+        (q->key.len == 0 || q->range_end.len > 0))
         return "a history needs exactly one key";
     if (q->op == TRAVEL_RESTORE && members_set(q->at, q->at_mark) == 0)
         return "a restore needs a revision, a time, a checkpoint or a mark";
     if (q->op == TRAVEL_UNDO && q->at.revision < 2)
         return "an undo needs the revision of a change, which is at least 2";
-    if (q->deleted_only && q->op != TRAVEL_UNDO && !travel_restores_keys(q))
+    if (q->deleted_only && q->op != TRAVEL_UNDO && q->op != TRAVEL_REVISIONS &&
+        !travel_restores_keys(q))
         return "a restore of only the deleted keys needs a range or a list of keys";
     if (q->root_password.len > PASSWORD_BYTES_MAX)
         return "the password is longer than 72 bytes";
@@ -137,6 +146,18 @@ largest_page(const struct travel_context *c)
 }
 
 t4_status
+travel_select(const struct formats *formats, struct travel_request *q,
+              struct error *error)
+{
+    t4_status status = selection_new(formats, q->object, q->name_space, q->key,
+                                     q->range_end, &q->selection, error);
+
+    if (q->selection != NULL)
+        selection_range(q->selection, &q->key, &q->range_end);
+    return status;
+}
+
+t4_status
 travel_run(const struct travel_context *c, const struct travel_request *q,
            t4_report *report, struct error *error)
 {
@@ -151,11 +172,15 @@ travel_run(const struct travel_context *c, const struct travel_request *q,
         return error->status;
     if (limited.max_bytes > most) /* the server has little memory */
         limited.max_bytes = most;
-    status = travel_find_marks(c, &limited, error);
+    status = travel_select(c->node_options->formats, &limited, error);
+    if (status == T4_OK)
+        status = travel_find_marks(c, &limited, error);
     if (status == T4_OK)
         status = operations[q->op](c, &limited, report, error);
     /* Once something is written, nothing may fail. */
     if (status == T4_OK && q->with_origins && report->revision == 0)
-        status = travel_origins(c, q, report, error);
+        status = travel_origins(c, &limited, report, error);
+    report->selected = travel_selects(q);
+    selection_free(limited.selection);
     return status;
 }

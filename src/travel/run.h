@@ -11,6 +11,7 @@
 
 #include "format/travel/travel.h"
 #include "node/node.h"
+#include "plugin/formats/formats.h"
 
 struct travel_context {
     struct env *env;
@@ -48,6 +49,13 @@ struct travel_context {
         *limit;                /* receives the reason if the account has no memory */
     enum failure_cause *cause; /* receives what the status cannot tell.  May be NULL. */
 };
+
+/*
+ * Sets q->selection, which the caller frees, and narrows the range to it.  The result depends
+ * only on the arguments, so the check of permissions sees the range that travel_run() uses.
+ */
+t4_status travel_select(const struct formats *formats, struct travel_request *q,
+                        struct error *error);
 
 /* Fills *report, which comes from travel_report_new(). */
 t4_status travel_run(const struct travel_context *c, const struct travel_request *q,

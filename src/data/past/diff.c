@@ -78,6 +78,10 @@ past_diff(struct past_view *before, struct past_view *after, past_difference_fn 
         if (status != T4_OK || key.len == 0)
             break;
         d.key = buffer_slice(&key);
+        if (past_skip(before, d.key)) {
+            past_skip(after, d.key);
+            continue;
+        }
         status = past_get(before, d.key, &was, error);
         if (status == T4_OK)
             status = past_get(after, d.key, &is, error);

@@ -201,6 +201,7 @@ past_open(struct past *p, const struct past_view_options *o, struct past_view **
     v->past = p;
     v->database = o->database;
     v->since = o->since;
+    v->selection = o->system ? NULL : o->selection;
     v->stamp = INT64_MAX;
     v->is_single_key = o->key.len > 0 && o->range_end.len == 0;
     v->is_for_lookups = v->is_single_key || o->is_for_lookups;

@@ -16,6 +16,7 @@
 #include "data/history/history.h"
 #include "format/entry.h"
 #include "include/t4.h"
+#include "plugin/formats/formats.h"
 
 /* What the views of one request share.  Set the first members, and zero the rest. */
 struct past {
@@ -48,6 +49,7 @@ struct past_view_options {
     /* If set, the view has every version after this revision, back to the last restore. */
     int64_t since;
     struct t4_slice key, range_end; /* as in etcd; no key: all keys */
+    struct selection *selection;    /* walks and diffs skip other keys; may be NULL */
     bool system;                    /* show space 's' instead of the user's keys */
     bool is_for_lookups; /* the caller will only ask past_get() for a few keys */
 };

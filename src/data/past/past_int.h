@@ -57,6 +57,7 @@ struct past_view {
     uint64_t stamp;    /* newer versions are invisible */
     bool is_single_key, is_for_lookups;
     struct buffer lo, hi; /* internal keys; lo advances with the view */
+    struct selection *selection;
     struct sort *changes;
     struct sst_sorter scratch;                   /* for history_sort_entry() */
     struct layer layer[1 + CHECKPOINT_RUNS_MAX]; /* newest first */
@@ -87,6 +88,8 @@ void past_file_close(struct past_file *f); /* NULL is allowed */
 /* walk.c */
 /* Lowers *key to the view's next key outside shared files.  An empty *key is no bound. */
 t4_status past_candidate(struct past_view *v, struct buffer *key, struct error *error);
+/* If the key is not selected, moves on to where the next selected one can be. */
+bool past_skip(struct past_view *v, struct t4_slice key);
 /* After past_get(): the next older version.  At the end, its mod_revision is 0. */
 t4_status past_older(struct past_view *v, t4_kv *out, struct error *error);
 

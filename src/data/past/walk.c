@@ -168,6 +168,19 @@ past_candidate(struct past_view *v, struct buffer *key, struct error *error)
     return status;
 }
 
+bool
+past_skip(struct past_view *v, struct t4_slice key)
+{
+    struct t4_slice next;
+
+    if (selection_has(v->selection, key))
+        return false;
+    next = selection_skip(v->selection, key);
+    v->lo.len = next.len > 0; /* the space */
+    buffer_append_slice(&v->lo, next.len > 0 ? next : buffer_slice(&v->hi));
+    return true;
+}
+
 t4_status
 past_older(struct past_view *v, t4_kv *out, struct error *error)
 {
@@ -208,9 +221,11 @@ past_next(struct past_view *v, t4_kv *out, struct error *error)
     do {
         buffer_clear(&v->ikey);
         status = past_candidate(v, &v->ikey, error);
-        if (status == T4_OK)
-            status = v->ikey.len > 0 ? past_get(v, buffer_slice(&v->ikey), out, error)
-                                     : T4_DONE;
+        out->version = 0;
+        if (status == T4_OK && v->ikey.len == 0)
+            status = T4_DONE;
+        else if (status == T4_OK && !past_skip(v, buffer_slice(&v->ikey)))
+            status = past_get(v, buffer_slice(&v->ikey), out, error);
     } while (status == T4_OK && out->version == 0);
     return status;
 }

@@ -93,7 +93,12 @@ MESSAGE(request,
     FIELD(PB_READ_REQUEST_MARK, TEXT, at_mark),
     FIELD(PB_DIFF_REQUEST_BEFORE_MARK, TEXT, before_mark),
     FIELD(PB_RESTORE_REQUEST_DELETED_ONLY, FLAG, deleted_only),
-    FIELD(PB_DIFF_REQUEST_SKIP_SAME, FLAG, skip_same));
+    FIELD(PB_DIFF_REQUEST_SKIP_SAME, FLAG, skip_same),
+    FIELD(PB_READ_REQUEST_OBJECT, BYTES, object),
+    FIELD(PB_READ_REQUEST_NAMESPACE, BYTES, name_space),
+    FIELD(PB_READ_REQUEST_WITH_MANAGERS, FLAG, with_managers),
+    FIELD(PB_REVISIONS_REQUEST_WITH_CHANGES, FLAG, with_changes),
+    FIELD(PB_RESTORE_REQUEST_BEFORE_DELETION, FLAG, before_deletion));
 #undef STRUCT
 
 #define STRUCT t4_kv
@@ -161,7 +166,27 @@ MESSAGE(transaction,
     FIELD(PB_TRANSACTION_COUNT, NUMBER, count),
     FIELD(PB_TRANSACTION_DELETED, NUMBER, deleted),
     ARRAY(PB_TRANSACTION_KEYS, SLICES, keys),
-    FIELD(PB_TRANSACTION_RESTORED, NUMBER, restored));
+    FIELD(PB_TRANSACTION_RESTORED, NUMBER, restored),
+    FIELD(PB_TRANSACTION_MANAGER, BYTES, manager),
+    REPEATED(PB_TRANSACTION_CHANGES, changes, difference));
+#undef STRUCT
+
+#define STRUCT t4_tally
+MESSAGE(tally,
+    FIELD(PB_TALLY_FORMAT, BYTES, format),
+    FIELD(PB_TALLY_KIND, BYTES, kind),
+    FIELD(PB_TALLY_GROUP, BYTES, group),
+    FIELD(PB_TALLY_PREFIX, BYTES, prefix),
+    FIELD(PB_TALLY_COUNT, NUMBER, count),
+    FIELD(PB_TALLY_CREATED, NUMBER, created),
+    FIELD(PB_TALLY_UPDATED, NUMBER, updated),
+    FIELD(PB_TALLY_DELETED, NUMBER, deleted));
+#undef STRUCT
+
+#define STRUCT t4_warning
+MESSAGE(warning,
+    FIELD(PB_WARNING_KEY, BYTES, key),
+    FIELD(PB_WARNING_TEXT, TEXT, text));
 #undef STRUCT
 
 #define STRUCT t4_script_change
@@ -199,7 +224,14 @@ MESSAGE(report,
     FIELD(PB_REPORT_BYTES, NUMBER, bytes),
     REPEATED(PB_REPORT_SCRIPTS, scripts, script_change),
     FIELD(PB_REPORT_LEASES, NUMBER, leases),
-    FIELD(PB_REPORT_WHOLE, NUMBER, whole));
+    FIELD(PB_REPORT_WHOLE, NUMBER, whole),
+    FIELD(PB_REPORT_SELECTED, NUMBER, selected),
+    FIELD(PB_REPORT_ROUTINE, NUMBER, routine),
+    REPEATED(PB_REPORT_TALLIES, tallies, tally),
+    REPEATED(PB_REPORT_WARNINGS, warnings, warning),
+    FIELD(PB_REPORT_WARNED, NUMBER, warned),
+    ARRAY(PB_REPORT_ROUTINE_BUCKETS, NUMBERS, routine_buckets),
+    ARRAY(PB_REPORT_DELETED_BUCKETS, NUMBERS, deleted_buckets));
 #undef STRUCT
 /* clang-format on */
 
@@ -338,6 +370,24 @@ t4_script_change *
 travel_add_script_change(t4_report *r)
 {
     return append(owned_of(r), &r->scripts, &r->n_scripts, &script_change);
+}
+
+t4_difference *
+travel_add_transaction_change(t4_report *r, t4_transaction *t)
+{
+    return append(owned_of(r), &t->changes, &t->n_changes, &difference);
+}
+
+t4_tally *
+travel_add_tally(t4_report *r)
+{
+    return append(owned_of(r), &r->tallies, &r->n_tallies, &tally);
+}
+
+t4_warning *
+travel_add_warning(t4_report *r)
+{
+    return append(owned_of(r), &r->warnings, &r->n_warnings, &warning);
 }
 
 void

@@ -14,6 +14,8 @@
 #include "base/owned.h"
 #include "include/t4.h"
 
+struct selection;
+
 enum travel_op {
     TRAVEL_READ,    /* the keys at a moment */
     TRAVEL_HISTORY, /* the versions of one key */
@@ -48,6 +50,8 @@ struct travel_request {
     struct t4_slice key, range_end;    /* as in etcd; no key: all keys */
     /* Within that range, only these objects, such as "deployment/web" in "shop". */
     struct t4_slice object, name_space;
+    /* travel_run() makes this from those two, and narrows the range to it.  May be NULL. */
+    struct selection *selection;
     int64_t limit, max_bytes;      /* for the lists of the report */
     int64_t strategy;              /* T4_MERGE_* */
     int64_t expires_ms;            /* FORK: from now */
@@ -56,7 +60,10 @@ struct travel_request {
     bool keys_only, count_only, count_writes, skip_same;
     bool dry_run, with_users, keep_scripts;
     bool force, abort, keep_files;
-    bool deleted_only; /* RESTORE, UNDO: write only keys that are missing now */
+    /* RESTORE, UNDO: write only keys that are missing now.  REVISIONS: only deletions. */
+    bool deleted_only;
+    bool
+        before_deletion; /* RESTORE: find the moment before the objects' deletion began */
 
     /* RESTORE, MERGE: write nothing if that would replace a change after this revision. */
     int64_t if_revision;
@@ -67,8 +74,10 @@ struct travel_request {
     struct t4_slice user;                 /* REVISIONS: only this user's */
     const char *text;                     /* MARK, UNMARK */
     int64_t buckets;                      /* ACTIVITY */
-    bool oldest_first, skip_routine;      /* REVISIONS */
-    bool with_origins; /* also report the transactions behind the listed keys */
+    bool oldest_first, with_changes;      /* REVISIONS */
+    bool skip_routine;                    /* REVISIONS, DIFF */
+    bool with_managers; /* of the transactions, in REVISIONS or with_origins */
+    bool with_origins;  /* also report the transactions behind the listed keys */
     bool with_sizes, moment_only; /* WINDOW */
     bool deep;                    /* VERIFY */
 };
@@ -100,9 +109,27 @@ travel_op_writes(enum travel_op op)
 }
 
 static inline bool
+travel_names_objects(const struct travel_request *q)
+{
+    return q->object.len > 0 || q->name_space.len > 0;
+}
+
+static inline bool
 travel_names_keys(const struct travel_request *q)
 {
-    return q->key.len > 0 || q->n_keys > 0;
+    return q->key.len > 0 || q->n_keys > 0 || travel_names_objects(q);
+}
+
+/*
+ * Release 0.3.0 ignores these fields, and answers a wider request.  So a client must check
+ * that the report has `selected`, and before a change it must do so in a dry run.
+ */
+static inline bool
+travel_selects(const struct travel_request *q)
+{
+    return travel_names_objects(q) || q->before_deletion || q->with_changes ||
+           (q->op == TRAVEL_REVISIONS && q->deleted_only) ||
+           (q->op == TRAVEL_DIFF && q->skip_routine);
 }
 
 /* True for a restore that is one transaction, and does not replace the whole database. */
@@ -126,6 +153,9 @@ t4_branch *travel_add_branch(t4_report *r); /* its strings are empty */
 t4_period *travel_add_period(t4_report *r);
 t4_transaction *travel_add_transaction(t4_report *r);
 t4_script_change *travel_add_script_change(t4_report *r);
+t4_difference *travel_add_transaction_change(t4_report *r, t4_transaction *t);
+t4_tally *travel_add_tally(t4_report *r);
+t4_warning *travel_add_warning(t4_report *r);
 void travel_add_problem(t4_report *r, struct t4_slice text); /* copies it */
 /* Returns a copy that belongs to the report. */
 const char *travel_text(t4_report *r, const char *text);
