@@ -758,6 +758,15 @@ typedef struct t4_tally {
     int64_t created, updated, deleted; /* only in a restore */
 } t4_tally;
 
+/* The keys of one kind of object, one namespace or one prefix, and their recent writes. */
+typedef struct t4_contents {
+    struct t4_slice kind, group, name_space, prefix;
+    int64_t is_prefix;
+    int64_t keys, bytes, keys_estimated, bytes_estimated;
+    int64_t writes, written_bytes;
+    struct t4_slice user, manager, busiest_key; /* empty: none stands out */
+} t4_contents;
+
 /* Something that a restore does not bring back as it was. */
 typedef struct t4_warning {
     struct t4_slice key;
@@ -809,6 +818,8 @@ typedef struct t4_report {
     const t4_warning **warnings;
     /* Two parts of `buckets`: routine changes, and deletions that are not routine. */
     const int64_t *routine_buckets, *deleted_buckets;
+    size_t n_contents;
+    const t4_contents **contents, *total;
 } t4_report;
 
 #define T4_MERGE_FAIL 0   /* after a conflict, write nothing */

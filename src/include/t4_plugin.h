@@ -13,9 +13,9 @@
  *
  * The ABI grows only at the end.  A new member is appended to a struct that has a `size`
  * (for t4_option: `option_size`), constants are added, and T4_ABI_MINOR is raised.
- * t4_slice, t4_value, t4_op, t4_permission and t4_role never grow.  Any other change
- * raises T4_ABI_MAJOR and the number in the entry symbol.  Before you read a member of a
- * table, check the table's `size` (T4_HAS).
+ * t4_slice, t4_value, t4_op, t4_permission, t4_order and t4_role never grow.  Any other
+ * change raises T4_ABI_MAJOR and the number in the entry symbol.  Before you read a
+ * member of a table, check the table's `size` (T4_HAS).
  *
  *   1.0  plugin, host, storage engine and object store tables
  *   1.1  host->read_text()
@@ -555,7 +555,7 @@ struct t4_script_host {
                       struct t4_slice *response);
     /*
      * Since 1.4: what the server's value formats make of a row.  Both results are JSON.
-     * *name is empty if no format knows the key, and *value if none knows the value.
+     * *name is empty if no format knows the key, and *value if none can decode the value.
      * `flags` are T4_RENDER_*.
      */
     t4_status (*decode)(struct t4_session *, const struct t4_row *, uint32_t flags,
@@ -754,6 +754,11 @@ struct t4_selector {
 
 /* Any status but T4_OK ends the scan, which then returns that status. */
 typedef t4_status t4_row_fn(void *arg, const struct t4_row *);
+/* When a row should be written, relative to the others. */
+struct t4_order {
+    uint32_t stage; /* watchers must have seen all lower stages first */
+    uint32_t rank;  /* within a stage, if that needs several transactions */
+};
 /* Old values that are about to be written again, and the database that gets them. */
 struct t4_review {
     uint32_t size;
@@ -769,6 +774,8 @@ struct t4_review {
                       t4_row_fn *visit, void *visit_arg);
     /* One sentence about one of the rows.  The host copies it. */
     void (*warn)(void *arg, struct t4_slice key, const char *text);
+    /* One for each row, zeroed; review() may raise them.  NULL: all are written at once. */
+    struct t4_order *order;
 };
 
 /*

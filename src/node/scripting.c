@@ -95,8 +95,9 @@ scripting_init(struct scripting *s)
     usage_set_limit(usage_server(s->core->usage), USAGE_MODULE_REQUESTS,
                     MODULE_REQUESTS_MAX);
     o->env->random(o->env->state, &s->hash_seed, sizeof s->hash_seed);
-    s->runtime = script_runtime_new(&(struct script_options){
-        o->env, &s->core->metrics, o->plugin_dir, o->script, o->requests.max_bytes});
+    s->runtime = script_runtime_new(
+        &(struct script_options){o->env, &s->core->metrics, o->plugin_dir, o->script,
+                                 o->requests.max_bytes, o->formats});
 }
 
 static struct workers *

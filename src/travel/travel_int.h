@@ -49,6 +49,9 @@ travel_fn travel_undo;
 /* revisions.c.  travel_origins() completes the report of another operation. */
 travel_fn travel_revisions, travel_activity, travel_origins;
 
+/* contents.c */
+travel_fn travel_contents;
+
 /* upkeep.c */
 travel_fn travel_checkpoint, travel_verify, travel_collect;
 

@@ -18,6 +18,7 @@
 #include "format/wire/encode.h"
 #include "format/wire/failure.h"
 
+struct formats;
 struct script_runtime;
 
 struct script_options {
@@ -26,6 +27,7 @@ struct script_options {
     const char *plugin_dir; /* may be NULL; copied */
     struct script_settings set;
     uint64_t max_value_bytes;
+    const struct formats *formats; /* may be NULL */
 };
 
 struct script_runtime *script_runtime_new(const struct script_options *o);

@@ -98,7 +98,9 @@ MESSAGE(request,
     FIELD(PB_READ_REQUEST_NAMESPACE, BYTES, name_space),
     FIELD(PB_READ_REQUEST_WITH_MANAGERS, FLAG, with_managers),
     FIELD(PB_REVISIONS_REQUEST_WITH_CHANGES, FLAG, with_changes),
-    FIELD(PB_RESTORE_REQUEST_BEFORE_DELETION, FLAG, before_deletion));
+    FIELD(PB_RESTORE_REQUEST_BEFORE_DELETION, FLAG, before_deletion),
+    FIELD(PB_CONTENTS_REQUEST_PERIOD_MS, NUMBER, period_ms),
+    FIELD(PB_CONTENTS_REQUEST_DEPTH, NUMBER, depth));
 #undef STRUCT
 
 #define STRUCT t4_kv
@@ -183,6 +185,24 @@ MESSAGE(tally,
     FIELD(PB_TALLY_DELETED, NUMBER, deleted));
 #undef STRUCT
 
+#define STRUCT t4_contents
+MESSAGE(contents,
+    FIELD(PB_KEY_GROUP_KIND, BYTES, kind),
+    FIELD(PB_KEY_GROUP_GROUP, BYTES, group),
+    FIELD(PB_KEY_GROUP_NAMESPACE, BYTES, name_space),
+    FIELD(PB_KEY_GROUP_PREFIX, BYTES, prefix),
+    FIELD(PB_KEY_GROUP_IS_PREFIX, NUMBER, is_prefix),
+    FIELD(PB_KEY_GROUP_KEYS, NUMBER, keys),
+    FIELD(PB_KEY_GROUP_BYTES, NUMBER, bytes),
+    FIELD(PB_KEY_GROUP_KEYS_ESTIMATED, NUMBER, keys_estimated),
+    FIELD(PB_KEY_GROUP_BYTES_ESTIMATED, NUMBER, bytes_estimated),
+    FIELD(PB_KEY_GROUP_WRITES, NUMBER, writes),
+    FIELD(PB_KEY_GROUP_WRITTEN_BYTES, NUMBER, written_bytes),
+    FIELD(PB_KEY_GROUP_USER, BYTES, user),
+    FIELD(PB_KEY_GROUP_MANAGER, BYTES, manager),
+    FIELD(PB_KEY_GROUP_BUSIEST_KEY, BYTES, busiest_key));
+#undef STRUCT
+
 #define STRUCT t4_warning
 MESSAGE(warning,
     FIELD(PB_WARNING_KEY, BYTES, key),
@@ -231,7 +251,9 @@ MESSAGE(report,
     REPEATED(PB_REPORT_WARNINGS, warnings, warning),
     FIELD(PB_REPORT_WARNED, NUMBER, warned),
     ARRAY(PB_REPORT_ROUTINE_BUCKETS, NUMBERS, routine_buckets),
-    ARRAY(PB_REPORT_DELETED_BUCKETS, NUMBERS, deleted_buckets));
+    ARRAY(PB_REPORT_DELETED_BUCKETS, NUMBERS, deleted_buckets),
+    REPEATED(PB_REPORT_CONTENTS, contents, contents),
+    FIELD(PB_REPORT_TOTAL, POINTER, total, .type = &contents));
 #undef STRUCT
 /* clang-format on */
 
@@ -239,25 +261,16 @@ const char *
 travel_op_name(enum travel_op op)
 {
     static const char *const name[] = {
-        [TRAVEL_READ] = "Read",
-        [TRAVEL_HISTORY] = "History",
-        [TRAVEL_DIFF] = "Diff",
-        [TRAVEL_WINDOW] = "Window",
-        [TRAVEL_RESTORE] = "Restore",
-        [TRAVEL_LIST] = "List",
-        [TRAVEL_FORK] = "Fork",
-        [TRAVEL_MERGE] = "Merge",
-        [TRAVEL_RESET] = "Reset",
-        [TRAVEL_PROMOTE] = "Promote",
-        [TRAVEL_UNFORK] = "Unfork",
-        [TRAVEL_REVISIONS] = "Revisions",
-        [TRAVEL_ACTIVITY] = "Activity",
-        [TRAVEL_MARK] = "Mark",
-        [TRAVEL_CHECKPOINT] = "Checkpoint",
-        [TRAVEL_VERIFY] = "Verify",
-        [TRAVEL_COLLECT] = "Collect",
-        [TRAVEL_UNDO] = "Undo",
-        [TRAVEL_UNMARK] = "Unmark",
+        [TRAVEL_READ] = "Read",         [TRAVEL_HISTORY] = "History",
+        [TRAVEL_DIFF] = "Diff",         [TRAVEL_WINDOW] = "Window",
+        [TRAVEL_RESTORE] = "Restore",   [TRAVEL_LIST] = "List",
+        [TRAVEL_FORK] = "Fork",         [TRAVEL_MERGE] = "Merge",
+        [TRAVEL_RESET] = "Reset",       [TRAVEL_PROMOTE] = "Promote",
+        [TRAVEL_UNFORK] = "Unfork",     [TRAVEL_REVISIONS] = "Revisions",
+        [TRAVEL_ACTIVITY] = "Activity", [TRAVEL_CONTENTS] = "Contents",
+        [TRAVEL_MARK] = "Mark",         [TRAVEL_CHECKPOINT] = "Checkpoint",
+        [TRAVEL_VERIFY] = "Verify",     [TRAVEL_COLLECT] = "Collect",
+        [TRAVEL_UNDO] = "Undo",         [TRAVEL_UNMARK] = "Unmark",
     };
 
     return name[op];
@@ -382,6 +395,12 @@ t4_tally *
 travel_add_tally(t4_report *r)
 {
     return append(owned_of(r), &r->tallies, &r->n_tallies, &tally);
+}
+
+t4_contents *
+travel_add_contents(t4_report *r)
+{
+    return append(owned_of(r), &r->contents, &r->n_contents, &contents);
 }
 
 t4_warning *

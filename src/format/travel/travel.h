@@ -36,6 +36,7 @@ enum travel_op {
     TRAVEL_COLLECT, /* garbage */
     TRAVEL_UNDO,    /* the change that the revision `at` made */
     TRAVEL_UNMARK,
+    TRAVEL_CONTENTS, /* what fills the database, and who writes it */
 };
 
 /* Everything is borrowed, and zero is the default.  A request never has a path or URL. */
@@ -72,7 +73,8 @@ struct travel_request {
     const struct t4_slice *ours, *theirs; /* MERGE: conflicts with their own strategy */
     const int64_t *revisions;             /* REVISIONS: only these */
     struct t4_slice user;                 /* REVISIONS: only this user's */
-    const char *text;                     /* MARK, UNMARK */
+    const char *text;                     /* MARK, UNMARK; CONTENTS: the grouping */
+    int64_t period_ms, depth;             /* CONTENTS */
     int64_t buckets;                      /* ACTIVITY */
     bool oldest_first, with_changes;      /* REVISIONS */
     bool skip_routine;                    /* REVISIONS, DIFF */
@@ -98,7 +100,7 @@ static inline bool
 travel_op_reads_keys(enum travel_op op)
 {
     return op == TRAVEL_READ || op == TRAVEL_HISTORY || op == TRAVEL_DIFF ||
-           op == TRAVEL_REVISIONS || op == TRAVEL_ACTIVITY;
+           op == TRAVEL_REVISIONS || op == TRAVEL_ACTIVITY || op == TRAVEL_CONTENTS;
 }
 
 static inline bool
@@ -156,6 +158,7 @@ t4_script_change *travel_add_script_change(t4_report *r);
 t4_difference *travel_add_transaction_change(t4_report *r, t4_transaction *t);
 t4_tally *travel_add_tally(t4_report *r);
 t4_warning *travel_add_warning(t4_report *r);
+t4_contents *travel_add_contents(t4_report *r);
 void travel_add_problem(t4_report *r, struct t4_slice text); /* copies it */
 /* Returns a copy that belongs to the report. */
 const char *travel_text(t4_report *r, const char *text);

@@ -257,13 +257,19 @@ append_end(struct buffer *out, struct t4_slice key, struct t4_slice range_end)
     }
 }
 
-static void
-narrow(struct selection *s, struct t4_slice key, struct t4_slice range_end)
+static bool
+is_beyond(const struct selection *s, struct t4_slice key)
+{
+    return s->end.len > 0 && slice_compare(key, buffer_slice(&s->end)) >= 0;
+}
+
+bool
+selection_narrow(struct selection *s, struct t4_slice key, struct t4_slice range_end)
 {
     struct buffer end = {0};
 
     if (key.len == 0)
-        return;
+        return true;
     if (slice_compare(key, buffer_slice(&s->first)) > 0) {
         buffer_clear(&s->first);
         buffer_append_slice(&s->first, key);
@@ -275,12 +281,7 @@ narrow(struct selection *s, struct t4_slice key, struct t4_slice range_end)
         buffer_append_slice(&s->end, buffer_slice(&end));
     }
     buffer_free(&end);
-}
-
-static bool
-is_beyond(const struct selection *s, struct t4_slice key)
-{
-    return s->end.len > 0 && slice_compare(key, buffer_slice(&s->end)) >= 0;
+    return !is_beyond(s, buffer_slice(&s->first));
 }
 
 static struct t4_selector
@@ -323,11 +324,10 @@ selection_new(const struct formats *f, struct t4_slice object, struct t4_slice n
         if (st != T4_OK)
             return st;
         buffer_append_u8(&s.first, 0);
-        narrow(&s, own_key, own_end);
-        narrow(&s, key, range_end);
+        selection_narrow(&s, own_key, own_end);
         *out = mem_alloc(sizeof s);
         **out = s;
-        if (!is_beyond(&s, buffer_slice(&s.first)))
+        if (selection_narrow(*out, key, range_end))
             return T4_OK;
         selection_free(*out);
         *out = NULL;

@@ -66,6 +66,9 @@ t4_status selection_new(const struct formats *f, struct t4_slice object,
                         struct t4_slice name_space, struct t4_slice key,
                         struct t4_slice range_end, struct selection **out,
                         struct error *error);
+/* Leaves only the keys within a range.  False: none can be left. */
+bool selection_narrow(struct selection *s, struct t4_slice key,
+                      struct t4_slice range_end);
 void selection_free(struct selection *s);
 /*
  * A range, as in etcd, that contains all selected keys.  This is what a caller must be
