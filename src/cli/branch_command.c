@@ -162,7 +162,7 @@ print_consequences(struct travel_link *link, const struct travel_request *q, t4_
 
     if (q->op == TRAVEL_RESET) {
         if (travel_count_restored(link, q->branch, r))
-            travel_print_changes(r, false);
+            travel_print_changes(r, false, NULL);
         travel_print_undo(link, q, q->branch, r);
         return;
     }

@@ -13,13 +13,14 @@
 #include "server/run.h"
 
 static void
-print_list(const t4_difference **list, size_t n, bool json, bool conflicts)
+print_list(const t4_difference **list, size_t n, bool json, bool conflicts,
+           const struct decoder *decoder)
 {
     struct rows rows;
 
     if (n == 0)
         return;
-    rows_begin_differences(&rows, json, conflicts);
+    rows_begin_differences(&rows, json, conflicts, decoder);
     for (size_t i = 0; i < n; i++)
         rows_difference(&rows, list[i], conflicts);
     rows_end(&rows);
@@ -59,10 +60,10 @@ print_totals(const t4_report *r, bool json)
 }
 
 void
-travel_print_changes(const t4_report *r, bool json)
+travel_print_changes(const t4_report *r, bool json, const struct decoder *decoder)
 {
-    print_list(r->changes, r->n_changes, json, false);
-    print_list(r->conflicts, r->n_conflicts, json, true);
+    print_list(r->changes, r->n_changes, json, false, decoder);
+    print_list(r->conflicts, r->n_conflicts, json, true, decoder);
     print_totals(r, json);
 }
 
@@ -98,6 +99,7 @@ struct compare_flags {
     int64_t limit, strategy, if_revision;
     struct text_list ours, theirs;
     bool json, stat, dry_run;
+    struct decode_flags decode;
 };
 
 /* Reads NAME or NAME@MOMENT. */
@@ -151,8 +153,10 @@ diff(struct invocation *v)
         read_side(v, v->word[1], &q.branch, &q.at, &q.at_mark, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
     travel_set_prefix(v, &q, f->prefix);
-    rows_begin_differences(&l.rows, l.json, false);
-    status = named_branch_check_arguments(v, q.branch, q.other);
+    status = travel_decode(&link, &f->decode, &q);
+    rows_begin_differences(&l.rows, l.json, false, link.decoding.decoder);
+    if (status == EXIT_OK)
+        status = named_branch_check_arguments(v, q.branch, q.other);
     if (status == EXIT_OK)
         status = travel_connect(&link);
     if (status == EXIT_OK) {
@@ -201,7 +205,9 @@ merge(struct invocation *v)
     if (read_side(v, v->word[0], &q.branch, &q.at, &q.at_mark, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
     travel_set_prefix(v, &q, f->prefix);
-    status = named_branch_check_arguments(v, q.other, q.branch);
+    status = travel_decode(&link, &f->decode, &q);
+    if (status == EXIT_OK)
+        status = named_branch_check_arguments(v, q.other, q.branch);
     if (status == EXIT_OK)
         status = travel_connect(&link);
     if (status == EXIT_OK)
@@ -210,7 +216,7 @@ merge(struct invocation *v)
         travel_disconnect(&link);
         return status;
     }
-    travel_print_changes(r, json);
+    travel_print_changes(r, json, link.decoding.decoder);
     if (r->unresolved > 0) {
         fflush(stdout);
         error_set(&error, T4_E_PRECONDITION,
@@ -239,6 +245,8 @@ merge(struct invocation *v)
     FLAG(compare_flags, prefix, "prefix", TEXT, "PREFIX", "only keys with this prefix"), \
         FLAG(compare_flags, limit, "limit", NUMBER, "N", "list at most N keys; 0: all",  \
              .default_text = limit_, .not_with = "stat"),                                \
+        DECODE_FLAGS(compare_flags, decode,                                              \
+                     "name the objects, and show changes by field", .not_with = "stat"), \
         SWITCH(compare_flags, json, "json", "print one JSON object per line"),           \
         SHOWN_SETTING("object-store", "URL", "work on this store instead of a server"),  \
         SHOWN_SETTING("data-dir", "DIR",                                                 \
@@ -246,6 +254,7 @@ merge(struct invocation *v)
 
 static const struct flag diff_flags[] = {
     SWITCH(compare_flags, stat, "stat", "print only the totals"),
+    SELECT_FLAGS(compare_flags, decode),
     COMMON_FLAGS("0"),
     FLAGS_END,
 };

@@ -578,7 +578,7 @@ give_history(void *arg, const struct inspected_version *v)
 
     if (!may_give(l))
         return false;
-    rows_history(&l->rows, v);
+    rows_history(&l->rows, v, NULL);
     return true;
 }
 
@@ -706,7 +706,7 @@ history(struct look *l, struct error *error)
     if (status != T4_OK)
         return status;
     before_rows();
-    rows_begin_history(&l->rows, l->f.json, l->f.origin ? &l->origins : NULL);
+    rows_begin_history(&l->rows, l->f.json, l->f.origin ? &l->origins : NULL, NULL);
     status = versions(l, key, give_history, error);
     if (status == T4_OK)
         end_rows(l);
@@ -752,7 +752,7 @@ diff_in_past(struct look *l, struct t4_slice lo, struct t4_slice hi, struct erro
             travel_parse_moment(l->f.until, &q.request.at, &q.request.at_mark, error);
     past_query_range(&q, lo, hi);
     before_rows();
-    rows_begin_changes(&l->rows, l->f.json);
+    rows_begin_changes(&l->rows, l->f.json, NULL);
     if (status == T4_OK)
         status = ask_past(l, &q, error);
     if (status == T4_OK)
@@ -789,7 +789,7 @@ diff(struct look *l, struct error *error)
     if (status != T4_OK)
         return status;
     before_rows();
-    rows_begin_changes(&l->rows, l->f.json);
+    rows_begin_changes(&l->rows, l->f.json, NULL);
     status = l->inspection != NULL ? inspection_diff(l->inspection, lo, hi, l->f.from,
                                                      l->f.to, give_change, l, error)
                                    : remote_diff(&l->remote, lo, hi, l->f.from, l->f.to,

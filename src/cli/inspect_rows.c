@@ -44,6 +44,14 @@ json_bytes_append(struct buffer *out, const char *name, struct t4_slice bytes)
     jw_bytes(out, name, bytes);
 }
 
+void
+json_value_append(struct buffer *out, const struct decoder *decoder,
+                  const struct t4_row *row)
+{
+    if (decoder == NULL || decoded_write_value(out, decoder, row))
+        json_bytes_append(out, "value", row->value);
+}
+
 static void
 end_json_row(struct rows *r, struct buffer *b)
 {
@@ -102,8 +110,11 @@ rows_end(struct rows *r)
 
     if (!r->json && !r->headed)
         print_heading(r);
-    for (size_t i = 0; i < r->batch; i++)
+    for (size_t i = 0; i < r->batch; i++) {
         print_row(r, &cell);
+        fputs(cell, stdout);
+        cell += strlen(cell) + 1;
+    }
     buffer_free(&r->cells);
     r->batch = 0;
 }
@@ -212,8 +223,22 @@ cell_key(struct rows *r, size_t column, struct t4_slice key)
 }
 
 void
+rows_cell_object(struct rows *r, size_t column, const struct decoder *decoder,
+                 struct t4_slice key, struct t4_slice value)
+{
+    struct buffer label = {0};
+
+    append_label(&label, decoder, key, value);
+    cell_key(r, column, buffer_slice(&label));
+    buffer_free(&label);
+}
+
+void
 rows_next(struct rows *r)
 {
+    buffer_append_slice(&r->cells, buffer_slice(&r->below));
+    buffer_append_u8(&r->cells, 0);
+    buffer_free(&r->below);
     r->count++;
     r->batch++;
     if (r->batch == BATCH_ROWS || r->cells.len >= BATCH_BYTES)
@@ -222,9 +247,23 @@ rows_next(struct rows *r)
 
 /* --- versions ------------------------------------------------------------------------------------- */
 
-static void
-version_json(struct rows *r, const struct inspected_version *v)
+const struct t4_row *
+row_of_version(const struct inspected_version *v, struct t4_row *row)
 {
+    if (v == NULL || v->deleted)
+        return NULL;
+    *row = (struct t4_row){v->key,      v->value,   v->create_revision,
+                           v->revision, v->version, v->lease};
+    return row;
+}
+
+static void
+version_json(struct rows *r, const struct inspected_version *v,
+             const struct inspected_version *previous)
+{
+    struct t4_row old, new;
+    const struct t4_row *before = row_of_version(previous, &old),
+                        *after = row_of_version(v, &new);
     struct buffer b = {0};
     struct entry e;
 
@@ -236,7 +275,16 @@ version_json(struct rows *r, const struct inspected_version *v)
         jw_number(&b, "create_revision", v->create_revision);
         jw_number(&b, "version", v->version);
         jw_number(&b, "lease", v->lease);
-        json_bytes_append(&b, "value", v->value);
+        json_value_append(&b, r->decoder, after);
+    }
+    if (r->decoder != NULL) {
+        struct t4_write write = manager_of(r->decoder, before, after);
+
+        decoded_write_name(&b, r->decoder, v->key,
+                           after == NULL && before != NULL ? before->value : v->value);
+        write_fields(&b, r->decoder, before, after);
+        if (write.tool[0] != '\0')
+            jw_text(&b, "manager", write.tool);
     }
     if (r->origins != NULL && origins_get(r->origins, v->revision, &e))
         entry_origin_json(&b, &e);
@@ -256,7 +304,7 @@ void
 rows_version(struct rows *r, const struct inspected_version *v)
 {
     if (r->json) {
-        version_json(r, v);
+        version_json(r, v, NULL);
         return;
     }
     cell_key(r, 0, v->key);
@@ -269,14 +317,19 @@ rows_version(struct rows *r, const struct inspected_version *v)
 }
 
 void
-rows_begin_history(struct rows *r, bool json, const struct origins *origins)
+rows_begin_history(struct rows *r, bool json, const struct origins *origins,
+                   const struct decoder *decoder)
 {
     static const char *const heading[] = {"REVISION", "OP",   "VERSION", "LEASE",
                                           "VALUE",    "TIME", "VIA",     "USER",
                                           "REQUEST",  NULL};
+    static const char *const decoded[] = {"REVISION", "OP",   "VERSION", "LEASE",
+                                          "MANAGER",  "TIME", "VIA",     "USER",
+                                          "REQUEST",  NULL};
 
-    rows_begin(r, json, heading);
+    rows_begin(r, json, decoder != NULL ? decoded : heading);
     r->origins = origins;
+    r->decoder = decoder;
     if (origins == NULL)
         r->columns -= 4;
 }
@@ -325,10 +378,15 @@ origin_cells(struct rows *r, size_t column, int64_t revision)
 }
 
 void
-rows_history(struct rows *r, const struct inspected_version *v)
+rows_history(struct rows *r, const struct inspected_version *v,
+             const struct inspected_version *previous)
 {
+    struct t4_row old, new;
+    const struct t4_row *before = row_of_version(previous, &old),
+                        *after = row_of_version(v, &new);
+
     if (r->json) {
-        version_json(r, v);
+        version_json(r, v, previous);
         return;
     }
     cell_number(r, 0, v->revision);
@@ -339,7 +397,14 @@ rows_history(struct rows *r, const struct inspected_version *v)
     } else {
         cell_number(r, 2, v->version);
         cell_lease(r, 3, v->lease);
-        rows_cell_bytes(r, 4, v->value);
+        if (r->decoder != NULL) {
+            struct t4_write write = manager_of(r->decoder, before, after);
+
+            cell_optional(r, 4, slice_str(write.tool));
+            append_version(&r->below, r->decoder, before, after);
+        } else {
+            rows_cell_bytes(r, 4, v->value);
+        }
     }
     if (r->origins != NULL)
         origin_cells(r, 5, v->revision);
@@ -348,17 +413,56 @@ rows_history(struct rows *r, const struct inspected_version *v)
 
 /* --- changes -------------------------------------------------------------------------------------- */
 
-void
-rows_begin_changes(struct rows *r, bool json)
+/* One side of a change, as a JSON object with "decoded".  `base` adds its "fields". */
+static void
+side_json(struct rows *r, struct buffer *b, const char *name, const struct t4_row *row,
+          const struct t4_row *base)
 {
-    static const char *const heading[] = {"KEY", "TYPE",   "FIRST_REV", "LAST_REV",
-                                          "OPS", "BEFORE", "AFTER",     NULL};
+    if (row == NULL)
+        return;
+    if (r->decoder == NULL) {
+        json_bytes_append(b, name, row->value);
+        return;
+    }
+    jw_object(b, name);
+    json_value_append(b, r->decoder, row);
+    write_fields(b, r->decoder, base, row);
+    jw_object_end(b);
+}
 
-    rows_begin(r, json, heading);
+/* The value from which to tell an object's kind. */
+static struct t4_slice
+either_value(const struct t4_row *before, const struct t4_row *after)
+{
+    return after != NULL ? after->value : before != NULL ? before->value : slice_str("");
 }
 
 static void
-change_json(struct rows *r, const struct inspected_change *c)
+end_change_json(struct rows *r, struct buffer *b, struct t4_slice key,
+                const struct t4_row *before, const struct t4_row *after)
+{
+    if (r->decoder != NULL) {
+        decoded_write_name(b, r->decoder, key, either_value(before, after));
+        write_fields(b, r->decoder, before, after);
+    }
+    end_json_row(r, b);
+}
+
+void
+rows_begin_changes(struct rows *r, bool json, const struct decoder *decoder)
+{
+    static const char *const heading[] = {"KEY", "TYPE",   "FIRST_REV", "LAST_REV",
+                                          "OPS", "BEFORE", "AFTER",     NULL};
+    static const char *const decoded[] = {"OBJECT",   "TYPE", "FIRST_REV",
+                                          "LAST_REV", "OPS",  NULL};
+
+    rows_begin(r, json, decoder != NULL ? decoded : heading);
+    r->decoder = decoder;
+}
+
+static void
+change_json(struct rows *r, const struct inspected_change *c, const struct t4_row *before,
+            const struct t4_row *after)
 {
     struct buffer b = {0};
 
@@ -368,45 +472,84 @@ change_json(struct rows *r, const struct inspected_change *c)
     jw_number(&b, "first_revision", c->first);
     jw_number(&b, "last_revision", c->last);
     jw_number(&b, "operations", (int64_t)c->operations);
-    if (c->was)
-        json_bytes_append(&b, "before", c->before);
-    if (c->is)
-        json_bytes_append(&b, "after", c->after);
-    end_json_row(r, &b);
+    side_json(r, &b, "before", before, NULL);
+    side_json(r, &b, "after", after, NULL);
+    end_change_json(r, &b, c->key, before, after);
+}
+
+static void
+cell_value(struct rows *r, size_t column, const struct t4_row *row)
+{
+    if (row != NULL)
+        rows_cell_bytes(r, column, row->value);
+    else
+        rows_cell_text(r, column, "-");
 }
 
 void
 rows_change(struct rows *r, const struct inspected_change *c)
 {
+    /* Neither version number is known, nor the older revision. */
+    const struct t4_row old = {c->key, c->before, c->was_created, .version = 1},
+                        new = {c->key, c->after, c->is_created, c->last, .version = 1};
+    const struct t4_row *before = c->was ? &old : NULL, *after = c->is ? &new : NULL;
+
     if (r->json) {
-        change_json(r, c);
+        change_json(r, c, before, after);
         return;
     }
-    cell_key(r, 0, c->key);
+    if (r->decoder != NULL)
+        rows_cell_object(r, 0, r->decoder, c->key, either_value(before, after));
+    else
+        cell_key(r, 0, c->key);
     rows_cell_text(r, 1, change_kind_name(change_kind(c)));
     cell_number(r, 2, c->first);
     cell_number(r, 3, c->last);
     cell_number(r, 4, (int64_t)c->operations);
-    if (c->was)
-        rows_cell_bytes(r, 5, c->before);
-    else
-        rows_cell_text(r, 5, "-");
-    if (c->is)
-        rows_cell_bytes(r, 6, c->after);
-    else
-        rows_cell_text(r, 6, "-");
+    if (r->decoder != NULL) {
+        append_changes(&r->below, r->decoder, before, after, DECODE_INDENT);
+    } else {
+        cell_value(r, 5, before);
+        cell_value(r, 6, after);
+    }
     rows_next(r);
 }
 
 /* --- differences between two states ------------------------------------------------- */
 
 void
-rows_begin_differences(struct rows *r, bool json, bool conflicts)
+rows_begin_differences(struct rows *r, bool json, bool conflicts,
+                       const struct decoder *decoder)
 {
     static const char *const changes[] = {"KEY", "TYPE", "BEFORE", "AFTER", NULL};
     static const char *const three[] = {"KEY", "TYPE", "BASE", "OURS", "THEIRS", NULL};
+    static const char *const decoded[] = {"OBJECT", "TYPE", NULL};
 
-    rows_begin(r, json, conflicts ? three : changes);
+    rows_begin(r, json, decoder != NULL ? decoded : conflicts ? three : changes);
+    r->decoder = decoder;
+}
+
+/* What each side has made of the base.  If both have created the key, how they differ. */
+static void
+describe_conflict(struct rows *r, const struct t4_row *const side[3])
+{
+    static const char *const indent[] = {
+        DECODE_INDENT "ours → theirs: ", DECODE_INDENT "ours:   ",
+        DECODE_INDENT "theirs: "};
+
+    if (side[0] == NULL && side[1] != NULL && side[2] != NULL) {
+        append_changes(&r->below, r->decoder, side[1], side[2], indent[0]);
+        return;
+    }
+    for (size_t i = 1; i < 3; i++) {
+        if (side[0] != NULL && side[i] != NULL)
+            append_changes(&r->below, r->decoder, side[0], side[i], indent[i]);
+        else
+            buffer_printf(&r->below, "%s%s\n", indent[i],
+                          side[i] != NULL   ? "created"
+                          : side[0] != NULL ? "deleted"
+                                            : "does not exist");
+    }
 }
 
 void
@@ -414,33 +557,43 @@ rows_difference(struct rows *r, const t4_difference *d, bool conflict)
 {
     const char *name[] = {"base", conflict ? "ours" : "before",
                           conflict ? "theirs" : "after"};
-    const t4_kv *side[] = {d->base, d->before, d->after};
+    const t4_kv *kv[] = {conflict ? d->base : NULL, d->before, d->after};
     const char *type = conflict            ? "conflict"
                        : d->before == NULL ? "created"
                        : d->after == NULL  ? "deleted"
                                            : "updated";
+    const struct t4_row *side[3] = {NULL};
+    struct t4_row row[3];
     struct buffer b = {0};
 
-    if (!r->json) {
-        cell_key(r, 0, d->key);
-        rows_cell_text(r, 1, type);
-        for (size_t i = !conflict, column = 2; i < 3; i++, column++) {
-            if (side[i] != NULL)
-                rows_cell_bytes(r, column, side[i]->value);
-            else
-                rows_cell_text(r, column, "-");
+    for (size_t i = 0; i < 3; i++) {
+        if (kv[i] != NULL) {
+            row[i] = row_of_kv(d->key, kv[i]);
+            side[i] = &row[i];
         }
-        rows_next(r);
+    }
+    if (r->json) {
+        jw_object(&b, NULL);
+        json_bytes_append(&b, "key", d->key);
+        jw_text(&b, "type", type);
+        for (size_t i = 0; i < 3; i++)
+            side_json(r, &b, name[i], side[i], i > 0 ? side[0] : NULL);
+        end_change_json(r, &b, d->key, side[1], side[2]);
         return;
     }
-    jw_object(&b, NULL);
-    json_bytes_append(&b, "key", d->key);
-    jw_text(&b, "type", type);
-    for (size_t i = !conflict; i < 3; i++) {
-        if (side[i] != NULL)
-            json_bytes_append(&b, name[i], side[i]->value);
-    }
-    end_json_row(r, &b);
+    if (r->decoder != NULL)
+        rows_cell_object(r, 0, r->decoder, d->key, either_value(side[1], side[2]));
+    else
+        cell_key(r, 0, d->key);
+    rows_cell_text(r, 1, type);
+    if (r->decoder == NULL)
+        for (size_t i = !conflict, column = 2; i < 3; i++, column++)
+            cell_value(r, column, side[i]);
+    else if (conflict)
+        describe_conflict(r, side);
+    else
+        append_changes(&r->below, r->decoder, side[1], side[2], DECODE_INDENT);
+    rows_next(r);
 }
 
 /* --- transactions ------------------------------------------------------------------- */

@@ -360,7 +360,7 @@ print_in_place(struct travel_link *l, const struct travel_request *q, t4_report 
     bool has_changes = q->dry_run || !is_whole(q, r), json = wants_json(l->v);
 
     if (has_changes)
-        travel_print_changes(r, json);
+        travel_print_changes(r, json, NULL);
     if (r->unresolved > 0)
         return refuse_conflicts(l->v, q);
     if (!is_whole(q, r) && r->count == 0) {
@@ -374,7 +374,7 @@ print_in_place(struct travel_link *l, const struct travel_request *q, t4_report 
         else
             print_result(l->v, r);
         if (!has_changes && travel_count_restored(l, q->branch, r))
-            travel_print_changes(r, false);
+            travel_print_changes(r, false, NULL);
         if (r->revision > 0)
             travel_print_undo(l, q, q->branch, r);
     }

@@ -364,6 +364,34 @@ ask_with_proof(struct travel_link *l, struct travel_request q, t4_report **out,
 
 /* --- either ------------------------------------------------------------------------- */
 
+int
+travel_decode(struct travel_link *l, const struct decode_flags *f,
+              struct travel_request *q)
+{
+    int status = decoding_begin(&l->decoding, l->v, f);
+
+    q->object = slice_of_flag(f->object);
+    q->name_space = slice_of_flag(f->name_space);
+    /* A server selects with its own settings, which may cover other tenants too. */
+    return status == EXIT_OK && l->decoding.has_options
+               ? decoding_select(&l->decoding, l->v, f, &q->key, &q->range_end)
+               : status;
+}
+
+/* The first setting on the command line that only a store can use, or NULL. */
+static const char *
+store_setting(const struct travel_link *l)
+{
+    for (size_t i = 0; i < l->v->n_settings; i++) {
+        const char *name = l->v->setting[i].setting->name;
+
+        if (!is_format_setting(name) ||
+            (l->decoding.decoder == NULL && l->decoding.selection == NULL))
+            return name;
+    }
+    return NULL;
+}
+
 /* A flag beats a variable.  Otherwise the server wins, because it knows the present. */
 static bool
 wants_store(const struct travel_link *l)
@@ -371,7 +399,7 @@ wants_store(const struct travel_link *l)
     return (l->options.backends.place.object_store != NULL ||
             l->options.data_dir_given) &&
            !client_flag_typed(l->v, "endpoints") &&
-           (l->needs_store || l->v->n_settings > 0 || !flag_given(l->v, "endpoints"));
+           (l->needs_store || store_setting(l) != NULL || !flag_given(l->v, "endpoints"));
 }
 
 int
@@ -396,16 +424,15 @@ travel_connect(struct travel_link *l)
         return misused(
             v, "name it with --from=DIR or --from=URL; its server may keep running",
             "this needs direct access to the source");
-    if (l->may_use_both && v->n_settings > 0 &&
+    if (l->may_use_both && store_setting(l) != NULL &&
         l->options.backends.place.object_store != NULL && open_store(l, &error) != T4_OK)
         return complain(v, &error, EXIT_FAILED);
     /* Ignoring --object-store or --branch could change the wrong database. */
-    if (v->n_settings > 0 && l->backends.store == NULL)
+    if (store_setting(l) != NULL && l->backends.store == NULL)
         return misused(v,
                        "name either a server with --endpoints, or a store with "
                        "--object-store or --data-dir",
-                       "--%s does not apply to a request to a server",
-                       v->setting[0].setting->name);
+                       "--%s does not apply to a request to a server", store_setting(l));
     status = client_credentials_load(v);
     if (status != EXIT_OK)
         return status;
@@ -423,6 +450,7 @@ travel_disconnect(struct travel_link *l)
         client_free(l->client);
         client_queue_free(l->queue);
     }
+    decoding_end(&l->decoding);
     backends_close(&l->backends);
     run_options_free(&l->options);
 }

@@ -9,6 +9,7 @@
 #define CLI_TRAVEL_ASK_H
 
 #include "cli/client_command.h"
+#include "cli/decode.h"
 #include "cli/target.h"
 #include "server/options.h"
 #include "travel/run.h"
@@ -29,11 +30,18 @@ struct travel_link {
     struct client_queue *queue; /* NULL: the client is the caller's */
     int64_t timeout_ns;         /* unless --command-timeout is given; 0: none */
     bool may_use_both;          /* a merge can take a store and a server */
+    struct decoding decoding;   /* see travel_decode() */
     struct run_options options;
     struct backends backends;
     struct node_options node;
     struct travel_context context;
 };
+/*
+ * Applies --decode, --object and --namespace.  Call it before travel_connect(), after the
+ * request's range is set.  Prints errors, and returns the exit status.
+ */
+int travel_decode(struct travel_link *l, const struct decode_flags *f,
+                  struct travel_request *q);
 int travel_connect(struct travel_link *l); /* prints errors; returns the exit status */
 /* Instead of connecting: uses l->options and the open l->backends.store. */
 void travel_use_store(struct travel_link *l, const char *data_dir, bool is_built_in);
@@ -87,8 +95,8 @@ bool travel_count_restored(struct travel_link *l, const char *branch, t4_report 
 void travel_print_undo(struct travel_link *l, const struct travel_request *q,
                        const char *branch, const t4_report *r);
 
-/* compare_command.c: prints a line for each change and conflict, and then the totals. */
-void travel_print_changes(const t4_report *r, bool json);
+/* compare_command.c: prints each change and conflict, and the totals.  `decoder` may be NULL. */
+void travel_print_changes(const t4_report *r, bool json, const struct decoder *decoder);
 /* Prints the modules and triggers that a restore changes. */
 void travel_print_scripts(const t4_report *r);
 /* Appends them as the member "scripts" of a JSON object. */

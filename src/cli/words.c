@@ -230,7 +230,10 @@ command_reads_setting(const struct command *c, const char *name)
     if ((c->takes & TAKES_SETTINGS) == 0 || name_matches(c->unused, name))
         return false;
     for (const struct flag *f = c->flags; f != NULL && f->name != NULL; f++)
-        if (f->type == FLAG_SETTING && strcmp(f->name, name) == 0)
+        if (f->type == FLAG_SETTING ? strcmp(f->name, name) == 0
+                                    : strcmp(name, "value-formats") == 0 &&
+                                          name_matches("decode object", f->name) &&
+                                          !name_matches(c->unused, f->name))
             return true;
     return command_is_server(c) || name_matches(store, name) ||
            name_matches(c->settings, name) ||

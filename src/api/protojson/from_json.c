@@ -5,7 +5,8 @@
  */
 #include <ctype.h>
 
-#include "api/protojson/protojson_int.h"
+#include "api/protojson/protojson.h"
+#include "api/protojson/scanner.h"
 #include "base/assert.h"
 #include "base/encode.h"
 

@@ -1,12 +1,12 @@
 /*
- * scanner.c - reads JSON (RFC 8259) in one pass.  See protojson_int.h.
+ * scanner.c - reads JSON (RFC 8259) in one pass.  See scanner.h.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <ctype.h>
 #include <stdlib.h>
 
-#include "api/protojson/protojson_int.h"
+#include "api/protojson/scanner.h"
 #include "base/encode.h"
 
 #define DEPTH_MAX 128 /* each of a transaction's 32 levels takes three */

@@ -1,15 +1,16 @@
 /*
- * protojson_int.h - the JSON scanner.
+ * scanner.h - the JSON scanner.
  *
  * Its functions skip leading white space.  The first failure sets the error and moves to the
  * end of the input, so callers may check once, at the end.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#ifndef API_PROTOJSON_PROTOJSON_INT_H
-#define API_PROTOJSON_PROTOJSON_INT_H
+#ifndef API_PROTOJSON_SCANNER_H
+#define API_PROTOJSON_SCANNER_H
 
-#include "api/protojson/protojson.h"
+#include "base/buffer.h"
+#include "base/error.h"
 
 struct scanner {
     struct t4_slice input;

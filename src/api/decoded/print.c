@@ -1,0 +1,356 @@
+/*
+ * print.c - indented JSON and YAML, byte for byte as kubectl prints them.  See decoded.h.
+ *
+ * kubectl's YAML emitter is a port of libyaml's, so both fold and escape alike.  What is
+ * left for us is the order of keys, the spelling of floats, and which strings need quotes.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <ctype.h>
+#include <errno.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <yaml.h>
+
+#include "api/decoded/decoded_int.h"
+
+#define DIGITS "0123456789"
+#define WORD_BYTES 128 /* a longer text is not taken for a number */
+
+/* --- numbers ------------------------------------------------------------------------ */
+
+/* Returns an integer as it is, and a float with the fewest digits that identify it. */
+static struct t4_slice
+spell_literal(struct t4_slice text, bool is_yaml, char out[WORD_BYTES])
+{
+    int decimals = 0, exponent;
+    double value;
+    char *e;
+
+    if (text.len >= WORD_BYTES || isalpha(text.data[0]))
+        return text;
+    snprintf(out, WORD_BYTES, "%.*s", (int)text.len, (const char *)text.data);
+    value = strtod(out, NULL);
+    if (strpbrk(out, ".eE") == NULL || !isfinite(value))
+        return text;
+    do
+        snprintf(out, WORD_BYTES, "%.*e", decimals, value);
+    while (strtod(out, NULL) != value && ++decimals < 17);
+    e = strchr(out, 'e');
+    exponent = (int)strtol(e + 1, NULL, 10);
+    if (is_yaml ? exponent >= -4 && (exponent < 6 || (decimals <= exponent &&
+                                                      value > -0x1p63 && value < 0x1p64))
+                : exponent >= -6 && exponent < 21)
+        snprintf(out, WORD_BYTES, "%.*f", decimals > exponent ? decimals - exponent : 0,
+                 value);
+    else if (!is_yaml)
+        snprintf(e, 8, "e%+d", exponent);
+    return slice_str(out);
+}
+
+/* --- JSON --------------------------------------------------------------------------- */
+
+/* Go also escapes what is special in HTML, and Unicode's line and paragraph separators. */
+static void
+append_string(struct buffer *out, struct t4_slice s)
+{
+    static const char bytes[] = "\"\\\b\f\n\r\t", letters[] = "\"\\bfnrt";
+
+    buffer_append_u8(out, '"');
+    for (size_t i = 0; i < s.len; i++) {
+        uint8_t c = s.data[i];
+        const char *known = memchr(bytes, c, sizeof bytes - 1);
+
+        if (known != NULL) {
+            buffer_append(out, (char[]){'\\', letters[known - bytes]}, 2);
+        } else if (c < ' ' || c == '<' || c == '>' || c == '&') {
+            buffer_printf(out, "\\u%04x", c);
+        } else if (c == 0xe2 && s.data[i + 1] == 0x80 && (s.data[i + 2] | 1) == 0xa9) {
+            buffer_append_text(out, s.data[i + 2] == 0xa8 ? "\\u2028" : "\\u2029");
+            i += 2;
+        } else {
+            buffer_append_u8(out, c);
+        }
+    }
+    buffer_append_u8(out, '"');
+}
+
+static void
+append_item(struct buffer *out, const struct item *item, int indent)
+{
+    char word[WORD_BYTES];
+
+    if (item->type == ITEM_LITERAL) {
+        buffer_append_slice(out, spell_literal(item->text, false, word));
+        return;
+    }
+    if (item->type == ITEM_STRING) {
+        append_string(out, item->text);
+        return;
+    }
+    buffer_append_u8(out, item->type == ITEM_OBJECT ? '{' : '[');
+    for (uint32_t i = 0; i < item->n; i++) {
+        buffer_printf(out, "%s\n%*s", i > 0 ? "," : "", indent + 4, "");
+        if (item->type == ITEM_OBJECT) {
+            append_string(out, item->at[i].name);
+            buffer_append_text(out, ": ");
+        }
+        append_item(out, &item->at[i], indent + 4);
+    }
+    if (item->n > 0)
+        buffer_printf(out, "\n%*s", indent, "");
+    buffer_append_u8(out, item->type == ITEM_OBJECT ? '}' : ']');
+}
+
+void
+decoded_append_indented(struct buffer *out, struct t4_slice json)
+{
+    struct tree tree;
+
+    if (tree_parse(&tree, json))
+        append_item(out, tree.items, 0);
+    else
+        buffer_append_slice(out, json);
+    buffer_append_u8(out, '\n');
+    tree_free(&tree);
+}
+
+/* --- strings that YAML 1.1 would read as something else ----------------------------- */
+
+static bool
+is_keyword(const char *text)
+{
+    static const char words[] =
+        " ~ null Null NULL y Y yes Yes YES n N no No NO true True TRUE false False FALSE "
+        "on On ON off Off OFF .nan .NaN .NAN .inf .Inf .INF +.inf +.Inf +.INF -.inf "
+        "-.Inf "
+        "-.INF ";
+    char padded[WORD_BYTES + 2];
+
+    snprintf(padded, sizeof padded, " %s ", text);
+    return strchr(text, ' ') == NULL && strstr(words, padded) != NULL;
+}
+
+/* `text` has no underscores. */
+static bool
+is_number(const char *text)
+{
+    const char *digits = text + (text[0] == '-' || text[0] == '+');
+    int letter = digits[0] == '0' ? tolower((uint8_t)digits[1]) : 0;
+    int base = letter == 'x' ? 16 : letter == 'o' ? 8 : letter == 'b' ? 2 : 10;
+    char *end;
+
+    if (base == 10)
+        return digits[strspn(digits, DIGITS ".eE+-")] == '\0' &&
+               isfinite(strtod(text, &end)) && end > text && *end == '\0';
+    errno = 0;
+    strtoull(digits + 2, &end, base);
+    return isxdigit((uint8_t)digits[2]) && errno == 0 && *end == '\0';
+}
+
+/* Such as 12:30:05. */
+static bool
+is_base_60(const char *text)
+{
+    const char *p = text + (text[0] == '-' || text[0] == '+');
+
+    if (!isdigit((uint8_t)*p) || *(p += strspn(p, DIGITS "_")) != ':')
+        return false;
+    while (*p == ':') {
+        size_t n = strspn(++p, DIGITS);
+
+        if (n != 1 && (n != 2 || *p > '5'))
+            return false;
+        p += n;
+    }
+    return (*p == '.' ? p[1 + strspn(p + 1, DIGITS "_")] : *p) == '\0';
+}
+
+/* Skips `separator` and one or two digits.  Returns NULL if they do not follow. */
+static const char *
+after_field(const char *p, char separator, long least, long most)
+{
+    size_t n = p != NULL && *p == separator ? strspn(p + 1, DIGITS) : 0;
+    long value = n == 1 || n == 2 ? strtol(p + 1, NULL, 10) : -1;
+
+    return value >= least && value <= most ? p + 1 + n : NULL;
+}
+
+/* A date, with "T", a time and a zone; or with a space and a time; or alone. */
+static bool
+is_timestamp(const char *text)
+{
+    const char *p = strspn(text, DIGITS) == 4 ? text + 4 : NULL;
+    char separator;
+
+    p = after_field(after_field(p, '-', 1, 12), '-', 1, 31);
+    if (p == NULL || *p == '\0')
+        return p != NULL;
+    separator = *p;
+    p = after_field(after_field(after_field(p, separator, 0, 23), ':', 0, 59), ':', 0,
+                    59);
+    if (p == NULL || strchr("Tt ", separator) == NULL)
+        return false;
+    if (*p == '.' && isdigit((uint8_t)p[1]))
+        p += 1 + strspn(p + 1, DIGITS);
+    if (separator != ' ')
+        p = *p == 'Z'
+                ? p + 1
+                : after_field(after_field(p, *p == '-' ? '-' : '+', 0, 24), ':', 0, 60);
+    return p != NULL && *p == '\0';
+}
+
+static bool
+needs_quotes(struct t4_slice s)
+{
+    char text[WORD_BYTES], bare[WORD_BYTES];
+    size_t n = 0;
+
+    if (s.len == 0)
+        return true;
+    if (s.len >= WORD_BYTES) {
+        while (n < s.len && s.data[n] != 0 && strchr(DIGITS "_.:eE+-", s.data[n]))
+            n++;
+        return n == s.len;
+    }
+    snprintf(text, sizeof text, "%.*s", (int)s.len, (const char *)s.data);
+    if (strchr(DIGITS "+-.", text[0]) == NULL)
+        return is_keyword(text);
+    for (const char *p = text; *p != '\0'; p++)
+        if (*p != '_')
+            bare[n++] = *p;
+    bare[n] = '\0';
+    return is_keyword(text) || is_number(bare) || is_base_60(text) || is_timestamp(text);
+}
+
+/* --- YAML --------------------------------------------------------------------------- */
+
+/* Reads the digits from `at` on, after the number `value`.  Returns how many there are. */
+static size_t
+read_number(struct t4_slice s, size_t at, uint64_t *value)
+{
+    size_t n = 0;
+
+    for (; at + n < s.len && isdigit(s.data[at + n]); n++)
+        *value = *value * 10 + (s.data[at + n] - '0');
+    return n;
+}
+
+/* Letters sort after everything else, and digits as numbers: a9 comes before a10. */
+static int
+by_natural_name(const void *x, const void *y)
+{
+    struct t4_slice a = ((const struct item *)x)->name,
+                    b = ((const struct item *)y)->name;
+    uint64_t a_value = 0, b_value;
+    size_t i = 0, a_digits, b_digits;
+    bool a_letter, b_letter;
+
+    for (; i < a.len && i < b.len && a.data[i] == b.data[i]; i++)
+        a_value = isdigit(a.data[i]) && (a_value > 0 || a.data[i] != '0');
+    if (i == a.len || i == b.len)
+        return slice_compare(a, b);
+    a_letter = isalpha(a.data[i]) || a.data[i] >= 0x80;
+    b_letter = isalpha(b.data[i]) || b.data[i] >= 0x80;
+    if (a_letter || b_letter)
+        return a_letter && b_letter ? slice_compare(a, b) : a_letter - b_letter;
+    /* Zeros count if they continue a number. */
+    b_value = a_value = a_value > 0 && (a.data[i] == '0' || b.data[i] == '0');
+    a_digits = read_number(a, i, &a_value);
+    b_digits = read_number(b, i, &b_value);
+    if (a_value != b_value)
+        return a_value < b_value ? -1 : 1;
+    return a_digits == b_digits ? slice_compare(a, b) : a_digits < b_digits ? -1 : 1;
+}
+
+static bool
+emit_scalar(yaml_emitter_t *e, struct t4_slice text, yaml_scalar_style_t style)
+{
+    yaml_event_t event;
+
+    return yaml_scalar_event_initialize(&event, NULL, NULL, text.data, (int)text.len, 1,
+                                        1, style) &&
+           yaml_emitter_emit(e, &event);
+}
+
+static bool
+emit_string(yaml_emitter_t *e, struct t4_slice s)
+{
+    return emit_scalar(e, s,
+                       memchr(s.data, '\n', s.len) != NULL ? YAML_LITERAL_SCALAR_STYLE
+                       : needs_quotes(s) ? YAML_DOUBLE_QUOTED_SCALAR_STYLE
+                                         : YAML_PLAIN_SCALAR_STYLE);
+}
+
+/* This reorders the members. */
+static bool
+emit_item(yaml_emitter_t *e, struct item *item)
+{
+    bool is_object = item->type == ITEM_OBJECT, ok;
+    char word[WORD_BYTES];
+    yaml_event_t event;
+
+    if (item->type == ITEM_LITERAL)
+        return emit_scalar(e, spell_literal(item->text, true, word),
+                           YAML_PLAIN_SCALAR_STYLE);
+    if (item->type == ITEM_STRING)
+        return emit_string(e, item->text);
+    if (is_object)
+        qsort(item->at, item->n, sizeof *item, by_natural_name);
+    ok = (is_object ? yaml_mapping_start_event_initialize(&event, NULL, NULL, 1,
+                                                          YAML_BLOCK_MAPPING_STYLE)
+                    : yaml_sequence_start_event_initialize(&event, NULL, NULL, 1,
+                                                           YAML_BLOCK_SEQUENCE_STYLE)) &&
+         yaml_emitter_emit(e, &event);
+    for (uint32_t i = 0; ok && i < item->n; i++)
+        ok = (!is_object || emit_string(e, item->at[i].name)) &&
+             emit_item(e, &item->at[i]);
+    return ok &&
+           (is_object ? yaml_mapping_end_event_initialize(&event)
+                      : yaml_sequence_end_event_initialize(&event)) &&
+           yaml_emitter_emit(e, &event);
+}
+
+static int
+take_output(void *out, unsigned char *bytes, size_t n)
+{
+    buffer_append(out, bytes, n);
+    return 1;
+}
+
+/* We do not end the stream, because libyaml may then add a line "...". */
+static bool
+emit_document(struct buffer *out, struct item *root)
+{
+    yaml_emitter_t e;
+    yaml_event_t event;
+    bool ok;
+
+    if (!yaml_emitter_initialize(&e))
+        return false;
+    yaml_emitter_set_output(&e, take_output, out);
+    yaml_emitter_set_unicode(&e, 1);
+    ok = yaml_stream_start_event_initialize(&event, YAML_UTF8_ENCODING) &&
+         yaml_emitter_emit(&e, &event) &&
+         yaml_document_start_event_initialize(&event, NULL, NULL, NULL, 1) &&
+         yaml_emitter_emit(&e, &event) && emit_item(&e, root) &&
+         yaml_document_end_event_initialize(&event, 1) && yaml_emitter_emit(&e, &event) &&
+         yaml_emitter_flush(&e);
+    yaml_emitter_delete(&e);
+    return ok;
+}
+
+void
+decoded_append_yaml(struct buffer *out, struct t4_slice json)
+{
+    size_t start = out->len;
+    struct tree tree;
+
+    if (!tree_parse(&tree, json) || !emit_document(out, tree.items)) {
+        out->len = start;
+        buffer_append_slice(out, json);
+        buffer_append_u8(out, '\n');
+    }
+    tree_free(&tree);
+}

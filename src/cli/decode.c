@@ -1,0 +1,255 @@
+/*
+ * decode.c - loads a command's value formats, and describes changes.  See decode.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "cli/decode.h"
+
+#include "base/encode.h"
+#include "base/json_writer.h"
+#include "base/parse.h"
+#include "cli/words.h"
+#include "server/options.h"
+#include "server/run.h"
+
+/* --- loading ------------------------------------------------------------------------ */
+
+bool
+is_format_setting(const char *name)
+{
+    return name_matches("value-formats plugin-dir plugin-option", name);
+}
+
+static char *
+copy_text(struct pool *pool, const char *text)
+{
+    return memcpy(pool_alloc(pool, strlen(text) + 1), text, strlen(text) + 1);
+}
+
+/* The command's own flag, or else the setting of t4 run, or else the variable. */
+static const char *
+setting_text(const struct invocation *v, const char *own, const char *name,
+             const char *variable)
+{
+    for (size_t i = v->n_settings; own == NULL && i-- > 0;)
+        if (strcmp(v->setting[i].setting->name, name) == 0)
+            own = v->setting[i].value;
+    return own != NULL ? own : environment_value(v->environment, variable);
+}
+
+static struct text_list
+plugin_options(const struct invocation *v, const struct decode_flags *f)
+{
+    const char *variable = environment_value(v->environment, "T4_PLUGIN_OPTION");
+    struct text_list list = {0};
+    char *rest = variable != NULL ? copy_text(v->pool, variable) : NULL;
+
+    if (f->plugin_options.n > 0)
+        return f->plugin_options;
+    list.text = pool_alloc(v->pool, (v->n_settings + slice_of_flag(variable).len + 1) *
+                                        sizeof *list.text);
+    for (size_t i = 0; i < v->n_settings; i++)
+        if (strcmp(v->setting[i].setting->name, "plugin-option") == 0)
+            list.text[list.n++] = v->setting[i].value;
+    if (list.n == 0)
+        while (rest != NULL)
+            list.text[list.n++] = value_trim(strsep(&rest, ","));
+    return list;
+}
+
+static bool
+is_for_format(const char *option, const char *names)
+{
+    size_t n = strcspn(option, ".");
+
+    for (const char *p = names; *p != '\0'; p += strcspn(p, ","), p += *p == ',')
+        if (strcspn(p, ",") == n && strncmp(p, option, n) == 0)
+            return option[n] == '.' && strchr(option, '=') != NULL;
+    return false;
+}
+
+int
+decoding_begin(struct decoding *d, const struct invocation *v,
+               const struct decode_flags *f)
+{
+    const char *names = setting_text(v, f->formats, "value-formats", "T4_VALUE_FORMATS");
+    const char *dir = setting_text(v, f->plugin_dir, "plugin-dir", "T4_PLUGIN_DIR");
+    struct text_list options = plugin_options(v, f);
+    struct plugin_setting *settings =
+        pool_alloc(v->pool, (options.n + 1) * sizeof *settings);
+    struct error error = {0};
+    size_t n = 0;
+
+    *d = (struct decoding){0};
+    if (!f->decode && !selects_objects(f))
+        return EXIT_OK;
+    for (size_t i = 0; i < options.n; i++) {
+        char *text = copy_text(v->pool, options.text[i]), *name = strsep(&text, "=");
+
+        /* The variable and the settings may also be meant for a store's plugin. */
+        if (is_for_format(options.text[i], names != NULL ? names : FORMATS_DEFAULT))
+            settings[n++] = (struct plugin_setting){name, text};
+        else if (f->plugin_options.n > 0 && flag_typed(v, "plugin-option"))
+            return misused(v, "write --plugin-option=FORMAT.NAME=VALUE",
+                           "\"%.64s\" does not set an option of a value format", name);
+    }
+    if (formats_load(dir, names, settings, n, &d->formats, &error) != T4_OK)
+        return complain(v, &error,
+                        error.status == T4_E_INVALID ? EXIT_USAGE : EXIT_FAILED);
+    if (f->decode && d->formats == NULL && names == NULL)
+        command_warn(v,
+                     "the plugin " FORMATS_DEFAULT " is not installed, so only JSON is "
+                     "decoded and nothing is masked");
+    d->own = (struct decoder){d->formats, f->show_secrets};
+    d->decoder = f->decode ? &d->own : NULL;
+    d->has_options = n > 0;
+    return EXIT_OK;
+}
+
+int
+decoding_select(struct decoding *d, const struct invocation *v,
+                const struct decode_flags *f, struct t4_slice *key,
+                struct t4_slice *range_end)
+{
+    struct error error = {0};
+
+    if (selection_new(d->formats, slice_of_flag(f->object), slice_of_flag(f->name_space),
+                      *key, *range_end, &d->selection, &error) != T4_OK)
+        return complain(v, &error, EXIT_USAGE);
+    if (d->selection != NULL)
+        selection_range(d->selection, key, range_end);
+    return EXIT_OK;
+}
+
+void
+decoding_end(struct decoding *d)
+{
+    selection_free(d->selection);
+    formats_free(d->formats);
+    *d = (struct decoding){0};
+}
+
+/* --- text --------------------------------------------------------------------------- */
+
+void
+append_label(struct buffer *out, const struct decoder *d, struct t4_slice key,
+             struct t4_slice value)
+{
+    struct t4_name name;
+
+    if (formats_name(d->formats, key, value, &name) != NULL)
+        formats_write_label(out, &name);
+    else
+        buffer_append_slice(out, key);
+}
+
+/* Appends the whole value as JSON or, if it cannot be shown, a remark. */
+static enum decoded_as
+append_whole(struct buffer *out, const struct decoder *d, const struct t4_row *row)
+{
+    struct error error = {0};
+    enum decoded_as as;
+
+    if (row == NULL)
+        return DECODED_NOTHING;
+    as = decoded_value(d, row, T4_RENDER_TO_COMPARE, out, &error);
+    if (as == DECODED_FAILED)
+        buffer_printf(out, "(%s)", error.message);
+    else if (as == DECODED_NOTHING && utf8_valid(row->value))
+        jw_string(out, NULL, row->value);
+    else if (as == DECODED_NOTHING)
+        buffer_printf(out, "(%zu bytes of binary data)", row->value.len);
+    return as;
+}
+
+static void
+append_line(struct buffer *out, const char *indent, const struct field_change *c)
+{
+    buffer_append_text(out, indent);
+    field_change_append(out, c);
+    buffer_append_u8(out, '\n');
+}
+
+void
+append_changes(struct buffer *out, const struct decoder *d, const struct t4_row *before,
+               const struct t4_row *after, const char *indent)
+{
+    struct field_diff diff = {0};
+    struct error error = {0};
+
+    if (before != NULL && after != NULL &&
+        decoded_diff(d, before, after, 0, &diff, &error) == T4_OK) {
+        for (size_t i = 0; i < diff.n; i++)
+            append_line(out, indent, &diff.at[i]);
+        if (diff.omitted > 0)
+            buffer_printf(out, "%s(and %zu more)\n", indent, diff.omitted);
+        if (diff.n == 0)
+            buffer_printf(out, "%s(no field changed)\n", indent);
+    } else if (before != NULL || after != NULL) {
+        struct buffer a = {0}, b = {0};
+        enum decoded_as was = append_whole(&a, d, before),
+                        is = append_whole(&b, d, after);
+
+        if ((after != NULL || was != DECODED_FORMAT) &&
+            (before != NULL || is != DECODED_FORMAT))
+            append_line(out, indent,
+                        &(struct field_change){slice_str("value"), buffer_slice(&a),
+                                               buffer_slice(&b)});
+        buffer_free(&a);
+        buffer_free(&b);
+    }
+    field_diff_free(&diff);
+}
+
+void
+append_version(struct buffer *out, const struct decoder *d, const struct t4_row *before,
+               const struct t4_row *after)
+{
+    struct buffer json = {0}, yaml = {0};
+    enum decoded_as as = before == NULL ? append_whole(&json, d, after) : DECODED_NOTHING;
+
+    if (as == DECODED_FORMAT || as == DECODED_JSON)
+        decoded_append_yaml(&yaml, buffer_slice(&json));
+    else
+        append_changes(out, d, before, after, DECODE_INDENT);
+    for (size_t i = 0; i < yaml.len; i++) {
+        if (i == 0 || yaml.data[i - 1] == '\n')
+            buffer_append_text(out, DECODE_INDENT);
+        buffer_append_u8(out, yaml.data[i]);
+    }
+    buffer_free(&json);
+    buffer_free(&yaml);
+}
+
+struct t4_write
+manager_of(const struct decoder *d, const struct t4_row *before,
+           const struct t4_row *after)
+{
+    struct t4_write write = {0};
+    struct t4_change change = {.cause = "client"};
+
+    if (after == NULL)
+        return write;
+    change.event = after->version == 1 ? T4_ON_CREATE : T4_ON_UPDATE;
+    change.key = after->key;
+    change.value = after->value;
+    change.lease = after->lease;
+    if (before != NULL)
+        change.old = *before;
+    formats_examine(d->formats, &change, T4_WRITE_TOOL, &write);
+    return write;
+}
+
+/* --- JSON --------------------------------------------------------------------------- */
+
+void
+write_fields(struct buffer *out, const struct decoder *d, const struct t4_row *before,
+             const struct t4_row *after)
+{
+    struct field_diff diff = {0};
+
+    if (before != NULL && after != NULL &&
+        decoded_diff(d, before, after, 0, &diff, &(struct error){0}) == T4_OK)
+        field_diff_write(out, "fields", &diff);
+    field_diff_free(&diff);
+}
