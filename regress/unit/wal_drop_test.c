@@ -221,6 +221,36 @@ a_failed_deletion_stops_it(void **state)
     world_free(&w);
 }
 
+/* A server cuts off a tail of several segments, and continues after a checkpoint. */
+static void
+void_segments_do_not_begin_the_log(void **state)
+{
+    const uint64_t kept = 2, checkpoint = 1000;
+    struct wal_recovered found;
+    struct world w;
+
+    (void)state;
+    fill(&w);
+    assert_int_equal(wal_cut(w.wal, kept, &w.error), T4_OK);
+    wal_skip(w.wal, checkpoint);
+    assert_int_equal(wal_start(w.wal, 1, 9, &w.error), T4_OK);
+    w.options.begins_anywhere = true;
+    for (uint64_t left = SEGMENTS + 1; left > 0; left--) {
+        assert_int_equal(drop(&w, checkpoint, left * WORLD_SEGMENT), T4_OK);
+        assert_int_equal(wal_segments(w.wal), left);
+        for (uint64_t flushed = 0; flushed <= checkpoint; flushed += checkpoint) {
+            wal_close(w.wal);
+            w.wal = NULL;
+            if (wal_open(&w.options, flushed, NULL, NULL, &w.wal, &found, &w.error) !=
+                T4_OK)
+                fail_msg("%s", w.error.message);
+            assert_int_equal(found.last_index, checkpoint);
+            assert_int_equal(found.begins, flushed == 0 ? checkpoint + 1 : 0);
+        }
+    }
+    world_free(&w);
+}
+
 int
 main(void)
 {
@@ -229,6 +259,7 @@ main(void)
         cmocka_unit_test(goes_on_after_dropping),
         cmocka_unit_test(readers_keep_what_they_read),
         cmocka_unit_test(the_newest_entry_stays),
+        cmocka_unit_test(void_segments_do_not_begin_the_log),
         cmocka_unit_test(survives_every_crash),
         cmocka_unit_test(needs_its_syncs),
         cmocka_unit_test(a_failed_deletion_stops_it),

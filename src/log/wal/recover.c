@@ -188,6 +188,15 @@ take_entry(struct scan *s, struct segment *seg, const struct frame *f)
     return true;
 }
 
+/* True if the log was later cut below the segment's start. */
+static bool
+is_void(const struct scan *s, size_t position)
+{
+    const struct segment *seg = s->w->segments[position];
+
+    return seg->started && seg->first_index > s->bound[position];
+}
+
 /* Accepts the frames of one segment as long as they make up the log. */
 static t4_status
 follow(struct scan *s, size_t position, struct cursor *c)
@@ -195,6 +204,8 @@ follow(struct scan *s, size_t position, struct cursor *c)
     struct segment *seg = s->w->segments[position];
     uint64_t bound = s->bound[position];
 
+    if (!s->begun && is_void(s, position)) /* the segments before it were dropped */
+        return T4_OK;
     for (;;) {
         struct frame f;
         bool fits;
@@ -338,8 +349,8 @@ scan_segment(struct scan *s, size_t position)
 /* --- the whole ---------------------------------------------------------------------- */
 
 /*
- * Determines the bounds of void entries, where the scan begins (at the last segment whose
- * first index is at or below `flushed`), and which of the older segments count.
+ * Determines the bounds of void entries, where the scan begins (at the last segment that
+ * is not void and begins at or below `flushed`), and which of the older segments count.
  */
 static void
 survey(struct scan *s)
@@ -361,7 +372,7 @@ survey(struct scan *s)
             bound = seg->log_end + 1;
         if (seg->first_index > highest)
             highest = seg->first_index;
-        if (s->first == SIZE_MAX && seg->first_index <= s->flushed)
+        if (s->first == SIZE_MAX && seg->first_index <= s->flushed && !is_void(s, i))
             s->first = i;
     }
     if (s->first == SIZE_MAX)
