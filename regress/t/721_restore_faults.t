@@ -12,7 +12,8 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import t4test
-from diskfault import Disk
+from clustertest import Cluster, wait_for
+from diskfault import Disk, wait_for_reserve
 from etcdclient import Client, api
 from restoretest import (at, back_to, begin, damage, finish, listed, put, restore,
                          state, t4)
@@ -78,6 +79,32 @@ def local_failures(store, db):
         disk.good()
         TAP.equal((statuses, state(db.start()), put(db, b"k")), ((1, 1), before, good + 4),
                   "if %s/ fails, the server exits and the next start finishes the restore" % folder)
+
+
+def full_follower():
+    def revision():
+        return follower.client.range(b"k", serializable=True).header.revision
+
+    with Cluster("--shutdown-grace=0") as cluster:
+        leader, follower = cluster.add().start(), cluster.add()
+        disk = Disk(follower)
+        follower.start(wait=False)
+        cluster.settle()
+        wait_for_reserve(follower)
+        good, before, _ = two_states(leader)
+        os.remove(os.path.join(follower.data_dir, "wal", "reserve"))  # as if it were used up
+        disk.says("free 0")
+        for _ in range(2):  # the second goes into the last segment
+            put(leader, b"big", os.urandom(600000))
+        wait_for("the alarm", lambda: "NOSPACE" in follower.log())
+        restore(at(leader), *back_to(good))
+        wait_for("its attempt",
+                 lambda: "loading a checkpoint needs" in follower.log() or not follower.running(), 30)
+        TAP.ok(follower.running() and revision() > good, "a follower without room for a restore keeps serving",
+               follower.log_tail())
+        disk.good()
+        cluster.settle()
+        TAP.equal(state(follower), before, "it loads the restore once there is room")
 
 
 def lost_responses(store, db):
@@ -267,6 +294,7 @@ def main():
         # A new store is too short for archives, so only the restore writes its manifest.
         with DirStore() as store, server(store, "--log-level=debug", "--shutdown-grace=1s") as db:
             part(store, db.start())
+    full_follower()
     longer_tail()
     ageing()
     gaps()

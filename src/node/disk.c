@@ -14,6 +14,7 @@
 #define MIB (1024 * KIB)
 #define FLUSH_SLICE 4000u
 #define PAGE_BYTES (4 * KIB)
+#define NEW_ENGINE_BYTES (256 * KIB) /* before it has any keys */
 #define FOLDER_DEPTH 4 /* enough for our folders; also ends a loop of symbolic links */
 
 static uint64_t
@@ -136,6 +137,22 @@ folder_bytes(const struct core *c, const char *name)
 
     add_entry(&data, name);
     return data.bytes;
+}
+
+t4_status
+disk_check_replacement(const struct core *c, struct error *error)
+{
+    uint64_t needed = c->options.wal.segment_bytes + NEW_ENGINE_BYTES, free_bytes;
+
+    if (!wal_nospace(c->wal)) /* the reserve is enough */
+        return T4_OK;
+    free_bytes = disk_free_bytes(c);
+    if (free_bytes >= needed || free_bytes + folder_bytes(c, "engine") >= needed)
+        return T4_OK;
+    error_set(error, T4_E_NOSPACE,
+              "the disk of %s has %.1f MiB free, and loading a checkpoint needs %.1f MiB",
+              c->data_dir, mib(free_bytes), mib(needed));
+    return error_hint(error, "free space there");
 }
 
 void

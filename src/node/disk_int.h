@@ -18,6 +18,11 @@ uint32_t disk_flush_slice(const struct core *c);
 uint64_t disk_free_bytes(const struct core *c);
 /* Returns NOSPACE if a new log would raise the full-disk alarm immediately. */
 t4_status disk_check_new_log(const struct core *c, struct error *error);
+/*
+ * Returns NOSPACE if replace_state() would lack room.  That cannot wait for any, because it
+ * deletes the old engine first.
+ */
+t4_status disk_check_replacement(const struct core *c, struct error *error);
 /* Logs that the disk is full, how much space is needed, and what uses the space. */
 void disk_log_full(const struct core *c, uint64_t store_needs);
 

@@ -104,7 +104,9 @@ on_rebase(void *arg, const struct checkpoint_object *c, struct error *error)
     } else if (c->index > wal_last_index(l->core->wal)) {
         struct hydration *next;
 
-        status = filling_prepare(l->filling, l->core->options.store, c, &next, error);
+        status = disk_check_replacement(l->core, error);
+        if (status == T4_OK)
+            status = filling_prepare(l->filling, l->core->options.store, c, &next, error);
         if (status == T4_OK)
             status = replace_state(l->replacement, e, next, error);
     } else {

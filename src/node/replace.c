@@ -35,6 +35,17 @@ start_threads(struct replacement *r, struct evaluation *e)
 }
 
 static t4_status
+seed_engine(struct core *c, struct hydration *next, struct error *error)
+{
+    t4_status status = core_open_engine(c, true, error);
+
+    if (status != T4_OK)
+        return status;
+    mvcc_reset(c->mvcc, c->engine);
+    return hydration_seed(next, error);
+}
+
+static t4_status
 replace_files(struct evaluation *e, struct hydration *next, struct error *error)
 {
     const struct checkpoint_object *to = hydration_checkpoint(next);
@@ -46,11 +57,11 @@ replace_files(struct evaluation *e, struct hydration *next, struct error *error)
     atomic_fetch_add(&e->filling->epoch, 1);
     if (disk_free_bytes(c) < ROOM_BYTES)
         wal_give_up_reserve(c->wal);
-    status = core_open_engine(c, true, error);
-    if (status != T4_OK)
-        return status;
-    mvcc_reset(c->mvcc, c->engine);
-    status = hydration_seed(next, error);
+    status = seed_engine(c, next, error);
+    if (status == T4_E_NOSPACE) { /* it has filled up since */
+        wal_give_up_reserve(c->wal);
+        status = seed_engine(c, next, error);
+    }
     if (status != T4_OK)
         return status;
     /* A reader that still sees the old revision finds it compacted, and starts over. */

@@ -515,6 +515,8 @@ switch_over(struct restore *r, struct evaluation *e, struct error *error)
     t4_status status = filling_prepare(e->filling, store, &r->checkpoint, &next, error);
 
     if (status == T4_OK)
+        status = disk_check_replacement(e->core, error);
+    if (status == T4_OK)
         status = check_leading(r, error);
     if (status == T4_OK)
         status = begin_step(r, STEP_SWAP);
@@ -623,7 +625,7 @@ keep_old_files(struct core *c)
     *o = (struct old_files){.job.run = close_old_files,
                             .env = c->options.env,
                             .dir = env_path(c->data_dir, "engine"),
-                            .room = disk_free_bytes(c) / 2};
+                            .room = wal_nospace(c->wal) ? 0 : disk_free_bytes(c) / 2};
     o->env->list(o->env->state, o->dir, keep_open, o, NULL);
     return &o->job;
 }

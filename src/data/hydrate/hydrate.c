@@ -792,7 +792,8 @@ hydration_seed(struct hydration *h, struct error *error)
 
     if (status == T4_OK) {
         mutex_lock(&h->lock);
-        map_build(h);
+        if (!h->loaded) /* a failed attempt may be repeated */
+            map_build(h);
         h->loaded = true;
         metric_set(h->options.metrics, METRIC_HYDRATION_BYTES, (int64_t)h->bytes);
         metric_set(h->options.metrics, METRIC_HYDRATION_DONE, 0);
