@@ -16,6 +16,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import t4test
 from clustertest import Cluster, retry, wait_for
+from etcdclient import api
 from storetest import metric
 
 tap = t4test.Tap()
@@ -117,12 +118,24 @@ def overtaken():
         return cold(first), first.log()
 
 
+def hands_over():
+    """The server that gets no files is made the leader. Returns the old value of a key that it lacks."""
+    with Cluster(*OFTEN) as cluster:
+        complete, loading, _ = begin_loading(cluster, SOON_STALLED)
+        retry(complete.client.call, "Maintenance/MoveLeader", api.MoveLeaderRequest(targetID=loading.id()))
+        wait_for("the warning", lambda: "the leader cannot take all writes" in complete.page("/readyz")[1])
+        wait_for("the handover", complete.leads)
+        return retry(loading.client.put, b"cold0", prev_kv=True).prev_kv.value
+
+
 CASES = {"was deposed while it read the log": overtaken,
          "was frozen meanwhile": frozen, "kept following, but got no file": stalled,
          "is elected afterwards": elected, "is restarted afterwards": restarted}
-with ThreadPoolExecutor(len(CASES)) as pool:  # they mostly wait
+with ThreadPoolExecutor(len(CASES) + 1) as pool:  # they mostly wait
+    handover = pool.submit(hands_over)
     for what, future in {what: pool.submit(case) for what, case in CASES.items()}.items():
         read, log = future.result()
         tap.ok(read == COLD, "a follower that %s has every key" % what)
         tap.ok(" ERROR " not in log, "... and reports no damage", log)
+    tap.equal(handover.result(), COLD[b"cold0"], "a leader that gets no file tells its followers, and hands over")
 tap.done()

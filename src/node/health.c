@@ -26,6 +26,7 @@ look_at_cluster(struct node *n, struct node_health *h)
     if (v.is_ready || v.leader != n->core.identity.member_id)
         h->leader = v.leader;
     h->is_ready = v.is_ready && v.leader != 0;
+    h->holds_writes = v.leader == n->core.identity.member_id && v.why[0] != '\0';
     explain(h, "", v.why[0] != '\0' || h->is_ready ? v.why : "waiting for a leader");
 }
 
@@ -58,9 +59,6 @@ look_at_limits(struct node *n, struct node_health *h)
         explain(h, "NOSPACE: ", "writes are refused until the alarm is disarmed");
     else if (limits_disk_is_stuck(&n->limits))
         explain(h, "the disk does not respond, ", "so writes wait");
-    else if (metric_get(&n->core.metrics, METRIC_ANSWERS_CROWDED) > 0)
-        explain(
-            h, "clients are not reading their responses: ", "long reads wait for memory");
 }
 
 static void
@@ -72,7 +70,8 @@ look_at_hydration(struct node *n, struct node_health *h)
         return;
     hydration_look(n->filling.hydration, &v);
     mvcc_unpin(n->core.mvcc);
-    if (v.why[0] != '\0')
+    h->lacks_keys = v.why[0] != '\0';
+    if (h->lacks_keys)
         explain(h, "some keys are not on this disk yet, and cannot be fetched: ", v.why);
 }
 
@@ -94,4 +93,9 @@ node_health(struct node *n, struct node_health *out)
         look_at_limits(n, out);
     if (out->is_ready && out->why[0] == '\0')
         look_at_hydration(n, out);
+    out->holds_writes |= out->leads && out->why[0] != '\0';
+    if (out->why[0] == '\0' && out->is_ready &&
+        metric_get(&n->core.metrics, METRIC_ANSWERS_CROWDED) > 0)
+        explain(out, "clients are not reading their responses: ",
+                "long reads wait for memory");
 }

@@ -14,10 +14,12 @@
 #include "node/node.h"
 
 struct node_health {
-    uint64_t leader; /* the member that accepts writes, or 0 */
-    bool leads;      /* that is this server */
-    bool is_ready;   /* it can answer or forward every request; implies a leader */
-    char why[600];   /* why it is not ready. If it is: what is degraded, or empty */
+    uint64_t leader;   /* the member that accepts writes, or 0 */
+    bool leads;        /* that is this server */
+    bool is_ready;     /* it can answer or forward every request; implies a leader */
+    bool holds_writes; /* it leads, and `why` keeps it from taking some or all writes */
+    bool lacks_keys;   /* `why` is that it cannot fetch a part of its checkpoint */
+    char why[600];     /* why it is not ready. If it is: what is degraded, or empty */
 };
 
 void node_health(struct node *n, struct node_health *out);

@@ -36,8 +36,11 @@ struct router {
     struct thread thread;
     uint64_t led_ns;      /* [thread] when there last was a leader */
     uint64_t reported_ns; /* [thread] when we last broadcast our health */
+    uint64_t
+        hand_over_ns; /* [thread] when to give up the lead, if keys are still lacking */
+    uint32_t next_successor; /* [thread] the members are tried in turn */
     _Atomic bool leaderless;
-    _Atomic bool leader_stalls; /* by its last report, it cannot commit */
+    _Atomic bool leader_stalls; /* by its last report, it cannot take all writes */
     _Atomic uint64_t next_id;
 
     struct mutex lock; /* protects the rest; held around peers.send() */

@@ -4,8 +4,9 @@
  * Each server sends its report twice a second, so any of them can answer at once, even if
  * another is frozen.  A report has the varints state, index and revision, then the reason
  * with a varint length, then the number of rows of node_cluster_progress().  A row is an id,
- * whether it syncs, and its lag plus one.  Last come two flags: the sender is leaderless,
- * and it leads but cannot commit.  Readers ignore further bytes.
+ * whether it syncs, and its lag plus one.  Last come three flags: the sender is leaderless,
+ * it leads but cannot take all writes, and its disk has all keys.  Readers ignore further
+ * bytes.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -15,10 +16,14 @@
 #include <stdio.h>
 
 #include "base/encode.h"
+#include "base/log.h"
 #include "node/cluster.h"
 #include "service/forward_int.h"
 
 #define REPORT_NS (500 * MILLISECOND)
+#define LACKING_NS (2 * SECOND) /* until a leader that cannot fetch its keys hands over */
+/* If the store is down for all, a handover fails, and only makes more writes wait. */
+#define HANDOVER_PAUSE_NS (30 * SECOND)
 /* A member that has been silent for this long is unreachable, even if it is connected. */
 #define SILENCE_MS(t) ((4 * REPORT_NS + (t)->peers.election_ns) / MILLISECOND)
 
@@ -64,6 +69,9 @@ look_at_self(const struct service *s, struct member_health *m)
     snprintf(m->name, sizeof m->name, "%s", status.name);
     m->index = status.index;
     m->revision = status.revision;
+    m->holds_writes = h.holds_writes;
+    m->lacks_keys = h.lacks_keys;
+    m->has_all_keys = !status.began_from_checkpoint || status.hydration.complete;
     if (!h.is_ready)
         set_state(m, MEMBER_NOT_READY, "", slice_str(h.why));
     else if (status.corrupt)
@@ -83,7 +91,6 @@ look_at_self(const struct service *s, struct member_health *m)
 static void
 broadcast_report(const struct router *t)
 {
-    struct node_cluster_view view;
     struct node_progress progress;
     struct member_health self;
     struct buffer report = {0};
@@ -101,8 +108,8 @@ broadcast_report(const struct router *t)
         buffer_append_varint(&report, (uint64_t)progress.server[i].lag + 1);
     }
     buffer_append_varint(&report, progress.is_leaderless);
-    node_cluster_look(t->service->node, &view);
-    buffer_append_varint(&report, view.leader == t->self && view.why[0] != '\0');
+    buffer_append_varint(&report, self.holds_writes);
+    buffer_append_varint(&report, self.has_all_keys);
     t->peers.broadcast_report(t->peers.arg, buffer_slice(&report));
     buffer_free(&report);
 }
@@ -117,7 +124,7 @@ read_report(struct t4_slice report, struct member_health *m,
     uint64_t revision = reader_varint(&in);
     struct t4_slice reason = reader_counted(&in);
     struct node_progress p = {0};
-    bool holds_writes;
+    bool holds_writes, has_all_keys;
 
     for (uint64_t n = reader_varint(&in); p.n < n && p.n < NODE_PROGRESS_MAX; p.n++) {
         p.server[p.n].id = reader_varint(&in);
@@ -126,8 +133,10 @@ read_report(struct t4_slice report, struct member_health *m,
     }
     p.is_leaderless = reader_left(&in) > 0 && reader_varint(&in) != 0;
     holds_writes = reader_left(&in) > 0 && reader_varint(&in) != 0;
+    has_all_keys = reader_left(&in) > 0 && reader_varint(&in) != 0;
     if (in.bad)
         return;
+    m->has_all_keys = has_all_keys;
     m->holds_writes = holds_writes;
     m->is_leaderless = p.is_leaderless;
     set_state(m, state < MEMBER_NOT_READY ? (enum member_state)state : MEMBER_NOT_READY,
@@ -248,6 +257,39 @@ service_cluster_health(const struct service *s, struct cluster_health *out)
     summarize(out, t != NULL ? t->self : out->member->id);
 }
 
+/* Without the store, a leader cannot add its successor to the sync set. */
+static bool
+can_succeed(const struct cluster_health *c, const struct member_health *m)
+{
+    bool has_set = false;
+
+    for (uint32_t i = 0; i < c->n; i++)
+        has_set |= c->member[i].is_syncing;
+    return m->has_all_keys && m->state < MEMBER_NOT_READY && (m->is_syncing || !has_set);
+}
+
+/* Writes to keys that the leader cannot fetch would wait, although another server has them. */
+static void
+hand_over_if_lacking(struct router *t, const struct cluster_health *c, uint64_t now)
+{
+    bool is_lacking = false;
+
+    for (uint32_t i = 0; i < c->n; i++)
+        is_lacking |= c->member[i].lacks_keys && c->member[i].holds_writes;
+    if (!is_lacking || t->hand_over_ns == 0)
+        t->hand_over_ns = is_lacking ? now + LACKING_NS : 0;
+    for (uint32_t i = 0; is_lacking && now >= t->hand_over_ns && i < c->n; i++) {
+        const struct member_health *m = &c->member[t->next_successor++ % c->n];
+
+        if (can_succeed(c, m) &&
+            node_cluster_move_leader(t->service->node, m->id) == T4_OK) {
+            LOG_WARN("handing over the lead, because this server cannot fetch all keys",
+                     "to", m->name, NULL);
+            t->hand_over_ns = now + HANDOVER_PAUSE_NS;
+        }
+    }
+}
+
 void
 member_health_tick(struct router *t, uint64_t now, bool leader_changed)
 {
@@ -273,4 +315,5 @@ member_health_tick(struct router *t, uint64_t now, bool leader_changed)
     }
     t->leader_stalls = leader_stalls;
     node_cluster_count(t->service->node, voters, unreachable, leaderless);
+    hand_over_if_lacking(t, &c, now);
 }

@@ -33,7 +33,9 @@ struct member_health {
     enum member_state state;
     char reason[MEMBER_REASON_BYTES]; /* for that state, or empty */
     bool is_replica, is_leaderless;
-    bool holds_writes; /* it leads, but cannot commit; only known of other servers */
+    bool holds_writes; /* it leads, but cannot take all writes */
+    bool has_all_keys; /* it is not loading a checkpoint */
+    bool lacks_keys;   /* as in struct node_health; only known of this server */
     bool is_syncing;   /* it is in the sync set */
     int64_t lag;       /* committed entries that it lacks; -1: unknown */
     int64_t revision;  /* 0: unknown */

@@ -51,7 +51,7 @@ service_health(const struct service *s, struct node_health *out)
     } else if (out->why[0] == '\0' && !out->leads && s->router != NULL &&
                s->router->leader_stalls) {
         snprintf(out->why, sizeof out->why,
-                 "writes wait at the leader; t4 member list shows why");
+                 "the leader cannot take all writes; t4 member list shows why");
     }
 }
 
