@@ -238,7 +238,9 @@ identity_record_catching_up(struct core *c, uint64_t incarnation)
     struct env *env = c->options.env;
     char *path = env_path(c->data_dir, INCOMPLETE);
 
-    env->unlink(env->state, path, NULL);
+    /* If a power failure brought the file back, a whole log would count as a second bad one. */
+    if (env->unlink(env->state, path, NULL) == T4_OK)
+        env->sync_dir(env->state, c->data_dir, NULL);
     mem_free(path);
     if (c->identity.format <= DATA_FORMAT_MEMBERS) {
         c->identity.process = incarnation;

@@ -563,6 +563,7 @@ record_catching_up(struct member *m)
     mutex_lock(&m->lock);
     m->must_record = false;
     m->is_recorded = true;
+    m->machine.o.lost_entries = false;
     mutex_unlock(&m->lock);
 }
 
