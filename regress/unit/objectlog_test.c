@@ -731,6 +731,39 @@ check_chain(struct pair *p, uint64_t next)
     server_free(&reader);
 }
 
+/* The leader appends a segment for each one that the reader gets. */
+static t4_status
+append_meanwhile(void *pair, uint64_t index, struct t4_slice entry,
+                 const struct segment *segment, struct error *error)
+{
+    struct pair *p = pair;
+
+    check_entry(&p->b, index, entry, segment, error);
+    return index < 200 ? append(&p->a, 1, error) : T4_E_TIMEOUT;
+}
+
+static void
+test_a_reader_does_not_chase_the_leader(void **unused)
+{
+    enum objectlog_found found;
+    struct objectlog_tail tail;
+    struct pair p;
+
+    (void)unused;
+    pair_init(&p, "chase");
+    lead_up_to(&p, 4);
+    assert_int_equal(objectlog_open(&p.b.options, &p.b.chain, &found, &p.error), T4_OK);
+    assert_int_equal(objectlog_read(p.b.chain, append_meanwhile, &p, &tail, &p.error),
+                     T4_OK);
+    assert_true(tail.last_index >= 3 && tail.last_index + 1 == p.b.next);
+    /* A long chain that stands still is read to its end. */
+    objectlog_begin_at(p.b.chain, &(struct chain_floor){0});
+    assert_int_equal(objectlog_read(p.b.chain, check_entry, &p.b, &tail, &p.error),
+                     T4_OK);
+    assert_int_equal(tail.next_slot, next_slot(&p.a));
+    pair_free(&p);
+}
+
 /*
  * Four segments may be in flight, starting at the first slot that no lower term can
  * reach.
@@ -1299,6 +1332,7 @@ main(void)
         cmocka_unit_test(test_release_is_kept),
         cmocka_unit_test(test_a_claim_is_answered),
         cmocka_unit_test(test_a_deleted_lock_is_put_back),
+        cmocka_unit_test(test_a_reader_does_not_chase_the_leader),
         cmocka_unit_test(test_the_window_opens),
         cmocka_unit_test(test_answers_that_are_lost_in_the_window),
         cmocka_unit_test(test_deposed_in_the_window),

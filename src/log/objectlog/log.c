@@ -12,7 +12,8 @@
 #include "log/objectlog/objectlog_int.h"
 
 #define READ_AHEAD 16u /* slots */
-#define LOOKS 6u       /* tries to read a slot that must exist: for some seconds */
+#define PROBE_AHEAD (2 * READ_AHEAD)
+#define LOOKS 6u /* tries to read a slot that must exist: for some seconds */
 
 t4_status
 objectlog_broken(const char *key, struct error *error, const char *what)
@@ -157,12 +158,32 @@ look_ahead(struct objectlog *c, uint64_t slot, unsigned met)
 }
 
 /*
+ * Near the tail, fetching ahead finds nothing, so a busy leader fills slots faster than we read
+ * them.  A slot that is free now lies above all that the chain had when we began, so we may
+ * stop there.  Returns such a slot, or UINT64_MAX.
+ */
+static uint64_t
+probe_for_end(struct objectlog *c, uint64_t slot)
+{
+    struct t4_object_info info = {.size = sizeof info};
+    char key[SLOT_KEY_BYTES];
+
+    slot_key(key, slot);
+    return object_head(c->options.store, slice_str(key), c->options.timeout_ns, &info,
+                       &(struct error){0}) == T4_E_NOTFOUND
+               ? slot
+               : UINT64_MAX;
+}
+
+/*
  * Reads raw slots from t->next_slot on.  *tail false: the floor has moved above the slot.
  */
 static t4_status
 read_slots(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
            struct objectlog_tail *t, bool *tail, struct error *error)
 {
+    uint64_t end = UINT64_MAX;
+
     for (unsigned met = 0;; t->next_slot++, met++) {
         char key[SLOT_KEY_BYTES];
         t4_status status;
@@ -171,7 +192,11 @@ read_slots(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
             *tail = true; /* after our own fence, only what we put there counts */
             return T4_OK;
         }
+        if (t->next_slot == end)
+            return is_tail(c, end, tail, error);
         look_ahead(c, t->next_slot, met);
+        if (c->term == 0 && end == UINT64_MAX && (met + 1) % PROBE_AHEAD == 0)
+            end = probe_for_end(c, t->next_slot + PROBE_AHEAD);
         slot_key(key, t->next_slot);
         status = objectlog_get(c, key, SEGMENT_OBJECT_MAX, &c->object, NULL, TRY, error);
         if (status == T4_E_NOTFOUND) {

@@ -197,10 +197,10 @@ void objectlog_skip(struct objectlog *c, const struct checkpoint_object *restore
  */
 t4_status objectlog_look_at_lock(struct objectlog *c, struct error *error);
 /*
- * Reads all accepted segments up to the tail.  After a take-over, appending continues at
- * that tail.  CORRUPT names the slot.  INVALID: the log below a kept checkpoint was
- * removed, and the place is there.  The indexes skip one at each restore in place, and no
- * state carries over such a gap.
+ * Reads all accepted segments up to the tail, as it was at some moment during the call.
+ * After a take-over, appending continues at that tail.  CORRUPT names the slot.  INVALID:
+ * the log below a kept checkpoint was removed, and the place is there.  The indexes skip
+ * one at each restore in place, and no state carries over such a gap.
  */
 t4_status objectlog_read(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
                          struct objectlog_tail *tail, struct error *error);
