@@ -130,6 +130,17 @@ def successor_without_store(cluster):
         cluster.settle()
 
 
+def leader_without_store(cluster):
+    leader, b, _ = cluster.settle()
+    with cluster.store_outage([leader]):
+        put = leader.client.begin("KV/Put", api.PutRequest(key=b"not uploaded"), timeout=120,
+                                  metadata=[("t4-durability", "object")])
+        wait_for("the commit", lambda: put.done() or retry(b.client.range, b"not uploaded").count)
+        tap.ok(leader.stop(60) == 0 and "could not leave" not in leader.log(),
+               "a stopping leader hands over, although a request waits for its upload", leader.log_tail())
+    leader.start(wait=False)
+
+
 def no_leader(cluster):
     leader, b, c = cluster.settle()
     watch = c.client.watch_stream(metadata=[("hasleader", "true")])
@@ -159,6 +170,7 @@ with Cluster() as three:
     tap.ok(any(lost_response(three) for _ in range(10)),
            "if the leader dies after a commit, the outcome is reported as unknown")
     successor_without_store(three)
+    leader_without_store(three)
     store_outage(three)
     no_leader(three)
 tap.done()

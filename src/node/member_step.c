@@ -346,9 +346,12 @@ bool
 member_has_drained(const struct member *m)
 {
     const struct cluster *c = &m->machine;
+    /* The requests that wait for it would fail at our exit anyway. */
+    bool gives_up_upload = c->leaving && c->now - c->yield_at >= c->o.able;
 
     return member_leads(m) && !m->own.accepts && !c->drained &&
-           c->log.last >= m->drain_to && c->chain_match >= m->upload_to;
+           c->log.last >= m->drain_to &&
+           (c->chain_match >= m->upload_to || gives_up_upload);
 }
 
 bool
