@@ -112,7 +112,11 @@ func (r *round) loggedJumps() map[int64]jump {
 		for line := range strings.Lines(x.log()) {
 			stamp, _, _ := strings.Cut(line, " ")
 			if at, err := time.Parse(time.RFC3339, stamp); err == nil && strings.Contains(line, " newest_kept=") {
-				jumps[number(line, " revision=")] = jump{at: at, kept: number(line, " newest_kept=")}
+				// Servers that fetch the jump later log it too.
+				to := number(line, " revision=")
+				if first, ok := jumps[to]; !ok || at.Before(first.at) {
+					jumps[to] = jump{at: at, kept: number(line, " newest_kept=")}
+				}
 			}
 		}
 	}

@@ -10,9 +10,11 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
@@ -126,6 +128,35 @@ def disk_from_before_a_start(store):
         instance.options.append("--take-over-now")
         instance.start()
         TAP.ok(put(instance, b"d")[0] > GAP, "with the flag it continues above all issued revisions")
+
+
+def log_behind_the_checkpoint(store):
+    """Only the log and the engine go back, and the store has dropped the entries that they end with."""
+    with server(store, "--wal-sync-upload=false", "--checkpoint-interval=100ms", "--checkpoint-bytes=64KiB",
+                "--history-retention=0") as instance:
+        instance.start()
+        put(instance, b"a", metadata=STORED)
+        snapshot = Snapshot(instance)
+        client = etcdclient.Client(instance.address)
+        manifest = Path(store.path, "manifest+", "latest")
+
+        def is_trimmed():
+            client.compact(put(instance, *[b"b"] * 20, metadata=STORED)[-1])
+            return manifest.exists() and re.search(rb"^archive-slot [1-9]", manifest.read_bytes(), re.M)
+
+        TAP.ok(until(is_trimmed), "the store drops its early log")
+        client.close()
+        instance.stop()
+        instance.start()
+        newest, expected = state(instance)
+        instance.kill()
+        shutil.copy(instance.data_dir + "/store-memory", snapshot.kept)
+        snapshot.restore()
+        instance.start()
+        revision, found = state(instance)
+        TAP.ok(found == expected and revision > newest + GAP,
+               "a log that lost its end is not divergent: the server loads the checkpoint, and jumps",
+               instance.log_tail())
 
 
 # ---- stores that lack segments ----------------------------------------------------------------------
@@ -347,7 +378,7 @@ def main():
         with kind() as store:
             newest_lost(store, count)
     built_in_store()
-    for part in (own_disk, middle_lost, below_a_checkpoint, archive_lost):
+    for part in (log_behind_the_checkpoint, own_disk, middle_lost, below_a_checkpoint, archive_lost):
         with DirStore() as store:
             part(store)
     TAP.done()

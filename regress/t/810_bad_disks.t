@@ -171,6 +171,7 @@ def latecomers(cluster):
     cluster.settle()
     for server, name in ((a, "the thawed leader"), (b, "a restarted member")):
         tap.equal(keys(server), {**kept, b"k": b""}, name + " follows by itself")
+        tap.ok("has a jump of revisions" in server.log(), name + " logs the jump too", server.log_tail())
         tap.ok("late" in saved_tail(server) and metric(server, "t4_log_entries_given_up_total") > 0,
                name + " saves its tail, and reports it", saved_tail(server))
 

@@ -89,9 +89,7 @@ judge_jump(const struct call *c, int64_t revision)
     if (!can_jump() || !has_reason)
         sim_fail("needless-jump", "%s has jumped from revision %" PRId64 " to %" PRId64,
                  c->name, eras[era_now].highest, revision);
-    /* Its server may have died before it could say so. */
-    if (!eras[revision / JUMP].was_logged &&
-        sim_now() > world.last_exit_at + world.member_wait_ns)
+    if (!eras[revision / JUMP].was_logged)
         sim_fail("silent-jump", "no server has logged the jump to %" PRId64, revision);
     eras[era_now].may_lose = may_have_lost(from);
     era_now = revision / JUMP;

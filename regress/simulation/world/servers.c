@@ -121,7 +121,6 @@ supervise(void *arg)
 
     mem_free(arg);
     sim_wait_for_end(life.process, SIM_NEVER);
-    world.last_exit_at = sim_now();
     sim_note("%s has ended with status %d", s->machine->name, life.process->exit_status);
     if (s->process == life.process && !s->may_exit && !had_to_stop(&life))
         sim_fail("exit", "%s ended by itself: %.600s", s->machine->name,

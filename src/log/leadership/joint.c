@@ -338,6 +338,16 @@ explain_contradiction(struct join *j, const struct entry *e, struct error *error
                      "the cluster went on without entries that this server has applied");
 }
 
+static void
+report_jump(const char *why, const struct entry *reset)
+{
+    char from[24], to[24];
+
+    snprintf(from, sizeof from, "%" PRId64, reset->reset.base_revision);
+    snprintf(to, sizeof to, "%" PRId64, reset->revision);
+    LOG_WARN(why, "newest_kept", from, "revision", to, NULL);
+}
+
 static t4_status
 on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment *segment,
          struct error *error)
@@ -375,7 +385,13 @@ on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment 
     l->time_ms = e.time_ms;
     if (e.kind != ENTRY_NORMAL)
         l->compacted = e.compact_revision;
-    j->may_be_late |= e.kind == ENTRY_RESET && index > l->local_end;
+    /* Its writer may have crashed, or never have learned that the store accepted it. */
+    if (e.kind == ENTRY_RESET && index > l->local_end) {
+        j->may_be_late = true;
+        report_jump("the store's log has a jump of revisions: a leader could not prove "
+                    "that it had every acknowledged write",
+                    &e);
+    }
     if (e.kind == ENTRY_RESET && e.reset.generation > j->generation)
         j->generation = e.reset.generation;
     if (l->is_clustered && segment->term > j->term)
@@ -467,7 +483,6 @@ append_reset(struct join *j, uint64_t tail_end, struct error *error)
     struct newest base = {l->revision, l->time_ms, 0}; /* of the chain's end ... */
     struct buffer entry = {0};
     struct entry e = {.term = j->term};
-    char from[24], to[24];
     t4_status status = T4_OK;
 
     if (l->local_end > tail_end) /* ... or of our own tail above it */
@@ -487,17 +502,14 @@ append_reset(struct join *j, uint64_t tail_end, struct error *error)
      */
     if (l->is_clustered)
         status = upload_with_reset(l, &e, buffer_slice(&entry), error);
-    if (status == T4_OK)
+    if (status == T4_OK) { /* first, because a restart would not report our own entry */
+        report_jump(why_reset(j), &e);
         status = append(j, e.index, e.revision, buffer_slice(&entry), error);
+    }
     if (status == T4_OK)
         status = flush_group(j, error);
     buffer_free(&entry);
-    if (status != T4_OK)
-        return status;
-    snprintf(from, sizeof from, "%" PRId64, base.revision);
-    snprintf(to, sizeof to, "%" PRId64, e.revision);
-    LOG_WARN(why_reset(j), "newest_kept", from, "revision", to, NULL);
-    return T4_OK;
+    return status;
 }
 
 /* --- joining -------------------------------------------------------------------------------------------- */
@@ -564,7 +576,8 @@ contains_checkpoint(const struct leadership *l)
     struct newest last = {0};
 
     if (m->n_checkpoints == 0 || knows_better || c->index > l->local_end ||
-        c->generation != l->ids.generation)
+        c->generation > l->ids.generation ||
+        (l->is_clustered && c->generation < l->ids.generation))
         return false;
     if (c->index <= l->applied)
         return true;
@@ -710,6 +723,8 @@ choose_beginning(const struct leadership *l, struct chain_floor *place)
                place->last_index >= m->archive.last_index;
     if (missed_restore(l) != NULL && readable)
         return clean ? BEGIN_BY_CHECKPOINT : BEGIN_RESTORED;
+    /* What is left of such a log is all in the checkpoint. */
+    clean |= !l->is_clustered && has_lost_its_end(l) && behind;
     /* With a longer log, node/filling.c starts over once it misses a file of the base. */
     base_is_gone = l->base_index != 0 && !manifest_lists(m, l->base_term, l->base_index);
     if ((clean || is_member(l)) && behind &&
@@ -733,6 +748,18 @@ look_at_entry(void *arg, uint64_t index, struct t4_slice entry,
     return status == T4_OK && !same ? refuse_tail(j, index - 1, error) : status;
 }
 
+/* A log that has lost its end may not reach back to the only place that is still known. */
+static uint64_t
+last_proven(const struct leadership *l, const struct chain_floor *place)
+{
+    uint64_t kept = l->log_begins > l->applied ? l->log_begins - 1 : l->applied;
+
+    return !l->is_clustered && has_lost_its_end(l) && kept > place->last_index &&
+                   kept < objectlog_manifest(l->chain)->newest.index
+               ? kept
+               : place->last_index;
+}
+
 /* A start that will be refused must not depose the leader. */
 t4_status
 check_tail(struct leadership *l, struct error *error)
@@ -748,7 +775,7 @@ check_tail(struct leadership *l, struct error *error)
     switch (choose_beginning(l, &place)) {
     case BEGIN_BY_CHECKPOINT: return T4_OK;
     case BEGIN_RESTORED: return check_before_restore(&j, &place, refuse_tail, error);
-    case BEGIN_UNPROVEN: return refuse_tail(&j, place.last_index, error);
+    case BEGIN_UNPROVEN: return refuse_tail(&j, last_proven(l, &place), error);
     default: break;
     }
     objectlog_begin_at(l->chain, &place);
@@ -829,12 +856,7 @@ drop_unproven(struct join *j, uint64_t proven, struct error *error)
 {
     const struct leadership *l = j->l;
     const struct lock_object *lock = objectlog_lock(l->chain);
-    uint64_t kept = l->log_begins > l->applied ? l->log_begins - 1 : l->applied;
 
-    /* The log may no longer reach back to the only place that is still known. */
-    if (!l->is_clustered && has_lost_its_end(l) && kept > proven &&
-        kept < objectlog_manifest(l->chain)->newest.index)
-        proven = kept;
     /* With synchronous upload, the checkpoint has whatever a single server acknowledged. */
     if (!is_member(l))
         return cut_tail(j, proven, l->memory.rule != RULE_OBJECT, error);
@@ -859,7 +881,7 @@ begin_reading(struct join *j, struct error *error)
     switch (beginning) {
     case BEGIN_BY_LOG: objectlog_begin_at(l->chain, &place); return T4_OK;
     case BEGIN_RESTORED: status = check_before_restore(j, &place, diverge, error); break;
-    case BEGIN_UNPROVEN: status = drop_unproven(j, place.last_index, error); break;
+    case BEGIN_UNPROVEN: status = drop_unproven(j, last_proven(l, &place), error); break;
     default: break;
     }
     /* After a jump of revisions, the checkpoint may lack them. */
