@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 
@@ -10,6 +11,7 @@
 #include "world/storage.h"
 
 #define CHANGE_NS (2 * MINUTE)
+#define NOTICE_NS (20 * SECOND) /* the operator looks into an outage after this time */
 
 static const Etcdserverpb__StatusResponse *
 status_of(struct server *s)
@@ -46,12 +48,12 @@ move_leader(void)
 
 /* After an unknown outcome, it repeats the request until it knows. */
 static bool
-remove_member(struct server *s)
+remove_member(struct server *s, uint64_t id)
 {
     Etcdserverpb__MemberRemoveRequest q = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
     uint64_t deadline = sim_now() + CHANGE_NS;
 
-    if ((q.id = member_id(s)) == 0)
+    if ((q.id = id) == 0)
         return false;
     for (bool is_open = false; sim_now() < deadline; nap(200, 1000)) {
         struct call c = {.server = server_any(), .patience_ns = 10 * SECOND};
@@ -66,9 +68,43 @@ remove_member(struct server *s)
     return !server_runs(s);
 }
 
+static bool
+waits_for(struct server *s, uint64_t id)
+{
+    struct buffer page = {0};
+    char text[48];
+    bool waits;
+
+    snprintf(text, sizeof text, "waiting for member %" PRIx64, id);
+    waits = server_page(s, "/readyz", &page) == 503 &&
+            memmem(page.data, page.len, text, strlen(text)) != NULL;
+    buffer_free(&page);
+    return waits;
+}
+
+/* What the manual says to do if the cluster waits forever for a member that is gone. */
+static void
+end_wait_for(const struct server *gone)
+{
+    sim_note("the others are restarted with a short --member-wait");
+    settings_limit_member_wait();
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        struct server *s = world.servers[i];
+
+        if (s == gone)
+            continue;
+        while (!server_take(s))
+            nap(200, 1000);
+        server_end(s, SIGTERM);
+        server_start(s);
+        s->is_busy = false;
+    }
+    sim_count("ended waits for a removed member");
+}
+
 /* A removed server exits by itself.  A single SIGTERM must not cut that short. */
 static void
-see_off(struct server *s)
+see_off(struct server *s, uint64_t id)
 {
     uint64_t began = sim_now();
     bool is_well = disk_is_well(s->machine) && !s->is_damaged && server_runs(s);
@@ -81,8 +117,12 @@ see_off(struct server *s)
         sim_fail("exit", "%s ended with status %d after its removal", s->name,
                  s->process->exit_status);
     /* Until a write succeeds without it, it may be in the sync set. */
-    while (sim_now() < began + CHANGE_NS && !clients_are_served_by(server_any()))
+    while (sim_now() < began + CHANGE_NS && !clients_are_served_by(server_any())) {
+        if (world.waits_forever && sim_now() > began + NOTICE_NS &&
+            waits_for(server_any(), id))
+            end_wait_for(s);
         nap(200, 1000);
+    }
 }
 
 static void
@@ -136,14 +176,16 @@ replace_member(void)
 {
     struct server *s = world.n_servers > 1 ? server_victim() : NULL;
     bool is_removed, is_learner;
+    uint64_t id;
 
     if (s == NULL || s->is_busy || !server_runs(s) || !bad_disk_take())
         return false;
     s->is_busy = s->may_exit = true;
     trouble_begin(TROUBLE_ANY);
-    is_removed = remove_member(s);
+    id = member_id(s);
+    is_removed = remove_member(s, id);
     if (is_removed) {
-        see_off(s);
+        see_off(s, id);
         bad_disk_wipe(s);
     }
     is_learner = is_removed && !s->is_replica && sim_percent(50);

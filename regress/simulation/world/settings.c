@@ -89,6 +89,14 @@ choose_service(void)
     add(&common, "--commit-delay=%s", PICK_TEXT("0", "2ms"));
 }
 
+void
+settings_limit_member_wait(void)
+{
+    clustered.n -= world.waits_forever; /* that flag is the last */
+    world.waits_forever = false;
+    add(&clustered, "--member-wait=%" PRIu64 "s", world.member_wait_ns / SECOND);
+}
+
 static void
 choose_cluster(void)
 {
@@ -102,7 +110,7 @@ choose_cluster(void)
     if (world.waits_forever)
         add(&clustered, "--member-wait=forever");
     else
-        add(&clustered, "--member-wait=%" PRIu64 "s", world.member_wait_ns / SECOND);
+        settings_limit_member_wait();
 }
 
 /* Every version of the file has both keys, because a disk may go back to an earlier one. */

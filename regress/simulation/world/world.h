@@ -50,7 +50,6 @@ struct world {
     uint64_t chaos_ns;                          /* how long faults and operations go on */
     unsigned request_rate;                      /* of all clients together, per second */
 
-    uint64_t last_exit_at; /* when a server's process last ended */
     uint64_t
         clock_ahead_until; /* a wall clock was minutes ahead until then, or still is */
     bool is_calm;          /* the faults and operations are over */
@@ -62,6 +61,8 @@ extern struct world world;
 
 /* Makes another key the one that seals new objects.  False: the store is not sealed. */
 bool settings_rotate_key(void);
+/* Servers that start from now on wait for member_wait_ns, not forever. */
+void settings_limit_member_wait(void);
 
 /* --- servers.c ----------------------------------------------------------------------- */
 
