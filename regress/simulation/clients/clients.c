@@ -28,6 +28,7 @@ static const struct workload {
     {"watcher", watcher_step, 60, 5, 4, 1, NEEDS_NOTHING},
     {"leaser", lease_step, 70, 10, 3, 2, NEEDS_NOTHING},
     {"locker", lock_step, 50, 15, 3, 3, NEEDS_NOTHING},
+    {"candidate", election_step, 40, 15, 8, 3, NEEDS_NOTHING},
     {"counter", counter_step, 80, 10, 2, 2, NEEDS_SCRIPTS},
     {"loader", module_step, 50, 3, 4, 1, NEEDS_SCRIPTS},
     {"grantor", permission_step, 100, 10, 8, 2, NEEDS_AUTH},

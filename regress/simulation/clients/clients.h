@@ -61,6 +61,7 @@ void reader_step(struct server *home);
 void watcher_step(struct server *home);
 void lease_step(struct server *home);
 void lock_step(struct server *home);
+void election_step(struct server *home);
 void counter_step(struct server *home);
 void module_step(struct server *home);
 void permission_step(struct server *home);

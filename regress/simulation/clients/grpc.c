@@ -41,7 +41,8 @@ static const ProtobufCServiceDescriptor *const services[] = {
     &etcdserverpb__lease__descriptor,   &etcdserverpb__maintenance__descriptor,
     &etcdserverpb__cluster__descriptor, &etcdserverpb__auth__descriptor,
     &v3lockpb__lock__descriptor,        &t4__v1__script__descriptor,
-    &t4__v1__branch__descriptor,        &t4__v1__server__descriptor};
+    &t4__v1__branch__descriptor,        &t4__v1__server__descriptor,
+    &v3electionpb__election__descriptor};
 
 /* --- libnghttp2's callbacks ---------------------------------------------------------- */
 

@@ -9,6 +9,7 @@
 #ifndef SIMULATION_GRPC_H
 #define SIMULATION_GRPC_H
 
+#include "etcd/election.pb-c.h"
 #include "etcd/lock.pb-c.h"
 #include "etcd/rpc.pb-c.h"
 #include "t4pb/branch.pb-c.h"

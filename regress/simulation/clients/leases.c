@@ -1,5 +1,5 @@
 /*
- * leases.c - clients with leases and locks.
+ * leases.c - clients with leases, locks and elections.
  *
  * A lease never ends early.  It ends on time once one leader has worked for its whole TTL,
  * because each new leader may start its time again.
@@ -11,6 +11,7 @@
 #include "clients/clients.h"
 
 #define TTL_MOST 5
+#define ELECTION LEASED "e"
 
 struct lease {
     int64_t id;
@@ -21,8 +22,8 @@ struct lease {
     bool may_be_renewed; /* by a keepalive that is still on its way */
 };
 
-/* The lease of the lock's holder, or NULL. */
-static const struct lease *holder;
+/* The leases of the lock's holder and of the election's leader, or NULL. */
+static const struct lease *holder, *elected;
 
 static uint64_t
 drift_of(uint64_t ns)
@@ -143,42 +144,174 @@ lease_step(struct server *home)
     note_end(&l, history_deleted_at(l.key.key), "a watch");
 }
 
-static void
-hold_lock(const struct lease *l, const struct call *c)
+/* --- locks and elections ------------------------------------------------------------- */
+
+static bool
+is_valid(const struct lease *l)
 {
-    if (sim_now() >= l->valid_until)
-        return;
-    if (holder != NULL && sim_now() < holder->valid_until &&
-        !may_have_rewound(holder->asked_at) && !may_have_rewound(l->asked_at))
+    return sim_now() < l->valid_until && !may_have_rewound(l->asked_at);
+}
+
+/* Sends a Lock or a Campaign.  If that succeeds, *owner is this lease until give_up(). */
+static void *
+acquire(const struct lease **owner, const struct lease *l, const char *method,
+        const void *request)
+{
+    struct call c = {.server = client_server(), .patience_ns = 4 * SECOND};
+    void *response = ask(&c, method, request);
+
+    if (call_says(&c, "session is expired") || call_says(&c, "lease not found"))
+        note_end(l, sim_now(), c.name);
+    if (response == NULL || sim_now() >= l->valid_until)
+        return NULL;
+    if (*owner != NULL && is_valid(*owner) && is_valid(l))
         sim_fail("two-holders",
-                 "%s gives the lock to lease %" PRId64 ", but %" PRId64 " has it",
-                 c->name, l->id, holder->id);
-    sim_count("checked locks");
-    holder = l;
-    nap(20, SIM_PICK(uint64_t, 300, 1500));
-    if (holder == l)
-        holder = NULL;
+                 "%s succeeds for lease %" PRId64 ", but %" PRId64 " has not given up",
+                 c.name, l->id, (*owner)->id);
+    *owner = l;
+    return response;
+}
+
+static void
+give_up(const struct lease **owner, const struct lease *l)
+{
+    if (*owner == l)
+        *owner = NULL;
+}
+
+static void
+revoke_lease(const struct lease *l)
+{
+    Etcdserverpb__LeaseRevokeRequest q = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+
+    q.id = l->id;
+    ask(&(struct call){.server = client_server()}, "Lease/LeaseRevoke", &q);
 }
 
 void
 lock_step(struct server *home)
 {
-    V3lockpb__LockRequest lock = V3LOCKPB__LOCK_REQUEST__INIT;
-    Etcdserverpb__LeaseRevokeRequest revoke = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
-    struct call c = {.server = client_server(), .patience_ns = 4 * SECOND};
+    V3lockpb__LockRequest q = V3LOCKPB__LOCK_REQUEST__INIT;
     struct lease l;
 
     (void)home;
     if (!grant(&l, TTL_MOST))
         return;
-    lock.name = bytes_of(LEASED "lock");
-    lock.lease = revoke.id = l.id;
-    if (ask(&c, "Lock/Lock", &lock) != NULL)
-        hold_lock(&l, &c);
-    else if (call_says(&c, "session is expired") || call_says(&c, "lease not found"))
-        note_end(&l, sim_now(), c.name);
-    ask(&(struct call){.server = client_server()}, "Lease/LeaseRevoke", &revoke);
+    q.name = bytes_of(LEASED "lock");
+    q.lease = l.id;
+    if (acquire(&holder, &l, "Lock/Lock", &q) != NULL) {
+        sim_count("checked locks");
+        nap(20, SIM_PICK(uint64_t, 300, 1500));
+        give_up(&holder, &l);
+    }
+    revoke_lease(&l);
 }
+
+/* A candidate that has won. */
+struct office {
+    struct lease lease; /* its key is the leader's */
+    V3electionpb__LeaderKey key;
+    bool has_resigned;
+};
+
+/* Judges a response that says whether this client leads. */
+static void
+check_office(const struct office *o, const struct call *c, bool leads)
+{
+    if (o->has_resigned ? leads && !may_have_rewound(o->lease.asked_at)
+                        : !leads && is_valid(&o->lease))
+        sim_fail("wrong-leader", "%s says that %s %s", c->name, o->lease.key.key,
+                 leads ? "leads, although it has resigned" : "does not lead");
+    sim_count("checked elections");
+}
+
+static void
+proclaim(struct office *o)
+{
+    V3electionpb__ProclaimRequest q = V3ELECTIONPB__PROCLAIM_REQUEST__INIT;
+    struct value v = value_new(o->lease.key.key, 0);
+    struct call c = {.server = client_server()};
+    const V3electionpb__ProclaimResponse *a;
+    bool is_deposed;
+
+    q.leader = &o->key;
+    q.value = v.bytes;
+    a = ask(&c, "Election/Proclaim", &q);
+    is_deposed = call_says(&c, "election: not leader");
+    if (a != NULL)
+        history_saw_newest(&c, a->header, true);
+    if (a != NULL || is_deposed)
+        check_office(o, &c, !is_deposed);
+    value_settle(&c, &v,
+                 a != NULL                            ? a->header->revision
+                 : is_deposed || call_was_refused(&c) ? -1
+                                                      : 0);
+}
+
+static void
+ask_who_leads(const struct office *o)
+{
+    V3electionpb__LeaderRequest q = V3ELECTIONPB__LEADER_REQUEST__INIT;
+    struct call c = {.server = client_server()};
+    const V3electionpb__LeaderResponse *a;
+
+    q.name = o->key.name;
+    a = ask(&c, "Election/Leader", &q);
+    if (a != NULL) {
+        struct row r = row_of(a->kv);
+
+        history_saw_newest(&c, a->header, false);
+        history_read(&c, &(struct reading){span_of_key("%s", r.key), a->header->revision,
+                                           .count = 1, .kvs = &a->kv, .n = 1});
+        check_office(o, &c, strcmp(r.key, o->lease.key.key) == 0);
+    } else if (call_says(&c, "election: no leader")) {
+        check_office(o, &c, false);
+    }
+}
+
+static void
+hold_office(struct office *o)
+{
+    V3electionpb__ResignRequest q = V3ELECTIONPB__RESIGN_REQUEST__INIT;
+
+    for (uint64_t n = sim_below(3); n > 0; n--) {
+        proclaim(o);
+        nap(0, SIM_PICK(uint64_t, 20, 700));
+        ask_who_leads(o);
+    }
+    give_up(&elected, &o->lease);
+    q.leader = &o->key;
+    o->has_resigned =
+        ask(&(struct call){.server = client_server()}, "Election/Resign", &q) != NULL;
+    if (o->has_resigned) {
+        proclaim(o);
+        ask_who_leads(o);
+    }
+}
+
+void
+election_step(struct server *home)
+{
+    V3electionpb__CampaignRequest q = V3ELECTIONPB__CAMPAIGN_REQUEST__INIT;
+    struct office o = {.key = V3ELECTIONPB__LEADER_KEY__INIT};
+    const V3electionpb__CampaignResponse *a;
+
+    (void)home;
+    if (!grant(&o.lease, TTL_MOST))
+        return;
+    o.lease.key = span_of_key(ELECTION "/%" PRIx64, (uint64_t)o.lease.id);
+    o.key.key = bytes_of(o.lease.key.key);
+    q.name = o.key.name = bytes_of(ELECTION);
+    q.lease = o.key.lease = o.lease.id;
+    a = acquire(&elected, &o.lease, "Election/Campaign", &q);
+    if (a != NULL) {
+        o.key.rev = a->leader->rev;
+        hold_office(&o);
+    }
+    revoke_lease(&o.lease);
+}
+
+/* --- the end ------------------------------------------------------------------------- */
 
 /* This also covers the leases that a restore brought back, and those of failed requests. */
 void
