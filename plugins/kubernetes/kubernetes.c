@@ -1,0 +1,123 @@
+/*
+ * kubernetes.c - the descriptor of the kubernetes plugin, and its setting.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "kubernetes.h"
+
+static const struct t4_option options[] = {
+    {"prefix", T4_OPTION_STRING, 0, "/registry", NULL, NULL,
+     "the --etcd-prefix of the API server; separate several with spaces"},
+};
+
+/* Writes the prefix with one slash at each end.  Returns its length. */
+static size_t
+normalize(uint8_t *to, struct t4_slice word)
+{
+    size_t n = 0;
+
+    to[n++] = '/';
+    for (size_t i = 0; i <= word.len; i++) {
+        uint8_t c = i < word.len ? word.data[i] : '/';
+
+        if (c != '/' || to[n - 1] != '/')
+            to[n++] = c;
+    }
+    return n;
+}
+
+/* Returns what is wrong, or NULL. */
+static const char *
+add_prefix(struct kubernetes *k, struct t4_slice prefix)
+{
+    size_t at = k->n_prefixes;
+
+    if (at == KUBE_PREFIXES_MAX)
+        return "kubernetes.prefix has more than 64 prefixes";
+    for (size_t i = 0; i < k->n_prefixes; i++)
+        if (kube_begins(prefix, k->prefixes[i]) || kube_begins(k->prefixes[i], prefix))
+            return "one prefix in kubernetes.prefix contains another";
+    for (; at > 0 && kube_compare(k->prefixes[at - 1], prefix) > 0; at--)
+        k->prefixes[at] = k->prefixes[at - 1];
+    k->prefixes[at] = prefix;
+    k->n_prefixes++;
+    return NULL;
+}
+
+static t4_status
+load(const struct t4_host *host, struct t4_call *call, const struct t4_values *values,
+     void **plugin)
+{
+    struct t4_slice rest = values->value[0].text, word;
+    struct kubernetes *k = host->alloc(host, sizeof *k + 3 * rest.len);
+    const char *wrong = NULL;
+    size_t used = 0;
+
+    if (k == NULL)
+        return host->fail(call, T4_E_NOMEM, "out of memory", NULL, NULL);
+    k->host = host;
+    k->n_prefixes = 0;
+    while (rest.len > 0 && wrong == NULL) {
+        if (!kube_cut(&rest, ' ', &word)) {
+            word = rest;
+            rest.len = 0;
+        }
+        if (word.len > 0) {
+            struct t4_slice prefix = {k->text + used, normalize(k->text + used, word)};
+
+            used += prefix.len;
+            wrong = add_prefix(k, prefix);
+        }
+    }
+    if (k->n_prefixes == 0)
+        wrong = "kubernetes.prefix is empty";
+    if (wrong != NULL) {
+        host->free(host, k);
+        return host->fail(call, T4_E_INVALID, wrong, NULL,
+                          "list the --etcd-prefix of each API server, such as /registry");
+    }
+    /* Otherwise the first decoding would open /dev/urandom, and it must not block. */
+    json_object_seed(0);
+    *plugin = k;
+    return T4_OK;
+}
+
+static void
+unload(void *plugin)
+{
+    struct kubernetes *k = plugin;
+
+    k->host->free(k->host, k);
+}
+
+static const struct t4_format_ops ops = {
+    .size = sizeof ops,
+    .min_minor = 4,
+    .name = kube_name,
+    .render = kube_render,
+    .examine = kube_examine,
+    .select = kube_select,
+    .next = kube_next,
+    .selection_free = kube_selection_free,
+    .review = kube_review,
+};
+
+const struct t4_plugin *
+t4_plugin_v1(void)
+{
+    static const struct t4_role roles[] = {
+        {.kind = T4_ROLE_FORMAT, .name = "kubernetes", .ops = &ops}};
+    static const struct t4_plugin plugin = {
+        T4_PLUGIN_HEAD("kubernetes", "0.1.0", 4),
+        .license = "Apache-2.0",
+        .summary = "names, selects and decodes the objects of a Kubernetes API server",
+        .options = options,
+        .n_options = sizeof options / sizeof options[0],
+        .roles = roles,
+        .n_roles = 1,
+        .load = load,
+        .unload = unload,
+    };
+
+    return &plugin;
+}
