@@ -1,13 +1,805 @@
 /*
- * review.c - warns of what a restore will not bring back as it was.
+ * review.c - warns of what a restore will not bring back as it was, and orders its writes.
+ *
+ * A restore bypasses the API server, so nothing checks that the old objects still fit the
+ * cluster.  We note which other objects each of them refers to, and then look those up in
+ * the order of their keys, which is the cheap way for the host.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "kubernetes.h"
 
-t4_status
-kube_review(void *plugin, struct t4_call *call, const struct t4_review *review)
+#define DEFINITIONS "apiextensions.k8s.io/customresourcedefinitions/"
+#define SERVICES "services/specs/"
+#define UID_BYTES 64
+#define TEXT_BYTES 1024
+#define STAGES_MAX 8 /* ends a cycle of owners */
+#define NONE SIZE_MAX
+#define SHOWN(s) (int)(s).len, (s).len > 0 ? (const char *)(s).data : ""
+
+/* What we remember about a row. */
+struct object {
+    struct kube_key key;
+    char uid[UID_BYTES];
+    bool is_deleting;
+    bool is_gone; /* its key does not exist now */
+    bool exists;  /* now, with this UID */
+    size_t owners, lost_owners;
+    const char *warning_if_gone; /* if it has been deleted; may be NULL */
+};
+
+enum relation { SELF, NAMESPACE, DEFINITION, OWNER, VOLUME, ADDRESS, RELATIONS };
+
+/* A row refers to another object. */
+struct reference {
+    enum relation relation;
+    size_t row;
+    char *key;        /* of that object; NULL: unknown */
+    json_t *owner;    /* OWNER: the item of ownerReferences */
+    size_t owner_row; /* OWNER: its row, if it comes back too; or NONE */
+    const char *loss; /* OWNER: what has become of it; NULL: nothing */
+};
+
+/* The rows of one cluster. */
+struct review {
+    const struct kubernetes *plugin;
+    const struct t4_review *host;
+    struct t4_slice prefix;
+    const struct t4_row *rows;
+    struct t4_order *order; /* may be NULL */
+    struct object *objects;
+    size_t n;
+    struct reference *references;
+    size_t n_references, capacity;
+    /* These map a UID, or a Service's address or node port, to a row. */
+    json_t *uids, *addresses;
+    json_t *kinds; /* maps the group of an owner to the definitions of its kinds */
+    bool is_unchecked[RELATIONS];
+    bool is_out_of_memory;
+};
+
+/* --- helpers ------------------------------------------------------------------------ */
+
+static const json_t *
+member(const json_t *object, const char *outer, const char *inner)
 {
-    (void)plugin, (void)call, (void)review;
-    return T4_E_NOTFOUND;
+    return json_object_get(json_object_get(object, outer), inner);
+}
+
+static const char *
+text_of(const json_t *value)
+{
+    return json_is_string(value) ? json_string_value(value) : "";
+}
+
+static const char *
+text_at(const json_t *object, const char *name)
+{
+    return text_of(json_object_get(object, name));
+}
+
+static bool
+has_text(const json_t *value, const char *text)
+{
+    return strcmp(text_of(value), text) == 0;
+}
+
+static bool
+is_deleting(const json_t *object)
+{
+    return json_is_string(member(object, "metadata", "deletionTimestamp"));
+}
+
+static bool
+is_encrypted(const json_t *object)
+{
+    return member(object, "encrypted", "provider") != NULL;
+}
+
+static bool
+is_kind(const struct object *o, const char *kind)
+{
+    return o->key.resource != NULL && strcmp(o->key.resource->kind, kind) == 0;
+}
+
+static __attribute__((format(printf, 3, 4))) void
+warn(const struct review *r, size_t row, const char *format, ...)
+{
+    char text[TEXT_BYTES];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    r->host->warn(r->host->arg, r->rows[row].key, text);
+}
+
+/* Says once that a kind of check is incomplete. */
+static void
+warn_unchecked(struct review *r, size_t row, enum relation relation, t4_status why)
+{
+    static const char *const what[RELATIONS] = {
+        [SELF] = "the objects that the restore replaces",
+        [NAMESPACE] = "namespaces",
+        [DEFINITION] = "CustomResourceDefinitions",
+        [OWNER] = "owners",
+        [VOLUME] = "PersistentVolumes",
+        [ADDRESS] = "Service addresses and node ports"};
+
+    if (!r->is_unchecked[relation])
+        warn(r, row, "%s were not checked, because %s", what[relation],
+             why == T4_E_DENIED        ? "you may not read all of them"
+             : why == T4_E_UNSUPPORTED ? "they are encrypted"
+             : why == T4_E_NOSPACE     ? "there is too much to read"
+                                       : "they could not be read");
+    r->is_unchecked[relation] = true;
+}
+
+static t4_status
+decode(const struct review *r, const struct t4_row *row, bool whole, json_t **out)
+{
+    return kube_decode(r->plugin, row->key, row->value,
+                       KUBE_NO_MANAGED_FIELDS | (whole ? 0 : KUBE_ONLY_METADATA), out,
+                       NULL);
+}
+
+static int
+compare_row(const void *key, const void *row)
+{
+    return kube_compare(*(const struct t4_slice *)key, ((const struct t4_row *)row)->key);
+}
+
+static const struct t4_row *
+find_row(const struct review *r, struct t4_slice key)
+{
+    return bsearch(&key, r->rows, r->n, sizeof *r->rows, compare_row);
+}
+
+/* Returns the key of something in this cluster, which the caller frees. */
+static __attribute__((format(printf, 2, 3))) char *
+make_key(struct review *r, const char *format, ...)
+{
+    char rest[TEXT_BYTES], *key;
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(rest, sizeof rest, format, args);
+    va_end(args);
+    key = malloc(r->prefix.len + strlen(rest) + 1);
+    if (key != NULL) {
+        memcpy(key, r->prefix.data, r->prefix.len);
+        memcpy(key + r->prefix.len, rest, strlen(rest) + 1);
+    }
+    r->is_out_of_memory |= key == NULL;
+    return key;
+}
+
+static t4_status
+scan_directory(struct review *r, const char *directory, t4_row_fn *visit, void *arg)
+{
+    char *key = make_key(r, "%s", directory), *end = make_key(r, "%s", directory);
+    t4_status status = T4_E_NOMEM;
+
+    if (key != NULL && end != NULL) {
+        end[strlen(end) - 1]++;
+        status =
+            r->host->scan(r->host->arg, kube_slice(key), kube_slice(end), visit, arg);
+    }
+    free(key);
+    free(end);
+    return status;
+}
+
+static void
+put(struct review *r, json_t *map, const char *name, json_t *value)
+{
+    r->is_out_of_memory |= json_object_set_new_nocheck(map, name, value) != 0;
+}
+
+/* --- what the rows refer to --------------------------------------------------------- */
+
+/* Takes over the key. */
+static void
+refer(struct review *r, enum relation relation, size_t row, char *key, json_t *owner)
+{
+    if (r->n_references == r->capacity) {
+        struct reference *grown =
+            realloc(r->references, (2 * r->capacity + 64) * sizeof *grown);
+
+        if (grown == NULL) {
+            r->is_out_of_memory = true;
+            free(key);
+            return;
+        }
+        r->references = grown;
+        r->capacity = 2 * r->capacity + 64;
+    }
+    r->references[r->n_references++] =
+        (struct reference){relation, row, key, json_incref(owner), NONE, NULL};
+}
+
+typedef void address_fn(struct review *r, const char *address, void *arg);
+
+static void
+each_node_port(struct review *r, const json_t *port, address_fn *fn, void *arg)
+{
+    char text[48];
+
+    snprintf(text, sizeof text, "node port %" JSON_INTEGER_FORMAT,
+             json_integer_value(port));
+    if (json_integer_value(port) > 0)
+        fn(r, text, arg);
+}
+
+static void
+each_ip(struct review *r, const json_t *ip, address_fn *fn, void *arg)
+{
+    char text[80];
+
+    snprintf(text, sizeof text, "address %s", text_of(ip));
+    if (!has_text(ip, "") && !has_text(ip, "None"))
+        fn(r, text, arg);
+}
+
+static void
+each_address(struct review *r, const json_t *service, address_fn *fn, void *arg)
+{
+    const json_t *ips = member(service, "spec", "clusterIPs");
+    const json_t *ports = member(service, "spec", "ports");
+
+    if (json_array_size(ips) == 0)
+        each_ip(r, member(service, "spec", "clusterIP"), fn, arg);
+    for (size_t i = 0; i < json_array_size(ips); i++)
+        each_ip(r, json_array_get(ips, i), fn, arg);
+    for (size_t i = 0; i < json_array_size(ports); i++)
+        each_node_port(r, json_object_get(json_array_get(ports, i), "nodePort"), fn, arg);
+    each_node_port(r, member(service, "spec", "healthCheckNodePort"), fn, arg);
+}
+
+static void
+note_address(struct review *r, const char *address, void *row)
+{
+    put(r, r->addresses, address, json_integer((json_int_t) * (const size_t *)row));
+}
+
+/* Notes what an object holds outside Kubernetes, or in other objects. */
+static void
+note_resources(struct review *r, size_t row, const json_t *value)
+{
+    struct object *o = &r->objects[row];
+    const char *volume = text_of(member(value, "spec", "volumeName"));
+
+    if (is_kind(o, "PersistentVolumeClaim") && volume[0] != '\0')
+        refer(r, VOLUME, row, make_key(r, "persistentvolumes/%s", volume), NULL);
+    if (is_kind(o, "PersistentVolume"))
+        o->warning_if_gone =
+            "only the object comes back; check that its disk still exists";
+    if (is_kind(o, "Service"))
+        each_address(r, value, note_address, &row);
+    if (is_kind(o, "Service") && has_text(member(value, "spec", "type"), "LoadBalancer"))
+        o->warning_if_gone = "its load balancer was deleted with it, so its external "
+                             "address may change";
+}
+
+static void
+note_value(struct review *r, size_t row, const json_t *value)
+{
+    const json_t *owners = member(value, "metadata", "ownerReferences");
+    struct object *o = &r->objects[row];
+
+    snprintf(o->uid, sizeof o->uid, "%s", text_of(member(value, "metadata", "uid")));
+    if (o->uid[0] != '\0')
+        put(r, r->uids, o->uid, json_integer((json_int_t)row));
+    o->is_deleting = is_deleting(value);
+    if (o->is_deleting)
+        warn(r, row, "its deletion had already begun at that moment, and will continue");
+    o->owners = json_array_size(owners);
+    for (size_t i = 0; i < o->owners; i++)
+        refer(r, OWNER, row, NULL, json_array_get(owners, i));
+    note_resources(r, row, value);
+}
+
+/* Neighbouring rows have the same kind and namespace, so one warning covers them all. */
+static void
+note_encrypted(struct review *r, size_t row, const json_t *value, char last[TEXT_BYTES])
+{
+    const struct kube_key *key = &r->objects[row].key;
+    const char *name = text_of(member(value, "encrypted", "key"));
+    char text[TEXT_BYTES];
+
+    snprintf(text, sizeof text,
+             "%.*s are encrypted, so their owners were not checked; the API server still "
+             "needs the %s key%s%s",
+             SHOWN(key->plural), text_of(member(value, "encrypted", "provider")),
+             name[0] != '\0' ? " " : "", name);
+    if (strcmp(text, last) != 0)
+        warn(r, row, "%s", text);
+    memcpy(last, text, sizeof text);
+}
+
+static void
+note_place(struct review *r, size_t row)
+{
+    const struct kube_key *key = &r->objects[row].key;
+
+    if (key->name_space.len > 0)
+        refer(r, NAMESPACE, row, make_key(r, "namespaces/%.*s", SHOWN(key->name_space)),
+              NULL);
+    if (key->resource == NULL && key->group.len > 0)
+        refer(r, DEFINITION, row,
+              make_key(r, DEFINITIONS "%.*s.%.*s", SHOWN(key->plural), SHOWN(key->group)),
+              NULL);
+}
+
+static void
+note_rows(struct review *r)
+{
+    char encrypted[TEXT_BYTES] = "";
+
+    for (size_t i = 0; i < r->n; i++) {
+        const struct t4_row *row = &r->rows[i];
+        struct object *o = &r->objects[i];
+        json_t *value = NULL;
+        t4_status status = T4_OK;
+        bool whole;
+
+        /* Nothing depends on an Event, and there may be thousands. */
+        if (!kube_parse_key(r->plugin, row->key, &o->key) || is_kind(o, "Event"))
+            continue;
+        whole = is_kind(o, "Service") || is_kind(o, "PersistentVolumeClaim");
+        if (row->version > 0)
+            status = decode(r, row, whole, &value);
+        if (status == T4_E_NOTFOUND)
+            continue;
+        refer(r, SELF, i, make_key(r, "%.*s", SHOWN(kube_after(row->key, r->prefix.len))),
+              NULL);
+        if (row->version > 0)
+            note_place(r, i);
+        if (status != T4_OK)
+            warn(r, i, "its value cannot be decoded, so it was not checked");
+        else if (is_encrypted(value))
+            note_encrypted(r, i, value, encrypted);
+        else if (value != NULL)
+            note_value(r, i, value);
+        json_decref(value);
+    }
+}
+
+/* --- where owners are stored -------------------------------------------------------- */
+
+static void
+group_of(const json_t *owner, char group[TEXT_BYTES])
+{
+    const char *version = text_at(owner, "apiVersion"), *slash = strchr(version, '/');
+
+    snprintf(group, TEXT_BYTES, "%.*s", slash != NULL ? (int)(slash - version) : 0,
+             version);
+}
+
+static char *
+owner_key(struct review *r, const struct reference *to, const char *directory,
+          bool is_namespaced)
+{
+    struct t4_slice name_space = r->objects[to->row].key.name_space;
+    const char *name = text_at(to->owner, "name");
+
+    return is_namespaced ? make_key(r, "%s/%.*s/%s", directory, SHOWN(name_space), name)
+                         : make_key(r, "%s/%s", directory, name);
+}
+
+/* Definitions are large, so we decode only those of the groups that we need. */
+static t4_status
+note_definition(void *arg, const struct t4_row *row)
+{
+    struct review *r = arg;
+    struct t4_slice group = kube_after(row->key, r->prefix.len + strlen(DEFINITIONS)),
+                    plural;
+    json_t *kinds = NULL, *value;
+    char text[TEXT_BYTES];
+
+    if (kube_cut(&group, '.', &plural)) {
+        snprintf(text, sizeof text, "%.*s", SHOWN(group));
+        kinds = json_object_get(r->kinds, text);
+    }
+    if (kinds == NULL)
+        return T4_OK;
+    if (kube_is_encrypted(row->value))
+        return T4_E_UNSUPPORTED;
+    if (decode(r, row, true, &value) != T4_OK)
+        return T4_E_CORRUPT;
+    snprintf(text, sizeof text, "%.*s/%.*s", SHOWN(group), SHOWN(plural));
+    put(r, kinds, text_at(member(value, "spec", "names"), "kind"),
+        json_pack("[ob]", json_string_nocheck(text),
+                  has_text(member(value, "spec", "scope"), "Namespaced")));
+    json_decref(value);
+    return T4_OK;
+}
+
+static bool
+is_unlocated(const struct reference *to)
+{
+    return to->relation == OWNER && to->key == NULL && to->owner_row == NONE;
+}
+
+static void
+locate_owners(struct review *r)
+{
+    struct reference *end = r->references + r->n_references;
+    t4_status status = T4_OK;
+    char group[TEXT_BYTES];
+
+    for (struct reference *to = r->references; to < end; to++) {
+        const json_t *row = json_object_get(r->uids, text_at(to->owner, "uid"));
+        const struct kube_resource *resource;
+
+        if (to->relation != OWNER)
+            continue;
+        group_of(to->owner, group);
+        if (row != NULL)
+            to->owner_row = (size_t)json_integer_value(row);
+        else if ((resource = kube_resource_of(
+                      kube_slice(group), kube_slice(text_at(to->owner, "kind")))) != NULL)
+            to->key = owner_key(r, to, resource->directory, resource->is_namespaced);
+        else
+            put(r, r->kinds, group, json_object());
+    }
+    if (json_object_size(r->kinds) > 0)
+        status = scan_directory(r, DEFINITIONS, note_definition, r);
+    for (struct reference *to = r->references; to < end; to++) {
+        const json_t *kind;
+
+        if (!is_unlocated(to))
+            continue;
+        group_of(to->owner, group);
+        kind = member(r->kinds, group, text_at(to->owner, "kind"));
+        if (kind != NULL)
+            to->key = owner_key(r, to, text_of(json_array_get(kind, 0)),
+                                json_is_true(json_array_get(kind, 1)));
+        else if (status != T4_OK)
+            warn_unchecked(r, to->row, OWNER, status);
+        else
+            warn(r, to->row,
+                 "the kind of its owner %s %s has no CustomResourceDefinition",
+                 text_at(to->owner, "kind"), text_at(to->owner, "name"));
+    }
+}
+
+/* --- comparing with the cluster ----------------------------------------------------- */
+
+/* In these functions, `now` is NULL if the object does not exist. */
+
+static void
+check_self(struct review *r, size_t row, const json_t *now)
+{
+    const char *uid = text_of(member(now, "metadata", "uid"));
+    const json_t *finalizers = member(now, "metadata", "finalizers");
+    struct object *o = &r->objects[row];
+
+    o->is_gone = now == NULL;
+    o->exists = now != NULL && strncmp(uid, o->uid, sizeof o->uid - 1) == 0;
+    if (r->rows[row].version == 0) {
+        if (json_array_size(finalizers) > 0)
+            warn(r, row, "the restore deletes it without waiting for its finalizer %s",
+                 text_of(json_array_get(finalizers, 0)));
+    } else if (now == NULL) {
+        if (o->warning_if_gone != NULL)
+            warn(r, row, "%s", o->warning_if_gone);
+    } else if (!o->exists && uid[0] != '\0' && o->uid[0] != '\0') {
+        warn(r, row,
+             "it replaces an object with another UID, whose dependents the garbage "
+             "collector may delete");
+    }
+    if (r->rows[row].version > 0 && is_deleting(now) && !o->is_deleting)
+        warn(r, row, "it is being deleted, and %s",
+             is_kind(o, "Namespace") || is_kind(o, "CustomResourceDefinition")
+                 ? "its controller may delete the restored objects again"
+                 : "what controllers have already removed does not come back with it");
+}
+
+static void
+check_volume(struct review *r, const struct reference *to, const json_t *now)
+{
+    const char *name = to->key + r->prefix.len + strlen("persistentvolumes/");
+    const json_t *claim = member(now, "spec", "claimRef");
+    const char *uid = text_at(claim, "uid");
+    const char *policy = text_of(member(now, "spec", "persistentVolumeReclaimPolicy"));
+
+    if (now == NULL)
+        warn(r, to->row,
+             "its PersistentVolume %s does not exist; the volume's data does not come "
+             "back",
+             name);
+    else if (is_encrypted(now))
+        warn_unchecked(r, to->row, VOLUME, T4_E_UNSUPPORTED);
+    else if (uid[0] != '\0' && strcmp(uid, r->objects[to->row].uid) != 0)
+        warn(r, to->row, "its PersistentVolume %s is now bound to another claim, %s/%s",
+             name, text_at(claim, "namespace"), text_at(claim, "name"));
+    else if (is_deleting(now))
+        warn(r, to->row, "its PersistentVolume %s is being deleted", name);
+    else if (!has_text(member(now, "status", "phase"), "Bound"))
+        warn(r, to->row, "its PersistentVolume %s has been released; %s", name,
+             strcmp(policy, "Retain") == 0
+                 ? "check that it is bound again"
+                 : "its reclaim policy is not Retain, so its data may be gone");
+}
+
+static void
+check_owner(struct review *r, struct reference *to, const json_t *now)
+{
+    if (now == NULL)
+        to->loss = "does not exist";
+    else if (is_encrypted(now))
+        warn_unchecked(r, to->row, OWNER, T4_E_UNSUPPORTED);
+    else if (!has_text(member(now, "metadata", "uid"), text_at(to->owner, "uid")))
+        to->loss = "now has another UID";
+    else if (is_deleting(now))
+        to->loss = "is being deleted";
+    r->objects[to->row].lost_owners += to->loss != NULL;
+}
+
+static void
+check_place(struct review *r, const struct reference *to, const json_t *now)
+{
+    const char *name = strrchr(to->key, '/') + 1;
+
+    if (now != NULL && !is_deleting(now))
+        return;
+    warn(r, to->row, "the %s %s %s",
+         to->relation == NAMESPACE ? "namespace" : "CustomResourceDefinition", name,
+         now != NULL ? "is being deleted, so its objects will be deleted again"
+         : to->relation == NAMESPACE
+             ? "does not exist, so its objects cannot be changed until it is restored too"
+             : "does not exist, so its objects are invisible until it is restored too");
+}
+
+struct lookup {
+    const struct review *review;
+    bool whole;
+    json_t *value;
+};
+
+static t4_status
+take_value(void *arg, const struct t4_row *row)
+{
+    struct lookup *l = arg;
+
+    return decode(l->review, row, l->whole, &l->value);
+}
+
+/* Finds what a key holds now or, for all relations but SELF, after the restore. */
+static t4_status
+look_up(const struct review *r, const struct reference *to, json_t **out)
+{
+    struct lookup l = {r, to->relation == VOLUME, NULL};
+    struct t4_slice key = kube_slice(to->key);
+    const struct t4_row *row = to->relation != SELF ? find_row(r, key) : NULL;
+    t4_status status = T4_OK;
+
+    if (row == NULL)
+        status = r->host->scan(r->host->arg, key, kube_slice(""), take_value, &l);
+    else if (row->version > 0)
+        status = take_value(&l, row);
+    *out = l.value;
+    return status;
+}
+
+/* References without a key come first. */
+static int
+compare_references(const void *left, const void *right)
+{
+    const struct reference *a = left, *b = right;
+    int order = strcmp(a->key != NULL ? a->key : "", b->key != NULL ? b->key : "");
+
+    if (order != 0)
+        return order;
+    if (a->relation != b->relation)
+        return a->relation < b->relation ? -1 : 1;
+    return (a->row > b->row) - (a->row < b->row);
+}
+
+static void
+check_references(struct review *r)
+{
+    const struct reference *previous = NULL;
+    t4_status status = T4_OK;
+    json_t *now = NULL;
+
+    qsort(r->references, r->n_references, sizeof *r->references, compare_references);
+    for (size_t i = 0; i < r->n_references; i++) {
+        struct reference *to = &r->references[i];
+        bool is_new;
+
+        if (to->key == NULL)
+            continue;
+        is_new = previous == NULL || previous->relation != to->relation ||
+                 strcmp(previous->key, to->key) != 0;
+        previous = to;
+        if (is_new) {
+            json_decref(now);
+            status = look_up(r, to, &now);
+        }
+        if (status != T4_OK)
+            warn_unchecked(r, to->row, to->relation, status);
+        else if (to->relation == SELF)
+            check_self(r, to->row, now);
+        else if (to->relation == OWNER)
+            check_owner(r, to, now);
+        else if (to->relation == VOLUME)
+            check_volume(r, to, now);
+        else if (is_new)
+            check_place(r, to, now);
+    }
+    json_decref(now);
+}
+
+/* The garbage collector spares an object that has another owner left. */
+static void
+warn_of_owners(const struct review *r)
+{
+    for (size_t i = 0; i < r->n_references; i++) {
+        const struct reference *to = &r->references[i];
+        const struct object *o = &r->objects[to->row];
+
+        if (to->loss != NULL)
+            warn(r, to->row, "its owner %s %s %s%s", text_at(to->owner, "kind"),
+                 text_at(to->owner, "name"), to->loss,
+                 o->lost_owners == o->owners
+                     ? ", so the garbage collector will delete it again"
+                     : "");
+    }
+}
+
+static void
+warn_if_wanted(struct review *r, const char *address, void *service)
+{
+    const json_t *row = json_object_get(r->addresses, address);
+
+    if (row == NULL)
+        return;
+    warn(r, (size_t)json_integer_value(row), "its %s is now used by Service %.*s",
+         address, SHOWN(*(const struct t4_slice *)service));
+    json_object_del(r->addresses, address); /* TCP and UDP may share a node port */
+}
+
+static t4_status
+check_service(void *arg, const struct t4_row *row)
+{
+    struct review *r = arg;
+    struct t4_slice name = kube_after(row->key, r->prefix.len + strlen(SERVICES));
+    json_t *value;
+
+    if (find_row(r, row->key) != NULL) /* the restore replaces it */
+        return T4_OK;
+    if (kube_is_encrypted(row->value))
+        return T4_E_UNSUPPORTED;
+    if (decode(r, row, true, &value) == T4_OK)
+        each_address(r, value, warn_if_wanted, &name);
+    json_decref(value);
+    return T4_OK;
+}
+
+static void
+check_addresses(struct review *r)
+{
+    const json_t *first = json_object_iter_value(json_object_iter(r->addresses));
+    size_t row = (size_t)json_integer_value(first);
+    t4_status status =
+        first != NULL ? scan_directory(r, SERVICES, check_service, r) : T4_OK;
+
+    if (status != T4_OK)
+        warn_unchecked(r, row, ADDRESS, status);
+}
+
+/* --- the order of the writes -------------------------------------------------------- */
+
+/*
+ * The garbage collector watches each kind separately, so even the objects of one transaction
+ * reach it in any order.  If it sees a Pod before its ReplicaSet, it checks the ReplicaSet's
+ * owners.  It remembers that the Deployment's UID was deleted, does not look again, and
+ * deletes the ReplicaSet.  So an owner that has owners needs an earlier stage.
+ */
+static bool
+follow_owner(struct review *r, const struct reference *to)
+{
+    struct t4_order *owner = &r->order[to->owner_row], *own = &r->order[to->row];
+    uint32_t stage = owner->stage + (r->objects[to->owner_row].owners > 0);
+
+    /* Families go last, so that a size limit rarely separates them. */
+    owner->rank += owner->rank == 0;
+    own->rank = 2;
+    if (stage <= own->stage || stage > STAGES_MAX)
+        return false;
+    own->stage = stage;
+    return true;
+}
+
+/*
+ * Until the namespace exists, controllers cannot create replacements for the dependents
+ * that they have not seen yet.
+ */
+static void
+order_writes(struct review *r)
+{
+    uint32_t stages = 0;
+
+    for (bool has_moved = true; has_moved;) {
+        has_moved = false;
+        for (size_t i = 0; i < r->n_references; i++) {
+            const struct reference *to = &r->references[i];
+
+            if (to->owner_row == NONE || r->objects[to->owner_row].exists)
+                continue;
+            has_moved |= follow_owner(r, to);
+            if (r->order[to->row].stage >= stages)
+                stages = r->order[to->row].stage + 1;
+        }
+    }
+    for (size_t i = 0; i < r->n; i++)
+        if (r->objects[i].is_gone && is_kind(&r->objects[i], "Namespace"))
+            r->order[i].stage = stages;
+}
+
+/* --- the role's function ------------------------------------------------------------ */
+
+static bool
+review_cluster(struct review *r)
+{
+    r->objects = calloc(r->n, sizeof *r->objects);
+    r->uids = json_object();
+    r->addresses = json_object();
+    r->kinds = json_object();
+    r->is_out_of_memory =
+        r->objects == NULL || r->uids == NULL || r->addresses == NULL || r->kinds == NULL;
+    if (!r->is_out_of_memory)
+        note_rows(r);
+    if (!r->is_out_of_memory && r->n_references > 0) {
+        locate_owners(r);
+        check_references(r);
+        warn_of_owners(r);
+        check_addresses(r);
+        if (r->order != NULL)
+            order_writes(r);
+    }
+    for (size_t i = 0; i < r->n_references; i++) {
+        free(r->references[i].key);
+        json_decref(r->references[i].owner);
+    }
+    free(r->references);
+    free(r->objects);
+    json_decref(r->uids);
+    json_decref(r->addresses);
+    json_decref(r->kinds);
+    return !r->is_out_of_memory;
+}
+
+t4_status
+kube_review(void *plugin, struct t4_call *call, const struct t4_review *host)
+{
+    const struct kubernetes *k = plugin;
+    size_t next = 0;
+
+    (void)call;
+    for (size_t i = 0; i < k->n_prefixes; i++) {
+        struct review r = {.plugin = k, .host = host, .prefix = k->prefixes[i]};
+        size_t first;
+
+        while (next < host->n_rows && kube_compare(host->rows[next].key, r.prefix) < 0)
+            next++;
+        first = next;
+        while (next < host->n_rows && kube_begins(host->rows[next].key, r.prefix))
+            next++;
+        if (next == first)
+            continue;
+        r.rows = host->rows + first;
+        r.order = host->order != NULL ? host->order + first : NULL;
+        r.n = next - first;
+        if (!review_cluster(&r))
+            return T4_E_NOMEM;
+    }
+    return T4_OK;
 }

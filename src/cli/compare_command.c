@@ -43,6 +43,7 @@ print_totals(const t4_report *r, bool json)
         jw_number(&out, "bytes_read", r->bytes_read);
         if (r->n_scripts > 0)
             travel_scripts_json(&out, r);
+        travel_objects_json(&out, r);
         jw_object_end(&out);
         print_json(&out);
         return;

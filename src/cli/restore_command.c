@@ -25,6 +25,7 @@ struct restore_flags {
     struct text_list keys;
     const char *from, *into, *prefix, *branch;
     bool in_place, deleted_only, with_users, keep_scripts, keep_revisions, dry_run, json;
+    struct decode_flags decode;
 };
 
 /* --- arguments ---------------------------------------------------------------------- */
@@ -108,8 +109,8 @@ time_of(t4_moment m, char text[WHEN_BYTES])
     return m.time_ms > 0 ? when_format((uint64_t)m.time_ms, text) : "the beginning";
 }
 
-static void
-moment_json(struct buffer *out, const char *name, t4_moment m)
+void
+travel_moment_json(struct buffer *out, const char *name, t4_moment m)
 {
     jw_object(out, name);
     jw_number(out, "revision", m.revision);
@@ -126,8 +127,8 @@ period_json(struct buffer *out, const t4_period *p)
 
     jw_object(out, NULL);
     jw_text(out, "kind", kinds[(uint64_t)p->kind <= T4_PERIOD_RESTORING ? p->kind : 0]);
-    moment_json(out, "first", p->first);
-    moment_json(out, "last", p->last);
+    travel_moment_json(out, "first", p->first);
+    travel_moment_json(out, "last", p->last);
     if (p->kind == T4_PERIOD_MARK) {
         json_bytes_append(out, "text", slice_str(p->text));
         json_bytes_append(out, "user", p->user);
@@ -166,14 +167,14 @@ print_period(const struct target *t, const char *branch, const t4_period *p)
 static void
 print_result(const struct invocation *v, const t4_report *r)
 {
-    bool dry_run = ((const struct restore_flags *)v->flags)->dry_run;
+    const struct restore_flags *f = v->flags;
     char time[WHEN_BYTES];
 
     if (wants_json(v)) {
         struct buffer out = {0};
 
         jw_object(&out, NULL);
-        moment_json(&out, "at", r->at);
+        travel_moment_json(&out, "at", r->at);
         jw_number(&out, "previous_revision", r->before.revision);
         jw_number(&out, "revision", r->revision);
         travel_scripts_json(&out, r);
@@ -182,9 +183,14 @@ print_result(const struct invocation *v, const t4_report *r)
         return;
     }
     travel_print_scripts(r);
-    printf("%s revision %" PRId64 " (%s)", dry_run ? "Would restore" : "Restored",
+    printf("%s revision %" PRId64 " (%s)", f->dry_run ? "Would restore" : "Restored",
            r->at.revision, time_of(r->at, time));
-    if (r->revision > 0)
+    if (selects_objects(&f->decode) && moment_flags_given(&f->to) == 0)
+        printf(", the last before the deletion%s", r->revision > 0 ? "," : "");
+    if (r->n_transactions > 1)
+        printf(" in %zu transactions, from revision %" PRId64 " to %" PRId64,
+               r->n_transactions, r->transactions[0]->revision, r->revision);
+    else if (r->revision > 0)
         printf(" as revision %" PRId64, r->revision);
     putchar('\n');
 }
@@ -219,6 +225,44 @@ is_whole(const struct travel_request *q, const t4_report *r)
            (q->op == TRAVEL_RESTORE && !travel_restores_keys(q));
 }
 
+/* The longest prefix that all keys of the request's range have. */
+static const char *
+common_prefix(const struct invocation *v, const struct travel_request *q)
+{
+    struct t4_slice key = q->key, end = q->range_end;
+    char *prefix = pool_alloc(v->pool, key.len + 1);
+    size_t n = end.len == 0 ? key.len : 0;
+
+    while (n < key.len && n < end.len && key.data[n] == end.data[n])
+        n++;
+    if (n < key.len && n + 1 == end.len && key.data[n] + 1 == end.data[n])
+        n++;
+    return n > 0 ? memcpy(prefix, key.data, n) : prefix;
+}
+
+/* An undo reverses only one revision, so several take a restore of the same objects. */
+static void
+print_way_back(const struct travel_link *l, const struct target *t,
+               const struct travel_request *q, const char *branch, const t4_report *r)
+{
+    const struct decode_flags *f = &((const struct restore_flags *)l->v->flags)->decode;
+    const char *prefix = common_prefix(l->v, q);
+    struct buffer flags = {0};
+
+    buffer_append_text(&flags, "--in-place");
+    if (f->object != NULL)
+        buffer_printf(&flags, " --object=%s", shell_word(l->v, f->object));
+    if (f->name_space != NULL)
+        buffer_printf(&flags, " --namespace=%s", shell_word(l->v, f->name_space));
+    if (prefix[0] != '\0')
+        buffer_printf(&flags, " --prefix=%s", shell_word(l->v, prefix));
+    buffer_append(&flags, " --to", sizeof " --to");
+    printf(
+        "To undo this and later changes to these objects: %s\n",
+        target_restore_command(t, branch, (const char *)flags.data, r->target_revision));
+    buffer_free(&flags);
+}
+
 void
 travel_print_undo(struct travel_link *l, const struct travel_request *q,
                   const char *branch, const t4_report *r)
@@ -231,7 +275,9 @@ travel_print_undo(struct travel_link *l, const struct travel_request *q,
 
     fflush(stdout);
     fprintf(out, "Database: %s\n", target_name(&t, branch));
-    if (can_undo)
+    if (q->op == TRAVEL_RESTORE && r->n_transactions > 1)
+        print_way_back(l, &t, q, branch, r);
+    else if (can_undo)
         fprintf(out, "To undo this: %s\n",
                 target_restore_command(&t, branch, "--undo", r->revision));
     if (is_whole(q, r))
@@ -287,6 +333,8 @@ had_keys(struct travel_link *l, const struct travel_request *q, int64_t revision
                                   .at.revision = revision,
                                   .key = q->n_keys > 0 ? q->keys[0] : q->key,
                                   .range_end = q->range_end,
+                                  .object = q->object,
+                                  .name_space = q->name_space,
                                   .limit = 1,
                                   .keys_only = true};
     t4_report *r = NULL;
@@ -309,13 +357,18 @@ explain_no_change(struct travel_link *l, const struct travel_request *q,
             target_name(&t, q->branch));
     if (r->skipped > 0)
         fputs("the keys that differ cannot have their leases\n", out);
+    else if (travel_names_objects(q) && q->op == TRAVEL_RESTORE &&
+             !had_keys(l, q, r->at.revision))
+        fprintf(out, "nothing matched the selection at revision %" PRId64 "\n",
+                r->at.revision);
     else if ((f->prefix != NULL || f->keys.n > 0) && q->op == TRAVEL_RESTORE &&
              !had_keys(l, q, r->at.revision))
         fprintf(out, "nothing matched --%s=%s at revision %" PRId64 "\n",
                 f->prefix != NULL ? "prefix" : "only",
                 shell_word(l->v, f->prefix != NULL ? f->prefix : f->keys.text[0]),
                 r->at.revision);
-    else if (q->deleted_only)
+    else if (q->deleted_only ||
+             (q->op == TRAVEL_RESTORE && moment_flags_given(&f->to) == 0))
         fprintf(out, "no key of revision %" PRId64 " is missing\n", r->at.revision);
     else
         fprintf(out, "the keys are already as they were at revision %" PRId64 "\n",
@@ -354,13 +407,34 @@ print_undone(const struct travel_request *q, const t4_report *r)
              "its leases, modules and triggers.");
 }
 
+/* A list of objects never shows stored bytes, which may be secret. */
+static void
+print_objects(const struct travel_link *l, const struct travel_request *q, t4_report *r)
+{
+    t4_report rest;
+
+    travel_print_kinds(l, q, r);
+    rest = *r;
+    if (l->decoding.decoder == NULL) {
+        rest.n_changes = 0;
+        rest.more = r->conflicting > (int64_t)r->n_conflicts;
+    }
+    if (r->n_tallies > 0 && rest.n_changes + rest.n_conflicts > 0)
+        putchar('\n');
+    travel_print_changes(&rest, false, &l->decoding.own);
+}
+
 static int
 print_in_place(struct travel_link *l, const struct travel_request *q, t4_report *r)
 {
     bool has_changes = q->dry_run || !is_whole(q, r), json = wants_json(l->v);
 
-    if (has_changes)
-        travel_print_changes(r, json, NULL);
+    if (travel_names_objects(q) && !json)
+        print_objects(l, q, r);
+    else if (has_changes)
+        travel_print_changes(r, json, l->decoding.decoder);
+    if (!json)
+        travel_print_warnings(l, r);
     if (r->unresolved > 0)
         return refuse_conflicts(l->v, q);
     if (!is_whole(q, r) && r->count == 0) {
@@ -382,12 +456,17 @@ print_in_place(struct travel_link *l, const struct travel_request *q, t4_report 
 }
 
 static int
-in_place(struct invocation *v, const struct travel_request *q)
+in_place(struct invocation *v, struct travel_request *q)
 {
+    const struct restore_flags *f = v->flags;
     struct travel_link link = {.v = v};
     t4_report *r = NULL;
-    int status = travel_connect(&link);
+    int status = travel_decode(&link, &f->decode, q);
 
+    if (travel_names_objects(q))
+        q->max_bytes = TRAVEL_PAGE_MAX;
+    if (status == EXIT_OK)
+        status = travel_connect(&link);
     if (status == EXIT_OK)
         status = travel_ask_over(&link, q, &r);
     if (status == EXIT_OK)
@@ -483,13 +562,22 @@ read_moment(const struct invocation *v, struct travel_request *q)
     return EXIT_OK;
 }
 
+static bool
+is_partial(const struct restore_flags *f)
+{
+    return f->prefix != NULL || f->keys.n > 0 || f->deleted_only ||
+           selects_objects(&f->decode);
+}
+
 /* These return what is wrong with the combination of flags, or NULL. */
 
 static const char *
 conflict_of_keys(const struct restore_flags *f, int copies)
 {
-    bool is_partial = f->prefix != NULL || f->keys.n > 0 || f->deleted_only;
-
+    if (selects_objects(&f->decode) && (copies > 0 || f->with_users || f->keys.n > 0))
+        return "--object and --namespace restore only objects, and only with --in-place";
+    if (f->decode.decode && copies > 0)
+        return "--decode shows changes, and a copy makes none";
     if (f->prefix != NULL && f->prefix[0] == '\0')
         return "--prefix is empty; to restore all keys, leave it out";
     if (f->prefix != NULL && (copies > 0 || f->with_users))
@@ -498,11 +586,11 @@ conflict_of_keys(const struct restore_flags *f, int copies)
         return "--only restores only the named keys, and only with --in-place";
     if (f->deleted_only && (copies > 0 || f->with_users))
         return "--deleted-only restores only keys, and only with --in-place";
-    if (f->keep_scripts && is_partial)
+    if (f->keep_scripts && is_partial(f))
         return "--keep-scripts is for the whole database; restoring keys changes no "
                "script";
-    return f->if_revision > 0 && !is_partial ? "--if-revision needs --prefix or --only"
-                                             : NULL;
+    return f->if_revision > 0 && !is_partial(f) ? "--if-revision needs --prefix or --only"
+                                                : NULL;
 }
 
 static const char *
@@ -517,24 +605,21 @@ conflict(const struct restore_flags *f, bool is_list, bool has_directory)
     if (is_list && (moments + targets > 0 || f->undo > 0))
         return "list takes no moment and no target";
     if (is_list)
-        return has_options || f->prefix != NULL || f->keys.n > 0 || f->deleted_only ||
-                       f->dry_run
+        return has_options || is_partial(f) || f->dry_run || f->decode.decode
                    ? "list takes only a source and --json"
                    : NULL;
     if (f->undo > 0)
         return moments + copies > 0 || has_options
                    ? "--undo reverses one change in place; it goes only with --prefix, "
-                     "--only, "
-                     "--deleted-only and --dry-run"
+                     "--only, --object, --namespace, --deleted-only and --dry-run"
                    : wrong;
-    if (moments > 1 || moments + copies == 0)
+    if (moments > 1 || (moments + copies == 0 && !selects_objects(&f->decode)))
         return "name one moment with --to=MOMENT, or one change with --undo=REVISION; t4 "
                "log "
                "lists the changes";
     if (wrong != NULL)
         return wrong;
-    if (targets == 0 && !f->dry_run &&
-        (f->prefix != NULL || f->keys.n > 0 || f->deleted_only))
+    if (targets == 0 && !f->dry_run && is_partial(f))
         return "this would change the live database: add --in-place, or --dry-run to "
                "look first";
     if (targets > 1 || (targets == 0 && !f->dry_run))
@@ -588,7 +673,8 @@ restore(struct invocation *v)
     if (is_list)
         return list(v, f->branch);
     travel_set_prefix(v, &q, f->prefix);
-    if (q.op == TRAVEL_RESTORE && f->deleted_only && !travel_names_keys(&q))
+    if (q.op == TRAVEL_RESTORE && f->deleted_only && !travel_names_keys(&q) &&
+        !selects_objects(&f->decode))
         travel_set_prefix(v, &q, "");
     return directory != NULL || f->into != NULL ? copy(v, &q, directory)
                                                 : in_place(v, &q);
@@ -620,6 +706,7 @@ static const struct flag restore_flags[] = {
          "restore only these keys, in one transaction"),
     FLAG(restore_flags, keys, "only", LIST, "KEY",
          "restore only this key; may be repeated"),
+    SELECT_FLAGS(restore_flags, decode),
     SWITCH(restore_flags, deleted_only, "deleted-only",
            "only bring back keys that are missing now, and leave all others alone"),
     FLAG(
@@ -634,6 +721,7 @@ static const struct flag restore_flags[] = {
     SWITCH(restore_flags, keep_revisions, "keep-revisions",
            "let a new database continue at the restored revision"),
     SWITCH(restore_flags, dry_run, "dry-run", "only show what would change"),
+    DECODE_FLAGS(restore_flags, decode, "name the objects, and show changes by field"),
     SWITCH(restore_flags, json, "json", "print JSON"),
     FLAGS_END,
 };
@@ -643,11 +731,13 @@ const struct command restore_command = {
     .what = "undo a change from t4 log (--undo=REVISION), or go back in time",
     .usage = "--undo=REVISION [--prefix=PREFIX] [--deleted-only]\n"
              "--to=MOMENT --in-place [--prefix=PREFIX] [--deleted-only]\n"
+             "[--to=MOMENT] --in-place [--object=KIND[/NAME]] [--namespace=NAME]\n"
              "[--to=MOMENT] --from=DIR|URL --data-dir=NEW|--into=URL\n"
              "list [--from=DIR|URL]",
     .text =
         "To get deleted keys back, find the revision of the deletion with t4 log, and\n"
         "give it to --undo. --to-time, --to-revision or --checkpoint may replace --to.\n"
+        "Without a moment, --object and --namespace bring back what was deleted last.\n"
         "Without --from, the command asks the running server.\n",
     .flags = restore_flags,
     .flags_bytes = sizeof(struct restore_flags),

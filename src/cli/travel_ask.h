@@ -94,6 +94,14 @@ bool travel_count_restored(struct travel_link *l, const char *branch, t4_report 
 /* Prints where a restore, a reset or a merge wrote, and the command that undoes it. */
 void travel_print_undo(struct travel_link *l, const struct travel_request *q,
                        const char *branch, const t4_report *r);
+void travel_moment_json(struct buffer *out, const char *name, t4_moment m);
+
+/* restored_objects.c: prints a table of a restore's objects by kind.  Sorts the tallies. */
+void travel_print_kinds(const struct travel_link *l, const struct travel_request *q,
+                        t4_report *r);
+void travel_print_warnings(const struct travel_link *l, const t4_report *r);
+/* Appends the members that only a report with objects or warnings has. */
+void travel_objects_json(struct buffer *out, const t4_report *r);
 
 /* compare_command.c: prints each change and conflict, and the totals.  `decoder` may be NULL. */
 void travel_print_changes(const t4_report *r, bool json, const struct decoder *decoder);

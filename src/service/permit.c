@@ -783,6 +783,20 @@ service_account_of(struct service *s, const struct caller *c)
     return account;
 }
 
+bool
+service_may_read(const struct service_request *r, struct t4_slice key,
+                 struct t4_slice range_end)
+{
+    struct inquiry q = {.service = r->service,
+                        .accounts = node_accounts(r->service->node),
+                        .running = true};
+    bool may =
+        identify(&q, r->caller) == ETCD_OK && has(&q, T4_ACCESS_READ, key, range_end);
+
+    accounts_unref(q.accounts);
+    return may;
+}
+
 void
 service_identify(struct service_request *r)
 {

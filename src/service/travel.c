@@ -76,6 +76,12 @@ admit_keys(void *arg, const struct t4_slice *keys, size_t n)
     return service_permit_again(r);
 }
 
+static bool
+may_read(void *arg, struct t4_slice key, struct t4_slice range_end)
+{
+    return service_may_read(arg, key, range_end);
+}
+
 static void
 describe(void *arg, struct evaluation *e, struct t4_caller *out)
 {
@@ -102,6 +108,7 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
                                .is_confined = r->caller != NULL,
                                .admit = admit,
                                .admit_keys = r->caller != NULL ? admit_keys : NULL,
+                               .may_read = may_read,
                                .is_abandoned = is_abandoned,
                                .describe = r->caller != NULL ? describe : NULL,
                                .arg = r,

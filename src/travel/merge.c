@@ -195,29 +195,37 @@ look_up_named_keys(struct plan *p, struct past_view_options o, struct error *err
         if ((i == 0 || !slice_equal(key[i], key[i - 1])) &&
             (status = past_get(view, key[i], &kv, error)) == T4_OK)
             plan_add(p, &(t4_difference){.key = key[i], .after = past_existing(&kv)});
-    p->report->bytes_read = (int64_t)past.bytes_read;
+    p->report->bytes_read += (int64_t)past.bytes_read;
     past_close(view);
     return status;
+}
+
+t4_status
+travel_restore_plan(struct plan *p, const struct past_database *d, struct error *error)
+{
+    const struct travel_request *q = p->request;
+    struct travel_comparison what = {travel_view_options(q, (t4_moment){0}),
+                                     travel_view_options(q, q->at), plan_add, p, false};
+    t4_status status;
+
+    what.before.database = what.after.database = *d;
+    status = q->n_keys > 0 ? look_up_named_keys(p, what.after, error)
+                           : travel_compare(p->context, &what, p->report, error);
+    return status == T4_OK ? plan_apply(p, q->branch, d, error) : status;
 }
 
 static t4_status
 restore_keys(const struct travel_context *c, const struct travel_request *q,
              t4_report *report, struct error *error)
 {
+    struct past_database database;
     struct plan plan;
-    struct travel_comparison what = {travel_view_options(q, (t4_moment){0}),
-                                     travel_view_options(q, q->at), plan_add, &plan,
-                                     false};
-    t4_status status = travel_open(c, q->branch, &what.before.database, error);
+    t4_status status = travel_open(c, q->branch, &database, error);
 
     plan_init(&plan, c, q, report);
-    what.after.database = what.before.database;
     if (status == T4_OK)
-        status = q->n_keys > 0 ? look_up_named_keys(&plan, what.after, error)
-                               : travel_compare(c, &what, report, error);
-    if (status == T4_OK)
-        status = plan_apply(&plan, q->branch, &what.before.database, error);
-    travel_close(&what.before.database);
+        status = travel_restore_plan(&plan, &database, error);
+    travel_close(&database);
     plan_free(&plan);
     return status;
 }
@@ -235,6 +243,8 @@ travel_restore(const struct travel_context *c, const struct travel_request *q,
     struct travel_leader leader;
     t4_status status;
 
+    if (travel_names_objects(q))
+        return travel_restore_objects(c, q, report, error);
     if (travel_restores_keys(q))
         return restore_keys(c, q, report, error);
     if (q->dry_run) {

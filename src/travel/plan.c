@@ -22,6 +22,7 @@
 #define ENTRY_MAX (UINT64_C(48) << 20)
 #define KEY_OVERHEAD 128u /* also bounds the number of keys */
 #define PROBE_ROUNDS_MAX 8u
+#define TALLIES_MAX 1000u
 
 struct item {
     t4_kv wanted, base;
@@ -29,6 +30,11 @@ struct item {
     int64_t seen; /* its mod_revision at if_revision; 0: it did not exist; -1: unknown */
     bool is_left_out; /* the triggers take care of it */
     bool is_doubtful; /* `base` cannot tell whether the target has changed it */
+
+    /* What the last comparison with the target found. */
+    t4_tally *tally;    /* of its kind, if it changes and a format knows it */
+    bool is_new;        /* the target lacks the key */
+    bool has_successor; /* the target has created it again, so it is not written */
 
     /* For the probes of an undo. */
     bool is_held_back; /* from the next run; after a probe, same as is_left_out */
@@ -49,14 +55,33 @@ struct target {
 
 /* --- making a plan ------------------------------------------------------------------ */
 
+/* A server with little memory has a smaller backlog, and must not die of a merge. */
+uint64_t
+plan_max_bytes(const struct travel_context *c)
+{
+    uint64_t share = c->node_options->backlog_bytes / 4;
+
+    return share < ENTRY_MAX ? share : ENTRY_MAX;
+}
+
+uint64_t
+plan_bytes(const t4_difference *d)
+{
+    /* The entry repeats the key for each lease that it joins or leaves. */
+    size_t copies = 1 + (d->after != NULL && d->after->lease != 0) +
+                    (d->before != NULL && d->before->lease != 0);
+
+    return copies * d->key.len + (d->after != NULL ? d->after->value.len : 0) +
+           KEY_OVERHEAD;
+}
+
 void
 plan_init(struct plan *p, const struct travel_context *c, const struct travel_request *q,
           t4_report *report)
 {
     *p = (struct plan){.context = c, .request = q, .report = report};
-    /* A server with little memory has a smaller backlog, and must not die of a merge. */
     p->max_base_bytes = c->node_options->backlog_bytes;
-    p->max_bytes = p->max_base_bytes / 4 < ENTRY_MAX ? p->max_base_bytes / 4 : ENTRY_MAX;
+    p->max_bytes = plan_max_bytes(c);
     p->root = owned_new(0, &p->memory);
 }
 
@@ -93,14 +118,11 @@ plan_add(void *plan, const t4_difference *d)
     struct item item = {.wanted = d->after != NULL ? *d->after : (t4_kv){.key = d->key},
                         .seen = -1};
     bool has_base = p->request->op == TRAVEL_MERGE && d->before != NULL;
-    /* The entry repeats the key for each lease that it joins or leaves. */
-    size_t copies =
-        1 + (item.wanted.lease != 0) + (d->before != NULL && d->before->lease != 0);
 
     if (p->request->deleted_only && (d->before != NULL || d->after == NULL))
         return true;
     p->keys++;
-    p->bytes += copies * d->key.len + item.wanted.value.len + KEY_OVERHEAD;
+    p->bytes += plan_bytes(d);
     p->base_bytes += has_base ? d->before->value.len : 0;
     if (p->bytes > p->max_bytes || p->base_bytes > p->max_base_bytes)
         return true; /* keep counting, so that the error has the whole size */
@@ -237,15 +259,89 @@ add_operation(struct plan *p, const t4_kv *kv)
     buffer_append(&p->operations, kv->version > 0 ? &put : &delete, sizeof put);
 }
 
+static const t4_report *
+earlier_report(const struct plan *p)
+{
+    static const t4_report none;
+
+    return p->step != NULL ? &p->step->earlier : &none;
+}
+
 static void
 forget_changes(struct plan *p)
 {
+    const t4_report *earlier = earlier_report(p);
     t4_report *r = p->report;
+    size_t n;
+    struct item *item = items(p, &n);
 
     buffer_clear(&p->operations);
-    r->count = r->created = r->updated = r->deleted = 0;
-    r->n_changes = 0;
-    r->more = !p->request->count_only && r->conflicting > (int64_t)r->n_conflicts;
+    r->count = earlier->count;
+    r->created = earlier->created;
+    r->updated = earlier->updated;
+    r->deleted = earlier->deleted;
+    r->n_changes = earlier->n_changes;
+    r->n_tallies = earlier->n_tallies;
+    r->more = earlier->more ||
+              (!p->request->count_only && r->conflicting > (int64_t)r->n_conflicts);
+    for (size_t i = 0; i < n; i++)
+        item[i].tally = NULL;
+}
+
+static void
+forget_conflicts(struct plan *p)
+{
+    const t4_report *earlier = earlier_report(p);
+    t4_report *r = p->report;
+
+    r->conflicting = earlier->conflicting;
+    r->skipped = earlier->skipped;
+    r->unresolved = earlier->unresolved;
+    r->n_conflicts = earlier->n_conflicts;
+}
+
+/* Returns NULL if no format knows the key.  The plan counts only when it is done. */
+static t4_tally *
+find_tally(struct plan *p, const t4_kv *kv)
+{
+    t4_report *r = p->report;
+    struct t4_name name;
+    const char *format =
+        formats_name(p->context->node_options->formats, kv->key, kv->value, &name);
+    t4_tally *t;
+
+    if (format == NULL)
+        return NULL;
+    for (size_t i = r->n_tallies; i-- > 0;) {
+        t = (t4_tally *)(uintptr_t)r->tallies[i];
+        if (slice_equal(t->kind, name.kind) && slice_equal(t->group, name.group) &&
+            slice_equal(t->format, slice_str(format)))
+            return t;
+    }
+    if (r->n_tallies == TALLIES_MAX)
+        return NULL;
+    t = travel_add_tally(r);
+    t->format = owned_copy(owned_of(r), slice_str(format));
+    t->kind = owned_copy(owned_of(r), name.kind);
+    t->group = owned_copy(owned_of(r), name.group);
+    return t;
+}
+
+static void
+note_change(struct plan *p, struct travel_page *changes, struct item *item,
+            const t4_difference *d)
+{
+    travel_note_change(changes, d);
+    item->is_new = d->before == NULL;
+    if (p->request->op != TRAVEL_MERGE)
+        item->tally = find_tally(p, d->after != NULL ? d->after : d->before);
+}
+
+static bool
+is_successor(const struct plan *p, const t4_kv *now, const t4_kv *wanted)
+{
+    return p->step != NULL && p->step->spares_successors && now->version > 0 &&
+           now->create_revision != wanted->create_revision;
 }
 
 /*
@@ -335,10 +431,11 @@ settle(struct plan *p, struct target *t, struct error *error)
     struct item *item = items(p, &n);
 
     if (!p->lists_effects) {
-        r->conflicting = r->skipped = r->unresolved = 0;
-        r->n_conflicts = 0;
+        forget_conflicts(p);
         forget_needed_leases(p);
     }
+    if (p->step != NULL)
+        changes.bytes = p->step->earlier_bytes;
     forget_changes(p);
     for (size_t i = 0; i < n; i++) {
         const t4_kv *wanted = &item[i].wanted;
@@ -349,15 +446,16 @@ settle(struct plan *p, struct target *t, struct error *error)
 
         if (status != T4_OK)
             return status;
-        item[i].is_written = false;
+        item[i].is_written = item[i].has_successor = false;
         if (past_same(&now, wanted) || item[i].is_held_back)
             continue;
         d.before = past_existing(&now);
         if (p->lists_effects) {
-            travel_note_change(&changes, &d);
+            note_change(p, &changes, &item[i], &d);
             continue;
         }
-        if (q->deleted_only && now.version > 0)
+        item[i].has_successor = is_successor(p, &now, wanted);
+        if (item[i].has_successor || (q->deleted_only && now.version > 0))
             continue;
         if (lease == NULL && !can_have_lease(p, t, &now, wanted->lease)) {
             r->skipped++;
@@ -365,7 +463,7 @@ settle(struct plan *p, struct target *t, struct error *error)
         }
         if (!resolve(&conflicts, &item[i], &now))
             continue;
-        travel_note_change(&changes, &d);
+        note_change(p, &changes, &item[i], &d);
         if (lease != NULL) {
             r->leases += !lease->is_needed;
             lease->is_needed = true;
@@ -374,6 +472,8 @@ settle(struct plan *p, struct target *t, struct error *error)
         add_operation(p, &written);
         item[i].is_written = true;
     }
+    if (p->step != NULL)
+        p->step->listed_bytes = changes.bytes;
     if (must_grant(p))
         buffer_clear(&p->operations);
     if (r->unresolved > 0 && !q->dry_run)
@@ -977,6 +1077,54 @@ find_seen(struct plan *p, const struct past_database *target, struct error *erro
     return status;
 }
 
+/* --- warnings and totals ------------------------------------------------------------- */
+
+static void
+review(struct plan *p, const struct past_database *target)
+{
+    const struct formats *formats = p->context->node_options->formats;
+    struct buffer rows = {0};
+    size_t n;
+    const struct item *item = items(p, &n);
+    struct t4_name name;
+
+    for (size_t i = 0; i < n; i++) {
+        struct t4_row row = travel_row(&item[i].wanted);
+
+        if (formats_name(formats, row.key, slice_of("", 0), &name) != NULL)
+            buffer_append(&rows, &row, sizeof row);
+    }
+    if (rows.len > 0)
+        travel_review(p->context, p->request, target, (void *)rows.data,
+                      rows.len / sizeof(struct t4_row), NULL, p->report);
+    buffer_free(&rows);
+}
+
+static void
+complete_report(struct plan *p)
+{
+    size_t n;
+    const struct item *item = items(p, &n);
+
+    for (size_t i = 0; i < n; i++) {
+        t4_tally *t = item[i].tally;
+
+        if (item[i].has_successor)
+            travel_warn(p->report, item[i].wanted.key,
+                        "it was created again during the restore, and stays as it is");
+        if (t == NULL)
+            continue;
+        t->count++;
+        t->created += item[i].is_new;
+        t->deleted += item[i].wanted.version == 0;
+        t->updated = t->count - t->created - t->deleted;
+    }
+    if (p->step == NULL && p->report->count == 0) {
+        p->report->n_warnings = 0;
+        p->report->warned = 0;
+    }
+}
+
 t4_status
 plan_apply(struct plan *p, const char *name, const struct past_database *target,
            struct error *error)
@@ -993,9 +1141,14 @@ plan_apply(struct plan *p, const char *name, const struct past_database *target,
         status = find_seen(p, target, error);
     if (status != T4_OK)
         return status;
-    if (p->request->dry_run && (c->node == NULL || !travel_is_own(c, target->store)) &&
-        (status = preview(p, target, error)) != T4_DONE)
-        return status;
-    hold(p, 2); /* it is encoded as a transaction */
-    return apply_through_node(p, name, target, error);
+    if (p->request->op != TRAVEL_MERGE && p->step == NULL)
+        review(p, target);
+    if (!p->request->dry_run || (c->node != NULL && travel_is_own(c, target->store)) ||
+        (status = preview(p, target, error)) == T4_DONE) {
+        hold(p, 2); /* it is encoded as a transaction */
+        status = apply_through_node(p, name, target, error);
+    }
+    if (status == T4_OK)
+        complete_report(p);
+    return status;
 }

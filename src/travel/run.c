@@ -94,7 +94,8 @@ check(const struct travel_request *q)
     if (q->op == TRAVEL_HISTORY && !travel_names_objects(q) &&
         (q->key.len == 0 || q->range_end.len > 0))
         return "a history needs exactly one key";
-    if (q->op == TRAVEL_RESTORE && members_set(q->at, q->at_mark) == 0)
+    if (q->op == TRAVEL_RESTORE && members_set(q->at, q->at_mark) == 0 &&
+        !travel_names_objects(q))
         return "a restore needs a revision, a time, a checkpoint or a mark";
     if (q->op == TRAVEL_UNDO && q->at.revision < 2)
         return "an undo needs the revision of a change, which is at least 2";

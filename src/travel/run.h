@@ -37,6 +37,8 @@ struct travel_context {
     enum etcd_error (*admit)(void *arg, struct evaluation *e);
     /* Adds the keys that an undo has found to what admit() checks, and checks them now. */
     enum etcd_error (*admit_keys)(void *arg, const struct t4_slice *keys, size_t n);
+    /* Only asks, and audits nothing.  Set it together with is_limited. */
+    bool (*may_read)(void *arg, struct t4_slice key, struct t4_slice range_end);
     /* True once nobody waits for the result.  Any thread.  May be NULL. */
     bool (*is_abandoned)(void *arg);
     /* Tells triggers who the caller is.  May be NULL. */

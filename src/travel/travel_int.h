@@ -58,6 +58,35 @@ travel_fn travel_checkpoint, travel_verify, travel_collect;
 /* reads.c, merge.c */
 travel_fn travel_read, travel_history, travel_diff, travel_merge, travel_restore;
 
+/* merge.c.  Completes an empty plan from its request's moment, and applies it. */
+struct plan;
+t4_status travel_restore_plan(struct plan *p, const struct past_database *d,
+                              struct error *error);
+
+/* objects.c */
+travel_fn travel_restore_objects;
+
+/* deletion.c.  Sets q->at to the moment before the selected objects' deletion began. */
+t4_status travel_find_deletion(const struct travel_context *c, struct travel_request *q,
+                               const struct past_database *d, t4_report *report,
+                               struct error *error);
+bool travel_is_deleting(const struct formats *formats, const t4_kv *kv);
+
+/* --- review.c ----------------------------------------------------------------------- */
+
+/* Adds the formats' warnings about sorted rows, and may overwrite those.  `order` may be NULL. */
+void travel_review(const struct travel_context *c, const struct travel_request *q,
+                   const struct past_database *d, struct t4_row *rows, size_t n,
+                   struct t4_order *order, t4_report *report);
+/* An empty key stands for the whole request. */
+void travel_warn(t4_report *r, struct t4_slice key, const char *text);
+/* Appends the name of the key's object.  False: it has none, and this appended the key. */
+bool travel_append_label(struct buffer *out, const struct formats *formats,
+                         struct t4_slice key, struct t4_name *name);
+bool travel_may_read(const struct travel_context *c, struct t4_slice key,
+                     struct t4_slice range_end);
+struct t4_row travel_row(const t4_kv *kv);
+
 /* --- databases.c -------------------------------------------------------------------- */
 
 struct branch_options travel_branch_options(const struct travel_context *c);
@@ -161,7 +190,6 @@ t4_status travel_compare(const struct travel_context *c,
 
 #define MERGE_ORIGIN "merge" /* the name in the origin of a merge's entry */
 
-struct plan;
 /*
  * [commit role] Encodes the record of merges that follows `stored`, or nothing if it stays.
  * `revision` is the target's.  False: the plan was made for another record.
@@ -176,6 +204,14 @@ struct ended_lease {
     bool is_needed;
 };
 
+/* For a plan that is one of several, which add up to one report. */
+struct plan_step {
+    t4_report earlier; /* a copy, from before this step */
+    int64_t earlier_bytes,
+        listed_bytes;       /* of the list of changes: before, and after it */
+    bool spares_successors; /* a key that was created again stays as it is */
+};
+
 struct plan {
     const struct travel_context *context;
     const struct travel_request *request;
@@ -186,7 +222,8 @@ struct plan {
     uint64_t keys, bytes, base_bytes;   /* including what was too much to keep */
     uint64_t max_bytes, max_base_bytes; /* to write, and of old values to remember */
     struct usage_holding held;
-    bool lists_effects; /* the items are what a dry run produced */
+    struct plan_step *step; /* may be NULL */
+    bool lists_effects;     /* the items are what a dry run produced */
     struct buffer
         ended_leases; /* an array, in the order of the ids as unsigned numbers */
     /* If only some keys come back, the old holder must not believe that it has them all. */
@@ -204,6 +241,9 @@ struct plan {
 void plan_init(struct plan *p, const struct travel_context *c,
                const struct travel_request *q, t4_report *report);
 past_difference_fn plan_add; /* takes a plan */
+/* What a change adds to a plan's size, and the limit of that size. */
+uint64_t plan_bytes(const t4_difference *d);
+uint64_t plan_max_bytes(const struct travel_context *c);
 /* Adds a key that is in conflict unless the target already has the wanted value. */
 void plan_add_conflict(struct plan *p, const t4_difference *d);
 /* Returns the planned keys, which belong to the report. */

@@ -75,6 +75,11 @@ int64_t past_forgotten_below(const struct past_view *v);
  */
 t4_status past_get(struct past_view *v, struct t4_slice key, t4_kv *out,
                    struct error *error);
+/*
+ * Limits past_next() to a range within the one that the view was opened with.  False: the
+ * view has already passed its start.
+ */
+bool past_narrow(struct past_view *v, struct t4_slice key, struct t4_slice range_end);
 /* Returns the next existing key, or DONE. */
 t4_status past_next(struct past_view *v, t4_kv *out, struct error *error);
 

@@ -213,6 +213,19 @@ past_get(struct past_view *v, struct t4_slice key, t4_kv *out, struct error *err
     return past_older(v, out, error);
 }
 
+bool
+past_narrow(struct past_view *v, struct t4_slice key, struct t4_slice range_end)
+{
+    uint8_t space = v->lo.data[0];
+
+    if (slice_compare(key, user_key(buffer_slice(&v->lo))) < 0)
+        return false;
+    buffer_clear(&v->lo);
+    buffer_clear(&v->hi);
+    past_bounds(space, key, range_end, &v->lo, &v->hi);
+    return true;
+}
+
 t4_status
 past_next(struct past_view *v, t4_kv *out, struct error *error)
 {

@@ -1,0 +1,352 @@
+/*
+ * deletion.c - finds the moment before the deletion of the selected objects began.
+ *
+ * A deletion may take several writes: a format marks the versions between the first one and
+ * the tombstone as T4_WRITE_DELETING.  Such a version would only be deleted again.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+
+#include "base/memory.h"
+#include "travel/travel_int.h"
+
+#define SERIES_GAP_MS 60000u /* deletions that are closer belong together */
+#define ROUNDS_MAX 8u
+#define SKIPS_MAX 8u
+#define NAME_A_MOMENT "to go back to an earlier state, name its moment with --to"
+
+struct finder {
+    const struct travel_context *context;
+    const struct travel_request *request;
+    const struct formats *formats;
+    const struct past_database *database;
+    t4_report *report;
+    struct past past;
+};
+
+bool
+travel_is_deleting(const struct formats *formats, const t4_kv *kv)
+{
+    struct t4_change change = {
+        .event = T4_ON_UPDATE, .cause = "", .key = kv->key, .value = kv->value};
+    struct t4_write write;
+
+    return formats_examine(formats, &change, T4_WRITE_DELETING, &write) &&
+           write.flags != 0;
+}
+
+/* --- one key ------------------------------------------------------------------------ */
+
+/* The last deletion of a key. */
+struct deletion {
+    const struct formats *formats;
+    int64_t began;   /* its first write; 0: the history has none */
+    int64_t created; /* of a version that came after it */
+    bool exists;     /* the key, at the start of the search */
+    bool is_under_way;
+    bool has_version; /* the history has the version before it */
+};
+
+static bool
+note_version(void *arg, const t4_difference *change)
+{
+    struct deletion *d = arg;
+
+    if (change->after == NULL || travel_is_deleting(d->formats, change->after)) {
+        d->is_under_way |= d->began == 0 && !d->exists && change->after != NULL;
+        d->began = change->revision;
+        return true;
+    }
+    d->has_version = d->began > 0;
+    if (!d->has_version) {
+        d->exists = true;
+        d->created = change->after->create_revision;
+    }
+    return false;
+}
+
+/* `from` is a revision, or 0 for the present. */
+static t4_status
+find_last(struct finder *f, struct t4_slice key, int64_t from, struct deletion *d,
+          struct error *error)
+{
+    struct past_view_options o = {
+        .database = *f->database, .moment.revision = from, .key = key};
+    t4_status status;
+    t4_moment at;
+
+    *d = (struct deletion){.formats = f->formats};
+    /* A key that exists may have millions of versions, so we skip to its creation. */
+    do {
+        d->created = 0;
+        status = past_history(&f->past, &o, &at, note_version, d, error);
+        o.moment.revision = d->created - 1;
+    } while (status == T4_OK && d->created > 1);
+    return status == T4_E_COMPACTED && d->exists ? T4_OK : status;
+}
+
+static t4_status
+check_deletion(const struct deletion *d, struct t4_slice label, bool is_namespace,
+               struct error *error)
+{
+    if (d->began == 0) {
+        error_set(error, T4_E_NOTFOUND,
+                  "%.*s %s, and the kept history has no deletion of it",
+                  SLICE_ARGS(label), d->exists ? "exists" : "does not exist");
+        return error_hint(error, d->exists
+                                     ? NAME_A_MOMENT
+                                     : "check its name and namespace; t4 restore list "
+                                       "shows how far back the history goes");
+    }
+    if (!d->has_version) {
+        error_set(error, T4_E_COMPACTED,
+                  "the deletion of %.*s began before the history that is kept",
+                  SLICE_ARGS(label));
+        return error_hint(error, "t4 restore list shows how far back the history goes");
+    }
+    if (!is_namespace || !d->is_under_way)
+        return T4_OK;
+    error_set(error, T4_E_PRECONDITION,
+              "%.*s is still being deleted, so restored objects would be deleted again",
+              SLICE_ARGS(label));
+    return error_hint(
+        error,
+        "wait until it is gone, and try again; if its deletion is stuck, add "
+        "--to=%" PRId64,
+        d->began - 1);
+}
+
+static t4_status
+find_for_key(struct finder *f, struct t4_slice key, int64_t *began, struct error *error)
+{
+    struct buffer label = {0};
+    struct deletion d;
+    struct t4_name name;
+    t4_status status = find_last(f, key, 0, &d, error);
+    bool is_namespace = travel_append_label(&label, f->formats, key, &name) &&
+                        (name.flags & T4_NAME_IS_NAMESPACE);
+
+    if (status == T4_OK)
+        status = check_deletion(&d, buffer_slice(&label), is_namespace, error);
+    if (status == T4_OK && is_namespace && f->request->object.len > 0)
+        travel_warn(
+            f->report, key,
+            "only the namespace itself is selected; to bring back its objects too, "
+            "use --namespace instead of --object");
+    *began = d.began;
+    buffer_free(&label);
+    return status;
+}
+
+/* Is exactly one key selected?  Its range may be wider, if the format has several prefixes. */
+static bool
+find_only_key(struct selection *s, struct buffer *key)
+{
+    struct t4_slice next, range_end;
+    struct buffer after = {0};
+    unsigned found = 0;
+
+    selection_range(s, &next, &range_end);
+    for (unsigned i = 0; i < SKIPS_MAX && found < 2 && next.len > 0; i++) {
+        if (!selection_has(s, next)) {
+            next = selection_skip(s, next);
+        } else if (found++ == 0) {
+            buffer_append_slice(key, next);
+            buffer_append_slice(&after, next);
+            buffer_append_u8(&after, 0);
+            next = buffer_slice(&after);
+        }
+    }
+    buffer_free(&after);
+    return found == 1 && next.len == 0;
+}
+
+/* Objects that went before their namespace stay deleted.  DONE: it has no key of its own. */
+static t4_status
+find_for_namespace(struct finder *f, int64_t *began, struct error *error)
+{
+    const struct travel_request *q = f->request;
+    struct t4_slice none = slice_of("", 0);
+    struct buffer object = {0}, key = {0};
+    struct selection *s;
+    t4_status status;
+
+    buffer_append_text(&object, "namespace/");
+    buffer_append_slice(&object, q->name_space);
+    /* The range may pick one of several namespaces of that name, or only some objects. */
+    if (selection_new(f->formats, buffer_slice(&object), none, q->key, q->range_end, &s,
+                      error) != T4_OK)
+        selection_new(f->formats, buffer_slice(&object), none, none, none, &s, error);
+    *error = (struct error){0};
+    if (s == NULL)
+        status = T4_DONE;
+    else if (!find_only_key(s, &key))
+        status = error_set(error, T4_E_INVALID,
+                           "several prefixes may have this namespace; choose one with "
+                           "--prefix");
+    else if (!travel_may_read(f->context, buffer_slice(&key), none))
+        status = error_set(error, T4_E_DENIED,
+                           "you may not read the namespace itself, so name a moment");
+    else
+        status = find_for_key(f, buffer_slice(&key), began, error);
+    selection_free(s);
+    buffer_free(&object);
+    buffer_free(&key);
+    return status;
+}
+
+/* --- many keys ---------------------------------------------------------------------- */
+
+/* Deletions without a long pause between them, such as those of one command. */
+struct series {
+    int64_t revision; /* of the first one; 0: there are none */
+    uint64_t first_ms, last_ms;
+};
+
+struct series_scan {
+    struct past_scan scan;
+    const struct finder *finder;
+    struct series found;
+
+    /* Of the current interval of the log. */
+    struct series last;
+    uint64_t start_ms;
+};
+
+static bool
+deletes(const struct finder *f, const struct mutation *m)
+{
+    return m->space == SPACE_KEYS && selection_has(f->request->selection, m->key) &&
+           ((m->flags & MUTATION_TOMBSTONE) ||
+            travel_is_deleting(f->formats, &(t4_kv){.key = m->key, .value = m->value}));
+}
+
+static bool
+note_entry(struct past_scan *scan, const struct entry *e, struct byte_reader *r)
+{
+    struct series_scan *s = container_of(scan, struct series_scan, scan);
+    struct mutation m;
+
+    if (s->start_ms == 0)
+        s->start_ms = e->time_ms;
+    for (uint32_t i = 0; i < e->mutations && entry_next(r, &m); i++) {
+        if (!deletes(s->finder, &m))
+            continue;
+        if (s->last.revision == 0 || e->time_ms > s->last.last_ms + SERIES_GAP_MS)
+            s->last = (struct series){.revision = e->revision, .first_ms = e->time_ms};
+        s->last.last_ms = e->time_ms;
+        break;
+    }
+    return true;
+}
+
+/* Intervals come newest first.  False: no earlier one can continue the series. */
+static bool
+end_interval(struct past_scan *scan)
+{
+    struct series_scan *s = container_of(scan, struct series_scan, scan);
+    uint64_t start_ms = s->start_ms;
+
+    if (s->last.revision > 0 && s->found.first_ms <= s->last.last_ms + SERIES_GAP_MS)
+        s->found = s->last;
+    else if (s->last.revision > 0)
+        return false;
+    s->last = (struct series){0};
+    s->start_ms = 0;
+    return start_ms == 0 || s->found.first_ms <= start_ms + SERIES_GAP_MS;
+}
+
+struct unfinished {
+    const struct formats *formats;
+    struct buffer key;
+};
+
+static bool
+note_unfinished(void *arg, const t4_difference *d)
+{
+    struct unfinished *u = arg;
+
+    if (d->after != NULL && travel_is_deleting(u->formats, d->after))
+        buffer_append_slice(&u->key, d->key);
+    return u->key.len == 0;
+}
+
+/*
+ * An object may wait long for its end.  Sets *earlier to the start of one deletion that was
+ * under way at the revision and has gone on since, or to 0.
+ */
+static t4_status
+find_unfinished(struct finder *f, int64_t revision, int64_t *earlier, struct error *error)
+{
+    struct unfinished u = {.formats = f->formats};
+    struct travel_comparison what = {
+        travel_view_options(f->request, (t4_moment){0}),
+        travel_view_options(f->request, (t4_moment){.revision = revision}),
+        note_unfinished, &u, false};
+    struct deletion d = {0};
+    t4_status status;
+
+    what.before.database = what.after.database = *f->database;
+    status = travel_compare(f->context, &what, f->report, error);
+    if (status == T4_OK && u.key.len > 0)
+        status = find_last(f, buffer_slice(&u.key), revision, &d, error);
+    *earlier = d.has_version ? d.began : 0;
+    buffer_free(&u.key);
+    return status;
+}
+
+static t4_status
+find_for_series(struct finder *f, int64_t *began, struct error *error)
+{
+    t4_status status = T4_OK;
+    int64_t until = 0;
+
+    *began = 0;
+    for (unsigned round = 0; status == T4_OK && round < ROUNDS_MAX; round++) {
+        struct series_scan s = {.scan = {.until.revision = until,
+                                         .entry = note_entry,
+                                         .interval_done = end_interval},
+                                .finder = f};
+
+        status = past_scan(&f->past, f->database, &s.scan, error);
+        if (status == T4_OK && s.found.revision == 0 && until == 0) {
+            if (s.scan.cut.revision > 0)
+                error_set(error, T4_E_NOTFOUND,
+                          "none of these objects was deleted after revision %" PRId64
+                          ", and the log before it is too long to search",
+                          s.scan.cut.revision);
+            else
+                error_set(error, T4_E_NOTFOUND,
+                          "the kept history has no deletion of these objects");
+            return error_hint(error, NAME_A_MOMENT);
+        }
+        *began = s.found.revision > 0 ? s.found.revision : until;
+        if (status == T4_OK)
+            status = find_unfinished(f, *began - 1, &until, error);
+        if (until == 0)
+            break;
+    }
+    return status;
+}
+
+t4_status
+travel_find_deletion(const struct travel_context *c, struct travel_request *q,
+                     const struct past_database *d, t4_report *report,
+                     struct error *error)
+{
+    struct finder f = {c, q, c->node_options->formats, d, report, travel_past(c)};
+    t4_status status = T4_DONE;
+    struct buffer key = {0};
+    int64_t began = 0;
+
+    if (q->object.len == 0)
+        status = find_for_namespace(&f, &began, error);
+    else if (find_only_key(q->selection, &key))
+        status = find_for_key(&f, buffer_slice(&key), &began, error);
+    if (status == T4_DONE)
+        status = find_for_series(&f, &began, error);
+    buffer_free(&key);
+    q->at = (t4_moment){.revision = began - 1};
+    return status;
+}

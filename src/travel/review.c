@@ -1,0 +1,204 @@
+/*
+ * review.c - lets the value formats warn about a restore, and shows them the present.
+ *
+ * Warnings are advice.  So a review that fails adds one more, and stops nothing.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "base/encode.h"
+#include "travel/travel_int.h"
+
+#define WARNINGS_MAX 1000u
+#define WARNINGS_BYTES (256u << 10)
+#define WARNING_BYTES 1024u
+#define SCANNED_BYTES (UINT64_C(512) << 20)
+#define ROW_BYTES 256u /* also bounds the number of rows */
+#define VIEWS_MAX 16u
+
+struct reviewer {
+    const struct travel_context *context;
+    t4_report *report;
+    struct past past;
+    struct past_view_options options;
+    struct past_view *view;
+    unsigned views;
+    uint64_t bytes;
+};
+
+/* --- warnings ----------------------------------------------------------------------- */
+
+bool
+travel_append_label(struct buffer *out, const struct formats *formats,
+                    struct t4_slice key, struct t4_name *name)
+{
+    bool is_known = formats_name(formats, key, slice_of("", 0), name) != NULL;
+
+    if (is_known)
+        formats_write_label(out, name);
+    else
+        buffer_append_slice(out, key);
+    return is_known;
+}
+
+static bool
+has_room(const t4_report *r)
+{
+    size_t bytes = 0;
+
+    if (r->warned != (int64_t)r->n_warnings || r->n_warnings == WARNINGS_MAX)
+        return false;
+    for (size_t i = 0; i < r->n_warnings; i++)
+        bytes += r->warnings[i]->key.len + strlen(r->warnings[i]->text);
+    return bytes < WARNINGS_BYTES;
+}
+
+/* The text may quote values, and must be one line of UTF-8 for the wire. */
+void
+travel_warn(t4_report *r, struct t4_slice key, const char *text)
+{
+    const uint8_t *p = (const uint8_t *)text, *end = p + strnlen(text, WARNING_BYTES);
+    bool is_listed = has_room(r);
+    struct buffer plain = {0};
+    t4_warning *w;
+
+    r->warned++;
+    if (!is_listed)
+        return;
+    while (p < end) {
+        size_t n = utf8_length(p, (size_t)(end - p));
+
+        if (n == 0 || utf8_is_control(p))
+            buffer_append_u8(&plain, '?');
+        else
+            buffer_append(&plain, p, n);
+        p += n > 0 ? n : 1;
+    }
+    buffer_append_u8(&plain, 0);
+    w = travel_add_warning(r);
+    w->key = owned_copy(owned_of(r), key);
+    w->text = travel_text(r, (const char *)plain.data);
+    buffer_free(&plain);
+}
+
+static void
+warn(void *arg, struct t4_slice key, const char *text)
+{
+    travel_warn(((struct reviewer *)arg)->report, key, text);
+}
+
+/* --- the present -------------------------------------------------------------------- */
+
+bool
+travel_may_read(const struct travel_context *c, struct t4_slice key,
+                struct t4_slice range_end)
+{
+    return !travel_is_limited(c) || c->may_read(c->arg, key, range_end);
+}
+
+struct t4_row
+travel_row(const t4_kv *kv)
+{
+    return (struct t4_row){kv->key,          kv->value,   kv->create_revision,
+                           kv->mod_revision, kv->version, kv->lease};
+}
+
+/* A view only moves forward, so going back takes a new one of the same moment. */
+static t4_status
+move_to(struct reviewer *r, struct t4_slice key, struct t4_slice range_end,
+        struct error *error)
+{
+    struct past_view *old = r->view;
+    t4_status status = T4_E_NOSPACE;
+
+    if (old != NULL && past_narrow(old, key, range_end))
+        return T4_OK;
+    r->view = NULL;
+    if (r->views++ < VIEWS_MAX)
+        status = past_open(&r->past, &r->options, &r->view, error);
+    past_close(old); /* only now, because the two share their runs */
+    if (status != T4_OK)
+        return status;
+    r->options.moment.revision = past_moment(r->view).revision;
+    past_narrow(r->view, key, range_end);
+    return T4_OK;
+}
+
+static t4_status
+scan(void *arg, struct t4_slice key, struct t4_slice range_end, t4_row_fn *visit,
+     void *visit_arg)
+{
+    struct reviewer *r = arg;
+    struct error error = {0};
+    t4_status status;
+    t4_kv kv;
+
+    if (key.len == 0 || key.len > KEY_BYTES_MAX || range_end.len > KEY_BYTES_MAX + 1)
+        return T4_E_INVALID;
+    if (!travel_may_read(r->context, key, range_end))
+        return T4_E_DENIED;
+    r->bytes += ROW_BYTES;
+    status = r->bytes > SCANNED_BYTES ? T4_E_NOSPACE : move_to(r, key, range_end, &error);
+    while (status == T4_OK && (status = past_next(r->view, &kv, &error)) == T4_OK) {
+        struct t4_row row = travel_row(&kv);
+
+        r->bytes += kv.key.len + kv.value.len + ROW_BYTES;
+        status = r->bytes > SCANNED_BYTES ? T4_E_NOSPACE : visit(visit_arg, &row);
+    }
+    return status == T4_DONE ? T4_OK : status;
+}
+
+/* Named keys are planned without a look at the present. */
+static t4_status
+drop_unchanged(struct reviewer *r, bool deleted_only, struct t4_row *rows, size_t *n,
+               struct error *error)
+{
+    t4_status status = T4_OK;
+    size_t kept = 0;
+
+    for (size_t i = 0; i < *n && status == T4_OK; i++) {
+        t4_kv now, wanted = {.value = rows[i].value,
+                             .version = rows[i].version,
+                             .lease = rows[i].lease};
+
+        status = move_to(r, rows[i].key, slice_of("", 0), error);
+        if (status == T4_OK)
+            status = past_get(r->view, rows[i].key, &now, error);
+        if (status == T4_OK && !past_same(&now, &wanted) &&
+            !(deleted_only && now.version > 0))
+            rows[kept++] = rows[i];
+    }
+    *n = kept;
+    return status;
+}
+
+void
+travel_review(const struct travel_context *c, const struct travel_request *q,
+              const struct past_database *d, struct t4_row *rows, size_t n,
+              struct t4_order *order, t4_report *report)
+{
+    struct reviewer r = {.context = c,
+                         .report = report,
+                         .past = travel_past(c),
+                         .options = {.database = *d, .is_for_lookups = true}};
+    struct t4_review review = {.size = sizeof review,
+                               .rows = rows,
+                               .n_rows = n,
+                               .arg = &r,
+                               .scan = scan,
+                               .warn = warn,
+                               .order = order};
+    struct error error = {0};
+    t4_status status = T4_OK;
+
+    ASSERT(order == NULL || q->n_keys == 0);
+    r.past.refusal = &(const struct usage_refusal *){NULL}; /* it is not the request's */
+    if (q->n_keys > 0)
+        status = drop_unchanged(&r, q->deleted_only, rows, &review.n_rows, &error);
+    if (status == T4_OK && review.n_rows > 0)
+        status = formats_review(c->node_options->formats, &review, &error);
+    if (status != T4_OK)
+        travel_warn(report, slice_of("", 0),
+                    "the restored objects could not be checked against the present");
+    report->bytes_read += (int64_t)r.past.bytes_read;
+    past_close(r.view);
+}
