@@ -173,6 +173,44 @@ kv_history(lua_State *L)
     return 1;
 }
 
+static void
+push_json(lua_State *L, struct t4_slice json, unsigned options)
+{
+    if (json.len == 0)
+        lua_pushnil(L);
+    else if (!json_push_decoded(L, json, options))
+        sandbox_error(L, "the value format returned %s", lua_tostring(L, -1));
+}
+
+/* Arguments: row, options. */
+static int
+kv_decode(lua_State *L)
+{
+    enum { SHOW_SECRETS = 3, EXACT, KEY, VALUE, MOD };
+    struct t4_slice name = {0}, value = {0};
+    struct t4_row row = {.version = 1};
+
+    if (lua_isnoneornil(L, 1)) { /* as kv.get returns for a missing key */
+        lua_pushnil(L);
+        return 1;
+    }
+    if (!lua_istable(L, 1))
+        sandbox_error(L, "the row must be a table, got %s", luaL_typename(L, 1));
+    unpack_options(L, 2, (const char *const[]){"show_secrets", "exact", NULL});
+    push_field(L, 1, "key");
+    push_field(L, 1, "value");
+    push_field(L, 1, "mod");
+    row.key = check_bytes(L, KEY, "the row's key");
+    row.value = check_bytes(L, VALUE, "the row's value");
+    row.mod_revision = check_count(L, MOD, "the row's mod");
+    /* Nothing can interrupt a format, so its work is paid for in advance. */
+    HOST(L, HOST_FUEL + row.key.len / 16 + 2 * row.value.len, decode, &row,
+         lua_toboolean(L, SHOW_SECRETS) ? T4_RENDER_SECRETS : 0, &name, &value);
+    push_json(L, value, lua_toboolean(L, EXACT) ? JSON_EXACT : 0);
+    push_json(L, name, 0);
+    return 2;
+}
+
 /* Arguments: from, to. */
 static struct t4_scan
 check_range(lua_State *L)
@@ -239,14 +277,31 @@ push_page(lua_State *L, struct t4_scan scan, int after)
     return n;
 }
 
-/* Arguments: from, to, options.  Leaves the option `after` at index 3. */
+/* An empty name would select more than the script meant. */
+static struct t4_slice
+check_selector(lua_State *L, int i, const char *what)
+{
+    struct t4_slice name =
+        lua_isnil(L, i) ? (struct t4_slice){0} : check_bytes(L, i, what);
+
+    if (name.len == 0 && !lua_isnil(L, i))
+        sandbox_error(L, "%s must not be empty", what);
+    if (name.len > 0 && !T4_HAS(host_run(L)->host, decode))
+        sandbox_error(L, "this server is too old for the option %s", what);
+    return name;
+}
+
+/*
+ * Arguments: from, to, options.  Leaves the options `after`, `object` and `namespace` at the
+ * indexes 3 to 5.
+ */
 static struct t4_scan
 check_scan(lua_State *L)
 {
-    static const char *const options[] = {"after",     "limit", "order",
-                                          "keys_only", "rev",   NULL};
+    static const char *const options[] = {"after", "object",    "namespace", "limit",
+                                          "order", "keys_only", "rev",       NULL};
     static const char *const orders[] = {"asc", "desc", NULL};
-    enum { AFTER = 4, LIMIT, ORDER, KEYS_ONLY, REV };
+    enum { AFTER = 4, OBJECT, NAMESPACE, LIMIT, ORDER, KEYS_ONLY, REV };
     struct t4_scan scan = check_range(L);
 
     unpack_options(L, 3, options);
@@ -258,8 +313,10 @@ check_scan(lua_State *L)
         scan.flags |= T4_SCAN_KEYS_ONLY;
     if (!lua_isnil(L, AFTER))
         check_bytes(L, AFTER, "after");
-    lua_settop(L, AFTER);
-    lua_replace(L, 3);
+    scan.object = check_selector(L, OBJECT, "object");
+    scan.name_space = check_selector(L, NAMESPACE, "namespace");
+    lua_settop(L, NAMESPACE);
+    lua_remove(L, 3);
     return scan;
 }
 
@@ -284,10 +341,10 @@ struct cursor {
     int position, rows;  /* in the page */
 };
 
-/* Upvalues 1 and 2 keep the scan's strings alive. */
+/* Upvalues 1, 2, 4 and 5 keep the scan's strings alive. */
 #define LAST_KEY lua_upvalueindex(3)
-#define CURSOR lua_upvalueindex(4)
-#define PAGE lua_upvalueindex(5)
+#define CURSOR lua_upvalueindex(6)
+#define PAGE lua_upvalueindex(7)
 
 static int
 each_next(lua_State *L)
@@ -325,7 +382,7 @@ kv_each(lua_State *L)
     c.scan.limit = 0;
     memcpy(lua_newuserdata(L, sizeof c), &c, sizeof c);
     lua_pushnil(L);
-    lua_pushcclosure(L, each_next, 5);
+    lua_pushcclosure(L, each_next, 7);
     return 1;
 }
 
@@ -597,6 +654,7 @@ kv_open(lua_State *L)
         {"kv.value", kv_value, .most = 2, .has_options = true},
         {"kv.exists", kv_exists, .most = 2, .has_options = true},
         {"kv.history", kv_history, .most = 2, .has_options = true},
+        {"kv.decode", kv_decode, .most = 2, .has_options = true},
         {"kv.range", kv_range, .most = 3, .has_options = true},
         {"kv.prefix", kv_prefix, .most = 2, .has_options = true},
         {"kv.each", kv_each, .most = 2, .has_options = true},

@@ -32,7 +32,8 @@ FROZEN = ("t4_slice", "t4_host", "t4_option", "t4_value", "t4_values", "t4_op", 
           "t4_identity",
           "t4_row", "t4_scan", "t4_caller", "t4_script_host", "t4_trigger", "t4_change",
           "t4_script_limits", "t4_compile", "t4_run", "t4_outcome", "t4_vm_options",
-          "t4_language_ops", "t4_put", "t4_object_info", "t4_store_open", "t4_object_ops")
+          "t4_language_ops", "t4_put", "t4_object_info", "t4_store_open", "t4_object_ops",
+          "t4_name", "t4_write", "t4_selector", "t4_order", "t4_review", "t4_format_ops")
 
 
 def read(path):

@@ -7,9 +7,11 @@
  */
 #include <dirent.h>
 #include <errno.h>
+#include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/encode.h"
 #include "base/env/env.h"
 #include "base/env/text.h"
 #include "base/memory.h"
@@ -23,7 +25,7 @@
 #define MAX_LINE 65536
 
 struct plugin_flags {
-    const char *plugin_dir, *dir;
+    const char *plugin_dir, *dir, *samples;
     struct text_list settings;
     int64_t rounds, seed;
     bool allow_refused_keys;
@@ -256,6 +258,54 @@ check_named(const struct invocation *v, struct check_options *options)
     return status;
 }
 
+/* A missing member is empty, as in protobuf's JSON. */
+static bool
+read_bytes(struct pool *pool, const json_t *text, struct t4_slice *out)
+{
+    struct buffer bytes = {0};
+    bool is_valid =
+        text == NULL || (json_is_string(text) &&
+                         base64_decode(&bytes, slice_str(json_string_value(text))));
+    void *copy = pool_alloc(pool, bytes.len + 1);
+
+    if (bytes.len > 0)
+        memcpy(copy, bytes.data, bytes.len);
+    *out = slice_of(copy, bytes.len);
+    buffer_free(&bytes);
+    return is_valid;
+}
+
+static t4_status
+read_samples(struct pool *pool, const char *path, struct check_options *options,
+             struct error *error)
+{
+    struct buffer text = {0};
+    t4_status status = text_read_file(path, path, &text, error);
+    json_t *all =
+        status == T4_OK ? json_loadb((const char *)text.data, text.len, 0, NULL) : NULL;
+    const json_t *kvs = json_object_get(all, "kvs");
+    size_t n = json_array_size(kvs);
+    struct t4_row *rows = pool_alloc(pool, (n + 1) * sizeof *rows);
+    bool is_valid = n > 0;
+
+    for (size_t i = 0; i < n && is_valid; i++) {
+        const json_t *kv = json_array_get(kvs, i);
+
+        rows[i] = (struct t4_row){.create_revision = 2, .mod_revision = 2, .version = 1};
+        is_valid = read_bytes(pool, json_object_get(kv, "key"), &rows[i].key) &&
+                   read_bytes(pool, json_object_get(kv, "value"), &rows[i].value) &&
+                   rows[i].key.len > 0;
+    }
+    json_decref(all);
+    buffer_free(&text);
+    options->samples = rows;
+    options->n_samples = n;
+    if (status != T4_OK || is_valid)
+        return status;
+    error_set(error, T4_E_INVALID, "%s is not a list of keys and values", path);
+    return error_hint(error, "make it with t4 get --prefix --write-out=json PREFIX");
+}
+
 static int
 check(struct invocation *v)
 {
@@ -280,6 +330,9 @@ check(struct invocation *v)
     for (size_t i = 0; i < w->settings.n; i++)
         if (read_setting(v->pool, w->settings.text[i], &settings[i], &error) != T4_OK)
             return complain(v, &error, EXIT_USAGE);
+    if (w->samples != NULL &&
+        read_samples(v->pool, w->samples, &options, &error) != T4_OK)
+        return complain(v, &error, EXIT_USAGE);
     if (!flag_given(v, "seed")) {
         env->random(env->state, &options.seed, sizeof options.seed);
         options.seed >>= 33;
@@ -327,6 +380,8 @@ static const struct flag check_flags[] = {
          "seed for random histories and permissions; by default a new one is chosen and "
          "printed",
          .valid = "0 or more"),
+    FLAG(plugin_flags, samples, "samples", PATH, "FILE",
+         "keys and values for a value format, as t4 get --write-out=json prints them"),
     SWITCH(
         plugin_flags, allow_refused_keys, "allow-refused-keys",
         "an object store may refuse awkward keys, such as an \"a\" beside an \"a/b\", as "
@@ -343,7 +398,7 @@ static const struct command check_command = {
             "run under a random prefix t4-check-.../ and clean up afterwards.\n\n"
             "Give a plugin by its NAME or FILE (./name.so). The checks cover its "
             "descriptor,\n"
-            "its exported symbols, its auth roles, and its storage engines.\n"
+            "its exported symbols, its auth roles, value formats and storage engines.\n"
             "The NAME memory means the built-in engine.\n\n"
             "Prints one TAP line per rule. The exit status is 1 if any rule fails.\n",
     .flags = check_flags,

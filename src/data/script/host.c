@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "data/script/script_int.h"
 #include "format/wire/fields.h"
+#include "plugin/formats/formats.h"
 
 #define DEFAULT_KEYS 100000u       /* reads= and writes= */
 #define KEY_MEMORY_MAX (64u << 20) /* for the read set, and for the keys of one scan */
@@ -173,6 +174,8 @@ struct collector {
     uint32_t flags; /* T4_SCAN_* */
     bool hidden;    /* the script will not see the revisions */
     size_t limit, n;
+    struct selection *selection; /* may be NULL */
+    struct t4_slice skip_to;     /* where to go on after a key that is not selected */
 };
 
 static struct collector
@@ -180,7 +183,7 @@ collector_of(struct t4_session *s, uint32_t flags, bool hidden)
 {
     buffer_clear(&s->rows);
     buffer_clear(&s->keys);
-    return (struct collector){s, flags, hidden, SIZE_MAX, 0};
+    return (struct collector){s, flags, hidden, .limit = SIZE_MAX};
 }
 
 static bool
@@ -191,6 +194,10 @@ collect(void *arg, const struct key_value *kv)
 
     if (!count_read(s))
         return false;
+    if (!selection_has(c->selection, kv->key)) {
+        c->skip_to = selection_skip(c->selection, kv->key);
+        return false;
+    }
     if (!(c->flags & T4_SCAN_COUNT_ONLY)) {
         struct t4_row row = {.key = kv->key};
 
@@ -227,9 +234,26 @@ reverse(struct t4_row *rows, size_t n)
     }
 }
 
+static bool
+collect_range(struct collector *c, struct t4_slice from, struct t4_slice to,
+              int64_t revision)
+{
+    struct t4_session *s = c->session;
+    struct buffer next = {0};
+
+    while (check_read(s, txn_scan(s->work->txn, from, to, revision, collect, c)) &&
+           c->skip_to.len > 0) {
+        key_assign(&next, c->skip_to);
+        from = buffer_slice(&next);
+        c->skip_to = NOTHING;
+    }
+    buffer_free(&next);
+    return s->error == ETCD_OK;
+}
+
 static t4_status
-host_scan(struct t4_session *s, const struct t4_scan *q, const struct t4_row **out,
-          size_t *n)
+scan_selected(struct t4_session *s, const struct t4_scan *q, struct selection *selection,
+              const struct t4_row **out, size_t *n)
 {
     struct collector c = collector_of(s, q->flags, false);
     bool has_rows = !(q->flags & T4_SCAN_COUNT_ONLY);
@@ -239,9 +263,11 @@ host_scan(struct t4_session *s, const struct t4_scan *q, const struct t4_row **o
     struct t4_row *rows;
 
     c.limit = descending ? SIZE_MAX : limit; /* the engines only walk forward */
+    c.selection = selection;
+    if (selection != NULL)
+        selection_range(selection, &from, &to);
     if (!reach(s, T4_ACCESS_READ, from, to, q->revision) ||
-        !check_read(s, txn_scan(s->work->txn, from, to, q->revision, collect, &c)) ||
-        (c.n == 0 && !count_read(s)))
+        !collect_range(&c, from, to, q->revision) || (c.n == 0 && !count_read(s)))
         return status_of(s);
     rows = collected(s);
     if (descending)
@@ -256,6 +282,51 @@ host_scan(struct t4_session *s, const struct t4_scan *q, const struct t4_row **o
         *out = rows;
     *n = c.n < limit ? c.n : limit;
     return T4_OK;
+}
+
+static t4_status
+host_scan(struct t4_session *s, const struct t4_scan *q, const struct t4_row **out,
+          size_t *n)
+{
+    struct selection *selection;
+    struct error error;
+    t4_status status = T4_OK;
+
+    /* A plugin for ABI 1.3 passes a shorter struct. */
+    if (q->size < sizeof *q || q->object.len + q->name_space.len == 0)
+        return scan_selected(s, q, NULL, out, n);
+    *n = 0;
+    error = (struct error){0};
+    if (selection_new(s->work->runtime->options.formats, q->object, q->name_space,
+                      NOTHING, NOTHING, &selection, &error) != T4_OK) {
+        REFUSE(s, CODE_INVALID_ARGUMENT, "%s", error.message);
+        return status_of(s);
+    }
+    if (selection_narrow(selection, q->key, q->range_end))
+        status = scan_selected(s, q, selection, out, n);
+    selection_free(selection);
+    return status;
+}
+
+static t4_status
+host_decode(struct t4_session *s, const struct t4_row *row, uint32_t flags,
+            struct t4_slice *name, struct t4_slice *value)
+{
+    const struct formats *formats = s->work->runtime->options.formats;
+    struct t4_name parts;
+    const char *format = formats_name(formats, row->key, row->value, &parts);
+    size_t length;
+
+    buffer_clear(&s->keys);
+    if (format != NULL)
+        formats_write_name(&s->keys, NULL, format, &parts);
+    length = s->keys.len;
+    formats_render(formats, row, flags, &s->keys, NULL);
+    buffer_append_u8(&s->keys, 0);
+    *name = slice_of(s->keys.data, length);
+    *value = slice_of(s->keys.data + length, s->keys.len - 1 - length);
+    hold_keys(s);
+    return status_of(s);
 }
 
 static t4_status
@@ -678,4 +749,5 @@ const struct t4_script_host script_host = {
     .revision_token = host_revision_token,
     .caller = host_caller,
     .log = host_log,
+    .decode = host_decode,
 };

@@ -218,10 +218,13 @@ check_plugin(const char *name, const struct check_options *o)
     for (unsigned i = 0; i < s->n_roles; i++) {
         b.engine_name = s->roles[i].kind == T4_ROLE_ENGINE ? s->roles[i].name : NULL;
         b.auth_name = s->roles[i].kind == T4_ROLE_AUTH ? s->roles[i].name : NULL;
+        b.format_name = s->roles[i].kind == T4_ROLE_FORMAT ? s->roles[i].name : NULL;
         if (b.engine_name != NULL)
             check_engine(&b);
         if (b.auth_name != NULL)
             check_auth(&b);
+        if (b.format_name != NULL)
+            check_format(&b);
     }
     return shared_done(s);
 }

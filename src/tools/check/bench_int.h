@@ -1,5 +1,5 @@
 /*
- * bench_int.h - a storage engine or an auth plugin under test.
+ * bench_int.h - a storage engine, an auth plugin or a value format under test.
  *
  * Each part runs in a process of its own, which loads the plugin again.  So an engine
  * that crashes, hangs or leaks fails only that part.  Calls go through src/plugin/engine, as the
@@ -44,8 +44,9 @@ struct shared {
 struct bench {
     struct shared *shared;
     struct check *check;
-    const char *plugin_name;               /* NULL: the built-in engine */
-    const char *engine_name, *auth_name;   /* the role under test; the other is NULL */
+    const char *plugin_name; /* NULL: the built-in engine */
+    const char *engine_name, *auth_name,
+        *format_name;                      /* of the role under test, or NULL */
     const struct plugin_setting *settings; /* of this plugin, without its name */
     size_t n_settings;
     char scratch[PATH_MAX - 64]; /* a folder for this part only */
@@ -135,6 +136,8 @@ bool bench_load_auth(struct bench *b);
 void bench_in_threads(struct bench *b, void (*fn)(struct bench *, void *), void *arg);
 void auth_passwords(struct bench *b); /* auth_passwords.c */
 void auth_rights(struct bench *b);    /* auth_rights.c */
+
+void check_format(struct bench *b); /* format.c */
 
 /* --- processes (bench.c) ------------------------------------------------------------ */
 

@@ -25,12 +25,14 @@ struct check_options {
     const char *dir;         /* for the files of storage engines; NULL: TMPDIR or /tmp */
     uint64_t seed;           /* of an engine's history */
     bool allow_refused_keys; /* a store may refuse unusual keys with an error */
+    const struct t4_row *samples; /* for value formats */
+    size_t n_samples;
 };
 
 /*
  * They check an object store by its URL, a plugin by its name (its descriptor, its
- * storage engines and auth roles), or the built-in engine.  They return true when every
- * check passed.  The first works below a random prefix "t4-check-.../" of the object
+ * storage engines, auth roles and value formats), or the built-in engine.  They return
+ * true when every check passed.  The first works below a random prefix "t4-check-.../" of the object
  * store, which is empty again at the end.  The other two work in a folder t4-check-...,
  * which they remove.  They also fork, so the caller must be the only thread.
  */

@@ -16,10 +16,12 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "plugin/formats/formats.h"
 
 struct testbed {
     char *dir;
     struct env env;
+    struct formats *formats;
     struct node *node;
     struct service *service; /* validates requests */
     struct node_request request;
@@ -89,6 +91,7 @@ open_node(struct testbed *t, const char *plugin_dir, struct error *error)
     o.env = &t->env;
     o.data_dir = t->dir;
     o.plugin_dir = plugin_dir;
+    o.formats = t->formats;
     o.fatal = fatal;
     o.fatal_arg = t;
     o.wal.segment_bytes = 1 << 20;
@@ -120,7 +123,10 @@ testbed_open(const char *plugin_dir, struct testbed **out, struct error *error)
     t->dir = dir;
     sem_init(&t->answered, 0, 0);
     elapsed_ms = 0;
-    status = open_node(t, plugin_dir, error);
+    status =
+        formats_load(plugin_dir, getenv("T4_VALUE_FORMATS"), NULL, 0, &t->formats, error);
+    if (status == T4_OK)
+        status = open_node(t, plugin_dir, error);
     if (status != T4_OK) {
         testbed_close(t);
         return status;
@@ -143,6 +149,7 @@ testbed_close(struct testbed *t)
         service_free(t->service);
         node_close(t->node);
     }
+    formats_free(t->formats);
     env_remove_tree(t->dir);
     sem_destroy(&t->answered);
     mem_free(t->dir);

@@ -1,0 +1,26 @@
+# Builds dotenv.so with the installed header of t4, and checks it.
+#
+#   make
+#   make check
+#
+# Where t4 was installed with another --prefix: PKG_CONFIG_PATH=PREFIX/lib/pkgconfig make
+# Without an installed t4: make T4_CFLAGS=-I/path/to/t4/src/include T4=/path/to/t4/build/t4 check
+#
+# SPDX-License-Identifier: Apache-2.0
+CC = cc
+CFLAGS = -O2 -g -Wall -Wextra
+PKG_CONFIG = pkg-config
+T4_CFLAGS = $(shell $(PKG_CONFIG) --cflags t4)
+T4 = $(shell $(PKG_CONFIG) --variable=prefix t4)/bin/t4
+
+dotenv.so: dotenv.c
+	$(CC) -std=c11 -D_GNU_SOURCE $(CFLAGS) -fPIC -fvisibility=hidden $(T4_CFLAGS) -shared \
+		-o $@ dotenv.c
+
+check: dotenv.so
+	$(T4) plugin check --samples=samples.json ./dotenv.so
+
+clean:
+	rm -f dotenv.so
+
+.PHONY: check clean
