@@ -25,6 +25,7 @@ const GROUPS = [
   [
     page("Durability", "d"),
     page("Members", "m"),
+    page("Contents", "n", { scoped: true }),
     page("Traffic", "t"),
     page("Usage", "u", { role: "t4:monitor" }),
     page("Log", "l", { role: "root" }),

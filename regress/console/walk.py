@@ -60,6 +60,7 @@ def looks(ui, shop):
              "members": ("members", {}, "/stock/sku"), "log": ("log", {}, "starting"),
              "settings": ("settings", {"match": "store"}, "Loaded plugins"), "scripts": ("scripts", {}, "cleanup/stock"),
              "marks": ("marks", {}, "deploy 4.12.0"), "traffic": ("traffic", {}, "median latency"),
+             "contents": ("contents", {}, "/stock/"),
              "access": ("access", {"user": "tom", "op": "write", "key": FLAG}, "Yes.")}
     ui.page.evaluate(pathlib.Path(TOOLS, "node_modules", "axe-core", "axe.min.js").read_text())
     for device, size in (("phone", PHONE), ("desktop", DESKTOP)):

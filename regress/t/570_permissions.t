@@ -82,6 +82,7 @@ RULES = [
     *plain("root", "Branch/Diff", key=b"d", before_branch="other"),
     ("Branch/Revisions", "r", RANGES + [(b"", b"", False)], span),
     ("Branch/Activity", "r", RANGES + [(b"", b"", False)], span),
+    ("Branch/Contents", "r", RANGES + [(b"", b"", False)], span),
     ("Branch/Restore", "rw", RANGES + [(b"", b"", False)], span),
     ("Branch/Restore", "rw", KEYS, lambda k, e: {"keys": [b"d", k]}),
     ("Branch/Undo", "rw", RANGES, span),

@@ -28,6 +28,7 @@ VALUE = "<script>alert(2)</script>"
 PAGES = [("c", "changes", KEY_SHOWN), ("b", "branches", "There is nothing to merge"), ("w", "watch", "Live"),
          ("d", "durability", "The only copy is on this disk"), ("m", "members", "alpha (this server)"),
          ("r", "marks", "before <b>"), ("t", "traffic", "p99 latency"), ("u", "usage", "root"),
+         ("n", "contents", "without their old versions"),
          ("l", "log", "--node-id=alpha"), ("e", "settings", "rbac.bcrypt_cost=***"),
          ("s", "scripts", "function answer()"), ("a", "access", "a password"), ("k", "keys", VALUE)]
 

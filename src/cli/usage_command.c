@@ -366,7 +366,8 @@ static const struct command revoke_command = {
 
 const struct command usage_command = {
     .name = "usage",
-    .what = "see who uses what, and stop a client",
-    .subcommand = (const struct command *const[]){&list_command, &disconnect_command,
-                                                  &revoke_command, NULL},
+    .what = "see who uses what and what fills the database, or stop a client",
+    .subcommand =
+        (const struct command *const[]){&list_command, &usage_keys_command,
+                                        &disconnect_command, &revoke_command, NULL},
 };

@@ -11,6 +11,7 @@
 #include "data/txn/page.h"
 #include "node/node_int.h"
 #include "node/quotas.h"
+#include "node/sample.h"
 
 /* What a transaction may take for each of max_keys, as a range may. */
 #define BRIEF_STEPS_PER_KEY 10u
@@ -80,6 +81,25 @@ node_prefix_bytes(struct node *n, struct t4_slice prefix, int64_t *bytes)
     mvcc_read_end(&reader);
     buffer_free(&ikey);
     return etcd_read_error(status);
+}
+
+enum etcd_error
+node_sample(struct node *n, struct t4_slice key, struct t4_slice range_end,
+            struct mvcc_sample *s, int64_t *revision)
+{
+    struct range_request range = {.key = key, .range_end = range_end};
+    struct response_header header;
+    struct mvcc_reader reader;
+    struct published now;
+    enum etcd_error error = begin_filled(n, &range, NULL, &now, &header, &reader);
+    t4_status status;
+
+    if (error != ETCD_OK)
+        return error;
+    *revision = now.revision;
+    status = mvcc_sample(&reader, key, range_end, now.revision, s);
+    mvcc_read_end(&reader);
+    return status == T4_E_CANCELLED ? ETCD_STOPPED : etcd_read_error(status);
 }
 
 static enum etcd_error

@@ -23,6 +23,7 @@ static travel_fn *const operations[] = {
 
     [TRAVEL_REVISIONS] = travel_revisions,
     [TRAVEL_ACTIVITY] = travel_activity,
+    [TRAVEL_CONTENTS] = travel_contents,
     [TRAVEL_MARK] = travel_mark,
     [TRAVEL_UNMARK] = travel_unmark,
 

@@ -105,6 +105,7 @@ const struct method methods[] = {
     BRANCH("/t4.v1.Branch/Unfork", UNFORK, unfork),
     BRANCH("/t4.v1.Branch/Revisions", REVISIONS, revisions),
     BRANCH("/t4.v1.Branch/Activity", ACTIVITY, activity),
+    BRANCH("/t4.v1.Branch/Contents", CONTENTS, contents),
     BRANCH("/t4.v1.Branch/Mark", MARK, mark),
     BRANCH("/t4.v1.Branch/Checkpoint", CHECKPOINT, branch),
     BRANCH("/t4.v1.Branch/Verify", VERIFY, verify),

@@ -207,9 +207,10 @@ static t4_status
 engine_version(const struct mvcc_walk *w, struct version *v)
 {
     if (w->heads_only && w->engine_value.len >= LARGE_VALUE) {
-        /* Its key exists, and was created no later than this. */
+        /* Its key exists, and was created no later than this.  The value has only a size. */
         *v = (struct version){.stamp = w->engine_stamp,
-                              .create_revision = (int64_t)w->engine_stamp};
+                              .create_revision = (int64_t)w->engine_stamp,
+                              .value.len = w->engine_value.len};
         return T4_OK;
     }
     v->stamp = w->engine_stamp;
