@@ -114,31 +114,6 @@ def snapshot(kube, client):
     return stored
 
 
-@contextlib.contextmanager
-def controllers(kube):
-    """Runs a controller manager, and gives a function that runs kubectl in the namespace shop."""
-    config, programs = os.path.join(kube.directory, "kubeconfig"), os.path.dirname(kube.binary)
-    with open(config, "w") as out:
-        json.dump({"apiVersion": "v1", "kind": "Config", "current-context": "t4",
-                   "clusters": [{"name": "t4", "cluster": {"server": kube.url, "certificate-authority": kube.certificate}}],
-                   "users": [{"name": "t4", "user": {"token": kube.token}}],
-                   "contexts": [{"name": "t4", "context": {"cluster": "t4", "user": "t4", "namespace": "shop"}}]}, out)
-
-    def kubectl(words, body=None):
-        return subprocess.run([programs + "/kubectl", "--kubeconfig", config, "--cache-dir", kube.directory, *words.split()],
-                              input=json.dumps(body), text=True, check=True, stdout=subprocess.PIPE).stdout
-
-    process = subprocess.Popen(
-        [programs + "/kube-controller-manager", "--kubeconfig", config, "--secure-port=0", "--leader-elect=false",
-         "--controllers=*,-persistentvolume-attach-detach-controller,-node-lifecycle-controller,-root-ca-certificate-publisher-controller",
-         "--flex-volume-plugin-dir", kube.directory + "/flex"], stderr=subprocess.DEVNULL)
-    try:
-        yield kubectl
-    finally:
-        process.kill()
-        process.wait()
-
-
 def make_history(kube, kubectl, client):
     """Does what kubevalues.history() describes."""
     def settled():
@@ -202,7 +177,7 @@ def every_kind():
         TAP.equal({each["kind"] for version in all_versions(kube) for each in resources(kube, version)[1]},
                   {each["kind"] for each in wanted}, "there is a sample of every kind that discovery lists")
         stored = snapshot(kube, client)
-        with controllers(kube) as kubectl:
+        with kubetest.controllers(kube) as kubectl:
             writes = make_history(kube, kubectl, client)
         return wanted, stored, snapshot(kube, client), writes
 

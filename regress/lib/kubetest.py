@@ -5,6 +5,7 @@ The program comes from T4_KUBE_APISERVER, or else from PATH.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import json
 import os
 import secrets
@@ -82,3 +83,28 @@ class ApiServer:
     def call(self, method, path, body=None):
         with self.open(method, path, body) as response:
             return json.load(response)
+
+
+@contextlib.contextmanager
+def controllers(kube):
+    """Runs a controller manager, and gives a function that runs kubectl in the namespace shop."""
+    config, programs = os.path.join(kube.directory, "kubeconfig"), os.path.dirname(kube.binary)
+    with open(config, "w") as out:
+        json.dump({"apiVersion": "v1", "kind": "Config", "current-context": "t4",
+                   "clusters": [{"name": "t4", "cluster": {"server": kube.url, "certificate-authority": kube.certificate}}],
+                   "users": [{"name": "t4", "user": {"token": kube.token}}],
+                   "contexts": [{"name": "t4", "context": {"cluster": "t4", "user": "t4", "namespace": "shop"}}]}, out)
+
+    def kubectl(words, body=None):
+        return subprocess.run([programs + "/kubectl", "--kubeconfig", config, "--cache-dir", kube.directory, *words.split()],
+                              input=json.dumps(body), text=True, check=True, stdout=subprocess.PIPE).stdout
+
+    process = subprocess.Popen(
+        [programs + "/kube-controller-manager", "--kubeconfig", config, "--secure-port=0", "--leader-elect=false",
+         "--controllers=*,-persistentvolume-attach-detach-controller,-node-lifecycle-controller,-root-ca-certificate-publisher-controller",
+         "--flex-volume-plugin-dir", kube.directory + "/flex"], stderr=subprocess.DEVNULL)
+    try:
+        yield kubectl
+    finally:
+        process.kill()
+        process.wait()
