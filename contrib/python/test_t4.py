@@ -4,6 +4,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import datetime
+import json
 import os
 import select
 import shutil
@@ -272,6 +273,23 @@ class DatabaseTest(unittest.TestCase):
         self.assertRaises(t4.FutureRevision, db.read_at, 1000)
         self.assertRaises(t4.Compacted, db.read_at, datetime.datetime(2001, 1, 1))
         self.assertRaises(ValueError, db.restore, then, key="")
+
+    def test_objects(self):
+        db, key = self.db, "/registry/example.com/widgets/%s/w"
+        for namespace, size in (("shop", 1), ("other", 1), ("shop", 2)):
+            db.put(key % namespace, json.dumps({
+                "apiVersion": "example.com/v1", "kind": "Widget", "spec": {"size": size},
+                "metadata": {"managedFields": [{"manager": "tool%d" % size}]}}))
+        db.put("/registry/leases/shop/leader", "")
+        widget = {"object": "widgets.example.com/w", "namespace": "shop"}
+        self.assertEqual(len(db.read_at(None, namespace="shop").kvs), 2)
+        self.assertEqual([d.revision for d in db.history(**widget).changes], [4, 2])
+        log = db.revisions(namespace="shop", skip_routine=True, with_managers=True, with_changes=True)
+        self.assertEqual([(r.manager, bool(r.changes[0].before)) for r in log.revisions],
+                         [(b"tool2", True), (b"tool1", False)])
+        self.assertEqual([(t.kind, t.changed) for t in log.tallies], [(b"Lease", 1)])
+        self.assertEqual([d.key.decode() for d in db.restore(2, **widget).changes], [key % "shop"])
+        self.assertRaises(ValueError, db.restore, 2, namespace="")
 
     def test_branches(self):
         db = self.db

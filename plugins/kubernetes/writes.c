@@ -1,14 +1,421 @@
 /*
- * writes.c - what a write means: whether it is routine, and which program made it.
+ * writes.c - tells whether a write is routine, and which field manager made it.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "kubernetes.h"
 
+#define LEADER_ANNOTATION "control-plane.alpha.kubernetes.io/leader"
+#define STEPS_MAX 200000 /* of the search for a manager, which compares lists pairwise */
+#define DEPTH_MAX 100
+
+static json_t *
+metadata(const json_t *object, const char *member)
+{
+    return json_object_get(json_object_get(object, "metadata"), member);
+}
+
+static bool
+contains(struct t4_slice value, const char *text)
+{
+    return value.len > 0 && memmem(value.data, value.len, text, strlen(text)) != NULL;
+}
+
+/* --- status updates in protobuf ----------------------------------------------------- */
+
+/* These are most writes of a busy cluster, so we compare them without decoding them. */
+
+enum { ENVELOPE_RAW = 2 };
+enum { OBJECT_METADATA = 1, OBJECT_STATUS = 3 }; /* of every kind that has a status */
+enum { METADATA_MANAGED_FIELDS = 17 };
+enum { MANAGED_SUBRESOURCE = 8 };
+
+static bool
+take_varint(struct t4_slice *rest, uint64_t *out)
+{
+    *out = 0;
+    for (size_t i = 0; i < rest->len && i < 10; i++) {
+        *out |= (uint64_t)(rest->data[i] & 0x7f) << (7 * i);
+        if (rest->data[i] < 0x80) {
+            *rest = kube_after(*rest, i + 1);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the field's number.  0: the end, or else *rest is not empty and is damaged. */
+static uint64_t
+take_field(struct t4_slice *rest, struct t4_slice *content)
+{
+    struct t4_slice s = *rest;
+    uint64_t tag, n;
+
+    if (!take_varint(&s, &tag) || tag < 8 || ((tag & 7) != 0 && (tag & 7) != 2))
+        return 0;
+    *content = s;
+    if (!take_varint(&s, &n) || ((tag & 7) == 2 && n > s.len))
+        return 0;
+    if ((tag & 7) == 2) {
+        *content = (struct t4_slice){s.data, (size_t)n};
+        s = kube_after(s, (size_t)n);
+    } else {
+        content->len -= s.len;
+    }
+    *rest = s;
+    return tag >> 3;
+}
+
+/* Takes the fields up to the next one with this number. */
+static bool
+find_field(struct t4_slice *rest, uint64_t number, struct t4_slice *content)
+{
+    uint64_t found;
+
+    while ((found = take_field(rest, content)) != 0 && found != number)
+        continue;
+    return found != 0;
+}
+
+static struct t4_slice
+field(struct t4_slice message, uint64_t number)
+{
+    struct t4_slice content;
+
+    return find_field(&message, number, &content) ? content : kube_slice("");
+}
+
+/* Bit n of `ignored` stands for field n. */
+static bool
+same_fields(struct t4_slice a, struct t4_slice b, uint32_t ignored)
+{
+    for (;;) {
+        struct t4_slice x, y;
+        uint64_t i, k;
+
+        while ((i = take_field(&a, &x)) != 0 && i < 32 && (ignored >> i & 1))
+            continue;
+        while ((k = take_field(&b, &y)) != 0 && k < 32 && (ignored >> k & 1))
+            continue;
+        if (i == 0 || k == 0)
+            return i == k && a.len + b.len == 0;
+        if (i != k || kube_compare(x, y) != 0)
+            return false;
+    }
+}
+
+/* Empty unless the value is protobuf. */
+static struct t4_slice
+message_of(struct t4_slice value)
+{
+    static const struct t4_slice magic = {(const uint8_t *)"k8s", 4};
+
+    return kube_begins(value, magic) ? field(kube_after(value, magic.len), ENVELOPE_RAW)
+                                     : kube_slice("");
+}
+
+static bool
+changes_only_status(struct t4_slice old, struct t4_slice new)
+{
+    struct t4_slice rest = field(new, OBJECT_METADATA), entry;
+    bool has_status = false; /* otherwise that field is something else */
+
+    while (!has_status && find_field(&rest, METADATA_MANAGED_FIELDS, &entry))
+        has_status = kube_is(field(entry, MANAGED_SUBRESOURCE), "status");
+    return has_status &&
+           same_fields(old, new, 1u << OBJECT_METADATA | 1u << OBJECT_STATUS) &&
+           same_fields(field(old, OBJECT_METADATA), field(new, OBJECT_METADATA),
+                       1u << METADATA_MANAGED_FIELDS);
+}
+
+/* --- routine writes ----------------------------------------------------------------- */
+
+static json_t *
+decode_without_heartbeats(const struct kubernetes *k, struct t4_slice key,
+                          struct t4_slice value)
+{
+    json_t *object;
+
+    if (kube_is_encrypted(value) ||
+        kube_decode(k, key, value, KUBE_NO_MANAGED_FIELDS, &object, NULL) != T4_OK)
+        return NULL;
+    json_object_del(object, "status");
+    json_object_del(metadata(object, "annotations"), LEADER_ANNOTATION);
+    return object;
+}
+
+static bool
+is_routine_update(const struct kubernetes *k, const struct t4_change *c)
+{
+    struct t4_slice message = message_of(c->value);
+    json_t *old, *new;
+    bool is_same;
+
+    if (!contains(c->value, LEADER_ANNOTATION)) {
+        if (message.len > 0)
+            return changes_only_status(message_of(c->old.value), message);
+        if (!contains(c->value, "status"))
+            return false;
+    }
+    old = decode_without_heartbeats(k, c->key, c->old.value);
+    new = decode_without_heartbeats(k, c->key, c->value);
+    is_same = json_equal(old, new);
+    json_decref(old);
+    json_decref(new);
+    return is_same;
+}
+
+static bool
+is_routine(const struct kubernetes *k, const struct t4_change *c,
+           const struct t4_name *name)
+{
+    /* Nobody misses one of these, so even their deletion is routine. */
+    if ((name->group.len == 0 || kube_is(name->group, "events.k8s.io")) &&
+        (kube_is(name->kind, "Event") || kube_is(name->kind, "MasterLease") ||
+         kube_is(name->kind, "PeerServerLease") || kube_is(name->kind, "Compaction")))
+        return true;
+    if (c->event == T4_ON_DELETE)
+        return false;
+    if (kube_is(name->kind, "Lease") && kube_is(name->group, "coordination.k8s.io"))
+        return true;
+    return c->event == T4_ON_UPDATE && c->old.version > 0 && is_routine_update(k, c);
+}
+
+/* --- field managers ----------------------------------------------------------------- */
+
+struct search {
+    const json_t *old, *new;
+    long steps; /* that are left */
+    int depth;
+};
+
+static bool
+may_go_on(struct search *s)
+{
+    if (s->depth > DEPTH_MAX)
+        s->steps = 0;
+    return --s->steps > 0;
+}
+
+static bool
+same_member(const json_t *a, const json_t *b, const char *member)
+{
+    const json_t *x = json_object_get(a, member), *y = json_object_get(b, member);
+
+    return x == y || json_equal(x, y);
+}
+
+/* Does the set of fields `a` have one that `b` lacks? */
+static bool
+has_more_fields(struct search *s, json_t *a, const json_t *b)
+{
+    const char *name;
+    json_t *below;
+    bool has_more = false;
+
+    s->depth++;
+    json_object_foreach(a, name, below)
+    {
+        const json_t *other = json_object_get(b, name);
+
+        /* "." appears when a field gets children, and says nothing new. */
+        if (!may_go_on(s) || (has_more = other != NULL ? has_more_fields(s, below, other)
+                                                       : strcmp(name, ".") != 0))
+            break;
+    }
+    s->depth--;
+    return has_more;
+}
+
+/* Only the writer gains an entry, a later time or fields.  Others can only lose fields. */
+static bool
+has_advanced(struct search *s, const json_t *entry)
+{
+    const json_t *entries = metadata(s->old, "managedFields");
+
+    for (size_t i = 0; i < json_array_size(entries) && may_go_on(s); i++) {
+        const json_t *was = json_array_get(entries, i);
+
+        if (same_member(was, entry, "manager") && same_member(was, entry, "operation") &&
+            same_member(was, entry, "subresource") &&
+            same_member(was, entry, "apiVersion"))
+            return !same_member(was, entry, "time") ||
+                   has_more_fields(s, json_object_get(entry, "fieldsV1"),
+                                   json_object_get(was, "fieldsV1"));
+    }
+    return true;
+}
+
+/* Finds the element that "k:{...}" names by some of its members, or "v:..." by its value. */
+static const json_t *
+find_element(struct search *s, const json_t *list, char how, json_t *id)
+{
+    for (size_t i = 0; i < json_array_size(list) && may_go_on(s); i++) {
+        const json_t *element = json_array_get(list, i);
+        bool matches = how == 'k' || json_equal(element, id);
+        const char *name;
+        json_t *value;
+
+        json_object_foreach(id, name, value)
+        {
+            matches = matches && may_go_on(s) &&
+                      json_equal(json_object_get(element, name), value);
+        }
+        if (matches)
+            return element;
+    }
+    return NULL;
+}
+
+/* Did the write add or change one of these fields? */
+static bool
+owns_a_change(struct search *s, json_t *fields, const json_t *old, const json_t *new)
+{
+    const char *name;
+    json_t *below;
+    bool owns = false;
+
+    if (new == NULL)
+        return false;
+    if (json_object_size(fields) == 0)
+        return !json_equal(old, new);
+    s->depth++;
+    json_object_foreach(fields, name, below)
+    {
+        json_t *id = NULL;
+
+        if (owns || !may_go_on(s))
+            break;
+        if (strncmp(name, "f:", 2) == 0)
+            owns = owns_a_change(s, below, json_object_get(old, name + 2),
+                                 json_object_get(new, name + 2));
+        else if ((strncmp(name, "k:", 2) == 0 || strncmp(name, "v:", 2) == 0) &&
+                 (id = json_loads(name + 2, JSON_DECODE_ANY, NULL)) != NULL)
+            owns = owns_a_change(s, below, find_element(s, old, name[0], id),
+                                 find_element(s, new, name[0], id));
+        json_decref(id);
+    }
+    s->depth--;
+    return owns;
+}
+
+/* A write sets the time of its entry, in whole seconds, unless it goes through /scale. */
+static bool
+has_latest_time(struct search *s, const json_t *entry)
+{
+    const json_t *entries = metadata(s->new, "managedFields");
+    struct t4_slice time = kube_string(json_object_get(entry, "time"));
+
+    for (size_t i = 0; time.len > 0 && i < json_array_size(entries) && may_go_on(s); i++)
+        if (kube_compare(kube_string(json_object_get(json_array_get(entries, i), "time")),
+                         time) > 0)
+            return false;
+    return true;
+}
+
+/* A second write within a second, or a second `kubectl scale`, leaves its entry as it was. */
+static bool
+explains_change(struct search *s, const json_t *entry)
+{
+    json_t *fields = json_object_get(entry, "fieldsV1");
+
+    return json_object_size(fields) > 0 && has_latest_time(s, entry) &&
+           owns_a_change(s, fields, s->old, s->new);
+}
+
+enum { ADVANCED = 1, EXPLAINS = 2 };
+
+/* Counts the managers that pass these tests, up to 2, and returns one of them in *name. */
+static int
+count_managers(struct search *s, int tests, struct t4_slice *name)
+{
+    const json_t *entries = metadata(s->new, "managedFields");
+    int n = 0;
+
+    for (size_t i = 0; i < json_array_size(entries) && n < 2 && may_go_on(s); i++) {
+        const json_t *entry = json_array_get(entries, i);
+        struct t4_slice manager = kube_string(json_object_get(entry, "manager"));
+
+        if ((n > 0 && kube_compare(manager, *name) == 0) ||
+            ((tests & ADVANCED) && !has_advanced(s, entry)) ||
+            ((tests & EXPLAINS) && !explains_change(s, entry)))
+            continue;
+        *name = manager;
+        n++;
+    }
+    return n;
+}
+
+/* `old` is NULL for a new object.  Empty: the manager cannot be known. */
+static struct t4_slice
+find_manager(const json_t *old, const json_t *new)
+{
+    struct search s = {old, new, STEPS_MAX, 0};
+    struct t4_slice name;
+    int n;
+
+    /* A request to delete has no manager, although it changes fields that others own. */
+    if (!same_member(json_object_get(old, "metadata"), json_object_get(new, "metadata"),
+                     "deletionTimestamp"))
+        return kube_slice("");
+    n = count_managers(&s, ADVANCED, &name);
+    /* The first apply also makes entries for the fields that nobody owned. */
+    if (n != 1 && old != NULL)
+        n = count_managers(&s, n == 0 ? EXPLAINS : ADVANCED | EXPLAINS, &name);
+    return n == 1 && s.steps > 0 ? name : kube_slice("");
+}
+
+static bool
+name_tool(const struct kubernetes *k, const struct t4_change *c, char *tool)
+{
+    json_t *old = NULL, *new = NULL;
+    struct t4_slice name = {0};
+    bool is_found;
+
+    if ((c->event == T4_ON_CREATE ||
+         (c->old.version > 0 &&
+          kube_decode(k, c->key, c->old.value, 0, &old, NULL) == T4_OK)) &&
+        kube_decode(k, c->key, c->value, 0, &new, NULL) == T4_OK)
+        name = find_manager(old, new);
+    is_found = name.len > 0 && name.len < T4_TOOL_MAX && !memchr(name.data, 0, name.len);
+    if (is_found) {
+        memcpy(tool, name.data, name.len);
+        tool[name.len] = '\0';
+    }
+    json_decref(old);
+    json_decref(new);
+    return is_found;
+}
+
+static bool
+is_deleting(const struct kubernetes *k, const struct t4_change *c)
+{
+    json_t *object;
+    bool has_begun;
+
+    if (kube_decode(k, c->key, c->value, KUBE_ONLY_METADATA | KUBE_NO_MANAGED_FIELDS,
+                    &object, NULL) != T4_OK)
+        return false;
+    has_begun = json_is_string(metadata(object, "deletionTimestamp"));
+    json_decref(object);
+    return has_begun;
+}
+
 t4_status
 kube_examine(void *plugin, const struct t4_change *change, uint32_t wanted,
              struct t4_write *out)
 {
-    (void)plugin, (void)change, (void)wanted, (void)out;
-    return T4_E_NOTFOUND;
+    struct t4_name name = {.size = sizeof name};
+
+    if (kube_name(plugin, change->key, kube_slice(""), &name) != T4_OK)
+        return T4_E_NOTFOUND;
+    if ((wanted & T4_WRITE_ROUTINE) && is_routine(plugin, change, &name))
+        out->flags |= T4_WRITE_ROUTINE;
+    if (change->event == T4_ON_DELETE)
+        return T4_OK;
+    if ((wanted & T4_WRITE_DELETING) && is_deleting(plugin, change))
+        out->flags |= T4_WRITE_DELETING;
+    if ((wanted & T4_WRITE_TOOL) && name_tool(plugin, change, out->tool))
+        out->flags |= T4_WRITE_TOOL;
+    return T4_OK;
 }

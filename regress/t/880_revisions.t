@@ -55,6 +55,7 @@ def fill(client):
         changes = {k: None if k in present and rng.random() < 0.3 else b"%d" % step for k in keys}
         revision = write(client, changes)
         if ours := [k for k in keys if k.startswith(b"a/")]:
+            ours.sort(key=lambda k, changes=changes: changes[k] is not None)  # deletions come first
             log.append((revision, len(ours), sum(changes[k] is None for k in ours), ours[:3]))
         if step % 12 == 5:
             assert call(client, "Checkpoint").at.revision == revision
@@ -143,7 +144,7 @@ def users(main):
     write(ann, {b"a/x": b"2", b"a/leased": None})
     r = call(ann, "Revisions", after_revision=first - 1, skip_routine=True, **A)
     TAP.equal([(t.user, t.via, t.count, t.keys[0]) for t in r.transactions],
-              [(b"ann", "api", 2, b"a/x"), (b"root", "api", 1, b"a/x")],
+              [(b"ann", "api", 2, b"a/leased"), (b"root", "api", 1, b"a/x")],
               "a user sees the authors, but nothing about other keys")
     TAP.equal(len(revisions(ann, user=b"ann", **A)), 1, "revisions can be selected by user")
     if HAS_LUA:

@@ -215,6 +215,16 @@ rows_cell_bytes(struct rows *r, size_t column, struct t4_slice s)
     cell_cut(r, column, s, SHOWN_BYTES);
 }
 
+void
+append_cell(struct buffer *out, struct t4_slice s)
+{
+    struct rows r = {0};
+
+    rows_cell_bytes(&r, 0, s);
+    buffer_append_text(out, (const char *)r.cells.data);
+    buffer_free(&r.cells);
+}
+
 /* Keys are never cut, because they often differ only at the end. */
 static void
 cell_key(struct rows *r, size_t column, struct t4_slice key)
@@ -599,13 +609,45 @@ rows_difference(struct rows *r, const t4_difference *d, bool conflict)
 /* --- transactions ------------------------------------------------------------------- */
 
 void
-rows_begin_transactions(struct rows *r, bool json)
+rows_begin_transactions(struct rows *r, bool json, const struct decoder *decoder)
 {
     static const char *const heading[] = {"REVISION",  "TIME",    "VIA",
                                           "USER",      "REQUEST", "KEYS",
                                           "FIRST_KEY", "CHANGE",  NULL};
+    static const char *const decoded[] = {"REVISION", "TIME",    "VIA",
+                                          "USER",     "REQUEST", "MANAGER",
+                                          "OBJECT",   "CHANGE",  NULL};
 
-    rows_begin(r, json, heading);
+    rows_begin(r, json, decoder != NULL ? decoded : heading);
+    r->decoder = decoder;
+}
+
+/* What a transaction did to one of its keys. */
+struct sampled_key {
+    const char *type;
+    const struct t4_row *before, *after; /* both NULL if the values are not kept */
+    struct t4_row row[2];
+};
+
+static void
+find_change(const t4_transaction *t, size_t which, struct sampled_key *c)
+{
+    *c = (struct sampled_key){.type = (int64_t)which < t->deleted ? "deleted" : "put"};
+    for (size_t i = 0; i < t->n_changes; i++) {
+        const t4_difference *d = t->changes[i];
+
+        if (!slice_equal(d->key, t->keys[which]))
+            continue;
+        if (d->before != NULL) {
+            c->row[0] = row_of_kv(d->key, d->before);
+            c->before = &c->row[0];
+        }
+        if (d->after != NULL) {
+            c->row[1] = row_of_kv(d->key, d->after);
+            c->after = &c->row[1];
+            c->type = d->before != NULL ? "updated" : "created";
+        }
+    }
 }
 
 static void
@@ -631,10 +673,20 @@ transaction_json(struct rows *r, const t4_transaction *t)
     jw_number(&b, "deleted", t->deleted);
     if (t->restored > 0)
         jw_number(&b, "restored", t->restored);
+    json_optional(&b, "manager", t->manager);
     jw_array(&b, "keys");
     for (size_t i = 0; i < t->n_keys; i++) {
+        struct sampled_key c;
+
         jw_object(&b, NULL);
         json_bytes_append(&b, "key", t->keys[i]);
+        if (r->decoder != NULL) {
+            find_change(t, i, &c);
+            jw_text(&b, "type", c.type);
+            decoded_write_name(&b, r->decoder, t->keys[i],
+                               either_value(c.before, c.after));
+            write_fields(&b, r->decoder, c.before, c.after);
+        }
         jw_object_end(&b);
     }
     jw_array_end(&b);
@@ -656,6 +708,28 @@ change_cell(struct rows *r, size_t column, const t4_transaction *t)
     rows_cell_text(r, column, text);
 }
 
+/* Further keys get rows of their own, without the revision and its author. */
+static void
+object_rows(struct rows *r, const t4_transaction *t)
+{
+    for (size_t i = 0; i < t->n_keys; i++) {
+        struct sampled_key c;
+
+        for (size_t column = 0; i > 0 && column < 6; column++)
+            rows_cell_text(r, column, "");
+        find_change(t, i, &c);
+        rows_cell_object(r, 6, r->decoder, t->keys[i], either_value(c.before, c.after));
+        rows_cell_text(r, 7, c.type);
+        append_changes(&r->below, r->decoder, c.before, c.after, DECODE_INDENT);
+        if (i + 1 == t->n_keys && t->count > (int64_t)t->n_keys)
+            buffer_printf(&r->below,
+                          DECODE_INDENT "(%" PRId64 " keys in all, %" PRId64
+                                        " of them deleted)\n",
+                          t->count, t->deleted);
+        rows_next(r);
+    }
+}
+
 void
 rows_transaction(struct rows *r, const t4_transaction *t)
 {
@@ -665,13 +739,19 @@ rows_transaction(struct rows *r, const t4_transaction *t)
     }
     cell_number(r, 0, t->revision);
     author_cells(r, 1, t);
+    if (r->decoder != NULL)
+        cell_optional(r, 5, t->manager);
+    if (r->decoder != NULL && t->n_keys > 0) {
+        object_rows(r, t);
+        return;
+    }
     if (t->restored > 0)
-        rows_cell_text(r, 5, "all");
+        rows_cell_text(r, 5 + (r->decoder != NULL), "all");
     else
         cell_number(r, 5, t->count);
     if (t->n_keys > 0)
         cell_key(r, 6, t->keys[0]);
-    else
+    else if (r->decoder == NULL)
         rows_cell_text(r, 6, "-");
     change_cell(r, 7, t);
     rows_next(r);

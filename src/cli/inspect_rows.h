@@ -51,8 +51,8 @@ void rows_change(struct rows *r, const struct inspected_change *c);
 void rows_begin_differences(struct rows *r, bool json, bool conflicts,
                             const struct decoder *decoder);
 void rows_difference(struct rows *r, const t4_difference *d, bool conflict);
-/* REVISION TIME VIA USER REQUEST KEYS FIRST_KEY */
-void rows_begin_transactions(struct rows *r, bool json);
+/* REVISION TIME VIA USER REQUEST KEYS FIRST_KEY CHANGE; a decoder ends in MANAGER OBJECT CHANGE */
+void rows_begin_transactions(struct rows *r, bool json, const struct decoder *decoder);
 void rows_transaction(struct rows *r, const t4_transaction *t);
 /* For any other table: add a cell to each column in order, then call rows_next(). */
 void rows_begin(struct rows *r, bool json, const char *const *heading);
@@ -61,6 +61,8 @@ void rows_cell_bytes(struct rows *r, size_t column, struct t4_slice s); /* escap
 /* The object's label, or the key.  `value` may be empty. */
 void rows_cell_object(struct rows *r, size_t column, const struct decoder *decoder,
                       struct t4_slice key, struct t4_slice value);
+/* Appends what rows_cell_bytes() would show. */
+void append_cell(struct buffer *out, struct t4_slice s);
 void rows_next(struct rows *r);
 /* Prints what is left of the last batch. */
 void rows_end(struct rows *r);

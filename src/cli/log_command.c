@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "base/env/when.h"
@@ -13,12 +14,15 @@
 #include "cli/travel_ask.h"
 #include "server/run.h"
 
-#define BAR "########################################"
+#define BAR_WIDTH 40
+#define GROUPS_KEPT 64
+#define GROUPS_SHOWN 5
 
 struct log_flags {
     const char *prefix, *since, *until, *author, *remove;
     int64_t limit, buckets, revision;
-    bool reverse, skip_routine, list, json;
+    bool reverse, skip_routine, deleted_only, list, json;
+    struct decode_flags decode;
 };
 
 static void
@@ -34,8 +38,9 @@ print_pair_json(const char *name, int64_t value, const char *name2, int64_t valu
 }
 
 static int
-read_selection(struct invocation *v, struct travel_request *q)
+read_selection(struct travel_link *link, struct travel_request *q)
 {
+    struct invocation *v = link->v;
     const struct log_flags *f = v->flags;
     struct error error = {0};
 
@@ -52,18 +57,86 @@ read_selection(struct invocation *v, struct travel_request *q)
     if (f->since != NULL && (q->before.revision | q->before.time_ms) == 0 &&
         q->before_mark == NULL)
         return misused(v, "t4 watch shows future changes", "--since must be in the past");
-    return EXIT_OK;
+    return travel_decode(link, &f->decode, q);
 }
+
+/* --- the summary of routine changes ------------------------------------------------- */
+
+struct folded_group {
+    struct t4_slice name;
+    int64_t count;
+};
+struct folded {
+    int64_t count;
+    size_t n;
+    struct folded_group group[GROUPS_KEPT];
+};
+
+static void
+add_folded(struct folded *f, struct pool *pool, const t4_report *r)
+{
+    f->count += r->routine;
+    for (size_t i = 0; i < r->n_tallies; i++) {
+        const t4_tally *t = r->tallies[i];
+        struct t4_slice name = t->kind.len > 0 ? t->kind : t->prefix;
+        size_t k = 0;
+
+        while (k < f->n && !slice_equal(f->group[k].name, name))
+            k++;
+        if (k == GROUPS_KEPT)
+            continue;
+        if (k == f->n)
+            f->group[f->n++].name = slice_of(
+                memcpy(pool_alloc(pool, name.len + 1), name.data, name.len), name.len);
+        f->group[k].count += t->count;
+    }
+}
+
+static int
+compare_groups(const void *a, const void *b)
+{
+    const struct folded_group *x = a, *y = b;
+
+    return x->count != y->count ? (x->count < y->count) - (x->count > y->count)
+                                : slice_compare(x->name, y->name);
+}
+
+/* It goes to standard error, because programs read the list. */
+static void
+print_folded(struct folded *f, const char *what)
+{
+    struct buffer line = {0};
+    int64_t rest = f->count;
+
+    if (f->count == 0 || !notes_are_shown())
+        return;
+    qsort(f->group, f->n, sizeof *f->group, compare_groups);
+    buffer_printf(&line, "%s %" PRId64 " routine %s", what, f->count,
+                  f->count == 1 ? "change" : "changes");
+    for (size_t i = 0; i < f->n && i < GROUPS_SHOWN; i++) {
+        buffer_printf(&line, "%s %" PRId64 " ", i > 0 ? "," : ":", f->group[i].count);
+        append_cell(&line, f->group[i].name);
+        rest -= f->group[i].count;
+    }
+    if (rest > 0 && f->n > 0)
+        buffer_printf(&line, ", %" PRId64 " other", rest);
+    fflush(stdout);
+    fprintf(stderr, "%.*s\n", (int)line.len, (const char *)line.data);
+    buffer_free(&line);
+}
+
+/* --- the log and its activity ------------------------------------------------------- */
 
 static int
 print_pages(struct travel_link *link, struct travel_request q)
 {
     int64_t left = q.limit > 0 ? q.limit : INT64_MAX;
     struct error error = {0};
+    struct folded folded = {0};
     struct rows rows;
     t4_report *r;
 
-    rows_begin_transactions(&rows, wants_json(link->v));
+    rows_begin_transactions(&rows, wants_json(link->v), link->decoding.decoder);
     while (left > 0 && !ferror(stdout)) {
         q.limit = left;
         if (travel_send(link, &q, &r, &error) != T4_OK)
@@ -72,12 +145,14 @@ print_pages(struct travel_link *link, struct travel_request q)
             rows_transaction(&rows, r->transactions[i]);
         if (r->n_transactions > 0)
             rows_end(&rows);
+        add_folded(&folded, link->v->pool, r);
         left = r->more ? left - r->count : 0;
         q.before = r->before;
         q.at = r->at;
         q.at_mark = q.before_mark = NULL;
         owned_free(r);
     }
+    print_folded(&folded, "Left out");
     if (rows.count > 0 && !rows.json && isatty(STDOUT_FILENO)) {
         struct target t = travel_target(link);
 
@@ -96,37 +171,92 @@ show_log(struct invocation *v)
                                .limit = f->limit,
                                .user = slice_str(f->author != NULL ? f->author : ""),
                                .oldest_first = f->reverse,
-                               .skip_routine = f->skip_routine};
+                               .skip_routine = f->skip_routine,
+                               .deleted_only = f->deleted_only,
+                               .with_managers = f->decode.decode,
+                               .with_changes = f->decode.decode};
     struct travel_link link = {.v = v};
-    int status = read_selection(v, &q);
+    int status = read_selection(&link, &q);
 
-    if (status != EXIT_OK)
-        return status;
-    status = travel_connect(&link);
+    if (status == EXIT_OK)
+        status = travel_connect(&link);
     if (status == EXIT_OK)
         status = print_pages(&link, q);
     travel_disconnect(&link);
     return status;
 }
 
-static void
-print_buckets(const struct travel_request *q, const t4_report *r, bool json)
+struct bucket {
+    int64_t time_ms, count, routine, deleted;
+    int64_t shown; /* the routine part of `count` */
+};
+
+/* Release 0.3.0 does not divide its counts. */
+static struct bucket
+bucket_of(const struct travel_request *q, const t4_report *r, size_t i, bool skip_routine)
 {
-    int64_t span = q->at.time_ms - q->before.time_ms, top = 1;
+    int64_t span = q->at.time_ms - q->before.time_ms;
+    struct bucket b = {.time_ms = q->before.time_ms + span * (int64_t)i / q->buckets,
+                       .routine = i < r->n_routine_buckets ? r->routine_buckets[i] : 0,
+                       .deleted = i < r->n_deleted_buckets ? r->deleted_buckets[i] : 0};
+
+    b.shown = skip_routine ? 0 : b.routine;
+    b.count = r->buckets[i] - b.routine + b.shown;
+    return b;
+}
+
+static void
+print_bucket_json(struct bucket b)
+{
+    struct buffer out = {0};
+
+    jw_object(&out, NULL);
+    jw_number(&out, "time_ms", b.time_ms);
+    jw_number(&out, "count", b.count);
+    if (b.routine > 0)
+        jw_number(&out, "routine", b.routine);
+    if (b.deleted > 0)
+        jw_number(&out, "deleted", b.deleted);
+    jw_object_end(&out);
+    print_json(&out);
+}
+
+/* Lengths are rounded up, so a few changes among many heartbeats still show. */
+static void
+print_bar(struct bucket b, int64_t top)
+{
     char time[WHEN_BYTES];
 
-    for (size_t i = 0; i < r->n_buckets; i++)
-        top = r->buckets[i] > top ? r->buckets[i] : top;
-    for (size_t i = 0; i < r->n_buckets; i++) {
-        int64_t start = q->before.time_ms + span * (int64_t)i / q->buckets,
-                n = r->buckets[i];
+    printf("%s %9" PRId64 " ", when_format((uint64_t)b.time_ms, time), b.count);
+    for (int64_t i = 0; i < BAR_WIDTH && i * top < b.count * BAR_WIDTH; i++)
+        putchar(i * top < (b.count - b.shown) * BAR_WIDTH ? '#' : '.');
+    if (b.deleted > 0)
+        printf(" %" PRId64 " deleted", b.deleted);
+    putchar('\n');
+}
 
-        if (json)
-            print_pair_json("time_ms", start, "count", n);
-        else
-            printf("%s %9" PRId64 " %.*s\n", when_format((uint64_t)start, time), n,
-                   (int)((n * (int64_t)strlen(BAR) + top - 1) / top), BAR);
+static void
+print_buckets(struct invocation *v, const struct travel_request *q, const t4_report *r)
+{
+    const struct log_flags *f = v->flags;
+    struct folded folded = {0};
+    char time[WHEN_BYTES];
+    int64_t top = 1;
+
+    for (size_t i = 0; i < r->n_buckets; i++) {
+        int64_t count = bucket_of(q, r, i, f->skip_routine).count;
+
+        top = count > top ? count : top;
     }
+    for (size_t i = 0; i < r->n_buckets; i++) {
+        if (wants_json(v))
+            print_bucket_json(bucket_of(q, r, i, f->skip_routine));
+        else
+            print_bar(bucket_of(q, r, i, f->skip_routine), top);
+    }
+    add_folded(&folded, v->pool, r);
+    if (f->skip_routine || !wants_json(v))
+        print_folded(&folded, f->skip_routine ? "Left out" : "The dots are");
     if (r->more)
         fprintf(stderr,
                 "t4 activity: the log is too long for one request; for older changes, "
@@ -157,21 +287,25 @@ activity(struct invocation *v)
     struct env *env = env_posix();
     struct error error = {0};
     t4_report *r = NULL;
-    int status = read_selection(v, &q);
+    int status = read_selection(&link, &q);
 
-    if (status != EXIT_OK)
-        return status;
     if ((q.at.revision | q.at.time_ms) == 0 && q.at_mark == NULL)
         q.at.time_ms = (int64_t)(env->wall_ns(env->state) / 1000000);
-    status = travel_connect(&link);
+    if (status == EXIT_OK)
+        status = travel_connect(&link);
     if (status == EXIT_OK &&
         (find_time(&link, &q.before, &q.before_mark, &error) != T4_OK ||
          find_time(&link, &q.at, &q.at_mark, &error) != T4_OK))
         status = travel_complain(v, &error);
     if (status == EXIT_OK)
         status = travel_ask_over(&link, &q, &r);
+    if (status == EXIT_OK && f->skip_routine && r->n_routine_buckets == 0) {
+        error_set(&error, T4_E_INVALID, "the server is too old for --skip-routine");
+        error_hint(&error, "upgrade the server to a release newer than 0.3.0");
+        status = travel_complain(v, &error);
+    }
     if (status == EXIT_OK)
-        print_buckets(&q, r, wants_json(v));
+        print_buckets(v, &q, r);
     owned_free(r);
     travel_disconnect(&link);
     return status;
@@ -317,13 +451,20 @@ mark(struct invocation *v)
         SHOWN_SETTING("data-dir", "DIR",                                                 \
                       "work on the built-in store of this data directory")
 
+#define SKIP_ROUTINE_FLAG                                                                \
+    SWITCH(log_flags, skip_routine, "skip-routine",                                      \
+           "leave out heartbeats and other routine changes, and summarize them")
+
 static const struct flag log_flags[] = {
     FLAG(log_flags, prefix, "prefix", TEXT, "PREFIX", "only keys with this prefix"),
+    SELECT_FLAGS(log_flags, decode),
     FLAG(log_flags, since, "since", TEXT, "MOMENT", "after " MOMENT_HELP),
     FLAG(log_flags, until, "until", TEXT, "MOMENT", "up to and including this moment"),
     FLAG(log_flags, author, "author", NAME, "USER", "only this user's changes"),
-    SWITCH(log_flags, skip_routine, "skip-routine",
-           "ignore the server's own writes, and puts with a lease"),
+    SKIP_ROUTINE_FLAG,
+    SWITCH(log_flags, deleted_only, "deleted-only", "list only deletions"),
+    DECODE_FLAGS(log_flags, decode,
+                 "name each object, the fields that changed, and the program that wrote"),
     SWITCH(log_flags, reverse, "reverse", "start with the oldest"),
     FLAG(log_flags, limit, "limit", NUMBER, "N", "list at most N revisions; 0: all",
          .default_text = "20", .valid = "0 to 9223372036854775807"),
@@ -333,12 +474,14 @@ static const struct flag log_flags[] = {
 
 static const struct flag activity_flags[] = {
     FLAG(log_flags, prefix, "prefix", TEXT, "PREFIX", "only keys with this prefix"),
+    SELECT_FLAGS(log_flags, decode),
     FLAG(log_flags, since, "since", TEXT, "MOMENT", "start of the period",
          .default_text = "1h ago"),
     FLAG(log_flags, until, "until", TEXT, "MOMENT", "end of the period",
          .default_text = "now"),
     FLAG(log_flags, buckets, "buckets", NUMBER, "N", "the number of intervals",
          .default_text = "20", .valid = "1 to 10000"),
+    SKIP_ROUTINE_FLAG,
     COMMON_FLAGS,
     FLAGS_END,
 };

@@ -287,6 +287,8 @@ travel_split_error(int code, struct error *error)
         memmove(error->message, error->message + 4, strlen(error->message) - 3);
     if (code == GRPC_STATUS_UNIMPLEMENTED)
         error_hint(error, "this needs a t4 server newer than 0.1.0");
+    if (strstr(error->message, "a field that this server does not know") != NULL)
+        error_hint(error, "upgrade the server, or leave out the newer flags");
     if (code == GRPC_STATUS_OUT_OF_RANGE)
         error->status = T4_E_COMPACTED;
     return error->status;

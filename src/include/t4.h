@@ -838,8 +838,8 @@ typedef struct t4_report {
 #define T4_DELETED_ONLY 524288u /* revisions: deletions; restore: keys that are missing */
 #define T4_WITH_MANAGERS 2097152u /* revisions: name the program that wrote */
 #define T4_WITH_CHANGES 4194304u  /* revisions: add the old and the new values */
-/* Restore: instead of `at`, the moment before the deletion of the objects began. */
-#define T4_BEFORE_DELETION 8388608u
+/* Required with `object` or `name_space`, so that an older library refuses the call. */
+#define T4_OBJECTS 8388608u
 
 typedef struct t4_travel_options {
     size_t size;

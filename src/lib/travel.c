@@ -58,7 +58,12 @@ ask(t4_db *db, struct travel_request q, const t4_travel_options *options,
     if (out != NULL)
         *out = NULL;
     if (status == T4_OK)
-        status = lib_check_flags(o.flags, allowed, error);
+        status = lib_check_flags(o.flags, allowed | T4_OBJECTS, error);
+    if (status == T4_OK &&
+        ((o.flags & T4_OBJECTS) != 0) != (o.object.len + o.name_space.len > 0))
+        status = lib_fail(error, T4_E_INVALID,
+                          "the flag T4_OBJECTS does not match object and name_space",
+                          "set the flag together with at least one of them");
     if (status == T4_OK)
         status = lib_enter(&call, db, error);
     if (status != T4_OK)
@@ -87,7 +92,6 @@ ask(t4_db *db, struct travel_request q, const t4_travel_options *options,
     q.deleted_only = o.flags & T4_DELETED_ONLY;
     q.with_managers = o.flags & T4_WITH_MANAGERS;
     q.with_changes = o.flags & T4_WITH_CHANGES;
-    q.before_deletion = o.flags & T4_BEFORE_DELETION;
     return lib_leave(&call, submit(db, &q, out, error));
 }
 
@@ -104,8 +108,7 @@ ONE_NAME(t4_revisions, TRAVEL_REVISIONS,
          T4_SKIP_ROUTINE | T4_DELETED_ONLY | T4_WITH_MANAGERS | T4_WITH_CHANGES)
 ONE_NAME(t4_restore_list, TRAVEL_WINDOW, 0)
 ONE_NAME(t4_restore, TRAVEL_RESTORE,
-         LIST_FLAGS | T4_DRY_RUN | T4_WITH_USERS | T4_KEEP_SCRIPTS | T4_DELETED_ONLY |
-             T4_BEFORE_DELETION)
+         LIST_FLAGS | T4_DRY_RUN | T4_WITH_USERS | T4_KEEP_SCRIPTS | T4_DELETED_ONLY)
 ONE_NAME(t4_branch_list, TRAVEL_LIST, 0)
 ONE_NAME(t4_branch_fork, TRAVEL_FORK, 0)
 ONE_NAME(t4_branch_reset, TRAVEL_RESET, T4_WITH_USERS | T4_KEEP_SCRIPTS)

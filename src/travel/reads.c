@@ -3,7 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "travel/travel_int.h"
+#include "travel/routine.h"
 
 #define PAGE_BYTES (3 << 20) /* gRPC clients accept 4 MiB by default */
 #define ITEM_BYTES 256       /* memory of an item besides its keys and values */
@@ -100,8 +100,6 @@ travel_note_change(void *page, const t4_difference *d)
     struct travel_page *p = page;
     t4_report *r = p->report;
 
-    if (d->same && p->request->skip_same)
-        return true;
     /* A diff continues on its next page.  Everything else counts to the end. */
     if (!travel_list(p, d, false) && r->more && p->request->op == TRAVEL_DIFF)
         return false;
@@ -156,6 +154,30 @@ note_version(void *page, const t4_difference *d)
     return travel_list(page, d, false);
 }
 
+/* The name of an object may leave its namespace or its group open. */
+static t4_status
+find_only_key(struct past *past, struct past_view_options *o, t4_report *report,
+              struct error *error)
+{
+    struct past_view *view;
+    t4_status status = past_open(past, o, &view, error);
+    size_t n = 0;
+    t4_kv kv;
+
+    while (status == T4_OK && n < 2 && (status = past_next(view, &kv, error)) == T4_OK)
+        if (n++ == 0)
+            o->key = owned_copy(owned_of(report), kv.key);
+    o->range_end = slice_of(NULL, 0);
+    past_close(view);
+    if (status != T4_OK && status != T4_DONE)
+        return status;
+    if (n == 1)
+        return T4_OK;
+    error_set(error, T4_E_INVALID, "a history needs exactly one object, but %s",
+              n == 0 ? "none matches at that moment" : "several match");
+    return error_hint(error, "name it as KIND.GROUP/NAME, and give its namespace");
+}
+
 t4_status
 travel_history(const struct travel_context *c, const struct travel_request *q,
                t4_report *report, struct error *error)
@@ -165,6 +187,8 @@ travel_history(const struct travel_context *c, const struct travel_request *q,
     struct past past = travel_past(c);
     t4_status status = travel_open(c, q->branch, &o.database, error);
 
+    if (status == T4_OK && o.range_end.len > 0)
+        status = find_only_key(&past, &o, report, error);
     if (status == T4_OK)
         status = past_history(&past, &o, &report->at, note_version, &page, error);
     report->count = (int64_t)report->n_changes;
@@ -200,13 +224,42 @@ travel_compare(const struct travel_context *c, const struct travel_comparison *w
     return status;
 }
 
+struct diff_page {
+    struct travel_page page;
+    const struct formats *formats;
+    int64_t routine; /* after the last listed key, where the next page would begin */
+};
+
+static bool
+note_unless_routine(void *arg, const t4_difference *d)
+{
+    struct diff_page *p = arg;
+    const struct travel_request *q = p->page.request;
+    t4_report *r = p->page.report;
+
+    if (d->same && q->skip_same)
+        return true;
+    if (q->skip_routine &&
+        routine_is_difference(p->formats, d,
+                              r->before.time_ms > 0 ? r->at.time_ms - r->before.time_ms
+                                                    : 0)) {
+        p->routine++;
+        return true;
+    }
+    if (!travel_note_change(&p->page, d))
+        return false;
+    r->routine += p->routine;
+    p->routine = 0;
+    return true;
+}
+
 t4_status
 travel_diff(const struct travel_context *c, const struct travel_request *q,
             t4_report *report, struct error *error)
 {
-    struct travel_page page = {q, report, c->budget, 0};
+    struct diff_page page = {{q, report, c->budget, 0}, c->node_options->formats, 0};
     struct travel_comparison what = {travel_view_options(q, q->before),
-                                     travel_view_options(q, q->at), travel_note_change,
+                                     travel_view_options(q, q->at), note_unless_routine,
                                      &page, q->count_writes};
     struct past_database *before = &what.before.database, *after = &what.after.database;
     t4_status status = travel_open(c, q->other, before, error);
@@ -219,6 +272,8 @@ travel_diff(const struct travel_context *c, const struct travel_request *q,
                            "writes can only be counted within one database");
     if (status == T4_OK)
         status = travel_compare(c, &what, report, error);
+    if (!report->more)
+        report->routine += page.routine;
     travel_close(after);
     travel_close(before);
     return status;

@@ -264,13 +264,23 @@ class Period(NamedTuple):
 
 
 class Revision(NamedTuple):
-    """Who wrote a revision, how many keys it changed in the range, and the first three."""
+    """Who wrote a revision, how many keys it changed in the range, and up to three of them."""
     revision: int
     time_ms: int
     via: str
     user: bytes
     changed: int
     keys: list[bytes]
+    manager: bytes = b""
+    changes: tuple[Difference, ...] = ()
+
+
+class Tally(NamedTuple):
+    """Counts the changes of one kind of object or, if `kind` is empty, under one prefix."""
+    kind: bytes
+    group: bytes
+    prefix: bytes
+    changed: int
 
 
 class ScriptChange(NamedTuple):
@@ -300,6 +310,9 @@ class Report(NamedTuple):
     periods: list[Period]
     revisions: list[Revision]
     scripts: tuple[ScriptChange, ...] = ()
+    routine: int = 0
+    tallies: tuple[Tally, ...] = ()
+    warnings: tuple[tuple[bytes, str], ...] = ()  # a key, and what will not come back as it was
 
 
 def _bytes(s: Any) -> bytes:
@@ -348,9 +361,14 @@ def _report(r: Any) -> Report:
                 ffi.string(p.text).decode())
          for p in each("periods")],
         [Revision(t.revision, t.time_ms, ffi.string(t.via).decode(), _bytes(t.user), t.count,
-                  [_bytes(t.keys[i]) for i in range(t.n_keys)]) for t in each("transactions")],
+                  [_bytes(t.keys[i]) for i in range(t.n_keys)], _bytes(t.manager),
+                  tuple(_difference(t.changes[i]) for i in range(t.n_changes)))
+         for t in each("transactions")],
         tuple(ScriptChange(*(ffi.string(text).decode() for text in (s.kind, s.name, s.change, s.detail)))
-              for s in each("scripts")))
+              for s in each("scripts")),
+        r.routine,
+        tuple(Tally(_bytes(t.kind), _bytes(t.group), _bytes(t.prefix), t.count) for t in each("tallies")),
+        tuple((_bytes(w.key), ffi.string(w.text).decode()) for w in each("warnings")))
 
 
 def _result(r: Any) -> Result:
@@ -724,7 +742,8 @@ class Database:
     def snapshot(self, revision: int = 0) -> Snapshot:
         return Snapshot(self, revision)
 
-    # -- the past and branches.  An empty branch name means this database.
+    # -- the past and branches.  An empty branch name means this database.  Beside a range,
+    # `where` may select objects, as in object="deployment/web", namespace="shop".
 
     def _travel(self, function: Callable[..., int], *names: str, at: When = None,
                 where: Optional[dict[str, Bytes]] = None, password: Bytes = b"",
@@ -733,6 +752,13 @@ class Database:
         out = ffi.new("t4_report **")
         options = call.struct("t4_travel_options", at=_when(at), root_password=call.slice(password),
                               **members)
+        where = dict(where or {})
+        for word, member in (("object", "object"), ("namespace", "name_space")):
+            if word in where:
+                setattr(options, member, call.slice(where.pop(word)))
+                options.flags |= _lib.T4_OBJECTS
+                if getattr(options, member).len == 0:  # that would select more
+                    raise ValueError("the %s is empty" % word)
         if where:
             options.key, options.end = call.range(**where)
             if options.key.len == 0:  # the library would treat that as the whole database
@@ -745,21 +771,26 @@ class Database:
         """The keys at a moment, even a compacted one, in `kvs`. Check `more`."""
         return self._travel(_lib.t4_read_at, branch, at=at, where=where, limit=limit)
 
-    def history(self, key: Bytes, at: When = None, branch: str = "", limit: int = 0) -> Report:
-        """The `changes` of a key, newest first."""
-        return self._travel(_lib.t4_history, branch, at=at, where={"key": key}, limit=limit)
+    def history(self, key: Optional[Bytes] = None, at: When = None, branch: str = "", limit: int = 0,
+                **where: Bytes) -> Report:
+        """The `changes` of a key, or of one object, newest first."""
+        return self._travel(_lib.t4_history, branch, at=at, limit=limit,
+                            where=where if key is None else {"key": key, **where})
 
     def diff(self, a: str = "", b: str = "", a_at: When = None, b_at: When = None, limit: int = 0,
-             **where: Bytes) -> Report:
+             skip_routine: bool = False, **where: Bytes) -> Report:
         """The `changes` that lead from branch a to branch b."""
         return self._travel(_lib.t4_diff, a, b, before=_when(a_at), at=b_at, where=where,
-                            limit=limit)
+                            limit=limit, flags=_lib.T4_SKIP_ROUTINE * skip_routine)
 
     def revisions(self, after: When = None, at: When = None, branch: str = "", limit: int = 0,
-                  **where: Bytes) -> Report:
+                  skip_routine: bool = False, deleted_only: bool = False, with_managers: bool = False,
+                  with_changes: bool = False, **where: Bytes) -> Report:
         """Who changed the keys, newest first, in `revisions`. If `more`, continue from `at`."""
         return self._travel(_lib.t4_revisions, branch, before=_when(after), at=at, where=where,
-                            limit=limit)
+                            limit=limit,
+                            flags=_lib.T4_SKIP_ROUTINE * skip_routine | _lib.T4_DELETED_ONLY * deleted_only
+                            | _lib.T4_WITH_MANAGERS * with_managers | _lib.T4_WITH_CHANGES * with_changes)
 
     def mark(self, text: str) -> Moment:
         """Labels the present moment for restore_list()."""
@@ -770,7 +801,7 @@ class Database:
 
     def restore(self, at: When, branch: str = "", dry_run: bool = False, with_users: bool = False,
                 keep_scripts: bool = False, **where: Bytes) -> Report:
-        """Restores a range as one transaction or, without a range, the whole database."""
+        """Restores a range or objects or, without either, the whole database."""
         return self._travel(_lib.t4_restore, branch, at=at, where=where,
                             flags=_lib.T4_DRY_RUN * dry_run | _lib.T4_WITH_USERS * with_users
                             | _lib.T4_KEEP_SCRIPTS * keep_scripts)

@@ -34,6 +34,11 @@ struct past {
     struct past_file *files;
 };
 
+/* Sets what one part holds, which is in *held.  Less than before never fails. */
+t4_status past_hold(struct past *p, size_t *held, size_t bytes, struct error *error);
+/* Has a task that began at this boot_ns() used up the bytes or the time of one request? */
+bool past_is_spent(const struct past *p, uint64_t began_ns);
+
 struct past_database {
     struct object_store *store;
     struct objectlog *log; /* open on that store; opening a view changes its place */
@@ -106,6 +111,21 @@ t4_status past_diff(struct past_view *before, struct past_view *after,
 t4_status past_history(struct past *p, const struct past_view_options *o, t4_moment *at,
                        past_difference_fn *fn, void *arg, struct error *error);
 
+struct past_write {
+    struct t4_slice key;
+    int64_t revision;
+    size_t owner; /* for the caller */
+};
+typedef void past_write_fn(void *arg, const struct past_write *w, const t4_difference *d);
+/*
+ * Reports the versions before and after each write, if they are still kept.  It takes only
+ * the leading writes that lie between the same two checkpoints, reorders them, and sets *n to
+ * their number.  *view is NULL or from the last call; the caller closes it at the end.
+ */
+t4_status past_find_writes(struct past *p, const struct past_database *d,
+                           struct past_write *writes, size_t *n, struct past_view **view,
+                           past_write_fn *fn, void *arg, struct error *error);
+
 /* --- the log itself ----------------------------------------------------------------- */
 
 /* Reads the kept log in intervals, each from one checkpoint to the next. */
@@ -118,6 +138,15 @@ struct past_scan {
     /* Both return false to stop.  `mutations` is positioned for entry_next(). */
     bool (*entry)(struct past_scan *s, const struct entry *e,
                   struct byte_reader *mutations);
+    /*
+     * Both or neither are set.  For each interval, context() gets the entries that entry()
+     * does not get, from up to `look_back_ms` before the interval on.  So the two together
+     * see the same entries, whatever the bounds are.
+     */
+    void (*interval_begins)(struct past_scan *s);
+    bool (*context)(struct past_scan *s, const struct entry *e,
+                    struct byte_reader *mutations);
+    uint64_t look_back_ms;
     bool (*interval_done)(struct past_scan *s); /* may be NULL */
     /*
      * May be NULL.  Follows the entries of an interval that ends in a restore of the whole

@@ -69,9 +69,7 @@ struct past_view {
     uint64_t below;
 };
 
-/* memory.c.  Sets what one part holds, which is in *held.  Less than before never fails. */
-t4_status past_hold(struct past *p, size_t *held, size_t bytes, struct error *error);
-/* Is there room for memory that only saves requests to the store? */
+/* memory.c.  Is there room for memory that only saves requests to the store? */
 bool past_can_spare(const struct past *p, uint64_t bytes);
 
 /* files.c */

@@ -11,12 +11,22 @@
 
 #define SCAN_BYTES (UINT64_C(256) << 20)
 #define SCAN_NS UINT64_C(10000000000)
+#define LOOK_BACK_ENTRIES 10000 /* with this many, we add no further interval */
 
 struct scanner {
     struct past *past;
     struct past_scan *scan;
     bool stopped;
+    bool looks_back;
+    uint64_t context_ms; /* older entries are not context */
 };
+
+bool
+past_is_spent(const struct past *p, uint64_t began_ns)
+{
+    return p->bytes_read >= SCAN_BYTES ||
+           p->env->boot_ns(p->env->state) - began_ns >= SCAN_NS;
+}
 
 /* Returns the highest wanted revision up to this one, or 0. */
 static int64_t
@@ -51,11 +61,15 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
     struct scanner *n = arg;
     struct byte_reader r = reader_of(bytes);
     struct entry e;
+    bool is_sound = entry_decode_head(&r, &e);
 
-    n->past->bytes_read += bytes.len;
-    if (entry_decode_head(&r, &e) && is_after_start(n->scan, e.revision, e.time_ms) &&
+    if (!n->looks_back) /* the limit on bytes covers the same log either way */
+        n->past->bytes_read += bytes.len;
+    if (is_sound && !n->looks_back && is_after_start(n->scan, e.revision, e.time_ms) &&
         last_wanted(n->scan, e.revision) == e.revision)
         n->stopped = !n->scan->entry(n->scan, &e, &r);
+    else if (is_sound && n->scan->context != NULL && e.time_ms >= n->context_ms)
+        n->stopped = !n->scan->context(n->scan, &e, &r);
     if (r.bad)
         return error_set(error, T4_E_CORRUPT, "log entry %llu cannot be decoded",
                          (unsigned long long)index);
@@ -92,6 +106,34 @@ find_end(const struct past_scan *s, const struct checkpoint_name *edge,
     return end->index > edge->index && end->revision > edge->revision &&
            (end->time_ms == 0 || end->time_ms >= edge->time_ms) &&
            is_after_start(s, end->revision, edge[1].time_ms);
+}
+
+/* Reads the intervals before `edge` as context.  A restore separates unrelated states. */
+static t4_status
+look_back(struct scanner *n, const struct history_options *h,
+          const struct checkpoint_name *oldest, const struct checkpoint_name *edge,
+          struct object_store *store, struct error *error)
+{
+    const struct checkpoint_name *from = edge;
+    uint64_t period = n->scan->look_back_ms;
+    t4_status status = T4_OK;
+
+    n->scan->interval_begins(n->scan);
+    n->context_ms = edge->time_ms > period ? edge->time_ms - period : 0;
+    while (from > oldest && !checkpoint_is_restored(from) &&
+           from->time_ms >= n->context_ms &&
+           edge->index - from->index < LOOK_BACK_ENTRIES)
+        from--;
+    n->looks_back = true;
+    for (; from < edge && status == T4_OK; from++) {
+        struct history_moment end = {.index = from[1].index};
+
+        if (end.index > from->index)
+            status = history_read_after(h, from, &end, take_entry, n, error);
+        object_ahead_end(store);
+    }
+    n->looks_back = false;
+    return status;
 }
 
 static bool
@@ -153,7 +195,7 @@ past_scan(struct past *p, const struct past_database *d, struct past_scan *s,
           struct error *error)
 {
     struct history_options h = past_history_options(p, d);
-    struct scanner n = {p, s, false};
+    struct scanner n = {.past = p, .scan = s};
     uint64_t began = p->env->boot_ns(p->env->state);
     size_t intervals;
     struct checkpoint_name *edges = list_edges(objectlog_manifest(d->log), &intervals);
@@ -173,7 +215,9 @@ past_scan(struct past *p, const struct past_database *d, struct past_scan *s,
             s->cut = (t4_moment){edge->revision, (int64_t)edge->time_ms, 0};
             break;
         }
-        if (has_entries)
+        if (has_entries && s->context != NULL)
+            status = look_back(&n, &h, edges, edge, d->store, error);
+        if (has_entries && status == T4_OK)
             status = history_read_after(&h, edge, &end, take_entry, &n, error);
         if (status == T4_OK && !n.stopped && wants_restore(s, &edge[1])) {
             object_ahead_end(d->store);
@@ -184,8 +228,7 @@ past_scan(struct past *p, const struct past_database *d, struct past_scan *s,
             status = T4_OK;
         if (status == T4_OK && s->interval_done != NULL && !s->interval_done(s))
             break;
-        is_spent = p->bytes_read >= SCAN_BYTES ||
-                   p->env->boot_ns(p->env->state) - began >= SCAN_NS;
+        is_spent = past_is_spent(p, began);
     }
     mem_free(edges);
     return status;

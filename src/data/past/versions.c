@@ -1,5 +1,5 @@
 /*
- * versions.c - the history of one key, over compactions and restores.
+ * versions.c - the history of one key over compactions and restores, and single writes.
  *
  * A view has the versions down to the one that was current at its compacted revision.  The
  * next view begins just before that version, so we skip the log of the time in which the
@@ -7,6 +7,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdlib.h>
+
 #include "data/past/past_int.h"
 
 struct descent {
@@ -96,4 +98,96 @@ past_history(struct past *p, const struct past_view_options *o, t4_moment *at,
     }
     past_close(v);
     return status == T4_DONE || status == T4_E_COMPACTED ? T4_OK : status;
+}
+
+/* --- single writes ------------------------------------------------------------------ */
+
+static uint32_t
+checkpoints_below(const struct manifest_object *m, int64_t revision)
+{
+    uint32_t n = m->n_checkpoints;
+
+    while (n > 0 && m->checkpoint[n - 1].revision < revision)
+        n--;
+    return m->n_checkpoints - n;
+}
+
+/* The order in which a view has them. */
+static int
+compare_writes(const void *a, const void *b)
+{
+    const struct past_write *x = a, *y = b;
+    int order = slice_compare(x->key, y->key);
+
+    return order != 0 ? order : (x->revision < y->revision) - (x->revision > y->revision);
+}
+
+/* `follows`: the write before it had the same key. */
+static t4_status
+find_write(struct past_view *v, const struct past_write *w, bool follows,
+           past_write_fn *fn, void *arg, struct error *error)
+{
+    struct buffer value = {0};
+    t4_kv before, after;
+    t4_status status = follows ? T4_OK : past_get(v, w->key, &after, error);
+
+    v->below = (uint64_t)w->revision + 1;
+    if (status == T4_OK)
+        status = past_older(v, &after, error);
+    if (status != T4_OK || after.mod_revision != w->revision)
+        return status;
+    buffer_append_slice(&value, after.value);
+    after.value = buffer_slice(&value);
+    status = past_older(v, &before, error);
+    if (status == T4_OK)
+        fn(arg, w,
+           &(t4_difference){.key = w->key,
+                            .before = past_existing(&before),
+                            .after = past_existing(&after),
+                            .revision = w->revision});
+    buffer_free(&value);
+    return status;
+}
+
+t4_status
+past_find_writes(struct past *p, const struct past_database *d, struct past_write *writes,
+                 size_t *n, struct past_view **view, past_write_fn *fn, void *arg,
+                 struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(d->log);
+    uint32_t interval = checkpoints_below(m, writes[0].revision);
+    struct past_view_options o = {
+        .database = *d, .since = INT64_MAX, .is_for_lookups = true};
+    struct past_view *last = *view; /* it holds runs that we need again */
+    const struct past_write *found = NULL;
+    struct buffer end = {0};
+    size_t taken = 0;
+    t4_status status;
+
+    for (; taken < *n && checkpoints_below(m, writes[taken].revision) == interval;
+         taken++) {
+        if (writes[taken].revision > o.moment.revision)
+            o.moment.revision = writes[taken].revision;
+        if (writes[taken].revision <= o.since)
+            o.since = writes[taken].revision - 1;
+    }
+    *n = taken;
+    qsort(writes, taken, sizeof *writes, compare_writes);
+    buffer_append_slice(&end, writes[taken - 1].key);
+    buffer_append_u8(&end, 0);
+    o.key = writes[0].key;
+    o.range_end = buffer_slice(&end);
+    status = past_open(p, &o, view, error);
+    past_close(last);
+    buffer_free(&end);
+    for (const struct past_write *w = writes; w < writes + taken && status == T4_OK;
+         w++) {
+        if (w->revision <= (*view)->compacted ||
+            (found != NULL && compare_writes(found, w) == 0))
+            continue;
+        status = find_write(*view, w, found != NULL && slice_equal(found->key, w->key),
+                            fn, arg, error);
+        found = w;
+    }
+    return status == T4_E_COMPACTED ? T4_OK : status;
 }

@@ -63,8 +63,6 @@ struct travel_request {
     bool force, abort, keep_files;
     /* RESTORE, UNDO: write only keys that are missing now.  REVISIONS: only deletions. */
     bool deleted_only;
-    bool
-        before_deletion; /* RESTORE: find the moment before the objects' deletion began */
 
     /* RESTORE, MERGE: write nothing if that would replace a change after this revision. */
     int64_t if_revision;
@@ -123,13 +121,13 @@ travel_names_keys(const struct travel_request *q)
 }
 
 /*
- * Release 0.3.0 ignores these fields, and answers a wider request.  So a client must check
- * that the report has `selected`, and before a change it must do so in a dry run.
+ * Without these fields, the answer would be to a wider request.  A server refuses fields that
+ * it does not know, and the report's `selected` lets a client check that too.
  */
 static inline bool
 travel_selects(const struct travel_request *q)
 {
-    return travel_names_objects(q) || q->before_deletion || q->with_changes ||
+    return travel_names_objects(q) || q->with_changes ||
            (q->op == TRAVEL_REVISIONS && q->deleted_only) ||
            (q->op == TRAVEL_DIFF && q->skip_routine);
 }

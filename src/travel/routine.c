@@ -1,0 +1,319 @@
+/*
+ * routine.c - finds routine writes, and counts them by kind or prefix.  See routine.h.
+ *
+ * The log has neither old values nor rates, so we remember the most recently written keys.
+ * What we know depends only on the mutations since routine_forget().  A scan starts each
+ * interval from the same place, and so judges a write the same way on every page.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "travel/routine.h"
+
+#include <stdlib.h>
+#include <sys/queue.h>
+
+#include "base/hash.h"
+#include "base/memory.h"
+
+#define MEMORY_MAX (16u << 20)
+#define BUCKET_BYTES 512u /* of that memory, for each bucket of the hash table */
+#define PREFIX_MAX 256u
+
+struct recent {
+    struct recent *next; /* in its bucket */
+    TAILQ_ENTRY(recent) by_age;
+    int64_t create_revision, mod_revision, version;
+    uint64_t time_ms;
+    uint64_t user;    /* a hash of the name */
+    uint64_t updates; /* by that user; the times of the last ones are in a ring */
+    uint64_t update_ms[ROUTINE_UPDATES];
+    size_t key_length, value_length; /* only values that a format knows are kept */
+    uint8_t bytes[];
+};
+TAILQ_HEAD(recent_list, recent);
+
+struct routine {
+    const struct formats *formats;
+    struct past *past;
+    uint64_t seed;
+    struct recent **bucket;
+    size_t n_buckets;
+    struct recent_list by_age; /* oldest first */
+    size_t bytes, max_bytes, held;
+};
+
+/* --- recent writes ------------------------------------------------------------------ */
+
+static struct t4_slice
+key_of(const struct recent *k)
+{
+    return slice_of(k->bytes, k->key_length);
+}
+
+static struct recent **
+place_of(const struct routine *r, struct t4_slice key)
+{
+    struct recent **place =
+        &r->bucket[hash_bytes(r->seed, key.data, key.len) % r->n_buckets];
+
+    while (*place != NULL && !slice_equal(key_of(*place), key))
+        place = &(*place)->next;
+    return place;
+}
+
+/* Removes the key from the table.  The caller frees the result, which may be NULL. */
+static struct recent *
+take(struct routine *r, struct t4_slice key)
+{
+    struct recent **place = place_of(r, key), *k = *place;
+
+    if (k != NULL) {
+        *place = k->next;
+        TAILQ_REMOVE(&r->by_age, k, by_age);
+        r->bytes -= sizeof *k + k->key_length + k->value_length;
+    }
+    return k;
+}
+
+static void
+shrink(struct routine *r, size_t bytes)
+{
+    while (r->bytes > bytes)
+        mem_free(take(r, key_of(TAILQ_FIRST(&r->by_age))));
+}
+
+static t4_status
+keep(struct routine *r, const struct recent *head, struct t4_slice key,
+     struct t4_slice value, struct error *error)
+{
+    size_t bytes = sizeof *head + key.len + value.len, total;
+    struct recent *k;
+
+    if (bytes > r->max_bytes)
+        return T4_OK;
+    shrink(r, r->max_bytes - bytes);
+    total = r->bytes + bytes + r->n_buckets * sizeof *r->bucket;
+    if (total > r->held && past_hold(r->past, &r->held, total, error) != T4_OK)
+        return error->status;
+    k = memcpy(mem_alloc(bytes), head, sizeof *head);
+    k->next = NULL;
+    k->key_length = key.len;
+    k->value_length = value.len;
+    memcpy(k->bytes, key.data, key.len);
+    if (value.len > 0)
+        memcpy(k->bytes + key.len, value.data, value.len);
+    *place_of(r, key) = k;
+    TAILQ_INSERT_TAIL(&r->by_age, k, by_age);
+    r->bytes += bytes;
+    return T4_OK;
+}
+
+struct routine *
+routine_new(const struct formats *formats, struct past *p)
+{
+    struct routine *r = mem_zalloc(sizeof *r);
+    uint64_t share = usage_capacity(p->account, USAGE_WORK_MEMORY) / 8;
+
+    r->formats = formats;
+    r->past = p;
+    p->env->random(p->env->state, &r->seed, sizeof r->seed);
+    r->max_bytes = share < MEMORY_MAX ? (size_t)share : MEMORY_MAX;
+    r->n_buckets = r->max_bytes / BUCKET_BYTES + 1;
+    r->bucket = mem_zalloc(r->n_buckets * sizeof *r->bucket);
+    TAILQ_INIT(&r->by_age);
+    return r;
+}
+
+void
+routine_forget(struct routine *r)
+{
+    shrink(r, 0);
+}
+
+void
+routine_free(struct routine *r)
+{
+    if (r == NULL)
+        return;
+    routine_forget(r);
+    past_hold(r->past, &r->held, 0, NULL);
+    mem_free(r->bucket);
+    mem_free(r);
+}
+
+/* --- the rules ---------------------------------------------------------------------- */
+
+/* Notes an update.  True: the key is rewritten all the time. */
+static bool
+count_update(struct recent *k)
+{
+    uint64_t *oldest = &k->update_ms[k->updates % ROUTINE_UPDATES];
+    bool is_frequent =
+        k->updates >= ROUTINE_UPDATES && k->time_ms - *oldest <= ROUTINE_PERIOD_MS;
+
+    *oldest = k->time_ms;
+    k->updates++;
+    return is_frequent;
+}
+
+static t4_status
+judge_put(struct routine *r, const struct entry *e, const struct mutation *m,
+          const struct recent *last, bool *is_routine, struct error *error)
+{
+    struct t4_change change = {.event = m->version > 1 ? T4_ON_UPDATE : T4_ON_CREATE,
+                               .cause = "client",
+                               .key = m->key,
+                               .value = m->value};
+    struct recent k = {.create_revision = m->create_revision,
+                       .mod_revision = e->revision,
+                       .version = m->version,
+                       .time_ms = e->time_ms,
+                       .user =
+                           hash_bytes(r->seed, e->origin.user.data, e->origin.user.len)};
+    struct t4_write write;
+    bool is_known;
+
+    if (last != NULL && last->value_length > 0)
+        change.old = (struct t4_row){
+            .key = m->key,
+            .value = slice_of(last->bytes + last->key_length, last->value_length),
+            .create_revision = last->create_revision,
+            .mod_revision = last->mod_revision,
+            .version = last->version};
+    is_known = formats_examine(r->formats, &change, T4_WRITE_ROUTINE, &write);
+    *is_routine = write.flags & T4_WRITE_ROUTINE;
+    /* Most keys are written once, and some kinds are routine whatever they were before. */
+    if (is_known ? *is_routine && last == NULL : m->version == 1)
+        return T4_OK;
+    if (last != NULL && last->user == k.user) {
+        k.updates = last->updates;
+        memcpy(k.update_ms, last->update_ms, sizeof k.update_ms);
+    }
+    /* Frequent status updates must not hide a change of the rest, so they do not count. */
+    if (!*is_routine && m->version > 1 && count_update(&k))
+        *is_routine = !is_known ||
+                      !formats_examine(r->formats, &change, T4_WRITE_DELETING, &write) ||
+                      write.flags == 0;
+    return keep(r, &k, m->key, is_known ? m->value : slice_of("", 0), error);
+}
+
+static bool
+is_routine_by_format(const struct formats *formats, const t4_difference *d,
+                     bool *is_known)
+{
+    struct t4_change change = travel_change(d);
+    struct t4_write write;
+
+    *is_known = formats_examine(formats, &change, T4_WRITE_ROUTINE, &write);
+    return write.flags & T4_WRITE_ROUTINE;
+}
+
+t4_status
+routine_judge(struct routine *r, const struct entry *e, const struct mutation *m,
+              bool *is_routine, struct error *error)
+{
+    struct recent *last = take(r, m->key);
+    t4_status status = T4_OK;
+    bool is_known;
+
+    if (m->lease != 0 ||
+        (e->origin.via == VIA_SERVER &&
+         !travel_is_mirrored(origin_via_name(e->origin.via), e->origin.name)))
+        *is_routine = true;
+    else if (m->flags & MUTATION_TOMBSTONE)
+        *is_routine =
+            is_routine_by_format(r->formats, &(t4_difference){.key = m->key}, &is_known);
+    else
+        status = judge_put(r, e, m,
+                           last != NULL && last->version + 1 == m->version ? last : NULL,
+                           is_routine, error);
+    mem_free(last);
+    return status;
+}
+
+bool
+routine_is_difference(const struct formats *formats, const t4_difference *d,
+                      int64_t period_ms)
+{
+    const t4_kv *newest = d->after != NULL ? d->after : d->before;
+    bool is_known;
+
+    if ((newest != NULL && newest->lease != 0) ||
+        is_routine_by_format(formats, d, &is_known))
+        return true;
+    /* An object's many writes may have been status updates around one real change. */
+    return !is_known && d->before != NULL && d->after != NULL && period_ms > 0 &&
+           d->after->create_revision == d->before->create_revision &&
+           d->writes > ROUTINE_UPDATES &&
+           d->writes >= period_ms / (ROUTINE_PERIOD_MS / ROUTINE_UPDATES);
+}
+
+/* --- the summary -------------------------------------------------------------------- */
+
+/* The first directory below the request's prefix, or else the key's own, or else the key. */
+static struct t4_slice
+prefix_of(struct t4_slice key, struct t4_slice range)
+{
+    size_t first = slice_has_prefix(key, range) ? range.len : 0, length = key.len;
+
+    for (size_t i = 1; i < key.len; i++) {
+        if (key.data[i] != '/')
+            continue;
+        length = i + 1;
+        if (i >= first)
+            break;
+    }
+    return slice_of(key.data, length < PREFIX_MAX ? length : PREFIX_MAX);
+}
+
+size_t
+routine_group(struct routine_groups *g, const struct formats *formats,
+              struct t4_slice range, const struct mutation *m, t4_report *report)
+{
+    struct t4_name name;
+    const char *format = formats_name(formats, m->key, m->value, &name);
+    t4_tally t = {.format = slice_str(format != NULL ? format : ""),
+                  .kind = name.kind,
+                  .group = name.group,
+                  .prefix = format != NULL ? slice_str("") : prefix_of(m->key, range)};
+    struct owned *memory = owned_of(report);
+
+    for (size_t i = 0; i < g->n; i++)
+        if (slice_equal(g->at[i].kind, t.kind) &&
+            slice_equal(g->at[i].prefix, t.prefix) &&
+            slice_equal(g->at[i].group, t.group) &&
+            slice_equal(g->at[i].format, t.format))
+            return i;
+    if (g->n == ROUTINE_GROUPS || t.kind.len + t.group.len > 2 * PREFIX_MAX)
+        return ROUTINE_GROUPS;
+    g->at[g->n] = (t4_tally){.format = owned_copy(memory, t.format),
+                             .kind = owned_copy(memory, t.kind),
+                             .group = owned_copy(memory, t.group),
+                             .prefix = owned_copy(memory, t.prefix)};
+    return g->n++;
+}
+
+static int
+compare_tallies(const void *a, const void *b)
+{
+    const t4_tally *x = a, *y = b;
+    int order = slice_compare(x->kind, y->kind);
+
+    if (x->count != y->count)
+        return x->count > y->count ? -1 : 1;
+    return order != 0 ? order : slice_compare(x->prefix, y->prefix);
+}
+
+void
+routine_report(struct routine_groups *g, const struct routine_counts *counts,
+               t4_report *report)
+{
+    report->routine = counts->of[ROUTINE_GROUPS];
+    for (size_t i = 0; i < g->n; i++) {
+        g->at[i].count = counts->of[i];
+        report->routine += counts->of[i];
+    }
+    qsort(g->at, g->n, sizeof *g->at, compare_tallies);
+    for (size_t i = 0; i < g->n && g->at[i].count > 0; i++)
+        *travel_add_tally(report) = g->at[i];
+}
