@@ -6,13 +6,19 @@
 #include "kubernetes.h"
 
 #define LEADER_ANNOTATION "control-plane.alpha.kubernetes.io/leader"
-#define STEPS_MAX 200000 /* of the search for a manager, which compares lists pairwise */
-#define DEPTH_MAX 100
+#define STEPS_MAX 1000000 /* of the search for a manager, which compares lists pairwise */
+#define STEP_BYTES 64
 
 static json_t *
 metadata(const json_t *object, const char *member)
 {
     return json_object_get(json_object_get(object, "metadata"), member);
+}
+
+static bool
+is_deletion(const struct t4_change *c)
+{
+    return c->event != T4_ON_CREATE && c->event != T4_ON_UPDATE;
 }
 
 static bool
@@ -174,7 +180,7 @@ is_routine(const struct kubernetes *k, const struct t4_change *c,
         (kube_is(name->kind, "Event") || kube_is(name->kind, "MasterLease") ||
          kube_is(name->kind, "PeerServerLease") || kube_is(name->kind, "Compaction")))
         return true;
-    if (c->event == T4_ON_DELETE)
+    if (is_deletion(c))
         return false;
     if (kube_is(name->kind, "Lease") && kube_is(name->group, "coordination.k8s.io"))
         return true;
@@ -184,25 +190,44 @@ is_routine(const struct kubernetes *k, const struct t4_change *c,
 /* --- field managers ----------------------------------------------------------------- */
 
 struct search {
-    const json_t *old, *new;
+    json_t *old, *new;
     long steps; /* that are left */
-    int depth;
 };
 
+/* Counts a step that reads this many bytes. */
 static bool
-may_go_on(struct search *s)
+may_go_on(struct search *s, size_t bytes)
 {
-    if (s->depth > DEPTH_MAX)
-        s->steps = 0;
-    return --s->steps > 0;
+    s->steps -= 1 + (long)(bytes / STEP_BYTES);
+    return s->steps > 0;
+}
+
+/* Like json_equal(), but it counts its steps, and two missing values are the same. */
+static bool
+same(struct search *s, json_t *a, json_t *b)
+{
+    const char *name;
+    json_t *value;
+
+    if (!may_go_on(s, json_string_length(a)) || a == NULL || b == NULL ||
+        json_typeof(a) != json_typeof(b) || json_object_size(a) != json_object_size(b) ||
+        json_array_size(a) != json_array_size(b))
+        return a == b;
+    for (size_t i = 0; i < json_array_size(a); i++)
+        if (!same(s, json_array_get(a, i), json_array_get(b, i)))
+            return false;
+    json_object_foreach(a, name, value)
+    {
+        if (!may_go_on(s, strlen(name)) || !same(s, value, json_object_get(b, name)))
+            return false;
+    }
+    return json_is_array(a) || json_is_object(a) || json_equal(a, b);
 }
 
 static bool
-same_member(const json_t *a, const json_t *b, const char *member)
+same_member(struct search *s, const json_t *a, const json_t *b, const char *member)
 {
-    const json_t *x = json_object_get(a, member), *y = json_object_get(b, member);
-
-    return x == y || json_equal(x, y);
+    return same(s, json_object_get(a, member), json_object_get(b, member));
 }
 
 /* Does the set of fields `a` have one that `b` lacks? */
@@ -213,17 +238,16 @@ has_more_fields(struct search *s, json_t *a, const json_t *b)
     json_t *below;
     bool has_more = false;
 
-    s->depth++;
     json_object_foreach(a, name, below)
     {
         const json_t *other = json_object_get(b, name);
 
         /* "." appears when a field gets children, and says nothing new. */
-        if (!may_go_on(s) || (has_more = other != NULL ? has_more_fields(s, below, other)
-                                                       : strcmp(name, ".") != 0))
+        if (!may_go_on(s, strlen(name)) ||
+            (has_more = other != NULL ? has_more_fields(s, below, other)
+                                      : strcmp(name, ".") != 0))
             break;
     }
-    s->depth--;
     return has_more;
 }
 
@@ -233,13 +257,14 @@ has_advanced(struct search *s, const json_t *entry)
 {
     const json_t *entries = metadata(s->old, "managedFields");
 
-    for (size_t i = 0; i < json_array_size(entries) && may_go_on(s); i++) {
+    for (size_t i = 0; i < json_array_size(entries) && may_go_on(s, 0); i++) {
         const json_t *was = json_array_get(entries, i);
 
-        if (same_member(was, entry, "manager") && same_member(was, entry, "operation") &&
-            same_member(was, entry, "subresource") &&
-            same_member(was, entry, "apiVersion"))
-            return !same_member(was, entry, "time") ||
+        if (same_member(s, was, entry, "manager") &&
+            same_member(s, was, entry, "operation") &&
+            same_member(s, was, entry, "subresource") &&
+            same_member(s, was, entry, "apiVersion"))
+            return !same_member(s, was, entry, "time") ||
                    has_more_fields(s, json_object_get(entry, "fieldsV1"),
                                    json_object_get(was, "fieldsV1"));
     }
@@ -247,19 +272,19 @@ has_advanced(struct search *s, const json_t *entry)
 }
 
 /* Finds the element that "k:{...}" names by some of its members, or "v:..." by its value. */
-static const json_t *
+static json_t *
 find_element(struct search *s, const json_t *list, char how, json_t *id)
 {
-    for (size_t i = 0; i < json_array_size(list) && may_go_on(s); i++) {
-        const json_t *element = json_array_get(list, i);
-        bool matches = how == 'k' || json_equal(element, id);
+    for (size_t i = 0; i < json_array_size(list) && may_go_on(s, 0); i++) {
+        json_t *element = json_array_get(list, i);
+        bool matches = how == 'k' || same(s, element, id);
         const char *name;
         json_t *value;
 
         json_object_foreach(id, name, value)
         {
-            matches = matches && may_go_on(s) &&
-                      json_equal(json_object_get(element, name), value);
+            matches = matches && may_go_on(s, strlen(name)) &&
+                      same(s, json_object_get(element, name), value);
         }
         if (matches)
             return element;
@@ -269,7 +294,7 @@ find_element(struct search *s, const json_t *list, char how, json_t *id)
 
 /* Did the write add or change one of these fields? */
 static bool
-owns_a_change(struct search *s, json_t *fields, const json_t *old, const json_t *new)
+owns_a_change(struct search *s, json_t *fields, json_t *old, json_t *new)
 {
     const char *name;
     json_t *below;
@@ -278,13 +303,12 @@ owns_a_change(struct search *s, json_t *fields, const json_t *old, const json_t 
     if (new == NULL)
         return false;
     if (json_object_size(fields) == 0)
-        return !json_equal(old, new);
-    s->depth++;
+        return !same(s, old, new);
     json_object_foreach(fields, name, below)
     {
         json_t *id = NULL;
 
-        if (owns || !may_go_on(s))
+        if (owns || !may_go_on(s, strlen(name)))
             break;
         if (strncmp(name, "f:", 2) == 0)
             owns = owns_a_change(s, below, json_object_get(old, name + 2),
@@ -295,7 +319,6 @@ owns_a_change(struct search *s, json_t *fields, const json_t *old, const json_t 
                                  find_element(s, new, name[0], id));
         json_decref(id);
     }
-    s->depth--;
     return owns;
 }
 
@@ -306,7 +329,8 @@ has_latest_time(struct search *s, const json_t *entry)
     const json_t *entries = metadata(s->new, "managedFields");
     struct t4_slice time = kube_string(json_object_get(entry, "time"));
 
-    for (size_t i = 0; time.len > 0 && i < json_array_size(entries) && may_go_on(s); i++)
+    for (size_t i = 0;
+         time.len > 0 && i < json_array_size(entries) && may_go_on(s, time.len); i++)
         if (kube_compare(kube_string(json_object_get(json_array_get(entries, i), "time")),
                          time) > 0)
             return false;
@@ -332,7 +356,7 @@ count_managers(struct search *s, int tests, struct t4_slice *name)
     const json_t *entries = metadata(s->new, "managedFields");
     int n = 0;
 
-    for (size_t i = 0; i < json_array_size(entries) && n < 2 && may_go_on(s); i++) {
+    for (size_t i = 0; i < json_array_size(entries) && n < 2 && may_go_on(s, 0); i++) {
         const json_t *entry = json_array_get(entries, i);
         struct t4_slice manager = kube_string(json_object_get(entry, "manager"));
 
@@ -348,15 +372,15 @@ count_managers(struct search *s, int tests, struct t4_slice *name)
 
 /* `old` is NULL for a new object.  Empty: the manager cannot be known. */
 static struct t4_slice
-find_manager(const json_t *old, const json_t *new)
+find_manager(json_t *old, json_t *new)
 {
-    struct search s = {old, new, STEPS_MAX, 0};
+    struct search s = {old, new, STEPS_MAX};
     struct t4_slice name;
     int n;
 
     /* A request to delete has no manager, although it changes fields that others own. */
-    if (!same_member(json_object_get(old, "metadata"), json_object_get(new, "metadata"),
-                     "deletionTimestamp"))
+    if (!same_member(&s, json_object_get(old, "metadata"),
+                     json_object_get(new, "metadata"), "deletionTimestamp"))
         return kube_slice("");
     n = count_managers(&s, ADVANCED, &name);
     /* The first apply also makes entries for the fields that nobody owned. */
@@ -411,7 +435,7 @@ kube_examine(void *plugin, const struct t4_change *change, uint32_t wanted,
         return T4_E_NOTFOUND;
     if ((wanted & T4_WRITE_ROUTINE) && is_routine(plugin, change, &name))
         out->flags |= T4_WRITE_ROUTINE;
-    if (change->event == T4_ON_DELETE)
+    if (is_deletion(change))
         return T4_OK;
     if ((wanted & T4_WRITE_DELETING) && is_deleting(plugin, change))
         out->flags |= T4_WRITE_DELETING;

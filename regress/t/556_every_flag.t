@@ -74,6 +74,7 @@ VALUES = {"N": NUMBERS, "R": NUMBERS, "K": NUMBERS, "ID": NUMBERS, "INDEX": ["2"
 
 # The effect of these needs more than one short run. The named test must use the flag.
 ELSEWHERE = {
+    "activity --skip-routine": "643_object_history.t",
     "auth apply --wait": "930_auth_apply.t", "branch promote --json": "../compat/commands.py",
     "cert --days": "560_tls.t", "export --resume": "911_export.t",
     "mirror back --finish": "900_mirror.t", "mirror back --unfence": "900_mirror.t",

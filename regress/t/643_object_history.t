@@ -220,6 +220,23 @@ def kubernetes_routine(main, done):
               (secrets, 100, 100, 0), "a diff only counts the keys that changed routinely")
 
 
+def heartbeats_in_objects(c):
+    def put(holder, status, data="1", **metadata):
+        return c.put(b"/registry/configmaps/h/h", json.dumps({
+            "apiVersion": "v1", "kind": "ConfigMap", "data": {"x": data}, "status": {"n": status},
+            "metadata": {"annotations": {"control-plane.alpha.kubernetes.io/leader": holder}, **metadata}
+        }).encode()).header.revision
+
+    real = [put("a", 0)]
+    for i in range(12):
+        put("b%d" % (i // 2), (i + 1) // 2)
+    real += [put("c", 0, str(i + 2)) for i in range(10)]
+    put("c", 0, "again")
+    real.append(put("c", 0, "again", deletionTimestamp="2030-01-01T00:00:00Z"))
+    TAP.equal(folded(c, namespace="h")[:2], (real, 13),
+              "elections and status updates fold, but hide neither the next change nor the start of a deletion")
+
+
 def any_key(root, ann):
     """Compares with a model, across checkpoints."""
     rng, updates, writer, listed, tallies = random.Random(1), {}, {}, [], collections.Counter()
@@ -295,6 +312,7 @@ def run():
         recorded_managers(family, main, done)
         unchanged_entries(main.client)
         kubernetes_routine(main, done)
+        heartbeats_in_objects(main.client)
         branch(family, main, done)
         root = authtest.enable(main)
         authtest.add_user(root, "ann", (authtest.READWRITE, b"a/", b"a0"),

@@ -10,7 +10,6 @@
 #include "travel/routine.h"
 
 #include <stdlib.h>
-#include <sys/queue.h>
 
 #include "base/hash.h"
 #include "base/memory.h"
@@ -21,7 +20,7 @@
 
 struct recent {
     struct recent *next; /* in its bucket */
-    TAILQ_ENTRY(recent) by_age;
+    struct recent *older, *newer;
     int64_t create_revision, mod_revision, version;
     uint64_t time_ms;
     uint64_t user;    /* a hash of the name */
@@ -30,7 +29,6 @@ struct recent {
     size_t key_length, value_length; /* only values that a format knows are kept */
     uint8_t bytes[];
 };
-TAILQ_HEAD(recent_list, recent);
 
 struct routine {
     const struct formats *formats;
@@ -38,7 +36,7 @@ struct routine {
     uint64_t seed;
     struct recent **bucket;
     size_t n_buckets;
-    struct recent_list by_age; /* oldest first */
+    struct recent *oldest, *newest;
     size_t bytes, max_bytes, held;
 };
 
@@ -69,7 +67,8 @@ take(struct routine *r, struct t4_slice key)
 
     if (k != NULL) {
         *place = k->next;
-        TAILQ_REMOVE(&r->by_age, k, by_age);
+        *(k->older != NULL ? &k->older->newer : &r->oldest) = k->newer;
+        *(k->newer != NULL ? &k->newer->older : &r->newest) = k->older;
         r->bytes -= sizeof *k + k->key_length + k->value_length;
     }
     return k;
@@ -79,9 +78,10 @@ static void
 shrink(struct routine *r, size_t bytes)
 {
     while (r->bytes > bytes)
-        mem_free(take(r, key_of(TAILQ_FIRST(&r->by_age))));
+        mem_free(take(r, key_of(r->oldest)));
 }
 
+/* The links of `head` are NULL. */
 static t4_status
 keep(struct routine *r, const struct recent *head, struct t4_slice key,
      struct t4_slice value, struct error *error)
@@ -96,14 +96,15 @@ keep(struct routine *r, const struct recent *head, struct t4_slice key,
     if (total > r->held && past_hold(r->past, &r->held, total, error) != T4_OK)
         return error->status;
     k = memcpy(mem_alloc(bytes), head, sizeof *head);
-    k->next = NULL;
     k->key_length = key.len;
     k->value_length = value.len;
     memcpy(k->bytes, key.data, key.len);
     if (value.len > 0)
         memcpy(k->bytes + key.len, value.data, value.len);
     *place_of(r, key) = k;
-    TAILQ_INSERT_TAIL(&r->by_age, k, by_age);
+    k->older = r->newest;
+    *(k->older != NULL ? &k->older->newer : &r->oldest) = k;
+    r->newest = k;
     r->bytes += bytes;
     return T4_OK;
 }
@@ -120,7 +121,6 @@ routine_new(const struct formats *formats, struct past *p)
     r->max_bytes = share < MEMORY_MAX ? (size_t)share : MEMORY_MAX;
     r->n_buckets = r->max_bytes / BUCKET_BYTES + 1;
     r->bucket = mem_zalloc(r->n_buckets * sizeof *r->bucket);
-    TAILQ_INIT(&r->by_age);
     return r;
 }
 
