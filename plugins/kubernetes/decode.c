@@ -53,7 +53,10 @@ add_object(struct reader *r, json_t *parent, const char *name)
     return tree_put(r, parent, name, object) ? object : NULL;
 }
 
-/* "k8s:enc:PROVIDER:VERSION:KEY:CIPHERTEXT".  With KMS, KEY is the plugin's name. */
+/*
+ * "k8s:enc:PROVIDER:VERSION:KEY:CIPHERTEXT".  With KMS, KEY is the plugin's name.  In KMS
+ * v2 the rest is a message, whose field 2 names the key.
+ */
 static json_t *
 read_encrypted(struct reader *r, const struct kube_key *key, struct t4_slice value)
 {
@@ -67,6 +70,8 @@ read_encrypted(struct reader *r, const struct kube_key *key, struct t4_slice val
                  kube_cut(&rest, ':', &label) && consists_of(label, ' ', 0xff)
                      ? tree_text(r, label)
                      : tree_fail(r, "it is encrypted, and its header is damaged"));
+    if (kube_begins(value, kube_slice(ENCRYPTED_MAGIC "kms:v2:")))
+        tree_put(r, about, "keyID", tree_text(r, protobuf_field(rest, 2)));
     if (!(r->flags & KUBE_ONLY_METADATA))
         tree_put(r, about, "ciphertext", tree_base64(r, rest));
     if (key != NULL && key->resource != NULL)

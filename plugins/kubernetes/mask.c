@@ -1,5 +1,6 @@
 /*
- * mask.c - replaces credentials with KUBE_MASK.  README.md lists what counts as one.
+ * mask.c - replaces credentials with KUBE_MASK.  The manual lists them, in
+ * ref/kubernetes.md.
  *
  * It works on the decoded tree, so every encoding gets the same rules.  Only strings
  * change, so that the host can compare a masked tree with an unmasked one.
@@ -108,6 +109,13 @@ hide_member(struct masking *m, json_t *object, const char *name)
                              object, at, hide_all(m, json_object_iter_value(at))) != 0;
 }
 
+static bool
+has_private_key(const json_t *value)
+{
+    return contains(kube_string(value), "PRIVATE KEY-----") ||
+           contains(kube_string(value), "PRIVATE KEY BLOCK-----");
+}
+
 /* Tools keep a copy or a hash of a Secret in its annotations. */
 static bool
 reveals_secret(const char *annotation, const json_t *value)
@@ -120,7 +128,8 @@ reveals_secret(const char *annotation, const json_t *value)
     for (size_t i = 0; i < COUNT(words); i++)
         if (strstr(annotation, words[i]) != NULL)
             return true;
-    return contains(kube_string(value), "\"data\"") ||
+    return !json_is_string(value) || has_private_key(value) ||
+           contains(kube_string(value), "\"data\"") ||
            contains(kube_string(value), "\"stringData\"");
 }
 
@@ -184,6 +193,31 @@ names_credential(struct t4_slice name)
     return false;
 }
 
+/* "SCHEME://USER:PASSWORD@HOST", unless the password is a reference such as $(NAME). */
+static bool
+is_url_with_password(struct t4_slice rest)
+{
+    struct t4_slice authority, user_info, unused;
+
+    if (!kube_cut(&rest, '/', &unused) || !kube_cut(&rest, '/', &unused) ||
+        unused.len > 0)
+        return false;
+    if (!kube_cut(&rest, '/', &authority))
+        authority = rest;
+    return kube_cut(&authority, '@', &user_info) && kube_cut(&user_info, ':', &unused) &&
+           !kube_begins(user_info, kube_slice("$("));
+}
+
+static void
+mask_variable(struct masking *m, const json_t *variable)
+{
+    json_t *value = json_object_get(variable, "value");
+
+    if (names_credential(kube_string(json_object_get(variable, "name"))) ||
+        is_url_with_password(kube_string(value)))
+        hide_string(m, value);
+}
+
 static void mask_value(struct masking *, json_t *, bool is_secret);
 
 /* kubectl's copy of an object stays as it is, unless it may hold a credential. */
@@ -212,6 +246,13 @@ mask_last_applied(struct masking *m, json_t *annotation, bool is_secret)
     json_decref(copy);
 }
 
+static bool
+is_secret_data(const char *name)
+{
+    return strcmp(name, "data") == 0 || strcmp(name, "stringData") == 0;
+}
+
+/* Nothing is visited twice, or nested Secrets would take quadratic time. */
 static void
 mask_object(struct masking *m, json_t *object, bool is_secret)
 {
@@ -223,19 +264,18 @@ mask_object(struct masking *m, json_t *object, bool is_secret)
 
     /* A reference to a Secret has the same kind, but no metadata. */
     is_secret |= metadata != NULL && kube_is_secret_kind(kube_string(version), kind);
-    if (is_secret)
+    mask_last_applied(m, json_object_get(annotations, KUBE_LAST_APPLIED), is_secret);
+    if (is_secret) {
         mask_secret(m, object);
-    if (kube_is(kind, "Secret")) {
-        hide_member(m, object, "data");
-        hide_member(m, object, "stringData");
+        return;
     }
     for (size_t i = 0; i < json_array_size(env); i++)
-        if (names_credential(
-                kube_string(json_object_get(json_array_get(env, i), "name"))))
-            hide_string(m, json_object_get(json_array_get(env, i), "value"));
-    mask_last_applied(m, json_object_get(annotations, KUBE_LAST_APPLIED), is_secret);
+        mask_variable(m, json_array_get(env, i));
     for (void *at = json_object_iter(object); at; at = json_object_iter_next(object, at))
-        mask_value(m, json_object_iter_value(at), false);
+        if (kube_is(kind, "Secret") && is_secret_data(json_object_iter_key(at)))
+            hide_member(m, object, json_object_iter_key(at));
+        else
+            mask_value(m, json_object_iter_value(at), false);
 }
 
 static void
@@ -243,8 +283,7 @@ mask_value(struct masking *m, json_t *value, bool is_secret)
 {
     if (json_is_object(value))
         mask_object(m, value, is_secret);
-    else if (contains(kube_string(value), "PRIVATE KEY-----") ||
-             contains(kube_string(value), "PRIVATE KEY BLOCK-----"))
+    else if (has_private_key(value))
         hide_string(m, value);
     for (size_t i = 0; i < json_array_size(value); i++)
         mask_value(m, json_array_get(value, i), false);

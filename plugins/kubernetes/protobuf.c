@@ -459,12 +459,15 @@ read_protobuf(struct reader *r, struct t4_slice in, enum place place)
 }
 
 struct t4_slice
+protobuf_field(struct t4_slice message, int number)
+{
+    struct wire field[4];
+
+    return split(message, field) ? field[number].bytes : (struct t4_slice){0};
+}
+
+struct t4_slice
 kind_in_protobuf(struct t4_slice in)
 {
-    struct wire envelope[4], type[4];
-
-    if (split(kube_after(in, PROTOBUF_MAGIC.len), envelope) &&
-        split(envelope[1].bytes, type))
-        return type[2].bytes;
-    return (struct t4_slice){0};
+    return protobuf_field(protobuf_field(kube_after(in, PROTOBUF_MAGIC.len), 1), 2);
 }

@@ -72,7 +72,7 @@ kube_render(void *plugin, struct t4_call *call, const struct t4_row *row, uint32
         return st == T4_E_NOTFOUND ? st : k->host->fail(call, st, why, NULL, NULL);
     if (compares)
         kube_remove_noise(object);
-    if (kube_mask(k, row, object, flags) &&
+    if (kube_mask(k, row, object, flags) && convert_definition(object) &&
         (compares || set_resource_version(object, row->mod_revision)))
         st = print_json(object, sink, arg);
     else

@@ -63,8 +63,15 @@ json_t *read_protobuf(struct reader *, struct t4_slice, enum place);
 struct t4_slice kind_in_json(struct t4_slice);
 struct t4_slice kind_in_cbor(struct t4_slice);
 struct t4_slice kind_in_protobuf(struct t4_slice);
-/* Reads any of the three. */
+/* The bytes of the field 1, 2 or 3 of a message; empty if it is missing or damaged. */
+struct t4_slice protobuf_field(struct t4_slice message, int number);
+/* Reads any of the three; in decode.c. */
 json_t *read_any(struct reader *, struct t4_slice, enum place);
+
+/* --- definitions.c ------------------------------------------------------------------ */
+
+/* Leaves any other object as it is.  False: out of memory. */
+bool convert_definition(json_t *object);
 
 /* --- print.c ------------------------------------------------------------------------ */
 

@@ -168,6 +168,7 @@
         served: true
         storage: true
         subresources: {status: {}}
+        additionalPrinterColumns: [{name: Share, type: number, jsonPath: .share}]
         schema:
           openAPIV3Schema:
             type: object
@@ -177,6 +178,7 @@
               list: {type: array, items: {type: string, nullable: true}, x-kubernetes-validations: [{rule: "true"}]}
               map: {type: object, additionalProperties: {x-kubernetes-int-or-string: true, anyOf: [{type: integer}, {type: string}]}}
               any: {type: object, additionalProperties: true}
+# Only one version is served, so nothing calls this webhook either.
 - apiVersion: apiextensions.k8s.io/v1
   kind: CustomResourceDefinition
   metadata: {name: policies.example.org, labels: {sample: ""}}
@@ -184,7 +186,11 @@
     group: example.org
     scope: Cluster
     names: {kind: Policy, plural: policies}
-    versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+    versions:
+      - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}
+      - {name: v2, served: false, storage: false, schema: {openAPIV3Schema: {type: object}},
+         additionalPrinterColumns: [{name: Age, type: date, jsonPath: .metadata.creationTimestamp}]}
+    conversion: {strategy: Webhook, webhook: {conversionReviewVersions: [v1], clientConfig: {service: {namespace: sample, name: none}}}}
 - apiVersion: example.com/v1
   kind: Gadget
   spec:

@@ -11,6 +11,8 @@ import functools
 import gzip
 import json
 import os
+import re
+import subprocess
 
 PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "kubernetes", "recorded.jsonl.gz")
 
@@ -18,6 +20,11 @@ PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "kubernete
 Stored = collections.namedtuple("Stored", "key value served")
 # `value` is None for a deletion.
 Write = collections.namedtuple("Write", "step key value")
+
+# The only differences between a decoded value and the API server's: defaults that it adds when it reads.
+DEFAULTS = {("Job", ".metadata.labels"), ("PersistentVolumeClaim", ".status.phase"),
+            ("StatefulSet", ".spec.volumeClaimTemplates[].apiVersion"), ("StatefulSet", ".spec.volumeClaimTemplates[].kind")}
+ABSENT = "(absent)"
 
 
 @functools.cache
@@ -80,6 +87,34 @@ def replay(client, through=None):
     return {write.step: (client.delete(write.key) if write.value is None
                          else client.put(write.key, write.value)).header.revision
             for write in _through(through)}
+
+
+def decode(server, client, *flags):
+    """Maps each key of the server to what `t4 get --decode` prints for it."""
+    text = subprocess.run([server.binary, "get", "--endpoints", server.address, "--decode", "--write-out=json",
+                           "--prefix", "", *flags], capture_output=True, text=True).stdout
+    documents = [json.loads(each) for each in re.findall(r"^\{(?:\}|.*?^\})", text, re.M | re.S)]
+    return dict(zip((row.key for row in client.range(b"\0", b"\0", keys_only=True).kvs), documents, strict=True))
+
+
+def differences(a, b, path=""):
+    """Lists (path, a's side, b's side)."""
+    if isinstance(a, dict) and isinstance(b, dict):
+        return [each for name in sorted({*a, *b})
+                for each in differences(a.get(name, ABSENT), b.get(name, ABSENT), path + "." + name)]
+    if isinstance(a, list) and isinstance(b, list) and len(a) == len(b):
+        return [each for pair in zip(a, b) for each in differences(*pair, path + "[]")]
+    return [] if a == b and isinstance(a, bool) == isinstance(b, bool) else [(path, a, b)]
+
+
+def mismatches(server, client, stored):
+    """Puts the values, and lists how the unencrypted ones decode differently from what was served."""
+    revisions = {each.key: client.put(each.key, each.value).header.revision for each in stored}
+    decoded = decode(server, client, "--show-secrets")
+    return [(key, path, got, want) for key, value, served in stored if served and not value.startswith(b"k8s:enc:")
+            for path, got, want in differences(decoded[key], dict(
+                served, metadata=dict(served["metadata"], resourceVersion=str(revisions[key]))))
+            if got != ABSENT or (served["kind"], path) not in DEFAULTS]
 
 
 def save(stored, writes):

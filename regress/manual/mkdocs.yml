@@ -75,6 +75,7 @@ nav:
       - ref/http.md
       - Lua: [ref/lua/README.md, ref/lua/kv.md, ref/lua/data.md, ref/lua/modules.md, ref/lua/library.md, ref/lua/testing.md]
       - ref/libt4.md
+      - ref/kubernetes.md
   - Internals:
       - internals/glossary.md
       - internals/invariants.md
