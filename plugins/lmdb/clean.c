@@ -93,6 +93,7 @@ empty_sparsest(struct writer *w)
         rc = pack_find(w->environment, w->txn, id, &pack);
     if (rc != 0)
         return rc;
+    request_value(w->environment, slice_of_val(&pack));
     memcpy(copy, pack.mv_data, pack.mv_size); /* a put may move or free the original */
     for (size_t at = 0; rc == 0 && at + ENTRY_HEAD <= pack.mv_size;) {
         struct t4_slice key = {copy + at + ENTRY_HEAD, load_u16(copy + at)};

@@ -187,6 +187,22 @@ begin(struct t4_engine *e, struct t4_call *call)
                : store_fail(e, e->current, call, rc, "cannot start a copy of data.mdb");
 }
 
+/* Lets the disk read the values of a step in parallel.  copy_records() reports any errors. */
+static void
+request_records(const struct environment *from, const struct copy *c, struct t4_iter *it,
+                uint64_t most)
+{
+    struct t4_slice key, value;
+    t4_status st =
+        store_seek(it, (struct t4_slice){c->position, c->position_len}, &key, &value);
+
+    for (uint64_t bytes = 0; st == T4_OK && bytes < most;
+         st = store_next(it, &key, &value)) {
+        request_value(from, value);
+        bytes += key.len + value.len;
+    }
+}
+
 /* Copies records from the position on; *st NOTFOUND: that was the last one. */
 static int
 copy_records(struct copy *c, struct t4_iter *it, struct writer *w, uint64_t most,
@@ -237,6 +253,8 @@ step(struct t4_engine *e, struct t4_call *call, bool *end)
         /* The records come in order, and after all that are in the new file. */
         w.append = MDB_APPEND;
         most = most > 2 * c->written ? most : 2 * c->written;
+        if (from->is_scattered)
+            request_records(from, c, it, most);
         rc = copy_records(c, it, &w, most, &read);
         c->written = 0;
         w.state.flushed = e->committed.flushed;

@@ -387,6 +387,8 @@ load_tables(struct environment *environment, bool reading, uint64_t new_format,
     if (rc == 0 && state->format == FORMAT_PACKS)
         rc = open_pack_tables(environment, txn, 0);
     if (rc == 0 && !reading)
+        paging_adjust(environment, txn, state);
+    if (rc == 0 && !reading)
         rc = pending_load(environment, txn, state, &environment->pending);
     if (rc == MDB_NOTFOUND)
         rc = MDB_INVALID;

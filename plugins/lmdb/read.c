@@ -28,7 +28,6 @@
 
 #include <errno.h>
 
-#define LARGE_FILE ((size_t)256 << 20)
 #define STAMP_SIZE 8
 
 #define MAX_IDLE 64 /* ended snapshots to keep */
@@ -709,21 +708,6 @@ merge_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
     m->forward = true;
     return merge_settle(it, tree_moved(it, tree_seek(it, key, &m->key, &m->value)),
                         out_key, out_value);
-}
-
-/*
- * A page fault makes the kernel read hundreds of KiB around the page.  Scans need that, but for
- * single values of a file that does not fit in memory, it floods the disk and the cache.  So
- * we request just the value's pages.  A small file is not worth the system call.
- */
-static void
-request_value(const struct environment *environment, struct t4_slice value)
-{
-    MDB_envinfo info;
-
-    if (value.len > SMALL_VALUE_MAX && mdb_env_info(environment->env, &info) == 0 &&
-        info.me_last_pgno > LARGE_FILE / environment->page_bytes)
-        request_pages(environment, value);
 }
 
 t4_status

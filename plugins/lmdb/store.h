@@ -43,7 +43,6 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <string.h>
-#include <sys/mman.h>
 
 #include "t4_plugin.h"
 
@@ -114,6 +113,7 @@ struct environment {
     bool has_packs;               /* [const] false in format 1 */
     MDB_dbi packs, usage, sparse; /* [const] */
     size_t page_bytes;            /* [const] */
+    bool is_scattered;            /* [writer] a page fault reads only its own page */
     /*
      * [lock] changed by the writer.  The journal's index, or NULL.  While transaction `next_txn`
      * commits, snapshots that already see it take the other one.
@@ -188,15 +188,6 @@ compare_keys(struct t4_slice a, struct t4_slice b)
     int order = n > 0 ? memcmp(a.data, b.data, n) : 0;
 
     return order != 0 ? order : a.len < b.len ? -1 : a.len > b.len;
-}
-
-/* Starts to read exactly these bytes of the file.  A page fault would read far more. */
-static inline void
-request_pages(const struct environment *environment, struct t4_slice bytes)
-{
-    size_t head = (uintptr_t)bytes.data % environment->page_bytes;
-
-    madvise((void *)((uintptr_t)bytes.data - head), head + bytes.len, MADV_WILLNEED);
 }
 
 /* Ids in keys are big endian, so that they sort as numbers. */
@@ -366,6 +357,13 @@ void readers_end(struct t4_engine *e);
 int readers_mind(struct t4_engine *e);
 /* Makes a folder's entries durable. */
 int sync_folder(const char *path);
+
+/* Starts to read exactly these bytes of the file, and does not wait for them. */
+void request_pages(const struct environment *environment, struct t4_slice bytes);
+/* The same, unless the value or the file is too small to be worth a system call. */
+void request_value(const struct environment *environment, struct t4_slice value);
+/* Tells the kernel whether to read around page faults.  `txn` must not have written yet. */
+void paging_adjust(struct environment *environment, MDB_txn *txn, const struct state *s);
 
 /* Reads the state record.  MDB_NOTFOUND: the environment is new. */
 int state_load(const struct environment *environment, MDB_txn *txn, struct state *out);

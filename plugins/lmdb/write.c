@@ -371,9 +371,11 @@ transaction_begin(struct t4_engine *e, struct writer *w)
 
     if (rc == 0)
         rc = writer_begin(w, e->current, &e->committed);
-    if (rc == 0)
-        journal_begin(e, w);
-    return rc;
+    if (rc != 0)
+        return rc;
+    paging_adjust(w->environment, w->txn, &w->state);
+    journal_begin(e, w);
+    return 0;
 }
 
 /* Snapshots see the commit before it returns, so they must find its index beforehand. */

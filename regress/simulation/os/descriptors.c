@@ -12,6 +12,7 @@
 
 #include "base/assert.h"
 #include "base/memory.h"
+#include "os/content.h"
 #include "os/kernel_int.h"
 
 /* Of a file.  Its memory belongs to the disk. */
@@ -264,5 +265,16 @@ SYS(int, madvise, void *address, size_t length, int advice)
     (void)address;
     (void)length;
     (void)advice;
+    return 0;
+}
+
+/* Every third page seems to be on the disk only, so that servers also read ahead. */
+SYS(int, mincore, void *address, size_t length, unsigned char *state)
+{
+    static unsigned calls;
+
+    (void)address;
+    for (size_t at = 0; at < length; at += PAGE_BYTES)
+        *state++ = ++calls % 3 != 0;
     return 0;
 }

@@ -6,9 +6,12 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/env/pages.h"
 #include "base/memory.h"
 #include "data/mvcc/mvcc_int.h"
 #include "format/entry.h"
+
+#define QUEUE_MAX 128u
 
 /* Stamps of one key's versions that a compaction will delete, newest first. */
 struct doomed {
@@ -28,17 +31,74 @@ doomed_add(struct doomed *d, uint64_t stamp)
     d->stamp[d->n++] = stamp;
 }
 
+struct compact_scan {
+    struct engine *engine;
+    struct t4_snap *snap;
+    struct t4_iter *it;
+    struct buffer ikey, scratch;
+    struct buffer skipped_key; /* of the previous record, if that was not verified */
+    struct t4_slice skipped_value;
+    struct buffer queued_keys; /* of the records that verify_queued() will check */
+    struct t4_slice queued_value[QUEUE_MAX];
+    size_t n_queued;
+    struct doomed doomed;
+    bool kept; /* the version that is valid at the target was found, and stays */
+};
+
+static t4_status
+damaged(struct error *error)
+{
+    error_set(error, T4_E_CORRUPT,
+              "a record of the storage engine is damaged (found by compaction)");
+    return error_hint(error, "stop the server and delete the engine's folder: the next "
+                             "start restores it from the log");
+}
+
+/* Call it before any delete is written, and before the snapshot ends. */
+static t4_status
+verify_queued(struct mvcc *m, struct compact_scan *s)
+{
+    struct byte_reader keys = reader_of(buffer_slice(&s->queued_keys));
+    struct version v;
+    t4_status status = T4_OK;
+
+    for (size_t i = 0; i < s->n_queued && status == T4_OK; i++)
+        status = mvcc_record_decode(m, reader_counted(&keys), s->queued_value[i], &v);
+    buffer_clear(&s->queued_keys);
+    s->n_queued = 0;
+    return status;
+}
+
+/*
+ * A large value may be on the disk only.  It is not a tombstone, so the scan can go on without
+ * it, and the disk reads many of them in parallel.  *v then stays as it is.
+ */
+static t4_status
+verify(struct mvcc *m, struct compact_scan *s, struct t4_slice key, struct t4_slice value,
+       struct version *v)
+{
+    if (value.len < LARGE_VALUE)
+        return mvcc_record_decode(m, key, value, v);
+    pages_request(value.data, value.len);
+    buffer_append_counted(&s->queued_keys, key);
+    s->queued_value[s->n_queued++] = value;
+    return s->n_queued == QUEUE_MAX ? verify_queued(m, s) : T4_OK;
+}
+
 /*
  * An engine that copies on write needs room even for deletes.  So after a lack of space,
  * the next try writes fewer at a time, and each success doubles their number again.
  */
 static t4_status
-write_deletes(struct mvcc *m, struct error *error)
+write_deletes(struct mvcc *m, struct compact_scan *s, struct error *error)
 {
     struct mvcc_job *job = &m->job;
     size_t n = job->n_ops;
-    t4_status status = mvcc_slice_write(m, mvcc_flushed_index(m), error);
+    t4_status status;
 
+    if (verify_queued(m, s) != T4_OK)
+        return damaged(error);
+    status = mvcc_slice_write(m, mvcc_flushed_index(m), error);
     job->slice_deletes += n;
     if (status == T4_E_NOSPACE)
         job->deletes_max = n / 8 + 1;
@@ -62,8 +122,9 @@ deletes_are_due(const struct mvcc *m, size_t more)
  * no reader and no crash brings an older version back.
  */
 static t4_status
-doomed_delete(struct mvcc *m, struct doomed *d, struct t4_slice ikey, struct error *error)
+doomed_delete(struct mvcc *m, struct compact_scan *s, struct error *error)
 {
+    struct doomed *d = &s->doomed;
     struct buffer key = {0};
     t4_status status = T4_OK;
 
@@ -71,26 +132,15 @@ doomed_delete(struct mvcc *m, struct doomed *d, struct t4_slice ikey, struct err
         metric_add(m->options.metrics, METRIC_COMPACTED_VERSIONS, (int64_t)d->n);
     while (status == T4_OK && d->n > 0) {
         buffer_clear(&key);
-        record_key_encode(&key, ikey, d->stamp[--d->n]);
+        record_key_encode(&key, buffer_slice(&s->ikey), d->stamp[--d->n]);
         mvcc_slice_delete(&m->job, buffer_slice(&key));
         if (deletes_are_due(m, 0) && d->n > m->job.n_ops / 8) /* a few more may join */
-            status = write_deletes(m, error);
+            status = write_deletes(m, s, error);
     }
     d->has_tombstone = false;
     buffer_free(&key);
     return status;
 }
-
-struct compact_scan {
-    struct engine *engine;
-    struct t4_snap *snap;
-    struct t4_iter *it;
-    struct buffer ikey, scratch;
-    struct buffer skipped_key; /* of the previous record, if that was not verified */
-    struct t4_slice skipped_value;
-    struct doomed doomed;
-    bool kept; /* the version that is valid at the target was found, and stays */
-};
 
 /*
  * Verifies a record, unless no delete depends on it and it is large or newer than the
@@ -102,24 +152,14 @@ verify_if_needed(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
                  struct t4_slice value, bool superseded, bool is_newer, struct version *v)
 {
     if (superseded && s->skipped_key.len > 0 &&
-        mvcc_record_decode(m, buffer_slice(&s->skipped_key), s->skipped_value, v) !=
-            T4_OK)
+        verify(m, s, buffer_slice(&s->skipped_key), s->skipped_value, v) != T4_OK)
         return T4_E_CORRUPT;
     buffer_clear(&s->skipped_key);
     if (superseded || s->doomed.has_tombstone || (value.len < LARGE_VALUE && !is_newer))
-        return mvcc_record_decode(m, key, value, v);
+        return verify(m, s, key, value, v);
     buffer_append_slice(&s->skipped_key, key);
     s->skipped_value = value;
     return T4_OK;
-}
-
-static t4_status
-damaged(struct error *error)
-{
-    error_set(error, T4_E_CORRUPT,
-              "a record of the storage engine is damaged (found by compaction)");
-    return error_hint(error, "stop the server and delete the engine's folder: the next "
-                             "start restores it from the log");
 }
 
 /*
@@ -148,7 +188,7 @@ scan_record(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
      * order.
      */
     if (!same_key) {
-        t4_status status = doomed_delete(m, &s->doomed, buffer_slice(&s->ikey), error);
+        t4_status status = doomed_delete(m, s, error);
 
         if (status != T4_OK)
             return status;
@@ -251,15 +291,17 @@ compact_step(struct mvcc *m, bool *end, struct error *error)
     buffer_append_slice(&from, buffer_slice(&m->job.position));
     mvcc_slice_clear(&m->job);
     status = scan_step(m, &s, end, error);
+    if (status == T4_OK && verify_queued(m, &s) != T4_OK)
+        status = damaged(error);
     if (s.it != NULL)
         engine_iter_end(s.engine, s.it);
     if (s.snap != NULL)
         engine_snap_end(s.engine, s.snap);
     /* Without the snapshot, the engine can reuse the space that these free. */
     if (status == T4_OK)
-        status = doomed_delete(m, &s.doomed, buffer_slice(&s.ikey), error);
+        status = doomed_delete(m, &s, error);
     if (status == T4_OK && m->job.n_ops > 0)
-        status = write_deletes(m, error);
+        status = write_deletes(m, &s, error);
     if (status != T4_OK) { /* no space or memory: repeat the whole step later */
         key_assign(&m->job.position, buffer_slice(&from));
         if (m->job.only_written)
@@ -269,6 +311,7 @@ compact_step(struct mvcc *m, bool *end, struct error *error)
     buffer_free(&s.ikey);
     buffer_free(&s.scratch);
     buffer_free(&s.skipped_key);
+    buffer_free(&s.queued_keys);
     mem_free(s.doomed.stamp);
     return status;
 }

@@ -290,6 +290,7 @@ mvcc_prefetch(struct mvcc *m, const struct t4_slice *key, uint32_t n)
 {
     ONE_THREAD(&m->commit_role);
     memtable_prefetch(m->active, SPACE_KEYS, key, n);
+    mvcc_keys_read_ahead(m, key, n);
 }
 
 static void

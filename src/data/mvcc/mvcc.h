@@ -185,6 +185,14 @@ t4_status mvcc_get(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
 t4_status mvcc_get_head(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
                         struct version *v);
 
+/* Part of a walk; see read_ahead.c.  The sizes count bytes of values. */
+struct mvcc_read_ahead {
+    bool all_versions;
+    size_t left;    /* until we look again whether a value is in memory */
+    size_t window;  /* requested after the last absent value */
+    size_t trusted; /* assumed to be in memory after the last present one */
+};
+
 /*
  * Walks the keys in [lo, hi) and returns the newest version of each with a stamp <=
  * `stamp`.  lo and hi are internal keys; hi.len 0 means up to the end of lo's space.
@@ -210,6 +218,7 @@ struct mvcc_walk {
     /* Leave this many engine keys by a seek, without trying next first. */
     uint32_t keys_to_seek;
     uint32_t seek_run; /* the value that keys_to_seek started with */
+    struct mvcc_read_ahead ahead;
     t4_status failed;
 };
 void mvcc_walk_begin(struct mvcc_walk *w, struct mvcc_reader *r, struct t4_slice lo,

@@ -19,6 +19,7 @@
 #define KEYS_END slice_of("l", 1)
 
 #define COMPACT_TURN 20000u /* records that a compaction examines between two flushes */
+#define SMALL_VALUE 512u    /* LMDB keeps such a value beside its key */
 #define LARGE_VALUE 2048u   /* too large for a tombstone, and for a leaf page of LMDB */
 
 #define TABLES_MAX (MVCC_SOURCES_MAX - 1) /* active and frozen memtables of a view */
@@ -76,6 +77,8 @@ struct mvcc {
     struct counts counts;
     struct excerpts excerpts;
     struct running_hash running_hash; /* [commit role] */
+    uint32_t batches,
+        cold_batches; /* [commit role] read_ahead.c: so far; still to come */
 
     /* replace.c */
     _Atomic uint32_t pins; /* taken under view_lock */
@@ -109,6 +112,11 @@ t4_status mvcc_exists(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stam
 /* walk.c: begins a walk that ignores the memtables, with `heads_only`. */
 void mvcc_walk_engine(struct mvcc_walk *w, struct mvcc_reader *r, struct t4_slice lo,
                       struct t4_slice hi, int64_t revision);
+
+/* read_ahead.c: call it before a walk reads a value above SMALL_VALUE from the engine. */
+void mvcc_walk_read_ahead(struct mvcc_walk *w);
+/* Part of mvcc_prefetch(). */
+void mvcc_keys_read_ahead(struct mvcc *m, const struct t4_slice *key, uint32_t n);
 
 /* replace.c: mvcc_pin() with view_lock held. */
 bool mvcc_pin_locked(struct mvcc *m);

@@ -204,7 +204,7 @@ engine_next_version(struct mvcc_walk *w)
 
 /* Decodes the version at the engine's cursor. */
 static t4_status
-engine_version(const struct mvcc_walk *w, struct version *v)
+engine_version(struct mvcc_walk *w, struct version *v)
 {
     if (w->heads_only && w->engine_value.len >= LARGE_VALUE) {
         /* Its key exists, and was created no later than this.  The value has only a size. */
@@ -213,6 +213,8 @@ engine_version(const struct mvcc_walk *w, struct version *v)
                               .value.len = w->engine_value.len};
         return T4_OK;
     }
+    if (w->engine_value.len > SMALL_VALUE)
+        mvcc_walk_read_ahead(w);
     v->stamp = w->engine_stamp;
     return mvcc_record_decode(w->reader->mvcc, w->engine_key, w->engine_value, v);
 }
@@ -360,6 +362,7 @@ mvcc_scan_begin(struct mvcc_scan *s, struct mvcc_reader *r, struct t4_slice lo,
         .below = lo_stamp,
     };
     begin(&s->walk, r, lo, lo_stamp, hi, to);
+    s->walk.ahead.all_versions = true;
 }
 
 void

@@ -1,0 +1,37 @@
+/*
+ * pages.c - see pages.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "base/env/pages.h"
+
+#include <stdint.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+/* Linux cuts a request off at the device's read-ahead, and this is the default. */
+#define REQUEST_BYTES (128u << 10)
+
+static uintptr_t
+page_of(const void *p)
+{
+    return (uintptr_t)p & ~((uintptr_t)sysconf(_SC_PAGESIZE) - 1);
+}
+
+bool
+pages_are_absent(const void *p)
+{
+    unsigned char state;
+
+    return mincore((void *)page_of(p), 1, &state) == 0 && !(state & 1);
+}
+
+void
+pages_request(const void *p, size_t n)
+{
+    uintptr_t end = (uintptr_t)p + n;
+
+    for (uintptr_t at = page_of(p); n > 0 && at < end; at += REQUEST_BYTES)
+        madvise((void *)at, end - at < REQUEST_BYTES ? end - at : REQUEST_BYTES,
+                MADV_WILLNEED);
+}

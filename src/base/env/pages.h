@@ -1,0 +1,19 @@
+/*
+ * pages.h - hints about memory that may be a mapped file, such as a storage engine's values.
+ *
+ * They change no content, and work on any memory.  So tests need not simulate them.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef ENV_PAGES_H
+#define ENV_PAGES_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+/* True if reading this byte would wait for the disk. */
+bool pages_are_absent(const void *p);
+/* Starts to read exactly these bytes from the disk, and does not wait for them. */
+void pages_request(const void *p, size_t n);
+
+#endif
