@@ -13,6 +13,7 @@
 #include "cli/commands.h"
 #include "cli/kv_words.h"
 #include "cli/travel_ask.h"
+#include "cli/words.h"
 #include "server/run.h"
 
 /* --- put ----------------------------------------------------------------------------------- */
@@ -258,6 +259,17 @@ compact(struct client_session *s)
         return misused(s->v, "write t4 compact REVISION",
                        "\"%.64s\" is not a revision (a whole number)", s->v->word[0]);
     request.physical = f->physical;
+    /* The removal grows with the data, so the default of a few seconds does not apply. */
+    if (f->physical && !flag_given(s->v, "command-timeout")) {
+        struct error error = {0};
+
+        if (!client_session_connect(s))
+            return s->status;
+        if (client_connect(s->client, (uint64_t)s->v->client.command_timeout_ns,
+                           &error) != T4_OK)
+            return complain(s->v, &error, EXIT_FAILED);
+        s->v->client.command_timeout_ns = (int64_t)CLIENT_FOREVER;
+    }
     answer = client_session_ask(s, "/etcdserverpb.KV/Compact", &request,
                                 &etcdserverpb__compaction_response__descriptor);
     if (answer == NULL)
