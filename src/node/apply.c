@@ -9,6 +9,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/log.h"
+#include "log/leadership/leadership.h"
 #include "node/evaluation_int.h"
 #include "node/request_int.h"
 
@@ -145,6 +146,8 @@ apply_require_format(struct evaluation *e, uint32_t data_format)
     if (o->database.data_format != 0 || (o->store != NULL && !o->store_is_built_in))
         return ETCD_FORMAT_TOO_OLD;
     status = identity_raise(e->core, data_format, &error);
+    if (status == T4_OK && e->core->leadership != NULL)
+        leadership_require_format(e->core->leadership, data_format);
     if (status == T4_OK)
         return ETCD_OK;
     LOG_ERROR("cannot raise the data format", "reason", error.message, NULL);

@@ -184,12 +184,15 @@ sync_parent(const struct core *c)
     mem_free(parent);
 }
 
-t4_status
-identity_write(struct core *c, struct error *error)
+static t4_status
+write_with_format(struct core *c, uint32_t format, struct error *error)
 {
-    t4_status status = env_replace_file(c->options.env, c->data_dir, "identity",
-                                        identity_text, &c->identity, error);
+    struct identity next = c->identity;
+    t4_status status;
 
+    next.format = format;
+    status = env_replace_file(c->options.env, c->data_dir, "identity", identity_text,
+                              &next, error);
     if (status != T4_OK)
         return status;
     if (c->identity.fresh)
@@ -197,6 +200,12 @@ identity_write(struct core *c, struct error *error)
     place_write(c);
     c->identity.fresh = false;
     return T4_OK;
+}
+
+t4_status
+identity_write(struct core *c, struct error *error)
+{
+    return write_with_format(c, c->identity.format, error);
 }
 
 static void
@@ -251,18 +260,16 @@ identity_record_catching_up(struct core *c, uint64_t incarnation)
 t4_status
 identity_raise(struct core *c, uint32_t format, struct error *error)
 {
-    uint32_t before = c->identity.format;
     char number[12];
     t4_status status;
 
-    if (format <= before)
+    if (format <= c->identity.format)
         return T4_OK;
-    c->identity.format = format;
-    status = identity_write(c, error);
-    if (status != T4_OK) { /* the file may have either number; the lower one is safe */
-        c->identity.format = before;
+    status = write_with_format(c, format, error);
+    if (status != T4_OK) /* the file may have either number; the lower one is safe */
         return status;
-    }
+    /* Only now, because the engine thread starts to use the format as soon as it sees it. */
+    c->identity.format = format;
     snprintf(number, sizeof number, "%u", format);
     LOG_INFO("raised the data format of the directory; earlier versions refuse it",
              "data_dir", c->data_dir, "data_format", number, NULL);

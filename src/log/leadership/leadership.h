@@ -177,6 +177,8 @@ uint64_t leadership_remembered(struct leadership *l);
 void leadership_remember(struct leadership *l);
 /* Uploads through `index` as soon as it is synced, for a waiting request. Any thread. */
 void leadership_hurry(struct leadership *l, uint64_t index);
+/* Raises the store's lock to this format before any later entry is uploaded. Any thread. */
+void leadership_require_format(struct leadership *l, uint32_t data_format);
 /*
  * For a restore in place.  Both wait for the store thread.  The first returns where the
  * chain ends (UNAVAILABLE: not leading).  The second continues after the restore's

@@ -134,6 +134,7 @@ struct leadership {
     _Atomic bool lease_used;     /* since the last look */
     _Atomic uint64_t remembered; /* memory.place.last_index on the disk */
     _Atomic bool remember;       /* save the memory after the next segment */
+    _Atomic uint32_t required;   /* see leadership_require_format() */
     bool is_unproven;            /* [lock] as last reported */
 
     /* [store thread] the newest uploaded entry */

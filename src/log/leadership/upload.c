@@ -248,6 +248,23 @@ note_sent(struct leadership *l, const struct batch *b, uint64_t limit)
     l->flights[(l->oldest + l->n_flights++) % WINDOW_MAX] = *b;
 }
 
+void
+leadership_require_format(struct leadership *l, uint32_t data_format)
+{
+    atomic_store(&l->required, data_format);
+}
+
+/* Call it after reading entries, and before the store gets them (I15). */
+static t4_status
+raise_format(struct leadership *l, struct error *error)
+{
+    uint32_t required = atomic_load(&l->required);
+
+    if (required > l->ids.data_format)
+        l->ids.data_format = required;
+    return objectlog_raise_format(l->chain, l->ids.data_format, error);
+}
+
 /* Sends one segment of entries up to `limit`. The window must have room. */
 static t4_status
 send(struct leadership *l, uint64_t limit, struct error *error)
@@ -257,8 +274,8 @@ send(struct leadership *l, uint64_t limit, struct error *error)
 
     buffer_clear(&l->raw);
     status = gather(l, &b, limit, error);
-    if (status == T4_OK) /* before the store gets an entry that needs it (I15) */
-        status = objectlog_raise_format(l->chain, l->ids.data_format, error);
+    if (status == T4_OK)
+        status = raise_format(l, error);
     if (status != T4_OK || b.entries == 0)
         return status;
     b.raw_bytes = (uint32_t)l->raw.len;
@@ -419,7 +436,7 @@ upload_with_reset(struct leadership *l, const struct entry *reset, struct t4_sli
         status = wal_replay(l->wal, l->uploaded, l->local_end, gather_tail, &s, error);
     segment_entry_append(&s.raw, bytes);
     if (status == T4_OK)
-        status = objectlog_raise_format(l->chain, l->ids.data_format, error);
+        status = raise_format(l, error);
     if (status == T4_OK)
         status = upload_all(l, s.first - 1, error);
     b.began_ns = env_now_ns(l->options.env);
