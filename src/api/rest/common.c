@@ -1,5 +1,5 @@
 /*
- * common.c - moments, ranges, keys, pages and effects: the parts that routes share.
+ * common.c - moments, ranges, pages and effects: the parts that routes share.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -144,61 +144,27 @@ rest_set_range(struct rest_call *c, json_t *o, struct rest_range range)
     }
 }
 
-/* --- keys --------------------------------------------------------------------------- */
-
-const struct rest_field rest_kv_fields[] = {
-    OPTIONAL("key", BYTES, "The key."),
-    OPTIONAL("value", BYTES, "The value. With `preview`, only its start."),
-    OPTIONAL("size", INT, "The bytes of the whole value."),
-    OPTIONAL("create_revision", INT64, "The revision that created the key."),
-    OPTIONAL("mod_revision", INT64, "The revision of its last change."),
-    OPTIONAL("version", INT64, "1 for a new key. Each put adds 1."),
-    OPTIONAL("lease", ID, "Its lease, if it has one."),
+const struct rest_field rest_selection_fields[] = {
+    OPTIONAL("object", TEXT,
+             "Only this kind or object, such as `secrets` or `deployment/web`.", .min = 1,
+             .max = 1024),
+    OPTIONAL("namespace", TEXT, "Only the objects in this namespace.", .min = 1,
+             .max = 1024),
     {0},
 };
 
-/* Does not split a character, so that the preview of a text is text. */
-struct t4_slice
-rest_shorten(struct t4_slice value, size_t n)
+bool
+rest_select(struct rest_call *c, struct rest_range *range, struct selection **out)
 {
-    if (n >= value.len)
-        return value;
-    for (size_t back = 1; back <= 3 && back <= n; back++)
-        if (utf8_length(value.data + n - back, value.len - (n - back)) > back)
-            return slice_of(value.data, n - back);
-    return slice_of(value.data, n);
-}
+    struct error error = {0};
 
-void
-rest_set_kv(json_t *o, const t4_kv *kv, size_t preview)
-{
-    rest_set_bytes(o, "key", kv->key);
-    rest_set_int(o, "mod_revision", kv->mod_revision);
-    if (kv->version == 0) /* a deletion */
-        return;
-    if (preview != REST_NO_VALUE) {
-        rest_set_bytes(o, "value", rest_shorten(kv->value, preview));
-        rest_set_int(o, "size", (int64_t)kv->value.len);
-    }
-    rest_set_int(o, "create_revision", kv->create_revision);
-    rest_set_int(o, "version", kv->version);
-    if (kv->lease != 0)
-        rest_set_int(o, "lease", kv->lease);
-}
-
-const struct rest_field rest_preview_fields[] = {
-    OPTIONAL("preview", INT, "Return at most this many bytes of each value.", .min = 1,
-             .max = INT32_MAX),
-    OPTIONAL("keys_only", BOOL, "Leave out the values."),
-    {0},
-};
-
-size_t
-rest_preview(const json_t *o)
-{
-    if (rest_bool(o, "keys_only"))
-        return REST_NO_VALUE;
-    return rest_has(o, "preview") ? (size_t)rest_int(o, "preview") : REST_WHOLE_VALUE;
+    if (selection_new(node_options_of(service_node(c->service))->formats,
+                      rest_bytes(c->in, "object"), rest_bytes(c->in, "namespace"),
+                      range->key, range->end, out, &error) != T4_OK)
+        return rest_fail_error(c, &error);
+    if (*out != NULL)
+        selection_range(*out, &range->key, &range->end);
+    return true;
 }
 
 /* --- pages -------------------------------------------------------------------------- */
@@ -220,7 +186,8 @@ static uint32_t
 token_checksum(const struct rest_call *c, struct t4_slice content)
 {
     struct t4_slice parts[] = {slice_str(c->route->path), rest_bytes(c->in, "prefix"),
-                               content};
+                               rest_bytes(c->in, "object"),
+                               rest_bytes(c->in, "namespace"), content};
     uint32_t sum = 0;
 
     for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)

@@ -38,7 +38,7 @@ send_key(struct rest_call *c, const t4_kv *kv)
     else if (rest_bool(c->in, "raw"))
         rest_send(c, kv->value);
     else
-        rest_set_kv(c->out, kv, rest_preview(c->in));
+        rest_set_kv(&c->view, c->out, kv);
 }
 
 static void
@@ -48,7 +48,8 @@ get_key(struct rest_call *c)
     struct key_scan scan = {.call = c};
     t4_report *found;
 
-    if (!rest_when(c, &scan.at) || (found = key_scan_read(&scan, key, 1)) == NULL)
+    if (!rest_read_view(c) || !rest_when(c, &scan.at) ||
+        (found = key_scan_read(&scan, key, 1)) == NULL)
         return;
     if (found->n_kvs > 0)
         send_key(c, found->kvs[0]);
@@ -203,6 +204,7 @@ const struct rest_route rest_key_routes[] = {
               KEY_IN_PATH,
               OPTIONAL("raw", BOOL, "Return the whole value itself instead of JSON."),
               INCLUDE(rest_preview_fields),
+              INCLUDE(rest_decode_fields),
               INCLUDE(rest_when_fields)),
           .headers = FIELDS(
               OPTIONAL("If-None-Match", TEXT, "Return 304 if the key has this ETag.")),

@@ -2,7 +2,8 @@
  * list.c - lists keys page by page, with folders and a search in their names.
  *
  * A page reads batches of keys at one revision.  If a batch ends inside a folder, the page
- * only counts the rest of that folder, and continues after it.
+ * only counts the rest of that folder, and continues after it.  In the same way, it skips
+ * what a selection of objects rules out.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -20,13 +21,14 @@ struct listing {
     struct key_scan scan;
     struct rest_range unread; /* its key is empty at the end */
     struct t4_slice prefix, delimiter;
-    struct buffer match, name; /* in lower case */
-    size_t preview;
+    struct buffer match, name;   /* in lower case */
+    struct selection *selection; /* may be NULL */
+    bool counts_selected;
 
     json_t *page;
     json_t *folder; /* the last item, if it is a folder */
     int64_t room;   /* for more items */
-    int64_t scanned;
+    int64_t scanned, selected;
     size_t bytes;
     bool lacks_memory; /* so the page ends early */
 };
@@ -43,7 +45,15 @@ set_lower_case(struct buffer *out, struct t4_slice text)
 static bool
 is_full(const struct listing *l)
 {
-    return l->room == 0 || l->bytes >= PAGE_BYTES || l->lacks_memory;
+    return l->room == 0 || l->bytes >= PAGE_BYTES || l->lacks_memory ||
+           rest_view_is_full(&l->call->view);
+}
+
+/* Only reading the keys can tell how many of them are wanted. */
+static bool
+is_search(const struct listing *l)
+{
+    return l->match.len > 0 || l->selection != NULL;
 }
 
 static json_t *
@@ -78,10 +88,16 @@ take_key(struct listing *l, const t4_kv *kv)
     if (is_full(l))
         return false;
     l->scanned++;
+    if (!selection_has(l->selection, kv->key))
+        return true;
+    if (l->counts_selected) {
+        l->selected++;
+        return true;
+    }
     if (l->match.len > 0) {
         set_lower_case(&l->name, name);
         matches = memmem(l->name.data, l->name.len, l->match.data, l->match.len) != NULL;
-    } else if (l->delimiter.len > 0) {
+    } else if (l->delimiter.len > 0 && l->selection == NULL) {
         cut = memmem(name.data, name.len, l->delimiter.data, l->delimiter.len);
     }
     if (cut != NULL) {
@@ -91,9 +107,10 @@ take_key(struct listing *l, const t4_kv *kv)
         rest_set_bytes(l->folder, "prefix", slice_of(kv->key.data, n));
         rest_set_int(l->folder, "count", 1);
     } else if (matches) {
-        size_t shown = kv->value.len < l->preview ? kv->value.len : l->preview;
+        json_t *item = add_item(l, kv->key.len);
 
-        rest_set_kv(add_item(l, kv->key.len + shown), kv, l->preview);
+        rest_set_kv(&l->call->view, item, kv);
+        l->bytes += rest_bytes(item, "value").len;
     }
     return true;
 }
@@ -124,7 +141,7 @@ skip_folder(struct listing *l)
 static bool
 take_batch(struct listing *l)
 {
-    bool lists_every_key = l->match.len == 0 && l->delimiter.len == 0;
+    bool lists_every_key = !is_search(l) && l->delimiter.len == 0;
     t4_report *batch = key_scan_read(
         &l->scan, l->unread,
         lists_every_key && l->room < BATCH_KEYS ? (uint32_t)l->room + 1 : BATCH_KEYS);
@@ -139,6 +156,8 @@ take_batch(struct listing *l)
         struct t4_slice next = owned_copy(l->call->memory, batch->kvs[n - 1]->key);
 
         next.len++; /* the copy ends with a NUL, which makes it the next possible key */
+        if (!selection_has(l->selection, next))
+            next = owned_copy(l->call->memory, selection_skip(l->selection, next));
         continue_at(l, next);
     } else {
         l->unread.key.len = 0;
@@ -157,7 +176,7 @@ fill_page(struct listing *l, const struct rest_page *token, int64_t *remaining)
         if (!take_batch(l))
             return false;
     *remaining = 0;
-    if (l->unread.key.len == 0 || l->match.len > 0)
+    if (l->unread.key.len == 0 || is_search(l))
         return true;
     if (token->other > l->scanned)
         *remaining = token->other - l->scanned;
@@ -178,71 +197,85 @@ describe_page(const struct listing *l, int64_t remaining)
     rest_set_int(c->out, "remaining", remaining);
     if (l->scan.at.time_ms != 0)
         rest_set_int(c->out, "time", l->scan.at.time_ms);
-    if (l->match.len > 0) {
+    if (is_search(l)) {
         rest_set_int(c->out, "scanned", l->scanned);
         rest_set_bool(c->out, "complete", l->unread.key.len == 0);
     }
     if (rest_bool(c->in, "count_only"))
-        rest_set_int(c->out, "count", remaining);
-    else if (l->unread.key.len > 0)
+        rest_set_int(c->out, "count", l->counts_selected ? l->selected : remaining);
+    if (l->unread.key.len > 0 && (l->counts_selected || !rest_bool(c->in, "count_only")))
         rest_set_next(c,
                       (struct rest_page){l->scan.at.revision, remaining, l->unread.key});
 }
 
 static void
-list_keys(struct rest_call *c)
+read_page(struct listing *l, const struct rest_page *token)
 {
-    struct listing l = {
-        .call = c,
-        .scan = {c, .keys_only = rest_bool(c->in, "keys_only")},
-        .prefix = rest_bytes(c->in, "prefix"),
-        .delimiter = rest_bytes(c->in, "delimiter"),
-        .preview = rest_preview(c->in),
-        .room = rest_bool(c->in, "count_only") ? 0 : rest_int(c->in, "limit")};
-    struct rest_page token;
+    struct rest_call *c = l->call;
     int64_t remaining;
 
-    if (!rest_range(c, c->in, &l.unread) || !rest_when(c, &l.scan.at) ||
-        !rest_page(c, &token))
-        return;
-    if (l.room == 0 && rest_has(c->in, "match")) {
-        rest_fail(c, PROBLEM_INVALID,
-                  "send either \"match\" or \"count_only\", not both");
-        return;
+    if (token->revision != 0) {
+        l->scan.at.revision = token->revision;
+        continue_at(l, token->key);
     }
-    if (token.revision != 0) {
-        l.scan.at.revision = token.revision;
-        continue_at(&l, token.key);
-    }
-    if (l.unread.key.len == 0) {
+    if (l->unread.key.len == 0) {
         rest_fail(
             c, PROBLEM_INVALID,
             "the token is for another range; keep the parameters of the first page");
         return;
     }
-    set_lower_case(&l.match, rest_bytes(c->in, "match"));
-    l.page = json_object(); /* not c->out, which a fallback to the store empties */
-    if (fill_page(&l, &token, &remaining))
-        describe_page(&l, remaining);
-    json_decref(l.page);
-    buffer_free(&l.match);
-    buffer_free(&l.name);
+    set_lower_case(&l->match, rest_bytes(c->in, "match"));
+    l->page = json_object(); /* not c->out, which a fallback to the store empties */
+    if (fill_page(l, token, &remaining))
+        describe_page(l, remaining);
+    json_decref(l->page);
+    buffer_free(&l->match);
+    buffer_free(&l->name);
+}
+
+static void
+list_keys(struct rest_call *c)
+{
+    bool count_only = rest_bool(c->in, "count_only");
+    struct listing l = {
+        .call = c,
+        .scan = {c, .keys_only = count_only || rest_bool(c->in, "keys_only")},
+        .prefix = rest_bytes(c->in, "prefix"),
+        .delimiter = rest_bytes(c->in, "delimiter")};
+    struct rest_page token;
+
+    if (count_only && rest_has(c->in, "match")) {
+        rest_fail(c, PROBLEM_INVALID,
+                  "send either \"match\" or \"count_only\", not both");
+        return;
+    }
+    if (!rest_read_view(c) || !rest_range(c, c->in, &l.unread) ||
+        !rest_when(c, &l.scan.at) || !rest_page(c, &token) ||
+        !rest_select(c, &l.unread, &l.selection))
+        return;
+    l.counts_selected = count_only && l.selection != NULL;
+    l.room = count_only && !l.counts_selected ? 0 : rest_int(c->in, "limit");
+    read_page(&l, &token);
+    selection_free(l.selection);
 }
 
 /* clang-format off */
 const struct rest_route rest_list_routes[] = {
     ROUTE(GET, "/keys", list_keys, "List keys",
           .doc = "Keys come in byte order, and all pages show the same revision. A page "
-                 "can be short or even empty, so continue until `next` is missing.",
+                 "can be short or even empty, so continue until `next` is missing. "
+                 "A *search* is a request with `match`, `object` or `namespace`. It has no folders.",
           .access = REST_RIGHTS,
           .params = FIELDS(
               INCLUDE(rest_range_fields),
+              INCLUDE(rest_selection_fields),
               OPTIONAL("delimiter", BYTES, "Group keys into folders that end with this.",
                        .max = 256),
               OPTIONAL("match", BYTES, "Only keys that contain this after the prefix, "
                        "ignoring ASCII case. Turns off `delimiter`.", .max = 256),
               OPTIONAL("count_only", BOOL, "Only count the keys."),
               INCLUDE(rest_preview_fields),
+              INCLUDE(rest_decode_fields),
               INCLUDE(rest_when_fields),
               INCLUDE(rest_page_fields)),
           .response = FIELDS(
@@ -252,10 +285,10 @@ const struct rest_route rest_list_routes[] = {
                   OPTIONAL("count", INT64, "The keys in the folder, at any depth."))),
               REQUIRED("revision", INT64, "The revision that was read."),
               OPTIONAL("time", TIME, "The time that `at` named."),
-              REQUIRED("remaining", INT64, "The keys after this page; 0 with `match`."),
-              OPTIONAL("count", INT64, "With `count_only`: the number of keys."),
-              OPTIONAL("scanned", INT64, "With `match`: the keys that this page searched."),
-              OPTIONAL("complete", BOOL, "With `match`: the search reached the end."),
+              REQUIRED("remaining", INT64, "The keys after this page; 0 in a search."),
+              OPTIONAL("count", INT64, "With `count_only`: the number of keys; in a search, of this page."),
+              OPTIONAL("scanned", INT64, "In a search: the keys that this page searched."),
+              OPTIONAL("complete", BOOL, "In a search: it has reached the end."),
               INCLUDE(rest_next_fields))),
     {0},
 };

@@ -20,26 +20,50 @@ read_range(struct rest_call *c, struct travel_request *q)
     return true;
 }
 
+static void
+set_routine(struct rest_call *c, const t4_report *r)
+{
+    if (rest_bool(c->in, "skip_routine"))
+        rest_set_int(c->out, "routine", r->routine);
+    report_set_tallies(c->out, "routine_kinds", r);
+}
+
 /* --- history ------------------------------------------------------------------------ */
 
 static void
+add_version(struct rest_call *c, const t4_report *r, size_t i)
+{
+    const t4_difference *d = r->changes[i];
+    const t4_kv *previous = i + 1 < r->n_changes ? r->changes[i + 1]->after : NULL;
+    json_t *o = rest_add(c->out, "items");
+
+    rest_set_int(o, "revision", d->revision);
+    rest_set_text(o, "op", d->after != NULL ? "put" : "delete");
+    rest_set_int(o, "version", d->after != NULL ? d->after->version : 0);
+    if (d->after != NULL && d->after->lease != 0)
+        rest_set_int(o, "lease", d->after->lease);
+    rest_set_object(&c->view, o, rest_bytes(c->in, "key"),
+                    d->after != NULL ? d->after : previous);
+    report_set_value(c, o, "value", "decoded", d->after);
+    rest_set_fields(&c->view, o, "fields", previous, d->after);
+    if (d->after != NULL)
+        rest_examine(&c->view, o, T4_WRITE_ROUTINE, previous, d->after);
+    report_set_author(o, report_author(r, d->revision));
+}
+
+/* With `decode`, the report's last version may be there only for comparison. */
+static void
 show_history(struct rest_call *c, const t4_report *r)
 {
-    for (size_t i = 0; i < r->n_changes; i++) {
-        const t4_difference *d = r->changes[i];
-        json_t *o = rest_add(c->out, "items");
+    size_t end = r->n_changes, i;
 
-        rest_set_int(o, "revision", d->revision);
-        rest_set_text(o, "op", d->after != NULL ? "put" : "delete");
-        rest_set_int(o, "version", d->after != NULL ? d->after->version : 0);
-        if (d->after != NULL && d->after->lease != 0)
-            rest_set_int(o, "lease", d->after->lease);
-        report_set_value(c, o, "value", d->after);
-        report_set_author(o, report_author(r, d->revision));
-    }
-    if (r->more)
-        rest_set_next(c, (struct rest_page){
-                             .revision = r->changes[r->n_changes - 1]->revision - 1});
+    if (c->view.decodes && end > 1 &&
+        (r->more || (int64_t)end > rest_int(c->in, "limit")))
+        end--;
+    for (i = 0; i < end && !rest_view_is_full(&c->view); i++)
+        add_version(c, r, i);
+    if (r->more || i < r->n_changes)
+        rest_set_next(c, (struct rest_page){.revision = r->changes[i - 1]->revision - 1});
 }
 
 static void
@@ -47,7 +71,8 @@ get_history(struct rest_call *c)
 {
     struct travel_request q = {.op = TRAVEL_HISTORY,
                                .key = rest_bytes(c->in, "key"),
-                               .limit = rest_int(c->in, "limit"),
+                               .limit =
+                                   rest_int(c->in, "limit") + rest_bool(c->in, "decode"),
                                .with_origins = true};
     struct rest_page page;
 
@@ -78,16 +103,14 @@ add_difference(struct rest_call *c, const t4_difference *d, const t4_transaction
         (rest_has(c->in, "user") && !slice_equal(rest_bytes(c->in, "user"), user)))
         return;
     o = rest_add(c->out, "items");
-    rest_set_bytes(o, "key", d->key);
-    rest_set_text(o, "type", report_type(d));
+    report_name_change(c, o, d);
     if (d->same)
         rest_set_bool(o, "same", true);
     if (d->writes > 0) {
         rest_set_int(o, "operations", d->writes);
         rest_set_int(o, "last_revision", d->revision);
     }
-    report_set_value(c, o, "before", d->before);
-    report_set_value(c, o, "after", d->after);
+    report_set_sides(c, o, "before", "after", d);
     report_set_author(o, t);
     count_one(rest_object(c->out, "counts"), report_type(d));
     if (user.len > 0 && utf8_valid(user))
@@ -97,10 +120,13 @@ add_difference(struct rest_call *c, const t4_difference *d, const t4_transaction
 static void
 show_diff(struct rest_call *c, const t4_report *r)
 {
+    size_t i;
+
     report_set_moment(rest_object(c->out, "from"), r->before);
     report_set_moment(rest_object(c->out, "to"), r->at);
-    for (size_t i = 0; i < r->n_changes; i++)
+    for (i = 0; i < r->n_changes && !rest_view_is_full(&c->view); i++)
         add_difference(c, r->changes[i], report_author(r, r->changes[i]->revision));
+    set_routine(c, r);
     if (rest_bool(c->in, "count_only")) {
         json_t *counts = rest_object(c->out, "counts");
 
@@ -108,8 +134,8 @@ show_diff(struct rest_call *c, const t4_report *r)
         rest_set_int(counts, "updated", r->updated);
         rest_set_int(counts, "deleted", r->deleted);
     }
-    if (r->more) {
-        struct t4_slice next = owned_copy(c->memory, r->changes[r->n_changes - 1]->key);
+    if (r->more || i < r->n_changes) {
+        struct t4_slice next = owned_copy(c->memory, r->changes[i - 1]->key);
 
         next.len++; /* the copy ends with a NUL */
         rest_set_next(c, (struct rest_page){r->at.revision, r->before.revision, next});
@@ -131,6 +157,7 @@ get_diff(struct rest_call *c)
         .count_only = rest_bool(c->in, "count_only"),
         .count_writes = !two_branches,
         .skip_same = rest_bool(c->in, "skip_same"),
+        .skip_routine = rest_bool(c->in, "skip_routine"),
         .with_origins = !two_branches};
     struct rest_page page;
 
@@ -158,26 +185,59 @@ is_ascending(const struct rest_call *c)
                                     : rest_has(c->in, "after");
 }
 
+/* The log may lack the old values, and then a key only gets its name. */
+static void
+add_change(struct rest_call *c, json_t *o, const t4_transaction *t, struct t4_slice key)
+{
+    for (size_t i = 0; i < t->n_changes; i++) {
+        const t4_difference *d = t->changes[i];
+
+        if (slice_equal(d->key, key)) {
+            report_name_change(c, o, d);
+            rest_set_fields(&c->view, o, "fields", d->before, d->after);
+            return;
+        }
+    }
+    rest_set_bytes(o, "key", key);
+    rest_set_object(&c->view, o, key, NULL);
+}
+
+static void
+add_revision(struct rest_call *c, const t4_transaction *t)
+{
+    struct t4_name name;
+    bool lists_changes =
+        c->view.decodes ||
+        (t->n_keys > 0 &&
+         formats_name(c->view.decoder.formats, t->keys[0], slice_str(""), &name) != NULL);
+    json_t *o = rest_add(c->out, "items");
+
+    rest_set_int(o, "revision", t->revision);
+    report_set_author(o, t);
+    rest_set_int(o, "count", t->count);
+    rest_set_int(o, "deleted", t->deleted);
+    if (t->restored > 0)
+        rest_set_int(o, "restored_revision", t->restored);
+    for (size_t k = 0; k < t->n_keys; k++) {
+        rest_add_bytes(o, "keys", t->keys[k]);
+        if (lists_changes)
+            add_change(c, rest_add(o, "changes"), t, t->keys[k]);
+    }
+}
+
 static void
 show_revisions(struct rest_call *c, const t4_report *r)
 {
-    for (size_t i = 0; i < r->n_transactions; i++) {
-        const t4_transaction *t = r->transactions[i];
-        json_t *o = rest_add(c->out, "items");
+    int64_t next = is_ascending(c) ? r->before.revision : r->at.revision;
+    size_t i;
 
-        rest_set_int(o, "revision", t->revision);
-        report_set_author(o, t);
-        rest_set_int(o, "count", t->count);
-        rest_set_int(o, "deleted", t->deleted);
-        if (t->restored > 0)
-            rest_set_int(o, "restored_revision", t->restored);
-        for (size_t k = 0; k < t->n_keys; k++)
-            rest_add_bytes(o, "keys", t->keys[k]);
-    }
-    if (r->more)
-        rest_set_next(c,
-                      (struct rest_page){.revision = is_ascending(c) ? r->before.revision
-                                                                     : r->at.revision});
+    for (i = 0; i < r->n_transactions && !rest_view_is_full(&c->view); i++)
+        add_revision(c, r->transactions[i]);
+    if (i < r->n_transactions)
+        next = r->transactions[i - 1]->revision - !is_ascending(c);
+    if (r->more || i < r->n_transactions)
+        rest_set_next(c, (struct rest_page){.revision = next});
+    set_routine(c, r);
 }
 
 static void
@@ -195,6 +255,8 @@ list_revisions(struct rest_call *c)
                                .n_revisions = json_array_size(revs),
                                .user = rest_bytes(c->in, "user"),
                                .oldest_first = is_ascending(c),
+                               .deleted_only = rest_bool(c->in, "deleted_only"),
+                               .with_changes = rest_bool(c->in, "decode"),
                                .skip_routine = rest_bool(c->in, "skip_routine")};
     struct rest_page page;
 
@@ -218,6 +280,11 @@ show_activity(struct rest_call *c, const t4_report *r)
 {
     for (size_t i = 0; i < r->n_buckets; i++)
         rest_add_int(c->out, "buckets", r->buckets[i]);
+    for (size_t i = 0; i < r->n_routine_buckets; i++)
+        rest_add_int(c->out, "routine_buckets", r->routine_buckets[i]);
+    for (size_t i = 0; i < r->n_deleted_buckets; i++)
+        rest_add_int(c->out, "deleted_buckets", r->deleted_buckets[i]);
+    report_set_tallies(c->out, "routine_kinds", r);
     rest_set_bool(c->out, "complete", !r->more);
     rest_set_int(c->out, "counted_from", r->before.time_ms);
 }
@@ -267,6 +334,8 @@ static const struct rest_field version_fields[] = {
     OPTIONAL("lease", ID, "Its lease."),
     OPTIONAL("value", BYTES, "The new value."),
     OPTIONAL("truncated", BOOL, "`preview` cut the value short."),
+    OPTIONAL("routine", BOOL, "With `decode`: a format calls the write routine, such as a heartbeat."),
+    INCLUDE(rest_decoded_fields), INCLUDE(rest_diff_fields),
     INCLUDE(report_author_fields),
     {0}};
 
@@ -276,6 +345,7 @@ static const struct rest_field difference_fields[] = {
     OPTIONAL("before", BYTES, "The value at `from`."),
     OPTIONAL("after", BYTES, "The value at `to`."),
     OPTIONAL("truncated", BOOL, "`preview` cut a value short."),
+    INCLUDE(rest_decoded_fields), INCLUDE(rest_diff_fields),
     OPTIONAL("same", BOOL, "It was written, but has the same value and lease on both sides."),
     OPTIONAL("operations", INT, "The number of writes in between."),
     OPTIONAL("last_revision", INT64, "The last of them. The author is that write's."),
@@ -287,9 +357,20 @@ static const struct rest_field revision_fields[] = {
     INCLUDE(report_author_fields),
     REQUIRED("count", INT, "The number of keys that it changed within the range."),
     REQUIRED("deleted", INT, "How many of them it deleted."),
-    REQUIRED("keys", BYTES, "The first three.", .list = true),
+    REQUIRED("keys", BYTES, "Up to three of them, deletions first.", .list = true),
+    OPTIONAL("changes", OBJECT, "One for each of `keys`, with `decode` or if the first is an object.", .list = true, .of = FIELDS(
+        REQUIRED("key", BYTES, "The key."),
+        INCLUDE(rest_object_fields),
+        OPTIONAL("type", TEXT, "With `decode`: what happened, if the old value is still kept.", .choices = REPORT_TYPES),
+        INCLUDE(rest_diff_fields),
+        OPTIONAL("decode_error", TEXT, "Why the values cannot be compared."))),
     OPTIONAL("restored_revision", INT64, "For a restore of the whole database, which counts no keys: "
              "the revision that it brought back."),
+    {0}};
+
+static const struct rest_field routine_fields[] = {
+    OPTIONAL("routine", INT, "With `skip_routine`: the changes that this page left out."),
+    OPTIONAL("routine_kinds", OBJECT, "The largest groups among them.", REPORT_TALLIES),
     {0}};
 
 const struct rest_route rest_past_routes[] = {
@@ -308,9 +389,12 @@ const struct rest_route rest_past_routes[] = {
           .params = FIELDS(
               OPTIONAL("from", MOMENT, "The earlier side. The default is the present.", .min = 1),
               OPTIONAL("to", MOMENT, "The later side. The default is the present.", .min = 1),
-              INCLUDE(rest_range_fields),
+              INCLUDE(rest_range_fields), INCLUDE(rest_selection_fields),
               OPTIONAL("user", TEXT, "Only keys that this user wrote last."),
               OPTIONAL("preview", INT, "Return up to this many bytes of each value.", .preset = "0"),
+              INCLUDE(rest_decode_fields),
+              OPTIONAL("keys_only", BOOL, "Leave out values and fields. `decode` then only adds `manager`."),
+              OPTIONAL("skip_routine", BOOL, "Leave out keys that only had routine writes."),
               OPTIONAL("skip_same", BOOL, "Leave out keys that were written but ended up the same."),
               OPTIONAL("count_only", BOOL, "Count the whole range, and list nothing."),
               INCLUDE(report_branch_fields),
@@ -325,26 +409,30 @@ const struct rest_route rest_past_routes[] = {
                   REQUIRED("updated", INT, "Changed keys."),
                   REQUIRED("deleted", INT, "Deleted keys."))),
               REQUIRED("users", INT, "This page's items by author.", .map = true),
+              INCLUDE(routine_fields),
               INCLUDE(rest_next_fields))),
     ROUTE(GET, "/revisions", list_revisions, "List who changed what",
           .doc = "Keys outside the range are neither listed nor counted. The server limits the work of "
                  "one request, so a page can be short or empty and still have `next`.",
           .access = REST_RIGHTS,
-          .params = FIELDS(INCLUDE(rest_range_fields),
+          .params = FIELDS(INCLUDE(rest_range_fields), INCLUDE(rest_selection_fields),
               OPTIONAL("after", MOMENT, "Only after this moment."),
               OPTIONAL("before", MOMENT, "Only before this revision, or up to this time or mark.", .min = 1),
               OPTIONAL("revs", INT64, "Only these revisions.", .list = true),
               OPTIONAL("user", TEXT, "Only this user's changes."),
-              OPTIONAL("skip_routine", BOOL, "Ignore the server's own writes, and puts with a lease."),
+              OPTIONAL("skip_routine", BOOL, "Only count routine writes, such as heartbeats."),
+              OPTIONAL("deleted_only", BOOL, "Only deletions."),
+              INCLUDE(rest_decode_fields),
               OPTIONAL("order", TEXT, "The default is `asc` with `after`, and otherwise `desc`.",
                        .choices = "asc|desc"),
               INCLUDE(report_branch_fields), INCLUDE(rest_page_fields)),
           .response = FIELDS(
               REQUIRED("items", OBJECT, "The transactions.", .list = true, .of = revision_fields),
+              INCLUDE(routine_fields),
               INCLUDE(rest_next_fields))),
     ROUTE(GET, "/activity", get_activity, "Count the changes over time",
           .access = REST_RIGHTS,
-          .params = FIELDS(INCLUDE(rest_range_fields),
+          .params = FIELDS(INCLUDE(rest_range_fields), INCLUDE(rest_selection_fields),
               OPTIONAL("from", TIME, "The start. The default is an hour before `to`.", .min = 1),
               OPTIONAL("to", TIME, "The end. The default is now.", .min = 1),
               OPTIONAL("buckets", INT, "The number of equal intervals.", .min = 1, .max = TRAVEL_LIST_MAX,
@@ -354,6 +442,9 @@ const struct rest_route rest_past_routes[] = {
               REQUIRED("from", TIME, "The start."),
               REQUIRED("to", TIME, "The end."),
               REQUIRED("buckets", INT, "Puts and deletions in each interval, oldest first.", .list = true),
+              OPTIONAL("routine_buckets", INT, "How many of them are routine.", .list = true),
+              OPTIONAL("deleted_buckets", INT, "How many of them are deletions that are not routine.", .list = true),
+              OPTIONAL("routine_kinds", OBJECT, "The largest groups of routine changes.", REPORT_TALLIES),
               REQUIRED("complete", BOOL, "False if the log was too long for one request."),
               REQUIRED("counted_from", TIME, "Changes before this time were not counted."))),
     ROUTE(GET, "/moment", get_moment, "Find the revision and the time of a moment",

@@ -51,6 +51,11 @@ render_value(struct buffer *out, const char *name, const struct rest_field *f,
 
     ASSERT(f->choices == NULL ||
            choice_index(f->choices, (const char *)rest_slice(value).data) >= 0);
+    if (f->is_encoded) {
+        jw_raw(out, name, slice_str(""));
+        append_dumped(json_string_value(value), json_string_length(value), out);
+        return;
+    }
     switch (f->type) {
     case REST_BOOL: jw_bool(out, name, json_is_true(value)); return;
     case REST_INT:

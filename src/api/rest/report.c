@@ -17,6 +17,7 @@ const struct rest_field report_branch_fields[] = {
 
 const struct rest_field report_preview_fields[] = {
     OPTIONAL("preview", INT, "Return at most this many bytes of each value. 0 leaves values out."),
+    INCLUDE(rest_decode_fields),
     {0}};
 
 const struct rest_field report_listing_fields[] = {
@@ -49,6 +50,17 @@ const struct rest_field report_author_fields[] = {
     OPTIONAL("via", TEXT, "How the write arrived: api, command, console, library, script, trigger or server."),
     OPTIONAL("name", TEXT, "The script, trigger or task that wrote."),
     OPTIONAL("request_id", TEXT, "The id that the client sent."),
+    OPTIONAL("manager", TEXT, "With `decode`: the program that wrote, if a value format can tell."),
+    {0}};
+
+const struct rest_field report_tally_fields[] = {
+    OPTIONAL("kind", TEXT, "A kind of object."),
+    OPTIONAL("group", TEXT, "Its group."),
+    OPTIONAL("prefix", BYTES, "Instead of a kind, for keys that no value format knows."),
+    REQUIRED("count", INT, "The number of changes."),
+    OPTIONAL("created", INT, "In a restore: how many of them create a key."),
+    OPTIONAL("updated", INT, "How many replace a value."),
+    OPTIONAL("deleted", INT, "How many delete a key."),
     {0}};
 
 static const struct rest_field planned_fields[] = {
@@ -58,7 +70,10 @@ static const struct rest_field planned_fields[] = {
     OPTIONAL("source", BYTES, "The value to be written. Missing for a deletion."),
     OPTIONAL("target", BYTES, "The present value, if the key exists."),
     OPTIONAL("base", BYTES, "In a conflict of a merge: the value in the base."),
-    OPTIONAL("truncated", BOOL, "`preview` cut a value short."),
+    OPTIONAL("truncated", BOOL, "`preview` cut a value short, or the response had no room to decode it."),
+    INCLUDE(rest_decoded_fields), INCLUDE(rest_diff_fields),
+    OPTIONAL("source_fields", OBJECT, "With `decode`, in a conflict: from the base to the source.", REST_CHANGED_FIELDS),
+    OPTIONAL("target_fields", OBJECT, "And from the base to the target.", REST_CHANGED_FIELDS),
     INCLUDE(report_author_fields),
     {0}};
 
@@ -75,6 +90,15 @@ const struct rest_field report_plan_fields[] = {
     REQUIRED("items", OBJECT, "The changes and conflicts, by key.", .list = true,
              .of = planned_fields, .title = "PlannedChange"),
     REQUIRED("complete", BOOL, "`items` lists all of them. The counts are always complete."),
+    OPTIONAL("steps", INT64, "The revisions of a restore that took several transactions. "
+             "To reverse it, restore the same objects to `target_revision`.", .list = true),
+    OPTIONAL("kinds", OBJECT, "In a restore of objects: all changes, counted by kind.", REPORT_TALLIES),
+    OPTIONAL("warnings", OBJECT, "In a restore: what does not come back as it was.", .list = true,
+             .title = "Warning", .of = FIELDS(
+        REQUIRED("key", BYTES, "The key."),
+        INCLUDE(rest_object_fields),
+        REQUIRED("text", TEXT, "One sentence."))),
+    OPTIONAL("warnings_omitted", INT, "The number of further warnings."),
     {0}};
 
 const struct rest_field report_replaced_fields[] = {
@@ -110,24 +134,30 @@ report_confirmed(struct rest_call *c, const char *consequence)
                      consequence);
 }
 
-static bool
-wants_values(const struct rest_call *c)
-{
-    return !rest_has(c->in, "preview") || rest_int(c->in, "preview") > 0;
-}
-
 void
 report_ask(struct rest_call *c, struct travel_request q, report_show_fn *show)
 {
     t4_report *r;
 
+    if (!rest_read_view(c))
+        return;
     if (q.branch == NULL)
         q.branch = rest_text(c->in, "branch");
     if (q.limit > 0)
         q.max_bytes = REPORT_BYTES;
-    q.keys_only = !wants_values(c);
+    q.object = rest_bytes(c->in, "object");
+    q.name_space = rest_bytes(c->in, "namespace");
+    q.keys_only = c->view.preview == REST_NO_VALUE && !c->view.decodes;
     q.dry_run = c->dry_run;
+    q.with_managers =
+        rest_bool(c->in, "decode") && (q.dry_run || !travel_op_writes(q.op));
     r = rest_travel(c, &q);
+    /* An older leader refuses these two, but we can still decode and mask its values. */
+    if (c->problem == PROBLEM_INVALID && q.with_managers) {
+        rest_recover(c);
+        q.with_managers = q.with_changes = false;
+        r = rest_travel(c, &q);
+    }
     if (r != NULL && show != NULL)
         show(c, r);
     owned_free(r);
@@ -189,6 +219,7 @@ report_set_author(json_t *o, const t4_transaction *t)
     set_unless_empty(o, "via", slice_str(t->via));
     set_unless_empty(o, "name", t->name);
     set_unless_empty(o, "request_id", t->request_id);
+    set_unless_empty(o, "manager", t->manager);
 }
 
 const char *
@@ -200,18 +231,61 @@ report_type(const t4_difference *d)
 }
 
 void
-report_set_value(const struct rest_call *c, json_t *o, const char *name, const t4_kv *kv)
+report_set_value(struct rest_call *c, json_t *o, const char *name, const char *decoded,
+                 const t4_kv *kv)
 {
     struct t4_slice value;
 
-    if (kv == NULL || !wants_values(c))
+    if (kv == NULL || !rest_decode(&c->view, o, decoded, kv) ||
+        c->view.preview == REST_NO_VALUE)
         return;
-    value = rest_has(c->in, "preview")
-                ? rest_shorten(kv->value, (size_t)rest_int(c->in, "preview"))
-                : kv->value;
+    value = rest_shorten(kv->value, c->view.preview);
     rest_set_bytes(o, name, value);
     if (value.len < kv->value.len)
         rest_set_bool(o, "truncated", true);
+}
+
+void
+report_name_change(struct rest_call *c, json_t *o, const t4_difference *d)
+{
+    rest_set_bytes(o, "key", d->key);
+    rest_set_object(&c->view, o, d->key, d->after != NULL ? d->after : d->before);
+    rest_set_text(o, "type", report_type(d));
+}
+
+void
+report_set_sides(struct rest_call *c, json_t *o, const char *before, const char *after,
+                 const t4_difference *d)
+{
+    report_set_value(c, o, before, d->after == NULL ? "decoded" : NULL, d->before);
+    report_set_value(c, o, after, d->before == NULL ? "decoded" : NULL, d->after);
+    rest_set_fields(&c->view, o, "fields", d->before, d->after);
+}
+
+static void
+set_unless_zero(json_t *o, const char *name, int64_t n)
+{
+    if (n != 0)
+        rest_set_int(o, name, n);
+}
+
+void
+report_set_tallies(json_t *o, const char *name, const t4_report *r)
+{
+    for (size_t i = 0; i < r->n_tallies; i++) {
+        const t4_tally *t = r->tallies[i];
+        json_t *item = rest_add(o, name);
+
+        if (t->kind.len > 0)
+            rest_set_bytes(item, "kind", t->kind);
+        else
+            rest_set_bytes(item, "prefix", t->prefix);
+        set_unless_empty(item, "group", t->group);
+        rest_set_int(item, "count", t->count);
+        set_unless_zero(item, "created", t->created);
+        set_unless_zero(item, "updated", t->updated);
+        set_unless_zero(item, "deleted", t->deleted);
+    }
 }
 
 /* --- merges and restores ------------------------------------------------------------ */
@@ -222,13 +296,31 @@ add_planned(struct rest_call *c, const t4_report *r, const t4_difference *d,
 {
     json_t *o = rest_add(c->out, "items");
 
-    rest_set_bytes(o, "key", d->key);
-    rest_set_text(o, "type", report_type(d));
+    report_name_change(c, o, d);
     rest_set_bool(o, "conflict", conflict);
-    report_set_value(c, o, "source", d->after);
-    report_set_value(c, o, "target", d->before);
-    report_set_value(c, o, "base", d->base);
     report_set_author(o, report_author(r, d->revision));
+    /* A plan has no next page, and the caller needs all keys to decide about them. */
+    if (rest_view_is_full(&c->view)) {
+        rest_set_bool(o, "truncated", true);
+        return;
+    }
+    report_set_sides(c, o, "target", "source", d);
+    report_set_value(c, o, "base", NULL, d->base);
+    rest_set_fields(&c->view, o, "source_fields", d->base, d->after);
+    rest_set_fields(&c->view, o, "target_fields", d->base, d->before);
+}
+
+static void
+list_warnings(struct rest_call *c, const t4_report *r)
+{
+    for (size_t i = 0; i < r->n_warnings; i++) {
+        json_t *o = rest_add(c->out, "warnings");
+
+        rest_set_bytes(o, "key", r->warnings[i]->key);
+        rest_set_object(&c->view, o, r->warnings[i]->key, NULL);
+        rest_set_text(o, "text", r->warnings[i]->text);
+    }
+    set_unless_zero(c->out, "warnings_omitted", r->warned - (int64_t)r->n_warnings);
 }
 
 /* A conflict that the source wins is in both lists. */
@@ -289,6 +381,11 @@ report_show_plan(struct rest_call *c, const t4_report *r)
     rest_set_int(c->out, "conflicts", r->conflicting);
     rest_set_int(c->out, "unresolved", r->unresolved);
     rest_set_bool(c->out, "complete", !r->more);
+    for (size_t i = 0; r->revision > 0 && r->n_transactions > 1 && i < r->n_transactions;
+         i++)
+        rest_add_int(c->out, "steps", r->transactions[i]->revision);
+    report_set_tallies(c->out, "kinds", r);
+    list_warnings(c, r);
     list_planned(c, r);
 }
 

@@ -11,8 +11,8 @@
 #define REPORT_BYTES (8 << 20) /* of keys and values in one list */
 
 extern const struct rest_field report_branch_fields[];  /* branch */
-extern const struct rest_field report_preview_fields[]; /* preview */
-extern const struct rest_field report_listing_fields[]; /* limit, preview */
+extern const struct rest_field report_preview_fields[]; /* preview, decode, ... */
+extern const struct rest_field report_listing_fields[]; /* limit, and those */
 extern const struct rest_field report_source_fields[];  /* rev, at, checkpoint */
 
 /* Returns the elements of a list of BYTES in the request. */
@@ -39,9 +39,21 @@ void report_set_author(json_t *o, const t4_transaction *t); /* t may be NULL */
 
 #define REPORT_TYPES "created|updated|deleted"
 const char *report_type(const t4_difference *d);
-/* Sets the value up to the call's `preview`, and `truncated` if it is longer.  kv may be NULL. */
-void report_set_value(const struct rest_call *c, json_t *o, const char *name,
-                      const t4_kv *kv);
+/*
+ * Sets the stored value up to the call's `preview`, and `truncated` if it is longer.  With
+ * `decode`, sets the member `decoded` unless that is NULL.  kv may be NULL.
+ */
+void report_set_value(struct rest_call *c, json_t *o, const char *name,
+                      const char *decoded, const t4_kv *kv);
+/* Sets `key`, `object` and `type`. */
+void report_name_change(struct rest_call *c, json_t *o, const t4_difference *d);
+/* Sets both values, and `fields`.  Only a key that is created or deleted gets `decoded`. */
+void report_set_sides(struct rest_call *c, json_t *o, const char *before,
+                      const char *after, const t4_difference *d);
+
+extern const struct rest_field report_tally_fields[];
+#define REPORT_TALLIES .list = true, .of = report_tally_fields, .title = "Tally"
+void report_set_tallies(json_t *o, const char *name, const t4_report *r);
 
 /* The result of a merge or a restore.  Unresolved conflicts fail, except in a dry run. */
 extern const struct rest_field report_plan_fields[];

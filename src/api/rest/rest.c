@@ -104,20 +104,35 @@ rest_send(struct rest_call *c, struct t4_slice bytes)
     send_body(c, c->route->media, &body);
 }
 
+/* Decoded values are the users' own JSON, which jansson would parse without a bound. */
+static void
+indent(const struct rest_call *c, struct buffer *body)
+{
+    struct buffer indented = {0};
+    json_t *parsed;
+
+    if (c->view.decodes) {
+        decoded_append_indented(&indented, buffer_slice(body));
+        indented.len--; /* its line end */
+    } else {
+        parsed = json_loadb((const char *)body->data, body->len, JSON_ALLOW_NUL, NULL);
+        if (parsed == NULL)
+            return;
+        rest_dump(&indented, parsed, JSON_INDENT(2));
+        json_decref(parsed);
+    }
+    buffer_free(body);
+    *body = indented;
+}
+
 static void
 send_json(struct rest_call *c, const char *type, const struct rest_field *fields)
 {
     struct buffer body = {0};
-    json_t *parsed;
 
     rest_render(&body, fields, c->out);
-    if (rest_bool(c->in, "pretty") &&
-        (parsed = json_loadb((const char *)body.data, body.len, JSON_ALLOW_NUL, NULL)) !=
-            NULL) {
-        buffer_clear(&body);
-        rest_dump(&body, parsed, JSON_INDENT(2));
-        json_decref(parsed);
-    }
+    if (rest_bool(c->in, "pretty"))
+        indent(c, &body);
     buffer_append_u8(&body, '\n');
     send_body(c, type, &body);
 }

@@ -115,13 +115,16 @@ read_keys(struct rest_call *c, struct travel_request *q)
     bool has_range = rest_has(c->in, "prefix") || rest_has(c->in, "key") ||
                      rest_has(c->in, "range_end");
     bool has_list = rest_has(c->in, "keys");
+    bool has_objects = rest_has(c->in, "object") || rest_has(c->in, "namespace");
     struct rest_range range = {0};
 
     q->keys = report_slices(c, "keys", &q->n_keys);
     /* Without any key, a restore would replace the whole database. */
-    if (has_list ? has_range || q->n_keys == 0 : !has_range && q->op == TRAVEL_RESTORE)
-        return rest_fail(c, PROBLEM_INVALID,
-                         "send either a prefix or range, or at least one key in keys");
+    if (has_list ? has_range || has_objects || q->n_keys == 0
+                 : !has_range && !has_objects && q->op == TRAVEL_RESTORE)
+        return rest_fail(
+            c, PROBLEM_INVALID,
+            "send either a prefix, a range or objects, or at least one key in keys");
     if (has_range && !rest_range(c, c->in, &range))
         return false;
     q->key = range.key;
@@ -203,7 +206,7 @@ static const struct rest_field to_fields[] = {
 
 static const struct rest_field which_keys_fields[] = {
     OPTIONAL("keys", BYTES, "Up to 10,000 keys, instead of a range.", .list = true, .min = 1),
-    INCLUDE(rest_range_fields),
+    INCLUDE(rest_range_fields), INCLUDE(rest_selection_fields),
     OPTIONAL("deleted_only", BOOL, "Only bring back keys that are missing now, and leave all others alone."),
     {0}};
 
@@ -255,7 +258,9 @@ const struct rest_route rest_restore_routes[] = {
                        "So another such restore reverses it. Only a dry run counts the keys."))),
     ROUTE(POST, "/keys:restore", restore_keys, "Restore some keys",
           .doc = "The keys get their old values in one transaction, which `--max-txn-ops` does not limit. "
-                 "You need read and write permission on them. If `revision` is missing, no key differed.",
+                 "You need read and write permission on them. If `revision` is missing, no key differed. "
+                 "With `object` or `namespace` and without a moment, deleted objects come back as they were "
+                 "before their deletion began. A restore of objects may take several `steps`.",
           .access = REST_RIGHTS, .dry_run = true,
           .params = FIELDS(INCLUDE(report_listing_fields), INCLUDE(report_branch_fields)),
           .body = FIELDS(

@@ -15,6 +15,7 @@
 
 #include <protobuf-c/protobuf-c.h>
 
+#include "api/decoded/decoded.h"
 #include "api/rest/schema.h"
 #include "base/assert.h"
 #include "service/predefined.h"
@@ -78,6 +79,19 @@ struct rest_route {
 #include "api/rest/routes.tbl"
 #undef ROUTES
 
+/* How a response shows values.  Zeros and a `preview` give the stored bytes, unnamed. */
+struct rest_view {
+    struct rest_call *call; /* pays for the memory; may be NULL */
+    struct decoder decoder;
+    size_t preview;
+    bool decodes, as_yaml;
+    uint32_t flags; /* T4_RENDER_* */
+    size_t work;    /* bytes that were decoded or written */
+    /* The rest is private to values.c. */
+    uint64_t uncharged, working_memory;
+    bool lacks_memory;
+};
+
 struct rest_call {
     struct rest *rest;
     const struct rest_route *route;
@@ -91,6 +105,7 @@ struct rest_call {
     bool dry_run, object_durable;
     bool has_written; /* so the response must not be refused any more */
     struct t4_slice idempotency_key;
+    struct rest_view view; /* see rest_read_view() */
 
     json_t *out;      /* the response as a plain object; after a failure, the problem */
     unsigned status;  /* set it to choose the route's other_status */
@@ -116,6 +131,7 @@ void rest_finish(struct rest_call *c);
  * waits for room.  Returns false if there is no room for as much again.
  */
 bool rest_hold(struct rest_call *c, uint64_t keys, uint64_t bytes);
+bool rest_hold_memory(struct rest_call *c, uint64_t memory);
 /*
  * Submits a request without waiting for it.  Its done() runs on any thread, and must call
  * rest_conclude(), which returns false after a failure, and then rest_finish().
@@ -205,17 +221,9 @@ bool rest_range(struct rest_call *c, const json_t *o, struct rest_range *out);
 bool rest_explicit_range(struct rest_call *c, const json_t *o, struct rest_range *out);
 void rest_set_range(struct rest_call *c, json_t *o, struct rest_range range);
 
-/* Returns at most n bytes, and does not cut a UTF-8 character. */
-struct t4_slice rest_shorten(struct t4_slice value, size_t n);
-
-extern const struct rest_field rest_kv_fields[];
-#define REST_KV .of = rest_kv_fields, .title = "KeyValue"
-#define REST_WHOLE_VALUE SIZE_MAX
-#define REST_NO_VALUE 0
-/* Sets these fields, with at most `preview` bytes of the value. */
-void rest_set_kv(json_t *o, const t4_kv *kv, size_t preview);
-extern const struct rest_field rest_preview_fields[]; /* preview, keys_only */
-size_t rest_preview(const json_t *o);
+extern const struct rest_field rest_selection_fields[]; /* object, namespace */
+/* Reads these, and narrows the range.  Call selection_free(*out); it may be NULL. */
+bool rest_select(struct rest_call *c, struct rest_range *range, struct selection **out);
 
 #define REST_LIMIT_MAX 10000
 
@@ -233,5 +241,43 @@ void rest_set_next(struct rest_call *c, struct rest_page next);
 /* What a dry run would do: the effects, steps and failure of a t4.v1.CallResponse. */
 extern const struct rest_field rest_effects_fields[];
 void rest_set_effects(json_t *o, const ProtobufCMessage *call_response);
+
+/* --- values ------------------------------------------------------------------------- */
+
+/* Returns at most n bytes, and does not cut a UTF-8 character. */
+struct t4_slice rest_shorten(struct t4_slice value, size_t n);
+
+#define REST_WHOLE_VALUE SIZE_MAX
+#define REST_NO_VALUE 0
+extern const struct rest_field rest_preview_fields[]; /* preview, keys_only */
+size_t rest_preview(const json_t *o);
+extern const struct rest_field rest_decode_fields[]; /* decode, show_secrets, ... */
+/* Sets c->view from these two groups of parameters. */
+bool rest_read_view(struct rest_call *c);
+/* The response has decoded enough, or memory is short.  End the page. */
+bool rest_view_is_full(const struct rest_view *v);
+
+extern const struct rest_field rest_kv_fields[];
+#define REST_KV .of = rest_kv_fields, .title = "KeyValue"
+void rest_set_kv(struct rest_view *v, json_t *o, const t4_kv *kv);
+
+extern const struct rest_field rest_object_fields[]; /* object */
+/* `kv` may be NULL. */
+void rest_set_object(struct rest_view *v, json_t *o, struct t4_slice key,
+                     const t4_kv *kv);
+extern const struct rest_field rest_decoded_fields[]; /* also decoded, masked, ... */
+/* Sets the member `name` unless that is NULL.  False: do not show the stored bytes. */
+bool rest_decode(struct rest_view *v, json_t *o, const char *name, const t4_kv *kv);
+
+extern const struct rest_field rest_diff_fields[]; /* fields, fields_omitted */
+extern const struct rest_field rest_changed_field_fields[];
+#define REST_CHANGED_FIELDS                                                              \
+    .list = true, .of = rest_changed_field_fields, .title = "ChangedField"
+/* Sets the list `name` if the view decodes and neither side is NULL. */
+void rest_set_fields(struct rest_view *v, json_t *o, const char *name,
+                     const t4_kv *before, const t4_kv *after);
+/* Sets `routine` and `manager`, as far as T4_WRITE_* are wanted.  `previous` may be NULL. */
+void rest_examine(const struct rest_view *v, json_t *o, uint32_t wanted,
+                  const t4_kv *previous, const t4_kv *kv);
 
 #endif

@@ -37,8 +37,9 @@ struct rest_field {
     const char *doc;
     /* A request must send it.  A response has it, as zero or empty if it was not set. */
     bool required;
-    bool list; /* an array of this type */
-    bool map;  /* an object with any names, and values of this type */
+    bool list;       /* an array of this type */
+    bool map;        /* an object with any names, and values of this type */
+    bool is_encoded; /* in a response: the plain tree has a string with its JSON */
     const struct rest_field *of;
     const char *title;   /* names `of` in the document; recursive objects need it */
     const char *choices; /* TEXT: "on|off|log" */

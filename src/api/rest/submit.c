@@ -17,9 +17,8 @@
 
 /* It never refuses: the service has done that where it could, before any write. */
 bool
-rest_hold(struct rest_call *c, uint64_t keys, uint64_t bytes)
+rest_hold_memory(struct rest_call *c, uint64_t memory)
 {
-    uint64_t memory = response_memory(service_response_cost(&c->caller), keys, bytes);
     uint64_t capacity, patience = MEMORY_PATIENCE_NS;
 
     if (memory <= 4 * BUDGET_FREE_BYTES)
@@ -33,6 +32,13 @@ rest_hold(struct rest_call *c, uint64_t keys, uint64_t bytes)
     usage_force(c->account, USAGE_WORK_MEMORY, memory);
     c->held += memory;
     return usage_has_room(c->account, USAGE_WORK_MEMORY, memory);
+}
+
+bool
+rest_hold(struct rest_call *c, uint64_t keys, uint64_t bytes)
+{
+    return rest_hold_memory(
+        c, response_memory(service_response_cost(&c->caller), keys, bytes));
 }
 
 static void

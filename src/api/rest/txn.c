@@ -180,7 +180,7 @@ set_kv(json_t *o, const Mvccpb__KeyValue *m, size_t preview)
                 m->create_revision,   m->mod_revision,
                 m->version,           m->lease};
 
-    rest_set_kv(o, &kv, preview);
+    rest_set_kv(&(struct rest_view){.preview = preview}, o, &kv);
 }
 
 static void describe_txn(json_t *o, const json_t *request, const TxnResponse *m);

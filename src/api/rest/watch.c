@@ -6,7 +6,8 @@
  *
  * Callbacks of the hub and of the connection only raise signals.  The watch thread does the
  * work.  It converts one event at a time, so a slow client's backlog stays in the hub,
- * which shares and limits it.
+ * which shares and limits it.  For the same reason, the server decodes only one event at a
+ * time for all streams, and no account pays for that memory.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -19,7 +20,9 @@
 #include "format/wire/decode.h"
 #include "format/wire/fields.h"
 
-#define FIELDS_PER_TURN 256u /* then other streams get the thread */
+#define FIELDS_PER_TURN 256u          /* then other streams get the thread */
+#define DECODED_PER_TURN (256u << 10) /* bytes */
+#define SKIPPED_PER_PROGRESS 100u     /* events outside the selection */
 
 enum signal {
     HAS_MESSAGE = 1,
@@ -57,12 +60,19 @@ struct event_stream {
     struct message message;
     bool has_message, is_blocked, is_closing;
     struct position first, last; /* the first event to send, and the last one seen */
-    size_t preview;
+    struct rest_view view;
+    struct selection *selection; /* may be NULL */
+    uint32_t skipped;            /* events since the last id was sent */
 };
 
 static const struct rest_field event_fields[] = {
     INCLUDE(rest_kv_fields),
     OPTIONAL("previous", OBJECT, "With `prev_kv`: the key before the change.", REST_KV),
+    INCLUDE(rest_diff_fields),
+    OPTIONAL("manager", TEXT,
+             "With `decode`: the program that wrote, if a format can tell."),
+    OPTIONAL("routine", BOOL,
+             "With `decode`: a format calls the write routine, such as a heartbeat."),
     OPTIONAL("revision", INT64, "In `progress`: you have all changes up to this one."),
     {0},
 };
@@ -122,6 +132,7 @@ release(struct http_request *r)
     struct event_stream *s = r->state;
 
     chain_free(&s->message.chain);
+    selection_free(s->selection);
     mutex_destroy(&s->lock);
     mem_free(s);
 }
@@ -139,6 +150,7 @@ send_event(struct event_stream *s, const char *type, const struct position *id,
         buffer_printf(&text, "id: %" PRId64 ".%" PRId64 "\n", id->revision, id->index);
     else if (id != NULL)
         buffer_printf(&text, "id: %" PRId64 "\n", id->revision);
+    s->skipped = 0;
     rest_render(&json, fields, data);
     buffer_printf(&text, "event: %s\ndata: %.*s\n\n", type, SLICE_ARGS(json));
     s->is_blocked = !http_stream_write(s->http, buffer_slice(&text));
@@ -174,10 +186,17 @@ send_change(struct event_stream *s, struct t4_slice event)
     s->last.revision = kv.mod_revision;
     if (s->last.revision == s->first.revision && s->last.index < s->first.index)
         return;
+    if (!selection_has(s->selection, kv.key)) {
+        s->skipped++;
+        return;
+    }
     data = json_object();
-    rest_set_kv(data, &kv, s->preview);
+    rest_set_kv(&s->view, data, &kv);
     if (previous.version > 0)
-        rest_set_kv(rest_object(data, "previous"), &previous, s->preview);
+        rest_set_kv(&s->view, rest_object(data, "previous"), &previous);
+    if (previous.version > 0 && kv.version > 0)
+        rest_set_fields(&s->view, data, "fields", &previous, &kv);
+    rest_examine(&s->view, data, T4_WRITE_ROUTINE | T4_WRITE_TOOL, &previous, &kv);
     send_event(s, kv.version > 0 ? "put" : "delete", &s->last, event_fields, data);
 }
 
@@ -267,6 +286,8 @@ finish_message(struct event_stream *s)
             (struct position){before + (s->first.index > 0), s->first.index - 1});
     else if (!(m->fields & 1u << PB_WATCH_RESPONSE_EVENTS) && m->revision > before)
         send_progress(s, m->revision, (struct position){m->revision, -1});
+    else if (s->skipped >= SKIPPED_PER_PROGRESS) /* the hub does not see us as idle */
+        send_progress(s, s->last.revision, (struct position){s->last.revision, -1});
     chain_free(&m->chain);
     m->link = m->offset = m->fields = 0;
     s->has_message = false;
@@ -294,8 +315,9 @@ take_turn(struct job *job)
         s->has_message = true;
     if (signals & WRITABLE)
         s->is_blocked = false;
+    s->view.work = 0;
     for (unsigned n = 0; s->has_message && !s->is_blocked && !s->is_closing; n++) {
-        if (n == FIELDS_PER_TURN) {
+        if (n == FIELDS_PER_TURN || s->view.work >= DECODED_PER_TURN) {
             raise_signal(s, CONTINUES);
             break;
         }
@@ -358,10 +380,14 @@ watch_keys(struct rest_call *c)
     static const struct http_events events = {on_client_gone, on_writable};
     struct event_stream *s;
     struct rest_range range;
+    struct selection *selection = NULL;
     struct position first;
 
-    if (!rest_range(c, c->in, &range) || !find_start(c, range, &first))
+    if (!rest_read_view(c) || !rest_range(c, c->in, &range) ||
+        !rest_select(c, &range, &selection) || !find_start(c, range, &first)) {
+        selection_free(selection);
         return;
+    }
     s = mem_alloc(sizeof *s);
     *s = (struct event_stream){.http = c->http,
                                .thread = c->rest->watch_thread,
@@ -370,7 +396,9 @@ watch_keys(struct rest_call *c)
                                .watch.is_counted = true,
                                .signals = CONTINUES, /* we queue the job below */
                                .first = first,
-                               .preview = rest_preview(c->in)};
+                               .view = c->view,
+                               .selection = selection};
+    s->view.call = NULL; /* the stream outlives it */
     mutex_init(&s->lock);
     chain_init(&s->message.chain);
     c->http->state = s;
@@ -401,12 +429,14 @@ const struct rest_route rest_watch_routes[] = {
           .access = REST_RIGHTS,
           .params = FIELDS(
               INCLUDE(rest_range_fields),
+              INCLUDE(rest_selection_fields),
               OPTIONAL("from_rev", INT64, "Start at this revision instead of the next one.",
                        .min = 1),
               OPTIONAL("only", TEXT, "Send only this kind of change.",
                        .choices = "put|delete"),
-              OPTIONAL("prev_kv", BOOL, "Add each key's previous state."),
-              INCLUDE(rest_preview_fields)),
+              OPTIONAL("prev_kv", BOOL, "Add each key's previous state. `fields` needs it."),
+              INCLUDE(rest_preview_fields),
+              INCLUDE(rest_decode_fields)),
           .headers = FIELDS(
               OPTIONAL("Last-Event-ID", TEXT, "Resume after this event. Keep the same "
                        "range and `only`. Overrides `from_rev`.")),
