@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // The writes that several pages offer. Each change of keys comes with an Undo.
 
-import { del, get, keyPath, optional, post, previous, put } from "./api.js";
+import { asOf, del, get, keyPath, optional, post, previous, put } from "./api.js";
 import { escaped, plain, toBinary, unescaped } from "./bytes.js";
 import { download, fill, h } from "./dom.js";
 import { draftOf } from "./drafts.js";
-import { count, num } from "./format.js";
-import { momentName } from "./revisions.js";
+import { count, labelOf, num, selectionName } from "./format.js";
+import { PLAN_QUERY, planPreview } from "./plan.js";
+import { momentName, resolve } from "./revisions.js";
 import { go, href, keyQuery } from "./router.js";
-import { me, where } from "./session.js";
+import { mayWrite, me, where } from "./session.js";
 import { ask, button, choice, code, field, toast } from "./ui.js";
 
 export const ESCAPE_HINT = "Write \\xNN for any byte, and \\\\ for a backslash.";
@@ -30,10 +31,17 @@ export const announceChange = () => dispatchEvent(new Event("t4-changed"));
 export const skippedNote = plan =>
   plan.skipped ? ` Skipped: ${count(plan.skipped, "key")} whose lease is not available.` : "";
 
-// A `target` is {keys} or {prefix}, or is empty for all keys.
-const scopeOf = ({ keys, prefix }) =>
-  prefix ? [" under ", code(prefix)] : keys?.length === 1 && [" (", code(keys[0]), ")"];
-const planOf = (path, body, dryRun) => post(path, body, { limit: 1, preview: 0, dry_run: dryRun });
+// A `target` is {keys}, or has any of {prefix, object, namespace}. An empty one means all keys.
+const scopeOf = ({ keys, prefix, object, namespace }) => [
+  (object || namespace) && [" of ", h("b", {}, selectionName({ object, namespace }))],
+  prefix ? [" under ", code(prefix)] : keys?.length === 1 && [" (", code(keys[0]), ")"],
+];
+const planOf = (path, body, dryRun) =>
+  post(path, body, dryRun ? { ...PLAN_QUERY, dry_run: true } : { limit: 1, preview: 0 });
+const previewOf = plan =>
+  planPreview(plan, (key, query) =>
+    post("/keys:restore", { keys: [key], to_rev: plan.source_revision }, { ...query, dry_run: true }),
+  );
 
 function report(verb, plan, target) {
   if (!plan.revision)
@@ -44,23 +52,27 @@ function report(verb, plan, target) {
     [`${verb} ${what}`, scopeOf(target), ` in ${where()} as revision ${plan.revision}${deletes}.`, skippedNote(plan)],
     target,
     plan.revision,
+    plan.steps && plan.target_revision,
   );
 }
 
-// Neither request overwrites a later write. The second is for an older leader, during an upgrade.
-async function undo(target, revision) {
-  const plan = await planOf("/undo", { ...target, revision }).catch(e => {
+// Neither request overwrites a later write. A restore reverses a change that took several
+// revisions after `start`. It also serves for an older leader, during an upgrade.
+async function undo(target, revision, start) {
+  const goBack = to => planOf("/keys:restore", { ...target, to_rev: to, if_rev: revision });
+  function fallBack(e) {
     if (![400, 409, 500].includes(e.status) || !(target.keys || target.prefix)) throw e;
-    return planOf("/keys:restore", { ...target, to_rev: previous(revision), if_rev: revision });
-  });
+    return goBack(previous(revision));
+  }
+  const plan = await (start ? goBack(start) : planOf("/undo", { ...target, revision }).catch(fallBack));
   report("Undone: restored", plan, target);
 }
 
-export function offerUndo(message, target, revision) {
+export function offerUndo(message, target, revision, start) {
   announceChange();
   toast(
     message,
-    button("Undo", () => undo(target, revision), "link"),
+    button("Undo", () => undo(target, revision, start), "link"),
   );
 }
 
@@ -80,9 +92,12 @@ function effectsOf(plan, target) {
 
 export async function restore(target, moment) {
   const send = (more, dryRun) => planOf("/keys:restore", { ...target, to_rev: moment.revision, ...more }, dryRun);
-  if (target.keys?.length === 1) return report("Restored", await send(), target);
-  const plans = { all: await send({}, true), deleted: (await optional(send({ deleted_only: true }, true))) ?? {} };
+  const plans = { all: await send({}, true) };
   if (!plans.all.count) return report("Restored", plans.all, target);
+  // An object can have warnings, so it always gets a preview.
+  if (target.keys?.length === 1 && !plans.all.items[0]?.object) return report("Restored", await send(), target);
+  plans.deleted = (plans.all.count > 1 && (await optional(send({ deleted_only: true }, true)))) || {};
+  const preview = h("div", {}, previewOf(plans.all));
   let mode = "all";
   const text = h("span", {}, effectsOf(plans.all, target));
   const modes = [
@@ -92,19 +107,46 @@ export async function restore(target, moment) {
   function choose(chosen) {
     mode = chosen;
     fill(text, effectsOf(plans[mode], target));
+    fill(preview, previewOf(plans[mode]));
   }
   ask({
     heading: `Restore keys to ${momentName(moment)}?`,
     text,
-    fields:
+    fields: [
       plans.deleted.count > 0 &&
-      plans.deleted.count < plans.all.count &&
-      choice("Keys to restore", modes, mode, choose),
+        plans.deleted.count < plans.all.count &&
+        choice("Keys to restore", modes, mode, choose),
+      preview,
+    ],
     action: "Restore",
     submit: async () =>
       report("Restored", await send({ deleted_only: mode === "deleted", if_rev: plans[mode].target_revision }), target),
   });
 }
+
+// Without a moment, the server goes back to before the deletion began.
+async function bringBack(object) {
+  const { kind, group, namespace, name } = object;
+  const target = object.is_namespace
+    ? { namespace: name }
+    : { object: `${kind}${group ? `.${group}` : ""}/${name}`, namespace };
+  const plan = await planOf("/keys:restore", target, true);
+  if (!plan.count) return report("Restored", plan, target);
+  const moment = (await optional(resolve(plan.source_revision))) ?? { revision: plan.source_revision };
+  ask({
+    heading: `Bring back ${labelOf(object)}?`,
+    text: [`It comes back as it was at ${momentName(moment)}, before its deletion began. `, effectsOf(plan, {})],
+    fields: previewOf(plan),
+    action: "Bring back",
+    submit: async () =>
+      report("Brought back", await planOf("/keys:restore", { ...target, if_rev: plan.target_revision }), target),
+  });
+}
+
+export const bringBackButton = ({ key, object }, kind) =>
+  object &&
+  mayWrite(key) &&
+  button("Bring back", () => bringBack(object), kind, { "aria-label": `Bring back ${labelOf(object)}` });
 
 export async function undoRevision(target, revision) {
   const plan = await planOf("/undo", { ...target, revision }, true);
@@ -115,18 +157,20 @@ export async function undoRevision(target, revision) {
   ask({
     heading: `Undo revision ${revision}?`,
     text: [plan.whole && h("b.bad", {}, "This restores the whole database. "), effectsOf(plan, target)],
+    fields: !plan.whole && previewOf(plan),
     action: "Undo this change",
     submit: () => undo(target, revision),
   });
 }
 
 // The file has the value's exact bytes. A past version gets its revision in front of its name.
-export const downloadButton = ({ key, value, mod_revision }, isPast) =>
-  button("Download", () =>
-    download(`${isPast ? `r${mod_revision}-` : ""}${plain(key.split("/").findLast(Boolean) ?? "value")}`, [
+export const downloadButton = (item, moment) =>
+  button("Download", async () => {
+    const { key, value, mod_revision } = "value" in item ? item : await get(keyPath(item.key), asOf(moment));
+    download(`${moment ? `r${mod_revision}-` : ""}${plain(key.split("/").findLast(Boolean) ?? "value")}`, [
       Uint8Array.from(toBinary(value), c => c.charCodeAt(0)),
-    ]),
-  );
+    ]);
+  });
 
 // Without a moment, the branch starts from the present.
 export async function createBranch(moment) {

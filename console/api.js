@@ -44,6 +44,8 @@ export const toWire = json =>
 export const iso = time => new Date(time).toISOString().replace(".000", "");
 export const isRevision = moment => /^\d+$/.test(moment);
 export const asOf = moment => (!moment ? {} : isRevision(moment) ? { rev: moment } : { at: moment });
+// The keys that a page is about.
+export const rangeOf = ({ prefix, object, namespace }) => ({ prefix, object, namespace });
 export const previous = revision => String(BigInt(revision) - 1n);
 
 // Browsers resolve ".." in a path even if it is percent-encoded, so keys travel as base64url.

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// One search field for times ("14:03", "20m ago"), revisions, marks, keys and pages.
+// One search field for times ("14:03", "20m ago"), revisions, marks, objects, keys and pages.
 
 import { get, iso, optional } from "./api.js";
 import { escaped, plain, unescaped } from "./bytes.js";
 import { fill, h } from "./dom.js";
-import { ago, count, parseTime, when } from "./format.js";
+import { ago, clock, count, labelOf, parseTime, selectionName, when } from "./format.js";
 import { readMoment } from "./revisions.js";
 import { href, keyQuery, navigate, route } from "./router.js";
 import { homePrefix } from "./session.js";
@@ -20,13 +20,45 @@ function momentHits(name, note, moment) {
   ];
 }
 
+const keyHit = ({ key, object }, more) =>
+  hit(object ? labelOf(object) : escaped(key), object ? "object" : "key", "keys", keyQuery(key, more));
+
+// "deployment/web", "secrets -n shop" or "shop". Only the server knows what is a kind.
+function selectionsOf(text) {
+  const [, object, namespace] = /^([\w.-]+(?:\/\S+)?)(?: +(?:-n|in) +(\S+))?$/.exec(text) ?? [];
+  const all = object ? [{ object, namespace }, !namespace && !object.includes("/") && { namespace: object }] : [];
+  return all.filter(Boolean).map(selection => ({ ...selection, prefix: homePrefix() }));
+}
+
+async function objectHits(range) {
+  const { items = [] } = (await optional(get("/keys", { ...range, limit: 8, keys_only: true }))) ?? {};
+  const name = selectionName(range);
+  if (!items.length) return [];
+  return [
+    range.object?.includes("/") ? items.map(i => keyHit(i)) : hit(`Objects of ${name}`, "objects", "keys", range),
+    hit(`Changes of ${name}`, "objects", "changes", range),
+  ].flat();
+}
+
+async function deletedHits(range) {
+  const query = { ...range, deleted_only: true, after: iso(clock() - 864e5), order: "desc", limit: 1 };
+  const [last] = (await optional(get("/revisions", query)))?.items ?? [];
+  if (!last?.changes) return [];
+  return [{ ...keyHit(last.changes[0], { tab: "history" }), note: `deleted ${ago(last.time)}` }];
+}
+
+// The log is slow to search, so it comes last.
+async function dataHits(text) {
+  const selections = selectionsOf(text);
+  const hits = (await Promise.all([...selections.map(objectHits), keyHits(unescaped(text))])).flat();
+  return hits.length ? hits : (await Promise.all(selections.map(deletedHits))).flat();
+}
+
 async function keyHits(text) {
   const where = text.startsWith("/") ? { prefix: text, delimiter: "/" } : { prefix: homePrefix(), match: text };
   const { items, next } = await get("/keys", { ...where, limit: 12, keys_only: true });
   const hits = items.map(i =>
-    i.prefix
-      ? hit(escaped(i.prefix), count(i.count, "key"), "keys", { prefix: i.prefix })
-      : hit(escaped(i.key), "key", "keys", keyQuery(i.key)),
+    i.prefix ? hit(escaped(i.prefix), count(i.count, "key"), "keys", { prefix: i.prefix }) : keyHit(i),
   );
   return next ? [...hits, hit("Search further", "", "keys", { ...where, delimiter: null })] : hits;
 }
@@ -48,7 +80,7 @@ async function search(text, pages, marks) {
     pages
       .filter(p => p.id.startsWith(text.toLowerCase()))
       .map(p => ({ ...hit(p.name, "page", p.id, p.q), shortcut: `g ${p.key}` })),
-    text.length > 1 ? await keyHits(unescaped(text)).catch(failed) : [],
+    text.length > 1 ? await dataHits(text).catch(failed) : [],
     markHits(labelled.filter(mark => !isExact(mark))),
   ].flat();
 }
@@ -64,7 +96,7 @@ export function find(pages) {
     "aria-controls": "hits",
     "aria-expanded": "true",
     "aria-label": "Find",
-    placeholder: "14:03, 20m ago, a mark, /config/, payment, branches",
+    placeholder: "14:03, 20m ago, a mark, /config/, deployment/web, branches",
     autocomplete: "off",
     spellcheck: "false",
     oninput,

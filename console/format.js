@@ -96,5 +96,14 @@ addEventListener("copy", e => {
 
 // Who wrote a revision, and how. Without authentication there is no user.
 export const userOf = origin => plain(origin.user || (origin.via === "server" ? "t4" : "anonymous"));
-export const viaOf = origin => plain([origin.via, origin.name].filter(Boolean).join(" "));
-export const author = origin => (origin?.via ? `${userOf(origin)} via ${viaOf(origin)}` : "");
+const viaOf = origin => plain([origin.via, origin.name].filter(Boolean).join(" "));
+// A manager says more than "via api", which holds for every client.
+export const toolOf = origin =>
+  origin.manager && origin.via === "api" ? `with ${plain(origin.manager)}` : `via ${viaOf(origin)}`;
+export const author = origin => (origin?.via ? `${userOf(origin)} ${toolOf(origin)}` : "");
+
+export const selectionName = ({ object, namespace }) =>
+  plain([object, namespace && `namespace ${namespace}`].filter(Boolean).join(" in "));
+
+// "Deployment shop/web"
+export const labelOf = ({ kind, namespace, name }) => plain(`${kind} ${namespace ? `${namespace}/` : ""}${name}`);

@@ -1,26 +1,65 @@
 // SPDX-License-Identifier: Apache-2.0
 // One key: its value, its history and its editor.
 
-import { branchButton, copy, deleteKey, downloadButton, ESCAPE_HINT, ifMatch, offerUndo, restore } from "./actions.js";
+import {
+  branchButton,
+  bringBackButton,
+  copy,
+  deleteKey,
+  downloadButton,
+  ESCAPE_HINT,
+  ifMatch,
+  offerUndo,
+  restore,
+} from "./actions.js";
 import { asOf, get, keyPath, optional, previous, request } from "./api.js";
 import { escaped, escapedLines, plainLines, unescaped } from "./bytes.js";
 import { diff } from "./diff.js";
 import { fill, h } from "./dom.js";
 import { draftOf } from "./drafts.js";
 import { ago, author, bytes, num, timeTag, userOf } from "./format.js";
-import { originsOf, resolve } from "./revisions.js";
+import { changeBody, DECODE, decodeError, fieldsText, maskable, objectTitle, textOf } from "./objects.js";
+import { originsOf, resolve, routineNote } from "./revisions.js";
 import { go, href, keyQuery, set } from "./router.js";
 import { homePrefix, mayWrite } from "./session.js";
 import { button, empty, errorBox, facts, keyTitle, link, load } from "./ui.js";
-import { isJson, kindOf, showValue } from "./value.js";
+import { isJson, kindOf, showValue, showYaml } from "./value.js";
 
 const HISTORY_PAGE = 100;
 
 // Returns null if the key does not exist at that moment.
-export const readKey = (key, moment, signal) =>
-  get(keyPath(key), asOf(moment), signal).catch(e => (e.status === 404 ? null : Promise.reject(e)));
+const readKey = (key, moment, signal, query) =>
+  get(keyPath(key), { ...asOf(moment), ...query }, signal).catch(e => (e.status === 404 ? null : Promise.reject(e)));
 
-const originOf = async (item, signal) => (await originsOf({ key: item.key }, [item.mod_revision], signal))[0];
+// Reads a key at two revisions, and its changed fields if both values are objects.
+export async function readChange(key, from, to, signal, more) {
+  const query = { ...DECODE, ...more };
+  const [before, after] = await Promise.all([
+    from && readKey(key, from, signal, query),
+    readKey(key, to, signal, query),
+  ]);
+  const areDecoded = [before, after].every(item => item?.decoded && !("value" in item));
+  const page = areDecoded && (await optional(get("/diff", { key, from, to, ...query }, signal)));
+  const { fields, fields_omitted } = page?.items?.[0] ?? {};
+  const { object } = after ?? before ?? {};
+  const masked = before?.masked || after?.masked;
+  const reread = secrets => readChange(key, from, to, signal, secrets);
+  return { before, after, object, fields, fields_omitted, masked, reread };
+}
+
+export const showChange = change =>
+  maskable(change, change.reread, c => {
+    const damaged = [c.before, c.after].find(item => item && textOf(item) === undefined);
+    return decodeError(damaged) || (c.fields ? changeBody(c) : diff(textOf(c.before), textOf(c.after)));
+  });
+
+const showItem = item => [
+  decodeError(item),
+  "value" in item ? showValue(item.value) : item.decoded && showYaml(textOf(item)),
+];
+
+const originOf = async ({ key, object, mod_revision }, signal) =>
+  (await originsOf({ key, decode: Boolean(object) }, [mod_revision], signal))[0];
 const restoreButton = (key, moment, text = "Restore this value") =>
   mayWrite(key) && button(text, () => restore({ keys: [key] }, moment), "primary");
 
@@ -30,7 +69,7 @@ function details(item, q, signal) {
     facts(
       ["Revision", item.mod_revision],
       ["Version", num(item.version)],
-      ["Size", `${bytes(item.size)}, ${kindOf(item.value)}`],
+      ["Size", bytes(item.size), "value" in item && `, ${kindOf(item.value)}`],
       item.lease && ["Lease", item.lease, lease && `, ${lease.left} s left`],
       origin && ["Written", timeTag(origin.time), `, ${ago(origin.time)}`],
       origin?.via && ["By", author(origin)],
@@ -53,35 +92,48 @@ function valueTab(item, q, signal) {
         link("Compare with now", "changes", { from: q.at, prefix: q.prefix, key: item.key }, "button"),
       ]
     : mayWrite(item.key) && [
-        link("Edit", "keys", { ...q, tab: "edit" }, "button"),
+        !item.object && link("Edit", "keys", { ...q, tab: "edit" }, "button"),
         button("Delete", () => deleteKey(item)),
       ];
-  return [h("p.actions", {}, actions, downloadButton(item, q.at)), showValue(item.value), details(item, q, signal)];
+  const reread = async secrets => (await readKey(item.key, q.at, signal, { ...DECODE, ...secrets })) ?? item;
+  const [value, about] = [maskable(item, reread, showItem), details(item, q, signal)];
+  // An object is long, so its facts come first.
+  return [
+    objectTitle(item.object),
+    h("p.actions", {}, actions, downloadButton(item, q.at)),
+    item.object ? [about, value] : [value, about],
+  ];
 }
 
 // Shows what version `v` changed. Its values are read only when the user opens it.
 function versionItem(v, isNewest, q, signal) {
   const before = { revision: previous(v.revision) };
   const body = h("div");
-  const show = ([after, older]) => [
-    h(
-      "p.actions",
-      {},
-      after ? !isNewest && restoreButton(q.key, v) : older && restoreButton(q.key, before, "Restore the deleted value"),
-      (after ?? older) && downloadButton(after ?? older, true),
-      link("The whole change", "changes", { from: before.revision, to: v.revision, prefix: homePrefix() }, "button"),
-      link("All keys at this time", "keys", { ...q, at: v.revision, tab: null, v: null }, "button"),
-      branchButton(v),
-    ),
-    older || v.version === "1"
-      ? diff(older?.value, after?.value)
-      : [h("p.note", {}, "The previous value is not available."), after && showValue(after.value)],
-  ];
-  const read = () =>
-    Promise.all([
-      v.op === "put" ? readKey(q.key, v.revision, signal) : null,
-      v.version === "1" ? null : optional(readKey(q.key, before.revision, signal)),
-    ]);
+  const wayBack = older =>
+    (isNewest && bringBackButton(older, "primary")) || restoreButton(q.key, before, "Restore the deleted value");
+  const show = change => {
+    const { after, before: older } = change;
+    return [
+      h(
+        "p.actions",
+        {},
+        after ? !isNewest && restoreButton(q.key, v) : older && wayBack(older),
+        (after ?? older) && downloadButton(after ?? older, after ? v.revision : before.revision),
+        link("The whole change", "changes", { from: before.revision, to: v.revision, prefix: homePrefix() }, "button"),
+        link("All keys at this time", "keys", { ...q, at: v.revision, tab: null, v: null }, "button"),
+        branchButton(v),
+      ),
+      older || v.version === "1"
+        ? showChange(change)
+        : [
+            h("p.note", {}, "The previous value is not available."),
+            after && maskable(after, async secrets => (await change.reread(secrets)).after, showItem),
+          ],
+    ];
+  };
+  const since = from => readChange(q.key, from, v.revision, signal);
+  // The kept history may begin with this version.
+  const read = async () => (v.version !== "1" && (await optional(since(before.revision)))) || since(null);
   const verb = v.op === "delete" ? "Deleted" : v.version === "1" ? "Created" : "Changed";
   return h(
     `li.${v.op}`,
@@ -91,13 +143,14 @@ function versionItem(v, isNewest, q, signal) {
       {
         open: q.v ? q.v === v.revision : isNewest,
         name: "version",
-        ontoggle: e => e.target.open && load(body, read, show, 3),
+        ontoggle: e =>
+          e.target.open && load(body, read, show, 3).then(() => e.target.scrollIntoView({ block: "nearest" })),
       },
       h(
         "summary",
         {},
         timeTag(v.time),
-        h("span", {}, h("b", {}, verb), v.via && ` by ${author(v)}`),
+        h("span", {}, h("b", {}, verb), v.via && ` by ${author(v)}`, h("code.minor.second", {}, fieldsText(v))),
         h("small", {}, v.revision),
       ),
       body,
@@ -107,14 +160,18 @@ function versionItem(v, isNewest, q, signal) {
 
 function historyTab(el, q, signal, token) {
   const older = h("div");
-  const read = () => get(keyPath(q.key, "history"), { limit: HISTORY_PAGE, preview: 0, token }, signal);
+  const read = () => get(keyPath(q.key, "history"), { limit: HISTORY_PAGE, preview: 0, token, ...DECODE }, signal);
+  const isShown = (v, i) => q.routine || !v.routine || i === 0 || v.revision === q.v;
+  const note = items => routineNote({ routine: items.length - items.filter(isShown).length }, q.routine);
   return load(el, read, ({ items, next }) =>
     items.length
       ? [
+          !token && objectTitle(items[0].object),
+          h("p.note", {}, note(items)),
           h(
             "ol.versions",
             {},
-            items.map((v, i) => versionItem(v, !token && i === 0, q, signal)),
+            items.map((v, i) => isShown(v, i) && versionItem(v, !token && i === 0, q, signal)),
           ),
           next &&
             fill(
@@ -213,6 +270,18 @@ function editTab(stored, q) {
   return [area, hint, failure, h("p.actions", {}, saveButton, button("Cancel", cancel))];
 }
 
+function editGate(item, q) {
+  const el = h("div");
+  return fill(
+    el,
+    empty(
+      "This object belongs to another program",
+      "The editor shows its stored bytes with any secrets, and that program does not check what you save.",
+      button("Edit the stored bytes", () => fill(el, editTab(item, q))),
+    ),
+  );
+}
+
 export function keyView(q, signal) {
   const tabs = ["Value", "History", ...(q.at || !mayWrite(q.key) ? [] : ["Edit"])];
   const tab = tabs.find(name => name.toLowerCase() === q.tab) ?? "Value";
@@ -237,8 +306,11 @@ export function keyView(q, signal) {
   else
     load(
       body,
-      () => readKey(q.key, q.at, signal),
-      item => (tab === "Edit" && (item || isDrafted) ? editTab(item, q) : item ? valueTab(item, q, signal) : missing()),
+      () => readKey(q.key, q.at, signal, tab === "Value" && DECODE),
+      item => {
+        if (tab === "Edit" && (item || isDrafted)) return (item?.object && !isDrafted ? editGate : editTab)(item, q);
+        return item ? valueTab(item, q, signal) : missing();
+      },
     );
   return [
     h("header", {}, link("‹ Keys", "keys", { ...q, key: null, tab: null }, "back"), keyTitle(q.key)),

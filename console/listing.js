@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The data behind the Keys page: one folder at one revision, read as the user scrolls.
 
-import { get, optional } from "./api.js";
+import { get, optional, rangeOf } from "./api.js";
 import { originsOf, readDiff, resolve } from "./revisions.js";
 
 // Browsers limit the height of an element.
@@ -17,8 +17,9 @@ export class Listing {
   changes = null; // a response of /diff, from `moment` until now
   #changesByRow = new Map();
 
-  constructor({ prefix = "", match, flat }, signal) {
-    this.query = { prefix, match, delimiter: flat || match ? null : "/", preview: 100 };
+  constructor({ prefix = "", object, namespace, match, flat }, signal) {
+    const delimiter = flat || match || object || namespace ? null : "/";
+    this.query = { prefix, object, namespace, match, delimiter, preview: 100 };
     this.signal = signal;
   }
 
@@ -40,7 +41,9 @@ export class Listing {
   async #readChanges() {
     const { prefix, delimiter } = this.query;
     const rowOf = ({ key }) => (delimiter && key.slice(0, key.indexOf("/", prefix.length) + 1)) || key;
-    this.changes = await optional(readDiff({ from: this.moment.revision, prefix, limit: 2000 }, this.signal));
+    this.changes = await optional(
+      readDiff({ from: this.moment.revision, ...rangeOf(this.query), limit: 2000 }, this.signal),
+    );
     this.#changesByRow = Map.groupBy(this.changes?.items ?? [], rowOf);
   }
 
@@ -63,7 +66,7 @@ export class Listing {
         .filter(r => r && !origins.has(r)),
     );
     if (!wanted.size) return false;
-    const found = await originsOf({ prefix: this.query.prefix }, [...wanted], this.signal);
+    const found = await originsOf(rangeOf(this.query), [...wanted], this.signal);
     if (origins.size > 100000) origins.clear();
     for (const revision of wanted) origins.set(revision, found.find(o => o.revision === revision) ?? null);
     return true;

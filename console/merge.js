@@ -3,37 +3,35 @@
 
 import { offerUndo, skippedNote } from "./actions.js";
 import { get, post } from "./api.js";
-import { diff, SIGN } from "./diff.js";
+import { diff } from "./diff.js";
 import { fill, h } from "./dom.js";
 import { author, count, when } from "./format.js";
+import { changeBody, plannedBody } from "./objects.js";
+import { PLAN_QUERY, plannedItem } from "./plan.js";
 import { server } from "./session.js";
-import { button, choice, code, load, toast } from "./ui.js";
+import { button, choice, load, toast } from "./ui.js";
 
-function changeItem(c, branch, decision) {
-  const side = (name, note, value) =>
-    h("div", {}, h("h3", {}, `In ${name}`), h("p.minor", {}, note), diff(c.base, value));
-  const comparison = () => [
-    c.truncated && h("p.bad", {}, "This compares only the first 16 KiB of the values."),
-    c.conflict
-      ? h(
-          "div.two",
-          {},
-          side(branch.from, c.via ? `by ${author(c)}, ${when(c.time)}` : "since the fork or the last merge", c.target),
-          side(branch.name, "since the fork or the last merge", c.source),
-        )
-      : diff(c.target, c.source),
-  ];
-  const body = h("div");
-  return h(
-    "details.change",
-    { open: c.conflict, ontoggle: () => fill(body, comparison()) },
-    h("summary", {}, h("span.mark", {}, SIGN[c.type]), code(c.key), c.conflict && h("b.bad", {}, "conflict")),
-    body,
-    decision && h("div", {}, "Keep the value from ", decision),
-  );
+function changeItem(c, branch, decision, reread) {
+  const side = (name, note, body) => h("div", {}, h("h3", {}, `In ${name}`), h("p.minor", {}, note), body);
+  const since = "since the fork or the last merge";
+  function conflict(v) {
+    const isStored = (v.base ?? v.source ?? v.target) !== undefined && !v.masked;
+    // Without a base, or if one side has deleted the object, only the result can be compared.
+    if (!isStored && !(v.source_fields && v.target_fields))
+      return [h("p.minor", {}, `Taking the value from ${branch.name} does this:`), plannedBody(v)];
+    const body = name => (isStored ? diff(v.base, v[name]) : changeBody(v, undefined, undefined, v[`${name}_fields`]));
+    return h(
+      "div.two",
+      {},
+      side(branch.from, c.via ? `by ${author(c)}, ${when(c.time)}` : since, body("target")),
+      side(branch.name, since, body("source")),
+    );
+  }
+  const question = decision && h("div", {}, "Keep the value from ", decision);
+  return plannedItem(c, reread, c.conflict ? conflict : plannedBody, question);
 }
 
-function review(plan, branch, merge) {
+function review(plan, branch, merge, reread) {
   if (!plan.items.length) return [h("h2", {}, "There is nothing to merge"), h("p", {}, skippedNote(plan))];
   const sides = [
     ["keep_target", branch.from],
@@ -89,7 +87,9 @@ function review(plan, branch, merge) {
         choice("Keep all from", sides, null, decideAll),
       ),
     h("p.actions.sticky", {}, mergeButton, progress),
-    [...conflicts, ...plan.items.filter(c => !c.conflict)].map(c => changeItem(c, branch, decisions.get(c.key))),
+    [...conflicts, ...plan.items.filter(c => !c.conflict)].map(c =>
+      changeItem(c, branch, decisions.get(c.key), reread),
+    ),
   ];
 }
 
@@ -106,8 +106,9 @@ export function mergeView(branch, path, reload, signal) {
   const el = h("div");
   load(
     el,
-    () => get(`${path}/diff`, { limit: 500, preview: 16384 }, signal),
-    plan => review(plan, branch, merge),
+    () => get(`${path}/diff`, PLAN_QUERY, signal),
+    plan =>
+      review(plan, branch, merge, (key, query) => get(`${path}/diff`, { ...query, key, rev: plan.source_revision })),
   );
   return el;
 }

@@ -1,43 +1,56 @@
 // SPDX-License-Identifier: Apache-2.0
 // The difference between two moments, who made it, and the way back.
 
-import { branchButton, copyLink, restore, undoRevision } from "./actions.js";
-import { iso, previous } from "./api.js";
+import { branchButton, bringBackButton, copyLink, restore, undoRevision } from "./actions.js";
+import { iso, previous, rangeOf } from "./api.js";
 import { escaped, folderOf, plain, unescaped } from "./bytes.js";
-import { diff, SIGN } from "./diff.js";
+import { SIGN } from "./diff.js";
 import { fill, h } from "./dom.js";
 import { ago, author, clock, count, num, timeTag, when } from "./format.js";
-import { readKey } from "./key.js";
+import { readChange, showChange } from "./key.js";
 import { list } from "./list.js";
-import { countsText, momentName, momentTag, readDiff, recentWrites, resolve, resolveOrOldest } from "./revisions.js";
+import { objectTitle, selectionChip } from "./objects.js";
+import { countsText, momentName, momentTag, readDiff, resolve, resolveOrOldest } from "./revisions.js";
 import { href, keyQuery, set } from "./router.js";
 import { mayWrite } from "./session.js";
 import { timebar } from "./timebar.js";
 import { button, choice, coalesce, code, empty, errorBox, keyTitle, link, load, skeleton } from "./ui.js";
+import { recentWrites } from "./writes.js";
 
 const VERB = { created: "Created", updated: "Changed", deleted: "Deleted" };
 
 // Reads one page of changes. `next` then says that there are more.
-async function compare(bounds, { prefix, user }, signal) {
+async function compare(bounds, q, signal) {
   const ends = await Promise.all([resolveOrOldest(bounds.from, signal), bounds.to && resolve(bounds.to, signal)]);
   if (ends[1] && BigInt(ends[0].revision) > BigInt(ends[1].revision)) ends.reverse();
   const [from, to] = ends;
-  const page = await readDiff({ from: from.revision, to: to?.revision, prefix, user, limit: 10000 }, signal);
   // A restore of the whole database skips a revision.
   const isOne = to && [from.revision, bounds.from].includes(previous(to.revision));
-  return { ...page, isOne, from, to: to ?? page.to, endsNow: !to, prefix, user };
+  const { user } = q;
+  const range = rangeOf(q);
+  // With keys_only, decode adds only the managers.
+  const options = { limit: 10000, skip_routine: !q.routine && !isOne, decode: true, keys_only: true };
+  const page = await readDiff({ from: from.revision, to: to?.revision, ...range, user, ...options }, signal);
+  return { ...page, isOne, from, to: to ?? page.to, endsNow: !to, range, user };
 }
 
+const isDeletion = c => c.type === "deleted";
+
 // Each folder gets a row of its own. If one transaction changed all its keys, only that row names the author.
+// Deletions come first.
 function groupByFolder(changes) {
-  return [...Map.groupBy(changes, c => folderOf(c.key))].flatMap(([folder, items]) => {
+  const sorted = changes.toSorted((a, b) => isDeletion(b) - isDeletion(a));
+  return [...Map.groupBy(sorted, c => folderOf(c.key))].flatMap(([folder, items]) => {
     const shared = items.length > 1 && items.every(c => c.last_revision === items[0].last_revision);
     const rows = items.map(change => ({ change, keys: [change.key], origin: shared ? null : change }));
-    return [{ folder, keys: items.map(c => c.key), origin: shared ? items[0] : null }, ...rows];
+    return [
+      { folder, object: items[0].object, keys: items.map(c => c.key), origin: shared ? items[0] : null },
+      ...rows,
+    ];
   });
 }
 
-function changeRow({ folder, change, keys, origin }, checked, q) {
+function changeRow({ folder, object, change, keys, origin }, checked, q) {
   const state = { "aria-checked": String(checked) };
   const box = h("span.box", { "aria-hidden": "true" }, checked && "✓");
   const time = h("span.time", {}, when(origin?.time));
@@ -46,7 +59,13 @@ function changeRow({ folder, change, keys, origin }, checked, q) {
       "div.row.group",
       state,
       box,
-      h("span.name", {}, escaped(folder) || "(no folder)"),
+      h(
+        "span.name",
+        { title: escaped(folder) },
+        object && folder
+          ? plain([object.kind, object.namespace].filter(Boolean).join(" in "))
+          : escaped(folder) || "(no folder)",
+      ),
       h("span.preview", {}, count(keys.length, "key"), origin?.via && `, ${author(origin)}`),
       time,
     );
@@ -62,7 +81,7 @@ function changeRow({ folder, change, keys, origin }, checked, q) {
   );
 }
 
-function summaryOf({ from, to, isOne, endsNow, items, counts, next }) {
+function summaryOf({ from, to, isOne, endsNow, items, counts, next, routine }) {
   const start = [
     momentTag(from),
     from.isOldest ? " (the oldest kept moment)" : endsNow && from.time && `, ${ago(from.time)}`,
@@ -75,6 +94,7 @@ function summaryOf({ from, to, isOne, endsNow, items, counts, next }) {
         : ["between ", start, " and ", momentTag(to)],
     ": ",
     items.length ? countsText(counts) : "none",
+    routine > 0 && h("span.minor", {}, `, ${num(routine)} folded`),
     next && h("b.bad", {}, ". The list is incomplete: narrow the prefix or the time."),
   ];
 }
@@ -92,8 +112,9 @@ function changeView({ from, to, items }, q, signal) {
   const body = h("div.body");
   load(
     body,
-    () => Promise.all([from, to].map(m => readKey(q.key, m.revision, signal))),
-    ([before, after]) => [
+    () => readChange(q.key, from.revision, to.revision, signal),
+    values => [
+      objectTitle(values.object),
       change?.time &&
         h(
           "p",
@@ -107,34 +128,34 @@ function changeView({ from, to, items }, q, signal) {
       h(
         "p.actions",
         {},
-        mayWrite(q.key) && button(`Restore to ${momentName(from)}`, () => restore({ keys: [q.key] }, from), "primary"),
+        (values.before && !values.after && bringBackButton(values.before, "primary")) ||
+          (mayWrite(q.key) &&
+            button(`Restore to ${momentName(from)}`, () => restore({ keys: [q.key] }, from), "primary")),
         link("History", "keys", keyQuery(q.key, { tab: "history" }), "button"),
       ),
-      diff(before?.value, after?.value),
+      showChange(values),
     ],
   );
   return [h("header", {}, link("‹ Changes", "changes", { ...q, key: null }, "back"), keyTitle(q.key)), body];
 }
 
-function toolsFor({ from, to, isOne, prefix, user, items, endsNow }, keys) {
+function toolsFor({ from, to, isOne, range, user, items, endsNow }, keys) {
+  const { prefix } = range;
+  const selects = range.object || range.namespace;
+  const target = { ...range, prefix: prefix || undefined };
   const mayUndo = isOne && !keys.length && items.length > 0 && mayWrite(prefix ?? "");
   const restoreButton = keys.length
     ? keys.every(mayWrite) && button(`Restore ${count(keys.length, "key")}`, () => restore({ keys }, from), "primary")
-    : prefix &&
+    : (prefix || selects) &&
       !user &&
       endsNow &&
       items.length > 0 &&
-      mayWrite(prefix) &&
-      button("Restore this prefix", () => restore({ prefix }, from));
+      mayWrite(prefix ?? "") &&
+      button(selects ? "Restore these objects" : "Restore this prefix", () => restore(target, from));
   return [
     restoreButton,
-    mayUndo &&
-      button(
-        `Undo revision ${to.revision}`,
-        () => undoRevision({ prefix: prefix || undefined }, to.revision),
-        "primary",
-      ),
-    link("Keys as they were", "keys", { at: from.revision, prefix }, "button"),
+    mayUndo && button(`Undo revision ${to.revision}`, () => undoRevision(target, to.revision), "primary"),
+    link("Keys as they were", "keys", { at: from.revision, ...range }, "button"),
     branchButton(from, "", "Branch from then"),
   ];
 }
@@ -147,6 +168,7 @@ export default function start(main, q, signal) {
   const summary = h("p.summary");
   const users = h("div.who");
   const tools = h("p.tools");
+  const chip = h("div");
   const note = h("div.note", {}, skeleton(8));
   const side = h("aside.detail");
   const prefixInput = h("input", {
@@ -173,7 +195,7 @@ export default function start(main, q, signal) {
     onpick: pick,
     oncheck: toggle,
   });
-  const split = h("div.split", {}, h("section.left", {}, h("div.path", {}, prefixInput), note, table.el), side);
+  const split = h("div.split", {}, h("section.left", {}, h("div.path", {}, chip, prefixInput), note, table.el), side);
   fill(
     main,
     h(
@@ -200,7 +222,16 @@ export default function start(main, q, signal) {
   }
 
   function showSide() {
-    const range = { from: result.from.revision, to: result.to.revision, prefix: q.prefix, user: q.user, limit: 30 };
+    const from = result.from.revision;
+    const range = {
+      from,
+      since: from,
+      to: result.to.revision,
+      ...rangeOf(q),
+      user: q.user,
+      routine: q.routine,
+      limit: 30,
+    };
     split.classList.toggle("open", Boolean(q.key));
     fill(side, q.key ? changeView(result, q, signal) : recentWrites("Writes in this period", range, signal));
   }
@@ -208,16 +239,11 @@ export default function start(main, q, signal) {
   function show() {
     rows = groupByFolder(result.items);
     selected = new Set(result.items.map(c => c.key).filter(key => selected.has(key)));
-    bar.set([result.from, result.endsNow ? null : result.to], q.prefix);
+    bar.set([result.from, result.endsNow ? null : result.to], q);
     fill(summary, summaryOf(result));
     fill(tools, toolsFor(result, [...selected]));
     fill(users, userFilter(result));
-    const lastDay = link(
-      "Show the last 24 hours",
-      "changes",
-      { from: iso(clock() - 864e5), prefix: q.prefix },
-      "button",
-    );
+    const lastDay = link("Show the last 24 hours", "changes", { from: iso(clock() - 864e5), ...rangeOf(q) }, "button");
     fill(
       note,
       !rows.length &&
@@ -256,7 +282,9 @@ export default function start(main, q, signal) {
     const old = q;
     q = query;
     prefixInput.value = escaped(q.prefix ?? "");
-    if (force || ["from", "to", "prefix", "user"].some(name => old[name] !== q[name])) read(bounds());
+    fill(chip, selectionChip(q));
+    if (force || ["from", "to", "prefix", "object", "namespace", "user", "routine"].some(name => old[name] !== q[name]))
+      read(bounds());
     else if (result && old.key !== q.key) showSide();
   }
 

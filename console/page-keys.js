@@ -2,21 +2,24 @@
 // Browses the keys, now or at any kept moment.
 
 import { branchButton, copyLink, createKey } from "./actions.js";
-import { get, optional } from "./api.js";
+import { get, optional, rangeOf } from "./api.js";
 import { escaped, unescaped } from "./bytes.js";
 import { fill, h } from "./dom.js";
-import { ago, count, num, when } from "./format.js";
+import { ago, count, labelOf, num, when } from "./format.js";
 import { keyView } from "./key.js";
 import { list } from "./list.js";
 import { Listing, MAX_ROWS, timeOf } from "./listing.js";
-import { countsText, momentTag, recentWrites } from "./revisions.js";
+import { selectionChip } from "./objects.js";
+import { countsText, momentTag } from "./revisions.js";
 import { href, set } from "./router.js";
 import { mayWrite } from "./session.js";
 import { timebar } from "./timebar.js";
 import { attempt, button, choice, coalesce, empty, errorBox, link, poll, skeleton } from "./ui.js";
 import { preview } from "./value.js";
+import { recentWrites } from "./writes.js";
 
-const inFolder = prefix => ({ prefix, key: null, tab: null, v: null, match: null });
+const inFolder = prefix => ({ prefix, key: null, tab: null, v: null, match: null, object: null, namespace: null });
+const selects = q => q.object || q.namespace;
 const newKeyButton = (q, kind) => mayWrite(q.prefix ?? "") && button("New key", () => createKey(q.prefix), kind);
 
 // What has happened to a row since the moment that is shown.
@@ -32,12 +35,15 @@ function keyRow(listing, i, q) {
   const item = listing.items[i];
   if (!item) return h("a.row.later", {}, h("span.name", {}, "…"));
   const full = item.prefix ?? item.key;
-  const name = escaped(full.slice(listing.query.prefix.length)) || "(empty name)";
+  const isLabelled = item.object && selects(q);
+  const name = isLabelled ? labelOf(item.object) : escaped(full.slice(listing.query.prefix.length)) || "(empty name)";
+  // The stored bytes of an object may hold a secret.
+  const about = item.object ? !isLabelled && escaped(item.object.kind) : preview(item.value);
   return h(
     item.prefix ? "a.row.folder" : "a.row",
     { href: href("keys", { ...q, ...(item.prefix ? inFolder(full) : { key: full }) }), tabindex: -1 },
     h("span.name", { title: escaped(full) }, name),
-    h("span.preview", {}, item.prefix ? count(item.count, "key") : preview(item.value)),
+    h("span.preview", {}, item.prefix ? count(item.count, "key") : about),
     changeLabel(listing, item),
     !item.prefix && h("span.time", {}, when(timeOf(item), false)),
   );
@@ -50,6 +56,7 @@ function noKeys(listing, q) {
       "The filter searches the names under this folder.",
       button("Clear the filter", () => set({ match: null })),
     );
+  if (selects(q)) return empty("No objects found", null, link("Show their changes", "changes", rangeOf(q), "button"));
   if (listing.moment) return empty("There were no keys here then");
   return empty("There are no keys here", "Create one here, or run: t4 put greeting hello", newKeyButton(q, "primary"));
 }
@@ -67,15 +74,16 @@ function breadcrumbs(q) {
   return [
     link("All", "keys", { ...q, ...inFolder(null) }, "root"),
     parts.map((part, i) => link(escaped(part), "keys", { ...q, ...inFolder(parts.slice(0, i + 1).join("")) })),
-    choice(
-      "Layout",
-      [
-        ["", "folders"],
-        ["1", "flat"],
-      ],
-      q.flat || "",
-      flat => set({ flat, key: null }),
-    ),
+    selectionChip(q) ||
+      choice(
+        "Layout",
+        [
+          ["", "folders"],
+          ["1", "flat"],
+        ],
+        q.flat || "",
+        flat => set({ flat, key: null }),
+      ),
   ];
 }
 
@@ -149,20 +157,20 @@ export default function start(main, q, signal) {
       tools,
       moment
         ? [
-            link("Compare with now", "changes", { from: shownAt, prefix: q.prefix }, "button"),
+            link("Compare with now", "changes", { from: shownAt, ...rangeOf(q) }, "button"),
             branchButton(moment),
             button("Back to now", () => set({ at: null })),
           ]
         : newKeyButton(q),
     );
-    bar.set([moment], q.prefix);
+    bar.set([moment], q);
   }
 
   function show(fresh) {
     const old = listing;
     const samePlace = JSON.stringify(old?.query) === JSON.stringify(fresh.query);
     // On arrival, skip a top level that has only one folder.
-    if (!old && !q.prefix && fresh.rowCount === 1 && fresh.items[0]?.prefix)
+    if (!old && !q.prefix && !selects(q) && fresh.rowCount === 1 && fresh.items[0]?.prefix)
       return set({ prefix: fresh.items[0].prefix }, true);
     listing = fresh;
     if (!samePlace || old.moment || fresh.moment) showHeader(fresh);
@@ -193,16 +201,17 @@ export default function start(main, q, signal) {
     const old = q;
     const changed = (...names) => force || names.some(name => old[name] !== query[name]);
     q = query;
-    if (changed("prefix", "at", "flat", "match")) readAt(q.at);
-    if (changed("prefix", "at", "flat", "span")) fill(crumbs, breadcrumbs(q));
+    if (changed("prefix", "object", "namespace", "at", "flat", "match")) readAt(q.at);
+    if (listing && changed("routine")) bar.set([listing.moment], q);
+    if (changed("prefix", "object", "namespace", "at", "flat", "span")) fill(crumbs, breadcrumbs(q));
     if (document.activeElement !== filter) filter.value = escaped(q.match ?? "");
     split.classList.toggle("open", Boolean(q.key));
-    if (changed("prefix", "at", "key", "tab", "v"))
+    if (changed("prefix", "object", "namespace", "at", "key", "tab", "v", "routine"))
       fill(
         side,
         q.key
           ? keyView(q, signal)
-          : recentWrites("Recent writes here", { prefix: q.prefix, to: q.at, limit: 8 }, signal),
+          : recentWrites("Recent writes here", { ...rangeOf(q), routine: q.routine, to: q.at, limit: 8 }, signal),
       );
   }
 

@@ -5,11 +5,12 @@ import { get, iso } from "./api.js";
 import { plain } from "./bytes.js";
 import { fill, h } from "./dom.js";
 import { bytes, clock, count, hms, num, when } from "./format.js";
-import { momentName, ROUTINE_NOTE, readDiff, readMoment, resolveOrOldest, revisionList } from "./revisions.js";
+import { momentName, readDiff, readMoment, resolveOrOldest } from "./revisions.js";
 import { diskLoss } from "./risk.js";
 import { go } from "./router.js";
 import { homePrefix } from "./session.js";
 import { button, code, link, load, poll } from "./ui.js";
+import { readWrites, writeList } from "./writes.js";
 
 function health(s) {
   const alone = s.mirror ? "mirrors etcd" : "accepts writes";
@@ -45,26 +46,35 @@ const risk = d => [
   ),
 ];
 
-async function readChanges(prefix, signal) {
+async function readChanges(prefix, routine, signal) {
   const from = await resolveOrOldest(iso(clock() - 36e5), signal);
-  const [{ counts }, revisions] = await Promise.all([
-    readDiff({ from: from.revision, prefix, count_only: true }, signal),
-    get("/revisions", { prefix, skip_routine: true, limit: 5 }, signal),
+  const [{ counts }, writes, activity] = await Promise.all([
+    readDiff({ from: from.revision, prefix, count_only: true, skip_routine: !routine }, signal),
+    readWrites({ prefix, routine, since: from.revision, limit: 5 }, signal),
+    get("/activity", { prefix, buckets: 1 }, signal),
   ]);
-  return { from, prefix, revisions, ...counts };
+  Object.assign(writes.page, { routine: activity.routine_buckets?.[0], routine_kinds: activity.routine_kinds });
+  return { from, prefix, writes, ...counts };
 }
 
-const changes = ({ from, prefix, revisions, created, updated, deleted }) => [
+const changes = ({ from, prefix, writes, created, updated, deleted }) => [
   h(
     "p.big",
     {},
     h("b", {}, count(created + updated + deleted, "key")),
     prefix && [" under ", code(prefix)],
     from.isOldest ? ` since ${momentName(from)}, when the history starts.` : " in the last hour.",
-    deleted > 0 && [" ", h("b.bad", {}, `${num(deleted)} of them`), deleted > 1 ? " were deleted." : " was deleted."],
+    // The comparison misses keys that came and went.
+    writes.deletions.total > deleted
+      ? [" The log has ", h("b.bad", {}, count(writes.deletions.total, "deletion")), "."]
+      : deleted > 0 && [
+          " ",
+          h("b.bad", {}, `${num(deleted)} of them`),
+          deleted > 1 ? " were deleted." : " was deleted.",
+        ],
   ),
-  revisionList(revisions, prefix),
-  h("p", {}, ROUTINE_NOTE, link("All changes", "changes", { prefix })),
+  writeList(writes),
+  h("p", {}, link("All changes", "changes", { prefix })),
 ];
 
 function wayBack(prefix) {
@@ -104,7 +114,7 @@ function wayBack(prefix) {
   ];
 }
 
-export default function start(main, _q, signal) {
+export default function start(main, q, signal) {
   const questions = ["Is it healthy?", "What would a lost disk cost?", "What changed?", "How do I get back?"];
   const answers = questions.map(() => h("div.answer"));
   // A refresh would take the focus from a link.
@@ -119,7 +129,9 @@ export default function start(main, _q, signal) {
       questions.map((text, i) => h("section", { "aria-label": text }, h("h1", {}, text), answers[i])),
     ),
   );
-  load(answers[2], () => readChanges(homePrefix(), signal), changes, 7);
+  const showChanges = () => load(answers[2], () => readChanges(homePrefix(), q.routine, signal), changes, 7);
+  addEventListener("t4-changed", showChanges, { signal });
+  showChanges();
   fill(answers[3], wayBack(homePrefix()));
   refresh();
   poll(refresh, 3000, signal);

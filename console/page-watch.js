@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Changes as they happen.
 
-import { stream, toWire } from "./api.js";
-import { escaped, unescaped } from "./bytes.js";
+import { rangeOf, stream, toWire } from "./api.js";
+import { escaped, plain, unescaped } from "./bytes.js";
 import { SIGN } from "./diff.js";
 import { download, fill, h } from "./dom.js";
-import { clock, count, hms, num } from "./format.js";
+import { clock, count, hms, labelOf, num } from "./format.js";
 import { list } from "./list.js";
+import { DECODE, fieldsText, selectionChip } from "./objects.js";
+import { routineNote } from "./revisions.js";
 import { go, keyQuery, set } from "./router.js";
 import { button, empty, errorBox, title } from "./ui.js";
 import { preview } from "./value.js";
@@ -20,8 +22,9 @@ function eventRow(e) {
     {},
     h("span.time", { title: "When this page received it" }, hms(e.received)),
     h("span.mark", {}, SIGN[type]),
-    h("span.name", {}, escaped(e.key)),
-    h("span.preview", {}, type === "deleted" ? type : preview(e.value)),
+    h("span.name", { title: escaped(e.key) }, e.object ? labelOf(e.object) : escaped(e.key)),
+    h("span.preview", {}, e.change || (e.object || type === "deleted" ? type : preview(e.value))),
+    e.manager && h("span.time", {}, plain(e.manager)),
     h("span.time", {}, `rev ${e.mod_revision}`),
   );
 }
@@ -30,11 +33,13 @@ export default function start(main, q, signal) {
   let shown = []; // newest first
   let pending = []; // oldest first
   let total = 0;
+  let folded = 0;
   let state = "";
   let paused = false;
   let _frame = null;
   let watch = null;
   const summary = h("p.summary");
+  const routine = h("p.minor");
   const note = h("div.note");
   const input = h("input", {
     type: "search",
@@ -57,6 +62,7 @@ export default function start(main, q, signal) {
       "Watch",
       null,
       summary,
+      routine,
       input,
       pause,
       button("Save", save, "", { title: "Saves the list, with the first 200 bytes of each value" }),
@@ -73,6 +79,10 @@ export default function start(main, q, signal) {
       `, ${count(total, "change")}`,
       total > KEPT && `. The list keeps the last ${num(KEPT)}.`,
     );
+    // Only the text changes, because a new button could swallow a click.
+    const [text, toggle] = routineNote({ routine: folded }, q.routine) || [];
+    if (routine.querySelector("button.link")) routine.lastChild.previousSibling.data = text;
+    else fill(routine, selectionChip(q), text, toggle);
     if (paused || !pending.length) return;
     const { scrollTop } = rows.el;
     const added = pending.length;
@@ -93,29 +103,37 @@ export default function start(main, q, signal) {
     draw();
   }
 
-  function receive(event, data) {
+  function receive(event, { previous: _previous, decoded: _decoded, fields, ...data }) {
     if (event !== "put" && event !== "delete") return;
+    if (data.routine && !q.routine) return folded++;
     total++;
+    data.change = data.object && fieldsText({ ...data, fields });
     if (pending.push({ event, received: clock(), ...data }) > 2 * KEPT) pending = pending.slice(-KEPT);
   }
 
-  async function update({ prefix = "" }) {
+  async function update(query) {
+    q = query;
     watch?.abort();
     watch = new AbortController();
-    [shown, pending, total] = [[], [], 0];
-    input.value = escaped(prefix);
+    [shown, pending, total, folded] = [[], [], 0, 0];
+    fill(routine);
+    input.value = escaped(q.prefix ?? "");
     rows.set(0);
     fill(note, empty("No changes yet", "New writes appear here as they happen."));
     setState("Connecting");
     try {
-      await stream("/watch", { prefix, preview: 200 }, AbortSignal.any([signal, watch.signal]), receive, up =>
-        setState(up ? "Live" : "Reconnecting"),
+      await stream(
+        "/watch",
+        { ...rangeOf(q), preview: 200, prev_kv: true, ...DECODE },
+        AbortSignal.any([signal, watch.signal]),
+        receive,
+        up => setState(up ? "Live" : "Reconnecting"),
       );
     } catch (e) {
       setState("Stopped");
       fill(
         note,
-        errorBox(e, () => update({ prefix })),
+        errorBox(e, () => update(q)),
       );
     }
   }

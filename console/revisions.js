@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// Moments in the past, and who wrote what.
+// Moments in the past, and the authors of revisions.
 
-import { asOf, get, iso, isRevision, optional, previous } from "./api.js";
+import { asOf, get, iso, isRevision, optional } from "./api.js";
 import { escaped } from "./bytes.js";
 import { h } from "./dom.js";
-import { num, parseTime, timeTag, userOf, viaOf, when } from "./format.js";
-import { href } from "./router.js";
-import { load } from "./ui.js";
+import { count, num, parseTime, timeTag, when } from "./format.js";
+import { set } from "./router.js";
+import { button } from "./ui.js";
 
 // Turns a typed revision, time or label into a moment for the URL.
 export async function readMoment(text) {
@@ -35,9 +35,10 @@ export async function resolveOrOldest(moment, signal) {
   return isOldest ? { ...oldest, isOldest } : resolve(moment, signal);
 }
 
-// During an upgrade, an older leader refuses skip_same.
+// During an upgrade, an older leader refuses skip_same and skip_routine.
 export const readDiff = async (query, signal) =>
-  (await optional(get("/diff", { ...query, skip_same: true }, signal))) ?? get("/diff", query, signal);
+  (await optional(get("/diff", { ...query, skip_same: true }, signal))) ??
+  get("/diff", { ...query, skip_routine: null }, signal);
 
 export const momentName = m => when(m.time) || `revision ${m.revision}`;
 export const momentTag = m => h("b", {}, m.time ? timeTag(m.time) : momentName(m));
@@ -48,35 +49,17 @@ export async function originsOf(range, revisions, signal) {
   return r?.items ?? [];
 }
 
-function summary({ count, deleted, keys, restored_revision: restored }) {
-  if (restored) return h("b", {}, `restored the database to revision ${restored}`);
-  const more = count > 1 ? ` and ${num(count - 1)} more` : "";
-  const verb = deleted === count ? "deleted " : `${num(deleted)} deleted, ${num(count - deleted)} written: `;
-  return [deleted > 0 && h("span.bad", {}, verb), escaped(keys[0]), more];
-}
-
-// One line for each transaction. Each links to its changes under `prefix`.
-export function revisionList({ items, next }, prefix) {
-  if (!items.length) return h("p.none", {}, next ? "None in the newest part of the log." : "There are none.");
-  const line = r =>
-    h(
-      "a",
-      {
-        href: href("changes", { from: previous(r.revision), to: r.revision, prefix }),
-        title: `revision ${r.revision}`,
-      },
-      timeTag(r.time, when(r.time, false)),
-      h("span", {}, h("b", {}, userOf(r)), r.via && h("span.minor", {}, ` via ${viaOf(r)}`)),
-      h("code", {}, summary(r)),
-    );
-  return h(
-    "ol.revisions",
-    {},
-    items.map(r => h("li", {}, line(r))),
+// Says how many routine writes are folded, and switches between folding and showing them.
+export function routineNote({ routine: n, routine_kinds: kinds = [] }, isShown) {
+  if (isShown) return ["Routine writes are shown. ", button("Fold them", () => set({ routine: null }), "link")];
+  const groups = kinds.slice(0, 3).map(t => `${escaped(t.kind ?? t.prefix)} ${num(t.count)}`);
+  return (
+    n > 0 && [
+      `${count(n, "routine write")} folded${groups.length ? ` (${groups.join(", ")})` : ""}. `,
+      button("Show them", () => set({ routine: 1 }), "link"),
+    ]
   );
 }
-
-export const ROUTINE_NOTE = "This list leaves out keys with a lease, and the server's own writes. ";
 
 // "2 deleted, 1 created" for the counts of /diff.
 export const countsText = ({ created, updated, deleted }) =>
@@ -86,18 +69,3 @@ export const countsText = ({ created, updated, deleted }) =>
 
 // The `before` of /revisions that includes this moment.
 export const upTo = moment => (isRevision(moment) ? String(BigInt(moment) + 1n) : moment);
-
-// The side panel while no key is open.
-export function recentWrites(heading, { from, to, ...filter }, signal) {
-  const body = h("div");
-  const query = { ...filter, after: from, before: upTo(to), order: "desc", skip_routine: true };
-  load(
-    body,
-    () => get("/revisions", query, signal),
-    page => [
-      revisionList(page, filter.prefix),
-      h("p.note", {}, ROUTINE_NOTE, "Press ", h("kbd", {}, "?"), " for keyboard shortcuts."),
-    ],
-  );
-  return [h("h2", {}, heading), body];
-}

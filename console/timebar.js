@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // The timeline above Keys and Changes: write activity, checkpoints, marks, and one or two handles.
 
-import { get, iso, optional, previous } from "./api.js";
+import { get, iso, optional, previous, rangeOf } from "./api.js";
 import { plain } from "./bytes.js";
 import { fill, h, s } from "./dom.js";
 import { ago, clock, hms, when } from "./format.js";
-import { upTo } from "./revisions.js";
+import { routineNote, upTo } from "./revisions.js";
 import { set } from "./router.js";
 import { attempt, choice, coalesce, poll } from "./ui.js";
 
@@ -27,12 +27,23 @@ function setAttributes(el, attributes) {
   for (const [name, value] of Object.entries(attributes)) el.setAttribute(name, value);
 }
 
-// The square root keeps single writes visible beside a burst.
-function drawBars(buckets, { width }) {
-  const top = Math.sqrt(Math.max(9, ...buckets));
+// The square root keeps single writes visible beside a burst. Folded writes only get a flat strip.
+function drawBars({ buckets, routine_buckets: routine = [], deleted_buckets: deleted = [] }, folds, { width }) {
+  const shown = buckets.map((n, i) => n - (folds ? (routine[i] ?? 0) : 0));
+  const top = Math.sqrt(Math.max(9, ...shown));
   const w = width / buckets.length;
-  const bar = (n, i) => (n ? `M${i * w + 1} ${AXIS}v${-2 - (Math.sqrt(n) / top) * 28}h${w - 1.5}V${AXIS}z` : "");
-  return s("path.bars", { d: buckets.map(bar).join("") });
+  const height = n => 3 + (Math.sqrt(n) / top) * 23;
+  const bars = (name, list, size) =>
+    s(`path.${name}`, {
+      d: list.map((n, i) => (n ? `M${i * w + 1} ${AXIS}v${-size(n)}h${w - 1.5}V${AXIS}z` : "")).join(""),
+    });
+  const cross = (n, i) => (n ? `M${(i + 0.5) * w - 2.5} ${AXIS - height(shown[i]) - 8}l5 5m0-5l-5 5` : "");
+  return [
+    bars("folded", routine, () => 3),
+    bars("bars", shown, height),
+    bars("deletions", deleted, height),
+    s("path.crosses", { d: deleted.map(cross).join("") }),
+  ];
 }
 
 function drawAxis({ from, to, width, x, tick }) {
@@ -110,7 +121,9 @@ export function timebar({ signal, q, labels, onmove, onset, onstep }) {
     handles.map(k => k.el),
   );
   const el = h("div.timebar");
-  let { prefix, span: chosenSpan } = q;
+  const folded = h("p.minor");
+  let { routine, span: chosenSpan } = q;
+  let range = rangeOf(q);
   let oldest = null;
   let scale = null;
   let held = -1;
@@ -144,7 +157,7 @@ export function timebar({ signal, q, labels, onmove, onset, onstep }) {
     oldest = { time: clock(), ...points.oldest };
     const next = makeScale();
     const activity = await optional(
-      get("/activity", { from: next.from, to: next.to, buckets: Math.ceil(next.width / 5), prefix }, signal),
+      get("/activity", { from: next.from, to: next.to, buckets: Math.ceil(next.width / 5), ...range }, signal),
     );
     if (held >= 0) return;
     scale = next;
@@ -155,9 +168,10 @@ export function timebar({ signal, q, labels, onmove, onset, onstep }) {
         ? drawGap(scale.x(oldest.time), "no history")
         : drawGap(scale.x(activity?.counted_from ?? scale.to), "writes not counted"),
       drawAxis(scale),
-      drawBars(activity?.buckets ?? [], scale),
+      activity && drawBars(activity, !routine, scale),
       drawMarks(points, scale),
     );
+    fill(folded, routineNote({ routine: activity?.routine_buckets?.reduce((a, b) => a + b) }, routine));
     place();
     if (!svg.isConnected) fill(el, svg);
   });
@@ -216,22 +230,28 @@ export function timebar({ signal, q, labels, onmove, onset, onstep }) {
 
   return {
     el,
-    spans,
-    // Returns the moment with one change more or less under the prefix. null means now.
+    spans: h("div.spans", {}, folded, spans),
+    // Returns the moment with one change more or less in the range. null means now.
     async step(direction, moment) {
       if (direction > 0 && !moment) return null;
       const bound = direction < 0 ? { before: upTo(moment) } : { after: moment };
       let page = {};
-      do page = await get("/revisions", { ...bound, prefix, limit: 1, token: page.next }, signal);
+      do
+        page = await get(
+          "/revisions",
+          { ...bound, ...range, skip_routine: !routine, limit: 1, token: page.next },
+          signal,
+        );
       while (page.next && !page.items.length);
       const revision = page.items[0]?.revision;
       return direction > 0 ? revision : revision ? previous(revision) : moment;
     },
-    set(moments, newPrefix) {
+    set(moments, query) {
       if (held >= 0) return;
       for (const [i, m] of moments.entries()) handles[i].time = m && (m.time ?? oldest?.time);
-      const isStale = !scale || newPrefix !== prefix || handles.some(k => k.time && k.time < scale.from);
-      prefix = newPrefix;
+      const isOther = JSON.stringify([rangeOf(query), query.routine]) !== JSON.stringify([range, routine]);
+      const isStale = !scale || isOther || handles.some(k => k.time && k.time < scale.from);
+      [range, routine] = [rangeOf(query), query.routine];
       if (isStale) draw();
       else place();
     },

@@ -35,15 +35,7 @@ export function indented(value) {
   return value.match(JSON_TOKEN).map(layOut).join("");
 }
 
-// Kubernetes starts an object with "k8s\0", then its API version and kind as protobuf.
-function kubernetesKind(value) {
-  const head = toBinary(value.slice(0, 140));
-  if (!head.startsWith("k8s\0\n")) return null;
-  const end = 8 + head.charCodeAt(7);
-  return plain(`${head.slice(8, end)} ${head.slice(end + 2, 6 + head.charCodeAt(5))}`);
-}
-
-export const kindOf = value => kubernetesKind(value) ?? (isBinary(value) ? "binary" : isJson(value) ? "JSON" : "text");
+export const kindOf = value => (isBinary(value) ? "binary" : isJson(value) ? "JSON" : "text");
 
 // Wraps each match in a span, whose class is the name of the group that matched.
 export function highlight(text, pattern) {
@@ -72,14 +64,11 @@ export function hexDump(value) {
 
 export function showValue(value) {
   if (value === "") return h("p.none", {}, "The value is empty.");
-  const kind = kubernetesKind(value);
   const text = isBinary(value) ? hexDump(value) : plainLines(indented(value));
-  return h(
-    "div.value",
-    {},
-    kind && h("p.note", {}, `This is a Kubernetes ${kind} in protobuf. Use kubectl get to decode it.`),
-    h("pre", { tabindex: 0 }, kindOf(value) === "JSON" ? highlight(text, JSON_COLORS) : text),
-  );
+  return h("div.value", {}, h("pre", { tabindex: 0 }, kindOf(value) === "JSON" ? highlight(text, JSON_COLORS) : text));
 }
+
+export const showYaml = yaml =>
+  h("div.value", {}, h("pre", { tabindex: 0 }, highlight(plainLines(yaml), /(?<name>^[ -]*[\w./"-]+:(?= |$))/gm)));
 
 export const preview = (value = "") => (isBinary(value) ? kindOf(value) : plain(value.replace(/\s+/g, " ")));

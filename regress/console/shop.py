@@ -54,22 +54,35 @@ def payment(timeout):
     return "provider: examplepay\ntimeout: %s\nretries: 3\nmethods:\n  - card\n  - invoice\n" % timeout
 
 
-class Shop:
-    def __init__(self):
+class LateServer:
+    def __init__(self, flags):
         self.store = storetest.DirStore(on_another_disk=True)
         self.clock = open(os.path.join(self.store.folder, "clock"), "wb")
         self.minutes_ago(70)
-        flags = ["--node-id=shop-eu", "--wal-sync-upload=false", "--max-txn-ops=10000", "--auth-token-ttl=36000",
-                 "--plugin-option=rbac.bcrypt_cost=4"]
+        flags = flags + ["--wal-sync-upload=false", "--auth-token-ttl=36000", "--plugin-option=rbac.bcrypt_cost=4"]
         self.server = t4test.T4(self.store.options() + flags, {
             "LD_PRELOAD": os.path.join(t4test.BUILD_DIR, "regress", "preload", "late_clock.so"),
             "LATE_CLOCK_FILE": self.clock.name}).start()
-        self.root, self.maria, self.tom, self.warehouse = self.add_users()
-        self.live_through_an_hour()
-        self.add_branches()
 
     def minutes_ago(self, minutes):
         os.pwrite(self.clock.fileno(), struct.pack("q", int(minutes * 60)), 0)
+
+    def value(self, key):
+        reply = self.root.get(key_path(key), raw="true")
+        return None if reply.status == 404 else checked(reply).body
+
+    def close(self):
+        self.server.close()
+        self.clock.close()
+        self.store.close()
+
+
+class Shop(LateServer):
+    def __init__(self):
+        super().__init__(["--node-id=shop-eu", "--max-txn-ops=10000"])
+        self.root, self.maria, self.tom, self.warehouse = self.add_users()
+        self.live_through_an_hour()
+        self.add_branches()
 
     def add_users(self):
         api = Rest(self.server)
@@ -114,12 +127,3 @@ class Shop:
                 PAYMENT: payment("45s"), "/config/flags/new-basket.json": '{"on": true, "share": 100}', "/config/sale": "spring"})
             branch.stop()
         checked(self.root.post("/branches", {"name": "review", "from": "spring-sale"}))
-
-    def value(self, key):
-        reply = self.root.get(key_path(key), raw="true")
-        return None if reply.status == 404 else checked(reply).body
-
-    def close(self):
-        self.server.close()
-        self.clock.close()
-        self.store.close()

@@ -23,6 +23,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import t4test
 from clustertest import Cluster
 from consoletest import TAP, TOOLS, Console, chromium, expect
+from kube import BLOG, BLOG_SECRET, HOSTILE, SECRET, WEB, Kube
 from resttest import Rest, key_path
 from shop import COUNTRIES, PAYMENT, Shop, checked, payment, put, put_all
 
@@ -32,7 +33,7 @@ OWN_FLAGS = ("--listen=", "--data-dir=", "--metrics-addr=")  # a test's server h
 DESKTOP, PHONE = {"width": 1200, "height": 720}, {"width": 390, "height": 760}
 AUDIT = """async () => {
   const { violations } = await axe.run(document, { runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa"] });
-  const wide = [...document.querySelectorAll("body, main, .detail")].filter(e => e.scrollWidth > e.clientWidth + 1);
+  const wide = [...document.querySelectorAll("body, main, .detail, dialog")].filter(e => e.scrollWidth > e.clientWidth + 1);
   return [...violations.map(v => `${v.id}: ${v.nodes[0].html}`), ...wide.map(e => `${e.tagName} scrolls sideways`)];
 }"""
 
@@ -62,13 +63,20 @@ def looks(ui, shop):
              "marks": ("marks", {}, "deploy 4.12.0"), "traffic": ("traffic", {}, "median latency"),
              "contents": ("contents", {}, "/stock/"),
              "access": ("access", {"user": "tom", "op": "write", "key": FLAG}, "Yes.")}
+    look_at(ui, views)
+
+
+def look_at(ui, views):
+    """A view is a page, its query, a text to wait for, and buttons to click before that."""
     ui.page.evaluate(pathlib.Path(TOOLS, "node_modules", "axe-core", "axe.min.js").read_text())
     for device, size in (("phone", PHONE), ("desktop", DESKTOP)):
         ui.page.set_viewport_size(size)
-        for name, (page, query, text) in views.items():
+        for name, (page, query, text, *buttons) in views.items():
             with ui.test("%s fits a %s, and axe finds nothing in light or dark" % (name, device)):
                 ui.open(page, **query)
-                ui.shows(text)
+                for button in buttons:
+                    ui.click(button)
+                ui.shows(text, "main, dialog")
                 ui.lacks(".skeleton, .problem, .timebar:visible:empty")
                 for scheme in ("dark", "light"):
                     ui.page.emulate_media(color_scheme=scheme)
@@ -127,7 +135,7 @@ def the_way_back(ui, shop):
         ui.open("changes", **{"from": before_mistake(shop)})
         ui.click("maria 13", "radio")
         ui.shows("12 deleted, 1 changed", ".summary")
-        ui.press("j", "j", "j", "x")
+        ui.press("j", "x")
         ui.click("Restore 12 keys")
         ui.shows("writes 12 values", "dialog")
         ui.click("Restore")
@@ -228,7 +236,7 @@ def hostile_data(ui, shop):
             assert shop.value("..") == value
     for name, value, text in [("a large number", '{"id":12345678901234567891}', '"id": 12345678901234567891'),
                               ("deep JSON", "[" * 3000 + "7" + "]" * 3000, "7"), ("a megabyte", "word " * 200000 + "end", "word end"),
-                              ("a Kubernetes object", b"k8s\0\n\x09\n\x02v1\x12\x03Pod\x12\0", "Kubernetes v1 Pod")]:
+                              ("a Kubernetes object", b"k8s\0\n\x09\n\x02v1\x12\x03Pod\x12\0", "kind: Pod")]:
         with ui.test(name + " is shown faithfully"):
             put(shop.root, "..", value)
             ui.open("keys", key="..")
@@ -478,8 +486,95 @@ def many_keys(ui, shop):
         ui.shows("The list is incomplete")
 
 
+def finding_objects(tab, kube):
+    with tab.test("the overview puts deletions first, with a namespace on one line, and folds heartbeats"):
+        tab.open("overview")
+        lines = tab.find(".revisions code")
+        expect(lines.nth(6)).to_have_text("deleted Namespace shop and its objects")
+        assert all(text.startswith("deleted Secret blog/") for text in lines.all_inner_texts()[:6])
+        tab.lacks(".revisions code:has-text('Lease')")
+        tab.shows("routine writes folded")
+        tab.click("Show them")
+        tab.shows("Lease kube-system/apiserver", ".revisions")
+    with tab.test("the search field finds an object, a namespace, and what was deleted"):
+        for text, result, where in (("deploy/web", "replicas: 3", "pre"), ("blog", "Service blog/web", ".row"),
+                                    ("secret/db -n shop", "Deleted by kube-apiserver", ".versions")):
+            tab.press("/")
+            tab.fill("Find", text)
+            tab.press("Enter")
+            tab.shows(result, where)
+    with tab.test("a secret reaches the browser only on request, and a download has the stored bytes"):
+        revision = kube.root.items("/history/" + SECRET)[1]["revision"]
+        for page, query in (("keys", {"at": revision}), ("keys", {"tab": "history", "v": revision}),
+                            ("changes", {"from": 2, "to": revision})):
+            tab.open(page, key=SECRET, **query)
+            tab.shows("(hidden)")
+            assert "aHVudGVy" not in tab.page.content()
+            tab.click("Show secrets")
+            tab.shows("aHVudGVyMw==")
+        tab.open("keys", key=SECRET, at=revision)
+        with tab.page.expect_download() as saved:
+            tab.click("Download")
+        assert saved.value.path().read_bytes() == kube.root.get(key_path(SECRET), raw="true", rev=revision).body
+    with tab.test("a watch shows fields, and hostile names and fields stay text"):
+        tab.open("watch", namespace="blog")
+        tab.shows("Live")
+        for number in (1, 9007199254740993):
+            kube.put_widget({"<img src=y>\u202e": number})
+        tab.shows("1 → 9007199254740993", ".row")
+        tab.shows(r"<img src=y>\xe2\x80\xae", ".row")
+        tab.find(".row").first.click()
+        tab.shows("9007199254740993", ".fields ins")
+        tab.shows(HOSTILE, "h2")
+        tab.lacks("img")
+
+
+def bringing_back(tab, kube):
+    with tab.test("a deleted Secret is brought back from the overview"):
+        tab.open("overview")
+        tab.click("Bring back Secret blog/tls")
+        tab.click("Bring back")
+        tab.shows("exists again", ".revisions")
+        assert kube.value("/registry/secrets/blog/tls") and kube.value("/registry/secrets/blog/s3") is None
+    with tab.test("a namespace is brought back after a preview, and that is undone"):
+        tab.open("keys", key="/registry/namespaces/shop", tab="history")
+        tab.click("Bring back Namespace shop")
+        tab.shows("Deployment 1", ".kinds")
+        tab.shows("Service shop/web", ".warnings")
+        assert kube.value(WEB) is None
+        tab.click("Bring back")
+        tab.shows("keys of namespace shop", "#toast")
+        assert "deletionTimestamp" not in kube.root.get(key_path("/registry/namespaces/shop"), decode="true")["decoded"]["metadata"]
+        assert kube.value(WEB)
+        tab.click("Undo")
+        tab.shows("Undone", "#toast")
+        assert kube.root.items("/keys", namespace="shop") == []
+
+
+def kubernetes(ui, _shop):
+    with contextlib.closing(Kube()) as kube, another_tab(ui, kube.server) as tab:
+        tab.open("overview")
+        tab.log_in("root", "pw")
+        tab.shows("Is it healthy?")
+        image = next(v["revision"] for v in kube.root.items("/history/" + WEB, decode="true") if v.get("manager") == "kubectl-set")
+        look_at(tab, {"kube-overview": ("overview", {}, "Namespace shop"),
+                      "kube-object": ("keys", {"namespace": "blog", "key": BLOG}, "By"),
+                      "kube-history": ("keys", {"namespace": "shop", "key": WEB, "at": image, "tab": "history", "v": image}, "nginx:1.28"),
+                      "kube-changes": ("changes", {"from": image}, "Namespace shop"),
+                      "kube-bring-back": ("overview", {}, "warning", "Bring back Namespace shop")})
+        finding_objects(tab, kube)
+        bringing_back(tab, kube)
+        kube.add_branch()
+        look_at(tab, {"kube-merge": ("branches", {"b": "upgrade"}, "nginx:1.28")})
+        with tab.test("a merge's review hides a secret until the user asks"):
+            tab.find(".change summary [title='%s']" % BLOG_SECRET).click()
+            tab.shows("changed (hidden)", ".fields")
+            tab.click("Show secrets")
+            tab.shows("aHVudGVyMw==", ".fields ins")
+
+
 PARTS = [looks, keyboard, the_way_back, editing, hostile_data, branches, scripts, durability, limited_user, certificate,
-         new_server, follower, many_keys]
+         new_server, follower, kubernetes, many_keys]
 
 
 def main():
