@@ -471,3 +471,81 @@ kind_in_protobuf(struct t4_slice in)
 {
     return protobuf_field(protobuf_field(kube_after(in, PROTOBUF_MAGIC.len), 1), 2);
 }
+
+/* --- status updates, which are most writes of a busy cluster ------------------------ */
+
+enum { ENVELOPE_OBJECT = 2 };
+enum { OBJECT_METADATA = 1, OBJECT_STATUS = 3 }; /* of every kind that has a status */
+enum { METADATA_MANAGED_FIELDS = 17 };
+enum { MANAGED_SUBRESOURCE = 8 };
+
+/* Takes the fields up to the next one with this number. */
+static bool
+find_bytes(struct t4_slice *in, uint32_t number, struct t4_slice *bytes)
+{
+    struct wire w;
+
+    while (take_field(in, &w)) {
+        if (w.number == number) {
+            *bytes = w.bytes;
+            return true;
+        }
+    }
+    return false;
+}
+
+static struct t4_slice
+bytes_of(struct t4_slice message, uint32_t number)
+{
+    struct t4_slice bytes = {0};
+
+    find_bytes(&message, number, &bytes);
+    return bytes;
+}
+
+/* Bit n of `ignored` stands for field n.  At the end, w->number is 0.  False: damaged. */
+static bool
+take_unignored(struct t4_slice *in, uint32_t ignored, struct wire *w)
+{
+    while (in->len > 0) {
+        if (!take_field(in, w))
+            return false;
+        if (w->number >= 32 || !(ignored >> w->number & 1))
+            return true;
+    }
+    *w = (struct wire){0};
+    return true;
+}
+
+static bool
+same_fields(struct t4_slice a, struct t4_slice b, uint32_t ignored)
+{
+    struct wire x, y;
+
+    do {
+        if (!take_unignored(&a, ignored, &x) || !take_unignored(&b, ignored, &y) ||
+            x.number != y.number || x.integer != y.integer ||
+            kube_compare(x.bytes, y.bytes) != 0)
+            return false;
+    } while (x.number != 0);
+    return true;
+}
+
+bool
+changes_only_status(struct t4_slice old, struct t4_slice new)
+{
+    struct t4_slice rest, entry;
+    bool has_status = false; /* otherwise that field is something else */
+
+    if (!kube_begins(old, PROTOBUF_MAGIC) || !kube_begins(new, PROTOBUF_MAGIC))
+        return false;
+    old = bytes_of(kube_after(old, PROTOBUF_MAGIC.len), ENVELOPE_OBJECT);
+    new = bytes_of(kube_after(new, PROTOBUF_MAGIC.len), ENVELOPE_OBJECT);
+    rest = bytes_of(new, OBJECT_METADATA);
+    while (!has_status && find_bytes(&rest, METADATA_MANAGED_FIELDS, &entry))
+        has_status = kube_is(bytes_of(entry, MANAGED_SUBRESOURCE), "status");
+    return has_status &&
+           same_fields(old, new, 1u << OBJECT_METADATA | 1u << OBJECT_STATUS) &&
+           same_fields(bytes_of(old, OBJECT_METADATA), bytes_of(new, OBJECT_METADATA),
+                       1u << METADATA_MANAGED_FIELDS);
+}

@@ -63,6 +63,8 @@ json_t *read_protobuf(struct reader *, struct t4_slice, enum place);
 struct t4_slice kind_in_json(struct t4_slice);
 struct t4_slice kind_in_cbor(struct t4_slice);
 struct t4_slice kind_in_protobuf(struct t4_slice);
+/* Compares two protobuf values without decoding them.  It ignores managedFields. */
+bool changes_only_status(struct t4_slice old, struct t4_slice new);
 /* The bytes of the field 1, 2 or 3 of a message; empty if it is missing or damaged. */
 struct t4_slice protobuf_field(struct t4_slice message, int number);
 /* Reads any of the three; in decode.c. */

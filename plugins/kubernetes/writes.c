@@ -3,7 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "kubernetes.h"
+#include "tree.h"
 
 #define LEADER_ANNOTATION "control-plane.alpha.kubernetes.io/leader"
 #define STEPS_MAX 1000000 /* of the search for a manager, which compares lists pairwise */
@@ -27,113 +27,6 @@ contains(struct t4_slice value, const char *text)
     return value.len > 0 && memmem(value.data, value.len, text, strlen(text)) != NULL;
 }
 
-/* --- status updates in protobuf ----------------------------------------------------- */
-
-/* These are most writes of a busy cluster, so we compare them without decoding them. */
-
-enum { ENVELOPE_RAW = 2 };
-enum { OBJECT_METADATA = 1, OBJECT_STATUS = 3 }; /* of every kind that has a status */
-enum { METADATA_MANAGED_FIELDS = 17 };
-enum { MANAGED_SUBRESOURCE = 8 };
-
-static bool
-take_varint(struct t4_slice *rest, uint64_t *out)
-{
-    *out = 0;
-    for (size_t i = 0; i < rest->len && i < 10; i++) {
-        *out |= (uint64_t)(rest->data[i] & 0x7f) << (7 * i);
-        if (rest->data[i] < 0x80) {
-            *rest = kube_after(*rest, i + 1);
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Returns the field's number.  0: the end, or else *rest is not empty and is damaged. */
-static uint64_t
-take_field(struct t4_slice *rest, struct t4_slice *content)
-{
-    struct t4_slice s = *rest;
-    uint64_t tag, n;
-
-    if (!take_varint(&s, &tag) || tag < 8 || ((tag & 7) != 0 && (tag & 7) != 2))
-        return 0;
-    *content = s;
-    if (!take_varint(&s, &n) || ((tag & 7) == 2 && n > s.len))
-        return 0;
-    if ((tag & 7) == 2) {
-        *content = (struct t4_slice){s.data, (size_t)n};
-        s = kube_after(s, (size_t)n);
-    } else {
-        content->len -= s.len;
-    }
-    *rest = s;
-    return tag >> 3;
-}
-
-/* Takes the fields up to the next one with this number. */
-static bool
-find_field(struct t4_slice *rest, uint64_t number, struct t4_slice *content)
-{
-    uint64_t found;
-
-    while ((found = take_field(rest, content)) != 0 && found != number)
-        continue;
-    return found != 0;
-}
-
-static struct t4_slice
-field(struct t4_slice message, uint64_t number)
-{
-    struct t4_slice content;
-
-    return find_field(&message, number, &content) ? content : kube_slice("");
-}
-
-/* Bit n of `ignored` stands for field n. */
-static bool
-same_fields(struct t4_slice a, struct t4_slice b, uint32_t ignored)
-{
-    for (;;) {
-        struct t4_slice x, y;
-        uint64_t i, k;
-
-        while ((i = take_field(&a, &x)) != 0 && i < 32 && (ignored >> i & 1))
-            continue;
-        while ((k = take_field(&b, &y)) != 0 && k < 32 && (ignored >> k & 1))
-            continue;
-        if (i == 0 || k == 0)
-            return i == k && a.len + b.len == 0;
-        if (i != k || kube_compare(x, y) != 0)
-            return false;
-    }
-}
-
-/* Empty unless the value is protobuf. */
-static struct t4_slice
-message_of(struct t4_slice value)
-{
-    static const struct t4_slice magic = {(const uint8_t *)"k8s", 4};
-
-    return kube_begins(value, magic) ? field(kube_after(value, magic.len), ENVELOPE_RAW)
-                                     : kube_slice("");
-}
-
-static bool
-changes_only_status(struct t4_slice old, struct t4_slice new)
-{
-    struct t4_slice rest = field(new, OBJECT_METADATA), entry;
-    bool has_status = false; /* otherwise that field is something else */
-
-    while (!has_status && find_field(&rest, METADATA_MANAGED_FIELDS, &entry))
-        has_status = kube_is(field(entry, MANAGED_SUBRESOURCE), "status");
-    return has_status &&
-           same_fields(old, new, 1u << OBJECT_METADATA | 1u << OBJECT_STATUS) &&
-           same_fields(field(old, OBJECT_METADATA), field(new, OBJECT_METADATA),
-                       1u << METADATA_MANAGED_FIELDS);
-}
-
 /* --- routine writes ----------------------------------------------------------------- */
 
 static json_t *
@@ -153,13 +46,12 @@ decode_without_heartbeats(const struct kubernetes *k, struct t4_slice key,
 static bool
 is_routine_update(const struct kubernetes *k, const struct t4_change *c)
 {
-    struct t4_slice message = message_of(c->value);
     json_t *old, *new;
     bool is_same;
 
     if (!contains(c->value, LEADER_ANNOTATION)) {
-        if (message.len > 0)
-            return changes_only_status(message_of(c->old.value), message);
+        if (kube_begins(c->value, PROTOBUF_MAGIC))
+            return changes_only_status(c->old.value, c->value);
         if (!contains(c->value, "status"))
             return false;
     }

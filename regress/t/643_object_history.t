@@ -151,7 +151,7 @@ def recorded_managers(family, main, done):
     TAP.equal([any(secret in command(main, *words, *more)[0] for secret in ("hunter", "aHVudGVy"))
                for more in ((), ("--json",), ("--show-secrets",))], [False, False, True], "secrets are masked")
 
-    again = call(c, "Restore", revision=first(done, "set image", WEB_KEY), key=WEB_KEY).revision
+    again = call(c, "Restore", revision=first(done, "deploy", WEB_KEY), key=WEB_KEY).revision
     must(ask(main, "put", "/registry/pods/a/b", json.dumps({"metadata": {"managedFields": [{"manager": "m"}]}})))
     TAP.equal([t.manager for t in log(c, with_managers=True, after_revision=again - 1)], [b"", b""],
               "a restore or a command is not blamed on the value's earlier manager")
