@@ -232,9 +232,11 @@ def heartbeats_in_objects(c):
         put("b%d" % (i // 2), (i + 1) // 2)
     real += [put("c", 0, str(i + 2)) for i in range(10)]
     put("c", 0, "again")
+    real.append(put("c", 0, "edited", managedFields=[{"manager": "kubectl-edit"}]))
+    real.append(put("c", 0, "again"))
     real.append(put("c", 0, "again", deletionTimestamp="2030-01-01T00:00:00Z"))
     TAP.equal(folded(c, namespace="h")[:2], (real, 13),
-              "elections and status updates fold, but hide neither the next change nor the start of a deletion")
+              "frequent writes hide neither a real change, nor another program's, nor the start of a deletion")
 
 
 def any_key(root, ann):

@@ -26,6 +26,7 @@ struct recent {
     uint64_t user;    /* a hash of the name */
     uint64_t updates; /* by that user; the times of the last ones are in a ring */
     uint64_t update_ms[ROUTINE_UPDATES];
+    uint64_t tool; /* a hash of the program that made the last of them, once it matters */
     size_t key_length, value_length; /* only values that a format knows are kept */
     uint8_t bytes[];
 };
@@ -156,6 +157,21 @@ count_update(struct recent *k)
     return is_frequent;
 }
 
+/*
+ * One user, such as an API server, may write for many programs.  So another program's write
+ * stays visible among frequent ones, and so does the start of a deletion.
+ */
+static bool
+repeats_tool(const struct routine *r, const struct t4_change *change, struct recent *k)
+{
+    uint64_t last = k->tool;
+    struct t4_write write;
+
+    formats_examine(r->formats, change, T4_WRITE_TOOL | T4_WRITE_DELETING, &write);
+    k->tool = hash_bytes(r->seed, write.tool, strlen(write.tool));
+    return k->tool == last && !(write.flags & T4_WRITE_DELETING);
+}
+
 static t4_status
 judge_put(struct routine *r, const struct entry *e, const struct mutation *m,
           const struct recent *last, bool *is_routine, struct error *error)
@@ -187,13 +203,15 @@ judge_put(struct routine *r, const struct entry *e, const struct mutation *m,
         return T4_OK;
     if (last != NULL && last->user == k.user) {
         k.updates = last->updates;
+        k.tool = last->tool;
         memcpy(k.update_ms, last->update_ms, sizeof k.update_ms);
     }
     /* Frequent status updates must not hide a change of the rest, so they do not count. */
-    if (!*is_routine && m->version > 1 && count_update(&k))
-        *is_routine = !is_known ||
-                      !formats_examine(r->formats, &change, T4_WRITE_DELETING, &write) ||
-                      write.flags == 0;
+    if (!*is_routine && m->version > 1) {
+        *is_routine = count_update(&k);
+        if (is_known && k.updates >= ROUTINE_UPDATES && !repeats_tool(r, &change, &k))
+            *is_routine = false;
+    }
     return keep(r, &k, m->key, is_known ? m->value : slice_of("", 0), error);
 }
 
