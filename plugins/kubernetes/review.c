@@ -320,6 +320,10 @@ note_encrypted(struct review *r, size_t row, const json_t *value, char last[TEXT
     if (strcmp(text, last) != 0)
         warn(r, row, "%s", text);
     memcpy(last, text, sizeof text);
+    if (is_kind(&r->objects[row], "Namespace"))
+        warn(r, row,
+             "its deletion may have begun before this moment, which encryption hides; if "
+             "objects are missing, name an earlier one");
 }
 
 static void
@@ -744,6 +748,22 @@ order_writes(struct review *r)
             r->order[i].stage = stages;
 }
 
+static void
+warn_of_order(const struct review *r)
+{
+    for (size_t i = 0; i < r->n_references; i++) {
+        const struct reference *to = &r->references[i];
+
+        if (to->owner_row == NONE || r->objects[to->owner_row].exists ||
+            r->objects[to->owner_row].owners == 0)
+            continue;
+        warn(r, to->owner_row,
+             "the garbage collector may delete again an owned object that comes back "
+             "together with its dependents; a restore with --namespace avoids that");
+        return;
+    }
+}
+
 /* --- the role's function ------------------------------------------------------------ */
 
 static bool
@@ -764,6 +784,8 @@ review_cluster(struct review *r)
         check_addresses(r);
         if (r->order != NULL)
             order_writes(r);
+        else
+            warn_of_order(r);
     }
     for (size_t i = 0; i < r->n_references; i++) {
         free(r->references[i].key);

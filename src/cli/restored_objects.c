@@ -11,7 +11,7 @@
 #include "cli/quoted.h"
 #include "cli/travel_ask.h"
 
-#define NAMES_MAX 8 /* in one row */
+#define NAMES_BYTES 48 /* a row takes no further name after this many */
 
 enum change { CREATED, UPDATED, DELETED };
 
@@ -43,7 +43,7 @@ append_names(struct buffer *out, const struct travel_link *l,
 {
     int64_t named = 0;
 
-    for (size_t i = 0; i < r->n_changes && named < NAMES_MAX; i++) {
+    for (size_t i = 0; i < r->n_changes && out->len < NAMES_BYTES; i++) {
         const t4_difference *d = r->changes[i];
         const t4_kv *kv = d->after != NULL ? d->after : d->before;
         struct t4_name name;

@@ -41,9 +41,10 @@ travel_is_deleting(const struct formats *formats, const t4_kv *kv)
 /* The last deletion of a key. */
 struct deletion {
     const struct formats *formats;
-    int64_t began;   /* its first write; 0: the history has none */
-    int64_t created; /* of a version that came after it */
-    bool exists;     /* the key, at the start of the search */
+    int64_t began; /* its first write; 0: the history has none */
+    int64_t
+        created; /* of the object that it deleted, or else of one that came after it */
+    bool exists; /* the key, at the start of the search */
     bool is_under_way;
     bool has_version; /* the history has the version before it */
 };
@@ -59,10 +60,8 @@ note_version(void *arg, const t4_difference *change)
         return true;
     }
     d->has_version = d->began > 0;
-    if (!d->has_version) {
-        d->exists = true;
-        d->created = change->after->create_revision;
-    }
+    d->exists |= !d->has_version;
+    d->created = change->after->create_revision;
     return false;
 }
 
@@ -82,7 +81,7 @@ find_last(struct finder *f, struct t4_slice key, int64_t from, struct deletion *
         d->created = 0;
         status = past_history(&f->past, &o, &at, note_version, d, error);
         o.moment.revision = d->created - 1;
-    } while (status == T4_OK && d->created > 1);
+    } while (status == T4_OK && d->began == 0 && d->created > 1);
     return status == T4_E_COMPACTED && d->exists ? T4_OK : status;
 }
 
@@ -208,6 +207,8 @@ struct series_scan {
     struct past_scan scan;
     const struct finder *finder;
     struct series found;
+    int64_t newest; /* the last write of a deletion */
+    struct buffer newest_key;
 
     /* Of the current interval of the log. */
     struct series last;
@@ -236,6 +237,11 @@ note_entry(struct past_scan *scan, const struct entry *e, struct byte_reader *r)
         if (s->last.revision == 0 || e->time_ms > s->last.last_ms + SERIES_GAP_MS)
             s->last = (struct series){.revision = e->revision, .first_ms = e->time_ms};
         s->last.last_ms = e->time_ms;
+        if (e->revision > s->newest) {
+            s->newest = e->revision;
+            buffer_clear(&s->newest_key);
+            buffer_append_slice(&s->newest_key, m.key);
+        }
         break;
     }
     return true;
@@ -296,37 +302,59 @@ find_unfinished(struct finder *f, int64_t revision, int64_t *earlier, struct err
     return status;
 }
 
+/* Finds the last series between two revisions, each of which may be 0. */
+static t4_status
+scan_series(struct finder *f, int64_t after, int64_t until, struct series_scan *s,
+            struct error *error)
+{
+    buffer_free(&s->newest_key);
+    *s = (struct series_scan){.scan = {.after.revision = after,
+                                       .until.revision = until,
+                                       .entry = note_entry,
+                                       .interval_done = end_interval},
+                              .finder = f};
+    return past_scan(&f->past, f->database, &s->scan, error);
+}
+
+static t4_status
+refuse_no_series(const struct series_scan *s, struct error *error)
+{
+    if (s->scan.cut.revision > 0)
+        error_set(error, T4_E_NOTFOUND,
+                  "none of these objects was deleted after revision %" PRId64
+                  ", and the log before it is too long to search",
+                  s->scan.cut.revision);
+    else
+        error_set(error, T4_E_NOTFOUND,
+                  "the kept history has no deletion of these objects");
+    return error_hint(error, NAME_A_MOMENT);
+}
+
 static t4_status
 find_for_series(struct finder *f, int64_t *began, struct error *error)
 {
-    t4_status status = T4_OK;
+    struct series_scan s = {0};
+    struct deletion newest = {0};
+    t4_status status = scan_series(f, 0, 0, &s, error);
     int64_t until = 0;
 
-    *began = 0;
+    if (status == T4_OK && s.found.revision == 0)
+        status = refuse_no_series(&s, error);
+    /* The object that was deleted last must exist at the moment, so a series begins later. */
+    if (status == T4_OK)
+        status = find_last(f, buffer_slice(&s.newest_key), s.newest, &newest, error);
+    if (status == T4_OK && newest.created >= s.found.revision)
+        status = scan_series(f, newest.created, 0, &s, error);
     for (unsigned round = 0; status == T4_OK && round < ROUNDS_MAX; round++) {
-        struct series_scan s = {.scan = {.until.revision = until,
-                                         .entry = note_entry,
-                                         .interval_done = end_interval},
-                                .finder = f};
-
-        status = past_scan(&f->past, f->database, &s.scan, error);
-        if (status == T4_OK && s.found.revision == 0 && until == 0) {
-            if (s.scan.cut.revision > 0)
-                error_set(error, T4_E_NOTFOUND,
-                          "none of these objects was deleted after revision %" PRId64
-                          ", and the log before it is too long to search",
-                          s.scan.cut.revision);
-            else
-                error_set(error, T4_E_NOTFOUND,
-                          "the kept history has no deletion of these objects");
-            return error_hint(error, NAME_A_MOMENT);
-        }
-        *began = s.found.revision > 0 ? s.found.revision : until;
-        if (status == T4_OK)
-            status = find_unfinished(f, *began - 1, &until, error);
-        if (until == 0)
+        *began = s.found.revision > 0 ? s.found.revision
+                 : until > 0          ? until
+                                      : newest.began;
+        status = find_unfinished(f, *began - 1, &until, error);
+        if (status != T4_OK || until <= newest.created)
             break;
+        status = scan_series(f, newest.created, until, &s, error);
     }
+    buffer_free(&s.newest_key);
     return status;
 }
 

@@ -18,6 +18,7 @@
 /* We cannot know when a controller has seen a write, so we give it ample time. */
 #define STAGE_PAUSE_NS (2000 * MILLISECOND)
 #define PAUSE_SLICES 20u
+#define RECREATED_LISTED 100 /* more would crowd out the other warnings */
 
 struct object {
     struct t4_slice key;
@@ -42,7 +43,7 @@ struct restoration {
     uint64_t key_bytes, value_bytes;
     struct usage_holding held;
     struct t4_slice recreated; /* a key that holds a new object */
-    int64_t recreated_at;
+    int64_t recreated_at, n_recreated;
 };
 
 static struct object *
@@ -53,6 +54,16 @@ objects(const struct restoration *r, size_t *n)
 }
 
 /* --- what to write ------------------------------------------------------------------ */
+
+/* The views need the rest of work_memory. */
+static uint64_t
+max_held(const struct travel_context *c)
+{
+    uint64_t share = usage_capacity(travel_account(c), USAGE_WORK_MEMORY) / 2;
+
+    return share < c->node_options->backlog_bytes ? share
+                                                  : c->node_options->backlog_bytes;
+}
 
 static void
 hold(struct restoration *r)
@@ -86,7 +97,8 @@ is_wanted(struct restoration *r, const t4_difference *d)
     snprintf(text, sizeof text,
              "it was created again at revision %" PRId64 ", and stays as it is",
              d->before->create_revision);
-    travel_warn(r->report, d->key, text);
+    if (r->n_recreated++ < RECREATED_LISTED)
+        travel_warn(r->report, d->key, text);
     if (r->recreated_at == 0) {
         r->recreated = owned_copy(r->keys, d->key);
         r->recreated_at = d->before->create_revision;
@@ -98,7 +110,7 @@ static bool
 note_object(void *arg, const t4_difference *d)
 {
     struct restoration *r = arg;
-    uint64_t most = r->context->node_options->backlog_bytes;
+    uint64_t most = max_held(r->context);
     t4_kv wanted = d->after != NULL ? *d->after : (t4_kv){0};
     struct object o = {.bytes = plan_bytes(d)};
     struct t4_name name;
@@ -162,7 +174,7 @@ list_objects(struct restoration *r, struct error *error)
     if (r->objects.len == 0 && r->recreated_at > 0 && q->object.len > 0 &&
         memchr(q->object.data, '/', q->object.len) != NULL)
         return refuse_recreated(r, error);
-    if (r->key_bytes <= c->node_options->backlog_bytes)
+    if (r->key_bytes <= max_held(c))
         return T4_OK;
     if (c->cause != NULL)
         *c->cause = CAUSE_TOO_LARGE;
@@ -269,6 +281,8 @@ dry_run(struct restoration *r, bool count_only, t4_report *report, struct error 
         end = end_of_step(r, first, true);
         status = write_step(r, q, first, end, &step, report, error);
     }
+    /* Later changes are not in the list, so an if_revision must not cover them. */
+    report->target_revision = r->report->before.revision;
     return status;
 }
 
@@ -414,6 +428,8 @@ travel_restore_objects(const struct travel_context *c, const struct travel_reque
         status = q->dry_run ? dry_run(&r, q->count_only, report, error)
                             : write_steps(&r, error);
     }
+    if (r.n_recreated > RECREATED_LISTED)
+        report->warned += r.n_recreated - RECREATED_LISTED;
     sort_differences(report->changes, report->n_changes);
     sort_differences(report->conflicts, report->n_conflicts);
     r.key_bytes = 0;
