@@ -118,6 +118,7 @@ struct listing {
     t4_report totals;
     bool json;
     struct rows rows;
+    struct decoding *decoding;
 };
 
 static bool
@@ -126,8 +127,14 @@ list_page(void *arg, const t4_report *page)
     struct listing *l = arg;
 
     progress_hold(true);
-    for (size_t i = 0; i < page->n_changes; i++)
-        rows_difference(&l->rows, page->changes[i], false);
+    for (size_t i = 0; i < page->n_changes; i++) {
+        const t4_difference *d = page->changes[i];
+        const t4_kv *kv = d->after != NULL ? d->after : d->before;
+
+        rows_difference(&l->rows, d, false);
+        if (kv != NULL)
+            decoding_notice(l->decoding, d->key, kv->value);
+    }
     if (page->n_changes > 0)
         rows_end(&l->rows);
     progress_hold(false);
@@ -155,6 +162,7 @@ diff(struct invocation *v)
         return complain(v, &error, EXIT_USAGE);
     travel_set_prefix(v, &q, f->prefix);
     status = travel_decode(&link, &f->decode, &q);
+    l.decoding = &link.decoding;
     rows_begin_differences(&l.rows, l.json, false, link.decoding.decoder);
     if (status == EXIT_OK)
         status = named_branch_check_arguments(v, q.branch, q.other);

@@ -5,12 +5,18 @@
  */
 #include "cli/decode.h"
 
+#include <inttypes.h>
+#include <unistd.h>
+
 #include "base/encode.h"
 #include "base/json_writer.h"
 #include "base/parse.h"
+#include "cli/answer_print.h"
 #include "cli/words.h"
 #include "server/options.h"
 #include "server/run.h"
+
+#define NOTICED_MAX 1000 /* binary values that we look at for a hint */
 
 /* --- loading ------------------------------------------------------------------------ */
 
@@ -68,62 +74,109 @@ is_for_format(const char *option, const char *names)
     return false;
 }
 
-int
-decoding_begin(struct decoding *d, const struct invocation *v,
-               const struct decode_flags *f)
+static const char *
+format_names(const struct decoding *d)
 {
-    const char *names = setting_text(v, f->formats, "value-formats", "T4_VALUE_FORMATS");
-    const char *dir = setting_text(v, f->plugin_dir, "plugin-dir", "T4_PLUGIN_DIR");
+    return setting_text(d->v, d->flags->formats, "value-formats", "T4_VALUE_FORMATS");
+}
+
+static t4_status
+load(struct decoding *d, struct error *error)
+{
+    const struct invocation *v = d->v;
+    const struct decode_flags *f = d->flags;
+    const char *names = format_names(d);
     struct text_list options = plugin_options(v, f);
     struct plugin_setting *settings =
         pool_alloc(v->pool, (options.n + 1) * sizeof *settings);
-    struct error error = {0};
     size_t n = 0;
 
-    *d = (struct decoding){0};
-    if (!f->decode && !selects_objects(f))
-        return EXIT_OK;
     for (size_t i = 0; i < options.n; i++) {
         char *text = copy_text(v->pool, options.text[i]), *name = strsep(&text, "=");
 
         /* The variable and the settings may also be meant for a store's plugin. */
-        if (is_for_format(options.text[i], names != NULL ? names : FORMATS_DEFAULT))
+        if (is_for_format(options.text[i], names != NULL ? names : FORMATS_DEFAULT)) {
             settings[n++] = (struct plugin_setting){name, text};
-        else if (f->plugin_options.n > 0 && flag_typed(v, "plugin-option"))
-            return misused(v, "write --plugin-option=FORMAT.NAME=VALUE",
-                           "\"%.64s\" does not set an option of a value format", name);
+        } else if (f->plugin_options.n > 0 && flag_typed(v, "plugin-option")) {
+            error_set(error, T4_E_INVALID,
+                      "\"%.64s\" does not set an option of a value format", name);
+            return error_hint(error, "write --plugin-option=FORMAT.NAME=VALUE");
+        }
     }
-    if (formats_load(dir, names, settings, n, &d->formats, &error) != T4_OK)
+    d->has_options = n > 0;
+    return formats_load(setting_text(v, f->plugin_dir, "plugin-dir", "T4_PLUGIN_DIR"),
+                        names, settings, n, &d->formats, error);
+}
+
+int
+decoding_begin(struct decoding *d, const struct invocation *v,
+               const struct decode_flags *f)
+{
+    struct error error = {0};
+
+    *d = (struct decoding){.v = v, .flags = f};
+    if (!f->decode && !selects_objects(f))
+        return EXIT_OK;
+    if (load(d, &error) != T4_OK)
         return complain(v, &error,
                         error.status == T4_E_INVALID ? EXIT_USAGE : EXIT_FAILED);
-    if (f->decode && d->formats == NULL && names == NULL)
+    if (f->decode && d->formats == NULL && format_names(d) == NULL)
         command_warn(v,
                      "the plugin " FORMATS_DEFAULT " is not installed, so only JSON is "
                      "decoded and nothing is masked");
     d->own = (struct decoder){d->formats, f->show_secrets};
     d->decoder = f->decode ? &d->own : NULL;
-    d->has_options = n > 0;
     return EXIT_OK;
 }
 
 int
-decoding_select(struct decoding *d, const struct invocation *v,
-                const struct decode_flags *f, struct t4_slice *key,
-                struct t4_slice *range_end)
+decoding_select(struct decoding *d, struct t4_slice *key, struct t4_slice *range_end)
 {
     struct error error = {0};
 
-    if (selection_new(d->formats, slice_of_flag(f->object), slice_of_flag(f->name_space),
-                      *key, *range_end, &d->selection, &error) != T4_OK)
-        return complain(v, &error, EXIT_USAGE);
+    if (selection_new(d->formats, slice_of_flag(d->flags->object),
+                      slice_of_flag(d->flags->name_space), *key, *range_end,
+                      &d->selection, &error) != T4_OK)
+        return complain(d->v, &error, EXIT_USAGE);
     if (d->selection != NULL)
         selection_range(d->selection, key, range_end);
     return EXIT_OK;
 }
 
+int
+decoding_check_form(const struct decoding *d)
+{
+    if (d->decoder == NULL ||
+        (d->v->client.write_out <= ANSWER_JSON && !d->v->client.hex))
+        return EXIT_OK;
+    return misused(
+        d->v, "remove --decode to get the stored bytes",
+        "--decode works only with --write-out=simple or json, and without --hex");
+}
+
+void
+decoding_notice(struct decoding *d, struct t4_slice key, struct t4_slice value)
+{
+    struct t4_name name;
+
+    if (d->decoder != NULL || d->would_decode || d->n_noticed == NOTICED_MAX ||
+        value.len == 0 || (utf8_valid(value) && memchr(value.data, 0, value.len) == NULL))
+        return;
+    if (d->n_noticed++ == 0 && (isatty(STDOUT_FILENO) != 1 || isatty(STDERR_FILENO) != 1))
+        d->n_noticed = NOTICED_MAX;
+    else if (d->n_noticed == 1 && d->formats == NULL)
+        load(d, &(struct error){0}); /* without them, we just give no hint */
+    d->would_decode =
+        d->n_noticed < NOTICED_MAX && formats_name(d->formats, key, value, &name) != NULL;
+}
+
 void
 decoding_end(struct decoding *d)
 {
+    if (d->would_decode) {
+        fflush(stdout);
+        fprintf(stderr, "t4 %s: add --decode to read these values\n", d->v->name);
+    }
     selection_free(d->selection);
     formats_free(d->formats);
     *d = (struct decoding){0};
@@ -238,6 +291,82 @@ manager_of(const struct decoder *d, const struct t4_row *before,
         change.old = *before;
     formats_examine(d->formats, &change, T4_WRITE_TOOL, &write);
     return write;
+}
+
+/* --- documents ---------------------------------------------------------------------- */
+
+static void
+write_text_or_bytes(struct buffer *out, const char *name, struct t4_slice bytes)
+{
+    if (utf8_valid(bytes))
+        jw_string(out, name, bytes);
+    else
+        jw_bytes(out, name, bytes);
+}
+
+/* An object names itself.  Any other value needs its key beside it. */
+static enum decoded_as
+append_document(struct buffer *json, const struct documents *out,
+                const struct t4_row *row)
+{
+    struct buffer value = {0};
+    struct error error = {0};
+    enum decoded_as as = decoded_value(out->decoder, row, 0, &value, &error);
+
+    if (as == DECODED_FORMAT || (as == DECODED_JSON && out->value_only)) {
+        *json = value;
+        return as;
+    }
+    jw_object(json, NULL);
+    if (!out->value_only || as == DECODED_FAILED)
+        write_text_or_bytes(json, "key", row->key);
+    decoded_write_name(json, out->decoder, row->key, row->value);
+    if (as == DECODED_FAILED)
+        jw_text(json, "decode_error", error.message);
+    if (as == DECODED_JSON)
+        jw_raw(json, "decoded", buffer_slice(&value));
+    else if (decoded_allows_raw(out->decoder, as))
+        write_text_or_bytes(json, "value", row->value);
+    jw_object_end(json);
+    buffer_free(&value);
+    return as;
+}
+
+void
+documents_print(struct documents *out, const struct t4_row *row)
+{
+    struct buffer json = {0}, text = {0};
+
+    out->failed += append_document(&json, out, row) == DECODED_FAILED;
+    if (out->json) {
+        decoded_append_indented(&text, buffer_slice(&json));
+    } else {
+        buffer_append_text(&text, out->count > 0 ? "---\n" : "");
+        decoded_append_yaml(&text, buffer_slice(&json));
+    }
+    fwrite(text.data, 1, text.len, stdout);
+    out->count++;
+    if (!out->has_masked && isatty(STDERR_FILENO) == 1)
+        out->has_masked = decoded_is_masked(out->decoder, row);
+    buffer_free(&json);
+    buffer_free(&text);
+}
+
+t4_status
+documents_end(const struct documents *out, const struct invocation *v,
+              struct error *error)
+{
+    fflush(stdout);
+    if (out->has_masked)
+        fprintf(stderr, "t4 %s: secrets are masked; --show-secrets shows them\n",
+                v->name);
+    if (out->failed == 0)
+        return T4_OK;
+    error_set(error, T4_E_CORRUPT, "%" PRIu64 " %s could not be decoded", out->failed,
+              out->failed == 1 ? "value" : "values");
+    return error_hint(
+        error, "see decode_error in the output%s",
+        out->decoder->show_secrets ? "" : "; --show-secrets adds the stored bytes");
 }
 
 /* --- JSON --------------------------------------------------------------------------- */

@@ -62,7 +62,11 @@ struct decoding {
     const struct decoder *decoder; /* NULL without --decode */
     struct decoder own;            /* always valid */
     bool has_options;              /* so the formats may differ from a server's */
-    struct selection *selection;   /* NULL: all keys */
+    const struct invocation *v;
+    const struct decode_flags *flags;
+    unsigned n_noticed; /* see decoding_notice() */
+    bool would_decode;
+    struct selection *selection; /* NULL: all keys */
 };
 
 /*
@@ -72,13 +76,15 @@ struct decoding {
 int decoding_begin(struct decoding *d, const struct invocation *v,
                    const struct decode_flags *f);
 void decoding_end(struct decoding *d);
+/* Call it for values that are printed as stored.  decoding_end() may then suggest --decode. */
+void decoding_notice(struct decoding *d, struct t4_slice key, struct t4_slice value);
+/* For a client command: refuses the output formats that cannot be decoded. */
+int decoding_check_form(const struct decoding *d);
 /*
  * Sets d->selection, and narrows the range to it.  That is a range as in etcd, and an empty
  * key stands for all keys.  Prints errors, and returns the exit status.
  */
-int decoding_select(struct decoding *d, const struct invocation *v,
-                    const struct decode_flags *f, struct t4_slice *key,
-                    struct t4_slice *range_end);
+int decoding_select(struct decoding *d, struct t4_slice *key, struct t4_slice *range_end);
 /* Is this one of the settings that decoding_begin() reads? */
 bool is_format_setting(const char *name);
 
@@ -109,6 +115,21 @@ void append_version(struct buffer *out, const struct decoder *d,
 /* `tool` is the program that wrote `after`, or empty.  Either row may be NULL. */
 struct t4_write manager_of(const struct decoder *d, const struct t4_row *before,
                            const struct t4_row *after);
+
+/* --- whole values, as a stream of YAML or JSON documents ---------------------------- */
+
+struct documents {
+    const struct decoder *decoder;
+    bool json;
+    bool value_only; /* omit the key of a value that no format knows */
+    uint64_t count, failed;
+    bool has_masked;
+};
+
+void documents_print(struct documents *out, const struct t4_row *row);
+/* CORRUPT: some values could not be decoded. */
+t4_status documents_end(const struct documents *out, const struct invocation *v,
+                        struct error *error);
 
 /* --- members of a JSON object ------------------------------------------------------- */
 

@@ -38,6 +38,7 @@ struct inspect_flags {
     const char *at, *since, *until;
     int64_t revision, from, to, limit;
     bool json, base64, origin;
+    struct decode_flags decode;
 };
 
 struct look {
@@ -58,6 +59,11 @@ struct look {
     int64_t current, compacted;
     struct origins origins;
     struct rows rows;
+    struct decoding decoding;
+    struct documents documents;
+    /* A decoded history prints a version once it has seen the one before. */
+    struct inspected_version held; /* revision 0: none */
+    struct buffer held_value;
     bool cut; /* there was more than --limit */
 };
 
@@ -170,6 +176,33 @@ bytes_of(struct look *l, const char *text, struct t4_slice *out, struct error *e
     return error_hint(error, "with --base64, keys and prefixes must be base64-encoded");
 }
 
+static struct t4_slice
+pool_slice(struct pool *pool, struct t4_slice s)
+{
+    return slice_of(memcpy(pool_alloc(pool, s.len + 1), s.data, s.len), s.len);
+}
+
+/* Narrows [lo, hi) to the selected objects. */
+static t4_status
+select_objects(struct look *l, struct t4_slice *lo, struct t4_slice *hi,
+               struct error *error)
+{
+    struct decoding *d = &l->decoding;
+    struct t4_slice end = hi->len > 0 ? *hi : slice_of("", 1);
+    t4_status status = selection_new(d->formats, slice_of_flag(l->f.decode.object),
+                                     slice_of_flag(l->f.decode.name_space), *lo, end,
+                                     &d->selection, error);
+
+    if (d->selection != NULL) {
+        selection_range(d->selection, lo, &end);
+        *lo = pool_slice(l->v->pool, *lo); /* it may outlast the selection */
+        *hi = range_limit(l->v->pool, *lo, end);
+        l->remote.selection = d->selection;
+        l->remote.subject = *lo;
+    }
+    return status;
+}
+
 /* [lo, hi) of --prefix. */
 static t4_status
 range_of(struct look *l, struct t4_slice *lo, struct t4_slice *hi, struct error *error)
@@ -231,7 +264,7 @@ open_server(struct look *l, struct error *error)
     if (status != T4_OK)
         return status;
     l->remote.timeout_ns = (uint64_t)l->v->client.command_timeout_ns;
-    if (subject != NULL)
+    if (subject != NULL && l->remote.subject.len == 0)
         read_bytes(l, subject, &l->remote.subject);
     status = remote_begin(&l->remote, error);
     l->current = l->remote.revision;
@@ -262,6 +295,8 @@ open_store(struct look *l, struct error *error)
         status = given_store_open(l->v, is_built_in ? (const char *)url.data : l->f.store,
                                   l->f.plugin_dir, &l->past.options,
                                   &l->past.backends.store, error);
+    if (l->f.plugin_dir != NULL) /* for its value formats */
+        l->past.options.backends.place.plugin_dir = l->f.plugin_dir;
     if (status == T4_OK)
         travel_use_store(&l->past, l->f.data_dir, is_built_in);
     buffer_free(&url);
@@ -329,6 +364,8 @@ close_source(struct look *l)
 {
     travel_disconnect(&l->past);
     origins_free(&l->origins);
+    decoding_end(&l->decoding);
+    buffer_free(&l->held_value);
     inspection_close(l->inspection);
     if (l->plugin != NULL)
         plugin_unload(l->plugin);
@@ -337,22 +374,15 @@ close_source(struct look *l)
     client_queue_free(l->queue);
 }
 
-/* Of a command that takes one KEY: reads it, and opens the source. */
-static t4_status
-begin_with_key(struct look *l, struct t4_slice *key, struct error *error)
-{
-    t4_status status = bytes_of(l, l->v->word[0], key, error);
-
-    return status == T4_OK ? open_source(l, error) : status;
-}
-
-/* Of a command that takes no word, and a range by --prefix. */
+/* Of a command that takes a range by --prefix. */
 static t4_status
 begin_with_range(struct look *l, struct t4_slice *lo, struct t4_slice *hi,
                  struct error *error)
 {
     t4_status status = range_of(l, lo, hi, error);
 
+    if (status == T4_OK)
+        status = select_objects(l, lo, hi, error);
     return status == T4_OK ? open_source(l, error) : status;
 }
 
@@ -379,6 +409,10 @@ ask_past(struct look *l, struct past_query *q, struct error *error)
 {
     t4_status status = open_past(l, error);
 
+    if (l->decoding.selection != NULL) {
+        q->request.object = slice_of_flag(l->f.decode.object);
+        q->request.name_space = slice_of_flag(l->f.decode.name_space);
+    }
     q->request.limit = l->f.limit > 0 && l->f.limit < INT64_MAX ? l->f.limit + 1 : 0;
     return status == T4_OK ? past_query_run(&l->past, q, error) : status;
 }
@@ -387,6 +421,44 @@ static bool
 needs_store(const struct look *l, int64_t revision)
 {
     return l->only_store || (revision > 0 && revision < l->compacted);
+}
+
+/* Passes on the selected keys, and stops a scan where it can skip ahead. */
+struct key_filter {
+    struct selection *selection;
+    inspect_version_fn *give;
+    void *arg;
+    struct t4_slice skip_to; /* empty: the scan is over */
+};
+
+static bool
+filter_key(void *arg, const struct inspected_version *v)
+{
+    struct key_filter *f = arg;
+
+    if (selection_has(f->selection, v->key))
+        return f->give(f->arg, v);
+    f->skip_to = selection_skip(f->selection, v->key);
+    return false;
+}
+
+static t4_status
+directory_keys(struct look *l, struct t4_slice lo, struct t4_slice hi,
+               struct key_filter f, struct error *error)
+{
+    struct buffer next = {0};
+    t4_status status;
+
+    do {
+        f.skip_to = slice_of(NULL, 0);
+        status =
+            inspection_keys(l->inspection, lo, hi, l->f.revision, filter_key, &f, error);
+        buffer_clear(&next);
+        buffer_append_slice(&next, f.skip_to);
+        lo = buffer_slice(&next);
+    } while (status == T4_OK && lo.len > 0);
+    buffer_free(&next);
+    return status;
 }
 
 static t4_status
@@ -408,8 +480,70 @@ keys(struct look *l, struct t4_slice lo, struct t4_slice hi, inspect_version_fn 
     if (status != T4_OK)
         return status;
     return l->inspection != NULL
-               ? inspection_keys(l->inspection, lo, hi, l->f.revision, give, arg, error)
+               ? directory_keys(
+                     l, lo, hi,
+                     (struct key_filter){l->decoding.selection, give, arg, {0}}, error)
                : remote_keys(&l->remote, lo, hi, l->f.revision, give, arg, error);
+}
+
+/* Finds the only selected key. */
+struct key_search {
+    struct pool *pool;
+    struct t4_slice key;
+    int n;
+};
+
+static bool
+take_key(void *arg, const struct inspected_version *v)
+{
+    struct key_search *s = arg;
+
+    s->key = pool_slice(s->pool, v->key);
+    return ++s->n < 2;
+}
+
+static t4_status
+find_key(struct look *l, struct t4_slice lo, struct t4_slice hi, struct t4_slice *key,
+         struct error *error)
+{
+    struct key_search s = {l->v->pool, lo, 0};
+    t4_status status = T4_OK;
+
+    if (slice_equal(hi, range_limit(s.pool, lo, slice_of(NULL, 0)))) {
+        s.n = selection_has(l->decoding.selection, lo); /* it need not exist now */
+    } else {
+        l->remote.keys_only = true;
+        status = keys(l, lo, hi, take_key, &s, error);
+    }
+    *key = s.key;
+    selection_free(l->decoding.selection);
+    l->remote.selection = l->decoding.selection = NULL;
+    if (status != T4_OK || s.n == 1)
+        return status;
+    error_set(error, s.n == 0 ? T4_E_NOTFOUND : T4_E_INVALID, "%s the selection",
+              s.n == 0 ? "no object matches" : "several objects match");
+    return error_hint(error,
+                      "name one in full, as in --object=deployments.apps/web -n shop; "
+                      "t4 inspect list and t4 log take several");
+}
+
+/* Of a command that takes one KEY or object: reads it, and opens the source. */
+static t4_status
+begin_with_key(struct look *l, struct t4_slice *key, struct error *error)
+{
+    struct t4_slice lo = {0}, hi = {0};
+    t4_status status = T4_OK;
+
+    if (l->v->n > 0 && (status = bytes_of(l, l->v->word[0], &lo, error)) == T4_OK)
+        hi = range_limit(l->v->pool, lo, slice_of(NULL, 0));
+    *key = lo;
+    if (status == T4_OK)
+        status = select_objects(l, &lo, &hi, error);
+    if (status == T4_OK)
+        status = open_source(l, error);
+    return status == T4_OK && l->decoding.selection != NULL
+               ? find_key(l, lo, hi, key, error)
+               : status;
 }
 
 /* Rows on a terminal say enough; behind a pipe or in a file nobody sees them. */
@@ -437,7 +571,13 @@ give_version(void *arg, const struct inspected_version *v)
 
     if (!may_give(l))
         return false;
-    rows_version(&l->rows, v);
+    if (l->decoding.decoder != NULL) {
+        documents_print(&l->documents, row_of_version(v, &(struct t4_row){0}));
+        l->rows.count++;
+    } else {
+        decoding_notice(&l->decoding, v->key, v->value);
+        rows_version(&l->rows, v);
+    }
     return true;
 }
 
@@ -464,13 +604,12 @@ list(struct look *l, struct error *error)
     }
     if (l->v->n == 1)
         l->f.prefix = l->v->word[0];
-    status = range_of(l, &lo, &hi, error);
-    if (status == T4_OK)
-        status = open_source(l, error);
+    status = begin_with_range(l, &lo, &hi, error);
     if (status != T4_OK)
         return status;
     before_rows();
     rows_begin_versions(&l->rows, l->f.json);
+    l->rows.headed = l->decoding.decoder != NULL; /* documents have no heading */
     status = keys(l, lo, hi, give_version, l, error);
     if (status == T4_OK)
         end_rows(l);
@@ -485,7 +624,10 @@ give_one(void *arg, const struct inspected_version *v)
     struct rows row;
 
     progress_end();
-    if (l->f.json) {
+    decoding_notice(&l->decoding, v->key, v->value);
+    if (l->decoding.decoder != NULL) {
+        documents_print(&l->documents, row_of_version(v, &(struct t4_row){0}));
+    } else if (l->f.json) {
         rows_begin_versions(&row, true);
         rows_version(&row, v);
     } else {
@@ -508,20 +650,20 @@ give_one(void *arg, const struct inspected_version *v)
 static t4_status
 get(struct look *l, struct error *error)
 {
-    struct buffer end = {0};
     struct t4_slice key;
     t4_status status = begin_with_key(l, &key, error);
 
     if (status != T4_OK)
         return status;
-    buffer_append_slice(&end, key);
-    buffer_append_u8(&end, 0);
-    status = keys(l, key, buffer_slice(&end), give_one, l, error);
-    buffer_free(&end);
+    status =
+        keys(l, key, range_limit(l->v->pool, key, slice_of(NULL, 0)), give_one, l, error);
     if (status != T4_OK || l->rows.count > 0)
         return status;
-    error_set(error, T4_E_NOTFOUND, "key \"%.128s\" does not exist at revision %lld",
-              l->v->word[0], (long long)l->f.revision);
+    if (l->v->n > 0)
+        key = slice_str(l->v->word[0]); /* as it was typed */
+    error_set(error, T4_E_NOTFOUND, "key \"%.*s\" does not exist at revision %lld",
+              key.len < 128 ? (int)key.len : 128, (const char *)key.data,
+              (long long)l->f.revision);
     return error_hint(error,
                       "t4 inspect history shows whether it existed at another revision");
 }
@@ -546,7 +688,9 @@ count(struct look *l, struct error *error)
     t4_status status = begin_with_range(l, &lo, &hi, error);
 
     l->f.limit = 0;
-    if (status == T4_OK && (l->inspection != NULL || needs_store(l, l->f.revision)))
+    l->remote.keys_only = true;
+    if (status == T4_OK && (l->inspection != NULL || l->decoding.selection != NULL ||
+                            needs_store(l, l->f.revision)))
         status = keys(l, lo, hi, count_one, &n, error);
     else if (status == T4_OK) {
         status = inspect_check_revision("--rev", l->current, l->compacted, &l->f.revision,
@@ -571,14 +715,34 @@ count(struct look *l, struct error *error)
 
 /* --- history and diff ---------------------------------------------------------------------------------- */
 
+static void
+print_held(struct look *l, const struct inspected_version *previous)
+{
+    if (l->held.revision > 0)
+        rows_history(&l->rows, &l->held, previous);
+    l->held.revision = 0;
+}
+
 static bool
 give_history(void *arg, const struct inspected_version *v)
 {
     struct look *l = arg;
+    struct t4_slice key; /* v->key does not last */
 
+    print_held(l, v);
     if (!may_give(l))
         return false;
-    rows_history(&l->rows, v, NULL);
+    if (l->decoding.decoder == NULL) {
+        decoding_notice(&l->decoding, v->key, v->value);
+        rows_history(&l->rows, v, NULL);
+        return true;
+    }
+    buffer_clear(&l->held_value);
+    buffer_append_slice(&l->held_value, v->value);
+    key = l->held.key;
+    l->held = *v;
+    l->held.key = key;
+    l->held.value = buffer_slice(&l->held_value);
     return true;
 }
 
@@ -706,8 +870,11 @@ history(struct look *l, struct error *error)
     if (status != T4_OK)
         return status;
     before_rows();
-    rows_begin_history(&l->rows, l->f.json, l->f.origin ? &l->origins : NULL, NULL);
+    rows_begin_history(&l->rows, l->f.json, l->f.origin ? &l->origins : NULL,
+                       l->decoding.decoder);
+    l->held.key = key;
     status = versions(l, key, give_history, error);
+    print_held(l, NULL);
     if (status == T4_OK)
         end_rows(l);
     if (l->no_past.status != T4_OK && l->no_past.status != T4_E_UNSUPPORTED) {
@@ -727,8 +894,11 @@ give_change(void *arg, const struct inspected_change *c)
 {
     struct look *l = arg;
 
+    if (!selection_has(l->decoding.selection, c->key))
+        return true;
     if (!may_give(l))
         return false;
+    decoding_notice(&l->decoding, c->key, c->is ? c->after : c->before);
     rows_change(&l->rows, c);
     return true;
 }
@@ -752,7 +922,7 @@ diff_in_past(struct look *l, struct t4_slice lo, struct t4_slice hi, struct erro
             travel_parse_moment(l->f.until, &q.request.at, &q.request.at_mark, error);
     past_query_range(&q, lo, hi);
     before_rows();
-    rows_begin_changes(&l->rows, l->f.json, NULL);
+    rows_begin_changes(&l->rows, l->f.json, l->decoding.decoder);
     if (status == T4_OK)
         status = ask_past(l, &q, error);
     if (status == T4_OK)
@@ -789,7 +959,7 @@ diff(struct look *l, struct error *error)
     if (status != T4_OK)
         return status;
     before_rows();
-    rows_begin_changes(&l->rows, l->f.json, NULL);
+    rows_begin_changes(&l->rows, l->f.json, l->decoding.decoder);
     status = l->inspection != NULL ? inspection_diff(l->inspection, lo, hi, l->f.from,
                                                      l->f.to, give_change, l, error)
                                    : remote_diff(&l->remote, lo, hi, l->f.from, l->f.to,
@@ -933,12 +1103,18 @@ run(struct invocation *v, t4_status (*look)(struct look *, struct error *))
         warn_of_unused_connection(v);
     else if ((code = client_credentials_load(v)) != EXIT_OK)
         return code;
+    l.f.decode.plugin_dir = l.f.plugin_dir;
+    if ((code = decoding_begin(&l.decoding, v, &l.f.decode)) != EXIT_OK)
+        return code;
+    l.documents = (struct documents){.decoder = l.decoding.decoder, .json = l.f.json};
     progress_begin(v->name, "nothing was changed", NULL);
     progress_show("reading %s", l.f.data_dir != NULL ? l.f.data_dir
                                 : l.only_store       ? "the store"
                                                      : "from the server");
     status = look(&l, &error);
     progress_end();
+    if (status == T4_OK)
+        status = documents_end(&l.documents, v, &error);
     /* What is wrong with the words themselves is found before anything was opened. */
     if (status != T4_OK)
         code =
@@ -961,6 +1137,9 @@ static const struct flag inspect_flags[] = {
          "inspect this server (T4_ENDPOINTS); the default without --data-dir"),
     FLAG(inspect_flags, endpoints, "endpoint", TEXT, "LIST", "same as --endpoints"),
     FLAG(inspect_flags, prefix, "prefix", TEXT, "PREFIX", "only keys with this prefix"),
+    SELECT_FLAGS(inspect_flags, decode),
+    DECODE_FLAGS(inspect_flags, decode,
+                 "print values as YAML or JSON, and changes by field"),
     FLAG(inspect_flags, revision, "rev", NUMBER, "REVISION",
          "read at this revision instead of the current one"),
     FLAG(inspect_flags, at, "at", TEXT, "MOMENT",
@@ -989,7 +1168,7 @@ static const struct flag inspect_flags[] = {
          "the storage engine that wrote the data directory", .default_text = "lmdb",
          .not_with = "endpoint*", .variable = "T4_STORAGE_ENGINE"),
     FLAG(inspect_flags, plugin_dir, "plugin-dir", PATH, "DIR",
-         "directory that contains the engine's plugin"),
+         "directory that contains the engine's plugin and the value formats"),
     FLAGS_END,
 };
 
@@ -1010,15 +1189,16 @@ static const struct flag inspect_flags[] = {
         .most = most_,                                                                   \
         .run = run_##name_,                                                              \
     };
-SUBCOMMAND(meta, "show the database's identity, revisions and sizes", "[--FLAG=VALUE]...",
-           0, 0, "prefix *rev at since until limit origin base64")
+SUBCOMMAND(
+    meta, "show the database's identity, revisions and sizes", "[--FLAG=VALUE]...", 0, 0,
+    "prefix *rev at since until limit origin base64 object namespace decode show-secrets")
 SUBCOMMAND(list, "list keys with their values",
            "[--rev=R] [--limit=N] [--FLAG=VALUE]... [PREFIX]", 0, 1,
            "*-rev since until origin")
 SUBCOMMAND(get, "show one key", "[--rev=R] [--FLAG=VALUE]... KEY", 1, 1,
            "prefix *-rev since until limit origin")
 SUBCOMMAND(count, "count keys", "[--prefix=P] [--rev=R] [--FLAG=VALUE]...", 0, 0,
-           "*-rev since until limit origin")
+           "*-rev since until limit origin decode show-secrets")
 SUBCOMMAND(history, "show all retained versions of a key",
            "[--limit=N] [--FLAG=VALUE]... KEY", 1, 1, "prefix *rev at since until")
 SUBCOMMAND(diff, "show what changed between two revisions",

@@ -16,12 +16,12 @@
 
 #include "base/hash.h"
 #include "base/memory.h"
-#include "cli/client_command.h"
 
 #define ASK_AGAIN_NS UINT64_C(100000000)
 #define HELD_BYTES ((uint64_t)256 << 20)
 #define PAGE_BYTES ((uint64_t)4 << 20) /* target size of a page */
 #define PAGE_KEYS_MAX 1000
+#define PROBE_KEYS 64 /* of a page that may have no selected key */
 
 static uint8_t zero[1] = {0}; /* the smallest key; as a range end, unbounded */
 
@@ -34,8 +34,8 @@ set_range(struct t4_slice lo, struct t4_slice hi, ProtobufCBinaryData *key,
     *end = hi.len > 0 ? data_of(hi) : (ProtobufCBinaryData){1, zero};
 }
 
-static struct inspected_version
-inspected(const Mvccpb__KeyValue *kv, bool deleted)
+struct inspected_version
+version_of_kv(const Mvccpb__KeyValue *kv, bool deleted)
 {
     return (struct inspected_version){
         .key = slice_of_data(&kv->key),
@@ -62,10 +62,18 @@ too_much(struct error *error)
 static Etcdserverpb__RangeResponse *
 range(struct remote *r, const Etcdserverpb__RangeRequest *request, struct error *error)
 {
+    const ProtobufCMessageDescriptor *type = &etcdserverpb__range_response__descriptor;
+    const char *method = "/etcdserverpb.KV/Range";
     Etcdserverpb__RangeResponse *answer;
 
-    client_ask(r->client, "/etcdserverpb.KV/Range", request,
-               &etcdserverpb__range_response__descriptor, r->timeout_ns, &answer, error);
+    if (r->session != NULL)
+        client_session_call(r->session, r->client, method, request, type, &answer, error);
+    else
+        client_ask(r->client, method, request, type, r->timeout_ns, &answer, error);
+    if (answer != NULL && answer->header != NULL && r->header.revision == 0) {
+        r->header = *answer->header;
+        r->header.base.n_unknown_fields = 0; /* they are freed with the answer */
+    }
     return answer;
 }
 
@@ -99,46 +107,139 @@ page_of(const Etcdserverpb__RangeResponse *last)
     return n < 1 ? 1 : n > PAGE_KEYS_MAX ? PAGE_KEYS_MAX : (int64_t)n;
 }
 
+/* Sets `b` to the smallest key that is greater than `key`. */
+static struct t4_slice
+behind(struct buffer *b, struct t4_slice key)
+{
+    buffer_clear(b);
+    buffer_append_slice(b, key);
+    buffer_append_u8(b, 0);
+    return buffer_slice(b);
+}
+
+struct scan {
+    struct remote *remote;
+    int64_t revision;  /* 0 until the first response */
+    int64_t page_keys; /* of the next page with values */
+    inspect_version_fn *give;
+    void *arg;
+    bool is_stopped;
+    struct error *error;
+};
+
+static Etcdserverpb__RangeResponse *
+read_page(struct scan *s, struct t4_slice lo, struct t4_slice hi, bool keys_only,
+          int64_t limit)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__RangeResponse *page;
+
+    set_range(lo, hi, &request.key, &request.range_end);
+    request.revision = s->revision;
+    request.limit = limit;
+    request.keys_only = keys_only;
+    request.serializable = s->remote->serializable;
+    page = range(s->remote, &request, s->error);
+    if (page != NULL && s->revision == 0 && page->header != NULL)
+        s->revision = page->header->revision;
+    return page;
+}
+
+static void
+give_keys(struct scan *s, Mvccpb__KeyValue *const *kvs, size_t n)
+{
+    for (size_t i = 0; i < n && !s->is_stopped; i++) {
+        struct inspected_version v = version_of_kv(kvs[i], false);
+
+        s->is_stopped = !s->give(s->arg, &v);
+    }
+}
+
+static t4_status
+scan_range(struct scan *s, struct t4_slice lo, struct t4_slice hi)
+{
+    struct buffer next = {0};
+    t4_status status = T4_OK;
+
+    for (bool more = true; more && !s->is_stopped;) {
+        Etcdserverpb__RangeResponse *page = read_page(s, lo, hi, false, s->page_keys);
+
+        if (page == NULL) {
+            status = s->error->status;
+            break;
+        }
+        give_keys(s, page->kvs, page->n_kvs);
+        more = page->more && page->n_kvs > 0;
+        if (more) {
+            lo = behind(&next, slice_of_data(&page->kvs[page->n_kvs - 1]->key));
+            s->page_keys = page_of(page);
+        }
+        client_free_answer(page);
+    }
+    buffer_free(&next);
+    return status;
+}
+
+/* Reads the values of each run of selected keys in a page that has only keys. */
+static t4_status
+scan_runs(struct scan *s, const Etcdserverpb__RangeResponse *page)
+{
+    struct buffer end = {0};
+    t4_status status = T4_OK;
+
+    for (size_t first = 0, i = 0; i <= page->n_kvs && status == T4_OK; i++) {
+        if (i < page->n_kvs &&
+            selection_has(s->remote->selection, slice_of_data(&page->kvs[i]->key)))
+            continue;
+        if (s->remote->keys_only)
+            give_keys(s, page->kvs + first, i - first);
+        else if (i > first)
+            status = scan_range(s, slice_of_data(&page->kvs[first]->key),
+                                behind(&end, slice_of_data(&page->kvs[i - 1]->key)));
+        first = i + 1;
+    }
+    buffer_free(&end);
+    return status;
+}
+
+/* Lists keys first, so that no other object's value crosses the network. */
+static t4_status
+scan_selection(struct scan *s, struct t4_slice lo, struct t4_slice hi)
+{
+    struct selection *selection = s->remote->selection;
+    struct buffer next = {0};
+    t4_status status = T4_OK;
+    int64_t limit = PROBE_KEYS;
+
+    do {
+        Etcdserverpb__RangeResponse *page = read_page(s, lo, hi, true, limit);
+
+        status = page != NULL ? scan_runs(s, page) : s->error->status;
+        lo = slice_of(NULL, 0);
+        if (page != NULL && page->more && page->n_kvs > 0) {
+            struct t4_slice last = slice_of_data(&page->kvs[page->n_kvs - 1]->key);
+            bool is_selected = selection_has(selection, last);
+
+            lo = is_selected ? behind(&next, last) : selection_skip(selection, last);
+            /* Pages grow while there is nothing to skip. */
+            limit = is_selected || slice_has_prefix(lo, last) ? 2 * limit : PROBE_KEYS;
+            limit = limit < PAGE_KEYS_MAX ? limit : PAGE_KEYS_MAX;
+        }
+        client_free_answer(page);
+    } while (status == T4_OK && !s->is_stopped && lo.len > 0 &&
+             (hi.len == 0 || slice_compare(lo, hi) < 0));
+    buffer_free(&next);
+    return status;
+}
+
 t4_status
 remote_keys(struct remote *r, struct t4_slice lo, struct t4_slice hi, int64_t revision,
             inspect_version_fn *give, void *arg, struct error *error)
 {
-    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    struct buffer next = {0};
-    t4_status status = T4_OK;
-    bool more = true;
+    /* Start small until we know the values' size. */
+    struct scan s = {r, revision, 4, give, arg, false, error};
 
-    set_range(lo, hi, &request.key, &request.range_end);
-    request.revision = revision;
-    request.limit = 4; /* start small until we know the values' size */
-    while (more) {
-        Etcdserverpb__RangeResponse *answer = range(r, &request, error);
-
-        if (answer == NULL) {
-            status = error->status;
-            break;
-        }
-        more = answer->more && answer->n_kvs > 0;
-        for (size_t i = 0; i < answer->n_kvs; i++) {
-            struct inspected_version v = inspected(answer->kvs[i], false);
-
-            if (!give(arg, &v)) {
-                more = false;
-                break;
-            }
-        }
-        if (more) {
-            buffer_clear(&next);
-            buffer_append_slice(&next,
-                                slice_of_data(&answer->kvs[answer->n_kvs - 1]->key));
-            buffer_append_u8(&next, 0);
-            request.key = (ProtobufCBinaryData){next.len, next.data};
-            request.limit = page_of(answer);
-        }
-        client_free_answer(answer);
-    }
-    buffer_free(&next);
-    return status;
+    return r->selection != NULL ? scan_selection(&s, lo, hi) : scan_range(&s, lo, hi);
 }
 
 /* --- a watch from one revision to another ----------------------------------------------------- */
@@ -369,7 +470,7 @@ history_event(void *arg, const Mvccpb__Event *e)
 {
     struct history *h = arg;
     struct inspected_version v =
-        inspected(e->kv, e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE);
+        version_of_kv(e->kv, e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE);
 
     history_add(h, &v);
     return !h->too_much;
@@ -380,14 +481,6 @@ history_first(void *arg, const struct inspected_version *v)
 {
     history_add(arg, v);
     return false;
-}
-
-static struct t4_slice
-behind(struct buffer *b, struct t4_slice key)
-{
-    buffer_append_slice(b, key);
-    buffer_append_u8(b, 0);
-    return buffer_slice(b);
 }
 
 t4_status
@@ -430,6 +523,7 @@ struct changed {
 };
 
 struct diff {
+    struct selection *selection;
     struct changed **bucket;
     uint64_t mask, n;
     uint64_t bytes;
@@ -506,8 +600,11 @@ static bool
 diff_event(void *arg, const Mvccpb__Event *e)
 {
     struct diff *d = arg;
-    struct changed *c = find_or_add(d, e);
+    struct changed *c;
 
+    if (!selection_has(d->selection, slice_of_data(&e->kv->key)))
+        return true;
+    c = find_or_add(d, e);
     drop(d, &c->c.after);
     c->c.operations++;
     c->c.last = e->kv->mod_revision;
@@ -554,7 +651,7 @@ t4_status
 remote_diff(struct remote *r, struct t4_slice lo, struct t4_slice hi, int64_t from,
             int64_t to, inspect_change_fn *give, void *arg, struct error *error)
 {
-    struct diff d = {0};
+    struct diff d = {.selection = r->selection};
     struct reading w = {.to = to, .take = diff_event, .arg = &d};
     t4_status status =
         read_events(r, lo, hi.data != NULL ? hi : slice_of("", 0), from, &w, error);

@@ -51,6 +51,15 @@ range_from_key(ProtobufCBinaryData *key, ProtobufCBinaryData *range_end)
         *key = *range_end;
 }
 
+struct t4_slice
+range_limit(struct pool *pool, struct t4_slice key, struct t4_slice range_end)
+{
+    if (range_end.len == 0)
+        return slice_of(memcpy(pool_alloc(pool, key.len + 1), key.data, key.len),
+                        key.len + 1);
+    return slice_equal(range_end, slice_of(zero_key, 1)) ? slice_of(NULL, 0) : range_end;
+}
+
 /* --- put ------------------------------------------------------------------------------------ */
 
 /* Reads all of standard input. */
@@ -115,6 +124,8 @@ range_of_words(struct invocation *v, int first, bool prefix, bool from_key,
                   v->word[first + 1]);
         return error_hint(error, "--prefix and --from-key take one key");
     }
+    if (v->n <= first)
+        return T4_OK;
     *key = data_of_text(v->word[first]);
     if (v->n > first + 1)
         *end = data_of_text(v->word[first + 1]);

@@ -8,7 +8,7 @@
 #ifndef CLI_KV_WORDS_H
 #define CLI_KV_WORDS_H
 
-#include "cli/command.h"
+#include "cli/decode.h"
 #include "pb/etcd/rpc.pb-c.h"
 
 struct put_flags {
@@ -17,11 +17,12 @@ struct put_flags {
 };
 
 struct get_flags {
-    int64_t consistency, order, sort_by; /* indexes of choices in kv_command.c */
+    int64_t consistency, order, sort_by; /* indexes of choices in get_command.c */
     const char *at;
     int64_t limit, revision;
     bool prefix, from_key, keys_only, count_only, value_only, stream;
     int64_t min_create, max_create, min_mod, max_mod;
+    struct decode_flags decode;
 };
 
 struct del_flags {
@@ -39,7 +40,7 @@ t4_status get_request_make(struct invocation *v, Etcdserverpb__RangeRequest *out
 t4_status del_request_make(struct invocation *v, Etcdserverpb__DeleteRangeRequest *out,
                            struct error *error);
 
-/* Reads KEY [END], starting at argument `first`. */
+/* Reads KEY [END], starting at argument `first`.  Without a KEY, the range stays empty. */
 t4_status range_of_words(struct invocation *v, int first, bool prefix, bool from_key,
                          ProtobufCBinaryData *key, ProtobufCBinaryData *end,
                          struct error *error);
@@ -50,6 +51,9 @@ t4_status range_of_words(struct invocation *v, int first, bool prefix, bool from
 void range_of_prefix(struct pool *pool, ProtobufCBinaryData *key,
                      ProtobufCBinaryData *range_end);
 void range_from_key(ProtobufCBinaryData *key, ProtobufCBinaryData *range_end);
+/* Returns the exclusive end of a range as in etcd; empty if it has no end. */
+struct t4_slice range_limit(struct pool *pool, struct t4_slice key,
+                            struct t4_slice range_end);
 /* The result points into `text`. */
 ProtobufCBinaryData data_of_text(const char *text);
 

@@ -329,6 +329,11 @@ ask_server(struct travel_link *l, const struct travel_request *q, t4_report **ou
     if (code == GRPC_STATUS_UNIMPLEMENTED &&
         (q->op == TRAVEL_UNDO || q->op == TRAVEL_UNMARK))
         return error_hint(error, "this needs a t4 server newer than 0.3.0");
+    if (code != 0 && l->decoding.has_options &&
+        strstr(error->message, "outside the given range") != NULL)
+        error_hint(
+            error,
+            "the server selects the objects, so it needs this --plugin-option too");
     if (code != 0)
         return travel_split_error(code, error);
     if (*out != NULL && travel_selects(q) && !(*out)->selected) {
@@ -376,7 +381,7 @@ travel_decode(struct travel_link *l, const struct decode_flags *f,
     q->name_space = slice_of_flag(f->name_space);
     /* A server selects with its own settings, which may cover other tenants too. */
     return status == EXIT_OK && l->decoding.has_options
-               ? decoding_select(&l->decoding, l->v, f, &q->key, &q->range_end)
+               ? decoding_select(&l->decoding, &q->key, &q->range_end)
                : status;
 }
 

@@ -169,6 +169,12 @@ read_words(struct invocation *v, int argc, char *const *argv, struct error *erro
         error_set(error, T4_E_INVALID, "--at does not work in a transaction");
         return error_hint(error, "use --rev");
     }
+    if (flag_typed(v, "object") || flag_typed(v, "namespace") ||
+        flag_typed(v, "decode")) {
+        error_set(error, T4_E_INVALID,
+                  "--object, --namespace and --decode do not work in a transaction");
+        return error_hint(error, "give a key, or use t4 get");
+    }
     warn_of_unused_flags(v);
     return T4_OK;
 }

@@ -10,14 +10,19 @@
  */
 #include <inttypes.h>
 
+#include "base/json_writer.h"
+#include "base/memory.h"
 #include "cli/client_command.h"
 #include "cli/commands.h"
+#include "cli/inspect_remote.h"
+#include "cli/inspect_rows.h"
 #include "cli/kv_words.h"
 #include "server/run.h"
 
 struct watch_flags {
     bool prefix, prev_kv, progress;
     int64_t revision;
+    struct decode_flags decode;
 };
 
 struct watching {
@@ -25,10 +30,14 @@ struct watching {
     Etcdserverpb__WatchCreateRequest create;
     bool created;
     unsigned token_retries;
+    struct decoding decoding;
+    struct rows rows; /* with --decode */
 };
 
 /* The server sends only a revision; etcd's clients supply this text. */
 #define ETCD_COMPACTED "etcdserver: mvcc: required revision has been compacted"
+
+#define MANAGER_WIDTH 25
 
 enum outcome { GO_ON, NEW_TOKEN, LOST, ENDED };
 
@@ -47,6 +56,95 @@ note_revision(struct watching *w, const Etcdserverpb__WatchResponse *r)
         w->create.start_revision = revision + 1;
 }
 
+static void
+begin_decoded(struct watching *w)
+{
+    static const char *const heading[] = {"REVISION", "OP", "MANAGER", "OBJECT", NULL};
+
+    rows_begin(&w->rows, w->s->style.form == ANSWER_JSON, heading);
+    w->rows.decoder = w->decoding.decoder;
+    /* Rows are printed one by one, so their columns cannot adapt. */
+    w->rows.width[1] = strlen("delete");
+    w->rows.width[2] = MANAGER_WIDTH;
+    w->create.prev_kv = 1;
+}
+
+static void
+print_decoded(struct rows *rows, const Mvccpb__Event *e)
+{
+    const struct inspected_version v = version_of_kv(
+                                       e->kv,
+                                       e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE),
+                                   previous = version_of_kv(
+                                       e->prev_kv != NULL ? e->prev_kv : e->kv,
+                                       e->prev_kv == NULL);
+    struct t4_row old, new;
+    const struct t4_row *before = row_of_version(&previous, &old),
+                        *after = row_of_version(&v, &new);
+    struct t4_write write;
+    char revision[24];
+
+    if (rows->json) {
+        rows_history(rows, &v, &previous);
+        return;
+    }
+    write = manager_of(rows->decoder, before, after);
+    snprintf(revision, sizeof revision, "%" PRId64, v.revision);
+    rows_cell_text(rows, 0, revision);
+    rows_cell_text(rows, 1, v.deleted ? "delete" : "put");
+    if (write.tool[0] != '\0')
+        rows_cell_bytes(rows, 2, slice_str(write.tool));
+    else
+        rows_cell_text(rows, 2, "-");
+    rows_cell_object(rows, 3, rows->decoder, v.key, v.deleted ? previous.value : v.value);
+    if (!v.deleted)
+        append_version(&rows->below, rows->decoder, before, after);
+    rows_next(rows);
+    rows_end(rows);
+}
+
+static void
+print_progress(const struct watching *w, const Etcdserverpb__WatchResponse *r)
+{
+    int64_t revision = r->header == NULL ? 0 : r->header->revision;
+    struct buffer json = {0};
+
+    if (!w->rows.json) {
+        printf("progress notify: %" PRId64 "\n", revision);
+        if (w->decoding.decoder == NULL)
+            print_watch(&w->s->style, r);
+        return;
+    }
+    jw_object(&json, NULL);
+    jw_number(&json, "revision", revision);
+    jw_text(&json, "op", "progress");
+    jw_object_end(&json);
+    print_json(&json);
+}
+
+static void
+print_events(struct watching *w, const Etcdserverpb__WatchResponse *r)
+{
+    Etcdserverpb__WatchResponse selected = *r;
+
+    selected.events = mem_alloc(r->n_events * sizeof(void *));
+    selected.n_events = 0;
+    for (size_t i = 0; i < r->n_events; i++) {
+        const Mvccpb__KeyValue *kv = r->events[i]->kv;
+
+        if (kv == NULL || !selection_has(w->decoding.selection, slice_of_data(&kv->key)))
+            continue;
+        decoding_notice(&w->decoding, slice_of_data(&kv->key), slice_of_data(&kv->value));
+        if (w->decoding.decoder != NULL)
+            print_decoded(&w->rows, r->events[i]);
+        else
+            selected.events[selected.n_events++] = r->events[i];
+    }
+    if (selected.n_events > 0)
+        print_watch(&w->s->style, &selected);
+    mem_free(selected.events);
+}
+
 static enum outcome
 take(struct watching *w, const Etcdserverpb__WatchResponse *r)
 {
@@ -56,7 +154,7 @@ take(struct watching *w, const Etcdserverpb__WatchResponse *r)
     if (r->canceled) {
         fprintf(stderr, "watch was canceled (%s)\n",
                 r->compact_revision > 0 ? ETCD_COMPACTED : r->cancel_reason);
-        if (w->s->style.form != ANSWER_SIMPLE)
+        if (w->s->style.form != ANSWER_SIMPLE && w->decoding.decoder == NULL)
             print_watch(&w->s->style, r);
         if (r->compact_revision > 0)
             fprintf(stderr, "  the oldest revision to watch from is %" PRId64 "\n",
@@ -70,9 +168,9 @@ take(struct watching *w, const Etcdserverpb__WatchResponse *r)
         return GO_ON;
     }
     if (r->n_events == 0)
-        printf("progress notify: %" PRId64 "\n",
-               r->header == NULL ? 0 : r->header->revision);
-    print_watch(&w->s->style, r);
+        print_progress(w, r);
+    else
+        print_events(w, r);
     fflush(stdout);
     return ferror(stdout) ? ENDED : GO_ON;
 }
@@ -156,6 +254,8 @@ make_range(struct watching *w, const struct invocation *v)
     if (v->n == 2 && f->prefix)
         return misused(v, "remove one of them",
                        "--prefix and the end of a range are mutually exclusive");
+    if (v->n == 0)
+        return EXIT_OK;
     w->create.key = data_of_text(v->word[0]);
     if (v->n == 2)
         w->create.range_end = data_of_text(v->word[1]);
@@ -164,6 +264,18 @@ make_range(struct watching *w, const struct invocation *v)
     else if (w->create.key.len == 0) /* as clientv3 does */
         range_from_key(&w->create.key, &(ProtobufCBinaryData){0});
     return EXIT_OK;
+}
+
+static int
+select_objects(struct watching *w)
+{
+    struct t4_slice key = slice_of_data(&w->create.key),
+                    end = slice_of_data(&w->create.range_end);
+    int status = decoding_select(&w->decoding, &key, &end);
+
+    w->create.key = data_of(key);
+    w->create.range_end = data_of(end);
+    return status;
 }
 
 static int
@@ -177,25 +289,39 @@ watch(struct client_session *s)
     w.create.prev_kv = f->prev_kv;
     w.create.progress_notify = f->progress;
     status = make_range(&w, s->v);
-    if (status != EXIT_OK)
-        return status;
-    return client_session_connect(s) ? watch_until_interrupted(&w) : s->status;
+    if (status == EXIT_OK)
+        status = decoding_begin(&w.decoding, s->v, &f->decode);
+    if (status == EXIT_OK)
+        status = decoding_check_form(&w.decoding);
+    if (status == EXIT_OK)
+        status = select_objects(&w);
+    if (w.decoding.decoder != NULL)
+        begin_decoded(&w);
+    if (status == EXIT_OK)
+        status = client_session_connect(s) ? watch_until_interrupted(&w) : s->status;
+    decoding_end(&w.decoding);
+    return status;
 }
 
 static const struct flag watch_flags[] = {
     SWITCH(watch_flags, prefix, "prefix", "all keys that begin with KEY"),
     FLAG(watch_flags, revision, "rev", NUMBER, "REVISION",
          "start at this revision instead of now"),
-    SWITCH(watch_flags, prev_kv, "prev-kv", "also print the previous key and value"),
+    SWITCH(watch_flags, prev_kv, "prev-kv", "also print the previous key and value",
+           .not_with = "decode"),
     SWITCH(watch_flags, progress, "progress-notify",
            "print the current revision while the watch is idle"),
+    SELECT_FLAGS(watch_flags, decode),
+    DECODE_FLAGS(watch_flags, decode, "name the objects, and show changes by field"),
+    FORMAT_FLAGS(watch_flags, decode),
     FLAGS_END,
 };
 
 const struct command watch_command = {
     .name = "watch",
     .what = "show changes to keys as they happen",
-    .usage = "[--FLAG=VALUE]... KEY [END]",
+    .usage = "[--FLAG=VALUE]... KEY [END]\n"
+             "[--object=KIND[/NAME]] [-n NAMESPACE] [--FLAG=VALUE]...",
     .text = "Press Ctrl-C to stop.\n",
     .flags = watch_flags,
     .flags_bytes = sizeof(struct watch_flags),

@@ -499,6 +499,9 @@ count_words(struct reader *r)
                   r->v->word[c->most]);
     } else {
         name_word(c->usage, r->v->n, missing, sizeof missing);
+        if (strcmp(missing, "KEY") == 0 &&
+            (flag_typed(r->v, "object") || flag_typed(r->v, "namespace")))
+            return T4_OK; /* these select keys too */
         error_set(r->error, T4_E_INVALID, "%s is missing", missing);
     }
     return error_hint(r->error, "write t4 %s %.*s", r->v->name,

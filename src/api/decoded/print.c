@@ -39,13 +39,19 @@ spell_literal(struct t4_slice text, bool is_yaml, char out[WORD_BYTES])
     while (strtod(out, NULL) != value && ++decimals < 17);
     e = strchr(out, 'e');
     exponent = (int)strtol(e + 1, NULL, 10);
-    if (is_yaml ? exponent >= -4 && (exponent < 6 || (decimals <= exponent &&
-                                                      value > -0x1p63 && value < 0x1p64))
-                : exponent >= -6 && exponent < 21)
-        snprintf(out, WORD_BYTES, "%.*f", decimals > exponent ? decimals - exponent : 0,
-                 value);
-    else if (!is_yaml)
+    if (exponent >= decimals && exponent < 21 &&
+        (!is_yaml || (value > -0x1p63 && value < 0x1p64))) {
+        char *point = strchr(out, '.'); /* an integer: its digits, then zeros */
+
+        memset(e, '0', (size_t)(exponent - decimals));
+        e[exponent - decimals] = '\0';
+        if (point != NULL)
+            memmove(point, point + 1, strlen(point));
+    } else if (exponent >= (is_yaml ? -4 : -6) && exponent < (is_yaml ? 6 : 21)) {
+        snprintf(out, WORD_BYTES, "%.*f", decimals - exponent, value);
+    } else if (!is_yaml) {
         snprintf(e, 8, "e%+d", exponent);
+    }
     return slice_str(out);
 }
 
@@ -144,6 +150,8 @@ is_number(const char *text)
     if (base == 10)
         return digits[strspn(digits, DIGITS ".eE+-")] == '\0' &&
                isfinite(strtod(text, &end)) && end > text && *end == '\0';
+    digits +=
+        base == 2 && (digits[2] == '+' || digits[2] == '-'); /* kubectl reads 0b-1 */
     errno = 0;
     strtoull(digits + 2, &end, base);
     return isxdigit((uint8_t)digits[2]) && errno == 0 && *end == '\0';
@@ -237,6 +245,13 @@ read_number(struct t4_slice s, size_t at, uint64_t *value)
     return n;
 }
 
+/* Beyond ASCII this is a guess: all but the planes of emoji. */
+static bool
+is_letter(uint8_t byte)
+{
+    return isalpha(byte) || (byte >= 0x80 && byte < 0xf0);
+}
+
 /* Letters sort after everything else, and digits as numbers: a9 comes before a10. */
 static int
 by_natural_name(const void *x, const void *y)
@@ -251,8 +266,8 @@ by_natural_name(const void *x, const void *y)
         a_value = isdigit(a.data[i]) && (a_value > 0 || a.data[i] != '0');
     if (i == a.len || i == b.len)
         return slice_compare(a, b);
-    a_letter = isalpha(a.data[i]) || a.data[i] >= 0x80;
-    b_letter = isalpha(b.data[i]) || b.data[i] >= 0x80;
+    a_letter = is_letter(a.data[i]);
+    b_letter = is_letter(b.data[i]);
     if (a_letter || b_letter)
         return a_letter && b_letter ? slice_compare(a, b) : a_letter - b_letter;
     /* Zeros count if they continue a number. */
