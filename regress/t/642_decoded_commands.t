@@ -112,6 +112,9 @@ def check_get(server, step):
     TAP.equal(json.loads(out("get", at, WEB_KEY, "--decode", "-w", "json")), now, "its key gives the same as JSON")
     then = yaml.safe_load(out("get", at, *WEB, "--decode", "--rev=%d" % step["scale up"]))
     TAP.equal(then["spec"]["replicas"], 5, "--rev shows it as it was")
+    brief = yaml.safe_load(out("get", at, *WEB, "--decode", "--brief"))
+    TAP.ok(brief["spec"] == now["spec"] and {"managedFields", "resourceVersion"} <= now["metadata"].keys() - brief["metadata"].keys(),
+           "--brief leaves out the bookkeeping", brief)
 
     everything = server.client.prefix(b"/registry/").kvs
     shop = [kv for kv in everything if b"/shop/" in kv.key or kv.key == b"/registry/namespaces/shop"]
@@ -278,7 +281,8 @@ def check_inspect(name, source, step):
         return out("inspect", *words, *source)
 
     then = "--rev=%d" % step["scale up"]
-    TAP.equal(yaml.safe_load(inspect("get", *WEB, then, "--decode"))["spec"]["replicas"], 5, name + ": inspect get")
+    web = yaml.safe_load(inspect("get", *WEB, then, "--decode", "--brief"))
+    TAP.ok(web["spec"]["replicas"] == 5 and "managedFields" not in web["metadata"], name + ": inspect get", web)
     kinds = [each["kind"] for each in documents(inspect("list", "-n", "shop", then, "--decode", "--json"))]
     TAP.ok({"Namespace", "Deployment", "Pod"} < set(kinds) and inspect("count", "-n", "shop", then) == "%d\n" % len(kinds),
            "list and count", kinds)

@@ -311,7 +311,8 @@ append_document(struct buffer *json, const struct documents *out,
 {
     struct buffer value = {0};
     struct error error = {0};
-    enum decoded_as as = decoded_value(out->decoder, row, 0, &value, &error);
+    enum decoded_as as = decoded_value(
+        out->decoder, row, out->brief ? T4_RENDER_TO_COMPARE : 0, &value, &error);
 
     if (as == DECODED_FORMAT || (as == DECODED_JSON && out->value_only)) {
         *json = value;

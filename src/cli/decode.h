@@ -14,7 +14,7 @@
 #include "include/t4.h"
 
 struct decode_flags {
-    bool decode, show_secrets;
+    bool decode, show_secrets, brief;
     const char *object, *name_space; /* NULL, or not empty */
     const char *formats, *plugin_dir;
     struct text_list plugin_options;
@@ -31,6 +31,11 @@ struct decode_flags {
     SWITCH(in, member.decode, "decode", help, __VA_ARGS__),                              \
         SWITCH(in, member.show_secrets, "show-secrets",                                  \
                "do not mask secrets in decoded output", .only_with = "decode")
+/* For a command that prints documents. */
+#define BRIEF_FLAG(in, member)                                                           \
+    SWITCH(in, member.brief, "brief",                                                    \
+           "leave out the fields that diffs ignore, such as managedFields",              \
+           .only_with = "decode")
 /* For a command without TAKES_SETTINGS.  The others have these among the settings. */
 #define FORMAT_FLAGS(in, member)                                                         \
     FLAG(in, member.formats, "value-formats", NAME, "LIST",                              \
@@ -120,7 +125,7 @@ struct t4_write manager_of(const struct decoder *d, const struct t4_row *before,
 
 struct documents {
     const struct decoder *decoder;
-    bool json;
+    bool json, brief;
     bool value_only; /* omit the key of a value that no format knows */
     uint64_t count, failed;
     bool has_masked;

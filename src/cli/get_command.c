@@ -352,6 +352,7 @@ read_keys(struct reading *g, const Etcdserverpb__RangeRequest *request)
     g->documents = (struct documents){
         .decoder = f->keys_only || f->count_only ? NULL : g->link.decoding.decoder,
         .json = g->s->style.form == ANSWER_JSON,
+        .brief = f->decode.brief,
         .value_only = f->value_only};
     if (f->at != NULL)
         return get_at(g, q);
@@ -393,6 +394,7 @@ static const struct flag get_flags[] = {
     SELECT_FLAGS(get_flags, decode),
     DECODE_FLAGS(get_flags, decode, "print the values as YAML, or with -w json as JSON",
                  .not_with = "keys-only count-only"),
+    BRIEF_FLAG(get_flags, decode),
     FLAG(get_flags, revision, "rev", NUMBER, "REVISION",
          "read at this revision instead of the current one"),
     FLAG(get_flags, at, "at", TEXT, "MOMENT",

@@ -1106,7 +1106,8 @@ run(struct invocation *v, t4_status (*look)(struct look *, struct error *))
     l.f.decode.plugin_dir = l.f.plugin_dir;
     if ((code = decoding_begin(&l.decoding, v, &l.f.decode)) != EXIT_OK)
         return code;
-    l.documents = (struct documents){.decoder = l.decoding.decoder, .json = l.f.json};
+    l.documents = (struct documents){
+        .decoder = l.decoding.decoder, .json = l.f.json, .brief = l.f.decode.brief};
     progress_begin(v->name, "nothing was changed", NULL);
     progress_show("reading %s", l.f.data_dir != NULL ? l.f.data_dir
                                 : l.only_store       ? "the store"
@@ -1140,6 +1141,7 @@ static const struct flag inspect_flags[] = {
     SELECT_FLAGS(inspect_flags, decode),
     DECODE_FLAGS(inspect_flags, decode,
                  "print values as YAML or JSON, and changes by field"),
+    BRIEF_FLAG(inspect_flags, decode),
     FLAG(inspect_flags, revision, "rev", NUMBER, "REVISION",
          "read at this revision instead of the current one"),
     FLAG(inspect_flags, at, "at", TEXT, "MOMENT",
@@ -1189,21 +1191,22 @@ static const struct flag inspect_flags[] = {
         .most = most_,                                                                   \
         .run = run_##name_,                                                              \
     };
-SUBCOMMAND(
-    meta, "show the database's identity, revisions and sizes", "[--FLAG=VALUE]...", 0, 0,
-    "prefix *rev at since until limit origin base64 object namespace decode show-secrets")
+SUBCOMMAND(meta, "show the database's identity, revisions and sizes", "[--FLAG=VALUE]...",
+           0, 0,
+           "prefix *rev at since until limit origin base64 object namespace decode "
+           "show-secrets brief")
 SUBCOMMAND(list, "list keys with their values",
            "[--rev=R] [--limit=N] [--FLAG=VALUE]... [PREFIX]", 0, 1,
            "*-rev since until origin")
 SUBCOMMAND(get, "show one key", "[--rev=R] [--FLAG=VALUE]... KEY", 1, 1,
            "prefix *-rev since until limit origin")
 SUBCOMMAND(count, "count keys", "[--prefix=P] [--rev=R] [--FLAG=VALUE]...", 0, 0,
-           "*-rev since until limit origin decode show-secrets")
+           "*-rev since until limit origin decode show-secrets brief")
 SUBCOMMAND(history, "show all retained versions of a key",
-           "[--limit=N] [--FLAG=VALUE]... KEY", 1, 1, "prefix *rev at since until")
+           "[--limit=N] [--FLAG=VALUE]... KEY", 1, 1, "prefix *rev at since until brief")
 SUBCOMMAND(diff, "show what changed between two revisions",
            "[--prefix=P] [--from-rev=A] [--to-rev=B] [--FLAG=VALUE]...", 0, 0,
-           "rev at origin")
+           "rev at origin brief")
 
 const struct command inspect_command = {
     .name = "inspect",
