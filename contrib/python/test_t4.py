@@ -290,6 +290,9 @@ class DatabaseTest(unittest.TestCase):
         self.assertEqual([(t.kind, t.changed) for t in log.tallies], [(b"Lease", 1)])
         self.assertEqual([d.key.decode() for d in db.restore(2, **widget).changes], [key % "shop"])
         self.assertRaises(ValueError, db.restore, 2, namespace="")
+        db.delete(key % "shop")
+        back = db.restore(None, **widget)
+        self.assertEqual((back.created, len(back.warnings)), (1, 2))  # no namespace, no definition
 
     def test_branches(self):
         db = self.db

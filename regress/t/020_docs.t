@@ -15,6 +15,7 @@ other ports on 127.0.0.1 for free ones. A page can direct the test with comments
     <!-- test: --FLAG... -->           flags for the server
     <!-- test: no server -->           the page starts its own servers
     <!-- test: etcd -->                likewise, and a real etcd runs at 127.0.0.1:2379
+    <!-- test: kubernetes -->          the server has the history of lib/kubevalues.py
     <!-- test: replace OLD NEW -->     replaces a word throughout the page
     <!-- $ COMMAND -->                 a command that readers do not need; it must print nothing
     <!-- $ stop the server -->
@@ -44,7 +45,9 @@ sys.path.insert(0, os.path.join(HERE, "..", "manual"))
 import api  # noqa: E402
 import commands  # noqa: E402
 import generate  # noqa: E402
+import kubevalues  # noqa: E402
 import t4test  # noqa: E402
+from etcdclient import Client  # noqa: E402
 
 TAP = t4test.Tap()
 if not os.path.exists(t4test.T4.binary):
@@ -357,6 +360,8 @@ def run_examples(name):
             variables.update(T4_LISTEN=server.address, T4_METRICS_ADDR=server.metrics_address)
         else:
             server.start()
+        if "kubernetes" in directions:
+            kubevalues.replay(Client(server.address))
         text = re.sub(r"127\.0\.0\.1:\d+", lambda found: addresses.setdefault(
             found[0], "127.0.0.1:%d" % t4test.free_port()), text)
         text = text.replace("/var/lib/t4", server.data_dir).replace("./build/", t4test.BUILD_DIR + "/")

@@ -801,7 +801,10 @@ class Database:
 
     def restore(self, at: When, branch: str = "", dry_run: bool = False, with_users: bool = False,
                 keep_scripts: bool = False, **where: Bytes) -> Report:
-        """Restores a range or objects or, without either, the whole database."""
+        """Restores a range or objects or, without either, the whole database.
+
+        For objects, `at` may be None: the moment before their deletion began.
+        """
         return self._travel(_lib.t4_restore, branch, at=at, where=where,
                             flags=_lib.T4_DRY_RUN * dry_run | _lib.T4_WITH_USERS * with_users
                             | _lib.T4_KEEP_SCRIPTS * keep_scripts)
