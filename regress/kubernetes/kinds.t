@@ -31,6 +31,8 @@ TAP = t4test.Tap()
 ALL_APIS = ["--runtime-config=api/all=true", "--feature-gates=" + ",".join(gate + "=true" for gate in (
     "ClusterTrustBundle", "CoordinatedLeaderElection", "DRADeviceTaints", "MutatingAdmissionPolicy",
     "PodCertificateRequest", "StorageVersionAPI", "StorageVersionMigrator"))]
+# Records that are not served, and Leases that the API server renews while they are read.
+NOT_COMPARED = (b"/registry/ranges/", b"/registry/masterleases/", b"/registry/leases/kube-system/")
 PROVIDERS = {"secrets": "aescbc", "configmaps": "aesgcm", "podtemplates": "secretbox", "limitranges": "kms"}
 
 
@@ -230,7 +232,21 @@ def main():
         sys.exit("put kube-apiserver on PATH, or set T4_KUBE_APISERVER")
     wanted, fresh, with_controllers, writes = every_kind()
     others = other_encodings(wanted)
-    if sys.argv[1:] == ["--record"]:
+    with t4test.T4() as server:
+        client = Client(server.start().address)
+        for what, stored in (("as it was created", fresh), ("after the controllers have run", with_controllers),
+                             ("in JSON and CBOR", others)):
+            TAP.equal([each.key for each in stored if not each.served and not each.key.startswith(NOT_COMPARED)], [],
+                      "the API server returns each of the %d objects %s" % (len(stored), what))
+            TAP.equal(kubevalues.mismatches(server, client, stored), [], "each decodes to the same")
+        decoded = kubevalues.decode(server, client)
+    TAP.equal({each["kind"] for each in wanted} - {each.served["kind"] for each in fresh if each.served}, set(),
+              "every kind was compared")
+    TAP.equal({each.key: each.value[:3] for each in others}[b"/registry/example.com/gadgets/json/sample"], b"\xd9\xd9\xf7",
+              "a custom resource was stored as CBOR")
+    TAP.equal({resource: decoded[b"/registry/%s/vault/sample" % resource.encode()]["encrypted"]["provider"]
+               for resource in PROVIDERS}, PROVIDERS, "encrypted values name their provider")
+    if sys.argv[1:] == ["--record"] and not TAP.failed:
         kubevalues.save([each for each in fresh if is_sample(each)] +
                         [each for each in others if {b"json", b"vault", b"masterleases"} & set(each.key.split(b"/"))], writes)
     TAP.done()

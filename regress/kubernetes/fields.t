@@ -1,0 +1,41 @@
+#!/usr/bin/python3
+"""fields.t - t4 decodes every field as Kubernetes does.  Run make check-kubernetes.
+
+Kubernetes publishes each kind in protobuf and in JSON, with all its fields set. This needs `go` to
+download them, for the oldest release that the plugin knows, the newest, and one between.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import kubevalues
+import t4test
+from etcdclient import Client
+
+TAP = t4test.Tap()
+TABLE = Path(t4test.SRC_DIR, "plugins/kubernetes/messages.tbl").read_text()
+KINDS = set(re.findall(r'KIND\("(\w+)", "(.*?)"', TABLE))
+RELEASES = re.findall(r"0\.\d+\.\d+", TABLE.partition("apimachinery")[0])
+
+with t4test.T4() as server:
+    client = Client(server.start().address)
+    for release in (RELEASES[0], RELEASES[len(RELEASES) // 3], RELEASES[-1]):
+        module = json.loads(subprocess.check_output(["go", "mod", "download", "-json", "k8s.io/api@v" + release], cwd="/"))
+        stored = []
+        for path in Path(module["Dir"], "testdata/HEAD").glob("*.pb"):
+            served = json.loads(path.with_suffix(".json").read_text(), object_hook=lambda members: {
+                # Since 1.34, an API server leaves out this null.
+                name: value for name, value in members.items() if (name, value) != ("creationTimestamp", None)})
+            if (served.get("kind"), served.get("apiVersion")) in KINDS:
+                stored.append(kubevalues.Stored(path.name.encode(), path.read_bytes(), served))
+        TAP.ok(len(stored) > 90, "k8s.io/api %s has fixtures of %d stored kinds and versions" % (release, len(stored)))
+        TAP.equal(kubevalues.mismatches(server, client, stored), [], "each decodes to its JSON")
+TAP.done()
