@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""409_counts.t - a page has its list's count without a scan: after a restart, and on an empty disk.
+"""409_counts.t - a page has its list's count without a scan: after a restart, on an empty disk, in a fork.
 
 A metric tells how many keys the counts have visited. On the empty disk, the store withholds a file
 from the middle of the list.
@@ -11,6 +11,7 @@ import os
 import random
 import re
 import sys
+from contextlib import closing
 from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -149,6 +150,30 @@ def on_an_empty_disk(store, content):
                "the filled engine has its own counts")
 
 
+def count_without_files(store, *options):
+    with server(store, *OPTIONS, NEVER, *options) as instance:
+        store.control("hold get sst/")
+        with closing(Client(instance.start().address)) as client:
+            count = client.prefix(b"list/", count_only=True).count
+        store.control()
+        return count
+
+
+def forks_and_restores(store, content):
+    """Each makes a checkpoint of its own, here for a moment between two checkpoints."""
+    with server(store, *OPTIONS, NEVER) as instance, closing(Client(instance.start().address)) as client:
+        there = ["--endpoints=" + instance.address, "--command-timeout=50s"]
+        content.delete(client, range(8, 2 * KEYS, 200))
+        revision, count = content.revision, len(content.keys)
+        content.put(client, range(3 * KEYS, 3 * KEYS + 77))
+        for words in (["branch", "fork", "side"], ["restore", "--in-place", "--to-revision=%d" % revision]):
+            done = command(*words, *there)
+            assert done.returncode == 0, done.stderr
+        TAP.equal(page(client, b"list/")[1], count, "after a restore in place, the count is that of its moment")
+    TAP.equal(count_without_files(store), count, "and an empty disk needs no file for it")
+    TAP.equal(count_without_files(store, "--branch=side"), len(content.keys), "nor does a fork")
+
+
 def stored():
     archive = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "upgrade", "counts4.tar.xz")
     with t4test.T4() as instance:
@@ -166,4 +191,5 @@ with DirStore() as bucket:
     expected = List()
     after_restarts(bucket, expected)
     on_an_empty_disk(bucket, expected)
+    forks_and_restores(bucket, expected)
 TAP.done()

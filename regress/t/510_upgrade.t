@@ -139,6 +139,9 @@ def first_role():
         storetest.until(lambda: storetest.metric(server, "t4_store_index") == 2)
         TAP.equal(formats(server, store), NEW,
                   "without it, the first role raises a directory and its built-in store")
+        command("quota", "set", "prefix", "p/", "--bytes=1000", "--endpoints=" + server.address)
+        storetest.until(lambda: storetest.metric(server, "t4_store_index") >= 3)
+        TAP.equal(formats(server, store), STATE[4], "and the first quota raises both again")
 
 
 def bucket(number, name="bucket"):

@@ -93,7 +93,7 @@ store(struct report *r, const struct node_status *s, const char *rule)
     report_u64(r, "checkpoint_bytes", "checkpoint, bytes", s->checkpoint.bytes);
     report_u64(r, "checkpoints_kept", "checkpoints kept", s->checkpoint.kept);
     report_u64(r, "archived_slots", "slots in archives", s->checkpoint.archived);
-    report_u64(r, "checkpoint_lag_bytes", "checkpoint, lag in bytes",
+    report_u64(r, "checkpoint_lag_bytes", "checkpoint lag, bytes",
                s->checkpoint.pending_bytes);
     snprintf(seconds, sizeof seconds, "%.1f", (double)s->checkpoint.recovery_ms / 1e3);
     report_u64(r, "recovery_milliseconds", NULL, s->checkpoint.recovery_ms);
