@@ -637,12 +637,14 @@ judge_audited(struct inquiry *q, struct service_request *r)
         q->running && (r->op == SERVICE_WATCH || r->op == SERVICE_RANGE_PIECE ||
                        r->op == SERVICE_SNAPSHOT);
     struct buffer checks = {0};
+    struct inquiry unchecked = {
+        .service = q->service, .unchecked = true, .checks = &checks};
     enum etcd_error error;
 
     q->checks = enabled ? &checks : NULL;
     error = judge(q, r);
     if (!enabled)
-        need_for_request(&(struct inquiry){.unchecked = true, .checks = &checks}, r);
+        need_for_request(&unchecked, r);
     if (error == ETCD_OK && !q->running && audit_stops(q->service, r))
         error = ETCD_AUDIT_FAILING;
     if (error != ETCD_OK || (q->arriving && !continues))
