@@ -281,8 +281,10 @@ read_samples(struct pool *pool, const char *path, struct check_options *options,
 {
     struct buffer text = {0};
     t4_status status = text_read_file(path, path, &text, error);
-    json_t *all =
-        status == T4_OK ? json_loadb((const char *)text.data, text.len, 0, NULL) : NULL;
+    /* The header's IDs are unsigned, and may be too large for jansson's integers. */
+    json_t *all = status == T4_OK ? json_loadb((const char *)text.data, text.len,
+                                               JSON_DECODE_INT_AS_REAL, NULL)
+                                  : NULL;
     const json_t *kvs = json_object_get(all, "kvs");
     size_t n = json_array_size(kvs);
     struct t4_row *rows = pool_alloc(pool, (n + 1) * sizeof *rows);
