@@ -14,7 +14,9 @@ def parameters(name, arguments):
     """Callers rely on each parameter's name and position, and on being able to leave it out."""
     positional = arguments.posonlyargs + arguments.args
     required = len(positional) - len(arguments.defaults)
-    yield "%s() requires %d" % (name, required + arguments.kw_defaults.count(None))
+    # A call that gave all the required arguments still works if some have become optional.
+    yield from ("%s() requires %d" % (name, n + arguments.kw_defaults.count(None))
+                for n in range(required, len(positional) + 1))
     yield from ("%s() %d %s" % (name, n, one.arg) for n, one in enumerate(positional) if one.arg != "self")
     yield from ("%s() keyword %s" % (name, one.arg) for one in arguments.kwonlyargs)
     yield from (name + "() " + stars for stars, one in (("*", arguments.vararg), ("**", arguments.kwarg)) if one)

@@ -76,7 +76,8 @@ VALUES = {"N": NUMBERS, "R": NUMBERS, "K": NUMBERS, "ID": NUMBERS, "INDEX": ["2"
 ELSEWHERE = {
     "activity --skip-routine": "643_object_history.t",
     "auth apply --wait": "930_auth_apply.t", "branch promote --json": "../compat/commands.py",
-    "branch merge --decode": "642_decoded_commands.t",
+    "branch diff --decode": "642_decoded_commands.t", "branch merge --decode": "642_decoded_commands.t",
+    "restore --decode": "644_restore_objects.t",
     "cert --days": "560_tls.t", "export --resume": "911_export.t",
     "mirror back --finish": "900_mirror.t", "mirror back --unfence": "900_mirror.t",
     "mirror back --mirror-password-file": "902_mirror_users.t",
