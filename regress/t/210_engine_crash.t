@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# 210_engine_crash.t - power cuts at every point of flush and compaction; see the program.
+# 210_engine_crash.t - power cuts during flush and compaction; see the program.
 #
 # SPDX-License-Identifier: Apache-2.0
 use strict;

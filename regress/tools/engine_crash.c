@@ -1,5 +1,5 @@
 /*
- * engine_crash.c - every crash point of flush and compaction, on the engine's own I/O.
+ * engine_crash.c - power cuts during flush and compaction, on the engine's own I/O.
  *
  *   engine_crash            runs the test, prints TAP
  *   engine_crash work DIR   the workload; runs under LD_PRELOAD=record_io.so
@@ -14,6 +14,9 @@
  * The engine must never claim more than it has (only the last slice carries the flushed
  * index), nor less than a flush that it reported as done. Nothing that a compaction
  * removed may come back.
+ *
+ * `make check-crash` sets T4_CRASH_ROUNDS, and gets every point. Other runs get a sample,
+ * which must find the same faults when syncs are ignored.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -39,12 +42,7 @@
 #define ENTRIES 420
 #define FILES_MAX 16
 #define SECTOR 512
-/* This program has one thread, so a sample of the points is enough for ThreadSanitizer. */
-#ifdef __SANITIZE_THREAD__
-#define STRIDE 13
-#else
-#define STRIDE 1
-#endif
+#define SAMPLE_STRIDE 7
 
 #define REQUIRE(condition)                                                               \
     do {                                                                                 \
@@ -507,6 +505,7 @@ main(int argc, char **argv)
     static const char *const mutant[] = {NULL, "sync", "dsync"};
     /* Keep the images in memory, where the syncs of each reopening cost nothing. */
     char dir[SCRATCH_ROOM], worked[PATH_MAX], image[PATH_MAX], log[PATH_MAX];
+    unsigned stride = getenv("T4_CRASH_ROUNDS") != NULL ? 1 : SAMPLE_STRIDE;
 
     make_plan();
     if (argc == 3 && strcmp(argv[1], "work") == 0)
@@ -528,10 +527,9 @@ main(int argc, char **argv)
             signal(SIGBUS, SIG_DFL);
             signal(SIGSEGV, SIG_DFL);
         }
-        bad = all_points(image, mutant[i] != NULL ? 3 : STRIDE, mutant[i] != NULL,
-                         &points, &images);
+        bad = all_points(image, stride, mutant[i] != NULL, &points, &images);
         if (mutant[i] == NULL)
-            printf("%sok 1 - every crash point of flush and compaction: %u points, %u "
+            printf("%sok 1 - power cuts during flush and compaction: %u points, %u "
                    "images, "
                    "%zu operations\n",
                    bad == 0 ? "" : "not ", points, images, records);
