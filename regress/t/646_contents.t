@@ -85,6 +85,7 @@ def small(server, client):
 def large(server, client):
     """Adds pods until the server takes a sample, which needs fewer with assertions."""
     rng, data = random.Random(1), {}
+    write(client, {b"/registry/namespaces/empty%d" % i: b"x" for i in range(800)})
     while len(data) < 200000 and not groups(server, "--object=pods")["Pod"]["bytes_estimated"]:
         for _ in range(10):
             batch = {b"/registry/pods/n%d/%x" % (int(rng.expovariate(0.5)), rng.getrandbits(64)): b"x" * rng.randrange(99)
@@ -101,6 +102,8 @@ def large(server, client):
            "a large group's size is a close estimate", found["n0"])
     TAP.ok(not found["n0a"]["bytes_estimated"] and found["n0a"]["bytes"] > 100000, "a small group is not missed")
     TAP.equal(counts(server, "--namespace=n0a"), {"Pod": 1}, "nor is a small selection")
+    TAP.equal([keys for name, keys in counts(server, "--by=namespace").items() if name.startswith("empty")], [1] * 800,
+              "each Namespace object counts for its own namespace")
 
 
 def rights(server):

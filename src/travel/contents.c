@@ -141,6 +141,8 @@ label_key(struct mvcc_sample *sample, struct t4_slice key, struct buffer *out)
     if (selection_has(s->selection, key)) {
         write_id(s, key, s->selection != NULL ? BY_KIND | BY_NAMESPACE : s->by | BY_KIND,
                  out);
+        if (!(s->by & BY_KIND)) /* each Namespace object then has a group of its own */
+            write_id(s, key, s->by, out);
     } else {
         buffer_append_u8(out, 0xff);
         buffer_append_slice(out, selection_skip(s->selection, key));
