@@ -18,7 +18,11 @@
 #define SERVICES "services/specs/"
 #define UID_BYTES 64
 #define TEXT_BYTES 1024
-#define STAGES_MAX 8 /* ends a cycle of owners */
+#define STAGES_MAX 8   /* ends a cycle of owners */
+#define NAME_BYTES 253 /* no valid group, kind or name is longer */
+/* A value can list an owner or an address in a few bytes, and each takes us hundreds. */
+#define LISTED_BASE 10000
+#define LISTED_PER_ROW 2
 #define NONE SIZE_MAX
 #define SHOWN(s) (int)(s).len, (s).len > 0 ? (const char *)(s).data : ""
 
@@ -35,14 +39,20 @@ struct object {
 
 enum relation { SELF, NAMESPACE, DEFINITION, OWNER, VOLUME, ADDRESS, RELATIONS };
 
+/* An item of ownerReferences. */
+struct owner {
+    const char *group, *kind, *name, *uid;
+    char text[];
+};
+
 /* A row refers to another object. */
 struct reference {
     enum relation relation;
     size_t row;
-    char *key;        /* of that object; NULL: unknown */
-    json_t *owner;    /* OWNER: the item of ownerReferences */
-    size_t owner_row; /* OWNER: its row, if it comes back too; or NONE */
-    const char *loss; /* OWNER: what has become of it; NULL: nothing */
+    char *key;           /* of that object; NULL: unknown */
+    struct owner *owner; /* OWNER */
+    size_t owner_row;    /* OWNER: its row, if it comes back too; or NONE */
+    const char *loss;    /* OWNER: what has become of it; NULL: nothing */
 };
 
 /* The rows of one cluster. */
@@ -59,6 +69,7 @@ struct review {
     /* These map a UID, or a Service's address or node port, to a row. */
     json_t *uids, *addresses;
     json_t *kinds; /* maps the group of an owner to the definitions of its kinds */
+    size_t listed; /* owners and addresses */
     bool is_unchecked[RELATIONS];
     bool is_out_of_memory;
 };
@@ -203,9 +214,19 @@ put(struct review *r, json_t *map, const char *name, json_t *value)
 
 /* --- what the rows refer to --------------------------------------------------------- */
 
-/* Takes over the key. */
+static bool
+has_room(struct review *r, size_t row, enum relation relation)
+{
+    if (r->listed++ < LISTED_BASE + LISTED_PER_ROW * r->n)
+        return true;
+    warn_unchecked(r, row, relation, T4_E_NOSPACE);
+    return false;
+}
+
+/* Takes over the key and the owner. */
 static void
-refer(struct review *r, enum relation relation, size_t row, char *key, json_t *owner)
+refer(struct review *r, enum relation relation, size_t row, char *key,
+      struct owner *owner)
 {
     if (r->n_references == r->capacity) {
         struct reference *grown =
@@ -214,13 +235,42 @@ refer(struct review *r, enum relation relation, size_t row, char *key, json_t *o
         if (grown == NULL) {
             r->is_out_of_memory = true;
             free(key);
+            free(owner);
             return;
         }
         r->references = grown;
         r->capacity = 2 * r->capacity + 64;
     }
     r->references[r->n_references++] =
-        (struct reference){relation, row, key, json_incref(owner), NONE, NULL};
+        (struct reference){relation, row, key, owner, NONE, NULL};
+}
+
+static void
+refer_to_owner(struct review *r, size_t row, const json_t *item)
+{
+    const char *version = text_at(item, "apiVersion"), *slash = strchr(version, '/');
+    const char *part[] = {version, text_at(item, "kind"), text_at(item, "name"),
+                          text_at(item, "uid")};
+    size_t length[4], bytes = 0;
+    struct owner *o;
+
+    for (size_t i = 0; i < 4; i++) {
+        size_t most = i > 0 ? NAME_BYTES : slash != NULL ? (size_t)(slash - version) : 0;
+
+        length[i] = strnlen(part[i], most < NAME_BYTES ? most : NAME_BYTES);
+        bytes += length[i] + 1;
+    }
+    if ((o = calloc(1, sizeof *o + bytes)) == NULL) {
+        r->is_out_of_memory = true;
+        return;
+    }
+    for (size_t i = 0, at = 0; i < 4; at += length[i++] + 1)
+        part[i] = memcpy(o->text + at, part[i], length[i]);
+    o->group = part[0];
+    o->kind = part[1];
+    o->name = part[2];
+    o->uid = part[3];
+    refer(r, OWNER, row, NULL, o);
 }
 
 typedef void address_fn(struct review *r, const char *address, void *arg);
@@ -264,7 +314,8 @@ each_address(struct review *r, const json_t *service, address_fn *fn, void *arg)
 static void
 note_address(struct review *r, const char *address, void *row)
 {
-    put(r, r->addresses, address, json_integer((json_int_t) * (const size_t *)row));
+    if (has_room(r, *(const size_t *)row, ADDRESS))
+        put(r, r->addresses, address, json_integer((json_int_t) * (const size_t *)row));
 }
 
 /* Notes what an object holds outside Kubernetes, or in other objects. */
@@ -299,8 +350,8 @@ note_value(struct review *r, size_t row, const json_t *value)
     if (o->is_deleting)
         warn(r, row, "its deletion had already begun at that moment, and will continue");
     o->owners = json_array_size(owners);
-    for (size_t i = 0; i < o->owners; i++)
-        refer(r, OWNER, row, NULL, json_array_get(owners, i));
+    for (size_t i = 0; i < o->owners && has_room(r, row, OWNER); i++)
+        refer_to_owner(r, row, json_array_get(owners, i));
     note_resources(r, row, value);
 }
 
@@ -376,21 +427,12 @@ note_rows(struct review *r)
 
 /* --- where owners are stored -------------------------------------------------------- */
 
-static void
-group_of(const json_t *owner, char group[TEXT_BYTES])
-{
-    const char *version = text_at(owner, "apiVersion"), *slash = strchr(version, '/');
-
-    snprintf(group, TEXT_BYTES, "%.*s", slash != NULL ? (int)(slash - version) : 0,
-             version);
-}
-
 static char *
 owner_key(struct review *r, const struct reference *to, const char *directory,
           bool is_namespaced)
 {
     struct t4_slice name_space = r->objects[to->row].key.name_space;
-    const char *name = text_at(to->owner, "name");
+    const char *name = to->owner->name;
 
     return is_namespaced ? make_key(r, "%s/%.*s/%s", directory, SHOWN(name_space), name)
                          : make_key(r, "%s/%s", directory, name);
@@ -435,22 +477,21 @@ locate_owners(struct review *r)
 {
     struct reference *end = r->references + r->n_references;
     t4_status status = T4_OK;
-    char group[TEXT_BYTES];
 
     for (struct reference *to = r->references; to < end; to++) {
-        const json_t *row = json_object_get(r->uids, text_at(to->owner, "uid"));
+        const json_t *row;
         const struct kube_resource *resource;
 
         if (to->relation != OWNER)
             continue;
-        group_of(to->owner, group);
+        row = json_object_get(r->uids, to->owner->uid);
         if (row != NULL)
             to->owner_row = (size_t)json_integer_value(row);
-        else if ((resource = kube_resource_of(
-                      kube_slice(group), kube_slice(text_at(to->owner, "kind")))) != NULL)
+        else if ((resource = kube_resource_of(kube_slice(to->owner->group),
+                                              kube_slice(to->owner->kind))) != NULL)
             to->key = owner_key(r, to, resource->directory, resource->is_namespaced);
         else
-            put(r, r->kinds, group, json_object());
+            put(r, r->kinds, to->owner->group, json_object());
     }
     if (json_object_size(r->kinds) > 0)
         status = scan_directory(r, DEFINITIONS, note_definition, r);
@@ -459,8 +500,7 @@ locate_owners(struct review *r)
 
         if (!is_unlocated(to))
             continue;
-        group_of(to->owner, group);
-        kind = member(r->kinds, group, text_at(to->owner, "kind"));
+        kind = member(r->kinds, to->owner->group, to->owner->kind);
         if (kind != NULL)
             to->key = owner_key(r, to, text_of(json_array_get(kind, 0)),
                                 json_is_true(json_array_get(kind, 1)));
@@ -469,7 +509,7 @@ locate_owners(struct review *r)
         else
             warn(r, to->row,
                  "the kind of its owner %s %s has no CustomResourceDefinition",
-                 text_at(to->owner, "kind"), text_at(to->owner, "name"));
+                 to->owner->kind, to->owner->name);
     }
 }
 
@@ -539,7 +579,7 @@ check_owner(struct review *r, struct reference *to, const json_t *now)
         to->loss = "does not exist";
     else if (is_encrypted(now))
         warn_unchecked(r, to->row, OWNER, T4_E_UNSUPPORTED);
-    else if (!has_text(member(now, "metadata", "uid"), text_at(to->owner, "uid")))
+    else if (!has_text(member(now, "metadata", "uid"), to->owner->uid))
         to->loss = "now has another UID";
     else if (is_deleting(now))
         to->loss = "is being deleted";
@@ -650,8 +690,8 @@ warn_of_owners(const struct review *r)
         const struct object *o = &r->objects[to->row];
 
         if (to->loss != NULL)
-            warn(r, to->row, "its owner %s %s %s%s", text_at(to->owner, "kind"),
-                 text_at(to->owner, "name"), to->loss,
+            warn(r, to->row, "its owner %s %s %s%s", to->owner->kind, to->owner->name,
+                 to->loss,
                  o->lost_owners == o->owners
                      ? ", so the garbage collector will delete it again"
                      : "");
@@ -789,7 +829,7 @@ review_cluster(struct review *r)
     }
     for (size_t i = 0; i < r->n_references; i++) {
         free(r->references[i].key);
-        json_decref(r->references[i].owner);
+        free(r->references[i].owner);
     }
     free(r->references);
     free(r->objects);

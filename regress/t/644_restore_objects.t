@@ -162,6 +162,31 @@ def series(clock, c):
     restore(c, object="secrets", namespace="s")
     TAP.equal([values(c).get(o.key) for o in (a, b)], [newer.value, b.value], "of two objects with one name, the last comes back")
 
+    stuck, revoked, changed, young = (Object("Secret", "s2/" + name) for name in ("stuck", "revoked", "changed", "young"))
+    minutes_ago(-5)
+    create(c, Object("Namespace", "s2"), stuck, revoked, changed)
+    for i in range(3):
+        begin_deleting(c, stuck, labels={"try": str(i)})
+    delete(c, revoked)
+    call(c, "Checkpoint")
+    minutes_ago(-10)
+    changed.value = changed.encode(labels={"password": "new"})
+    c.compact(create(c, changed, young))
+    call(c, "Checkpoint")
+    delete(c, young, stuck, changed)
+    r = restore(c, object="secrets", namespace="s2")
+    TAP.equal((values(c, b"/registry/secrets/s2/", b"/registry/secrets/s20"), warnings(r)), (stored(stuck, changed, young), []),
+              "a slow deletion brings back neither an earlier one nor the old values of other objects")
+    TAP.equal(restore(c, object="secrets", namespace="s2").revision, 0, "repeating that writes nothing")
+    delete(c, stuck)
+    create(c, young := Object("Secret", "s2/younger"))
+    delete(c, young, changed)
+    TAP.equal([change.key for change in restore(c, object="secrets", namespace="s2").changes], [changed.key, young.key],
+              "a series begins after all of its objects were created")
+    c.put(stuck.key, stuck.encode(deletionTimestamp="2026-03-01T14:03:00Z"))
+    delete(c, stuck, changed)
+    warns(restore(c, object="secrets", namespace="s2"), ["stuck: it is left out"], "an object without an intact version is named")
+
 
 def tenants():
     def of(tenant, objects):
@@ -389,6 +414,10 @@ def large(server, c):
     TAP.equal((under(c, b"/registry/configmaps/f/"), c.range(space.key).kvs[0].mod_revision), (1000, r.revision),
               "a namespace may be too large to hold in memory")
     warns(r, [": the objects are too large to check"], "but is then not checked")
+    call(c, "Checkpoint")
+    c.delete(b"/registry/configmaps/f/", b"/registry/configmaps/f0")
+    got = refused(c, object="configmaps", namespace="f")
+    TAP.ok("too large" in got and "--to" in got, "a series of that size needs a moment", got)
 
 
 def family(c, name):
@@ -410,6 +439,25 @@ def triggers(server):
     got = refused(c, namespace="g")
     TAP.ok("frozen" in got and inside(c, "g") == {}, "a trigger that refuses the last step prevents the first", got)
     c.ask("Remove", name="freeze")
+
+
+def vanished(c):
+    moment, objects = revision(c), [Object("Namespace", "v"), Object("Secret", "v/db")]
+    create(c, *objects)
+    restore(c, revision=moment)
+    restore(c, namespace="v")
+    TAP.equal(inside(c, "v"), stored(*objects), "a namespace comes back after a restore of the whole database removed it")
+
+
+def odd_values(c):
+    call(c, "Checkpoint")
+    crowded = Object("Pod", "odd/crowded", *[Object("Deployment", "odd/gone")] * 10100)
+    long_kind = b"/registry/example.com/%s/odd/a" % (b"x" * 15000)
+    moment = write(c, {crowded.key: crowded.value, long_kind: b"x"})
+    write(c, dict.fromkeys((crowded.key, long_kind)))
+    r = restore(c, namespace="odd", revision=moment, dry_run=True, count_only=True)
+    TAP.equal((r.created, [t.kind for t in r.tallies]), (2, [b"Pod"]), "a kind's name cannot inflate the report")
+    TAP.ok(any("owners were not checked" in w.text for w in r.warnings), "the review follows a limited number of owners")
 
 
 def elsewhere(server, c):
@@ -451,6 +499,7 @@ def main():
             t4test.T4([SMALL, authtest.FAST, *PATIENT], late | {"LATE_CLOCK_FILE": clock.name}) as server:
         os.pwrite(clock.fileno(), struct.pack("q", 600), 0)
         c = Client(server.start().address)
+        vanished(c)
         series(clock, c)
         recorded(c)
         namespaces(server, c)
@@ -462,6 +511,7 @@ def main():
         c = Client(server.address)
         moment = reviews(server, c)
         large(server, c)
+        odd_values(c)
         rights(server, moment)
     tenants()
     failover()

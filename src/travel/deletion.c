@@ -11,10 +11,7 @@
 #include "base/memory.h"
 #include "travel/travel_int.h"
 
-#define SERIES_GAP_MS 60000u /* deletions that are closer belong together */
-#define ROUNDS_MAX 8u
 #define SKIPS_MAX 8u
-#define NAME_A_MOMENT "to go back to an earlier state, name its moment with --to"
 
 struct finder {
     const struct travel_context *context;
@@ -35,8 +32,6 @@ travel_is_deleting(const struct formats *formats, const t4_kv *kv)
     return formats_examine(formats, &change, T4_WRITE_DELETING, &write) &&
            write.flags != 0;
 }
-
-/* --- one key ------------------------------------------------------------------------ */
 
 /* The last deletion of a key. */
 struct deletion {
@@ -65,13 +60,10 @@ note_version(void *arg, const t4_difference *change)
     return false;
 }
 
-/* `from` is a revision, or 0 for the present. */
 static t4_status
-find_last(struct finder *f, struct t4_slice key, int64_t from, struct deletion *d,
-          struct error *error)
+find_last(struct finder *f, struct t4_slice key, struct deletion *d, struct error *error)
 {
-    struct past_view_options o = {
-        .database = *f->database, .moment.revision = from, .key = key};
+    struct past_view_options o = {.database = *f->database, .key = key};
     t4_status status;
     t4_moment at;
 
@@ -94,7 +86,7 @@ check_deletion(const struct deletion *d, struct t4_slice label, bool is_namespac
                   "%.*s %s, and the kept history has no deletion of it",
                   SLICE_ARGS(label), d->exists ? "exists" : "does not exist");
         return error_hint(error, d->exists
-                                     ? NAME_A_MOMENT
+                                     ? TRAVEL_NAME_A_MOMENT
                                      : "check its name and namespace; t4 restore list "
                                        "shows how far back the history goes");
     }
@@ -122,7 +114,7 @@ find_for_key(struct finder *f, struct t4_slice key, int64_t *began, struct error
     struct buffer label = {0};
     struct deletion d;
     struct t4_name name;
-    t4_status status = find_last(f, key, 0, &d, error);
+    t4_status status = find_last(f, key, &d, error);
     bool is_namespace = travel_append_label(&label, f->formats, key, &name) &&
                         (name.flags & T4_NAME_IS_NAMESPACE);
 
@@ -195,173 +187,10 @@ find_for_namespace(struct finder *f, int64_t *began, struct error *error)
     return status;
 }
 
-/* --- many keys ---------------------------------------------------------------------- */
-
-/* Deletions without a long pause between them, such as those of one command. */
-struct series {
-    int64_t revision; /* of the first one; 0: there are none */
-    uint64_t first_ms, last_ms;
-};
-
-struct series_scan {
-    struct past_scan scan;
-    const struct finder *finder;
-    struct series found;
-    int64_t newest; /* the last write of a deletion */
-    struct buffer newest_key;
-
-    /* Of the current interval of the log. */
-    struct series last;
-    uint64_t start_ms;
-};
-
-static bool
-deletes(const struct finder *f, const struct mutation *m)
-{
-    return m->space == SPACE_KEYS && selection_has(f->request->selection, m->key) &&
-           ((m->flags & MUTATION_TOMBSTONE) ||
-            travel_is_deleting(f->formats, &(t4_kv){.key = m->key, .value = m->value}));
-}
-
-static bool
-note_entry(struct past_scan *scan, const struct entry *e, struct byte_reader *r)
-{
-    struct series_scan *s = container_of(scan, struct series_scan, scan);
-    struct mutation m;
-
-    if (s->start_ms == 0)
-        s->start_ms = e->time_ms;
-    for (uint32_t i = 0; i < e->mutations && entry_next(r, &m); i++) {
-        if (!deletes(s->finder, &m))
-            continue;
-        if (s->last.revision == 0 || e->time_ms > s->last.last_ms + SERIES_GAP_MS)
-            s->last = (struct series){.revision = e->revision, .first_ms = e->time_ms};
-        s->last.last_ms = e->time_ms;
-        if (e->revision > s->newest) {
-            s->newest = e->revision;
-            buffer_clear(&s->newest_key);
-            buffer_append_slice(&s->newest_key, m.key);
-        }
-        break;
-    }
-    return true;
-}
-
-/* Intervals come newest first.  False: no earlier one can continue the series. */
-static bool
-end_interval(struct past_scan *scan)
-{
-    struct series_scan *s = container_of(scan, struct series_scan, scan);
-    uint64_t start_ms = s->start_ms;
-
-    if (s->last.revision > 0 && s->found.first_ms <= s->last.last_ms + SERIES_GAP_MS)
-        s->found = s->last;
-    else if (s->last.revision > 0)
-        return false;
-    s->last = (struct series){0};
-    s->start_ms = 0;
-    return start_ms == 0 || s->found.first_ms <= start_ms + SERIES_GAP_MS;
-}
-
-struct unfinished {
-    const struct formats *formats;
-    struct buffer key;
-};
-
-static bool
-note_unfinished(void *arg, const t4_difference *d)
-{
-    struct unfinished *u = arg;
-
-    if (d->after != NULL && travel_is_deleting(u->formats, d->after))
-        buffer_append_slice(&u->key, d->key);
-    return u->key.len == 0;
-}
-
-/*
- * An object may wait long for its end.  Sets *earlier to the start of one deletion that was
- * under way at the revision and has gone on since, or to 0.
- */
-static t4_status
-find_unfinished(struct finder *f, int64_t revision, int64_t *earlier, struct error *error)
-{
-    struct unfinished u = {.formats = f->formats};
-    struct travel_comparison what = {
-        travel_view_options(f->request, (t4_moment){0}),
-        travel_view_options(f->request, (t4_moment){.revision = revision}),
-        note_unfinished, &u, false};
-    struct deletion d = {0};
-    t4_status status;
-
-    what.before.database = what.after.database = *f->database;
-    status = travel_compare(f->context, &what, f->report, error);
-    if (status == T4_OK && u.key.len > 0)
-        status = find_last(f, buffer_slice(&u.key), revision, &d, error);
-    *earlier = d.has_version ? d.began : 0;
-    buffer_free(&u.key);
-    return status;
-}
-
-/* Finds the last series between two revisions, each of which may be 0. */
-static t4_status
-scan_series(struct finder *f, int64_t after, int64_t until, struct series_scan *s,
-            struct error *error)
-{
-    buffer_free(&s->newest_key);
-    *s = (struct series_scan){.scan = {.after.revision = after,
-                                       .until.revision = until,
-                                       .entry = note_entry,
-                                       .interval_done = end_interval},
-                              .finder = f};
-    return past_scan(&f->past, f->database, &s->scan, error);
-}
-
-static t4_status
-refuse_no_series(const struct series_scan *s, struct error *error)
-{
-    if (s->scan.cut.revision > 0)
-        error_set(error, T4_E_NOTFOUND,
-                  "none of these objects was deleted after revision %" PRId64
-                  ", and the log before it is too long to search",
-                  s->scan.cut.revision);
-    else
-        error_set(error, T4_E_NOTFOUND,
-                  "the kept history has no deletion of these objects");
-    return error_hint(error, NAME_A_MOMENT);
-}
-
-static t4_status
-find_for_series(struct finder *f, int64_t *began, struct error *error)
-{
-    struct series_scan s = {0};
-    struct deletion newest = {0};
-    t4_status status = scan_series(f, 0, 0, &s, error);
-    int64_t until = 0;
-
-    if (status == T4_OK && s.found.revision == 0)
-        status = refuse_no_series(&s, error);
-    /* The object that was deleted last must exist at the moment, so a series begins later. */
-    if (status == T4_OK)
-        status = find_last(f, buffer_slice(&s.newest_key), s.newest, &newest, error);
-    if (status == T4_OK && newest.created >= s.found.revision)
-        status = scan_series(f, newest.created, 0, &s, error);
-    for (unsigned round = 0; status == T4_OK && round < ROUNDS_MAX; round++) {
-        *began = s.found.revision > 0 ? s.found.revision
-                 : until > 0          ? until
-                                      : newest.began;
-        status = find_unfinished(f, *began - 1, &until, error);
-        if (status != T4_OK || until <= newest.created)
-            break;
-        status = scan_series(f, newest.created, until, &s, error);
-    }
-    buffer_free(&s.newest_key);
-    return status;
-}
-
 t4_status
 travel_find_deletion(const struct travel_context *c, struct travel_request *q,
-                     const struct past_database *d, t4_report *report,
-                     struct error *error)
+                     const struct past_database *d, struct travel_series *series,
+                     t4_report *report, struct error *error)
 {
     struct finder f = {c, q, c->node_options->formats, d, report, travel_past(c)};
     t4_status status = T4_DONE;
@@ -373,7 +202,7 @@ travel_find_deletion(const struct travel_context *c, struct travel_request *q,
     else if (find_only_key(q->selection, &key))
         status = find_for_key(&f, buffer_slice(&key), &began, error);
     if (status == T4_DONE)
-        status = find_for_series(&f, &began, error);
+        status = travel_find_series(c, q, d, series, &began, report, error);
     buffer_free(&key);
     q->at = (t4_moment){.revision = began - 1};
     return status;

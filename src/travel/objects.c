@@ -36,6 +36,7 @@ struct restoration {
     t4_report *report;
     struct past_database database;
     bool undeletes; /* the request has no moment, so live objects stay as they are */
+    struct travel_series series; /* if it has values, they replace those of the moment */
 
     struct owned *keys, *values;
     void *keys_root, *values_root; /* values_root NULL: they were too large to keep */
@@ -51,6 +52,13 @@ objects(const struct restoration *r, size_t *n)
 {
     *n = r->objects.len / sizeof(struct object);
     return (struct object *)(void *)r->objects.data;
+}
+
+static const t4_kv *
+series_values(const struct restoration *r, size_t *n)
+{
+    *n = r->series.values.len / sizeof(t4_kv);
+    return (const t4_kv *)(const void *)r->series.values.data;
 }
 
 /* --- what to write ------------------------------------------------------------------ */
@@ -113,6 +121,8 @@ note_object(void *arg, const t4_difference *d)
     uint64_t most = max_held(r->context);
     t4_kv wanted = d->after != NULL ? *d->after : (t4_kv){0};
     struct object o = {.bytes = plan_bytes(d)};
+    bool is_kept = r->series.values.len > 0;
+    size_t value_bytes = is_kept ? 0 : wanted.value.len;
     struct t4_name name;
     struct t4_row row;
 
@@ -125,13 +135,14 @@ note_object(void *arg, const t4_difference *d)
         o.place = d->before != NULL && d->after != NULL ? -1 : 1;
     buffer_append(&r->objects, &o, sizeof o);
     r->key_bytes += d->key.len + 2 * sizeof o;
-    if (r->key_bytes + r->value_bytes + wanted.value.len > most)
+    if (r->key_bytes + r->value_bytes + value_bytes > most)
         drop_values(r);
     if (r->values_root != NULL) {
-        wanted.value = owned_copy(r->values, wanted.value);
+        if (!is_kept)
+            wanted.value = owned_copy(r->values, wanted.value);
         row = travel_row(&wanted);
         buffer_append(&r->rows, &row, sizeof row);
-        r->value_bytes += wanted.value.len + 2 * sizeof row;
+        r->value_bytes += value_bytes + 2 * sizeof row;
     }
     hold(r);
     return r->key_bytes <= most;
@@ -155,6 +166,41 @@ refuse_recreated(const struct restoration *r, struct error *error)
 }
 
 static t4_status
+compare_series(struct restoration *r, struct error *error)
+{
+    struct past_view_options o = travel_view_options(&r->request, r->request.at);
+    struct past past = travel_past(r->context);
+    struct past_view *view;
+    size_t n;
+    const t4_kv *wanted = series_values(r, &n);
+    t4_status status;
+    t4_kv now;
+
+    o.database = r->database;
+    o.is_for_lookups = true;
+    if ((status = past_open(&past, &o, &view, error)) != T4_OK)
+        return status;
+    r->report->at = past_moment(view);
+    past_close(view);
+    o.moment = (struct history_moment){0};
+    if ((status = past_open(&past, &o, &view, error)) != T4_OK)
+        return status;
+    r->report->before = past_moment(view);
+    r->key_bytes = r->series.bytes;
+    for (size_t i = 0; i < n && status == T4_OK; i++) {
+        status = past_get(view, wanted[i].key, &now, error);
+        if (status == T4_OK && !past_same(&now, &wanted[i]) &&
+            !note_object(r, &(t4_difference){.key = wanted[i].key,
+                                             .before = past_existing(&now),
+                                             .after = &wanted[i]}))
+            break;
+    }
+    r->report->bytes_read += (int64_t)past.bytes_read;
+    past_close(view);
+    return status;
+}
+
+static t4_status
 list_objects(struct restoration *r, struct error *error)
 {
     const struct travel_context *c = r->context;
@@ -165,7 +211,8 @@ list_objects(struct restoration *r, struct error *error)
     t4_status status;
 
     what.before.database = what.after.database = r->database;
-    status = travel_compare(c, &what, r->report, error);
+    status = r->series.values.len > 0 ? compare_series(r, error)
+                                      : travel_compare(c, &what, r->report, error);
     if (status != T4_OK)
         return status;
     if (q->at.time_ms > 0) /* all steps must find the same moment */
@@ -243,6 +290,20 @@ end_of_step(const struct restoration *r, size_t first, bool dry_run)
 /* --- writing ------------------------------------------------------------------------ */
 
 static t4_status
+restore_from_series(struct restoration *r, struct plan *p, struct error *error)
+{
+    const struct t4_slice *key = plan_named_keys(p);
+    size_t n, k = 0;
+    const t4_kv *wanted = series_values(r, &n);
+
+    for (size_t i = 0; i < n && k < p->request->n_keys; i++)
+        if (slice_equal(wanted[i].key, key[k]))
+            plan_add(p, &(t4_difference){.key = key[k++], .after = &wanted[i]});
+    ASSERT(k == p->request->n_keys);
+    return plan_apply(p, p->request->branch, &r->database, error);
+}
+
+static t4_status
 write_step(struct restoration *r, struct travel_request q, size_t first, size_t end,
            struct plan_step *step, t4_report *report, struct error *error)
 {
@@ -260,7 +321,8 @@ write_step(struct restoration *r, struct travel_request q, size_t first, size_t 
     step->earlier_bytes = step->listed_bytes;
     plan_init(&plan, r->context, &q, report);
     plan.step = step;
-    status = travel_restore_plan(&plan, &r->database, error);
+    status = r->series.values.len > 0 ? restore_from_series(r, &plan, error)
+                                      : travel_restore_plan(&plan, &r->database, error);
     plan_free(&plan);
     mem_free(keys);
     return status;
@@ -419,8 +481,10 @@ travel_restore_objects(const struct travel_context *c, const struct travel_reque
 
     r.keys_root = owned_new(0, &r.keys);
     r.values_root = owned_new(0, &r.values);
+    r.series = (struct travel_series){.memory = r.keys, .max_bytes = max_held(c)};
     if (status == T4_OK && r.undeletes)
-        status = travel_find_deletion(c, &r.request, &r.database, report, error);
+        status =
+            travel_find_deletion(c, &r.request, &r.database, &r.series, report, error);
     if (status == T4_OK)
         status = list_objects(&r, error);
     if (status == T4_OK && r.objects.len > 0) {
@@ -435,6 +499,7 @@ travel_restore_objects(const struct travel_context *c, const struct travel_reque
     r.key_bytes = 0;
     drop_values(&r);
     buffer_free(&r.objects);
+    buffer_free(&r.series.values);
     owned_free(r.keys_root);
     travel_close(&r.database);
     return status;

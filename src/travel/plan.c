@@ -23,6 +23,8 @@
 #define KEY_OVERHEAD 128u /* also bounds the number of keys */
 #define PROBE_ROUNDS_MAX 8u
 #define TALLIES_MAX 1000u
+#define TALLY_BYTES                                                                      \
+    400u /* of a kind and its group, so that the report fits in a message */
 
 struct item {
     t4_kv wanted, base;
@@ -310,7 +312,7 @@ find_tally(struct plan *p, const t4_kv *kv)
         formats_name(p->context->node_options->formats, kv->key, kv->value, &name);
     t4_tally *t;
 
-    if (format == NULL)
+    if (format == NULL || name.kind.len + name.group.len > TALLY_BYTES)
         return NULL;
     for (size_t i = r->n_tallies; i-- > 0;) {
         t = (t4_tally *)(uintptr_t)r->tallies[i];

@@ -66,9 +66,27 @@ t4_status travel_restore_plan(struct plan *p, const struct past_database *d,
 /* objects.c */
 travel_fn travel_restore_objects;
 
-/* deletion.c.  Sets q->at to the moment before the selected objects' deletion began. */
+#define TRAVEL_NAME_A_MOMENT "to go back to an earlier state, name its moment with --to"
+
+/* series.c.  The objects that were deleted last, each as it was before its deletion began. */
+struct travel_series {
+    struct owned *memory; /* the caller sets this and max_bytes */
+    uint64_t max_bytes, bytes;
+    struct buffer values; /* an array of t4_kv, in the order of the keys */
+};
+/* *began is the first write of the earliest of those deletions. */
+t4_status travel_find_series(const struct travel_context *c,
+                             const struct travel_request *q,
+                             const struct past_database *d, struct travel_series *series,
+                             int64_t *began, t4_report *report, struct error *error);
+
+/*
+ * deletion.c.  Sets q->at to the moment before the selected objects' deletion began.  It fills
+ * `series` unless the request names one object or a namespace.
+ */
 t4_status travel_find_deletion(const struct travel_context *c, struct travel_request *q,
-                               const struct past_database *d, t4_report *report,
+                               const struct past_database *d,
+                               struct travel_series *series, t4_report *report,
                                struct error *error);
 bool travel_is_deleting(const struct formats *formats, const t4_kv *kv);
 
