@@ -85,6 +85,44 @@ def one_stop():
         client.close()
 
 
+def writes_of_locks():
+    """These calls are served as streams, but "server stopped" would claim that they changed nothing."""
+    import etcdclient as tools
+    api = tools.api
+    unknown = ("UNAVAILABLE", "t4: the server stopped before the outcome of the request was known")
+    for grace in ("10m", "0"):
+        with t4test.T4(["--shutdown-grace", grace], {"T4_TEST_HOLD_SYNC": "1"}).start() as server:
+            client = tools.Client(server.address)
+            watch = client.watch_stream()
+            watch.created(b"a")
+            key = client.call("Lock/Lock", api.LockRequest(name=b"l")).key
+            stays, goes = (client.call("Election/Campaign", api.CampaignRequest(name=name)).leader
+                           for name in (b"a", b"b"))
+            server.process.send_signal(signal.SIGUSR1)
+            wait_for_line(server, "sync is held")
+
+            def evaluated():
+                return sum(storetest.metric(server, 't4_requests_total{op="%s"}' % op)
+                           for op in ("txn", "delete_range"))
+
+            before = evaluated()
+            calls = [client.begin("Lock/Unlock", api.UnlockRequest(key=key)),
+                     client.begin("Election/Proclaim", api.ProclaimRequest(leader=stays, value=b"v")),
+                     client.begin("Election/Resign", api.ResignRequest(leader=goes))]
+            TAP.ok(storetest.until(lambda: evaluated() == before + 3), "three writes wait for the disk")
+            server.process.send_signal(signal.SIGTERM)
+            if grace == "0":
+                TAP.equal([status_of(call.result) for call in calls], [unknown] * 3,
+                          "after the grace period, the outcome of Unlock, Proclaim and Resign is unknown")
+                TAP.equal(server.wait(), 0, "and the server exits cleanly")
+            else:
+                storetest.until(lambda: status_of(lambda: client.range(b"a"))[0] != "OK")
+                TAP.ok(watch.created(b"b").created and not any(call.done() for call in calls),
+                       "a stop waits for Unlock, Proclaim and Resign")
+                server.stop()  # the second signal ends the wait
+            client.close()
+
+
 def go_clients():
     program = os.path.join(t4test.ETCD_DIR, "restart")
     if not os.path.exists(program):
@@ -113,6 +151,7 @@ def main():
     if t4test.subject() is None:
         TAP.skip_all("the server was not built")
     one_stop()
+    writes_of_locks()
     go_clients()
     TAP.done()
 

@@ -1064,6 +1064,54 @@ a_leader_is_told(void **state)
     t4_close(db);
 }
 
+struct proclaimer {
+    t4_db *db;
+    t4_kv *own;
+    _Atomic int acknowledged;
+    t4_status status;
+};
+
+static void *
+proclaim_main(void *arg)
+{
+    struct proclaimer *p = arg;
+
+    while ((p->status = t4_proclaim(p->db, p->own, t4_text("x"), NULL)) == T4_OK)
+        p->acknowledged++;
+    return NULL;
+}
+
+static void
+a_proclamation_that_a_close_refuses_is_not_applied(void **state)
+{
+    (void)state;
+    for (int round = 0; round < 5; round++) {
+        const char *folder = fresh_folder();
+        struct proclaimer p = {.db = open_with(folder, NULL)};
+        t4_snapshot *holds; /* keeps p.db valid after the close */
+        pthread_t thread;
+        t4_kv *seen;
+
+        assert_int_equal(
+            t4_campaign(p.db, t4_text("shard"), t4_text("x"), 0, -1, &p.own, NULL),
+            T4_OK);
+        assert_int_equal(t4_snapshot_open(p.db, 0, &holds, NULL), T4_OK);
+        pthread_create(&thread, NULL, proclaim_main, &p);
+        while (p.acknowledged == 0)
+            usleep(1000);
+        t4_close(p.db);
+        pthread_join(thread, NULL);
+        t4_snapshot_close(holds);
+        assert_int_equal(p.status, T4_E_CLOSED);
+        p.db = open_with(folder, NULL);
+        assert_int_equal(t4_leader(p.db, t4_text("shard"), &seen, NULL), T4_OK);
+        assert_int_equal(seen->version, 1 + p.acknowledged);
+        t4_free(seen);
+        t4_free(p.own);
+        t4_close(p.db);
+    }
+}
+
 /* t4_close() ends the wait, and the waiter's key is gone at the next open. */
 static void
 a_close_ends_waits_for_locks(void **state)
@@ -1095,6 +1143,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_lock_has_one_owner),
         cmocka_unit_test(a_leader_is_told),
+        cmocka_unit_test(a_proclamation_that_a_close_refuses_is_not_applied),
         cmocka_unit_test(a_close_ends_waits_for_locks),
         cmocka_unit_test(keys_are_put_read_and_deleted),
         cmocka_unit_test(prefixes_have_ends),

@@ -19,6 +19,7 @@
 
 struct lib_contest {
     struct contest *contest;
+    bool is_write; /* [const] a close leaves it to the node, which knows its outcome */
     struct mutex lock;
     struct condition changed;
     uint32_t references;              /* [lock] held by pending steps */
@@ -172,7 +173,7 @@ next_to_end(t4_db *db)
     mutex_lock(&db->lock);
     for (struct lib_contest *c = db->contests; c != NULL && found == NULL; c = c->next) {
         mutex_lock(&c->lock);
-        if (!c->ended) {
+        if (!c->ended && !c->is_write) {
             c->references++;
             found = c;
         }
@@ -240,7 +241,9 @@ static t4_status
 take_part(t4_db *db, const struct contest_request *q, int timeout_ms, t4_kv **own,
           t4_result **found, t4_error *error)
 {
-    struct lib_contest c = {.contest = NULL};
+    struct lib_contest c = {.is_write = q->op == CONTEST_UNLOCK ||
+                                        q->op == CONTEST_PROCLAIM ||
+                                        q->op == CONTEST_RESIGN};
     t4_status st;
 
     c.contest = service_contest_new(db->service, &client, &c);

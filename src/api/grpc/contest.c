@@ -184,18 +184,22 @@ observe_message(struct stream *s, const ProtobufCMessage *message)
         s, &(struct contest_request){.op = CONTEST_OBSERVE, .name = bytes_of(m->name)});
 }
 
-#define CONTEST_KIND(grpc_type_, message_)                                               \
+#define CONTEST_KIND(grpc_type_, message_, is_write_)                                    \
     {                                                                                    \
         .grpc_type = grpc_type_, .size = sizeof(struct contest_call),                    \
-        .start = contest_start, .message = message_, .half_closed = stream_no_request,   \
-        .sent = contest_sent, .end = contest_end, .release = contest_release             \
+        .is_write = is_write_, .start = contest_start, .message = message_,              \
+        .half_closed = stream_no_request, .sent = contest_sent, .end = contest_end,      \
+        .release = contest_release                                                       \
     }
+#define WRITE_KIND(message_) CONTEST_KIND("unary", message_, true)
+/* These write nothing, or delete their key if they are cut off. */
+#define UNARY_KIND(message_) CONTEST_KIND("unary", message_, false)
 
-const struct stream_kind lock_lock_kind = CONTEST_KIND("unary", lock_message);
-const struct stream_kind lock_unlock_kind = CONTEST_KIND("unary", unlock_message);
-const struct stream_kind election_campaign_kind = CONTEST_KIND("unary", campaign_message);
-const struct stream_kind election_proclaim_kind = CONTEST_KIND("unary", proclaim_message);
-const struct stream_kind election_leader_kind = CONTEST_KIND("unary", leader_message);
-const struct stream_kind election_resign_kind = CONTEST_KIND("unary", resign_message);
+const struct stream_kind lock_lock_kind = UNARY_KIND(lock_message);
+const struct stream_kind lock_unlock_kind = WRITE_KIND(unlock_message);
+const struct stream_kind election_campaign_kind = UNARY_KIND(campaign_message);
+const struct stream_kind election_proclaim_kind = WRITE_KIND(proclaim_message);
+const struct stream_kind election_leader_kind = UNARY_KIND(leader_message);
+const struct stream_kind election_resign_kind = WRITE_KIND(resign_message);
 const struct stream_kind election_observe_kind =
-    CONTEST_KIND("server_stream", observe_message);
+    CONTEST_KIND("server_stream", observe_message, false);

@@ -190,9 +190,10 @@ struct grpc_api {
     void *registered[METHODS_MAX]; /* the core's handles, in the order of the table */
 
     struct mutex lock;
-    struct condition changed; /* shut, drained, idle or n_streams */
+    struct condition changed; /* shut, drained, idle, n_streams or n_writes */
     struct stream *streams;   /* [lock] accepted and not yet released */
     uint32_t n_streams;       /* [lock] */
+    uint32_t n_writes;        /* [lock] those that shutdown treats as calls */
     uint32_t n_late;          /* [lock] streams that arrived during shutdown */
     struct call *late;        /* [lock] such calls, held until connections close */
     _Atomic bool stopping;    /* [written with lock] start nothing new */
@@ -532,6 +533,8 @@ struct stream {
 struct stream_kind {
     const char *grpc_type; /* what the metrics call it; NULL: bidi_stream */
     size_t size;           /* of the struct that begins with struct stream */
+    /* A single write, which ends by itself. Cutting it off leaves its outcome unknown. */
+    bool is_write;
     /* Called first, when the stream opens. [poller] */
     void (*start)(struct stream *s);
     /* Handles a message. Returns false to pause until stream_receive(). [poller] */

@@ -170,6 +170,7 @@ api_add_stream(struct grpc_api *api, struct stream *s)
     mutex_lock(&api->lock);
     s->late = api->stopping;
     api->n_late += s->late;
+    api->n_writes += !s->late && s->method->kind->is_write;
     if (s->late)
         error = ETCD_STOPPED;
     s->previous = NULL;
@@ -195,8 +196,9 @@ api_remove_stream(struct grpc_api *api, struct stream *s)
     grpc_metadata_array_destroy(&s->metadata);
     mutex_destroy(&s->lock);
     api->n_late -= s->late;
+    api->n_writes -= !s->late && s->method->kind->is_write;
     mem_free(s);
-    if (--api->n_streams == api->n_late)
+    if (--api->n_streams == api->n_late || (api->stopping && api->n_writes == 0))
         condition_broadcast(&api->changed);
     mutex_unlock(&api->lock);
 }
@@ -241,7 +243,8 @@ end_streams(struct grpc_api *api)
     struct stream **found = find_streams(api, NULL, &n);
 
     for (uint32_t i = 0; i < n; i++) {
-        stream_fail(found[i], ETCD_STOPPED);
+        stream_fail(found[i], found[i]->method->kind->is_write ? ETCD_UNKNOWN_OUTCOME
+                                                               : ETCD_STOPPED);
         stream_unref(found[i]);
     }
     mem_free(found);
@@ -254,7 +257,8 @@ grpc_api_leaderless(struct grpc_api *api)
     struct stream **found = find_streams(api, NULL, &n);
 
     for (uint32_t i = 0; i < n; i++) {
-        if (requires_leader(&found[i]->metadata))
+        /* Only the router knows whether a write has reached a leader. */
+        if (!found[i]->method->kind->is_write && requires_leader(&found[i]->metadata))
             stream_fail(found[i], ETCD_NO_LEADER);
         stream_unref(found[i]);
     }
@@ -379,7 +383,7 @@ calls_answered(const struct grpc_api *api)
     for (uint32_t i = 0; i < api->n_queues; i++)
         if (atomic_load(&api->queues[i].n_serving) > 0)
             return false;
-    return true;
+    return api->n_writes == 0;
 }
 
 static bool
