@@ -80,7 +80,7 @@ struct service_mark {
     uint64_t term, served_ns;
 };
 
-void service_saw(const struct server *s, uint64_t term, bool has_written);
+void service_saw(const struct call *c, uint64_t term, bool has_written);
 struct service_mark service_mark(void);
 /* For how long has the newest leader worked since then, at least? */
 uint64_t service_since(struct service_mark mark);

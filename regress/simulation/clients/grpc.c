@@ -371,6 +371,7 @@ grpc_begin(struct call *c, const char *method, const void *request)
              c->server->machine->name);
     c->is_stream = strcmp(method, "Watch/Watch") == 0;
     c->began = sim_now();
+    c->process = c->server->process;
     if (c->patience_ns == 0)
         c->patience_ns = PATIENCE;
     pack(c, request);

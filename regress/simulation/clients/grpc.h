@@ -43,6 +43,7 @@ struct call {
 
     char name[56]; /* for messages */
     uint64_t began;
+    const struct sim_process *process; /* the server's, at that time */
     int64_t floor; /* the newest revision that any client had seen by then */
     bool is_over;
     enum code code;

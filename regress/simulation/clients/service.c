@@ -61,11 +61,12 @@ worth_of(uint64_t from, uint64_t to)
 }
 
 void
-service_saw(const struct server *s, uint64_t term, bool has_written)
+service_saw(const struct call *c, uint64_t term, bool has_written)
 {
     if (has_written) {
-        written[s->machine->index].at = written_at = sim_now();
-        written[s->machine->index].process = s->process;
+        written[c->server->machine->index].at = written_at = sim_now();
+        /* A response may arrive after its server has restarted. */
+        written[c->server->machine->index].process = c->process;
     }
     if (term > served.now.term) {
         served.now.term = term;
