@@ -25,8 +25,9 @@
 struct life {
     struct server *server;
     struct sim_process *process;
-    bool
-        is_first; /* its directory does not know the store yet, so it cannot start without */
+    /* Its directory does not know the store yet, so it cannot start without. */
+    bool is_first;
+    bool has_reserve; /* at its start */
 };
 
 /* --- commands ------------------------------------------------------------------------ */
@@ -109,6 +110,8 @@ had_to_stop(const struct life *life)
 
     return s->is_damaged ||
            (s->twin != NULL && strstr(why, s->twin->machine->ip) != NULL) ||
+           (!life->has_reserve && strstr(log, " INFO ready ") == NULL &&
+            strstr(why, "store-memory.new: No space left") != NULL) ||
            (is_new && !store_is_well(s->machine) && strstr(why, "object store") != NULL);
 }
 
@@ -168,6 +171,7 @@ server_start(struct server *s)
         !disk_get_file(s->machine->disk,
                        world.is_cluster ? DATA_DIR "/servers" : DATA_DIR "/store-memory",
                        NULL);
+    life->has_reserve = disk_get_file(s->machine->disk, DATA_DIR "/wal/reserve", NULL);
     sim_start("supervisor", supervise, life);
     sim_wake_all(&s->restarted);
 }

@@ -133,6 +133,8 @@ store_memory_write(struct leadership *l, struct error *error)
         wal_give_up_reserve(l->wal);
         status = env_replace_file(env, l->data_dir, NAME, memory_text, &l->memory, error);
     }
+    if (status == T4_E_NOSPACE)
+        error_hint(error, "free some space on that disk, and start the server again");
     if (status == T4_OK) {
         l->stored = l->memory;
         atomic_store(&l->remembered, l->memory.place.last_index);
