@@ -95,6 +95,20 @@ read_compaction(struct reader *r, struct t4_slice value)
     return tree_new(r, json_pack("{sssI}", "kind", "Compaction", "revision", revision));
 }
 
+/*
+ * Outside the prefixes, JSON and CBOR may be anybody's.  But a Secret must stay masked for
+ * a user who has not set the prefix.
+ */
+static bool
+is_api_object(const struct kube_key *key, struct t4_slice value)
+{
+    if (kube_begins(value, PROTOBUF_MAGIC))
+        return true;
+    return (kube_begins(value, kube_slice("{")) ||
+            kube_begins(value, kube_slice(CBOR_MAGIC))) &&
+           (key->prefix.len > 0 || kube_is(kube_kind_of(value), "Secret"));
+}
+
 t4_status
 kube_decode(const struct kubernetes *k, struct t4_slice key, struct t4_slice value,
             uint32_t flags, json_t **out, const char **why)
@@ -107,9 +121,7 @@ kube_decode(const struct kubernetes *k, struct t4_slice key, struct t4_slice val
     *out = NULL;
     if (kube_is_encrypted(value))
         *out = read_encrypted(&r, is_object ? &parts : NULL, value);
-    else if (kube_begins(value, PROTOBUF_MAGIC) ||
-             (parts.prefix.len > 0 && (kube_begins(value, kube_slice("{")) ||
-                                       kube_begins(value, kube_slice(CBOR_MAGIC)))))
+    else if (is_api_object(&parts, value))
         *out = read_any(&r, value, AT_TOP);
     else if (kube_is(key, KUBE_COMPACTION_KEY) && consists_of(value, '0', '9') &&
              value.len <= 18)

@@ -122,6 +122,9 @@ struct t4_slice kube_kind_of(struct t4_slice value);
 
 #define KUBE_MASK "(hidden)"
 
+/* The annotations in which tools keep a copy of the object.  NULL ends the list. */
+extern const char *const kube_copies[];
+
 /* A Secret, or a list of them, in any version of the core group. */
 bool kube_is_secret_kind(struct t4_slice api_version, struct t4_slice kind);
 /*

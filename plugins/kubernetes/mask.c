@@ -220,9 +220,9 @@ mask_variable(struct masking *m, const json_t *variable)
 
 static void mask_value(struct masking *, json_t *, bool is_secret);
 
-/* kubectl's copy of an object stays as it is, unless it may hold a credential. */
+/* A tool's copy of an object stays as it is, unless it may hold a credential. */
 static void
-mask_last_applied(struct masking *m, json_t *annotation, bool is_secret)
+mask_copy(struct masking *m, json_t *annotation, bool is_secret)
 {
     struct masking inner = {.is_in_annotation = true};
     struct reader r = {0};
@@ -264,7 +264,8 @@ mask_object(struct masking *m, json_t *object, bool is_secret)
 
     /* A reference to a Secret has the same kind, but no metadata. */
     is_secret |= metadata != NULL && kube_is_secret_kind(kube_string(version), kind);
-    mask_last_applied(m, json_object_get(annotations, KUBE_LAST_APPLIED), is_secret);
+    for (const char *const *name = kube_copies; *name != NULL; name++)
+        mask_copy(m, json_object_get(annotations, *name), is_secret);
     if (is_secret) {
         mask_secret(m, object);
         return;

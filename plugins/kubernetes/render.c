@@ -8,15 +8,9 @@
 
 #include "tree.h"
 
-/* These repeat the object, or the fact that it was written. */
-static const char *const noisy_annotations[] = {
-    KUBE_LAST_APPLIED,
-    "banzaicloud.com/last-applied",
-    "endpoints.kubernetes.io/last-change-trigger-time",
-    "kapp.k14s.io/original",
-    "kapp.k14s.io/original-diff-md5",
-    "objectset.rio.cattle.io/applied",
-};
+const char *const kube_copies[] = {KUBE_LAST_APPLIED, "banzaicloud.com/last-applied",
+                                   "kapp.k14s.io/original",
+                                   "objectset.rio.cattle.io/applied", NULL};
 
 void
 kube_remove_noise(json_t *object)
@@ -30,8 +24,10 @@ kube_remove_noise(json_t *object)
     json_object_del(metadata, "resourceVersion");
     json_object_del(metadata, "generation");
     json_object_del(metadata, "selfLink");
-    for (size_t i = 0; i < sizeof noisy_annotations / sizeof noisy_annotations[0]; i++)
-        json_object_del(annotations, noisy_annotations[i]);
+    for (const char *const *name = kube_copies; *name != NULL; name++)
+        json_object_del(annotations, *name);
+    json_object_del(annotations, "endpoints.kubernetes.io/last-change-trigger-time");
+    json_object_del(annotations, "kapp.k14s.io/original-diff-md5");
     if (json_is_object(annotations) && json_object_size(annotations) == 0)
         json_object_del(metadata, "annotations");
     json_object_del(status, "observedGeneration");

@@ -104,7 +104,7 @@ CASES = [
     ("JSON that Go accepts decodes", None, rb'{ "a" : [100000000000000000000, "\ud83d\ude00\ud83d\u00e9\/"] }',
      {"a": [1e20, "\U0001f600\ufffd\xe9/"]}),
     ("so do other forms of CBOR", None, CBOR + bytes.fromhex("bf61619ff93e00f90001fa3f0000007f61626163ffd641ff3bffffffffffffffffffff"),
-     {"a": [1.5, 2.0 ** -24, 0.5, "bc", "/w==", -2.0 ** 64]}),
+     {"a": [1.5, 2.0 ** -24, 0.5, "bc", "/w==", -18446744073709552000]}),  # as Go writes -2**64
     ("the compaction marker decodes", b"compact_rev_key", b"42", {"kind": "Compaction", "revision": 42}),
     ("other values under the prefix stay as they are", None, b"plain", {"value": "plain"}),
     ("JSON outside the prefix is not an object", b"/app/config", text(kind="Pod", metadata={}), {"decoded": {"kind": "Pod", "metadata": {}}}),
@@ -112,6 +112,8 @@ CASES = [
     ("in CBOR", None, CBOR + cbor(SECRET), MASKED_SECRET),
     ("under any key", b"/elsewhere/secret", protobuf("v1", "Secret", (2, [(1, b"a"), (2, b"hunter2")]), (4, [(1, b"b"), (2, b"hunter2")])),
      {"data": {"a": HIDDEN}, "stringData": {"b": HIDDEN}}),
+    ("also in JSON", b"/elsewhere/json", text(**SECRET), MASKED_SECRET),
+    ("and in CBOR", b"/elsewhere/cbor", CBOR + cbor(SECRET), MASKED_SECRET),
     ("by its key alone", b"/registry/secrets/a/kindless", text(data={"a": "hunter2", "pin": 1234}), {"data": {"a": HIDDEN, "pin": HIDDEN}}),
     ("with its unknown fields", None, protobuf("v1", "Secret", (1, [(77, b"hunter2")]), (9, [(1, b"hunter2"), (2, 5)]), (10, 1234)),
      {"metadata": {"77": HIDDEN}, "9": HIDDEN, "10": HIDDEN}),
@@ -130,6 +132,10 @@ CASES = [
               {"name": "PASSWORD_FILE", "value": "/a"}, {"name": "A", "value": "http://a:80/b:c@d"}, {"name": "B", "value": "x://a:$(P)@b"}]}),
     ("also in kubectl's copy of any object", None, text(metadata={"annotations": {APPLIED: '{"env":[{"name":"TOKEN","value":"hunter2"}]}'}}),
      {"metadata": {"annotations": {APPLIED: '{"env":[{"name":"TOKEN","value":"(hidden)"}]}\n'}}}),
+    ("and in other tools' copies", None, text(metadata={"annotations": {
+        "kapp.k14s.io/original": '{"env":[{"name":"TOKEN","value":"hunter2"}]}', "objectset.rio.cattle.io/applied": "H4sIA"}}),
+     {"metadata": {"annotations": {"kapp.k14s.io/original": '{"env":[{"name":"TOKEN","value":"(hidden)"}]}\n',
+                                   "objectset.rio.cattle.io/applied": HIDDEN}}}),
 ]
 DAMAGED = [(protobuf("v1", "Secret", (2, [(1, b"a"), (2, b"hunter2")]))[:-1], "its protobuf is damaged"),
            (protobuf("v1", "Secret", (2, b"\x0ahunter2")), "its protobuf is damaged"),
