@@ -35,8 +35,12 @@ check_yaml(struct t4_slice json)
     decoded_append_yaml(&text, json);
     MUST(yaml_parser_initialize(&parser));
     yaml_parser_set_input_string(&parser, text.data, text.len);
-    MUST(yaml_parser_load(&parser, &document));
-    yaml_document_delete(&document);
+    MUST(text.len <= 16 * json.len + 4096);
+    /* libyaml refuses a few things in JSON, such as surrogate pairs. */
+    if (yaml_parser_load(&parser, &document))
+        yaml_document_delete(&document);
+    else
+        MUST(slice_has_prefix(buffer_slice(&text), json));
     yaml_parser_delete(&parser);
     buffer_free(&text);
 }

@@ -129,6 +129,11 @@ def large_pages(api):
     plan = api.post("/keys:restore", {"namespace": "large", "to_rev": start}, dry_run="true", decode="true")
     TAP.equal([[i["key"] for i in plan["items"]], ["decoded" in plan["items"][0], plan["items"][-1].get("truncated")]],
               [keys, [True, True]], "a preview lists all keys, and says which it did not decode")
+    deep = b'{"a":' * 100 + json.dumps([1] * 5000).encode() + b"}" * 100
+    api.put("/keys/deep", deep)
+    replies = [api.get("/keys/deep", decode="true", **{layout: "true"}) for layout in ("yaml", "pretty")]
+    TAP.equal([len(reply.body) < 20 * len(deep) for reply in replies], [True, True], "indentation cannot inflate a response")
+    TAP.equal([json.loads(replies[0]["decoded"]), replies[1]["decoded"]], [json.loads(deep)] * 2, "the value then comes as one line")
 
 
 def bad_input(api):

@@ -76,8 +76,8 @@ void field_change_append(struct buffer *out, const struct field_change *c);
 /* --- printing ----------------------------------------------------------------------- */
 
 /*
- * These append valid JSON as kubectl prints it, with a final line end.  JSON of more than
- * 200,000 values is appended as it is, which is valid in both forms.
+ * These append valid JSON as kubectl prints it, with a final line end.  JSON that has more
+ * than 200,000 values, or would grow more than 16 times, is appended as it is.
  */
 void decoded_append_yaml(struct buffer *out, struct t4_slice json);
 void decoded_append_indented(struct buffer *out, struct t4_slice json);

@@ -4,6 +4,9 @@
  * kubectl's YAML emitter is a port of libyaml's, so both fold and escape alike.  What is
  * left for us is the order of keys, the spelling of floats, and which strings need quotes.
  *
+ * We differ in a few rare strings: those that kubectl would not read back, and those with
+ * control characters that it would pass on to a terminal.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <ctype.h>
@@ -14,9 +17,40 @@
 #include <yaml.h>
 
 #include "api/decoded/decoded_int.h"
+#include "base/encode.h"
 
 #define DIGITS "0123456789"
-#define WORD_BYTES 128 /* a longer text is not taken for a number */
+#define WORD_BYTES 128 /* a longer text is not parsed as a number */
+#define GROWTH_MAX 16
+#define GROWTH_EXTRA 4096
+
+/* Deep nesting could put hundreds of spaces before every byte of a value. */
+struct output {
+    struct buffer *text;
+    size_t start, end; /* of the room in `text` */
+};
+
+static struct output
+output_begin(struct buffer *text, struct t4_slice json)
+{
+    return (struct output){text, text->len,
+                           text->len + GROWTH_MAX * json.len + GROWTH_EXTRA};
+}
+
+static bool
+has_room(const struct output *o)
+{
+    return o->text->len <= o->end;
+}
+
+/* Replaces what was printed with the JSON itself. */
+static void
+fall_back(const struct output *o, struct t4_slice json)
+{
+    o->text->len = o->start;
+    buffer_append_slice(o->text, json);
+    buffer_append_u8(o->text, '\n');
+}
 
 /* --- numbers ------------------------------------------------------------------------ */
 
@@ -70,8 +104,9 @@ append_string(struct buffer *out, struct t4_slice s)
 
         if (known != NULL) {
             buffer_append(out, (char[]){'\\', letters[known - bytes]}, 2);
-        } else if (c < ' ' || c == '<' || c == '>' || c == '&') {
-            buffer_printf(out, "\\u%04x", c);
+        } else if (utf8_is_control(s.data + i) || c == '<' || c == '>' || c == '&') {
+            i += c == 0xc2;
+            buffer_printf(out, "\\u%04x", s.data[i]);
         } else if (c == 0xe2 && s.data[i + 1] == 0x80 && (s.data[i + 2] | 1) == 0xa9) {
             buffer_append_text(out, s.data[i + 2] == 0xa8 ? "\\u2028" : "\\u2029");
             i += 2;
@@ -83,8 +118,9 @@ append_string(struct buffer *out, struct t4_slice s)
 }
 
 static void
-append_item(struct buffer *out, const struct item *item, int indent)
+append_item(const struct output *o, const struct item *item, int indent)
 {
+    struct buffer *out = o->text;
     char word[WORD_BYTES];
 
     if (item->type == ITEM_LITERAL) {
@@ -96,13 +132,13 @@ append_item(struct buffer *out, const struct item *item, int indent)
         return;
     }
     buffer_append_u8(out, item->type == ITEM_OBJECT ? '{' : '[');
-    for (uint32_t i = 0; i < item->n; i++) {
+    for (uint32_t i = 0; i < item->n && has_room(o); i++) {
         buffer_printf(out, "%s\n%*s", i > 0 ? "," : "", indent + 4, "");
         if (item->type == ITEM_OBJECT) {
             append_string(out, item->at[i].name);
             buffer_append_text(out, ": ");
         }
-        append_item(out, &item->at[i], indent + 4);
+        append_item(o, &item->at[i], indent + 4);
     }
     if (item->n > 0)
         buffer_printf(out, "\n%*s", indent, "");
@@ -112,13 +148,16 @@ append_item(struct buffer *out, const struct item *item, int indent)
 void
 decoded_append_indented(struct buffer *out, struct t4_slice json)
 {
+    struct output o = output_begin(out, json);
     struct tree tree;
+    bool is_parsed = tree_parse(&tree, json);
 
-    if (tree_parse(&tree, json))
-        append_item(out, tree.items, 0);
+    if (is_parsed)
+        append_item(&o, tree.items, 0);
+    if (is_parsed && has_room(&o))
+        buffer_append_u8(out, '\n');
     else
-        buffer_append_slice(out, json);
-    buffer_append_u8(out, '\n');
+        fall_back(&o, json);
     tree_free(&tree);
 }
 
@@ -130,8 +169,7 @@ is_keyword(const char *text)
     static const char words[] =
         " ~ null Null NULL y Y yes Yes YES n N no No NO true True TRUE false False FALSE "
         "on On ON off Off OFF .nan .NaN .NAN .inf .Inf .INF +.inf +.Inf +.INF -.inf "
-        "-.Inf "
-        "-.INF ";
+        "-.Inf -.INF << ";
     char padded[WORD_BYTES + 2];
 
     snprintf(padded, sizeof padded, " %s ", text);
@@ -209,6 +247,20 @@ is_timestamp(const char *text)
     return p != NULL && *p == '\0';
 }
 
+/* Leading zeros can make a number of any length.  This only looks at the characters. */
+static bool
+may_be_long_number(struct t4_slice s)
+{
+    size_t n = s.data[0] == '-' || s.data[0] == '+';
+    bool has_base = s.data[n] == '0' && memchr("xobXOB", s.data[n + 1], 6) != NULL;
+    const char *allowed = has_base ? DIGITS "_abcdefABCDEF" : DIGITS "_.:eE+-";
+
+    for (n += has_base ? 2 : 0; n < s.len; n++)
+        if (s.data[n] == 0 || strchr(allowed, s.data[n]) == NULL)
+            return false;
+    return true;
+}
+
 static bool
 needs_quotes(struct t4_slice s)
 {
@@ -217,11 +269,8 @@ needs_quotes(struct t4_slice s)
 
     if (s.len == 0)
         return true;
-    if (s.len >= WORD_BYTES) {
-        while (n < s.len && s.data[n] != 0 && strchr(DIGITS "_.:eE+-", s.data[n]))
-            n++;
-        return n == s.len;
-    }
+    if (s.len >= WORD_BYTES)
+        return may_be_long_number(s);
     snprintf(text, sizeof text, "%.*s", (int)s.len, (const char *)s.data);
     if (strchr(DIGITS "+-.", text[0]) == NULL)
         return is_keyword(text);
@@ -328,15 +377,17 @@ emit_item(yaml_emitter_t *e, struct item *item)
 }
 
 static int
-take_output(void *out, unsigned char *bytes, size_t n)
+take_output(void *arg, unsigned char *bytes, size_t n)
 {
-    buffer_append(out, bytes, n);
-    return 1;
+    struct output *o = arg;
+
+    buffer_append(o->text, bytes, n);
+    return has_room(o);
 }
 
 /* We do not end the stream, because libyaml may then add a line "...". */
 static bool
-emit_document(struct buffer *out, struct item *root)
+emit_document(struct output *out, struct item *root)
 {
     yaml_emitter_t e;
     yaml_event_t event;
@@ -359,13 +410,10 @@ emit_document(struct buffer *out, struct item *root)
 void
 decoded_append_yaml(struct buffer *out, struct t4_slice json)
 {
-    size_t start = out->len;
+    struct output o = output_begin(out, json);
     struct tree tree;
 
-    if (!tree_parse(&tree, json) || !emit_document(out, tree.items)) {
-        out->len = start;
-        buffer_append_slice(out, json);
-        buffer_append_u8(out, '\n');
-    }
+    if (!tree_parse(&tree, json) || !emit_document(&o, tree.items))
+        fall_back(&o, json);
     tree_free(&tree);
 }

@@ -5,6 +5,7 @@
  */
 #include "api/decoded/decoded.h"
 #include "api/protojson/scanner.h"
+#include "base/encode.h"
 #include "base/json_writer.h"
 
 static bool
@@ -22,49 +23,52 @@ is_json(struct t4_slice text, bool only_containers, struct error *error)
     return !s.failed;
 }
 
-/* Removes the white space from the valid JSON that begins at `start`. */
+/* Appends valid JSON without white space, and escapes the controls that JSON allows. */
 static void
-compact(struct buffer *b, size_t start)
+append_compact(struct buffer *out, struct t4_slice json)
 {
     bool in_string = false;
-    size_t to = start;
+    size_t plain = 0; /* where the bytes begin that are not copied yet */
 
-    for (size_t from = start; from < b->len; from++) {
-        uint8_t byte = b->data[from];
+    for (size_t i = 0; i < json.len; i++) {
+        uint8_t byte = json.data[i];
 
-        if (in_string || byte > ' ')
-            b->data[to++] = byte;
-        if (byte == '\\')
-            b->data[to++] = b->data[++from];
+        if (in_string ? utf8_is_control(json.data + i) : byte <= ' ') {
+            buffer_append(out, json.data + plain, i - plain);
+            i += byte == 0xc2;
+            plain = i + 1;
+            if (in_string)
+                buffer_printf(out, "\\u%04x", json.data[i]);
+        }
+        i += byte == '\\';
         in_string ^= byte == '"';
     }
-    b->len = to;
+    buffer_append(out, json.data + plain, json.len - plain);
 }
 
 enum decoded_as
 decoded_value(const struct decoder *d, const struct t4_row *row, uint32_t flags,
               struct buffer *out, struct error *error)
 {
+    struct buffer json = {0};
     struct error why = {0};
-    size_t start = out->len;
+    enum decoded_as as = DECODED_FAILED;
     t4_status status = formats_render(
-        d->formats, row, flags | (d->show_secrets ? T4_RENDER_SECRETS : 0), out, &why);
+        d->formats, row, flags | (d->show_secrets ? T4_RENDER_SECRETS : 0), &json, &why);
 
-    if (status == T4_E_NOTFOUND) {
-        if (!is_json(row->value, true, &why))
-            return DECODED_NOTHING;
-        buffer_append_slice(out, row->value);
-    } else if (status != T4_OK) {
+    if (status == T4_E_NOTFOUND)
+        as = is_json(row->value, true, &why) ? DECODED_JSON : DECODED_NOTHING;
+    else if (status != T4_OK)
         *error = why;
-        return DECODED_FAILED;
-    } else if (!is_json(slice_of(out->data + start, out->len - start), false, &why)) {
-        out->len = start;
+    else if (is_json(buffer_slice(&json), false, &why))
+        as = DECODED_FORMAT;
+    else
         error_set(error, T4_E_CORRUPT, "the decoded value cannot be shown: %s",
                   why.message);
-        return DECODED_FAILED;
-    }
-    compact(out, start);
-    return status == T4_OK ? DECODED_FORMAT : DECODED_JSON;
+    if (as == DECODED_JSON || as == DECODED_FORMAT)
+        append_compact(out, as == DECODED_JSON ? row->value : buffer_slice(&json));
+    buffer_free(&json);
+    return as;
 }
 
 bool
