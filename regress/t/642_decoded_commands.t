@@ -230,6 +230,9 @@ def check_other_values(server):
     server.client.put(b"/registry/example.com/things/t", json.dumps(TRICKY_JSON[0]).encode())
     TAP.equal(re.sub(r',\n *"resourceVersion": "\d+"', "", out("get", at, "--object=thing/t", "--decode", "-w", "json")),
               TRICKY_JSON[1], "and so has JSON")
+    odd = {"<<": {"a": 1}, "b": "0x" + "0" * 130}  # a merge key and a number, unless they are quoted
+    server.client.put(b"odd", json.dumps(odd).encode())
+    TAP.equal(yaml.safe_load(out("get", at, "odd", "--decode"))["decoded"], odd, "YAML reads back as the same value")
     for key, value in ((b"v/bytes", b"\xff\0"), (b"v/json", b'{"id": 18446744073709551615}'), (b"v/text", b"a: b")):
         server.client.put(key, value)
     TAP.equal(list(yaml.safe_load_all(out("get", at, "v/", "--prefix", "--decode", "--stream"))),
@@ -300,6 +303,17 @@ def check_history(server):
         "history finds the only match, and the last row within the limit still has its diff")
 
 
+def check_deleted(server, *sources):
+    for space, name in (b"one", b"a"), (b"one", b"b"), (b"two", b"b"):
+        key = b"/registry/example.com/gadgets/%s/%s" % (space, name)
+        server.client.put(key, b'{"size":7}')
+        server.client.delete(key)
+    for source in "--endpoints=" + server.address, *sources:
+        has(out("inspect", "history", source, "--object=gadget/a", "--decode"), [r"delete .*\n.* put .*\n    size: 7$"],
+            server.name + ": history finds a deleted object by its short name")
+        TAP.ok("several objects match" in run("inspect", "history", source, "--object=gadget/b")[2], "unless that is ambiguous")
+
+
 def check_branches(family, server, step):
     at = "--endpoints=" + server.address
     sides = ["main@%d" % step["scale up"], "main@%d" % step["widget"]]
@@ -362,6 +376,9 @@ def check_terminal(server):
         revision = server.client.put(key, json.dumps({"kind": "Thing", text: text}, ensure_ascii=False).encode()).header.revision
     text = on_terminal("inspect", "diff", at, "--decode", "--from-rev=%d" % (revision - 1))
     TAP.ok("forged" in text and not re.search("[\x1b\x9b]|^forged", text, re.M), "names and fields stay text", text)
+    piped = [out(*command, at, "--decode", "--write-out=" + form) for form in ("simple", "json")
+             for command in (["get", key], ["inspect", "diff", "--from-rev=%d" % (revision - 1)])]
+    TAP.equal([text for text in piped if re.search("[\x1b\x9b]", text)], [], "also in a pipe, which may end at a terminal")
     server.client.delete(key)
 
 
@@ -421,6 +438,7 @@ def check_etcd():
         check_get(etcd, step)
         check_watch(etcd, step)
         check_inspect("etcd", ["--endpoints=" + etcd.address], step)
+        check_deleted(etcd)
 
 
 def main():
@@ -435,6 +453,7 @@ def main():
                              ("a store", family.store.options())):
             check_inspect(name, source, step)
         check_secrets(server, step)
+        check_deleted(server, "--data-dir=" + server.data_dir)
         server.client.compact(step["event"])
         then = [out("get", at, *words, "--at=%d" % step["scale up"], "--decode") for words in (WEB, ["--object=deploy"])]
         TAP.equal([yaml.safe_load(text)["spec"]["replicas"] for text in then], [5, 5], "--at reaches a compacted object")

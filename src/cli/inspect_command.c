@@ -64,7 +64,8 @@ struct look {
     /* A decoded history prints a version once it has seen the one before. */
     struct inspected_version held; /* revision 0: none */
     struct buffer held_value;
-    bool cut; /* there was more than --limit */
+    bool takes_deleted; /* a selection may mean an object that has been deleted */
+    bool cut;           /* there was more than --limit */
 };
 
 /* --- words -------------------------------------------------------------------------------------- */
@@ -486,27 +487,97 @@ keys(struct look *l, struct t4_slice lo, struct t4_slice hi, inspect_version_fn 
                : remote_keys(&l->remote, lo, hi, l->f.revision, give, arg, error);
 }
 
+#define DELETIONS_PER_PAGE 100
+
 /* Finds the only selected key. */
 struct key_search {
     struct pool *pool;
+    struct selection *selection;
     struct t4_slice key;
     int n;
 };
 
 static bool
+note_key(struct key_search *s, struct t4_slice key)
+{
+    if (selection_has(s->selection, key) && (s->n == 0 || !slice_equal(key, s->key))) {
+        s->key = pool_slice(s->pool, key);
+        s->n++;
+    }
+    return s->n < 2;
+}
+
+static bool
 take_key(void *arg, const struct inspected_version *v)
 {
-    struct key_search *s = arg;
+    return note_key(arg, v->key);
+}
 
-    s->key = pool_slice(s->pool, v->key);
-    return ++s->n < 2;
+static bool
+take_changed_key(void *arg, const struct inspected_change *c)
+{
+    return note_key(arg, c->key);
+}
+
+/* UNSUPPORTED: the server is etcd, or an older t4. */
+static t4_status
+search_log(struct look *l, struct t4_slice lo, struct t4_slice hi, struct key_search *s,
+           struct error *error)
+{
+    struct travel_request q = {.op = TRAVEL_REVISIONS,
+                               .key = lo,
+                               .range_end = hi.len > 0 ? hi : slice_of("", 1),
+                               .object = slice_of_flag(l->f.decode.object),
+                               .name_space = slice_of_flag(l->f.decode.name_space),
+                               .deleted_only = true,
+                               .limit = DELETIONS_PER_PAGE};
+    t4_status status = open_past(l, error);
+    t4_report *r;
+
+    for (bool more = true; more && s->n < 2 && status == T4_OK;) {
+        if ((status = travel_send(&l->past, &q, &r, error)) != T4_OK)
+            break;
+        for (size_t i = 0; i < r->n_transactions; i++) {
+            const t4_transaction *t = r->transactions[i];
+
+            for (size_t k = 0; k < t->n_keys && (int64_t)k < t->deleted; k++)
+                note_key(s, t->keys[k]);
+        }
+        more = r->more;
+        q.before = r->before;
+        q.at = r->at;
+        owned_free(r);
+    }
+    return status;
+}
+
+/* A directory may be ahead of its store, or out of its reach.  etcd has no log. */
+static t4_status
+find_deleted(struct look *l, struct t4_slice lo, struct t4_slice hi, struct key_search *s,
+             struct error *error)
+{
+    int64_t oldest = l->compacted > 1 ? l->compacted : 1;
+    t4_status status;
+
+    if (l->inspection == NULL) {
+        status = search_log(l, lo, hi, s, error);
+        return status != T4_E_UNSUPPORTED || l->only_store
+                   ? status
+                   : remote_diff(&l->remote, lo, hi, oldest, l->current, take_changed_key,
+                                 s, error);
+    }
+    status = inspection_diff(l->inspection, lo, hi, oldest, l->current, take_changed_key,
+                             s, error);
+    return status == T4_OK && s->n == 0 && l->compacted > 0
+               ? search_log(l, lo, hi, s, error)
+               : status;
 }
 
 static t4_status
 find_key(struct look *l, struct t4_slice lo, struct t4_slice hi, struct t4_slice *key,
          struct error *error)
 {
-    struct key_search s = {l->v->pool, lo, 0};
+    struct key_search s = {l->v->pool, l->decoding.selection, lo, 0};
     t4_status status = T4_OK;
 
     if (slice_equal(hi, range_limit(s.pool, lo, slice_of(NULL, 0)))) {
@@ -514,6 +585,8 @@ find_key(struct look *l, struct t4_slice lo, struct t4_slice hi, struct t4_slice
     } else {
         l->remote.keys_only = true;
         status = keys(l, lo, hi, take_key, &s, error);
+        if (status == T4_OK && s.n == 0 && l->takes_deleted)
+            status = find_deleted(l, lo, hi, &s, error);
     }
     *key = s.key;
     selection_free(l->decoding.selection);
@@ -522,9 +595,9 @@ find_key(struct look *l, struct t4_slice lo, struct t4_slice hi, struct t4_slice
         return status;
     error_set(error, s.n == 0 ? T4_E_NOTFOUND : T4_E_INVALID, "%s the selection",
               s.n == 0 ? "no object matches" : "several objects match");
-    return error_hint(error,
-                      "name one in full, as in --object=deployments.apps/web -n shop; "
-                      "t4 inspect list and t4 log take several");
+    return error_hint(error, "name one with its plural, group and namespace, as in "
+                             "--object=deployments.apps/web -n shop; "
+                             "t4 inspect list and t4 log take several");
 }
 
 /* Of a command that takes one KEY or object: reads it, and opens the source. */
@@ -863,8 +936,10 @@ static t4_status
 history(struct look *l, struct error *error)
 {
     struct t4_slice key;
-    t4_status status = begin_with_key(l, &key, error);
+    t4_status status;
 
+    l->takes_deleted = true;
+    status = begin_with_key(l, &key, error);
     if (status == T4_OK && l->f.origin)
         status = find_origins(l, key, error);
     if (status != T4_OK)
