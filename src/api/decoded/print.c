@@ -74,7 +74,7 @@ spell_literal(struct t4_slice text, bool is_yaml, char out[WORD_BYTES])
     e = strchr(out, 'e');
     exponent = (int)strtol(e + 1, NULL, 10);
     if (exponent >= decimals && exponent < 21 &&
-        (!is_yaml || (value > -0x1p63 && value < 0x1p64))) {
+        (!is_yaml || (value > (double)INT64_MIN && value < (double)UINT64_MAX))) {
         char *point = strchr(out, '.'); /* an integer: its digits, then zeros */
 
         memset(e, '0', (size_t)(exponent - decimals));
