@@ -680,6 +680,46 @@ test_a_name_that_is_taken(void **unused)
     log_model_free(&model);
 }
 
+/* The leader knows the hashes of its own segments, but must not lend them to other objects. */
+static void
+test_a_replaced_segment_is_not_archived(void **unused)
+{
+    struct log_model model = {.keys = 20, .value_bytes = 20};
+    struct chance c = {test_seed()};
+    struct t4_object_info info = {.size = sizeof info};
+    struct buffer own = {0}, other = {0};
+    struct error error = {0};
+    char key[SLOT_KEY_BYTES];
+    struct segment s;
+    struct lead l;
+
+    (void)unused;
+    lead_init(&l, "replaced", NULL, &model, 5);
+    take(&l);
+    for (int i = 0; i < 20; i++)
+        log_model_entry(&model, &c);
+    upload_all(&l, 2);
+    slot_key(key, 4);
+    assert_int_equal(object_get(l.store, slice_str(key), 0, T4_TO_THE_END, 1 << 20, 0,
+                                &own, &info, &error),
+                     T4_OK);
+    assert_int_equal(segment_decode(buffer_slice(&own), &s), T4_OK);
+    s.writer++;
+    segment_encode(&other, &s);
+    overwrite(l.store, key, buffer_slice(&other));
+    assert_int_equal(lead_work(&l, WORK_ARCHIVE, &error), T4_E_CORRUPT);
+    overwrite(l.store, key, buffer_slice(&own));
+    flip(l.store, key, own.len - 5);
+    assert_int_equal(lead_work(&l, WORK_ARCHIVE, &error), T4_E_CORRUPT);
+    overwrite(l.store, key, buffer_slice(&own));
+    lead_do(&l, WORK_ARCHIVE);
+    assert_store_is_whole(&l);
+    buffer_free(&other);
+    buffer_free(&own);
+    lead_free(&l);
+    log_model_free(&model);
+}
+
 /* --- removal ------------------------------------------------------------------------ */
 
 /* Creates consecutive checkpoints. Only the last two are to be kept. */
@@ -1217,6 +1257,7 @@ main(void)
         cmocka_unit_test(test_the_floor_moves_under_a_reader),
         cmocka_unit_test(test_flipped_bits_are_noticed),
         cmocka_unit_test(test_a_name_that_is_taken),
+        cmocka_unit_test(test_a_replaced_segment_is_not_archived),
         cmocka_unit_test(test_only_what_is_needed_stays),
         cmocka_unit_test(test_damage_does_not_stop_removal_for_good),
         cmocka_unit_test(test_leftovers_stay),

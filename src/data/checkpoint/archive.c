@@ -10,6 +10,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "data/checkpoint/checkpoint_int.h"
+#include "log/objectlog/own_segments.h"
 
 #define DUE_SLOTS 64u
 #define DUE_BYTES (16u << 20)  /* of entries: about 4 MiB of objects */
@@ -47,6 +48,18 @@ note_floor(struct checkpointer *c, const struct archive *a)
     mutex_unlock(&c->lock);
 }
 
+static struct chain_floor
+place_after(void *arg, uint64_t slot)
+{
+    struct checkpointer *c = arg;
+    struct chain_floor place;
+
+    mutex_lock(&c->lock);
+    place = c->known[(slot + 1) % KNOWN_SLOTS];
+    mutex_unlock(&c->lock);
+    return place;
+}
+
 t4_status
 archive_step(struct checkpointer *c, struct error *error)
 {
@@ -59,6 +72,7 @@ archive_step(struct checkpointer *c, struct error *error)
     mutex_lock(&c->lock);
     newest = c->mark.place;
     mutex_unlock(&c->lock);
+    objectlog_know_own_segments(c->log, place_after, c);
     status = objectlog_archive(c->log, &newest, MOST_SLOTS, &a, &bytes, error);
     /* Only fences and leftovers: archive them with later slots. */
     if (status == T4_E_NOTFOUND) {

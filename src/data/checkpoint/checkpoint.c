@@ -80,6 +80,7 @@ checkpointer_mark(struct checkpointer *c, const struct checkpoint_mark *mark)
 
     mutex_lock(&c->lock);
     c->mark = *mark;
+    c->known[mark->place.next_slot % KNOWN_SLOTS] = mark->place;
     c->bytes += mark->bytes;
     c->raw_bytes += mark->bytes;
     if (c->first_ns == 0)

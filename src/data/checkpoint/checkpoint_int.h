@@ -308,6 +308,8 @@ struct checkpoint_lag {
     bool is_blocked;                  /* a checkpoint is urgent, but may not begin */
 };
 
+#define KNOWN_SLOTS 512u /* an archive that is further behind hashes the segments again */
+
 struct checkpointer {
     struct checkpointer_options options;
 
@@ -328,6 +330,8 @@ struct checkpointer {
     struct checkpoint_lag lag;   /* [lock] */
     struct fold *folds;          /* newest first; take the lock to change the list */
     bool awaits_fold;            /* [lock] */
+    /* [lock] the places of the latest marks, by next_slot modulo KNOWN_SLOTS */
+    struct chain_floor known[KNOWN_SLOTS];
     struct thread thread;
     bool started;
 

@@ -251,6 +251,25 @@ look_ahead(struct objectlog *c, const struct archive *a, struct making *m)
     }
 }
 
+void
+objectlog_know_own_segments(struct objectlog *c, objectlog_own_fn *fn, void *arg)
+{
+    c->own = fn;
+    c->own_arg = arg;
+}
+
+/* Accepting the segment checks its predecessor and its first entry. */
+static bool
+is_own(const struct objectlog *c, uint64_t slot, const struct segment *s,
+       struct chain_floor *after)
+{
+    if (c->own == NULL)
+        return false;
+    *after = c->own(c->own_arg, slot);
+    return after->next_slot == slot + 1 && after->term == s->term &&
+           after->last_index == s->last_index && s->writer == c->options.incarnation;
+}
+
 /* Adds the slot m->t.next_slot, which must exist. */
 static t4_status
 take_slot(struct objectlog *c, struct archive *a, struct making *m, struct error *error)
@@ -258,6 +277,7 @@ take_slot(struct objectlog *c, struct archive *a, struct making *m, struct error
     struct archive_slot s = {.slot = m->t.next_slot};
     uint64_t accepted = m->t.segments;
     struct segment segment;
+    struct chain_floor after;
     char key[SLOT_KEY_BYTES];
     t4_status status;
 
@@ -274,7 +294,9 @@ take_slot(struct objectlog *c, struct archive *a, struct making *m, struct error
         return status;
     s.term = segment.term;
     status =
-        objectlog_accept(c, key, buffer_slice(&c->object), note_first, &s, &m->t, error);
+        objectlog_accept_decoded(c, key, buffer_slice(&c->object), &segment,
+                                 is_own(c, s.slot, &segment, &after) ? after.hash : NULL,
+                                 note_first, &s, &m->t, error);
     if (status != T4_OK)
         return status;
     m->t.next_slot++;
@@ -283,7 +305,7 @@ take_slot(struct objectlog *c, struct archive *a, struct making *m, struct error
         archive_add_skipped(a, &s);
         return T4_OK;
     }
-    memcpy(s.hash, m->t.hash, HASH_BYTES); /* accepting it has hashed it */
+    memcpy(s.hash, m->t.hash, HASH_BYTES); /* accepting it has set this */
     archive_add_segment(&m->bytes, a, &s, buffer_slice(&c->object));
     /*
      * An archive must end with an accepted segment, so remember the last place where it

@@ -60,44 +60,59 @@ deliver(struct objectlog *c, const char *key, const struct segment *s,
 }
 
 t4_status
+objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice object,
+                         const struct segment *s, const uint8_t *hash,
+                         objectlog_entry_fn *fn, void *arg, struct objectlog_tail *t,
+                         struct error *error)
+{
+    struct usage_holding memory = {0};
+    t4_status status;
+
+    if (s->cluster_id != c->leader.cluster_id || s->lineage != c->leader.lineage)
+        return objectlog_broken(key, error, "it belongs to another cluster or lineage");
+    if (c->term != 0 && s->term > c->term)
+        return objectlog_led_by(key, s->term, error);
+    /* A leftover of a fenced leader: the term rule of chain.pml. */
+    if (s->term < t->term) {
+        t->ignored++;
+        return T4_OK;
+    }
+    t->term = s->term;
+    if (s->fence) {
+        t->foreign_fence |= s->writer != c->options.incarnation;
+        t->ignored++;
+        return T4_OK;
+    }
+    if (memcmp(s->previous, t->hash, HASH_BYTES) != 0)
+        return objectlog_broken(key, error, "it does not continue the segment before it");
+    if (!segment_follows(s, t->last_index))
+        return objectlog_broken(key, error,
+                                "its first entry does not follow the last one before it");
+    ASSERT(hash == NULL || sha256_is(object, hash));
+    if (hash != NULL)
+        memcpy(t->hash, hash, HASH_BYTES);
+    else
+        sha256(object, t->hash);
+    usage_hold(&memory, workers_account(), USAGE_WORK_MEMORY, object.len + s->raw_bytes);
+    status = deliver(c, key, s, fn, arg, error);
+    usage_hold(&memory, NULL, USAGE_WORK_MEMORY, 0);
+    t->last_index = s->last_index;
+    t->foreign_fence = false;
+    t->segments++;
+    return status;
+}
+
+t4_status
 objectlog_accept(struct objectlog *c, const char *key, struct t4_slice object,
                  objectlog_entry_fn *fn, void *arg, struct objectlog_tail *t,
                  struct error *error)
 {
-    struct usage_holding memory = {0};
     struct segment s;
     t4_status status = segment_decode(object, &s);
 
-    if (status != T4_OK)
-        return objectlog_damaged(key, status, error);
-    if (s.cluster_id != c->leader.cluster_id || s.lineage != c->leader.lineage)
-        return objectlog_broken(key, error, "it belongs to another cluster or lineage");
-    if (c->term != 0 && s.term > c->term)
-        return objectlog_led_by(key, s.term, error);
-    /* A leftover of a fenced leader: the term rule of chain.pml. */
-    if (s.term < t->term) {
-        t->ignored++;
-        return T4_OK;
-    }
-    t->term = s.term;
-    if (s.fence) {
-        t->foreign_fence |= s.writer != c->options.incarnation;
-        t->ignored++;
-        return T4_OK;
-    }
-    if (memcmp(s.previous, t->hash, HASH_BYTES) != 0)
-        return objectlog_broken(key, error, "it does not continue the segment before it");
-    if (!segment_follows(&s, t->last_index))
-        return objectlog_broken(key, error,
-                                "its first entry does not follow the last one before it");
-    sha256(object, t->hash);
-    usage_hold(&memory, workers_account(), USAGE_WORK_MEMORY, object.len + s.raw_bytes);
-    status = deliver(c, key, &s, fn, arg, error);
-    usage_hold(&memory, NULL, USAGE_WORK_MEMORY, 0);
-    t->last_index = s.last_index;
-    t->foreign_fence = false;
-    t->segments++;
-    return status;
+    return status == T4_OK
+               ? objectlog_accept_decoded(c, key, object, &s, NULL, fn, arg, t, error)
+               : objectlog_damaged(key, status, error);
 }
 
 /*

@@ -22,6 +22,7 @@
 #include "format/archive.h"
 #include "format/codec/codec.h"
 #include "log/objectlog/objectlog.h"
+#include "log/objectlog/own_segments.h"
 
 /* The tag of an object that is changed by compare-and-swap, as received. */
 struct tag {
@@ -69,6 +70,8 @@ struct objectlog {
     struct tag registry_tag;
     bool has_registry;
     uint32_t wanted_format; /* objectlog_want_format() */
+    objectlog_own_fn *own;  /* may be NULL */
+    void *own_arg;
 
     uint64_t index;             /* how far the chain has come, for the lock */
     int64_t revision;           /* 0: not known yet */
@@ -145,6 +148,11 @@ t4_status objectlog_swap_lock(struct objectlog *c, const struct lock_object *nex
 t4_status objectlog_accept(struct objectlog *c, const char *key, struct t4_slice object,
                            objectlog_entry_fn *fn, void *arg, struct objectlog_tail *t,
                            struct error *error);
+/* The same for a decoded object.  `hash` is its SHA-256, or NULL if that is not known. */
+t4_status objectlog_accept_decoded(struct objectlog *c, const char *key,
+                                   struct t4_slice object, const struct segment *s,
+                                   const uint8_t *hash, objectlog_entry_fn *fn, void *arg,
+                                   struct objectlog_tail *t, struct error *error);
 /* Reads archives from t->next_slot at least up to the manifest's floor. */
 t4_status objectlog_read_archives(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
                                   struct objectlog_tail *t, struct error *error);
