@@ -74,6 +74,24 @@ def back_and_forth(name, first, *options):
             TAP.ok(see(back.start()) == seen, f"a snapshot takes everything back to {RELEASE}")
 
 
+def with_counts():
+    """The engine has counts in every data format, and the release does not update them."""
+    with server_of(NEW, f"--data-format={RELEASE.data_format}") as server:
+        keys = 0
+        for turn, binary in enumerate((NEW, OLD, NEW)):
+            server.binary = binary
+            with connect(server.start()) as client:
+                counted = client.prefix(b"many/", limit=1).count
+                for number in range(1000):
+                    client.put(b"many/%03d/%d" % (number, turn))
+                client.compact(client.status().header.revision, True)  # flushes the engine
+                TAP.equal((counted, client.prefix(b"many/", limit=1).count), (keys, keys + 1000),
+                          "%s counts the keys, whoever wrote the engine last" % (
+                              RELEASE if binary == OLD else "this version"))
+            keys += 1000
+            server.stop()
+
+
 def with_users():
     with server_of(OLD) as server:
         seen = work(server.start())
@@ -117,6 +135,7 @@ def side_by_side(store):
 
 if RELEASE.version == "0.1.0":
     with_users()
+with_counts()
 back_and_forth("directory", OLD)
 back_and_forth("new directory", NEW)
 with DirStore() as one, DirStore() as two, DirStore() as three:
