@@ -420,12 +420,13 @@ static enum etcd_error
 need_for_selection(struct inquiry *q, const struct service_travel *t)
 {
     struct travel_request r = *t->request;
+    t4_status status =
+        travel_select(node_options_of(q->service->node)->formats, &r, &(struct error){0});
     enum etcd_error error;
 
-    /* travel_run() refuses it for the same reason, before it reads anything. */
-    if (travel_select(node_options_of(q->service->node)->formats, &r,
-                      &(struct error){0}) != T4_OK)
-        return q->user != NULL ? ETCD_OK : need_admin(q);
+    /* travel_run() refuses an invalid one too.  Another failure might not happen again. */
+    if (status != T4_OK)
+        return status == T4_E_INVALID && q->user != NULL ? ETCD_OK : need_admin(q);
     error = need_for_travel(q, t, &r);
     if (r.selection != NULL && q->denied_key.len > 0) /* it points into the selection */
         q->denied_key = r.object.len > 0 ? r.object : r.name_space;
