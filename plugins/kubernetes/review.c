@@ -752,12 +752,16 @@ follow_owner(struct review *r, const struct reference *to)
 {
     struct t4_order *owner = &r->order[to->owner_row], *own = &r->order[to->row];
     uint32_t stage = owner->stage + (r->objects[to->owner_row].owners > 0);
+    bool has_moved;
 
-    /* Families go last, so that a size limit rarely separates them. */
-    owner->rank += owner->rank == 0;
-    own->rank = 2;
+    /* Dependents come right after their owner, before its controller replaces them. */
+    if (r->objects[to->owner_row].owners == 0)
+        owner->rank = 2 * ((uint32_t)to->owner_row + 1);
+    has_moved = own->rank < (owner->rank | 1);
+    if (has_moved)
+        own->rank = owner->rank | 1;
     if (stage <= own->stage || stage > STAGES_MAX)
-        return false;
+        return has_moved;
     own->stage = stage;
     return true;
 }

@@ -21,10 +21,11 @@ from guidetest import eventually
 TAP = t4test.Tap()
 CORE, APPS = "/api/v1/namespaces/shop/", "/apis/apps/v1/namespaces/shop/"
 WIDGETS = "/apis/example.com/v1/namespaces/shop/widgets"
+SLICES = "/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices"
 LISTS = [*(CORE + kind for kind in ("pods", "services", "secrets", "configmaps", "serviceaccounts", "persistentvolumeclaims")),
-         APPS + "deployments", APPS + "replicasets", "/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices", WIDGETS]
+         APPS + "deployments", APPS + "replicasets", SLICES, WIDGETS]
 DEPLOYMENTS = 4
-IDLE_REPLICA_SETS = 100  # within one transaction, the garbage collector would see the Pods before their owners
+IDLE_REPLICA_SETS = 100  # such a burst delays the controllers' watch, and may make the API server close it
 STORAGE = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
 
 
@@ -69,6 +70,15 @@ def identities():
             for path in LISTS for item in get(path)["items"]}
 
 
+def differences(a, b):
+    return sorted(key for key in {*a, *b} if a.get(key) != b.get(key))
+
+
+def payloads():
+    return [get(CORE + "secrets/db")["data"], get(CORE + "services/web")["spec"], get(WIDGETS + "/blue")["spec"],
+            get(APPS + "deployments/web0")["spec"]]
+
+
 def pods(app=None):
     return len(get(CORE + "pods" + ("?labelSelector=app%3D" + app if app else ""))["items"])
 
@@ -105,7 +115,7 @@ def populate():
 
 
 def whole_namespace():
-    before, space = identities(), get("/api/v1/namespaces/shop")
+    before, contents, space = identities(), payloads(), get("/api/v1/namespaces/shop")
     kube.call("DELETE", "/api/v1/namespaces/shop")
     # The namespace controller takes the kinds in a random order. This one makes the collector remember the owners.
     kube.call("DELETE", APPS + "deployments")
@@ -125,10 +135,16 @@ def whole_namespace():
            "the Service's address is allocated again")
     TAP.ok(eventually(lambda: get("/api/v1/persistentvolumes/disk")["status"]["phase"] == "Bound"), "the retained volume is bound again")
     wait_for_collector("second")
-    TAP.equal(identities(), before, "all objects have their UIDs and owners; none was collected or duplicated")
+    TAP.equal(differences(identities(), before), [],
+              "all %d objects have their UIDs and owners; none was collected or duplicated" % len(before))
+    TAP.equal(payloads(), contents, "a Secret, a Service, a custom resource and a Deployment have their contents")
+    versions = [item["metadata"]["resourceVersion"] for item in get(APPS + "replicasets")["items"]]
+    TAP.equal(len(set(versions)), len(versions), "no two ReplicaSets share a resourceVersion, so a watch can resume after any")
+    kubectl("label service web tier=front")
+    TAP.ok(eventually(lambda: get(SLICES + "?labelSelector=tier%3Dfront")["items"]), "a Service's EndpointSlice follows it")
     kubectl("scale deployment web0 --replicas=4")
     TAP.ok(eventually(lambda: pods("web0") == 4), "a Deployment scales")
-    TAP.equal({key: value for key, value in identities().items() if key in before or key[0] != "pods"}, before,
+    TAP.equal(differences({key: value for key, value in identities().items() if key in before or key[0] != "pods"}, before), [],
               "with its old ReplicaSet and Pods")
 
 
@@ -150,7 +166,7 @@ def single_objects():
 
 def warnings():
     kubectl("delete service/web pvc/data pv/disk widget/blue --timeout=200s")
-    assert eventually(lambda: is_gone(CORE + "configmaps/made-by-widget"))
+    TAP.ok(eventually(lambda: is_gone(CORE + "configmaps/made-by-widget")), "a restored custom resource takes its dependent along")
     create_service("default", "squatter", "10.0.0.50", 30050)
     expected = {"service/web": ["address 10.0.0.50 is now used by Service default/squatter", "node port 30050"],
                 "pvc/data": ["PersistentVolume disk does not exist"], "cm/made-by-widget": ["owner Widget blue does not exist"]}

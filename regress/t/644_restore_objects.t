@@ -247,6 +247,20 @@ def namespaces(server, c):
     TAP.equal((paste_undo(out)[0], inside(c, "a")), (0, {}), "the printed command undoes all of its transactions")
 
 
+def one_of_a_kind(c):
+    space, owners = Object("Namespace", "k"), [Object("Deployment", "k/d%d" % i) for i in range(3)]
+    dependents = [Object("ReplicaSet", "k/r%d" % i, owner) for i, owner in enumerate(owners)]
+    secrets = [Object("Secret", "k/s%d" % i) for i in range(3)]
+    everything = [*owners, *dependents, *secrets]
+    moment = create(c, space, *everything)
+    last = write(c, dict.fromkeys(stored(*everything)))
+    r = restore(c, namespace="k", revision=moment)
+    TAP.equal([[c.range(o.key).kvs[0].mod_revision - last for o in kind] for kind in (secrets, owners, dependents)],
+              [[1, 2, 3], [3, 4, 5], [3, 4, 5]], "objects of one kind never share a revision, and a dependent follows its owner")
+    TAP.equal((r.target_revision, r.created, [t.count for t in r.transactions], sorted(t.created for t in r.tallies)),
+              (last, 9, [1, 1, 3, 2, 2], [3, 3, 3]), "the report covers all of these transactions")
+
+
 def created_again(c):
     space, root, db = Object("Namespace", "b"), Object("ConfigMap", "b/root"), Object("Secret", "b/db")
     create(c, space, root, db)
@@ -503,6 +517,7 @@ def main():
         series(clock, c)
         recorded(c)
         namespaces(server, c)
+        one_of_a_kind(c)
         created_again(c)
         objects(server, c)
         doubtful(server, c)

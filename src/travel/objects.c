@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/hash.h"
 #include "base/memory.h"
 #include "base/units.h"
 #include "travel/travel_int.h"
@@ -18,11 +19,13 @@
 /* We cannot know when a controller has seen a write, so we give it ample time. */
 #define STAGE_PAUSE_NS (2000 * MILLISECOND)
 #define PAUSE_SLICES 20u
+#define KINDS_MAX 100u       /* in one transaction; bounds the search among them */
 #define RECREATED_LISTED 100 /* more would crowd out the other warnings */
 
 struct object {
     struct t4_slice key;
     uint64_t bytes; /* in a transaction */
+    uint64_t kind;  /* a hash */
     struct t4_order order;
     /* A namespace is created or deleted after its objects, and changed before them. */
     int place;
@@ -130,9 +133,12 @@ note_object(void *arg, const t4_difference *d)
         return true;
     o.key = wanted.key = owned_copy(r->keys, d->key);
     o.create_revision = (d->after != NULL ? d->after : d->before)->create_revision;
-    if (formats_name(r->formats, d->key, slice_of("", 0), &name) != NULL &&
-        (name.flags & T4_NAME_IS_NAMESPACE))
-        o.place = d->before != NULL && d->after != NULL ? -1 : 1;
+    if (formats_name(r->formats, d->key, slice_of("", 0), &name) != NULL) {
+        o.kind = hash_bytes(hash_bytes(0, name.group.data, name.group.len),
+                            name.kind.data, name.kind.len);
+        if (name.flags & T4_NAME_IS_NAMESPACE)
+            o.place = d->before != NULL && d->after != NULL ? -1 : 1;
+    }
     buffer_append(&r->objects, &o, sizeof o);
     r->key_bytes += d->key.len + 2 * sizeof o;
     if (r->key_bytes + r->value_bytes + value_bytes > most)
@@ -287,6 +293,31 @@ end_of_step(const struct restoration *r, size_t first, bool dry_run)
     return end;
 }
 
+static bool
+may_have_watchers(const struct restoration *r)
+{
+    return r->context->node != NULL && travel_is_own(r->context, r->database.store);
+}
+
+/*
+ * A watcher of a kind that loses its connection resumes after the last revision it saw.  If
+ * that revision had more objects of the kind, it would never learn of them.
+ */
+static size_t
+end_of_transaction(const struct restoration *r, size_t first, size_t step_end)
+{
+    size_t n, end;
+    const struct object *o = objects(r, &n);
+
+    if (!may_have_watchers(r))
+        return step_end;
+    for (end = first + 1; end < step_end && end - first < KINDS_MAX; end++)
+        for (size_t i = first; i < end; i++)
+            if (o[i].kind == o[end].kind)
+                return end;
+    return end;
+}
+
 /* --- writing ------------------------------------------------------------------------ */
 
 static t4_status
@@ -310,11 +341,17 @@ write_step(struct restoration *r, struct travel_request q, size_t first, size_t 
     size_t n;
     const struct object *o = objects(r, &n);
     struct t4_slice *keys = mem_alloc((end - first) * sizeof *keys);
+    bool *ends = mem_zalloc((end - first) * sizeof *ends);
     struct plan plan;
     t4_status status;
 
     for (size_t i = first; i < end; i++)
         keys[i - first] = o[i].key;
+    for (size_t i = first; i < end;) {
+        i = end_of_transaction(r, i, end);
+        ends[i - 1 - first] = true;
+    }
+    step->ends = q.dry_run ? NULL : ends;
     q.keys = keys;
     q.n_keys = end - first;
     step->earlier = *report;
@@ -324,6 +361,8 @@ write_step(struct restoration *r, struct travel_request q, size_t first, size_t 
     status = r->series.values.len > 0 ? restore_from_series(r, &plan, error)
                                       : travel_restore_plan(&plan, &r->database, error);
     plan_free(&plan);
+    step->ends = NULL;
+    mem_free(ends);
     mem_free(keys);
     return status;
 }
@@ -370,7 +409,7 @@ wait_for_watchers(const struct restoration *r)
     struct condition never;
     struct mutex lock;
 
-    if (c->node == NULL || !travel_is_own(c, r->database.store))
+    if (!may_have_watchers(r))
         return;
     mutex_init(&lock);
     condition_init(&never);
@@ -411,16 +450,6 @@ explain_stop(const struct restoration *r, int64_t written, t4_status status,
                       moment, r->report->target_revision);
 }
 
-static void
-note_step(t4_report *report, const t4_report *earlier)
-{
-    t4_transaction *t = travel_add_transaction(report);
-
-    t->revision = report->revision;
-    t->count = report->count - earlier->count;
-    t->deleted = report->deleted - earlier->deleted;
-}
-
 static t4_status
 write_steps(struct restoration *r, struct error *error)
 {
@@ -428,7 +457,7 @@ write_steps(struct restoration *r, struct error *error)
     t4_report *report = r->report;
     size_t n, first = 0;
     const struct object *o = objects(r, &n);
-    bool has_steps = end_of_step(r, 0, false) < n;
+    bool has_steps = end_of_transaction(r, 0, end_of_step(r, 0, false)) < n;
     t4_status status = has_steps ? rehearse(r, error) : T4_OK;
 
     while (first < n && status == T4_OK && report->unresolved == 0) {
@@ -437,10 +466,6 @@ write_steps(struct restoration *r, struct error *error)
         if (first > 0 && o[first].order.stage != o[first - 1].order.stage)
             wait_for_watchers(r);
         status = write_step(r, r->request, first, end, &step, report, error);
-        if (step.earlier.revision > 0) /* it is the revision before the first step */
-            report->target_revision = step.earlier.target_revision;
-        if (report->revision > step.earlier.revision)
-            note_step(report, &step.earlier);
         first = end;
     }
     if (status == T4_OK && report->unresolved > 0 && report->revision > 0)

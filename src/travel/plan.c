@@ -956,11 +956,84 @@ grant_leases(struct plan *p, struct error *error)
 }
 
 static t4_status
-apply_through_node(struct plan *p, const char *name, const struct past_database *target,
-                   struct error *error)
+transact(struct plan *p, struct error *error)
 {
     struct buffer response = {0};
     struct response_header header;
+    t4_status status = submit(p, &response, error);
+
+    if (status == T4_OK && must_grant(p) && (status = grant_leases(p, error)) == T4_OK)
+        status = submit(p, &response, error);
+    if (status == T4_OK && p->request->dry_run)
+        status = list_effects(p, &response, error);
+    else if (status == T4_OK && p->operations.len > 0 &&
+             wire_read_header(field_of(buffer_slice(&response), PB_HEADER).bytes,
+                              &header))
+        p->report->revision = header.revision;
+    buffer_free(&response);
+    return status;
+}
+
+static void complete_report(struct plan *);
+
+static t4_status
+transact_part(struct plan *p, struct error *error)
+{
+    t4_report *r = p->report, *earlier = &p->step->earlier;
+    t4_status status;
+
+    *earlier = *r;
+    p->step->earlier_bytes = p->step->listed_bytes;
+    sort_items(p);
+    status = transact(p, error);
+    if (status == T4_OK)
+        complete_report(p);
+    if (earlier->revision > 0) /* it is the revision before the first transaction */
+        r->target_revision = earlier->target_revision;
+    if (r->revision > earlier->revision) {
+        t4_transaction *t = travel_add_transaction(r);
+
+        t->revision = r->revision;
+        t->count = r->count - earlier->count;
+        t->deleted = r->deleted - earlier->deleted;
+    }
+    return status;
+}
+
+/* Reading the past is slow, so one plan serves all transactions of a step.  Empties it. */
+static t4_status
+transact_in_parts(struct plan *p, struct error *error)
+{
+    const struct travel_request *q = p->request;
+    struct plan whole = {.items = p->items};
+    t4_status status = T4_OK;
+
+    p->items = (struct buffer){0};
+    p->bytes = 0;
+    for (size_t i = 0; i < q->n_keys && status == T4_OK && p->report->unresolved == 0;
+         i++) {
+        const struct item *item =
+            whole.items.len > 0 ? find_item(&whole, q->keys[i]) : NULL;
+
+        if (item != NULL) {
+            buffer_append(&p->items, item, sizeof *item);
+            p->bytes +=
+                plan_bytes(&(t4_difference){.key = q->keys[i], .after = &item->wanted});
+        }
+        if (p->step->ends[i] && p->items.len > 0) {
+            status = transact_part(p, error);
+            buffer_clear(&p->items);
+            p->bytes = 0;
+        }
+    }
+    buffer_free(&whole.items);
+    return status;
+}
+
+static t4_status
+apply_through_node(struct plan *p, const char *name, const struct past_database *target,
+                   struct error *error)
+{
     struct travel_leader leader;
     t4_status status = travel_lead(p->context, name, &leader, error);
 
@@ -972,19 +1045,11 @@ apply_through_node(struct plan *p, const char *name, const struct past_database 
     if (status == T4_OK && p->request->op == TRAVEL_UNDO)
         status = leave_to_triggers(p, error);
     if (status == T4_OK)
-        status = submit(p, &response, error);
-    if (status == T4_OK && must_grant(p) && (status = grant_leases(p, error)) == T4_OK)
-        status = submit(p, &response, error);
-    if (status == T4_OK && p->request->dry_run)
-        status = list_effects(p, &response, error);
-    else if (status == T4_OK && p->operations.len > 0 &&
-             wire_read_header(field_of(buffer_slice(&response), PB_HEADER).bytes,
-                              &header))
-        p->report->revision = header.revision;
+        status = p->step != NULL && p->step->ends != NULL ? transact_in_parts(p, error)
+                                                          : transact(p, error);
     if (status == T4_E_UNKNOWN)
         error_hint(error, "all of it or none of it was written; --dry-run shows which");
     travel_release(&leader);
-    buffer_free(&response);
     return status;
 }
 

@@ -228,6 +228,8 @@ struct plan_step {
     int64_t earlier_bytes,
         listed_bytes;       /* of the list of changes: before, and after it */
     bool spares_successors; /* a key that was created again stays as it is */
+    /* For each of the request's keys: its transaction ends with it.  NULL in a dry run. */
+    const bool *ends;
 };
 
 struct plan {
