@@ -52,8 +52,9 @@ def size(data, prefix):
 def small(server, client):
     TAP.equal(usage(server).stdout.splitlines()[0], "Total: 0 keys, 0B, without their old versions", "an empty database")
     write(client, SMALL)
-    for _ in range(30):
-        client.put(HEARTBEAT, b"x")
+    for _ in range(29):
+        client.put(HEARTBEAT, WIDGET)
+    client.put(HEARTBEAT, b"x")
     write(client, {b"/gone/a": b"x" * 5000})
     client.delete(b"/gone/a")
 
@@ -62,6 +63,7 @@ def small(server, client):
               [("Secret", 3, size(SMALL, b"/registry/secrets/")), ("/app/", 3, size(SMALL, b"/app/"))],
               "kinds and prefixes, largest first")
     TAP.equal((found["Lease"]["writes"], found["Lease"]["busiest_key"]), (31, HEARTBEAT.decode()), "the writes of a kind")
+    TAP.equal(found["Lease"].get("manager"), "maker", "updates have a manager too")
     TAP.equal((found["/gone/"]["keys"], found["/gone/"]["writes"]), (0, 2), "a group may have only writes")
     TAP.equal((found["widgets"].get("manager"), found["Secret"].get("busiest_key")), ("maker", None),
               "a manager is named, and a key only if it stands out")

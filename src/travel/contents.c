@@ -211,11 +211,14 @@ vote_free(struct vote *v)
         buffer_free(&v->name[i]);
 }
 
-/* Decoding is slow, so it asks about a group's first writes and a sample of the others. */
+/*
+ * Decoding is slow, so it asks about a group's first writes and a sample of the others.  The
+ * log lacks the old value, so it asks who would have created the object as it is now.
+ */
 static void
 note_manager(struct survey *s, struct key_group *g, const struct mutation *m)
 {
-    struct t4_change change = {.event = m->version == 1 ? T4_ON_CREATE : T4_ON_UPDATE,
+    struct t4_change change = {.event = T4_ON_CREATE,
                                .cause = "client",
                                .key = m->key,
                                .value = m->value,
