@@ -90,6 +90,10 @@ def create_all(kube, wanted, namespace):
               "the API server accepts the samples in the namespace " + namespace)
 
 
+def kind_of(version, thing):
+    return version.rpartition("/")[0], thing["kind"]
+
+
 def all_versions(kube):
     return ["v1"] + [each["groupVersion"] for group in kube.call("GET", "/apis")["groups"] for each in group["versions"]]
 
@@ -176,8 +180,9 @@ def every_kind():
     with t4test.T4() as server, kubetest.ApiServer(server.start().address, options=ALL_APIS) as kube:
         client, wanted = Client(server.address), samples(kube.directory)
         create_all(kube, wanted, "sample")
-        TAP.equal({each["kind"] for version in all_versions(kube) for each in resources(kube, version)[1]},
-                  {each["kind"] for each in wanted}, "there is a sample of every kind that discovery lists")
+        listed = {kind_of(version, each) for version in all_versions(kube) for each in resources(kube, version)[1]}
+        TAP.equal(listed, {kind_of(each["apiVersion"], each) for each in wanted},
+                  "there is a sample of each of the %d kinds that discovery lists" % len(listed))
         stored = snapshot(kube, client)
         with kubetest.controllers(kube) as kubectl:
             writes = make_history(kube, kubectl, client)
@@ -237,7 +242,7 @@ def main():
         for what, stored in (("as it was created", fresh), ("after the controllers have run", with_controllers),
                              ("in JSON and CBOR", others)):
             TAP.equal([each.key for each in stored if not each.served and not each.key.startswith(NOT_COMPARED)], [],
-                      "the API server returns each of the %d objects %s" % (len(stored), what))
+                      "the API server returns each of the %d objects %s" % (sum(bool(each.served) for each in stored), what))
             TAP.equal(kubevalues.mismatches(server, client, stored), [], "each decodes to the same")
         decoded = kubevalues.decode(server, client)
     TAP.equal({each["kind"] for each in wanted} - {each.served["kind"] for each in fresh if each.served}, set(),
