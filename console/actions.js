@@ -135,7 +135,11 @@ async function bringBack(object) {
   const moment = (await optional(resolve(plan.source_revision))) ?? { revision: plan.source_revision };
   ask({
     heading: `Bring back ${labelOf(object)}?`,
-    text: [`It comes back as it was at ${momentName(moment)}, before its deletion began. `, effectsOf(plan, {})],
+    text: [
+      `It comes back as it was at ${momentName(moment)}, before its deletion began. This writes ${count(plan.count, "object")} to `,
+      h("b", {}, where()),
+      `.${skippedNote(plan)}`,
+    ],
     fields: previewOf(plan),
     action: "Bring back",
     submit: async () =>

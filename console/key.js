@@ -113,7 +113,7 @@ function versionItem(v, isNewest, q, signal) {
     (isNewest && bringBackButton(older, "primary")) || restoreButton(q.key, before, "Restore the deleted value");
   const show = change => {
     const { after, before: older } = change;
-    return [
+    const parts = [
       h(
         "p.actions",
         {},
@@ -130,6 +130,7 @@ function versionItem(v, isNewest, q, signal) {
             after && maskable(after, async secrets => (await change.reread(secrets)).after, showItem),
           ],
     ];
+    return change.fields ? parts.reverse() : parts; // a text can be long
   };
   const since = from => readChange(q.key, from, v.revision, signal);
   // The kept history may begin with this version.

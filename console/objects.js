@@ -71,7 +71,8 @@ function fieldRow(field) {
   else if (before === undefined) change = ["added ", side("ins", after)];
   else if (after === undefined) change = ["removed ", side("del", before)];
   else change = [side("del", before), " → ", side("ins", after)];
-  return h("div", {}, h("dt", {}, plain(field.path)), h("dd", {}, change));
+  const path = field.path.split(/(?=\.)/).map(part => [h("wbr"), plain(part)]);
+  return h("div", {}, h("dt", {}, path), h("dd", {}, change));
 }
 
 // `c` has the members of a decoded change. `before` and `after` are texts, if there are any.

@@ -71,5 +71,15 @@ class Kube(LateServer):
             put(api, BLOG_SECRET, in_blog(SECRET, "change secret"))
             branch.stop()
 
+    def grow(self):
+        """Jobs leave their Pods behind, and three nodes send heartbeats."""
+        first = {write.key.split(b"/")[2].decode(): write.value for write in reversed(kubevalues.history()) if write.value}
+        for namespace, kind, copies in (("jobs", "pods", 140), ("jobs", "events", 90), ("blog", "pods", 12),
+                                        ("blog", "replicasets", 11), ("jobs", "secrets", 30)):
+            for i in range(copies):
+                put(self.api, "/registry/%s/%s/run-%d" % (kind, namespace, i), first[kind].replace(b"shop", namespace.encode()))
+        for i in range(360):
+            put(self.api, "/registry/leases/kube-node-lease/node-%d" % (i % 3), next(self.heartbeats))
+
     def put_widget(self, spec):
         put(self.api, HOSTILE, json.dumps({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {}, "spec": spec}))

@@ -78,6 +78,7 @@ def look_at(ui, views):
                     ui.click(button)
                 ui.shows(text, "main, dialog")
                 ui.lacks(".skeleton, .problem, .timebar:visible:empty")
+                ui.page.mouse.move(0, 0)
                 for scheme in ("dark", "light"):
                     ui.page.emulate_media(color_scheme=scheme)
                     ui.page.screenshot(path=SHOTS / ("%s-%s-%s.png" % (name, device, scheme)))
@@ -549,6 +550,42 @@ def bringing_back(tab, kube):
         tab.click("Undo")
         tab.shows("Undone", "#toast")
         assert kube.root.items("/keys", namespace="shop") == []
+        tab.click("Close")
+
+
+def contents(tab, kube):
+    names = tab.find("td:first-child a")
+    with tab.test("Contents leads from a kind through its namespaces to the objects, and back"):
+        tab.open("contents", period="60m")
+        expect(names.first).to_have_text("Pod")
+        tab.click("busiest first", "radio")
+        expect(names.first).to_have_text("Lease.coordination.k8s.io")
+        tab.click("ReplicaSet.apps", "link")
+        tab.shows("Only ReplicaSet.apps")
+        tab.click("blog", "link")
+        tab.shows("ReplicaSet blog/run-10", ".row")
+        tab.page.go_back()
+        expect(tab.page.get_by_role("radio", name="namespace")).to_be_checked()
+        tab.click("Show everything", "link")
+        tab.click("prefix", "radio")
+        tab.click("/registry/", "link")
+        tab.shows("/registry/pods/", "td")
+    with tab.test("hostile kinds, namespaces, managers and keys stay text in Contents"):
+        value = json.dumps({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {
+            "managedFields": [{"manager": "<img src=m>", "operation": "Update", "time": "2026-01-01T00:00:00Z"}]}})
+        for _ in range(2):
+            put(kube.api, "/registry/example.com/<img src=k>/<img src=n>\u202e/" + "L" * 200, value)
+        tab.open("contents", prefix="/registry/example.com/", by="kind,namespace", period="60m")
+        expect(names.first).to_have_text(r"<img src=k>.example.com in <img src=n>\xe2\x80\xae")
+        tab.shows("<img src=m>", "td")
+        assert "\u202e" not in tab.page.content()
+        tab.lacks("img")
+        for size in (PHONE, DESKTOP):
+            tab.page.set_viewport_size(size)
+            tab.complaints += tab.page.evaluate(AUDIT)
+        tab.find("td:last-child a").first.click()
+        tab.shows("<img src=n>", "h2")
+        tab.lacks("img")
 
 
 def kubernetes(ui, _shop):
@@ -571,6 +608,9 @@ def kubernetes(ui, _shop):
             tab.shows("changed (hidden)", ".fields")
             tab.click("Show secrets")
             tab.shows("aHVudGVyMw==", ".fields ins")
+        kube.grow()
+        look_at(tab, {"kube-contents": ("contents", {"by": "kind,namespace", "period": "10m"}, "Pod in jobs")})
+        contents(tab, kube)
 
 
 PARTS = [looks, keyboard, the_way_back, editing, hostile_data, branches, scripts, durability, limited_user, certificate,

@@ -17,6 +17,7 @@ import urllib.parse
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import kubevalues
 import t4test
 from consoletest import TAP, Console, chromium, expect
 from resttest import Reply, Rest, key_path
@@ -28,7 +29,7 @@ VALUE = "<script>alert(2)</script>"
 PAGES = [("c", "changes", KEY_SHOWN), ("b", "branches", "There is nothing to merge"), ("w", "watch", "Live"),
          ("d", "durability", "The only copy is on this disk"), ("m", "members", "alpha (this server)"),
          ("r", "marks", "before <b>"), ("t", "traffic", "p99 latency"), ("u", "usage", "root"),
-         ("n", "contents", "without their old versions"),
+         ("n", "contents", "Keys without a prefix"),
          ("l", "log", "--node-id=alpha"), ("e", "settings", "rbac.bcrypt_cost=***"),
          ("s", "scripts", "function answer()"), ("a", "access", "a password"), ("k", "keys", VALUE)]
 
@@ -175,6 +176,33 @@ def going_back(ui, api):
             assert parsed == time == api.get("/activity", **{"from": text}, buckets=1)["from"], text
 
 
+def objects(ui, api):
+    web, secret = b"/registry/deployments/shop/web", b"/registry/secrets/shop/db"
+    for _, key, value in kubevalues.history():
+        if key in (web, secret, b"/registry/namespaces/shop", b"/registry/leases/shop/leader"):
+            api.put(key_path(key), value) if value else api.delete(key_path(key))
+    with ui.test("an object's history names fields and managers, and folds routine writes"):
+        ui.open("keys", key=web, tab="history")
+        ui.shows("spec.replicas: 3 → 5", "summary:has-text('with kubectl')")
+        ui.lacks("summary:has-text('status.')")
+        ui.find(".detail button", has_text="Show them").click()
+        ui.shows("status.", "summary")
+    with ui.test("a namespace is brought back, and Contents leads to its Secret, which is masked"):
+        ui.open("overview")
+        ui.click("Bring back Namespace shop")
+        ui.shows("Secret 1", ".kinds")
+        ui.click("Bring back")
+        ui.shows("Brought back 4 keys", "#toast")
+        ui.open("contents", by="namespace")
+        ui.click("shop", "link")
+        ui.click("Secret", "link")
+        ui.find(".row", has_text="Secret shop/db").click()
+        ui.shows("(hidden)", "pre")
+        assert not re.search("hunter|aHVudGVy", ui.page.content())
+        ui.click("Show secrets")
+        ui.shows("aHVudGVyMw==", "pre")
+
+
 def accounts(ui, api):
     role, role_path = "a/b?", "/roles/a%2Fb%3F"
     reading = [{"op": "read", "prefix": "app/"}]
@@ -240,7 +268,7 @@ def main():
         delivery(server)
         with chromium() as browser:
             ui, root = Console(browser, server, tls=True), api.log_in("root", "pw")
-            for part in (pages, editing, going_back, accounts):
+            for part in (pages, editing, going_back, objects, accounts):
                 if not TAP.failed:
                     part(ui, root)
     TAP.done()
