@@ -33,7 +33,7 @@ FAULTS = (
     ("*after = key;", ";", "skips a selected key"),
     ("s.end[strlen(s.end) - 1]++;", "", "outside the range"),
     ("s->host->free(s->host, s);", "(void)s;", "allocations are left"),
-    ("        return T4_E_NOMEM;", "        {}", "signal 11"),
+    ("        return T4_E_NOMEM;", "        __builtin_abort();", "signal 6"),  # a sanitizer would catch a bad pointer
     (".next = next,", "", "lacks a function"),
 )
 
