@@ -699,6 +699,7 @@ test_a_replaced_segment_is_not_archived(void **unused)
     for (int i = 0; i < 20; i++)
         log_model_entry(&model, &c);
     upload_all(&l, 2);
+    lead_do(&l, WORK_OPEN); /* now, because opening reads the log too */
     slot_key(key, 4);
     assert_int_equal(object_get(l.store, slice_str(key), 0, T4_TO_THE_END, 1 << 20, 0,
                                 &own, &info, &error),
