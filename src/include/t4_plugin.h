@@ -801,9 +801,9 @@ struct t4_review {
  *  - select() gives a range (as in t4_permission) that contains all selected keys.  It is
  *    valid until selection_free().  INVALID: the selector is this format's, but wrong.
  *  - next() returns OK if the key is selected.  Otherwise it returns NOTFOUND, and sets
- *    *after to a greater key such that no key between the two is selected; or to an empty
- *    slice if no greater key is selected.  *after is valid until the next call.  One
- *    thread at a time uses a selection.
+ *    *after to a greater key such that no key between the two is selected; to `key` if it
+ *    cannot tell; or to an empty slice if no greater key is selected.  *after is valid
+ *    until the next call.  One thread at a time uses a selection.
  *  - review() warns of what will not come back as it was.  It ignores rows that are not
  *    its own, and may block only in scan().  Its warnings contain no secret.
  */

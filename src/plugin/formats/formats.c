@@ -241,7 +241,7 @@ formats_review(const struct formats *f, const struct t4_review *review,
 struct selection {
     const struct format *format;
     struct t4_selection *handle;
-    struct buffer first, end; /* an empty `end` is no bound */
+    struct buffer first, end; /* an empty `end` means unbounded */
     struct buffer skip;
 };
 
