@@ -96,6 +96,7 @@ def follower_hangs(leader, follower, disk):
     TAP.equal(leader.client.range(key).count, 0, "that follower still confirms reads")
     second = is_evaluated(leader, leader.client, key)
     TAP.ok(not stuck.done() and not second.done(), "it acknowledges no write")
+    TAP.ok(until(lambda: "the disk does not respond" in follower.page("/readyz")[1]), "and says that its disk hangs")
     disk.good()
     TAP.equal(second.result().header.revision - stuck.result().header.revision, 1, "both commit afterwards")
     TAP.equal(follower.client.range(key).kvs[0].version, 2, "the follower has both")

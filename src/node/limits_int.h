@@ -29,7 +29,12 @@ struct alarm {
 };
 
 /* Who holds up writes while it waits for the disk. */
-enum disk_waiter { DISK_WAITER_LOG, DISK_WAITER_RESTORE, DISK_WAITERS };
+enum disk_waiter {
+    DISK_WAITER_LOG,
+    DISK_WAITER_FOLLOWER,
+    DISK_WAITER_RESTORE,
+    DISK_WAITERS
+};
 
 struct limits {
     struct core *core;

@@ -60,6 +60,13 @@ must_retry(struct member *m, t4_status status)
     return pause_for(m, QUIET_NS);
 }
 
+/* A follower's lag does not show a stuck disk if the leader waits for it too. */
+static void
+note_disk_wait(struct member *m, bool waits)
+{
+    limits_wait_for_disk(m->limits, DISK_WAITER_FOLLOWER, waits);
+}
+
 /* A start frame makes the promise durable, and any truncation before it. */
 static t4_status
 write_start(struct member *m, uint64_t term, struct error *error)
@@ -68,10 +75,12 @@ write_start(struct member *m, uint64_t term, struct error *error)
 
     if (term > m->log_term)
         m->log_term = term;
+    note_disk_wait(m, true);
     do
         status =
             wal_start(m->core->wal, m->core->identity.generation, m->log_term, error);
     while (must_retry(m, status));
+    note_disk_wait(m, false);
     atomic_store(&m->core->term, m->log_term);
     if (m->core->hub != NULL)
         watch_hub_set_term(m->core->hub, m->log_term);
@@ -217,7 +226,9 @@ write_task(struct member *m, struct log_task *t, struct error *error)
 
     CHECK(m->led_term == 0); /* one writer */
     if (t->kind == ACT_APPEND) {
+        note_disk_wait(m, true);
         status = append(m, t, error);
+        note_disk_wait(m, false);
     } else {
         if (t->kind == ACT_CUT)
             status = cut(m, t->index, error);
@@ -675,8 +686,10 @@ follow(struct member *m, const struct turn *turn, struct error *error)
         status = apply(m, turn->commit < limit ? turn->commit : limit, error);
     if (status == T4_OK && turn->is_quiet) {
         m->is_marked = true;
+        note_disk_wait(m, true);
         if (wal_mark(m->core->wal, error) == T4_E_IO)
             status = T4_E_IO;
+        note_disk_wait(m, false);
     }
     return status;
 }
