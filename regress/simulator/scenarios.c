@@ -425,6 +425,18 @@ leader_disk_hangs(uint64_t seed)
     finish();
 }
 
+/* The member still answers heartbeats, and the leader cannot drop it. */
+static void
+member_disk_hangs_without_store(uint64_t seed)
+{
+    cluster_of(seed, 3);
+    S.n[leader()].store_out = true;
+    S.n[other(leader())].hangs = true;
+    sim_run(100 * MS);
+    expect_write_within(6 * SEC);
+    finish();
+}
+
 /* Its threads for the lock need no disk, and could answer every claim. */
 static void
 lone_leader_disk_hangs(uint64_t seed)
@@ -1025,6 +1037,7 @@ static const struct scenario SCENARIOS[] = {
     {"power-cuts", power_cuts},
     {"slow-disk-cut", slow_disk_cut},
     {"leader-disk-hangs", leader_disk_hangs},
+    {"member-disk-hangs-without-store", member_disk_hangs_without_store},
     {"lone-leader-disk-hangs", lone_leader_disk_hangs},
     {"member-loses-disk", member_loses_disk},
     {"all-lost", all_lost},

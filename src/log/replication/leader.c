@@ -441,13 +441,35 @@ leader_rule(struct cluster *c, const struct cluster_set *set)
     leader_progress(c);
 }
 
+/*
+ * A member whose disk hangs still answers.  A leader that cannot drop it never commits again,
+ * so it should make way for a member that may reach the store.
+ */
+static bool
+is_held_up(const struct cluster *c)
+{
+    bool has_stalled = false, has_successor = false;
+
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        if (i == c->o.node || c->set.inc[i] == 0)
+            continue;
+        has_stalled |= c->now - c->peer[i].kept >= c->o.drop;
+        has_successor |= cluster_is_eligible(c, i);
+    }
+    return c->role == CLUSTER_LEADER && c->commit < c->log.last && has_stalled &&
+           has_successor;
+}
+
 void
 leader_tick(struct cluster *c, bool is_busy)
 {
+    uint64_t proof;
+
     if (c->role == CLUSTER_FOLLOWER)
         return;
-    if (confirmed(c) > c->confirmed_id) {
-        c->confirmed_id = confirmed(c);
+    proof = is_held_up(c) ? c->lock_proof : confirmed(c);
+    if (proof > c->confirmed_id) {
+        c->confirmed_id = proof;
         c->confirmed_at = c->now;
     }
     /*

@@ -203,7 +203,9 @@ consider_campaign(struct cluster *c)
     }
     /* With a disk that hangs, it would take the lock from one that could use it. */
     if (c->o.replica || l->lease == CLUSTER_FOREVER ||
-        (c->promise_seq != 0 && c->now - c->promised_at >= c->o.stuck))
+        (c->promise_seq != 0 && c->now - c->promised_at >= c->o.stuck) ||
+        (c->invited != l->term && c->synced < c->log.last &&
+         c->now - c->working_at >= c->o.able))
         return;
     if (!object && !was_member) { /* the members get time to elect one of themselves */
         if (c->o.majority == MAJORITY_LEADERLESS && c->now - c->heard >= c->o.stuck)
