@@ -116,7 +116,9 @@ def writes_of_locks():
                           "after the grace period, the outcome of Unlock, Proclaim and Resign is unknown")
                 TAP.equal(server.wait(), 0, "and the server exits cleanly")
             else:
-                storetest.until(lambda: status_of(lambda: client.range(b"a"))[0] != "OK")
+                wait_for_line(server, "stopping")
+                if t4test.transport() == "own":  # the gRPC library takes new calls for half of the grace period
+                    storetest.until(lambda: status_of(lambda: client.range(b"a"))[0] != "OK")
                 TAP.ok(watch.created(b"b").created and not any(call.done() for call in calls),
                        "a stop waits for Unlock, Proclaim and Resign")
                 server.stop()  # the second signal ends the wait
