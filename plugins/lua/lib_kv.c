@@ -281,10 +281,9 @@ push_page(lua_State *L, struct t4_scan scan, int after)
 static struct t4_slice
 check_selector(lua_State *L, int i, const char *what)
 {
-    struct t4_slice name =
-        lua_isnil(L, i) ? (struct t4_slice){0} : check_bytes(L, i, what);
+    struct t4_slice name = {0};
 
-    if (name.len == 0 && !lua_isnil(L, i))
+    if (!lua_isnil(L, i) && (name = check_bytes(L, i, what)).len == 0)
         sandbox_error(L, "%s must not be empty", what);
     if (name.len > 0 && !T4_HAS(host_run(L)->host, decode))
         sandbox_error(L, "this server is too old for the option %s", what);

@@ -35,7 +35,7 @@ struct watching {
 };
 
 /* The server sends only a revision; etcd's clients supply this text. */
-#define ETCD_COMPACTED "etcdserver: mvcc: required revision has been compacted"
+#define COMPACTED_TEXT "etcdserver: mvcc: required revision has been compacted"
 
 #define MANAGER_WIDTH 25
 
@@ -153,7 +153,7 @@ take(struct watching *w, const Etcdserverpb__WatchResponse *r)
         return NEW_TOKEN;
     if (r->canceled) {
         fprintf(stderr, "watch was canceled (%s)\n",
-                r->compact_revision > 0 ? ETCD_COMPACTED : r->cancel_reason);
+                r->compact_revision > 0 ? COMPACTED_TEXT : r->cancel_reason);
         if (w->s->style.form != ANSWER_SIMPLE && w->decoding.decoder == NULL)
             print_watch(&w->s->style, r);
         if (r->compact_revision > 0)

@@ -390,5 +390,7 @@ selection_skip(struct selection *s, struct t4_slice key)
         append_end(&next, key, (struct t4_slice){0});
     buffer_free(&s->skip);
     s->skip = next;
-    return is_beyond(s, buffer_slice(&next)) ? (struct t4_slice){0} : buffer_slice(&next);
+    if (is_beyond(s, buffer_slice(&next)))
+        return (struct t4_slice){0};
+    return buffer_slice(&next);
 }
