@@ -41,8 +41,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         if (!recode(is_report, slice_of(data, n), &once))
             continue;
         MUST(recode(is_report, buffer_slice(&once), &twice));
-        /* A list of one number that came unpacked gains a length. */
-        MUST(once.len <= n + 1 && slice_equal(buffer_slice(&once), buffer_slice(&twice)));
+        /* Each of the three lists of numbers gains a length if it came unpacked. */
+        MUST(once.len <= n + 3 && slice_equal(buffer_slice(&once), buffer_slice(&twice)));
         if (is_report) {
             T4__V1__Report *report = t4__v1__report__unpack(NULL, once.len, once.data);
 
