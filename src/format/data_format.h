@@ -8,8 +8,10 @@
  *   1  the first directories; a start raises them to 2
  *   2  t4 0.1.0: the version in `identity`, alarms in the log
  *   3  t4 0.3.0: origins in entries, users and roles, claims on the lock, feature lines
- *   4  revoked tokens, records of merges, quotas, the owners of leases, announced members,
- *      modules that a deployer loaded, sorted files of format 2, folds beside checkpoints
+ *   4  t4 0.4.0: revoked tokens, records of merges, quotas, the owners of leases, announced
+ *      members, modules that a deployer loaded, sorted files of format 2, folds beside
+ *      checkpoints
+ *   5  what t4 0.4.0 would misread: see the features below
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -17,7 +19,7 @@
 #define FORMAT_DATA_FORMAT_H
 
 #define DATA_FORMAT_OLDEST 2u /* that this version can write */
-#define DATA_FORMAT_NEWEST 4u
+#define DATA_FORMAT_NEWEST 5u
 
 /* The first format with each feature. */
 #define DATA_FORMAT_ORIGINS 3u

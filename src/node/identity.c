@@ -297,8 +297,10 @@ identity_upgrade(struct core *c, struct error *error)
         LOG_INFO(
             c->identity.format == DATA_FORMAT_OLDEST
                 ? "keeping the data format of t4 0.1.0, which has no origins and no users"
-                : "keeping the data format of t4 0.3.0, which does not record merges",
-            "hint", "once no server needs an earlier version, start with --data-format=4",
+            : c->identity.format < DATA_FORMAT_MERGES
+                ? "keeping the data format of t4 0.3.0, which does not record merges"
+                : "keeping the data format of t4 0.4.0",
+            "hint", "once no server needs an earlier version, start with --data-format=5",
             NULL);
     return T4_OK;
 }
