@@ -1,19 +1,20 @@
 #!/usr/bin/python3
-"""system_test.py - follows the README on a bare Debian: both commands, then `make deb`.
+"""system_test.py - follows the README on a bare Debian: its commands, then `make deb`.
 
 T4_SUITE names the release. The packages of any other than the newest must also survive the upgrade
-to that one. The tests' whole output goes to packaging/SUITE.log.
+to that one. The tests' whole output goes to packaging/SUITE-COMMAND.log. With QUICK=1, it runs only
+`quickstart check-quick`.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import os
 import re
 
 from packagetest import APT, BUILD, HOST, SRC, TAP, fresh_debian, need
 
 SUITE, NEWEST = os.environ["T4_SUITE"], "trixie"
-LOG = f"{BUILD}/packaging/{SUITE}.log"
 
 
 def serving(command):
@@ -28,17 +29,29 @@ def serving(command):
         """
 
 
+def run_tests(debian, command):
+    path = f"{BUILD}/packaging/{SUITE}-{command}.log"
+    worked, output = debian.attempt("cd /srv/t4; ./contrib/quickstart " + command)
+    with open(path, "w") as log:
+        log.write(output)
+    TAP.ok(worked and "Result: PASS" in output, f"quickstart {command} passes", "see " + path, output[-4000:])
+    TAP.diag("\n".join(re.findall(r"^(?:== going on|== no|== .* could not|Files=|skipped: ).*", output, re.M)))
+
+
+@contextlib.contextmanager
+def fresh_checkout():
+    with fresh_debian(SUITE, packages=()) as (root, debian):
+        HOST.run(f"mkdir {root}/srv/t4; cd {SRC}; git ls-files -co --exclude-standard | tar -cT- | tar -xC {root}/srv/t4")
+        yield root, debian
+
+
 def follow_the_readme(debian):
     debian.check("quickstart run serves t4, etcdctl and the console", "cd /srv/t4\n" + serving("./contrib/quickstart run") + """
         ./build/t4 put greeting hello
         [ "$(etcdctl --endpoints=127.0.0.1:3379 get greeting --print-value-only)" = hello ]
         http /ui/""", "<html")
     debian.check("the build gave no warning", "! grep -i warning /srv/t4/build/quickstart.log")
-    worked, output = debian.attempt("cd /srv/t4; ./contrib/quickstart check")
-    with open(LOG, "w") as log:
-        log.write(output)
-    TAP.ok(worked and "Result: PASS" in output, "quickstart check passes", "see " + LOG, output[-4000:])
-    TAP.diag("\n".join(re.findall(r"^(?:== going on|== no|== .* could not|Files=|skipped: ).*", output, re.M)))
+    run_tests(debian, "check")
 
 
 def make_packages(root, debian, target):
@@ -68,9 +81,12 @@ def use_packages(debian):
 
 
 need("debootstrap", "git")
-with fresh_debian(SUITE, packages=()) as (builder, bare), fresh_debian(SUITE, packages=()) as (server, other):
-    HOST.run(f"mkdir {builder}/srv/t4; cd {SRC}; git ls-files -co --exclude-standard | tar -cT- | tar -xC {builder}/srv/t4")
-    follow_the_readme(bare)
-    make_packages(builder, bare, server)
-    use_packages(other)
+# On a system of its own, because the packages of another command would hide one that it forgets.
+with fresh_checkout() as (_, bare):
+    run_tests(bare, "check-quick")
+if not os.environ.get("QUICK"):
+    with fresh_checkout() as (builder, bare), fresh_debian(SUITE, packages=()) as (server, other):
+        follow_the_readme(bare)
+        make_packages(builder, bare, server)
+        use_packages(other)
 TAP.done()
