@@ -351,7 +351,8 @@ make_object(struct buffer *out)
         manifest.newest = checkpoint;
         manifest.checkpoint[0].index = checkpoint.index;
     }
-    lock.data_format = DATA_FORMAT_OLDEST + (uint32_t)chance(2) + (uint32_t)chance(2);
+    lock.data_format = DATA_FORMAT_OLDEST +
+                       (uint32_t)chance(DATA_FORMAT_NEWEST - DATA_FORMAT_OLDEST + 1);
     lock.is_watched = chance(2) > 0;
     lock.claimant = chance(2);
     lock.move = (enum move_state)chance(3);

@@ -204,7 +204,7 @@ def main():
             refusal(data, "identity damaged (%s)" % what, path + " is damaged", "restore it")
         with open(path, "r+") as text:
             text.truncate(0)
-            text.write(good.replace("t4-identity 4", "t4-identity 9", 1))
+            text.write("t4-identity 9\n" + good.split("\n", 1)[1])
         refusal(data, "identity of a newer version", "has format 9", "or a later one")
         with open(path, "r+") as text:
             text.truncate(0)
