@@ -13,6 +13,8 @@ import re
 import subprocess
 import sys
 import tarfile
+import types
+from pathlib import Path
 
 import t4test
 
@@ -82,10 +84,17 @@ def rewrite(server, text):
 
 def settle(server):
     """Makes the server treat an unpacked directory as the original instead of a copy."""
-    path = os.path.join(server.data_dir, "identity")
-    device = os.statvfs(path).f_fsid or os.stat(path).st_dev
-    lines = identity(server)[:-3] + ["inode %d" % os.stat(path).st_ino, "device %016x" % device]
-    rewrite(server, ("\n".join(lines) + "\n").encode())
+    for path in Path(server.data_dir).rglob("identity"):  # each of its databases has one
+        database = types.SimpleNamespace(data_dir=path.parent)
+        device = os.statvfs(path).f_fsid or os.stat(path).st_dev
+        lines = identity(database)[:-3] + ["inode %d" % os.stat(path).st_ino, "device %016x" % device]
+        rewrite(database, ("\n".join(lines) + "\n").encode())
+
+
+def has_journal(server):
+    """LMDB stores a record's size before its key. A journal makes this record longer than seven numbers."""
+    engine = Path(server.data_dir, "engine/data.mdb").read_bytes()
+    return max(re.findall(rb"(.)\0{5}\x05\0state\x02\0{7}", engine, re.DOTALL))[0] > 56
 
 
 def command(*words, binary=None):

@@ -13,7 +13,6 @@ import os
 import shutil
 import subprocess
 import sys
-import types
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
@@ -31,8 +30,8 @@ from upgrade import (SEAL_KEY, SEALED, command, connect, identity, listing, put,
 
 TAP = t4test.Tap()
 ARCHIVES = sorted(glob.glob(os.path.join(HERE, "..", "upgrade", "format*.tar.xz")))
-FORMAT = 4
-STATE = {1: (2, 1, False), 2: (2, 1, False), 3: (3, 3, True), 4: (4, 4, True)}  # see formats()
+FORMAT = 5
+STATE = {1: (2, 1, False), 2: (2, 1, False), 3: (3, 3, True), 4: (4, 4, True), 5: (5, 5, True)}  # see formats()
 OLD, NEW = STATE[2], STATE[3]
 VERSION = subprocess.run([t4test.T4.binary, "version"], stdout=subprocess.PIPE, text=True,
                          check=True).stdout.split()[1] if t4test.subject() else None
@@ -253,8 +252,7 @@ def crashed_fleet():
     fleet = Fleet("--wal-sync-upload=false", "--history-retention=3650d")
     expected = unpack(os.path.join(HERE, "..", "upgrade", "fleet4.tar.xz"), fleet)
     shutil.move(fleet.directory + "/store", fleet.store.path + "/fleet")
-    for path in glob.glob(fleet.data_dir + "/**/identity", recursive=True):
-        settle(types.SimpleNamespace(data_dir=os.path.dirname(path)))
+    settle(fleet)
     with fleet:
         fleet.wait_state("awake", "awake")
         items = {item["name"]: item for item in fleet.admin.items("/databases")}
@@ -265,6 +263,27 @@ def crashed_fleet():
         names = ["asleep", "dropped", "forked", "forked/fix"]
         TAP.equal([fleet.rest(name).get("/keys/a").get("value") for name in names] + [fleet.rest("awake", "pw").get("/keys/a").get("value")],
                   names + ["in the log only"], "and serves all of them")
+        raised_fleet(fleet)
+
+
+def raised_fleet(fleet):
+    def formats_of(*names):
+        return {fleet.rest(name).get("/status").get("data_format") for name in names}
+
+    snapshot = fleet.directory + "/s.db"
+    fleet.t4("snapshot", "save", snapshot, "--database=asleep")
+    fleet.t4("database", "create", "restored", "--no-auth", "--from-snapshot=" + snapshot)
+    fleet.create("empty", no_auth=True)
+    fleet.create("copy", no_auth=True, template="asleep")
+    fleet.rest("empty").post("/branches", {"name": "b"})
+    TAP.equal(formats_of("catalog", "asleep", "forked/fix", "restored", "empty", "copy", "empty/b"), {4},
+              "its databases keep format 4, and new ones get it")
+    fleet.options.append("--data-format=%d" % FORMAT)
+    fleet.restart(False)
+    TAP.equal(formats_of("catalog", "asleep", "forked/fix"), {FORMAT}, "--data-format raises databases and branches")
+    fleet.options.pop()
+    fleet.restart(False).create("later", no_auth=True)
+    TAP.equal(formats_of("later"), {FORMAT}, "from then on, new ones get that format without the flag")
 
 
 def raised_bucket():
@@ -334,7 +353,7 @@ def later_bucket():
     with storetest.DirStore() as store, storetest.server(store) as server:
         server.start().stop()
         for what, key, edit in (
-                ("a higher format", "leader-lock", lambda text: text.replace(b"k 4", b"k 5", 1)),
+                ("a higher format", "leader-lock", lambda text: text.replace(b"k %d" % FORMAT, b"k %d" % (FORMAT + 1), 1)),
                 ("a feature line", "leader-lock", lambda text: text + b"members 3\n"),
                 ("a feature line", "manifest+/latest", lambda text: text + b"inherits 4\n")):
             path = os.path.join(store.path, key)
@@ -393,8 +412,8 @@ def main():
     first_role()
     bucket(4, "sorted")
     raised_bucket()
-    offspring(3)
-    offspring(FORMAT)
+    for number in range(3, FORMAT + 1):
+        offspring(number)
     built_in_fork()
     later_bucket()
     later_version()

@@ -5,6 +5,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
+import shutil
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -23,13 +24,18 @@ def formats(cluster):
 
 
 def raising():
-    with Cluster("--data-format=3") as cluster:
+    with Cluster("--data-format=4") as cluster:
         leader, raiser, absent = cluster.start(3)
-        raiser.options[raiser.options.index("--data-format=3")] = "--data-format=4"
+        raiser.options[raiser.options.index("--data-format=4")] = "--data-format=5"
         raiser.restart(False)
         cluster.settle()
+        absent.stop()
+        shutil.rmtree(absent.data_dir)
+        absent.options.remove("--data-format=4")
+        absent.start()
+        cluster.settle()
         retry(leader.client.put, b"before", b"1")
-        TAP.equal(formats(cluster), [3] * 4, "a follower with --data-format=4 raises nothing")
+        TAP.equal(formats(cluster), [4] * 4, "a follower with --data-format=5 raises nothing, nor does one with a new disk")
         absent.kill()
         cluster.settle()
         leader.etcdctl("move-leader", "%x" % raiser.id())
@@ -37,14 +43,14 @@ def raising():
         retry(raiser.client.put, b"after", b"2")
         retry(leader.client.range, b"after")
         TAP.equal((formats(cluster)[0], identity(raiser)[0], identity(leader)[0]),
-                  (4, "t4-identity 4", "t4-identity 4"),
+                  (5, "t4-identity 5", "t4-identity 5"),
                   "its election raises the store, and a running follower goes along")
         absent.start()
         cluster.settle()
-        TAP.equal(formats(cluster), [4] * 4, "so does a server that was down")
+        TAP.equal(formats(cluster), [5] * 4, "so does a server that was down")
         raiser.kill()
         retry(absent.client.put, b"later", b"3")
-        TAP.equal((formats(cluster), len(retry(absent.client.range, b"a", b"z").kvs)), ([4] * 4, 3),
+        TAP.equal((formats(cluster), len(retry(absent.client.range, b"a", b"z").kvs)), ([5] * 4, 3),
                   "a leader without the flag keeps the format and the keys")
 
 

@@ -5,7 +5,6 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
-import re
 import shutil
 import sys
 from pathlib import Path
@@ -20,7 +19,7 @@ if not os.path.exists(t4test.T4.binary):
 
 from etcdclient import api  # noqa: E402
 from storetest import until  # noqa: E402
-from upgrade import command, connect, see, settle, unpack  # noqa: E402
+from upgrade import command, connect, has_journal, see, settle, unpack  # noqa: E402
 
 MAGIC = b"\xffref"  # the start of a reference
 KEYS, VERSIONS, SIZE = 40, 12, 4096
@@ -98,9 +97,7 @@ def begins_journal(data_format):
                     revision = client.put(b"key/%03d" % number, b"%04d" % step * 150).header.revision
                 client.compact(revision, True)
         server.stop()
-        # LMDB stores a record's size before its key. A journal makes this record longer than seven numbers.
-        sizes = re.findall(rb"(.)\0{5}\x05\0state\x02\0{7}", engine_file(server).read_bytes(), re.DOTALL)
-        return max(sizes)[0] > 56
+        return has_journal(server)
 
 
 TAP.equal((begins_journal(3), begins_journal(4)), (False, True), "a journal waits for data format 4")

@@ -16,6 +16,8 @@
 #include "data/script/request.h"
 #include "data/snapshot/restore.h"
 
+#define FIRST_FLEET_FORMAT 4u /* every release that has fleets reads it */
+
 struct seeding {
     struct work *work;
     const struct record *record;
@@ -40,6 +42,22 @@ choose_records(void *seeding, struct system_records *present, struct system_reco
         branch_first_users(next, s->work->catalog->env, buffer_slice(&s->root_hash));
 }
 
+/*
+ * Until the catalog is raised, the fleet may have servers of an earlier release, or go back
+ * to one.  They must be able to serve a new database too.
+ */
+static uint32_t
+new_format(const struct catalog *c)
+{
+    uint32_t wanted = (uint32_t)c->set->database.data_format, readable;
+    struct node_status catalog;
+
+    node_status(service_node(c->service), &catalog);
+    readable = catalog.data_format > FIRST_FLEET_FORMAT ? catalog.data_format
+                                                        : FIRST_FLEET_FORMAT;
+    return wanted != 0 && wanted < readable ? wanted : readable;
+}
+
 /* The record reserves the prefix, which saves the requests of a claim. */
 static t4_status
 seed_empty(struct seeding *s)
@@ -61,7 +79,7 @@ seed_empty(struct seeding *s)
     seed.lineage = catalog_random_id(c);
     place_set_lineage(s->record->json, seed.cluster_id, seed.lineage); /* saves a read */
     seed.time_ms = catalog_now_ms(c);
-    seed.data_format = (uint32_t)c->set->database.data_format;
+    seed.data_format = new_format(c);
     o.restoring = true;
     log = objectlog_new(&o);
     choose_records(s, NULL, &system);
@@ -200,7 +218,7 @@ seed_snapshot(struct seeding *s, struct snapshot_file *snapshot)
                                          .stored = note_nothing};
     struct snapshot_restored result;
 
-    o.data_format = (uint32_t)c->set->database.data_format;
+    o.data_format = new_format(c);
     o.drops_users = !member_bool(s->record->json, "keep_users");
     o.root_hash = o.drops_users && s->has_root ? &hash : NULL;
     return snapshot_restore(snapshot, &o, &result, &s->work->error);
