@@ -37,7 +37,9 @@ status_of(int number, t4_status otherwise)
     case EACCES:
     case EPERM:
     case EROFS: return T4_E_DENIED;
-    case ENOMEM: return T4_E_NOMEM;
+    case ENOMEM:
+    case EMFILE:
+    case ENFILE: return otherwise == T4_E_UNKNOWN ? otherwise : T4_E_UNAVAILABLE;
     }
     return otherwise;
 }

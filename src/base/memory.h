@@ -1,9 +1,9 @@
 /*
  * memory.h - allocation for state that the server cannot run without.
  *
- * These functions never return NULL.  When memory runs out, they write one line to stderr
- * and abort.  That is a crash, and the log recovers from it (I4).  Sizes that a client
- * can choose are therefore checked before the allocation.  Any thread.
+ * These functions never return NULL.  When memory runs out, they wait for it, as shortage.h
+ * says.  Sizes that a client can choose are therefore checked before the allocation.
+ * Any thread.
  *
  * SPDX-License-Identifier: Apache-2.0
  */

@@ -8,12 +8,15 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <grpc/grpc.h>
+#include <jansson.h>
 #include <protobuf-c/protobuf-c.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "api/http/http.h"
 #include "base/log.h"
+#include "base/memory.h"
+#include "base/shortage.h"
 #include "cli/auth_command.h"
 #include "cli/commands.h"
 #include "cli/terminal.h"
@@ -241,6 +244,8 @@ main(int argc, char **argv)
 {
     static char version_name[] = "version", help_name[] = "help";
 
+    shortage_give_up_soon();
+    json_set_alloc_funcs(mem_alloc, mem_free); /* or good JSON could seem damaged */
     occupy_standard_descriptors();
     terminal_escape_output();
     tidy_environment();

@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "base/env/file.h"
+#include "base/env/lazy.h"
 #include "base/hash.h"
 #include "base/memory.h"
 #include "base/units.h"
@@ -60,11 +61,9 @@ struct branches {
     bool is_syncing, is_saving;         /* [lock] */
     uint64_t sync_ms, sync_pause_ms;    /* [lock] after a failure */
     uint64_t lookups_ns[LOOKUP_GROUPS]; /* [lock] when all lookups are available again */
-    struct thread keeper;               /* runs only while something is due */
-    bool is_started, is_stopping, keeper_runs, has_keeper; /* [lock] */
+    struct lazy_thread keeper;          /* runs only while something is due */
+    bool is_started, is_stopping, keeper_runs; /* [lock] */
 };
-
-static void *keep(void *arg);
 
 static uint64_t
 now_ms(const struct branches *b)
@@ -96,10 +95,8 @@ mark_dirty(struct branches *b)
     condition_broadcast(&b->changed);
     if (b->keeper_runs || !b->is_started || b->is_stopping)
         return;
-    if (b->has_keeper)
-        thread_join(&b->keeper);
-    b->has_keeper = b->keeper_runs = true;
-    thread_start(&b->keeper, "t4-branches", keep, b);
+    b->keeper_runs = true;
+    lazy_wake(&b->keeper);
 }
 
 static struct known *
@@ -645,12 +642,11 @@ first_due(const struct branches *b)
     return first;
 }
 
-static void *
+static uint64_t
 keep(void *arg)
 {
     struct branches *b = arg;
 
-    log_set_sink(NULL);
     mutex_lock(&b->lock);
     while (!b->is_stopping) {
         const struct known *due = first_due(b);
@@ -675,7 +671,7 @@ keep(void *arg)
     b->keeper_runs = false;
     condition_broadcast(&b->changed);
     mutex_unlock(&b->lock);
-    return NULL;
+    return UNTIL_WOKEN;
 }
 
 /* --- waking -------------------------------------------------------------------------- */
@@ -834,6 +830,8 @@ branches_new(struct fleet *f)
     b->hand_overs = workers_new("t4-hand-over", HAND_OVERS_AT_ONCE);
     mutex_init(&b->lock);
     condition_init(&b->changed);
+    lazy_init(&b->keeper);
+    lazy_start(&b->keeper, "t4-branches", keep, b);
     if (own == NULL)
         return b;
     b->store = object_view(own, object_folder(own));
@@ -888,23 +886,19 @@ void
 branches_stop(struct fleet *f)
 {
     struct branches *b = f->branches;
-    bool has_keeper;
 
     mutex_lock(&b->lock);
     /* The list should have the last fork, because this disk may not come back. */
     if (b->n > 0)
         await_sync(b);
     b->is_stopping = true;
-    has_keeper = b->has_keeper;
-    b->has_keeper = false;
     for (struct family *family = b->families; family != NULL; family = family->next)
         object_cancel(family->store);
     condition_broadcast(&b->changed);
     mutex_unlock(&b->lock);
     if (b->store != NULL)
         object_cancel(b->store);
-    if (has_keeper)
-        thread_join(&b->keeper);
+    lazy_stop(&b->keeper);
 }
 
 void
@@ -919,6 +913,7 @@ void
 branches_free(struct branches *b)
 {
     branches_join(b->fleet);
+    lazy_destroy(&b->keeper);
     for (size_t i = 0; i < b->n; i++)
         hosted_branch_free(&b->known[i].branch);
     mem_free(b->known);

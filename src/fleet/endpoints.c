@@ -14,6 +14,7 @@
 
 #include <stdio.h>
 
+#include "base/env/lazy.h"
 #include "base/hash.h"
 #include "base/memory.h"
 #include "base/units.h"
@@ -47,9 +48,9 @@ struct endpoints {
     void *fetch_arg;
 
     struct mutex changing;
-    struct condition changed;
-    bool is_serving, must_retry, has_thread; /* [changing] */
-    struct thread thread;                    /* starts with the first failure */
+    bool is_serving, must_retry; /* [changing] */
+    uint64_t retry_ns;           /* [changing] the last pause, or 0 */
+    struct lazy_thread retries;
 
     struct mutex lock;
     uint64_t seed;
@@ -315,8 +316,6 @@ endpoints_check(struct fleet *f, const char *name, const struct endpoint_set *se
 
 /* --- opening addresses -------------------------------------------------------------- */
 
-static void *retry_main(void *arg);
-
 static void
 open_address(struct endpoints *e, struct key *k)
 {
@@ -336,10 +335,8 @@ open_address(struct endpoints *e, struct key *k)
             LOG_WARN("cannot open an endpoint; trying again until it works", "name", name,
                      "reason", error.message, NULL);
         k->has_failed = e->must_retry = true;
-        if (!e->has_thread)
-            thread_start(&e->thread, "t4-endpoints", retry_main, e);
-        e->has_thread = true;
-        condition_signal(&e->changed);
+        if (e->retry_ns == 0)
+            lazy_wake(&e->retries);
     }
     log_set_sink(sink);
 }
@@ -352,26 +349,20 @@ each_key(struct endpoints *e, void (*fn)(struct endpoints *e, struct key *k))
             fn(e, k);
 }
 
-static void *
-retry_main(void *arg)
+static uint64_t
+retry(void *arg)
 {
     struct endpoints *e = arg;
-    uint64_t delay = RETRY_MIN_NS;
+    uint64_t ns;
 
     mutex_lock(&e->changing);
-    while (e->is_serving) {
-        if (!e->must_retry) {
-            condition_wait(&e->changed, &e->changing);
-            delay = RETRY_MIN_NS;
-            continue;
-        }
-        condition_wait_for(&e->changed, &e->changing, delay);
-        delay = delay < RETRY_MAX_NS ? 2 * delay : delay;
-        e->must_retry = false;
-        each_key(e, open_address);
-    }
+    if (e->retry_ns < RETRY_MAX_NS)
+        e->retry_ns = e->retry_ns > 0 ? 2 * e->retry_ns : RETRY_MIN_NS;
+    e->must_retry = false;
+    each_key(e, open_address);
+    ns = e->retry_ns = e->must_retry ? e->retry_ns : 0;
     mutex_unlock(&e->changing);
-    return NULL;
+    return ns > 0 ? ns : UNTIL_WOKEN;
 }
 
 /* --- changing ----------------------------------------------------------------------- */
@@ -547,7 +538,8 @@ endpoints_new(struct fleet *f, const struct fleet_network *network)
     e->table = mem_zalloc(e->n_slots * sizeof *e->table);
     mutex_init(&e->changing);
     mutex_init(&e->lock);
-    condition_init(&e->changed);
+    lazy_init(&e->retries);
+    lazy_start(&e->retries, "t4-endpoints", retry, e);
 }
 
 void
@@ -569,7 +561,6 @@ endpoints_stop(struct fleet *f)
     mutex_lock(&e->changing);
     e->is_serving = false;
     each_key(e, close_address);
-    condition_signal(&e->changed);
     mutex_unlock(&e->changing);
 }
 
@@ -578,15 +569,13 @@ endpoints_free(struct fleet *f)
 {
     struct endpoints *e = f->endpoints;
 
-    if (e->has_thread)
-        thread_join(&e->thread);
+    lazy_destroy(&e->retries);
     for (size_t i = 0; i < e->n_slots; i++)
         for (struct key *k = e->table[i], *next; k != NULL; k = next) {
             next = k->same_hash;
             mem_free(k);
         }
     mem_free(e->table);
-    condition_destroy(&e->changed);
     mutex_destroy(&e->lock);
     mutex_destroy(&e->changing);
     mem_free(e);

@@ -236,6 +236,8 @@ instance_open(struct fleet_database *d, struct error *error)
     inherit(d);
     status = share_admit(d, error);
     if (status == T4_OK)
+        status = node_reserve(0, error); /* run_wake() releases the rest */
+    if (status == T4_OK)
         status = find(d, error);
     if (status == T4_OK)
         status = make_directory(d, error);

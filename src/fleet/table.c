@@ -16,6 +16,7 @@
 #include "base/env/pages.h"
 #include "base/hash.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 #include "base/units.h"
 #include "fleet/cluster.h"
 #include "fleet/fleet_int.h"
@@ -27,8 +28,9 @@
 #define AT_ONCE 32u       /* wakes, and closes */
 #define WAITING_MAX 8192u /* requests for one database */
 #define ALL_WAITING_MAX (4 * WAITING_MAX)
-#define WAITING_ASSURED 256u  /* for each database, beyond that */
-#define WAIT_NS (10 * SECOND) /* of a request */
+#define WAITING_ASSURED 256u    /* for each database, beyond that */
+#define WAIT_NS (10 * SECOND)   /* of a request */
+#define SHORTAGE_WAIT_NS SECOND /* the same, while its wake may be stuck */
 #define HOLD_NS (30 * SECOND)
 #define GRACE_NS (2 * SECOND) /* for the requests of a database that has to close */
 #define REMIND_NS (100 * MILLISECOND)
@@ -157,9 +159,9 @@ conceal_failure(const struct fleet *f, struct error *why)
 }
 
 static void
-refuse(struct fleet_use *u, const struct fleet_database *d)
+refuse(struct fleet_use *u, const struct fleet_database *d, const struct error *failure)
 {
-    struct error concealed = *d->failure, *why = &concealed;
+    struct error concealed = *failure, *why = &concealed;
     /* Clients retry only after UNAVAILABLE, and most failures pass. */
     enum failure_code code = why->status == T4_E_NOTFOUND || why->status == T4_E_DENIED
                                  ? failure_code_of(why->status)
@@ -281,12 +283,13 @@ become_closed(struct fleet_database *d, bool is_marked)
     if (d->failure != NULL) {
         uint64_t delay = RETRY_MIN_NS << (d->n_failures < 10 ? d->n_failures : 10);
 
-        if (d->failure->status ==
-            T4_E_REFUSED) /* its other server may stop at any time */
+        /* Its other server may stop at any time, and a shortage may end. */
+        if (d->failure->status == T4_E_REFUSED ||
+            (d->failure->status == T4_E_NOMEM && delay > SECOND))
             delay = SECOND;
         refused = take_waiting(d, UINT64_MAX);
         for (struct fleet_use *u = refused; u != NULL; u = u->next)
-            refuse(u, d);
+            refuse(u, d, d->failure);
         if (d->failure->status == T4_E_NOTFOUND) { /* it may be created at any moment */
             d->is_known = d->must_wake = false;
             clear_failure(d);
@@ -375,12 +378,13 @@ run_wake(struct job *job)
     if (f->cluster != NULL && has_waiting(d))
         cluster_wake_leader(d);
     status = table_must_close(d) ? T4_E_CANCELLED : instance_open(d, &error);
+    thread_release();
     if (status != T4_OK) {
         bool is_marked;
 
-        /* While another server has it, its clients come back every second. */
+        /* After these two failures, it is tried again every second. */
         if (status != T4_E_NOTFOUND && !table_must_close(d) &&
-            (status != T4_E_REFUSED || !has_failed_before(d)))
+            ((status != T4_E_REFUSED && status != T4_E_NOMEM) || !has_failed_before(d)))
             LOG_ERROR("cannot open the database", "reason", error.message, "hint",
                       error.hint, NULL);
         drop_instance(d);
@@ -515,10 +519,8 @@ adapt_patience(struct fleet_database *d)
     d->slept_idle = false;
 }
 
-static void *keep_time(void *arg);
-
 static void
-start_threads(struct fleet *f)
+create_pools(struct fleet *f)
 {
     const struct log_sink *sink = log_set_sink(NULL); /* it may be a database's */
 
@@ -526,7 +528,6 @@ start_threads(struct fleet *f)
     pages_map_blocks_from(2u << 20);
     f->wakers = workers_new("t4-wake", AT_ONCE);
     f->closers = workers_new("t4-close", AT_ONCE);
-    thread_start(&f->timer, "t4-fleet", keep_time, f);
     log_set_sink(sink);
 }
 
@@ -550,7 +551,7 @@ advance(struct fleet_database *d)
         d->must_wake = false;
     is_wanted = d->waiting != NULL || d->must_wake;
     if (is_wanted && f->wakers == NULL)
-        start_threads(f);
+        create_pools(f);
     if (d->is_open && d->must_close && !d->has_job)
         start_job(d, f->closers, run_close);
     if (d->state == FLEET_ASLEEP && is_wanted && d->n_holds == 0 && f->is_started &&
@@ -695,6 +696,16 @@ table_sleep(struct fleet_database *d, uint64_t used_ns)
 static struct fleet_use **
 tick(struct fleet_database *d, uint64_t now, struct fleet_use **end)
 {
+    for (enum resource r = 0; r < RESOURCES && d->waiting != NULL; r++) {
+        struct error why;
+
+        if (!shortage_of(r))
+            continue;
+        shortage_error(r, &why);
+        for (*end = take_waiting(d, now + WAIT_NS - SHORTAGE_WAIT_NS); *end != NULL;
+             end = &(*end)->next)
+            refuse(*end, d, &why);
+    }
     for (*end = take_waiting(d, now); *end != NULL; end = &(*end)->next)
         (*end)->error = failure_set(
             (*end)->failure, CODE_UNAVAILABLE, "t4: cannot serve %s yet: %s", d->name,
@@ -720,6 +731,8 @@ keep_time(void *arg)
     uint64_t quarter = f->options.set->fleet.sleep_after_ns / 4;
 
     mutex_lock(&f->lock);
+    while (!f->is_stopping && f->busy == NULL)
+        condition_wait(&f->timer_wanted, &f->lock);
     while (!f->is_stopping) {
         struct fleet_use *late = NULL, **end = &late;
         uint64_t now = env_now_ns(f->env);
@@ -763,7 +776,7 @@ enter(struct fleet_database *d, struct fleet_use *u)
     else if (f->is_deposed)
         u->error = ETCD_NO_LEADER;
     else if (d->failure != NULL && d->failure->status != T4_E_NOTFOUND)
-        refuse(u, d);
+        refuse(u, d, d->failure);
     else if (d->state == FLEET_AWAKE && !d->must_close)
         admit(d, u);
     else if (u->is_passive)
@@ -1064,6 +1077,8 @@ fleet_new(const struct fleet_options *o)
     condition_init(&f->changed);
     condition_init(&f->timer_wanted);
     f->branches = branches_new(f);
+    /* Now, because it must answer the waiting requests when no thread can start. */
+    thread_start(&f->timer, "t4-fleet", keep_time, f);
     return f;
 }
 
@@ -1136,8 +1151,8 @@ fleet_free(struct fleet *f)
     if (f == NULL)
         return;
     branches_free(f->branches);
+    thread_join(&f->timer);
     if (f->wakers != NULL) {
-        thread_join(&f->timer);
         workers_free(f->wakers);
         workers_free(f->closers);
     }

@@ -22,6 +22,7 @@
 
 #include "base/env/ending.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 #include "lib/lib_int.h"
 
 static _Thread_local const t4_db *calling_back; /* whose callback this thread is in */
@@ -335,16 +336,16 @@ new_db(const t4_options *options)
 {
     size_t page = (size_t)sysconf(_SC_PAGESIZE);
     t4_db *db = mem_zalloc(sizeof *db);
+    uint64_t waited_ns = 0;
 
     atomic_store(&db->references, 1);
     mutex_init(&db->lock);
     condition_init(&db->contests_gone);
     gate_init(&db->calls);
     gate_init(&db->submits);
-    db->alive =
-        mmap(NULL, page, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (db->alive == MAP_FAILED)
-        abort();
+    while ((db->alive = mmap(NULL, page, PROT_READ | PROT_WRITE,
+                             MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)) == MAP_FAILED)
+        shortage_wait(RESOURCE_MEMORY, &waited_ns);
     madvise(db->alive, page, MADV_WIPEONFORK); /* old kernels cannot detect forks */
     *db->alive = 1;
     lib_options_callbacks(options, db);
@@ -433,6 +434,9 @@ open_main(void *arg)
     t4_db *db = o->db;
     t4_status st;
 
+    o->status = node_reserve(1, &o->error); /* and the timers' thread */
+    if (o->status != T4_OK)
+        return NULL;
     db->callbacks = workers_new("t4-callback", 1);
     st = lib_options_read(o->options, o->data_dir, &set, &backends, &o->error);
     if (st == T4_OK)
@@ -443,6 +447,7 @@ open_main(void *arg)
         st = backends_open_store(&db->backends, &backends, &o->error);
     if (st == T4_OK)
         st = open_node(o, &set);
+    thread_release();
     backends_options_free(&backends);
     if (st != T4_OK)
         close_parts(db);
@@ -457,7 +462,7 @@ run_on_thread(t4_db *db, const char *name, void *(*fn)(void *), void *arg)
     const struct log_sink *before = log_set_sink(&db->sink);
     struct thread t;
 
-    thread_start(&t, name, fn, arg);
+    thread_start_or_run(&t, name, fn, arg);
     log_set_sink(before);
     thread_join(&t);
 }

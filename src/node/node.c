@@ -7,12 +7,17 @@
 
 #include "base/env/pages.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 #include "base/usage/usage.h"
 #include "node/disk_int.h"
 #include "node/member_int.h"
 #include "node/node_int.h"
 
 #define MIB (1024u * 1024)
+/* What an opening needs: t4-sync, t4-watch, t4-store or t4-apply, and one t4-hydrate. */
+#define OPENING_THREADS 4u
+#define OPENING_FILES 16u
+#define OPENING_BYTES (8 * MIB)
 
 /* --- the parts ------------------------------------------------------------------------------ */
 
@@ -281,6 +286,16 @@ serve(struct node *n)
     /* Last, because it wakes the hub and the engine thread. */
     filling_start(&n->filling);
     role_leave(&n->role);
+}
+
+t4_status
+node_reserve(unsigned more_threads, struct error *error)
+{
+    if (shortage_of(RESOURCE_MEMORY) || !shortage_has_memory(OPENING_BYTES))
+        return shortage_error(RESOURCE_MEMORY, error);
+    if (!shortage_has_files(OPENING_FILES))
+        return shortage_error(RESOURCE_FILES, error);
+    return thread_reserve(OPENING_THREADS + more_threads, error);
 }
 
 t4_status

@@ -141,6 +141,11 @@ void node_options_take(struct node_options *o, const struct settings *s);
  */
 t4_status node_open(const struct node_options *o, struct node **out, struct error *error);
 /*
+ * node_open() waits for threads, descriptors and memory.  To fail with T4_E_NOMEM instead,
+ * call this before it, and thread_release() after it.
+ */
+t4_status node_reserve(unsigned more_threads, struct error *error);
+/*
  * Refuses new requests (STOPPED), answers what is committed, ends watch streams, writes the
  * log's closing mark.  Requests that were evaluated and cannot be committed any more get
  * UNKNOWN_OUTCOME, and so do physical compactions that are committed and not yet done.

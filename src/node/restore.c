@@ -730,8 +730,12 @@ node_restore(struct node *n, const struct node_restore_request *request,
     if (n->core.leadership == NULL)
         return error_set(error, T4_E_INVALID,
                          "this database has no store, and so no history");
-    if (!begin(&r))
+    if ((status = thread_reserve(1, error)) != T4_OK) /* its supervisor */
+        return status;
+    if (!begin(&r)) {
+        thread_release();
         return error_set(error, T4_E_BUSY, "another restore is running");
+    }
     lead_hold_checkpoints(&n->lead);
     status = announce(&r, error);
     if (status == T4_OK)

@@ -96,7 +96,7 @@ look_at_groups(const char *controller, const char *file_v1, const char *file_v2,
         *group++ = '\0';
         if (controllers[1] == '\0')
             look_at_group("/sys/fs/cgroup", group, file_v2, least);
-        else if (strstr(controllers, controller) != NULL)
+        else if (file_v1 != NULL && strstr(controllers, controller) != NULL)
             look_at_group(root, group, file_v1, least);
     }
     fclose(f);
@@ -110,6 +110,8 @@ memory_there_is(void)
         pages > 0 && bytes > 0 ? (uint64_t)pages * (uint64_t)bytes : UINT64_MAX;
 
     look_at_groups("memory", "memory.limit_in_bytes", "memory.max", &least);
+    /* Above this one, the kernel slows the process almost to a halt. */
+    look_at_groups("memory", NULL, "memory.high", &least);
     return least;
 }
 

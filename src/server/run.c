@@ -52,6 +52,7 @@
 #include "base/env/env.h"
 #include "base/log.h"
 #include "base/log_writer.h"
+#include "base/shortage.h"
 #include "base/units.h"
 #include "fleet/fleet.h"
 #include "mirror/mirror.h"
@@ -1039,6 +1040,7 @@ start_serving(struct server *s, struct error *error)
         return st == T4_E_BUSY ? T4_OK : st;
     if (s->catalog != NULL && (st = start_catalog(s, error)) != T4_OK)
         return st == T4_E_BUSY ? T4_OK : st;
+    shortage_begin_serving();
     fleet_start(s->fleet);
     addresses_start(s->addresses);
     st = listen_begin(s->listen, LISTEN_FOR_CLIENTS, error);

@@ -225,7 +225,9 @@ start_node(const struct travel_context *c, struct travel_leader *l, struct error
         o.commit_rule = RULE_OBJECT;
         o.wal.segment_bytes = o.wal.reserve_bytes = TEMPORARY_LOG_BYTES;
     }
-    status = node_open(&o, &l->node, error);
+    status = node_reserve(1, error);
+    if (status == T4_OK)
+        status = node_open(&o, &l->node, error);
     if (status == T4_OK)
         thread_start(&l->supervisor, "t4-supervise", supervise, l);
     else if (status == T4_E_BUSY || status == T4_E_REFUSED) {
@@ -233,6 +235,7 @@ start_node(const struct travel_context *c, struct travel_leader *l, struct error
         status = error_hint(
             error, "send the request to that server with --endpoints, or stop it first");
     }
+    thread_release();
     return status;
 }
 

@@ -11,6 +11,7 @@
 
 #include "base/assert.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 #include "os/disk.h"
 #include "os/kernel_int.h"
 
@@ -39,6 +40,7 @@ struct signals {
     int exit_status_on_signal, stops_unasked, log_level;
     const char *words_on_signal;
     struct timers *timers;
+    struct shortages shortages;
 };
 
 static struct machine *machines[SIM_MACHINES];
@@ -108,12 +110,14 @@ process_enter(struct sim_process *p)
         last->words_on_signal = words_on_signal;
         last->log_level = log_level;
         last->timers = process_timers;
+        last->shortages = process_shortages;
     }
     last = p->signals;
     exit_status_on_signal = last->exit_status_on_signal;
     stops_unasked = last->stops_unasked;
     words_on_signal = last->words_on_signal;
     process_timers = last->timers;
+    process_shortages = last->shortages;
     __atomic_store_n((int *)&log_level, last->log_level, __ATOMIC_RELAXED);
 }
 

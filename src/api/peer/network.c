@@ -12,6 +12,7 @@
 #include "api/peer/network_int.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 #include "base/units.h"
 
 #define DIAL_PAUSE_MIN_MS 50u
@@ -312,9 +313,14 @@ connection_main(void *arg)
 static void
 launch(struct network *n, struct peer_connection *c)
 {
+    if (!thread_try_start(&c->thread, "t4-peer", connection_main, c,
+                          THREAD_STACK_BYTES)) {
+        shortage_note(RESOURCE_THREADS);
+        peer_connection_free(c); /* it is dialed again */
+        return;
+    }
     c->next = n->connections;
     n->connections = c;
-    thread_start(&c->thread, "t4-peer", connection_main, c);
 }
 
 /* [lock] */

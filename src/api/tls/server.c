@@ -555,8 +555,10 @@ tls_accept(struct tls *t, bool probes, int fd, const char *listener)
 
     *k = (struct link){.probes = probes, .relay = {.fd = fd, .plain = -1}};
     k->listener = listener != NULL ? mem_strdup(listener) : NULL;
-    if (!l->is_started)
+    if (!l->is_started && thread_reserve(1, NULL) == T4_OK)
         lane_start(l);
+    if (!l->is_started)
+        l = &t->lanes[0];
     mutex_lock(&l->lock);
     /* Probes must not wait behind a crowd of clients. */
     if (probes)

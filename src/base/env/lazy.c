@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 
 /* [lock] */
 static void
@@ -25,6 +26,8 @@ await_turn(struct lazy_thread *l, uint64_t stay_until_ns)
 
         if (l->due_ns <= now)
             break;
+        if (shortage_of(RESOURCE_THREADS)) /* somebody else needs this one */
+            return false;
         if (l->due_ns - now < THREAD_IDLE_NS)
             condition_wait_for(&l->wake, &l->lock, l->due_ns - now);
         else if (now < stay_until_ns)
@@ -73,8 +76,10 @@ start_thread(struct lazy_thread *l)
     l->has_thread =
         thread_try_start(&l->thread, l->name, lazy_main, l, THREAD_STACK_BYTES);
     log_set_sink(before);
-    if (!l->has_thread)
-        timer_set(&l->timer, THREAD_RETRY_NS);
+    if (l->has_thread)
+        return;
+    shortage_note(RESOURCE_THREADS);
+    timer_set(&l->timer, THREAD_RETRY_NS);
 }
 
 /* The timer may have been set for a turn that has happened meanwhile. */

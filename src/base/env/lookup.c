@@ -93,8 +93,12 @@ lookup_host(const char *host, const char *port, uint64_t timeout_ns,
                          .code = EAI_AGAIN};
     mutex_init(&l->lock);
     condition_init(&l->finished);
-    thread_start(&thread, "t4-lookup", lookup_main, l);
-    thread_detach(&thread);
+    if (thread_try_start(&thread, "t4-lookup", lookup_main, l, THREAD_STACK_BYTES)) {
+        thread_detach(&thread);
+    } else {
+        running--;
+        l->users--;
+    }
 
     mutex_lock(&l->lock);
     while (l->users > 1 && (cancelled == NULL || !*cancelled) &&

@@ -18,6 +18,7 @@
 #include "base/log.h"
 #include "base/log_writer.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 
 static void
 check(int rc, const char *what)
@@ -146,6 +147,7 @@ create(struct thread *t, const char *name, void *(*fn)(void *), void *arg,
     pthread_sigmask(SIG_SETMASK, &all, &before);
     pthread_attr_init(&attributes);
     pthread_attr_setstacksize(&attributes, stack_bytes);
+    t->has_run = false;
     rc = pthread_create(&t->t, &attributes, thread_main, s);
     pthread_attr_destroy(&attributes);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
@@ -156,10 +158,108 @@ create(struct thread *t, const char *name, void *(*fn)(void *), void *arg,
     return rc;
 }
 
+/* A reserved thread.  It frees this once it has been called. */
+struct spare {
+    struct thread thread;
+    struct spare *next;
+    struct mutex lock;
+    struct condition called;
+    struct start start; /* [lock] */
+};
+
+static _Thread_local struct spare *spares;
+
+static void
+spare_free(struct spare *s)
+{
+    condition_destroy(&s->called);
+    mutex_destroy(&s->lock);
+    mem_free(s);
+}
+
+static void *
+spare_main(void *arg)
+{
+    struct spare *s = arg;
+    struct start start;
+
+    mutex_lock(&s->lock);
+    while (s->start.fn == NULL)
+        condition_wait(&s->called, &s->lock);
+    start = s->start;
+    mutex_unlock(&s->lock);
+    spare_free(s);
+    log_set_sink(start.sink);
+    return start.fn(start.arg);
+}
+
+static void
+call_spare(struct thread *t, void *(*fn)(void *), void *arg)
+{
+    struct spare *s = spares;
+
+    spares = s->next;
+    *t = s->thread;
+    mutex_lock(&s->lock);
+    s->start = (struct start){.fn = fn, .arg = arg, .sink = log_get_sink()};
+    condition_signal(&s->called);
+    mutex_unlock(&s->lock);
+}
+
+t4_status
+thread_reserve(unsigned n, struct error *error)
+{
+    while (n-- > 0) {
+        struct spare *s = mem_zalloc(sizeof *s);
+
+        mutex_init(&s->lock);
+        condition_init(&s->called);
+        if (create(&s->thread, "t4-spare", spare_main, s, THREAD_STACK_BYTES) != 0) {
+            spare_free(s);
+            thread_release();
+            shortage_note(RESOURCE_THREADS);
+            return shortage_error(RESOURCE_THREADS, error);
+        }
+        s->next = spares;
+        spares = s;
+    }
+    return T4_OK;
+}
+
+static void *
+do_nothing(void *arg)
+{
+    return arg;
+}
+
+void
+thread_release(void)
+{
+    for (struct thread t; spares != NULL; thread_join(&t))
+        call_spare(&t, do_nothing, NULL);
+}
+
 void
 thread_start(struct thread *t, const char *name, void *(*fn)(void *), void *arg)
 {
-    check(create(t, name, fn, arg, THREAD_STACK_BYTES), "cannot create a thread");
+    uint64_t waited_ns = 0;
+
+    if (spares != NULL) {
+        pthread_setname_np(spares->thread.t, name);
+        call_spare(t, fn, arg);
+        return;
+    }
+    while (create(t, name, fn, arg, THREAD_STACK_BYTES) != 0)
+        shortage_wait(RESOURCE_THREADS, &waited_ns);
+}
+
+void
+thread_start_or_run(struct thread *t, const char *name, void *(*fn)(void *), void *arg)
+{
+    if (create(t, name, fn, arg, THREAD_STACK_BYTES) == 0)
+        return;
+    t->has_run = true;
+    fn(arg);
 }
 
 bool
@@ -172,7 +272,8 @@ thread_try_start(struct thread *t, const char *name, void *(*fn)(void *), void *
 void
 thread_join(struct thread *t)
 {
-    check(pthread_join(t->t, NULL), "cannot join a thread");
+    if (!t->has_run)
+        check(pthread_join(t->t, NULL), "cannot join a thread");
 }
 
 void

@@ -1,8 +1,8 @@
 /*
  * thread.h - threads, mutexes and condition variables.
  *
- * A thin layer over pthread.  A failure there means a bug or an exhausted machine, so it
- * stops the process with a message.
+ * A thin layer over pthread.  The system may refuse a thread, and each way to start one says
+ * what happens then.  Any other failure is a bug, and stops the process with a message.
  *
  * With --enable-cassert a mutex knows which thread holds it, so a function whose contract says
  * [lock] begins with ASSERT(mutex_is_held(&x->lock)).
@@ -19,6 +19,7 @@
 #include <stdint.h>
 
 #include "base/assert.h"
+#include "base/error.h"
 
 /* The system's default follows `ulimit -s`, and could be less than nested scripts need. */
 #define THREAD_STACK_BYTES ((size_t)8 << 20)
@@ -34,6 +35,7 @@ struct condition {
 };
 struct thread {
     pthread_t t;
+    bool has_run; /* on its caller's thread */
 };
 
 void mutex_init(struct mutex *m);
@@ -46,12 +48,22 @@ void condition_destroy(struct condition *c);
 bool condition_wait_for(struct condition *c, struct mutex *m, uint64_t ns);
 /*
  * Starts a thread with all signals blocked and with the caller's log sink.  name: at most
- * 15 characters, as ps -L shows it.
+ * 15 characters, as ps -L shows it.  It waits while the system refuses (shortage.h), so a
+ * thread that serves others uses one of the next three functions.
  */
 void thread_start(struct thread *t, const char *name, void *(*fn)(void *), void *arg);
 /* The same for a thread that we can do without.  False: the system has refused it. */
 bool thread_try_start(struct thread *t, const char *name, void *(*fn)(void *), void *arg,
                       size_t stack_bytes);
+/* For work that is parallel only for speed.  Without a thread, the caller runs fn itself. */
+void thread_start_or_run(struct thread *t, const char *name, void *(*fn)(void *),
+                         void *arg);
+/*
+ * Gets all of n threads or none, so that the caller's next n thread_start() need not wait.
+ * A failure, or thread_release(), ends all that it has reserved and not used.
+ */
+t4_status thread_reserve(unsigned n, struct error *error);
+void thread_release(void);
 void thread_join(struct thread *t);
 /* Instead of thread_join(), for a thread that nobody can wait for. */
 void thread_detach(struct thread *t);

@@ -6,12 +6,15 @@
 #include "base/usage/budget.h"
 
 #include "base/env/thread.h"
+#include "base/shortage.h"
 #include "base/units.h"
 #include "base/usage/usage_int.h"
 
 #define SMALL_RESPONSE_BYTES 65536u
 /* Each charge covers this part more than is needed, so that few are made. */
 #define AHEAD_PART 16u
+/* From this size on, a request goes on only while the system could give it as much again. */
+#define LARGE_BYTES (4u << 20)
 #define POLL_NS (5 * MILLISECOND)
 
 const struct usage_refusal budget_too_large = {
@@ -51,6 +54,10 @@ charge(const struct budget *b, uint64_t more)
     if (b->adds_to_unread && b->responded > SMALL_RESPONSE_BYTES &&
         !usage_has_room(b->account, USAGE_RESPONSE_MEMORY, 1))
         return usage_refuse(b->account, USAGE_RESPONSE_MEMORY, false);
+    if (b->bytes >= LARGE_BYTES &&
+        b->bytes <= usage_capacity(b->account, USAGE_WORK_MEMORY) &&
+        !shortage_has_memory(b->bytes))
+        return usage_note_refusal(b->account, &usage_no_memory);
     if (b->deleted > 0 && b->bytes - b->deleted <= SMALL_RESPONSE_BYTES)
         return charge_delete(b, more);
     refusal = usage_charge(b->account, USAGE_WORK_MEMORY, more);

@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/log.h"
+#include "base/shortage.h"
 #include "base/units.h"
 #include "base/usage/usage_int.h"
 
@@ -33,6 +34,11 @@ static const struct usage_refusal refusals[USAGE_POOL_COUNT][2] = {
 #undef USAGE_HELD
 #undef USAGE_SPENT
 };
+
+const struct usage_refusal usage_no_memory = {
+    USAGE_WORK_MEMORY, false,
+    "t4: the server is out of memory (limit: work_memory); ask for less, or try again "
+    "later"};
 
 const struct usage_refusal *
 usage_refusal_of(enum usage_pool pool, bool is_quota)
@@ -200,6 +206,8 @@ judge(const struct usage_account *a, enum usage_pool pool, uint64_t pending)
 
     if (mine > atomic_load_explicit(&a->counter[pool].limit, RELAXED) && !is_privileged)
         return &refusals[pool][true];
+    if (mine > MODEST_BYTES && pool == USAGE_WORK_MEMORY && shortage_of(RESOURCE_MEMORY))
+        return &usage_no_memory;
     if (mine > MODEST_BYTES && usage_pools[pool].unit == USAGE_UNIT_BYTES &&
         ((!is_privileged && holds_too_much_memory(a, pending)) ||
          (a->is_guest && holds_too_much_memory(usage_tenant(a), pending))))

@@ -92,7 +92,7 @@ void usage_count_refusal(struct usage_account *a, enum usage_pool pool);
 /* Counts and logs it. */
 const struct usage_refusal *usage_note_refusal(struct usage_account *a,
                                                const struct usage_refusal *r);
-extern const struct usage_refusal usage_no_watcher;
+extern const struct usage_refusal usage_no_watcher, usage_no_memory;
 /* Counts one against the account's rate, if it has one, and spends nothing. */
 bool usage_is_within_rate(struct usage_account *a, enum usage_pool pool, uint64_t now_ns);
 /* See usage_admit_connection(). */

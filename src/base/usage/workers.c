@@ -9,6 +9,7 @@
 #include "base/env/lazy.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 #include "base/usage/guests.h"
 
 /*
@@ -28,7 +29,7 @@ struct workers {
     struct workers_options options; /* [const] */
     const struct log_sink *sink;    /* [const] */
     uint32_t most;                  /* [const] threads */
-    struct timer retry;             /* after the system has refused the only thread */
+    struct timer retry;             /* after the system has refused a thread */
     struct mutex lock;
     struct condition work;        /* [lock] a job may start, or stopping */
     struct condition drained;     /* [lock] */
@@ -101,8 +102,11 @@ start_thread(struct workers *w)
         thread_try_start(&k->thread, w->options.name, worker_main, k, THREAD_STACK_BYTES);
     w->started += k->is_running;
     log_set_sink(before);
-    if (w->started == 0)
-        timer_set(&w->retry, THREAD_RETRY_NS);
+    if (k->is_running)
+        return;
+    /* Even if there are others: their jobs may be waiting for this one. */
+    shortage_note(RESOURCE_THREADS);
+    timer_set(&w->retry, THREAD_RETRY_NS);
 }
 
 /* [lock] Finds a thread for the next job.  If no new one starts, a busy one takes it. */
@@ -195,7 +199,7 @@ worker_main(void *arg)
         if (lane == NULL) {
             if (w->n_draining > 0 && w->busy == 0)
                 condition_broadcast(&w->drained);
-            if (w->stopping || !is_wanted)
+            if (w->stopping || !is_wanted || shortage_of(RESOURCE_THREADS))
                 break;
             w->idle++;
             is_wanted = condition_wait_for(&w->work, &w->lock, THREAD_IDLE_NS);

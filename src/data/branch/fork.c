@@ -194,7 +194,7 @@ write_database(struct fork *f, struct error *error)
     buffer_append_slice(&all[4].text, buffer_slice(&f->ancestry));
     for (size_t i = 0; i < sizeof all / sizeof all[0]; i++) {
         all[i].log = objectlog_new(objectlog_options(f->branch.log));
-        thread_start(&all[i].thread, "t4-fork", create_main, &all[i]);
+        thread_start_or_run(&all[i].thread, "t4-fork", create_main, &all[i]);
     }
     for (size_t i = 0; i < sizeof all / sizeof all[0]; i++) {
         thread_join(&all[i].thread);

@@ -268,7 +268,7 @@ folding_begin(struct checkpointer *c, uint32_t span, struct error *error)
     mutex_unlock(&c->lock);
     spare(c);
     if (c->started)
-        thread_start(&f->thread, "t4-fold", fold_main, f);
+        thread_start_or_run(&f->thread, "t4-fold", fold_main, f);
     else
         fold_main(f);
     return T4_OK;

@@ -64,7 +64,7 @@ uploads_begin(struct run_target *t, const char key[SST_KEY_BYTES], struct buffer
     memcpy(u->key, key, sizeof u->key);
     u->object = *object;
     *object = spare;
-    thread_start(&u->thread, "t4-upload", upload_main, u);
+    thread_start_or_run(&u->thread, "t4-upload", upload_main, u);
     return T4_OK;
 }
 

@@ -134,7 +134,7 @@ fetch_runs(struct hydration *h, struct error *error)
     for (uint32_t i = 0; i < n; i++) {
         read[i].h = h;
         read[i].i = i;
-        thread_start(&read[i].thread, "t4-run", read_run, &read[i]);
+        thread_start_or_run(&read[i].thread, "t4-run", read_run, &read[i]);
     }
     for (uint32_t i = 0; i < n; i++) {
         thread_join(&read[i].thread);

@@ -896,8 +896,11 @@ hydration_start(struct hydration *h)
     h->started_ns = env_now_ns(h->options.env);
     h->thread = mem_zalloc(h->n_threads * sizeof *h->thread);
     mutex_lock(&h->lock);
-    for (uint32_t i = 0; i < h->n_threads; i++)
-        thread_start(&h->thread[i], "t4-hydrate", thread_main, h);
+    thread_start(&h->thread[0], "t4-hydrate", thread_main, h);
+    for (uint32_t i = 1; i < h->n_threads; i++) /* these only add speed */
+        if (!thread_try_start(&h->thread[i], "t4-hydrate", thread_main, h,
+                              THREAD_STACK_BYTES))
+            h->n_threads = i;
     mutex_unlock(&h->lock);
 }
 

@@ -150,7 +150,7 @@ fetch_all(struct verify *v, const struct fetch_plan *plan, struct error *error)
     mutex_init(&c.lock);
     condition_init(&c.turned);
     for (size_t i = 0; i < n; i++)
-        thread_start(&thread[i], "t4-verify", crew_main, &c);
+        thread_start_or_run(&thread[i], "t4-verify", crew_main, &c);
     for (size_t i = 0; i < n; i++)
         thread_join(&thread[i]);
     condition_destroy(&c.turned);

@@ -5,13 +5,16 @@
  */
 #include "format/codec/codec.h"
 
+#include <errno.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <zstd.h>
+#include <zstd_errors.h>
 
 #include "base/env/ending.h"
 #include "base/log_writer.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 
 #define LEVEL 1 /* level 3 costs 30-80 % more time for 0-2 % size */
 
@@ -32,12 +35,24 @@ stop(const char *what)
     log_writer_abort("t4: %s failed; stopping", what);
 }
 
+static void
+wait_or_stop(uint64_t *waited_ns)
+{
+    if (errno != ENOMEM)
+        stop("SHA-256");
+    shortage_wait(RESOURCE_MEMORY, waited_ns);
+}
+
 void
 sha256(struct t4_slice data, uint8_t digest[SHA256_BYTES])
 {
+    uint64_t waited_ns = 0;
+
     ending_hold();
-    if (EVP_Digest(data.data, data.len, digest, NULL, EVP_sha256(), NULL) != 1)
-        stop("SHA-256");
+    for (errno = 0;
+         EVP_Digest(data.data, data.len, digest, NULL, EVP_sha256(), NULL) != 1;
+         errno = 0)
+        wait_or_stop(&waited_ns);
     ending_release();
 }
 
@@ -48,19 +63,21 @@ struct sha256_stream {
 static void
 stream_begin(struct sha256_stream *s)
 {
-    if (EVP_DigestInit_ex(s->context, EVP_sha256(), NULL) != 1)
-        stop("SHA-256");
+    uint64_t waited_ns = 0;
+
+    for (errno = 0; EVP_DigestInit_ex(s->context, EVP_sha256(), NULL) != 1; errno = 0)
+        wait_or_stop(&waited_ns);
 }
 
 struct sha256_stream *
 sha256_stream_new(void)
 {
     struct sha256_stream *s = mem_alloc(sizeof *s);
+    uint64_t waited_ns = 0;
 
     ending_hold();
-    s->context = EVP_MD_CTX_new();
-    if (s->context == NULL)
-        stop("SHA-256");
+    while ((s->context = EVP_MD_CTX_new()) == NULL)
+        shortage_wait(RESOURCE_MEMORY, &waited_ns);
     stream_begin(s);
     ending_release();
     return s;
@@ -138,13 +155,21 @@ sha256_parse(const char *text, uint8_t digest[SHA256_BYTES])
     return text[2 * SHA256_BYTES] == '\0';
 }
 
+static bool
+lacks_memory(size_t result)
+{
+    return ZSTD_getErrorCode(result) == ZSTD_error_memory_allocation;
+}
+
 void
 compress_append(struct buffer *out, struct t4_slice data)
 {
     size_t bound = ZSTD_compressBound(data.len), n;
     uint8_t *p = buffer_reserve(out, bound);
+    uint64_t waited_ns = 0;
 
-    n = ZSTD_compress(p, bound, data.data, data.len, LEVEL);
+    while (lacks_memory(n = ZSTD_compress(p, bound, data.data, data.len, LEVEL)))
+        shortage_wait(RESOURCE_MEMORY, &waited_ns);
     if (ZSTD_isError(n))
         stop("compression");
     out->len += n;
@@ -154,8 +179,11 @@ bool
 decompress_append(struct buffer *out, struct t4_slice data, size_t size)
 {
     uint8_t *p = buffer_reserve(out, size);
-    size_t n = ZSTD_decompress(p, size, data.data, data.len);
+    uint64_t waited_ns = 0;
+    size_t n;
 
+    while (lacks_memory(n = ZSTD_decompress(p, size, data.data, data.len)))
+        shortage_wait(RESOURCE_MEMORY, &waited_ns);
     if (ZSTD_isError(n) || n != size)
         return false;
     out->len += size;

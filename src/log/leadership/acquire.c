@@ -120,7 +120,7 @@ begin_probe(struct leadership *l)
         (l->memory.probed && strcmp(l->memory.url, object_url(l->options.store)) == 0))
         return;
     l->probe_runs = true;
-    thread_start(&l->probing, "t4-probe", probe_main, l);
+    thread_start_or_run(&l->probing, "t4-probe", probe_main, l);
 }
 
 t4_status

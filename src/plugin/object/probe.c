@@ -355,7 +355,7 @@ object_probe(struct object_store *s, struct t4_slice prefix, struct error *error
         return T4_OK;
     for (unsigned i = 0; i < CHECKS; i++) {
         checks[i] = (struct check){.store = s, .prefix = prefix, .steps = STEPS_OF[i]};
-        thread_start(&checks[i].thread, "t4-probe", check_main, &checks[i]);
+        thread_start_or_run(&checks[i].thread, "t4-probe", check_main, &checks[i]);
     }
     name_object(s, prefix, "race", &name);
     found = object_race(s, buffer_slice(&name));

@@ -13,6 +13,7 @@
  */
 #include <stdio.h>
 
+#include "base/shortage.h"
 #include "base/slice.h"
 #include "plugin/object/object_int.h"
 
@@ -58,7 +59,11 @@ static unsigned
 run(struct race *r, struct t4_object_info *winner)
 {
     unsigned winners = 0;
+    uint64_t waited_ns = 0;
 
+    /* Or two races could each wait for the threads that the other holds. */
+    while (thread_reserve(WRITERS, NULL) != T4_OK)
+        shortage_wait(RESOURCE_THREADS, &waited_ns);
     mutex_lock(&r->gate);
     for (unsigned i = 0; i < WRITERS; i++) {
         struct writer *w = &r->writers[i];
@@ -134,7 +139,7 @@ race_main(void *arg)
         buffer_append_slice(&own->key, buffer_slice(&r->name));
         buffer_append_u8(&own->key, (uint8_t)('0' + round));
         r->found = compete(r, buffer_slice(&own->key));
-        thread_start(&own->remover, "t4-race", remover_main, own);
+        thread_start_or_run(&own->remover, "t4-race", remover_main, own);
     }
     while (round-- > 0) {
         thread_join(&scratch[round].remover);
@@ -154,7 +159,7 @@ object_race(struct object_store *s, struct t4_slice name)
         races[i] = (struct race){.store = s};
         buffer_append_slice(&races[i].name, name);
         buffer_append_u8(&races[i].name, (uint8_t)('0' + i));
-        thread_start(&races[i].thread, "t4-race", race_main, &races[i]);
+        thread_start_or_run(&races[i].thread, "t4-race", race_main, &races[i]);
     }
     for (unsigned i = 0; i < RACES; i++) {
         thread_join(&races[i].thread);
