@@ -25,6 +25,7 @@
  *   1.4  t4_identity.issued_ms and .databases; the engine's keep_format() and
  *        copied_records; the value format role: t4_format_ops and the structs that it
  *        uses; t4_script_host.decode() and t4_scan.object
+ *   1.5  the engine's verify_with()
  *
  * Types in the ABI are fixed-width integers, size_t and pointers.  Bytes are passed as
  * struct t4_slice; do not expect a NUL behind them.
@@ -42,7 +43,7 @@ extern "C" {
 #endif
 
 #define T4_ABI_MAJOR 1
-#define T4_ABI_MINOR 4
+#define T4_ABI_MINOR 5
 #define T4_PLUGIN_MAGIC 0x54345047u /* "T4PG" */
 
 /* 0 = OK, negative = one of T4_E_*.  Treat an unknown one as INTERNAL: more may come. */
@@ -218,6 +219,11 @@ struct t4_engine_stats {
  *  - The writing thread calls keep_format() before the first write, and again between
  *    writes.  The operator may still go back to any release of t4 that reads
  *    this format, so the engine should write only what that release's plugin can open.
+ *  - The host verifies each record that a durable engine returns, and both neighbours of a
+ *    key that it does not find.  An engine with checksums of its own spares it that:
+ *    verify_with() returns a length, and promises CORRUPT wherever damage would hide, alter
+ *    or bring back a key of at most that length.  The host calls it while no snapshot is
+ *    open.  Any thread may ask `is_intact` whether a record is as the host wrote it.
  */
 struct t4_engine_ops {
     uint32_t size;
@@ -255,6 +261,10 @@ struct t4_engine_ops {
     t4_status (*defragment)(struct t4_engine *, struct t4_call *, int32_t *more);
     /* Since 1.4; may be NULL.  Tells the database's data format; see the contract. */
     void (*keep_format)(struct t4_engine *, uint32_t data_format);
+    /* Since 1.5; may be NULL.  See the contract. */
+    uint64_t (*verify_with)(struct t4_engine *,
+                            int32_t (*is_intact)(struct t4_slice key,
+                                                 struct t4_slice value));
 };
 
 /* --- role: object store ------------------------------------------------------------- */

@@ -38,12 +38,6 @@ install_free(struct mvcc *m)
     mutex_destroy(&m->pieces_lock);
 }
 
-static struct t4_slice
-mark_key(void)
-{
-    return slice_of("\1hydration", 10);
-}
-
 /* --- pieces ------------------------------------------------------------------------- */
 
 void
@@ -98,7 +92,7 @@ mvcc_seed(struct mvcc *m, const struct mvcc_state *state,
     mvcc_state_encode(&encoded, m, state->flushed, state->revision, state->time_ms);
     if (status == T4_OK) {
         mvcc_slice_put(job, mvcc_state_key(), buffer_slice(&encoded));
-        mvcc_slice_put(job, mark_key(), mark);
+        mvcc_slice_put(job, MARK_KEY, mark);
         status = mvcc_slice_write(m, state->flushed, error);
     }
     buffer_free(&encoded);
@@ -115,7 +109,7 @@ t4_status
 mvcc_reader_mark(struct mvcc_reader *r, struct buffer *out, struct error *error)
 {
     struct t4_slice value;
-    t4_status status = engine_get(r->mvcc->options.engine, r->snap, mark_key(), &value);
+    t4_status status = engine_get(r->mvcc->options.engine, r->snap, MARK_KEY, &value);
 
     if (status == T4_OK)
         buffer_append_slice(out, value);
@@ -264,10 +258,8 @@ install_slice(struct mvcc *m, uint64_t *pause_ns, struct error *error)
     /* The mark goes into the last slice, so it is never there without the piece. */
     if (last)
         switch (p->mark(p, &mark)) {
-        case MVCC_MARK_PUT:
-            mvcc_slice_put(&m->job, mark_key(), buffer_slice(&mark));
-            break;
-        case MVCC_MARK_DELETE: mvcc_slice_delete(&m->job, mark_key()); break;
+        case MVCC_MARK_PUT: mvcc_slice_put(&m->job, MARK_KEY, buffer_slice(&mark)); break;
+        case MVCC_MARK_DELETE: mvcc_slice_delete(&m->job, MARK_KEY); break;
         default: break;
         }
     buffer_free(&mark);

@@ -127,6 +127,22 @@ state_read(struct mvcc *m, struct mvcc_state *state, struct error *error)
     return status;
 }
 
+/* The checksums of the state and of the mark leave out the key.  Their readers verify them. */
+static int32_t
+record_is_intact(struct t4_slice key, struct t4_slice value)
+{
+    return record_verify(key, value) || slice_equal(key, mvcc_state_key()) ||
+           slice_equal(key, MARK_KEY);
+}
+
+void
+mvcc_use_engine(struct mvcc *m, struct engine *engine)
+{
+    m->options.engine = engine;
+    if (engine != NULL)
+        engine_verify_with(engine, record_is_intact);
+}
+
 t4_status
 mvcc_open(const struct mvcc_options *options, struct mvcc **out, struct mvcc_state *state,
           struct error *error)
@@ -139,6 +155,7 @@ mvcc_open(const struct mvcc_options *options, struct mvcc **out, struct mvcc_sta
     if (m->options.env == NULL)
         m->options.env = env_posix();
     m->options.env->random(m->options.env->state, &m->hash_seed, sizeof m->hash_seed);
+    mvcc_use_engine(m, options->engine);
     status = state_read(m, state, error);
     if (status != T4_OK) {
         mem_free(m);
@@ -483,7 +500,7 @@ mvcc_read_begin(struct mvcc *m, struct mvcc_reader *r)
         r->snap = NULL;
         mvcc_read_end(r);
     }
-    return status;
+    return mvcc_note_damage(m, status);
 }
 
 void

@@ -18,6 +18,8 @@
 #define KEYS_BEGIN slice_of("k", 1)
 #define KEYS_END slice_of("l", 1)
 
+#define MARK_KEY slice_of("\1hydration", 10) /* see install.c */
+
 #define COMPACT_TURN 20000u /* records that a compaction examines between two flushes */
 #define SMALL_VALUE 512u    /* LMDB keeps such a value beside its key */
 #define LARGE_VALUE 2048u   /* too large for a tombstone, and for a leaf page of LMDB */
@@ -96,6 +98,8 @@ struct mvcc {
     } pieces[2]; /* urgent ones, and the others */
 };
 
+/* mvcc.c: sets options.engine, and has its reads verified. */
+void mvcc_use_engine(struct mvcc *m, struct engine *engine);
 /* mvcc.c: returns the engine's `status`.  Reports CORRUPT to options.damaged. */
 t4_status mvcc_note_damage(struct mvcc *m, t4_status status);
 /*

@@ -56,7 +56,7 @@ mvcc_reset(struct mvcc *m, struct engine *engine)
 {
     struct memtable *old = m->active;
 
-    m->options.engine = engine;
+    mvcc_use_engine(m, engine);
     running_hash_restart(&m->running_hash, 0);
     excerpts_clear(&m->excerpts);
     if (m->job.flushing != NULL)

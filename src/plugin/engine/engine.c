@@ -9,7 +9,7 @@
  * caller needs to know.  The memory engine: memory.c.
  *
  * Entry points: engine_open(), then everything in engine.h.  Runs on any thread, as
- * engine.h says; nothing here changes after engine_open().
+ * engine.h says; nothing here changes after engine_verify_with().
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -28,6 +28,9 @@ struct engine {
     struct t4_engine_ops ops; /* [const after open] complete: every member is set */
     struct t4_engine *handle; /* [const after open] */
     char *name;               /* [const after open] */
+    /* [const after engine_verify_with()] We verify the records of longer keys than this. */
+    uint64_t trusted_length;
+    int32_t (*is_intact)(struct t4_slice key, struct t4_slice value);
 };
 
 /* Plugins may return statuses that this server does not know; treat them as INTERNAL. */
@@ -186,6 +189,7 @@ open_one(const struct t4_engine_ops *ops, bool reading, void *plugin, const char
     e = mem_zalloc(sizeof *e);
     e->ops = own;
     e->handle = handle;
+    e->trusted_length = UINT64_MAX;
     e->name = mem_strdup(name);
     *out = e;
     return T4_OK;
@@ -291,6 +295,64 @@ engine_defragment(struct engine *e, bool *more, struct error *error)
     return st == T4_OK ? T4_OK : report(e->name, error, st, "cannot defragment");
 }
 
+/* --- verifying ---------------------------------------------------------------------- */
+
+void
+engine_verify_with(struct engine *e,
+                   int32_t (*is_intact)(struct t4_slice key, struct t4_slice value))
+{
+    e->is_intact = is_intact;
+    if (e->ops.verify_with != NULL)
+        e->trusted_length = e->ops.verify_with(e->handle, is_intact);
+    else if (e->ops.caps & T4_ENGINE_DURABLE)
+        e->trusted_length = 0;
+}
+
+/* Verifies a record even if the caller only passes it, or ends a range there. */
+static t4_status
+verified(const struct engine *e, t4_status st, const struct t4_slice *key,
+         const struct t4_slice *value)
+{
+    if (st != T4_OK)
+        return known(st);
+    return key->len <= e->trusted_length || e->is_intact(*key, *value) ? T4_OK
+                                                                       : T4_E_CORRUPT;
+}
+
+/*
+ * After a seek: proves that no record lies between `sought` and the iterator.  A damaged key
+ * that misleads a search ends up next to its result.  A damaged index leads to intact
+ * neighbours, but those do not enclose the key.
+ */
+static t4_status
+verify_gap(struct engine *e, struct t4_iter *it, struct t4_slice sought,
+           struct t4_slice *key, struct t4_slice *value)
+{
+    t4_status st = engine_prev(e, it, key, value);
+
+    if (st == T4_OK && slice_compare(*key, sought) >= 0)
+        return T4_E_CORRUPT;
+    if (st == T4_OK || st == T4_E_NOTFOUND)
+        st = engine_next(e, it, key, value);
+    return st == T4_OK && slice_compare(*key, sought) < 0 ? T4_E_CORRUPT : st;
+}
+
+/* Returns NOTFOUND if the key's neighbours confirm that. */
+static t4_status
+verify_absence(struct engine *e, struct t4_snap *snap, struct t4_slice key)
+{
+    struct t4_slice next, value;
+    struct t4_iter *it;
+    t4_status st = engine_iter(e, snap, &it);
+
+    if (st == T4_OK)
+        st = engine_seek(e, it, key, &next, &value);
+    if (st == T4_OK)
+        st = slice_equal(next, key) ? T4_E_CORRUPT : T4_E_NOTFOUND;
+    engine_iter_end(e, it);
+    return st;
+}
+
 /* --- reading ------------------------------------------------------------------------ */
 
 t4_status
@@ -325,7 +387,9 @@ engine_get(struct engine *e, struct t4_snap *snap, struct t4_slice key,
 {
     t4_status st = e->ops.get(snap, key, value);
 
-    return st == T4_OK ? T4_OK : known(st);
+    if (st == T4_E_NOTFOUND && key.len > e->trusted_length)
+        return verify_absence(e, snap, key);
+    return verified(e, st, &key, value);
 }
 
 t4_status
@@ -345,25 +409,23 @@ engine_seek(struct engine *e, struct t4_iter *it, struct t4_slice key,
 {
     t4_status st = e->ops.seek(it, key, out_key, out_value);
 
-    return st == T4_OK ? T4_OK : known(st);
+    if (key.len > e->trusted_length && (st == T4_OK || st == T4_E_NOTFOUND))
+        return verify_gap(e, it, key, out_key, out_value);
+    return verified(e, st, out_key, out_value);
 }
 
 t4_status
 engine_next(struct engine *e, struct t4_iter *it, struct t4_slice *out_key,
             struct t4_slice *out_value)
 {
-    t4_status st = e->ops.next(it, out_key, out_value);
-
-    return st == T4_OK ? T4_OK : known(st);
+    return verified(e, e->ops.next(it, out_key, out_value), out_key, out_value);
 }
 
 t4_status
 engine_prev(struct engine *e, struct t4_iter *it, struct t4_slice *out_key,
             struct t4_slice *out_value)
 {
-    t4_status st = e->ops.prev(it, out_key, out_value);
-
-    return st == T4_OK ? T4_OK : known(st);
+    return verified(e, e->ops.prev(it, out_key, out_value), out_key, out_value);
 }
 
 void

@@ -48,6 +48,12 @@ t4_status engine_sync(struct engine *e, struct error *error);
 t4_status engine_defragment(struct engine *e, bool *more, struct error *error);
 /* Keeps its files readable by the releases of that data format.  On the writer's thread. */
 void engine_keep_format(struct engine *e, uint32_t data_format);
+/*
+ * From now on, a read returns CORRUPT where a damaged key would decide its result.  The caller
+ * still verifies the values that it uses.  Call it before other threads read.
+ */
+void engine_verify_with(struct engine *e,
+                        int32_t (*is_intact)(struct t4_slice key, struct t4_slice value));
 t4_status engine_flushed(struct engine *e, uint64_t *out);
 t4_status engine_snap(struct engine *e, struct t4_snap **out);
 void engine_snap_end(struct engine *e, struct t4_snap *snap);
