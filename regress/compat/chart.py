@@ -6,6 +6,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import json
+import re
 import shutil
 import sys
 
@@ -27,9 +28,19 @@ def freeze(release, folder):
     pack(release, "chart", folder)
 
 
+def rules(schema):
+    return {" ".join(one["rule"].split()) for one in schema.get("x-kubernetes-validations", ())}
+
+
+def has_new_rule(old, new):
+    """A rule in CEL that names a new field is taken to be about that field."""
+    added = set(new.get("properties", ())) - set(old.get("properties", ()))
+    return any(not added & set(re.findall(r"self\.(\w+)", rule)) for rule in rules(new) - rules(old))
+
+
 def refused(where, old, new):
     """Yields the values for which the new schema accepts less than the old one."""
-    if narrowed(old, new) or not set(old.get("enum", ())) <= set(new.get("enum", old.get("enum", ()))):
+    if narrowed(old, new) or has_new_rule(old, new) or not set(old.get("enum", ())) <= set(new.get("enum", old.get("enum", ()))):
         yield where
     for name, inner in old.get("properties", {}).items():
         if name in new.get("properties", {}):

@@ -12,7 +12,7 @@ import socket
 
 import upgrade
 from data import first_part, second_part, seen, whole
-from installed_t4 import Server, compare, frozen, pack, page, read_lines, unpack, write_lines
+from installed_t4 import STORE, Server, compare, frozen, pack, page, read_lines, unpack, write_lines
 from pages import fields
 from storetest import metric, until
 
@@ -21,17 +21,16 @@ PEERS = {name: ("127.0.3.%d" % number, 19380) for number, name in enumerate("abc
 
 
 @contextlib.contextmanager
-def members(place):
+def members(place, *options):
     """Waits until no other run of this test has the addresses.  Raises if something else does."""
     with contextlib.ExitStack() as stack:
         turn = stack.enter_context(socket.socket(socket.AF_UNIX))
         assert until(lambda: turn.bind("\0t4test-compat-peers") is None)
         for address in PEERS.values():
             socket.create_server(address).close()
-        # A server remembers its store's URL. This one is the same wherever the archive is unpacked.
         servers = [stack.enter_context(Server(
-            "--object-store=file:///proc/self/cwd/store", "--name=" + name, "--peer-listen=%s:%d" % address,
-            "--segment-max-size-mb=1", "--upload-max-age=1h")) for name, address in PEERS.items()]
+            STORE, "--name=" + name, "--peer-listen=%s:%d" % address,
+            "--segment-max-size-mb=1", "--upload-max-age=1h", *options)) for name, address in PEERS.items()]
         for server in servers:
             os.symlink(place / "store", server.directory + "/store")
         yield servers
@@ -51,6 +50,26 @@ def start(servers):
     return leaders()[0]
 
 
+def kill(servers, place):
+    """Kills all at once, and moves their directories to the place."""
+    for server in servers:
+        server.pause()
+    for name, server in zip(PEERS, servers):
+        server.kill()
+        shutil.move(server.data_dir, place / name)
+
+
+def move_in(servers, place):
+    for name, server in zip(PEERS, servers):
+        os.rename(place / name, server.data_dir)
+        upgrade.settle(server)
+
+
+def sees_all_healthy(server):
+    status = server.status()
+    return status["ready"] and all(member["state"] == "healthy" for member in status["members"])
+
+
 def roster(server):
     answer = server.json("endpoint", "status")[0]["Status"]["header"]
     return "cluster %x, member %x" % (answer["cluster_id"], answer["member_id"])
@@ -66,11 +85,7 @@ def freeze(release, folder):
         second_part(leader)
         write_lines(place / "seen.txt", seen(leader) + [roster(server) for server in servers])
         assert metric(leader, "t4_store_lag_entries") > 0
-        for server in servers:
-            server.pause()
-        for name, server in zip(PEERS, servers):
-            server.kill()
-            shutil.move(server.data_dir, place / name)
+        kill(servers, place)
     pack(release, "cluster", folder)
 
 
@@ -78,14 +93,13 @@ def check(tap, folder):
     for archive in frozen("cluster.tar.xz"):
         place = unpack(archive, folder)
         with members(place) as servers:
-            for name, server in zip(PEERS, servers):
-                os.rename(place / name, server.data_dir)
-                upgrade.settle(server)
+            move_in(servers, place)
             leader = start(servers)
             ids = [roster(server) for server in servers]
             for name, server in zip(PEERS, servers):
                 tap.equal(seen(server) + ids, read_lines(place / "seen.txt"),
                           "%s: member %s of a killed cluster has each write at its revision" % (archive.parent.name, name))
+            assert until(lambda: all(map(sees_all_healthy, servers)))  # until then, /status has other fields
             found = set()
             for server in servers:
                 role = "leader" if server is leader else "follower"

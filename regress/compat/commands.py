@@ -11,7 +11,7 @@ import subprocess
 
 import installed_t4
 from installed_t4 import PATIENT, Server, choices, compare, names, t4
-from t4test import CLOSED_PORT
+from t4test import CLOSED_PORT, free_port
 
 MODULE = """#!t4 lua name=m
 local counter = require "counter"
@@ -28,8 +28,8 @@ def listed(text):
     return re.findall(r"^  ([a-z][a-z-]*)  ", text, re.M)
 
 
-def all_commands():
-    for command in listed(t4("help")[1]):
+def all_commands(only=None):
+    for command in only or listed(t4("help")[1]):
         text = t4("help", command)[1]
         below = listed(text) if "For a subcommand's flags" in text else []
         yield from [command + " " + word for word in below] or [text.split(" - ")[0].removeprefix("t4 ")]
@@ -67,7 +67,8 @@ class Session:
             "ETCDCTL_COMMAND_TIMEOUT": PATIENT})
         if got != status or prints not in (None, out):
             self.wrong.append("t4 %s: status %d, not %d\n%s%s" % (line, got, status, out, error))
-        values = [json.loads(row) for row in out.splitlines() if row.startswith(("{", "[{"))]
+        rows = [out] if out.startswith("{\n") else out.splitlines()
+        values = [json.loads(row) for row in rows if row.startswith(("{", "[{"))]
         self.found.update((label or command) + " " + name for value in values for name in names(value))
         return values[-1] if values else None
 
@@ -117,7 +118,7 @@ def for_files(run):
         run(f"{line} --data-dir={server.data_dir}")
     run("inspect list --json --endpoint=" + server.address, label="inspect list --endpoint")
     run("status --json --endpoint=" + server.metrics_address, label="status --endpoint")
-    run.each("snapshot save snapshot.db", "snapshot status snapshot.db --json")
+    run.each("snapshot save snapshot.db", "snapshot status snapshot.db --json", "snapshot restore snapshot.db --data-dir=restored")
     run.each("inspect get nothing --data-dir=" + server.data_dir, "inspect meta --data-dir=none",
              "snapshot status none", status=1)
     run.each("verify --data-dir=none", "gc --data-dir=none", status=2)
@@ -150,6 +151,10 @@ def for_users(run):
     run("user passwd ann --interactive=false -w json", stdin="other\n")
     run.each("auth enable", "auth status -w json" + root, "put shop/a 1 --user=ann:other",
              "mark deployed --json" + root, "log --json" + root, "export all.ndjson --json" + root)
+    run.each(*(line + root for line in (
+        "quota set user ann --leases=5 --watchers=5", "quota set role shop --requests-per-second=1000", "quota list --json",
+        "usage list --json", "usage disconnect ann --json", "usage revoke-tokens ann", "quota remove role shop")))
+    run.each("quota remove role shop" + root, "quota list --user=ann:other", "usage list --user=ann:other", status=1)
     run.each("put a 1", "put a 1 --user=ann:other", "get a --user=ann:wrong", status=1)
     run("auth disable" + root)
     run.each(*(line + " -w json" for line in (
@@ -185,6 +190,34 @@ def for_the_past(run):
     run.each(f"status {store} --json", f"wal export {store}", f"branch promote c {store} --json")
 
 
+def for_objects(run):
+    key, web = "/registry/configmaps/shop/web", "--object=configmap/web -n shop"
+    for port in ("80", "81"):
+        value = {"apiVersion": "v1", "kind": "ConfigMap", "data": {"port": port}}
+        run.each(f"put {key} '{json.dumps(value)}'", f"mark port{port}")
+    run.each("usage keys --by=kind,namespace --period=1h --json", f"get {key} --at=port80 --keys-only")
+    run(f"get {web} --decode -w json", label="get --decode")
+    deleted = run(f"del {key} -w json")["header"]["revision"]
+    run(f"log {web} --decode --json", label="log --decode")
+    run(f"restore --undo={deleted} --json", label="restore --undo")
+    run(f"restore --in-place --to=port80 {web} --decode --json", label="restore --object")
+    run("mark --list --json", label="mark --list")
+    run("mark --remove=port80 --json", label="mark --remove")
+    run(f"restore --undo={deleted}", 1)
+    run(f"get {key} --at=port80", 2)
+
+
+def for_members(run):
+    with Server("--object-store=file://%s/members" % run.folder, "--peer-listen=127.0.0.1:%d" % free_port()) as run.server:
+        run.server.start()
+        run("member list -w json")
+        urls = ["--peer-urls=http://127.0.0.1:%d" % free_port() for _ in range(2)]
+        new = "%x" % run(f"member add new --learner {urls[0]} -w json")["member"]["ID"]
+        run(f"member promote {new}", 1)  # it has not started
+        run.each(f"member update {new} {urls[1]} -w json", f"member remove {new} -w json")
+        run(f"member remove {new}", 1)
+
+
 def without_a_server(run):
     store = "--object-store=file://%s/moved" % run.folder
     (run.folder / "password").write_text("secret\n")
@@ -217,15 +250,17 @@ def check(tap, folder):
     run = Session(folder, commands)
     with Server("--checkpoint-interval=200ms", "--upload-max-age=100ms", "--bcrypt-cost=4") as run.server:
         run.server.start()
-        for part in (for_keys, for_files, for_scripts, for_users):
+        for part in (for_keys, for_files, for_scripts, for_users, for_objects):
             part(run)
             run.report(tap, part.__name__.replace("_", " "))
         run("compact 3 -w json")
         run("get a --rev=2", 1)
-    for part in (for_the_past, without_a_server):
+    for part in (for_the_past, for_members, without_a_server):
         part(run)
         run.report(tap, part.__name__.replace("_", " "))
-    compare(tap, "commands.txt", run.found, "fields of the commands' JSON")
+    # An account lists only the pools that it happens to have used.
+    found = {line for line in run.found if not re.search(r"accounts\[\]\.pools\.(?!requests)", line)}
+    compare(tap, "commands.txt", found, "fields of the commands' JSON")
     if installed_t4.RECORD:
-        tap.equal([name for name in commands if name not in run.ran and not name.startswith(("run", "mirror"))],
-                  [], "every command ran, except those of flags.py and mirror.py")
+        tap.equal([name for name in commands if name not in run.ran and not name.startswith(("run", "mirror", "database"))],
+                  [], "every command ran, except those of flags.py, mirror.py and catalog.py")

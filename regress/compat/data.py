@@ -11,10 +11,10 @@ import shutil
 import subprocess
 
 import t4test
-from authtest import log_in
-from etcdclient import Client
+from authtest import auth
 from google.protobuf.json_format import MessageToDict
 from installed_t4 import Server, frozen, pack, read_lines, t4, unpack, write_lines
+from selecttest import Selecting
 
 FIELDS = ("key_base64", "revision", "op", "create_revision", "version", "lease", "type",
           "first_revision", "last_revision", "operations")
@@ -33,7 +33,10 @@ def inspected(directory):
 
 def states(server, compacted, newest):
     """All keys at the oldest and newest revisions, and the changes of each revision in between."""
-    client = log_in(server, *server.user.split(":")) if server.user else Client(server.address)
+    client = Selecting(server.address, headers=[("t4-" + kind, name) for kind, name in server.selected.items()])
+    if server.user:
+        name, password = server.user.split(":")
+        client.token = auth(client, "Authenticate", name=name, password=password).token
     for revision in range(compacted, newest + 1):
         at = MessageToDict(client.range(b"\0", b"\0", revision=revision), preserving_proto_field_name=True)
         for kv in at.get("kvs", []):
@@ -49,7 +52,7 @@ def leases(server):
     for lease in sorted(one["id"] for one in server.json("lease", "list").get("leases", [])):
         answer = server.json("lease", "timetolive", "--keys", "%x" % lease)
         yield "lease %x granted %d keys %s" % (lease, answer["granted-ttl"],
-                                               " ".join(sorted(answer.get("keys", []))))
+                                               " ".join(sorted(answer.get("keys") or [])))
 
 
 def events(server, compacted, newest):

@@ -6,6 +6,7 @@ fields, and compare() checks such a list.  frozen() finds the files of the relea
 SPDX-License-Identifier: Apache-2.0
 """
 
+import copy
 import json
 import os
 import re
@@ -16,6 +17,7 @@ import urllib.request
 from pathlib import Path
 
 import t4test
+from fleettest import Fleet
 from storetest import metric, until
 
 HERE = Path(__file__).resolve().parent
@@ -23,6 +25,8 @@ HERE = Path(__file__).resolve().parent
 SOURCE = Path(t4test.SRC_DIR)  # the tree of the installed t4, for what is not installed
 RECORD = None  # the folder to which compare() writes the lists
 PATIENT = "1m"
+# A server remembers its store's URL. With a link, this one is the same wherever an archive is unpacked.
+STORE = "--object-store=file:///proc/self/cwd/store"
 
 
 def t4(*words, stdin=None, environment=None, cwd=None):
@@ -47,10 +51,20 @@ class Server(t4test.T4):
         super().__init__(options, {"T4_PLUGIN_DIR": os.environ["T4_PLUGIN_DIR"],
                                    **(environment or {})})
         self.user = None  # NAME:PASSWORD of its client
+        self.selected = {}
+
+    def wait_ready(self, *seconds):
+        (Fleet if "--fleet" in self.options else t4test.T4).wait_ready(self, *seconds)
+
+    def select(self, database=None, branch=None, user=None):
+        """The same server, with a client for one of its databases or branches."""
+        view = copy.copy(self)
+        view.user, view.selected = user, {kind: name for kind, name in (("database", database), ("branch", branch)) if name}
+        return view
 
     def client_flags(self):
         return ["--endpoints=" + self.address, "--command-timeout=" + PATIENT] + (
-            ["--user=" + self.user] if self.user else [])
+            ["--user=" + self.user] if self.user else []) + ["--%s=%s" % pair for pair in self.selected.items()]
 
     def t4(self, *words, stdin=None):
         return t4(*words, *self.client_flags(), stdin=stdin)
@@ -107,7 +121,9 @@ def compare(tap, name, found, what):
     """Checks that every line of each release's list was found. Extra lines are allowed."""
     if RECORD:
         earlier = {line for path in frozen(name) if path.parent != RECORD for line in read_lines(path)}
-        write_lines(RECORD / name, sorted(found - earlier))
+        (RECORD / name).unlink(missing_ok=True)
+        if found - earlier:
+            write_lines(RECORD / name, sorted(found - earlier))
     for path in frozen(name):
         promised = set(read_lines(path))
         tap.ok(promised <= found, "%s: %s (%d)" % (path.parent.name, what, len(promised)),
@@ -124,7 +140,7 @@ def to_try(name, source, pattern):
 def pack(release, name, folder):
     """Makes an archive of folder/name. A server makes the files that it leaves out anew."""
     subprocess.run(["tar", "cJf", release / (name + ".tar.xz"), "--owner=0", "--group=0",
-                    "--numeric-owner", "--exclude=wal/reserve", "--exclude=place", "-C", folder, name],
+                    "--numeric-owner", "--exclude=wal/reserve", "--exclude=place", "--exclude=*.sock", "-C", folder, name],
                    check=True, env=dict(os.environ, XZ_OPT="-9e"))
 
 

@@ -7,6 +7,7 @@ import json
 import re
 
 from installed_t4 import Server, compare, names, page
+from t4test import CLOSED_PORT, free_port
 
 CHECKS = ("/livez/serializable_read", "/readyz/data_corruption", "/readyz/serializable_read",
           "/readyz/linearizable_read", "/readyz/non_learner")
@@ -42,9 +43,18 @@ def fields(server):
     return found
 
 
-def check(tap, _folder):
+def optional_metrics(folder):
+    """Those of TLS and tracing."""
+    with Server("--object-store=file://%s/store" % folder, "--peer-listen=127.0.0.1:%d" % free_port(),
+                "--peer-tls-cert=server.pem", "--peer-tls-key=server.key", "--peer-tls-ca=ca.pem",
+                environment={"OTEL_EXPORTER_OTLP_ENDPOINT": "http://" + CLOSED_PORT}) as server:
+        server.add_tls(host="127.0.0.1")
+        return {line for line in fields(server.start()) if "_tls_" in line or "_trace_" in line}
+
+
+def check(tap, folder):
     with Server("--metrics=extensive") as server:
         server.start()
         server.t4("put", "a", "1")
         answers(tap, server)
-        compare(tap, "pages.txt", fields(server), "metrics, labels and fields of /status")
+        compare(tap, "pages.txt", fields(server) | optional_metrics(folder), "metrics, labels and fields of /status")

@@ -43,6 +43,12 @@ def counts(server):
     return [server.must("script", "call", "site.visit") for _ in range(2)] == ["1\n", "2\n"]
 
 
+def decodes(server):
+    server.must("put", "/env/shop/web", "PORT=80\nPASSWORD=secret\n")
+    out = server.must("get", "--object=env/web", "-n", "shop", "--decode", *server.options)
+    return 'PORT: "80"' in out and "secret" not in out and '"Env"' in server.must("usage", "keys", "--json")
+
+
 # For each plugin: the arguments of t4 plugin check and of t4 run, and what the server then does.
 PLUGINS = {
     "hello_engine": ("hello_engine", "--storage-engine=hello_engine", keeps_keys),
@@ -50,6 +56,7 @@ PLUGINS = {
     "hello_auth": ("hello_auth --set=hello_auth.cost=1",
                    "--auth-plugin=hello_auth --plugin-option=hello_auth.cost=1", gives_homes),
     "tally": ("tally", "--script-max-timeout=1m", counts),
+    "dotenv": ("dotenv --samples=samples.json", "--value-formats=dotenv", decodes),
 }
 
 
@@ -60,6 +67,7 @@ def freeze(release, folder):
         source, = installed_t4.SOURCE.glob("contrib/hello_*/%s.c" % name)
         shutil.copy(source, place)
         subprocess.run(compiler(source, place / (name + ".so"), "-O2", "-s", *SHARED), check=True)
+    shutil.copy(installed_t4.SOURCE / "contrib/hello_format/samples.json", place)
     pack(release, "plugins", folder)
 
 
@@ -74,16 +82,20 @@ def each(folder):
 
 
 def check(tap, folder):
+    compiled = set()
     for release, name, source, binary in each(folder):
         to_check, to_run, does_its_job = PLUGINS[name]
         now = folder / release / "now"
-        now.mkdir(exist_ok=True)
-        works(tap, compiler(source, now / binary.name, *SHARED),
-              "%s: %s compiles without warnings" % (release, name))
-        places = {"now": now, "then": binary.parent} if RUNS_BINARIES else {"now": now}
+        places = {"then": binary.parent} if RUNS_BINARIES else {}
+        if source.read_text() not in compiled or not places:
+            compiled.add(source.read_text())
+            places["now"] = now
+            now.mkdir(exist_ok=True)
+            works(tap, compiler(source, now / binary.name, *SHARED),
+                  "%s: %s compiles without warnings" % (release, name))
         # This takes seconds, so it runs on one of the two.
         status, out, error = t4("plugin", "check", "--seed=20240229", "--rounds=2",
-                                "--plugin-dir=%s" % places.get("then", now), *to_check.split())
+                                "--plugin-dir=%s" % places.get("then", now), *to_check.split(), cwd=source.parent)
         tap.ok(status == 0, "%s: %s keeps its contract" % (release, name), out, error)
         for which, place in places.items():
             with Server("--plugin-dir=%s" % place, *to_run.split()) as server:

@@ -1,6 +1,6 @@
 """programs.py - programs for t4.h, freshly compiled and as old binaries; its structs and options.
 
-Each release's program.c calls the functions that the earlier ones lack.
+Each release's program.c uses the functions and fields that the earlier ones lack.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -74,7 +74,7 @@ def options():
 
     unknown = complaint("another_option")
     assert "another_option" in unknown, unknown
-    return {name for name in to_try("options.txt", "sql-like-docs/ref/libt4.md", r"^\| `([a-z][a-z0-9_]+)` \|")
+    return {name for name in to_try("options.txt", "sql-like-docs/ref/libt4.md", r"^(?:\| |\[)`([a-z][a-z0-9_]+)`")
             if complaint(name) != unknown.replace("another_option", name)}
 
 

@@ -24,8 +24,8 @@ import installed  # noqa: E402
 import t4test  # noqa: E402
 
 # Each has check(tap, folder). Those with more than lists also have freeze(release, folder).
-PARTS = ("programs", "plugins", "modules", "bindings", "commands", "services", "mirror", "pages",
-         "flags", "chart", "data", "features", "cluster")
+PARTS = ("programs", "plugins", "modules", "bindings", "commands", "services", "mirror", "catalog", "pages",
+         "flags", "chart", "resources", "data", "engine", "features", "branches", "cluster", "fleet")
 
 
 def use(prefix):

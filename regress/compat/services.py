@@ -23,7 +23,7 @@ readonly("read")
 trigger {name = "upper", before = "put", prefix = "t/", call = function(ev) ev.new.value = ev.new.value:upper() end}
 """
 # Fields that may well be 0, which protobuf does not send; and those that only repeat others.
-LEFT_OUT = re.compile(r"\.(bytes_read|silence_ms|header\.(?!revision).*)$|\[\]$")
+LEFT_OUT = re.compile(r"\.(bytes_read|silence_ms|per_second|weight|header\.(?!revision).*)$|\[\]$")
 
 
 def compile_protos(out):
@@ -76,6 +76,9 @@ class Client(contextlib.AbstractContextManager):
 
     def __exit__(self, *exception):
         self.channel.close()
+
+    def unused(self):
+        return set(self.methods) - {re.split("[ :]", line)[0] for line in self.found}
 
     def __call__(self, label, responses=1, /, **fields):
         """A label is a method, and maybe a remark.  Returns the last response, or None."""
@@ -139,7 +142,7 @@ def maintenance(call):
     for method in ("Status", "Defragment", "Hash", "HashKV", "Snapshot", "Downgrade"):
         call("Maintenance/" + method)
     call("Maintenance/MoveLeader", targetID=member)
-    for method in ("Health/Check", "Health/List", "Health/Watch", "Mirror/Status", "Mirror/Promote"):
+    for method in ("Health/Check", "Health/List", "Health/Watch", "Mirror/Status", "Mirror/Promote", "Server/Describe"):
         call(method)
 
 
@@ -189,6 +192,18 @@ def the_past(call):
     call("Branch/Collect", dry_run=True)
 
 
+def objects(call):
+    key, web = b"/registry/configmaps/shop/web", {"object": "configmap/web", "namespace": "shop"}
+    call("KV/Put", key=key, value=b'{"apiVersion":"v1","kind":"ConfigMap"}')
+    call("Branch/Mark", text="whole")
+    call("Branch/Contents", by="kind,namespace", period_ms=3600000)
+    deleted = call("KV/DeleteRange", key=key).header.revision
+    call("Branch/Revisions of an object", with_changes=True, **web)
+    call("Branch/Restore of an object", mark="whole", dry_run=True, **web)
+    call("Branch/Undo", revision=deleted)
+    call("Branch/Unmark", text="whole")
+
+
 def users(call):
     for name, role in (("root", "root"), ("ann", "shop")):
         call("Auth/UserAdd", name=name, password="secret")
@@ -204,6 +219,13 @@ def users(call):
     call.metadata = [("token", call("Auth/Authenticate", name="root", password="secret").token)]
     for method in ("AuthStatus", "UserList", "RoleList"):
         call("Auth/" + method)
+    call("Quota/Set", subject="user", name=b"ann", limits=[{"name": "leases", "limit": 5}])
+    call("Quota/List")
+    call("Usage/List")
+    call("Usage/Disconnect", user="ann")
+    call("Usage/RevokeTokens", user="ann")
+    call("Quota/Remove", subject="user", name=b"ann")
+    call("Quota/Remove twice", subject="user", name=b"ann")
     call("Auth/UserGet", name="ann")
     call("Auth/RoleGet", role="shop")
     call("Auth/RoleRevokePermission", role="shop", key=b"s", range_end=b"t")
@@ -227,10 +249,10 @@ def check(tap, folder):
         tap.ok(then <= today, "%s: methods, fields and values in the .proto files (%d)" % (
             archive.parent.name, len(then)), "gone or changed:", *sorted(then - today))
     with Server("--bcrypt-cost=4") as server, Client(server.start(), folder) as call:
-        for part in (keys, maintenance, scripts, the_past, users):
+        for part in (keys, maintenance, scripts, the_past, objects, users):
             part(call)
         compare(tap, "services.txt", call.found, "statuses and fields of gRPC responses")
         compare(tap, "gateway.txt", gateway(server), "paths of the JSON gateway")
     if installed_t4.RECORD:
-        tap.equal(set(call.methods) - {re.split("[ :]", line)[0] for line in call.found}, set(),
-                  "every method was called")
+        tap.equal({name for name in call.unused() if not name.startswith("Database/")}, set(),
+                  "every method was called, except those of catalog.py")

@@ -70,3 +70,10 @@ google-key: {gcs: {bucket: mybucket, existingSecret: mykey}}
 keys: {s3: {bucket: mybucket, credentials: {accessKeyId: myid, secretAccessKey: mysecret}}}
 pod-identity: {s3: {bucket: mybucket, usePodIdentity: true}, serviceAccount: {create: false, name: myexisting}}
 no-volume: {objectStoreSecret: mystore, persistence: {enabled: false}}
+azure: {azure: {account: myaccount, container: mycontainer, prefix: myprefix, endpoint: "https://myazure.invalid", clientId: myclient}}
+fleet:
+  replicaCount: 3
+  fleet: {enabled: true, hostNames: [myblue], domains: [mydb.invalid], keySecret: mykeys, operator: true, labels: {tier: mytier}}
+  azure: {account: myaccount, container: mycontainer, existingSecret: myazure}
+  tls: {enabled: true, secretName: mytls, clientCertAuth: true}
+  auth: {enabled: true, existingSecret: mypasswords, clientSecretName: myclient, podLabels: {job: myjob}, podAnnotations: {job: myjob}}

@@ -27,8 +27,8 @@ def narrowed(old: Json, new: Json) -> bool:
     return (not types(old) <= types(new) or not set(required(new)) <= set(required(old))
             or ("enum" in new and "enum" not in old) or new.get("pattern") not in (None, old.get("pattern"))
             or ("default" in old and old["default"] != new.get("default"))
-            or any(new.get(limit, -math.inf) > old.get(limit, -math.inf) for limit in ("minimum", "minLength"))
-            or any(new.get(limit, math.inf) < old.get(limit, math.inf) for limit in ("maximum", "maxLength")))
+            or any(new.get(limit, -math.inf) > old.get(limit, -math.inf) for limit in ("minimum", "minLength", "minItems", "minProperties"))
+            or any(new.get(limit, math.inf) < old.get(limit, math.inf) for limit in ("maximum", "maxLength", "maxItems", "maxProperties")))
 
 
 def weakened(old: Json, new: Json) -> bool:
