@@ -21,7 +21,7 @@ from upgrade import Release, command, connect, listing, put, refusal, rows, see
 TAP = t4test.Tap()
 RELEASE = Release(os.environ["T4_RELEASE"])
 OLD, NEW = RELEASE.binary, t4test.T4.binary
-RAISED = RELEASE.data_format + 1
+RAISED = Release(NEW).data_format
 OPTIONS = ["--segment-max-size-mb=1", "--checkpoint-interval=100ms", "--upload-max-age=100ms"]
 
 
@@ -75,7 +75,7 @@ def back_and_forth(name, first, *options):
 
 
 def with_counts():
-    """The engine has counts in every data format, and the release does not update them."""
+    """The engine has counts in every data format, and releases before 0.4.0 do not update them."""
     with server_of(NEW, f"--data-format={RELEASE.data_format}") as server:
         keys = 0
         for turn, binary in enumerate((NEW, OLD, NEW)):

@@ -3,17 +3,15 @@
 
   make check-release [RELEASE=/path/to/t4]
 
-Clients write, call a script, renew a lease, abandon others and watch throughout.  Timeouts are the defaults.
+The clients of load.py work throughout.  Timeouts are the defaults.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
 import contextlib
-import itertools
 import os
 import shutil
 import sys
-import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -21,106 +19,12 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import grpc
 import t4test
 from clustertest import Cluster, retry, wait_for
-from etcdclient import Client, Closed, api
+from etcdclient import api
+from load import Load
 from upgrade import Release, command, listing, refusal, rows
 
 TAP = t4test.Tap()
 OLD, NEW = Release(os.environ["T4_RELEASE"]), Release(t4test.T4.binary)
-# Far above a failover, and below the 12 s for which a restarted server waits for silent members.
-STALL_SECONDS = 8
-KEPT_LEASE, KEPT_TTL = 7, 30
-MODULE = b"#!t4 lua name=m\nfunction put(_, key) kv.put(key, key) end"
-
-
-class Load(contextlib.AbstractContextManager):
-    """A writer that starts at each server and moves on after an error, and a watcher that stays."""
-
-    def __init__(self, servers):
-        self.clients = [Client(server.address, [("grpc.use_local_subchannel_pool", 1)]) for server in servers]
-        self.acked = []  # (time, key, revision)
-        self.events = [[] for _ in servers]  # (revision, key, type)
-        self.problems = []
-        self.writing = self.watching = True
-        servers[0].client.call("Script/Load", api.LoadRequest(sources=[MODULE]))
-        servers[0].client.lease_grant(KEPT_TTL, KEPT_LEASE)
-        self.first = servers[0].client.put(b"kept", lease=KEPT_LEASE).header.revision + 1
-        self.writers = [self.begin(self.write, n) for n in range(len(servers))] + [self.begin(self.renew)]
-        self.watchers = [self.begin(self.watch, n) for n in range(len(servers))]
-
-    def begin(self, work, *arguments):
-        def guarded():
-            try:
-                work(*arguments)
-            except Exception as error:
-                self.problems.append("%s: %r" % (work.__name__, error))
-        thread = threading.Thread(target=guarded, daemon=True)
-        thread.start()
-        return thread
-
-    def repeat(self, home, request, pause):
-        n = home
-        for serial in itertools.takewhile(lambda _: self.writing, itertools.count()):
-            try:
-                request(self.clients[n % len(self.clients)], serial)
-                if serial % 20 == 0:  # so that a restarted server gets requests again
-                    n = home
-            except grpc.RpcError as error:
-                if error.code().name not in ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED"):
-                    self.problems.append("%s: %s" % (error.code().name, error.details()))
-                n += 1
-            time.sleep(pause)
-
-    def write(self, n):
-        def put(client, serial):
-            key, lease = b"key/%d/%d" % (n, serial), 0
-            if serial % 200 == 0:
-                key, lease = b"abandoned/" + key, client.lease_grant(KEPT_TTL // 3).ID
-            if serial % 10 == 5:
-                revision = client.call("Script/Call", api.CallRequest(name="m.put", strings=[key])).header.revision
-            else:
-                revision = client.put(key, key, lease=lease).header.revision
-            self.acked.append((time.monotonic(), key, revision))
-        self.repeat(n, put, 0.01)
-
-    def renew(self):
-        def keep_alive(client, _):
-            for response in client.method("Lease/LeaseKeepAlive")(
-                    iter([api.LeaseKeepAliveRequest(ID=KEPT_LEASE)]), timeout=5):
-                assert response.TTL == KEPT_TTL, "the lease has ended"
-        self.repeat(0, keep_alive, 0.5)
-
-    def reached(self, n):
-        return self.events[n][-1][0] if self.events[n] else self.first - 1
-
-    def watch(self, n):
-        while self.watching:
-            stream = self.clients[n].watch_stream()
-            stream.create(b"\0", b"\0", start_revision=self.reached(n) + 1)
-            with contextlib.suppress(Closed):
-                while self.watching:
-                    if response := stream.next(0.2):
-                        assert not response.canceled, response
-                        self.events[n] += [(e.kv.mod_revision, e.kv.key, e.type) for e in response.events]
-            stream.cancel()
-            time.sleep(0.05)
-
-    def progress(self):
-        target = len(self.acked) + 30
-        wait_for("writes", lambda: len(self.acked) >= target)
-
-    def longest_stall(self, since):
-        times = [since] + sorted(when for when, _, _ in self.acked if when > since)
-        return max(after - before for before, after in itertools.pairwise(times))
-
-    def stop_writing(self):
-        self.writing = False
-        for thread in self.writers:
-            thread.join()
-
-    def __exit__(self, *exception):
-        self.writing = self.watching = False
-        for client in self.clients:
-            client.close()
 
 
 class Upgrade:
@@ -175,29 +79,10 @@ class Upgrade:
 
     @contextlib.contextmanager
     def step(self, what):
-        """Checks all that clients were promised so far."""
-        load, since = self.load, time.monotonic()
+        since = time.monotonic()
         yield
-        leader = self.settle()[0]
-        stall, acked = load.longest_stall(since), list(load.acked)
-        newest = max(revision for _, _, revision in acked)
-        wait_for("the watches", lambda: load.problems or all(load.reached(n) >= newest for n in range(3)))
-        seen = [[event for event in events if event[0] <= newest] for events in load.events]
-        puts = {(revision, key) for revision, key, kind in seen[0] if kind == 0}
-        kept = {(revision, key) for _, key, revision in acked if key.startswith(b"key/")}
-        failed = load.problems + [problem for problem, happened in (
-            ("writes stalled for %.1f s" % stall, stall > STALL_SECONDS),
-            ("the watches differ", seen[1:] != seen[:-1]),
-            ("revisions jumped or repeated", [event[0] for event in seen[0]] != list(range(load.first, load.first + len(seen[0])))),
-            ("a watch missed a write", any((revision, key) not in puts for _, key, revision in acked)),
-            ("a server lost a write", any(
-                not kept <= {(kv.mod_revision, kv.key) for kv in retry(server.client.prefix, b"key/", keys_only=True).kvs}
-                for server in self.servers)),
-            ("there is an alarm", retry(leader.client.call, "Maintenance/Alarm", api.AlarmRequest()).alarms),
-        ) if happened]
-        if not TAP.ok(not failed, "%s (longest stall %.1f s)" % (what, stall), *failed):
-            raise AssertionError("later steps would only repeat this")
-        retry(leader.client.compact, newest)
+        self.settle()
+        self.load.check(TAP, what, since)
 
 
 def server_by_server(up):
@@ -281,11 +166,7 @@ def main():
             up = Upgrade(cluster, load)
             for part in (server_by_server, killed_leaders, killed_clusters, new_disk, raised_format):
                 part(up)
-            load.stop_writing()
-            client = cluster.settle()[0].client
-            TAP.equal(client.range(b"kept").count, 1, "the renewed lease lives")
-            TAP.ok(wait_for("leases to expire", lambda: client.prefix(b"abandoned/").count == 0), "the others expire")
-            TAP.diag("%d writes were acknowledged" % len(load.acked))
+            load.finish(TAP)
 
 
 if OLD.data_format < 3:
