@@ -64,6 +64,10 @@ def read_error(*options):
         disk.says("read")
         with contextlib.suppress(OSError, AssertionError), fleet.rest("blue").watch(key="a", from_rev=revision):
             wait_for("the read", lambda: "Input/output error" in fleet.log(), 30)
+        TAP.ok("the database has failed" not in fleet.log(), "a watch does without a log that cannot be read")
+        for _ in range(5):  # enough for an upload, which must read them back
+            if "the database has failed" not in fleet.log():
+                fleet.rest("blue").put("/keys/big", bytes(1000000))
         TAP.ok(wait_for("the failure", lambda: not fleet.running() or "the database has failed" in fleet.log(), 10) and
                fleet.running() and value(fleet, "green") == "green", "a read error in a tenant's log fails only that tenant")
         disk.good()
@@ -107,6 +111,9 @@ def healing():
         min((green / "wal").glob("0*")).write_bytes(b"damage" * 1000)
         fleet.start()
         TAP.equal(wait_for("green", lambda: value(fleet, "green")), "green", "so does a crashed one that committed in the bucket")
+        fleet.act("green", "sleep")
+        (green / "identity").write_text("damaged")
+        value(fleet, "green")
         fleet.admin.delete("/databases/blue", force="true")
         wait_for("the deletion", lambda: not blue.exists())
         TAP.equal((aside(blue).exists(), aside(green).exists()), (False, True), "a dropped database leaves no saved directory behind")

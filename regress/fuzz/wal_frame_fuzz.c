@@ -145,7 +145,11 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     if (data[0] & 2)
         add_segment(env, 2, data + 2 + first, n - 2 - first, data[0] & 1);
     if (wal_open(&o, flushed, count, &replayed, &w, &found, &error) != T4_OK) {
+        struct wal_remains remains;
+
         MUST(error.message[0] != '\0');
+        MUST(wal_find_remains(&o, &remains, &error) != T4_OK ||
+             remains.after <= remains.last);
     } else if (found.last_index < UINT64_MAX / 4) {
         MUST(found.last_index <= flushed || replayed == found.last_index);
         if (found.damaged) {

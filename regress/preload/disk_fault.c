@@ -15,6 +15,7 @@
  *   hang                     a sync on a thread that reads a socket creates CONTROL.hung, and waits
  *   engine                   so does a sync on the engine thread
  *   zeros                    so does the write of a page of zeros, on any thread
+ *   kill                     a write of several pages ends after the first, with SIGKILL
  *   write                    writes fail with EIO
  *   read                     reads fail with EIO (not those of mapped memory)
  *   readonly                 whatever would change the folder fails with EROFS
@@ -27,6 +28,7 @@
 #include <ftw.h>
 #include <limits.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -54,6 +56,7 @@ enum fault {
     FAULT_HANG,
     FAULT_ENGINE,
     FAULT_ZEROS,
+    FAULT_KILL,
     FAULT_WRITE,
     FAULT_READ,
     FAULT_READONLY
@@ -61,10 +64,11 @@ enum fault {
 static const struct {
     const char *word;
     enum fault fault;
-} words[] = {
-    {"eio", FAULT_EIO},     {"once", FAULT_ONCE},         {"hang", FAULT_HANG},
-    {"write", FAULT_WRITE}, {"readonly", FAULT_READONLY}, /* before its prefix, "read" */
-    {"read", FAULT_READ},   {"zeros", FAULT_ZEROS},       {"engine", FAULT_ENGINE}};
+} words[] = {{"eio", FAULT_EIO},           {"once", FAULT_ONCE},
+             {"hang", FAULT_HANG},         {"write", FAULT_WRITE},
+             {"readonly", FAULT_READONLY}, /* before its prefix, "read" */
+             {"read", FAULT_READ},         {"zeros", FAULT_ZEROS},
+             {"engine", FAULT_ENGINE},     {"kill", FAULT_KILL}};
 
 static int
 add_file(const char *path, const struct stat *st, int kind)
@@ -220,6 +224,16 @@ hang_if_zeros(int fd, const void *data, size_t n)
         hang_during(FAULT_ZEROS);
 }
 
+static void
+kill_if_long(int fd, const void *data, size_t n, off64_t at)
+{
+    int64_t left;
+
+    if (n > 4096 && ours(fd) && fault(&left) == FAULT_KILL &&
+        REAL(pwrite64)(fd, data, (size_t)(4096 - at % 4096), at) > 0)
+        raise(SIGKILL);
+}
+
 #define WRITE_BODY(at, n, call)                                                          \
     int refused = refuse_write(fd, at, n);                                               \
     if (refused != 0) {                                                                  \
@@ -232,6 +246,7 @@ ssize_t
 pwrite(int fd, const void *data, size_t n, off_t at)
 {
     hang_if_zeros(fd, data, n);
+    kill_if_long(fd, data, n, at);
     WRITE_BODY(at, n, REAL(pwrite)(fd, data, n, at));
 }
 
@@ -239,6 +254,7 @@ ssize_t
 pwrite64(int fd, const void *data, size_t n, off64_t at)
 {
     hang_if_zeros(fd, data, n);
+    kill_if_long(fd, data, n, at);
     WRITE_BODY(at, n, REAL(pwrite64)(fd, data, n, at));
 }
 

@@ -1,30 +1,36 @@
 #!/usr/bin/python3
-"""337_damaged_log.t - a damaged log is saved and reported, and a torn one costs nothing.
+"""337_damaged_log.t - a damaged log is saved and reported, and heals wherever the store has its entries.
 
-A single server goes on without a damaged last entry, and never uses its revision again. A member of a cluster
-gets over damage anywhere in its log.
+A single server goes on without a damaged or torn last entry, and never uses its revision again. A member of a
+cluster gets over damage anywhere in its log. Arguments select parts.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
 import glob
 import os
+import pathlib
 import re
+import shutil
 import struct
 import subprocess
 import sys
+import threading
+import urllib.request
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import t4test
 from clustertest import Cluster, retry, wait_for
-from diskfault import Disk, wait_for_reserve
-from etcdclient import Client
-from storetest import DirStore, server
+from diskfault import Disk, error_of, wait_for_reserve
+from etcdclient import Client, api
+from storetest import DirStore, metric, server
 
 TAP = t4test.Tap()
 GAP = 1 << 36
 LAST = b"last value " + b"x" * 2000
+ASYNCHRONOUS = ("--wal-sync-upload=false", "--upload-max-age=1h")
+UPLOADED = [("t4-durability", "object")]
 
 
 def segments(instance):
@@ -63,6 +69,10 @@ def tear(data, start, end):
     data[end:] = bytes(len(data) - end)
 
 
+def erase(data, start, _):
+    data[start:] = bytes(len(data) - start)
+
+
 def saved(instance):
     """What t4 wal export says about the folder that the newest report names."""
     folders = re.findall(r"saved=\"?([^\s\"]+/damaged-\w+)", instance.log())
@@ -72,9 +82,9 @@ def saved(instance):
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False).stdout
 
 
-def put(instance, key, value=b""):
+def put(instance, key, value=b"", metadata=()):
     client = Client(instance.address)
-    revision = retry(client.put, key, value).header.revision
+    revision = retry(client.call, "KV/Put", api.PutRequest(key=key, value=value), metadata=metadata).header.revision
     client.close()
     return revision
 
@@ -118,16 +128,13 @@ def watch_across_jump(store, instance):
 def single_servers():
     with t4test.T4(["--segment-size=1MiB"]) as instance:
         only_copy("built-in store", instance)
-    with DirStore() as store, server(store, "--wal-sync-upload=false", "--upload-max-age=1h") as instance:
+    with DirStore() as store, server(store, *ASYNCHRONOUS) as instance:
         only_copy("asynchronous upload", instance)
-    with DirStore() as store, server(store, "--wal-sync-upload=false", "--upload-max-age=1h") as instance:
+    with DirStore() as store, server(store, *ASYNCHRONOUS) as instance:
         watch_across_jump(store, instance)
     with DirStore() as store, server(store) as instance:
         revision = crash_with(instance, flip_last)
         TAP.equal(put(instance.start(), b"next"), revision + 1, "synchronous upload: the store has the entry")
-    with t4test.T4(["--segment-size=1MiB"]) as instance:
-        revision = crash_with(instance, tear)
-        TAP.equal((put(instance.start(), b"next"), saved(instance)), (revision, ""), "a torn tail causes no jump")
     with t4test.T4(["--segment-size=1MiB"]) as instance:
         disk = Disk(instance)
         crash_with(instance, flip_last)
@@ -143,6 +150,164 @@ def flip_header(member):
     with open(segments(member)[0], "r+b") as file:
         file.seek(100)
         file.write(b"\1")
+
+
+def torn_tails():
+    for name, change in (("a sector", tear), ("all", erase)):
+        with DirStore() as store, server(store, *ASYNCHRONOUS) as instance:
+            revision = crash_with(instance, change)
+            TAP.ok(put(instance.start(), b"next") > revision + GAP and "may have been acknowledged" in instance.log(),
+                   name + " of an acknowledged write turns into zeros: its revision is not used again")
+    with t4test.T4(["--segment-size=1MiB"]) as instance:
+        revision = crash_with(instance, tear)
+        os.unlink(instance.data_dir + "/wal/progress")
+        after = put(instance.start(), b"next")
+        TAP.ok(after > revision + GAP, "nor after a power failure, which loses what was not synced")
+        instance.kill()
+        disk = Disk(instance, instance.data_dir + "/wal/")
+        wait_for_reserve(instance.start())
+        disk.says("kill")
+        error_of(lambda: Client(instance.address).put(b"cut short", LAST * 10))
+        instance.wait()
+        disk.good()
+        TAP.equal((put(instance.start(), b"next"), "a crash interrupted" in instance.log()), (after + 1, True),
+                  "a kill in the middle of a write causes no jump")
+
+
+def stored_keys(instance):
+    return [kv.key for kv in retry(Client(instance.address).prefix, b"k", keys_only=True).kvs]
+
+
+def flip_marked(instance):
+    rewrite(instance, b"marked", flip)
+
+
+def fill(instance, metadata=()):
+    """Three segments.  Returns the last revision."""
+    put(instance.start(), b"k0", b"marked" * 20)
+    put(instance, b"k1", bytes(600000))
+    put(instance, b"k2", bytes(600000), metadata)
+    return put(instance, b"k3", LAST)
+
+
+def heals_at_start(name, instance, revision):
+    instance.start()
+    TAP.equal((stored_keys(instance), put(instance, b"next"), "repaired it from the object store" in instance.log()),
+              ([b"k0", b"k1", b"k2", b"k3"], revision + 1, True), name + ": the start repairs the log, without a jump")
+
+
+def starts():
+    def wipe(instance):
+        for path in segments(instance):
+            os.truncate(path, 0)
+
+    for name, damage, options in (("a bit", flip_marked, ()), ("all files", wipe, ()),
+                                  ("a bit before writes that only the disk has", flip_marked, ASYNCHRONOUS),
+                                  ("a header", flip_header, ASYNCHRONOUS),
+                                  ("a lost file", lambda i: os.unlink(segments(i)[1]), ASYNCHRONOUS)):
+        with DirStore() as store, server(store, *options) as instance:
+            revision = fill(instance, UPLOADED)
+            instance.kill()
+            damage(instance)
+            heals_at_start(name, instance, revision)
+    with DirStore() as store, server(store, *ASYNCHRONOUS, "--checkpoint-interval=1s") as instance:
+        revision = fill(instance, UPLOADED)
+        wait_for("a checkpoint", lambda: metric(instance, "t4_checkpoint_revision") == revision - 1)
+        instance.kill()
+        flip_marked(instance)
+        heals_at_start("a bit below a checkpoint", instance, revision)
+    with t4test.T4(["--segment-size=1MiB"]) as instance:
+        revision = fill(instance)
+        instance.stop()
+        rewrite(instance, LAST, flip)
+        heals_at_start("the built-in store", instance, revision)
+    with DirStore() as store, server(store, *ASYNCHRONOUS) as instance:
+        revision = fill(instance, UPLOADED)
+        instance.kill()
+        flip_marked(instance)
+        rewrite(instance, LAST, erase)
+        TAP.ok(put(instance.start(), b"next") > revision + GAP, "a repair does not hide that the log has lost its end")
+
+
+def interrupted_repairs():
+    with DirStore() as store, server(store, *ASYNCHRONOUS) as instance:
+        revision = fill(instance)
+        log = instance.data_dir + "/wal"
+        for name, leave in (("while it writes the new log", lambda: shutil.copytree(log, log + ".tmp")),
+                            ("before it moves the old log", lambda: os.mkdir(log + ".new")),
+                            ("after it has moved the old log", lambda: os.rename(log, log + ".new"))):
+            instance.kill()
+            leave()
+            revision += 1
+            TAP.equal((put(instance.start(), b"next"), glob.glob(log + ".*")), (revision, []), "a repair may crash " + name)
+
+
+def refusals():
+    def refuses(name, words):
+        instance.start(wait=False)
+        TAP.equal((instance.wait(), words in instance.log(), glob.glob(instance.data_dir + "/damaged-*")), (1, True, []),
+                  name + ": the server refuses to start, and keeps its log")
+
+    with DirStore() as store, server(store, *ASYNCHRONOUS) as instance:
+        fill(instance)
+        instance.kill()
+        flip_marked(instance)
+        refuses("the store never had the entry", "may exist nowhere else")
+        with server(store, "--take-over-now") as other:
+            fill(other)
+        refuses("the store has another leader's entry in its place", "may exist nowhere else")
+    with DirStore() as store, server(store) as instance:
+        fill(instance)
+        instance.kill()
+        flip_marked(instance)
+        os.rename(store.path, store.path + ".gone")
+        refuses("the store was emptied", "older than this data directory remembers")
+
+
+def watched(client, count):
+    watch, seen = client.watch_stream(), []
+    watch.create(b"k", b"l", start_revision=2)
+    while len(seen) < count:
+        seen += [event.kv.key for event in watch.next().events]
+    return seen
+
+
+def readiness(instance):
+    with urllib.request.urlopen("http://%s/readyz" % instance.address, timeout=30) as page:
+        return page.read().decode()
+
+
+def while_running():
+    with DirStore() as store, server(store, "--checkpoint-interval=1s") as instance:
+        client = Client(instance.start().address)
+        store.control("hold-answer put wal/")  # the store has the entry, but no checkpoint can begin
+        slots = set(glob.glob(store.path + "/wal+/*"))
+        threading.Thread(target=put, args=(instance, b"k0", b"marked" * 20)).start()
+        slot, = wait_for("the upload", lambda: set(glob.glob(store.path + "/wal+/*")) - slots)
+        flip_marked(instance)
+        os.rename(slot, store.folder + "/slot")
+        store.control()
+        put(instance, b"k1")
+        TAP.ok(wait_for("the failure", lambda: "checkpoints fail" in readiness(instance)), "/readyz tells if both copies are bad")
+        os.rename(store.folder + "/slot", slot)
+        TAP.ok(wait_for("a checkpoint", lambda: metric(instance, "t4_checkpoint_revision") >= 2),
+               "a checkpoint takes a damaged entry from the store")
+        put(instance, b"k2")
+        TAP.equal(watched(client, 3), [b"k0", b"k1", b"k2"], "a watch gets its event all the same")
+        wait_for("health", lambda: readiness(instance) == "ok\n")
+        TAP.equal(instance.log().count("local log cannot be read"), 1,
+                  "the server is healthy, and has reported the damage once")
+    with DirStore() as store, server(store, *ASYNCHRONOUS, "--upload-segment-size=1MiB") as instance:
+        put(instance.start(), b"k0", b"marked" * 20)
+        flip_marked(instance)
+        put(instance, b"k1", bytes(1100000))
+        TAP.ok(wait_for("the upload", lambda: "the log is damaged" in readiness(instance)) and
+               error_of(lambda: Client(instance.address).put(b"k2", b"")), "damage before the upload shows in /readyz, and stops writes")
+        snapshot = pathlib.Path(instance.directory, "snapshot")
+        subprocess.run([instance.binary, "snapshot", "save", snapshot, "--endpoints=" + instance.address], capture_output=True, check=True)
+        TAP.ok(b"marked" * 20 in snapshot.read_bytes(), "a snapshot rescues the write")
+        flip_marked(instance)
+        TAP.ok(put(instance, b"k2", metadata=UPLOADED), "uploads resume if the disk recovers")
 
 
 def members():
@@ -177,12 +342,20 @@ def members():
 
         write(b"old", 4, 700000)
         rewrite(member, b"old 0 ", flip)
-        member.client.watch_stream().create(b"k", b"l", start_revision=2)
-        member.wait()
+        TAP.equal(sorted(watched(member.client, 10)), keys(leader), "a member's watch gets past damage")
+        member.kill()
         heals("an old segment that a watch reads", "found damaged before the last stop")
+
+        member.kill()
+        for number in range(4):
+            put(leader, b"k/missed/%d" % number, b"missed %d " % number + bytes(700000), UPLOADED)
+        rewrite(leader, b"missed 0 ", flip)
+        member.start(wait=False)
+        TAP.ok(wait_for("the keys", lambda: keys(member) == keys(leader)), "a follower catches up past damage in the leader's log")
         TAP.ok(put(member, b"k") < GAP, "revisions did not jump")
 
 
-single_servers()
-members()
+for part in (single_servers, torn_tails, starts, interrupted_repairs, refusals, while_running, members):
+    if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
+        part()
 TAP.done()

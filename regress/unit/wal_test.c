@@ -767,6 +767,68 @@ damaged_tail_is_saved_first(void **state)
     world_free(&w);
 }
 
+/* Whichever byte is damaged, a repair keeps no void entry, and notices a lost end. */
+static void
+remains_are_right(void **state)
+{
+    struct world w;
+    size_t size;
+
+    (void)state;
+    set_up(&w);
+    for (int i = 0; i < 4; i++)
+        put(&w, 10);
+    assert_int_equal(wal_cut(w.wal, 2, &w.error), T4_OK);
+    while (w.count > 2)
+        buffer_free(&w.entries[--w.count]);
+    assert_int_equal(wal_start(w.wal, 1, 9, &w.error), T4_OK);
+    for (int i = 0; i < 3; i++)
+        put(&w, 10);
+    for (unsigned number = 1; number <= 3; number++)
+        for (size_t at = 0; at < 4600; at = at == 60 ? 4096 : at + 1) {
+            struct wal_remains r;
+            uint64_t lost = 2;
+
+            segment(&w, number, &size)[at] ^= 4;
+            assert_int_equal(wal_find_remains(&w.options, &r, &w.error), T4_OK);
+            for (uint64_t i = 3; i <= r.last; i++)
+                lost = find_entry(&w, 2, i) == NULL ? i : lost;
+            if (r.has_end)
+                assert_true(r.after >= lost && r.last >= (r.is_torn ? 4 : 5));
+            else
+                assert_true(number > 1 && at >= 32 && at < 56); /* number, salt or size */
+            if (number == 1)
+                assert_true(r.after == 2 && !r.is_torn);
+            segment(&w, number, &size)[at] ^= 4;
+        }
+    world_free(&w);
+}
+
+static void
+readers_pass_older_damage(void **state)
+{
+    struct world w;
+    uint64_t last = 0;
+    struct env *env;
+
+    (void)state;
+    set_up(&w);
+    for (int i = 0; i < 4; i++)
+        put(&w, 100);
+    find_entry(&w, 1, 2)[50] ^= 1;
+    assert_int_equal(wal_replay(w.wal, 1, 4, note_index, &last, &w.error), T4_E_CORRUPT);
+    assert_int_equal(last, 0);
+    assert_int_equal(wal_replay(w.wal, 2, 4, note_index, &last, &w.error), T4_OK);
+    assert_int_equal(last, 4);
+    /* A file that has vanished is not the end of the log. */
+    wal_roll(w.wal);
+    put(&w, 100);
+    env = w.options.env;
+    env->unlink(env->state, WORLD_DIR "/0000000000000002.wal", NULL);
+    assert_int_equal(wal_replay(w.wal, 2, 5, note_index, &last, &w.error), T4_E_CORRUPT);
+    world_free(&w);
+}
+
 /*
  * A torn group loses its first frame but keeps the others. A new entry of just the right
  * size would end where they begin. They must not come back to life after it.
@@ -1033,6 +1095,8 @@ main(void)
         cmocka_unit_test(unfinished_write_is_torn),
         cmocka_unit_test(damaged_start_frame_revives_nothing),
         cmocka_unit_test(damaged_tail_is_saved_first),
+        cmocka_unit_test(remains_are_right),
+        cmocka_unit_test(readers_pass_older_damage),
         cmocka_unit_test(torn_frames_stay_dead),
         cmocka_unit_test(frames_are_bound_to_their_place),
         cmocka_unit_test(zeros_ahead_harm_no_entry),

@@ -921,12 +921,6 @@ test_stop(void **unused)
     watch_bed_free(b);
 }
 
-static bool
-has_failed(void *arg)
-{
-    return ((struct watch_bed *)arg)->failures > 0;
-}
-
 /* Damages the oldest segment: names sort by number. */
 static void
 keep_smallest(void *arg, const char *name)
@@ -955,15 +949,12 @@ damage(struct watch_bed *b)
     env->close(env->state, file);
 }
 
-/*
- * Reading the damage reports it and ends the streams. No wrong or missing event goes
- * unnoticed.
- */
+/* The stored versions replace the damaged entries, for old and for new events. */
 static void
 test_damaged_log(void **unused)
 {
     struct watch_bed *b = watch_bed_new();
-    struct client *c, *past, *late;
+    struct client *c, *past;
 
     (void)unused;
     watch_bed_start(b);
@@ -975,16 +966,13 @@ test_damaged_log(void **unused)
     damage(b);
     past = client_open(b, true);
     client_watch(past, "k00 *", FROM(1));
-    bed_wait(b, "the report", has_failed, b);
-    bed_wait(b, "the end", has_ended, past);
-    bed_wait(b, "the end", has_ended, c);
-    assert_int_equal(past->ended, ETCD_READ_FAILED);
-    late = client_open(b, true);
-    bed_wait(b, "the end", has_ended, late);
-    assert_int_equal(b->failures, 1);
+    client_settle(past);
+    bed_put(b, 2, 300);
+    client_settle(past);
+    client_settle(c);
+    assert_int_equal(b->failures, 0);
     client_close(c);
     client_close(past);
-    client_close(late);
     watch_bed_free(b);
 }
 

@@ -121,7 +121,8 @@ evaluate_store_is_behind(const struct evaluation *e)
     int64_t stored =
         atomic_load_explicit(&e->publication->stored_revision, memory_order_relaxed);
 
-    return e->core->leadership != NULL && e->now.revision - stored >= STORE_BEHIND_MAX;
+    return e->core->leadership != NULL && (e->now.revision - stored >= STORE_BEHIND_MAX ||
+                                           leadership_is_stuck(e->core->leadership));
 }
 
 void

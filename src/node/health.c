@@ -45,6 +45,9 @@ look_at_single_server(struct node *n, struct node_health *h)
         h->leader = n->core.identity.member_id;
     if (!leads)
         explain(h, store.state == LEADERSHIP_DEPOSED ? "deposed, " : "", store.why);
+    else if (n->core.leadership != NULL && leadership_is_stuck(n->core.leadership))
+        explain(h, "the log is damaged, and the object store lacks that part: ",
+                "writes are refused; run t4 snapshot save before you stop this server");
     else if (store.degraded)
         explain(h, "object store: ", store.why);
 }
@@ -75,6 +78,20 @@ look_at_hydration(struct node *n, struct node_health *h)
         explain(h, "some keys are not on this disk yet, and cannot be fetched: ", v.why);
 }
 
+/* Other failures of checkpoints pass by themselves. */
+static void
+look_at_checkpoints(struct node *n, struct node_health *h)
+{
+    struct checkpointer *c = lead_hold_checkpoints(&n->lead);
+    struct checkpoint_view v = {0};
+
+    if (c != NULL)
+        checkpointer_look(c, &v);
+    lead_release_checkpoints(&n->lead);
+    if (v.lacks_data)
+        explain(h, "checkpoints fail: ", v.why);
+}
+
 void
 node_health(struct node *n, struct node_health *out)
 {
@@ -94,6 +111,8 @@ node_health(struct node *n, struct node_health *out)
     if (out->is_ready && out->why[0] == '\0')
         look_at_hydration(n, out);
     out->holds_writes |= out->leads && out->why[0] != '\0';
+    if (out->leads && out->why[0] == '\0')
+        look_at_checkpoints(n, out);
     if (out->why[0] == '\0' && out->is_ready &&
         metric_get(&n->core.metrics, METRIC_ANSWERS_CROWDED) > 0)
         explain(out, "clients are not reading their responses: ",

@@ -600,7 +600,8 @@ lead_start(struct lead *l, const struct recovered *r, struct error *error)
     struct leadership *leadership = l->core->leadership;
     struct error why = {0};
     /* Reads of an older state are harmless, but not with an older set of permissions. */
-    bool needs_store = l->was_fresh || r->needs_base || r->accounts_in_doubt;
+    bool needs_store =
+        l->was_fresh || r->needs_base || r->log_was_healed || r->accounts_in_doubt;
     uint64_t wait_ns = needs_store ? UINT64_MAX / 4 : l->core->options.store_grace_ns;
 
     if (r->accounts_in_doubt)

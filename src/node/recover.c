@@ -450,6 +450,55 @@ replace_log(struct evaluation *e, struct wal_options *options, struct recovered 
                : status;
 }
 
+/* The same for a single server, which keeps its engine and its newest writes if it can. */
+static t4_status
+heal_log(struct evaluation *e, struct wal_options *options, struct recovered *out,
+         struct error *error)
+{
+    struct core *c = e->core;
+    struct error damage = *error;
+    uint64_t base = 0;
+    char *folder;
+    t4_status status;
+
+    wal_close(c->wal);
+    c->wal = NULL;
+    status =
+        leadership_heal_log(c->leadership, options, e->now.index, &base, &folder, error);
+    if (status == T4_OK)
+        report_damage("the log was damaged; repaired it from the object store", &damage,
+                      folder);
+    mem_free(folder);
+    out->log_was_healed = true;
+    if (status == T4_OK && e->now.index < base)
+        status = begin_without_engine(e, error);
+    options->begins_anywhere = e->now.index == 0;
+    return status == T4_OK
+               ? wal_open(options, e->now.index, NULL, NULL, &c->wal, &out->log, error)
+               : status;
+}
+
+/* If the log may have lost an acknowledged write, the join must jump revisions (I10). */
+static t4_status
+judge_tail(struct core *c, struct recovered *out, struct error *error)
+{
+    if (out->log.damaged) {
+        out->log_was_short = true;
+        return save_tail(c, error);
+    }
+    if (out->log.may_be_short && c->leadership != NULL &&
+        leadership_last_rule(c->leadership) != RULE_OBJECT) {
+        out->log_was_short = true;
+        LOG_WARN("the log ends in an incomplete write; skipping it and its revisions",
+                 "reason",
+                 "either a power failure interrupted it, or the disk damaged it later",
+                 NULL);
+    } else if (out->log.torn) {
+        LOG_INFO("the log ends in a write that a crash interrupted; skipping it", NULL);
+    }
+    return T4_OK;
+}
+
 static t4_status
 open_log(struct evaluation *e, struct recovered *out, struct error *error)
 {
@@ -467,18 +516,26 @@ open_log(struct evaluation *e, struct recovered *out, struct error *error)
         .begins_anywhere = c->leadership != NULL && e->now.index == 0,
         .cuts_damaged_tail = c->leadership != NULL, /* only a join can keep I10 */
         .is_replicated = log_is_replicated(c),
+        .is_only_copy = c->leadership != NULL && c->options.commit_rule == RULE_LOCAL,
     };
-    t4_status status =
-        wal_open(&options, e->now.index, NULL, NULL, &c->wal, &out->log, error);
+    bool can_heal = c->leadership != NULL && !options.is_replicated;
+    t4_status status = wal_finish_repair(&options, c->data_dir, error);
 
-    if (status == T4_E_CORRUPT && options.is_replicated) {
-        status = replace_log(e, &options, out, error);
-    } else if (status == T4_OK && out->log.damaged) {
-        out->log_was_short = true;
-        status = save_tail(c, error);
-    } else if (status == T4_OK && out->log.torn) {
-        LOG_INFO("the log ends in a write that a crash interrupted; skipping it", NULL);
+    if (status == T4_OK)
+        status = wal_open(&options, e->now.index, NULL, NULL, &c->wal, &out->log, error);
+    if (status == T4_OK && can_heal) {
+        struct error older; /* *error may describe a damaged tail */
+
+        status = leadership_check_log(c->leadership, c->wal, e->now.index, &older);
+        if (status != T4_OK)
+            *error = older;
     }
+    if (status == T4_E_CORRUPT && options.is_replicated)
+        status = replace_log(e, &options, out, error);
+    else if (status == T4_E_CORRUPT && can_heal)
+        status = heal_log(e, &options, out, error);
+    if (status == T4_OK)
+        status = judge_tail(c, out, error);
     mem_free(dir);
     return status;
 }

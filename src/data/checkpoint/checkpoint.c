@@ -598,6 +598,7 @@ note_failure(struct checkpointer *c, t4_status status, const struct error *error
     c->retry_ns = checkpointer_now(c) + (pause < RETRY_MAX_NS ? pause : RETRY_MAX_NS);
     mutex_lock(&c->lock);
     c->view.failing = true;
+    c->view.lacks_data = status == T4_E_CORRUPT;
     c->lag.built = 0;
     lag_update(c);
     snprintf(c->view.why, sizeof c->view.why, "%s", error->message);
@@ -617,7 +618,7 @@ note_success(struct checkpointer *c)
         return;
     c->failures = 0;
     mutex_lock(&c->lock);
-    c->view.failing = false;
+    c->view.failing = c->view.lacks_data = false;
     c->view.why[0] = '\0';
     mutex_unlock(&c->lock);
 }

@@ -163,7 +163,8 @@ struct checkpoint_view {
     uint64_t recovery_ms;          /* estimate for a start on an empty disk */
     bool paces;                    /* writers are asked to slow down */
     bool failing;
-    char why[512]; /* the newest failure, until the next success */
+    bool lacks_data; /* it fails because something that it needs is damaged or missing */
+    char why[512];   /* the newest failure, until the next success */
 };
 void checkpointer_look(struct checkpointer *c, struct checkpoint_view *out);
 /*

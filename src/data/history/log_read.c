@@ -13,7 +13,7 @@
 struct part {
     log_entry_fn *fn;
     void *arg;
-    uint64_t after, last, given;
+    uint64_t given, last;
 };
 
 static t4_status
@@ -25,9 +25,9 @@ take_part(void *arg, uint64_t index, struct t4_slice entry, const struct segment
     (void)segment;
     if (index > p->last) /* ends the read; read_chain() does not treat it as a failure */
         return T4_E_CANCELLED;
-    if (index <= p->after)
+    if (index <= p->given)
         return T4_OK;
-    if (index != (p->given == 0 ? p->after : p->given) + 1)
+    if (index != p->given + 1)
         return error_set(
             error, T4_E_CORRUPT,
             "the log cannot be replayed across the restore before entry %" PRIu64, index);
@@ -57,20 +57,17 @@ t4_status
 log_read(struct objectlog *log, struct wal *wal, const struct chain_floor *place,
          uint64_t after, uint64_t last, log_entry_fn *fn, void *arg, struct error *error)
 {
-    struct part p = {fn, arg, after, last, 0};
-    struct wal_reader *probe;
-    t4_status status = T4_E_NOTFOUND;
+    struct part p = {fn, arg, after, last};
+    struct wal_reader *reader = NULL;
+    struct t4_slice entry;
+    t4_status status = T4_OK;
 
-    if (last <= after)
-        return T4_OK;
-    if (wal != NULL)
-        status = wal_reader_open_at(wal, after + 1, &probe, error);
-    /* `probe` keeps the segments until the replay has its own reader. */
-    if (status == T4_OK) {
-        status = wal_replay(wal, after, last, fn, arg, error);
-        wal_reader_close(probe);
-        return status;
-    }
-    /* The local log starts later, for example on a new disk. */
-    return status == T4_E_NOTFOUND ? read_chain(log, place, &p, error) : status;
+    if (wal != NULL && after < last &&
+        wal_reader_open_at(wal, after + 1, &reader, error) == T4_OK)
+        while (status == T4_OK &&
+               wal_reader_next(reader, last, &p.given, &entry, error) == T4_OK)
+            status = fn(arg, p.given, entry, error);
+    wal_reader_close(reader);
+    /* The local log may be damaged, or start later, as on a new disk. */
+    return status == T4_OK && p.given < last ? read_chain(log, place, &p, error) : status;
 }

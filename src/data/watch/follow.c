@@ -8,7 +8,7 @@
  * waits for, and reads one slice at a time for all its members.  A watcher that needs a
  * revision not far ahead joins it.  When a pass has read everything up to the tail's
  * position, its members become synced.  A watcher that starts before the oldest log entry
- * is first served from stored versions (scan.c).
+ * is first served from stored versions (scan.c).  So is one whose entries cannot be read.
  *
  * Entry points: follow_tail(), follow_passes(); follow_place() and follow_displace() for
  * watchers that come and go; follow_move() and follow_join() for others.  Runs in the
@@ -173,6 +173,16 @@ next_entry(struct watch_hub *h, struct wal_reader *r, struct t4_slice *entry,
     return T4_OK;
 }
 
+/* The stored versions have the same events.  This closes all readers. */
+static void
+bypass_log(struct watch_hub *h)
+{
+    if (h->log_missing < h->revision)
+        h->log_missing = h->revision;
+    follow_detach(h);
+    follow_attach(h);
+}
+
 /* Pays for an entry of the tail, or keeps it for later and returns false. */
 static bool
 afford(struct watch_hub *h, struct t4_slice entry, size_t *budget)
@@ -198,12 +208,14 @@ read_slice(struct watch_hub *h, struct wal_reader *r, struct watch_index *ix,
 {
     struct error error;
     t4_status status = T4_OK;
+    bool is_unreadable = false;
     size_t bytes = 0;
 
     for (uint32_t i = 0; i < SLICE_ENTRIES && bytes < SLICE_BYTES; i++) {
         struct t4_slice entry;
 
         status = next_entry(h, r, &entry, &error);
+        is_unreadable = status != T4_OK && status != T4_E_NOTFOUND;
         if (status == T4_OK && budget != NULL && !afford(h, entry, budget))
             break;
         if (status == T4_OK)
@@ -214,7 +226,9 @@ read_slice(struct watch_hub *h, struct wal_reader *r, struct watch_index *ix,
     }
     events_end_slice(h);
     follow_stall_refused(h);
-    if (status != T4_OK && status != T4_E_NOTFOUND)
+    if (is_unreadable && budget == NULL) /* a brief turn leaves it to the hub's thread */
+        bypass_log(h);
+    else if (!is_unreadable && status != T4_OK && status != T4_E_NOTFOUND)
         follow_failed(h, &error);
     return status == T4_E_NOTFOUND;
 }
@@ -243,14 +257,10 @@ follow_tail(struct watch_hub *h)
             T4_OK) {
         h->tail_reader = NULL;
         more = false;
-        if (error.status == T4_E_NOTFOUND) { /* dropped already: scans find the events */
-            follow_detach(h);
-            follow_attach(h);
-        } else {
-            follow_failed(h, &error);
-        }
+        follow_detach(h); /* dropped already, or unreadable: scans find the events */
+        follow_attach(h);
     }
-    while (more && !h->ended) {
+    while (more && !h->ended && h->tail_reader != NULL) {
         more = !read_slice(h, h->tail_reader, &h->synced, &h->done, NULL) &&
                !watch_index_empty(&h->synced);
         queues_pump(h);
@@ -304,7 +314,7 @@ find_pass(struct watch_hub *h, const struct watcher *w, struct pass **unused)
     return best;
 }
 
-/* Starts a pass at the watcher's revision; false: the log does not reach back to it. */
+/* Starts a pass at the watcher's revision; false: the log cannot supply it. */
 static bool
 begin_pass(struct watch_hub *h, struct pass *p, const struct watcher *w)
 {
@@ -315,8 +325,6 @@ begin_pass(struct watch_hub *h, struct pass *p, const struct watcher *w)
     if (status == T4_OK)
         return true;
     p->reader = NULL;
-    if (status != T4_E_NOTFOUND)
-        follow_failed(h, &error);
     return false;
 }
 

@@ -83,8 +83,8 @@ struct watch_hub_options {
     bool (*range_ready)(void *arg, struct t4_slice lo, struct t4_slice hi);
     void *fetch_arg; /* for both functions */
     /*
-     * Called once, in the hub's turn, if the log or the engine cannot be read because
-     * it is damaged.  By then, all streams have ended with ETCD_READ_FAILED.
+     * Called once, in the hub's turn, if the engine cannot be read, or an entry cannot be
+     * decoded.  By then, all streams have ended with ETCD_READ_FAILED.
      */
     void (*failed)(void *arg, const struct error *error);
     /* False if clients may have seen newer revisions elsewhere.  Takes no lock.  NULL: true. */

@@ -155,6 +155,17 @@ enum commit_rule leadership_last_rule(const struct leadership *l);
 void leadership_set_base(struct leadership *l, const struct checkpoint_object *c);
 /* The engine is lost, and the local log begins at entry `begins`: a checkpoint is needed below it. */
 void leadership_need_base(struct leadership *l, uint64_t begins);
+/* Reads the entries up to `flushed` that a join will need, which wal_open() may not have. */
+t4_status leadership_check_log(const struct leadership *l, struct wal *wal,
+                               uint64_t flushed, struct error *error);
+/*
+ * Replaces a single server's log, whose damage *error describes. That error stays if the store
+ * lacks the entries. An engine that ends before *base is useless afterwards. *folder has the old
+ * log; always free it.
+ */
+t4_status leadership_heal_log(struct leadership *l, const struct wal_options *options,
+                              uint64_t flushed, uint64_t *base, char **folder,
+                              struct error *error);
 /*
  * Hands over a log that is open but not started. `whole` is false if recovery found signs
  * that it has lost its end. Returns false if it has, by those signs or by the memory.
@@ -185,6 +196,8 @@ uint64_t leadership_remembered(struct leadership *l);
 void leadership_remember(struct leadership *l);
 /* Uploads through `index` as soon as it is synced, for a waiting request. Any thread. */
 void leadership_hurry(struct leadership *l, uint64_t index);
+/* True while a damaged entry, which only this log had, stops the uploads. Any thread; cheap. */
+bool leadership_is_stuck(struct leadership *l);
 /* Raises the store's lock to this format before any later entry is uploaded. Any thread. */
 void leadership_require_format(struct leadership *l, uint32_t data_format);
 /*

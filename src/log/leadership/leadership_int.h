@@ -7,6 +7,7 @@
  * built_in.c      the same for the store in the data directory
  * clustered.c     the same for one of several servers
  * loss.c          is the store's log as long as it is known to have been?
+ * heal.c          replaces a damaged local log
  * joint.c         the local log and the chain become one; reset entry
  * upload.c        the leader's loop: segments, rule, lease, watch over the lock, release
  * leadership.c    the handle: threads, waits, views
@@ -99,7 +100,7 @@ struct leadership {
     /* [store thread] the built-in store */
     uint64_t built_in_term; /* our term, even before it is taken */
     bool taken;             /* the lock has that term */
-    uint64_t retry_ns;      /* when to retry taking it; 0 if it never failed */
+    uint64_t retry_ns;      /* when to retry that, or a stuck upload; else 0 */
 
     struct mutex lock;
     struct condition wake;         /* the store thread */
@@ -129,6 +130,7 @@ struct leadership {
     struct errand *errand; /* [lock] waits for the leader's loop */
     struct thread thread;
     _Atomic bool leads;
+    _Atomic bool is_stuck; /* see leadership_is_stuck() */
     _Atomic uint64_t lease_until_ns;
     _Atomic bool renew_wanted;
     _Atomic bool lease_used;     /* since the last look */

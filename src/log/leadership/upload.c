@@ -29,6 +29,7 @@
 #define LEASE_UNUSED_NS (60 * SECOND)
 #define GONE_NS (1200 * SECOND) /* S3 may miss an object for 15 minutes */
 #define PROOF_NS (10 * SECOND)
+#define STUCK_NS (2 * SECOND)
 #define NOTE_NS (300 * SECOND)
 
 enum work {
@@ -81,6 +82,8 @@ send_at(const struct leadership *l, uint64_t now)
 
     if (!is_local(l) && !atomic_load(&l->delays_uploads))
         return linger_until(l);
+    if (atomic_load(&l->is_stuck))
+        return l->retry_ns;
     if ((l->hurry_to > l->sent || l->unsent_bytes >= l->options.set.segment_bytes) &&
         l->retry_ns <= now)
         return now;
@@ -268,6 +271,35 @@ raise_format(struct leadership *l, struct error *error)
     return objectlog_raise_format(l->chain, l->ids.data_format, error);
 }
 
+bool
+leadership_is_stuck(struct leadership *l)
+{
+    return atomic_load_explicit(&l->is_stuck, memory_order_relaxed);
+}
+
+/*
+ * Under LOCAL, our memory may have the last copy of a damaged entry's write. An exit would
+ * lose it, so we stay up for a snapshot, and keep trying.
+ */
+static void
+note_stuck(struct leadership *l, const struct error *damage)
+{
+    if (damage != NULL)
+        l->retry_ns = env_now_ns(l->options.env) + STUCK_NS;
+    if (atomic_exchange(&l->is_stuck, damage != NULL) == (damage != NULL))
+        return;
+    if (damage != NULL)
+        LOG_ERROR("a write was damaged before its upload; refusing further writes",
+                  "reason", damage->message, "hint",
+                  "run t4 snapshot save before you stop this server, and restore from "
+                  "that snapshot",
+                  NULL);
+    else
+        LOG_INFO("the log can be read again; accepting writes", NULL);
+    if (l->options.changed != NULL)
+        l->options.changed(l->options.arg);
+}
+
 /* Sends one segment of entries up to `limit`. The window must have room. */
 static t4_status
 send(struct leadership *l, uint64_t limit, struct error *error)
@@ -277,6 +309,14 @@ send(struct leadership *l, uint64_t limit, struct error *error)
 
     buffer_clear(&l->raw);
     status = gather(l, &b, limit, error);
+    if (is_local(l) && atomic_load(&l->leads))
+        note_stuck(l, status == T4_E_CORRUPT ? error : NULL);
+    if (status == T4_E_CORRUPT) {
+        wal_reader_close(l->reader);
+        l->reader = NULL;
+        status =
+            b.entries > 0 ? T4_OK : status; /* upload the entries before the damage */
+    }
     if (status == T4_OK)
         status = raise_format(l, error);
     if (status != T4_OK || b.entries == 0)
@@ -673,7 +713,8 @@ do_work(struct leadership *l, unsigned work, struct error *error)
     }
     if (status == T4_OK && (work & WORK_UPLOAD)) {
         status = upload(l, error);
-        if (status == T4_E_BUSY && l->options.built_in)
+        if ((status == T4_E_BUSY && l->options.built_in) ||
+            (status == T4_E_CORRUPT && leadership_is_stuck(l)))
             status = T4_OK; /* again at l->retry_ns */
     }
     if (status == T4_OK && (work & WORK_LOOK))

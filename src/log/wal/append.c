@@ -314,6 +314,7 @@ wal_close(struct wal *w)
         return;
     for (size_t i = 0; i < w->count; i++)
         segment_free(w, w->segments[i]);
+    progress_close(w);
     mem_free(w->segments);
     mem_free(w->unsynced);
     mem_free(w->parts);
@@ -639,6 +640,10 @@ wal_write(struct wal *w, struct wal_group *g, struct error *error)
      * trace.
      */
     status = plan(w, g, roll, &revision, error);
+    /* A kill can end a write only between two pages. */
+    if (status == T4_OK && (w->part_count > 1 || w->parts->offset / PAGE_BYTES !=
+                                                     (w->parts->end - 1) / PAGE_BYTES))
+        progress_write(w, g->last_index);
     for (size_t i = 0; i < w->part_count && status == T4_OK; i++) {
         status = write_part(w, g, &w->parts[i], error);
         if (status == T4_E_NOSPACE) {
@@ -726,7 +731,8 @@ wal_sync(struct wal *w, uint64_t *synced, struct error *error)
         }
     }
     w->unsynced_count = 0;
-    atomic_store(&w->synced, written);
+    if (atomic_exchange(&w->synced, written) != written)
+        progress_write(w, 0);
     if (synced != NULL)
         *synced = written;
     return T4_OK;

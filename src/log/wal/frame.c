@@ -69,6 +69,16 @@ header_encode(uint8_t block[SEGMENT_HEADER_BYTES], const struct segment_header *
     put_u32le(block + CRC_OFFSET, crc32c(0, block, SEGMENT_HEADER_BYTES));
 }
 
+struct segment_header
+header_fields(const uint8_t block[SEGMENT_HEADER_BYTES])
+{
+    return (struct segment_header){.cluster_id = get_u64le(block + 16),
+                                   .lineage = get_u64le(block + 24),
+                                   .number = get_u64le(block + 32),
+                                   .salt = get_u64le(block + 40),
+                                   .bytes = get_u64le(block + 48)};
+}
+
 t4_status
 header_decode(const uint8_t block[SEGMENT_HEADER_BYTES], struct segment_header *h,
               struct error *error)
@@ -83,11 +93,7 @@ header_decode(const uint8_t block[SEGMENT_HEADER_BYTES], struct segment_header *
     if (get_u32le(block + 8) != FORMAT)
         return error_set(error, T4_E_UNSUPPORTED, "the log's format %u is unknown",
                          get_u32le(block + 8));
-    h->cluster_id = get_u64le(block + 16);
-    h->lineage = get_u64le(block + 24);
-    h->number = get_u64le(block + 32);
-    h->salt = get_u64le(block + 40);
-    h->bytes = get_u64le(block + 48);
+    *h = header_fields(block);
     return T4_OK;
 }
 

@@ -16,6 +16,7 @@
  */
 #include <inttypes.h>
 
+#include "base/log.h"
 #include "base/memory.h"
 #include "log/wal/wal_int.h"
 
@@ -37,6 +38,16 @@ damaged(const struct segment *s, uint64_t offset, uint64_t index, struct wal *w,
     return status;
 }
 
+/* Most callers turn to another copy, so the operator would never learn of the bad disk. */
+static t4_status
+report(struct wal *w, uint64_t number, t4_status status, const struct error *error)
+{
+    if (error != NULL && atomic_exchange(&w->reported, number) != number)
+        LOG_ERROR("a part of the local log cannot be read", "reason", error->message,
+                  "hint", "have the disk checked", NULL);
+    return status;
+}
+
 /* The cursor has met an invalid frame.  A start does not read old segments, so flag it. */
 static t4_status
 invalid_frame(const struct cursor *c, uint64_t index, struct error *error)
@@ -47,7 +58,7 @@ invalid_frame(const struct cursor *c, uint64_t index, struct error *error)
     if (c->w->options.is_replicated)
         error_hint(error, "start the server again: it fetches the log from the object "
                           "store and the other servers; also check the disk");
-    return status;
+    return report(c->w, c->segment->number, status, error);
 }
 
 /* Builds the index of an old segment. */
@@ -294,6 +305,8 @@ advance(struct wal_reader *r, struct error *error)
         return T4_OK;
     status = cursor_open(&next, w, s, SEGMENT_HEADER_BYTES, SEGMENT_HEADER_BYTES,
                          READ_CHUNK, error);
+    if (status == T4_E_NOTFOUND) /* the caller would take that for the log's end */
+        return invalid_frame(&next, r->next_index, error);
     if (status != T4_OK)
         return status;
     cursor_close(&r->cursor);
@@ -303,6 +316,34 @@ advance(struct wal_reader *r, struct error *error)
     r->position = i;
     mutex_unlock(&w->lock);
     return advance(r, error);
+}
+
+/*
+ * Moves past an invalid frame, unless it hides a wanted entry.  A reader begins at a point of
+ * the sparse index, so old damage would otherwise keep it from the entries that follow.
+ */
+static t4_status
+skip_damage(struct wal_reader *r, struct error *error)
+{
+    struct cursor *c = &r->cursor;
+    t4_status damage = invalid_frame(c, r->next_index, error), status;
+    uint64_t offset = c->offset, next;
+    struct frame f;
+    bool found;
+
+    do
+        status = cursor_search(c, WAL_INDEX_CEILING, &f, &found, NULL);
+    while (status == T4_OK && found && f.kind != FRAME_ENTRY);
+    found = found && f.index <= r->last_index;
+    next = found ? f.index : r->last_index + 1;
+    c->offset = offset;
+    if (status != T4_OK || next < r->next_index ||
+        (next > r->next_index && next > r->min_index &&
+         !(found && f.revision < r->min_revision)))
+        return damage;
+    c->offset = found ? f.offset : c->end;
+    r->next_index = next;
+    return T4_OK;
 }
 
 t4_status
@@ -326,11 +367,13 @@ wal_reader_next(struct wal_reader *r, uint64_t limit, uint64_t *index,
             status = advance(r, error);
         if (status == T4_OK)
             status = cursor_frame(&r->cursor, &f, &valid, error);
+        if (status == T4_OK && !valid)
+            status = skip_damage(r, error);
+        if (status == T4_E_IO)
+            return report(r->w, r->cursor.segment->number, status, error);
         if (status != T4_OK)
             return status;
-        if (!valid)
-            return invalid_frame(&r->cursor, r->next_index, error);
-        if (f.kind != FRAME_ENTRY)
+        if (!valid || f.kind != FRAME_ENTRY)
             continue;
         if (f.index != r->next_index)
             return damaged(r->cursor.segment, f.offset, r->next_index, r->w, error);

@@ -396,6 +396,20 @@ survey(struct scan *s)
     }
 }
 
+/* The bytes of a torn tail do not show whether it was ever synced. */
+static void
+compare_with_progress(struct scan *s)
+{
+    struct progress p = progress_read(s->w, s->found->last_term);
+
+    if (p.synced > s->end && !s->stopped)
+        stop(s, s->tail, s->w->segments[s->tail]->end);
+    s->damaged |= p.synced > s->end;
+    s->found->may_be_short = s->stopped && !s->damaged && s->bad_index > p.writing;
+    /* A torn spare segment must be replaced, or the next start would doubt the log again. */
+    s->w->continues &= !(s->stopped && s->w->options.is_only_copy);
+}
+
 static t4_status
 check_all(struct scan *s)
 {
@@ -416,6 +430,7 @@ check_all(struct scan *s)
     w->active = last; /* for wal_start(); SIZE_MAX: there is no segment */
     w->continues =
         last != SIZE_MAX && w->segments[last]->live && w->segments[last]->clean_tail;
+    compare_with_progress(s);
     return s->damaged ? damaged_tail(s) : T4_OK;
 }
 

@@ -58,6 +58,8 @@ struct wal_options {
      * wal_open() return CORRUPT, so that the caller replaces the log.
      */
     bool is_replicated;
+    /* Entries are acknowledged once they are synced here.  See `may_be_short`. */
+    bool is_only_copy;
     struct metrics *metrics; /* may be NULL */
 };
 
@@ -74,6 +76,11 @@ struct wal_recovered {
     int64_t last_revision;    /* of the newest entry; 0: none or unknown */
     uint64_t object_frontier; /* the highest in any frame */
     bool torn;                /* there is a torn tail, which is ignored */
+    /*
+     * Nothing proves that the torn write was unfinished: a synced sector may have turned into
+     * zeros.  A log with is_only_copy has that proof after a kill.
+     */
+    bool may_be_short;
     /*
      * Entries after last_index may have been acknowledged.  The error of wal_open() then
      * says where the damage is, and wal_save_tail() must come before wal_start().
@@ -111,6 +118,34 @@ t4_status wal_save_tail(struct wal *w, const char *parent, char **folder,
                         struct error *error);
 t4_status wal_set_aside(const struct wal_options *options, const char *parent,
                         char **folder, struct error *error);
+
+/* The last unbroken sequence of entries in a damaged log. */
+struct wal_remains {
+    uint64_t after, last; /* it has the entries after + 1 to last; perhaps none */
+    uint64_t sequence;    /* its number, counted from the log's beginning */
+    bool has_end; /* false: a file that may continue it is missing or unreadable */
+    bool is_torn; /* the newest writes after it may be lost */
+    uint64_t generation, term, object_frontier;
+};
+t4_status wal_find_remains(const struct wal_options *options, struct wal_remains *out,
+                           struct error *error);
+
+struct wal_repair {
+    struct wal_remains remains;
+    uint64_t base; /* the new log begins after this entry */
+    /* Gives the entries after `base`, up to `last`, to take(). */
+    t4_status (*fetch)(void *arg, uint64_t last, wal_replay_fn *take, void *take_arg,
+                       struct error *error);
+    void *arg;
+};
+/*
+ * Builds a new log, and sets the old one aside as above.  `parent` holds options->dir.  Call
+ * wal_finish_repair() before each wal_open(): it completes or undoes an interrupted repair.
+ */
+t4_status wal_repair(const struct wal_options *options, const char *parent,
+                     const struct wal_repair *plan, char **folder, struct error *error);
+t4_status wal_finish_repair(const struct wal_options *options, const char *parent,
+                            struct error *error);
 
 /*
  * Call wal_start() after it, before any write.  It ends the log at `index` (at least
@@ -257,7 +292,7 @@ t4_status wal_reader_open_at(struct wal *w, uint64_t index, struct wal_reader **
  * Returns the next entry with an index <= `limit`, up to which the caller knows that all
  * is committed.  The slice is valid until the next call.  NOTFOUND, without a message:
  * there is no such entry yet; call again with a higher limit.  CORRUPT: the report names
- * file and offset.
+ * file and offset.  Damage that hides none of the wanted entries is skipped.
  */
 t4_status wal_reader_next(struct wal_reader *r, uint64_t limit, uint64_t *index,
                           struct t4_slice *entry, struct error *error);

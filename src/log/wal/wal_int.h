@@ -10,6 +10,8 @@
  * inspect.c  wal_inspect(): shows the files to people, whatever their state
  * drop.c     deletes the oldest segments
  * damage.c   tells damage from a torn tail; saves a damaged log
+ * progress.c a second record of where the log ends
+ * repair.c   builds a new log from what is left of a damaged one
  *
  * Lock order: create_lock before lock.  No I/O is done with `lock` held.
  *
@@ -31,6 +33,7 @@
 #define FRAME_MIN_BYTES 32u
 #define MARK_FRAME_BYTES 32u
 #define START_FRAME_BYTES 72u
+#define WAL_INDEX_CEILING (UINT64_C(1) << 48) /* for a search that knows no better one */
 
 enum frame_kind { FRAME_ENTRY = 1, FRAME_START = 2, FRAME_MARK = 3 };
 
@@ -51,6 +54,8 @@ struct segment_header {
 };
 
 void header_encode(uint8_t block[SEGMENT_HEADER_BYTES], const struct segment_header *h);
+struct segment_header
+header_fields(const uint8_t block[SEGMENT_HEADER_BYTES]); /* unchecked */
 /* Returns CORRUPT or UNSUPPORTED.  The report does not name the file. */
 t4_status header_decode(const uint8_t block[SEGMENT_HEADER_BYTES],
                         struct segment_header *h, struct error *error);
@@ -148,7 +153,8 @@ struct wal {
     size_t dropped; /* how many of the first are deleted; they keep their places [lock] */
     struct wal_reader *readers; /* open readers; the segments they need are kept [lock] */
 
-    _Atomic uint64_t cuts; /* calls of wal_cut() */
+    _Atomic uint64_t cuts;     /* calls of wal_cut() */
+    _Atomic uint64_t reported; /* the segment whose damage a reader logged last */
     _Atomic bool dead, nospace, roll, wants_zeros;
     _Atomic bool wants;               /* a segment or the reserve file must be created */
     _Atomic bool reserve_present;     /* the reserve file exists */
@@ -179,6 +185,7 @@ struct wal {
     struct part *parts; /* the plan for the group that is being written */
     size_t part_count, part_capacity;
     struct buffer scratch;
+    struct env_file *progress;
 };
 
 /* segment.c */
@@ -254,6 +261,16 @@ t4_status frame_judge(struct cursor *c, bool *damaged, struct error *error);
 void segment_flag(struct wal *w, uint64_t number);
 void segment_unflag(struct wal *w, uint64_t number);
 t4_status segment_check_flag(struct wal *w, uint64_t number, struct error *error);
+
+/* progress.c */
+struct progress {
+    uint64_t synced, writing;
+};
+/* Zeros if the file is missing, damaged or older than `term`. */
+struct progress progress_read(struct wal *w, uint64_t term);
+/* `writing` is the last index of the write that follows, or 0. */
+void progress_write(struct wal *w, uint64_t writing);
+void progress_close(struct wal *w);
 
 /* reader.c */
 struct wal_reader {

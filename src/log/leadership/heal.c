@@ -1,0 +1,169 @@
+/*
+ * heal.c - replaces the damaged log of a single server, if the store has what it lacks (I3).
+ *
+ * The new log has the chain's entries up to the damage, and the old log's after it.  So writes
+ * that were never uploaded survive, and the join that follows sees an ordinary log.  Nothing
+ * on the disk changes before the store has shown that it has those entries.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "log/leadership/leadership_int.h"
+
+/* A read of the chain after the newest checkpoint. */
+struct reading {
+    struct leadership *l;
+    uint64_t end;     /* the last entry so far */
+    uint64_t own_end; /* up to here, the chain has the entries that this log had */
+    uint64_t last;    /* take() gets the entries up to here */
+    wal_replay_fn *take;
+    void *arg;
+};
+
+static uint64_t
+smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* A later leader may have given the same indexes to other entries. */
+static void
+reach(struct reading *r, uint64_t index, uint64_t term)
+{
+    r->end = index;
+    if (r->l->options.built_in || term <= r->l->memory.led_term)
+        r->own_end = index;
+}
+
+static t4_status
+on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment *segment,
+         struct error *error)
+{
+    struct reading *r = arg;
+
+    reach(r, index, segment->term);
+    return index <= r->last ? r->take(r->arg, index, entry, error) : T4_OK;
+}
+
+static const struct checkpoint_object *
+newest(const struct leadership *l)
+{
+    static const struct checkpoint_object none;
+    const struct manifest_object *m = objectlog_manifest(l->chain);
+
+    return m->n_checkpoints > 0 ? &m->newest : &none;
+}
+
+static t4_status
+read_chain(struct reading *r, struct error *error)
+{
+    const struct checkpoint_object *c = newest(r->l);
+    struct objectlog_tail tail;
+
+    if (r->l->found != OBJECTLOG_COMPLETE)
+        return T4_OK;
+    reach(r, c->index, c->term);
+    objectlog_begin_at(r->l->chain, &c->place);
+    return objectlog_read(r->l->chain, on_entry, r, &tail, error);
+}
+
+static t4_status
+fetch(void *l, uint64_t last, wal_replay_fn *take, void *arg, struct error *error)
+{
+    return read_chain(&(struct reading){.l = l, .last = last, .take = take, .arg = arg},
+                      error);
+}
+
+static bool
+has_every_write(const struct reading *chain, const struct wal_remains *r,
+                uint64_t flushed)
+{
+    const struct leadership *l = chain->l;
+    const struct lock_object *lock = objectlog_lock(l->chain);
+
+    if (l->found != OBJECTLOG_COMPLETE || chain->end < flushed ||
+        chain->end < l->memory.place.last_index || chain->end < lock->released_index ||
+        chain->end < (l->memory.rule == RULE_OBJECT ? r->object_frontier : r->last))
+        return false;
+    if (l->options.built_in) /* it can lead without taking the lock */
+        return lock->released && l->memory.lock_counter > 0 && l->memory.led_term == 0;
+    return l->memory.rule == RULE_OBJECT || (lock->released && turn_is_ours(l));
+}
+
+static bool
+fills_gap(const struct reading *chain, const struct wal_remains *r, uint64_t flushed)
+{
+    bool was_uploaded =
+        r->after <= chain->l->memory.place.last_index || r->after <= r->object_frontier;
+
+    /* An engine that is ahead of the log will be discarded. */
+    return r->has_end && r->after <= (was_uploaded ? chain->end : chain->own_end) &&
+           (flushed <= r->last || flushed <= chain->own_end);
+}
+
+/* Copies no more than the engine, the join and the next checkpoint will read. */
+static uint64_t
+choose_base(const struct leadership *l, const struct wal_remains *r, uint64_t flushed)
+{
+    uint64_t needed = smaller(smaller(flushed, l->memory.place.last_index), r->last);
+
+    return smaller(newest(l)->index, needed > r->after ? needed : r->after);
+}
+
+static t4_status
+skip_entry(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
+{
+    (void)arg, (void)index, (void)entry, (void)error;
+    return T4_OK;
+}
+
+t4_status
+leadership_check_log(const struct leadership *l, struct wal *wal, uint64_t flushed,
+                     struct error *error)
+{
+    uint64_t from = l->memory.place.last_index;
+    t4_status status =
+        wal_replay(wal, from - wal_has(wal, from), smaller(flushed, wal_last_index(wal)),
+                   skip_entry, NULL, error);
+
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+t4_status
+leadership_heal_log(struct leadership *l, const struct wal_options *options,
+                    uint64_t flushed, uint64_t *base, char **folder, struct error *error)
+{
+    const struct error damage = *error;
+    struct wal_repair plan = {.fetch = fetch, .arg = l};
+    struct reading chain = {.l = l};
+    t4_status status = wal_find_remains(options, &plan.remains, error);
+
+    *folder = NULL;
+    if (status == T4_OK)
+        status = leadership_identify(l, &(struct leadership_ids){0}, error);
+    l->opened = false; /* the repair may take long */
+    if (status == T4_OK)
+        status = acquire_check_store(l, error);
+    if (status == T4_OK)
+        status = read_chain(&chain, error);
+    if (status == T4_OK) {
+        bool can_repair = fills_gap(&chain, &plan.remains, flushed);
+
+        if (has_every_write(&chain, &plan.remains, flushed) &&
+            (!can_repair || newest(l)->index > plan.remains.last)) {
+            *base = UINT64_MAX;
+            return wal_set_aside(options, l->data_dir, folder, error);
+        }
+        if (!can_repair) {
+            *error = damage;
+            return error->status;
+        }
+        *base = plan.base = choose_base(l, &plan.remains, flushed);
+        status = wal_repair(options, l->data_dir, &plan, folder, error);
+    }
+    if (status == T4_OK)
+        return T4_OK;
+    error_wrap(error, "%s; cannot repair it from the object store", damage.message);
+    if (error->hint[0] == '\0')
+        error_hint(error, "start again once the store answers and the disk has room");
+    return status;
+}
