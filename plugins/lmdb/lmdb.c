@@ -128,6 +128,7 @@ store_fail(const struct t4_engine *e, const struct environment *environment,
         snprintf(full, sizeof full, "the map of %llu bytes (lmdb.map_size) is full",
                  (unsigned long long)e->store->map_size);
     snprintf(message, sizeof message, "%s: %s", e->dir, what);
+    errno = rc > 0 ? rc : 0;
     return e->store->host->fail(call, store_status(rc), message,
                                 full[0] != '\0' ? full : mdb_strerror(rc), hint);
 }

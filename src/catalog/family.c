@@ -265,9 +265,7 @@ family_ask(struct catalog *c, const struct record *r, const char *name,
     fleet_leave(&use);
     if (e == ETCD_OK)
         return T4_OK;
-    return error_set(error, T4_E_UNAVAILABLE, "%s",
-                     e != ETCD_FAILURE
-                         ? etcd_error_text(e)
-                         : failure.text +
-                               (strncmp(failure.text, "t4: ", 4) == 0 ? 4 : 0));
+    return e == ETCD_FAILURE
+               ? failure_to_error(&failure, T4_E_UNAVAILABLE, error)
+               : failure_split(slice_str(etcd_error_text(e)), T4_E_UNAVAILABLE, error);
 }

@@ -61,14 +61,13 @@ catch_up(struct work *w)
 static enum etcd_error
 fail(struct work *w, t4_status status)
 {
-    const struct error *e = &w->error;
     bool may_pass = status == T4_E_BUSY || status == T4_E_CANCELLED;
 
     if (status == T4_E_UNKNOWN)
         return ETCD_UNKNOWN_OUTCOME;
-    return failure_set(
-        w->request->node.failure, may_pass ? CODE_UNAVAILABLE : failure_code_of(status),
-        "t4: %s%s%s", e->message, e->hint[0] != '\0' ? TRAVEL_HINT_MARK : "", e->hint);
+    return failure_from_error(w->request->node.failure,
+                              may_pass ? CODE_UNAVAILABLE : failure_code_of(status),
+                              &w->error);
 }
 
 static enum etcd_error

@@ -279,11 +279,11 @@ run_on_store(struct travel_link *l, const struct travel_request *q, t4_report **
 t4_status
 travel_split_error(int code, struct error *error)
 {
-    char *mark = strstr(error->message, TRAVEL_HINT_MARK);
+    char *mark = strstr(error->message, HINT_MARK);
 
     if (mark != NULL) {
         *mark = '\0';
-        error_hint(error, "%s", mark + strlen(TRAVEL_HINT_MARK));
+        error_hint(error, "%s", mark + strlen(HINT_MARK));
     }
     if (strncmp(error->message, "t4: ", 4) == 0)
         memmove(error->message, error->message + 4, strlen(error->message) - 3);
@@ -551,7 +551,8 @@ travel_find_moment(struct travel_link *l, t4_moment *at, const char *mark,
 int
 travel_complain(const struct invocation *v, const struct error *error)
 {
-    bool is_typo = strstr(error->message, TRAVEL_UNKNOWN_MOMENT) != NULL;
+    bool is_typo =
+        failure_cause_of_old_text(slice_str(error->message)) == CAUSE_UNKNOWN_MOMENT;
 
     return complain(v, error, is_typo ? EXIT_USAGE : EXIT_FAILED);
 }

@@ -1,9 +1,8 @@
 /*
  * damage.c - decides whom a bad file stops, and lets a database start over from the store.
  *
- * All errors of a disk have one status.  So we go by the words of base/env, which name the
- * operation and the file.  An error that we do not recognize never sets a directory aside, and
- * ends the process if it is an I/O error of an open database.
+ * An error that names no file never sets a directory aside.  If it is an I/O error of an open
+ * database, it may hide a failed sync, so it ends the process.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -18,32 +17,9 @@
 #define TEXT_BYTES (SETTING_PATH_MAX + 128)
 
 static bool
-says(const struct error *error, const char *words, const char *path)
+failed_to_read(const struct error *error)
 {
-    char text[TEXT_BYTES];
-
-    snprintf(text, sizeof text, "%s%s", words, path);
-    return strstr(error->message, text) != NULL;
-}
-
-static bool
-failed_to_sync(const struct error *error, const char *path)
-{
-    return says(error, "cannot sync ", "") && says(error, "", path);
-}
-
-/* With a colon, it is a storage engine that says so. */
-static bool
-failed_to_read(const struct error *error, const char *path)
-{
-    static const char *const words[] = {
-        "cannot read ", "cannot read directory ", "cannot examine ",
-        "cannot open ", "cannot open directory ", "cannot open: "};
-
-    for (size_t i = 0; i < sizeof words / sizeof words[0]; i++)
-        if (says(error, words[i], path))
-            return !failed_to_sync(error, path);
-    return false;
+    return error->op == FILE_OP_OPEN || error->op == FILE_OP_READ;
 }
 
 /* An opening has acknowledged nothing, so only a sync matters there. */
@@ -51,10 +27,13 @@ bool
 damage_ends_server(const struct fleet_database *d, const struct error *error,
                    bool is_opening)
 {
-    const char *directory = d->instance->directory;
+    bool is_own = error_is_in(error, d->instance->directory);
 
-    return error->status == T4_E_IO && (is_opening ? failed_to_sync(error, directory)
-                                                   : !failed_to_read(error, directory));
+    if (error->status != T4_E_IO || error_is_shortage(error) ||
+        error->cause == CAUSE_STORE)
+        return false;
+    return is_opening ? is_own && error->op == FILE_OP_SYNC
+                      : !(is_own && failed_to_read(error));
 }
 
 bool
@@ -62,10 +41,9 @@ damage_is_in(const struct fleet_database *d, const char *folder,
              const struct error *error)
 {
     char *path = env_path(d->instance->directory, folder);
-    bool is = error->status == T4_E_CORRUPT
-                  ? says(error, "", path)
-                  : error->status == T4_E_IO && failed_to_read(error, path) &&
-                        !says(error, "Too many open files", "");
+    bool is = error_is_in(error, path) && !error_is_shortage(error) &&
+              (error->status == T4_E_CORRUPT ||
+               (error->status == T4_E_IO && failed_to_read(error)));
 
     mem_free(path);
     return is;
@@ -75,16 +53,16 @@ damage_is_in(const struct fleet_database *d, const char *folder,
 void
 damage_adapt_hint(const struct fleet_database *d, struct error *error)
 {
-    if (strstr(error->hint, "an empty --data-dir") != NULL)
+    if (error->cause == CAUSE_WRONG_DIRECTORY)
         error_hint(error,
                    "restore its objects; or, to continue with what the store holds, the "
                    "server's administrator must move %s away",
                    d->instance->directory);
-    else if (strstr(error->hint, "--accept-loss") != NULL)
+    else if (error->cause == CAUSE_LOG_LOST)
         error_hint(error,
                    "restore the missing objects from a backup; if they are gone for "
                    "good, serve it alone once, with t4 run --accept-loss");
-    else if (strstr(error->hint, "--discard-divergent-tail") != NULL)
+    else if (error->cause == CAUSE_DIVERGENT_TAIL)
         error_hint(
             error,
             "the server's administrator must move %s away to continue with what the "

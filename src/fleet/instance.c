@@ -208,7 +208,8 @@ open_node(struct fleet_database *d, struct error *error)
 {
     const struct node_options *own = &d->fleet->options.node;
     struct instance *i = d->instance;
-    struct error earlier = {T4_E_CORRUPT, "its log could not be read", ""};
+    struct error earlier = {.status = T4_E_CORRUPT,
+                            .message = "its log could not be read"};
     t4_status status;
 
     if (d->has_bad_log && !damage_set_aside(d, &earlier))
@@ -292,7 +293,7 @@ instance_refusal(const struct fleet_database *d)
     if (is_tenant ? !d->instance->parent_has_auth
                   : !node_auth_is_enabled(service_node(d->fleet->options.own)))
         return is_tenant ? tenant_refusal(d) : NULL;
-    return "authentication is off in this branch, but on in main" TRAVEL_HINT_MARK
+    return "authentication is off in this branch, but on in main" HINT_MARK
            "unfork it and fork it again, or serve it with t4 run --branch and enable "
            "authentication there";
 }

@@ -115,12 +115,12 @@ check_audience(const struct fleet *f, const struct fleet_selectors *s, struct ch
 {
     if (f->options.audience == FLEET_NOBODY)
         return failure_set(c->failure, CODE_FAILED_PRECONDITION,
-                           "t4: this server does not serve branches" TRAVEL_HINT_MARK
+                           "t4: this server does not serve branches" HINT_MARK
                            "start it with --serve-branches, or use t4 run --branch");
     if (f->options.audience == FLEET_THIS_MACHINE && !s->is_local)
         return failure_set(c->failure, CODE_PERMISSION_DENIED,
                            "t4: this server serves branches only to clients on its own "
-                           "machine" TRAVEL_HINT_MARK "start it with --serve-branches");
+                           "machine" HINT_MARK "start it with --serve-branches");
     return ETCD_OK;
 }
 
@@ -136,7 +136,7 @@ fleet_select(struct fleet *f, const struct fleet_selectors *s,
     c.error = ETCD_OK;
     if (s->database.len > 0 && !fleet_has_catalog(f))
         return failure_set(failure, CODE_FAILED_PRECONDITION,
-                           "t4: this server has only one database" TRAVEL_HINT_MARK
+                           "t4: this server has only one database" HINT_MARK
                            "a server with --fleet has more");
     set_name(f, &c, s->listener, "the address");
     set_host(f, &c, s->server_name, "the TLS server name");
@@ -160,7 +160,7 @@ fleet_select(struct fleet *f, const struct fleet_selectors *s,
     }
     if (c.database[0] == '\0' && (!s->is_for_server || c.branch[0] != '\0'))
         return failure_set(failure, CODE_INVALID_ARGUMENT,
-                           "t4: the request selects no database" TRAVEL_HINT_MARK
+                           "t4: the request selects no database" HINT_MARK
                            "use an endpoint that t4 database show prints, or --database");
     if (c.branch[0] == '\0' && strcmp(c.database, FLEET_CATALOG) == 0)
         return ETCD_OK;
@@ -263,11 +263,10 @@ fleet_check_peer(struct fleet *f, const struct peer *p, const char *name,
                                  failure);
     if (hash == 0)
         return ETCD_OK; /* waking it finds out whether it exists */
-    return failure_set(
-        failure, CODE_PERMISSION_DENIED,
-        "t4: database %.*s requires a certificate of its own CA" TRAVEL_HINT_MARK
-        "connect with one to its host name or its own address",
-        SLICE_ARGS(tenant_of(name)));
+    return failure_set(failure, CODE_PERMISSION_DENIED,
+                       "t4: database %.*s requires a certificate of its own CA" HINT_MARK
+                       "connect with one to its host name or its own address",
+                       SLICE_ARGS(tenant_of(name)));
 }
 
 /* Writes the name that the certificate is tied to, or "". */

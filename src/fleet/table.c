@@ -144,37 +144,28 @@ set_listed(struct fleet_database *d, bool is_listed)
 
 /* A branch's clients need the address of its own server.  A tenant's never learn one. */
 static void
-conceal_failure(const struct fleet *f, struct error *why)
+conceal_failure(const struct fleet *f, const struct error *why, struct error *out)
 {
-    const char *holder = strstr(why->message, " is in use by ");
-
-    if (why->status == T4_E_REFUSED && holder != NULL && !fleet_has_catalog(f) &&
-        strstr(holder, HOSTED_SUFFIX) == NULL) {
-        memmove(why->message + strlen("it"), holder, strlen(holder) + 1);
-        memcpy(why->message, "it", strlen("it"));
-    } else {
-        service_conceal_paths(f->options.own, why->message);
-    }
-    service_conceal_paths(f->options.own, why->hint);
+    *out = *why;
+    service_conceal_paths(f->options.own, out);
+    if (why->cause == CAUSE_STORE_IN_USE && !fleet_has_catalog(f))
+        snprintf(out->message, sizeof out->message, "it is in use by %.480s",
+                 error_detail(why));
 }
 
 static void
-refuse(struct fleet_use *u, const struct fleet_database *d, const struct error *failure)
+refuse(struct fleet_use *u, const struct fleet_database *d, const struct error *why)
 {
-    struct error concealed = *failure, *why = &concealed;
+    struct error concealed;
     /* Clients retry only after UNAVAILABLE, and most failures pass. */
     enum failure_code code = why->status == T4_E_NOTFOUND || why->status == T4_E_DENIED
                                  ? failure_code_of(why->status)
                                  : CODE_UNAVAILABLE;
 
-    conceal_failure(d->fleet, why);
-    if (why->status == T4_E_NOTFOUND)
-        u->error = failure_set(u->failure, code, "t4: %s%s%s", why->message,
-                               why->hint[0] != '\0' ? TRAVEL_HINT_MARK : "", why->hint);
-    else
-        u->error = failure_set(u->failure, code, "t4: cannot serve %s: %s%s%s", d->name,
-                               why->message, why->hint[0] != '\0' ? TRAVEL_HINT_MARK : "",
-                               why->hint);
+    conceal_failure(d->fleet, why, &concealed);
+    if (why->status != T4_E_NOTFOUND)
+        error_wrap(&concealed, "cannot serve %s", d->name);
+    u->error = failure_from_error(u->failure, code, &concealed);
 }
 
 /* A branch has read the store when it woke.  An awake parent knows better. */
@@ -782,11 +773,11 @@ enter(struct fleet_database *d, struct fleet_use *u)
     else if (u->is_passive)
         return FLEET_SLEEPS;
     else if (d->state == FLEET_ASLEEP && is_full(f))
-        u->error = failure_set(
-            u->failure, CODE_UNAVAILABLE,
-            "t4: cannot serve %s: too many databases are awake on this "
-            "server" TRAVEL_HINT_MARK "let others sleep, or raise --max-awake",
-            d->name);
+        u->error =
+            failure_set(u->failure, CODE_UNAVAILABLE,
+                        "t4: cannot serve %s: too many databases are awake on this "
+                        "server" HINT_MARK "let others sleep, or raise --max-awake",
+                        d->name);
     else if (d->n_waiting >= WAITING_MAX ||
              (f->n_waiting >= ALL_WAITING_MAX && d->n_waiting >= WAITING_ASSURED))
         u->error = ETCD_TOO_MANY_REQUESTS;

@@ -213,7 +213,7 @@ tenant_refusal(const struct fleet_database *d)
 {
     if (d->instance->tenant.no_auth || node_auth_is_enabled(d->instance->node))
         return NULL;
-    return "its authentication is off" TRAVEL_HINT_MARK
+    return "its authentication is off" HINT_MARK
            "the fleet's administrator can allow that with t4 database set --no-auth";
 }
 

@@ -107,6 +107,8 @@ struct t4_host {
     /*
      * Records why a call failed and returns `status`, so a plugin can write
      * `return host->fail(...)`.  The strings are copied; detail and hint may be NULL.
+     * The host never interprets them.  With a storage engine's IO it notes errno, so that
+     * it does not take a lack of descriptors or threads (EMFILE, EAGAIN) for damage.
      */
     t4_status (*fail)(struct t4_call *, t4_status status, const char *message,
                       const char *detail, const char *hint);

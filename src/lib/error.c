@@ -166,11 +166,8 @@ status_of(enum failure_code code)
 t4_status
 lib_fail_answer(t4_error *error, const struct node_request *r)
 {
-    const char *text;
-
     if (r->error != ETCD_FAILURE || r->failure == NULL)
         return lib_fail_request(error, r->error);
-    text = r->failure->text;
-    return lib_fail(error, status_of(r->failure->code),
-                    strncmp(text, "t4: ", 4) == 0 ? text + 4 : text, "");
+    return lib_fail(error, status_of(r->failure->code), failure_plain(r->failure->text),
+                    "");
 }

@@ -278,8 +278,8 @@ serve_promotion(struct mirror *m, struct service_request *r)
         service_mirror_answer(r, ETCD_STOPPED);
     else
         service_mirror_answer(r, failure_set(r->node.failure, CODE_FAILED_PRECONDITION,
-                                             "t4: %.300s" TRAVEL_HINT_MARK "%s",
-                                             error.message, error.hint));
+                                             "t4: %.300s" HINT_MARK "%s", error.message,
+                                             error.hint));
 }
 
 void *

@@ -269,6 +269,7 @@ divergence_open(struct core *c, bool *is_wrong, struct error *error)
     if (s->phase != DIVERGENCE_NONE && c->member == NULL) {
         error_set(error, T4_E_INVALID, "the data in %s differs from its cluster's: %s",
                   c->data_dir, s->reason);
+        error_cause(error, CAUSE_WRONG_DIRECTORY);
         return error_hint(error,
                           "start it with --peer-listen, or use an empty --data-dir; to "
                           "use this data all the same, delete the file " FILE_NAME);

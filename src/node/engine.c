@@ -62,6 +62,7 @@ core_engine_damaged(void *arg)
     core_doom_engine(c);
     error_set(&error, T4_E_CORRUPT, "a record of the storage engine in %s is damaged",
               c->data_dir);
+    error_at(&error, FILE_OP_READ, c->data_dir);
     error_hint(&error, "start the server again: it rebuilds the engine from the log and "
                        "the object store; also check the disk");
     core_fatal(c, &error);

@@ -346,6 +346,7 @@ identity_parse(struct core *c, struct t4_slice text, struct env_stat *written,
     if (text_close(&r))
         return T4_OK;
     error_set(error, T4_E_CORRUPT, "the file %s/identity is damaged", c->data_dir);
+    error_at(error, FILE_OP_READ, c->data_dir);
     return error_hint(error, "restore it from a copy of the data directory; the ids are "
                              "also in the headers of the log's segments");
 }

@@ -552,6 +552,7 @@ log_is_short(struct evaluation *e, uint64_t last, struct error *error)
         "the log in %s/wal ends at entry %llu, but the storage engine holds entries "
         "up to %llu: segments of the log are missing",
         e->core->data_dir, (unsigned long long)last, (unsigned long long)e->now.index);
+    error_at(error, FILE_OP_READ, e->core->data_dir);
     return error_hint(error,
                       "put the missing segments back; or delete the engine's folder to "
                       "continue with what the log has, and lose the rest");

@@ -144,6 +144,8 @@ host_fail(struct t4_call *call, t4_status status, const char *message, const cha
 {
     struct error *e = call != NULL ? call->error : NULL;
 
+    if (e != NULL)
+        call->number = errno;
     if (status >= T4_OK || status < T4_E_IO)
         status = T4_E_INTERNAL;
     if (message == NULL)
@@ -512,7 +514,7 @@ call_load(struct plugin *p, struct error *error)
 
     if (p->descriptor.load == NULL)
         return T4_OK;
-    call.error->message[0] = call.error->hint[0] = '\0';
+    error_clear(call.error);
     st = p->descriptor.load(&p->host, &call, &p->values, &p->state);
     if (st == T4_OK)
         return T4_OK;

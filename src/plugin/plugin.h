@@ -95,6 +95,7 @@ struct t4_call {
     struct error *error;         /* may be NULL */
     uint64_t deadline_ns;        /* on the boot clock; 0 = none */
     const int32_t *cancelled;    /* may be NULL */
+    int number;                  /* errno when the plugin called fail() */
     _Atomic bool is_counted;     /* the plugin has called count_request() */
     struct store_counts *counts; /* of the database that the request is for; or NULL */
 };

@@ -27,7 +27,7 @@ service_database(struct service_request *r)
     else
         service_refuse(r, failure_set(r->node.failure, CODE_FAILED_PRECONDITION,
                                       "t4: this database is not the catalog of a "
-                                      "fleet" TRAVEL_HINT_MARK
+                                      "fleet" HINT_MARK
                                       "connect to a server that runs with --fleet, and "
                                       "do not select a database"));
 }

@@ -5,11 +5,12 @@
  */
 #include "service/conceal.h"
 
+#include <stdio.h>
 #include <string.h>
 
+#include "plugin/object/object.h"
+
 #define MASK "***"
-/* A plugin's message follows this, and may name anything: a bucket, a host, an account. */
-#define STORE_ERROR "object store \""
 
 static bool
 is_digit(char c)
@@ -50,14 +51,22 @@ end_of_secret(const char *word, const char *data_dir, bool hides_all_paths)
     return has_port(word, end) ? end : NULL;
 }
 
+/* A store's plugin may name anything: a bucket, a host, an account. */
+static void
+mask_rest(char *text)
+{
+    snprintf(text, strlen(text) + 1, "%s", MASK);
+}
+
+/* Log lines and the reports of peers quote errors without their causes, but with the mark. */
 static void
 conceal(const struct service *own, char *text, bool hides_all_paths)
 {
     const char *data_dir = node_options_of(service_node(own))->data_dir, *in = text;
-    char *store = strstr(text, STORE_ERROR), *out = text;
+    char *store = strstr(text, OBJECT_ERROR_MARK "\""), *out = text;
 
-    if (store != NULL && strlen(store) >= sizeof STORE_ERROR + strlen(MASK))
-        memcpy(store + strlen(STORE_ERROR) - 1, MASK, sizeof MASK);
+    if (store != NULL)
+        mask_rest(store + strlen(OBJECT_ERROR_MARK));
     while (*in != '\0') {
         const char *end = end_of_secret(in, data_dir, hides_all_paths);
         size_t n = end != NULL ? (size_t)(end - in) : strcspn(in, " ");
@@ -79,10 +88,26 @@ service_conceal(const struct service *s, char *text)
         conceal(service_limits(s)->host, text, false);
 }
 
-void
-service_conceal_paths(const struct service *own, char *text)
+static void
+conceal_error(const struct service *own, struct error *e, bool hides_all_paths)
 {
-    conceal(own, text, true);
+    if (e->cause == CAUSE_STORE)
+        mask_rest(e->message + (error_detail(e) - e->message));
+    conceal(own, e->message, hides_all_paths);
+    conceal(own, e->hint, hides_all_paths);
+}
+
+void
+service_conceal_error(const struct service *s, struct error *error)
+{
+    if (service_limits(s)->is_guest)
+        conceal_error(service_limits(s)->host, error, false);
+}
+
+void
+service_conceal_paths(const struct service *own, struct error *error)
+{
+    conceal_error(own, error, true);
 }
 
 void

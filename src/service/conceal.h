@@ -12,9 +12,10 @@
 
 /* These three do nothing unless the service is a guest's. */
 void service_conceal(const struct service *s, char *text);
+void service_conceal_error(const struct service *s, struct error *error);
 void service_conceal_status(const struct service *s, struct node_status *status);
 void service_conceal_report(const struct service *s, t4_report *report);
 /* For a text without keys, about a guest that has no service.  `own` is the server's. */
-void service_conceal_paths(const struct service *own, char *text);
+void service_conceal_paths(const struct service *own, struct error *error);
 
 #endif

@@ -342,25 +342,18 @@ read_refusal(struct byte_reader *in)
     return NULL;
 }
 
-/* Version 0.3.0 sends no cause.  Its texts can no longer change, so they identify it. */
+/* Version 0.3.0 sends no cause. */
 static enum failure_cause
 read_cause(struct byte_reader *in, const struct envelope_response *r)
 {
-    static const char reused[] = "this idempotency key was used for a different",
-                      large[] = "is too large for one transaction";
-
     if (reader_left(in) > 0) {
         uint64_t cause = reader_varint(in);
 
-        return cause <= CAUSE_TOO_LARGE ? (enum failure_cause)cause : CAUSE_OTHER;
+        return cause < CAUSE_PUBLIC_COUNT ? (enum failure_cause)cause : CAUSE_OTHER;
     }
     if (in->bad || r->error != ETCD_FAILURE)
         return CAUSE_OTHER;
-    if (memmem(r->body.data, r->body.len, reused, strlen(reused)) != NULL)
-        return CAUSE_KEY_REUSED;
-    return memmem(r->body.data, r->body.len, large, strlen(large)) != NULL
-               ? CAUSE_TOO_LARGE
-               : CAUSE_OTHER;
+    return failure_cause_of_old_text(r->body);
 }
 
 bool

@@ -61,7 +61,7 @@ become(struct inquiry *q, size_t user)
     q->name = q->user->name;
     if (o->auth_ops == NULL)
         return ETCD_NO_USERS;
-    error.message[0] = error.hint[0] = '\0';
+    error_clear(&error);
     q->rights = accounts_rights(q->accounts, user, o->auth_ops, o->auth_plugin, &call);
     return q->rights != NULL ? ETCD_OK : service_plugin_failed(&error);
 }
@@ -76,7 +76,7 @@ assume_roles(struct inquiry *q, const struct auth_user *user)
     q->logged_in = true;
     q->user = user;
     q->name = user->name;
-    error.message[0] = error.hint[0] = '\0';
+    error_clear(&error);
     q->rights =
         accounts_rights_of_roles(q->accounts, q->user, o->auth_ops, o->auth_plugin,
                                  &(struct t4_call){.error = &error});

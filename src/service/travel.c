@@ -37,16 +37,11 @@ lane_of(enum travel_op op)
 }
 
 static enum etcd_error
-fail(struct service_request *r, const struct error *error, enum failure_cause cause)
+fail(struct service_request *r, const struct error *error)
 {
     if (r->travel.error != NULL)
         *r->travel.error = *error;
-    failure_set(r->node.failure, failure_code_of(error->status), "%s%s%s%s",
-                strncmp(error->message, "t4: ", 4) == 0 ? "" : "t4: ", error->message,
-                error->hint[0] != '\0' ? TRAVEL_HINT_MARK : "", error->hint);
-    if (r->node.failure != NULL)
-        r->node.failure->cause = cause;
-    return ETCD_FAILURE;
+    return failure_from_error(r->node.failure, failure_code_of(error->status), error);
 }
 
 /* A promotion that has begun has retired the parent, so it must finish. */
@@ -96,7 +91,6 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
     struct service *s = r->service;
     const struct node_options *o = node_options_of(s->node);
     enum etcd_error refusal = ETCD_OK;
-    enum failure_cause cause = CAUSE_OTHER;
     struct travel_context c = {.env = o->env,
                                .store = o->store,
                                .tmp = node_temporary_dir(s->node),
@@ -117,8 +111,7 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
                                .arg = r,
                                .is_limited = &r->travel.is_limited,
                                .refusal = &refusal,
-                               .limit = &r->node.refusal,
-                               .cause = &cause};
+                               .limit = &r->node.refusal};
     struct error error = {0};
     enum travel_op op = r->travel.request->op;
     struct task task;
@@ -129,8 +122,7 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
     status = travel_run(&c, r->travel.request, report, &error);
     if (lane_of(op) != READS)
         task_end(&task);
-    service_conceal(s, error.message);
-    service_conceal(s, error.hint);
+    service_conceal_error(s, &error);
     service_conceal_report(s, report);
     if (r->travel.is_limited) /* it depends on other users' keys */
         report->bytes_read = 0;
@@ -145,7 +137,7 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
     if (status == T4_E_NOMEM && r->node.refusal != NULL)
         return ETCD_OVER_LIMIT;
     error.status = status;
-    return refusal != ETCD_OK ? refusal : fail(r, &error, cause);
+    return refusal != ETCD_OK ? refusal : fail(r, &error);
 }
 
 static void

@@ -293,11 +293,10 @@ service_accounts(struct service_request *r)
         service_refuse(r, ETCD_NO_USERS);
     } else if (locks_everybody_out(r)) {
         service_refuse(
-            r,
-            failure_set(r->node.failure, CODE_FAILED_PRECONDITION,
-                        "t4: this database must keep authentication on" TRAVEL_HINT_MARK
-                        "the fleet's administrator can lift that with t4 database set "
-                        "--no-auth"));
+            r, failure_set(r->node.failure, CODE_FAILED_PRECONDITION,
+                           "t4: this database must keep authentication on" HINT_MARK
+                           "the fleet's administrator can lift that with t4 database set "
+                           "--no-auth"));
     } else if (needs_hashing(r)) {
         queue_password(r, hash_and_submit);
     } else {

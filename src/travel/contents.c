@@ -467,7 +467,8 @@ travel_contents(const struct travel_context *c, const struct travel_request *req
     if (failure == ETCD_OK) {
         status = count_writes(&s, report, error);
     } else {
-        status = error_set(error, T4_E_UNAVAILABLE, "%s", etcd_error_text(failure));
+        status = error_set(error, T4_E_UNAVAILABLE, "%s",
+                           failure_plain(etcd_error_text(failure)));
         if (c->refusal != NULL)
             *c->refusal = failure;
     }

@@ -357,14 +357,14 @@ travel_submit(const struct travel_context *c, struct node *node, struct travel_w
     if (r->error == ETCD_OK)
         return T4_OK;
     if (r->error == ETCD_FAILURE)
-        return error_set(
-            error, w->failure.cause == CAUSE_PREFIX_FULL ? T4_E_NOSPACE : T4_E_REFUSED,
-            "%s", w->failure.text);
+        return failure_to_error(
+            &w->failure,
+            w->failure.cause == CAUSE_PREFIX_FULL ? T4_E_NOSPACE : T4_E_REFUSED, error);
     if (c->refusal != NULL && node == c->node)
         *c->refusal = r->error;
-    return error_set(error,
-                     r->error == ETCD_UNKNOWN_OUTCOME ? T4_E_UNKNOWN : T4_E_UNAVAILABLE,
-                     "%s", etcd_error_text(r->error));
+    return failure_split(
+        slice_str(etcd_error_text(r->error)),
+        r->error == ETCD_UNKNOWN_OUTCOME ? T4_E_UNKNOWN : T4_E_UNAVAILABLE, error);
 }
 
 static enum etcd_error

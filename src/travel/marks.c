@@ -130,7 +130,9 @@ find_label(const struct travel_context *c, const char *database, const char *lab
             error_hint(error, "check it with t4 mark --list, then put " WHEN_MARK_PREFIX
                               " before the label");
     } else if (status == T4_OK && s.newest.revision == 0) {
-        error_set(error, T4_E_INVALID, "\"%.256s\" " TRAVEL_UNKNOWN_MOMENT, label);
+        error_set(error, T4_E_INVALID,
+                  "\"%.256s\" is not a time, a revision or the label of a mark", label);
+        error_cause(error, CAUSE_UNKNOWN_MOMENT);
         status = error_hint(error,
                             "write a time as 14:03, \"yesterday 14:03\" or \"10m ago\"; "
                             "t4 mark --list shows the marks");

@@ -229,10 +229,9 @@ list_objects(struct restoration *r, struct error *error)
         return refuse_recreated(r, error);
     if (r->key_bytes <= max_held(c))
         return T4_OK;
-    if (c->cause != NULL)
-        *c->cause = CAUSE_TOO_LARGE;
     error_set(error, T4_E_NOSPACE,
               "the restore has too many objects for the server's memory");
+    error_cause(error, CAUSE_TOO_LARGE);
     return error_hint(error,
                       "nothing was written; restore one kind at a time with --object");
 }
@@ -429,7 +428,6 @@ explain_stop(const struct restoration *r, int64_t written, t4_status status,
 {
     const struct travel_context *c = r->context;
     bool is_unknown = status == T4_E_UNKNOWN || status == T4_E_CANCELLED;
-    struct error cause = *error;
     char moment[48] = "";
     size_t n;
 
@@ -438,12 +436,11 @@ explain_stop(const struct restoration *r, int64_t written, t4_status status,
         *c->refusal = ETCD_OK;
     if (!r->undeletes)
         snprintf(moment, sizeof moment, " with --to=%" PRId64, r->report->at.revision);
-    error_set(error,
-              is_unknown             ? T4_E_UNKNOWN
-              : status == T4_E_NOMEM ? T4_E_UNAVAILABLE
-                                     : status,
-              "the restore stopped after writing %s%" PRId64 " of %zu keys: %s",
-              is_unknown ? "at least " : "", written, n, cause.message);
+    error->status = is_unknown             ? T4_E_UNKNOWN
+                    : status == T4_E_NOMEM ? T4_E_UNAVAILABLE
+                                           : status;
+    error_wrap(error, "the restore stopped after writing %s%" PRId64 " of %zu keys",
+               is_unknown ? "at least " : "", written, n);
     return error_hint(error,
                       "to finish it, repeat the command%s; to go back, restore the same "
                       "objects to revision %" PRId64,

@@ -193,8 +193,6 @@ check_size(const struct plan *p, struct error *error)
 
     if (!writes && p->base_bytes <= p->max_base_bytes)
         return T4_OK;
-    if (p->context->cause != NULL)
-        *p->context->cause = CAUSE_TOO_LARGE;
     error_set(error, T4_E_NOSPACE,
               "the %s is too large for one transaction: it %s %" PRIu64
               " keys with %.1f MiB, "
@@ -202,6 +200,7 @@ check_size(const struct plan *p, struct error *error)
               is_merge ? "merge" : "restore", writes ? "writes" : "replaces", p->keys,
               (double)(writes ? p->bytes : p->base_bytes) / (1 << 20),
               (writes ? p->max_bytes : p->max_base_bytes) >> 20);
+    error_cause(error, CAUSE_TOO_LARGE);
     return error_hint(error, "nothing was written; split it with --prefix, or %s",
                       is_merge ? "promote the branch" : "restore the whole database");
 }

@@ -51,8 +51,7 @@ struct travel_context {
         *is_limited; /* the caller is not root; admit() updates it.  May be NULL. */
     enum etcd_error *refusal; /* receives the error if `node` refuses something */
     const struct usage_refusal *
-        *limit;                /* receives the reason if the account has no memory */
-    enum failure_cause *cause; /* receives what the status cannot tell.  May be NULL. */
+        *limit; /* receives the reason if the account has no memory */
 };
 
 /*

@@ -291,12 +291,11 @@ find_values(struct search *s, struct error *error)
 /* --- the result --------------------------------------------------------------------- */
 
 static t4_status
-refuse_too_large(const struct search *s, struct error *error)
+refuse_too_large(struct error *error)
 {
-    if (s->context->cause != NULL)
-        *s->context->cause = CAUSE_TOO_LARGE;
     error_set(error, T4_E_NOSPACE,
               "the deleted objects are too large for the server's memory");
+    error_cause(error, CAUSE_TOO_LARGE);
     return error_hint(error, "nothing was written; name a moment with --to, and add "
                              "--deleted-only");
 }
@@ -346,8 +345,8 @@ travel_find_series(const struct travel_context *c, const struct travel_request *
         status = find_values(&s, error);
     }
     if (status == T4_OK)
-        status = hold(&s) ? list_values(&s, report, began, error)
-                          : refuse_too_large(&s, error);
+        status =
+            hold(&s) ? list_values(&s, report, began, error) : refuse_too_large(error);
     usage_hold(&s.held, NULL, USAGE_WORK_MEMORY, 0);
     mem_free(s.member);
     clear(&s.found);

@@ -222,7 +222,8 @@ admit_keys(struct undo *u, struct error *error)
 
     if (!u->is_denied && admit(u, keys, n))
         return T4_OK;
-    return error_set(error, T4_E_DENIED, "%s", etcd_error_text(*u->context->refusal));
+    return error_set(error, T4_E_DENIED, "%s",
+                     failure_plain(etcd_error_text(*u->context->refusal)));
 }
 
 static t4_status

@@ -137,7 +137,7 @@ static const struct {
     [ETCD_UNKNOWN_OUTCOME] = {PROBLEM_UNKNOWN_OUTCOME, NULL},
 };
 
-static const enum rest_problem problem_of_cause[] = {
+static const enum rest_problem problem_of_cause[CAUSE_PUBLIC_COUNT] = {
     [CAUSE_PREFIX_FULL] = PROBLEM_NO_SPACE,
     [CAUSE_KEY_REUSED] = PROBLEM_KEY_REUSED,
     [CAUSE_TOO_LARGE] = PROBLEM_TOO_LARGE};
@@ -156,15 +156,14 @@ rest_fail_service(struct rest_call *c, enum etcd_error error,
     const char *text = report != NULL ? report->text : etcd_error_text(error);
     enum rest_problem problem = translations[error].problem;
 
-    if (report != NULL && report->cause != CAUSE_OTHER)
+    if (report != NULL && problem_of_cause[report->cause] != PROBLEM_NONE)
         problem = problem_of_cause[report->cause];
     else if (problem == PROBLEM_NONE)
         problem =
             problem_of_code(report != NULL ? (int)report->code : etcd_error_code(error));
     if (translations[error].detail != NULL)
         text = translations[error].detail;
-    rest_fail(c, problem, "%s",
-              without_prefix(without_prefix(text, "t4: "), "etcdserver: "));
+    rest_fail(c, problem, "%s", without_prefix(failure_plain(text), "etcdserver: "));
     c->error = error;
     return false;
 }
@@ -173,7 +172,7 @@ void
 rest_name_limit(struct rest_call *c, const struct usage_refusal *refusal)
 {
     if (c->error == ETCD_OVER_LIMIT || c->error == ETCD_TOO_MANY_REQUESTS)
-        rest_set_text(c->out, "detail", without_prefix(refusal->text, "t4: "));
+        rest_set_text(c->out, "detail", failure_plain(refusal->text));
     rest_set_text(c->out, "limit", usage_pools[refusal->pool].name);
 }
 

@@ -360,8 +360,8 @@ refuse(struct http_request *r, unsigned status, const char *message)
 {
     struct rest_call c = {.http = r, .out = json_object()};
 
-    if (r->use.error == ETCD_FAILURE && strncmp(message, "t4: ", 4) == 0)
-        message += 4;
+    if (r->use.error == ETCD_FAILURE)
+        message = failure_plain(message);
     rest_fail(&c, problem_of_refusal(r, status), "%s", message);
     send_json(&c, MEDIA_PROBLEM, rest_problem_fields);
     json_decref(c.out);

@@ -1,9 +1,7 @@
 /*
  * posix.c - struct env on the real machine: files, clocks and random numbers.
  *
- * The important part is how errors are mapped.  ENOSPC and EDQUOT from a write are
- * NOSPACE: nothing is in doubt.  From a sync they are IO, like everything else, because a
- * failed sync leaves the pages in an unknown state.
+ * error_file() chooses the status of a failure.
  *
  * Entry point: env_posix().  Any thread.
  *
@@ -32,23 +30,6 @@ struct env_file {
     int fd;
     char path[]; /* for messages */
 };
-
-/* `what` and `path` form the message: "cannot write /data/wal/1.wal: No space left". */
-static t4_status
-fail(struct error *error, int number, const char *what, const char *path)
-{
-    t4_status status = T4_E_IO;
-    char text[128];
-
-    switch (number) {
-    case ENOENT: status = T4_E_NOTFOUND; break;
-    case EEXIST: status = T4_E_EXISTS; break;
-    case ENOSPC:
-    case EDQUOT: status = T4_E_NOSPACE; break;
-    }
-    return error_set(error, status, "cannot %s %s: %s", what, path,
-                     strerror_r(number, text, sizeof text));
-}
 
 /*
  * Only works for a new, empty file.  Other file systems do not know the flag or need it.
@@ -82,7 +63,9 @@ posix_open(void *state, const char *path, unsigned flags, struct env_file **out,
         fd = open(path, mode, 0600);
     while (fd < 0 && errno == EINTR);
     if (fd < 0)
-        return fail(error, errno, flags & ENV_CREATE ? "create" : "open", path);
+        return flags & ENV_CREATE
+                   ? error_file(error, FILE_OP_CREATE, errno, "create", path)
+                   : error_file(error, FILE_OP_OPEN, errno, "open", path);
     if (flags & ENV_IN_PLACE)
         write_in_place(fd);
     f = mem_alloc(sizeof *f + n);
@@ -114,7 +97,7 @@ posix_pread(void *state, struct env_file *f, void *data, size_t n, uint64_t offs
         if (r > 0)
             *got += (size_t)r;
         else if (errno != EINTR)
-            return fail(error, errno, "read", f->path);
+            return error_file(error, FILE_OP_READ, errno, "read", f->path);
     }
     return T4_OK;
 }
@@ -133,9 +116,9 @@ posix_pwrite(void *state, struct env_file *f, const void *data, size_t n, uint64
         if (r > 0)
             done += (size_t)r;
         else if (r == 0)
-            return fail(error, EIO, "write", f->path);
+            return error_file(error, FILE_OP_WRITE, EIO, "write", f->path);
         else if (errno != EINTR)
-            return fail(error, errno, "write", f->path);
+            return error_file(error, FILE_OP_WRITE, errno, "write", f->path);
     }
     return T4_OK;
 }
@@ -148,12 +131,7 @@ sync_fd(int (*sync)(int), int fd, const char *path, struct error *error)
     do
         r = sync(fd);
     while (r < 0 && errno == EINTR);
-    if (r == 0)
-        return T4_OK;
-    fail(error, errno, "sync", path);
-    if (error != NULL)
-        error->status = T4_E_IO;
-    return T4_E_IO;
+    return r == 0 ? T4_OK : error_file(error, FILE_OP_SYNC, errno, "sync", path);
 }
 
 static t4_status
@@ -179,7 +157,8 @@ posix_truncate(void *state, struct env_file *f, uint64_t size, struct error *err
     do
         r = ftruncate(f->fd, (off_t)size);
     while (r < 0 && errno == EINTR);
-    return r == 0 ? T4_OK : fail(error, errno, "set the size of", f->path);
+    return r == 0 ? T4_OK
+                  : error_file(error, FILE_OP_WRITE, errno, "set the size of", f->path);
 }
 
 static t4_status
@@ -191,7 +170,9 @@ posix_allocate(void *state, struct env_file *f, uint64_t size, struct error *err
     do /* glibc writes to every block if the file system cannot preallocate */
         number = posix_fallocate(f->fd, 0, (off_t)size);
     while (number == EINTR);
-    return number == 0 ? T4_OK : fail(error, number, "allocate space for", f->path);
+    return number == 0
+               ? T4_OK
+               : error_file(error, FILE_OP_WRITE, number, "allocate space for", f->path);
 }
 
 static uint64_t
@@ -209,7 +190,7 @@ posix_stat(void *state, const char *path, struct env_stat *out, struct error *er
 
     (void)state;
     if (stat(path, &st) != 0 || statvfs(path, &fs) != 0)
-        return fail(error, errno, "examine", path);
+        return error_file(error, FILE_OP_READ, errno, "examine", path);
     *out = (struct env_stat){
         .size = (uint64_t)st.st_size,
         .inode = (uint64_t)st.st_ino,
@@ -237,21 +218,24 @@ posix_lock(void *state, struct env_file *f, struct error *error)
         return T4_OK;
     if (errno == EWOULDBLOCK)
         return error_set(error, T4_E_BUSY, "%s is locked by another process", f->path);
-    return fail(error, errno, "lock", f->path);
+    return error_file(error, FILE_OP_CREATE, errno, "lock", f->path);
 }
 
 static t4_status
 posix_rename(void *state, const char *from, const char *to, struct error *error)
 {
     (void)state;
-    return rename(from, to) == 0 ? T4_OK : fail(error, errno, "rename", from);
+    return rename(from, to) == 0
+               ? T4_OK
+               : error_file(error, FILE_OP_WRITE, errno, "rename", from);
 }
 
 static t4_status
 posix_unlink(void *state, const char *path, struct error *error)
 {
     (void)state;
-    return remove(path) == 0 ? T4_OK : fail(error, errno, "remove", path);
+    return remove(path) == 0 ? T4_OK
+                             : error_file(error, FILE_OP_WRITE, errno, "remove", path);
 }
 
 static t4_status
@@ -267,10 +251,12 @@ posix_mkdir(void *state, const char *path, struct error *error)
     if (number == EEXIST && stat(path, &st) == 0) {
         if (S_ISDIR(st.st_mode))
             return T4_OK;
-        return error_set(error, T4_E_IO,
-                         "cannot create directory %s: a file is in its place", path);
+        error_set(error, T4_E_IO, "cannot create directory %s: a file is in its place",
+                  path);
+        error_at(error, FILE_OP_CREATE, path);
+        return T4_E_IO;
     }
-    return fail(error, number, "create directory", path);
+    return error_file(error, FILE_OP_CREATE, number, "create directory", path);
 }
 
 static t4_status
@@ -281,7 +267,7 @@ posix_sync_dir(void *state, const char *path, struct error *error)
 
     (void)state;
     if (fd < 0)
-        return fail(error, errno, "open directory", path);
+        return error_file(error, FILE_OP_OPEN, errno, "open directory", path);
     status = sync_fd(fsync, fd, path, error);
     close(fd);
     return status;
@@ -297,13 +283,14 @@ posix_list(void *state, const char *path, void (*fn)(void *arg, const char *name
 
     (void)state;
     if (dir == NULL)
-        return fail(error, errno, "open directory", path);
+        return error_file(error, FILE_OP_OPEN, errno, "open directory", path);
     while (errno = 0, (e = readdir(dir)) != NULL)
         if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0)
             fn(arg, e->d_name);
     number = errno;
     closedir(dir);
-    return number == 0 ? T4_OK : fail(error, number, "read directory", path);
+    return number == 0 ? T4_OK
+                       : error_file(error, FILE_OP_READ, number, "read directory", path);
 }
 
 static t4_status
@@ -317,7 +304,7 @@ posix_free_space(void *state, const char *path, uint64_t *bytes, struct error *e
         r = statvfs(path, &st);
     while (r < 0 && errno == EINTR);
     if (r < 0)
-        return fail(error, errno, "examine the file system of", path);
+        return error_file(error, FILE_OP_READ, errno, "examine the file system of", path);
     *bytes = (uint64_t)st.f_bavail * st.f_frsize;
     return T4_OK;
 }

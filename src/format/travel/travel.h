@@ -99,11 +99,8 @@ travel_branch_of(const t4_branch *b)
     return (struct travel_branch *)(uintptr_t)b;
 }
 
-#define TRAVEL_LIST_MAX 10000       /* named keys or revisions, transactions, buckets */
-#define TRAVEL_PAGE_MAX (32 << 20)  /* the highest max_bytes */
-#define TRAVEL_HINT_MARK "; hint: " /* precedes the remedy in a gRPC status message */
-/* Ends the error for a label that no mark has, which may be a mistyped time. */
-#define TRAVEL_UNKNOWN_MOMENT "is not a time, a revision or the label of a mark"
+#define TRAVEL_LIST_MAX 10000      /* named keys or revisions, transactions, buckets */
+#define TRAVEL_PAGE_MAX (32 << 20) /* the highest max_bytes */
 
 static inline bool
 travel_has_name(const char *name)

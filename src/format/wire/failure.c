@@ -11,6 +11,21 @@
 #include "base/encode.h"
 #include "include/t4.h"
 
+#define PREFIX "t4: "
+
+/* `old_text` is what releases up to 0.4.0 say, which can no longer change. */
+static const struct {
+    const char *name, *old_text;
+} causes[CAUSE_PUBLIC_COUNT] = {
+    [CAUSE_PREFIX_FULL] = {"prefix-full", NULL},
+    [CAUSE_KEY_REUSED] = {"key-reused", "this idempotency key was used for a different"},
+    [CAUSE_TOO_LARGE] = {"too-large", "is too large for one transaction"},
+    [CAUSE_UNKNOWN_MOMENT] = {"unknown-moment",
+                              "is not a time, a revision or the label of a mark"},
+    [CAUSE_UNKNOWN_FIELD] = {"unknown-field", "a field that this server does not know"},
+    [CAUSE_OUTSIDE_RANGE] = {"outside-range", "outside the given range"},
+};
+
 enum etcd_error
 failure_set(struct failure_report *f, enum failure_code code, const char *format, ...)
 {
@@ -36,6 +51,78 @@ failure_set(struct failure_report *f, enum failure_code code, const char *format
     f->code = code;
     f->cause = CAUSE_OTHER;
     return ETCD_FAILURE;
+}
+
+enum etcd_error
+failure_from_error(struct failure_report *f, enum failure_code code,
+                   const struct error *error)
+{
+    failure_set(f, code, PREFIX "%s%s%s", error->message,
+                error->hint[0] != '\0' ? HINT_MARK : "", error->hint);
+    if (f != NULL && error->cause < CAUSE_PUBLIC_COUNT)
+        f->cause = error->cause;
+    return ETCD_FAILURE;
+}
+
+static const uint8_t *
+find(struct t4_slice text, const char *words)
+{
+    return text.len > 0 ? memmem(text.data, text.len, words, strlen(words)) : NULL;
+}
+
+t4_status
+failure_split(struct t4_slice text, t4_status status, struct error *error)
+{
+    const uint8_t *mark = NULL, *hint;
+
+    if (slice_has_prefix(text, slice_str(PREFIX))) {
+        text = slice_of(text.data + strlen(PREFIX), text.len - strlen(PREFIX));
+        mark = find(text, HINT_MARK);
+    }
+    if (mark == NULL)
+        return error_set(error, status, "%.*s", SLICE_ARGS(text));
+    hint = mark + strlen(HINT_MARK);
+    error_set(error, status, "%.*s", (int)(mark - text.data), (const char *)text.data);
+    error_hint(error, "%.*s", (int)(text.data + text.len - hint), (const char *)hint);
+    return status;
+}
+
+t4_status
+failure_to_error(const struct failure_report *f, t4_status status, struct error *error)
+{
+    failure_split(slice_str(f->text), status, error);
+    error_cause(error, f->cause);
+    return status;
+}
+
+const char *
+failure_plain(const char *text)
+{
+    return strncmp(text, PREFIX, strlen(PREFIX)) == 0 ? text + strlen(PREFIX) : text;
+}
+
+const char *
+failure_cause_name(enum failure_cause cause)
+{
+    return cause < CAUSE_PUBLIC_COUNT ? causes[cause].name : NULL;
+}
+
+enum failure_cause
+failure_cause_named(struct t4_slice name)
+{
+    for (enum failure_cause c = CAUSE_OTHER + 1; c < CAUSE_PUBLIC_COUNT; c++)
+        if (slice_equal(name, slice_str(causes[c].name)))
+            return c;
+    return CAUSE_OTHER;
+}
+
+enum failure_cause
+failure_cause_of_old_text(struct t4_slice text)
+{
+    for (enum failure_cause c = CAUSE_OTHER + 1; c < CAUSE_PUBLIC_COUNT; c++)
+        if (causes[c].old_text != NULL && find(text, causes[c].old_text) != NULL)
+            return c;
+    return CAUSE_OTHER;
 }
 
 enum failure_code

@@ -9,6 +9,7 @@
 #ifndef WIRE_FAILURE_H
 #define WIRE_FAILURE_H
 
+#include "base/error.h"
 #include "base/slice.h"
 #include "format/wire/etcd_error.h"
 
@@ -36,13 +37,8 @@ enum failure_code failure_code_of(t4_status status);
 /* Percent-encoding may triple the text, and clients accept 8 KiB of metadata. */
 #define FAILURE_TEXT_BYTES 2048
 
-/* Tells failures with the same code apart.  The numbers cross the wire between servers. */
-enum failure_cause {
-    CAUSE_OTHER = 0,
-    CAUSE_PREFIX_FULL = 1, /* the quota of a prefix */
-    CAUSE_KEY_REUSED = 2,  /* an idempotency key was used for another request */
-    CAUSE_TOO_LARGE = 3    /* a merge or a restore does not fit into one transaction */
-};
+/* On the wire, an error is "t4: MESSAGE" or "t4: MESSAGE; hint: HINT". */
+#define HINT_MARK "; hint: "
 
 struct failure_report {
     enum failure_code code;
@@ -54,6 +50,24 @@ struct failure_report {
 enum etcd_error failure_set(struct failure_report *f, enum failure_code code,
                             const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+
+/* Joins the message and the hint, and keeps the cause if clients may know it. */
+enum etcd_error failure_from_error(struct failure_report *f, enum failure_code code,
+                                   const struct error *error);
+/* The reverse.  Both return `status`.  A text that is not t4's becomes the message as it is. */
+t4_status failure_to_error(const struct failure_report *f, t4_status status,
+                           struct error *error);
+t4_status failure_split(struct t4_slice text, t4_status status, struct error *error);
+/* Skips the "t4: " of a text of the wire, for an interface that has no place for hints. */
+const char *failure_plain(const char *text);
+
+/* The trailer that tells clients the cause. */
+#define CAUSE_TRAILER "t4-cause"
+/* NULL if there is nothing to tell. */
+const char *failure_cause_name(enum failure_cause cause);
+enum failure_cause failure_cause_named(struct t4_slice name);
+/* For a server that sent no cause, because it is too old. */
+enum failure_cause failure_cause_of_old_text(struct t4_slice text);
 
 /* The two arguments of "%.*s" for a slice. */
 #define SLICE_ARGS(s) (int)(s).len, (s).len > 0 ? (const char *)(s).data : ""

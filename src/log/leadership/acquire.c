@@ -216,6 +216,7 @@ set_back(struct leadership *l, const char *what, uint64_t seen, uint64_t there,
               "the store %s is older than this data directory remembers: %s is %" PRIu64
               ", but was %" PRIu64,
               object_url(l->options.store), what, there, seen);
+    error_cause(error, CAUSE_WRONG_DIRECTORY);
     return error_hint(
         error, "it was rolled back to an older copy, or emptied: restore it; or use "
                "an empty --data-dir to continue with what the store holds");
@@ -253,6 +254,7 @@ acquire_check_store(struct leadership *l, struct error *error)
                   " (lineage %016" PRIx64 ")",
                   l->data_dir, l->ids.cluster_id, l->ids.lineage,
                   object_url(l->options.store), lock->cluster_id, lock->lineage);
+        error_cause(error, CAUSE_WRONG_DIRECTORY);
         if (lock->cluster_id == l->ids.cluster_id)
             return error_hint(error, "the directory belongs to another branch: check "
                                      "--branch, or use an empty --data-dir");

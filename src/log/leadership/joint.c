@@ -242,6 +242,7 @@ refuse_tail(struct join *j, uint64_t keep, struct error *error)
               ") that the history in %s does not contain",
               l->data_dir, l->local_end - keep, f.first_revision, f.last_revision,
               f.first_ms / 1000, f.last_ms / 1000, object_url(l->options.store));
+    error_cause(error, CAUSE_DIVERGENT_TAIL);
     return error_hint(
         error,
         "another server took over meanwhile.  Keep a copy of the directory if they "
@@ -917,6 +918,8 @@ replace_engine(struct join *j, struct error *error)
             "the storage engine of %s is missing, and its log begins at entry %" PRIu64
             ": the store %s has no checkpoint that reaches that entry",
             l->data_dir, l->log_begins, object_url(l->options.store));
+        error_at(error, FILE_OP_READ, l->data_dir);
+        error_cause(error, CAUSE_WRONG_DIRECTORY);
         return error_hint(error, "put the engine's folder back; or use an empty "
                                  "--data-dir to continue with what the store holds");
     }

@@ -331,6 +331,7 @@ refuse(struct leadership *l, const struct findings *f, struct error *error)
     name_missing(f, missing, sizeof missing);
     error_set(error, T4_E_CORRUPT, "the store %s has lost a part of the log: %s; %s",
               object_url(l->options.store), missing, f->says);
+    error_cause(error, CAUSE_LOG_LOST);
     return error_hint(error,
                       "restore what is missing from the store's versions or from a "
                       "backup; if it is gone for good, start with --accept-loss to "

@@ -73,6 +73,7 @@ read_file(struct env *env, const char *data_dir, struct store_memory *m,
         env->close(env->state, file);
         if (status == T4_OK && !parse(slice_of(text, got), m)) {
             status = error_set(error, T4_E_CORRUPT, "the file %s is damaged", path);
+            error_at(error, FILE_OP_READ, path);
             error_hint(error, "delete it: the server rebuilds it from the store, but "
                               "then cannot detect a store that was rolled back");
         }

@@ -183,9 +183,11 @@ refuse_in_use(struct leadership *l, struct error *error)
 {
     const struct lock_object *lock = objectlog_lock(l->chain);
 
-    error_set(error, T4_E_REFUSED, "the store %s is in use by %s",
-              object_url(l->options.store),
+    error_set(error, T4_E_REFUSED, "%s",
               lock->address[0] != '\0' ? lock->address : "another server");
+    if (!lock_is_hosted(lock))
+        error_cause(error, CAUSE_STORE_IN_USE);
+    error_prepend(error, "the store %s is in use by ", object_url(l->options.store));
     if (l->options.hand_over != NULL && !lock_is_hosted(lock))
         return error_hint(error, "connect to that server, or stop it");
     if (l->options.hand_over != NULL && lock->rule == RULE_LOCAL)

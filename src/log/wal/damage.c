@@ -336,7 +336,8 @@ segment_check_flag(struct wal *w, uint64_t number, struct error *error)
         w->env->stat(w->env->state, path, &st, NULL) != T4_OK)
         return T4_OK;
     segment_path(w, number, path);
-    return error_set(error, T4_E_CORRUPT,
-                     "segment %s of the log was found damaged before the last stop",
-                     path);
+    error_set(error, T4_E_CORRUPT,
+              "segment %s of the log was found damaged before the last stop", path);
+    error_at(error, FILE_OP_READ, path);
+    return T4_E_CORRUPT;
 }

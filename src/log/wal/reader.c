@@ -34,6 +34,7 @@ damaged(const struct segment *s, uint64_t offset, uint64_t index, struct wal *w,
                        "segment %s of the log is damaged at offset %" PRIu64
                        ": entry %" PRIu64 " cannot be read",
                        path, offset, index);
+    error_at(error, FILE_OP_READ, path);
     error_hint(error, RESTORE_HINT);
     return status;
 }

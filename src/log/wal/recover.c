@@ -64,6 +64,7 @@ load_segments(struct wal *w, const uint64_t *numbers, size_t count, struct error
             status = error_set(
                 error, T4_E_CORRUPT,
                 "segment %s of the log is missing, although later ones exist", path);
+            error_at(error, FILE_OP_READ, path);
             error_hint(error, RESTORE_HINT);
             return status;
         }
@@ -126,6 +127,7 @@ missing_entries(struct scan *s, size_t position, uint64_t from, uint64_t to)
                   "entries %" PRIu64 " to %" PRIu64 " are missing before segment %s of "
                   "the log (offset %u), and the storage engine ends at %" PRIu64,
                   from, to, path, SEGMENT_HEADER_BYTES, s->flushed);
+    error_at(s->error, FILE_OP_READ, path);
     error_hint(s->error,
                "restore the missing files of the log, or the storage engine's folder, "
                "from a copy of the data directory; do not delete the data directory");
@@ -294,6 +296,7 @@ corrupt(struct scan *s)
                   " cannot be read, but was durable (up to %" PRIu64 ")",
                   path, s->bad_offset, s->bad_index,
                   s->synced > s->flushed ? s->synced : s->flushed);
+    error_at(s->error, FILE_OP_READ, path);
     error_hint(s->error, RESTORE_HINT);
     return status;
 }
@@ -309,6 +312,7 @@ damaged_tail(struct scan *s)
               "segment %s of the log is damaged at offset %" PRIu64 ": entry %" PRIu64
               " cannot be read, and may have been acknowledged",
               path, s->bad_offset, s->bad_index);
+    error_at(s->error, FILE_OP_READ, path);
     if (!s->w->options.cuts_damaged_tail)
         return error_hint(s->error, RESTORE_HINT);
     s->w->damaged = s->bad_position;

@@ -212,6 +212,7 @@ segment_load(struct wal *w, uint64_t number, struct segment **out, struct error 
         status = check_header(w, &h, number, st.size, error);
     if (status != T4_OK) {
         error_wrap(error, "segment %s of the log", path);
+        error_at(error, FILE_OP_READ, path);
         return status;
     }
     s = mem_zalloc(sizeof *s);

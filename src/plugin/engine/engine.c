@@ -15,6 +15,7 @@
  */
 #include "plugin/engine/engine.h"
 
+#include <errno.h>
 #include <stddef.h>
 #include <string.h>
 
@@ -27,7 +28,7 @@
 struct engine {
     struct t4_engine_ops ops; /* [const after open] complete: every member is set */
     struct t4_engine *handle; /* [const after open] */
-    char *name;               /* [const after open] */
+    char *name, *dir;         /* [const after open] */
     /* [const after engine_verify_with()] We verify the records of longer keys than this. */
     uint64_t trusted_length;
     int32_t (*is_intact)(struct t4_slice key, struct t4_slice value);
@@ -136,39 +137,53 @@ hint:
 
 /*
  * Completes the report of a failed call: first what was attempted, then the plugin's own
- * message or, without one, the status in words.
+ * message or, without one, the status in words.  The call tells us the operation, and the
+ * file is somewhere in the engine's folder, so plugins of every ABI are classified alike.
  */
 static t4_status
-report(const char *name, struct error *error, t4_status status, const char *what)
+report(const struct engine *e, const struct t4_call *call, t4_status status,
+       enum file_op op, const char *what)
 {
+    struct error *error = call->error;
+    int number = errno;
+
     status = known(status);
     if (error == NULL)
         return status;
     if (error->message[0] == '\0')
         error_set(error, status, "%s", status_text(status));
+    else
+        number = call->number;
     error->status = status;
-    return error_wrap(error, "storage engine \"%s\": %s", name, what);
+    error->number = status == T4_E_IO ? number : 0;
+    error_at(error, op, e->dir);
+    return error_wrap(error, "storage engine \"%s\": %s", e->name, what);
 }
 
 static struct t4_call
 call_of(struct error *error)
 {
-    if (error != NULL) {
-        error->status = T4_OK;
-        error->message[0] = error->hint[0] = '\0';
-    }
+    error_clear(error);
+    errno = 0;
     return (struct t4_call){.error = error};
 }
 
 /* --- life --------------------------------------------------------------------------- */
 
+static void
+release(struct engine *e)
+{
+    mem_free(e->name);
+    mem_free(e->dir);
+    mem_free(e);
+}
+
 static t4_status
 open_one(const struct t4_engine_ops *ops, bool reading, void *plugin, const char *name,
          const char *dir, struct engine **out, struct error *error)
 {
-    struct t4_call call = call_of(error);
+    struct t4_call call;
     struct t4_engine_ops own;
-    struct t4_engine *handle = NULL;
     struct engine *e;
     t4_status st;
 
@@ -180,17 +195,21 @@ open_one(const struct t4_engine_ops *ops, bool reading, void *plugin, const char
         return error_set(error, T4_E_UNSUPPORTED,
                          "storage engine \"%s\" cannot be read while a server runs",
                          name);
-    st = (reading ? own.open_reading : own.open)(plugin, &call, slice_str(dir), &handle);
-    if (st == T4_OK && handle == NULL)
-        st = error_set(error, T4_E_INTERNAL, "open() returned OK but no handle");
-    if (st != T4_OK)
-        return report(name, error, st, "cannot open");
-
     e = mem_zalloc(sizeof *e);
     e->ops = own;
-    e->handle = handle;
     e->trusted_length = UINT64_MAX;
     e->name = mem_strdup(name);
+    e->dir = mem_strdup(dir);
+    call = call_of(error);
+    st = (reading ? own.open_reading : own.open)(plugin, &call, slice_str(dir),
+                                                 &e->handle);
+    if (st == T4_OK && e->handle == NULL)
+        st = error_set(error, T4_E_INTERNAL, "open() returned OK but no handle");
+    if (st != T4_OK) {
+        st = report(e, &call, st, FILE_OP_OPEN, "cannot open");
+        release(e);
+        return st;
+    }
     *out = e;
     return T4_OK;
 }
@@ -215,8 +234,7 @@ engine_close(struct engine *e)
     if (e == NULL)
         return;
     e->ops.close(e->handle);
-    mem_free(e->name);
-    mem_free(e);
+    release(e);
 }
 
 const char *
@@ -265,7 +283,7 @@ engine_write(struct engine *e, const struct t4_op *ops, size_t n, uint64_t flush
 
     if (st == T4_OK)
         st = e->ops.write(e->handle, &call, ops, n, flushed);
-    return st == T4_OK ? T4_OK : report(e->name, error, st, "cannot write");
+    return st == T4_OK ? T4_OK : report(e, &call, st, FILE_OP_WRITE, "cannot write");
 }
 
 t4_status
@@ -274,7 +292,7 @@ engine_sync(struct engine *e, struct error *error)
     struct t4_call call = call_of(error);
     t4_status st = e->ops.sync(e->handle, &call);
 
-    return st == T4_OK ? T4_OK : report(e->name, error, st, "cannot sync");
+    return st == T4_OK ? T4_OK : report(e, &call, st, FILE_OP_SYNC, "cannot sync");
 }
 
 void
@@ -292,7 +310,7 @@ engine_defragment(struct engine *e, bool *more, struct error *error)
     t4_status st = e->ops.defragment(e->handle, &call, &again);
 
     *more = st == T4_OK && again != 0;
-    return st == T4_OK ? T4_OK : report(e->name, error, st, "cannot defragment");
+    return st == T4_OK ? T4_OK : report(e, &call, st, FILE_OP_WRITE, "cannot defragment");
 }
 
 /* --- verifying ---------------------------------------------------------------------- */

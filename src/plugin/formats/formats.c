@@ -331,8 +331,9 @@ selection_new(const struct formats *f, struct t4_slice object, struct t4_slice n
             return T4_OK;
         selection_free(*out);
         *out = NULL;
-        return error_set(error, T4_E_INVALID,
-                         "these objects are stored outside the given range of keys");
+        error_set(error, T4_E_INVALID,
+                  "these objects are stored outside the given range of keys");
+        return error_cause(error, CAUSE_OUTSIDE_RANGE);
     }
     error_set(error, T4_E_INVALID, "no value format can select these objects");
     return error_hint(error, "check the kind, and the setting value-formats");

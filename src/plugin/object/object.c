@@ -62,10 +62,7 @@ object_plugin(const struct object_store *s, size_t i)
 static struct t4_call
 call_of(struct object_store *s, uint64_t timeout_ns, struct error *error)
 {
-    if (error != NULL) {
-        error->status = T4_OK;
-        error->message[0] = error->hint[0] = '\0';
-    }
+    error_clear(error);
     if (timeout_ns == 0)
         timeout_ns = OBJECT_DEFAULT_TIMEOUT_NS;
     return (struct t4_call){.error = error,
@@ -101,6 +98,14 @@ known(t4_status status)
     return status <= T4_OK && status >= T4_E_IO ? status : T4_E_INTERNAL;
 }
 
+t4_status
+object_blame(struct error *error, const char *scheme)
+{
+    error_wrap(error, "\"%s\"", scheme);
+    error_cause(error, CAUSE_STORE);
+    return error_prepend(error, OBJECT_ERROR_MARK);
+}
+
 /*
  * Reports what was attempted, then the plugin's own message or, without one, the status
  * in words.
@@ -114,9 +119,9 @@ report(const struct object_store *s, struct error *error, t4_status status,
     if (error->message[0] == '\0')
         error_set(error, status, "%s", status_text(status));
     error->status = status;
-    return error_wrap(error, "object store \"%s\": cannot %s \"%.*s%s\"",
-                      s->layers[0].scheme, what, (int)(key.len < 160 ? key.len : 160),
-                      (const char *)key.data, key.len > 160 ? "..." : "");
+    error_wrap(error, "cannot %s \"%.*s%s\"", what, (int)(key.len < 160 ? key.len : 160),
+               (const char *)key.data, key.len > 160 ? "..." : "");
+    return object_blame(error, s->layers[0].scheme);
 }
 
 /* --- bounds ------------------------------------------------------------------------- */

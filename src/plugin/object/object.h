@@ -127,4 +127,9 @@ uint64_t object_busy_ns(struct env *env);
 t4_status object_probe(struct object_store *s, struct t4_slice prefix,
                        struct error *error);
 
+/* In a message, the scheme in quotes and the plugin's words follow.  Older servers use it too. */
+#define OBJECT_ERROR_MARK "object store "
+/* Completes the error of a plugin's call, and gives it CAUSE_STORE.  Returns its status. */
+t4_status object_blame(struct error *error, const char *scheme);
+
 #endif

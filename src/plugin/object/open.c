@@ -227,7 +227,7 @@ open_handle(struct layer *l, const struct layer *inner, const char *url,
     /* A plugin may always write a report, even if the caller does not want one. */
     if (call.error == NULL)
         call.error = &own;
-    call.error->message[0] = call.error->hint[0] = '\0';
+    error_clear(call.error);
     call.deadline_ns = posix_now_ns() + OBJECT_DEFAULT_TIMEOUT_NS;
     st = l->ops.open(plugin_state(l->plugin), &call, &arguments, &l->handle);
     if (st > T4_OK || st < T4_E_IO || (st == T4_OK && l->handle == NULL))
@@ -238,7 +238,8 @@ open_handle(struct layer *l, const struct layer *inner, const char *url,
         if (call.error->message[0] == '\0')
             error_set(call.error, st, "%s", status_text(st));
         call.error->status = st;
-        error_wrap(call.error, "object store \"%s\": cannot open", l->scheme);
+        error_wrap(call.error, "cannot open");
+        object_blame(call.error, l->scheme);
     }
     return st;
 }
