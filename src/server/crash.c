@@ -19,33 +19,37 @@
 
 #include "base/log.h"
 #include "base/log_writer.h"
+#include "base/memory.h"
 #include "fleet/crashes.h"
 #include "node/node.h"
 
 static const int faults[] = {SIGSEGV, SIGBUS, SIGABRT};
-static struct sigaction previous[sizeof faults / sizeof faults[0]];
-static char marker[PATH_MAX];
-static size_t folder_bytes; /* of the marker's path, with the slash */
+
+/* The simulation has many processes in one, and swaps this pointer. */
+static struct guard {
+    struct sigaction previous[sizeof faults / sizeof faults[0]];
+    char marker[PATH_MAX];
+    size_t folder_bytes; /* of the marker's path, with the slash */
+    bool has_blamed;     /* several threads may fault at once */
+    char path[PATH_MAX + CRASHES_FILE_BYTES];
+} * process_guard;
 
 static void
-blame(const char *database)
+blame(struct guard *g, const char *database)
 {
-    static char path[PATH_MAX + CRASHES_FILE_BYTES];
-    static bool has_blamed; /* several threads may fault at once */
-    static char words[FLEET_NAME_BYTES + 128] =
-        "t4: crashed while working for the database ";
     static const char end[] = "; the next start rebuilds its storage engine\n";
+    char words[FLEET_NAME_BYTES + 128] = "t4: crashed while working for the database ";
     struct timespec clock;
     uint64_t now;
     int fd;
 
-    if (__atomic_exchange_n(&has_blamed, true, __ATOMIC_SEQ_CST))
+    if (__atomic_exchange_n(&g->has_blamed, true, __ATOMIC_SEQ_CST))
         return;
     clock_gettime(CLOCK_REALTIME, &clock);
     now = (uint64_t)clock.tv_sec;
-    memcpy(path, marker, folder_bytes);
-    crashes_file(database, path + folder_bytes);
-    fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+    memcpy(g->path, g->marker, g->folder_bytes);
+    crashes_file(database, g->path + g->folder_bytes);
+    fd = open(g->path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     if (write(fd, &now, sizeof now) != sizeof now)
         log_writer_last_words("t4: cannot record the crash in the data directory\n");
     close(fd);
@@ -58,20 +62,21 @@ static void
 on_fault(int number, siginfo_t *info, void *context)
 {
     const struct log_sink *sink = log_get_sink();
+    struct guard *g = process_guard;
     bool is_ours = info->si_code > 0 || info->si_pid == getpid(); /* not kill(1) */
 
     (void)context;
     if (is_ours && sink != NULL && sink->database != NULL) {
-        blame(sink->database);
+        blame(g, sink->database);
     } else if (is_ours && number != SIGABRT) {
-        close(open(marker, O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
+        close(open(g->marker, O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
         log_writer_last_words(
             "t4: ended by a memory fault; the storage engine may be damaged, so "
             "the next start rebuilds it; also check the disk\n");
     }
     /* The instruction faults again, for the core dump or a sanitizer's report. */
     for (size_t i = 0; i < sizeof faults / sizeof faults[0]; i++)
-        sigaction(faults[i], &previous[i], NULL);
+        sigaction(faults[i], &g->previous[i], NULL);
     if (info->si_code <= 0)
         raise(number);
 }
@@ -81,11 +86,13 @@ crash_guard(const char *data_dir)
 {
     const struct sigaction action = {.sa_sigaction = on_fault,
                                      .sa_flags = SA_SIGINFO | SA_ONSTACK};
+    struct guard *g;
 
-    if (marker[0] != '\0') /* the node was reopened */
+    if (process_guard != NULL) /* the node was reopened */
         return;
-    snprintf(marker, sizeof marker, "%s/" NODE_ENGINE_DOOMED, data_dir);
-    folder_bytes = strlen(marker) - strlen(NODE_ENGINE_DOOMED);
+    g = process_guard = mem_zalloc(sizeof *g);
+    snprintf(g->marker, sizeof g->marker, "%s/" NODE_ENGINE_DOOMED, data_dir);
+    g->folder_bytes = strlen(g->marker) - strlen(NODE_ENGINE_DOOMED);
     for (size_t i = 0; i < sizeof faults / sizeof faults[0]; i++)
-        sigaction(faults[i], &action, &previous[i]);
+        sigaction(faults[i], &action, &g->previous[i]);
 }

@@ -52,6 +52,7 @@
 #include "base/env/env.h"
 #include "base/log.h"
 #include "base/log_writer.h"
+#include "base/scale.h"
 #include "base/shortage.h"
 #include "base/units.h"
 #include "fleet/fleet.h"
@@ -513,7 +514,7 @@ plan_memory(struct server *s)
     struct settings *set = &s->options.set;
 
     memory_plan(set->clients.memory_limit, &s->memory);
-    set->database.memtable_bytes = s->memory.memtable;
+    set->database.memtable_bytes = scaled(s->memory.memtable);
     if (!s->options.upload_segment_given)
         set->lead.segment_bytes = s->memory.segment;
     if (!s->options.request_memory_given)

@@ -9,13 +9,14 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/scale.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "log/objectlog/own_segments.h"
 
 #define DUE_SLOTS 64u
-#define DUE_BYTES (16u << 20)  /* of entries: about 4 MiB of objects */
-#define USUAL_BYTES (4u << 20) /* of an archive */
-#define MOST_SLOTS 512u        /* per archive, if many slots wait */
+#define DUE_BYTES scaled(16u << 20) /* of entries: about 4 MiB of objects */
+#define USUAL_BYTES (4u << 20)      /* of an archive */
+#define MOST_SLOTS 512u             /* per archive, if many slots wait */
 
 bool
 archive_is_due_locked(const struct checkpointer *c)

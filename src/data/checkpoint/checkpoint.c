@@ -18,6 +18,7 @@
 #include "base/env/pages.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/scale.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "plugin/object/guest.h"
 
@@ -67,7 +68,7 @@ checkpointer_new(const struct checkpointer_options *options)
     if (c->options.fold_runs == 0)
         c->options.fold_runs = FOLD_RUNS;
     if (c->options.build_bytes == 0)
-        c->options.build_bytes = BUILD_BYTES;
+        c->options.build_bytes = scaled(BUILD_BYTES);
     mutex_init(&c->lock);
     lazy_init(&c->thread);
     condition_init(&c->wake);

@@ -17,10 +17,11 @@
 #include <inttypes.h>
 
 #include "base/memory.h"
+#include "base/scale.h"
 #include "data/checkpoint/checkpoint_int.h"
 
 #define SHARED_RUNS_MAX 32u
-#define SMALL_BYTES (16u << 20) /* runs of this total size are not worth tiers */
+#define SMALL_BYTES scaled(16u << 20) /* runs of this total size are not worth tiers */
 #define TIER_RUNS_LEAST 8u
 /* Deletions leave little above the base, but may have made most of it garbage. */
 #define BASE_AGE_MS (UINT64_C(3) * 3600 * 1000)

@@ -16,6 +16,7 @@
 
 #include "base/crc32c.h"
 #include "base/memory.h"
+#include "base/scale.h"
 #include "data/hydrate/hydrate_int.h"
 #include "format/entry.h"
 
@@ -76,7 +77,7 @@ map_build(struct hydration *h)
     for (size_t i = 0; i < n; i++) {
         const struct sst_info *info = &file[i]->info;
 
-        if (u->bytes >= UNIT_BYTES &&
+        if (u->bytes >= scaled(UNIT_BYTES) &&
             slice_compare(info->first, buffer_slice(&u->lo)) > 0)
             u = add_unit(h, info->first);
         u->bytes += info->raw_bytes;

@@ -25,12 +25,13 @@
  */
 #include "base/crc32c.h"
 #include "base/memory.h"
+#include "base/scale.h"
 #include "format/entry.h"
 #include "format/record.h"
 #include "format/sst/sst_int.h"
 
 /* The average number of raw bytes between the first possible cut and the actual one. */
-#define GAP_MEAN (SST_RAW_MEAN - SST_RAW_MIN)
+#define GAP_MEAN scaled(SST_RAW_MEAN - SST_RAW_MIN)
 
 struct sst_writer {
     struct sst_filter_builder *filter; /* the caller's, or NULL */
@@ -201,7 +202,7 @@ sst_writer_add(struct sst_writer *w, struct t4_slice key, struct t4_slice value,
 
     if (status != T4_OK)
         return status;
-    if (w->block.len > 0 && w->block.len + size > SST_BLOCK_BYTES)
+    if (w->block.len > 0 && w->block.len + size > scaled(SST_BLOCK_BYTES))
         block_end(w);
     if (w->block.len == 0)
         assign(&w->opener, key);
@@ -229,9 +230,9 @@ sst_cut_here(const struct sst_writer *w, struct t4_slice key)
 {
     if (w->records > 0 && w->last.data[0] != key.data[0])
         return true;
-    if (w->raw < SST_RAW_MIN || !begins_key(w, key))
+    if (w->raw < scaled(SST_RAW_MIN) || !begins_key(w, key))
         return false;
-    return w->raw >= SST_RAW_MAX || w->key_bytes >= GAP_MEAN ||
+    return w->raw >= scaled(SST_RAW_MAX) || w->key_bytes >= GAP_MEAN ||
            w->key_hash < w->key_bytes * (UINT64_MAX / GAP_MEAN);
 }
 
