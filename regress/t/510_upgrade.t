@@ -349,6 +349,23 @@ def built_in_fork():
         TAP.equal(branch[0]["data_format"], 4, "a fork follows a directory that was just raised")
 
 
+def served_branch():
+    def format_of(name):
+        return resttest.Rest(server, database=name).get("/status").get("data_format")
+
+    flag = "--data-format=%d" % FORMAT
+    with t4test.T4(["--data-format=4"]) as server:
+        command("branch", "fork", "b", "--endpoints=" + server.start().address)
+        with t4test.T4(["--object-store=file://%s/store" % server.data_dir, "--branch=b", flag]) as alone:
+            server.options = [flag]
+            server.restart(False)
+            TAP.equal((format_of("main"), format_of("b")), (FORMAT, 4), "a server does not raise the branches that it serves")
+            server.stop()
+            alone.start().stop()
+        server.start()
+        TAP.equal(format_of("b"), FORMAT, "a server of its own raises a branch")
+
+
 def later_bucket():
     with storetest.DirStore() as store, storetest.server(store) as server:
         server.start().stop()
@@ -415,6 +432,7 @@ def main():
     for number in range(3, FORMAT + 1):
         offspring(number)
     built_in_fork()
+    served_branch()
     later_bucket()
     later_version()
     TAP.done()
