@@ -531,9 +531,11 @@ try_write(struct t4_engine *e, const struct t4_op *ops, size_t n, uint64_t flush
     return transaction_end(e, &w, rc);
 }
 
+/* The host ends even a write of deletes with one put, which replaces its hash. */
 static bool
 only_deletes(const struct t4_op *ops, size_t n)
 {
+    n -= n > 1;
     while (n > 0 && ops[n - 1].kind == T4_OP_DELETE)
         n--;
     return n == 0;

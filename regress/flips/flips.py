@@ -37,7 +37,7 @@ FLIPS, SEED = int(os.environ.get("FLIPS", 2000)), os.environ.get("SEED", "1")
 KEYS = 1500
 OPTIONS = ["--plugin-option=lmdb.journal_above=0", "--bcrypt-cost=4", "--auth-token-ttl=86400", "--segment-size=1MiB",
            *os.environ.get("FLIPS_FLAGS", "").split()]
-SWEEP_OFF, SWEEP_FAST = [], []
+SWEEP_OFF, SWEEP_FAST = ["--engine-check-interval=0"], ["--check-cpu-percent=100"]
 # The kinds of bytes whose damage may wait for the sweep. The manual names them.
 LEFT_TO_SWEEP = ()
 # Any other status, such as "permission denied", is an answer.

@@ -21,6 +21,7 @@ from storetest import metric, until  # noqa: E402
 TAP = t4test.Tap()
 # Values have 100 kB, so many keys fill a memtable.
 FEW, MANY = 120, 380
+NO_SWEEP = "--engine-check-interval=0"  # or it would find the damage first
 
 
 def client_of(instance):
@@ -89,7 +90,7 @@ def whole_again(instance, keys, name, text):
 
 def by_a_read(name, needle, ask):
     import etcdclient
-    with t4test.T4([]) as instance:
+    with t4test.T4([NO_SWEEP]) as instance:
         instance.start()
         fill(instance, FEW)
         TAP.ok(flip(instance, needle) > 0, name + " is damaged")
@@ -108,7 +109,7 @@ def by_a_read(name, needle, ask):
 
 
 def by_compaction():
-    with t4test.T4([]) as instance:
+    with t4test.T4([NO_SWEEP]) as instance:
         instance.start()
         client_of(instance).put(b"key/000077", b"older")
         fill(instance, FEW)
@@ -125,7 +126,7 @@ def by_compaction():
 
 
 def in_the_counts():
-    with t4test.T4([]) as instance:
+    with t4test.T4([NO_SWEEP]) as instance:
         instance.start()
         fill(instance, FEW)
         TAP.ok(flip(instance, b"\1counts\1") > 0, "the head of the stored counts is damaged")
@@ -135,7 +136,7 @@ def in_the_counts():
 
 
 def at_start(name, damage):
-    with t4test.T4([]) as instance:
+    with t4test.T4([NO_SWEEP]) as instance:
         instance.start()
         fill(instance, MANY)
         damage(instance)
@@ -149,7 +150,7 @@ def no_engine(instance):
 
 def wrong_root():
     """LMDB's own pages have no checksums. The root of an empty tree is all ones."""
-    with t4test.T4([]) as instance:
+    with t4test.T4([NO_SWEEP]) as instance:
         instance.start().stop()
         TAP.ok(flip(instance, b"keys" + bytes(40) + b"\xff" * 4) > 0, "found")
         whole_again(instance, 0, "a page number", "the storage engine is damaged")
@@ -159,7 +160,7 @@ def wrong_page():
     """The first value of each leaf then seems to reach far beyond the file."""
     on_purpose = {name: os.environ.get(name, "") + ":handle_segv=0:handle_sigbus=0"
                   for name in ("ASAN_OPTIONS", "TSAN_OPTIONS", "UBSAN_OPTIONS")}
-    with t4test.T4([], on_purpose) as instance:
+    with t4test.T4([NO_SWEEP], on_purpose) as instance:
         fill(instance.start(), FEW)
         with open(engine_file(instance), "r+b") as file:
             content = bytearray(file.read())

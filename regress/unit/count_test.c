@@ -678,7 +678,7 @@ test_the_counts_shrink_with_the_data(void **engine)
     write_keys(&w, PUT, 0, 1);
     mvcc_compact(w.mvcc, w.compacted = w.revision);
     flush(&w);
-    assert_int_equal(records(&w), 4); /* the key, the state, the head and one group */
+    assert_int_equal(records(&w), 5); /* the key, state, hash, head and one group */
     world_close(&w);
 }
 

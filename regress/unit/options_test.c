@@ -416,6 +416,8 @@ static const struct {
     {"host-whitelist", "db.example.com", {NULL}},
     {"enable-grpc-gateway", "false", {"maybe"}},
     {"max-connections", "1000", {"-1", "10000001", "1k"}},
+    {"engine-check-interval", "0", {"721h", "-1s", "10", ""}},
+    {"check-cpu-percent", "100", {"0", "101", "2%"}},
     {"commit-delay", "0", {"101ms", "-1ms", "10", ""}},
     {"watch-progress-notify-interval", "100ms", {"99ms", "25h", "10", ""}},
     {"threads", "64", {"0", "65", "1.5"}},

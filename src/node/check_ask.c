@@ -9,9 +9,7 @@
 #include "node/checking_int.h"
 #include "node/member_int.h"
 
-/* A sweep pauses for this many times the time that the slowest server took for a slice. */
-#define PAUSE_TIMES 50u
-#define URGENT_PAUSE_TIMES 3u
+#define URGENT_PERCENT 25u /* of the time, at least, while a rebuilt server waits */
 #define REPEATS_MAX 3u
 
 struct outcome {
@@ -113,12 +111,13 @@ ask_for_entries(struct checking *k, uint64_t after)
     return m.slice.index;
 }
 
-/* Returns the pause before the next slice. */
+/* Returns the pause before the next slice, which goes by the slowest server. */
 static uint64_t
 ask_for_slice(struct checking *k)
 {
     struct check_message m = {.slice = slice_now(k)};
     uint64_t began_ns = core_now(k->core), hash = 0, took_ns;
+    uint64_t percent = k->core->options.database.check_percent;
     struct buffer end = {0};
     struct outcome o;
 
@@ -143,7 +142,9 @@ ask_for_slice(struct checking *k)
     buffer_free(&end);
     took_ns = o.took_ns > took_ns ? o.took_ns : took_ns;
     took_ns = took_ns < CHECK_PAUSE_MAX_NS ? took_ns : CHECK_PAUSE_MAX_NS;
-    took_ns *= k->ask.is_urgent ? URGENT_PAUSE_TIMES : PAUSE_TIMES;
+    if (k->ask.is_urgent && percent < URGENT_PERCENT)
+        percent = URGENT_PERCENT;
+    took_ns = took_ns * (100 - percent) / percent;
     return took_ns < CHECK_PAUSE_MAX_NS ? took_ns : CHECK_PAUSE_MAX_NS;
 }
 

@@ -51,6 +51,7 @@ struct core {
     struct block_pool pool; /* for memtables and checkpoints */
 
     struct engine *engine;
+    bool has_engine_aside; /* [engine thread, or while it does not run] */
     struct mvcc *mvcc;
     struct wal *wal;
     struct leadership *leadership; /* NULL without an object store */
@@ -169,8 +170,18 @@ void identity_warn_of_foreign_data(const struct core *c);
 void identity_close(struct core *c);
 
 /* engine.c */
-/* Opens the storage engine, empty if `drop`, or if it is damaged. */
-t4_status core_open_engine(struct core *c, bool drop, struct error *error);
+#define ENGINE_ASIDE "engine/set-aside"
+enum old_engine {
+    OLD_ENGINE_KEEP,      /* unless it is damaged: then it is set aside */
+    OLD_ENGINE_SET_ASIDE, /* it is damaged, or does not match the log */
+    OLD_ENGINE_DELETE     /* it is sound, and a checkpoint supersedes it */
+};
+t4_status core_open_engine(struct core *c, enum old_engine old, struct error *error);
+void core_delete_engine_aside(struct core *c);
+/* Adds what the operator should know of such an engine to the failure of a start. */
+void core_explain_engine_aside(const struct core *c, struct error *error);
+/* Returns mvcc_options.hash_epoch. */
+uint64_t core_hash_epoch(struct core *c);
 /* Makes the next start empty the engine. False: that could not be recorded. */
 bool core_doom_engine(struct core *c);
 /* As engine_stats(), from any thread, even while the engine is being replaced. */

@@ -147,7 +147,8 @@ disk_check_replacement(const struct core *c, struct error *error)
     if (!wal_nospace(c->wal)) /* the reserve is enough */
         return T4_OK;
     free_bytes = disk_free_bytes(c);
-    if (free_bytes >= needed || free_bytes + folder_bytes(c, "engine") >= needed)
+    if (free_bytes >= needed ||
+        free_bytes + folder_bytes(c, "engine") >= needed + folder_bytes(c, ENGINE_ASIDE))
         return T4_OK;
     error_set(error, T4_E_NOSPACE,
               "the disk of %s has %.1f MiB free, and loading a checkpoint needs %.1f MiB",

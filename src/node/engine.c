@@ -1,10 +1,12 @@
 /*
- * engine.c - opens the storage engine's folder, and discards it if it is damaged.
+ * engine.c - opens the storage engine's folder, and sets it aside if it is damaged.
  *
  * The engine is a cache of the log and of the newest checkpoint in the object store. A
  * damaged engine can therefore be emptied, and refilled while the server runs
  * (filling.c). If a read or a compaction finds damage, the process exits, because we
- * cannot know what else is affected. The next start empties the folder.
+ * cannot know what else is affected. The next start moves the files to ENGINE_ASIDE, where they
+ * stay until engine_aside.c finds the new engine complete. That is inside the engine's folder,
+ * which may be a link to another disk.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -14,32 +16,22 @@
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "data/sort/sort.h"
 #include "data/txn/request.h"
 #include "node/core_int.h"
 
-struct wipe {
-    struct env *env;
-    const char *dir;
-};
+#define ASIDE_NAME "set-aside"
+#define UNFINISHED_ASIDE ENGINE_ASIDE ".new"
+#define DELETED_ASIDE ENGINE_ASIDE ".deleted"
 
-static void
-wipe_file(void *arg, const char *name)
-{
-    struct wipe *w = arg;
-    size_t size = strlen(w->dir) + strlen(name) + 2;
-    char *path = mem_alloc(size);
-
-    snprintf(path, size, "%s/%s", w->dir, name);
-    w->env->unlink(w->env->state, path, NULL);
-    mem_free(path);
-}
+/* --- damage ------------------------------------------------------------------------- */
 
 static void
 doom_text(void *arg, const struct env_stat *st, struct buffer *out)
 {
     (void)arg;
     (void)st;
-    buffer_append_slice(out, slice_str("The next start deletes the engine folder.\n"));
+    buffer_append_slice(out, slice_str("The next start rebuilds the engine.\n"));
 }
 
 bool
@@ -52,6 +44,19 @@ core_doom_engine(struct core *c)
                             NULL, &error) == T4_OK;
 }
 
+/* An empty file needs no block of a full disk. */
+static void
+doom_without_text(struct core *c)
+{
+    char *path = env_path(c->data_dir, NODE_ENGINE_DOOMED);
+    struct env *env = c->options.env;
+    struct env_file *file;
+
+    if (env->open(env->state, path, ENV_CREATE, &file, NULL) == T4_OK)
+        env->close(env->state, file);
+    mem_free(path);
+}
+
 /* Discarding the whole engine is cheap: the next start does it in about a second. */
 void
 core_engine_damaged(void *arg)
@@ -59,7 +64,8 @@ core_engine_damaged(void *arg)
     struct core *c = arg;
     struct error error = {0};
 
-    core_doom_engine(c);
+    if (!core_doom_engine(c))
+        doom_without_text(c);
     error_set(&error, T4_E_CORRUPT, "a record of the storage engine in %s is damaged",
               c->data_dir);
     error_at(&error, FILE_OP_READ, c->data_dir);
@@ -68,32 +74,177 @@ core_engine_damaged(void *arg)
     core_fatal(c, &error);
 }
 
-static bool
-is_doomed(struct core *c)
-{
-    char *path = env_path(c->data_dir, NODE_ENGINE_DOOMED);
-    struct env *env = c->options.env;
-    struct env_file *file;
-    bool doomed = env->open(env->state, path, ENV_READONLY, &file, NULL) == T4_OK;
+/* --- emptying the folder ------------------------------------------------------------ */
 
-    if (doomed)
-        env->close(env->state, file);
+static bool
+exists(const struct core *c, const char *name)
+{
+    char *path = env_path(c->data_dir, name);
+    struct env *env = c->options.env;
+    struct env_stat st;
+    bool is_there = env->stat(env->state, path, &st, NULL) == T4_OK;
+
     mem_free(path);
-    return doomed;
+    return is_there;
 }
 
 static void
-wipe_engine(struct core *c, const char *dir)
+remove_name(const struct core *c, const char *name)
+{
+    char *path = env_path(c->data_dir, name);
+
+    temporary_remove(c->options.env, path);
+    mem_free(path);
+}
+
+static void
+note_aside(struct core *c, bool is_there)
+{
+    c->has_engine_aside = is_there;
+    metric_set(&c->metrics, METRIC_ENGINE_ASIDE, is_there);
+}
+
+struct emptying {
+    struct env *env;
+    const char *dir, *to; /* to NULL: delete */
+    t4_status status;
+    struct error *error;
+};
+
+static void
+take_out(void *arg, const char *name)
+{
+    struct emptying *e = arg;
+    char *from, *to;
+
+    if (e->status != T4_OK || slice_has_prefix(slice_str(name), slice_str(ASIDE_NAME)) ||
+        strcmp(name, "lost+found") == 0)
+        return;
+    from = env_path(e->dir, name);
+    if (e->to == NULL) {
+        temporary_remove(e->env, from);
+    } else if ((e->status = e->env->mkdir(e->env->state, e->to, e->error)) == T4_OK) {
+        to = env_path(e->to, name);
+        e->status = e->env->rename(e->env->state, from, to, e->error);
+        mem_free(to);
+    }
+    mem_free(from);
+}
+
+static t4_status
+finish_aside(struct core *c, const char *unfinished, struct error *error)
 {
     struct env *env = c->options.env;
-    struct wipe w = {env, dir};
-    char *path = env_path(c->data_dir, NODE_ENGINE_DOOMED);
+    char *path = env_path(c->data_dir, ENGINE_ASIDE);
+    t4_status status = env->sync_dir(env->state, unfinished, error);
 
-    env->list(env->state, dir, wipe_file, &w, NULL);
-    /* Keep the marker until the deletions are durable, or a crash could undo them. */
-    if (env->sync_dir(env->state, dir, NULL) == T4_OK)
-        env->unlink(env->state, path, NULL);
+    if (status == T4_OK)
+        status = env->rename(env->state, unfinished, path, error);
+    if (status == T4_OK) {
+        note_aside(c, true);
+        LOG_INFO("keeping the old storage engine until the new one is complete", "saved",
+                 path, NULL);
+    }
     mem_free(path);
+    return status;
+}
+
+/*
+ * Only the first engine is kept.  While it is there, a later one has nothing that did not just
+ * come from the log or the store.  After a crash, UNFINISHED_ASIDE makes the next start go on.
+ */
+static t4_status
+empty_folder(struct core *c, const char *dir, bool keeps, struct error *error)
+{
+    struct env *env = c->options.env;
+    char *unfinished = env_path(c->data_dir, UNFINISHED_ASIDE);
+    struct emptying e = {env, dir, keeps && !c->has_engine_aside ? unfinished : NULL,
+                         T4_OK, error};
+    t4_status status = env->list(env->state, dir, take_out, &e, error);
+
+    if (status == T4_E_NOTFOUND) {
+        status = T4_OK;
+    } else if (status == T4_OK) {
+        status = e.status;
+        if (status == T4_OK && e.to != NULL && exists(c, UNFINISHED_ASIDE))
+            status = finish_aside(c, unfinished, error);
+        /* Keep the marker until this is durable, or a crash could undo it. */
+        if (status == T4_OK)
+            status = env->sync_dir(env->state, dir, error);
+    }
+    mem_free(unfinished);
+    if (status != T4_OK) {
+        error_wrap(error, "cannot set the old storage engine aside");
+        return error_hint(error, "make room on the disk, or move %s away", dir);
+    }
+    remove_name(c, UNFINISHED_ASIDE);
+    remove_name(c, NODE_ENGINE_DOOMED);
+    return T4_OK;
+}
+
+/* The rename keeps a crash from leaving half of it, which would pass for the first engine. */
+void
+core_delete_engine_aside(struct core *c)
+{
+    struct env *env = c->options.env;
+    char *from = env_path(c->data_dir, ENGINE_ASIDE),
+         *to = env_path(c->data_dir, DELETED_ASIDE);
+    char *dir = env_path(c->data_dir, "engine");
+    bool is_renamed = env->rename(env->state, from, to, NULL) == T4_OK;
+
+    env->sync_dir(env->state, dir, NULL);
+    temporary_remove(env, is_renamed ? to : from);
+    LOG_INFO("deleted the old storage engine, which is no longer needed", NULL);
+    note_aside(c, false);
+    mem_free(dir);
+    mem_free(from);
+    mem_free(to);
+}
+
+void
+core_explain_engine_aside(const struct core *c, struct error *error)
+{
+    if (c->has_engine_aside && error != NULL && error->status == T4_E_NOSPACE)
+        error_hint(
+            error,
+            "make room on the disk, or move the old storage engine, %s/" ENGINE_ASIDE
+            ", to another one",
+            c->data_dir);
+}
+
+/* --- opening ------------------------------------------------------------------------ */
+
+static void
+epoch_bytes(void *epoch, const struct env_stat *st, struct buffer *out)
+{
+    (void)st;
+    buffer_append(out, epoch, sizeof(uint64_t));
+}
+
+/*
+ * An older release changes the engine without its hash, and a compaction leaves no sign of that
+ * there.  But each of them first deletes this file.  Losing it otherwise only costs the hash.
+ */
+uint64_t
+core_hash_epoch(struct core *c)
+{
+    struct env *env = c->options.env;
+    char *dir = env_path(c->data_dir, "tmp"), *path = env_path(dir, TEMPORARY_EPOCH);
+    uint8_t epoch[sizeof(uint64_t)] = {0};
+    struct env_file *file;
+    size_t got = 0;
+
+    if (env->open(env->state, path, ENV_READONLY, &file, NULL) == T4_OK) {
+        env->pread(env->state, file, epoch, sizeof epoch, 0, &got, NULL);
+        env->close(env->state, file);
+    }
+    if (got != sizeof epoch && c->identity.format < DATA_FORMAT_ENGINE_HASH) {
+        env->random(env->state, epoch, sizeof epoch);
+        env_replace_file(env, dir, TEMPORARY_EPOCH, epoch_bytes, epoch, NULL);
+    }
+    mem_free(path);
+    mem_free(dir);
+    return get_u64le(epoch);
 }
 
 static t4_status
@@ -110,30 +261,35 @@ open_engine(struct core *c, const char *dir, struct error *error)
 }
 
 t4_status
-core_open_engine(struct core *c, bool drop, struct error *error)
+core_open_engine(struct core *c, enum old_engine old, struct error *error)
 {
     char *dir = env_path(c->data_dir, "engine");
-    bool doomed = is_doomed(c);
-    t4_status status;
+    bool doomed = exists(c, NODE_ENGINE_DOOMED) || exists(c, UNFINISHED_ASIDE);
+    t4_status status = T4_OK;
 
     if (c->engine != NULL)
         engine_close(c->engine);
     c->engine = NULL;
+    remove_name(c, DELETED_ASIDE);
+    note_aside(c, exists(c, ENGINE_ASIDE));
     if (doomed)
         LOG_WARN("the storage engine was found damaged or incomplete; rebuilding it from "
                  "the log and the object store",
                  NULL);
-    if (drop && c->hub != NULL) /* a crash must not leave half an engine */
+    if (old != OLD_ENGINE_KEEP &&
+        c->hub != NULL) /* a crash must not leave half an engine */
         core_doom_engine(c);
-    if (drop || doomed)
-        wipe_engine(c, dir);
-    status = open_engine(c, dir, error);
-    if (status == T4_E_CORRUPT && c->options.store != NULL) {
+    if (old != OLD_ENGINE_KEEP || doomed)
+        status = empty_folder(c, dir, old != OLD_ENGINE_DELETE || doomed, error);
+    if (status == T4_OK)
+        status = open_engine(c, dir, error);
+    if (status == T4_E_CORRUPT) {
         LOG_ERROR("the storage engine is damaged; rebuilding it from the log and the "
                   "object store",
                   "reason", error->message, NULL);
-        wipe_engine(c, dir);
-        status = open_engine(c, dir, error);
+        status = empty_folder(c, dir, true, error);
+        if (status == T4_OK)
+            status = open_engine(c, dir, error);
     }
     if (status == T4_OK && engine_max_key(c->engine) < 2 * (KEY_BYTES_MAX + 1) + 10) {
         status = error_set(error, T4_E_INVALID,

@@ -1,5 +1,5 @@
 /*
- * engine_thread.c - runs flush, compaction and defragmentation in slices.
+ * engine_thread.c - runs flush, compaction, sweep and defragmentation in slices.
  *
  * We pause between slices to keep the log's fdatasync fast, unless frozen memtables pile
  * up. Only the commit role may freeze a memtable. If a compaction's revision is still in
@@ -89,9 +89,8 @@ find_no_space(struct engine_thread *t)
 }
 
 static uint64_t
-turn(void *arg)
+write_slice(struct engine_thread *t)
 {
-    struct engine_thread *t = arg;
     t4_status status, before = t->status;
     struct error error;
     uint64_t pause = 0;
@@ -134,11 +133,30 @@ turn(void *arg)
     return 0;
 }
 
+static uint64_t
+earlier(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* The sweep keeps its pace under any load, so that its delay has a bound. */
+static uint64_t
+turn(void *arg)
+{
+    struct engine_thread *t = arg;
+    uint64_t ns = write_slice(t);
+
+    ns = earlier(ns, engine_sweep_step(&t->sweep));
+    return earlier(ns, engine_aside_step(&t->aside));
+}
+
 void
 engine_thread_start(struct engine_thread *t)
 {
     t->defragmentation = (struct defragmentation){
         .core = t->core, .engine_work = t->engine_work, .limits = t->limits};
+    t->sweep = (struct engine_sweep){.core = t->core};
+    t->aside = (struct engine_aside){.filling = t->intake->filling, .limits = t->limits};
     t->has_failed = false;
     engine_work_start(t->engine_work, turn, t);
 }
@@ -147,6 +165,7 @@ void
 engine_thread_stop(struct engine_thread *t)
 {
     engine_work_stop(t->engine_work);
+    engine_sweep_save(&t->sweep);
 }
 
 void

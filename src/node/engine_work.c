@@ -87,6 +87,17 @@ engine_work_sleep(struct engine_work *w, uint64_t ns)
     mutex_unlock(&w->lock);
 }
 
+bool
+engine_work_is_stopping(struct engine_work *w)
+{
+    bool stop;
+
+    mutex_lock(&w->lock);
+    stop = w->stop;
+    mutex_unlock(&w->lock);
+    return stop;
+}
+
 static struct node_request *
 take_up_to(struct engine_work *w, struct node_request **link, int64_t revision)
 {

@@ -49,6 +49,7 @@ bool engine_work_add_write(struct engine_work *w, struct node_request *r,
 
 /* A poke does not cut this pause short. */
 void engine_work_sleep(struct engine_work *w, uint64_t ns);
+bool engine_work_is_stopping(struct engine_work *w);
 /* These take what waits for a compaction up to this revision, the oldest first. */
 struct node_request *engine_work_take_compactions(struct engine_work *w,
                                                   int64_t revision);

@@ -207,7 +207,7 @@ open_state(struct node *n, struct recovered *recovered, struct error *error)
     const struct node_options *o = &n->core.options;
     /* Lock first, so that we never touch a directory that another server is using. */
     t4_status status = identity_open(&n->core, error);
-    bool is_wrong = false;
+    bool is_wrong = false, is_suspect;
 
     if (status == T4_OK)
         status = divergence_open(&n->core, &is_wrong, error);
@@ -231,12 +231,11 @@ open_state(struct node *n, struct recovered *recovered, struct error *error)
     else if (n->core.identity.fresh)
         status = identity_write(&n->core, error);
     /* Discard the engine if it may hold entries that the surviving history lacks. */
+    is_suspect = o->store != NULL &&
+                 (o->lead.discard_divergent_tail || n->core.identity.copied || is_wrong);
     if (status == T4_OK)
-        status =
-            core_open_engine(&n->core,
-                             o->store != NULL && (o->lead.discard_divergent_tail ||
-                                                  n->core.identity.copied || is_wrong),
-                             error);
+        status = core_open_engine(
+            &n->core, is_suspect ? OLD_ENGINE_SET_ASIDE : OLD_ENGINE_KEEP, error);
     if (status == T4_OK && is_wrong)
         status = divergence_emptied(&n->core, error);
     if (status == T4_OK) {
@@ -318,6 +317,7 @@ node_open(const struct node_options *o, struct node **out, struct error *error)
     }
     if (status != T4_OK) {
         lead_stop(&n->lead);
+        core_explain_engine_aside(&n->core, error);
         release(n);
         return status;
     }

@@ -19,6 +19,7 @@
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "data/mvcc/sweep.h"
 #include "data/script/receipt.h"
 #include "format/merges.h"
 #include "node/disk_int.h"
@@ -93,6 +94,11 @@ read_system_space(struct evaluation *e, struct error *error)
     if (status != T4_OK)
         return error_set(error, status, "cannot read the storage engine: %s",
                          status_text(status));
+    status = mvcc_check_system(&reader, error);
+    if (status != T4_OK) {
+        mvcc_read_end(&reader);
+        return status;
+    }
     mvcc_walk_begin(&walk, &reader, slice_str("s"), slice_of(NULL, 0), STAMP_NEWEST);
     while ((status = mvcc_walk_next(&walk, &ikey, &v)) == T4_OK)
         if (!system_record(e, slice_of(ikey.data + 1, ikey.len - 1), &v.value)) {
@@ -287,6 +293,7 @@ open_versions(struct evaluation *e, struct error *error)
         .flush_slice = disk_flush_slice(c),
         .flush_pause_ns = 5000000,
         .metrics = &c->metrics,
+        .hash_epoch = core_hash_epoch(c),
         .damaged = core_engine_damaged,
         .damaged_arg = c,
     };
@@ -340,7 +347,7 @@ recover_roll_back(struct evaluation *e, struct error *error)
 
 /* Starts over with an empty engine, keeping the log. */
 static t4_status
-begin_without_engine(struct evaluation *e, struct error *error)
+begin_without_engine(struct evaluation *e, enum old_engine old, struct error *error)
 {
     struct core *c = e->core;
     t4_status status;
@@ -351,7 +358,7 @@ begin_without_engine(struct evaluation *e, struct error *error)
     mvcc_free(c->mvcc);
     c->mvcc = NULL;
     forget_system_records(e);
-    status = core_open_engine(c, true, error);
+    status = core_open_engine(c, old, error);
     return status == T4_OK ? open_versions(e, error) : status;
 }
 
@@ -360,7 +367,7 @@ recover_from_checkpoint(struct evaluation *e, const struct checkpoint_object *c,
                         struct error *error)
 {
     char revision[24], index[24];
-    t4_status status = begin_without_engine(e, error);
+    t4_status status = begin_without_engine(e, OLD_ENGINE_DELETE, error);
 
     if (status == T4_OK)
         status = filling_begin(e->filling, c, error);
@@ -374,7 +381,7 @@ recover_from_checkpoint(struct evaluation *e, const struct checkpoint_object *c,
     return T4_OK;
 }
 
-/* Resumes from the existing engine. With a store, a damaged engine is discarded. */
+/* Resumes from the existing engine. A damaged one is set aside. */
 static t4_status
 resume_engine(struct evaluation *e, struct error *error)
 {
@@ -382,12 +389,12 @@ resume_engine(struct evaluation *e, struct error *error)
 
     if (status == T4_OK)
         status = filling_resume(e->filling, error);
-    if (status != T4_E_CORRUPT || e->core->leadership == NULL)
+    if (status != T4_E_CORRUPT)
         return status;
     LOG_ERROR(
         "the storage engine is damaged; rebuilding it from the log and the object store",
         "reason", error->message, NULL);
-    return begin_without_engine(e, error);
+    return begin_without_engine(e, OLD_ENGINE_SET_ASIDE, error);
 }
 
 /* --- the log -------------------------------------------------------------------------------- */
@@ -444,7 +451,7 @@ replace_log(struct evaluation *e, struct wal_options *options, struct recovered 
     mem_free(folder);
     out->log_was_short = out->accounts_in_doubt = true;
     if (status == T4_OK)
-        status = begin_without_engine(e, error);
+        status = begin_without_engine(e, OLD_ENGINE_SET_ASIDE, error);
     return status == T4_OK
                ? wal_open(options, 0, NULL, NULL, &e->core->wal, &out->log, error)
                : status;
@@ -471,7 +478,7 @@ heal_log(struct evaluation *e, struct wal_options *options, struct recovered *ou
     mem_free(folder);
     out->log_was_healed = true;
     if (status == T4_OK && e->now.index < base)
-        status = begin_without_engine(e, error);
+        status = begin_without_engine(e, OLD_ENGINE_SET_ASIDE, error);
     options->begins_anywhere = e->now.index == 0;
     return status == T4_OK
                ? wal_open(options, e->now.index, NULL, NULL, &c->wal, &out->log, error)
@@ -576,7 +583,7 @@ follow_short_log(struct evaluation *e, struct recovered *out, struct error *erro
     out->log_was_short |= e->filling->hydration == NULL;
     wal_close(e->core->wal);
     e->core->wal = NULL;
-    status = begin_without_engine(e, error);
+    status = begin_without_engine(e, OLD_ENGINE_SET_ASIDE, error);
     return status == T4_OK ? open_log(e, out, error) : status;
 }
 

@@ -37,7 +37,7 @@ start_threads(struct replacement *r, struct evaluation *e)
 static t4_status
 seed_engine(struct core *c, struct hydration *next, struct error *error)
 {
-    t4_status status = core_open_engine(c, true, error);
+    t4_status status = core_open_engine(c, OLD_ENGINE_DELETE, error);
 
     if (status != T4_OK)
         return status;

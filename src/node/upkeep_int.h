@@ -1,7 +1,7 @@
 /*
  * upkeep_int.h - a node's two maintenance threads.
  *
- *   engine_thread.c  flush, compaction and defragmentation, in slices
+ *   engine_thread.c  flush, compaction, sweep and defragmentation, in slices
  *   keeper.c         a table of chores: preparing segments, disk space, lease expiry
  *
  * Both submit ordinary requests for work that needs the commit role.
@@ -15,6 +15,8 @@
 
 #include "node/compactor.h"
 #include "node/defragment_int.h"
+#include "node/engine_aside_int.h"
+#include "node/engine_sweep_int.h"
 #include "node/intake_int.h"
 
 struct engine_thread {
@@ -23,6 +25,8 @@ struct engine_thread {
     struct limits *limits;
     struct intake *intake;
     struct defragmentation defragmentation;
+    struct engine_sweep sweep;
+    struct engine_aside aside;
     struct own_request freeze;
     t4_status status; /* of the last slice */
     bool has_failed;

@@ -227,6 +227,20 @@ usage_hold_memtables(struct usage_account *guest, uint64_t bytes)
                           tenant->memtables_of_tenant <= u->memtable_budget / 4);
 }
 
+/* --- sweeps of the storage engines -------------------------------------------------- */
+
+uint64_t
+usage_book_sweep(struct usage_account *guest, uint64_t now_ns, uint64_t ns)
+{
+    _Atomic uint64_t *booked = &guest->table->sweeps_booked_ns;
+    uint64_t before = atomic_load(booked), until;
+
+    do
+        until = (before > now_ns ? before : now_ns) + ns;
+    while (!atomic_compare_exchange_weak(booked, &before, until));
+    return until;
+}
+
 /* --- permits ------------------------------------------------------------------------ */
 
 /* Work that also waits for the disk or the store gets more permits than there are cores. */

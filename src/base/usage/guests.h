@@ -73,6 +73,11 @@ void usage_set_memtable_budget(struct usage *u, uint64_t bytes);
 /* Notes how much a guest holds now.  False: that is too much, so it must flush. */
 bool usage_hold_memtables(struct usage_account *guest, uint64_t bytes);
 
+/* --- sweeps of the storage engines -------------------------------------------------- */
+
+/* Books a turn of this length after those of all guests, and returns when it ends. */
+uint64_t usage_book_sweep(struct usage_account *guest, uint64_t now_ns, uint64_t ns);
+
 /* --- permits ------------------------------------------------------------------------ */
 
 /* Each database has its own threads for these.  Permits bound how many of them work at once. */

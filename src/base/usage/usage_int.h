@@ -75,6 +75,7 @@ struct usage {
     struct usage_room room;     /* [const] once a guest is open */
     uint64_t memtable_budget;   /* [const] once a guest is open */
     _Atomic uint64_t memtables;
+    _Atomic uint64_t sweeps_booked_ns; /* until when */
     struct gate permits[USAGE_PERMITS];
 
     struct mutex lock; /* a leaf; protects the rest */

@@ -13,22 +13,26 @@
 
 #define QUEUE_MAX 128u
 
-/* Stamps of one key's versions that a compaction will delete, newest first. */
+/* One key's versions that a compaction will delete, newest first. */
 struct doomed {
-    uint64_t *stamp;
+    struct doomed_version {
+        uint64_t stamp, digest;
+    } * version;
     size_t n, capacity;
     bool
         has_tombstone; /* the first one: no version at or below the target will be left */
 };
 
 static void
-doomed_add(struct doomed *d, uint64_t stamp)
+doomed_add(struct doomed *d, uint64_t stamp, struct t4_slice key, struct t4_slice value)
 {
     if (d->n == d->capacity) {
         d->capacity = d->capacity > 0 ? 2 * d->capacity : 64;
-        d->stamp = mem_realloc(d->stamp, d->capacity * sizeof *d->stamp);
+        d->version = mem_realloc(d->version, d->capacity * sizeof *d->version);
     }
-    d->stamp[d->n++] = stamp;
+    /* A large value may still be on its way from the disk. */
+    d->version[d->n++] = (struct doomed_version){
+        stamp, value.len < LARGE_VALUE ? digest_record(key, value) : REPLACES_UNKNOWN};
 }
 
 struct compact_scan {
@@ -132,8 +136,8 @@ doomed_delete(struct mvcc *m, struct compact_scan *s, struct error *error)
         metric_add(m->options.metrics, METRIC_COMPACTED_VERSIONS, (int64_t)d->n);
     while (status == T4_OK && d->n > 0) {
         buffer_clear(&key);
-        record_key_encode(&key, buffer_slice(&s->ikey), d->stamp[--d->n]);
-        mvcc_slice_delete(&m->job, buffer_slice(&key));
+        record_key_encode(&key, buffer_slice(&s->ikey), d->version[--d->n].stamp);
+        mvcc_slice_delete_known(&m->job, buffer_slice(&key), d->version[d->n].digest);
         if (deletes_are_due(m, 0) && d->n > m->job.n_ops / 8) /* a few more may join */
             status = write_deletes(m, s, error);
     }
@@ -201,7 +205,7 @@ scan_record(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
     if (!s->kept && v.flags & VERSION_TOMBSTONE && stamp < (uint64_t)m->job.compact_to)
         s->doomed.has_tombstone = true;
     if (s->kept || s->doomed.has_tombstone)
-        doomed_add(&s->doomed, stamp);
+        doomed_add(&s->doomed, stamp, key, value);
     s->kept = true;
     return T4_OK;
 }
@@ -312,7 +316,7 @@ compact_step(struct mvcc *m, bool *end, struct error *error)
     buffer_free(&s.scratch);
     buffer_free(&s.skipped_key);
     buffer_free(&s.queued_keys);
-    mem_free(s.doomed.stamp);
+    mem_free(s.doomed.version);
     return status;
 }
 

@@ -49,3 +49,15 @@ digest_entry(uint64_t index, int64_t revision, uint64_t versions)
 {
     return mix(absorb(absorb(versions, index), (uint64_t)revision));
 }
+
+uint64_t
+digest_record(struct t4_slice key, struct t4_slice value)
+{
+    size_t body = value.len >= 4 ? value.len - 4 : value.len;
+    uint64_t h = absorb(body < value.len ? get_u32le(value.data + body) : 0,
+                        (uint64_t)value.len << 32);
+
+    if (key.data[0] < SPACE_KEYS) /* not a version, so it may end otherwise */
+        h = absorb(mix(h), crc32c(crc32c(0, key.data, key.len), value.data, body));
+    return mix(absorb(h, key.len)) | UINT64_C(1) << 63;
+}

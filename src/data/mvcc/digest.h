@@ -16,6 +16,11 @@
 uint64_t digest_version(struct t4_slice ikey, const struct version *v);
 /* `versions`: the sum for the versions that the entry creates. */
 uint64_t digest_entry(uint64_t index, int64_t revision, uint64_t versions);
+/*
+ * Of an encoded record, for the engine's stored hash.  It relies on a version's checksum
+ * instead of reading its bytes again.  Never 0 or 1.
+ */
+uint64_t digest_record(struct t4_slice key, struct t4_slice value);
 
 /*
  * A slice of the database after one entry: the records with lo <= key < hi that can be read

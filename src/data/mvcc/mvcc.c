@@ -208,6 +208,8 @@ mvcc_free(struct mvcc *m)
     buffer_free(&m->job.keys);
     buffer_free(&m->job.values);
     mem_free(m->job.op);
+    mem_free(m->job.replaces);
+    hashing_reset(&m->hashing);
     mem_free(m->running_hash.sum);
     install_free(m);
     written_reset(&m->written, -1);

@@ -8,6 +8,7 @@
 
 #include "base/env/thread.h"
 #include "data/mvcc/count_int.h"
+#include "data/mvcc/engine_hash.h"
 #include "data/mvcc/excerpt.h"
 #include "data/mvcc/memtable.h"
 #include "data/mvcc/recent.h"
@@ -40,7 +41,9 @@ struct mvcc_job {
     const struct memtable_key *next; /* the first key that is not written yet */
     uint64_t keys_done;              /* those before it */
     uint64_t flush_began_ns;
-    bool flush_stuck; /* the last slice of a flush found no space */
+    uint64_t
+        repeats_through; /* the engine may already have its versions up to this stamp */
+    bool flush_stuck;    /* the last slice of a flush found no space */
     bool compacting;
     bool compaction_next;       /* a flush has ended, and now compaction has its turn */
     bool only_written;          /* it visits the keys of written.h, not all */
@@ -52,6 +55,7 @@ struct mvcc_job {
     struct buffer position;     /* the encoded key at which compaction continues */
     struct buffer keys, values; /* bytes of the slice's operations */
     struct t4_op *op;
+    uint64_t *replaces; /* for each of them; see engine_hash.h */
     size_t n_ops, op_capacity;
 };
 
@@ -76,6 +80,7 @@ struct mvcc {
     _Atomic uint64_t headway; /* mvcc_headway() */
     struct mvcc_job job;      /* [engine thread] */
     struct written written;   /* [engine thread] */
+    struct hashing hashing;   /* [engine thread] */
     struct counts counts;
     struct excerpts excerpts;
     struct running_hash running_hash; /* [commit role] */
@@ -130,6 +135,8 @@ void mvcc_slice_clear(struct mvcc_job *job);
 bool mvcc_slice_full(const struct mvcc *m);
 void mvcc_slice_put(struct mvcc_job *job, struct t4_slice key, struct t4_slice value);
 void mvcc_slice_delete(struct mvcc_job *job, struct t4_slice key);
+/* The same for a record whose digest the caller has, which saves a search. */
+void mvcc_slice_delete_known(struct mvcc_job *job, struct t4_slice key, uint64_t digest);
 t4_status mvcc_slice_write(struct mvcc *m, uint64_t flushed, struct error *error);
 t4_status mvcc_slice_write_unsynced(struct mvcc *m, uint64_t flushed,
                                     struct error *error);

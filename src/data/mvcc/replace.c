@@ -57,6 +57,7 @@ mvcc_reset(struct mvcc *m, struct engine *engine)
     struct memtable *old = m->active;
 
     mvcc_use_engine(m, engine);
+    hashing_reset(&m->hashing);
     running_hash_restart(&m->running_hash, 0);
     excerpts_clear(&m->excerpts);
     if (m->job.flushing != NULL)

@@ -30,17 +30,25 @@ mvcc_slice_clear(struct mvcc_job *job)
     buffer_clear(&job->values);
 }
 
+static void
+slice_reserve(struct mvcc_job *job)
+{
+    if (job->n_ops < job->op_capacity)
+        return;
+    job->op_capacity = job->op_capacity > 0 ? 2 * job->op_capacity : 256;
+    job->op = mem_realloc(job->op, job->op_capacity * sizeof *job->op);
+    job->replaces = mem_realloc(job->replaces, job->op_capacity * sizeof *job->replaces);
+}
+
 /*
  * Keys and values are collected in buffers that move as they grow.  So until the slice is
  * written, operations hold offsets (in `data`) instead of pointers.
  */
 static struct t4_op *
-slice_add(struct mvcc_job *job, uint32_t kind)
+slice_add(struct mvcc_job *job, uint32_t kind, uint64_t replaces)
 {
-    if (job->n_ops == job->op_capacity) {
-        job->op_capacity = job->op_capacity > 0 ? 2 * job->op_capacity : 1024;
-        job->op = mem_realloc(job->op, job->op_capacity * sizeof *job->op);
-    }
+    slice_reserve(job);
+    job->replaces[job->n_ops] = replaces;
     job->op[job->n_ops] = (struct t4_op){
         .kind = kind,
         .key = {(const uint8_t *)job->keys.len, 0},
@@ -52,7 +60,10 @@ slice_add(struct mvcc_job *job, uint32_t kind)
 static void
 slice_put(struct mvcc_job *job, struct t4_slice ikey, const struct version *v)
 {
-    struct t4_op *op = slice_add(job, T4_OP_PUT);
+    /* In the other spaces, replace_in_engine() has deleted every version. */
+    bool may_exist = ikey.data[0] == SPACE_KEYS && v->stamp <= job->repeats_through;
+    struct t4_op *op =
+        slice_add(job, T4_OP_PUT, may_exist ? REPLACES_UNKNOWN : REPLACES_NOTHING);
     size_t at = job->keys.len;
 
     record_key_encode(&job->keys, ikey, v->stamp);
@@ -66,7 +77,7 @@ slice_put(struct mvcc_job *job, struct t4_slice ikey, const struct version *v)
 void
 mvcc_slice_put(struct mvcc_job *job, struct t4_slice key, struct t4_slice value)
 {
-    struct t4_op *op = slice_add(job, T4_OP_PUT);
+    struct t4_op *op = slice_add(job, T4_OP_PUT, REPLACES_UNKNOWN);
 
     buffer_append_slice(&job->keys, key);
     op->key.len = key.len;
@@ -75,12 +86,18 @@ mvcc_slice_put(struct mvcc_job *job, struct t4_slice key, struct t4_slice value)
 }
 
 void
-mvcc_slice_delete(struct mvcc_job *job, struct t4_slice encoded_key)
+mvcc_slice_delete_known(struct mvcc_job *job, struct t4_slice key, uint64_t digest)
 {
-    struct t4_op *op = slice_add(job, T4_OP_DELETE);
+    struct t4_op *op = slice_add(job, T4_OP_DELETE, digest);
 
-    buffer_append_slice(&job->keys, encoded_key);
-    op->key.len = encoded_key.len;
+    buffer_append_slice(&job->keys, key);
+    op->key.len = key.len;
+}
+
+void
+mvcc_slice_delete(struct mvcc_job *job, struct t4_slice key)
+{
+    mvcc_slice_delete_known(job, key, REPLACES_UNKNOWN);
 }
 
 bool
@@ -100,9 +117,10 @@ mvcc_slice_write_unsynced(struct mvcc *m, uint64_t flushed, struct error *error)
         job->op[i].key.data = job->keys.data + (uintptr_t)job->op[i].key.data;
         job->op[i].value.data = job->values.data + (uintptr_t)job->op[i].value.data;
     }
-    status = engine_write(m->options.engine, job->op, job->n_ops, flushed, error);
+    slice_reserve(job);
+    status = hashing_write(m, flushed, error);
     mvcc_slice_clear(job);
-    return mvcc_note_damage(m, status);
+    return status;
 }
 
 t4_status
@@ -142,7 +160,7 @@ replace_in_engine(struct mvcc *m, struct t4_snap *snap, struct t4_slice ikey)
     prefix = slice_of(from.data, from.len - 8);
     status = engine_seek(m->options.engine, it, buffer_slice(&from), &key, &value);
     while (status == T4_OK && key.len == from.len && slice_has_prefix(key, prefix)) {
-        mvcc_slice_delete(&m->job, key);
+        mvcc_slice_delete_known(&m->job, key, digest_record(key, value));
         status = engine_next(m->options.engine, it, &key, &value);
     }
     engine_iter_end(m->options.engine, it);
@@ -287,8 +305,10 @@ flush_slice(struct mvcc *m, struct error *error)
         job->flushing = NULL;
         job->compaction_next = true;
     }
-    if (status != T4_OK)
+    if (status != T4_OK) {
+        job->repeats_through = STAMP_NEWEST; /* perhaps only the sync has failed */
         return status; /* job->next is still the first key of this slice */
+    }
     job->next = k;
     if (k == NULL)
         return flush_done(m);
@@ -396,6 +416,12 @@ mvcc_work(struct mvcc *m, uint64_t *pause_ns, struct error *error)
      * gets one turn after each flush, so that steady writes do not starve it.
      */
     if (job->flushing == NULL && !(compact && job->compaction_next) && flush_is_due(m)) {
+        const struct engine_hash *hash = &m->hashing.hash;
+        t4_status status = hashing_load(m, error);
+
+        if (status != T4_OK)
+            return status;
+        job->repeats_through = hash->is_known ? hash->newest : STAMP_NEWEST;
         job->flushing = mvcc_oldest_frozen(m);
         atomic_store(&m->flush_reach, job->flushing->last_index);
         job->next = memtable_seek(job->flushing, slice_of("", 0));

@@ -1,0 +1,32 @@
+/*
+ * sweep.h - checks that the engine holds exactly the records that were written to it.
+ *
+ * These functions return CORRUPT with what they found.  The caller must act on that.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef MVCC_SWEEP_H
+#define MVCC_SWEEP_H
+
+#include "data/mvcc/mvcc.h"
+
+/* Checks space 's', the state and the mark, as the reader's snapshot has them.  Any thread. */
+t4_status mvcc_check_system(struct mvcc_reader *r, struct error *error);
+
+struct sweep_slice {
+    uint64_t records;
+    bool is_first, is_last;
+    bool made_hash; /* the engine had none, and now has that of this sweep: save it */
+};
+
+/*
+ * Checks the next records, which takes about a millisecond.  Writes may come between two
+ * slices.  After another failure than CORRUPT, the slice can be repeated.  [engine thread]
+ */
+t4_status mvcc_sweep(struct mvcc *m, struct sweep_slice *out, struct error *error);
+/* True if the next start would continue the sweep elsewhere.  [engine thread] */
+bool mvcc_sweep_is_unsaved(const struct mvcc *m);
+/* Stores the hash and the sweep's position, as every other write does.  [engine thread] */
+t4_status mvcc_sweep_save(struct mvcc *m, struct error *error);
+
+#endif
