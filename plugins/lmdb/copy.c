@@ -34,6 +34,7 @@
 #include "store.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -268,7 +269,8 @@ step(struct t4_engine *e, struct t4_call *call, bool *end)
     if (rc != 0)
         return store_fail(e, c->to, call, rc, "cannot write a copy of data.mdb");
     if (read != T4_OK && read != T4_E_NOTFOUND)
-        return store_fail(e, from, call, MDB_CORRUPTED, "cannot read data.mdb");
+        return store_fail(e, from, call, read == T4_E_NOMEM ? ENOMEM : MDB_CORRUPTED,
+                          "cannot read data.mdb");
     c->state = w.state;
     *end = read == T4_E_NOTFOUND;
     return T4_OK;
@@ -283,19 +285,26 @@ take_over(struct t4_engine *e, struct t4_call *call)
     struct environment *old = e->current;
     struct t4_snap *idle;
     char from[PATH_BYTES], to[PATH_BYTES];
-    int rc;
+    /* First, while a lack of descriptors does no harm. */
+    int rc, folder = open(e->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
+    if (folder < 0)
+        return store_fail(e, c->to, call, errno, "cannot open the folder");
     path_of(e->dir, LOCK_NAME, from);
     path_of(e->dir, "lock.mdb", to);
-    if (e->lock_fd < 0 && rename(from, to) != 0)
-        return store_fail(e, c->to, call, errno, "cannot rename the copy's lock file");
+    if (e->lock_fd < 0 && rename(from, to) != 0) {
+        rc = errno;
+        close(folder);
+        return store_fail(e, c->to, call, rc, "cannot rename the copy's lock file");
+    }
     /*
      * From here on, a failure is final.  The old file's lock file has lost its name, and
      * after a crash either file may be there, but only one of them is written to.
      */
     path_of(e->dir, COPY_NAME, from);
     path_of(e->dir, "data.mdb", to);
-    rc = rename(from, to) != 0 ? errno : sync_folder(e->dir);
+    rc = rename(from, to) != 0 || fsync(folder) != 0 ? errno : 0;
+    close(folder);
     if (rc != 0)
         return host->fail(call, T4_E_IO, "cannot rename the copy of data.mdb",
                           mdb_strerror(rc), "check the disk, then restart the server");

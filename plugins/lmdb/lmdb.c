@@ -46,6 +46,8 @@ store_status(int rc)
     case MDB_VERSION_MISMATCH: return T4_E_UNSUPPORTED;
     case MDB_BAD_VALSIZE: return T4_E_INVALID;
     case MDB_READERS_FULL: return T4_E_BUSY;
+    case EMFILE:
+    case ENFILE:
     case ENOMEM: return T4_E_NOMEM;
     case EACCES:
     case EPERM: return T4_E_DENIED;
@@ -107,8 +109,11 @@ store_fail(const struct t4_engine *e, const struct environment *environment,
                "the log";
         break;
     case T4_E_NOMEM:
-        hint = "lower the setting lmdb.map_size, or raise the limit of address space "
-               "(ulimit -v)";
+        hint =
+            rc != ENOMEM
+                ? "raise the limit of open files (ulimit -n)"
+                : "lower the setting lmdb.map_size, or raise the limit of address space "
+                  "(ulimit -v)";
         break;
     case T4_E_DENIED:
         hint = "the folder and its files must belong to the server's user";
@@ -192,7 +197,7 @@ check_disk(const struct t4_engine *e, struct t4_call *call)
 
 /* --- the files ---------------------------------------------------------------------- */
 
-int
+static int
 sync_folder(const char *path)
 {
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), rc = 0;

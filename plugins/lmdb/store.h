@@ -363,8 +363,6 @@ int readers_begin(struct t4_engine *e);
 void readers_end(struct t4_engine *e);
 /* Call it before each transaction: it protects readers in other processes. */
 int readers_mind(struct t4_engine *e);
-/* Makes a folder's entries durable. */
-int sync_folder(const char *path);
 
 /* Starts to read exactly these bytes of the file, and does not wait for them. */
 void request_pages(const struct environment *environment, struct t4_slice bytes);

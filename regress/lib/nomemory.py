@@ -1,4 +1,4 @@
-"""nomemory.py - makes a program's nth allocation fail.
+"""nomemory.py - makes a program's nth allocation, thread start or open fail.
 
 Entry points: NoMemory, the control of regress/preload/no_memory.c.  Threads: the caller's.
 
@@ -13,13 +13,14 @@ import t4test
 
 # Allocations fail in the program and in these plugins and libraries, which handle NULL. gRPC and
 # the C++ library would end the process.
-OBJECTS = "lmdb.so:liblmdb:dir.so:libt4:libprotobuf-c:libmicrohttpd:libzstd"
+OBJECTS = "lmdb.so:liblmdb:dir.so:libt4:libprotobuf-c:libmicrohttpd:libzstd:libjansson"
+KINDS = ("allocation", "thread start", "open")
 
 
 class NoMemory:
     """The control file goes in `directory`.  Start the program with environment()."""
 
-    LAYOUT = "=IIQQQ"  # struct control
+    LAYOUT = "=IIQQQQQ"  # struct control
 
     def __init__(self, directory, objects=OBJECTS):
         self.path, self.objects = os.path.join(directory, "memory"), objects
@@ -34,12 +35,15 @@ class NoMemory:
         return {"LD_PRELOAD": (before + " " + preload).strip(),
                 "T4_NOMEM_CONTROL": self.path, "T4_NOMEM_OBJECTS": self.objects}
 
-    def fail(self, nth, all_later=False):
-        """Fails the nth allocation from now, and optionally all later ones.  0 only counts them."""
-        struct.pack_into(self.LAYOUT, self.map, 0, 0, int(all_later), nth, 0, 0)
+    def fail(self, nth, seconds=0, kind="allocation"):
+        """Fails the nth call from now, and all that follow it within `seconds`.  0 only counts them."""
+        struct.pack_into(self.LAYOUT, self.map, 0, 0, KINDS.index(kind), nth, 0, 0, int(seconds * 1000), 0)
         struct.pack_into("=I", self.map, 0, 1)
 
     def good(self):
-        """Stops the failures.  Returns the number of allocations, and how many failed."""
+        """Stops the failures.  Returns the number of calls, and how many failed."""
         struct.pack_into("=I", self.map, 0, 0)
-        return struct.unpack_from(self.LAYOUT, self.map, 0)[3:]
+        return struct.unpack_from(self.LAYOUT, self.map, 0)[3:5]
+
+    def failures(self):
+        return struct.unpack_from(self.LAYOUT, self.map, 0)[4]

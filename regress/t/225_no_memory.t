@@ -2,10 +2,9 @@
 """225_no_memory.t - memory runs out in the middle of a request.
 
 For n = 1, 2, 3, ... we fail the n-th allocation of a request, until n exceeds their number. The
-server must answer correctly, return a clear error, or exit saying that it is out of memory
-(src/base/memory.h). In every case the request is atomic and agrees with its response,
-acknowledged writes survive a restart, and the server works afterwards. If it survives one
-failure, we repeat with all later allocations failing too. This covers every kind of request on
+server must answer correctly or return a clear error; only the gRPC library may end it. In every
+case the request is atomic and agrees with its response, and the server works afterwards. Then we
+repeat with the later allocations failing too, for a moment. This covers every kind of request on
 both engines, and libt4 through regress/tools/lib_calls.c.
 
 T4_NOMEM_ROUNDS=all (make check-memory) tries every n up to 200; otherwise n skips ahead from 3.
@@ -35,9 +34,8 @@ TAP = t4test.Tap()
 EVERY = os.environ.get("T4_NOMEM_ROUNDS") == "all"
 LEASE, KEYS, CORRUPT = 77, 1000, 2
 READY = "ready endpoints="
-# A process's last message: an abort from the core (ENDS), or an orderly stop with a reason (STOPS).
-ENDS = re.compile("t4: out of memory|std::bad_alloc|t4: ended by abort")
-STOPS = re.compile("ERROR .*(no memory|not allocate memory)")
+ENDS = re.compile("std::bad_alloc|t4: ended by abort")  # the last message, if a library ends the process
+MOMENT = 0.005  # seconds
 # The errors that a client may get: the process ended, or this request ran out of memory.
 CODES = ("UNAVAILABLE", "RESOURCE_EXHAUSTED")
 
@@ -85,7 +83,7 @@ class Bed:
         self.memory = NoMemory(self.server.directory, *objects)
         self.server.environment.update(self.memory.environment(),
                                        T4_PLUGIN_DIR=os.path.join(t4test.BUILD_DIR, "plugins"))
-        self.client, self.round, self.deaths, self.revision = None, 0, 0, 0
+        self.client, self.round, self.revision = None, 0, 0
         self.state = State()
         self.start()
 
@@ -149,10 +147,8 @@ class Bed:
                 break
             except grpc_error():
                 pass  # after two failures it must be exiting, or wait() complains
-        self.deaths += 1
         status = self.server.wait()
-        if not (status == -signal.SIGABRT and ENDS.search(self.said())
-                or status == 1 and STOPS.search(self.said())):
+        if status != -signal.SIGABRT or not ENDS.search(self.said()):
             raise AssertionError("ended with status %d: %s" % (status, self.said()[-2000:]))
         self.start()
         return True
@@ -456,7 +452,7 @@ def one_failure(bed, request, nth, all_later):
     effect(bed, after)
     want = bed.attempt(call) if right is SAME else None
     failure = answer = None
-    bed.memory.fail(nth, all_later)
+    bed.memory.fail(nth, MOMENT * all_later)
     try:
         answer = bed.attempt(call)
     except Failed as caught:
@@ -468,7 +464,7 @@ def one_failure(bed, request, nth, all_later):
         _, failed = bed.memory.good()
     ended = failed > 0 and bed.ended()
     now = bed.read()
-    where = "%s, allocation %d%s" % (name, nth, " and all later ones" if all_later else "")
+    where = "%s, allocation %d%s" % (name, nth, " and later ones" if all_later else "")
     if failure is None:
         if not (answer == want if right is SAME else right(bed, answer)):
             raise AssertionError("%s: a wrong answer: %s" % (where, t4test.short(answer)))
@@ -491,25 +487,23 @@ def step(nth):
 
 
 def exhaust(bed, request):
-    """Tries each n.  Returns how many failures we injected, and how many the server survived."""
-    nth, tried, survived = 1, 0, 0
+    """Tries each n.  Returns how many failures we injected."""
+    nth, tried = 1, 0
     while True:
         failed, ended = one_failure(bed, request, nth, False)
         if not failed:
-            return tried, survived
+            return tried
+        if ended or one_failure(bed, request, nth, True)[1]:
+            raise AssertionError("%s, allocation %d: the server ended" % (request[0], nth))
         tried += 1
-        if not ended:
-            survived += 1
-            one_failure(bed, request, nth, True)
         nth += step(nth)
 
 
 def try_one(bed, request):
     """Returns (passed, description)."""
     try:
-        tried, survived = exhaust(bed, request)
-        return tried > 0, "%s: %d allocations fail, %d of them are survived" % (
-            request[0], tried, survived)
+        tried = exhaust(bed, request)
+        return tried > 0, "%s: survives %d failed allocations" % (request[0], tried)
     except (AssertionError, Failed, t4test.StartError) as error:
         return False, str(error)
 
@@ -533,8 +527,7 @@ def server(engine):
     order = sorted(requests(), key=lambda request: request[0].startswith("compact"))
     lines = [try_one(bed, request) for request in order]
     counts = [bed.client.range(p + b"/", p + b"0", count_only=True).count for p in (b"big", b"new")]
-    lines.append((counts == [KEYS, KEYS], "every key survives %d out-of-memory exits"
-                  % bed.deaths))
+    lines.append((counts == [KEYS, KEYS], "every key survives"))
     lines.append((bed.server.stop() == 0, "and the server exits cleanly"))
     bed.client.close()
     bed.server.close()
@@ -554,7 +547,7 @@ def grpc():
             try:
                 bed.client.put(b"big/0500", b"x")
                 ends = [one_failure(bed, request, nth, False) for nth in (1, 2, 4)]
-                lines.append((ends[0][0] and all(failed == ended for failed, ended in ends),
+                lines.append((any(ended for _, ended in ends),  # the others were t4's own
                               "%s, %s: the process ends with a message" % (objects, request[0])))
             except (AssertionError, Failed, t4test.StartError) as error:
                 lines.append((False, "%s: %s" % (objects, error)))
@@ -603,10 +596,10 @@ class Library:
                                 **self.memory.environment())
 
     def call(self, name, nth, all_later):
-        """Runs one process.  Returns (the number of failed allocations, whether it survived)."""
+        """Runs one process.  Returns the number of failed allocations."""
         self.round += 1
         word = "word-%d" % self.round
-        self.memory.fail(nth, all_later)
+        self.memory.fail(nth, MOMENT * all_later)
         self.memory.good()  # the process arms it
         done = subprocess.run(
             [os.path.join(t4test.BUILD_DIR, "regress", "tools", "lib_calls"),
@@ -616,7 +609,7 @@ class Library:
         _, failed = self.memory.good()
         said = dict(line.split(": ", 1) for line in done.stdout.splitlines())
         where = "%s, allocation %d%s: status %d, %s%s" % (
-            name, nth, " and all later ones" if all_later else "", done.returncode, done.stdout,
+            name, nth, " and later ones" if all_later else "", done.returncode, done.stdout,
             done.stderr)
         states = {when: dict(pair.split("=") for pair in said[when].split())
                   for when in ("at open", "before", "after") if when in said}
@@ -625,29 +618,22 @@ class Library:
         if self.found is not None and states["at open"] not in self.found:
             raise AssertionError("%s\npossible at the open: %s" % (where, self.found))
         after = CALLS[name](states["before"], word)
-        if done.returncode == 0:
-            self.found = (states["before"],) if said["status"] != "ok" else (after,)
-            if states["after"] not in self.found or said["status"] not in ("ok", "out of memory") \
-                    or said["status"] != "ok" and not failed:
-                raise AssertionError(where)
-            return failed, True
-        if done.returncode != -signal.SIGABRT or not ENDS.search(done.stderr) or not failed:
+        if done.returncode != 0:
             raise AssertionError(where)
-        self.found = (states["before"], after)
-        return failed, False
+        self.found = (states["before"],) if said["status"] != "ok" else (after,)
+        if states["after"] not in self.found or said["status"] not in ("ok", "out of memory") \
+                or said["status"] != "ok" and not failed:
+            raise AssertionError(where)
+        return failed
 
     def exhaust(self, name):
-        nth, tried, survived = 1, 0, 0
-        while True:
-            failed, lived = self.call(name, nth, False)
-            if not failed:
-                return "libt4, %s: %d allocations fail, %d of them are survived" % (
-                    name, tried, survived)
+        nth, tried = 1, 0
+        while self.call(name, nth, True):
+            if EVERY:
+                self.call(name, nth, False)
             tried += 1
-            if lived:
-                survived += 1
-                self.call(name, nth, True)
             nth += step(nth)
+        return "libt4, %s: survives %d failed allocations" % (name, tried)
 
 
 def library(engine):

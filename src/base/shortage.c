@@ -18,13 +18,16 @@
 #include "base/log_writer.h"
 #include "base/units.h"
 
-#define LASTS_NS SECOND /* after the last refusal */
+#define LASTS_NS (250 * MILLISECOND) /* after the last refusal; longer than any pause */
+#define WARNING_NS (10 * SECOND)
 #define PAUSE_MAX_NS (100 * MILLISECOND)
 #define GIVE_UP_NS (3 * SECOND)
 #define MEMORY_WAIT_NS (30 * SECOND)
+#define PLUGIN_FILES 8u                  /* more than one call of a plugin opens */
 #define RESERVE_BYTES ((size_t)32 << 20) /* never touched, so it takes no real memory */
 
 struct shortages process_shortages;
+static _Thread_local bool insists;
 
 static const struct {
     const char *message, *hint;
@@ -88,13 +91,14 @@ void
 shortage_note(enum resource r)
 {
     struct shortages *s = &process_shortages;
-    uint64_t last = s->last_ns[r], now = now_ns();
-    bool is_new = last == 0 || now >= last + LASTS_NS;
+    uint64_t last = s->last_ns[r], warn = s->warn_ns[r], now = now_ns();
     char words[256];
 
-    if (is_new)
+    if (last == 0 || now >= last + SECOND)
         s->first_ns[r] = now;
-    if (atomic_exchange(&s->last_ns[r], now) == last && is_new && !s->gives_up)
+    s->last_ns[r] = now;
+    if (now >= warn && !s->gives_up &&
+        atomic_compare_exchange_strong(&s->warn_ns[r], &warn, now + WARNING_NS))
         LOG_WARN(texts[r].message, "effect", "work waits or is refused meanwhile", "hint",
                  texts[r].hint, NULL);
     if (r == RESOURCE_MEMORY)
@@ -107,19 +111,25 @@ shortage_note(enum resource r)
     _exit(EXIT_FAILURE);
 }
 
-void
-shortage_wait(enum resource r, uint64_t *waited_ns)
+static void
+pause_after(uint64_t *waited_ns)
 {
     uint64_t ns = *waited_ns < PAUSE_MAX_NS ? *waited_ns + MILLISECOND : PAUSE_MAX_NS;
 
+    nanosleep(&(struct timespec){.tv_nsec = (long)ns}, NULL);
+    *waited_ns += ns;
+}
+
+void
+shortage_wait(enum resource r, uint64_t *waited_ns)
+{
     shortage_note(r);
     if (r == RESOURCE_MEMORY && *waited_ns >= MEMORY_WAIT_NS) {
         log_set_sink(NULL); /* or the crash would count against this thread's database */
         log_writer_abort("t4: out of memory for %d seconds; stopping",
                          (int)(MEMORY_WAIT_NS / SECOND));
     }
-    nanosleep(&(struct timespec){.tv_nsec = (long)ns}, NULL);
-    *waited_ns += ns;
+    pause_after(waited_ns);
 }
 
 bool
@@ -128,6 +138,27 @@ shortage_wait_to_open(int number, uint64_t *waited_ns)
     if (number != EMFILE && number != ENFILE && number != ENOMEM)
         return false;
     shortage_wait(RESOURCE_FILES, waited_ns);
+    return true;
+}
+
+bool
+shortage_insist(bool on)
+{
+    bool before = insists;
+
+    insists = on;
+    return before;
+}
+
+/* The plugin may have a limit of its own, so its lack of memory must not end the process here. */
+bool
+shortage_wait_for_plugin(uint64_t *waited_ns)
+{
+    if (!insists || *waited_ns >= MEMORY_WAIT_NS)
+        return false;
+    for (uint64_t ns = 0; !shortage_has_files(PLUGIN_FILES);)
+        pause_after(&ns);
+    shortage_wait(RESOURCE_MEMORY, waited_ns);
     return true;
 }
 

@@ -23,6 +23,7 @@ enum resource { RESOURCE_MEMORY, RESOURCE_THREADS, RESOURCE_FILES, RESOURCES };
 /* Private.  The simulation swaps it for each of its processes. */
 extern struct shortages {
     _Atomic uint64_t first_ns[RESOURCES], last_ns[RESOURCES]; /* refusals; 0: none */
+    _Atomic uint64_t warn_ns[RESOURCES]; /* when the next warning is due */
     void *_Atomic reserve;
     _Atomic bool gives_up, keeps_reserve;
 } process_shortages;
@@ -42,7 +43,15 @@ void shortage_wait(enum resource r, uint64_t *waited_ns);
 /* Waits if this errno of a failed open means a shortage.  If not, returns false. */
 bool shortage_wait_to_open(int number, uint64_t *waited_ns);
 
-/* Was it refused within the last second? */
+/*
+ * The storage engine reports a shortage as T4_E_NOMEM, which fails a request.  A thread whose
+ * work must not fail insists instead.  Returns the thread's previous setting.
+ */
+bool shortage_insist(bool on);
+/* After T4_E_NOMEM.  True: this thread insists, has paused, and should repeat its call. */
+bool shortage_wait_for_plugin(uint64_t *waited_ns);
+
+/* Was it refused a moment ago? */
 bool shortage_of(enum resource r);
 /* Would the system give us that much now?  They record a refusal. */
 bool shortage_has_memory(size_t bytes);

@@ -37,15 +37,15 @@
  *   T4_E_IO           the log or the storage failed: close the database, check the disk,
  *                     reopen
  *   T4_E_CORRUPT      stored data is damaged; the message names it
- *   T4_E_NOMEM        the storage engine had no memory; nothing was done: try again
+ *   T4_E_NOMEM        no memory, thread or descriptor; nothing was done: try again
  *   T4_E_UNAVAILABLE  the object store does not answer, or another process leads now
  * and functions that write may return:
  *   T4_E_UNKNOWN      the write may or may not have happened: read to find out
  *   T4_E_NOSPACE      the disk is full; reads and deletes still work
  *   T4_E_BUSY         too much work is pending; nothing was done: try again
  *   T4_E_REFUSED      a trigger refused; it may choose INVALID, NOTFOUND or EXISTS instead
- * After every error except T4_E_UNKNOWN, nothing was done.  If memory runs out, the
- * process ends (as a server would); acknowledged writes survive that, as they survive
+ * After every error except T4_E_UNKNOWN, nothing was done.  If an allocation fails for 30
+ * seconds, the process ends; acknowledged writes survive that, as they survive
  * kill -9 and a power failure.
  *
  * Versions.  Structs that you pass in begin with `size`: set it to sizeof.  Later

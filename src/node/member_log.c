@@ -11,6 +11,7 @@
 
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 #include "base/units.h"
 #include "node/evaluation_int.h"
 #include "node/intake_int.h"
@@ -736,7 +737,10 @@ run_turn(struct member *m, const struct turn *turn)
         defer_end();
         steer(m, turn->accepts);
     } else {
+        bool insisted = shortage_insist(true);
+
         status = follow(m, turn, &error);
+        shortage_insist(insisted);
     }
     member_free_tasks(turn->tasks);
     defer_begin();

@@ -8,6 +8,7 @@
  */
 #include "node/replace_int.h"
 
+#include "base/shortage.h"
 #include "node/disk_int.h"
 
 /* With less room than this, the new engine and segment get the room of the log's reserve. */
@@ -126,7 +127,10 @@ replace_state(struct replacement *r, struct evaluation *e, struct hydration *nex
         hydration_free(next);
         status = error_set(error, T4_E_CANCELLED, "the server is stopping");
     } else {
+        bool insisted = shortage_insist(true);
+
         status = replace(r, e, next, error);
+        shortage_insist(insisted);
     }
     mutex_unlock(&r->lock);
     return status;

@@ -40,7 +40,8 @@
 /* What an awake hosted database may need, outside the budgets that it draws on. */
 #define GUEST_BYTES MIB
 #define GUEST_MAPPINGS 30u
-#define GUEST_THREADS 6u
+#define GUEST_THREADS                                                                    \
+    12u /* of a cluster's leader that has just woken; most of them soon end */
 #define OWN_MAPPINGS 4096u /* the server's own, and those of threads that come and go */
 #define OWN_THREADS 512u
 

@@ -1064,6 +1064,7 @@ start_again(struct server *s, struct error *error)
               s->peers != NULL ? "rejoining the cluster" : "taking the lead again");
     stop_serving(s);
     s->returns = true;
+    shortage_insist(true);
     atomic_store(&s->serves, false);
     atomic_store(&s->said_ready, false);
     let_signals_end_start(&s->options);

@@ -22,6 +22,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/prefetch.h"
+#include "base/shortage.h"
 
 #define TURN_BYTES 65536u  /* read before the handlers run */
 #define TURN_QUEUED 8u     /* queued connections that a turn flushes */
@@ -66,12 +67,12 @@ loop_new(void)
     for (uint32_t i = 0; i <= ROUTES_MAX; i++)
         l->matchers[i].waiting_tail = &l->matchers[i].waiting;
     l->now = milliseconds();
-    l->epoll = epoll_create1(EPOLL_CLOEXEC);
-    l->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (l->epoll < 0 || l->wake < 0 ||
-        epoll_ctl(l->epoll, EPOLL_CTL_ADD, l->wake, &event) != 0)
-        LOG_ERROR("cannot wait for clients: out of file descriptors", "remedy",
-                  "raise the limit of open files (ulimit -n, LimitNOFILE=)", NULL);
+    for (uint64_t ns = 0; (l->epoll = epoll_create1(EPOLL_CLOEXEC)) < 0;)
+        shortage_wait(RESOURCE_FILES, &ns);
+    for (uint64_t ns = 0; (l->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) < 0;)
+        shortage_wait(RESOURCE_FILES, &ns);
+    for (uint64_t ns = 0; epoll_ctl(l->epoll, EPOLL_CTL_ADD, l->wake, &event) != 0;)
+        shortage_wait(RESOURCE_FILES, &ns);
     return l;
 }
 

@@ -117,7 +117,7 @@ rest_string(struct t4_slice bytes)
     return json_stringn_nocheck(bytes.len > 0 ? (const char *)bytes.data : "", bytes.len);
 }
 
-/* A lost member would change the meaning, so running out of memory is fatal (memory.h). */
+/* A lost member would change the meaning, so jansson waits for memory (cli/main.c). */
 json_t *
 rest_set(json_t *o, const char *name, json_t *value)
 {

@@ -25,6 +25,7 @@
 #include "base/env/env.h"
 #include "base/log_writer.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 
 struct env_file {
     int fd;
@@ -45,6 +46,19 @@ write_in_place(int fd)
     }
 }
 
+/* Callers may take a failed open for a missing or damaged file, so a shortage never fails one. */
+static int
+open_patiently(const char *path, int mode)
+{
+    uint64_t waited_ns = 0;
+    int fd;
+
+    do
+        fd = open(path, mode, 0600);
+    while (fd < 0 && (errno == EINTR || shortage_wait_to_open(errno, &waited_ns)));
+    return fd;
+}
+
 static t4_status
 posix_open(void *state, const char *path, unsigned flags, struct env_file **out,
            struct error *error)
@@ -59,9 +73,7 @@ posix_open(void *state, const char *path, unsigned flags, struct env_file **out,
         mode |= O_CREAT;
     if (flags & ENV_EXCLUSIVE)
         mode |= O_EXCL;
-    do
-        fd = open(path, mode, 0600);
-    while (fd < 0 && errno == EINTR);
+    fd = open_patiently(path, mode);
     if (fd < 0)
         return flags & ENV_CREATE
                    ? error_file(error, FILE_OP_CREATE, errno, "create", path)
@@ -262,7 +274,7 @@ posix_mkdir(void *state, const char *path, struct error *error)
 static t4_status
 posix_sync_dir(void *state, const char *path, struct error *error)
 {
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = open_patiently(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     t4_status status;
 
     (void)state;
@@ -277,11 +289,15 @@ static t4_status
 posix_list(void *state, const char *path, void (*fn)(void *arg, const char *name),
            void *arg, struct error *error)
 {
-    DIR *dir = opendir(path);
+    uint64_t waited_ns = 0;
+    DIR *dir;
     struct dirent *e;
     int number;
 
     (void)state;
+    do
+        dir = opendir(path);
+    while (dir == NULL && shortage_wait_to_open(errno, &waited_ns));
     if (dir == NULL)
         return error_file(error, FILE_OP_OPEN, errno, "open directory", path);
     while (errno = 0, (e = readdir(dir)) != NULL)

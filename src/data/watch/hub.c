@@ -19,6 +19,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "base/shortage.h"
 #include "data/watch/watch_int.h"
 
 #define NEVER UINT64_MAX
@@ -241,6 +242,7 @@ hub_main(void *arg)
     struct watch_hub *h = arg;
     bool stopping = false, exiting = false;
 
+    shortage_insist(true);
     while (!exiting) {
         struct command *commands = wait_for_work(h, &stopping, &exiting);
 

@@ -34,6 +34,7 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
+#include "base/shortage.h"
 #include "data/watch/watch_int.h"
 
 #define EVENT_COST 4 /* cost of giving out an event, in examined records */
@@ -366,6 +367,9 @@ collect(struct watch_hub *h, struct scan *s, uint64_t budget)
         if (s->n > 0)
             qsort(s->window, s->n, sizeof *s->window, in_log_order);
         s->state = SCAN_GIVES;
+    } else if (status == T4_E_NOMEM) { /* its watchers get a new scan */
+        shortage_wait(RESOURCE_MEMORY, &(uint64_t){0});
+        dismiss(h, s, s->pass.done);
     } else if (status != T4_OK) {
         error_set(&error, status, "a watch cannot read the versions of keys: %s",
                   status_text(status));

@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/shortage.h"
 #include "log/leadership/leadership_int.h"
 
 #define IDENTIFY_TRIES 10u
@@ -179,8 +180,10 @@ store_main(void *arg)
     struct leadership *l = arg;
     struct leadership_acquired a;
     struct error error = {0};
-    t4_status status = acquire(l, &a, &error);
+    t4_status status;
 
+    shortage_insist(true); /* it may have to fill the engine of a serving node */
+    status = acquire(l, &a, &error);
     if (status == T4_OK)
         status = begin(l, &a, &error);
     if (status == T4_OK)

@@ -20,6 +20,7 @@
 #include <string.h>
 
 #include "base/memory.h"
+#include "base/shortage.h"
 #include "base/slice.h"
 #include "plugin/plugin.h"
 
@@ -40,6 +41,17 @@ known(t4_status status)
 {
     return status <= T4_OK && status >= T4_E_IO ? status : T4_E_INTERNAL;
 }
+
+/* For calls that may be repeated after NOMEM: see shortage_insist(). */
+#define INSIST(call)                                                                     \
+    ({                                                                                   \
+        uint64_t waited_ns = 0;                                                          \
+        t4_status result;                                                                \
+                                                                                         \
+        while ((result = (call)) == T4_E_NOMEM && shortage_wait_for_plugin(&waited_ns))  \
+            continue;                                                                    \
+        result;                                                                          \
+    })
 
 /* --- adopting a table --------------------------------------------------------------- */
 
@@ -201,8 +213,8 @@ open_one(const struct t4_engine_ops *ops, bool reading, void *plugin, const char
     e->name = mem_strdup(name);
     e->dir = mem_strdup(dir);
     call = call_of(error);
-    st = (reading ? own.open_reading : own.open)(plugin, &call, slice_str(dir),
-                                                 &e->handle);
+    st = INSIST((reading ? own.open_reading : own.open)(plugin, &call, slice_str(dir),
+                                                        &e->handle));
     if (st == T4_OK && e->handle == NULL)
         st = error_set(error, T4_E_INTERNAL, "open() returned OK but no handle");
     if (st != T4_OK) {
@@ -282,7 +294,7 @@ engine_write(struct engine *e, const struct t4_op *ops, size_t n, uint64_t flush
     t4_status st = check_ops(e, ops, n, error);
 
     if (st == T4_OK)
-        st = e->ops.write(e->handle, &call, ops, n, flushed);
+        st = INSIST(e->ops.write(e->handle, &call, ops, n, flushed));
     return st == T4_OK ? T4_OK : report(e, &call, st, FILE_OP_WRITE, "cannot write");
 }
 
@@ -376,7 +388,7 @@ verify_absence(struct engine *e, struct t4_snap *snap, struct t4_slice key)
 t4_status
 engine_flushed(struct engine *e, uint64_t *out)
 {
-    t4_status st = e->ops.flushed(e->handle, out);
+    t4_status st = INSIST(e->ops.flushed(e->handle, out));
 
     return st == T4_OK ? T4_OK : known(st);
 }
@@ -384,7 +396,7 @@ engine_flushed(struct engine *e, uint64_t *out)
 t4_status
 engine_snap(struct engine *e, struct t4_snap **out)
 {
-    t4_status st = e->ops.snap(e->handle, out);
+    t4_status st = INSIST(e->ops.snap(e->handle, out));
 
     if (st == T4_OK)
         return T4_OK;
@@ -403,7 +415,7 @@ t4_status
 engine_get(struct engine *e, struct t4_snap *snap, struct t4_slice key,
            struct t4_slice *value)
 {
-    t4_status st = e->ops.get(snap, key, value);
+    t4_status st = INSIST(e->ops.get(snap, key, value));
 
     if (st == T4_E_NOTFOUND && key.len > e->trusted_length)
         return verify_absence(e, snap, key);
@@ -413,7 +425,7 @@ engine_get(struct engine *e, struct t4_snap *snap, struct t4_slice key,
 t4_status
 engine_iter(struct engine *e, struct t4_snap *snap, struct t4_iter **out)
 {
-    t4_status st = e->ops.iter(snap, out);
+    t4_status st = INSIST(e->ops.iter(snap, out));
 
     if (st == T4_OK)
         return T4_OK;
@@ -425,7 +437,7 @@ t4_status
 engine_seek(struct engine *e, struct t4_iter *it, struct t4_slice key,
             struct t4_slice *out_key, struct t4_slice *out_value)
 {
-    t4_status st = e->ops.seek(it, key, out_key, out_value);
+    t4_status st = INSIST(e->ops.seek(it, key, out_key, out_value));
 
     if (key.len > e->trusted_length && (st == T4_OK || st == T4_E_NOTFOUND))
         return verify_gap(e, it, key, out_key, out_value);
