@@ -82,15 +82,36 @@ def read_error_before_upload():
     read_error("--wal-sync-upload=false", "--upload-max-age=1h")
 
 
-def failed_sync():
-    for when in ("writes", "wakes"):
-        with faulty_fleet() as (fleet, _, disk):
-            if when == "wakes":
-                fleet.act("blue", "sleep")
-            disk.says("eio")
-            with contextlib.suppress(OSError):
-                fleet.rest("blue").put("/keys/a", b"lost")
-            TAP.equal(fleet.wait(), 1, "a failed sync ends the server while a tenant " + when)
+def failed_sync_with_only_copy():
+    """987_fleet_errors.t has the other failed syncs."""
+    with faulty_fleet("--wal-sync-upload=false") as (fleet, blue, disk):
+        fleet.store.control("fail put wal/ 1000000 before")
+        fleet.rest("blue").put("/keys/a", b"only here")
+        fleet.kill()
+        fleet.store.control()
+        disk.says("eio")
+        fleet.start()
+        TAP.equal(("only on this disk" in refusal(fleet, "blue"), aside(blue).exists(), value(fleet, "green")), (True, False, "green"),
+                  "a directory that cannot be synced stays if it may have the only copy of a write")
+        disk.good()
+        TAP.equal(wait_for("blue", lambda: value(fleet, "blue")), "only here", "and is recovered once the disk works")
+
+
+def failed_sync_in_cluster():
+    with FleetCluster() as cluster:
+        servers = cluster.start(3)
+        name = filled(servers[0], "blue").name
+        filled(servers[0], "green")
+        blue = Hosted(cluster, "blue", "t4-database")
+        bad = blue.settle()
+        bad.kill()
+        disk = Disk(bad, f"{bad.data_dir}/db/{name}/")
+        disk.says("eio")
+        bad.start()
+        wait_for("the failure", lambda: blue.said(bad, "Input/output error"), 60)
+        TAP.equal(wait_for("green", lambda: value(bad, "green")), "green", "a member that cannot sync one database serves the others")
+        disk.good()
+        TAP.equal(wait_for("blue", lambda: value(bad, "blue"), 90), "blue", "and that one too once the disk works")
 
 
 def healing():
@@ -204,7 +225,8 @@ def crashes():
         TAP.equal((fleet.t4("database", "wake", "blue")[0], value(fleet, "blue")), (0, "blue"), "failure 1: until the administrator wakes it")
 
 
-for part in (read_error, read_error_before_upload, failed_sync, healing, only_copy, peer_leads, holder_is_gone, crashes):
+for part in (read_error, read_error_before_upload, failed_sync_with_only_copy, failed_sync_in_cluster,
+             healing, only_copy, peer_leads, holder_is_gone, crashes):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()

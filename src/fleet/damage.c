@@ -1,11 +1,16 @@
 /*
  * damage.c - decides whom a bad file stops, and lets a database start over from the store.
  *
- * An error that names no file never sets a directory aside.  If it is an I/O error of an open
- * database, it may hide a failed sync, so it ends the process.
+ * An error that names no file never sets a directory aside.  If it is an I/O error, it may hide
+ * a failed sync, and counts as one.
+ *
+ * A failed sync ends the node, and only a full recovery reads its files again.  Ending the
+ * process as well protects the other databases from a bad disk.  But one bad file must not end
+ * it again and again.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <errno.h>
 #include <stdio.h>
 
 #include "base/env/file.h"
@@ -15,6 +20,7 @@
 #include "log/replication/replication.h"
 
 #define TEXT_BYTES (SETTING_PATH_MAX + 128)
+#define ENDED_SERVER "ended-server"
 
 static bool
 failed_to_read(const struct error *error)
@@ -22,31 +28,61 @@ failed_to_read(const struct error *error)
     return error->op == FILE_OP_OPEN || error->op == FILE_OP_READ;
 }
 
-/* An opening has acknowledged nothing, so only a sync matters there. */
-bool
-damage_ends_server(const struct fleet_database *d, const struct error *error,
-                   bool is_opening)
+/* The marker need not be durable: it only has to outlive the process. */
+static bool
+has_ended_server_before(const struct instance *i)
 {
-    bool is_own = error_is_in(error, d->instance->directory);
+    struct env *env = i->options.env;
+    char *path = env_path(i->directory, ENDED_SERVER);
+    struct env_file *file;
+    t4_status status =
+        env->open(env->state, path, ENV_CREATE | ENV_EXCLUSIVE, &file, NULL);
 
-    if (error->status != T4_E_IO || error_is_shortage(error) ||
-        error->cause == CAUSE_STORE)
-        return false;
-    return is_opening ? is_own && error->op == FILE_OP_SYNC
-                      : !(is_own && failed_to_read(error));
+    if (status == T4_OK)
+        env->close(env->state, file);
+    mem_free(path);
+    return status == T4_E_EXISTS;
 }
 
 bool
-damage_is_in(const struct fleet_database *d, const char *folder,
-             const struct error *error)
+damage_ends_server(const struct fleet_database *d, const struct error *error)
 {
-    char *path = env_path(d->instance->directory, folder);
-    bool is = error_is_in(error, path) && !error_is_shortage(error) &&
-              (error->status == T4_E_CORRUPT ||
-               (error->status == T4_E_IO && failed_to_read(error)));
+    bool is_waking;
 
-    mem_free(path);
-    return is;
+    if (error->status != T4_E_IO || error_is_shortage(error) ||
+        error->cause == CAUSE_STORE ||
+        (failed_to_read(error) && error_is_in(error, d->instance->directory)))
+        return false;
+    mutex_lock(&d->fleet->lock);
+    is_waking = d->state == FLEET_WAKING;
+    mutex_unlock(&d->fleet->lock);
+    return !is_waking && !has_ended_server_before(d->instance);
+}
+
+/* A volume that is full or read-only fails writes too, but a new directory would not help. */
+static bool
+failed_to_write(const struct error *error)
+{
+    return error->status == T4_E_IO && error->number == EIO && !failed_to_read(error);
+}
+
+bool
+damage_is_in_directory(const struct fleet_database *d, const struct error *error)
+{
+    return error_is_in(error, d->instance->directory) && !error_is_shortage(error) &&
+           (error->status == T4_E_CORRUPT || failed_to_write(error) ||
+            (error->status == T4_E_IO && failed_to_read(error)));
+}
+
+bool
+damage_escapes_opening(const struct fleet_database *d, const struct error *error)
+{
+    char *log = env_path(d->instance->directory, "wal");
+    bool escapes = damage_is_in_directory(d, error) &&
+                   (error_is_in(error, log) || failed_to_write(error));
+
+    mem_free(log);
+    return escapes;
 }
 
 /* An empty --data-dir would discard the writes of all the server's databases. */
@@ -135,6 +171,11 @@ damage_set_aside(struct fleet_database *d, struct error *error)
             aside);
         return false;
     }
+    /* If the whole disk fails, the directory is not to blame. */
+    if (env->sync_dir(env->state, folder, &why) != T4_OK) {
+        error_hint(error, "the server's administrator must check the disk");
+        return false;
+    }
     if (env->rename(env->state, i->directory, aside, &why) != T4_OK) {
         error_hint(error,
                    "the server's administrator must move %s away, and then it is rebuilt "
@@ -142,7 +183,7 @@ damage_set_aside(struct fleet_database *d, struct error *error)
                    i->directory);
         return false;
     }
-    d->has_bad_log = false;
+    d->has_bad_file = false;
     if (env->sync_dir(env->state, folder, &why) != T4_OK) {
         *error = why;
         return false;

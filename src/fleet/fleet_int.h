@@ -74,10 +74,10 @@ struct fleet_database {
     uint64_t used_ns;                         /* [lock] or when it closed */
     uint64_t patience_ns;                     /* [lock] idle time before it sleeps */
 
-    struct error *failure;    /* [lock] why it failed, or is closing in order to fail */
-    _Atomic bool has_bad_log; /* it failed for that, and still has that directory */
-    uint32_t n_failures;      /* [lock] in a row */
-    uint64_t retry_ns;        /* [lock] */
+    struct error *failure;     /* [lock] why it failed, or is closing in order to fail */
+    _Atomic bool has_bad_file; /* it failed for that, and still has that directory */
+    uint32_t n_failures;       /* [lock] in a row */
+    uint64_t retry_ns;         /* [lock] */
     char name[];
 };
 
@@ -166,12 +166,12 @@ void crashes_forget_here(struct fleet *f, const char *database);
 
 /* --- damage.c: the instance has its store and its directory -------------------------- */
 
-/* True if the error puts the whole disk in doubt, so that the process must end (I2). */
-bool damage_ends_server(const struct fleet_database *d, const struct error *error,
-                        bool is_opening);
-/* True if the error says that a file in `folder` of its directory is damaged or unreadable. */
-bool damage_is_in(const struct fleet_database *d, const char *folder,
-                  const struct error *error);
+/* True if a node's failure puts the whole disk in doubt, so that the process must end (I2). */
+bool damage_ends_server(const struct fleet_database *d, const struct error *error);
+/* True if one of its files is damaged, or the disk cannot read or write it. */
+bool damage_is_in_directory(const struct fleet_database *d, const struct error *error);
+/* The same, if an opening may miss it: that neither reads the older log nor writes every file. */
+bool damage_escapes_opening(const struct fleet_database *d, const struct error *error);
 /* Replaces a hint whose flags apply only to a server's own database. */
 void damage_adapt_hint(const struct fleet_database *d, struct error *error);
 /*

@@ -26,10 +26,10 @@ on_fatal(void *arg, const struct error *error)
     struct fleet_database *d = arg;
     const struct node_options *own = &d->fleet->options.node;
 
-    if (damage_ends_server(d, error, false))
+    if (damage_ends_server(d, error))
         own->fatal(own->fatal_arg, error);
-    if (damage_is_in(d, "wal", error))
-        d->has_bad_log = true;
+    if (damage_escapes_opening(d, error))
+        d->has_bad_file = true;
     LOG_ERROR("the database has failed", "reason", error->message, "hint", error->hint,
               NULL);
     table_fail(d, error);
@@ -202,26 +202,24 @@ renew_store(struct fleet_database *d)
         tenant_guard_store(d);
 }
 
-/* An opening does not read the older log, so it would not find that damage again. */
+/* An opening has acknowledged nothing, so none of its errors ends the process. */
 static t4_status
 open_node(struct fleet_database *d, struct error *error)
 {
-    const struct node_options *own = &d->fleet->options.node;
     struct instance *i = d->instance;
     struct error earlier = {.status = T4_E_CORRUPT,
-                            .message = "its log could not be read"};
+                            .message = "one of its files could not be read or written"};
     t4_status status;
 
-    if (d->has_bad_log && !damage_set_aside(d, &earlier))
-        LOG_WARN("opening the database with its damaged log", "hint", earlier.hint, NULL);
+    if (d->has_bad_file && !damage_set_aside(d, &earlier))
+        LOG_WARN("opening the database with its damaged directory", "hint", earlier.hint,
+                 NULL);
     status = node_open(&i->options, &i->node, error);
-    if (status != T4_OK && damage_is_in(d, "", error)) {
+    if (status != T4_OK && damage_is_in_directory(d, error)) {
         renew_store(d);
         if (damage_set_aside(d, error))
             status = node_open(&i->options, &i->node, error);
     }
-    if (status != T4_OK && damage_ends_server(d, error, true))
-        own->fatal(own->fatal_arg, error);
     if (status != T4_OK)
         damage_adapt_hint(d, error);
     return status;
