@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <errno.h>
 #include <fcntl.h>
 #include <sched.h>
 #include <setjmp.h>
@@ -489,6 +490,38 @@ test_facade_completes_errors(void **state)
     assert_non_null(strstr(error.message, "OK but no handle"));
 }
 
+static int open_errno;
+
+/* A plugin of any ABI leaves errno as its system call has set it. */
+static t4_status
+failing_open(void *plugin, struct t4_call *call, struct t4_slice dir,
+             struct t4_engine **out)
+{
+    (void)plugin, (void)call, (void)dir, (void)out;
+    if (open_errno != 0)
+        errno = open_errno;
+    return T4_E_IO;
+}
+
+static void
+test_errors_are_classified_without_words(void **state)
+{
+    struct t4_engine_ops ops = *engine_memory_ops();
+    struct error error = {0};
+    struct engine *e;
+
+    (void)state;
+    ops.open = failing_open;
+    open_errno = EMFILE;
+    engine_open(&ops, NULL, "odd", "/d/engine", &e, &error);
+    assert_true(error_is_shortage(&error));
+    open_errno = 0;
+    errno = EMFILE; /* from an earlier call */
+    engine_open(&ops, NULL, "odd", "/d/engine", &e, &error);
+    assert_false(error_is_shortage(&error));
+    assert_true(error.op == FILE_OP_OPEN && error_is_in(&error, "/d"));
+}
+
 /* --- LMDB: bounds, files --------------------------------------------------- */
 
 /* Writes until space runs out, then checks that all earlier writes are readable. */
@@ -846,6 +879,7 @@ main(void)
         cmocka_unit_test(test_files_are_private),
         cmocka_unit_test(test_unfinished_file),
         cmocka_unit_test(test_used_file_is_not_begun_again),
+        cmocka_unit_test(test_errors_are_classified_without_words),
         cmocka_unit_test(test_folder_cannot_be_made),
         cmocka_unit_test(test_open_reading),
         cmocka_unit_test(test_defragmentation_beside_readers),

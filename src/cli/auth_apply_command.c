@@ -101,8 +101,7 @@ static bool
 tolerate(struct apply *a, enum etcd_error expected)
 {
     /* DENIED: our own login has failed, not the request. */
-    if (a->error.status == T4_E_DENIED ||
-        strstr(a->error.message, etcd_error_text(expected)) == NULL)
+    if (a->error.status == T4_E_DENIED || !etcd_error_in(a->error.message, expected))
         return false;
     a->error = (struct error){0};
     return true;

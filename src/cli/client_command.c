@@ -192,8 +192,8 @@ int
 client_credentials_load(struct invocation *v)
 {
     struct client_flags *f = &v->client;
-    const struct tls_client_options tls = {f->cacert, f->cert, f->key,
-                                           f->key_password_file, f->skip_verify};
+    const struct tls_client_options tls = {
+        f->cacert, f->cert, f->key, f->key_password_file, f->skip_verify, NULL};
     struct error error = {0};
     t4_status status = T4_OK;
 

@@ -35,14 +35,20 @@ print_json(struct buffer *json)
     buffer_free(json);
 }
 
+void
+print_hint(const struct error *error)
+{
+    if (error->hint[0] != '\0')
+        fprintf(stderr, "  %s\n", error->hint);
+}
+
 int
 complain(const struct invocation *v, const struct error *error, int status)
 {
     fflush(stdout);
     progress_hold(true);
     fprintf(stderr, "t4 %s: %s\n", v->name, error->message);
-    if (error->hint[0] != '\0')
-        fprintf(stderr, "  %s\n", error->hint);
+    print_hint(error);
     progress_hold(false);
     return status;
 }

@@ -190,6 +190,8 @@ void print_json(struct buffer *json);
 
 /* Prints the error and its hint on standard error. Returns `status`. */
 int complain(const struct invocation *v, const struct error *error, int status);
+/* Only its second line, for a command whose first line is etcdctl's. */
+void print_hint(const struct error *error);
 /* The same for a usage error. Returns EXIT_USAGE. */
 int misused(const struct invocation *v, const char *hint, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

@@ -17,6 +17,7 @@
 #include "cli/named_branch.h"
 #include "cli/server_task.h"
 #include "cli/words.h"
+#include "format/wire/failure.h"
 #include "server/progress.h"
 #include "server/run.h"
 
@@ -265,7 +266,7 @@ examine(struct round *r, struct client *c, char *why, size_t size)
     client_free_answer(answer);
     why[0] = '\0';
     if (code != 0 && code != GRPC_STATUS_PERMISSION_DENIED) { /* that is a sign of life */
-        snprintf(why, size, "%s", error.message);
+        snprintf(why, size, "%s", client_wire_text(c, &error));
         return;
     }
     if (ask(r, c, "/etcdserverpb.Maintenance/Alarm", &alarms,
@@ -277,6 +278,17 @@ examine(struct round *r, struct client *c, char *why, size_t size)
 }
 
 static const char *const health_heading[] = {"ENDPOINT", "HEALTH", "TOOK", "ERROR", NULL};
+
+static void
+print_unhealthy(const char *endpoint, const char *why)
+{
+    struct error error;
+
+    failure_split(slice_str(why), T4_E_UNAVAILABLE, &error);
+    fprintf(stderr, "%s is unhealthy: failed to commit proposal: %s\n", endpoint,
+            error.message);
+    print_hint(&error);
+}
 
 /* why: what is wrong, or "". */
 static void
@@ -310,8 +322,7 @@ print_health(struct round *r, const char *endpoint, const char *took, const char
             printf("%s is healthy: successfully committed proposal: took = %s\n",
                    endpoint, took);
         else
-            fprintf(stderr, "%s is unhealthy: failed to commit proposal: %s\n", endpoint,
-                    why);
+            print_unhealthy(endpoint, why);
     }
 }
 
@@ -402,6 +413,8 @@ defragment(struct round *r, struct client *c, const char *endpoint, struct error
     else
         fprintf(stderr, "Failed to defragment etcd member[%s] (%s)\n", endpoint,
                 error->message);
+    if (code != 0)
+        print_hint(error);
     error->message[0] = '\0'; /* already printed */
     return code;
 }

@@ -16,6 +16,7 @@
 
 #include "base/hash.h"
 #include "base/memory.h"
+#include "format/wire/failure.h"
 
 #define ASK_AGAIN_NS UINT64_C(100000000)
 #define HELD_BYTES ((uint64_t)256 << 20)
@@ -260,7 +261,7 @@ take_answer(struct reading *w, const Etcdserverpb__WatchResponse *a, struct erro
 {
     if (a->canceled && a->compact_revision <= 0)
         return error_set(error, T4_E_DENIED, "the server ended the watch: %s",
-                         a->cancel_reason);
+                         failure_plain(a->cancel_reason));
     if (a->canceled) {
         w->compacted = a->compact_revision;
         error_set(error, T4_E_INVALID, "the server ended the watch: compacted");

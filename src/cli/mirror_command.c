@@ -8,7 +8,6 @@
 #include "base/report.h"
 #include "cli/client_command.h"
 #include "cli/commands.h"
-#include "cli/travel_ask.h"
 #include "cli/words.h"
 #include "mirror/back.h"
 #include "pb/t4pb/mirror.pb-c.h"
@@ -94,10 +93,10 @@ promote(struct client_session *s)
         error_hint(
             &error,
             "the outcome is unknown: see t4 mirror status, or repeat this command");
-    if (code != 0) {
-        travel_split_error(code, &error);
+    if (code == CLIENT_UNIMPLEMENTED)
+        error_hint(&error, "this needs a t4 server newer than 0.1.0");
+    if (code != 0)
         return complain(s->v, &error, EXIT_FAILED);
-    }
     if (s->style.form != ANSWER_SIMPLE)
         print_status(s, m);
     else
@@ -189,7 +188,6 @@ back(struct client_session *s)
             T4_OK) {
         exit_status = run_back(s->v, &b);
     } else {
-        remote_explain(&error);
         exit_status = complain(s->v, &error, EXIT_USAGE);
     }
     client_free(b.etcd);

@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "cli/client_command.h"
-#include "cli/travel_ask.h"
 #include "cli/words.h"
 #include "data/branch/branch.h"
 #include "node/node.h"
@@ -151,8 +150,7 @@ named_branch_check_server(const struct invocation *v, struct client *client,
                    ? named_database_ignored(v, client_endpoint(client), error)
                    : check_older_server(v, client, error);
     if (code != 0)
-        return strncmp(error->message, "t4: ", 4) == 0 ? travel_split_error(code, error)
-                                                       : error->status;
+        return error->status;
     status = named_branch_check(v, client_endpoint(client), about->branch, error);
     client_free_answer(about);
     return status;

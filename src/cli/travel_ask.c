@@ -276,26 +276,6 @@ run_on_store(struct travel_link *l, const struct travel_request *q, t4_report **
 
 /* --- the server --------------------------------------------------------------------- */
 
-t4_status
-travel_split_error(int code, struct error *error)
-{
-    char *mark = strstr(error->message, HINT_MARK);
-
-    if (mark != NULL) {
-        *mark = '\0';
-        error_hint(error, "%s", mark + strlen(HINT_MARK));
-    }
-    if (strncmp(error->message, "t4: ", 4) == 0)
-        memmove(error->message, error->message + 4, strlen(error->message) - 3);
-    if (code == GRPC_STATUS_UNIMPLEMENTED)
-        error_hint(error, "this needs a t4 server newer than 0.1.0");
-    if (strstr(error->message, "a field that this server does not know") != NULL)
-        error_hint(error, "upgrade the server, or leave out the newer flags");
-    if (code == GRPC_STATUS_OUT_OF_RANGE)
-        error->status = T4_E_COMPACTED;
-    return error->status;
-}
-
 static t4_status
 ask_server(struct travel_link *l, const struct travel_request *q, t4_report **out,
            struct error *error)
@@ -328,16 +308,17 @@ ask_server(struct travel_link *l, const struct travel_request *q, t4_report **ou
                    "%s%sif the request reached the server, it may have taken effect",
                    before.hint, before.hint[0] != '\0' ? "\n  " : "");
     }
-    if (code == GRPC_STATUS_UNIMPLEMENTED &&
-        (q->op == TRAVEL_UNDO || q->op == TRAVEL_UNMARK))
-        return error_hint(error, "this needs a t4 server newer than 0.3.0");
-    if (code != 0 && l->decoding.has_options &&
-        strstr(error->message, "outside the given range") != NULL)
+    if (code == GRPC_STATUS_UNIMPLEMENTED)
+        error_hint(error, "this needs a t4 server newer than %s",
+                   q->op == TRAVEL_UNDO || q->op == TRAVEL_UNMARK ? "0.3.0" : "0.1.0");
+    if (code == GRPC_STATUS_OUT_OF_RANGE)
+        error->status = T4_E_COMPACTED;
+    if (code != 0 && l->decoding.has_options && error->cause == CAUSE_OUTSIDE_RANGE)
         error_hint(
             error,
             "the server selects the objects, so it needs this --plugin-option too");
     if (code != 0)
-        return travel_split_error(code, error);
+        return error->status;
     if (*out != NULL && travel_selects(q) && !(*out)->selected) {
         error_set(error, T4_E_INVALID, "the server is too old for this request");
         return error_hint(error, "upgrade the server to a release newer than 0.3.0");
@@ -551,8 +532,7 @@ travel_find_moment(struct travel_link *l, t4_moment *at, const char *mark,
 int
 travel_complain(const struct invocation *v, const struct error *error)
 {
-    bool is_typo =
-        failure_cause_of_old_text(slice_str(error->message)) == CAUSE_UNKNOWN_MOMENT;
+    bool is_typo = error->cause == CAUSE_UNKNOWN_MOMENT;
 
     return complain(v, error, is_typo ? EXIT_USAGE : EXIT_FAILED);
 }

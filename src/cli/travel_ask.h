@@ -111,7 +111,4 @@ void travel_print_scripts(const t4_report *r);
 void travel_scripts_json(struct buffer *out, const t4_report *r);
 extern const struct command branch_diff_command, branch_merge_command;
 
-/* Moves the hint in a server's error to its own field. */
-t4_status travel_split_error(int code, struct error *error);
-
 #endif

@@ -10,6 +10,7 @@
 #include "cli/commands.h"
 #include "cli/inspect_rows.h"
 #include "cli/words.h"
+#include "format/wire/failure.h"
 #include "pb/t4pb/usage.pb-c.h"
 #include "server/run.h"
 
@@ -213,7 +214,7 @@ conclude(T4__V1__UsageResponse *m, const char *command)
         if (m->servers[i]->error[0] == '\0')
             continue;
         fprintf(stderr, "t4 usage %s: no answer from the server %s: %s\n", command,
-                m->servers[i]->name, m->servers[i]->error);
+                m->servers[i]->name, failure_plain(m->servers[i]->error));
         status = EXIT_FAILED;
     }
     client_free_answer(m);

@@ -17,6 +17,7 @@
 #include "cli/inspect_remote.h"
 #include "cli/inspect_rows.h"
 #include "cli/kv_words.h"
+#include "format/wire/failure.h"
 #include "server/run.h"
 
 struct watch_flags {
@@ -153,7 +154,8 @@ take(struct watching *w, const Etcdserverpb__WatchResponse *r)
         return NEW_TOKEN;
     if (r->canceled) {
         fprintf(stderr, "watch was canceled (%s)\n",
-                r->compact_revision > 0 ? COMPACTED_TEXT : r->cancel_reason);
+                r->compact_revision > 0 ? COMPACTED_TEXT
+                                        : failure_plain(r->cancel_reason));
         if (w->s->style.form != ANSWER_SIMPLE && w->decoding.decoder == NULL)
             print_watch(&w->s->style, r);
         if (r->compact_revision > 0)

@@ -14,6 +14,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdio.h>
+
 #include "base/memory.h"
 #include "format/wire/fields.h"
 #include "mirror/mirror_int.h"
@@ -123,6 +125,7 @@ struct response {
     bool is_from_etcd; /* the error; otherwise the outcome is unknown */
     bool token_expired;
     struct response_header header;
+    char text[512];       /* of the error, to pass it on unchanged */
     struct t4_slice body; /* after the header; valid until the next call */
 };
 
@@ -134,6 +137,9 @@ end_call(struct forwarder *f, struct client_call *call, struct response *out)
 
     *out = (struct response){0};
     out->code = client_call_code(call, &out->error);
+    if (out->code != 0)
+        snprintf(out->text, sizeof out->text, "%s",
+                 client_wire_text(call->client, &out->error));
     buffer_clear(&f->bytes);
     client_call_response(call, &f->bytes);
     client_call_end(call);
@@ -151,9 +157,8 @@ end_call(struct forwarder *f, struct client_call *call, struct response *out)
         mirror_heard(f->mirror, out->header.revision);
         return;
     }
-    out->is_from_etcd =
-        out->code == CODE_RESOURCE_EXHAUSTED ||
-        slice_has_prefix(slice_str(out->error.message), slice_str("etcdserver:"));
+    out->is_from_etcd = out->code == CODE_RESOURCE_EXHAUSTED ||
+                        slice_has_prefix(slice_str(out->text), slice_str("etcdserver:"));
     out->token_expired = client_needs_login(out->error.message);
     f->needs_login |= out->token_expired;
     if (out->code == CODE_UNAVAILABLE && !out->is_from_etcd)
@@ -371,12 +376,12 @@ static enum etcd_error
 error_of(struct ticket *t, const struct response *r)
 {
     for (enum etcd_error e = ETCD_OK + 1; e < ETCD_ERROR_COUNT; e++)
-        if (strcmp(r->error.message, etcd_error_text(e)) == 0)
+        if (strcmp(r->text, etcd_error_text(e)) == 0)
             return e;
     if (!r->is_from_etcd || t->request->node.failure == NULL)
         return ETCD_TIMEOUT; /* to etcd's clients, this means an unknown outcome */
     return failure_set(t->request->node.failure, (enum failure_code)r->code, "%s",
-                       r->error.message);
+                       r->text);
 }
 
 static enum step

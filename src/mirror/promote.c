@@ -277,9 +277,8 @@ serve_promotion(struct mirror *m, struct service_request *r)
     else if (error.status == T4_OK)
         service_mirror_answer(r, ETCD_STOPPED);
     else
-        service_mirror_answer(r, failure_set(r->node.failure, CODE_FAILED_PRECONDITION,
-                                             "t4: %.300s" HINT_MARK "%s", error.message,
-                                             error.hint));
+        service_mirror_answer(
+            r, failure_from_error(r->node.failure, CODE_FAILED_PRECONDITION, &error));
 }
 
 void *

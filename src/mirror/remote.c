@@ -51,8 +51,10 @@ t4_status
 remote_access_load(struct remote_access *a, const struct mirror_settings *set,
                    struct error *error)
 {
-    struct tls_client_options tls = {
-        .cacert = set->cacert, .cert = set->cert, .key = set->key};
+    struct tls_client_options tls = {.cacert = set->cacert,
+                                     .cert = set->cert,
+                                     .key = set->key,
+                                     .flag_prefix = "mirror-"};
     const size_t most = sizeof a->endpoint / sizeof a->endpoint[0];
 
     for (char *rest = copy_text(&a->list, set->endpoints); rest != NULL;) {
@@ -61,6 +63,7 @@ remote_access_load(struct remote_access *a, const struct mirror_settings *set,
                              most);
         a->endpoint[a->n_endpoints++] = strsep(&rest, ",");
     }
+    a->options.flag_prefix = tls.flag_prefix;
     a->options.keepalive_time_ns = CLIENT_KEEPALIVE_MIN_NS;
     a->options.keepalive_timeout_ns = a->options.setup_timeout_ns = REMOTE_TIMEOUT_NS;
     if ((tls.cacert != NULL || tls.cert != NULL || tls.key != NULL) &&
@@ -78,29 +81,9 @@ remote_access_free(struct remote_access *a)
     buffer_free(&a->password);
 }
 
-/* api/client names the flags of client commands. */
-static void
-rename_flags(char *text, size_t size)
-{
-    static const char *const flags[] = {"--cacert", "--cert", "--key", "--user"};
-    static const char prefix[] = "mirror-";
-    const size_t n = strlen(prefix);
-
-    for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++) {
-        char *at = strstr(text, flags[i]);
-
-        if (at != NULL && at[strlen(flags[i])] != '-' && strlen(text) + n < size) {
-            memmove(at + 2 + n, at + 2, strlen(at + 2) + 1);
-            memcpy(at + 2, prefix, n);
-        }
-    }
-}
-
 t4_status
 remote_explain(struct error *error)
 {
-    rename_flags(error->message, sizeof error->message);
-    rename_flags(error->hint, sizeof error->hint);
     if (etcd_error_in(error->message, ETCD_PERMISSION_DENIED))
         error_hint(error, "the mirror's user needs the role root in etcd");
     return error->status;
@@ -116,7 +99,7 @@ remote_ask(struct client *c, const char *method, const void *request,
         return T4_OK;
     if (etcd_error_in(error->message, ETCD_COMPACTED))
         error->status = T4_E_COMPACTED;
-    if (strstr(error->message, client_endpoint(c)) == NULL)
+    if (error->code != 0) /* the client's own errors name the endpoint */
         error_wrap(error, "%s", client_endpoint(c));
     return error->status;
 }

@@ -28,7 +28,7 @@ struct remote_access {
 t4_status remote_access_load(struct remote_access *a, const struct mirror_settings *set,
                              struct error *error);
 void remote_access_free(struct remote_access *a);
-/* Makes an error about access name the --mirror-* flags.  Returns its status. */
+/* Adds a hint if etcd has denied access.  Returns its status. */
 t4_status remote_explain(struct error *error);
 
 /* Free *out with remote_free(), which accepts NULL. */

@@ -216,8 +216,9 @@ status_of(grpc_status_code code)
 static void
 explain_unavailable(struct client *c, struct error *error)
 {
-    c->broken = true;
-    if (tunnel_refused(c, c->tunnel, error))
+    bool is_from_t4 = failure_plain(c->wire_text) != c->wire_text;
+
+    if (is_from_t4 || tunnel_refused(c, c->tunnel, error))
         return;
     /* t4 answers plain text on a TLS address with an HTTP/1.1 error; etcd just closes. */
     if (c->uses_tls)
@@ -232,25 +233,58 @@ explain_unavailable(struct client *c, struct error *error)
                        : "  If it uses TLS, connect with https://");
 }
 
-int
-failure(struct client *c, grpc_status_code code, grpc_slice details, struct error *error)
+static struct t4_slice
+bytes_of(const grpc_slice *s)
 {
-    int n = (int)GRPC_SLICE_LENGTH(details);
+    return slice_of(GRPC_SLICE_START_PTR(*s), GRPC_SLICE_LENGTH(*s));
+}
+
+/* A new server may pass on the error of an old leader, so its version does not help. */
+static enum failure_cause
+cause_of(struct t4_slice text, const grpc_metadata_array *trailers)
+{
+    for (size_t i = 0; i < trailers->count; i++)
+        if (grpc_slice_str_cmp(trailers->metadata[i].key, CAUSE_TRAILER) == 0)
+            return failure_cause_named(bytes_of(&trailers->metadata[i].value));
+    return failure_cause_of_old_text(text);
+}
+
+const char *
+client_wire_text(const struct client *c, const struct error *error)
+{
+    return error->code != 0 && c->wire_text[0] != '\0' ? c->wire_text : error->message;
+}
+
+int
+failure(struct client *c, grpc_status_code code, grpc_slice details,
+        const grpc_metadata_array *trailers, struct error *error)
+{
+    struct t4_slice text;
 
     if (code == GRPC_STATUS_OK)
         return 0;
-    error_set(error, status_of(code), "%.*s", n,
-              (const char *)GRPC_SLICE_START_PTR(details));
-    if (n == 0)
+    text = bytes_of(&details);
+    snprintf(c->wire_text, sizeof c->wire_text, "%.*s", SLICE_ARGS(text));
+    failure_split(text, status_of(code), error);
+    if (text.len == 0)
         error_set(error, status_of(code), "the server responded with code %d", (int)code);
+    error_cause(error, cause_of(text, trailers));
+    error->code = (uint16_t)code;
     if (code == GRPC_STATUS_UNAVAILABLE)
+        c->broken = true;
+    if (error->hint[0] != '\0')
+        return code;
+    if (error->cause == CAUSE_UNKNOWN_FIELD)
+        error_hint(error, "upgrade the server, or leave out the newer flags");
+    else if (code == GRPC_STATUS_UNAVAILABLE)
         explain_unavailable(c, error);
     else if (code == GRPC_STATUS_DEADLINE_EXCEEDED)
         error_hint(error,
                    "%s did not respond in time; a write may still have been applied",
                    c->endpoint);
     else if (etcd_error_in(error->message, ETCD_USER_EMPTY))
-        error_hint(error, "authentication is on: log in with --user");
+        error_hint(error, "authentication is on: log in with --%suser",
+                   c->options.flag_prefix);
     return code;
 }
 
@@ -333,7 +367,7 @@ client_call_start(struct client *c, void *method, struct t4_slice message,
 int
 client_call_code(const struct client_call *call, struct error *error)
 {
-    return failure(call->client, call->status, call->details, error);
+    return failure(call->client, call->status, call->details, &call->trailing, error);
 }
 
 bool
@@ -398,7 +432,7 @@ ask_once(struct client *c, const char *method, const void *request,
         if (!call.done && stops_unconnected(c))
             client_call_cancel(&call);
     }
-    code = failure(c, call.status, call.details, error);
+    code = failure(c, call.status, call.details, &call.trailing, error);
     if (code == 0 && (answer != NULL ? (message = unpack(call.answer, answer)) == NULL
                                      : !client_call_response(&call, out))) {
         code = GRPC_STATUS_INTERNAL;

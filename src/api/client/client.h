@@ -52,6 +52,7 @@ struct client_options {
     const _Atomic bool *stopping; /* NULL, or ends the wait for a name server */
     /* The headers t4-database and t4-branch, or NULL.  Older servers ignore them. */
     const char *database, *branch;
+    const char *flag_prefix; /* as in tls_client_options */
 };
 #define CLIENT_KEEPALIVE_MIN_NS UINT64_C(10000000000)
 
@@ -164,6 +165,8 @@ void client_call_start(struct client *c, void *method, struct t4_slice message,
 struct client_call *client_queue_next(struct client_queue *q, uint64_t timeout_ns);
 /* Returns the call's code, and fills *error if it has failed. */
 int client_call_code(const struct client_call *call, struct error *error);
+/* The client's newest error as the server sent it, before its hint was split off. */
+const char *client_wire_text(const struct client *c, const struct error *error);
 /* Appends the response of a call that has succeeded.  False: there is none. */
 bool client_call_response(const struct client_call *call, struct buffer *out);
 /* Makes the call complete soon.  The queue still returns it. */

@@ -7,6 +7,7 @@
 #define CLIENT_CLIENT_INT_H
 
 #include "api/client/client.h"
+#include "format/wire/failure.h"
 
 /* The completion tag of everything except a unary call. */
 struct operation {
@@ -25,6 +26,8 @@ struct client {
     const char *port;      /* NULL for a unix socket */
     const char *path;      /* NULL unless it is a unix socket */
     char host[256];
+
+    char wire_text[1024]; /* of the last call that failed */
 
     bool uses_tls;
     struct tls_client *default_tls; /* for https:// without options.tls */
@@ -48,7 +51,7 @@ grpc_byte_buffer *pack(const void *message);
 void *unpack(grpc_byte_buffer *bytes, const ProtobufCMessageDescriptor *descriptor);
 /* Fills *error from a call's status, and returns the code. */
 int failure(struct client *c, grpc_status_code code, grpc_slice details,
-            struct error *error);
+            const grpc_metadata_array *trailers, struct error *error);
 /* Makes *op send the client's headers.  `storage` must live as long as the call. */
 void send_headers(const struct client *c, grpc_op *op,
                   grpc_metadata storage[CLIENT_HEADERS]);

@@ -69,11 +69,11 @@ parse_endpoint(struct client *c)
 }
 
 static t4_status
-refuse_endpoint(const char *endpoint, struct error *error)
+refuse_endpoint(const struct client *c, const char *endpoint, struct error *error)
 {
     if (strchr(endpoint, '@') != NULL) { /* do not repeat a password */
         error_set(error, T4_E_INVALID, "an endpoint cannot contain a user or password");
-        return error_hint(error, "use --user");
+        return error_hint(error, "use --%suser", c->options.flag_prefix);
     }
     error_set(error, T4_E_INVALID, "\"%.200s\" is not an endpoint", endpoint);
     return error_hint(
@@ -185,7 +185,8 @@ needs_tls(const struct client *c, struct error *error)
               c->endpoint);
     return error_hint(
         error,
-        "connect with https:// and --cacert, to an address of the server's --listen");
+        "connect with https:// and --%scacert, to an address of the server's --listen",
+        c->options.flag_prefix);
 }
 
 /* --- channels ----------------------------------------------------------------------- */
@@ -330,7 +331,9 @@ client_make(struct client_queue *q, const char *endpoint,
         c->options = *options;
     if (c->options.setup_timeout_ns == 0)
         c->options.setup_timeout_ns = DEFAULT_SETUP_NS;
-    status = parse_endpoint(c) ? T4_OK : refuse_endpoint(endpoint, error);
+    if (c->options.flag_prefix == NULL)
+        c->options.flag_prefix = "";
+    status = parse_endpoint(c) ? T4_OK : refuse_endpoint(c, endpoint, error);
     if (status == T4_OK)
         status = check_name(c->options.database, "database", error);
     if (status == T4_OK)
@@ -340,7 +343,9 @@ client_make(struct client_queue *q, const char *endpoint,
     if (status == T4_OK && c->options.token_file != NULL)
         status = read_token_file(c, error);
     if (status == T4_OK && c->uses_tls && c->options.tls == NULL) {
-        status = tls_client_new(&(struct tls_client_options){0}, &c->default_tls, error);
+        status = tls_client_new(
+            &(struct tls_client_options){.flag_prefix = c->options.flag_prefix},
+            &c->default_tls, error);
         c->options.tls = c->default_tls;
     }
     if (status != T4_OK) {

@@ -138,14 +138,16 @@ fetch(struct client *c, const char *path, struct response *r, struct error *erro
 static t4_status
 explain(const struct client *c, const struct response *r, struct error *error)
 {
-    const char *reason;
+    bool is_from_t4 = failure_plain(r->body) != r->body;
 
-    if (r->status == HTTP_BAD_REQUEST && strstr(r->body, "https://") != NULL)
+    if (is_from_t4 && r->status != HTTP_UNAUTHORIZED)
+        return failure_split(slice_of(r->body, strcspn(r->body, "\r\n\033")),
+                             c->options.database != NULL || c->options.branch != NULL
+                                 ? T4_E_PRECONDITION
+                                 : T4_E_INVALID,
+                             error);
+    if (r->status == HTTP_BAD_REQUEST && !c->uses_tls)
         return needs_tls(c, error);
-    if ((c->options.database != NULL || c->options.branch != NULL) &&
-        r->status != HTTP_UNAUTHORIZED && (reason = strstr(r->body, "t4: ")) != NULL)
-        return error_set(error, T4_E_PRECONDITION, "%.*s",
-                         (int)strcspn(reason + 4, "\"\r\n\033"), reason + 4);
     if (r->status == HTTP_UNAUTHORIZED || r->status == HTTP_FORBIDDEN) {
         error_set(error, T4_E_DENIED, "%s refused the request: %.*s", c->endpoint,
                   (int)strcspn(r->body, "\r\n\033"), r->body);

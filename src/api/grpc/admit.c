@@ -70,11 +70,10 @@ admission_end(struct admission *a, enum usage_pool pool)
 }
 
 void
-name_limit(grpc_op *status, grpc_metadata *memory, const struct usage_refusal *refusal)
+add_trailer(grpc_op *status, grpc_metadata *memory, const char *name, const char *value)
 {
-    *memory = (grpc_metadata){
-        .key = grpc_slice_from_static_string(H2_LIMIT_TRAILER),
-        .value = grpc_slice_from_static_string(usage_pools[refusal->pool].name)};
     status->data.send_status_from_server.trailing_metadata = memory;
-    status->data.send_status_from_server.trailing_metadata_count = 1;
+    memory[status->data.send_status_from_server.trailing_metadata_count++] =
+        (grpc_metadata){.key = grpc_slice_from_static_string(name),
+                        .value = grpc_slice_from_static_string(value)};
 }

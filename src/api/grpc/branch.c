@@ -43,6 +43,7 @@ branch_call(struct call *c, const ProtobufCMessage *message)
     const struct branch_message *m = (const void *)message;
 
     if (m->request == NULL) {
+        c->cause = CAUSE_UNKNOWN_FIELD;
         call_refuse(c, GRPC_STATUS_INVALID_ARGUMENT,
                     "t4: the request has a field that this server does not know");
         return;

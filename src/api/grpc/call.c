@@ -55,6 +55,7 @@ call_new(struct queue *q)
         return c;
     }
     c = mem_alloc(sizeof *c);
+    c->cause = CAUSE_OTHER;
     c->requested.run = on_requested;
     c->entered.run = on_entered;
     c->to = (struct destination){.use = {.failure = &c->failure, .done = on_woken}};
@@ -158,12 +159,16 @@ answer(struct call *c, grpc_status_code code, grpc_slice *details)
     o->op = GRPC_OP_SEND_STATUS_FROM_SERVER;
     o->data.send_status_from_server.status = code;
     if (code != GRPC_STATUS_OK && c->request.node.refusal != NULL)
-        name_limit(o, &c->limit, c->request.node.refusal);
+        add_trailer(o, c->trailers, H2_LIMIT_TRAILER,
+                    usage_pools[c->request.node.refusal->pool].name);
+    if (code != GRPC_STATUS_OK && failure_cause_name(c->cause) != NULL)
+        add_trailer(o, c->trailers, CAUSE_TRAILER, failure_cause_name(c->cause));
     (o++)->data.send_status_from_server.status_details = details;
     if (c->caller.has_gone == NULL) {
         o->op = GRPC_OP_RECV_CLOSE_ON_SERVER;
         (o++)->data.recv_close_on_server.cancelled = &c->cancelled;
     }
+    c->cause = CAUSE_OTHER; /* for its next use */
     c->code = code;
     trace_step(c->caller.trace, TRACE_RESPOND);
     TAG_STARTS(tag);
@@ -232,6 +237,8 @@ call_reply(struct call *c, enum etcd_error error, struct chain *body)
 
         if (c->caller.trace != NULL && !dynamic) /* a dynamic text may quote keys */
             c->caller.trace->error = etcd_error_text(error);
+        if (dynamic)
+            c->cause = c->failure.cause;
         chain_free(body);
         answer(c, (grpc_status_code)code, &details);
         grpc_slice_unref(details);

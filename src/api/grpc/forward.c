@@ -88,6 +88,8 @@ forward_refuse(struct call *c, grpc_status_code code, struct t4_slice text)
     chain_init(&c->request.node.response);
     c->request.node.error = failure_set(c->request.node.failure, (enum failure_code)code,
                                         "%.*s", SLICE_ARGS(text));
+    if (c->request.node.failure != NULL)
+        c->request.node.failure->cause = c->cause;
     if (!c->is_direct)
         forward_done(&c->request);
 }

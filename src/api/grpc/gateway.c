@@ -47,7 +47,7 @@ struct task {
     bool has_status;
     grpc_status_code code;
     grpc_slice details;
-    const char *limit; /* static, or NULL */
+    struct h2_trailers trailers;
 };
 STAILQ_HEAD(tasks, task);
 
@@ -217,8 +217,12 @@ send_status(struct task *t)
     } else if (t->code == GRPC_STATUS_OK) {
         http_respond(c->http, 200, c->json.len > 0 ? GATEWAY_JSON : NULL, &c->json);
     } else {
-        if (t->limit != NULL)
-            http_add_header(c->http, "Grpc-Trailer-" H2_LIMIT_TRAILER, "%s", t->limit);
+        if (t->trailers.limit != NULL)
+            http_add_header(c->http, "Grpc-Trailer-" H2_LIMIT_TRAILER, "%s",
+                            t->trailers.limit);
+        if (t->trailers.cause != NULL)
+            http_add_header(c->http, "Grpc-Trailer-" H2_CAUSE_TRAILER, "%s",
+                            t->trailers.cause);
         gateway_respond_error(c->http, (c->request.shape & MANY_RESPONSES) != 0, t->code,
                               text);
     }
@@ -264,7 +268,7 @@ start_batch(grpc_call *call, const grpc_op *ops, size_t n, void *tag, void *rese
             const grpc_slice *details = o->data.send_status_from_server.status_details;
 
             t.has_status = true;
-            t.limit = h2_limit_of(o);
+            t.trailers = h2_trailers_of(o);
             t.code = o->data.send_status_from_server.status;
             t.details = details != NULL ? grpc_slice_ref(*details) : grpc_empty_slice();
         }

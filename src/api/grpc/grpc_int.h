@@ -166,9 +166,9 @@ const struct usage_refusal *admit_stream(struct service *service,
                                          const struct caller *caller, bool is_vital,
                                          struct admission *out);
 void admission_end(struct admission *a, enum usage_pool pool);
-/* Adds the trailer t4-limit to a status.  *memory must outlive the batch. */
-void name_limit(grpc_op *status, grpc_metadata *memory,
-                const struct usage_refusal *refusal);
+/* The strings must be static.  `memory` holds all trailers, and must outlive the batch. */
+void add_trailer(grpc_op *status, grpc_metadata *memory, const char *name,
+                 const char *value);
 
 /* --- answers.c ------------------------------------------------------------------------------ */
 
@@ -465,7 +465,8 @@ struct call {
     struct service_request request;
     struct admission admission;
     struct usage_holding request_memory; /* while a large request waits */
-    grpc_metadata limit;
+    grpc_metadata trailers[2];
+    enum failure_cause cause; /* set it before the call is refused */
     struct answer answer;
     struct job job; /* runs a long read once its response has room */
     struct failure_report failure;

@@ -162,7 +162,7 @@ send_status(struct stream *s)
     o->op = GRPC_OP_SEND_STATUS_FROM_SERVER;
     o->data.send_status_from_server.status = s->code;
     if (s->refusal != NULL)
-        name_limit(o, &s->limit, s->refusal);
+        add_trailer(o, &s->limit, H2_LIMIT_TRAILER, usage_pools[s->refusal->pool].name);
     (o++)->data.send_status_from_server.status_details = &details;
     start(s, ops, (size_t)(o - ops), &s->finished);
     grpc_slice_unref(details);

@@ -71,13 +71,15 @@ set_value(nghttp2_nv *header, const char *text)
     header->flags = NGHTTP2_NV_FLAG_NO_COPY_NAME;
 }
 
-/* Up to three headers with the call's status. */
+/* Up to four headers with the call's status. */
 static size_t
-status_headers(const struct grpc_call *c, nghttp2_nv out[3], char number[12])
+status_headers(const struct grpc_call *c, nghttp2_nv out[4], char number[12])
 {
     const nghttp2_nv status = HEADER("grpc-status", "0"),
                      message = HEADER("grpc-message", ""),
-                     limit = HEADER(H2_LIMIT_TRAILER, "");
+                     limit = HEADER(H2_LIMIT_TRAILER, ""),
+                     cause = HEADER(H2_CAUSE_TRAILER, "");
+    size_t n = 2;
 
     out[0] = status;
     if (c->code != 0) {
@@ -88,17 +90,21 @@ status_headers(const struct grpc_call *c, nghttp2_nv out[3], char number[12])
         return 1;
     out[1] = message;
     set_value(&out[1], c->text);
-    if (c->limit == NULL)
-        return 2;
-    out[2] = limit;
-    set_value(&out[2], c->limit);
-    return 3;
+    if (c->trailers.limit != NULL) {
+        out[n] = limit;
+        set_value(&out[n++], c->trailers.limit);
+    }
+    if (c->trailers.cause != NULL) {
+        out[n] = cause;
+        set_value(&out[n++], c->trailers.cause);
+    }
+    return n;
 }
 
 static void
 submit_trailer(struct grpc_call *c)
 {
-    nghttp2_nv headers[3];
+    nghttp2_nv headers[4];
     char number[12];
     size_t n = status_headers(c, headers, number);
 
@@ -139,7 +145,7 @@ append_plain_trailer(struct grpc_call *c, uint8_t *frame)
 static void
 submit_status_alone(struct grpc_call *c)
 {
-    nghttp2_nv headers[6] = {HEADER(":status", "200"),
+    nghttp2_nv headers[7] = {HEADER(":status", "200"),
                              HEADER("content-type", "application/grpc")};
     char number[12], http[12];
     size_t n = 2 + status_headers(c, headers + 2, number);
@@ -392,7 +398,7 @@ apply(struct batch *b)
         c->status_due = true;
         c->code = b->code;
         c->text = b->text;
-        c->limit = b->limit;
+        c->trailers = b->trailers;
     }
     if (b->ops & OP_SEND)
         send_message(c, b);
@@ -402,6 +408,24 @@ apply(struct batch *b)
     }
     if (c->out != NULL || c->status_due)
         respond(c);
+}
+
+struct h2_trailers
+h2_trailers_of(const grpc_op *status)
+{
+    const grpc_metadata *m = status->data.send_status_from_server.trailing_metadata;
+    size_t n = status->data.send_status_from_server.trailing_metadata_count;
+    struct h2_trailers t = {0};
+
+    for (size_t i = 0; i < n; i++) {
+        const char *value = (const char *)GRPC_SLICE_START_PTR(m[i].value);
+
+        if (grpc_slice_str_cmp(m[i].key, H2_LIMIT_TRAILER) == 0)
+            t.limit = value;
+        else
+            t.cause = value;
+    }
+    return t;
 }
 
 static void
@@ -417,7 +441,7 @@ add_operation(struct batch *b, const grpc_op *op)
         const grpc_slice *details = op->data.send_status_from_server.status_details;
 
         b->ops |= OP_STATUS;
-        b->limit = h2_limit_of(op);
+        b->trailers = h2_trailers_of(op);
         b->code = (uint32_t)op->data.send_status_from_server.status;
         if (details != NULL && GRPC_SLICE_LENGTH(*details) > 0)
             b->text =

@@ -27,17 +27,15 @@
 
 struct usage_account;
 
-/* The only trailer that can be sent besides the status.  Its value must be a static string. */
 #define H2_LIMIT_TRAILER "t4-limit"
+#define H2_CAUSE_TRAILER "t4-cause"
 
-static inline const char *
-h2_limit_of(const grpc_op *status)
-{
-    if (status->data.send_status_from_server.trailing_metadata_count == 0)
-        return NULL;
-    return (const char *)GRPC_SLICE_START_PTR(
-        status->data.send_status_from_server.trailing_metadata->value);
-}
+/* The only trailers that can be sent besides the status.  Each is a static string, or NULL. */
+struct h2_trailers {
+    const char *limit, *cause;
+};
+
+struct h2_trailers h2_trailers_of(const grpc_op *status);
 
 /* In the order of use.  <grpc/grpc.h> documents the functions that have no comment. */
 struct transport {

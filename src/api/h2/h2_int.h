@@ -127,8 +127,8 @@ struct batch {
     grpc_byte_buffer **in;
     int *cancelled;
     uint32_t code;
-    char *text;        /* percent-encoded, or NULL */
-    const char *limit; /* static, or NULL */
+    char *text; /* percent-encoded, or NULL */
+    struct h2_trailers trailers;
 };
 
 /* At most one batch of each kind is in progress on a call. */
@@ -189,7 +189,7 @@ struct grpc_call {
     size_t out_slice, out_at, out_left;
     uint32_t code;
     char *text;
-    const char *limit;
+    struct h2_trailers trailers;
     struct usage_holding headers; /* large ones, once the connection has let go */
     _Atomic bool dropped;
 

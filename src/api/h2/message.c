@@ -87,7 +87,7 @@ grow(struct grpc_call *c, struct incoming **m, size_t room)
     size_t was = *m != NULL ? sizeof **m + (*m)->room : 0;
 
     if (!budget_reserve(c->connection, sizeof **m + room - was)) {
-        c->limit = usage_pools[USAGE_REQUEST_MEMORY].name;
+        c->trailers.limit = usage_pools[USAGE_REQUEST_MEMORY].name;
         answer_refusal(c, GRPC_STATUS_RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS);
         return false;
     }

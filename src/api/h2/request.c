@@ -218,7 +218,7 @@ take_metadata(struct grpc_call *c, const uint8_t *name, size_t n_name,
         size_t cost = n_name + n_value + 2 * sizeof *m;
 
         if (!budget_reserve(c->connection, cost)) {
-            c->limit = usage_pools[USAGE_REQUEST_MEMORY].name;
+            c->trailers.limit = usage_pools[USAGE_REQUEST_MEMORY].name;
             refuse(c, 0, GRPC_STATUS_RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS);
             return;
         }

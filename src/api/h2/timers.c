@@ -103,7 +103,7 @@ check_calls(struct connection *k)
             if (!budget_hoards(k))
                 continue;
             metric_add(l->server->options.metrics, METRIC_HTTP2_REFUSED, 1);
-            c->limit = usage_pools[USAGE_REQUEST_MEMORY].name;
+            c->trailers.limit = usage_pools[USAGE_REQUEST_MEMORY].name;
             answer_refusal(c, GRPC_STATUS_RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS);
         }
     }

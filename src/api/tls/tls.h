@@ -96,6 +96,7 @@ struct tls_client_options {
     const char *cacert; /* NULL: trust the system's CAs */
     const char *cert, *key, *key_password_file;
     bool skip_verify;
+    const char *flag_prefix; /* or NULL; with "mirror-", errors name --mirror-cert */
 };
 
 /*

@@ -21,11 +21,13 @@
 
 struct tls_client {
     bool skip_verify;
-    struct mutex lock;      /* only the log's lock nests inside it */
-    struct context context; /* [lock] */
+    char cert[24], key[24], cacert[24]; /* the names of the flags */
+    struct mutex lock;                  /* only the log's lock nests inside it */
+    struct context context;             /* [lock] */
 };
 
 struct tls_tunnel {
+    const struct tls_client *client;
     struct relay relay; /* the thread's, until `ended` */
     struct tls_wire wire;
     struct thread thread;
@@ -54,19 +56,23 @@ tls_client_new(const struct tls_client_options *o, struct tls_client **out,
                struct error *error)
 {
     const char *system_cas = getenv(X509_get_default_cert_file_env());
+    const char *prefix = o->flag_prefix != NULL ? o->flag_prefix : "";
     struct tls_client *c;
 
     *out = NULL;
     if (o->key != NULL && o->cert == NULL)
-        return error_set(error, T4_E_INVALID, "--key needs --cert");
+        return error_set(error, T4_E_INVALID, "--%skey needs --%scert", prefix, prefix);
     c = mem_zalloc(sizeof *c);
     c->skip_verify = o->skip_verify;
+    snprintf(c->cert, sizeof c->cert, "%scert", prefix);
+    snprintf(c->key, sizeof c->key, "%skey", prefix);
+    snprintf(c->cacert, sizeof c->cacert, "%scacert", prefix);
     c->context = (struct context){
         .method = TLS_client_method(),
         .configure = configure_client,
-        .source = {[SOURCE_PAIR].file = {"cert", o->cert},
-                   [SOURCE_CAS].file = {"cacert", o->cacert}},
-        .key = {"key", o->key},
+        .source = {[SOURCE_PAIR].file = {c->cert, o->cert},
+                   [SOURCE_CAS].file = {c->cacert, o->cacert}},
+        .key = {c->key, o->key},
         .password = {"key-password-file", o->key_password_file},
         .system_cas = system_cas != NULL ? system_cas : X509_get_default_cert_file()};
     if (context_load(&c->context, error) != T4_OK) {
@@ -103,42 +109,50 @@ client_session(struct tls_client *c, struct tls_wire *w)
 
 /* --- why a connection failed -------------------------------------------------------- */
 
-static const char *
-verification_hint(long result)
+static t4_status
+hint_at_verification(const struct tls_client *c, long result, struct error *error)
 {
     switch (result) {
     case X509_V_ERR_HOSTNAME_MISMATCH:
     case X509_V_ERR_IP_ADDRESS_MISMATCH:
-        return "connect by a name that the certificate lists, or add this one with t4 "
-               "cert --host";
+        return error_hint(error, "connect by a name that the certificate lists, or add "
+                                 "this one with t4 cert --host");
     case X509_V_ERR_CERT_HAS_EXPIRED:
     case X509_V_ERR_CERT_NOT_YET_VALID:
-        return "renew the server's certificate, or check this machine's clock";
+        return error_hint(
+            error, "renew the server's certificate, or check this machine's clock");
     case X509_V_ERR_INVALID_PURPOSE:
-        return "the server needs a certificate issued for servers";
-    default: return "give the server's CA with --cacert";
-    }
-}
-
-static const char *
-alert_hint(int alert, bool has_certificate)
-{
-    switch (alert) {
-    case SSL_AD_UNKNOWN_CA:
-    case SSL_AD_DECRYPT_ERROR:
-        return "use a --cert issued by a CA that the server trusts";
-    case SSL_AD_CERTIFICATE_REVOKED:
-    case SSL_AD_CERTIFICATE_EXPIRED: return "get a new client certificate";
-    case SSL_AD_UNSUPPORTED_CERTIFICATE: return "use a --cert issued for clients";
-    default:
-        return has_certificate ? "the server's log has the details"
-                               : "give a client certificate with --cert and --key";
+        return error_hint(error, "the server needs a certificate issued for servers");
+    default: return error_hint(error, "give the server's CA with --%s", c->cacert);
     }
 }
 
 static t4_status
-explain(const struct tls_session *s, struct error *error)
+hint_at_alert(const struct tls_client *c, int alert, bool has_certificate,
+              struct error *error)
 {
+    switch (alert) {
+    case SSL_AD_UNKNOWN_CA:
+    case SSL_AD_DECRYPT_ERROR:
+        return error_hint(error, "use a --%s issued by a CA that the server trusts",
+                          c->cert);
+    case SSL_AD_CERTIFICATE_REVOKED:
+    case SSL_AD_CERTIFICATE_EXPIRED:
+        return error_hint(error, "get a new client certificate");
+    case SSL_AD_UNSUPPORTED_CERTIFICATE:
+        return error_hint(error, "use a --%s issued for clients", c->cert);
+    default:
+        if (has_certificate)
+            return error_hint(error, "the server's log has the details");
+        return error_hint(error, "give a client certificate with --%s and --%s", c->cert,
+                          c->key);
+    }
+}
+
+static t4_status
+explain(const struct tls_tunnel *t, struct error *error)
+{
+    const struct tls_session *s = t->relay.session;
     int reason = ERR_GET_REASON(s->failure), alert = reason - SSL_AD_REASON_OFFSET;
 
     if (s->failure == 0)
@@ -146,7 +160,7 @@ explain(const struct tls_session *s, struct error *error)
     if (reason == SSL_R_CERTIFICATE_VERIFY_FAILED) {
         error_set(error, T4_E_DENIED, "cannot verify the server's certificate: %s",
                   session_failure(s));
-        return error_hint(error, "%s", verification_hint(SSL_get_verify_result(s->ssl)));
+        return hint_at_verification(t->client, SSL_get_verify_result(s->ssl), error);
     }
     if (reason == SSL_R_WRONG_VERSION_NUMBER && SSL_get_current_cipher(s->ssl) == NULL) {
         error_set(error, T4_E_DENIED, "this address does not speak TLS");
@@ -159,8 +173,7 @@ explain(const struct tls_session *s, struct error *error)
     error_set(error, T4_E_DENIED, "the server refused the TLS connection: %s",
               alert == SSL_AD_CERTIFICATE_REQUIRED ? "certificate required"
                                                    : SSL_alert_desc_string_long(alert));
-    return error_hint(error, "%s",
-                      alert_hint(alert, SSL_get_certificate(s->ssl) != NULL));
+    return hint_at_alert(t->client, alert, SSL_get_certificate(s->ssl) != NULL, error);
 }
 
 /* --- tunnels ------------------------------------------------------------------------ */
@@ -179,8 +192,10 @@ configure(SSL *ssl, const char *host, bool http2)
 }
 
 static t4_status
-handshake(struct relay *r, int timeout_ms, struct error *error)
+handshake(struct tls_tunnel *t, int timeout_ms, struct error *error)
 {
+    struct relay *r = &t->relay;
+
     for (uint64_t deadline = tls_now_ms() + (uint64_t)timeout_ms;;) {
         enum handshake step = session_handshake(r->session);
         struct pollfd p = {.fd = r->fd};
@@ -189,13 +204,13 @@ handshake(struct relay *r, int timeout_ms, struct error *error)
 
         relay_flush(r); /* if it fails, the next read tells why */
         if (step != HANDSHAKE_MORE)
-            return step == HANDSHAKE_DONE ? T4_OK : explain(r->session, error);
+            return step == HANDSHAKE_DONE ? T4_OK : explain(t, error);
         p.events = relay_events(&r->in, &r->out);
         if (now >= deadline || poll(&p, 1, (int)(deadline - now)) == 0)
             return error_set(error, T4_E_UNAVAILABLE, "the TLS handshake timed out");
         n = tls_receive(r->session, r->fd);
         if (n == 0 || (n < 0 && errno != EAGAIN)) {
-            explain(r->session, error);
+            explain(t, error);
             return error_hint(error,
                               "if this address does not speak TLS, connect with http://");
         }
@@ -254,13 +269,14 @@ tls_tunnel_open(struct tls_client *c, int *fd, const char *host, bool http2,
     struct relay *r = &t->relay;
     t4_status status;
 
+    t->client = c;
     *r = (struct relay){.session = client_session(c, &t->wire), .fd = *fd, .plain = -1};
     *fd = -1;
     *out = NULL;
     if (r->session == NULL || !configure(r->session->ssl, host, http2))
         status = error_set(error, T4_E_INTERNAL, "cannot set up TLS: %s", tls_reason());
     else
-        status = handshake(r, timeout_ms, error);
+        status = handshake(t, timeout_ms, error);
     if (status == T4_OK && (*fd = relay_begin(r)) < 0)
         status =
             error_set(error, T4_E_IO, "cannot create a socket pair: %s", strerror(errno));
@@ -276,7 +292,7 @@ tls_tunnel_open(struct tls_client *c, int *fd, const char *host, bool http2,
 t4_status
 tls_tunnel_status(const struct tls_tunnel *t, struct error *error)
 {
-    return atomic_load(&t->ended) ? explain(t->relay.session, error) : T4_OK;
+    return atomic_load(&t->ended) ? explain(t, error) : T4_OK;
 }
 
 void

@@ -1,0 +1,98 @@
+#!/usr/bin/python3
+"""987_fleet_errors.t - whom a failed sync stops, and how a server's error reaches commands and programs.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import contextlib
+import os
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import grpc
+
+import t4test
+from clustertest import wait_for
+from diskfault import Disk, error_of
+from fleettest import Fleet
+
+TAP = t4test.Tap()
+
+
+def value(fleet, name):
+    return fleet.rest(name).get("/keys/a").get("value")
+
+
+def filled(fleet, name):
+    """Returns its directory."""
+    database = fleet.create(name, no_auth=True)
+    fleet.rest(name).put("/keys/a", name.encode())
+    return os.path.join(fleet.data_dir, "db", database["id"])
+
+
+def printed(fleet, command, *flags):
+    """Its output, without the command's name."""
+    return fleet.t4(*command.split(), *flags)[1].partition(": ")[2]
+
+
+def one_form(fleet):
+    said = printed(fleet, "log")
+    TAP.ok(said.startswith("the request selects no database\n  use "), "a hint has a line of its own", said)
+    commands = ("get x", "put x y", "watch x", "member list", "lease grant 5", "user list", "script list", "alarm list")
+    TAP.equal({printed(fleet, command) for command in commands}, {said}, "all commands print that error alike")
+    TAP.ok(printed(fleet, "endpoint health").endswith("proposal: " + said), "also after etcdctl's words")
+    TAP.equal(printed(fleet, "status", "--database=none"), printed(fleet, "get x", "--database=none"), "and over HTTP")
+    TAP.equal(fleet.t4("get", "a", "--at=yesterdy", "--database=green")[0], 2, "a mistyped moment is a usage error")
+
+
+def trailer(fleet):
+    def refusal(method, request, *metadata):
+        error = error_of(lambda: channel.unary_unary(method)(request, metadata=metadata, timeout=30))
+        return error.details(), dict(error.trailing_metadata()).get("t4-cause")
+
+    with grpc.insecure_channel(fleet.address, options=t4test.CHANNEL_OPTIONS) as channel:
+        TAP.equal(refusal("/t4.v1.Branch/Merge", b"\xf8\x07\x01", ("t4-database", "green")),
+                  ("t4: the request has a field that this server does not know", "unknown-field"), "a trailer names the cause")
+        fleet.t4("quota", "set", "prefix", "q", "--bytes=1", "--database=green")
+        TAP.equal(refusal("/etcdserverpb.KV/Put", b"\x0a\x01q\x12\x03abc", ("t4-database", "green"))[1], "prefix-full", "also of a write")
+        text, cause = refusal("/etcdserverpb.KV/Range", b"")
+        TAP.ok(text.startswith("t4: the request selects no database; hint: use ") and cause is None, "the wire has the hint in its text")
+
+
+def failed_syncs(fleet):
+    def write_fails(fault):
+        disk.says(fault)
+        with contextlib.suppress(OSError):
+            assert fleet.rest("blue").put("/keys/b", b"lost").status >= 500
+
+    blue = filled(fleet, "blue")
+    fleet.stop()
+    disk = Disk(fleet, blue + "/")
+    value(fleet.start(), "blue")
+    write_fails("eio")
+    TAP.equal(fleet.wait(), 1, "a failed sync of an awake tenant ends the server")
+
+    disk.good()
+    fleet.start()
+    wait_for("blue", lambda: value(fleet, "blue"))
+    write_fails("once")
+    TAP.ok(wait_for("blue", lambda: value(fleet, "blue") == "blue" and os.path.isdir(blue + ".damaged")),
+           "the second time, its directory is set aside instead")
+
+    fleet.act("blue", "sleep")
+    disk.says("eio")
+    said = printed(fleet, "get a", "--database=blue")
+    TAP.equal(value(fleet, "green"), "green", "a failed sync during a wake fails only that tenant")
+    TAP.ok(said.startswith("cannot serve blue: ") and "check the disk" in said and fleet.directory not in said,
+           "which learns the remedy, but no path", said)
+    disk.good()
+    TAP.equal(wait_for("blue", lambda: value(fleet, "blue")), "blue", "and is served again once the disk works")
+
+
+with Fleet() as FLEET:
+    filled(FLEET, "green")
+    one_form(FLEET)
+    trailer(FLEET)
+    failed_syncs(FLEET)
+TAP.done()
