@@ -104,6 +104,19 @@ note_aside(struct core *c, bool is_there)
     metric_set(&c->metrics, METRIC_ENGINE_ASIDE, is_there);
 }
 
+/* The old engine keeps its space, so on a full disk the new one starts in the log's reserve. */
+static void
+make_room(struct core *c)
+{
+    struct env *env = c->options.env;
+    uint64_t bytes;
+
+    if (c->wal == NULL &&
+        env->free_space(env->state, c->data_dir, &bytes, NULL) == T4_OK &&
+        bytes < c->options.wal.reserve_bytes)
+        remove_name(c, "wal/reserve");
+}
+
 struct emptying {
     struct env *env;
     const char *dir, *to; /* to NULL: delete */
@@ -160,8 +173,10 @@ empty_folder(struct core *c, const char *dir, bool keeps, struct error *error)
     char *unfinished = env_path(c->data_dir, UNFINISHED_ASIDE);
     struct emptying e = {env, dir, keeps && !c->has_engine_aside ? unfinished : NULL,
                          T4_OK, error};
-    t4_status status = env->list(env->state, dir, take_out, &e, error);
+    t4_status status;
 
+    make_room(c);
+    status = env->list(env->state, dir, take_out, &e, error);
     if (status == T4_E_NOTFOUND) {
         status = T4_OK;
     } else if (status == T4_OK) {

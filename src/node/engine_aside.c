@@ -14,7 +14,7 @@
 #include "data/history/history.h"
 #include "node/member_int.h"
 
-#define VERIFY_AGAIN_NS (60 * SECOND)
+#define PAUSE_MAX_NS (256 * SECOND) /* each attempt may read most of the checkpoint */
 
 static t4_status
 verify_run(struct filling *f, struct objectlog *log, const struct checkpoint_run *name,
@@ -64,7 +64,9 @@ store_has_checkpoint(struct engine_aside *a)
                   "that the object store lacks",
                   "reason", error.message, "hint",
                   "move " ENGINE_ASIDE " from the data directory to another disk", NULL);
-    a->verify_after_ns = core_now(c) + VERIFY_AGAIN_NS;
+    if (a->pause_ns < PAUSE_MAX_NS)
+        a->pause_ns = a->pause_ns > 0 ? 2 * a->pause_ns : SECOND;
+    a->verify_after_ns = core_now(c) + a->pause_ns;
     return status == T4_OK;
 }
 

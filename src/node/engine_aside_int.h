@@ -13,7 +13,7 @@
 struct engine_aside {
     struct filling *filling;
     struct limits *limits;
-    uint64_t verify_after_ns;
+    uint64_t verify_after_ns, pause_ns;
 };
 
 /* Deletes it if it may go.  Returns the time until the next look, or UNTIL_WOKEN. */

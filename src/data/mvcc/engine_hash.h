@@ -20,7 +20,6 @@
 
 #define OWN_SPACE 1 /* the first byte of the state's key, the mark's and the counts' */
 #define HASH_KEY slice_of("\1hash", 5)
-#define MARK_KEY slice_of("\1hydration", 10)
 
 /* What an operation deletes or replaces: one of these, or that record's digest_record(). */
 #define REPLACES_NOTHING 0u

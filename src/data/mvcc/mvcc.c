@@ -128,8 +128,8 @@ state_read(struct mvcc *m, struct mvcc_state *state, struct error *error)
 }
 
 /* The checksums of the state and of the mark leave out the key.  Their readers verify them. */
-static int32_t
-record_is_intact(struct t4_slice key, struct t4_slice value)
+int32_t
+mvcc_record_is_intact(struct t4_slice key, struct t4_slice value)
 {
     return record_verify(key, value) || slice_equal(key, mvcc_state_key()) ||
            slice_equal(key, MARK_KEY);
@@ -140,7 +140,7 @@ mvcc_use_engine(struct mvcc *m, struct engine *engine)
 {
     m->options.engine = engine;
     if (engine != NULL)
-        engine_verify_with(engine, record_is_intact);
+        engine_verify_with(engine, mvcc_record_is_intact);
 }
 
 t4_status

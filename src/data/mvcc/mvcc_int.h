@@ -114,6 +114,9 @@ t4_status mvcc_note_damage(struct mvcc *m, t4_status status);
 t4_status mvcc_record_decode(struct mvcc *m, struct t4_slice key, struct t4_slice value,
                              struct version *v);
 
+/* mvcc.c: verifies any record of the engine, and reports nothing. */
+int32_t mvcc_record_is_intact(struct t4_slice key, struct t4_slice value);
+
 /* mvcc.c: does the key exist at the stamp? */
 t4_status mvcc_exists(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
                       bool *exists);

@@ -52,9 +52,7 @@ check_record(struct scan *s, struct t4_slice key, struct t4_slice value)
     struct t4_slice got;
     t4_status status;
 
-    /* The state and the mark have checksums of another form, which a start verifies. */
-    if (!record_verify(key, value) && !slice_equal(key, mvcc_state_key()) &&
-        !slice_equal(key, MARK_KEY))
+    if (!mvcc_record_is_intact(key, value))
         return damaged(s, "a record fails its checksum");
     status = engine_get(s->reader->mvcc->options.engine, s->reader->snap, key, &got);
     if (status == T4_E_NOTFOUND ||
@@ -120,6 +118,8 @@ scan_end(struct scan *s, t4_status status, struct error *error)
     buffer_free(&s->keys);
     if (status == T4_OK)
         return T4_OK;
+    if (status == T4_E_CORRUPT && s->damage == NULL)
+        s->damage = "a record or a page is damaged";
     return error_set(error, status, "a check of the storage engine failed: %s",
                      s->damage != NULL ? s->damage : status_text(status));
 }

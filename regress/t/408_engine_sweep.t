@@ -1,0 +1,188 @@
+#!/usr/bin/python3
+"""408_engine_sweep.t - a server finds damage that nobody reads, and keeps the engine until it has a new one.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import shutil
+import sys
+from pathlib import Path
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import authtest
+import t4test
+from clustertest import Cluster, retry, wait_for
+from diskfault import Disk, error_of
+from etcdclient import Client, api
+from fleettest import Fleet
+from lmdbfile import EngineFile
+from selecttest import Selecting
+from storetest import DirStore, metric, server
+
+TAP = t4test.Tap()
+OFTEN, NEVER = ["--engine-check-interval=200ms", "--check-cpu-percent=50"], "--engine-check-interval=0"
+DATA = {b"/k/%04d" % i: b"value %04d" % i for i in range(3000)}
+
+
+def flush(client):
+    client.call("Maintenance/Defragment", api.DefragmentRequest())
+
+
+def fill(client):
+    puts = [api.RequestOp(request_put={"key": key, "value": value}) for key, value in DATA.items()]
+    for i in range(0, len(puts), 100):
+        client.txn(success=puts[i:i + 100])
+    flush(client)
+
+
+def has_data(client):
+    return {kv.key: kv.value for kv in retry(client.range, b"/k/", b"/k0").kvs} == DATA
+
+
+def flip(folder, kind, prefix, offset, bit):
+    """Damages the first bytes of that kind whose key has the prefix."""
+    with open(Path(folder, "engine", "data.mdb"), "r+b") as file:
+        at = next(span.start for span in EngineFile(file.read()).spans[kind] if span.key.startswith(prefix)) + offset
+        os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, at)[0] ^ bit]), at)
+
+
+def damage_value(folder):
+    flip(folder, "values", b"k/k/2000", 8, 1)
+
+
+def aside(instance):
+    return Path(instance.data_dir, "engine", "set-aside")
+
+
+def await_deletion(instance):
+    wait_for("the old engine to go", lambda: metric(instance, "t4_engine_set_aside") == 0)
+    return not list(aside(instance).parent.glob("set-aside*"))
+
+
+def swept(instance):
+    wait_for("a sweep", lambda: metric(instance, "t4_engine_sweeps_total"))
+    return instance
+
+
+def single_server():
+    with t4test.T4([*OFTEN, "--data-format=4", "--bcrypt-cost=4"]).start() as one:
+        fill(Client(one.address))
+        one.stop()
+        TAP.ok(metric(swept(one.start()), "t4_engine_swept_records_total") > len(DATA) and
+               "computed the hash" not in one.log(), "a restart keeps the engine's hash")
+        one.stop()
+        for path in Path(one.data_dir, "tmp").glob("tmp-*"):  # as the start of an older release does
+            path.unlink()
+        TAP.ok("computed the hash" in swept(one.start()).log() and "damage" not in one.log(),
+               "after an older release, it is computed again")
+        for name, *place in [("a value", "values", b"k/k/2000", 8, 1), ("the size of a leaf", "leaf headers", b"k/k/1", 12, 2)]:
+            flush(Client(one.address))
+            flip(one.data_dir, *place)
+            TAP.ok(one.wait() != 0 and has_data(Client(one.start().address)) and await_deletion(one),
+                   "an idle single server finds a flip in %s, and rebuilds its engine" % name, one.log_tail())
+        system_records(one)
+
+
+def system_records(one):
+    authtest.enable(one)
+    one.options = [NEVER]
+    for name, *place in [("the key of auth/state", "system records", b"sauth/state", 0, 4),
+                         ("the size of their leaf", "leaf headers", b"s", 12, 2)]:
+        flush(authtest.log_in(one, "root"))
+        one.stop()
+        flip(one.data_dir, *place)
+        os.truncate(one.log_path, 0)
+        TAP.ok("user name is empty" in str(error_of(lambda: Client(one.start().address).range(b"/k/0001"))) and
+               "the storage engine is damaged" in one.log(), "a start checks the system records: " + name, one.log_tail())
+
+
+def follower():
+    with Cluster(*OFTEN, "--peer-check-interval=0") as cluster:
+        leader, other = cluster.start(2)
+        fill(leader.client)
+        assert has_data(other.client)
+        flush(other.client)
+        other.stop()
+        flip(other.data_dir, "branch keys", b"k/k/1", 6, 2)  # it becomes /k/3...
+        other.start(wait=False)
+        TAP.ok(other.wait() == 1 and "is damaged" in other.log(), "a follower finds a flip in an index page")
+        TAP.ok(has_data(other.start().client) and await_deletion(other), "and rebuilds its engine")
+
+
+def tenant():
+    with Fleet() as fleet:
+        folder = fleet.data_dir + "/db/" + fleet.create("blue", no_auth=True)["id"]
+        client = Selecting(fleet.address, headers=[("t4-database", "blue")])
+        fill(client)
+        fleet.act("blue", "sleep")
+        damage_value(folder)
+        error_of(client.status)
+        wait_for("the damage", lambda: "is damaged" in fleet.log())
+        TAP.ok(has_data(client) and fleet.running(), "a tenant is swept when it wakes, and rebuilt while the server runs")
+
+
+def checkpoint_and_damage(one):
+    """Leaves a stopped server that needs the checkpoint's files.  Returns its engine's bytes."""
+    client = Client(one.address)
+    revision = client.put(b"last").header.revision
+    wait_for("a checkpoint", lambda: metric(one, "t4_checkpoint_revision") >= revision)
+    one.stop()
+    for name in ("wal", "engine"):
+        shutil.rmtree(Path(one.data_dir, name))
+    one.start()
+    assert has_data(Client(one.address))
+    wait_for("all keys", lambda: metric(one, "t4_hydration_done_bytes") == metric(one, "t4_hydration_bytes"))
+    one.stop()
+    damage_value(one.data_dir)
+    one.start(wait=False)
+    assert one.wait() == 1
+    return Path(one.data_dir, "engine", "data.mdb").read_bytes()
+
+
+def incomplete_bucket():
+    with DirStore() as store, server(store, "--checkpoint-interval=100ms") as one:
+        disk = Disk(one)
+        fill(Client(one.start().address))
+        old, saved = checkpoint_and_damage(one), aside(one) / "data.mdb"
+        store.control("fail get sst/ 1000000 denied")
+        unfinished = aside(one).with_suffix(".new")
+        unfinished.mkdir()
+        Path(one.data_dir, "engine", "lock.mdb").rename(unfinished / "lock.mdb")
+        Path(one.data_dir, "engine-damaged").unlink()
+        TAP.ok(metric(swept(one.start()), "t4_engine_set_aside") == 1 and saved.read_bytes() == old,
+               "a damaged engine stays while the bucket withholds files, even after a crash in the middle of the move")
+        one.kill()
+        Path(one.data_dir, "engine", "data.mdb").write_bytes(b"\xff" * 20000)
+        TAP.ok(swept(one.start()) and saved.read_bytes() == old, "damage to its replacement does not displace it")
+        disk.says("free 0")
+        client = Client(one.address)
+        wait_for("a full disk", lambda: error_of(lambda: client.put(b"more", bytes(300000))))
+        wait_for("the complaint", lambda: "the old storage engine stays" in one.log())
+        TAP.ok(saved.read_bytes() == old, "nor does a full disk")
+        store.control()
+        disk.good()
+        TAP.ok(has_data(client) and await_deletion(one), "it goes once the new engine has all keys")
+
+
+def no_room_for_two():
+    with DirStore() as store, server(store, "--checkpoint-interval=100ms") as one:
+        disk, client = Disk(one), Client(one.start().address)
+        for i in range(14):
+            client.put(b"big/%d" % i, bytes(1000000))
+        fill(client)
+        checkpoint_and_damage(one)
+        with open(Path(one.data_dir, "wal", "reserve"), "wb") as reserve:
+            reserve.write(bytes(6 << 20))
+        disk.says("size %d" % sum(path.stat().st_size for path in Path(one.data_dir).rglob("*") if path.is_file()))
+        client = Client(one.start().address)
+        TAP.ok(await_deletion(one) and "no space left" in one.log() and has_data(client) and
+               retry(client.range, b"big/", b"big0", keys_only=True).count == 14 and
+               wait_for("room", lambda: not error_of(lambda: client.put(b"more"))),
+               "without room for two engines, the old one goes once the bucket has shown the whole checkpoint", one.log_tail())
+
+
+for part in (single_server, follower, tenant, incomplete_bucket, no_room_for_two):
+    part()
+TAP.done()
