@@ -237,6 +237,7 @@ class Amazon:
         self.conditions = True       # False: ignore them, as some servers do
         self.quote = '"%s"'          # how ETags are written
         self.page = 1000             # maximum keys per page
+        self.is_listed = lambda key: True
         self.server = gcs_servers.MockServer(("127.0.0.1", 0), Handler)
         self.server.amazon = self
         scheme = "http"
@@ -502,7 +503,7 @@ class Amazon:
         keys = sorted((k for k in self.objects if k.startswith(h.query.get("prefix", ""))),
                       key=str.encode)
         after = h.query.get("continuation-token", h.query.get("start-after", ""))
-        keys = [k for k in keys if k.encode() > after.encode()]
+        keys = [k for k in keys if k.encode() > after.encode() and self.is_listed(k)]
         most = min(self.page, int(h.query.get("max-keys", 1000)))
         more = len(keys) > most
         text = "".join("<Contents><Key>%s</Key><LastModified>2009-10-12T17:50:30.500Z"

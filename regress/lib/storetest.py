@@ -104,6 +104,17 @@ class S3Store(Store):
         super().close()
 
 
+class AmazonStore(Store):
+    """s3:// with temporary credentials, on a local mock of Amazon."""
+
+    def __init__(self, amazon):
+        super().__init__("s3://bucket/some/prefix",
+                         ["s3.endpoint=" + amazon.url, "s3.region=us-east-1"])
+        key, secret, token, _ = amazon.give()
+        self.environment = dict(NOBODY, T4_S3_ACCESS_KEY_ID=key,
+                                T4_S3_SECRET_ACCESS_KEY=secret, T4_S3_SESSION_TOKEN=token)
+
+
 class GcsStore(Store):
     name = "gcs"
 

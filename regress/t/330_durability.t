@@ -306,21 +306,10 @@ def invalid_keys():
                       lambda: restart(good))
     else:
         TAP.skip("no versitygw here; regress/object-servers/build makes it")
-    with object_servers.Amazon() as amazon, AmazonStore(amazon) as store:
+    with object_servers.Amazon() as amazon, storetest.AmazonStore(amazon) as store:
         expired = amazon.status(403, "ExpiredToken", "The provided token has expired.")
         withdrawn(store, "a session that has ended", "ExpiredToken",
                   lambda: amazon.rule("", expired, 1 << 30), lambda: None, amazon.clear)
-
-
-class AmazonStore(storetest.Store):
-    """s3:// with temporary credentials, on a local mock of Amazon."""
-
-    def __init__(self, amazon):
-        super().__init__("s3://bucket/some/prefix",
-                         ["s3.endpoint=" + amazon.url, "s3.region=us-east-1"])
-        key, secret, token, _ = amazon.give()
-        self.environment = dict(storetest.NOBODY, T4_S3_ACCESS_KEY_ID=key,
-                                T4_S3_SECRET_ACCESS_KEY=secret, T4_S3_SESSION_TOKEN=token)
 
 
 def withdrawn(store, name, words, take_away, take_more, give_back):
@@ -368,7 +357,7 @@ def refused_stores():
     import object_servers
     with object_servers.Amazon() as amazon:
         amazon.rule("PUT /bucket/", amazon.check_first(), 1 << 30)
-        one = server(AmazonStore(amazon))
+        one = server(storetest.AmazonStore(amazon))
         good, *details = fails_to_start(one, "does not honour conditions",
                                         "for several writers at once")
         TAP.ok(good, "a service that checks first and writes later is refused", *details)

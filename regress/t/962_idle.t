@@ -59,7 +59,7 @@ def map_bytes(server):
 
 
 def log_bytes(server):
-    return sum(path.stat().st_size for path in Path(server.data_dir, "wal").iterdir())
+    return sum(path.stat().st_size for path in Path(server.data_dir, "wal").iterdir() if path.name != "progress")
 
 
 with t4test.T4([]) as small, t4test.T4(["--plugin-option=lmdb.map_size=8GiB", "--memory-limit=1GiB", "--max-txn-ops=%d" % BATCH,
@@ -95,7 +95,7 @@ with DirStore() as store, t4test.T4(store.options()) as server:
         Rest(server, database="cron").get("/keys/key")
         server.stop()
         server.start()
-    TAP.equal([line for line in store.requests()[before:] if "probe" in line], [], "a branch does not probe the store")
+    TAP.equal([line for line in store.requests()[before:] if "branches/" in line and "probe" in line], [], "a branch does not probe the store")
     server.stop()
     server.options.append("--sleep-after=100ms")
     Rest(server.start(), database="cron").get("/keys/key")

@@ -314,6 +314,8 @@ check_unused(struct work *w, const struct record *r, struct family *f)
         return T4_E_PRECONDITION;
     /* A forced attach cannot touch a lock that is not released. */
     status = place_check_claim(&f->place, &w->error);
+    if (status == T4_E_NOTFOUND && lock->counter > 0 && !lock->released)
+        return place_claim(&f->place, false, &w->error); /* a 404 proves nothing (I8) */
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }
 

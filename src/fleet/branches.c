@@ -423,9 +423,14 @@ check_exists(struct branches *b, const struct hosted_branch *branch, bool *exist
         return status == T4_E_NOTFOUND ? T4_OK : status;
     o = options_for(b->fleet, family.store);
     status = branch_read_mark(&o, branch->folder, &mark, error);
+    if (status == T4_E_NOTFOUND) {
+        mark = MOVE_REMOVED;
+        status = branch_confirm_removal(&o, name_branch(b->fleet, branch->name),
+                                        branch->folder.id, error);
+    }
     family_close(b, &family);
-    if (status != T4_OK)
-        return status;
+    if (status != T4_OK) /* without a registry we forget the branch, but delete nothing */
+        return status == T4_E_NOTFOUND ? T4_OK : status;
     if (mark == MOVE_PROMOTING)
         return error_set(error, T4_E_BUSY, "a branch is replacing %s", branch->name);
     *exists = mark != MOVE_REMOVED && mark != MOVE_PROMOTED;

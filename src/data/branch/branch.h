@@ -49,9 +49,12 @@ t4_status branch_open(const struct branch_options *o, const char *name,
 t4_status branch_open_ready(const struct branch_options *o, const char *name,
                             struct object_store **out, struct branch_line *line,
                             struct error *error);
-/* Reads the mark in a branch's lock.  An empty folder counts as MOVE_REMOVED. */
+/* Reads the mark in a branch's lock.  NOTFOUND: its folder seems empty. */
 t4_status branch_read_mark(const struct branch_options *o, struct branch_folder folder,
                            enum move_state *mark, struct error *error);
+/* OK if the registry no longer has this branch (I8).  NOTFOUND: there is no registry. */
+t4_status branch_confirm_removal(const struct branch_options *o, const char *name,
+                                 uint64_t id, struct error *error);
 /* Reads from the store whether o->store has authentication on. */
 t4_status branch_has_auth(const struct branch_options *o, bool *has_auth,
                           struct error *error);

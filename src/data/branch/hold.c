@@ -66,7 +66,7 @@ check_first_use(struct database *d, struct error *error)
 
     objectlog_prefetch(d->log, CLUSTER_KEY, OBJECT_TEXT_MAX);
     status =
-        objectlog_list(d->log, BRANCHES_PREFIX, "", 1, note_branch, &has_branches, error);
+        objectlog_list(d->log, BRANCHES_PREFIX, "", note_branch, &has_branches, error);
     if (status != T4_OK)
         return status;
     status = objectlog_fetch(d->log, CLUSTER_KEY, OBJECT_TEXT_MAX, &text, error);

@@ -74,18 +74,43 @@ branch_edit_hosted(const struct branch_options *o, hosted_edit_fn *edit, void *a
 
 /* A store that was emptied, or is not mounted, looks as if every branch had been removed. */
 static t4_status
-check_not_empty(const struct branch_options *o, struct buffer *text, struct error *error)
+check_not_empty(struct database *own, struct error *error)
 {
-    struct database own;
-    t4_status status;
+    struct buffer text = {0};
+    t4_status status =
+        objectlog_fetch(own->log, CLUSTER_KEY, OBJECT_TEXT_MAX, &text, error);
 
-    database_at(o, object_folder(o->store), &own);
-    status = objectlog_fetch(own.log, CLUSTER_KEY, OBJECT_TEXT_MAX, text, error);
-    database_close(&own);
+    buffer_free(&text);
     return status != T4_E_NOTFOUND
                ? status
                : error_set(error, T4_E_UNAVAILABLE, "the store %s has lost its database",
-                           object_url(o->store));
+                           object_url(own->store));
+}
+
+t4_status
+branch_confirm_removal(const struct branch_options *o, const char *name, uint64_t id,
+                       struct error *error)
+{
+    const struct registry *r = NULL;
+    struct database own, d = {0};
+    t4_status status = database_find(o, name, &d, error);
+
+    if (status == T4_OK && object_folder(d.store).id == id)
+        status = error_set(
+            error, T4_E_UNAVAILABLE,
+            "the branch %s is registered, but the store reports its objects missing",
+            name);
+    database_close(&d);
+    if (status != T4_E_NOTFOUND)
+        return status;
+    database_at(o, object_folder(o->store), &own);
+    status = check_not_empty(&own, error);
+    if (status == T4_OK)
+        status = objectlog_read_registry(own.log, &r, error);
+    if (status == T4_OK && r->counter == 0)
+        status = T4_E_NOTFOUND;
+    database_close(&own);
+    return status;
 }
 
 t4_status
@@ -101,10 +126,6 @@ branch_read_mark(const struct branch_options *o, struct branch_folder folder,
     *mark = objectlog_lock(d.log)->move;
     if (status == T4_E_NOTFOUND) /* a leader puts a lost lock back */
         status = objectlog_fetch(d.log, CLUSTER_KEY, OBJECT_TEXT_MAX, &text, error);
-    if (status == T4_E_NOTFOUND) {
-        *mark = MOVE_REMOVED;
-        status = check_not_empty(o, &text, error);
-    }
     buffer_free(&text);
     database_close(&d);
     return status;

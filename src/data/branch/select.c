@@ -45,10 +45,16 @@ static t4_status
 link_alias(struct database *own, struct database *branch, struct error *error)
 {
     const char *own_url = object_url(own->store);
+    struct buffer lock = {0};
     bool is_used = false;
-    t4_status status =
-        objectlog_list(own->log, "", "", 100, note_foreign, &is_used, error);
+    t4_status status = objectlog_list(own->log, "", "", note_foreign, &is_used, error);
 
+    if (status == T4_OK && !is_used) { /* the listing may be short */
+        status = objectlog_fetch(own->log, LOCK_KEY, OBJECT_TEXT_MAX, &lock, error);
+        is_used = status == T4_OK;
+        status = status == T4_E_NOTFOUND ? T4_OK : status;
+        buffer_free(&lock);
+    }
     if (status == T4_OK && is_used) {
         error_set(error, T4_E_INVALID, "%s is not empty, so it cannot stand for a branch",
                   own_url);

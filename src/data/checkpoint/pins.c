@@ -29,6 +29,8 @@ note_folder(void *arg, struct t4_slice key, const struct t4_object_info *info)
     struct branch_folder folder;
 
     (void)info;
+    if (slice_compare(key, slice_str(f->after)) <= 0)
+        return T4_OK;
     f->has_more = true;
     snprintf(f->after, sizeof f->after, "%.*s", (int)key.len, (const char *)key.data);
     if (!branch_folder_parse(key, &folder))
@@ -51,7 +53,7 @@ list_children(struct objectlog *root, uint64_t parent, struct folders *f,
     do {
         f->has_more = false;
         memcpy(after, f->after, sizeof after);
-        status = objectlog_list(root, prefix, after, 1, note_folder, f, error);
+        status = objectlog_list(root, prefix, after, note_folder, f, error);
     } while (status == T4_OK && f->has_more);
     return status;
 }
@@ -117,23 +119,25 @@ pins_read(struct collector *g, bool thorough, const struct registry **out,
           struct error *error)
 {
     static const struct registry none = {0};
-    bool lost;
+    bool had_branches = g->registry_counter > 0 ||
+                        object_folder(objectlog_options(g->log)->store).id != 0,
+         lost;
     t4_status status;
 
     *out = &none;
     g->result.paused = GC_RUNS;
-    /* A database that never had a branch needs only this request. */
-    if (g->registry_counter == 0 &&
-        object_folder(objectlog_options(g->log)->store).id == 0) {
+    /* The listing only tells a lost registry from one that never existed. */
+    if (!had_branches) {
         struct folders any = {0};
 
-        status = objectlog_list(g->log, BRANCHES_PREFIX, "", 1, note_folder, &any, error);
+        status = objectlog_list(g->log, BRANCHES_PREFIX, "", note_folder, &any, error);
         mem_free(any.at);
-        if (status != T4_OK || !any.has_more)
+        if (status != T4_OK)
             return status;
+        had_branches = any.has_more;
     }
     status = objectlog_read_registry(g->log, out, error);
-    if (status != T4_OK)
+    if (status != T4_OK || (!had_branches && (*out)->counter == 0))
         return status;
     lost = (*out)->counter == 0 || (*out)->counter < g->registry_counter;
     if (!lost)

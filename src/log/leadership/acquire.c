@@ -1,5 +1,5 @@
 /*
- * acquire.c - acquires a term: probe, bootstrap and take-over.
+ * acquire.c - acquires a term: bootstrap and take-over.
  *
  * turn.c decides whether we may take the term (I5), and objectlog/ takes it.
  *
@@ -103,50 +103,6 @@ on_degraded(void *arg, const struct error *why)
     leadership_note_degraded(arg, why);
 }
 
-static void *
-probe_main(void *arg)
-{
-    struct leadership *l = arg;
-
-    l->probe_status =
-        object_probe(l->options.store, slice_str(PROBE_PREFIX), &l->probe_error);
-    return NULL;
-}
-
-static void
-begin_probe(struct leadership *l)
-{
-    if (l->probe_runs || l->options.built_in || l->probed ||
-        (l->memory.probed && strcmp(l->memory.url, object_url(l->options.store)) == 0))
-        return;
-    l->probe_runs = true;
-    thread_start_or_run(&l->probing, "t4-probe", probe_main, l);
-}
-
-t4_status
-acquire_probe_result(struct leadership *l, struct error *error)
-{
-    t4_status status;
-
-    if (!l->probe_runs)
-        return T4_OK;
-    thread_join(&l->probing);
-    l->probe_runs = false;
-    status = l->probe_status;
-    if (status != T4_OK && error != NULL)
-        *error = l->probe_error;
-    if (status == T4_E_UNSUPPORTED && l->options.set.unsafe_store) {
-        LOG_WARN(
-            "the store does not honour conditions; continuing because of "
-            "--object-store-unsafe, but two servers on it would destroy each other's log",
-            "found", l->probe_error.message, NULL);
-        status = T4_OK;
-    }
-    l->probed = status == T4_OK;
-    /* Refused credentials are a configuration error if we never led, else an outage. */
-    return status == T4_E_DENIED && l->memory.led_term == 0 ? T4_E_INVALID : status;
-}
-
 t4_status
 acquire_open(struct leadership *l, struct error *error)
 {
@@ -174,10 +130,11 @@ acquire_open(struct leadership *l, struct error *error)
     l->chain = NULL;
     mutex_unlock(&l->lock);
     objectlog_close(old);
-    begin_probe(l);
+    probing_begin(l, false);
     status = objectlog_open(&options, &chain, &l->found, error);
     if (status != T4_OK)
         return status;
+    probing_begin(l, true);
     mutex_lock(&l->lock); /* leadership_stop() looks for it */
     l->chain = chain;
     if (l->stopping)
@@ -377,7 +334,7 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
     if (status == T4_OK)
         status = acquire_check_store(l, error);
     if (status == T4_OK && l->found != OBJECTLOG_COMPLETE)
-        status = acquire_probe_result(l, error);
+        status = probing_result(l, error);
     if (status == T4_OK)
         status = acquire_bootstrap(l, error);
     if (status == T4_OK)
@@ -391,7 +348,7 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
     if (status != T4_OK)
         return status;
     look_ahead(l);
-    status = acquire_probe_result(l, error);
+    status = probing_result(l, error);
     if (status != T4_OK)
         return status;
     lock = objectlog_lock(l->chain);

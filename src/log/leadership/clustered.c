@@ -100,7 +100,7 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
 
     l->is_clustered = false;
     if (status == T4_OK)
-        status = acquire_probe_result(l, error);
+        status = probing_result(l, error);
     if (status == T4_OK)
         status = acquire_bootstrap(l, error);
     if (status == T4_OK)
@@ -127,7 +127,8 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
 }
 
 /*
- * Fails only if the store answers that it was moved, removed or replaced by a branch.
+ * Fails only if the store answers that it was moved, removed or replaced by a branch, or if
+ * it fails the probe.
  * PRECONDITION: we cannot join without the store.
  */
 static t4_status
@@ -148,7 +149,10 @@ glance_at_lock(struct leadership *l, struct error *error)
         lock_is_hosted(&lock) != (l->options.hand_over != NULL))
         status = T4_E_PRECONDITION;
     buffer_free(&text);
-    return status;
+    if (status != T4_OK || lock.counter == 0)
+        return status;
+    probing_begin(l, true);
+    return probing_result(l, error);
 }
 
 t4_status
@@ -161,7 +165,7 @@ leadership_prepare(struct leadership *l, uint32_t data_format,
     l->is_clustered = l->memory.rule == RULE_OBJECT && l->log_is_whole &&
                       l->log_begins == 0 && l->base_index == 0 &&
                       !l->options.set.take_over_now && l->memory.place.next_slot > 0 &&
-                      data_format >= DATA_FORMAT_MEMBERS &&
+                      data_format >= DATA_FORMAT_MEMBERS && l->memory.probed &&
                       strcmp(l->memory.url, object_url(l->options.store)) == 0;
     if (l->is_clustered && !l->options.set.discard_divergent_tail) {
         t4_status status = glance_at_lock(l, error);
@@ -294,6 +298,8 @@ fence(struct leadership *l, uint64_t term, struct error *error)
     uint64_t counter = objectlog_manifest(l->chain)->counter;
     t4_status status = join_unless_overtaken(l, counter, check_loss(l, error));
 
+    if (status == T4_OK)
+        status = probing_result(l, error);
     if (status == T4_OK)
         status = objectlog_fence(l->chain, term, error);
     if (status == T4_OK)

@@ -51,7 +51,7 @@ leadership_free(struct leadership *l)
 {
     if (l == NULL)
         return;
-    acquire_probe_result(l, NULL);
+    probing_end(l);
     wal_reader_close(l->reader);
     objectlog_close(l->chain);
     buffer_free(&l->raw);
@@ -74,7 +74,7 @@ leadership_identify(struct leadership *l, struct leadership_ids *ids, struct err
             return T4_E_CANCELLED;
         status = acquire_open(l, error);
         if (status == T4_OK && l->found == OBJECTLOG_EMPTY)
-            status = acquire_probe_result(l, error); /* the probe may need a retry too */
+            status = probing_result(l, error); /* the probe may need a retry too */
         if (!acquire_is_passing(status) || status == T4_E_DENIED)
             break;
     }

@@ -110,7 +110,7 @@ struct leadership_options {
     void (*vacant)(void *arg);
     /* Only for a hosted database: another process has asked for the lock. */
     void (*hand_over)(void *arg);
-    /* The store is damaged, refuses us for good, or the log failed. */
+    /* The store is damaged, refuses us for good, or the log failed. Any thread. */
     void (*failed)(void *arg, const struct error *error);
     /*
      * A caller found leadership unproven, or a renewal ended that. The time in between must

@@ -2,7 +2,8 @@
  * leadership_int.h - what the files of this folder share.
  *
  * store_memory.c  what the data directory remembers of the store
- * acquire.c       from a URL to a term: probe, bootstrap, take-over
+ * acquire.c       from a URL to a term: bootstrap, take-over
+ * probing.c       does the store honour conditions?
  * turn.c          whose turn it is: waiting for a lock that somebody else holds
  * built_in.c      the same for the store in the data directory
  * clustered.c     the same for one of several servers
@@ -63,6 +64,16 @@ struct store_memory {
     struct chain_floor place;   /* read and accepted up to here */
 };
 
+struct probing {
+    struct thread thread;
+    bool runs, is_repeat;     /* [store thread, or before it starts] */
+    uint64_t until_ns;        /* nothing waits longer for a repeated probe */
+    bool has_tried, must_end; /* [leadership.lock] */
+    _Atomic bool has_refused;
+    t4_status status; /* [thread] until it has ended or refused */
+    struct error error;
+};
+
 struct leadership {
     struct leadership_options options;
     char *data_dir, *address;
@@ -89,11 +100,7 @@ struct leadership {
     bool loss_accepted;
     bool log_is_short; /* the loss includes the newest entries */
     bool probed;       /* [store thread, or before it starts] in this process */
-    /* The probe's requests are sequential, so it runs while we read the store. */
-    struct thread probing;
-    bool probe_runs; /* [store thread, or before it starts] */
-    t4_status probe_status;
-    struct error probe_error;
+    struct probing probe;
     bool
         opened; /* [store thread, or before it starts] a moment ago, by leadership_identify() */
 
@@ -176,11 +183,6 @@ bool acquire_is_passing(t4_status status);
 t4_status acquire_open(struct leadership *l, struct error *error);
 /* Sleeps ns, or until stopped (then CANCELLED). */
 t4_status leadership_pause(struct leadership *l, uint64_t ns, struct error *error);
-/*
- * Waits for the probe's result; OK if none was needed. Call it before the first
- * conditional write (I9).
- */
-t4_status acquire_probe_result(struct leadership *l, struct error *error);
 /* Is this the store that the directory knows? */
 t4_status acquire_check_store(struct leadership *l, struct error *error);
 /* Writes down what the store showed: its counters, and that it is this directory's. */
@@ -195,6 +197,14 @@ void leadership_seek(struct leadership *l, t4_status status, const struct error 
  * next take-over goes on without it.
  */
 t4_status check_loss(struct leadership *l, struct error *error);
+
+/* probing.c.  A repeated probe begins only once the store answers. */
+void probing_begin(struct leadership *l, bool store_answers);
+/* Waits for the result; OK if none is needed. Call it before taking a term (I9). */
+t4_status probing_result(struct leadership *l, struct error *error);
+/* UNSUPPORTED if a repeated probe has refused the store by now. Does not wait. */
+t4_status probing_refusal(struct leadership *l, struct error *error);
+void probing_end(struct leadership *l);
 
 /* turn.c */
 /* Does the lock name this directory, as it last asked for it or led? */

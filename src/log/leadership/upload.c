@@ -702,8 +702,10 @@ upload_finish(struct leadership *l, struct error *error)
 static t4_status
 do_work(struct leadership *l, unsigned work, struct error *error)
 {
-    t4_status status = T4_OK;
+    t4_status status = probing_refusal(l, error);
 
+    if (status != T4_OK)
+        return status;
     if (work & WORK_ERRAND)
         errand_run(l);
     if (work & WORK_DECIDED) {

@@ -23,8 +23,7 @@
  * Listings start this many slots below the needed one; archives are hardly ever longer.
  */
 #define SPAN 2048u
-#define PAGE 1000u /* keys per listing */
-#define AHEAD 16u  /* slots fetched at the same time */
+#define AHEAD 16u /* slots fetched at the same time */
 /* Try up to this many stretches if an archive of the same name has other bytes. */
 #define STRETCHES 8u
 
@@ -101,8 +100,8 @@ look_from(struct objectlog *c, uint64_t from, struct found *f, struct error *err
 
         memcpy(after, f->newest, sizeof after);
         f->listed = 0;
-        status = objectlog_list(c, "log/", after, PAGE, take_name, f, error);
-    } while (status == T4_OK && f->listed >= PAGE && !f->behind);
+        status = objectlog_list(c, "log/", after, take_name, f, error);
+    } while (status == T4_OK && f->listed >= OBJECTLOG_PAGE && !f->behind);
     return status;
 }
 

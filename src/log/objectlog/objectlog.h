@@ -287,9 +287,14 @@ t4_status objectlog_walk(struct objectlog *c, const char *prefix, const char *af
 t4_status objectlog_remove(struct objectlog *c, const struct t4_slice *keys, size_t n,
                            struct error *error);
 
-/* Like object_list(), but tried a few times, so `fn` may get a key twice. */
+/*
+ * Like object_list(), but tried a few times, so `fn` may get a key twice.  It always asks for a
+ * full page, because some stores count deleted objects against the limit.  Even so, a key that
+ * is not listed may exist (I8).
+ */
+#define OBJECTLOG_PAGE 1000u
 t4_status objectlog_list(struct objectlog *c, const char *prefix, const char *after,
-                         uint32_t max, t4_list_fn *fn, void *arg, struct error *error);
+                         t4_list_fn *fn, void *arg, struct error *error);
 
 /*
  * The registry of branches.  A missing object reads as empty, and *out is valid until the

@@ -17,7 +17,6 @@
 #define FIRST_PAUSE_NS 50000000u
 #define LONGEST_PAUSE_NS 5000000000u
 #define PACED_NS UINT64_C(600000000000) /* manifest writes, after one was throttled */
-#define PAGE_KEYS 1000u                 /* per listing */
 #define KEY_BYTES 1024                  /* the longest key of a store */
 
 /* Some stores report an existing object as missing for minutes. */
@@ -295,13 +294,13 @@ objectlog_put(struct objectlog *c, const char *key, struct t4_slice body,
 }
 
 t4_status
-objectlog_list(struct objectlog *c, const char *prefix, const char *after, uint32_t max,
-               t4_list_fn *fn, void *arg, struct error *error)
+objectlog_list(struct objectlog *c, const char *prefix, const char *after, t4_list_fn *fn,
+               void *arg, struct error *error)
 {
     for (unsigned tries = 1;; tries++) {
         t4_status status =
-            object_list(c->options.store, slice_str(prefix), slice_str(after), max,
-                        c->options.timeout_ns, fn, arg, error);
+            object_list(c->options.store, slice_str(prefix), slice_str(after),
+                        OBJECTLOG_PAGE, c->options.timeout_ns, fn, arg, error);
 
         if (!is_to_repeat(c, &status, tries, error))
             return status;
@@ -443,8 +442,8 @@ objectlog_walk(struct objectlog *c, const char *prefix, const char *after, t4_li
 
         memcpy(from, p.last, sizeof from);
         p.given = 0;
-        status = objectlog_list(c, prefix, from, PAGE_KEYS, take_listed, &p, error);
-    } while (status == T4_OK && p.given >= PAGE_KEYS);
+        status = objectlog_list(c, prefix, from, take_listed, &p, error);
+    } while (status == T4_OK && p.given >= OBJECTLOG_PAGE);
     return status;
 }
 

@@ -183,8 +183,8 @@ find_free_slot(struct objectlog *c, uint64_t floor, uint64_t *slot, struct error
         before = f.slot;
         if (f.slot > 0)
             slot_key(after, f.slot - 1);
-        status = objectlog_list(c, "wal/", after, 1000, pass_listed, &f, error);
-    } while (status == T4_OK && f.slot - before >= 1000);
+        status = objectlog_list(c, "wal/", after, pass_listed, &f, error);
+    } while (status == T4_OK && f.slot - before >= OBJECTLOG_PAGE);
     *slot = f.slot;
     return status;
 }

@@ -493,3 +493,14 @@ object_list(struct object_store *s, struct t4_slice prefix, struct t4_slice afte
         st = error_set(error, T4_E_CORRUPT, "the store returned %s", g.wrong);
     return st == T4_OK ? T4_OK : report(s, error, st, "list", prefix);
 }
+
+t4_status
+object_listing_lacks(const struct object_store *s, const char *key, struct error *error)
+{
+    error_set(error, T4_E_INVALID, "the listing of %s is incomplete: it lacks %s",
+              object_url(s), key);
+    error_hint(
+        error,
+        "in a versioned bucket, purge the deleted objects; then run the command again");
+    return T4_E_INVALID;
+}

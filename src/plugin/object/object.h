@@ -109,6 +109,9 @@ t4_status object_remove(struct object_store *s, const struct t4_slice *keys, siz
 t4_status object_list(struct object_store *s, struct t4_slice prefix,
                       struct t4_slice after, uint32_t max, uint64_t timeout_ns,
                       t4_list_fn *fn, void *arg, struct error *error);
+/* Reports, as INVALID, that a whole listing has left out this existing object. */
+t4_status object_listing_lacks(const struct object_store *s, const char *key,
+                               struct error *error);
 
 /*
  * How long to wait after BUSY before trying again.  Google Cloud Storage and Cloudflare

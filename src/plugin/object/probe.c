@@ -7,7 +7,7 @@
  * writers also compete for objects (race.c).  The report names what was not honoured.  An
  * error that proves nothing (no answer, no permission) is passed on.
  *
- * A first start waits for the probe.  So each check has its own scratch object and thread,
+ * A start waits for the probe.  So each check has its own scratch object and thread,
  * and none takes more than five round trips.
  *
  * Entry point: object_probe().  Runs on any thread, and starts some of its own.

@@ -12,6 +12,7 @@
 
 #include "base/memory.h"
 #include "format/objects.h"
+#include "format/segment.h"
 
 /* See plugins/seal/README.md. */
 #define KEY_OF "seal/key-of/"
@@ -141,6 +142,26 @@ note_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
     return T4_OK;
 }
 
+/*
+ * The operator will destroy the keys that we do not find in use (I8).  The log's slots are
+ * listed last, and the first of them is never deleted.
+ */
+static t4_status
+check_end(struct walk *w, const char *last)
+{
+    struct t4_object_info info = {.size = sizeof info};
+    char key[SLOT_KEY_BYTES];
+    t4_status status;
+
+    slot_key(key, 0);
+    if (strcmp(last, key) >= 0)
+        return T4_OK;
+    status = object_head(w->store, slice_str(key), 0, &info, w->error);
+    if (status == T4_OK)
+        return object_listing_lacks(w->store, key, w->error);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
 static t4_status
 visit_all(struct walk *w)
 {
@@ -160,6 +181,8 @@ visit_all(struct walk *w)
             mem_free(l->name);
         }
     } while (status == T4_OK && w->n == PAGE);
+    if (status == T4_OK)
+        status = check_end(w, after);
     return status == T4_OK ? visit(w, NAMES_OBJECT, 0) : status;
 }
 

@@ -35,6 +35,32 @@ at_end(const struct cursor *c)
     return c->at == c->page.n;
 }
 
+/*
+ * Some stores end a listing early (I8).  The log's slots come last, so we ask for those that
+ * would follow: the first fence, the first slot that no archive has, and the next one.
+ */
+static t4_status
+check_end(struct move *m, struct t4_slice last, struct error *error)
+{
+    uint64_t slot[] = {0, objectlog_manifest(m->chain)->floor.next_slot, 0};
+    struct buffer body = {0};
+    char key[SLOT_KEY_BYTES];
+    t4_status status = T4_E_NOTFOUND;
+
+    if (slot_key_parse(last, &slot[2]))
+        slot[2]++;
+    for (size_t i = 0; i < sizeof slot / sizeof *slot && status == T4_E_NOTFOUND; i++) {
+        slot_key(key, slot[i]);
+        if (slice_compare(slice_str(key), last) > 0)
+            status = move_get(m, m->options.source, slice_str(key), MOVE_OBJECT_MAX,
+                              &body, error);
+    }
+    buffer_free(&body);
+    if (status == T4_OK)
+        return object_listing_lacks(m->options.source, key, error);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
 /* Moves on to the next object if there is one, and fetches a page when needed. */
 static t4_status
 fill(struct move *m, struct cursor *c, struct error *error)
@@ -89,6 +115,10 @@ move_walk(struct move *m, move_pair_fn *fn, void *arg, struct error *error)
     c[0].store = m->options.source;
     c[1].store = m->options.target;
     status = walk(m, &c[0], &c[1], fn, arg, error);
+    /* Before the mark, a server may still add slots. */
+    if (status == T4_OK && objectlog_lock(m->chain)->move == MOVE_BEGUN)
+        status = check_end(
+            m, c->page.n > 0 ? key_at(c, c->page.n - 1) : buffer_slice(&c->after), error);
     for (int i = 0; i < 2; i++) {
         buffer_free(&c[i].page.keys);
         buffer_free(&c[i].after);

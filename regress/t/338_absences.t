@@ -1,0 +1,148 @@
+#!/usr/bin/python3
+"""338_absences.t - nothing is lost to a short listing, a wrong 404, or a store that has changed since its probe.
+
+Arguments select parts.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import contextlib
+import os
+import pathlib
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import t4test
+from branchtest import EAGER, Family, everything, must, start
+from clustertest import retry, wait_for
+from fleettest import Fleet
+from object_servers import Amazon
+from storetest import AmazonStore, server
+
+TAP = t4test.Tap()
+PREFIX = "some/prefix/"
+ALWAYS = 1 << 30
+
+
+@contextlib.contextmanager
+def database(*branches):
+    with Amazon() as amazon, Family(AmazonStore(amazon)) as family:
+        main = family.start("main")
+        main.client.put(b"k", b"precious")
+        main.stop()
+        for name in branches:
+            must(family.run("branch", "fork", name))
+        yield amazon, family
+
+
+def refused(result, words, name):
+    TAP.ok(result[0] == 1 and words in result[1], name, result)
+
+
+def collector():
+    def checkpoints():
+        main.client.put(b"k", b"newer")
+        seen.update(now := {key for key in list(amazon.objects) if key.startswith(PREFIX + "checkpoint/")})
+        return now
+
+    with database() as (amazon, family):
+        main, seen = family.start("main", *EAGER), set()
+        wait_for("a checkpoint", checkpoints)
+        must(family.run("branch", "fork", "keep"))
+        newest = max(checkpoints())
+        wait_for("the deletion of a later one", lambda: any(key > newest for key in set(seen) - checkpoints()))
+        main.stop()
+        amazon.rule("GET /bucket/%sbranches/latest" % PREFIX, amazon.status(404, "NoSuchKey"), ALWAYS)
+        TAP.ok("nothing deleted" in family.run("gc")[1], "a 404 for the registry pauses the collector")
+        amazon.clear()
+        must(family.run("gc"))
+        amazon.is_listed = lambda key: "/branches/" not in key
+        before = set(amazon.objects)
+        must(family.run("gc"))
+        TAP.equal(before - set(amazon.objects), set(), "a listing without branches does not free their files")
+
+
+def unfork():
+    with database("a", "a/child") as (amazon, family):
+        folder = "%sbranches/%016x-%s/" % (PREFIX, 0, family.branches()["a"]["id"])
+        for key in "cluster", "branches/latest":
+            amazon.rule("GET /bucket/" + folder + key, amazon.status(404, "NoSuchKey"), ALWAYS)
+        refused(family.run("branch", "unfork", "a", "--force"), "is missing", "a 404 does not hide a child from unfork")
+        amazon.clear()
+        must(family.run("branch", "unfork", "a", "--keep-branches"))
+        amazon.rule("GET /bucket/" + folder + "branches/latest", amazon.status(404, "NoSuchKey"), ALWAYS)
+        family.run("gc")
+        amazon.clear()
+        TAP.equal(list(everything(family.start("a/child").client)), [b"k"], "nor from the collector of a removed branch")
+
+
+def dropped():
+    def hide_claim(request):
+        """Until a conditional write has run into it."""
+        is_hidden = amazon.count("PUT /bucket/%s/fleet" % prefix) == puts
+        return request.answer(404, "<Error><Code>NoSuchKey</Code></Error>") if is_hidden else amazon.serve(request)
+
+    with Amazon() as amazon, AmazonStore(amazon) as store, \
+            Fleet("--drop-retention=1s", url=store.plain_url, environment=store.environment, settings=store.settings) as fleet:
+        prefix = fleet.create("blue", no_auth=True)["url"].split("bucket/")[1]
+        fleet.rest("blue").put("/keys/a", b"precious")
+        held = amazon.objects[prefix + "/leader-lock"]
+        fleet.act("blue", "sleep")
+        amazon.objects.update({prefix + "/leader-lock": held, prefix + "/fleet": b"s3://bucket/another"})
+        amazon.rule("GET /bucket/%s/fleet" % prefix, hide_claim, ALWAYS)
+        puts = amazon.count("PUT /bucket/%s/fleet" % prefix)
+        fleet.admin.delete("/databases/blue", force="true")
+        wait_for("the decision", lambda: all("problem" in row for row in fleet.admin.items("/databases", dropped=1)))
+        TAP.ok(prefix + "/cluster" in amazon.objects and "keeping the data" in fleet.log(),
+               "a 404 for its claim does not delete a database that another fleet has taken")
+
+
+def tools():
+    with database() as (amazon, family):
+        key = must(family.run("branch", "fork", "--branch-id=c")).strip()
+        amazon.is_listed = lambda key: False
+        with server(family.store, "--branch-prefix=" + PREFIX, "--branch-checkpoint=" + key) as alias:
+            alias.start(wait=False)
+            refused((alias.wait(), alias.log()), "is not empty", "a database that is listed as empty does not become an alias")
+    with database() as (amazon, family):
+        for first in PREFIX + "sst/", max(amazon.objects):
+            amazon.is_listed = lambda key, first=first: key < first
+            refused(family.run("store", "move", "--to=file://" + family.store.folder + "/target"), "is incomplete",
+                    "a move notices a listing that ends before " + first)
+    with Amazon() as amazon, Family(AmazonStore(amazon)) as family:
+        path = pathlib.Path(family.store.folder, "keys")
+        path.touch(0o600)
+        path.write_text(os.urandom(32).hex())
+        flag = "--object-store-encryption-key-file=%s" % path
+        family.start("main", flag).stop()
+        amazon.is_listed = lambda key: key < PREFIX + "sst/"
+        refused(family.run("store", "keys", flag), "is incomplete", "so does the count of the keys in use")
+
+
+def probes():
+    def fails(instance, name):
+        refused((instance.wait(), instance.log()), "does not honour conditions", name)
+
+    for kind, options in ("single server", ()), ("member", ("--peer-listen=127.0.0.1:%d" % t4test.free_port(),)):
+        with Amazon() as amazon, AmazonStore(amazon) as store, server(store, *options) as instance:
+            retry(start(instance).client.put, b"k")
+            instance.stop()
+            amazon.conditions = False
+            lock = amazon.objects[PREFIX + "leader-lock"]
+            instance.start(wait=False)
+            fails(instance, "a %s refuses a service that has begun to ignore conditions" % kind)
+            TAP.equal(amazon.objects[PREFIX + "leader-lock"], lock, "before it writes the lock")
+    with Amazon() as amazon, AmazonStore(amazon) as store, server(store) as instance:
+        instance.start().stop()
+        store.control("fail put probe/ 1000000 denied")
+        TAP.ok(start(instance).client.put(b"k"), "a probe that proves nothing does not prevent a restart")
+        amazon.conditions = False
+        store.control()
+        fails(instance, "but it goes on in the background")
+
+
+for part in (collector, unfork, dropped, tools, probes):
+    if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
+        part()
+TAP.done()
