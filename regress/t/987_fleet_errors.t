@@ -60,6 +60,13 @@ def trailer(fleet):
         TAP.ok(text.startswith("t4: the request selects no database; hint: use ") and cause is None, "the wire has the hint in its text")
 
 
+def store_error(fleet):
+    fleet.store.control("fail get branches 1000000 before")
+    said = printed(fleet, "branch list", "--database=green")
+    fleet.store.control()
+    TAP.ok(said.splitlines()[0].endswith("object store ***"), "a tenant does not learn what the store's plugin said", said)
+
+
 def failed_syncs(fleet):
     def write_fails(fault):
         disk.says(fault)
@@ -94,5 +101,6 @@ with Fleet() as FLEET:
     filled(FLEET, "green")
     one_form(FLEET)
     trailer(FLEET)
+    store_error(FLEET)
     failed_syncs(FLEET)
 TAP.done()
