@@ -16,7 +16,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import authtest
 import t4test
 from storetest import DirStore, metric, until
-from upgrade import Release, command, connect, listing, put, refusal, rows, see
+from upgrade import Release, command, connect, has_journal, listing, put, refusal, rows, see
 
 TAP = t4test.Tap()
 RELEASE = Release(os.environ["T4_RELEASE"])
@@ -92,6 +92,27 @@ def with_counts():
             server.stop()
 
 
+def with_journal():
+    """The release does not update what this version keeps to check the engine."""
+    with server_of(NEW, f"--data-format={RELEASE.data_format}", "--plugin-option=lmdb.journal_above=0") as server:
+        values = {}
+        for turn, step in enumerate((1, 7, 11, 13, 37, 41, 43)):
+            server.binary = OLD if turn % 2 else NEW
+            server.environment = {} if turn % 2 else {"T4_CHECK_CPU_PERCENT": "100"}
+            with connect(server.start()) as client:
+                for number in range(0, 400, step):
+                    key = b"key/%03d" % number
+                    values[key] = b"%04d" % (number + step) * 150
+                    revision = client.put(key, values[key]).header.revision
+                client.compact(revision, True)
+                is_checked = server.binary == OLD or until(lambda: metric(server, "t4_engine_sweeps_total") >= 1)
+                TAP.ok(is_checked and {kv.key: kv.value for kv in client.prefix(b"key/").kvs} == values,
+                       "%s continues with the engine's packs and journal" % (RELEASE if turn % 2 else "this version"), server.log_tail())
+            server.kill() if turn < 4 else server.stop()
+        TAP.ok(has_journal(server) and "damaged" not in server.log() and "rebuilding" not in server.log(),
+               "neither takes that engine for damaged", server.log_tail())
+
+
 def with_users():
     with server_of(OLD) as server:
         seen = work(server.start())
@@ -136,6 +157,8 @@ def side_by_side(store):
 if RELEASE.version == "0.1.0":
     with_users()
 with_counts()
+if RELEASE.data_format >= 4:
+    with_journal()
 back_and_forth("directory", OLD)
 back_and_forth("new directory", NEW)
 with DirStore() as one, DirStore() as two, DirStore() as three:
