@@ -103,7 +103,7 @@ class Writer:
 
     def __init__(self, api):
         self.api, self.acknowledged = api, 0
-        served(api.put("/keys/n", b"0"))
+        retry(attempt, lambda: served(api.put("/keys/n", b"0")))
 
     def __call__(self):
         found = int(served(self.api.get("/keys/n"))["value"])
@@ -113,7 +113,7 @@ class Writer:
 
 
 def tenant(fleet, name):
-    fleet.create(name, no_auth=True)
+    retry(attempt, lambda: served(fleet.admin.post("/databases", {"name": name, "no_auth": True})))
     return Writer(fleet.rest(name))
 
 
@@ -124,17 +124,29 @@ def sleep(fleet, name):
 
 def wakes():
     with limited(Fleet()) as fleet:
-        write = tenant(fleet, "shop")
+        rounds, name, write = itertools.count(), None, None
+
+        def be_awake():
+            nonlocal name, write
+            if (n := next(rounds)) % 16 == 0:  # each wake leaves objects, which make the next one longer
+                if name:
+                    sleep(fleet, name)
+                name = f"d{n}"
+                write = tenant(fleet, name)
+            wait_for("a wake", lambda: attempt(write))
+
+        def be_asleep():
+            be_awake()
+            sleep(fleet, name)
 
         def lose_directory():
-            served(write.api.post("/checkpoints"))
-            sleep(fleet, "shop")
+            be_asleep()
             shutil.rmtree(fleet.data_dir + "/db")
 
-        fail_each(fleet, "a wake", write, lambda: sleep(fleet, "shop"))
-        fail_each(fleet, "a wake from the store", write, lose_directory)
-        fail_each(fleet, "falling asleep", lambda: served(fleet.act("shop", "sleep")), lambda: wait_for("a wake", lambda: attempt(write)))
-        neighbour = tenant(fleet, "other")
+        fail_each(fleet, "a wake", lambda: write(), be_asleep)
+        fail_each(fleet, "a wake from the store", lambda: (write(), served(write.api.post("/checkpoints"))), lose_directory)
+        fail_each(fleet, "falling asleep", lambda: served(fleet.act(name, "sleep")), be_awake)
+        write, neighbour = tenant(fleet, "shop"), tenant(fleet, "other")
         for kind in ("thread start", "open"):
             sleep(fleet, "shop")
             fleet.faults.fail(1, FOREVER, kind)

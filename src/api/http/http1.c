@@ -16,6 +16,7 @@
 
 #include "api/http/http_int.h"
 #include "base/log.h"
+#include "base/shortage.h"
 
 /* Of a request and its response together: the longest token, and 8 KiB for the rest. */
 #define HEADER_BYTES ((size_t)24 << 10)
@@ -205,6 +206,18 @@ read_output(void *arg, uint64_t position, char *to, size_t max)
     return 0;
 }
 
+/* A response that lacks a header could mean something else. */
+static void
+add_header(struct MHD_Response *response, const char *name, const char *value)
+{
+    uint64_t waited_ns = 0;
+
+    for (errno = 0;
+         MHD_add_response_header(response, name, value) != MHD_YES && errno == ENOMEM;
+         errno = 0)
+        shortage_wait(RESOURCE_MEMORY, &waited_ns);
+}
+
 /* [lock] A small response leaves together with its headers, in one system call. */
 static struct MHD_Response *
 make_response(struct exchange *x)
@@ -223,9 +236,9 @@ make_response(struct exchange *x)
         response = MHD_create_response_from_buffer(x->out.len, x->out.data,
                                                    MHD_RESPMEM_MUST_COPY);
     while (response != NULL && next_header(&headers, &name, &value))
-        MHD_add_response_header(response, name, value);
+        add_header(response, name, value);
     if (response != NULL && x->request.caller.peer->is_stale)
-        MHD_add_response_header(response, MHD_HTTP_HEADER_CONNECTION, "close");
+        add_header(response, MHD_HTTP_HEADER_CONNECTION, "close");
     return response;
 }
 
