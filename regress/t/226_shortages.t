@@ -161,7 +161,7 @@ def wakes():
 def background():
     with limited(t4test.T4(["--segment-size=1MiB"])).start() as server:
         api = Rest(server)
-        write, numbers = Writer(api), itertools.count()
+        write, numbers, rounds = Writer(api), itertools.count(), itertools.count(1)
 
         def flush():
             served(api.post("/compact", {"rev": served(api.put("/keys/k", b"v"))["revision"], "physical": True}))
@@ -183,6 +183,11 @@ def background():
             served(api.delete("/branches/" + name))
 
         def settle():
+            nonlocal write
+            if next(rounds) % 40 == 0:  # a history holds only so many restores
+                server.kill()
+                shutil.rmtree(server.data_dir)
+                write = Writer(Rest(server.start()))
             wait_for("a write", lambda: attempt(write))
 
         fail_each(server, "a checkpoint", lambda: served(api.post("/checkpoints")), settle)
@@ -273,7 +278,8 @@ def endless():
         sleep(fleet, "shop")
         fleet.faults.fail(200, FOREVER)
         attempt(write)
-        TAP.ok(fleet.wait(120) == -signal.SIGABRT and "out of memory for 30 seconds" in fleet.log(), "memory that never returns ends the server")
+        TAP.ok(fleet.wait(120) == -signal.SIGABRT and "out of memory for 30 seconds" in fleet.log(), "memory that never returns ends the server",
+               fleet.log_tail())
         fleet.faults.good()
         fleet.start()
         TAP.ok(retry(attempt, write) and unharmed(fleet), "but no database is blamed")

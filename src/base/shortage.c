@@ -87,6 +87,13 @@ shortage_begin_serving(void)
 
 /* --- waiting ------------------------------------------------------------------------ */
 
+/* A second thread would end the process before the first one's message is written. */
+static bool
+is_first_to_end(void)
+{
+    return !atomic_exchange(&process_shortages.is_ending, true);
+}
+
 void
 shortage_note(enum resource r)
 {
@@ -103,11 +110,10 @@ shortage_note(enum resource r)
                  texts[r].hint, NULL);
     if (r == RESOURCE_MEMORY)
         set_reserve(NULL);
-    if (!s->gives_up || now < s->first_ns[r] + GIVE_UP_NS)
+    if (!s->gives_up || now < s->first_ns[r] + GIVE_UP_NS || !is_first_to_end())
         return;
     snprintf(words, sizeof words, "t4: %s\n  %s\n", texts[r].message, texts[r].hint);
     log_writer_last_words(words);
-    log_writer_flush(); /* another thread may be saying the same */
     _exit(EXIT_FAILURE);
 }
 
@@ -124,7 +130,7 @@ void
 shortage_wait(enum resource r, uint64_t *waited_ns)
 {
     shortage_note(r);
-    if (r == RESOURCE_MEMORY && *waited_ns >= MEMORY_WAIT_NS) {
+    if (r == RESOURCE_MEMORY && *waited_ns >= MEMORY_WAIT_NS && is_first_to_end()) {
         log_set_sink(NULL); /* or the crash would count against this thread's database */
         log_writer_abort("t4: out of memory for %d seconds; stopping",
                          (int)(MEMORY_WAIT_NS / SECOND));

@@ -25,7 +25,7 @@ extern struct shortages {
     _Atomic uint64_t first_ns[RESOURCES], last_ns[RESOURCES]; /* refusals; 0: none */
     _Atomic uint64_t warn_ns[RESOURCES]; /* when the next warning is due */
     void *_Atomic reserve;
-    _Atomic bool gives_up, keeps_reserve;
+    _Atomic bool gives_up, is_ending, keeps_reserve;
 } process_shortages;
 
 /* For a command or a start: a shortage of a few seconds ends the process with status 1. */
