@@ -25,7 +25,7 @@ import (
 func (j *job) claim(ctx context.Context) error {
 	adopt := j.db.Spec.Adopt
 	r, err := j.load(ctx, recordName(j.db))
-	if err == nil && r != nil && r.Namespace == j.db.Namespace && r.isSpent(j.now()) {
+	if err == nil && r != nil && r.Namespace == j.db.Namespace && j.isSpent(ctx, r) {
 		r, err = nil, j.erase(ctx, r)
 	}
 	switch {
@@ -114,7 +114,7 @@ func (j *job) parent(ctx context.Context) (*record, error) {
 		return nil, failure("ParentNotFound", "the Database %s does not exist in the namespace %s", name, j.db.Namespace)
 	}
 	r, err := j.load(ctx, recordName(&parent))
-	if err == nil && (r == nil || r.OwnerUID != parent.UID || !r.Created || r.hasExpired(j.now()) || parent.DeletionTimestamp != nil) {
+	if err == nil && (r == nil || r.OwnerUID != parent.UID || !r.Created || r.isDue(j.now()) || parent.DeletionTimestamp != nil) {
 		return nil, failure("ParentNotReady", "the Database %s is not ready", name)
 	}
 	return r, err
@@ -147,11 +147,36 @@ func (j *job) planBranch(ctx context.Context) (*record, error) {
 	return r, nil
 }
 
+// hasExpired is true once the fleet has removed a branch that is due. If it cannot say, a later pass asks again.
+func (j *job) hasExpired(ctx context.Context, r *record) bool {
+	if !r.isDue(j.now()) {
+		return false
+	}
+	if r.OwnerUID == j.db.UID && j.db.Status.State == "Expired" {
+		return true // asking would wake its database in every pass
+	}
+	other := *j
+	var s *session
+	err := other.hold(ctx, r)
+	if err == nil {
+		_, s, err = other.enterDatabase(ctx)
+	}
+	if err == nil {
+		err = s.call(ctx, "GET", branchRoute(r.Branch), nil, nil)
+	}
+	return isNotFound(err) || reasonOf(err) == "DataMissing"
+}
+
+// isSpent is true for a retained branch that has expired since.
+func (j *job) isSpent(ctx context.Context, r *record) bool {
+	return r.Owner == "" && j.hasExpired(ctx, r)
+}
+
 // sweep keeps the records of expired branches from piling up. No object is left to remove them.
 func (j *job) sweep(ctx context.Context, root *record) error {
 	branches, err := j.descendants(ctx, root)
 	for _, branch := range branches {
-		if err == nil && branch.isSpent(j.now()) {
+		if err == nil && j.isSpent(ctx, branch) {
 			err = j.erase(ctx, branch)
 		}
 	}

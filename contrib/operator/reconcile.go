@@ -132,7 +132,7 @@ func (j *job) run(ctx context.Context) error {
 	if err := j.claim(ctx); err != nil {
 		return err
 	}
-	if j.record.hasExpired(j.now()) {
+	if j.hasExpired(ctx, j.record) {
 		j.status.State = "Expired"
 		return errors.Join(j.deleteService(ctx, j.record), j.deleteDataStore(ctx))
 	}
@@ -173,7 +173,9 @@ func (j *job) observe(ctx context.Context, f *fleet) error {
 		return j.missing()
 	case j.record.Branch != "":
 		j.status.State, j.isReady = "Branched", true
-		if !j.record.Expires.IsZero() {
+		if now := j.now(); j.record.isDue(now) { // the fleet still has it, so ask less and less often
+			j.returnAt(now.Add(time.Second + now.Sub(j.record.Expires)))
+		} else if !j.record.Expires.IsZero() {
 			j.returnAt(j.record.Expires)
 		}
 		// The API server refuses these together with spec.branch, but cannot know what is adopted.

@@ -62,10 +62,8 @@ func (r *record) user() string {
 	return "branch-" + digest(r.Branch, 13)
 }
 
-func (r *record) hasExpired(now time.Time) bool { return !r.Expires.IsZero() && !now.Before(r.Expires) }
-
-// isSpent is true for a retained branch that has expired since.
-func (r *record) isSpent(now time.Time) bool { return r.Owner == "" && r.hasExpired(now) }
+// isDue goes by the operator's clock alone, so nothing is removed for it: see hasExpired.
+func (r *record) isDue(now time.Time) bool { return !r.Expires.IsZero() && !now.Before(r.Expires) }
 
 func (r *record) secret(namespace string) *corev1.Secret {
 	s := &corev1.Secret{Type: recordType, Data: map[string][]byte{"record.json": toJSON(r)}}

@@ -56,7 +56,7 @@ func (j *job) release(ctx context.Context) error {
 	if err := j.deleteService(ctx, r); err != nil {
 		return err
 	}
-	if !deletes && r.Created && !r.hasExpired(j.now()) {
+	if !deletes && r.Created && !j.hasExpired(ctx, r) {
 		r.Owner, r.OwnerUID = "", ""
 		return j.save(ctx, r)
 	}
@@ -81,7 +81,7 @@ func (o *operator) erase(ctx context.Context, r *record) error {
 
 // keepServing renews the certificate while a deletion waits. Kamaji needs it to let go.
 func (j *job) keepServing(ctx context.Context) error {
-	if j.root == nil || !j.record.Created || j.record.hasExpired(j.now()) {
+	if j.root == nil || !j.record.Created || j.hasExpired(ctx, j.record) {
 		return nil
 	}
 	f, err := j.fleet(ctx, j.root.Fleet)
