@@ -115,6 +115,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write checkpoints or remove old ones."
 
+      - alert: T4ClocksDisagree
+        expr: t4_clock_disagreement_seconds{job=~".*t4.*"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The times of writes on {{ $labels.instance }} may be wrong by {{ $value | humanizeDuration }}."
+
       - alert: T4RecoverySlow
         expr: t4_recovery_estimate_seconds{job=~".*t4.*"} > 30
         for: 5m

@@ -16,6 +16,7 @@
 
 #include "base/crc32c.h"
 #include "chance.h"
+#include "format/ages.h"
 #include "format/archive.h"
 #include "format/branches.h"
 #include "format/codec/codec.h"
@@ -114,6 +115,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct restoring_object restoring;
     struct server_list servers;
     struct hosted_list hosted = {0};
+    struct age_list ages = {0};
     struct merge_record merges;
     struct segment segment;
     t4_status status;
@@ -183,6 +185,12 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
             stop_at("accepted endpoints cannot be written again");
     }
     hosted_list_free(&hosted);
+    if (age_list_decode(object, &ages) == T4_OK) {
+        age_list_encode(&again, &ages);
+        if (age_list_decode(buffer_slice(&again), &ages) != T4_OK)
+            stop_at("accepted ages cannot be written again");
+    }
+    mem_free(ages.at);
     buffer_free(&again);
     return 0;
 }
@@ -277,6 +285,24 @@ make_addresses(struct buffer *out)
 
 /* It damages the lines before they get their checksum, which would hide that. */
 static void
+damage_lines(struct buffer *out)
+{
+    out->len -= strlen("crc 01234567\n");
+    if (chance(2) > 0)
+        out->data[chance(out->len)] = (uint8_t)chance(256);
+    text_end(out);
+}
+
+static void
+make_ages(struct buffer *out)
+{
+    struct age at[] = {{chance(9), chance(999)}, {chance(99), UINT64_MAX}};
+
+    age_list_encode(out, &(struct age_list){{1, chance(99), 3}, at, chance(3)});
+    damage_lines(out);
+}
+
+static void
 make_endpoints(struct buffer *out)
 {
     char name[] = "a/b", listen[] = "127.0.0.1:1,unix:a.sock";
@@ -289,10 +315,7 @@ make_endpoints(struct buffer *out)
     }
     hosted_list_encode(out, &list);
     hosted_list_free(&list);
-    out->len -= strlen("crc 01234567\n");
-    if (chance(2) > 0)
-        out->data[chance(out->len)] = (uint8_t)chance(256);
-    text_end(out);
+    damage_lines(out);
 }
 
 /* Now and then it has too many states, and must still decode. */
@@ -359,7 +382,8 @@ make_object(struct buffer *out)
     if (lock.move != MOVE_NONE)
         snprintf(lock.moved, sizeof lock.moved, "s3://elsewhere/prefix");
     buffer_clear(out);
-    switch (chance(14)) {
+    switch (chance(15)) {
+    case 14: make_ages(out); break;
     case 13: make_endpoints(out); break;
     case 12: make_merges(out); break;
     case 11: make_addresses(out); break;

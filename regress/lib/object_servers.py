@@ -234,6 +234,7 @@ class Amazon:
         self.locked = False          # Object Lock's default retention: puts need a checksum
         self.encryption = {}         # headers that a policy demands of every put
         self.clock_ahead = 0
+        self.modified = 784111777    # of every object, in a GET or a HEAD
         self.conditions = True       # False: ignore them, as some servers do
         self.quote = '"%s"'          # how ETags are written
         self.page = 1000             # maximum keys per page
@@ -455,7 +456,7 @@ class Amazon:
                         "</CompleteMultipartUploadResult>" % escape(self.tag(body)))
 
     def fetch(self, h, body):
-        headers = [("ETag", self.tag(body)), ("Last-Modified", "Sun, 06 Nov 1994 08:49:37 GMT")]
+        headers = [("ETag", self.tag(body)), ("Last-Modified", email.utils.formatdate(self.modified, usegmt=True))]
         match = re.fullmatch(r"bytes=(\d+)-(\d*)", h.headers.get("Range", ""))
         if not match:
             return h.answer(200, body, headers)

@@ -86,8 +86,8 @@ class DirStore(Store):
 class S3Store(Store):
     name = "s3"
 
-    def __init__(self):
-        self.server = object_servers.real_server()
+    def __init__(self, mock=False):
+        self.server = None if mock else object_servers.real_server()
         if self.server is None:
             self.server = object_servers.Amazon()
         else:

@@ -10,6 +10,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import json
 import os
+import pathlib
 import random
 import subprocess
 import sys
@@ -196,6 +197,8 @@ def idle():
             client.put(b"key%d" % number, b"x" * 1000)
         TAP.ok(until(lambda: covered(instance)), "the timer triggers a checkpoint")
         until(lambda: metric(instance, "t4_checkpoint_archives_total") > 0)  # due after 64 segments
+        ages = pathlib.Path(store.path, "probe+/ages-checkpoints")  # the round after the last checkpoint writes it
+        assert until(lambda: ages.read_bytes().count(b"age-ms") >= metric(instance, "t4_checkpoints_total"))
         before = [line for line in store.requests() if line.startswith(("put", "remove"))]
         for _ in range(40):
             client.range(b"key1", serializable=True)

@@ -24,6 +24,7 @@ if not os.path.exists(t4test.T4.binary):
 
 import authtest  # noqa: E402
 from branchtest import EAGER, Family, ask, begin, end, everything, must, start  # noqa: E402
+from clocktest import HOUR, Clock  # noqa: E402
 from etcdclient import Client, api  # noqa: E402
 from storetest import S3Store, metric, until  # noqa: E402
 
@@ -212,7 +213,9 @@ def object_path(family, branch, key):
 
 
 def expiry():
+    clock = Clock()
     with Family() as family:
+        family.store.environment = clock.environment
         main = family.start("main", *EAGER)
         main.stop()
         for name, time in ("old", "1ms"), ("used", "1ms"), ("young", "7d"), ("young/old", "1ms"):
@@ -231,6 +234,9 @@ def expiry():
         must(family.run("gc"))
         lock = object_path(family, "killed", "leader-lock")
         os.utime(lock, (1e9, 1e9))
+        must(family.run("gc"))
+        TAP.ok("killed" in family.branches(), "the time of its lock does not prove that a server is dead")
+        clock.advance(2 * HOUR)
         must(family.run("gc"))
         TAP.ok("killed" not in family.branches(), "a killed server keeps its branch only for a while")
         os.unlink(object_path(family, "young", "leader-lock"))

@@ -95,7 +95,8 @@ with DirStore() as store, t4test.T4(store.options()) as server:
         Rest(server, database="cron").get("/keys/key")
         server.stop()
         server.start()
-    TAP.equal([line for line in store.requests()[before:] if "branches/" in line and "probe" in line], [], "a branch does not probe the store")
+    TAP.equal([line for line in store.requests()[before:] if re.search("branches/.*probe/(?!ages-)", line)], [],
+              "a branch does not probe the store")
     server.stop()
     server.options.append("--sleep-after=100ms")
     Rest(server.start(), database="cron").get("/keys/key")

@@ -167,6 +167,7 @@ walk(const char *name, const char *seed, uint64_t chance_seed, unsigned steps)
     lead_init(&l, name, seed, &model, 5);
     l.check.build_bytes = 300; /* most intervals get several runs */
     l.check.set.retention_ns = 400 * SECOND;
+    l.check.trusts_entry_times = true;
     while (lead_take(&l, &(struct error){0}) != T4_OK)
         ;
     for (unsigned i = 0; i < steps; i++) {

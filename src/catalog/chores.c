@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "catalog/catalog_int.h"
+#include "log/objectlog/ages.h"
 
 #define ALIVE_NS (3 * SECOND)      /* a long creation rewrites its record this often */
 #define ABANDONED_NS (10 * SECOND) /* and the leader takes over one that does not */
@@ -112,42 +113,89 @@ show_life(struct catalog *c)
 
 /* --- dropped and detached databases ------------------------------------------------- */
 
+struct due {
+    struct record record;
+    uint64_t retention_ms; /* unless it is 0, ... */
+    size_t age;            /* ... this one of the ages must have reached it */
+};
+
 struct expiry {
     struct catalog *catalog;
-    struct record *due;
-    size_t n;
+    struct due *due;  /* by the wall clock */
+    struct age *ages; /* of all drops that have a retention */
+    size_t n, n_ages;
 };
+
+/* Other records stand for no data, and older releases did not record the retention. */
+static uint64_t
+retention_of(const struct catalog *c, const struct record *r)
+{
+    if (r->state != RECORD_DROPPED || member_bool(r->json, "deleting"))
+        return 0;
+    return json_object_get(r->json, "retention_ms") != NULL
+               ? (uint64_t)member_int(r->json, "retention_ms")
+               : c->set->fleet.drop_retention_ns / MILLISECOND;
+}
 
 static bool
 note_due(void *expiry, struct t4_slice key, struct record *r, const struct error *why)
 {
     struct expiry *e = expiry;
+    struct due due = {*r, .age = e->n_ages};
+    uint64_t after_ms;
 
     (void)key;
-    if (why != NULL || json_object_get(r->json, "problem") != NULL ||
-        member_int(r->json, "delete_after") > (int64_t)catalog_now_ms(e->catalog))
+    if (why != NULL || json_object_get(r->json, "problem") != NULL)
+        return true;
+    after_ms = (uint64_t)member_int(r->json, "delete_after");
+    due.retention_ms = retention_of(e->catalog, r);
+    if (due.retention_ms > 0) { /* a second drop of a database gets another id */
+        e->ages = mem_realloc(e->ages, (e->n_ages + 1) * sizeof *e->ages);
+        e->ages[e->n_ages++] = (struct age){.id = r->tenant.id + after_ms};
+    }
+    if (after_ms > catalog_now_ms(e->catalog))
         return true;
     e->due = mem_realloc(e->due, (e->n + 1) * sizeof *e->due);
-    e->due[e->n++] = *r;
+    e->due[e->n++] = due;
     *r = (struct record){0};
     return true;
 }
 
 static void
+measure_drops(struct expiry *e)
+{
+    const struct node_options *o = node_options_of(service_node(e->catalog->service));
+    struct objectlog *log = objectlog_new(&(struct objectlog_options){
+        .env = o->env, .store = o->store, .timeout_ns = o->lead.timeout_ns});
+    struct error error = {0};
+
+    if (ages_measure(log, AGES_OF_DROPS, e->ages, e->n_ages, &error) != T4_OK &&
+        !e->catalog->is_stopping)
+        LOG_WARN("cannot record the ages of dropped databases; they may stay longer",
+                 "reason", error.message, NULL);
+    objectlog_close(log);
+}
+
+static void
 purge(struct catalog *c)
 {
-    struct expiry e = {c, NULL, 0};
+    struct expiry e = {.catalog = c};
     struct error error = {0};
 
     if (!leads(c))
         return;
-    keys_scan(c, DROPPED_PREFIX, slice_str(""), note_due, &e, NULL, &error);
+    if (keys_scan(c, DROPPED_PREFIX, slice_str(""), note_due, &e, NULL, &error) ==
+            T4_OK &&
+        e.n_ages > 0)
+        measure_drops(&e);
     keys_scan(c, DETACHED_PREFIX, slice_str(""), note_due, &e, NULL, &error);
     keys_scan(c, DELETED_PREFIX, slice_str(""), note_due, &e, NULL, &error);
-    for (struct record *r = e.due; r < e.due + e.n; r++) {
+    for (struct due *d = e.due; d < e.due + e.n; d++) {
+        bool is_old = d->retention_ms == 0 || e.ages[d->age].ms >= d->retention_ms;
+        struct record *r = &d->record;
         struct work w = {.catalog = c};
 
-        if (!c->is_stopping &&
+        if (is_old && !c->is_stopping &&
             (r->state == RECORD_DROPPED ? drop_purge(&w, r)
                                         : keys_replace(&w, r, NULL, 0)) != T4_OK &&
             !w.has_lost_race)
@@ -156,6 +204,7 @@ purge(struct catalog *c)
         record_free(r);
     }
     mem_free(e.due);
+    mem_free(e.ages);
 }
 
 /* --- sleepers ----------------------------------------------------------------------- */

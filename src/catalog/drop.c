@@ -112,13 +112,15 @@ drop_database(struct work *w)
     if (status == T4_OK && !is_forced)
         status = family_shut_out(w, &family);
     if (status == T4_OK) {
+        int64_t retention_ms = (int64_t)(c->set->fleet.drop_retention_ns / MILLISECOND);
+
         record_copy(&next, &old);
         member_set_text(next.json, "state", "dropped");
         member_set_text(next.json, "locks", family.digest);
         member_set(next.json, "forced", is_forced ? json_true() : NULL);
-        member_set_int(
-            next.json, "delete_after",
-            (int64_t)(catalog_now_ms(c) + c->set->fleet.drop_retention_ns / MILLISECOND));
+        member_set(next.json, "retention_ms", json_integer(retention_ms));
+        member_set_int(next.json, "delete_after",
+                       (int64_t)catalog_now_ms(c) + retention_ms);
         status = keys_replace(w, &old, &next, 0);
     }
     family_close(&family);
@@ -212,7 +214,8 @@ repeat_undo(struct work *w, const char *name)
 t4_status
 drop_undo(struct work *w)
 {
-    static const char *const of_drop[] = {"delete_after", "locks", "forced", "problem"};
+    static const char *const of_drop[] = {"delete_after", "retention_ms", "locks",
+                                          "forced", "problem"};
     const char *name =
         member_text(w->in, json_object_get(w->in, "new_name") ? "new_name" : "name");
     struct record old = {0}, next = {0};

@@ -61,6 +61,7 @@ static const struct member {
     {"snapshot_sha256", LINE, false, NULL},
     {"creator", LINE, false, NULL},
     {"delete_after", NUMBER, false, NULL},
+    {"retention_ms", NUMBER, false, NULL},
     {"locks", LINE, false, NULL},
     {"forced", FLAG, false, NULL},
     {"deleting", FLAG, false, NULL},

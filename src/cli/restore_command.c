@@ -487,6 +487,7 @@ copy_to_url(struct travel_link *l, const struct travel_request *q, const char *u
 
     if (status == T4_OK)
         status = travel_copy(&l->context, q, target, f->keep_revisions, r, error);
+    travel_warn_of_clock(l, r);
     if (target != NULL)
         object_close(target);
     return status;

@@ -449,6 +449,16 @@ travel_disconnect(struct travel_link *l)
     run_options_free(&l->options);
 }
 
+void
+travel_warn_of_clock(struct travel_link *l, const t4_report *r)
+{
+    if (r->n_problems == 0 || l->has_warned)
+        return;
+    l->has_warned = true;
+    command_warn(l->v, "%.*s", (int)r->problems[0].len,
+                 (const char *)r->problems[0].data);
+}
+
 t4_status
 travel_send(struct travel_link *l, const struct travel_request *q, t4_report **out,
             struct error *error)
@@ -465,6 +475,8 @@ travel_send(struct travel_link *l, const struct travel_request *q, t4_report **o
     if (status != T4_OK) {
         owned_free(*out);
         *out = NULL;
+    } else if (q->op != TRAVEL_VERIFY) {
+        travel_warn_of_clock(l, *out);
     }
     return status;
 }

@@ -30,6 +30,7 @@ struct travel_link {
     struct client_queue *queue; /* NULL: the client is the caller's */
     int64_t timeout_ns;         /* unless --command-timeout is given; 0: none */
     bool may_use_both;          /* a merge can take a store and a server */
+    bool has_warned;            /* see travel_warn_of_clock() */
     struct decoding decoding;   /* see travel_decode() */
     struct run_options options;
     struct backends backends;
@@ -100,6 +101,8 @@ void travel_moment_json(struct buffer *out, const char *name, t4_moment m);
 void travel_print_kinds(const struct travel_link *l, const struct travel_request *q,
                         t4_report *r);
 void travel_print_warnings(const struct travel_link *l, const t4_report *r);
+/* Prints the report's doubt about the request's time, once for each link. */
+void travel_warn_of_clock(struct travel_link *l, const t4_report *r);
 /* Appends the members that only a report with objects or warnings has. */
 void travel_objects_json(struct buffer *out, const t4_report *r);
 

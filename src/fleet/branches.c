@@ -607,6 +607,14 @@ expire(struct branches *b, const char *name, struct error *error)
     return status;
 }
 
+/* A retry that lies further ahead than its pause was planned while the clock was ahead. */
+static bool
+is_due(const struct known *k, uint64_t now)
+{
+    return k->due_ms != 0 && (k->due_ms <= now || (k->due_ms > k->branch.until_ms &&
+                                                   k->due_ms - now > 2 * k->pause_ms));
+}
+
 /* [lock, released meanwhile] Its parent's other expired branches go with it. */
 static void
 try_to_expire(struct branches *b, const struct known *due, uint64_t now)
@@ -627,10 +635,12 @@ try_to_expire(struct branches *b, const struct known *due, uint64_t now)
                  error.message, NULL);
     mutex_lock(&b->lock);
     for (struct known *k = b->known; b->n > 0 && k < b->known + b->n; k++)
-        if (k->branch.folder.parent == parent && k->due_ms != 0 && k->due_ms <= now &&
+        if (k->branch.folder.parent == parent && is_due(k, now) &&
             is_within(k->branch.name, family.database)) {
             k->pause_ms = doubled(k->pause_ms, RETRY_MAX_MS);
             k->due_ms = now_ms(b) + k->pause_ms;
+            if (k->due_ms < k->branch.until_ms)
+                k->due_ms = k->branch.until_ms;
             b->is_dirty = k->is_doubted = true;
         }
 }
@@ -661,7 +671,7 @@ keep(void *arg)
             mutex_unlock(&b->lock);
             branches_sync(b->fleet, &(struct error){0});
             mutex_lock(&b->lock);
-        } else if (due != NULL && now >= due->due_ms) {
+        } else if (due != NULL && is_due(due, now)) {
             try_to_expire(b, due, now);
         } else if (due != NULL || b->is_dirty) {
             if (b->is_dirty)

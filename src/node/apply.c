@@ -9,60 +9,51 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/log.h"
+#include "base/units.h"
 #include "base/usage/guests.h"
 #include "log/leadership/leadership.h"
 #include "node/evaluation_int.h"
 #include "node/request_int.h"
 
-/* How far the wall clock may run ahead of the boot clock. */
-#define CLOCK_SLACK_MS 300000u
-
 /* --- time ----------------------------------------------------------------------------------- */
-
-void
-apply_start_clock(struct evaluation *e)
-{
-    struct env *env = e->core->options.env;
-
-    e->clock_boot_ns = e->time_boot_ns = core_now(e->core);
-    e->clock_wall_ms = env->wall_ns(env->state) / 1000000;
-}
 
 void
 apply_follow_time(struct evaluation *e)
 {
+    struct clock_view view;
+
     e->time_boot_ns = core_now(e->core);
-    if (e->time_ms > e->clock_wall_ms) /* accept the previous leader's clock */
-        e->clock_wall_ms = e->time_ms;
+    e->core->newest_ms = e->time_ms;
+    core_look_at_clock(e->core, &view); /* the store may have told its time by now */
 }
 
 /*
- * Returns the next entry's timestamp, which never decreases. We follow a wall clock that
- * jumps ahead only to five minutes past the boot clock. The wall clock can also be behind
- * the newest entry, if it was wrong at startup and then corrected. Time then advances at
- * half speed. If it stood still, retention periods could last for years.
+ * Returns the next entry's timestamp. It never decreases, because a search by time stops at
+ * the first later entry. So the clock can be behind the newest entry, if it was ahead and
+ * then corrected. Time then advances at half speed. If it stood still, retention periods
+ * could last for years.
  */
 uint64_t
 apply_next_time_ms(struct evaluation *e)
 {
-    struct env *env = e->core->options.env;
-    uint64_t wall = env->wall_ns(env->state) / 1000000, now = core_now(e->core);
-    uint64_t bound =
-        e->clock_wall_ms + (now - e->clock_boot_ns) / 1000000 + CLOCK_SLACK_MS;
-    uint64_t slow = e->time_ms + (now - e->time_boot_ns) / 2000000;
+    const struct node_options *o = &e->core->options;
+    uint64_t now = core_now(e->core), passed = (now - e->time_boot_ns) / MILLISECOND;
+    uint64_t next = server_clock_now_ms(o->clock, now);
 
-    if (wall > bound + 1000 && !e->clock_clamped) {
-        e->clock_clamped = true;
-        LOG_WARN("the wall clock jumped ahead; entries are stamped with the bounded time",
-                 NULL);
+    if (next < e->time_ms + passed / 2)
+        next = e->time_ms + passed / 2;
+    if (next == e->time_ms)
+        return next;
+    if (now - e->leap_boot_ns > o->script.receipt_ns)
+        e->leap_ms = 0;
+    if (next > e->time_ms + passed + CLOCK_TOLERANCE_MS) {
+        e->leap_ms += next - e->time_ms - passed;
+        e->leap_boot_ns = now;
     }
-    wall = wall < bound ? wall : bound;
-    wall = wall > slow ? wall : slow;
-    if (wall > e->time_ms) {
-        e->time_ms = wall;
-        e->time_boot_ns = now;
-    }
-    return e->time_ms;
+    e->time_ms = next;
+    e->time_boot_ns = now;
+    atomic_store_explicit(&e->core->newest_ms, next, memory_order_relaxed);
+    return next;
 }
 
 /* --- applying effects ----------------------------------------------------------------------- */

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/env/coarse.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "base/usage/usage.h"
 #include "node/core_int.h"
@@ -31,6 +32,9 @@ core_init(struct core *c, const struct node_options *o)
         o->env->random(o->env->state, &seed, sizeof seed);
         c->usage = usage_new(seed, coarse_now_ns);
     }
+    server_clock_init(&c->own_clock, o->env, o->store);
+    if (o->clock == NULL)
+        c->options.clock = &c->own_clock;
     task_list_init(&c->tasks, o->env, true);
     mutex_init(&c->lead_change.lock);
     mutex_init(&c->divergence.lock);
@@ -51,6 +55,7 @@ core_free(struct core *c)
     if (c->engine != NULL)
         engine_close(c->engine);
     identity_close(c);
+    server_clock_free(&c->own_clock);
     task_list_destroy(&c->tasks);
     mutex_destroy(&c->lead_change.lock);
     lazy_destroy(&c->keeper);
@@ -132,4 +137,29 @@ core_run_lease_clock(struct core *c, uint64_t ns)
     mutex_lock(&c->lease_lock);
     lease_clock_run(&c->lease_clock, core_now(c), ns);
     mutex_unlock(&c->lease_lock);
+}
+
+void
+core_look_at_clock(struct core *c, struct clock_view *out)
+{
+    uint64_t newest_ms = c->newest_ms;
+    enum clock_problem own;
+
+    server_clock_look(c->options.clock, newest_ms, out);
+    if (out->problem == CLOCK_BEHIND_LOG)
+        c->ahead_until_ms = newest_ms;
+    if (out->wrong_until_ms < (int64_t)c->ahead_until_ms)
+        out->wrong_until_ms = (int64_t)c->ahead_until_ms;
+    metric_set(&c->metrics, METRIC_CLOCK_DIFFERENCE, out->difference_ms / 1000);
+    /* The host logs what all of its databases have in common. */
+    own = c->options.clock == &c->own_clock || out->problem == CLOCK_BEHIND_LOG
+              ? out->problem
+              : CLOCKS_AGREE;
+    if (atomic_exchange(&c->clock_problem, own) == own)
+        return;
+    if (own != CLOCKS_AGREE)
+        LOG_WARN("clocks disagree, so writes may get wrong times", "reason", out->why,
+                 "hint", out->remedy, NULL);
+    else if (out->problem == CLOCKS_AGREE)
+        LOG_INFO("the clocks agree again", NULL);
 }

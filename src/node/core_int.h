@@ -23,6 +23,7 @@
 #include "data/lease/lease.h"
 #include "data/mvcc/mvcc.h"
 #include "log/wal/wal.h"
+#include "node/clock.h"
 #include "node/divergence_int.h"
 #include "node/node.h"
 
@@ -71,6 +72,10 @@ struct core {
     _Atomic enum keeper_mode keeper_mode;
     _Atomic uint32_t n_unseen; /* core_note_write() calls since keeper_tick() acted */
     struct divergence divergence;
+    struct server_clock own_clock;   /* use options.clock, which may be another */
+    _Atomic uint64_t newest_ms;      /* the time of the newest entry */
+    _Atomic uint64_t ahead_until_ms; /* the same, when it last lay in the future */
+    _Atomic enum clock_problem clock_problem; /* as last logged */
     struct {
         struct mutex lock;
         void (*fn)(void *arg); /* [lock], also held during the call */
@@ -93,6 +98,8 @@ void core_on_lead_change(struct core *c, void (*fn)(void *arg), void *arg);
 void core_stop_hub(struct core *c, enum etcd_error why);
 /* As node_is_proven(). In a cluster, leading is enough: responses are confirmed later. */
 bool core_is_proven(struct core *c);
+/* As server_clock_look(), and logs a change. Any thread. */
+void core_look_at_clock(struct core *c, struct clock_view *out);
 /* The time by which leases expire, and lease_clock_run() for it. */
 uint64_t core_lease_now(struct core *c);
 void core_run_lease_clock(struct core *c, uint64_t ns);

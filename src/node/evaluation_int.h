@@ -60,10 +60,10 @@ struct evaluation {
     struct mirror_record mirror;
     struct origin origin; /* of the request being evaluated */
 
-    /* Entry timestamps (apply.c). clock_* is the reference for wall clock jumps. */
+    /* Entry timestamps (apply.c). */
     uint64_t time_ms, time_boot_ns; /* the newest, and when it was set */
-    uint64_t clock_wall_ms, clock_boot_ns;
-    bool clock_clamped;
+    /* How far they have lately outrun the boot clock, and when they last did. */
+    uint64_t leap_ms, leap_boot_ns;
 
     struct lease_table *leases;
     uint64_t leases_index; /* the published index at the last lease request */
@@ -100,11 +100,9 @@ bool evaluate_store_is_behind(const struct evaluation *e);
  * other server can share the store and --data-format allows it.
  */
 enum etcd_error apply_require_format(struct evaluation *e, uint32_t data_format);
-/* Reads both clocks as the reference for entry timestamps. */
-void apply_start_clock(struct evaluation *e);
 /* Returns the timestamp for the next entry. */
 uint64_t apply_next_time_ms(struct evaluation *e);
-/* Continues from the timestamps of another leader's replayed entries. */
+/* Continues from the timestamps of replayed entries. */
 void apply_follow_time(struct evaluation *e);
 /*
  * Builds the entry and inserts the versions. On NO_SPACE nothing has changed. Call

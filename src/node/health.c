@@ -117,4 +117,7 @@ node_health(struct node *n, struct node_health *out)
         metric_get(&n->core.metrics, METRIC_ANSWERS_CROWDED) > 0)
         explain(out, "clients are not reading their responses: ",
                 "long reads wait for memory");
+    core_look_at_clock(&n->core, &out->clock);
+    if (out->why[0] == '\0' && out->is_ready && out->clock.problem != CLOCKS_AGREE)
+        snprintf(out->why, sizeof out->why, "%s; %s", out->clock.why, out->clock.remedy);
 }

@@ -11,6 +11,7 @@
 #ifndef NODE_HEALTH_H
 #define NODE_HEALTH_H
 
+#include "node/clock.h"
 #include "node/node.h"
 
 struct node_health {
@@ -20,6 +21,7 @@ struct node_health {
     bool holds_writes; /* it leads, and `why` keeps it from taking some or all writes */
     bool lacks_keys;   /* `why` is that it cannot fetch a part of its checkpoint */
     char why[600];     /* why it is not ready. If it is: what is degraded, or empty */
+    struct clock_view clock;
 };
 
 void node_health(struct node *n, struct node_health *out);

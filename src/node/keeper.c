@@ -58,6 +58,17 @@ notice_outage(struct keeper *k, uint64_t now)
     return store.degraded ? LOOK_NS : REST_NS;
 }
 
+/* So that an idle server has followed a step by the time of its next write. */
+static uint64_t
+watch_clock(struct keeper *k, uint64_t now)
+{
+    struct clock_view view;
+
+    (void)now;
+    core_look_at_clock(k->core, &view);
+    return REST_NS;
+}
+
 static uint64_t
 notice_writers(struct keeper *k, uint64_t now)
 {
@@ -296,19 +307,13 @@ static const struct chore {
     uint64_t (*look)(struct keeper *k, uint64_t now);
     enum when when;
 } chores[] = {
-    {end_waits, ALWAYS},
-    {notice_writers, ALWAYS},
-    {pace_filling, ALWAYS},
-    {compact, ALWAYS},
-    {trim_memory, ALWAYS},
-    {prepare_segment, WITH_LOG},
-    {drop_segments, WITH_LOG},
-    {look_at_space, WITH_LOG},
-    {expire_leases, LEADING},
-    {log_remainders, LEADING},
-    {notice_outage, ALWAYS},
-    {count_prefixes, LEADING},
-    {flush_checkpointed, WITH_LOG},
+    {end_waits, ALWAYS},         {notice_writers, ALWAYS},
+    {watch_clock, ALWAYS},       {pace_filling, ALWAYS},
+    {compact, ALWAYS},           {trim_memory, ALWAYS},
+    {prepare_segment, WITH_LOG}, {drop_segments, WITH_LOG},
+    {look_at_space, WITH_LOG},   {expire_leases, LEADING},
+    {log_remainders, LEADING},   {notice_outage, ALWAYS},
+    {count_prefixes, LEADING},   {flush_checkpointed, WITH_LOG},
 };
 
 /* It decides before the chores run, so they see whatever did not wake us. */

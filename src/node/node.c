@@ -242,7 +242,7 @@ open_state(struct node *n, struct recovered *recovered, struct error *error)
         struct evaluation *e = role_take(&n->role);
 
         status = recover(e, recovered, error);
-        apply_start_clock(e);
+        apply_follow_time(e);
         role_leave(&n->role);
     }
     return status;

@@ -95,6 +95,7 @@ struct node_options {
     uint64_t new_member_id;      /* for a new data directory; 0: a random one */
     struct usage *usage;         /* outlives the node; NULL: the node makes its own */
     struct usage_account *guest; /* a hosted database's account in `usage`; or NULL */
+    struct server_clock *clock;  /* a guest's host's; NULL: the node makes its own */
     const struct log_sink *sink; /* a guest's, for work that it does on others' threads */
     uint64_t backlog_bytes;      /* limit on uncommitted work */
     uint64_t hydration_bytes;    /* limit on checkpoint data in flight (hydrate.h) */

@@ -208,6 +208,7 @@ replay_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *err
     e->now.revision = head.revision;
     e->scripting->evaluated_revision = head.revision;
     e->time_ms = head.time_ms > e->time_ms ? head.time_ms : e->time_ms;
+    atomic_store_explicit(&e->core->newest_ms, e->time_ms, memory_order_relaxed);
     /* Publish before the memtable can freeze: a flush takes only published entries. */
     if (index <= replay->commit)
         mvcc_publish(e->core->mvcc, index, e->now.compacted);

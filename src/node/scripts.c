@@ -54,11 +54,12 @@ static enum etcd_error
 store_receipt(struct evaluation *e, struct node_work *n, struct receipt *receipt,
               struct buffer *records)
 {
+    uint64_t time_ms = apply_next_time_ms(e);
     enum etcd_error error;
 
     receipt->account = n->request->account;
     receipt->may_name_owner = e->core->identity.format >= DATA_FORMAT_QUOTAS;
-    error = receipt_store(&n->work, &e->reader, receipt, apply_next_time_ms(e), records);
+    error = receipt_store(&n->work, &e->reader, receipt, time_ms, e->leap_ms, records);
     n->request->refusal = receipt->refusal;
     return error;
 }

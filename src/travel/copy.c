@@ -37,5 +37,7 @@ travel_copy(const struct travel_context *c, const struct travel_request *asked,
     report->at = (t4_moment){done.point.revision, (int64_t)done.point.time_ms, 0};
     report->revision = done.revision;
     travel_close(&d);
+    if (status == T4_OK)
+        travel_check_times(c, asked, report);
     return status;
 }

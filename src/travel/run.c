@@ -182,6 +182,8 @@ travel_run(const struct travel_context *c, const struct travel_request *q,
     /* Once something is written, nothing may fail. */
     if (status == T4_OK && q->with_origins && report->revision == 0)
         status = travel_origins(c, &limited, report, error);
+    if (status == T4_OK && q->op != TRAVEL_VERIFY)
+        travel_check_times(c, q, report);
     report->selected = travel_selects(q);
     selection_free(limited.selection);
     return status;

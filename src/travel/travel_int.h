@@ -93,6 +93,9 @@ bool travel_is_deleting(const struct formats *formats, const t4_kv *kv);
 
 /* --- review.c ----------------------------------------------------------------------- */
 
+/* times.c: adds one of the report's `problems` if the request's times cannot be trusted. */
+void travel_check_times(const struct travel_context *c, const struct travel_request *q,
+                        t4_report *report);
 /* Adds the formats' warnings about sorted rows, and may overwrite those.  `order` may be NULL. */
 void travel_review(const struct travel_context *c, const struct travel_request *q,
                    const struct past_database *d, struct t4_row *rows, size_t n,

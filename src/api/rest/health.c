@@ -93,6 +93,11 @@ add_alarms(struct rest_call *c, const struct health *h)
     if (s->checkpoint.failing)
         add_alarm(c->out, "CHECKPOINT", "Checkpoints are failing.",
                   "Check the store and the free disk space.", s->checkpoint.why);
+    if (h->health.clock.problem != CLOCKS_AGREE)
+        add_alarm(c->out, "CLOCK", "Clocks disagree, so writes may have wrong times.",
+                  "Check the clocks of the servers and the object store. Restore to a "
+                  "revision, not to a time.",
+                  h->health.clock.why);
     if (audit != NULL && audit_file_is_failing(audit))
         add_alarm(c->out, "AUDIT", "The server cannot write its audit log.",
                   "Check the file of --audit-log and its disk.", "");
@@ -227,9 +232,9 @@ get_durability(struct rest_call *c)
 }
 
 static const struct rest_field alarm_fields[] = {
-    REQUIRED(
-        "name", TEXT,
-        "NOT_READY, DIVERGED, CORRUPT, NOSPACE, STORE, CHECKPOINT, AUDIT or MEMBERS."),
+    REQUIRED("name", TEXT,
+             "NOT_READY, DIVERGED, CORRUPT, NOSPACE, STORE, CHECKPOINT, CLOCK, AUDIT or "
+             "MEMBERS."),
     REQUIRED("text", TEXT, "What is wrong."),
     REQUIRED("advice", TEXT, "What to do."),
     OPTIONAL("reason", TEXT, "The error behind it."),

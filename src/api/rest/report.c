@@ -98,6 +98,7 @@ const struct rest_field report_plan_fields[] = {
         REQUIRED("key", BYTES, "The key."),
         INCLUDE(rest_object_fields),
         REQUIRED("text", TEXT, "One sentence."))),
+    OPTIONAL("clock_warning", TEXT, "Why the given time may have selected the wrong revision."),
     OPTIONAL("warnings_omitted", INT, "The number of further warnings."),
     {0}};
 
@@ -105,6 +106,7 @@ const struct rest_field report_replaced_fields[] = {
     OPTIONAL("revision", INT64, "The new revision. Missing if nothing was written."),
     OPTIONAL("previous_revision", INT64, "The last revision before it. Restore that one to undo."),
     OPTIONAL("restored", OBJECT, "The moment that the keys come from.", REPORT_MOMENT),
+    OPTIONAL("clock_warning", TEXT, "Why the given time may have selected the wrong revision."),
     OPTIONAL("scripts", OBJECT, "The modules and triggers that a restore or a reset changes.", .list = true, .of = FIELDS(
         REQUIRED("kind", TEXT, "`module` or `trigger`."),
         REQUIRED("name", TEXT, "Its name."),
@@ -311,6 +313,13 @@ add_planned(struct rest_call *c, const t4_report *r, const t4_difference *d,
 }
 
 static void
+warn_of_clock(struct rest_call *c, const t4_report *r)
+{
+    if (r->n_problems > 0)
+        rest_set_bytes(c->out, "clock_warning", r->problems[0]);
+}
+
+static void
 list_warnings(struct rest_call *c, const t4_report *r)
 {
     for (size_t i = 0; i < r->n_warnings; i++) {
@@ -386,12 +395,14 @@ report_show_plan(struct rest_call *c, const t4_report *r)
         rest_add_int(c->out, "steps", r->transactions[i]->revision);
     report_set_tallies(c->out, "kinds", r);
     list_warnings(c, r);
+    warn_of_clock(c, r);
     list_planned(c, r);
 }
 
 void
 report_show_replaced(struct rest_call *c, const t4_report *r)
 {
+    warn_of_clock(c, r);
     if (r->at.revision > 0)
         report_set_moment(rest_object(c->out, "restored"), r->at);
     if (r->revision > 0) {

@@ -53,6 +53,13 @@ t4_status database_check_idle(const struct database *d, struct error *error);
 t4_status database_mark(struct database *d, enum move_state mark, const char *branch,
                         struct error *error);
 
+/*
+ * expiry.c.  Adds the holds and branches of `r` whose time is over to *expired.  The others
+ * begin to age, if they have not yet.
+ */
+t4_status database_find_expired(struct database *d, const struct registry *r,
+                                struct registry *expired, struct error *error);
+
 t4_status branch_check_name(const char *name, struct error *error);
 const char *branch_last_word(const char *name);
 t4_status branch_missing(const char *name, struct error *error);

@@ -265,6 +265,19 @@ build(struct fork *f, struct error *error)
     return error->status = T4_E_UNKNOWN;
 }
 
+/* If this fails, the branch begins to age when a server or t4 gc first sees it. */
+static void
+begin_aging(struct database *parent)
+{
+    struct registry expired = {0};
+    struct error ignored = {0};
+    const struct registry *r;
+
+    if (objectlog_read_registry(parent->log, &r, &ignored) == T4_OK)
+        database_find_expired(parent, r, &expired, &ignored);
+    registry_free(&expired);
+}
+
 static void
 report(const struct fork *f, branch_info_fn *fn, void *arg)
 {
@@ -299,6 +312,8 @@ branch_fork(const struct branch_options *o, const struct branch_fork *fork,
     if (status == T4_OK)
         status = build(&f, error);
     if (status == T4_OK) {
+        if (fork->expires_ms != 0)
+            begin_aging(&f.hold->database);
         report(&f, fn, arg);
         hold_free(f.hold);
     } else {

@@ -14,6 +14,7 @@
 #include "base/memory.h"
 #include "data/branch/branch_int.h"
 #include "data/checkpoint/checkpoint.h"
+#include "log/objectlog/ages.h"
 
 #define SILENT_MS 3600000 /* a live server answers a claim within minutes */
 
@@ -80,36 +81,48 @@ drop_line(void *id, struct registry *r, struct error *error)
     return T4_OK;
 }
 
+/* `among` NULL: any hold. */
+static bool
+is_hold(const struct branch_line *line, const struct registry *among)
+{
+    return line->state == BRANCH_MAKING &&
+           (among == NULL || registry_find(among, line->id) != NULL);
+}
+
 static size_t
-count_holds(const struct registry *r, uint64_t ending_by_ms)
+count_holds(const struct registry *r, const struct registry *among)
 {
     size_t n = 0;
 
     for (size_t i = 0; i < r->n; i++)
-        n += r->line[i].state == BRANCH_MAKING && r->line[i].until_ms <= ending_by_ms;
+        n += is_hold(&r->line[i], among);
     return n;
 }
 
 static t4_status
-drop_holds(void *ending_by_ms, struct registry *r, struct error *error)
+drop_holds(void *among, struct registry *r, struct error *error)
 {
     (void)error;
     for (size_t i = r->n; i-- > 0;)
-        if (r->line[i].state == BRANCH_MAKING &&
-            r->line[i].until_ms <= *(uint64_t *)ending_by_ms)
+        if (is_hold(&r->line[i], among))
             registry_remove(r, &r->line[i]);
     return T4_OK;
 }
 
-/* Reads the registry, and removes the holds that end by the given time. */
+/*
+ * Reads the registry, copies its expired lines to *expired, and removes the holds among
+ * them.  `expired` NULL: removes all holds.
+ */
 static t4_status
-read_without_holds(struct database *d, uint64_t ending_by_ms, const struct registry **r,
-                   struct error *error)
+read_without_holds(struct database *d, struct registry *expired,
+                   const struct registry **r, struct error *error)
 {
     t4_status status = objectlog_read_registry(d->log, r, error);
 
-    return status == T4_OK && count_holds(*r, ending_by_ms) > 0
-               ? objectlog_edit_registry(d->log, drop_holds, &ending_by_ms, error)
+    if (status == T4_OK && expired != NULL)
+        status = database_find_expired(d, *r, expired, error);
+    return status == T4_OK && count_holds(*r, expired) > 0
+               ? objectlog_edit_registry(d->log, drop_holds, expired, error)
                : status;
 }
 
@@ -121,7 +134,7 @@ branch_drop_holds(const struct branch_options *o, struct error *error)
     t4_status status = database_self(o, &d, error);
 
     if (status == T4_OK)
-        status = read_without_holds(&d, UINT64_MAX, &r, error);
+        status = read_without_holds(&d, NULL, &r, error);
     database_close(&d);
     return status;
 }
@@ -162,7 +175,7 @@ finish(struct database *parent, struct database *d, struct error *error)
     const struct registry *r;
     char names[BRANCH_WORD_BYTES];
     /* A fork that began before the mark either loses its hold here, or is a child. */
-    t4_status status = read_without_holds(d, UINT64_MAX, &r, error);
+    t4_status status = read_without_holds(d, NULL, &r, error);
 
     if (status == T4_OK && r->counter == 0) /* it may have children (I8) */
         return branch_registry_lost(d, error);
@@ -189,9 +202,11 @@ check_unneeded(struct database *d, const struct branch_line *line,
     enum move_state mark = objectlog_lock(d->log)->move;
     const struct registry *r;
     char names[300];
-    t4_status status = read_without_holds(d, branch_now_ms(d->options), &r, error);
+    struct registry expired = {0};
+    t4_status status = read_without_holds(d, &expired, &r, error);
     size_t children = registry_names(r, names, sizeof names);
 
+    registry_free(&expired);
     if (status != T4_OK)
         return status;
     if (mark != MOVE_NONE && mark != MOVE_PROMOTED)
@@ -212,7 +227,7 @@ check_unneeded(struct database *d, const struct branch_line *line,
         error_set(error, T4_E_PRECONDITION, "%s has replaced its parent", d->name);
         return error_hint(error, "add --force to delete it anyway");
     }
-    if (count_holds(r, UINT64_MAX) > 0) {
+    if (count_holds(r, NULL) > 0) {
         error_set(error, T4_E_PRECONDITION, "another command is reading %s", d->name);
         return error_hint(error, "wait for it; if it was killed, add --force");
     }
@@ -318,7 +333,7 @@ remove_damaged(struct database *parent, struct database *d, struct error *error)
     struct gc_options gc = gc_of(d);
     const struct registry *r;
     char names[300];
-    t4_status status = read_without_holds(d, UINT64_MAX, &r, error);
+    t4_status status = read_without_holds(d, NULL, &r, error);
 
     if (status == T4_OK && registry_names(r, names, sizeof names) > 0) {
         error_set(error, T4_E_PRECONDITION, "%s is damaged, and has branches: %s",
@@ -386,13 +401,23 @@ branch_unfork(const struct branch_options *o, const struct branch_unfork *unfork
 /* --- expiry ------------------------------------------------------------------------- */
 
 static bool
-has_expired(const struct branch_line *line, uint64_t now_ms)
+has_expired(const struct branch_line *line, const struct registry *expired)
 {
-    return line->state == BRANCH_READY && line->until_ms != 0 && line->until_ms <= now_ms;
+    return line->state == BRANCH_READY && registry_find(expired, line->id) != NULL;
+}
+
+/* How long the lock has been as it is now, at least. */
+static uint64_t
+age_of_claim(struct database *d)
+{
+    struct age age = {.id = objectlog_lock(d->log)->counter};
+
+    ages_measure(d->log, AGES_OF_CLAIMS, &age, 1, &(struct error){0});
+    return age.ms;
 }
 
 /*
- * Both our clock and the store's must say that the time has come.  A server that was
+ * The store's clock must say too that the time has come.  A server that was
  * killed never releases its lock, so we claim the lock, and a later round sees the silence.
  */
 static t4_status
@@ -408,10 +433,10 @@ expire(struct database *parent, struct branch_line *line, struct database *d,
     if (status != T4_OK || (info.date_ms > 0 && (uint64_t)info.date_ms < line->until_ms))
         return status;
     if (lock->is_watched && lock->move == MOVE_NONE && lock->claimant == 0 &&
-        !lock_is_hosted(lock))
-        return objectlog_claim(d->log, error);
-    u.force = lock->is_watched && info.modified_ms > 0 &&
-              info.date_ms - info.modified_ms > SILENT_MS + 2 * (int64_t)lock->lease_ms;
+        !lock_is_hosted(lock) && (status = objectlog_claim(d->log, error)) != T4_OK)
+        return status;
+    u.force = lock->is_watched && lock->claimant != 0 &&
+              age_of_claim(d) > SILENT_MS + 2 * lock->lease_ms;
     status = remove_database(parent, line, d, &u, error);
     if (status == T4_OK)
         LOG_INFO("removed an expired branch", "branch", d->name, NULL);
@@ -420,17 +445,16 @@ expire(struct database *parent, struct branch_line *line, struct database *d,
 
 static t4_status
 tend_child(struct database *parent, struct branch_line *line, struct database *d,
-           struct error *error)
+           const struct registry *expired, struct error *error)
 {
-    uint64_t now = branch_now_ms(d->options);
-    t4_status status = has_expired(line, now) ? read_child(parent, line, d, error)
-                                              : database_read(d, error);
+    t4_status status = has_expired(line, expired) ? read_child(parent, line, d, error)
+                                                  : database_read(d, error);
 
     if (status != T4_OK)
         return status;
     if (objectlog_lock(d->log)->move == MOVE_REMOVED)
         return finish(parent, d, error);
-    if (!has_expired(line, now))
+    if (!has_expired(line, expired))
         return T4_OK;
     status = expire(parent, line, d, error);
     return status == T4_E_PRECONDITION ? T4_OK : status; /* it is still needed */
@@ -440,13 +464,12 @@ tend_child(struct database *parent, struct branch_line *line, struct database *d
 static t4_status
 tend(struct database *d, bool deep, struct error *error)
 {
-    uint64_t now = branch_now_ms(d->options);
-    struct registry due = {0};
+    struct registry due = {0}, expired = {0};
     const struct registry *r;
-    t4_status status = read_without_holds(d, now, &r, error);
+    t4_status status = read_without_holds(d, &expired, &r, error);
 
     for (size_t i = 0; status == T4_OK && i < r->n; i++)
-        if (r->line[i].name[0] != '\0' && (deep || has_expired(&r->line[i], now)))
+        if (r->line[i].name[0] != '\0' && (deep || has_expired(&r->line[i], &expired)))
             registry_add(&due, &r->line[i]);
     for (size_t i = 0; i < due.n; i++) {
         struct error why = {0};
@@ -456,7 +479,7 @@ tend(struct database *d, bool deep, struct error *error)
         database_child(d, &due.line[i], &child);
         result = deep ? tend(&child, true, &why) : T4_OK;
         if (result == T4_OK)
-            result = tend_child(d, &due.line[i], &child, &why);
+            result = tend_child(d, &due.line[i], &child, &expired, &why);
         database_close(&child);
         if (result == T4_OK)
             continue;
@@ -466,6 +489,7 @@ tend(struct database *d, bool deep, struct error *error)
             break;
     }
     registry_free(&due);
+    registry_free(&expired);
     return status;
 }
 

@@ -231,7 +231,9 @@ collect_at(const struct checkpointer *c)
                                          : COLLECT_EVERY * c->options.least_interval_ns);
 
     ASSERT(mutex_is_held(&c->lock));
-    return c->dirty && at < day ? at : day;
+    if (!c->dirty && at < c->retire_ns)
+        at = c->retire_ns;
+    return (c->dirty || c->retire_ns != 0) && at < day ? at : day;
 }
 
 /* [lock] Returns the work that is due now, or how long to sleep. */
@@ -543,6 +545,7 @@ collect_round(struct checkpointer *c, struct error *error)
     t4_status status;
 
     c->dirty = false;
+    c->retire_ns = 0;
     status = collect(&c->collector, all, error);
     if (status == T4_OK && c->collector.result.paused == GC_RUNS)
         status = publish_retirement(c, error);

@@ -85,6 +85,7 @@ struct checkpointer_options {
     uint64_t fold_runs; /* fold a small checkpoint at this many runs; 0: 16 */
     /* How much log makes one run; 0: 32 MiB, which only tests may change. */
     uint64_t build_bytes;
+    bool trusts_entry_times; /* retire by them alone; only for tests that invent them */
     struct block_pool *pool; /* for sorting, or NULL; belongs to the caller */
     struct metrics *metrics;
 

@@ -342,9 +342,11 @@ struct checkpointer {
     struct survey survey;  /* of the log after the newest checkpoint */
     struct collector collector;
     uint64_t published_ns, collected_ns, listed_ns; /* 0: not yet in this process */
-    uint64_t retry_ns;                              /* do nothing before this */
-    unsigned failures;                              /* in a row */
-    unsigned failing;   /* the kinds of work whose last attempt failed */
+    uint64_t
+        retire_ns;     /* when a checkpoint that waits only for its age has it; 0: none */
+    uint64_t retry_ns; /* do nothing before this */
+    unsigned failures; /* in a row */
+    unsigned failing;  /* the kinds of work whose last attempt failed */
     unsigned last_work; /* the kind that ran last; 0: the thread was idle since */
     unsigned archives_in_a_row;
     uint64_t published_bytes;      /* log in the last checkpoint */

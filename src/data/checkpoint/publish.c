@@ -12,6 +12,7 @@
 
 #include "base/log.h"
 #include "data/checkpoint/checkpoint_int.h"
+#include "log/objectlog/ages.h"
 
 t4_status
 publish_manifest(struct checkpointer *c, struct manifest_object *next,
@@ -295,6 +296,34 @@ checkpoints_over_limit(struct checkpointer *c, const struct manifest_object *m)
     return m->n_checkpoints - (uint32_t)(m->n_checkpoints * limit / history);
 }
 
+/*
+ * The entries' times come from one clock.  This moves the end of the window back until it
+ * covers every checkpoint whose measured age is below the retention (I8).
+ */
+static t4_status
+hold_window_back(struct checkpointer *c, const struct manifest_object *m,
+                 uint64_t retention_ms, uint64_t *end_ms, struct error *error)
+{
+    struct age ages[MANIFEST_CHECKPOINTS_MAX] = {{0}};
+    t4_status status;
+
+    if (retention_ms == 0 || c->options.trusts_entry_times)
+        return T4_OK;
+    for (uint32_t i = 0; i < m->n_checkpoints; i++)
+        ages[i].id = get_u64be(m->checkpoint[i].sha256);
+    status = ages_measure(c->log, AGES_OF_CHECKPOINTS, ages, m->n_checkpoints, error);
+    for (uint32_t i = 0; i < m->n_checkpoints; i++) {
+        uint64_t leaves_ms = m->checkpoint[i].time_ms + retention_ms;
+
+        if (ages[i].ms < retention_ms && leaves_ms <= *end_ms) {
+            *end_ms = leaves_ms - 1;
+            c->retire_ns =
+                checkpointer_now(c) + (retention_ms - ages[i].ms) * MILLISECOND;
+        }
+    }
+    return status == T4_E_NOSPACE ? T4_OK : status; /* retiring is what makes room */
+}
+
 t4_status
 publish_retirement(struct checkpointer *c, struct error *error)
 {
@@ -304,12 +333,15 @@ publish_retirement(struct checkpointer *c, struct error *error)
     uint64_t retention_ms = c->options.set.retention_ns / 1000000;
     uint32_t excess = checkpoints_over_limit(c, &next);
     bool changed;
-    t4_status status = T4_OK;
+    t4_status status;
 
     if (c->options.filling != NULL && c->options.filling(c->options.arg)) {
         c->dirty = true; /* try again in a later round */
         return T4_OK;
     }
+    status = hold_window_back(c, &next, retention_ms, &now_ms, error);
+    if (status != T4_OK)
+        return status;
     changed = list_retire(&next, now_ms, retention_ms);
     changed |= list_trim(&next, excess);
     if (excess > 0 || list_oldest_serves(&next, now_ms, retention_ms))

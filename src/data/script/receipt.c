@@ -176,7 +176,7 @@ subtract(struct ledger *l, struct mvcc_reader *reader, struct t4_slice value)
 /* Deletes expired receipts: a few, or as many as it takes to get below the limit. */
 static enum etcd_error
 sweep(struct ledger *l, struct mvcc_reader *reader, const struct script_settings *set,
-      uint64_t now_ms)
+      uint64_t now_ms, uint64_t leap_ms)
 {
     static const uint8_t lowest[SHA256_BYTES];
     uint8_t from[TIME_KEY_BYTES], key[ID_KEY_BYTES];
@@ -196,7 +196,9 @@ sweep(struct ledger *l, struct mvcc_reader *reader, const struct script_settings
         if (status != T4_OK || ikey.len != TIME_KEY_BYTES)
             break;
         time_ms = get_u64be(ikey.data + sizeof TIME_PREFIX - 1);
-        if (time_ms + set->receipt_ns / 1000000 >= now_ms)
+        if (time_ms + set->receipt_ns / 1000000 +
+                (l->bytes > set->receipt_bytes / 2 ? 0 : leap_ms) >=
+            now_ms)
             break;
         l->swept_ms = time_ms;
         add(l, ikey, NULL);
@@ -242,7 +244,7 @@ make_room(struct script_work *w, struct ledger *l, struct mvcc_reader *reader,
 
 enum etcd_error
 receipt_store(struct script_work *w, struct mvcc_reader *reader, struct receipt *r,
-              uint64_t time_ms, struct buffer *mutations)
+              uint64_t time_ms, uint64_t leap_ms, struct buffer *mutations)
 {
     uint64_t size = ID_KEY_BYTES + TIME_KEY_BYTES + SHA256_BYTES + r->result.len;
     struct ledger l = {.txn = w->txn, .mutations = mutations};
@@ -255,7 +257,7 @@ receipt_store(struct script_work *w, struct mvcc_reader *reader, struct receipt 
     l.bytes = reader_varint(&total) + size;
     l.swept_ms = reader_varint(&total);
     if (error == ETCD_OK)
-        error = sweep(&l, reader, &w->runtime->options.set, time_ms);
+        error = sweep(&l, reader, &w->runtime->options.set, time_ms, leap_ms);
     if (error == ETCD_OK)
         error = make_room(w, &l, reader, r, r->may_name_owner ? owner : NULL, size);
     if (error != ETCD_OK) {

@@ -45,9 +45,13 @@ receipt_is_key(struct t4_slice key)
 /* Looks for the receipt of a call.  Fails if its key was used for a different call. */
 enum etcd_error receipt_find(struct script_work *w, struct mvcc_reader *reader,
                              const struct script_request *r, struct receipt *out);
-/* Appends the struct mutations that store a receipt.  Their bytes live in w->txn. */
+/*
+ * Appends the struct mutations that store a receipt.  Their bytes live in w->txn.
+ * leap_ms: the part of time_ms that only the wall clock has counted.  It expires other
+ * receipts only if they take more than half of their room.
+ */
 enum etcd_error receipt_store(struct script_work *w, struct mvcc_reader *reader,
-                              struct receipt *r, uint64_t time_ms,
+                              struct receipt *r, uint64_t time_ms, uint64_t leap_ms,
                               struct buffer *mutations);
 
 #endif

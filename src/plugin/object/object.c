@@ -8,7 +8,7 @@
  * UNKNOWN).
  *
  * Entry points: everything in object.h except open, close and probe.  Runs on any thread;
- * the only state that changes is `cancelled`.
+ * the only state that changes is `cancelled` and that of clock.c.
  *
  * Invariants:
  *  (1) a put that returns neither OK nor UNKNOWN had no effect, and will have none
@@ -236,6 +236,7 @@ object_put(struct object_store *s, const struct t4_put *put, uint64_t timeout_ns
 {
     struct t4_call call = call_of(s, timeout_ns, error);
     struct layer *l = &s->layers[0];
+    uint64_t sent_ns = env_now_ns(s->env);
     struct t4_object_info own;
     struct t4_put placed = *put;
     char room[VIEW_KEY_BYTES];
@@ -255,6 +256,7 @@ object_put(struct object_store *s, const struct t4_put *put, uint64_t timeout_ns
     info_init(&own);
     st = put_status(l->ops.put(l->handle, &call, &placed, &own));
     end_call(s, &call, T4_REQUEST_PUT, turn, st);
+    object_note_date(s, own.date_ms, sent_ns);
     if (st == T4_OK && !info_is_good(&own))
         st = error_set(error, T4_E_UNKNOWN, "the store's answer has a tag of %u bytes",
                        own.tag_length);
@@ -311,6 +313,7 @@ object_get_now(struct object_store *s, struct t4_slice key, uint64_t offset,
     struct t4_call call = call_of(s, timeout_ns, error);
     struct collector c = {.out = out, .start = out->len, .limit = limit};
     struct layer *l = &s->layers[0];
+    uint64_t sent_ns = env_now_ns(s->env);
     struct t4_object_info own;
     uint64_t expected;
     char room[VIEW_KEY_BYTES];
@@ -327,6 +330,7 @@ object_get_now(struct object_store *s, struct t4_slice key, uint64_t offset,
     info_init(&own);
     st = known(l->ops.get(l->handle, &call, key, offset, length, collect, &c, &own));
     end_call(s, &call, T4_REQUEST_GET, turn, st);
+    object_note_date(s, own.date_ms, sent_ns);
     /* collect() has stopped the call then, and the plugin's status only reflects that. */
     if (c.overflow)
         st = error_set(error, T4_E_CORRUPT, "it is larger than the expected %zu bytes",
@@ -362,6 +366,7 @@ object_head(struct object_store *s, struct t4_slice key, uint64_t timeout_ns,
 {
     struct t4_call call = call_of(s, timeout_ns, error);
     struct layer *l = &s->layers[0];
+    uint64_t sent_ns = env_now_ns(s->env);
     struct t4_object_info own;
     char room[VIEW_KEY_BYTES];
     struct t4_slice plain = key;
@@ -377,6 +382,7 @@ object_head(struct object_store *s, struct t4_slice key, uint64_t timeout_ns,
     info_init(&own);
     st = known(l->ops.head(l->handle, &call, key, &own));
     end_call(s, &call, T4_REQUEST_HEAD, turn, st);
+    object_note_date(s, own.date_ms, sent_ns);
     if (st == T4_OK && !info_is_good(&own))
         st = error_set(error, T4_E_INTERNAL, "the store's answer has a tag of %u bytes",
                        own.tag_length);

@@ -65,6 +65,10 @@ struct object_store {
     struct object_host *_Atomic guests; /* of the server's own store, once it has any */
     _Atomic bool *is_probed, own_probe; /* the same for all guests in one bucket */
 
+    /* The owner's: the store's time minus our boot clock, and when we saw it (0: never). */
+    _Atomic int64_t date_at_boot_ms;
+    _Atomic uint64_t dated_ns;
+
     struct object_store *owner;       /* [const] of the layers; itself unless a view */
     struct branch_folder folder;      /* [const] */
     char prefix[BRANCH_FOLDER_BYTES]; /* [const] of all keys; empty for main */
@@ -73,6 +77,9 @@ struct object_store {
     const char *_Atomic branch;       /* that name, for threads that must not wait */
     bool shares_disk;                 /* [const] see place.h */
 };
+
+/* clock.c */
+void object_note_date(struct object_store *s, int64_t date_ms, uint64_t sent_ns);
 
 /* open.c */
 struct object_store *object_new(struct env *env);

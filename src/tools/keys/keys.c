@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "base/memory.h"
+#include "format/ages.h"
 #include "format/objects.h"
 #include "format/segment.h"
 
@@ -174,7 +175,9 @@ visit_all(struct walk *w)
                              note_listed, w, w->error);
         for (struct listed *l = w->page; l < w->page + w->n; l++) {
             /* A refused start may leave a scratch object under a key that nothing needs. */
-            if (status == T4_OK && strstr(l->name, PROBE_PREFIX) == NULL &&
+            if (status == T4_OK &&
+                (strstr(l->name, PROBE_PREFIX) == NULL ||
+                 strstr(l->name, AGES_PREFIX) != NULL) &&
                 nested_store_prefix(slice_str(l->name)) == 0)
                 status = visit(w, l->name, l->bytes);
             snprintf(after, sizeof after, "%s", l->name);

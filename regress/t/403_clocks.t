@@ -1,0 +1,213 @@
+#!/usr/bin/python3
+"""403_clocks.t - a wrong clock deletes nothing and is reported; time that really passes still does.
+
+Arguments name the parts to run.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import json
+import os
+import pathlib
+import re
+import sys
+import time
+import urllib.request
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+
+import t4test  # noqa: E402
+
+TAP = t4test.Tap()
+if not os.path.exists(t4test.T4.binary):
+    TAP.skip_all("t4 was not built")
+
+from branchtest import Family, ask, begin, end, must, start  # noqa: E402
+from clocktest import DAY, HOUR, Clock  # noqa: E402
+from fleettest import Fleet  # noqa: E402
+from storetest import S3Store, metric, until  # noqa: E402
+
+DOUBT = "a time may select the wrong revision"
+
+
+def family_with(clock, store=None):
+    family = Family(store)
+    family.store.environment = {**family.store.environment, **clock.environment}
+    return family
+
+
+def readiness(server):
+    with urllib.request.urlopen(f"http://{server.address}/readyz", timeout=60) as response:
+        return response.read().decode().strip()
+
+
+def stamp(server):
+    """The time that a write gets now."""
+    server.client.put(b"tick")
+    return json.loads(must(ask(server, "log", "--limit=1", "--json")).splitlines()[0])["time_ms"] / 1000
+
+
+def history():
+    def write_for_rounds(n):
+        def rounds():
+            return sum(bool(re.search(r"list .*checkpoint/", line)) for line in family.store.requests())
+
+        last = rounds() + n
+        assert until(lambda: server.client.put(b"k", b"later") and rounds() >= last)
+
+    def has_past():
+        return "precious" in family.run("inspect", "get", "k", f"--rev={first}")[1]
+
+    clock = Clock()
+    with family_with(clock) as family:
+        server = family.start("main", "--checkpoint-interval=100ms")
+        first = server.client.put(b"k", b"precious").header.revision
+        for _ in range(80):  # enough for an archive
+            revision = server.client.put(b"k").header.revision
+        must(ask(server, "compact", str(revision)))
+        write_for_rounds(2)
+        for wrong_by in 2 * DAY, 0:
+            server.stop()
+            clock.set(wrong_by)
+            start(server)
+            write_for_rounds(4)
+        TAP.ok(has_past(), "a start with a fast clock deletes no history")
+        TAP.ok(re.match("degraded: .* behind the time of the newest write", readiness(server))
+               and "clocks disagree" in server.log(), "the server reports the writes from the future")
+        server.stop()
+        TAP.ok(DOUBT in family.run("restore", "--in-place", "--dry-run", "--to-time=now")[1], "so does a restore without it")
+        clock.advance(13 * HOUR)
+        start(server)
+        write_for_rounds(3)
+        server.stop()
+        TAP.ok(has_past(), "13 hours do not delete it either")
+        clock.advance(13 * HOUR)
+        start(server)
+        TAP.ok(until(lambda: write_for_rounds(1) or not has_past()), "26 do, although no server ran meanwhile")
+
+
+def set_after_start():
+    def restore(to):
+        return must(end(begin("restore", "--in-place", f"--to-time=@{int(to * 1000)}", "--endpoints=" + server.address,
+                              environment=clock.environment)))
+
+    clock = Clock(-HOUR)
+    with t4test.T4(environment=clock.environment) as server:
+        start(server).client.put(b"config", b"old")
+        early = clock.now()
+        clock.set(0)
+        TAP.ok(re.match("degraded: the clock is 3600 s ahead .*correct it", readiness(server))
+               and metric(server, "t4_clock_disagreement_seconds") > 3500, "a step of the clock is reported")
+        clock.advance(11)
+        TAP.equal((readiness(server), metric(server, "t4_clock_disagreement_seconds")), ("ok", 0), "until it has lasted")
+        server.client.put(b"config", b"good")
+        good = clock.now() + 1
+        clock.advance(2)
+        server.client.put(b"config", b"broken")
+        TAP.ok(DOUBT not in restore(good) and server.client.range(b"config").kvs[0].value == b"good",
+               "a clock that was set right is followed")
+        TAP.ok(DOUBT in restore(early), "a restore to a time before that warns")
+        clock.set(400 * DAY)
+        stamp(server)
+        clock.advance(60)
+        TAP.ok(stamp(server) < clock.now() + 1, "a clock that is far ahead for a minute is not followed")
+        clock.set(0)
+        TAP.equal(readiness(server), "ok", "and leaves no trace")
+
+
+def receipts():
+    def call(key):
+        return must(ask(server, "script", "call", "m.count", "--idempotency-key=" + key)).split()
+
+    clock = Clock()
+    with t4test.T4(environment=clock.environment).start() as server:
+        module = pathlib.Path(server.directory, "m.lua")
+        module.write_text('#!t4 lua name=m api=1\nfunction count() return kv.incr("n") end\n')
+        must(ask(server, "script", "load", str(module)))
+        call("a")
+        server.stop()
+        clock.set(400 * DAY)
+        server.start()
+        call("b")
+        TAP.ok("1" in call("a"), "a start with a fast clock expires no idempotency key")
+
+
+def dropped():
+    def has_purged():
+        """Two rounds have begun, so one has ended. Each saves the ages."""
+        for _ in range(2):
+            before = ages.exists() and ages.read_bytes()
+            assert until(lambda old=before: clock.advance(10) or "deleted a dropped" in fleet.log()
+                         or (ages.exists() and ages.read_bytes() != old))
+        return "deleted a dropped" in fleet.log()
+
+    clock = Clock()
+    with Fleet(environment=clock.environment) as fleet:
+        ages = pathlib.Path(fleet.store.path, "fleet/catalog/probe+/ages-drops")
+        fleet.create("blue", no_auth=True)
+        for at_drop, later, name in (0, 8 * DAY, "is ahead"), (-8 * DAY, 0, "was behind at the drop"):
+            clock.set(at_drop)
+            fleet.admin.delete("/databases/blue")
+            clock.set(later)
+            TAP.ok(not has_purged(), f"a clock that {name} deletes no dropped database")
+            must(ask(fleet, "database", "undrop", "blue"))
+        fleet.admin.delete("/databases/blue")
+        has_purged()
+        fleet.stop()
+        clock.advance(7 * DAY)
+        fleet.start()
+        TAP.ok(until(lambda: clock.advance(1) or "deleted a dropped" in fleet.log()), "seven days do, across a restart")
+
+
+def survives_gc(family, *fault):
+    must(family.run("gc", fault=fault))
+    return "trial" in family.branches()
+
+
+def branches():
+    clock = Clock()
+    with family_with(clock) as family:
+        family.start("main").stop()
+        clock.set(-DAY)
+        must(family.run("branch", "fork", "trial", "--expires=1h"))
+        clock.set(DAY)
+        TAP.ok("only this machine's clock" in must(family.run("gc")) and "trial" in family.branches(),
+               "wrong clocks expire no branch, and t4 gc says why it stays")
+        ages = pathlib.Path(family.store.path, "probe+/ages-branches")
+        text, _, rest = re.sub(rb"boot \w+", b"boot " + b"1" * 16, ages.read_bytes()).partition(b"crc ")
+        ages.write_bytes(text + b"crc %08x" % t4test.crc32c(text) + rest[8:])
+        clock.advance(DAY)
+        TAP.ok(survives_gc(family), "another machine's boot clock proves nothing, nor does a directory's time")
+        ages.write_bytes(re.sub(rb"boot-ms \d", b"boot-ms 0", ages.read_bytes()))
+        TAP.ok(survives_gc(family), "nor does a damaged object")
+        clock.advance(HOUR)
+        TAP.ok(not survives_gc(family), "an hour later it expires")
+
+
+def store_clock():
+    def reboot(wrong_by, counted_by_store):
+        family.store.server.modified = time.time() - counted_by_store
+        clock.advance(-HOUR)
+        clock.set(wrong_by - clock.passed)
+
+    clock = Clock(600)  # S3 refuses requests from 15 minutes on
+    with family_with(clock, S3Store(mock=True)) as family:
+        server = family.start("main")
+        TAP.ok(stamp(server) < clock.now() + 1 and "ahead of the object store's" in readiness(server),
+               "the store's clock exposes a fast clock at the start")
+        server.stop()
+        clock.set(-400)
+        must(family.run("branch", "fork", "trial", "--expires=5m"))
+        reboot(0, 0)
+        TAP.ok(survives_gc(family), "after a reboot, the wall clock alone expires nothing")
+        reboot(0, 400)
+        TAP.ok(survives_gc(family), "nor does the store's")
+        reboot(400, 400)
+        TAP.ok(not survives_gc(family), "both together do")
+
+
+for part in history, set_after_start, receipts, dropped, branches, store_clock:
+    if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
+        part()
+TAP.done()

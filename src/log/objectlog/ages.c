@@ -1,0 +1,223 @@
+/*
+ * ages.c - reads an object of ages, adds the time that has provably passed, and saves it.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "log/objectlog/ages.h"
+
+#include <stdatomic.h>
+#include <stdlib.h>
+
+#include "base/memory.h"
+#include "base/units.h"
+#include "format/codec/codec.h"
+#include "log/objectlog/objectlog_int.h"
+#include "plugin/object/clock.h"
+
+#define STORE_TICK_MS 1000 /* HTTP dates have whole seconds */
+/* A caller may not know yet of what another one has just added. */
+#define NEWCOMER_MS 60000u
+/* A reboot loses what was not saved, unless the store's clock confirms it. */
+#define UNSAVED_MS 1000u
+#define UNSAVED_WITH_CLOCK_MS 3600000u
+
+/* --- clocks ------------------------------------------------------------------------- */
+
+static size_t
+read_start(struct env *env, const char *path, char *text, size_t size)
+{
+    struct error ignored = {0};
+    struct env_file *file;
+    size_t n = 0;
+
+    if (env->open(env->state, path, ENV_READONLY, &file, &ignored) != T4_OK)
+        return 0;
+    if (env->pread(env->state, file, text, size, 0, &n, &ignored) != T4_OK)
+        n = 0;
+    env->close(env->state, file);
+    return n;
+}
+
+/* A time namespace shifts the boot clock.  Without /proc, each process counts as a boot. */
+static uint64_t
+boot_id(struct env *env)
+{
+    static _Atomic uint64_t of_process;
+    uint8_t hash[SHA256_BYTES];
+    char text[256];
+    size_t n = read_start(env, "/proc/sys/kernel/random/boot_id", text, sizeof text / 2);
+
+    if (n == 0) {
+        env->random(env->state, hash, sizeof hash);
+        atomic_compare_exchange_strong(&of_process, &(uint64_t){0}, get_u64be(hash));
+        return of_process;
+    }
+    n += read_start(env, "/proc/self/timens_offsets", text + n, sizeof text - n);
+    sha256(slice_of(text, n), hash);
+    return get_u64be(hash);
+}
+
+/* One attempt to update an object. */
+struct update {
+    struct objectlog *log;
+    const char *key;
+    struct age_list list;
+    struct t4_put put;
+    struct tag tag;
+    bool must_save;
+};
+
+/* The time since the object was written, by the store's own clock; 0: it has none. */
+static t4_status
+ask_store(const struct update *u, uint64_t *ms, struct error *error)
+{
+    const struct objectlog_options *o = &u->log->options;
+    struct t4_object_info info = {0};
+    t4_status status =
+        object_has_clock(o->store)
+            ? object_head(o->store, slice_str(u->key), o->timeout_ns, &info, error)
+            : T4_OK;
+
+    *ms = 0;
+    if (info.modified_ms > 0 && info.date_ms > info.modified_ms &&
+        info.date_ms - info.modified_ms > STORE_TICK_MS)
+        *ms = (uint64_t)(info.date_ms - info.modified_ms - STORE_TICK_MS);
+    return status;
+}
+
+/* Brings the list's ages up to the present. */
+static t4_status
+advance(struct update *u, struct error *error)
+{
+    const struct objectlog_options *o = &u->log->options;
+    const struct clock_reading then = u->list.as_of;
+    struct clock_reading now = {.boot_id = boot_id(o->env)};
+    bool is_same_boot =
+        now.boot_id == then.boot_id && env_now_ns(o->env) / MILLISECOND >= then.boot_ms;
+    uint64_t passed = 0, by_wall;
+    t4_status status =
+        is_same_boot || u->list.n == 0 ? T4_OK : ask_store(u, &passed, error);
+
+    /* Only now, or the next update would count the time of that request again. */
+    now.wall_ms = o->env->wall_ns(o->env->state) / MILLISECOND;
+    now.boot_ms = env_now_ns(o->env) / MILLISECOND;
+    by_wall = now.wall_ms > then.wall_ms ? now.wall_ms - then.wall_ms : 0;
+    if (is_same_boot)
+        passed = now.boot_ms - then.boot_ms;
+    else if (by_wall < passed)
+        passed = by_wall;
+    for (size_t i = 0; i < u->list.n; i++)
+        u->list.at[i].ms += passed;
+    u->list.as_of = now;
+    u->must_save =
+        !is_same_boot ||
+        passed >= (object_has_clock(o->store) ? UNSAVED_WITH_CLOCK_MS : UNSAVED_MS);
+    return status;
+}
+
+/* --- the list ----------------------------------------------------------------------- */
+
+static int
+by_id(const void *a, const void *b)
+{
+    uint64_t x = ((const struct age *)a)->id, y = ((const struct age *)b)->id;
+
+    return (x > y) - (x < y);
+}
+
+/* Gives the things their ages, and makes them the list. */
+static void
+merge(struct update *u, struct age *things, size_t n)
+{
+    struct age_list *l = &u->list;
+    struct age *added = mem_alloc(n * sizeof *added);
+    bool *is_named = mem_zalloc((l->n + 1) * sizeof *is_named);
+    size_t n_added = 0, kept = 0;
+
+    for (struct age *t = things; t < things + n; t++) {
+        const struct age *known =
+            l->n > 0 ? bsearch(t, l->at, l->n, sizeof *t, by_id) : NULL;
+
+        t->ms = known != NULL ? known->ms : 0;
+        if (known != NULL)
+            is_named[known - l->at] = true;
+        else
+            added[n_added++] = *t;
+    }
+    for (size_t i = 0; i < l->n; i++)
+        if (is_named[i] || l->at[i].ms < NEWCOMER_MS)
+            l->at[kept++] = l->at[i];
+    if (n_added > AGES_MAX - kept)
+        n_added = AGES_MAX - kept;
+    l->n = kept + n_added;
+    l->at = mem_realloc(l->at, l->n * sizeof *l->at);
+    memcpy(l->at + kept, added, n_added * sizeof *added);
+    qsort(l->at, l->n, sizeof *l->at, by_id);
+    u->must_save |= n_added > 0;
+    mem_free(added);
+    mem_free(is_named);
+}
+
+/* --- the object --------------------------------------------------------------------- */
+
+/* One that is damaged, or sealed with a key that is gone, starts again from zero. */
+static t4_status
+load(struct update *u, struct buffer *text, struct error *error)
+{
+    t4_status status =
+        objectlog_get(u->log, u->key, AGES_OBJECT_MAX, text, &u->tag, TRY, error);
+
+    switch (status) {
+    case T4_OK:
+        age_list_decode(buffer_slice(text), &u->list);
+        u->put.condition = T4_PUT_IF_MATCH;
+        u->put.if_match = slice_of(u->tag.bytes, u->tag.length);
+        return T4_OK;
+    case T4_E_NOTFOUND: u->put.condition = T4_PUT_IF_ABSENT; return T4_OK;
+    case T4_E_CORRUPT:
+    case T4_E_INVALID:
+    case T4_E_DENIED: u->put.condition = T4_PUT_ANY; return T4_OK;
+    default: return status;
+    }
+}
+
+static t4_status
+save(struct update *u, struct buffer *text, struct error *error)
+{
+    const struct objectlog_options *o = &u->log->options;
+
+    buffer_clear(text);
+    age_list_encode(text, &u->list);
+    u->put.size = sizeof u->put;
+    u->put.key = slice_str(u->key);
+    u->put.body = buffer_slice(text);
+    return object_put(o->store, &u->put, o->timeout_ns, NULL, error);
+}
+
+t4_status
+ages_measure(struct objectlog *log, const char *key, struct age *things, size_t n,
+             struct error *error)
+{
+    struct buffer text = {0};
+    t4_status status = T4_OK;
+
+    for (size_t i = 0; i < n; i++)
+        things[i].ms = 0;
+    for (unsigned tries = 1; n > 0; tries++) {
+        struct update u = {.log = log, .key = key};
+
+        if ((status = load(&u, &text, error)) != T4_OK)
+            break;
+        status = advance(&u, error);
+        merge(&u, things, n);
+        if (status == T4_OK && u.must_save)
+            status = save(&u, &text, error);
+        mem_free(u.list.at);
+        if (status == T4_OK || status == T4_E_NOSPACE || status == T4_E_CANCELLED ||
+            tries == TRIES || (status = objectlog_pause(log, tries, error)) != T4_OK)
+            break;
+    }
+    buffer_free(&text);
+    /* Others keep writing it, so the ages do advance. */
+    return status == T4_E_PRECONDITION ? T4_OK : status;
+}
