@@ -227,6 +227,13 @@ def starts():
         flip_marked(instance)
         rewrite(instance, LAST, erase)
         TAP.ok(put(instance.start(), b"next") > revision + GAP, "a repair does not hide that the log has lost its end")
+    with DirStore() as store, server(store, *ASYNCHRONOUS) as instance:
+        revision = put(instance.start(), b"k", LAST, UPLOADED)
+        Client(instance.address).call("Maintenance/Defragment", api.DefragmentRequest())
+        instance.kill()
+        rewrite(instance, LAST, flip_last)
+        TAP.equal((stored_keys(instance.start()), put(instance, b"next") > revision), ([b"k"], True),
+                  "the damaged last entry may be in the engine already")
 
 
 def interrupted_repairs():

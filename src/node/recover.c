@@ -465,20 +465,20 @@ heal_log(struct evaluation *e, struct wal_options *options, struct recovered *ou
 {
     struct core *c = e->core;
     struct error damage = *error;
-    uint64_t base = 0;
+    bool keeps_engine;
     char *folder;
     t4_status status;
 
     wal_close(c->wal);
     c->wal = NULL;
-    status =
-        leadership_heal_log(c->leadership, options, e->now.index, &base, &folder, error);
+    status = leadership_heal_log(c->leadership, options, e->now.index, &keeps_engine,
+                                 &folder, error);
     if (status == T4_OK)
         report_damage("the log was damaged; repaired it from the object store", &damage,
                       folder);
     mem_free(folder);
     out->log_was_healed = true;
-    if (status == T4_OK && e->now.index < base)
+    if (status == T4_OK && !keeps_engine)
         status = begin_without_engine(e, OLD_ENGINE_SET_ASIDE, error);
     options->begins_anywhere = e->now.index == 0;
     return status == T4_OK

@@ -130,7 +130,8 @@ leadership_check_log(const struct leadership *l, struct wal *wal, uint64_t flush
 
 t4_status
 leadership_heal_log(struct leadership *l, const struct wal_options *options,
-                    uint64_t flushed, uint64_t *base, char **folder, struct error *error)
+                    uint64_t flushed, bool *keeps_engine, char **folder,
+                    struct error *error)
 {
     const struct error damage = *error;
     struct wal_repair plan = {.fetch = fetch, .arg = l};
@@ -138,6 +139,7 @@ leadership_heal_log(struct leadership *l, const struct wal_options *options,
     t4_status status = wal_find_remains(options, &plan.remains, error);
 
     *folder = NULL;
+    *keeps_engine = false;
     if (status == T4_OK)
         status = leadership_identify(l, &(struct leadership_ids){0}, error);
     l->opened = false; /* the repair may take long */
@@ -149,15 +151,14 @@ leadership_heal_log(struct leadership *l, const struct wal_options *options,
         bool can_repair = fills_gap(&chain, &plan.remains, flushed);
 
         if (has_every_write(&chain, &plan.remains, flushed) &&
-            (!can_repair || newest(l)->index > plan.remains.last)) {
-            *base = UINT64_MAX;
+            (!can_repair || newest(l)->index > plan.remains.last))
             return wal_set_aside(options, l->data_dir, folder, error);
-        }
         if (!can_repair) {
             *error = damage;
             return error->status;
         }
-        *base = plan.base = choose_base(l, &plan.remains, flushed);
+        plan.base = choose_base(l, &plan.remains, flushed);
+        *keeps_engine = plan.base <= flushed && flushed <= plan.remains.last;
         status = wal_repair(options, l->data_dir, &plan, folder, error);
     }
     if (status == T4_OK)

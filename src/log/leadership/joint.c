@@ -469,11 +469,9 @@ why_reset(const struct join *j)
                "all that may have been issued";
     if (j->joint->was_ours)
         return "this directory's log may have lost its end (it is torn or damaged, or "
-               "the "
-               "disk went back to an earlier moment): acknowledged writes that it lacks "
-               "and "
-               "had not uploaded are lost; revisions continue above all that it may have "
-               "issued";
+               "the disk went back to an earlier moment): writes it had acknowledged "
+               "there and not uploaded are lost; revisions continue above all that it "
+               "may have issued";
     return "took over from a server with asynchronous upload: writes it had acknowledged "
            "and not uploaded are lost; revisions continue above all that it may have "
            "issued";

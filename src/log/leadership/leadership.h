@@ -160,11 +160,11 @@ t4_status leadership_check_log(const struct leadership *l, struct wal *wal,
                                uint64_t flushed, struct error *error);
 /*
  * Replaces a single server's log, whose damage *error describes. That error stays if the store
- * lacks the entries. An engine that ends before *base is useless afterwards. *folder has the old
+ * lacks the entries. *keeps_engine: the new log continues from `flushed`. *folder has the old
  * log; always free it.
  */
 t4_status leadership_heal_log(struct leadership *l, const struct wal_options *options,
-                              uint64_t flushed, uint64_t *base, char **folder,
+                              uint64_t flushed, bool *keeps_engine, char **folder,
                               struct error *error);
 /*
  * Hands over a log that is open but not started. `whole` is false if recovery found signs
