@@ -111,7 +111,7 @@ def go_client() -> str:
 
 
 def flags(options: dict) -> list[str]:
-    return ["--%s=%s" % (name.replace("_", "-"), value) for name, value in options.items()]
+    return ["--" + name.replace("_", "-") + ("" if value is True else "=%s" % value) for name, value in options.items()]
 
 
 def start_load(server, mode, **options):

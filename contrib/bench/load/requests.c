@@ -235,7 +235,12 @@ request_encode(struct requests *q, enum request kind, uint64_t number, struct bu
         append_bytes_field(out, 3, key(q, number));
         append_bytes_field(out, 3, value(q));
         break;
-    case REQUEST_GET: append_bytes_field(out, 1, key(q, number)); break;
+    case REQUEST_GET:
+        key(q, number);
+        if (q->settings->misses)
+            buffer_append_u8(&q->key, '-');
+        append_bytes_field(out, 1, buffer_slice(&q->key));
+        break;
     case REQUEST_RANGE:
         append_bytes_field(out, 1, key(q, number));
         append_bytes_field(out, 2, key(q, number + q->settings->range_keys));
@@ -287,7 +292,8 @@ static enum outcome
 check_range(struct requests *q, enum request kind, uint64_t number,
             struct t4_slice answer, struct error *error)
 {
-    uint64_t wanted = kind == REQUEST_GET ? 1 : q->settings->range_keys;
+    uint64_t wanted =
+        kind == REQUEST_GET ? !q->settings->misses : q->settings->range_keys;
     struct found found = read_range(answer, q->revision != NULL);
 
     if (!found.bad && !found.more && found.kvs == wanted && found.count == wanted) {

@@ -72,6 +72,8 @@ static const struct option_row {
     {"values", "same|quarter|random", CHOICE, AT(values), 0, 0,
      "how much of a value is random and does not compress: nothing, a quarter or all "
      "(same)"},
+    {"misses", NULL, FLAG, AT(misses), 0, 0,
+     "gets ask for absent keys, between the others"},
     {"range-keys", "N", NUMBER, AT(range_keys), 1, 100000, "keys of one range (1000)"},
     {"watchers", "N", NUMBER, AT(watchers), 1, 1000000, "watchers (1000)"},
     {"watch-connections", "N", NUMBER, AT(watch_connections), 1, 10000,

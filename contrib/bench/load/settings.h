@@ -47,7 +47,7 @@ struct settings {
     uint64_t server_pid; /* 0: not given */
     uint64_t settle;     /* seconds, see server_settle(); 0: do not wait */
     const char *metrics; /* URL; NULL: not given */
-    bool json, stepwise;
+    bool json, stepwise, misses;
 };
 
 const char *mode_name(enum mode mode);
