@@ -121,6 +121,8 @@ defragment_step(struct defragmentation *d, bool well, bool *wants_freeze)
         ++d->turn % FLUSHES_PER_STEP != 0)
         return false;
     status = engine_defragment(d->core->engine, &more, &error);
+    if (status == T4_E_CORRUPT)
+        core_engine_damaged(d->core);
     if (status == T4_E_IO) /* the engine is unusable */
         core_fatal(d->core, &error);
     if (status != T4_OK || !more)

@@ -78,11 +78,15 @@ limits_measure(struct limits *l)
 {
     struct t4_engine_stats stats = {.size = sizeof stats};
     uint64_t bytes = 0;
+    t4_status status;
 
     if (mvcc_is_flushing(l->core->mvcc))
         return;
-    if (engine_stats(l->core->engine, &stats) == T4_OK)
+    status = engine_stats(l->core->engine, &stats);
+    if (status == T4_OK)
         bytes = stats.in_use_bytes;
+    else if (status == T4_E_CORRUPT)
+        core_engine_damaged(l->core);
     /* Clients can already read what has not arrived from the checkpoint yet. */
     bytes += filling_missing_bytes(l->filling);
     atomic_store_explicit(&l->engine_measure, bytes - mvcc_flushed_bytes(l->core->mvcc),

@@ -259,6 +259,11 @@ open_history(struct work *w, int64_t revision, bool holds, struct revisions **ou
         engine_work_poke(w->state->engine_work);
     if (w->epoch != atomic_load(&w->state->filling->epoch))
         return error_set(error, T4_E_UNAVAILABLE, "the storage engine was replaced");
+    if (status == T4_OK && revisions_contradict_counts(*out)) {
+        core_engine_damaged(w->state->core);
+        return error_set(error, T4_E_CORRUPT,
+                         "the storage engine's keys do not match its stored counts");
+    }
     return status;
 }
 

@@ -374,7 +374,7 @@ mvcc_count(struct mvcc_reader *r, struct t4_slice lo, struct mvcc_count *c)
         c->hi = KEYS_END;
     key_assign(&c->at, lo);
     status = c->until_first ? find_first(r, c) : count_range(r, c);
-    ASSERT(status != T4_OK || walk_agrees(r, lo, c));
+    ASSERT(status != T4_OK || c->is_a_check || walk_agrees(r, lo, c));
     if (status == T4_OK && overlay != NULL)
         status = add_overlay(r, overlay, lo, c);
     r->overlay = overlay;

@@ -33,6 +33,7 @@ struct mvcc_count {
     uint64_t steps;   /* how much more it may do; walking a key is one step */
     bool hurried;     /* for a polling thread: rather give up than exceed the steps */
     bool until_first; /* stop at the first key that exists; not with an overlay */
+    bool is_a_check;  /* the caller looks for damage, so a walk may disagree */
     /* The results.  Start with zeros, and free `at`. */
     int64_t keys; /* in [lo, at) */
     struct buffer at;

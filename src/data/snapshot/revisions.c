@@ -15,18 +15,21 @@
 #include "base/crc32c.h"
 #include "base/env/task.h"
 #include "base/memory.h"
+#include "data/mvcc/count.h"
 #include "data/snapshot/schema.h"
 #include "data/snapshot/snapshot.h"
 #include "data/sort/sort.h"
 #include "format/entry.h"
 
 #define SLICE 4096u
-#define ASK 1024u /* call stop() once per this many records */
+#define COUNT_STEPS 65536u /* with one reader */
+#define ASK 1024u          /* call stop() once per this many records */
 
 struct revisions {
     struct revisions_options options;
     int64_t revision, compacted;
-    bool any_alive; /* a key exists at `revision` */
+    int64_t alive;   /* the keys that exist at `revision` */
+    int64_t counted; /* the same by the stored counts; -1: unknown */
     struct sort *sort;
     uint64_t added;
     uint32_t given;
@@ -66,7 +69,7 @@ add_version(struct revisions *h, struct t4_slice ikey, const struct version *v,
     buffer_append_varint(b, ikey.len - 1);
     buffer_append(b, ikey.data + 1, ikey.len - 1);
     buffer_append_slice(b, v->value);
-    h->any_alive |= h->newer == 0 && !tombstone;
+    h->alive += h->newer == 0 && !tombstone;
     h->newer = v->stamp;
     h->added++;
     task_advance(task_current(), TASK_RECORDS, 1);
@@ -108,10 +111,42 @@ read_slice(struct revisions *h, struct mvcc_reader *reader, struct error *error)
     return status;
 }
 
+/* Gives up if a compaction passes the revision, because counts then no longer cover it. */
+static t4_status
+count_keys(struct revisions *h)
+{
+    struct buffer from = {0};
+    t4_status status = T4_OK;
+    bool is_covered = true;
+    int64_t keys = 0;
+
+    buffer_append_u8(&from, SPACE_KEYS);
+    while (status == T4_OK && is_covered && h->counted < 0 && !stopped(h)) {
+        struct mvcc_count count = {
+            .revision = h->revision, .steps = COUNT_STEPS, .is_a_check = true};
+        struct mvcc_reader reader;
+
+        status = mvcc_read_begin(h->options.mvcc, &reader);
+        if (status != T4_OK)
+            break;
+        is_covered = reader.complete && mvcc_compacted(h->options.mvcc) <= h->revision;
+        if (is_covered)
+            status = mvcc_count(&reader, buffer_slice(&from), &count);
+        mvcc_read_end(&reader);
+        buffer_free(&from);
+        from = count.at;
+        keys += count.keys;
+        if (count.done)
+            h->counted = keys;
+    }
+    buffer_free(&from);
+    return status;
+}
+
 static t4_status
 read_engine(struct revisions *h, struct error *error)
 {
-    t4_status status = T4_OK;
+    t4_status status = h->options.holds ? count_keys(h) : T4_OK;
 
     error->status = T4_OK;
     buffer_append_u8(&h->position, SPACE_KEYS);
@@ -149,6 +184,7 @@ revisions_open(const struct revisions_options *options, int64_t revision,
     if (h->options.slice < 2)
         h->options.slice = SLICE;
     h->revision = revision;
+    h->counted = -1;
     h->sort = sort_new(options->env, options->dir, options->memory);
     if (options->holds)
         mvcc_hold_history(options->mvcc, revision);
@@ -196,6 +232,12 @@ int64_t
 revisions_compacted(const struct revisions *h)
 {
     return h->compacted;
+}
+
+bool
+revisions_contradict_counts(const struct revisions *h)
+{
+    return h->counted >= 0 && h->counted != h->alive;
 }
 
 /* --- giving ------------------------------------------------------------------------- */
@@ -272,7 +314,7 @@ is_hashed(const struct revisions *h, const struct revisions_record *r)
 {
     if (r->kv.mod_revision > h->compacted)
         return true;
-    return !r->tombstone && (r->superseded == 0 || !h->any_alive);
+    return !r->tombstone && (r->superseded == 0 || h->alive == 0);
 }
 
 uint32_t

@@ -48,6 +48,8 @@ void revisions_free(struct revisions *h); /* NULL is allowed */
 int64_t revisions_revision(const struct revisions *h);
 /* The compacted revision when the last version was read, at most the history's; -1: never. */
 int64_t revisions_compacted(const struct revisions *h);
+/* With `holds`: true if it found another number of keys than the stored counts give. */
+bool revisions_contradict_counts(const struct revisions *h);
 
 struct revisions_record {
     struct key_value kv; /* a tombstone has only key and mod_revision; borrowed */
