@@ -87,10 +87,8 @@ empty_sparsest(struct writer *w)
     uint8_t *copy = w->environment->old_pack;
     uint64_t id, dead = w->state.dead;
     MDB_val pack;
-    int rc = pack_sparsest(w, &id);
+    int rc = pack_sparsest(w, &id, &pack);
 
-    if (rc == 0)
-        rc = pack_find(w->environment, w->txn, id, &pack);
     if (rc != 0)
         return rc;
     request_value(w->environment, slice_of_val(&pack));

@@ -43,7 +43,6 @@
 #define ROOM_LEFT ((uint64_t)32 << 20)
 #define COPY_NAME "data.mdb.new"
 #define LOCK_NAME COPY_NAME "-lock" /* LMDB chooses this name */
-#define PATH_BYTES 4200
 
 struct copy {
     struct environment *to;
@@ -219,7 +218,11 @@ copy_records(struct copy *c, struct t4_iter *it, struct writer *w, uint64_t most
     while (*st == T4_OK && bytes < most) {
         if (key.len > MAX_KEY)
             return MDB_CORRUPTED;
-        rc = writer_put(w, key, value);
+        /* A damaged long key would move away from the neighbours that give it away. */
+        if (key.len > CHUNK)
+            rc = record_examine(c->to->engine, key, value);
+        if (rc == 0)
+            rc = writer_put(w, key, value);
         if (rc != 0)
             return rc;
         bytes += key.len + value.len;
@@ -317,6 +320,7 @@ take_over(struct t4_engine *e, struct t4_call *call)
     pthread_mutex_unlock(&e->lock);
     store_snaps_close(idle);
     environment_release(e, old);
+    sums_replace(e);
     c->to = NULL;
     copy_drop(e);
     return T4_OK;

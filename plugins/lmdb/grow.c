@@ -36,7 +36,7 @@ uint64_t
 map_wanted(const struct t4_engine *e, const char *name)
 {
     uint64_t most = e->store->map_size, bytes = most / FIRST_PART, used;
-    char path[4200];
+    char path[PATH_BYTES];
     struct stat st;
 
     snprintf(path, sizeof path, "%s/%s", e->dir, name);
@@ -92,6 +92,7 @@ map_grow(struct t4_engine *e, bool is_full)
         (!is_full && (used < bytes / 2 || used < e->grow_at)))
         return false;
     e->grow_at = used + bytes / 32;
+    sums_save(e); /* for the new map to load */
     /* The new table of readers would not protect a reader in another process. */
     if (readers_mind(e) != 0 || e->current->guard != NULL ||
         environment_open(e, "data.mdb", &larger, &state) != 0)

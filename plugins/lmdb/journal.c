@@ -35,16 +35,15 @@ block_key(uint8_t bytes[1 + ID_SIZE], uint64_t id)
 }
 
 int
-journal_block(const struct environment *environment, MDB_txn *txn, uint64_t id,
-              struct t4_slice *block)
+journal_block(const struct view *v, uint64_t id, struct t4_slice *block)
 {
     uint8_t bytes[1 + ID_SIZE];
     MDB_val key = block_key(bytes, id), value;
-    int rc = mdb_get(txn, environment->state, &key, &value);
+    int rc = view_get(v, TABLE_STATE, key, &value);
 
     if (rc != 0)
         return must_exist(rc);
-    if (value.mv_size <= environment->page_bytes / 2 || value.mv_size > PACK_BYTES)
+    if (value.mv_size <= v->environment->page_bytes / 2 || value.mv_size > PACK_BYTES)
         return MDB_CORRUPTED;
     *block = (struct t4_slice){value.mv_data, value.mv_size};
     return 0;
@@ -54,6 +53,12 @@ static size_t
 entry_size(uint8_t kind, size_t key_len)
 {
     return JOURNAL_HEAD + key_len + (kind == JOURNAL_PUT ? REFERENCE_SIZE : 0);
+}
+
+uint32_t
+journal_checksum(const uint8_t *entry)
+{
+    return hash_bytes(0, entry, entry_size(entry[0], MIN(journal_key(entry).len, CHUNK)));
 }
 
 int
@@ -88,6 +93,73 @@ journal_is_applied(const struct state *s, const uint8_t *entry)
     return ahead < 0 || (ahead == 0 && is_behind_sweep(&s->journal, journal_key(entry)));
 }
 
+/* A damaged key could also make a put seem replaced, or passed by the current sweep. */
+static int
+confirm_puts(struct cursor *packs, const struct journal *j, struct t4_slice block,
+             bool only_request)
+{
+    const uint8_t *entry;
+    int rc;
+
+    while ((rc = journal_next(&block, &entry)) == 0) {
+        MDB_val value = journal_reference(entry);
+
+        if (entry[0] != JOURNAL_PUT || (int8_t)(entry[1] - j->sweep) < 0)
+            continue;
+        if (!is_reference(packs->view->environment, &value))
+            return MDB_CORRUPTED;
+        if (only_request)
+            pack_request(packs, journal_key(entry).len, reference_load(value.mv_data));
+        else
+            rc = pack_confirm(packs, journal_key(entry), reference_load(value.mv_data));
+        if (rc != 0 &&
+            rc != MDB_NOTFOUND) /* a read reports a missing pack, if it matters */
+            return rc;
+    }
+    return rc == MDB_NOTFOUND ? 0 : rc;
+}
+
+/* The entries must add as many records to the leaves as the state says. */
+static int
+confirm_count(const struct view *v, const struct journal *j, const struct pending *p)
+{
+    struct cursor keys;
+    uint64_t records = 0;
+
+    cursor_init(&keys, v, TABLE_KEYS);
+    keys.skips_records = true;
+    for (size_t i = 0; i < p->n; i++) {
+        const uint8_t *entry = p->entry[i];
+        MDB_val key = val_of(journal_key(entry)), value;
+        int rc = cursor_get(&keys, &key, &value, MDB_SET);
+
+        if (rc != 0 && (rc != MDB_NOTFOUND || entry[0] != JOURNAL_PUT))
+            return must_exist(rc);
+        if (entry[1] != (uint8_t)(j->sweep + is_behind_sweep(j, journal_key(entry))))
+            return MDB_CORRUPTED;
+        records += (uint64_t)(entry[0] == JOURNAL_PUT) - (rc == 0);
+    }
+    return records == j->records ? 0 : MDB_CORRUPTED;
+}
+
+int
+journal_examine(const struct view *v, const struct journal *j, const struct pending *p)
+{
+    struct cursor packs;
+    struct t4_slice block;
+    int rc = confirm_count(v, j, p);
+
+    cursor_init(&packs, v, TABLE_PACKS);
+    for (uint64_t id = j->first; rc == 0 && id < j->next; id++) {
+        rc = journal_block(v, id, &block);
+        if (rc == 0)
+            rc = confirm_puts(&packs, j, block, true);
+        if (rc == 0)
+            rc = confirm_puts(&packs, j, block, false);
+    }
+    return rc;
+}
+
 /* --- adding entries ----------------------------------------------------------------- */
 
 void
@@ -100,15 +172,12 @@ journal_keep_format(struct t4_engine *e, uint32_t data_format)
 static uint64_t
 pending_limit(const struct t4_engine *e, const struct writer *w)
 {
-    MDB_stat st;
-    uint64_t bytes;
+    uint64_t leaves = w->view.tree[TABLE_KEYS].leaf_pages;
+    uint64_t bytes = leaves * w->environment->page_bytes;
 
-    if (e->forgoes_journal || mdb_stat(w->txn, w->environment->keys, &st) != 0)
+    if (e->forgoes_journal || bytes <= e->store->journal_above || bytes > w->state.live)
         return 0;
-    bytes = (uint64_t)st.ms_leaf_pages * st.ms_psize;
-    if (bytes <= e->store->journal_above || bytes > w->state.live)
-        return 0;
-    return MIN((uint64_t)st.ms_leaf_pages * ENTRIES_PER_LEAF, PENDING_MAX);
+    return MIN(leaves * ENTRIES_PER_LEAF, PENDING_MAX);
 }
 
 static bool
@@ -123,7 +192,6 @@ journal_begin(struct t4_engine *e, struct writer *w)
 {
     uint64_t limit = e->pending_limit = pending_limit(e, w);
 
-    w->pending = w->environment->pending;
     /*
      * If the sweep cannot keep up, changes go straight to the leaves.  So they do when space is
      * short, because deletes then depend on the leaves that the last commit has freed.
@@ -161,6 +229,7 @@ journal_add(struct writer *w, uint8_t kind, const MDB_val *key, const MDB_val *v
     memcpy(entry + JOURNAL_HEAD, key->mv_data, key->mv_size);
     if (kind == JOURNAL_PUT)
         memcpy(entry + JOURNAL_HEAD + key->mv_size, value->mv_data, REFERENCE_SIZE);
+    j->checksum += journal_checksum(entry);
     b->len += size;
     b->entries++;
     return 0;
@@ -176,16 +245,20 @@ drop_oldest(struct writer *w, bool all)
     struct t4_slice block;
     const uint8_t *entry;
     uint64_t entries = 0;
-    int rc = journal_block(w->environment, w->txn, j->first, &block);
+    uint32_t checksum = 0;
+    int rc = journal_block(&w->view, j->first, &block);
 
-    for (; rc == 0 && (rc = journal_next(&block, &entry)) == 0; entries++)
+    for (; rc == 0 && (rc = journal_next(&block, &entry)) == 0; entries++) {
         if (!all && !journal_is_applied(&w->state, entry))
             return MDB_NOTFOUND;
+        checksum += journal_checksum(entry);
+    }
     if (rc != MDB_NOTFOUND)
         return rc;
     j->first++;
     j->entries -= entries;
-    return must_exist(mdb_del(w->txn, w->environment->state, &key, NULL));
+    j->checksum -= checksum;
+    return must_exist(table_delete(w, TABLE_STATE, key));
 }
 
 int
@@ -193,7 +266,7 @@ journal_save(struct writer *w, const struct blocks *fresh)
 {
     struct journal *j = &w->state.journal;
     size_t least = w->environment->page_bytes - PAGE_HEAD; /* (3) */
-    bool all = w->sweeps && w->applied_end - w->applied_begin == w->pending->n;
+    bool all = w->sweeps && w->applied_end - w->applied_begin == w->view.pending->n;
     int rc = 0;
 
     for (size_t at = 0; rc == 0 && at < fresh->len; at += fresh->block_bytes) {
@@ -202,7 +275,7 @@ journal_save(struct writer *w, const struct blocks *fresh)
         MDB_val block = {MAX(least, MIN(fresh->block_bytes, fresh->len - at)),
                          fresh->bytes + at};
 
-        rc = mdb_put(w->txn, w->environment->state, &key, &block, 0);
+        rc = table_put(w, TABLE_STATE, key, &block, 0);
     }
     j->entries += fresh->entries;
     while (rc == 0 && w->sweeps && j->first < j->next)
@@ -218,30 +291,32 @@ static int
 apply(struct writer *w, const uint8_t *entry)
 {
     MDB_val key = val_of(journal_key(entry)), value = journal_reference(entry);
-    int rc;
 
     if (entry[0] == JOURNAL_PUT)
-        return mdb_cursor_put(w->keys, &key, &value, 0);
-    rc = mdb_cursor_get(w->keys, &key, &value, MDB_SET);
-    return rc == 0 ? mdb_cursor_del(w->keys, 0) : must_exist(rc);
+        return table_put(w, TABLE_KEYS, key, &value, 0);
+    return must_exist(table_delete(w, TABLE_KEYS, key));
 }
 
 static int
 apply_next(struct writer *w, size_t most)
 {
     struct journal *j = &w->state.journal;
-    const struct pending *p = w->pending;
+    const struct pending *p = w->view.pending;
     struct t4_slice next = {j->position, j->position_len};
     MDB_stat before, after;
-    int rc = mdb_stat(w->txn, w->environment->keys, &before);
+    int rc = mdb_stat(w->txn, w->environment->dbi[TABLE_KEYS], &before);
 
     w->sweeps = true;
     w->applied_begin = pending_seek(p, next, 0);
     w->applied_end = MIN(w->applied_begin + most, p->n);
+    if (rc == 0)
+        rc = pending_verify_around(p, w->applied_begin);
+    for (size_t i = w->applied_begin + 1; rc == 0 && i <= w->applied_end; i++)
+        rc = pending_verify(p, i);
     for (size_t i = w->applied_begin; rc == 0 && i < w->applied_end; i++)
         rc = apply(w, p->entry[i]);
     if (rc == 0)
-        rc = mdb_stat(w->txn, w->environment->keys, &after);
+        rc = mdb_stat(w->txn, w->environment->dbi[TABLE_KEYS], &after);
     if (rc != 0)
         return rc;
     j->records += before.ms_entries - after.ms_entries;

@@ -52,6 +52,7 @@ struct pending {
     unsigned references; /* [lock] */
     struct blocks own;   /* that transaction's entries */
     size_t n;
+    uint32_t *checksum; /* of each entry; in the same allocation */
     const uint8_t *entry[];
 };
 
@@ -59,11 +60,15 @@ struct pending {
 
 /* Returns the index of the first entry at or after `key`.  Fast if that is just after `hint`. */
 size_t pending_seek(const struct pending *p, struct t4_slice key, size_t hint);
-/* Returns the key's entry, or NULL.  *hint is as above, and is updated.  p may be NULL. */
-const uint8_t *pending_find(const struct pending *p, struct t4_slice key, size_t *hint);
-/* Builds the index that a snapshot needs from its journal.  *out NULL: there is none. */
-int pending_load(const struct environment *environment, MDB_txn *txn,
-                 const struct state *s, struct pending **out);
+/* Verifies an entry, if there is one at that index. */
+int pending_verify(const struct pending *p, size_t at);
+/* Verifies both sides of the result of a search.  Only those can have misled it. */
+int pending_verify_around(const struct pending *p, size_t at);
+/* Finds the key's entry, or NULL, and verifies that.  *hint is updated.  p may be NULL. */
+int pending_find(const struct pending *p, struct t4_slice key, size_t *hint,
+                 const uint8_t **entry);
+/* Builds a view's index, and verifies or sets the journal's checksum.  *out NULL: there is none. */
+int pending_load(const struct view *v, struct state *s, struct pending **out);
 /* Builds the index for after this transaction, which takes over w->fresh. */
 int pending_build(struct writer *w, struct pending **out);
 /* Drops a reference.  p may be NULL.  [lock, unless no other thread can reach it] */
@@ -71,10 +76,13 @@ void pending_release(struct pending *p);
 
 /* journal.c */
 
-int journal_block(const struct environment *environment, MDB_txn *txn, uint64_t id,
-                  struct t4_slice *block);
+int journal_block(const struct view *v, uint64_t id, struct t4_slice *block);
 /* Takes the first entry off a block.  MDB_NOTFOUND: there is none. */
 int journal_next(struct t4_slice *block, const uint8_t **entry);
+uint32_t journal_checksum(const uint8_t *entry);
+/* Compares a journal that has no checksum with the packs and the leaves. */
+int journal_examine(const struct view *v, const struct journal *j,
+                    const struct pending *p);
 bool journal_is_applied(const struct state *s, const uint8_t *entry);
 
 /* Decides whether this transaction may put its changes into the journal. */

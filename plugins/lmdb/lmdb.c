@@ -307,11 +307,17 @@ begin_again_if_unfinished(const char *dir)
  * map's size.
  */
 static int
-open_file(struct t4_engine *e, const char *name, MDB_env *env)
+open_file(struct t4_engine *e, const char *name, struct environment *environment)
 {
+    MDB_env *env = environment->env;
+    char path[PATH_BYTES];
     int dead, rc = 0;
 
-    if (name != NULL)
+    if (name != NULL) {
+        snprintf(path, sizeof path, "%s/%s", e->dir, name);
+        rc = file_audit(environment, path);
+    }
+    if (rc == 0 && name != NULL)
         rc = mdb_env_set_mapsize(env, map_wanted(e, name));
     if (rc == 0)
         rc = mdb_env_set_maxreaders(env, MAX_READERS);
@@ -329,27 +335,13 @@ open_file(struct t4_engine *e, const char *name, MDB_env *env)
 }
 
 static int
-open_tables(struct environment *environment, MDB_txn *txn, unsigned flags)
+open_tables(struct environment *environment, MDB_txn *txn, enum table begin,
+            enum table end, unsigned flags)
 {
-    int rc = mdb_dbi_open(txn, "keys", flags, &environment->keys);
+    int rc = 0;
 
-    if (rc == 0)
-        rc = mdb_dbi_open(txn, "layers", flags, &environment->layers);
-    if (rc == 0)
-        rc = mdb_dbi_open(txn, "state", flags, &environment->state);
-    return rc;
-}
-
-static int
-open_pack_tables(struct environment *environment, MDB_txn *txn, unsigned flags)
-{
-    int rc = mdb_dbi_open(txn, "packs", flags, &environment->packs);
-
-    if (rc == 0)
-        rc = mdb_dbi_open(txn, "usage", flags, &environment->usage);
-    if (rc == 0)
-        rc = mdb_dbi_open(txn, "sparse", flags, &environment->sparse);
-    environment->has_packs = true;
+    for (enum table t = begin; rc == 0 && t < end; t++)
+        rc = mdb_dbi_open(txn, table_names[t], flags, &environment->dbi[t]);
     return rc;
 }
 
@@ -369,43 +361,70 @@ create_tables(struct environment *environment, MDB_txn *txn, uint64_t format)
     if (rc == 0 && st.ms_entries > 0)
         rc = MDB_INVALID;
     if (rc == 0)
-        rc = open_tables(environment, txn, MDB_CREATE);
-    if (rc == 0 && format == FORMAT_PACKS)
-        rc = open_pack_tables(environment, txn, MDB_CREATE);
+        rc = open_tables(environment, txn, TABLE_KEYS,
+                         format == FORMAT_PACKS ? TABLES : TABLE_PACKS, MDB_CREATE);
     return rc == 0 ? state_save(environment, txn, &s) : rc;
 }
 
 static int
-load_tables(struct environment *environment, bool reading, uint64_t new_format,
-            struct state *state)
+load_tables(struct environment *environment, bool reading, uint64_t new_format)
 {
     MDB_txn *txn;
-    MDB_stat st;
-    int rc = mdb_env_stat(environment->env, &st);
+    int rc = mdb_txn_begin(environment->env, NULL, reading ? MDB_RDONLY : 0, &txn);
 
-    if (rc == 0)
-        rc = mdb_txn_begin(environment->env, NULL, reading ? MDB_RDONLY : 0, &txn);
     if (rc != 0)
         return rc;
-    environment->page_bytes = st.ms_psize;
-    rc = open_tables(environment, txn, 0);
-    if (rc == MDB_NOTFOUND && !reading)
-        rc = create_tables(environment, txn, new_format);
-    if (rc == 0)
-        rc = state_load(environment, txn, state);
-    if (rc == 0 && state->format == FORMAT_PACKS)
-        rc = open_pack_tables(environment, txn, 0);
-    if (rc == 0 && !reading)
-        paging_adjust(environment, txn, state);
-    if (rc == 0 && !reading)
-        rc = pending_load(environment, txn, state, &environment->pending);
+    rc = open_tables(environment, txn, TABLE_KEYS, TABLE_PACKS, 0);
     if (rc == MDB_NOTFOUND)
-        rc = MDB_INVALID;
-    if (rc != 0) {
+        rc = reading ? MDB_INVALID : create_tables(environment, txn, new_format);
+    if (rc == 0)
+        rc = open_tables(environment, txn, TABLE_PACKS, TABLES, 0);
+    environment->has_packs = rc == 0;
+    if (rc != 0 && rc != MDB_NOTFOUND) {
         mdb_txn_abort(txn);
         return rc;
     }
     return mdb_txn_commit(txn);
+}
+
+static int
+load_journal(const struct view *v, struct state *state)
+{
+    struct pending **pending = &v->environment->pending;
+    int rc;
+
+    paging_adjust(v, state);
+    rc = pending_load(v, state, pending);
+    if (rc == 0 && *pending != NULL && !state->is_sealed)
+        rc = journal_examine(v, &state->journal, *pending);
+    return rc;
+}
+
+/* No other thread knows the environment yet, so this needs no lock. */
+static int
+load_state(struct environment *environment, bool is_copy, struct state *state)
+{
+    struct view v;
+    MDB_txn *txn;
+    int rc = mdb_txn_begin(environment->env, NULL, MDB_RDONLY, &txn);
+
+    if (rc != 0)
+        return rc;
+    rc = view_find_map(environment, txn);
+    if (rc == 0)
+        rc = view_take(environment, mdb_txn_id(txn), &v);
+    if (rc == 0)
+        rc = view_hash_free_list(&v, &environment->free_list_hash);
+    if (rc == 0)
+        rc = sums_open(&v, !is_copy);
+    if (rc == 0)
+        rc = state_load(&v, state);
+    if (rc == 0 && environment->has_packs != (state->format == FORMAT_PACKS))
+        rc = MDB_INVALID;
+    if (rc == 0 && !environment->engine->reading)
+        rc = load_journal(&v, state);
+    mdb_txn_abort(txn);
+    return rc;
 }
 
 /* LMDB asserts that its pages make sense, so this is damage like any memory fault in its map. */
@@ -430,16 +449,21 @@ environment_open(struct t4_engine *e, const char *name, struct environment **out
     if (environment == NULL)
         return ENOMEM;
     memset(environment, 0, offsetof(struct environment, open_pack));
+    environment->engine = e;
     environment->references = 1;
     rc = mdb_env_create(&environment->env);
     if (rc != 0) {
         host->free(host, environment);
         return rc;
     }
+    pthread_mutex_init(&environment->free_lock, NULL);
     mdb_env_set_assert(environment->env, on_assertion);
-    rc = open_file(e, name, environment->env);
+    rc = open_file(e, name, environment);
     if (rc == 0)
-        rc = load_tables(environment, name == NULL, new_format, state);
+        rc = load_tables(environment, name == NULL, new_format);
+    if (rc == 0)
+        rc =
+            load_state(environment, name != NULL && strcmp(name, "data.mdb") != 0, state);
     if (rc != 0) {
         environment_close(e->store, environment);
         return rc;
@@ -454,6 +478,9 @@ environment_close(const struct store *store, struct environment *environment)
     if (environment->guard != NULL)
         mdb_txn_abort(environment->guard);
     mdb_env_close(environment->env);
+    sums_close(environment);
+    free(environment->free_pages);
+    pthread_mutex_destroy(&environment->free_lock);
     pending_release(environment->pending);
     store->host->free(store->host, environment->skips);
     store->host->free(store->host, environment);
@@ -490,8 +517,10 @@ store_close(struct t4_engine *e)
 
     copy_drop(e);
     store_snaps_close(e->idle);
-    if (e->current != NULL)
+    if (e->current != NULL) {
+        sums_save(e);
         environment_release(e, e->current);
+    }
     readers_end(e);
     pthread_mutex_destroy(&e->gate);
     pthread_mutex_destroy(&e->lock);
@@ -659,59 +688,44 @@ store_flushed(struct t4_engine *e, uint64_t *out)
 }
 
 /* Counts the pages of a table, and adds its records to *records. */
-static int
-count_table(MDB_txn *txn, MDB_dbi dbi, uint64_t *pages, uint64_t *records, uint64_t *page)
-{
-    MDB_stat st;
-    int rc = mdb_stat(txn, dbi, &st);
-
-    if (rc != 0)
-        return rc;
-    *pages += st.ms_branch_pages + st.ms_leaf_pages + st.ms_overflow_pages;
-    *records += st.ms_entries;
-    *page = st.ms_psize;
-    return 0;
-}
-
 int
 environment_stats(struct environment *environment, uint64_t *file, uint64_t *in_use,
                   uint64_t *records)
 {
-    /* LMDB's own tables are 0, the free pages, and 1, the names of our tables. */
-    const MDB_dbi tables[] = {environment->keys,
-                              environment->layers,
-                              0,
-                              1,
-                              environment->state,
-                              environment->packs,
-                              environment->usage,
-                              environment->sparse};
-    size_t n_tables = sizeof tables / sizeof tables[0] - (environment->has_packs ? 0 : 3);
-    uint64_t pages = 2, page = 0, all = 0, other = 0;
     struct state state;
+    struct view v;
     struct stat st;
-    MDB_txn *txn;
+    MDB_txn *txn = NULL;
     int fd, rc;
 
+    pthread_mutex_lock(&environment->engine->lock);
     rc = mdb_txn_begin(environment->env, NULL, MDB_RDONLY, &txn);
-    if (rc != 0)
-        return rc;
-    rc = state_load(environment, txn, &state);
-    for (size_t i = 0; i < n_tables && rc == 0; i++)
-        rc = count_table(txn, tables[i], &pages, i < 2 ? &all : &other, &page);
-    mdb_txn_abort(txn);
     if (rc == 0)
-        rc = mdb_env_get_fd(environment->env, &fd);
-    if (rc == 0 && fstat(fd, &st) != 0)
-        rc = errno;
-    if (rc != 0)
+        rc = view_take(environment, mdb_txn_id(txn), &v);
+    pthread_mutex_unlock(&environment->engine->lock);
+    if (rc == 0)
+        rc = state_load(&v, &state);
+    if (txn != NULL)
+        mdb_txn_abort(txn);
+    if (rc != 0 || (rc = mdb_env_get_fd(environment->env, &fd)) != 0)
         return rc;
-    *records = all - state.layers + state.journal.records; /* the host wrote no links */
+    if (fstat(fd, &st) != 0)
+        return errno;
+    /* The host wrote no links. */
+    *records = v.tree[TABLE_KEYS].entries + v.tree[TABLE_LAYERS].entries - state.layers +
+               state.journal.records;
     *file = (uint64_t)st.st_size;
-    *in_use = pages * page;
-    if (state.dead < *in_use) /* always, unless the state is damaged */
-        *in_use -= state.dead;
-    return 0;
+    *in_use = view_used_pages(&v) * environment->page_bytes - state.dead;
+    return *in_use <= *file ? 0 : MDB_CORRUPTED;
+}
+
+/* A leaf of `layers` does not have the whole keys, which the records' checksums cover. */
+static uint64_t
+store_verify_with(struct t4_engine *e,
+                  int32_t (*is_intact)(struct t4_slice key, struct t4_slice value))
+{
+    e->is_intact = is_intact;
+    return CHUNK;
 }
 
 static t4_status
@@ -733,9 +747,15 @@ static t4_status
 load(const struct t4_host *host, struct t4_call *call, const struct t4_values *values,
      void **plugin)
 {
-    struct store *s = host->alloc(host, sizeof *s);
+    struct store *s;
+    int major;
+    const char *version = mdb_version(&major, NULL, NULL);
 
-    (void)call;
+    if (major != MDB_VERSION_MAJOR) /* page.h depends on it */
+        return host->fail(call, T4_E_UNSUPPORTED,
+                          "the plugin was built for another major version of LMDB",
+                          version, "build t4 again with the installed LMDB");
+    s = host->alloc(host, sizeof *s);
     if (s == NULL)
         return T4_E_NOMEM;
     s->host = host;
@@ -776,6 +796,7 @@ static const struct t4_engine_ops ops = {
     .open_reading = store_open_reading,
     .defragment = store_defragment,
     .keep_format = journal_keep_format,
+    .verify_with = store_verify_with,
 };
 
 static const struct t4_option options[] = {

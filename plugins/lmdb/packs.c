@@ -8,7 +8,7 @@
  *
  * The open pack grows in a buffer, because its size is not known in advance.
  *
- * Runs on: the writer's thread; pack_find(): any.
+ * Runs on: the writer's thread; functions that take a cursor: any.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -29,13 +29,50 @@ id_key(uint8_t bytes[ID_SIZE], uint64_t id)
 }
 
 int
-pack_find(const struct environment *environment, MDB_txn *txn, uint64_t id, MDB_val *pack)
+pack_find(struct cursor *packs, uint64_t id, MDB_val *pack)
 {
     uint8_t bytes[ID_SIZE];
     MDB_val key = id_key(bytes, id);
-    int rc = must_exist(mdb_get(txn, environment->packs, &key, pack));
 
-    return rc == 0 && pack->mv_size > PACK_BYTES ? MDB_CORRUPTED : rc;
+    return cursor_get(packs, &key, pack, MDB_SET);
+}
+
+/* Finds the bytes of an entry that come before its value. */
+static int
+find_head(struct cursor *packs, size_t key_len, struct reference r, struct t4_slice *head)
+{
+    MDB_val pack;
+    int rc = pack_find(packs, r.pack, &pack);
+
+    if (rc != 0)
+        return rc;
+    head->len = ENTRY_HEAD + key_len;
+    if (r.offset < head->len || r.offset + r.len > pack.mv_size)
+        return MDB_CORRUPTED;
+    head->data = (const uint8_t *)pack.mv_data + r.offset - head->len;
+    return 0;
+}
+
+int
+pack_confirm(struct cursor *packs, struct t4_slice key, struct reference r)
+{
+    struct t4_slice head;
+    int rc = find_head(packs, key.len, r, &head);
+
+    if (rc == 0 && (load_u16(head.data) != key.len || load_u16(head.data + 2) != r.len ||
+                    memcmp(head.data + ENTRY_HEAD, key.data, key.len) != 0))
+        return MDB_CORRUPTED;
+    return rc;
+}
+
+void
+pack_request(struct cursor *packs, size_t key_len, struct reference r)
+{
+    struct t4_slice head;
+
+    if (file_is_large(packs->view->environment) &&
+        find_head(packs, key_len, r, &head) == 0)
+        request_pages(packs->view->environment, head);
 }
 
 /* --- usage -------------------------------------------------------------------------- */
@@ -44,7 +81,7 @@ static int
 usage_load(struct writer *w, MDB_val *key, struct usage *u)
 {
     MDB_val value;
-    int rc = mdb_get(w->txn, w->environment->usage, key, &value);
+    int rc = table_get(w, TABLE_USAGE, key, &value, MDB_SET);
 
     if (rc != 0)
         return must_exist(rc);
@@ -63,7 +100,7 @@ usage_save(struct writer *w, MDB_val *key, struct usage u, unsigned flags)
 
     store_u16(bytes, u.size);
     store_u16(bytes + 2, u.live);
-    return mdb_put(w->txn, w->environment->usage, key, &value, flags);
+    return table_put(w, TABLE_USAGE, *key, &value, flags);
 }
 
 /* Returns the pack's key in `sparse`, or 0 if it is empty or nearly full. */
@@ -85,29 +122,28 @@ change_rank(struct writer *w, uint64_t from, uint64_t to)
     if (from == to)
         return 0;
     if (from != 0)
-        rc = must_exist(mdb_del(w->txn, w->environment->sparse, &key, NULL));
+        rc = must_exist(table_delete(w, TABLE_SPARSE, key));
     key = id_key(bytes, to);
     if (rc == 0 && to != 0)
-        rc = mdb_put(w->txn, w->environment->sparse, &key, &empty, 0);
+        rc = table_put(w, TABLE_SPARSE, key, &empty, 0);
     return rc;
 }
 
 int
-pack_sparsest(struct writer *w, uint64_t *id)
+pack_sparsest(struct writer *w, uint64_t *id, MDB_val *pack)
 {
-    MDB_cursor *cursor;
-    MDB_val key, value;
-    int rc = mdb_cursor_open(w->txn, w->environment->sparse, &cursor);
+    uint8_t bytes[ID_SIZE];
+    MDB_val key = id_key(bytes, 0), value;
+    int rc = table_get(w, TABLE_SPARSE, &key, &value, MDB_SET_RANGE);
 
     if (rc != 0)
         return rc;
-    rc = mdb_cursor_get(cursor, &key, &value, MDB_FIRST);
-    if (rc == 0 && key.mv_size != ID_SIZE)
-        rc = MDB_CORRUPTED;
-    if (rc == 0)
-        *id = load_id(key.mv_data) & ((UINT64_C(1) << GRADE_SHIFT) - 1);
-    mdb_cursor_close(cursor);
-    return rc;
+    if (key.mv_size != ID_SIZE)
+        return MDB_CORRUPTED;
+    *id = load_id(key.mv_data) & ((UINT64_C(1) << GRADE_SHIFT) - 1);
+    key = id_key(bytes, *id);
+    rc = must_exist(table_get(w, TABLE_PACKS, &key, pack, MDB_SET));
+    return rc == 0 && pack->mv_size > PACK_BYTES ? MDB_CORRUPTED : rc;
 }
 
 /* --- entries ------------------------------------------------------------------------ */
@@ -130,7 +166,7 @@ pack_close(struct writer *w)
 
     if (w->filled == 0)
         return 0;
-    rc = mdb_put(w->txn, w->environment->packs, &key, &pack, MDB_APPEND);
+    rc = table_put(w, TABLE_PACKS, key, &pack, MDB_APPEND);
     if (rc == 0)
         rc = usage_save(w, &key, (struct usage){w->filled, w->filled}, MDB_APPEND);
     w->state.next_pack++;
@@ -183,6 +219,6 @@ pack_release(struct writer *w, size_t key_len, struct reference r)
     if (after.live > 0)
         return usage_save(w, &key, after, 0);
     w->state.dead -= after.size;
-    rc = mdb_del(w->txn, w->environment->usage, &key, NULL);
-    return rc != 0 ? rc : must_exist(mdb_del(w->txn, w->environment->packs, &key, NULL));
+    rc = table_delete(w, TABLE_USAGE, key);
+    return rc != 0 ? rc : must_exist(table_delete(w, TABLE_PACKS, key));
 }

@@ -28,53 +28,34 @@ request_pages(const struct environment *environment, struct t4_slice bytes)
         madvise((void *)at, MIN(end - at, REQUEST_BYTES), MADV_WILLNEED);
 }
 
+bool
+file_is_large(const struct environment *environment)
+{
+    MDB_envinfo info;
+
+    return mdb_env_info(environment->env, &info) == 0 &&
+           info.me_last_pgno > LARGE_FILE / environment->page_bytes;
+}
+
 void
 request_value(const struct environment *environment, struct t4_slice value)
 {
-    MDB_envinfo info;
-
-    if (value.len > SMALL_VALUE_MAX && mdb_env_info(environment->env, &info) == 0 &&
-        info.me_last_pgno > LARGE_FILE / environment->page_bytes)
+    if (value.len > SMALL_VALUE_MAX && file_is_large(environment))
         request_pages(environment, value);
 }
 
-/*
- * LMDB does not tell where its map begins.  But each page starts with its number, and the
- * state record lies in a leaf.  Returns NULL if that does not work out.
- */
-static void *
-find_map(const struct environment *environment, MDB_txn *txn, size_t last_page)
-{
-    MDB_val key = {sizeof STATE_KEY - 1, (void *)(uintptr_t)STATE_KEY}, value;
-    uint8_t *page;
-    size_t number;
-
-    if (mdb_get(txn, environment->state, &key, &value) != 0)
-        return NULL;
-    page = (uint8_t *)value.mv_data - (uintptr_t)value.mv_data % environment->page_bytes;
-    memcpy(&number, page, sizeof number);
-    return number <= last_page ? page - number * environment->page_bytes : NULL;
-}
-
 void
-paging_adjust(struct environment *environment, MDB_txn *txn, const struct state *s)
+paging_adjust(const struct view *v, const struct state *s)
 {
-    uint64_t outside;
-    MDB_envinfo info;
-    MDB_stat st;
-    void *map;
-    bool is_scattered;
+    struct environment *environment = v->environment;
+    const struct tree *keys = &v->tree[TABLE_KEYS];
+    uint64_t page = environment->page_bytes,
+             outside = s->live + keys->overflow_pages * page;
+    bool is_scattered = outside > MAX(LARGE_FILE, keys->leaf_pages * page * 2);
 
-    if (mdb_stat(txn, environment->keys, &st) != 0)
-        return;
-    outside = s->live + (uint64_t)st.ms_overflow_pages * st.ms_psize;
-    is_scattered =
-        outside > MAX(LARGE_FILE, (uint64_t)st.ms_leaf_pages * st.ms_psize * 2);
-    if (is_scattered == environment->is_scattered ||
-        mdb_env_info(environment->env, &info) != 0)
+    if (is_scattered == environment->is_scattered)
         return;
     environment->is_scattered = is_scattered;
-    map = find_map(environment, txn, info.me_last_pgno);
-    if (map != NULL)
-        madvise(map, info.me_mapsize, is_scattered ? MADV_RANDOM : MADV_NORMAL);
+    madvise((void *)(uintptr_t)environment->map, environment->mapped_pages * page,
+            is_scattered ? MADV_RANDOM : MADV_NORMAL);
 }

@@ -2,7 +2,7 @@
  * pending.c - the index of the journal: a sorted array of pointers to entries.  See journal.h.
  *
  * Each transaction that changes the journal makes a new array, so readers need no lock.  That
- * copies 8 bytes for each entry, which costs far less than the leaves that it spares.
+ * copies 12 bytes for each entry, which costs far less than the leaves that it spares.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -49,27 +49,54 @@ pending_seek(const struct pending *p, struct t4_slice key, size_t hint)
     return lo;
 }
 
-const uint8_t *
-pending_find(const struct pending *p, struct t4_slice key, size_t *hint)
+int
+pending_verify(const struct pending *p, size_t at)
+{
+    return at >= p->n || journal_checksum(p->entry[at]) == p->checksum[at]
+               ? 0
+               : MDB_CORRUPTED;
+}
+
+int
+pending_verify_around(const struct pending *p, size_t at)
+{
+    int rc = pending_verify(p, at);
+
+    return rc == 0 && at > 0 ? pending_verify(p, at - 1) : rc;
+}
+
+int
+pending_find(const struct pending *p, struct t4_slice key, size_t *hint,
+             const uint8_t **entry)
 {
     size_t at;
 
+    *entry = NULL;
     if (p == NULL)
-        return NULL;
+        return 0;
     at = *hint = pending_seek(p, key, *hint);
-    return at < p->n && compare_keys(journal_key(p->entry[at]), key) == 0 ? p->entry[at]
-                                                                          : NULL;
+    if (at < p->n && compare_keys(journal_key(p->entry[at]), key) == 0)
+        *entry = p->entry[at];
+    return pending_verify_around(p, at);
 }
 
 static struct pending *
-pending_new(size_t capacity)
+pending_new(size_t entries)
 {
+    size_t capacity = roundup(entries, SIZE_STEP);
     struct pending *p =
-        malloc(sizeof *p + roundup(capacity, SIZE_STEP) * sizeof p->entry[0]);
+        malloc(sizeof *p + capacity * (sizeof p->entry[0] + sizeof p->checksum[0]));
 
     if (p != NULL)
-        *p = (struct pending){.references = 1};
+        *p = (struct pending){.references = 1, .checksum = (void *)(p->entry + capacity)};
     return p;
+}
+
+static void
+append(struct pending *p, const uint8_t *entry)
+{
+    p->checksum[p->n] = journal_checksum(entry);
+    p->entry[p->n++] = entry;
 }
 
 void
@@ -99,52 +126,55 @@ by_key_and_age(const void *a, const void *b)
 
 /* Without this, each page fault would read far more of the file than one block. */
 static int
-read_ahead(const struct environment *environment, MDB_txn *txn, const struct journal *j)
+read_ahead(const struct view *v, const struct journal *j)
 {
     for (uint64_t id = j->first; id < j->next; id++) {
         struct t4_slice block;
-        int rc = journal_block(environment, txn, id, &block);
+        int rc = journal_block(v, id, &block);
 
         if (rc != 0)
             return rc;
-        request_pages(environment, block);
+        request_pages(v->environment, block);
     }
     return 0;
 }
 
 /* Lists the entries that are not applied yet, the oldest first. */
 static int
-list_entries(const struct environment *environment, MDB_txn *txn, const struct state *s,
-             struct numbered *list, size_t *n)
+list_entries(const struct view *v, struct state *s, struct numbered *list, size_t *n)
 {
     uint64_t seen = 0;
+    uint32_t checksum = 0;
 
     for (uint64_t id = s->journal.first; id < s->journal.next; id++) {
         struct t4_slice block;
         const uint8_t *entry;
-        int rc = journal_block(environment, txn, id, &block);
+        int rc = journal_block(v, id, &block);
 
         while (rc == 0 && (rc = journal_next(&block, &entry)) == 0) {
             if (++seen > s->journal.entries)
                 return MDB_CORRUPTED;
+            checksum += journal_checksum(entry);
             if (!journal_is_applied(s, entry))
                 list[(*n)++] = (struct numbered){entry, seen};
         }
         if (rc != MDB_NOTFOUND)
             return rc;
     }
-    return seen == s->journal.entries ? 0 : MDB_CORRUPTED;
+    if (!s->is_sealed)
+        s->journal.checksum = checksum;
+    return seen == s->journal.entries && checksum == s->journal.checksum ? 0
+                                                                         : MDB_CORRUPTED;
 }
 
 int
-pending_load(const struct environment *environment, MDB_txn *txn, const struct state *s,
-             struct pending **out)
+pending_load(const struct view *v, struct state *s, struct pending **out)
 {
     const struct journal *j = &s->journal;
     struct numbered *list;
     struct pending *p = NULL;
     size_t n = 0;
-    int rc = read_ahead(environment, txn, j);
+    int rc = read_ahead(v, j);
 
     *out = NULL;
     if (rc != 0 || j->entries == 0)
@@ -152,7 +182,7 @@ pending_load(const struct environment *environment, MDB_txn *txn, const struct s
     if (j->first >= j->next || j->entries / PACK_BYTES > j->next - j->first)
         return MDB_CORRUPTED;
     list = malloc(j->entries * sizeof *list);
-    rc = list != NULL ? list_entries(environment, txn, s, list, &n) : ENOMEM;
+    rc = list != NULL ? list_entries(v, s, list, &n) : ENOMEM;
     if (rc == 0 && (p = pending_new(n)) == NULL)
         rc = ENOMEM;
     if (rc == 0) {
@@ -160,7 +190,7 @@ pending_load(const struct environment *environment, MDB_txn *txn, const struct s
         for (size_t i = 0; i < n; i++)
             if (list[i].entry[0] != JOURNAL_CANCEL &&
                 (i + 1 == n || is_before(list[i].entry, journal_key(list[i + 1].entry))))
-                p->entry[p->n++] = list[i].entry;
+                append(p, list[i].entry);
     }
     free(list);
     *out = p;
@@ -175,7 +205,7 @@ locate(const struct writer *w, const struct blocks *b, const uint8_t **address)
 {
     for (size_t i = 0; i * b->block_bytes < b->len; i++) {
         struct t4_slice block;
-        int rc = journal_block(w->environment, w->txn, b->first + i, &block);
+        int rc = journal_block(&w->view, b->first + i, &block);
 
         if (rc != 0)
             return rc;
@@ -197,6 +227,9 @@ copy_entries(struct pending *to, const struct pending *from, size_t begin, size_
         *out++ = at < own.len ? address[at / own.block_bytes] + at % own.block_bytes
                               : from->entry[i];
     }
+    if (end > begin)
+        memcpy(to->checksum + to->n, from->checksum + begin,
+               (end - begin) * sizeof *to->checksum);
     to->n += end - begin;
 }
 
@@ -218,7 +251,7 @@ int
 pending_build(struct writer *w, struct pending **out)
 {
     static const struct pending empty;
-    const struct pending *old = w->pending != NULL ? w->pending : &empty;
+    const struct pending *old = w->view.pending != NULL ? w->view.pending : &empty;
     size_t blocks = old->own.len > 0 ? howmany(old->own.len, old->own.block_bytes) : 0;
     const uint8_t **address = malloc((blocks + 1) * sizeof *address);
     struct numbered *fresh = malloc((w->fresh.entries + 1) * sizeof *fresh);
@@ -233,16 +266,17 @@ pending_build(struct writer *w, struct pending **out)
         sort_fresh(&w->fresh, fresh);
         for (size_t i = 0; i < w->fresh.entries; i++) {
             size_t at = done;
-            bool replaces = pending_find(old, journal_key(fresh[i].entry), &at) != NULL;
+            const uint8_t *replaced;
 
+            rc = pending_find(old, journal_key(fresh[i].entry), &at, &replaced);
             if (at < done) /* the stored entries are out of order */
                 rc = MDB_CORRUPTED;
             if (rc != 0)
                 break;
             copy_entries(p, old, done, at, address);
-            done = at + replaces;
+            done = at + (replaced != NULL);
             if (fresh[i].entry[0] != JOURNAL_CANCEL)
-                p->entry[p->n++] = fresh[i].entry;
+                append(p, fresh[i].entry);
         }
     }
     if (rc == 0) {

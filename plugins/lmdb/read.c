@@ -3,7 +3,8 @@
  *
  * A snapshot is a read transaction on the file that was current when it began, and holds
  * a reference to that environment.  Ended snapshots are reset and kept with their reader
- * slot and cursors.  So snap + get, or snap + iter + seek, of short keys allocates
+ * slot.  The transaction only protects the pages, which tree.c reads.
+ * So snap + get, or snap + iter + seek, of short keys allocates
  * nothing, and renewing costs about ten nanoseconds.
  *
  * An iterator has two cursors: one in `keys`, which stays at the link while the iterator
@@ -35,16 +36,6 @@
 #define SKIPS_PER_BORROW 8
 #define KNOWN_PACKS 256
 
-/*
- * LMDB marks a transaction as failed when it meets a wrong page number, and may report only
- * that.  Nothing else makes a reading transaction fail.
- */
-static t4_status
-read_status(int rc)
-{
-    return rc == MDB_BAD_TXN || rc == MDB_CURSOR_FULL ? T4_E_CORRUPT : store_status(rc);
-}
-
 /* A pack that a snapshot has looked up. */
 struct known_pack {
     uint64_t id, turn;
@@ -53,8 +44,7 @@ struct known_pack {
 
 struct t4_iter {
     struct t4_snap *snap;
-    MDB_cursor *keys, *layers;       /* opened at first use, later renewed */
-    uint64_t keys_turn, layers_turn; /* the snap->turn for which they are valid */
+    struct cursor keys, layers;
     enum { BEFORE, AT, SKIPPED, BEHIND } at;
     struct t4_slice current; /* the current record's key, if depth is 0 */
     const void *place;       /* of that key in the map */
@@ -77,11 +67,13 @@ struct t4_snap {
     struct t4_engine *engine;
     struct environment *environment;
     MDB_txn *txn;
-    struct pending *pending; /* NULL without a journal */
-    struct skips *skips;     /* borrowed, or NULL */
-    struct t4_snap *next;    /* idle */
-    uint64_t turn;    /* counts the uses: a cursor from an earlier use must be renewed */
-    bool first_taken; /* is `first` in use? */
+    struct view view;
+    struct cursor in_packs, in_keys; /* the second one is for gets */
+    struct pending *pending;         /* NULL without a journal */
+    struct skips *skips;             /* borrowed, or NULL */
+    struct t4_snap *next;            /* idle */
+    uint64_t turn;        /* counts the uses: the packs of an earlier one are not valid */
+    bool first_taken;     /* is `first` in use? */
     struct t4_iter first; /* an iterator that needs no allocation */
     struct known_pack packs[KNOWN_PACKS];
 };
@@ -93,10 +85,6 @@ iter_close(struct t4_iter *it)
 {
     const struct t4_host *host = it->snap->engine->store->host;
 
-    if (it->keys != NULL)
-        mdb_cursor_close(it->keys);
-    if (it->layers != NULL)
-        mdb_cursor_close(it->layers);
     host->free(host, it->key);
 }
 
@@ -149,12 +137,14 @@ take_snap(struct t4_engine *e, int *rc)
 static int
 renew(struct t4_snap *s)
 {
-    const struct environment *environment = s->environment;
+    struct environment *environment = s->environment;
     int rc = mdb_txn_renew(s->txn);
 
+    if (rc == 0)
+        rc = view_take(environment, mdb_txn_id(s->txn), &s->view);
     if (rc != 0)
         return rc;
-    s->pending = environment->next_txn != 0 && mdb_txn_id(s->txn) >= environment->next_txn
+    s->pending = environment->next_txn != 0 && s->view.txn >= environment->next_txn
                      ? environment->next_pending
                      : environment->pending;
     if (s->pending != NULL)
@@ -182,16 +172,20 @@ store_snap(struct t4_engine *e, struct t4_snap **out)
     if (rc == 0 && e->reading) { /* the writer's index is in another process */
         struct state state;
 
-        rc = must_exist(state_load(s->environment, s->txn, &state));
+        rc = state_load(&s->view, &state);
         if (rc == 0)
-            rc = pending_load(s->environment, s->txn, &state, &s->pending);
+            rc = pending_load(&s->view, &state, &s->pending);
     }
     if (rc != 0) {
         if (s != NULL)
             snap_close(s);
-        return store_status(rc);
+        /* Only another process can outgrow the map.  Otherwise the meta page is wrong. */
+        return rc == MDB_MAP_RESIZED && !e->reading ? T4_E_CORRUPT : store_status(rc);
     }
     s->turn++;
+    s->view.pending = s->pending;
+    cursor_init(&s->in_packs, &s->view, TABLE_PACKS);
+    cursor_init(&s->in_keys, &s->view, TABLE_KEYS);
     *out = s;
     return T4_OK;
 }
@@ -239,10 +233,10 @@ resolve(struct t4_snap *s, const MDB_val *reference, struct t4_slice *value)
 
     if (known->id != r.pack || known->turn != s->turn) {
         MDB_val bytes;
-        int rc = pack_find(s->environment, s->txn, r.pack, &bytes);
+        int rc = must_exist(pack_find(&s->in_packs, r.pack, &bytes));
 
         if (rc != 0)
-            return read_status(rc);
+            return store_status(rc);
         *known = (struct known_pack){r.pack, s->turn, bytes};
     }
     if (r.offset + r.len > known->bytes.mv_size)
@@ -258,10 +252,12 @@ store_get(struct t4_snap *s, struct t4_slice key, struct t4_slice *value)
     struct record r;
     uint64_t layer = 0;
     size_t hint = 0;
-    const uint8_t *entry = pending_find(s->pending, key, &hint);
+    const uint8_t *entry;
     MDB_val v;
-    int rc;
+    int rc = pending_find(s->pending, key, &hint, &entry);
 
+    if (rc != 0)
+        return store_status(rc);
     if (entry != NULL) {
         v = journal_reference(entry);
         return entry[0] == JOURNAL_PUT ? resolve(s, &v, value) : T4_E_NOTFOUND;
@@ -271,10 +267,10 @@ store_get(struct t4_snap *s, struct t4_slice key, struct t4_slice *value)
     for (unsigned level = 0;; level++) {
         bool link = record_set(&r, level, layer, key.data, key.len);
 
-        rc = mdb_get(s->txn, level == 0 ? environment->keys : environment->layers, &r.key,
-                     &v);
+        rc = level == 0 ? cursor_get(&s->in_keys, &r.key, &v, MDB_SET)
+                        : view_get(&s->view, TABLE_LAYERS, r.key, &v);
         if (rc != 0)
-            return read_status(rc);
+            return store_status(rc);
         if (!link && level == 0 && is_reference(environment, &v))
             return resolve(s, &v, value);
         if (!link)
@@ -291,26 +287,11 @@ store_get(struct t4_snap *s, struct t4_slice key, struct t4_slice *value)
 
 /* --- cursors ------------------------------------------------------------------------ */
 
-static int
-ready(struct t4_iter *it, MDB_cursor **cursor, uint64_t *turn, MDB_dbi dbi)
-{
-    struct t4_snap *s = it->snap;
-    int rc;
-
-    if (*turn == s->turn)
-        return 0;
-    rc = *cursor == NULL ? mdb_cursor_open(s->txn, dbi, cursor)
-                         : mdb_cursor_renew(s->txn, *cursor);
-    if (rc == 0)
-        *turn = s->turn;
-    return rc;
-}
-
 /* Moves the cursor of the current level. */
 static int
 move(struct t4_iter *it, MDB_val *key, MDB_val *value, MDB_cursor_op op)
 {
-    return mdb_cursor_get(it->depth == 0 ? it->keys : it->layers, key, value, op);
+    return cursor_get(it->depth == 0 ? &it->keys : &it->layers, key, value, op);
 }
 
 /*
@@ -339,7 +320,8 @@ descend(struct t4_iter *it, const MDB_val *key, const MDB_val *value)
 {
     const struct t4_host *host = it->snap->engine->store->host;
 
-    if (value->mv_size != ID_SIZE || it->depth >= MAX_DEPTH)
+    if (value->mv_size != ID_SIZE || it->depth >= MAX_DEPTH ||
+        ((const uint8_t *)key->mv_data)[key->mv_size - 1] != 0)
         return MDB_CORRUPTED;
     if (it->key == NULL) {
         it->key = host->alloc(host, (MAX_DEPTH + 1) * CHUNK);
@@ -349,7 +331,7 @@ descend(struct t4_iter *it, const MDB_val *key, const MDB_val *value)
     memcpy(it->key + it->depth * CHUNK, (const uint8_t *)key->mv_data + id_size(it),
            CHUNK);
     it->ids[it->depth++] = load_u64(value->mv_data);
-    return ready(it, &it->layers, &it->layers_turn, it->snap->environment->layers);
+    return 0;
 }
 
 /* Leaves a layer: puts the cursor of the level above on the link again. */
@@ -436,12 +418,14 @@ settle(struct t4_iter *it, bool forward, int rc, MDB_val *key, MDB_val *value,
             rc = descend(it, key, value);
             if (rc == 0)
                 rc = forward ? layer_first(it, key, value) : layer_last(it, key, value);
+            if (left_level(it, rc, key)) /* no layer is empty */
+                rc = MDB_CORRUPTED;
         } else if (rc == 0) {
             return give(it, key, value, out_key, out_value);
         } else {
             it->at = BEFORE;
             it->depth = 0;
-            return read_status(rc);
+            return store_status(rc);
         }
     }
 }
@@ -453,7 +437,6 @@ store_iter(struct t4_snap *s, struct t4_iter **out)
 {
     const struct t4_host *host = s->engine->store->host;
     struct t4_iter *it = &s->first;
-    int rc;
 
     if (s->first_taken) {
         it = host->alloc(host, sizeof *it);
@@ -466,12 +449,8 @@ store_iter(struct t4_snap *s, struct t4_iter **out)
     it->depth = 0;
     it->n_skips = 0;
     it->merge = BEFORE_ALL;
-    rc = ready(it, &it->keys, &it->keys_turn, s->environment->keys);
-    if (rc != 0) {
-        if (it != &s->first)
-            host->free(host, it);
-        return read_status(rc);
-    }
+    cursor_init(&it->keys, &s->view, TABLE_KEYS);
+    cursor_init(&it->layers, &s->view, TABLE_LAYERS);
     if (it == &s->first)
         s->first_taken = true;
     *out = it;
@@ -540,8 +519,7 @@ has_skips(struct t4_iter *it)
     struct t4_snap *s = it->snap;
 
     if (s->skips == NULL && ++it->n_skips % SKIPS_PER_BORROW == 0)
-        s->skips =
-            skips_borrow(s->engine->store->host, s->environment, mdb_txn_id(s->txn));
+        s->skips = skips_borrow(s->engine->store->host, s->environment, s->view.txn);
     return s->skips != NULL;
 }
 
@@ -583,18 +561,6 @@ step(struct t4_iter *it, MDB_val *key, MDB_val *value, MDB_cursor_op op)
     return move(it, key, value, op);
 }
 
-/*
- * LMDB fills a page from its end, so the next records usually lie below this one.  A scan
- * steps down from record to record but reads each upwards, which defeats the processor's
- * own prefetching.
- */
-static void
-prefetch_below(const MDB_val *key)
-{
-    for (uintptr_t back = 64; back <= 768; back += 64)
-        __builtin_prefetch((const void *)((uintptr_t)key->mv_data - back));
-}
-
 static inline t4_status
 tree_next(struct t4_iter *it, struct t4_slice *out_key, struct t4_slice *out_value)
 {
@@ -604,8 +570,6 @@ tree_next(struct t4_iter *it, struct t4_slice *out_key, struct t4_slice *out_val
     if (it->at == BEHIND)
         return T4_E_NOTFOUND;
     rc = step(it, &k, &v, it->at == BEFORE ? MDB_FIRST : MDB_NEXT);
-    if (rc == 0)
-        prefetch_below(&k);
     if (rc == 0 && it->depth == 0 && k.mv_size != LINK_SIZE) /* the usual case */
         return give(it, &k, &v, out_key, out_value);
     return settle(it, true, rc, &k, &v, out_key, out_value);
@@ -642,8 +606,11 @@ merge_advance(struct t4_iter *it)
 {
     struct merge *m = &it->merge;
 
-    if (m->on_entry)
+    if (m->on_entry) {
         m->entry += m->forward ? 1 : SIZE_MAX;
+        if (pending_verify(it->snap->pending, m->entry) != 0)
+            return T4_E_CORRUPT;
+    }
     if (!m->on_tree)
         return T4_OK;
     return tree_moved(it, m->forward ? tree_next(it, &m->key, &m->value)
@@ -711,6 +678,8 @@ merge_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
     if (p == NULL)
         return tree_seek(it, key, out_key, out_value);
     m->entry = pending_seek(p, key, m->entry <= p->n ? m->entry : 0);
+    if (pending_verify_around(p, m->entry) != 0)
+        return T4_E_CORRUPT;
     m->forward = true;
     return merge_settle(it, tree_moved(it, tree_seek(it, key, &m->key, &m->value)),
                         out_key, out_value);

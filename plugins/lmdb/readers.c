@@ -40,7 +40,6 @@
 
 #define SERVER_BYTE 0
 #define READER_BYTE 1
-#define PATH_BYTES 4200
 #define TABLE_BYTES (MAX_READERS * 64 + 4096)
 
 /* --- a table in memory -------------------------------------------------------------- */

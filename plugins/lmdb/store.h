@@ -7,6 +7,7 @@
  *   clean.c   frees packs that are mostly dead
  *   journal.c changes of references that wait for their leaf; pending.c: their index
  *   read.c    snapshots, get, iterators
+ *   tree.h    the verified pages below all reads; tables.c: below all writes
  *   skips.c   a cache for seeks that skip a prefix
  *   readers.c the table of readers, and readers in other processes
  *   copy.c    defragmentation: a second file that replaces the first
@@ -18,6 +19,7 @@
  *   layers  <layer id, u64 big endian> <1 to 480 bytes>  -> value
  *           <layer id> <next 480 bytes of a longer rest> 00 -> layer id
  *   state   "state" -> struct state, little endian: STATE_SIZE bytes, more with a journal
+ *           "seal" -> u64 transaction, checksum of the state, checksum of the journal
  *           'j' <block id, u64 big endian> -> entries of the journal (journal.h)
  *   packs   <pack id, u64 big endian> -> entries: u16 lengths of key and value, key, value
  *   usage   <pack id>                 -> u16 size of the pack, u16 bytes of live entries
@@ -45,7 +47,9 @@
 #include <string.h>
 
 #include "t4_plugin.h"
+#include "tree.h"
 
+#define PATH_BYTES 4200
 #define CHUNK 480             /* bytes of a key in one record */
 #define ID_SIZE 8             /* size of a layer id or pack id */
 #define LINK_SIZE (CHUNK + 1) /* without the id */
@@ -73,6 +77,7 @@ struct journal {
     uint64_t first, next; /* its blocks have the ids from `first` to before `next` */
     uint64_t entries;     /* in all of them */
     uint64_t records;     /* how many more there are than in `keys`, modulo 2^64 */
+    uint32_t checksum;    /* the sum of those of its entries */
     uint8_t sweep;        /* the number of the current one */
     size_t position_len;
     uint8_t position[CHUNK]; /* it has passed the keys below this one */
@@ -93,6 +98,7 @@ struct state {
     uint64_t next_pack;  /* the first unused id */
     uint64_t live, dead; /* bytes of the entries in all packs */
     struct journal journal;
+    bool is_sealed; /* false: a release without checksums wrote it */
 };
 
 struct store { /* the plugin's state, which load() returns */
@@ -108,12 +114,21 @@ struct store { /* the plugin's state, which load() returns */
  * copy.
  */
 struct environment {
-    MDB_env *env;                 /* [const] */
-    MDB_dbi keys, layers, state;  /* [const] */
-    bool has_packs;               /* [const] false in format 1 */
-    MDB_dbi packs, usage, sparse; /* [const] */
-    size_t page_bytes;            /* [const] */
-    bool is_scattered;            /* [writer] a page fault reads only its own page */
+    struct t4_engine *engine;        /* [const] */
+    MDB_env *env;                    /* [const] */
+    MDB_dbi dbi[TABLES];             /* [const] */
+    bool has_packs;                  /* [const] false in format 1 */
+    const uint8_t *map;              /* [const] LMDB's */
+    size_t page_bytes, mapped_pages; /* [const] */
+    struct view
+        view; /* [lock] of the last commit; constant while the writer is not committing */
+    uint32_t free_list_hash;          /* [writer] as the last commit left it */
+    _Atomic bool is_damaged;          /* a commit may have copied a damaged page */
+    struct sums_chunk *_Atomic *sums; /* [const] sums_file.c */
+    pthread_mutex_t free_lock;        /* a leaf */
+    uint8_t *free_pages;              /* [free_lock] a bit for each page, or NULL */
+    size_t free_txn;                  /* [free_lock] of the view that they belong to */
+    bool is_scattered;                /* [writer] a page fault reads only its own page */
     /*
      * [lock] changed by the writer.  The journal's index, or NULL.  While transaction `next_txn`
      * commits, snapshots that already see it take the other one.
@@ -137,6 +152,8 @@ struct t4_engine {
     char *dir;                 /* [const] */
     int lock_fd;  /* [const] once open; -1: LMDB uses lock.mdb, see readers.c */
     bool reading; /* [const] once open; another process may be writing */
+    /* [const] once there are snapshots.  The host's test of a record, or NULL. */
+    int32_t (*is_intact)(struct t4_slice key, struct t4_slice value);
     pthread_mutex_t lock;
     pthread_mutex_t gate;        /* before `lock`; held while is_growing */
     bool is_growing;             /* [lock] new snapshots wait at the gate */
@@ -149,6 +166,7 @@ struct t4_engine {
     bool keeps_reserve;          /* [writer] puts leave the pages of the last commit */
     bool forgoes_journal;        /* [writer] t4 0.3.0 must be able to open the file */
     uint64_t pending_limit;      /* [writer] as of the last transaction's start */
+    uint64_t sums_due_ns;        /* [writer] when to save the checksums again */
     _Atomic uint64_t flushed;    /* committed.flushed, for any thread */
     _Atomic uint64_t copied;     /* records in the new file of a defragmentation */
 };
@@ -162,25 +180,38 @@ bool map_grow(struct t4_engine *e, bool is_full);
 struct writer {
     struct environment *environment;
     MDB_txn *txn;
-    MDB_cursor *keys; /* kept, because sorted operations often hit the page where it is */
-    MDB_cursor *layers;
+    struct view view; /* of the last commit */
+    struct table_access {
+        /* Both are kept, because sorted operations often hit the page where they are. */
+        MDB_cursor *cursor; /* NULL until the first use */
+        struct cursor committed;
+        bool has_changed;
+        const struct page *shrinking; /* the leaf of the last delete */
+        size_t gap;                   /* its unused bytes after that */
+        bool knows_siblings;
+    } table[TABLES];
     struct state state;
     unsigned append; /* MDB_APPEND: keys come in order, after all existing ones */
     bool avoid_packs;
     uint16_t filled; /* bytes in the open pack */
     /* Only in the current file: */
-    const struct pending *pending; /* as of the last commit, or NULL */
-    size_t hint;                   /* for searches in it */
-    bool defers;                   /* changes of references go to the journal */
-    struct blocks fresh;           /* its new entries */
+    size_t hint;         /* for searches in view.pending */
+    bool defers;         /* changes of references go to the journal */
+    struct blocks fresh; /* its new entries */
     bool sweeps;
-    size_t applied_begin, applied_end; /* in `pending` */
+    size_t applied_begin, applied_end; /* in view.pending */
 };
 
 static inline MDB_val
 val_of(struct t4_slice s)
 {
     return (MDB_val){s.len, (void *)(uintptr_t)s.data};
+}
+
+static inline MDB_val
+text_val(const char *text)
+{
+    return (MDB_val){strlen(text), (void *)(uintptr_t)text};
 }
 
 static inline struct t4_slice
@@ -213,6 +244,12 @@ store_id(uint8_t *p, uint64_t id)
 {
     id = htobe64(id);
     memcpy(p, &id, ID_SIZE);
+}
+
+static inline enum table
+table_at(unsigned level)
+{
+    return level == 0 ? TABLE_KEYS : TABLE_LAYERS;
 }
 
 /* The key of a record at level 0 (`keys`) or below (`layers`). */
@@ -323,6 +360,12 @@ must_exist(int rc)
     return rc == MDB_NOTFOUND ? MDB_CORRUPTED : rc;
 }
 
+static inline int
+record_examine(const struct t4_engine *e, struct t4_slice key, struct t4_slice value)
+{
+    return e->is_intact == NULL || e->is_intact(key, value) ? 0 : MDB_CORRUPTED;
+}
+
 /* Returns `rc`, or the lack of space that is behind it. */
 int store_cause(const struct environment *environment, int rc);
 /* Converts an error number of LMDB or the system to a status. */
@@ -366,13 +409,14 @@ int readers_mind(struct t4_engine *e);
 
 /* Starts to read exactly these bytes of the file, and does not wait for them. */
 void request_pages(const struct environment *environment, struct t4_slice bytes);
-/* The same, unless the value or the file is too small to be worth a system call. */
+bool file_is_large(const struct environment *environment);
+/* Like request_pages(), unless the value or the file is too small to be worth a system call. */
 void request_value(const struct environment *environment, struct t4_slice value);
-/* Tells the kernel whether to read around page faults.  `txn` must not have written yet. */
-void paging_adjust(struct environment *environment, MDB_txn *txn, const struct state *s);
+/* Tells the kernel whether to read around page faults. */
+void paging_adjust(const struct view *v, const struct state *s);
 
-/* Reads the state record.  MDB_NOTFOUND: the environment is new. */
-int state_load(const struct environment *environment, MDB_txn *txn, struct state *out);
+/* Reads the state record. */
+int state_load(const struct view *v, struct state *out);
 int state_save(const struct environment *environment, MDB_txn *txn,
                const struct state *s);
 
@@ -392,6 +436,13 @@ void writer_abort(struct writer *w);
 int transaction_begin(struct t4_engine *e, struct writer *w);
 int transaction_end(struct t4_engine *e, struct writer *w, int rc);
 
+/* Like LMDB's functions for cursors.  `op` is MDB_SET or MDB_SET_RANGE. */
+int table_get(struct writer *w, enum table table, MDB_val *key, MDB_val *value,
+              MDB_cursor_op op);
+int table_put(struct writer *w, enum table table, MDB_val key, MDB_val *value,
+              unsigned flags);
+int table_delete(struct writer *w, enum table table, MDB_val key);
+
 /* Is such a record cheaper in a pack? */
 bool pack_suits(size_t key_len, size_t value_len);
 /* Adds an entry to the open pack. */
@@ -402,10 +453,13 @@ int pack_close(struct writer *w);
 /* Counts an entry as dead, and deletes its pack if no live one is left. */
 int pack_release(struct writer *w, size_t key_len, struct reference r);
 /* Does not touch the pack's own pages. */
-int pack_find(const struct environment *environment, MDB_txn *txn, uint64_t id,
-              MDB_val *pack);
+int pack_find(struct cursor *packs, uint64_t id, MDB_val *pack);
+/* Does the reference lead to an entry with this key?  MDB_NOTFOUND: the pack is gone. */
+int pack_confirm(struct cursor *packs, struct t4_slice key, struct reference r);
+/* Starts to read what that needs, if the file is large. */
+void pack_request(struct cursor *packs, size_t key_len, struct reference r);
 /* MDB_NOTFOUND: all packs are nearly full. */
-int pack_sparsest(struct writer *w, uint64_t *id);
+int pack_sparsest(struct writer *w, uint64_t *id, MDB_val *pack);
 
 /*
  * The first brings the dead bytes below their limit.  The second frees what it can after a

@@ -20,6 +20,9 @@
 
 #include "journal.h"
 
+#define SEAL_KEY "seal"
+#define SEAL_SIZE 24
+
 /*
  * Older releases rebuild an engine whose state has a size that they do not know, but refuse an
  * unknown number.  That is why a journal changes only the size.
@@ -33,15 +36,36 @@ state_size(const struct state *s)
                                   : STATE_SIZE;
 }
 
-int
-state_load(const struct environment *environment, MDB_txn *txn, struct state *out)
+static uint32_t
+hash_state(const MDB_val *state)
 {
-    MDB_val key = {sizeof STATE_KEY - 1, (void *)(uintptr_t)STATE_KEY}, value;
-    int rc = mdb_get(txn, environment->state, &key, &value);
+    return hash_bytes(0, state->mv_data, state->mv_size);
+}
+
+/* Older releases leave the seal as it is, so it counts only for the commit that wrote it. */
+static int
+seal_load(const struct view *v, const MDB_val *state, const uint8_t **seal)
+{
+    MDB_val value;
+    int rc = view_get(v, TABLE_STATE, text_val(SEAL_KEY), &value);
+
+    *seal = NULL;
+    if (rc != 0 || value.mv_size != SEAL_SIZE || load_u64(value.mv_data) != v->txn)
+        return rc == MDB_NOTFOUND ? 0 : rc;
+    *seal = value.mv_data;
+    return load_u64(*seal + 8) == hash_state(state) ? 0 : MDB_CORRUPTED;
+}
+
+int
+state_load(const struct view *v, struct state *out)
+{
+    MDB_val value;
+    int rc = must_exist(view_get(v, TABLE_STATE, text_val(STATE_KEY), &value));
     uint8_t p[JOURNAL_STATE_SIZE + CHUNK] = {0};
+    const uint8_t *seal;
     uint64_t format;
 
-    if (rc != 0)
+    if (rc != 0 || (rc = seal_load(v, &value, &seal)) != 0)
         return rc;
     if (value.mv_size < sizeof format)
         return MDB_CORRUPTED;
@@ -63,7 +87,9 @@ state_load(const struct environment *environment, MDB_txn *txn, struct state *ou
                     .next = load_u64(p + 64),
                     .entries = load_u64(p + 72),
                     .records = load_u64(p + 80),
+                    .checksum = seal != NULL ? (uint32_t)load_u64(seal + 16) : 0,
                     .sweep = p[88]},
+        .is_sealed = seal != NULL,
     };
     if (value.mv_size > JOURNAL_STATE_SIZE)
         out->journal.position_len = value.mv_size - JOURNAL_STATE_SIZE;
@@ -74,8 +100,9 @@ state_load(const struct environment *environment, MDB_txn *txn, struct state *ou
 int
 state_save(const struct environment *environment, MDB_txn *txn, const struct state *s)
 {
-    MDB_val key = {sizeof STATE_KEY - 1, (void *)(uintptr_t)STATE_KEY}, value;
-    uint8_t bytes[JOURNAL_STATE_SIZE + CHUNK];
+    MDB_val key = text_val(STATE_KEY), value;
+    uint8_t bytes[JOURNAL_STATE_SIZE + CHUNK], seal[SEAL_SIZE];
+    int rc;
 
     store_u64(bytes, s->format);
     store_u64(bytes + 8, s->flushed);
@@ -91,23 +118,23 @@ state_save(const struct environment *environment, MDB_txn *txn, const struct sta
     bytes[88] = s->journal.sweep;
     memcpy(bytes + JOURNAL_STATE_SIZE, s->journal.position, CHUNK);
     value = (MDB_val){state_size(s), bytes};
-    return mdb_put(txn, environment->state, &key, &value, 0);
+    store_u64(seal, mdb_txn_id(txn));
+    store_u64(seal + 8, hash_state(&value));
+    store_u64(seal + 16, s->journal.checksum);
+    rc = mdb_put(txn, environment->dbi[TABLE_STATE], &key, &value, 0);
+    key = text_val(SEAL_KEY);
+    value = (MDB_val){sizeof seal, seal};
+    return rc == 0 ? mdb_put(txn, environment->dbi[TABLE_STATE], &key, &value, 0) : rc;
 }
 
 /* --- one operation ------------------------------------------------------------------ */
 
-static MDB_cursor *
-cursor_at(const struct writer *w, unsigned level)
-{
-    return level == 0 ? w->keys : w->layers;
-}
-
 /* Finds the layer to which the link `r` leads. */
 static int
-follow(const struct writer *w, unsigned level, struct record *r, uint64_t *layer)
+follow(struct writer *w, unsigned level, struct record *r, uint64_t *layer)
 {
     MDB_val key = r->key, value;
-    int rc = mdb_cursor_get(cursor_at(w, level), &key, &value, MDB_SET);
+    int rc = table_get(w, table_at(level), &key, &value, MDB_SET);
 
     if (rc != 0)
         return rc;
@@ -126,8 +153,7 @@ make_link(struct writer *w, unsigned level, struct record *r, uint64_t *layer)
     *layer = w->state.next_layer++; /* (3) */
     w->state.layers++;
     store_u64(id, *layer);
-    return mdb_cursor_put(cursor_at(w, level), &r->key, &value,
-                          level == 0 ? w->append : 0);
+    return table_put(w, table_at(level), r->key, &value, level == 0 ? w->append : 0);
 }
 
 /* Call it before a record of `keys` is replaced or deleted. */
@@ -142,11 +168,14 @@ release(struct writer *w, const MDB_val *key, const MDB_val *value)
 int
 writer_find(struct writer *w, struct t4_slice key, MDB_val *value)
 {
-    const uint8_t *entry = pending_find(w->pending, key, &w->hint);
+    const uint8_t *entry;
     MDB_val k = val_of(key);
+    int rc = pending_find(w->view.pending, key, &w->hint, &entry);
 
+    if (rc != 0)
+        return rc;
     if (entry == NULL)
-        return mdb_cursor_get(w->keys, &k, value, MDB_SET);
+        return table_get(w, TABLE_KEYS, &k, value, MDB_SET);
     *value = journal_reference(entry);
     return entry[0] == JOURNAL_PUT ? 0 : MDB_NOTFOUND;
 }
@@ -158,15 +187,17 @@ writer_find(struct writer *w, struct t4_slice key, MDB_val *value)
 static int
 change_with_journal(struct writer *w, const MDB_val *key, MDB_val *value)
 {
-    const uint8_t *entry = pending_find(w->pending, slice_of_val(key), &w->hint);
+    const uint8_t *entry;
     bool defers = w->defers && (value == NULL || is_reference(w->environment, value));
     bool in_leaf, existed;
     MDB_val k = *key, old;
-    int rc;
+    int rc = pending_find(w->view.pending, slice_of_val(key), &w->hint, &entry);
 
+    if (rc != 0)
+        return rc;
     if (entry == NULL && !defers)
         return MDB_NOTFOUND;
-    rc = mdb_cursor_get(w->keys, &k, &old, MDB_SET);
+    rc = table_get(w, TABLE_KEYS, &k, &old, MDB_SET);
     if (rc != 0 && rc != MDB_NOTFOUND)
         return rc;
     in_leaf = rc == 0;
@@ -183,10 +214,9 @@ change_with_journal(struct writer *w, const MDB_val *key, MDB_val *value)
     }
     w->state.journal.records += (uint64_t)in_leaf - existed;
     rc = journal_add(w, JOURNAL_CANCEL, key, NULL);
-    k = *key;
     if (rc == 0 && value != NULL)
-        return mdb_cursor_put(w->keys, &k, value, 0);
-    return rc == 0 && in_leaf ? mdb_cursor_del(w->keys, 0) : rc;
+        return table_put(w, TABLE_KEYS, k, value, 0);
+    return rc == 0 && in_leaf ? table_delete(w, TABLE_KEYS, k) : rc;
 }
 
 static bool
@@ -203,16 +233,16 @@ put_in_keys(struct writer *w, MDB_val *key, MDB_val value)
     int rc;
 
     if (w->append)
-        return mdb_cursor_put(w->keys, key, &value, MDB_APPEND);
+        return table_put(w, TABLE_KEYS, *key, &value, MDB_APPEND);
     rc = change_with_journal(w, key, &value);
     if (rc != MDB_NOTFOUND)
         return rc;
     old = value; /* LMDB replaces it if the key exists */
-    rc = mdb_cursor_put(w->keys, key, &old, MDB_NOOVERWRITE);
+    rc = table_put(w, TABLE_KEYS, *key, &old, MDB_NOOVERWRITE);
     if (rc != MDB_KEYEXIST)
         return rc;
     rc = release(w, key, &old);
-    return rc != 0 ? rc : mdb_cursor_put(w->keys, key, &value, 0);
+    return rc != 0 ? rc : table_put(w, TABLE_KEYS, *key, &value, 0);
 }
 
 static int
@@ -249,7 +279,7 @@ writer_put(struct writer *w, struct t4_slice key, struct t4_slice value)
         level++;
     }
     return level == 0 ? put_or_pack(w, &r.key, v)
-                      : mdb_cursor_put(w->layers, &r.key, &v, 0);
+                      : table_put(w, TABLE_LAYERS, r.key, &v, 0);
 }
 
 /* Removes one record; MDB_NOTFOUND: it does not exist. */
@@ -261,10 +291,10 @@ erase(struct writer *w, unsigned level, struct record *r)
 
     if (rc != MDB_NOTFOUND)
         return rc;
-    rc = mdb_cursor_get(cursor_at(w, level), &key, &value, MDB_SET);
+    rc = table_get(w, table_at(level), &key, &value, MDB_SET);
     if (rc == 0 && level == 0)
         rc = release(w, &key, &value);
-    return rc != 0 ? rc : mdb_cursor_del(cursor_at(w, level), 0);
+    return rc != 0 ? rc : table_delete(w, table_at(level), r->key);
 }
 
 static int
@@ -276,7 +306,7 @@ layer_is_empty(struct writer *w, uint64_t layer, bool *empty)
 
     record_set(&r, 1, layer, (const uint8_t *)"", 0);
     key = r.key;
-    rc = mdb_cursor_get(w->layers, &key, &value, MDB_SET_RANGE);
+    rc = table_get(w, TABLE_LAYERS, &key, &value, MDB_SET_RANGE);
     *empty = rc == MDB_NOTFOUND || (rc == 0 && !record_in_layer(&key, layer));
     return rc == MDB_NOTFOUND ? 0 : rc;
 }
@@ -326,17 +356,35 @@ writer_delete(struct writer *w, struct t4_slice key)
 int
 writer_begin(struct writer *w, struct environment *environment, const struct state *state)
 {
+    struct state stored;
     int rc;
 
-    *w = (struct writer){.environment = environment, .state = *state};
+    *w = (struct writer){
+        .environment = environment, .view = environment->view, .state = *state};
+    w->view.pending = environment->pending;
     w->avoid_packs = !environment->has_packs;
-    rc = mdb_txn_begin(environment->env, NULL, 0, &w->txn);
+    rc = environment->is_damaged ? MDB_CORRUPTED : view_verify(&w->view);
+    if (rc == 0) /* verifies the pages that state_save() will change */
+        rc = state_load(&w->view, &stored);
+    return rc == 0 ? mdb_txn_begin(environment->env, NULL, 0, &w->txn) : rc;
+}
+
+/* The commit cannot be undone, so a failure here makes the whole file unusable. */
+static int
+verify_commit(struct writer *w)
+{
+    struct environment *environment = w->environment;
+    struct view after;
+    int rc;
+
+    pthread_mutex_lock(&environment->engine->lock);
+    rc = view_take(environment, w->view.txn + 1, &after);
+    pthread_mutex_unlock(&environment->engine->lock);
     if (rc == 0)
-        rc = mdb_cursor_open(w->txn, environment->keys, &w->keys);
+        rc = sums_follow(&w->view, &after);
     if (rc == 0)
-        rc = mdb_cursor_open(w->txn, environment->layers, &w->layers);
-    if (rc != 0)
-        writer_abort(w);
+        rc = view_hash_free_list(&after, &environment->free_list_hash);
+    environment->is_damaged = rc != 0;
     return rc;
 }
 
@@ -351,7 +399,8 @@ writer_commit(struct writer *w)
         writer_abort(w);
         return rc;
     }
-    return mdb_txn_commit(w->txn);
+    rc = mdb_txn_commit(w->txn);
+    return rc == 0 ? verify_commit(w) : rc;
 }
 
 void
@@ -373,7 +422,7 @@ transaction_begin(struct t4_engine *e, struct writer *w)
         rc = writer_begin(w, e->current, &e->committed);
     if (rc != 0)
         return rc;
-    paging_adjust(w->environment, w->txn, &w->state);
+    paging_adjust(&w->view, &w->state);
     journal_begin(e, w);
     return 0;
 }
@@ -485,7 +534,7 @@ fills_a_gap(struct writer *w, const struct t4_op *ops, size_t n)
     if (n == 0)
         return false;
     key = val_of(ops[0].key);
-    rc = mdb_cursor_get(w->keys, &key, &value, MDB_SET_RANGE);
+    rc = table_get(w, TABLE_KEYS, &key, &value, MDB_SET_RANGE);
     return rc != 0 || compare_keys(slice_of_val(&key), ops[n - 1].key) > 0;
 }
 
@@ -527,7 +576,8 @@ try_write(struct t4_engine *e, const struct t4_op *ops, size_t n, uint64_t flush
     w.avoid_packs |= avoid_packs;
     w.defers &= !avoid_packs;
     w.state.flushed = flushed;
-    rc = w.defers || w.pending != NULL ? apply_sorted(&w, ops, n) : apply_ops(&w, ops, n);
+    rc = w.defers || w.view.pending != NULL ? apply_sorted(&w, ops, n)
+                                            : apply_ops(&w, ops, n);
     return transaction_end(e, &w, rc);
 }
 
@@ -582,5 +632,6 @@ store_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops, 
     rc = clean_excess(e);
     if (rc == 0)
         rc = journal_sweep(e);
+    sums_save_if_due(e);
     return rc == 0 ? T4_OK : store_fail(e, environment, call, rc, "cannot reclaim space");
 }

@@ -4,18 +4,22 @@
 We damage keys and values in a stopped server's file. A read of such a record gets an error or no
 response, never wrong bytes. The server exits, and the next start rebuilds the engine from the
 log and the object store. The same must hold for a file of garbage, for the engine's own state
-record, for its stored counts, and when a compaction finds the damage.
+record, for its stored counts, for LMDB's own bytes, and when a compaction finds the damage.
+A start finds the damage in the pages that it reads, and rebuilds the engine at once.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
+import functools
 import os
 import sys
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import t4test  # noqa: E402
+from lmdbfile import EngineFile  # noqa: E402
 from storetest import metric, until  # noqa: E402
 
 TAP = t4test.Tap()
@@ -125,16 +129,6 @@ def by_compaction():
         whole_again(instance, FEW, "compaction", "was found damaged")
 
 
-def in_the_counts():
-    with t4test.T4([NO_SWEEP]) as instance:
-        instance.start()
-        fill(instance, FEW)
-        TAP.ok(flip(instance, b"\1counts\1") > 0, "the head of the stored counts is damaged")
-        instance.start(wait=False)
-        TAP.equal(instance.wait(), 1, "the engine's thread finds it")
-        whole_again(instance, FEW, "counts", "was found damaged")
-
-
 def at_start(name, damage):
     with t4test.T4([NO_SWEEP]) as instance:
         instance.start()
@@ -149,33 +143,106 @@ def no_engine(instance):
 
 
 def wrong_root():
-    """LMDB's own pages have no checksums. The root of an empty tree is all ones."""
+    """The root of an empty tree is all ones."""
     with t4test.T4([NO_SWEEP]) as instance:
         instance.start().stop()
         TAP.ok(flip(instance, b"keys" + bytes(40) + b"\xff" * 4) > 0, "found")
         whole_again(instance, 0, "a page number", "the storage engine is damaged")
 
 
-def wrong_page():
-    """The first value of each leaf then seems to reach far beyond the file."""
+SMALL = {b"/k/%04d" % i: b"alice" for i in range(3000)}
+
+
+def xor(kind, prefix, offset, bit):
+    """Returns a function that damages the first bytes of that kind whose key has the prefix."""
+    def damage(data):
+        data[next(s.start for s in EngineFile(bytes(data)).spans[kind] if s.key.startswith(prefix)) + offset] ^= bit
+    return damage
+
+
+def drop_record(data):
+    """Removes a leaf's last record without a trace, as if the disk had lost the page's last write."""
+    page = next(s.start for s in EngineFile(bytes(data)).spans["leaf headers"] if s.key.startswith(b"k/k/15"))
+    words = memoryview(data)[page:].cast("H")
+    words[6] -= 2
+    words[7] = words[words[6] // 2 - 1]
+
+
+def hidden_keys():
+    from diskfault import error_of
+    from etcdclient import api
+
+    def get(client):
+        return client.range(b"/k/2500")
+
+    def list_all(client):
+        return client.range(b"/k/", b"/k0")
+
+    def create(client):
+        return client.txn(compare=[api.Compare(key=b"/k/2500", target="CREATE", create_revision=0)],
+                          success=[api.RequestOp(request_put={"key": b"/k/2500", "value": b"bob"})])
+
+    def defragment(client):
+        return client.call("Maintenance/Defragment", api.DefragmentRequest())
+
+    def snapshot(client):
+        return list(client.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", timeout=60))
+
+    def has_stored_counts():
+        before = metric(instance, "t4_counted_keys_total")
+        client_of(instance).range(b"/k/", b"/k0", count_only=True)
+        return metric(instance, "t4_counted_keys_total") - before < len(SMALL) / 3
+
+    def restart(damage):
+        defragment(client_of(instance))  # it moves the keys into the file
+        assert until(has_stored_counts)
+        instance.stop()
+        data = bytearray(Path(engine_file(instance)).read_bytes())
+        damage(data)
+        Path(engine_file(instance)).write_bytes(data)
+        os.truncate(instance.log_path, 0)
+        instance.start(wait=False)
+        until(lambda: not instance.running() or " ready " in instance.log())
+        return client_of(instance)
+
+    def is_whole():
+        return {kv.key: kv.value for kv in list_all(client_of(instance)).kvs} == SMALL
+
+    record = b"k/k/2500"
+    with t4test.T4([NO_SWEEP]).start() as instance:
+        puts = [api.RequestOp(request_put={"key": key, "value": value}) for key, value in SMALL.items()]
+        for i in range(0, len(puts), 100):
+            client_of(instance).txn(success=puts[i:i + 100])
+        for i in range(3):  # a start would examine all of a small file
+            client_of(instance).put(b"large/%d" % i, bytes(1000000))
+        for name, damage, ask in [("a get of a key that has become the next", xor("leaf keys", record, 7, 1), get),
+                                  ("its creation", xor("leaf keys", record, 7, 1), create),
+                                  ("a list that a key would end", xor("leaf keys", record, 0, 4), list_all),
+                                  ("a snapshot that it would end", xor("leaf keys", record, 0, 4), snapshot),
+                                  ("a get with a wrong stamp", xor("leaf keys", record, 17, 1), get),
+                                  ("a get of a value that reaches beyond the file", xor("node headers", record, 3, 0x40), get),
+                                  ("a defragmentation", xor("leaf keys", record, 17, 1), defragment),
+                                  ("a snapshot with fewer keys than were counted", drop_record, snapshot)]:
+            failure = error_of(functools.partial(ask, restart(damage)))
+            TAP.ok(failure and instance.wait() == 1 and instance.start() and is_whole(),
+                   name + " fails, and the next start rebuilds the engine", instance.log_tail())
+        TAP.ok(restart(xor("list of tables", b"keys", 4 + 20, 1)).status().dbSizeInUse < 2 ** 30 and is_whole() and
+               "is damaged" in instance.log(), "a start finds a counter of pages that says 16 TiB", instance.log_tail())
+
+
+def memory_fault():
+    """As when the disk cannot read a page of the map."""
+    from diskfault import error_of
     on_purpose = {name: os.environ.get(name, "") + ":handle_segv=0:handle_sigbus=0"
                   for name in ("ASAN_OPTIONS", "TSAN_OPTIONS", "UBSAN_OPTIONS")}
     with t4test.T4([NO_SWEEP], on_purpose) as instance:
         fill(instance.start(), FEW)
-        with open(engine_file(instance), "r+b") as file:
-            content = bytearray(file.read())
-            for page in range(8192, len(content), 4096):
-                first = page + int.from_bytes(content[page + 16:page + 18], "little")
-                if content[page + 10:page + 12] == b"\2\0" and content[first + 8:first + 13] == b"kkey/":
-                    content[first + 3] ^= 0x40  # in the size of its value
-                    content[first + 4] = 0  # which is no longer on other pages
-            file.seek(0)
-            file.write(content)
         client = client_of(instance.start())
-        read_all(client, FEW)
+        os.truncate(engine_file(instance), 0)
+        error_of(lambda: client.range(b"key/000050"))
         client.close()
-        TAP.ok(instance.wait() < 0, "a page of the engine: the server ends by a memory fault")
-        whole_again(instance, FEW, "a page of the engine", "ended by a memory fault")
+        TAP.ok(instance.wait() < 0, "an unreadable page: the server ends by a memory fault")
+        whole_again(instance, FEW, "an unreadable page", "ended by a memory fault")
 
 
 def main():
@@ -184,14 +251,13 @@ def main():
     by_a_read("a value", value_of(50), lambda client: client.range(b"key/000050"))
     by_a_read("a value in a range", value_of(50),
               lambda client: client.range(b"key/", b"key0"))
-    by_a_read("a key", b"kkey/000050", lambda client: client.range(b"key/", b"key0"))
-    by_a_read("a stamp", b"kkey/000050\0\1\xff", lambda client: client.range(b"key/", b"key0"))
+    hidden_keys()
     by_compaction()
-    in_the_counts()
+    at_start("the counts", lambda instance: TAP.ok(flip(instance, b"\1counts\1") > 0, "found"))
     at_start("no engine's file", no_engine)
     at_start("the state", lambda instance: TAP.ok(flip(instance, b"\1state") > 0, "found"))
     wrong_root()
-    wrong_page()
+    memory_fault()
     TAP.done()
 
 

@@ -104,9 +104,7 @@ def follower():
         fill(leader.client)
         assert has_data(other.client)
         flush(other.client)
-        other.stop()
         flip(other.data_dir, "branch keys", b"k/k/1", 6, 2)  # it becomes /k/3...
-        other.start(wait=False)
         TAP.ok(other.wait() == 1 and "is damaged" in other.log(), "a follower finds a flip in an index page")
         TAP.ok(has_data(other.start().client) and await_deletion(other), "and rebuilds its engine")
 

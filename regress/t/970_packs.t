@@ -70,9 +70,8 @@ def stored_and_damaged():
         server.stop()
         file = engine_file(server)
         file.write_bytes(file.read_bytes().replace(MAGIC + b"\2\0", MAGIC + b"\2\1"))
-        server.start(wait=False)  # it resumes the last compaction, which visits every record
-        TAP.ok(server.wait() == 1 and "is damaged" in server.log(), "a reference to a missing pack stops the server")
-        TAP.ok(see(server.start()) == expected, "the next start rebuilds the engine")
+        TAP.ok(see(server.start()) == expected and "is damaged" in server.log(),
+               "the start finds a reference to a missing pack, and rebuilds the engine")
 
 
 def stored_journal():
