@@ -6,6 +6,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import os
 import shutil
+import struct
 import sys
 from pathlib import Path
 
@@ -52,6 +53,25 @@ def damage_value(folder):
     flip(folder, "values", b"k/k/2000", 8, 1)
 
 
+def lose_write(folder):
+    """Sets a leaf back to before its last record was added, so the page is valid."""
+    with open(Path(folder, "engine", "data.mdb"), "r+b") as file:
+        engine = EngineFile(file.read())
+        page = next(span.start for span in engine.spans["leaf headers"] if span.key.startswith(b"k/k/1"))
+        lower = engine.number("H", page + 12) - 2
+        os.pwrite(file.fileno(), struct.pack("<HH", lower, engine.number("H", page + lower - 2)), page + 12)
+
+
+def alter_auth_state(folder):
+    """Gives the record another stamp, and the checksum for that."""
+    with open(Path(folder, "engine", "data.mdb"), "r+b") as file:
+        engine = EngineFile(file.read())
+        key, value = (span for span in engine.spans["system records"] if span.key.startswith(b"sauth/state"))
+        record = bytearray(engine.data[key.start:value.start + value.length - 4])
+        record[key.length - 1] ^= 1
+        os.pwrite(file.fileno(), record + struct.pack("<I", t4test.crc32c(record)), key.start)
+
+
 def aside(instance):
     return Path(instance.data_dir, "engine", "set-aside")
 
@@ -61,8 +81,8 @@ def await_deletion(instance):
     return not list(aside(instance).parent.glob("set-aside*"))
 
 
-def swept(instance):
-    wait_for("a sweep", lambda: metric(instance, "t4_engine_sweeps_total"))
+def swept(instance, times=1):
+    wait_for("a sweep", lambda: metric(instance, "t4_engine_sweeps_total") >= times)
     return instance
 
 
@@ -77,22 +97,23 @@ def single_server():
             path.unlink()
         TAP.ok("computed the hash" in swept(one.start()).log() and "damage" not in one.log(),
                "after an older release, it is computed again")
-        for name, *place in [("a value", "values", b"k/k/2000", 8, 1), ("the size of a leaf", "leaf headers", b"k/k/1", 12, 2)]:
+        for name, damage, reason in [("a flip in a value", damage_value, "a sweep has found damage"),
+                                     ("a write that the disk lost", lose_write, "it has lost records")]:
             flush(Client(one.address))
-            flip(one.data_dir, *place)
-            TAP.ok(one.wait() != 0 and has_data(Client(one.start().address)) and await_deletion(one),
-                   "an idle single server finds a flip in %s, and rebuilds its engine" % name, one.log_tail())
+            damage(one.data_dir)
+            TAP.ok(one.wait() == 1 and reason in one.log() and has_data(Client(one.start().address)) and await_deletion(one),
+                   "an idle single server finds %s, and rebuilds its engine" % name, one.log_tail())
         system_records(one)
 
 
 def system_records(one):
     authtest.enable(one)
     one.options = [NEVER]
-    for name, *place in [("the key of auth/state", "system records", b"sauth/state", 0, 4),
-                         ("the size of their leaf", "leaf headers", b"s", 12, 2)]:
+    for name, damage in [("a flip in the key of auth/state", lambda folder: flip(folder, "system records", b"sauth/state", 0, 4)),
+                         ("a valid record that the log never had", alter_auth_state)]:
         flush(authtest.log_in(one, "root"))
         one.stop()
-        flip(one.data_dir, *place)
+        damage(one.data_dir)
         os.truncate(one.log_path, 0)
         TAP.ok("user name is empty" in str(error_of(lambda: Client(one.start().address).range(b"/k/0001"))) and
                "the storage engine is damaged" in one.log(), "a start checks the system records: " + name, one.log_tail())
@@ -104,6 +125,7 @@ def follower():
         fill(leader.client)
         assert has_data(other.client)
         flush(other.client)
+        swept(other, metric(other, "t4_engine_sweeps_total") + 3)  # by then, the counts no longer move the root
         flip(other.data_dir, "branch keys", b"k/k/1", 6, 2)  # it becomes /k/3...
         TAP.ok(other.wait() == 1 and "is damaged" in other.log(), "a follower finds a flip in an index page")
         TAP.ok(has_data(other.start().client) and await_deletion(other), "and rebuilds its engine")
