@@ -793,10 +793,7 @@ remains_are_right(void **state)
             assert_int_equal(wal_find_remains(&w.options, &r, &w.error), T4_OK);
             for (uint64_t i = 3; i <= r.last; i++)
                 lost = find_entry(&w, 2, i) == NULL ? i : lost;
-            if (r.has_end)
-                assert_true(r.after >= lost && r.last >= (r.is_torn ? 4 : 5));
-            else
-                assert_true(number > 1 && at >= 32 && at < 56); /* number, salt or size */
+            assert_true(r.has_end && r.after >= lost && r.last >= (r.is_torn ? 4 : 5));
             if (number == 1)
                 assert_true(r.after == 2 && !r.is_torn);
             segment(&w, number, &size)[at] ^= 4;

@@ -19,6 +19,7 @@
 #include "format/entry.h"
 #include "log/wal/wal_int.h"
 
+#define HEADER_FIELD_BYTES 56u
 #define CHUNK_BYTES (1024u * 1024)
 
 /* --- what is left ------------------------------------------------------------------- */
@@ -88,7 +89,24 @@ search_frames(struct search *s, struct cursor *c, bool *is_clean, struct error *
     }
 }
 
-/* Even a damaged header may have the right salt.  The frames' checksums will tell. */
+/*
+ * The checksum finds one flipped bit in the fields.  After other damage they may still be
+ * right, which the frames' checksums will tell.
+ */
+static struct segment_header
+guess_header(uint8_t block[SEGMENT_HEADER_BYTES])
+{
+    struct segment_header h = header_fields(block);
+
+    for (unsigned bit = 0; bit < 8 * HEADER_FIELD_BYTES; bit++) {
+        block[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        if (header_decode(block, &h, NULL) == T4_OK)
+            break;
+        block[bit / 8] ^= (uint8_t)(1u << bit % 8);
+    }
+    return h;
+}
+
 static t4_status
 search_segment(struct search *s, uint64_t number, struct error *error)
 {
@@ -112,7 +130,7 @@ search_segment(struct search *s, uint64_t number, struct error *error)
                              CHUNK_BYTES, error);
     if (status == T4_OK)
         status = env->pread(env->state, c.file, block, sizeof block, 0, &got, error);
-    h = header_fields(block);
+    h = is_intact ? header_fields(block) : guess_header(block);
     segment.salt = h.salt;
     if (status == T4_OK && h.number == number)
         status = search_frames(s, &c, &is_clean, error);
