@@ -130,7 +130,7 @@ def undrop_during_deletion():
             stranger.kill()
         TAP.equal([fleet.admin.delete("/databases/blue", force=force).status for force in (0, 1)], [409, 200], "a taken lock needs a forced drop")
         catalog, key = fleet.rest("catalog"), "/keys/dropped/blue." + database["id"]
-        catalog.put(key, json.dumps(json.loads(catalog.get(key)["value"]) | {"delete_after": 1}).encode())
+        catalog.put(key, json.dumps(json.loads(catalog.get(key)["value"]) | {"delete_after": 1, "retention_ms": 0}).encode())
         fleet.options.append("--drop-retention=0")
         fleet.store.control("fail get branches 1000000 before")  # until the catalog has its own lock
         fleet.restart(crash=False)

@@ -58,6 +58,7 @@ CASES = [
     ("StoreErrors", ("t4_store_requests_total result=not_found", RISING, RISING),
      ("t4_store_requests_total result=conflict", OFF, RISING), ("t4_store_requests_total result=denied", "0+6x30", "0+1x30")),
     ("UploadsBehind", LEADER, ("t4_store_lag_seconds", RISING, "11x30")),
+    ("ClocksDisagree", ("t4_clock_disagreement_seconds", "3600x30", "0x28 3600x1")),
     ("RecoverySlow", ("t4_recovery_estimate_seconds", "31x30", "29x28 31x1")),
     ("CheckpointsFailing", ("t4_checkpoint_failures_total", RISING, RECENTLY)),
     ("RevisionJumped", ("t4_revision", "500x20 %dx9" % 2**36, "%d+6000000x30" % 2**36)),
