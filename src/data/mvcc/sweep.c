@@ -198,7 +198,9 @@ advance(struct engine_hash *h, const struct engine_hash *found, struct sweep_sli
                                 .is_last = found->position.len == 0};
     key_assign(&h->position, buffer_slice(&found->position));
     h->newest = found->newest;
-    h->swept = out->is_last ? (struct record_sums){0} : found->swept;
+    h->swept = found->swept;
+    if (out->is_last)
+        h->swept = (struct record_sums){0};
     if (out->is_last && !h->is_known) {
         h->total = found->swept;
         h->is_known = out->made_hash = true;
