@@ -33,7 +33,9 @@ mem_alloc(size_t n)
 {
     void *p = malloc(n > 0 ? n : 1);
 
-    return p != NULL ? p : wait_for(NULL, n);
+    if (p != NULL)
+        return p;
+    return wait_for(NULL, n);
 }
 
 void *
@@ -41,7 +43,9 @@ mem_zalloc(size_t n)
 {
     void *p = calloc(1, n > 0 ? n : 1);
 
-    return p != NULL ? p : memset(wait_for(NULL, n), 0, n);
+    if (p != NULL)
+        return p;
+    return memset(wait_for(NULL, n), 0, n);
 }
 
 void *
@@ -49,7 +53,9 @@ mem_realloc(void *old, size_t n)
 {
     void *p = realloc(old, n > 0 ? n : 1);
 
-    return p != NULL ? p : wait_for(old, n);
+    if (p != NULL)
+        return p;
+    return wait_for(old, n);
 }
 
 char *
