@@ -35,14 +35,12 @@ from storetest import DirStore, server
 TAP = t4test.Tap()
 FLIPS, SEED = int(os.environ.get("FLIPS", 2000)), os.environ.get("SEED", "1")
 KEYS = 1500
+CHECKED_AT_START = 2 << 20  # the plugin examines a smaller file at once, so no read would meet the damage
 OPTIONS = ["--plugin-option=lmdb.journal_above=0", "--bcrypt-cost=4", "--auth-token-ttl=86400", "--segment-size=1MiB",
-           *os.environ.get("FLIPS_FLAGS", "").split()]
-SWEEP_OFF, SWEEP_FAST = ["--engine-check-interval=0"], ["--check-cpu-percent=100"]
-# The kinds of bytes whose damage may wait for the sweep. The manual names them.
-LEFT_TO_SWEEP = ()
+           "--engine-check-interval=0", *os.environ.get("FLIPS_FLAGS", "").split()]
 # Any other status, such as "permission denied", is an answer.
 FAILURES = ("UNAVAILABLE", "DATA_LOSS", "INTERNAL", "CANCELLED", "DEADLINE_EXCEEDED")
-OUTCOMES = ("harmless", "healed", "crashed", "swept", "stuck", "wrong")
+OUTCOMES = ("harmless", "healed", "crashed", "stuck", "wrong")
 
 
 # ---- the data, and the questions about it ---------------------------------------------------
@@ -65,6 +63,7 @@ def fill(client):
     for lease in (1, 2, 3):
         client.lease_grant(10 ** 6, lease)
     authtest.add_user(client, "reader", (0, b"/k/", b"/k0"))
+    client.put(b"/ballast", bytes(1300000))
     for turn in range(4):
         numbers = chance.sample(range(KEYS), KEYS // 4 if turn else KEYS)
         revisions = [client.txn(success=[change(n, turn > 0) for n in numbers[i:i + 100]]).header.revision
@@ -151,7 +150,7 @@ class Subject:
             store = stack.enter_context(DirStore())
             self.server = stack.enter_context(server(store, *OPTIONS)).start()
             folder, buckets = self.server.data_dir, [store.path]
-        self.options, self.engine = self.server.options, pathlib.Path(folder, "engine", "data.mdb")
+        self.engine = pathlib.Path(folder, "engine", "data.mdb")
         with self.connect() as client:
             authtest.add_user(client, "root")
             authtest.auth(client, "AuthEnable")
@@ -162,19 +161,10 @@ class Subject:
                           for question in self.everywhere + [q for n in range(KEYS) for q in near(n, self.past)]}
         self.server.stop()
         self.saved = [Saved(path) for path in (self.server.data_dir, *buckets)]
-        self.spans = EngineFile(self.engine.read_bytes()).spans
+        self.file = EngineFile(self.engine.read_bytes())
 
     def connect(self):
         return contextlib.closing(Selecting(self.server.address, headers=self.headers, token=self.token))
-
-    def damage(self, at, bit, options):
-        for saved in self.saved:
-            saved.restore()
-        with open(self.engine, "r+b") as file:
-            os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, at)[0] ^ bit]), at)
-        os.truncate(self.server.log_path, 0)
-        self.server.options, self.exits = self.options + options, []
-        self.server.start(wait=False)
 
     def persist(self, steps):
         """Takes each step until it works, and starts the server again whenever it ends, as systemd would."""
@@ -214,17 +204,34 @@ class Subject:
     def noticed(self):
         return self.exits or re.search("damaged|diverged", self.server.log())
 
-    def await_sweep(self, client):
-        client.status()  # wakes a tenant
-        if not self.noticed():
-            raise OSError("the sweep has not found the damage")
+    def flip(self, kind, chance):
+        """Returns the questions to ask."""
+        data = self.engine.read_bytes()
+        spans = (self.file if data == self.file.data else EngineFile(data)).spans[kind]
+        span = chance.choices(spans, [min(span.length, 1000) for span in spans])[0]
+        offset, bit = chance.randrange(span.length), 1 << chance.randrange(8)
+        with open(self.engine, "r+b") as file:
+            os.pwrite(file.fileno(), bytes([data[span.start + offset] ^ bit]), span.start + offset)
+        self.flipped = "bit %#x of byte %d of %d, near %r" % (bit, offset, span.length, span.key[:24])
+        # The first error ends the damage, so the questions that it would most likely mislead come first.
+        close = [q for found in re.findall(rb"/k/(\d{4})", span.key) for n in range(int(found) - 2, int(found) + 3)
+                 if 0 <= n < KEYS for q in near(n, self.past)]
+        return chance.sample(close, len(close)) + chance.sample(self.everywhere, len(self.everywhere))
 
-    def round(self, at, bit, questions, options, first=()):
+    def round(self, damage, while_running):
         """Returns the outcome, and the reason for a bad one."""
-        steps = [functools.partial(self.ask, question) for question in questions]
-        self.damage(at, bit, options)
+        for saved in self.saved:
+            saved.restore()
+        os.truncate(self.server.log_path, 0)
+        self.exits = []
+        if while_running:
+            self.server.start(wait=False)
+            self.persist([lambda client: client.prefix(b"/k/", max_mod_revision=1)])  # it has then seen the pages intact
+        steps = [functools.partial(self.ask, question) for question in damage()]
+        if not while_running:
+            self.server.start(wait=False)
         try:
-            self.persist([*first, *steps])
+            self.persist(steps)
             if not self.noticed():
                 self.persist([self.rewrite, *steps])
             return "crashed" if min(self.exits, default=0) < 0 else "healed" if self.noticed() else "harmless", None
@@ -238,35 +245,24 @@ class Subject:
                     self.server.stop(10)
             self.server.kill()
 
-    def flip(self, kind, chance):
-        span = chance.choices(self.spans[kind], [span.length for span in self.spans[kind]])[0]
-        offset, bit = chance.randrange(span.length), 1 << chance.randrange(8)
-        # The first error ends the damage, so the questions that it would most likely mislead come first.
-        close = [q for found in re.findall(rb"/k/(\d{4})", span.key) for n in range(int(found) - 2, int(found) + 3)
-                 if 0 <= n < KEYS for q in near(n, self.past)]
-        questions = chance.sample(close, len(close)) + chance.sample(self.everywhere, len(self.everywhere))
-        outcome, reason = self.round(span.start + offset, bit, questions, SWEEP_OFF)
-        if outcome == "wrong" and kind in LEFT_TO_SWEEP:
-            outcome, reason = self.round(span.start + offset, bit, questions, SWEEP_FAST, [self.await_sweep])
-            outcome = outcome if reason else "swept"
-        return outcome, reason and "bit %#x of byte %d of %d, near %r: %s" % (bit, offset, span.length, span.key[:24], reason)
-
 
 def run(role, flips):
     """Returns how often each (kind, outcome) happened."""
     counts = collections.Counter()
     with contextlib.ExitStack() as stack:
         subject = Subject(role, stack)
-        assert set(subject.spans) == set(KINDS), "the engine lacks %s" % (set(KINDS) - set(subject.spans))
-        control = subject.round(0, 0, subject.everywhere, SWEEP_OFF)
+        assert set(subject.file.spans) == set(KINDS) and len(subject.file.data) > CHECKED_AT_START
+        control = subject.round(lambda: subject.everywhere, False)
         assert control[0] == "harmless", (control, subject.server.log())
         kinds = os.environ["KINDS"].split(",") if "KINDS" in os.environ else KINDS
         for number in range(flips):
-            kind = kinds[number % len(kinds)]
-            outcome, reason = subject.flip(kind, random.Random("%s %s %d" % (SEED, role, number)))
+            kind, chance = kinds[number % len(kinds)], random.Random("%s %s %d" % (SEED, role, number))
+            while_running = chance.random() < 0.5
+            outcome, reason = subject.round(lambda: subject.flip(kind, chance), while_running)
             counts[kind, outcome] += 1
             if reason:
-                TAP.diag("%s: %s, flip %d, %s, %s" % (outcome, role, number, kind, reason))
+                TAP.diag("%s: %s %s, flip %d, %s, %s: %s" % (
+                    outcome, "running" if while_running else "stopped", role, number, kind, subject.flipped, reason))
     return counts
 
 
