@@ -222,17 +222,22 @@ look_at_archive(struct object_store *s, const struct listing *l, struct newest *
  * newest segment is the last one of the newest archive.
  */
 static t4_status
-find_newest(struct object_store *s, const struct listing *l, uint64_t floor,
-            struct newest *out, struct error *error)
+find_newest(struct object_store *s, const struct listing *l,
+            const struct manifest_object *m, struct newest *out, struct error *error)
 {
     struct buffer object = {0};
+    uint64_t floor = m->floor.next_slot;
     uint64_t candidate_term = 0, looked = 0, slot = l->last_slot + 1;
     bool done = l->slots == 0;
     t4_status status = T4_OK;
 
     *out = (struct newest){0};
-    for (; status == T4_OK && !done && slot > floor && looked < 1000; looked++)
+    for (; status == T4_OK && !done && slot > floor && looked < 1000; looked++) {
         status = look_at_slot(s, --slot, &object, &candidate_term, out, &done, error);
+        /* A barrier stands ahead of the chain's end, so the slots below it may be empty. */
+        if (status == T4_E_NOTFOUND && candidate_term == 0 && slot < m->barrier)
+            status = T4_OK;
+    }
     buffer_free(&object);
     if (status == T4_OK && candidate_term == 0 && floor > 0)
         status = look_at_archive(s, l, out, error);
@@ -363,7 +368,7 @@ look(struct object_store *s, struct report *r, struct error *error)
         (status = manifest_decode(buffer_slice(&object), &manifest)) != T4_OK)
         status = damaged("manifest/latest", status, error);
     if (status == T4_OK)
-        status = find_newest(s, &l, manifest.floor.next_slot, &newest, error);
+        status = find_newest(s, &l, &manifest, &newest, error);
     if (status == T4_OK) {
         report_text(r, "object_store", "object store", object_url(s));
         report_lock(r, &lock);
