@@ -20,6 +20,7 @@ from authtest import BAD_TOKEN, OK, add_user, auth, enable, make_jwt, outcome, p
 from branchtest import ask, must
 from clustertest import wait_for
 from etcdclient import Client
+from fleettest import Fleet
 
 TAP = t4test.Tap()
 SECRET = b"0123456789abcdef" * 2
@@ -33,7 +34,7 @@ class Branch(Client):
             self.token = auth(self, "Authenticate", name=user, password=password_of(user)).token
 
     def with_token(self, options):
-        return super().with_token(dict(options, metadata=[("t4-branch", self.name)]))
+        return super().with_token(dict(options, metadata=[("t4-database" if self.name == "catalog" else "t4-branch", self.name)]))
 
 
 def get(client):
@@ -83,16 +84,16 @@ def accounts_and_tokens(scratch):
                   [None, "blue", "green"], "the audit log names the database")
 
 
-def crash(server):
-    """Cuts the file that blue's engine has mapped, so that its next read faults."""
-    blue = Branch(server, "blue")
-    blue.put(b"big", b"x" * 1000000)
-    blue.compact(blue.put(b"k", b"blue").header.revision, physical=True)
+def crash(server, name="blue", folder="db/*"):
+    """Cuts the file that a database's engine has mapped, so that its next read faults."""
+    client = Branch(server, name)
+    client.put(b"big", b"x" * 1000000)
+    client.compact(client.put(b"k", b"blue").header.revision, physical=True)
 
     def has_crashed():
-        for path in glob.glob(os.path.join(server.data_dir, "db", "*", "engine", "*.mdb")):
+        for path in glob.glob(os.path.join(server.data_dir, folder, "engine", "*.mdb")):
             os.truncate(path, 0)
-        outcome(blue, "KV/Range", key=b"\0", range_end=b"\0")
+        outcome(client, "KV/Range", key=b"\0", range_end=b"\0")
         return not server.running()
 
     wait_for("the crash", has_crashed, 20)
@@ -116,6 +117,10 @@ def one_database_crashes_the_server():
         os.unlink(os.path.join(server.data_dir, reason.split("remove ")[1].split()[0]))
         wait_for("the branch", lambda: get(Branch(server, "blue")) == OK)
         TAP.equal(Branch(server, "blue").range(b"k").kvs[0].value, b"blue", "until an operator does what the error says")
+    with Fleet(environment=on_purpose) as fleet:
+        crash(fleet, "catalog", "catalog")
+        fleet.restart()
+        TAP.ok("found damaged or incomplete; rebuilding" in fleet.log(), "a crash in a fleet's catalog has that engine rebuilt")
 
 
 def small_memory():

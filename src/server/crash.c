@@ -29,7 +29,7 @@ static const int faults[] = {SIGSEGV, SIGBUS, SIGABRT};
 static struct guard {
     struct sigaction previous[sizeof faults / sizeof faults[0]];
     char marker[PATH_MAX];
-    size_t folder_bytes; /* of the marker's path, with the slash */
+    size_t folder_bytes; /* of `path`, with the slash */
     bool has_blamed;     /* several threads may fault at once */
     char path[PATH_MAX + CRASHES_FILE_BYTES];
 } * process_guard;
@@ -47,7 +47,6 @@ blame(struct guard *g, const char *database)
         return;
     clock_gettime(CLOCK_REALTIME, &clock);
     now = (uint64_t)clock.tv_sec;
-    memcpy(g->path, g->marker, g->folder_bytes);
     crashes_file(database, g->path + g->folder_bytes);
     fd = open(g->path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     if (write(fd, &now, sizeof now) != sizeof now)
@@ -82,7 +81,7 @@ on_fault(int number, siginfo_t *info, void *context)
 }
 
 void
-crash_guard(const char *data_dir)
+crash_guard(const char *data_dir, const char *own_dir)
 {
     const struct sigaction action = {.sa_sigaction = on_fault,
                                      .sa_flags = SA_SIGINFO | SA_ONSTACK};
@@ -91,8 +90,9 @@ crash_guard(const char *data_dir)
     if (process_guard != NULL) /* the node was reopened */
         return;
     g = process_guard = mem_zalloc(sizeof *g);
-    snprintf(g->marker, sizeof g->marker, "%s/" NODE_ENGINE_DOOMED, data_dir);
-    g->folder_bytes = strlen(g->marker) - strlen(NODE_ENGINE_DOOMED);
+    snprintf(g->marker, sizeof g->marker, "%s/" NODE_ENGINE_DOOMED, own_dir);
+    snprintf(g->path, PATH_MAX, "%s/", data_dir);
+    g->folder_bytes = strlen(g->path);
     for (size_t i = 0; i < sizeof faults / sizeof faults[0]; i++)
         sigaction(faults[i], &action, &g->previous[i]);
 }

@@ -7,9 +7,9 @@
 #define SERVER_CRASH_H
 
 /*
- * From now on, a memory fault makes the next start rebuild an engine: this directory's, or
+ * From now on, a memory fault makes the next start rebuild an engine: that in own_dir, or
  * that of the hosted database that the thread worked for (fleet/crashes.h).
  */
-void crash_guard(const char *data_dir);
+void crash_guard(const char *data_dir, const char *own_dir);
 
 #endif

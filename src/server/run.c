@@ -704,7 +704,7 @@ open_node(struct server *s, struct error *error)
     set_state(s, HTTP_STARTING,
               "recovering the log and joining it with the object store");
     atomic_store(&s->leads, options.store == NULL); /* otherwise leading() sets it */
-    crash_guard(set->place.data_dir);
+    crash_guard(set->place.data_dir, options.data_dir);
     s->node_options = options;
     st = node_open(&options, &s->node, error);
     if (st == T4_E_CORRUPT && !set->fleet.enabled && options.store != NULL)
