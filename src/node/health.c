@@ -7,6 +7,7 @@
 
 #include <stdio.h>
 
+#include "base/shortage.h"
 #include "node/cluster.h"
 #include "node/node_int.h"
 
@@ -78,6 +79,19 @@ look_at_hydration(struct node *n, struct node_health *h)
         explain(h, "some keys are not on this disk yet, and cannot be fetched: ", v.why);
 }
 
+static void
+look_at_shortages(struct node_health *h)
+{
+    struct error error;
+
+    for (enum resource r = 0; r < RESOURCES; r++)
+        if (shortage_of(r)) {
+            shortage_error(r, &error);
+            snprintf(h->why, sizeof h->why, "requests wait or are refused: %.80s",
+                     error.message);
+        }
+}
+
 /* Other failures of checkpoints pass by themselves. */
 static void
 look_at_checkpoints(struct node *n, struct node_health *h)
@@ -111,6 +125,8 @@ node_health(struct node *n, struct node_health *out)
     if (out->is_ready && out->why[0] == '\0')
         look_at_hydration(n, out);
     out->holds_writes |= out->leads && out->why[0] != '\0';
+    if (out->is_ready && out->why[0] == '\0')
+        look_at_shortages(out);
     if (out->leads && out->why[0] == '\0')
         look_at_checkpoints(n, out);
     if (out->why[0] == '\0' && out->is_ready &&
