@@ -154,7 +154,7 @@ sums_save(struct t4_engine *e)
 
     /* Without the host's test, an examination proves too little. */
     if (e->reading || e->is_intact == NULL || environment->is_damaged ||
-        v->pages <= SMALL_FILE / environment->page_bytes)
+        v->pages <= lmdb_small_file_bytes / environment->page_bytes)
         return;
     sums_set(environment, FREE_LIST_PLACE, environment->free_list_hash);
     sums_set(environment, COMMIT_PLACE, hash_commit(v, environment->free_list_hash));

@@ -20,8 +20,8 @@
 #include "t4_plugin.h"
 
 #define TREE_DEPTH_MAX 32 /* as in LMDB */
-/* Examining all of such a file takes about a millisecond. */
-#define SMALL_FILE ((size_t)2 << 20)
+/* Examining all of such a file takes about a millisecond.  Only the simulation changes it. */
+extern size_t lmdb_small_file_bytes;
 
 enum table {
     TABLE_FREE,  /* LMDB's own: transaction -> the pages that it freed */

@@ -18,6 +18,8 @@
 #define PAGE_BYTES_MIN ((size_t)4096)
 #define PAGE_BYTES_MAX ((size_t)65536)
 
+size_t lmdb_small_file_bytes = (size_t)2 << 20;
+
 const char *const table_names[TABLES] = {
     [TABLE_KEYS] = "keys",   [TABLE_LAYERS] = "layers", [TABLE_STATE] = "state",
     [TABLE_PACKS] = "packs", [TABLE_USAGE] = "usage",   [TABLE_SPARSE] = "sparse",
@@ -339,7 +341,7 @@ audit_table(const struct view *v, enum table table)
     MDB_val key, value;
     int rc = view_uses_pages(v, v->tree[table].root, 1);
 
-    if (v->pages > SMALL_FILE / v->environment->page_bytes)
+    if (v->pages > lmdb_small_file_bytes / v->environment->page_bytes)
         return rc;
     cursor_init(&c, v, table);
     c.skips_records = true;
@@ -378,7 +380,7 @@ map_and_audit(struct environment *environment, int fd, size_t bytes)
 
     if (map == MAP_FAILED)
         return errno;
-    if (bytes > SMALL_FILE)
+    if (bytes > lmdb_small_file_bytes)
         madvise(map, bytes, MADV_RANDOM);
     environment->map = map;
     rc = audit(environment, bytes);

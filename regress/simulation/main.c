@@ -25,7 +25,7 @@
 static const char usage[] =
     "usage: simulation --seed=N [--verbose] [WISHES]\n"
     "       simulation [--first=N] [--count=N] [--seconds=N] [--hours=N] [--jobs=N]\n"
-    "                  [--keep-going] [--list] [WISHES]\n"
+    "                  [--keep-going] [--list] [--messages=FILE] [WISHES]\n"
     "WISHES: [--servers=N] [--rate=N] [--guests=1] [--fleet=1] [--only=NAME,NAME...]\n";
 
 static struct {
@@ -229,11 +229,14 @@ static void
 parse(int argc, char **argv)
 {
     static const struct option known[] = {
-        {"seed", 1, NULL, 's'},    {"verbose", 0, NULL, 'v'},    {"first", 1, NULL, 'f'},
-        {"count", 1, NULL, 'c'},   {"seconds", 1, NULL, 't'},    {"hours", 1, NULL, 'h'},
-        {"jobs", 1, NULL, 'j'},    {"keep-going", 0, NULL, 'k'}, {"list", 0, NULL, 'l'},
-        {"servers", 1, NULL, 'N'}, {"rate", 1, NULL, 'R'},       {"only", 1, NULL, 'O'},
-        {"guests", 1, NULL, 'G'},  {"fleet", 1, NULL, 'F'},      {NULL, 0, NULL, 0}};
+        {"seed", 1, NULL, 's'},     {"verbose", 0, NULL, 'v'},
+        {"first", 1, NULL, 'f'},    {"count", 1, NULL, 'c'},
+        {"seconds", 1, NULL, 't'},  {"hours", 1, NULL, 'h'},
+        {"jobs", 1, NULL, 'j'},     {"keep-going", 0, NULL, 'k'},
+        {"list", 0, NULL, 'l'},     {"servers", 1, NULL, 'N'},
+        {"rate", 1, NULL, 'R'},     {"only", 1, NULL, 'O'},
+        {"guests", 1, NULL, 'G'},   {"fleet", 1, NULL, 'F'},
+        {"messages", 1, NULL, 'm'}, {NULL, 0, NULL, 0}};
 
     opterr = 0;
     for (int c, i; (c = getopt_long(argc, argv, "", known, &i)) != -1;) {
@@ -253,6 +256,10 @@ parse(int argc, char **argv)
         case 'j': options.jobs = number(1, JOBS_MOST); break;
         case 'k': options.keeps_going = true; break;
         case 'l': options.lists = true; break;
+        case 'm':
+            if (!messages_open(optarg))
+                refuse(optarg);
+            break;
         case 'N': wishes.servers = (unsigned)number(1, SERVERS_MOST); break;
         case 'R': wishes.rate = (unsigned)number(1, 100000); break;
         case 'G': wishes.guests = number(1, 1); break;

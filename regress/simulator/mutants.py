@@ -82,6 +82,7 @@ MUTANTS = {
 
 LEADER = "src/log/replication/leader.c"
 VOUCHES = "|| names_us(c, &c->set))"
+NO_SWEEP = ("src/node/engine_sweep.c", "engine_check_ns == 0", "engine_check_ns != 1")
 
 # Each brings back a fault that a release had. name: [(path, correct text, wrong text)...]
 SERVER_MUTANTS = {
@@ -108,6 +109,49 @@ SERVER_MUTANTS = {
     "tenant-sleeps-with-lease": [
         ("src/fleet/instance.c", "if (node_has_running_lease(n) || !is_stored(n))", "if (!is_stored(n))"),
         ("src/fleet/instance.c", "return !node_has_running_lease(n) && is_stored(n);", "return is_stored(n);")],
+    "flipped-bit-hides-system-record": [
+        ("plugins/lmdb/examine.c", "rc = examine_record(&packs,", "rc = page_key(p, i).data[0] != 'k' ? 0 : examine_record(&packs,"),
+        ("src/node/recover.c", "mvcc_check_system(&reader, error)", "T4_OK"), NO_SWEEP],
+    "flipped-key-loses-write": [("plugins/lmdb/examine.c", "|| c->skips_records)", "|| true)"), NO_SWEEP],
+    "damaged-index-page": [
+        ("plugins/lmdb/tree.c", "first < n && !encloses(", "false && !encloses("),
+        ("plugins/lmdb/examine.c", "!keys_ascend(c->table, p)", "false"), NO_SWEEP],
+    "damaged-journal": [("plugins/lmdb/pending.c", "&& checksum == s->journal.checksum", ""), NO_SWEEP],
+    "damaged-counter-raises-nospace": [
+        ("plugins/lmdb/view.c", "rc == 0 && pages != v->pages", "false"),
+        ("plugins/lmdb/view.c", "view_used_pages(&v) > environment->mapped_pages", "false"),
+        ("plugins/lmdb/lmdb.c", "*in_use <= *file", "true")],
+    "damaged-log-stops-checkpoints": [("src/data/history/log_read.c", "? read_chain(log, place, &p, error)", "? T4_E_CORRUPT")],
+    "damaged-log-stops-single-server": [("src/node/recover.c", "bool can_heal =", "bool can_heal = false &&")],
+    "zeroed-sector-reuses-revision": [("src/log/wal/recover.c", "compare_with_progress(s);", ";")],
+    "fast-clock-deletes-history": [
+        ("src/data/checkpoint/publish.c", "ages[i].ms < retention_ms &&", "false &&"),
+        ("src/node/clock.c", "t.store != 0 && !c->has_seen_store", "false")],
+    "clock-deletes-dropped-database": [("src/catalog/chores.c", "if (is_old &&", "if (true &&")],
+    "clock-set-after-start": [("src/node/clock.c", "< wait_ms(c, t))", "< wait_ms(c, t) || true)")],
+    "short-listing-loses-branch": [
+        ("src/data/checkpoint/pins.c", "(!had_branches && (*out)->counter == 0)", "(!had_branches && (*out = &none))")],
+    "bad-file-keeps-fleet-down": [
+        ("src/fleet/instance.c", "if (status != T4_OK && damage_is_in_directory(d, error)) {",
+         """if (status != T4_OK && error->op == FILE_OP_SYNC)
+                d->fleet->options.node.fatal(d->fleet->options.node.fatal_arg, error);
+            if (status != T4_OK && damage_is_in_directory(d, error)) {""")],
+    "thread-limit-ends-fleet": [("src/base/env/thread.c", "shortage_note(RESOURCE_THREADS);", "abort();")],
+    "failed-allocation-ends-server": [("src/base/memory.c", "shortage_wait(RESOURCE_MEMORY, &waited_ns);", "abort();")],
+    "failed-open-ends-server": [("src/base/env/posix.c", "EINTR || shortage_wait_to_open(errno, &waited_ns)", "EINTR")],
+}
+
+# These need a rare mix of faults, so their seeds are told which to use.
+WISHES = {
+    **dict.fromkeys(["flipped-bit-hides-system-record", "flipped-key-loses-write", "damaged-index-page", "damaged-journal",
+                     "damaged-counter-raises-nospace"], "--servers=1 --rate=5 --only=damaged-engine"),
+    "damaged-log-stops-checkpoints": "--servers=1 --only=rotting-log",
+    "damaged-log-stops-single-server": "--servers=1 --only=damaged-log",
+    "zeroed-sector-reuses-revision": "--servers=1 --only=zeroed-sector",
+    "fast-clock-deletes-history": "--servers=1 --only=clock-at-start,retention",
+    "clock-deletes-dropped-database": "--servers=1 --fleet=1 --only=clock",
+    "clock-set-after-start": "--servers=1 --only=clock-at-start",
+    "short-listing-loses-branch": "--servers=1 --guests=1 --only=short-listings,fork",
 }
 
 
@@ -150,21 +194,34 @@ def build_simulation(name: str, program: pathlib.Path) -> None:
     """The changed objects come first, so the linker leaves the correct ones in the archive."""
     compiler, linker, inputs = (shlex.split(os.environ[f"SIMULATION_{part}"]) for part in ("CC", "LINK", "INPUTS"))
     objects = []
+    lmdb = {path.stem: f"plugins/lmdb/{path.stem}.o" for path in (ROOT / "plugins/lmdb").glob("*.c")}
     for path, text in mutate(name).items():
-        objects.append(f"{program}-{path.stem}.o")
-        subprocess.run([*compiler, "-w", "-c", "-o", objects[-1], "-x", "c", "-"], input=text, text=True, check=True)
-        subprocess.run(["objcopy", f"--redefine-syms={SIMULATION}.names", objects[-1]], check=True)
+        changed = f"{program}-{path.stem}.o"
+        subprocess.run([*compiler, f"-iquote{path.parent}", f"-I{ROOT}/src/include", "-w", "-c", "-o", changed, "-x", "c", "-"],
+                       input=text, text=True, check=True)
+        if path.parent.name == "lmdb":
+            lmdb[path.stem] = changed
+        else:
+            objects.append(changed)
+    # A plugin is one object, as in the Makefile.
+    objects.append(f"{program}.o")
+    subprocess.run(["ld", "-r", "-o", objects[-1], *lmdb.values()], check=True)
+    subprocess.run(["objcopy", "--redefine-sym=t4_plugin_v1=lmdb_plugin_entry", "-w", "--keep-global-symbol=lmdb_*", objects[-1]],
+                   check=True)
+    for changed in objects:
+        subprocess.run(["objcopy", f"--redefine-syms={SIMULATION}.names", changed], check=True)
     subprocess.run([*linker, "-o", program, *objects, *inputs], check=True)
 
 
 def simulation_catches(name: str, folder: pathlib.Path) -> bool:
     build_simulation(name, folder / name)
-    said = run(folder / name, f"--seconds={os.environ.get('LIMIT', '600')}").stdout
+    wishes = WISHES.get(name, "").split()
+    said = run(folder / name, *wishes, f"--seconds={os.environ.get('LIMIT', '600')}").stdout
     found = re.search(r"^seed (\d+) failed.*?: ([\w-]+): ", said, re.MULTILINE)
     spent = re.search(r"in (\d+ s) of CPU", said)
     outcome = f"found: {found[2]}, seed {found[1]}" if found else "NOT FOUND"
     print(f"{name:42}{outcome}, after {spent[1] if spent else said}", flush=True)
-    if found and run(SIMULATION, f"--seed={found[1]}").returncode != 0:
+    if found and run(SIMULATION, *wishes, f"--seed={found[1]}").returncode != 0:
         sys.exit("the correct server fails that seed too")
     return found is not None
 

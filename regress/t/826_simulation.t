@@ -11,6 +11,7 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -22,6 +23,9 @@ TOP = Path(t4test.SRC_DIR)
 SIMULATION = os.path.join(t4test.BUILD_DIR, "regress/simulation/simulation")
 RECORD = TOP / "regress/simulation/traces"
 SEEDS = 4
+# The seeds must reach this many error messages. Raise it when they reach more; see "Error paths" in their README.
+REACHED_LEAST = 100
+SEEDS_MOST = 200
 FEW = (f"--count={SEEDS}", "--rate=5", "--list", "--keep-going")
 # The C library's functions that t4 may call directly, because they ask nothing of the real machine.
 PURE = re.compile(r"""(__)?(mem|str|stp|v?a?sn?printf|v?f?printf|v?asprintf|sig(add|del|empty|fill|is|long|set|abbrev)|
@@ -32,7 +36,7 @@ PURE = re.compile(r"""(__)?(mem|str|stp|v?a?sn?printf|v?f?printf|v?asprintf|sig(
     std(in|out|err)|f(close|error|flush|ileno|seek|tell|write)|put(s|c|char)|getc\w*|setv?buf|sem_(init|post|destroy)|
     alphasort|(__register|pthread)_atfork|freeifaddrs|posix_spawn(attr|_file_actions)_\w+|fm(ax|in)|ldexp|floor|trunc""", re.VERBOSE)
 # The simulation's own.
-OWN = re.compile(r"backtrace\w*|[gs]etcontext|makecontext|exit|getopt_long|opt(arg|err|ind)|mprotect|sigaltstack|wait4")
+OWN = re.compile(r"backtrace\w*|[gs]etcontext|makecontext|exit|getopt_long|getrusage|opt(arg|err|ind)|mprotect|sigaltstack|wait4")
 
 
 def simulate(*words, **variables):
@@ -47,6 +51,12 @@ def traces(said):
 def symbols(*words):
     said = subprocess.run(["nm", *words], capture_output=True, text=True, check=True).stdout
     return [line.split()[-1] for line in said.splitlines()]
+
+
+def reached(messages):
+    said = subprocess.run([TOP / "regress/simulation/unreached.py", TOP, os.devnull, messages],
+                          capture_output=True, text=True, check=True).stdout
+    return int(said.split()[0])
 
 
 def fingerprint():
@@ -95,9 +105,18 @@ tap.equal(replay.splitlines()[-1], first[0], "it ends with the same hash, howeve
 refused = simulate("--only=crash,earthquake")
 tap.ok(refused.returncode == 2 and "earthquake" in refused.stderr, "an unknown fault is refused")
 
-minute = simulate("--seconds=60")
-tap.ok(minute.returncode == 0 and re.search(r"^\d+ seeds, 0 failed", minute.stdout, re.MULTILINE),
-       "a minute of seeds passes", minute.stdout, minute.stderr)
-tap.ok("Database/Create" in minute.stdout, "some of them are fleets")
-tap.diag(minute.stdout.splitlines()[-1])
+with tempfile.NamedTemporaryFile() as record:
+    minute = simulate("--seconds=55", f"--messages={record.name}")
+    passed = re.search(r"^(\d+) seeds, 0 failed", minute.stdout, re.MULTILINE)
+    tap.ok(minute.returncode == 0 and passed, "a minute of seeds passes", minute.stdout, minute.stderr)
+    tap.ok("Database/Create" in minute.stdout, "some of them are fleets")
+    tap.diag(minute.stdout.splitlines()[-1])
+    if passed and "-fsanitize" not in Path(t4test.BUILD_DIR, "build.flags").read_text():
+        # A slow machine or unlucky seeds only need more seeds. A fault that is no longer injected stays missing.
+        seeds, more = int(passed[1]), minute
+        while (count := reached(record.name)) < REACHED_LEAST and seeds < SEEDS_MOST and more.returncode == 0:
+            more = simulate(f"--first={seeds + 1}", "--count=10", f"--messages={record.name}")
+            seeds += 10
+        tap.ok(count >= REACHED_LEAST and more.returncode == 0, f"the seeds reach {REACHED_LEAST} error messages", more.stdout)
+        tap.diag(f"{seeds} seeds have reached {count} error messages")
 tap.done()

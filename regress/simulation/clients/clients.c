@@ -8,6 +8,7 @@
 
 #include "base/memory.h"
 #include "clients/clients.h"
+#include "os/disk.h"
 
 #define DESCRIPTORS_MOST 100 /* of a server, with the clients' idle connections */
 
@@ -71,9 +72,21 @@ client_server(void)
     return or_its_clone(server_any());
 }
 
+/* A server that mistakes a shortage for damage heals, so no client would notice. */
+static bool
+is_false_alarm(const struct server *s, const char *line)
+{
+    return strstr(line, "damage") != NULL && strstr(line, "or incomplete") == NULL &&
+           (strstr(line, "engine") != NULL || strstr(line, "directory is") != NULL) &&
+           !some_server_is_damaged() && disk_health(s->machine->disk)->failures == 0 &&
+           trouble_during(TROUBLE_BAD_DISK, 0, sim_now()) == 0;
+}
+
 void
 clients_see_log(const struct server *s, const char *line)
 {
+    if (is_false_alarm(s, line))
+        sim_fail("false-alarm", "%s: %s", s->machine->name, line);
     if (strstr(line, " INFO sleeping database=") != NULL)
         sim_count("sleeps");
     if (s->own_flags == NULL && strstr(line, " database=") == NULL)
@@ -238,6 +251,7 @@ clients_end(void)
     while (n_running > 0)
         sim_wait(&stopped, SIM_NEVER);
     leases_check_end();
+    times_check_end();
     if (world.is_fleet)
         tenants_check_end();
     if (world.has_guests)

@@ -41,6 +41,7 @@ void ask_or_fail(const char *method, const void *request);
 bool log_in(struct server *s, const char *user, char token[TOKEN_BYTES]);
 bool log_in_to(struct server *s, const char *guest, const char *user,
                const char *password, char token[TOKEN_BYTES]);
+bool some_server_is_damaged(void);
 /* The value of a metric on a server's page, or -1. */
 int64_t metric_in(const struct buffer *page, const char *name);
 
@@ -76,6 +77,8 @@ void watch_everything(void *server);
 void scripts_set_up(void);
 void scripts_check_events(const struct row *events, size_t n);
 void users_set_up(void);
+/* That server must refuse a client that has not logged in. */
+void users_check_stranger(struct server *s);
 void leases_check_end(void);
 void guests_set_up(void);
 /* Each server must serve each guest, and then let it sleep. */
@@ -103,6 +106,15 @@ uint64_t usual_latency(void);
 /* A task that checks one server while it takes no writes. */
 void service_monitor(void *server);
 
+/* --- times.c ------------------------------------------------------------------------- */
+
+/* By how much two clocks may have drifted apart. */
+uint64_t clock_skew(void);
+void times_see_write(const struct call *c, int64_t revision);
+bool check_retention(void);
+/* It sets all clocks right. */
+void times_check_end(void);
+
 /* --- operations ---------------------------------------------------------------------- */
 
 bool restore_all(void);
@@ -115,6 +127,9 @@ bool save_snapshot(void);
 bool move_leader(void);
 bool replace_member(void);
 
+/* Compares the response of Branch/Read with the model. */
+void check_page(const struct call *c, struct span span, int64_t revision, const T4__V1__Report *a);
+bool overwrite_and_compact(struct server *s);
 /* False: the server should be asked again. */
 bool compare_hash(struct server *s, int64_t revision);
 /* Runs `t4 verify --deep`.  `flag` may be NULL. */

@@ -126,8 +126,7 @@ fork_branch(void)
     read.key = bytes_of(span.key);
     read.range_end = bytes_of(span.end);
     if ((a = ask(&c, "Branch/Read", &read)) != NULL)
-        history_read(&c, &(struct reading){span, revision, .count = (int64_t)a->n_kvs,
-                                           .kvs = a->kvs, .n = a->n_kvs});
+        check_page(&c, span, revision, a);
     ask(&(struct call){.server = client_server()}, "Branch/Unfork", &unfork);
     return true;
 }

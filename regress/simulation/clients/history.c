@@ -559,6 +559,8 @@ history_saw_newest(const struct call *c, const Etcdserverpb__ResponseHeader *h,
                  "%s is at revision %" PRId64 ", but %" PRId64 " was seen before",
                  c->name, h->revision, c->floor);
     history_saw(c, h->revision);
+    if (has_written)
+        times_see_write(c, h->revision);
     service_saw(c, h->raft_term, has_written);
 }
 

@@ -234,12 +234,10 @@ compare_and_swap(struct call *c, struct span key)
                           r.n > 0 ? r.kvs[0]->mod_revision : 0);
 }
 
-/* Enough for flushes and folds. */
-bool
-write_many(void)
+static bool
+write_many_to(struct server *s, size_t padding)
 {
-    struct call c = {.server = client_server()};
-    size_t padding = SIM_PICK(size_t, 10, 10, 700);
+    struct call c = {.server = s};
     unsigned first = (unsigned)sim_below(SET_SIZE);
     struct span keys[MANY];
     struct value values[MANY];
@@ -264,6 +262,61 @@ write_many(void)
         value_settle(&c, &values[i],
                      a != NULL ? a->header->revision : outcome_of_failure(&c));
     return a != NULL;
+}
+
+/* Enough for flushes and folds. */
+bool
+write_many(void)
+{
+    size_t padding = SIM_PICK(size_t, 10, 10, 700);
+
+    return write_many_to(client_server(), padding);
+}
+
+void
+clients_fill_engine(struct server *s)
+{
+    if (write_many_to(s, 600) && overwrite_and_compact(s))
+        write_many_to(s, 600);
+}
+
+/* A get takes another way through the engine than a list does. */
+static bool
+get_many(struct server *s, unsigned first)
+{
+    struct call c = {.server = s};
+    struct reading readings[MANY];
+    Etcdserverpb__RangeRequest gets[MANY];
+    Etcdserverpb__RequestOp ops[MANY], *list[MANY];
+    Etcdserverpb__TxnRequest q = ETCDSERVERPB__TXN_REQUEST__INIT;
+    const Etcdserverpb__TxnResponse *a;
+
+    for (unsigned i = 0; i < MANY; i++) {
+        readings[i] = (struct reading){.span = span_of_key("/s/%03u", first + i)};
+        gets[i] = range_request(&readings[i]);
+        ops[i] = range_op(&gets[i]);
+        list[i] = &ops[i];
+    }
+    q.success = list;
+    q.n_success = MANY;
+    if ((a = ask(&c, "KV/Txn", &q)) == NULL)
+        return false;
+    history_saw_newest(&c, a->header, false);
+    for (unsigned i = 0; i < MANY; i++)
+        check_range(&c, &readings[i], a->responses[i]->response_range,
+                    a->header->revision);
+    return true;
+}
+
+void
+clients_read_all(struct server *s)
+{
+    users_check_stranger(s);
+    /* Whichever comes first may find the damage, and have it repaired. */
+    for (unsigned i = sim_percent(70) ? 0 : SET_SIZE; i < SET_SIZE && get_many(s, i);)
+        i += MANY;
+    get(&(struct call){.server = s}, &(struct reading){.span = span_of_prefix("/")},
+        false);
 }
 
 /* --- workloads ----------------------------------------------------------------------- */

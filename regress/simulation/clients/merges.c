@@ -94,7 +94,7 @@ read_side(const struct session *s, enum side side, unsigned values[KEYS])
         sscanf(r.value, "%u",
                &values[(unsigned)(r.key[strlen(s->span.key)] - '0') % KEYS]);
     }
-    return a != NULL;
+    return a != NULL && !a->more;
 }
 
 /* Without the base's history, a key that was written counts as changed (t4-branch.md). */

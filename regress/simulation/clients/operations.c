@@ -6,6 +6,7 @@
 #include <inttypes.h>
 
 #include "clients/clients.h"
+#include "os/store.h"
 
 #define COMMAND_NS (30 * MINUTE) /* a slow store may hold thousands of segments */
 
@@ -55,7 +56,7 @@ expect_removal(struct server *s, int64_t before, uint64_t since)
                  s->name);
 }
 
-static bool
+bool
 overwrite_and_compact(struct server *s)
 {
     int64_t revision = put(&(struct call){.server = s}, "/garbage", 0, 0);
@@ -106,6 +107,24 @@ checkpoint(void)
 
     return ask(&(struct call){.server = client_server()}, "Branch/Checkpoint", &q) !=
            NULL;
+}
+
+void
+clients_expect_checkpoint(struct server *s)
+{
+    T4__V1__BranchRequest q = T4__V1__BRANCH_REQUEST__INIT;
+    const struct sim_process *p = s->process;
+    uint64_t deadline = sim_now() + MINUTE;
+
+    for (; !p->has_ended && store_is_well(s->machine) && !restore_is_open();
+         nap(500, 500)) {
+        struct call c = {.server = s};
+
+        if (ask(&c, "Branch/Checkpoint", &q) != NULL)
+            return;
+        if (sim_now() > deadline)
+            sim_fail("no-checkpoint", "%s: %s", c.name, c.message);
+    }
 }
 
 bool
@@ -226,6 +245,7 @@ const struct action operations[] = {
     {"verify", 1, verify},
     {"rotate-key", 2, rotate_key},
     {"read-past", 2, read_past},
+    {"retention", 2, check_retention},
     {"restore", 4, restore_all},
     {"restore-keys", 2, restore_keys},
     {"fork", 2, fork_branch},

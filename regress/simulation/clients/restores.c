@@ -12,6 +12,15 @@
 
 #define SETTLING_NS (2 * MINUTE)
 
+void
+check_page(const struct call *c, struct span span, int64_t revision, const T4__V1__Report *a)
+{
+    /* A server that is short of memory ends the page early. */
+    if (a->more && a->n_kvs > 0)
+        strcpy(span.end, span_of_key("%s\1", row_of(a->kvs[a->n_kvs - 1]).key).key);
+    history_read(c, &(struct reading){span, revision, .count = (int64_t)a->n_kvs, .kvs = a->kvs, .n = a->n_kvs});
+}
+
 bool
 read_past(void)
 {
@@ -26,8 +35,7 @@ read_past(void)
     if (q.revision == 0 || (a = ask(&c, "Branch/Read", &q)) == NULL)
         return false;
     if (revision_was_kept(q.revision))
-        history_read(&c, &(struct reading){span, q.revision, .count = (int64_t)a->n_kvs,
-                                           .kvs = a->kvs, .n = a->n_kvs});
+        check_page(&c, span, q.revision, a);
     return true;
 }
 

@@ -84,7 +84,8 @@ judge_jump(const struct call *c, int64_t revision)
         world.is_cluster
             ? trouble_during(TROUBLE_SILENCE, from, sim_now()) + REJOIN_TIME >=
                   world.member_wait_ns
-            : trouble_during(TROUBLE_BAD_DISK, from, sim_now()) > 0;
+            : trouble_during(TROUBLE_BAD_DISK, from, sim_now()) > 0 ||
+                  world.torn_at > from;
 
     if (!can_jump() || !has_reason)
         sim_fail("needless-jump", "%s has jumped from revision %" PRId64 " to %" PRId64,

@@ -102,6 +102,7 @@ service_since(struct service_mark mark)
 struct stall {
     struct server *server;
     uint64_t began;
+    const struct sim_process *process;
     uint64_t ready_since; /* it has said "ok" */
     uint64_t able_since;  /* it could have taken over, and no fault has begun or ended */
     uint32_t faults;
@@ -238,7 +239,7 @@ goes_on(const struct stall *t)
 {
     const struct server *s = t->server;
 
-    return written[s->machine->index].at < t->began && server_runs(s) &&
+    return written[s->machine->index].at < t->began && !t->process->has_ended &&
            !s->process->is_frozen && !clients.are_stopping;
 }
 
@@ -246,7 +247,8 @@ goes_on(const struct stall *t)
 static void
 examine(struct server *s)
 {
-    struct stall t = {s, sim_now(), .ready_since = sim_now(), .able_since = sim_now()};
+    struct stall t = {s, sim_now(), s->process, .ready_since = sim_now(),
+                      .able_since = sim_now()};
 
     while (goes_on(&t)) {
         struct call c = {.server = s, .patience_ns = MINUTE};

@@ -53,7 +53,7 @@ ask_begin(struct call *c, const char *method, const void *request)
 }
 
 /* A follower passes on the errors of its leader. */
-static bool
+bool
 some_server_is_damaged(void)
 {
     for (unsigned i = 0; i < world.n_servers; i++)
@@ -80,7 +80,9 @@ is_unexplained(const struct call *c)
     if (call_says(c, "database space exceeded"))
         return !some_disk_was_full();
     switch (c->code) {
-    case CODE_DATA_LOSS: return !some_server_is_damaged();
+    case CODE_DATA_LOSS:
+        return !some_server_is_damaged() &&
+               trouble_during(TROUBLE_LISTING, c->began, sim_now()) == 0;
     case CODE_DENIED: return c->token == root_token;
     case CODE_INTERNAL: return trouble_during(TROUBLE_ANY, c->began, sim_now()) == 0;
     default: return false;

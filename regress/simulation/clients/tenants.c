@@ -360,13 +360,6 @@ data_of(const struct guest *g)
     return key;
 }
 
-/* One server's clock sets the time of the deletion, and another's may reach it. */
-static uint64_t
-clock_skew(void)
-{
-    return 2 * (sim_now() / 1000000 * world.drift_ppm) + MILLISECOND;
-}
-
 static void
 note_deletion(struct guest *g)
 {
@@ -374,8 +367,7 @@ note_deletion(struct guest *g)
 
     if (g->standing == FORSAKEN)
         return;
-    if (sim_now() + clock_skew() < began + world.drop_retention_ns &&
-        trouble_during(TROUBLE_CLOCK, began, sim_now()) == 0)
+    if (sim_now() + clock_skew() < began + world.drop_retention_ns)
         sim_fail("deleted-early", "%s is deleted %" PRIu64 " ms after its drop", g->name,
                  (sim_now() - began) / MILLISECOND);
     guest_set_standing(g, DELETED);
@@ -445,6 +437,11 @@ attach(struct guest *g)
     guest_set_standing(g, CHANGING);
     if (insist(g, "Database/Attach", &q, false))
         guest_set_standing(g, SERVED);
+    if (q.force) { /* until then the dead server has the lock, and a drop asks for --force */
+        T4__V1__DatabaseRequest wake = request_for(g);
+
+        insist(g, "Database/Wake", &wake, false);
+    }
 }
 
 /* --- list ---------------------------------------------------------------------------- */
@@ -553,7 +550,9 @@ expect_deletion(struct guest *g)
         const T4__V1__DatabaseListResponse *a = list(&c, true);
         const T4__V1__DatabaseInfo *item = a != NULL ? item_of(a, g) : NULL;
 
-        if (a != NULL && item == NULL && data_of(g) == NULL)
+        if (a != NULL && item == NULL &&
+            (data_of(g) == NULL ||
+             trouble_during(TROUBLE_LISTING, t->drop_began, sim_now()) > 0))
             return;
         /* The manual allows this if a server has opened it since the drop. */
         if (item != NULL && item->problem[0] != '\0' &&

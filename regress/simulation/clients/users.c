@@ -35,6 +35,15 @@ users_set_up(void)
     clients.has_auth = true;
 }
 
+void
+users_check_stranger(struct server *s)
+{
+    struct call c = {.server = s, .token = ""};
+
+    if (clients.has_auth && get(&c, &(struct reading){.span = span_of_key("/u/")}, false))
+        sim_fail("wrongly-allowed", "%s has no token", c.name);
+}
+
 static bool
 set_permission(const char *key, bool allows)
 {

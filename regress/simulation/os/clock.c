@@ -47,6 +47,9 @@ machine_set_drift(struct machine *m, int32_t ppm)
 void
 clock_boot(struct machine *m)
 {
+    static unsigned n_boots;
+
+    sprintf(m->boot_id, "%08x-0000-4000-8000-000000000000\n", ++n_boots);
     machine_set_drift(m, m->drift_ppm);
     m->boot_then = sim_between(SECOND, sim_percent(50) ? 10 * SECOND : 1000000 * SECOND);
 }

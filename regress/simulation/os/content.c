@@ -13,8 +13,6 @@
 
 #include "base/memory.h"
 
-#define SECTOR_BYTES 512u
-
 struct page {
     size_t references;
     uint8_t bytes[PAGE_BYTES];
@@ -69,6 +67,20 @@ block_at(struct content *c, size_t number)
         c->n_blocks = n;
     }
     return &c->blocks[number];
+}
+
+/*
+ * A damaged file leads its reader beyond its end, or makes it write to the mapping.  Both must
+ * fault, as they do in Linux.  Other files are spared the cost.
+ */
+static void
+protect(const struct content *c, bool is_on)
+{
+    if (!c->is_damaged || c->mapping == NULL)
+        return;
+    mprotect(c->mapping, REACH_BYTES, is_on ? PROT_NONE : PROT_READ | PROT_WRITE);
+    if (is_on)
+        mprotect(c->mapping, c->size, PROT_READ);
 }
 
 /* Clears everything from `size` on, in the cache or on the disk. */
@@ -126,6 +138,7 @@ void
 content_write(struct content *c, const void *data, size_t n, uint64_t offset)
 {
     c->writes++;
+    protect(c, false);
     for (size_t done = 0, part; done < n; done += part) {
         size_t at = (offset + done) % PAGE_BYTES;
 
@@ -135,17 +148,20 @@ content_write(struct content *c, const void *data, size_t n, uint64_t offset)
     }
     if (n > 0)
         c->size = MAX(c->size, offset + n);
+    protect(c, true);
 }
 
 void
 content_resize(struct content *c, uint64_t size)
 {
+    protect(c, false);
     if (size < c->size) {
         cut(c, size, false);
         c->cut_to = c->is_cut ? MIN(c->cut_to, size) : size;
         c->is_cut = true;
     }
     c->size = size;
+    protect(c, true);
 }
 
 uint8_t *
@@ -153,13 +169,14 @@ content_map(struct content *c)
 {
     if (c->mapping != NULL)
         return c->mapping;
-    c->mapping = mmap(NULL, FILE_BYTES_MOST, PROT_READ | PROT_WRITE,
+    c->mapping = mmap(NULL, REACH_BYTES, PROT_READ | PROT_WRITE,
                       MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     if (c->mapping == MAP_FAILED)
         sim_fail("simulator", "no address space is left to map a file");
     for (size_t i = 0; i < c->n_blocks; i++)
         if (c->blocks[i].cached != NULL)
             memcpy(c->mapping + i * PAGE_BYTES, c->blocks[i].cached->bytes, PAGE_BYTES);
+    protect(c, true);
     return c->mapping;
 }
 
@@ -229,6 +246,7 @@ content_lose_power(struct content *c)
     c->is_cut = false;
     cut(c, c->size, true);
     content_abandon(c);
+    protect(c, false);
     for (size_t i = 0; i < c->n_blocks; i++) {
         struct block *b = &c->blocks[i];
 
@@ -236,12 +254,14 @@ content_lose_power(struct content *c)
             memcpy(c->mapping + i * PAGE_BYTES, bytes_of(b->durable), PAGE_BYTES);
         set_page(&b->cached, b->durable);
     }
+    protect(c, true);
 }
 
 void
 content_copy(struct content *to, const struct content *from)
 {
-    *to = (struct content){.size = from->size, .durable_size = from->size};
+    *to = (struct content){
+        .size = from->size, .is_damaged = from->is_damaged, .durable_size = from->size};
     for (size_t i = from->n_blocks; i-- > 0;) {
         if (from->blocks[i].cached != NULL) {
             struct block *b = block_at(to, i);
@@ -259,15 +279,18 @@ content_flip_bit(struct content *c, uint64_t offset, unsigned bit)
 
     writable(&b->cached)[offset % PAGE_BYTES] ^= (uint8_t)(1u << bit);
     set_page(&b->durable, b->cached);
+    c->is_damaged = true;
+    protect(c, false);
     if (c->mapping != NULL)
         c->mapping[offset] ^= (uint8_t)(1u << bit);
+    protect(c, true);
 }
 
 void
 content_free(struct content *c)
 {
     if (c->mapping != NULL)
-        munmap(c->mapping, FILE_BYTES_MOST);
+        munmap(c->mapping, REACH_BYTES);
     c->mapping = NULL;
     cut(c, 0, false);
     cut(c, 0, true);

@@ -8,13 +8,17 @@
 
 #include "os/kernel.h"
 
+#define SECTOR_BYTES 512u
 #define PAGE_BYTES 4096u
 #define FILE_BYTES_MOST (UINT64_C(1) << 30)
+#define REACH_BYTES                                                                      \
+    (UINT64_C(8) << 30) /* more than a damaged length of 32 bits can span */
 
 /* Start with zeros. */
 struct content {
     uint64_t size;
     uint64_t writes; /* how many there have been */
+    bool is_damaged; /* a bit of it has been flipped */
     /* The rest is private. */
     uint64_t durable_size;
     bool is_cut; /* it has been as short as cut_to since the last sync */

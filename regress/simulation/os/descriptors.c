@@ -105,6 +105,7 @@ output(const void *data, size_t n)
 
         *end = '\0';
         sim_note("%s", line);
+        messages_see_line(line);
         if (p->on_line != NULL)
             p->on_line(p->on_line_arg, line);
         *end = '\n';

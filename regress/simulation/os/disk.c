@@ -388,6 +388,7 @@ disk_new(void)
     d->id = d->root->number;
     make_folders(d, "/data", PATH_MAX);
     make_folders(d, "/tmp", PATH_MAX);
+    make_folders(d, "/proc", PATH_MAX)->is_in_memory = true;
     make_folders(d, "/dev/shm", PATH_MAX)->is_in_memory = true;
     return d;
 }
@@ -443,6 +444,27 @@ disk_fails(struct disk *d, unsigned percent)
 
     d->health.failures += fails;
     return fails;
+}
+
+static bool
+contains(const struct inode *folder, const struct inode *i)
+{
+    for (size_t k = 0; k < folder->n_names; k++)
+        if (contains(folder->names[k].inode, i))
+            return true;
+    return folder == i;
+}
+
+bool
+inode_fails_to_sync(const struct inode *i)
+{
+    const struct disk_health *h = &i->disk->health;
+    struct place p;
+    bool must = h->failing_folder != NULL &&
+                disk_find(i->disk, NULL, h->failing_folder, true, &p) == 0 &&
+                p.inode != NULL && contains(p.inode, i);
+
+    return disk_fails(i->disk, must ? 100 : h->failing_syncs);
 }
 
 /* --- images ------------------------------------------------------------------------- */

@@ -25,10 +25,11 @@ struct disk_health {
     unsigned failing_writes; /* the percentage that fails with EIO */
     /* The same.  As in Linux, the data stays in the cache, and is never written. */
     unsigned failing_syncs;
-    unsigned failures; /* counts those two, and ENOSPC */
+    const char *failing_folder; /* all syncs in it fail; may be NULL */
+    unsigned failures;          /* counts those two, and ENOSPC */
 };
 
-/* It has the empty folders /data, /tmp and /dev/shm. */
+/* It has the empty folders /data, /tmp, /proc and /dev/shm. */
 struct disk *disk_new(void);
 struct disk_health *disk_health(struct disk *d);
 /* Ends a hang. */

@@ -92,7 +92,7 @@ sync_file(const struct file *f)
     uint64_t writes = i->content.writes;
 
     wait_for(f, DISK_SYNC);
-    if (disk_fails(i->disk, disk_health(i->disk)->failing_syncs)) {
+    if (inode_fails_to_sync(i)) {
         content_abandon(&i->content);
         return -EIO;
     }
@@ -373,8 +373,12 @@ file_fcntl(struct descriptor *d, int command, void *arg)
 static int
 file_map(struct descriptor *d, size_t length, off_t offset, void **out)
 {
+    struct content *c = &((struct file *)d)->inode->content;
+
     (void)length; /* what lies beyond the file must not be touched anyway */
-    *out = content_map(&((struct file *)d)->inode->content) + offset;
+    if (c->is_damaged)
+        sim_expect_faults(sim_self());
+    *out = content_map(c) + offset;
     return 0;
 }
 

@@ -59,6 +59,8 @@ struct inode *inode_new(struct inode *folder, mode_t mode);
 /* Call it after a change of size, links, holds or files.  It may free the inode. */
 void inode_settle(struct inode *i);
 void inode_touch(struct inode *i);
+/* Draws whether a sync fails with EIO. */
+bool inode_fails_to_sync(const struct inode *i);
 
 /* In one atomic step, `to` comes to name the inode and `from` is removed.  One may be NULL. */
 void names_change(const struct place *from, const struct place *to, struct inode *inode);

@@ -101,6 +101,7 @@ struct machine {
     bool is_off; /* from a power failure to its next process */
     /* The rest is private to the kernel. */
     struct sim_process *processes;
+    char boot_id[40];
     int32_t drift_ppm;
     uint64_t changed_at, boot_then, wall_then;
 };
@@ -118,6 +119,8 @@ void machine_set_drift(struct machine *m, int32_t ppm);
 
 #define SIM_DESCRIPTORS 1024
 
+enum sim_resource { SIM_THREAD, SIM_DESCRIPTOR, SIM_MEMORY, SIM_RESOURCES };
+
 struct sim_process {
     struct machine *machine;
     int pid;
@@ -128,6 +131,8 @@ struct sim_process {
     /* Sees each line of the output, in the task that wrote it.  May be NULL. */
     void (*on_line)(void *arg, const char *line);
     void *on_line_arg;
+    unsigned refusals[SIM_RESOURCES]; /* of a thousand requests for each, so many fail */
+    bool maps_damage;                 /* see sim_expect_faults() */
     /* The rest is private to the kernel. */
     struct descriptor *descriptors[SIM_DESCRIPTORS];
     struct sim_process *next; /* on its machine */
@@ -151,6 +156,10 @@ struct sim_process *sim_self(void);
 void sim_signal(struct sim_process *p, int number);
 /* Sends SIGKILL or SIGSTOP at the nth lock, wait or I/O of that process.  0 cancels it. */
 void sim_signal_at_step(struct sim_process *p, uint64_t n, int number);
+/* It has mapped a damaged file.  From now on, a memory fault in it ends only that process. */
+void sim_expect_faults(struct sim_process *p);
+/* Draws whether the current process is refused one now, and then sets errno. */
+bool sim_refuses(enum sim_resource what);
 /* False: it still runs at the deadline. */
 bool sim_wait_for_end(struct sim_process *p, uint64_t deadline);
 

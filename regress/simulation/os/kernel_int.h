@@ -109,6 +109,12 @@ void poll_forget(struct descriptor *d);
 /* Its sockets are gone, and their peers do not hear of it. */
 void sockets_vanish(const struct machine *m);
 
+/* --- messages.c ---------------------------------------------------------------------- */
+
+/* All seeds append to this file.  False: it cannot be opened. */
+bool messages_open(const char *path);
+void messages_see_line(const char *line);
+
 /* --- stand_ins.c --------------------------------------------------------------------- */
 
 /* Puts a file for each plugin into this folder, so that t4 finds it. */

@@ -86,6 +86,8 @@ open_at(int at, const char *path, int flags, mode_t mode)
     int result;
 
     disk_wait(own_disk(), (flags & O_CREAT) != 0 ? DISK_WRITE : DISK_READ);
+    if (sim_refuses(SIM_DESCRIPTOR))
+        return -errno;
     if ((flags & O_CREAT) == 0)
         result = find_old(at, path, (flags & O_NOFOLLOW) == 0, &p);
     else if ((flags & O_EXCL) != 0)

@@ -128,9 +128,12 @@ static const struct descriptor_kind poller_kind = {.close = close_poller,
 
 SYS(int, epoll_create1, int flags)
 {
-    struct poller *p = mem_zalloc(sizeof *p);
+    struct poller *p;
 
     (void)flags;
+    if (sim_refuses(SIM_DESCRIPTOR))
+        return -1;
+    p = mem_zalloc(sizeof *p);
     p->descriptor.kind = &poller_kind;
     return descriptor_add(&p->descriptor);
 }
@@ -271,7 +274,7 @@ read_counter(struct descriptor *d, void *data, size_t n)
 {
     struct counter *c = (struct counter *)d;
 
-    CHECK(n >= sizeof c->value);
+    CHECK(n >= sizeof c->value && (d->flags & EFD_NONBLOCK));
     if (c->value == 0)
         return -EAGAIN;
     memcpy(data, &c->value, sizeof c->value);
@@ -301,9 +304,11 @@ SYS(int, eventfd, unsigned value, int flags)
 {
     static const struct descriptor_kind kind = {close_counter, read_counter,
                                                 write_counter, .events = counter_events};
-    struct counter *c = mem_alloc(sizeof *c);
+    struct counter *c;
 
-    CHECK(flags & EFD_NONBLOCK);
+    if (sim_refuses(SIM_DESCRIPTOR))
+        return -1;
+    c = mem_alloc(sizeof *c);
     *c = (struct counter){{&kind, .flags = flags}, value};
     return descriptor_add(&c->descriptor);
 }

@@ -25,6 +25,7 @@ extern volatile sig_atomic_t exit_status_on_signal, stops_unasked;
 extern const char *volatile words_on_signal;
 extern _Atomic int log_level;
 extern struct timers *process_timers;
+extern struct guard *process_guard;
 
 /* Only the main thread takes signals. */
 struct signals {
@@ -33,13 +34,15 @@ struct signals {
     struct sim_task *main_task;
     sigset_t blocked, pending;
     pid_t senders[NSIG];
-    void (*on_term)(int number, siginfo_t *info, void *context); /* NULL: it ends */
+    void (*handlers[NSIG])(int number, siginfo_t *info,
+                           void *context); /* NULL: it ends */
     struct waiters waiters;
 
     /* The variables above, while another process runs. */
     int exit_status_on_signal, stops_unasked, log_level;
     const char *words_on_signal;
     struct timers *timers;
+    struct guard *guard;
     struct shortages shortages;
 };
 
@@ -110,6 +113,7 @@ process_enter(struct sim_process *p)
         last->words_on_signal = words_on_signal;
         last->log_level = log_level;
         last->timers = process_timers;
+        last->guard = process_guard;
         last->shortages = process_shortages;
     }
     last = p->signals;
@@ -117,6 +121,7 @@ process_enter(struct sim_process *p)
     stops_unasked = last->stops_unasked;
     words_on_signal = last->words_on_signal;
     process_timers = last->timers;
+    process_guard = last->guard;
     process_shortages = last->shortages;
     __atomic_store_n((int *)&log_level, last->log_level, __ATOMIC_RELAXED);
 }
@@ -155,6 +160,9 @@ sim_spawn(struct machine *m, int (*main)(void *arg), void *arg)
     p->next = m->processes;
     m->processes = p;
     m->is_off = false;
+    /* Not at the boot, because the disk may have gone back to an image since. */
+    disk_put_file(m->disk, "/proc/sys/kernel/random/boot_id", m->boot_id,
+                  strlen(m->boot_id), 0444);
     p->signals = mem_alloc(sizeof *p->signals);
     *p->signals = (struct signals){.main = main, .arg = arg};
     p->signals->main_task = sim_task_new(p, "main", process_main, p);
@@ -170,6 +178,18 @@ sim_wait_for_end(struct sim_process *p, uint64_t deadline)
     return p->has_ended;
 }
 
+bool
+sim_refuses(enum sim_resource what)
+{
+    static const int numbers[SIM_RESOURCES] = {EAGAIN, EMFILE, ENOMEM};
+    const struct sim_process *p = sim_self();
+
+    if (p == NULL || p->refusals[what] == 0 || sim_below(1000) >= p->refusals[what])
+        return false;
+    errno = numbers[what];
+    return true;
+}
+
 SYS(pid_t, getpid, void)
 {
     return sim_self()->pid;
@@ -183,10 +203,12 @@ SYS(void, _exit, int status)
 SYS(void, abort, void)
 {
     struct sim_process *p = sim_self();
-    size_t n = p->output.len < 400 ? p->output.len : 400;
+    const char *text = (const char *)p->output.data;
+    const char *before =
+        p->output.len > 0 ? memrchr(text, '\n', p->output.len - 1) : NULL;
 
-    sim_fail("abort", "%s on %s: %.*s", current_task->name, p->machine->name, (int)n,
-             (const char *)p->output.data + p->output.len - n);
+    sim_fail("abort", "%s on %s: %.400s", current_task->name, p->machine->name,
+             before != NULL ? before + 1 : text);
 }
 
 /* --- signals ------------------------------------------------------------------------- */
@@ -217,10 +239,10 @@ handle_term(void *arg)
     if (!term_is_due(p->signals))
         return NULL;
     info = take_signal(p->signals, SIGTERM);
-    if (p->signals->on_term == NULL)
+    if (p->signals->handlers[SIGTERM] == NULL)
         end(p, 128 + SIGTERM);
     else
-        p->signals->on_term(SIGTERM, &info, NULL);
+        p->signals->handlers[SIGTERM](SIGTERM, &info, NULL);
     return NULL;
 }
 
@@ -256,6 +278,39 @@ sim_signal_at_step(struct sim_process *p, uint64_t n, int number)
     p->step_signal = number;
 }
 
+/* It runs on the stack of the task that has faulted, so t4's handler may do I/O. */
+static void
+take_fault(int number)
+{
+    struct sim_process *p = sim_self();
+    siginfo_t info = {.si_signo = number, .si_code = SI_KERNEL};
+
+    if (p == NULL || !p->maps_damage)
+        sim_fail("crash", "SIG%s in %s", sigabbrev_np(number),
+                 p != NULL ? current_task->name : "a timer");
+    sim_count("crashes on damage");
+    if (p->signals->handlers[number] != NULL)
+        p->signals->handlers[number](number, &info, NULL);
+    end(p, 128 + number);
+}
+
+void
+sim_expect_faults(struct sim_process *p)
+{
+    const struct sigaction action = {.sa_handler = take_fault, .sa_flags = SA_NODEFER};
+
+    p->maps_damage = true;
+    sigaction(SIGSEGV, &action, NULL);
+    sigaction(SIGFPE, &action, NULL);
+}
+
+/* That is how an assertion of LMDB ends. */
+SYS(int, raise, int number)
+{
+    take_fault(number);
+    return 0;
+}
+
 SYS(int, kill, pid_t pid, int number)
 {
     CHECK(pid == sim_self()->pid);
@@ -267,8 +322,8 @@ SYS(int, sigaction, int number, const struct sigaction *action, struct sigaction
 {
     if (old != NULL)
         memset(old, 0, sizeof *old);
-    if (number == SIGTERM && action != NULL)
-        sim_self()->signals->on_term =
+    if (action != NULL)
+        sim_self()->signals->handlers[number] =
             action->sa_flags & SA_SIGINFO ? action->sa_sigaction : NULL;
     return 0;
 }

@@ -391,6 +391,8 @@ SYS(int, socket, int family, int type, int protocol)
     if (family != AF_INET)
         return (int)sys_result(-EAFNOSUPPORT);
     CHECK(type & SOCK_NONBLOCK);
+    if (sim_refuses(SIM_DESCRIPTOR))
+        return -1;
     return descriptor_add(&socket_new(sim_self()->machine)->descriptor);
 }
 
@@ -422,6 +424,8 @@ SYS(int, accept4, int fd, struct sockaddr *address, socklen_t *length, int flags
     s = listener->backlog;
     if (s == NULL)
         return (int)sys_result(-EAGAIN);
+    if (sim_refuses(SIM_DESCRIPTOR))
+        return -1;
     listener->backlog = s->backlog;
     if (address != NULL)
         write_address(s->peer_machine, s->peer_port, address, length);

@@ -231,6 +231,7 @@ fault_of(const struct request *r)
         sum.failed += f->failed;
         sum.lost += f->lost;
         sum.late += f->late;
+        sum.shortened += f->shortened;
     }
     return sum;
 }
@@ -484,6 +485,12 @@ store_list(struct t4_store *s, struct t4_call *call, struct t4_slice prefix,
     while (n < max && first + n < n_objects &&
            strncmp(objects[first + n].key, r.key, strlen(r.key)) == 0)
         n++;
+    /* A store whose probe fails is refused altogether. */
+    if (n > 0 && strstr(r.key, "probe/") == NULL && fault_of(&r).shortened > 0 &&
+        sim_percent(fault_of(&r).shortened)) {
+        n = sim_percent(50) ? 0 : sim_below(n);
+        sim_detail("bucket: a listing of %s ends after %zu keys", r.key, n);
+    }
     page = mem_alloc(n * sizeof *page);
     for (size_t i = 0; i < n; i++) {
         page[i].key = mem_strdup(objects[first + i].key + strlen(s->prefix));

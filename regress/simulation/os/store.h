@@ -29,9 +29,10 @@ struct store_fault {
     bool hangs; /* requests wait until the fault ends, and then run */
     /* Percentages of the requests. */
     unsigned throttled;
-    unsigned failed; /* without an effect */
-    unsigned lost;   /* only the answer is lost */
-    unsigned late;   /* a write fails, but takes effect seconds later */
+    unsigned failed;    /* without an effect */
+    unsigned lost;      /* only the answer is lost */
+    unsigned late;      /* a write fails, but takes effect seconds later */
+    unsigned shortened; /* a listing ends early, and seems complete */
     struct store_fault *next;
 };
 

@@ -33,6 +33,8 @@ SYS(int, pthread_create, pthread_t *out, const pthread_attr_t *attributes,
     void *(*fn)(void *), void *arg)
 {
     (void)attributes;
+    if (sim_refuses(SIM_THREAD))
+        return errno;
     *out = (pthread_t)sim_task_new(sim_self(), "thread", fn, arg);
     sim_yield();
     return 0;

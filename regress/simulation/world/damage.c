@@ -1,5 +1,5 @@
 /*
- * damage.c - flips bits in a server's files, where t4 has checksums.
+ * damage.c - flips bits in the logs and engines of a server's databases.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -7,12 +7,10 @@
 #include <stdio.h>
 #include <sys/param.h>
 
-#include "base/crc32c.h"
 #include "os/disk.h"
 #include "world/storage.h"
 
-#define LOG_DIR DATA_DIR "/wal"
-#define ENGINE_FILE DATA_DIR "/engine/data.mdb"
+#define ID_DIGITS 16
 
 static struct buffer file; /* the one that was read last */
 
@@ -23,16 +21,23 @@ read_file(struct machine *m, const char *path)
     disk_get_file(m->disk, path, &file);
 }
 
-static unsigned
-flip(struct machine *m, const char *path, uint64_t offset)
+const char *
+guests_folder(void)
 {
-    unsigned bit = (unsigned)sim_below(8);
+    return world.is_fleet ? FLEET_DIR "/db" : DATA_DIR "/db";
+}
 
-    sim_note("%s: bit %u is flipped at offset %" PRIu64 " of %s", m->name, bit, offset,
-             path);
-    disk_flip_bit(m->disk, path, offset, bit);
-    file.data[offset] ^= (uint8_t)(1u << bit);
-    return bit;
+struct folder
+some_guest_folder(const struct machine *m)
+{
+    struct folder f = {DATA_DIR};
+    const char *name;
+
+    for (size_t i = 0, n = 0; (name = disk_name_in(m->disk, guests_folder(), i)) != NULL;
+         i++)
+        if (strlen(name) == ID_DIGITS && sim_below(++n) == 0)
+            snprintf(f.path, sizeof f.path, "%s/%.16s", guests_folder(), name);
+    return f;
 }
 
 /* --- the log; src/log/wal/frame.c has its format ------------------------------------ */
@@ -54,42 +59,73 @@ find_frames(size_t *last)
     return MIN(end, file.len);
 }
 
-struct flip
-damage_log(struct machine *m, bool only_last_frame)
+static void
+toggle(struct machine *m, const struct damage *d)
 {
-    bool in_last_frame = only_last_frame || sim_percent(50);
-    struct flip f = {0};
+    for (unsigned bit = 0; bit < 8 * sizeof d->flipped; bit++)
+        if (d->flipped[bit / 8] >> bit % 8 & 1)
+            disk_flip_bit(m->disk, d->path, d->offset + bit / 8, bit % 8);
+}
+
+static const char *
+name_in_log(const struct machine *m, const struct damage *d, size_t nth)
+{
+    char folder[PATH_BYTES];
+
+    snprintf(folder, sizeof folder, "%s/wal", d->database.path);
+    return disk_name_in(m->disk, folder, nth);
+}
+
+void
+damage_log(struct machine *m, struct damage *d)
+{
     size_t n = 0, last = 0, end = 0;
 
-    while (disk_name_in(m->disk, LOG_DIR, n) != NULL)
+    while (name_in_log(m, d, n) != NULL)
         n++;
-    for (n = in_last_frame ? n : sim_between(MIN(n, 1), n); n > 0 && end == 0; n--) {
-        snprintf(f.path, sizeof f.path, LOG_DIR "/%s",
-                 disk_name_in(m->disk, LOG_DIR, n - 1));
-        if (strcmp(f.path + strlen(f.path) - 4, ".wal") == 0) {
-            read_file(m, f.path);
+    for (n = d->kind != FLIP_ANYWHERE ? n : sim_between(MIN(n, 1), n); n > 0 && end == 0;
+         n--) {
+        snprintf(d->path, sizeof d->path, "%s/wal/%.40s", d->database.path,
+                 name_in_log(m, d, n - 1));
+        if (strcmp(d->path + strlen(d->path) - 4, ".wal") == 0) {
+            read_file(m, d->path);
             end = find_frames(&last);
         }
     }
-    if (end == 0)
-        return (struct flip){0};
-    f.offset = in_last_frame     ? sim_between(last, end - 1)
-               : sim_percent(30) ? sim_below(sizeof f.header)
-                                 : sim_between(SEGMENT_HEADER, end - 1);
-    f.bit = flip(m, f.path, f.offset);
-    memcpy(f.header, file.data, sizeof f.header);
-    return f;
+    if (end == 0) {
+        d->path[0] = '\0';
+        return;
+    }
+    if (d->kind == ZERO_LAST_SECTOR) {
+        d->offset = (end - 1) / SECTOR_BYTES * SECTOR_BYTES;
+        memcpy(d->flipped, file.data + d->offset, end - d->offset);
+    } else {
+        d->offset = d->kind == FLIP_IN_LAST_FRAME ? sim_between(last, end - 1)
+                    : sim_percent(20)             ? sim_below(sizeof d->header)
+                                                  : sim_between(SEGMENT_HEADER, end - 1);
+        d->flipped[0] = (uint8_t)(1u << sim_below(8));
+    }
+    sim_note("%s: %s at offset %" PRIu64 " of %s", m->name,
+             d->kind == ZERO_LAST_SECTOR ? "a sector turns into zeros"
+                                         : "a bit is flipped",
+             d->offset, d->path);
+    toggle(m, d);
+    read_file(m, d->path);
+    memcpy(d->header, file.data, sizeof d->header);
 }
 
 bool
-repair_log(struct machine *m, const struct flip *f)
+repair_log(struct machine *m, struct damage *d)
 {
     const char *name;
 
-    read_file(m, f->path);
-    if (file.len > f->offset && memcmp(file.data, f->header, sizeof f->header) == 0)
-        disk_flip_bit(m->disk, f->path, f->offset, f->bit);
-    for (size_t i = 0; (name = disk_name_in(m->disk, LOG_DIR, i)) != NULL; i++)
+    read_file(m, d->path);
+    if (file.len > d->offset && memcmp(file.data, d->header, sizeof d->header) == 0) {
+        sim_note("%s: %s is restored", m->name, d->path);
+        toggle(m, d);
+    }
+    d->path[0] = '\0';
+    for (size_t i = 0; (name = name_in_log(m, d, i)) != NULL; i++)
         if (strstr(name, ".damaged") != NULL)
             return true;
     return false;
@@ -97,69 +133,25 @@ repair_log(struct machine *m, const struct flip *f)
 
 /* --- the engine --------------------------------------------------------------------- */
 
-/* LMDB's pages; plugins/lmdb/store.h has the format of packs. */
-#define PAGE 4096
-#define PAGE_HEADER 16
-#define PAGE_IS_LEAF 2
-#define PAGE_IS_OVERFLOW 4
-#define NODE_HEADER 8
-#define PACK_ENTRY_HEADER 4
-
-struct choice {
-    size_t seen, offset, length;
-};
-
-static size_t
-u16_at(size_t offset)
-{
-    return offset + 2 <= file.len ? file.data[offset] | (size_t)file.data[offset + 1] << 8
-                                  : 0;
-}
-
-/* A record of t4 is a key, a value, and in the value's last 4 bytes a checksum of both. */
-static bool
-consider(struct choice *c, size_t key, size_t key_length, size_t length)
-{
-    size_t value = key + key_length;
-
-    if (length <= 4 || value + length > file.len ||
-        crc32c(0, file.data + key, key_length + length - 4) !=
-            get_u32le(file.data + value + length - 4))
-        return false;
-    if (sim_below(++c->seen) == 0)
-        *c = (struct choice){c->seen, value, length};
-    return true;
-}
-
-static void
-consider_page(struct choice *c, size_t page)
-{
-    size_t flags = u16_at(page + 10), at = page + PAGE_HEADER;
-
-    if (flags == PAGE_IS_LEAF) {
-        for (; at < page + MIN(u16_at(page + 12), PAGE); at += 2) {
-            size_t node = page + u16_at(at);
-
-            consider(c, node + NODE_HEADER, u16_at(node + 6), u16_at(node));
-        }
-    } else if (flags == PAGE_IS_OVERFLOW) {
-        while (consider(c, at + PACK_ENTRY_HEADER, u16_at(at), u16_at(at + 2)))
-            at += PACK_ENTRY_HEADER + u16_at(at) + u16_at(at + 2);
-    }
-}
-
-/*
- * Only values are damaged.  LMDB's own bytes have no checksum, and a damaged key hides its
- * record.  The record may be in a free page.
- */
 void
-damage_engine(struct machine *m)
+damage_engine(struct machine *m, struct folder database)
 {
-    struct choice c = {0};
+    bool in_tree = sim_percent(90);
+    unsigned bit = (unsigned)sim_below(8);
+    const char *what = "flips in checksums of pages";
+    char path[PATH_BYTES];
+    size_t offset;
 
-    read_file(m, ENGINE_FILE);
-    for (size_t page = 2 * PAGE; page < file.len; page += PAGE)
-        consider_page(&c, page);
-    if (c.seen > 0)
-        flip(m, ENGINE_FILE, c.offset + sim_below(c.length));
+    snprintf(path, sizeof path, "%s/engine/data.%s", database.path,
+             in_tree ? "mdb" : "sums");
+    read_file(m, path);
+    if (file.len == 0)
+        return;
+    if (!in_tree)
+        offset = sim_below(file.len);
+    else if ((what = engine_byte_in_use(buffer_slice(&file), &offset)) == NULL)
+        return;
+    sim_note("%s: bit %u %s, at offset %zu of %s", m->name, bit, what, offset, path);
+    sim_count(what);
+    disk_flip_bit(m->disk, path, offset, bit);
 }

@@ -2,7 +2,8 @@
  * disk_faults.c - disks that are full, slow, hung, failing, damaged, old, cloned or lost.
  *
  * The faults stay within what t4 promises.  One disk at a time is bad, which means that it
- * lacks something that it had synced.  A server that has the only copy of a write keeps it.
+ * lacks something that it had synced.  A server that has the only copy of its writes loses at
+ * most the last ones.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -183,6 +184,30 @@ fail(struct server *s, struct disk_health *h)
     stay_down();
 }
 
+/* The first failure may end the server (I2).  An opening of that database must not. */
+static void
+fail_in_folder(struct server *s, struct disk_health *h)
+{
+    struct folder guest = some_guest_folder(s->machine);
+
+    if (strcmp(guest.path, DATA_DIR) == 0)
+        return;
+    h->failing_folder = guest.path;
+    s->may_exit = true;
+    sim_note("%s: the syncs in %s fail", s->machine->name, guest.path);
+    sim_wait_for_end(s->process, sim_now() + 3 * SECOND);
+    server_end(s, SIGKILL);
+    server_start(s);
+    nap(2000, 15000);
+    h->failing_folder = NULL;
+}
+
+static bool
+failing_folder(void)
+{
+    return world.has_guests && run_unwell(fail_in_folder);
+}
+
 static bool
 slow_disk(void)
 {
@@ -207,23 +232,23 @@ failing_disk(void)
     return run_unwell(fail);
 }
 
-/* The engine is only a cache, so this does not count as a bad disk. */
+static struct folder
+some_folder(const struct server *s)
+{
+    return sim_percent(50) ? some_guest_folder(s->machine) : (struct folder){DATA_DIR};
+}
+
+/* The engine is only a cache, so these two do not count as a bad disk. */
 static bool
-spoil_engine(bool removes)
+lost_engine(void)
 {
     struct server *s = server_victim();
 
     if (!server_take(s))
         return false;
     server_end(s, SIM_PICK(int, SIGKILL, SIGTERM));
-    if (removes) {
-        sim_note("%s loses its engine", s->machine->name);
-        disk_remove(disk_of(s), DATA_DIR "/engine");
-    } else {
-        s->is_damaged = true;
-        for (uint64_t n = sim_between(1, 5); n > 0; n--)
-            damage_engine(s->machine);
-    }
+    sim_note("%s loses its engine", s->machine->name);
+    disk_remove(disk_of(s), DATA_DIR "/engine");
     stay_down();
     server_start(s);
     s->is_busy = false;
@@ -232,15 +257,45 @@ spoil_engine(bool removes)
 }
 
 static bool
-lost_engine(void)
-{
-    return spoil_engine(true);
-}
-
-static bool
 damaged_engine(void)
 {
-    return spoil_engine(false);
+    static unsigned n_fills;
+    struct server *s = server_victim();
+
+    if (sim_below(++n_fills) == 0)
+        clients_fill_engine(s);
+    if (!server_take(s))
+        return false;
+    server_end(s, SIM_PICK(int, SIGKILL, SIGTERM));
+    s->is_damaged = true;
+    /* One flip that is noticed hides all others. */
+    for (unsigned n = SIM_PICK(unsigned, 1, 1, 1, 4); n > 0; n--)
+        damage_engine(s->machine, some_folder(s));
+    stay_down();
+    server_start(s);
+    s->is_busy = false;
+    if (sim_percent(30))
+        store_disturb_recovery(s);
+    for (int i = 0; i < 25 && server_page(s, "/readyz", NULL) != 200; i++)
+        sim_sleep(POLL_NS);
+    clients_read_all(s);
+    return true;
+}
+
+/* A bit flips while the server runs. */
+static bool
+rotting_engine(void)
+{
+    struct server *s = server_victim();
+
+    if (s->is_busy || !server_runs(s))
+        return false;
+    s->is_damaged = true;
+    sim_expect_faults(s->process);
+    damage_engine(s->machine, some_folder(s));
+    if (sim_percent(50))
+        clients_read_all(s);
+    return true;
 }
 
 /* --- one bad disk at a time --------------------------------------------------------- */
@@ -277,17 +332,21 @@ has_caught_up(struct server *s)
 
 /* The operator has looked at them.  They would fill so small a disk. */
 static void
-remove_saved_logs(const struct server *s)
+remove_saved_logs(const struct server *s, const char *folder)
 {
     const char *name;
     char path[300];
 
-    for (size_t i = 0; (name = disk_name_in(disk_of(s), DATA_DIR, i)) != NULL;) {
-        snprintf(path, sizeof path, DATA_DIR "/%s", name);
-        if (strncmp(name, "damaged-", 8) == 0 || strncmp(name, "wal-diverged-", 13) == 0)
+    for (size_t i = 0; (name = disk_name_in(disk_of(s), folder, i)) != NULL;) {
+        snprintf(path, sizeof path, "%s/%s", folder, name);
+        if (strncmp(name, "damaged-", 8) == 0 ||
+            strncmp(name, "wal-diverged-", 13) == 0 ||
+            (strcmp(folder, guests_folder()) == 0 && strstr(name, ".damaged") != NULL)) {
             disk_remove(disk_of(s), path);
-        else
+        } else {
+            remove_saved_logs(s, path);
             i++;
+        }
     }
 }
 
@@ -298,20 +357,20 @@ bad_disk_release(struct server *s)
         return; /* its disk stays the bad one */
     if (s != NULL) {
         s->is_moved = false;
-        remove_saved_logs(s);
+        remove_saved_logs(s, FLEET_DIR);
     }
     if (is_spoilt)
         trouble_end(TROUBLE_BAD_DISK);
     is_taken = is_spoilt = false;
 }
 
-/* Takes a server whose writes are all somewhere else too, and the right to spoil its disk. */
+/* Takes a server, and the right to spoil its disk. */
 static struct server *
-take_victim(void)
+take_any_victim(void)
 {
     struct server *s;
 
-    if (is_taken || !(world.is_cluster || world.commits_by_upload))
+    if (is_taken)
         return NULL;
     s = server_victim();
     if (is_taken || !server_take(s))
@@ -321,6 +380,18 @@ take_victim(void)
         return s;
     s->is_busy = is_taken = false;
     return NULL;
+}
+
+static bool
+writes_are_elsewhere(void)
+{
+    return world.is_cluster || world.commits_by_upload;
+}
+
+static struct server *
+take_victim(void)
+{
+    return writes_are_elsewhere() ? take_any_victim() : NULL;
 }
 
 static bool
@@ -352,34 +423,21 @@ crash_and_spoil(struct server *s, void (*spoil)(struct server *, void *), void *
 /* --- flipped bits in the log -------------------------------------------------------- */
 
 static void
-flip_in_log(struct server *s, void *flip)
+spoil_log(struct server *s, void *damage)
 {
     s->is_damaged = true;
-    /* A single server refuses to start after any other damage. */
-    *(struct flip *)flip = damage_log(s->machine, !world.is_cluster);
+    damage_log(s->machine, damage);
 }
 
+/* A start does not read old segments.  Damage there would later be a second bad disk. */
 static bool
-damaged_log(void)
+release_damaged(struct server *s, struct damage *d)
 {
-    struct server *s = take_victim();
-    struct flip flip;
-
-    if (s == NULL)
-        return false;
-    crash_and_spoil(s, flip_in_log, &flip);
-    /* If its engine has that entry, a single server asks for the file to be restored. */
-    if (!world.is_cluster && sim_wait_for_end(s->process, sim_now() + SECOND) &&
-        strstr((const char *)s->process->output.data, "but was durable") != NULL) {
-        repair_log(s->machine, &flip);
-        flip.path[0] = '\0';
-    }
     s->is_busy = false;
     if (!has_caught_up(s))
         return true;
-    /* A start does not read old segments.  Damage there would later be a second bad disk. */
     sim_sleep(SECOND); /* a watch may find it first */
-    if (flip.path[0] != '\0' && repair_log(s->machine, &flip)) {
+    if (d->kind != ZERO_LAST_SECTOR && d->path[0] != '\0' && repair_log(s->machine, d)) {
         if (!server_take(s))
             return true;
         server_end(s, SIGKILL);
@@ -388,6 +446,77 @@ damaged_log(void)
     }
     bad_disk_release(s);
     return true;
+}
+
+/* A server with the only copy may refuse to start, and ask for the file to be restored. */
+static void
+restore_if_asked(struct server *s, struct damage *d)
+{
+    uint64_t deadline = sim_now() + HEALING_NS;
+
+    s->may_exit = true;
+    while (server_runs(s) && server_page(s, "/readyz", NULL) != 200 &&
+           sim_now() < deadline)
+        sim_sleep(POLL_NS);
+    s->may_exit = false;
+    if (!server_runs(s) && d->path[0] != '\0' &&
+        strstr((const char *)s->process->output.data, DATA_DIR "/wal") != NULL)
+        repair_log(s->machine, d);
+}
+
+static bool
+crash_and_damage(enum log_damage kind)
+{
+    struct server *s = take_any_victim();
+    struct damage d = {{DATA_DIR}, .kind = kind};
+
+    if (s == NULL)
+        return false;
+    if (writes_are_elsewhere())
+        d.database = some_folder(s);
+    /* I10 names the limit: if the power fails too, the only copy may vanish without a trace. */
+    if (kind == ZERO_LAST_SECTOR && !writes_are_elsewhere()) {
+        if (!clients_are_served_by(s))
+            return s->is_busy = is_taken = false;
+        server_end(s, SIGKILL);
+        begin_spoiling();
+        spoil_log(s, &d);
+        server_start(s);
+    } else {
+        crash_and_spoil(s, spoil_log, &d);
+    }
+    if (!writes_are_elsewhere())
+        restore_if_asked(s, &d);
+    return release_damaged(s, &d);
+}
+
+static bool
+damaged_log(void)
+{
+    return crash_and_damage(SIM_PICK(enum log_damage, FLIP_ANYWHERE, FLIP_IN_LAST_FRAME));
+}
+
+static bool
+zeroed_sector(void)
+{
+    return crash_and_damage(ZERO_LAST_SECTOR);
+}
+
+/* A bit flips while the server runs. */
+static bool
+rotting_log(void)
+{
+    struct server *s = take_victim();
+    struct damage d = {
+        {DATA_DIR}, .kind = SIM_PICK(enum log_damage, FLIP_ANYWHERE, FLIP_IN_LAST_FRAME)};
+
+    if (s == NULL)
+        return false;
+    begin_spoiling();
+    spoil_log(s, &d);
+    if (!world.is_cluster)
+        clients_expect_checkpoint(s);
+    return release_damaged(s, &d);
 }
 
 /* --- images ------------------------------------------------------------------------- */
@@ -638,9 +767,13 @@ const struct action disk_faults[] = {
     {"hung-disk", 3, hung_disk},
     {"full-disk", 3, full_disk},
     {"failing-disk", 2, failing_disk},
+    {"failing-folder", 2, failing_folder},
     {"lost-engine", 2, lost_engine},
-    {"damaged-engine", 2, damaged_engine},
+    {"damaged-engine", 4, damaged_engine},
+    {"rotting-engine", 2, rotting_engine},
     {"damaged-log", 4, damaged_log},
+    {"zeroed-sector", 2, zeroed_sector},
+    {"rotting-log", 2, rotting_log},
     {"image", 2, image_for_later},
     {"old-disk", 4, old_disk},
     {"old-log", 3, old_log},

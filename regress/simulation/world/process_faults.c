@@ -1,5 +1,5 @@
 /*
- * process_faults.c - servers that crash, stop, lose power or freeze, and clocks that jump.
+ * process_faults.c - servers that crash, stop, freeze or lack resources, and wrong clocks.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -183,11 +183,56 @@ stutter(void)
     return freeze_repeatedly(10, 400);
 }
 
+/* A server that is still starting may give up, but one that has been ready must go on. */
+static bool
+run_short_of(enum sim_resource what, const char *name, unsigned per_thousand)
+{
+    struct server *s = take_victim();
+    struct sim_process *p;
+
+    if (s == NULL)
+        return false;
+    p = s->process;
+    s->may_exit = strstr((const char *)p->output.data, " INFO ready ") == NULL;
+    sim_note("%s is refused %u of 1000 %s", s->name, per_thousand, name);
+    trouble_begin(TROUBLE_SILENCE);
+    p->refusals[what] = per_thousand;
+    sleep_up_to(SIM_PICK(uint64_t, 500, 3000, 10000));
+    p->refusals[what] = 0;
+    sim_note("%s gets %s again", s->name, name);
+    if (s->may_exit) {
+        server_end(s, SIGKILL);
+        server_start(s);
+    }
+    trouble_end(TROUBLE_SILENCE);
+    s->is_busy = false;
+    return true;
+}
+
+static bool
+no_threads(void)
+{
+    return run_short_of(SIM_THREAD, "threads", SIM_PICK(unsigned, 200, 1000));
+}
+
+static bool
+no_descriptors(void)
+{
+    return run_short_of(SIM_DESCRIPTOR, "descriptors", SIM_PICK(unsigned, 30, 200, 1000));
+}
+
+static bool
+no_memory(void)
+{
+    return run_short_of(SIM_MEMORY, "allocations", SIM_PICK(unsigned, 2, 20, 200, 1000));
+}
+
 const struct action process_faults[] = {
-    {"crash", 6, crash_one}, {"term", 3, stop_one},
-    {"all", 1, end_all},     {"new-address", 1, change_address},
-    {"freeze", 4, freeze},   {"stutter", 2, stutter},
-    {NULL, 0, NULL}};
+    {"crash", 6, crash_one},       {"term", 3, stop_one},
+    {"all", 1, end_all},           {"new-address", 1, change_address},
+    {"freeze", 4, freeze},         {"stutter", 2, stutter},
+    {"no-threads", 2, no_threads}, {"no-descriptors", 2, no_descriptors},
+    {"no-memory", 2, no_memory},   {NULL, 0, NULL}};
 
 /* --- clocks -------------------------------------------------------------------------- */
 
@@ -208,15 +253,26 @@ set_clock(struct machine *m, int64_t offset_ns)
             world.clock_ahead_until = SIM_NEVER;
 }
 
-static bool
-jump_clock(void)
+void
+clocks_correct(void)
 {
-    struct machine *m = server_victim()->machine;
-    int64_t most = SIM_PICK(int64_t, 1, 60, 3600, 400 * 86400) * (int64_t)SECOND;
+    for (unsigned i = 0; i < world.n_servers; i++)
+        set_clock(world.servers[i]->machine, 0);
+}
+
+static void
+spoil_clock(struct machine *m)
+{
+    int64_t most = SIM_PICK(int64_t, 1, 60, 3600, 7200, 400 * 86400) * (int64_t)SECOND;
 
     set_clock(m, (int64_t)sim_below(2 * (uint64_t)most) - most);
     sim_note("%s's wall clock is off by %" PRId64 " ms", m->name,
              m->wall_offset_ns / 1000000);
+}
+
+static bool
+correct_clock_later(struct machine *m)
+{
     sleep_up_to(10000);
     if (sim_percent(70)) {
         sim_note("%s's wall clock is right again", m->name);
@@ -225,4 +281,32 @@ jump_clock(void)
     return true;
 }
 
-const struct action clock_faults[] = {{"clock", 2, jump_clock}, {NULL, 0, NULL}};
+static bool
+jump_clock(void)
+{
+    struct machine *m = server_victim()->machine;
+
+    spoil_clock(m);
+    return correct_clock_later(m);
+}
+
+/* A running server sees a jump.  One that starts has no earlier reading to compare with. */
+static bool
+start_with_wrong_clock(void)
+{
+    struct server *s = take_victim();
+
+    if (s == NULL)
+        return false;
+    if (sim_percent(30))
+        server_end(s, SIGTERM);
+    else
+        crash(s);
+    spoil_clock(s->machine);
+    restart(s);
+    return correct_clock_later(s->machine);
+}
+
+const struct action clock_faults[] = {{"clock", 2, jump_clock},
+                                      {"clock-at-start", 2, start_with_wrong_clock},
+                                      {NULL, 0, NULL}};

@@ -159,9 +159,13 @@ void
 server_start(struct server *s)
 {
     struct life *life = mem_alloc(sizeof *life);
+    unsigned failures = disk_health(s->machine->disk)->failures;
 
     CHECK(!server_runs(s));
     s->may_exit = false;
+    if (s->machine->is_off || s->disk_failures != failures)
+        world.torn_at = sim_now();
+    s->disk_failures = failures;
     s->process = sim_spawn(s->machine, t4, (void *)(uintptr_t)settings_command(s));
     s->process->on_line = see_line;
     s->process->on_line_arg = s;

@@ -11,6 +11,7 @@
 
 #include "base/assert.h"
 #include "base/memory.h"
+#include "base/scale.h"
 #include "os/disk.h"
 #include "os/sockets.h"
 #include "world/storage.h"
@@ -25,6 +26,8 @@ struct words {
     const char *at[WORDS_MOST];
     size_t n;
 };
+
+extern size_t lmdb_small_file_bytes; /* plugins/lmdb/tree.h */
 
 struct world world;
 struct wishes wishes;
@@ -57,10 +60,13 @@ add_all(struct words *w, const char *const *more)
 static void
 choose_storage(void)
 {
+    scale_shift = SIM_PICK(unsigned, 0, 0, 6, 8, 9);
+    lmdb_small_file_bytes = scaled(lmdb_small_file_bytes);
     add(&common, "--segment-size=1MiB");
     add(&common, "--plugin-option=lmdb.map_size=64MB");
     add(&common, "--plugin-option=lmdb.copy_step=%s", PICK_TEXT("4kB", "64kB", "4MB"));
     add(&common, "--plugin-option=lmdb.journal_above=%s", PICK_TEXT("0", "0", "8MB"));
+    add(&common, "--engine-check-interval=%s", PICK_TEXT("0", "5s", "1m", "10m", "10m"));
     add(&common, "--wal-keep-bytes=%s", PICK_TEXT("0", "0", "1GiB"));
     add(&common, "--segment-max-age-sec=%s", PICK_TEXT("0", "1", "2", "10"));
     add(&common, "--memory-limit=%s", PICK_TEXT("64MiB", "64MiB", "256MiB"));
@@ -68,7 +74,8 @@ choose_storage(void)
         PICK_TEXT("300ms", "1s", "3s", "10s", "15m"));
     add(&common, "--checkpoint-bytes=%s", PICK_TEXT("64KiB", "64MiB"));
     add(&common, "--checkpoint-max-lag=%s", PICK_TEXT("1MiB", "256MiB"));
-    add(&common, "--history-retention=%s", PICK_TEXT("0", "2s", "10s", "1h", "1h"));
+    world.history_retention_ns = SIM_PICK(uint64_t, 0, 2, 10, 3600, 3600) * SECOND;
+    add(&common, "--history-retention=%" PRIu64 "s", world.history_retention_ns / SECOND);
     add(&common, "--upload-max-age=%s", PICK_TEXT("50ms", "200ms", "2s", "10s"));
     add(&common, "--upload-window=%" PRIu64, sim_between(1, 4));
     add(&common, "--upload-segment-size=%s", PICK_TEXT("64KiB", "4MiB"));
@@ -212,9 +219,10 @@ settings_choose(void)
     world.servers[world.n_servers - 1]->is_replica =
         world.n_servers > 2 && sim_percent(20);
     sim_note("seed %" PRIu64 ": %u servers, %u requests a second, %" PRIu64
-             " s of faults, clocks drift by up to %" PRIu32 " ppm",
+             " s of faults, clocks drift by up to %" PRIu32
+             " ppm, sizes are divided by %u",
              world.seed, world.n_servers, world.request_rate, world.chaos_ns / SECOND,
-             world.drift_ppm);
+             world.drift_ppm, 1u << scale_shift);
 }
 
 const char *const *

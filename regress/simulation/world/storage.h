@@ -6,6 +6,7 @@
 #ifndef SIMULATION_STORAGE_H
 #define SIMULATION_STORAGE_H
 
+#include "os/content.h"
 #include "os/store.h"
 #include "world/world.h"
 
@@ -30,16 +31,37 @@ void bad_disk_wipe(struct server *s);
 
 /* --- damage.c ------------------------------------------------------------------------ */
 
-struct flip {
-    char path[96]; /* empty: there was nothing to damage */
+#define PATH_BYTES 128
+
+struct folder {
+    char path[PATH_BYTES / 2];
+};
+
+/* That of a tenant or a live branch, or else that of the server's own database. */
+struct folder some_guest_folder(const struct machine *m);
+/* The folder that holds those of all guests. */
+const char *guests_folder(void);
+
+enum log_damage { FLIP_ANYWHERE, FLIP_IN_LAST_FRAME, ZERO_LAST_SECTOR };
+
+struct damage {
+    struct folder database;
+    enum log_damage kind;
+    /* damage_log() sets the rest. */
+    char path[PATH_BYTES]; /* empty: there was nothing to damage */
     uint64_t offset;
-    unsigned bit;
+    uint8_t flipped[SECTOR_BYTES];
     uint8_t header[64]; /* of the segment, to recognize it */
 };
 
-struct flip damage_log(struct machine *m, bool only_last_frame);
+void damage_log(struct machine *m, struct damage *d);
 /* Undoes it, if that segment still exists.  True: the server has marked a segment as damaged. */
-bool repair_log(struct machine *m, const struct flip *f);
-void damage_engine(struct machine *m);
+bool repair_log(struct machine *m, struct damage *d);
+void damage_engine(struct machine *m, struct folder database);
+
+/* --- engine_bytes.c ------------------------------------------------------------------ */
+
+/* Picks a byte that LMDB's file uses, and returns what it is part of.  NULL: there is none. */
+const char *engine_byte_in_use(struct t4_slice file, size_t *offset);
 
 #endif

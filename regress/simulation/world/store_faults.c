@@ -1,5 +1,5 @@
 /*
- * store_faults.c - a bucket that is slow, throttled, down, hung or flaky.
+ * store_faults.c - a bucket that is slow, throttled, down, hung or flaky, or lists too little.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -77,6 +77,24 @@ flaky_store(void)
     return run_fault(
         "loses requests and answers",
         (struct store_fault){.failed = 10, .lost = percent, .late = percent});
+}
+
+/* A server that has just started remembers nothing that would contradict them. */
+static bool
+short_listings(void)
+{
+    struct store_fault f = {.shortened = SIM_PICK(unsigned, 30, 100)};
+    struct server *s = world.has_bucket ? server_victim() : NULL;
+
+    if (s != NULL && sim_percent(70) && server_take(s)) {
+        server_end(s, SIM_PICK(int, SIGKILL, SIGTERM));
+        server_start(s);
+        s->is_busy = false;
+    }
+    trouble_begin(TROUBLE_LISTING);
+    run_fault("cuts listings short", f);
+    trouble_end(TROUBLE_LISTING);
+    return s != NULL;
 }
 
 /* A server that needs the bucket most is often the one that just started. */
@@ -188,11 +206,8 @@ store_trap_fault(void)
 }
 
 const struct action store_faults[] = {
-    {"store-outage", 2, store_outage},
-    {"hung-store", 2, hung_store},
-    {"slow-store", 2, slow_store},
-    {"throttled-store", 1, throttled_store},
-    {"flaky-store", 4, flaky_store},
-    {"store-trap", 4, store_trap_fault},
-    {NULL, 0, NULL},
+    {"store-outage", 2, store_outage},   {"hung-store", 2, hung_store},
+    {"slow-store", 2, slow_store},       {"throttled-store", 1, throttled_store},
+    {"flaky-store", 4, flaky_store},     {"short-listings", 2, short_listings},
+    {"store-trap", 4, store_trap_fault}, {NULL, 0, NULL},
 };

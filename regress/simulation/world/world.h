@@ -34,6 +34,7 @@ struct server {
     bool may_exit; /* until its next start: it is not restarted, and that is no failure */
     struct server *twin;          /* its clone or its original */
     const char *const *own_flags; /* instead of the cluster's; for a branch or a copy */
+    unsigned disk_failures;       /* up to its last start */
     struct waiters restarted;
 };
 
@@ -51,14 +52,17 @@ struct world {
     bool commits_by_upload; /* a write is in the bucket before it is acknowledged */
     bool has_guests;        /* live branches, or a fleet's databases */
     bool is_fleet;          /* the usual clients then use its catalog */
-    uint64_t election_ns, member_wait_ns, sleep_after_ns, drop_retention_ns;
+    uint64_t election_ns, member_wait_ns, sleep_after_ns, drop_retention_ns,
+        history_retention_ns;
     uint64_t store_latency_ns, disk_latency_ns; /* at most, without a fault */
     uint64_t chaos_ns;                          /* how long faults and operations go on */
     unsigned request_rate;                      /* of all clients together, per second */
 
     uint64_t
         clock_ahead_until; /* a wall clock was minutes ahead until then, or still is */
-    bool is_calm;          /* the faults and operations are over */
+    uint64_t
+        torn_at;  /* the last start after a power failure or a failed write; 0: none */
+    bool is_calm; /* the faults and operations are over */
     /* The largest share by which a clock runs fast or slow, in millionths. */
     uint32_t drift_ppm;
 };
@@ -112,6 +116,9 @@ struct action {
 extern const struct action process_faults[], network_faults[], clock_faults[],
     disk_faults[], store_faults[], operations[];
 
+/* Sets the wall clocks of all servers right. */
+void clocks_correct(void);
+
 /* What the checks must make allowance for. */
 enum trouble {
     TROUBLE_ANY,       /* any fault: a leader may be missing, or a request may be slow */
@@ -119,6 +126,7 @@ enum trouble {
     TROUBLE_BAD_DISK,  /* a disk lacked what it had synced, until its server caught up */
     TROUBLE_FULL_DISK, /* a disk was full; NOSPACE may last some seconds longer */
     TROUBLE_CLOCK,     /* a wall clock was set wrong */
+    TROUBLE_LISTING,   /* listings were short: requests may fail, and garbage may stay */
     TROUBLES
 };
 
@@ -139,7 +147,13 @@ void clients_begin(void);
 void clients_expect_service(const char *after_what);
 /* True if it is ready, and serves a linearizable read and a write now.  It takes time. */
 bool clients_are_served_by(struct server *s);
-/* The same for all live branches and tenants.  It may wait for the administrator. */
+/* Gives that server's engine branch pages and packs, and then a journal. */
+void clients_fill_engine(struct server *s);
+/* Lists all keys there, and gets them one by one. */
+void clients_read_all(struct server *s);
+/* Fails the run if it cannot make a checkpoint, although nothing hinders it. */
+void clients_expect_checkpoint(struct server *s);
+/* As clients_are_served_by(), for all guests.  It may wait for the administrator. */
 bool guests_are_served_by(struct server *s);
 /* After the faults: stops the clients and the servers, and makes all remaining checks. */
 void clients_end(void);
