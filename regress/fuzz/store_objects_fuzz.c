@@ -15,6 +15,7 @@
 #include <string.h>
 
 #include "base/crc32c.h"
+#include "base/memory.h"
 #include "chance.h"
 #include "format/ages.h"
 #include "format/archive.h"
