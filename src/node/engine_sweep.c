@@ -36,7 +36,10 @@ engine_sweep_save(struct engine_sweep *s)
         save(s->core);
 }
 
-/* Hosted databases share one budget.  A first slice is free, or wakes could pile up a debt. */
+/*
+ * Hosted databases share one budget.  A first slice is free, and the second waits for all booked
+ * turns.  Otherwise short wakes could book turns faster than they pass, and starve the others.
+ */
 static void
 pause_after(struct engine_sweep *s, uint64_t began_ns)
 {
@@ -46,7 +49,11 @@ pause_after(struct engine_sweep *s, uint64_t began_ns)
                        c->options.database.check_percent;
 
     s->due_ns = began_ns + turn_ns;
-    if (c->options.guest != NULL && s->slices > 1)
+    if (c->options.guest == NULL)
+        return;
+    if (s->slices == 1)
+        s->due_ns = usage_book_sweep(c->options.guest, began_ns, 0) + turn_ns;
+    else
         s->due_ns = usage_book_sweep(c->options.guest, began_ns, turn_ns);
 }
 
