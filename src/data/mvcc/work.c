@@ -262,7 +262,7 @@ flush_slice(struct mvcc *m, struct error *error)
     uint64_t flushed = mvcc_flushed_index(m);
     uint64_t keys_done = job->keys_done, quarter = m->options.memtable_bytes / 4;
     int64_t wanted;
-    t4_status status = engine_snap(m->options.engine, &snap);
+    t4_status status = mvcc_note_damage(m, engine_snap(m->options.engine, &snap));
 
     CHECK(t->last_index > flushed &&
           t->last_index <= atomic_load(&m->committed)); /* (3), I1 */
