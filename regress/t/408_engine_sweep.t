@@ -4,6 +4,7 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import json
 import os
 import shutil
 import struct
@@ -18,6 +19,7 @@ from clustertest import Cluster, retry, wait_for
 from diskfault import Disk, error_of
 from etcdclient import Client, api
 from fleettest import Fleet
+from hostedtest import t4
 from lmdbfile import EngineFile
 from selecttest import Selecting
 from storetest import DirStore, metric, server
@@ -97,6 +99,10 @@ def single_server():
             path.unlink()
         TAP.ok("computed the hash" in swept(one.start()).log() and "damage" not in one.log(),
                "after an older release, it is computed again")
+        one.stop()
+        Path(one.data_dir, "engine-damaged").touch()
+        TAP.ok(has_data(Client(one.start().address)) and "keeping the old storage engine" in one.log() and await_deletion(one),
+               "an operator can ask for a rebuild")
         for name, damage, reason in [("a flip in a value", damage_value, "a sweep has found damage"),
                                      ("a write that the disk lost", lose_write, "it has lost records")]:
             flush(Client(one.address))
@@ -141,6 +147,20 @@ def tenant():
         error_of(client.status)
         wait_for("the damage", lambda: "is damaged" in fleet.log())
         TAP.ok(has_data(client) and fleet.running(), "a tenant is swept when it wakes, and rebuilt while the server runs")
+
+
+def branch():
+    with t4test.T4(OFTEN).start() as one:
+        fill(Client(one.address))
+        folder = Path(one.data_dir, "db", json.loads(t4(one, "branch", "fork", "--json", "--branch-id=trial").stdout)["id"])
+        client = Selecting(one.address, headers=[("t4-branch", "trial")])
+        retry(client.put, b"own")
+        assert has_data(client)
+        flush(client)
+        damage_value(folder)
+        wait_for("the damage", lambda: "is damaged" in one.log())
+        TAP.ok(has_data(client) and client.range(b"own").count == 1 and has_data(Client(one.address)),
+               "a branch is rebuilt with its own and its source's keys, while the server runs")
 
 
 def checkpoint_and_damage(one):
@@ -203,6 +223,6 @@ def no_room_for_two():
                "without room for two engines, the old one goes once the bucket has shown the whole checkpoint", one.log_tail())
 
 
-for part in (single_server, follower, tenant, incomplete_bucket, no_room_for_two):
+for part in (single_server, follower, tenant, branch, incomplete_bucket, no_room_for_two):
     part()
 TAP.done()

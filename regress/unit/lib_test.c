@@ -1137,6 +1137,61 @@ a_close_ends_waits_for_locks(void **state)
     t4_close(db);
 }
 
+static void
+note_failure(void *status, const t4_error *error)
+{
+    atomic_store((atomic_int *)status, error->status);
+}
+
+/* Changes each copy of the text in the engine's file. */
+static void
+damage_engine(const char *folder, const char *text)
+{
+    static char bytes[1 << 20];
+    char path[SCRATCH_ROOM + 64];
+    FILE *file;
+    size_t n;
+
+    snprintf(path, sizeof path, "%s/engine/data.mdb", folder);
+    file = fopen(path, "r+");
+    assert_non_null(file);
+    n = fread(bytes, 1, sizeof bytes, file);
+    for (char *at; (at = memmem(bytes, n, text, strlen(text))) != NULL;)
+        *at ^= 1;
+    rewind(file);
+    assert_int_equal(fwrite(bytes, 1, n, file), n);
+    fclose(file);
+}
+
+static void
+a_damaged_engine_is_reported_and_rebuilt(void **state)
+{
+    const char *folder = fresh_folder();
+    t4_options *options = t4_options_new();
+    t4_db *db = open_with(folder, NULL);
+    atomic_int failure = T4_OK;
+    t4_error error;
+    char value[1000]; /* outside the leaves, which an opening reads */
+
+    (void)state;
+    snprintf(value, sizeof value, "%900s", "precious");
+    put(db, "key", value);
+    assert_int_equal(t4_defragment(db, NULL), T4_OK); /* moves it into the file */
+    t4_close(db);
+    damage_engine(folder, "precious");
+    t4_options_set_failed(options, note_failure, &failure);
+    if (t4_open(folder, options, &db, &error) != T4_OK) /* the sweep was faster */
+        failure = error.status;
+    for (int i = 0; i < SECONDS * 1000 && failure == T4_OK; i++)
+        usleep(1000);
+    assert_int_equal(failure, T4_E_CORRUPT);
+    t4_close(db);
+    db = open_with(folder, NULL);
+    expect(db, "key", value);
+    t4_close(db);
+    t4_options_free(options);
+}
+
 int
 main(void)
 {
@@ -1160,6 +1215,7 @@ main(void)
         cmocka_unit_test(close_ends_calls),
         cmocka_unit_test(two_databases_in_one_process),
         cmocka_unit_test(forks_are_refused),
+        cmocka_unit_test(a_damaged_engine_is_reported_and_rebuilt),
     };
 
     return cmocka_run_group_tests(tests, make_root, remove_root);
