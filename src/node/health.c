@@ -124,9 +124,9 @@ node_health(struct node *n, struct node_health *out)
         look_at_limits(n, out);
     if (out->is_ready && out->why[0] == '\0')
         look_at_hydration(n, out);
-    out->holds_writes |= out->leads && out->why[0] != '\0';
     if (out->is_ready && out->why[0] == '\0')
         look_at_shortages(out);
+    out->holds_writes |= out->leads && out->why[0] != '\0';
     if (out->leads && out->why[0] == '\0')
         look_at_checkpoints(n, out);
     if (out->why[0] == '\0' && out->is_ready &&
