@@ -53,6 +53,7 @@ operate(void *arg)
 {
     (void)arg;
     settings_choose();
+    faults_before_start();
     for (unsigned i = 0; i < world.n_servers; i++)
         server_start(world.servers[i]);
     clients_begin();

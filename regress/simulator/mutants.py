@@ -150,7 +150,7 @@ WISHES = {
     "zeroed-sector-reuses-revision": "--servers=1 --only=zeroed-sector",
     "fast-clock-deletes-history": "--servers=1 --only=clock-at-start,retention",
     "clock-deletes-dropped-database": "--servers=1 --fleet=1 --only=clock",
-    "clock-set-after-start": "--servers=1 --only=clock-at-start",
+    "clock-set-after-start": "--servers=1 --only=first-clock",
     "short-listing-loses-branch": "--servers=1 --guests=1 --only=short-listings,fork",
 }
 

@@ -93,7 +93,8 @@ bool
 faults_know(const char *name)
 {
     return lists_have(fault_lists, name) || lists_have(operation_lists, name) ||
-           strcmp(name, "lasting") == 0 || strcmp(name, "none") == 0;
+           strcmp(name, "lasting") == 0 || strcmp(name, "first-clock") == 0 ||
+           strcmp(name, "none") == 0;
 }
 
 static bool
@@ -150,6 +151,17 @@ start(const char *name, struct menu *m, unsigned n_tasks)
         m->pause_ns = world.chaos_ns / 10;
     for (; m->n > 0 && n_tasks > 0; n_tasks--, n_running++)
         sim_start(name, act, m);
+}
+
+/* Later, the newest entry's time keeps a slow clock from doing much harm. */
+void
+faults_before_start(void)
+{
+    if (!is_chosen("first-clock", 15))
+        return;
+    for (unsigned i = 0; i < world.n_servers; i++)
+        clock_spoil(world.servers[i]->machine);
+    sim_count("first-clock");
 }
 
 void

@@ -260,8 +260,8 @@ clocks_correct(void)
         set_clock(world.servers[i]->machine, 0);
 }
 
-static void
-spoil_clock(struct machine *m)
+void
+clock_spoil(struct machine *m)
 {
     int64_t most = SIM_PICK(int64_t, 1, 60, 3600, 7200, 400 * 86400) * (int64_t)SECOND;
 
@@ -286,7 +286,7 @@ jump_clock(void)
 {
     struct machine *m = server_victim()->machine;
 
-    spoil_clock(m);
+    clock_spoil(m);
     return correct_clock_later(m);
 }
 
@@ -302,7 +302,7 @@ start_with_wrong_clock(void)
         server_end(s, SIGTERM);
     else
         crash(s);
-    spoil_clock(s->machine);
+    clock_spoil(s->machine);
     restart(s);
     return correct_clock_later(s->machine);
 }

@@ -25,6 +25,7 @@
 struct life {
     struct server *server;
     struct sim_process *process;
+    uint64_t began;
     /* Its directory does not know the store yet, so it cannot start without. */
     bool is_first;
     bool has_reserve; /* at its start */
@@ -109,6 +110,8 @@ had_to_stop(const struct life *life)
     bool is_new = life->is_first || strstr(log, "as a new member") != NULL;
 
     return s->is_damaged ||
+           (trouble_during(TROUBLE_LISTING, life->began, sim_now()) > 0 &&
+            strstr(why, "no archive below log/") != NULL) ||
            (s->twin != NULL && strstr(why, s->twin->machine->ip) != NULL) ||
            (!life->has_reserve && strstr(log, " INFO ready ") == NULL &&
             strstr(why, "store-memory.new: No space left") != NULL) ||
@@ -169,7 +172,7 @@ server_start(struct server *s)
     s->process = sim_spawn(s->machine, t4, (void *)(uintptr_t)settings_command(s));
     s->process->on_line = see_line;
     s->process->on_line_arg = s;
-    *life = (struct life){s, .process = s->process};
+    *life = (struct life){s, .process = s->process, .began = sim_now()};
     life->is_first =
         s->own_flags != NULL ||
         !disk_get_file(s->machine->disk,

@@ -30,12 +30,17 @@ char *const *settings_environment(void);
 
 /* --- faults.c ------------------------------------------------------------------------ */
 
+void faults_before_start(void);
 /* Returns when world.chaos_ns has passed, and the last fault and operation have ended. */
 void faults_run(void);
 /* Cripples a minority for as long as the others need to serve again. */
 void faults_cripple_minority(void);
 /* Is that a fault or an operation? */
 bool faults_know(const char *name);
+
+/* --- process_faults.c ---------------------------------------------------------------- */
+
+void clock_spoil(struct machine *m);
 
 /* --- network_faults.c ---------------------------------------------------------------- */
 
