@@ -25,7 +25,7 @@ if not os.path.exists(t4test.T4.binary):
 
 from branchtest import Family, ask, begin, end, must, start  # noqa: E402
 from clocktest import DAY, HOUR, Clock  # noqa: E402
-from fleettest import Fleet  # noqa: E402
+from fleettest import Fleet, FleetCluster  # noqa: E402
 from storetest import S3Store, metric, until  # noqa: E402
 
 DOUBT = "a time may select the wrong revision"
@@ -207,7 +207,82 @@ def store_clock():
         TAP.ok(not survives_gc(family), "both together do")
 
 
-for part in history, set_after_start, receipts, dropped, branches, store_clock:
+def reset():
+    clock = Clock()
+    with family_with(clock, S3Store(mock=True)) as family:
+        family.start("main", "--wal-sync-upload=false").kill()
+        clock.set(600)
+        server = family.start("main")
+        TAP.ok("revisions continue above" in server.log() and stamp(server) < clock.now() + 1,
+               "a takeover with a fast clock moves no write into the future")
+
+
+def creation():
+    clock = Clock()
+    with Fleet(environment=clock.environment) as fleet:
+        fleet.create("blue", no_auth=True)
+        fleet.rest("blue").put("/keys/k", {"value": "v"})
+        at = f"@{int(clock.now() * 1000) + 1}"
+        clock.set(400 * DAY)
+        fleet.create("empty", no_auth=True)
+        TAP.ok(DOUBT in fleet.create("copy", no_auth=True, template="blue", template_at=at)["warning"],
+               "a copy of a template at a time warns")
+        replies = fleet.rest("blue").get("/keys/k", at=at), fleet.rest("blue").post("/branches", {"name": "b", "at": at})
+        TAP.ok(all(DOUBT in r.headers.get("T4-Clock-Warning", "") for r in replies), "so do a read and a fork", *replies)
+        clock.set(0)
+        TAP.equal([fleet.rest(name).get("/status")["alarms"] for name in ("empty", "copy")], [[], []],
+                  "databases that were created during a jump do not begin in the future")
+
+
+def hold():
+    clock = Clock()
+    with family_with(clock) as family:
+        family.start("main").stop()
+        family.store.control("hold put branches/0")
+        fork = family.begin("branch", "fork", "slow")
+        assert until(lambda: "put branches/latest OK" in family.store.requests())
+        fork.kill()
+        end(fork)
+        clock.set(DAY)
+        TAP.ok("nothing deleted" in must(family.run("gc")), "a fast clock ends no hold")
+        clock.advance(HOUR)
+        TAP.ok("nothing deleted" not in must(family.run("gc")), "an hour does")
+
+
+def cluster():
+    def members(server):
+        return server.rest("blue").get("/members").get("items", [])
+
+    def leader(server):
+        return next((m["name"] for m in members(server) if m["role"] == "leader"), None)
+
+    def lead_returns(server, other):
+        server.stop()
+        assert until(lambda: leader(other) == other.name)
+        server.start()
+        return until(lambda: leader(other) == server.name, 40)
+
+    clock = Clock(DAY)
+    with FleetCluster("--sleep-after=1h") as fleet:
+        for _ in range(2):
+            fleet.add().environment = clock.environment
+            fleet.servers[-1].start(wait=False)
+        first = fleet.settle()[0]
+        first.create("blue", no_auth=True)
+        assert until(lambda: all(s.rest("blue").put("/keys/k", {"value": "v"}).status < 300 for s in fleet.servers))
+        name = leader(first)  # usually the preferred one
+        a, b = sorted(fleet.servers, key=lambda s: s.name != name)
+        clock.set(0)
+        TAP.ok(lead_returns(a, b) or lead_returns(b, a), "the lead returns although all members report a clock")
+        assert until(lambda: [m["state"] for m in members(a)] == ["degraded"] * 2)
+        for server in a, b:
+            server.store.control("fail put wal/ 1000000 denied")
+        TAP.ok(until(lambda: a.rest("blue").put("/keys/k", {"value": "v"})
+                     and any("object store: " in m.get("reason", "") for m in members(a)), 60),
+               "and that report hides no failure of the store")
+
+
+for part in history, set_after_start, receipts, dropped, branches, store_clock, reset, creation, hold, cluster:
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()

@@ -12,6 +12,7 @@
 #include "base/encode.h"
 #include "catalog/catalog_int.h"
 #include "data/snapshot/restore.h"
+#include "node/health.h"
 
 #define PASSWORD_RANDOM_BYTES 18
 #define WAIT_NS (15 * SECOND) /* for another attempt */
@@ -361,6 +362,27 @@ pin_template(struct work *w, struct record *r)
     return status;
 }
 
+static void
+warn_creator(struct work *w)
+{
+    struct node *node = service_node(w->catalog->service);
+    int64_t time_ms = member_int(w->in, "template_time");
+    char text[CLOCK_WARNING_BYTES];
+    const char *open =
+        node_auth_is_enabled(node)
+            ? ""
+            : "the catalog has authentication off, so every client of this "
+              "server can take over or drop this database";
+    struct node_health h;
+
+    node_health(node, &h);
+    if (time_ms != 0 && clock_warning(&h.clock, time_ms, true, text))
+        member_set(w->out, "warning",
+                   json_sprintf("%s%s%s", text, open[0] != '\0' ? "; also, " : "", open));
+    else
+        member_set_text(w->out, "warning", open);
+}
+
 static t4_status
 create_new(struct work *w, struct record *r, struct snapshot_file *snapshot)
 {
@@ -388,10 +410,7 @@ create_new(struct work *w, struct record *r, struct snapshot_file *snapshot)
         return status;
     LOG_INFO("created a database", "name", name, NULL);
     show_answer(w, r, false);
-    if (!node_auth_is_enabled(service_node(w->catalog->service)))
-        member_set_text(w->out, "warning",
-                        "the catalog has authentication off, so every client of this "
-                        "server can take over or drop this database");
+    warn_creator(w);
     return T4_OK;
 }
 

@@ -15,6 +15,7 @@
 #include "data/checkpoint/copy.h"
 #include "data/script/request.h"
 #include "data/snapshot/restore.h"
+#include "node/clock.h"
 
 #define FIRST_FLEET_FORMAT 4u /* every release that has fleets reads it */
 
@@ -58,6 +59,14 @@ new_format(const struct catalog *c)
     return wanted != 0 && wanted < readable ? wanted : readable;
 }
 
+/* No write can be earlier, so a clock that is ahead for a moment must not set it. */
+static uint64_t
+first_time_ms(const struct catalog *c)
+{
+    return server_clock_now_ms(node_options_of(service_node(c->service))->clock,
+                               env_now_ns(c->env));
+}
+
 /* The record reserves the prefix, which saves the requests of a claim. */
 static t4_status
 seed_empty(struct seeding *s)
@@ -78,7 +87,7 @@ seed_empty(struct seeding *s)
     seed.cluster_id = catalog_random_id(c);
     seed.lineage = catalog_random_id(c);
     place_set_lineage(s->record->json, seed.cluster_id, seed.lineage); /* saves a read */
-    seed.time_ms = catalog_now_ms(c);
+    seed.time_ms = first_time_ms(c);
     seed.data_format = new_format(c);
     o.restoring = true;
     log = objectlog_new(&o);
@@ -146,6 +155,7 @@ copy_from(struct seeding *s, struct place *source, struct object_store *store)
     struct copy_result result;
     t4_status status = objectlog_open(&options, &q.source.log, &found, &s->work->error);
 
+    q.now_ms = first_time_ms(c);
     q.source_name = member_text(o, "template");
     q.moment.revision = member_int(o, "template_revision");
     q.moment.time_ms = (uint64_t)member_int(o, "template_time");
@@ -219,6 +229,7 @@ seed_snapshot(struct seeding *s, struct snapshot_file *snapshot)
     struct snapshot_restored result;
 
     o.data_format = new_format(c);
+    o.now_ms = first_time_ms(c);
     o.drops_users = !member_bool(s->record->json, "keep_users");
     o.root_hash = o.drops_users && s->has_root ? &hash : NULL;
     return snapshot_restore(snapshot, &o, &result, &s->work->error);

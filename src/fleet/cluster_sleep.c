@@ -143,6 +143,7 @@ static bool
 is_fit_to_lead(struct fleet_link *l, uint64_t peer)
 {
     struct cluster_health *health;
+    struct node_health own;
     bool is_fit = false;
 
     mutex_lock(&l->lock);
@@ -153,11 +154,14 @@ is_fit_to_lead(struct fleet_link *l, uint64_t peer)
         return false;
     health = mem_alloc(sizeof *health);
     service_cluster_health(l->instance->service, health);
+    service_health(l->instance->service, &own);
     is_fit = false;
+    /* If the store's clock or the log's time is wrong, every member is degraded for long. */
     for (const struct member_health *m = health->member; m < health->member + health->n;
          m++)
-        is_fit |= m->id == peer && m->state == MEMBER_HEALTHY && m->has_all_keys &&
-                  m->lag >= 0 && m->lag < RETURN_LAG_MAX;
+        is_fit |= m->id == peer &&
+                  (m->state == MEMBER_HEALTHY || (m->blames_clock && own.blames_clock)) &&
+                  m->has_all_keys && m->lag >= 0 && m->lag < RETURN_LAG_MAX;
     mem_free(health);
     return is_fit;
 }

@@ -10,7 +10,6 @@
 #include <stdlib.h>
 
 #include "base/units.h"
-#include "plugin/object/clock.h"
 
 #define EVEN_MS 1000 /* a smaller change of the offset is not worth the lock */
 /* A larger step does more harm if it is wrong, so it must last longer: 10 s for each hour. */
@@ -143,4 +142,19 @@ server_clock_look(struct server_clock *c, uint64_t newest_ms, struct clock_view 
     }
     out->wrong_until_ms = c->wrong_until_ms;
     mutex_unlock(&c->lock);
+}
+
+bool
+clock_warning(const struct clock_view *v, int64_t time_ms, bool is_of_server,
+              char text[CLOCK_WARNING_BYTES])
+{
+    if (v->problem == CLOCKS_AGREE && time_ms >= v->wrong_until_ms)
+        return false;
+    snprintf(
+        text, CLOCK_WARNING_BYTES,
+        "a time may select the wrong revision: %s%s; find the write with t4 log, and "
+        "name its revision instead",
+        is_of_server ? "on the server, " : "",
+        v->problem != CLOCKS_AGREE ? v->why : "the clock has been corrected since then");
+    return true;
 }

@@ -14,9 +14,7 @@
 #define NODE_CLOCK_H
 
 #include "base/env/thread.h"
-#include "plugin/object/object.h"
-
-#define CLOCK_TOLERANCE_MS 60000 /* clocks that differ by less agree */
+#include "plugin/object/clock.h"
 
 /* An offset is a time of day minus the boot clock, in milliseconds. */
 struct server_clock {
@@ -49,5 +47,10 @@ uint64_t server_clock_now_ms(struct server_clock *c, uint64_t boot_ns);
 /* newest_ms: the time of a database's newest entry. */
 void server_clock_look(struct server_clock *c, uint64_t newest_ms,
                        struct clock_view *out);
+
+#define CLOCK_WARNING_BYTES 320
+/* For a request that names `time_ms`.  False: there is no reason to doubt that time. */
+bool clock_warning(const struct clock_view *v, int64_t time_ms, bool is_of_server,
+                   char text[CLOCK_WARNING_BYTES]);
 
 #endif

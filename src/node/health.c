@@ -134,6 +134,8 @@ node_health(struct node *n, struct node_health *out)
         explain(out, "clients are not reading their responses: ",
                 "long reads wait for memory");
     core_look_at_clock(&n->core, &out->clock);
-    if (out->why[0] == '\0' && out->is_ready && out->clock.problem != CLOCKS_AGREE)
+    out->blames_clock =
+        out->why[0] == '\0' && out->is_ready && out->clock.problem != CLOCKS_AGREE;
+    if (out->blames_clock)
         snprintf(out->why, sizeof out->why, "%s; %s", out->clock.why, out->clock.remedy);
 }

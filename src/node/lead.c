@@ -234,6 +234,16 @@ on_pace(void *arg, uint64_t bytes_per_second, uint64_t until_ns)
     atomic_store(&limits->pace, bytes_per_second);
 }
 
+static uint64_t
+on_now_ms(void *arg)
+{
+    struct core *c = ((struct lead *)arg)->core;
+    struct clock_view view;
+
+    core_look_at_clock(c, &view); /* the store may have told its time by now */
+    return server_clock_now_ms(c->options.clock, core_now(c));
+}
+
 static void
 on_tend_branches(void *arg, bool daily)
 {
@@ -538,6 +548,7 @@ lead_identify(struct lead *l, struct error *error)
         .is_probed = o->store_is_probed,
         .metrics = &l->core->metrics,
         .arg = l,
+        .now_ms = on_now_ms,
         .raise_format = on_raise_format,
         .rebase = on_rebase,
         .acquired = on_acquired,

@@ -77,7 +77,7 @@ look_at_self(const struct service *s, struct member_health *m)
         set_state(m, MEMBER_NOT_READY, "", slice_str(h.why));
     else if (status.corrupt)
         set_state(m, MEMBER_DEGRADED, "CORRUPT: ", slice_str("writes are refused"));
-    else if (h.why[0] != '\0')
+    else if (h.why[0] != '\0' && !h.blames_clock)
         set_state(m, MEMBER_DEGRADED, "", slice_str(h.why));
     else if (h.leads && status.leadership.degraded)
         set_state(m, MEMBER_DEGRADED, "object store: ", slice_str(status.leadership.why));
@@ -85,6 +85,9 @@ look_at_self(const struct service *s, struct member_health *m)
         set_state(m, MEMBER_DEGRADED, "checkpoints: ", slice_str(status.checkpoint.why));
     else
         set_state(m, MEMBER_HEALTHY, "", slice_str(""));
+    m->blames_clock = m->state == MEMBER_HEALTHY && h.blames_clock;
+    if (m->blames_clock)
+        set_state(m, MEMBER_DEGRADED, "", slice_str(h.why));
 }
 
 /* --- reports ------------------------------------------------------------------------ */
@@ -111,6 +114,7 @@ broadcast_report(const struct router *t)
     buffer_append_varint(&report, progress.is_leaderless);
     buffer_append_varint(&report, self.holds_writes);
     buffer_append_varint(&report, self.has_all_keys);
+    buffer_append_varint(&report, self.blames_clock);
     t->peers.broadcast_report(t->peers.arg, buffer_slice(&report));
     buffer_free(&report);
 }
@@ -125,7 +129,7 @@ read_report(struct t4_slice report, struct member_health *m,
     uint64_t revision = reader_varint(&in);
     struct t4_slice reason = reader_counted(&in);
     struct node_progress p = {0};
-    bool holds_writes, has_all_keys;
+    bool holds_writes, has_all_keys, blames_clock;
 
     for (uint64_t n = reader_varint(&in); p.n < n && p.n < NODE_PROGRESS_MAX; p.n++) {
         p.server[p.n].id = reader_varint(&in);
@@ -135,8 +139,10 @@ read_report(struct t4_slice report, struct member_health *m,
     p.is_leaderless = reader_left(&in) > 0 && reader_varint(&in) != 0;
     holds_writes = reader_left(&in) > 0 && reader_varint(&in) != 0;
     has_all_keys = reader_left(&in) > 0 && reader_varint(&in) != 0;
+    blames_clock = reader_left(&in) > 0 && reader_varint(&in) != 0;
     if (in.bad)
         return;
+    m->blames_clock = blames_clock;
     m->has_all_keys = has_all_keys;
     m->holds_writes = holds_writes;
     m->is_leaderless = p.is_leaderless;
@@ -211,7 +217,8 @@ summarize(struct cluster_health *c, uint64_t self)
         n = strlen(c->summary);
         snprintf(c->summary + n, sizeof c->summary - n, "; %.100s is %s", m->name,
                  member_state_name(m->state));
-        if (c->trouble == NULL && m->id != self)
+        if ((c->trouble == NULL || (c->trouble->blames_clock && !m->blames_clock)) &&
+            m->id != self)
             c->trouble = m;
     }
     make_utf8(c->summary);

@@ -47,11 +47,12 @@ service_health(const struct service *s, struct node_health *out)
     node_health(s->node, out);
     service_conceal(s, out->why);
     if (service_mirror_is_behind(s)) {
-        out->is_ready = false;
+        out->is_ready = out->blames_clock = false;
         snprintf(out->why, sizeof out->why,
                  "the mirror is not in sync with etcd; see t4 mirror status");
-    } else if (out->why[0] == '\0' && !out->leads && s->router != NULL &&
-               s->router->leader_stalls) {
+    } else if ((out->why[0] == '\0' || out->blames_clock) && !out->leads &&
+               s->router != NULL && s->router->leader_stalls) {
+        out->blames_clock = false;
         snprintf(out->why, sizeof out->why,
                  "the leader cannot take all writes; t4 member list shows why");
     }

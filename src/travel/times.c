@@ -3,8 +3,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdio.h>
-
 #include "node/health.h"
 #include "travel/travel_int.h"
 
@@ -30,7 +28,7 @@ travel_check_times(const struct travel_context *c, const struct travel_request *
 {
     int64_t earliest = q->at.time_ms;
     struct node_health h;
-    char text[sizeof h.clock.why + 160];
+    char text[CLOCK_WARNING_BYTES];
 
     if (earliest == 0 || (q->before.time_ms != 0 && q->before.time_ms < earliest))
         earliest = q->before.time_ms;
@@ -40,14 +38,6 @@ travel_check_times(const struct travel_context *c, const struct travel_request *
         node_health(c->node, &h);
     else
         look_at_store(c, q->branch, &h.clock);
-    if (h.clock.problem == CLOCKS_AGREE && earliest >= h.clock.wrong_until_ms)
-        return;
-    snprintf(
-        text, sizeof text,
-        "a time may select the wrong revision: %s%s; find the write with t4 log, and "
-        "name its revision instead",
-        c->node != NULL ? "on the server, " : "",
-        h.clock.problem != CLOCKS_AGREE ? h.clock.why
-                                        : "the clock has been corrected since then");
-    travel_add_problem(report, slice_str(text));
+    if (clock_warning(&h.clock, earliest, c->node != NULL, text))
+        travel_add_problem(report, slice_str(text));
 }

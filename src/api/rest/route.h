@@ -124,6 +124,7 @@ struct rest_call {
 
     /* The rest is private to the frame. */
     struct http_request *http;
+    bool has_clock_warning;
     struct service_identity identity;
     struct usage_account *account; /* of `held` */
     uint64_t held;                 /* see rest_hold() */

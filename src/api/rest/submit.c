@@ -247,6 +247,11 @@ rest_travel(struct rest_call *c, const struct travel_request *q)
     } else if (c->error == ETCD_FAILURE) {
         refine_problem(c, q, t.failure.code);
     }
+    if (report != NULL && report->n_problems > 0 && q->op != TRAVEL_VERIFY &&
+        !c->has_clock_warning && !c->is_answered) {
+        c->has_clock_warning = true;
+        rest_header(c, "T4-Clock-Warning", "%.*s", SLICE_ARGS(report->problems[0]));
+    }
     buffer_free(&t.message);
     return report;
 }

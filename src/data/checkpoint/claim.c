@@ -5,6 +5,8 @@
  */
 #include "data/checkpoint/claim.h"
 
+#include "plugin/object/clock.h"
+
 static t4_status
 open_log(struct store_claim *c, struct error *error)
 {
@@ -62,7 +64,7 @@ put_mark(struct store_claim *c, const struct restoring_object *reservation,
     m->cluster_id = ids[0];
     m->lineage = ids[1];
     m->holder = ids[2];
-    m->time_ms = env->wall_ns(env->state) / 1000000;
+    m->time_ms = c->now_ms != 0 ? c->now_ms : object_checked_time_ms(c->options.store);
     env->random(env->state, m->token_key, sizeof m->token_key);
     restoring_encode(&text, m);
     if (reservation != NULL) {

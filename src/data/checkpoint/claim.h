@@ -18,6 +18,7 @@ struct store_claim {
     struct objectlog_options options;
     /* In: sha256, which identifies the restore, source, has_token_key.  Out: all of it. */
     struct restoring_object mark;
+    uint64_t now_ms;       /* 0: read the clocks */
     bool may_be_complete;  /* accept a complete store that has no mark any more */
     struct objectlog *log; /* the caller closes it, even after a failure */
     enum objectlog_found found;

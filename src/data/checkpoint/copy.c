@@ -106,6 +106,7 @@ claim_target(struct copy *c, struct error *error)
              q->keep_revisions ? " --keep-revisions" : "",
              q->keep_scripts ? " --keep-scripts" : "");
     sha256(slice_str(mark->source), mark->sha256);
+    c->claim.now_ms = q->now_ms;
     status = store_claim(&c->claim, error);
     if (status == T4_E_EXISTS) {
         error_set(error, status, "the target %s is not empty", object_url(q->target));

@@ -16,6 +16,7 @@ struct copy_request {
     struct object_store *target; /* NULL: only describe the result */
     uint32_t data_format;        /* the copy gets the source's, and at least this one */
     uint64_t timeout_ns;
+    uint64_t now_ms; /* the copy's first time; 0: read the clocks */
     bool with_users;
     bool keep_revisions; /* continue at the moment's revision, with its history */
     /* Changes the records that the copy gets.  Not called if the newest state is damaged. */

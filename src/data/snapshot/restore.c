@@ -79,6 +79,7 @@ claim(struct restore *r, struct error *error)
                                             .store = o->store,
                                             .address = o->address,
                                             .timeout_ns = o->timeout_ns};
+    c->now_ms = o->now_ms;
     c->may_be_complete = o->noted;
     c->mark.has_token_key = loaded_accounts_exist(r->accounts);
     memcpy(c->mark.sha256, snapshot_sha256(r->f), SHA256_BYTES);

@@ -63,6 +63,7 @@ struct snapshot_restore_options {
     enum commit_rule rule;
     uint32_t data_format; /* 0: the newest */
     uint64_t timeout_ns;  /* for one request to the store */
+    uint64_t now_ms;      /* the database's first time; 0: read the clocks */
     bool noted;           /* stored() has succeeded before, so the mark may be gone */
     bool drops_users;     /* leave out the snapshot's users, roles and quotas */
     /* Unless it is NULL, root replaces them.  With an empty hash it has no password. */

@@ -437,10 +437,9 @@ newest_at(struct leadership *l, uint64_t index, struct newest *newest,
 /* --- reset -------------------------------------------------------------------------------------------- */
 
 void
-join_encode_reset(struct env *env, struct entry *e, int64_t known, struct buffer *out)
+join_encode_reset(uint64_t now_ms, struct entry *e, int64_t known, struct buffer *out)
 {
     struct mutation m = {.space = SPACE_SYSTEM, .key = slice_str(COMPACTED_KEY)};
-    uint64_t wall_ms = env->wall_ns(env->state) / 1000000;
     struct buffer value = {0};
 
     if (known < e->reset.base_revision)
@@ -448,7 +447,7 @@ join_encode_reset(struct env *env, struct entry *e, int64_t known, struct buffer
     e->kind = ENTRY_RESET;
     e->index = e->reset.base_index + 1;
     e->revision = e->compact_revision = known + REVISION_GAP + 2;
-    e->time_ms = wall_ms > e->time_ms ? wall_ms : e->time_ms;
+    e->time_ms = now_ms > e->time_ms ? now_ms : e->time_ms;
     e->mutations = 1;
     buffer_append_varint(&value, (uint64_t)e->revision);
     m.value = buffer_slice(&value);
@@ -496,7 +495,7 @@ append_reset(struct join *j, uint64_t tail_end, struct error *error)
     e.reset.base_revision = base.revision;
     if (l->ids.data_format >= DATA_FORMAT_ORIGINS)
         e.origin = origin_of_task(j->is_alone ? ALONE_TASK : "reset");
-    join_encode_reset(l->options.env, &e, l->loss.revision, &entry);
+    join_encode_reset(l->options.now_ms(l->options.arg), &e, l->loss.revision, &entry);
     /*
      * In a member's log alone, the entry would make that log the best one after a crash. The
      * others would then give up their tails without a word.

@@ -79,6 +79,7 @@ struct leadership_options {
 
     /* All are called on the store thread, with no lock held. */
     void *arg;
+    uint64_t (*now_ms)(void *arg); /* the time for an entry */
     /* Marks the directory with at least this data format, before the log gets such entries. */
     t4_status (*raise_format)(void *arg, uint32_t data_format, struct error *error);
     /*

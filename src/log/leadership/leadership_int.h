@@ -222,7 +222,7 @@ bool turn_comes_back(struct leadership *l);
  * of the entry before it. Its revision is far above that entry's, and above `known`.
  */
 struct entry;
-void join_encode_reset(struct env *env, struct entry *e, int64_t known,
+void join_encode_reset(uint64_t now_ms, struct entry *e, int64_t known,
                        struct buffer *out);
 /*
  * A leader may remove what a member is about to read, also one that has just deposed it. So

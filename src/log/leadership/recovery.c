@@ -10,6 +10,7 @@
 
 #include "format/entry.h"
 #include "log/leadership/leadership_int.h"
+#include "plugin/object/clock.h"
 
 #define CLAIM_SECONDS 75u /* a leader with members reads the lock once a minute */
 
@@ -82,7 +83,7 @@ append_reset(const struct recovery_options *o, struct objectlog *chain, uint64_t
     struct buffer entry = {0}, raw = {0};
     t4_status status;
 
-    join_encode_reset(o->env, &e, 0, &entry);
+    join_encode_reset(object_checked_time_ms(o->store), &e, 0, &entry);
     segment_entry_append(&raw, buffer_slice(&entry));
     status =
         objectlog_append(chain, e.index, e.index, r->index, buffer_slice(&raw), error);

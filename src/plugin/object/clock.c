@@ -41,3 +41,12 @@ object_time_ms(const struct object_store *s)
                ? 0
                : s->owner->date_at_boot_ms + (int64_t)(now / MILLISECOND);
 }
+
+uint64_t
+object_checked_time_ms(const struct object_store *s)
+{
+    uint64_t wall = s->env->wall_ns(s->env->state) / MILLISECOND;
+    uint64_t store = (uint64_t)object_time_ms(s);
+
+    return store != 0 && wall > store + CLOCK_TOLERANCE_MS ? store : wall;
+}
