@@ -860,6 +860,35 @@ defragment(struct place *p)
     return error;
 }
 
+static t4_status
+failing_defragment(struct t4_engine *e, struct t4_call *call, int32_t *more)
+{
+    (void)e, (void)call;
+    *more = 0;
+    return T4_E_IO;
+}
+
+/* A tenant or libt4 outlives the failure, and the engine's file may have lost its name. */
+static void
+test_a_failed_engine_is_left_alone(void **unused)
+{
+    struct place p;
+    uint64_t flushed;
+
+    (void)unused;
+    place_init(&p, "memory");
+    p.ops.defragment = failing_defragment;
+    p.options.fatal = fatal_is_counted;
+    place_open(&p);
+    assert_int_not_equal(defragment(&p), ETCD_OK);
+    assert_int_equal(p.fatals, 1);
+    flushed = mvcc_flushed_index(p.node->core.mvcc);
+    for (unsigned i = 0; i < 100; i++) /* a memtable, and time to flush it */
+        put(&p, i, i < 2 ? 40 * KIB : 1, 0);
+    assert_int_equal(mvcc_flushed_index(p.node->core.mvcc), flushed);
+    place_destroy(&p);
+}
+
 /* The engine's own records, such as its state and its counts, sort before all keys. */
 static uint64_t
 own_records(struct place *p)
@@ -1131,6 +1160,7 @@ main(int argc, char **argv)
         cmocka_unit_test(test_many_leases_expire_at_once),
         cmocka_unit_test(test_long_reads_do_not_stop_writes),
         cmocka_unit_test(test_a_failed_log_is_not_a_full_disk),
+        cmocka_unit_test(test_a_failed_engine_is_left_alone),
         cmocka_unit_test(test_a_lost_log_is_noticed),
         cmocka_unit_test(test_a_long_range_counts_once),
         cmocka_unit_test_prestate(test_automatic_compaction, "memory"),

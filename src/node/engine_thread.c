@@ -96,7 +96,8 @@ write_slice(struct engine_thread *t)
     uint64_t pause = 0;
     bool wants_freeze, defragmented;
 
-    if (t->has_failed)
+    /* I2: a tenant or libt4 outlives the failure, and must not write on top of it. */
+    if (atomic_load(&t->core->failed))
         return UNTIL_WOKEN;
     engine_keep_format(t->core->engine, t->core->identity.format);
     status = t->status = mvcc_work(t->core->mvcc, &pause, &error);
@@ -125,10 +126,7 @@ write_slice(struct engine_thread *t)
                       error.message, "hint", error.hint, NULL);
         engine_work_sleep(t->engine_work, SECOND / 10);
         break;
-    default:
-        error_wrap(&error, "the storage engine failed");
-        t->has_failed = true;
-        core_fatal(t->core, &error);
+    default: error_wrap(&error, "the storage engine failed"); core_fatal(t->core, &error);
     }
     return 0;
 }
@@ -157,7 +155,6 @@ engine_thread_start(struct engine_thread *t)
         .core = t->core, .engine_work = t->engine_work, .limits = t->limits};
     t->sweep = (struct engine_sweep){.core = t->core};
     t->aside = (struct engine_aside){.filling = t->intake->filling, .limits = t->limits};
-    t->has_failed = false;
     engine_work_start(t->engine_work, turn, t);
 }
 

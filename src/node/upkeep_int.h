@@ -29,7 +29,6 @@ struct engine_thread {
     struct engine_aside aside;
     struct own_request freeze;
     t4_status status; /* of the last slice */
-    bool has_failed;
 };
 
 void engine_thread_start(struct engine_thread *t);
