@@ -1,5 +1,5 @@
 /*
- * travel_fuzz.c - the decoders of t4.v1.Branch on any bytes.
+ * travel_fuzz.c - the decoders of t4.v1.Branch, and of a server's error, on any bytes.
  *
  * Whatever they accept must survive a round trip.  protobuf-c must know every field of an
  * encoded report, which keeps our tables and the proto file in step.
@@ -11,6 +11,7 @@
 #include "base/memory.h"
 #include "chance.h"
 #include "format/travel/travel.h"
+#include "format/wire/failure.h"
 #include "must.h"
 #include "pb/t4pb/branch.pb-c.h"
 
@@ -32,9 +33,33 @@ recode(bool is_report, struct t4_slice message, struct buffer *out)
     return true;
 }
 
+/* Unless a part is cut off, the message and the hint give the text back. */
+static void
+split_error(struct t4_slice text)
+{
+    struct buffer again = {0};
+    struct error e;
+
+    memset(&e, 0xff, sizeof e);
+    MUST(failure_split(text, T4_E_BUSY, &e) == T4_E_BUSY && e.status == T4_E_BUSY);
+    MUST(e.cause == CAUSE_OTHER && e.op == FILE_OP_NONE && e.number == 0);
+    MUST(memchr(e.message, 0, sizeof e.message) && memchr(e.hint, 0, sizeof e.hint));
+    MUST(failure_cause_named(text) < CAUSE_PUBLIC_COUNT &&
+         failure_cause_of_old_text(text) < CAUSE_PUBLIC_COUNT);
+    if (text.len == 0 || text.len >= sizeof e.message || memchr(text.data, 0, text.len))
+        return;
+    buffer_printf(&again, "%s%s", slice_has_prefix(text, slice_str("t4: ")) ? "t4: " : "",
+                  e.message);
+    if (again.len < text.len || e.hint[0] != '\0')
+        buffer_printf(&again, HINT_MARK "%s", e.hint);
+    MUST(slice_equal(buffer_slice(&again), text));
+    buffer_free(&again);
+}
+
 int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
+    split_error(slice_of(data, n));
     for (int is_report = 0; is_report < 2; is_report++) {
         struct buffer once = {0}, twice = {0};
 
@@ -78,6 +103,19 @@ make(struct buffer *out, const ProtobufCMessageDescriptor *type)
         out->data[chance(out->len)] = (uint8_t)chance(256);
 }
 
+static void
+make_error(struct buffer *out)
+{
+    static const char *const words[] = {"t4: ", HINT_MARK, "%s%n", "too-large",
+                                        "outside the given range"};
+
+    for (uint64_t n = chance(chance(8) == 0 ? 300 : 6); n > 0; n--) {
+        const char *word = words[chance(sizeof words / sizeof words[0])];
+
+        buffer_append(out, word, chance(4) > 0 ? strlen(word) : chance(strlen(word) + 2));
+    }
+}
+
 int
 main(int argc, char **argv)
 {
@@ -90,7 +128,10 @@ main(int argc, char **argv)
             &service->methods[chance(service->n_methods)];
         struct buffer bytes = {0};
 
-        make(&bytes, i % 2 ? m->input : m->output);
+        if (i % 5 == 0)
+            make_error(&bytes);
+        else
+            make(&bytes, i % 2 ? m->input : m->output);
         if (bytes.len > 0) /* so that ASan sees a read past the end */
             bytes.data = mem_realloc(bytes.data, bytes.len);
         LLVMFuzzerTestOneInput(bytes.data, bytes.len);
