@@ -22,10 +22,12 @@ import signal
 import subprocess
 import sys
 import tempfile
+import urllib.request
 from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import storetest
 import t4test
 from authtest import OK, outcome, request
 from clustertest import Cluster, retry, wait_for
@@ -60,6 +62,11 @@ def attempt(work):
         return True
     except (Refused, ConnectionError, http.client.HTTPException):
         return False
+
+
+def readiness(server):
+    with urllib.request.urlopen(f"http://{server.metrics_address}/readyz", timeout=30) as page:
+        return page.read().decode()
 
 
 def limited(server):
@@ -228,6 +235,32 @@ def cluster():
         TAP.ok(retry(attempt, write) and unharmed(short), "a peer that got no thread connects later")
 
 
+def takeover():
+    with storetest.DirStore() as store, limited(storetest.server(store)).start() as server:
+        write = Writer(Rest(server))
+        server.stop()
+        store.control("hold get *")
+        server.start(wait=False)
+        wait_for("its start", lambda: "serving reads only" in server.log())
+        server.faults.fail(1, 1)
+        store.control()
+        wait_for("a failure", server.faults.failures)
+        TAP.ok(wait_for("a write", lambda: unharmed(server) and attempt(write), 60), "a server takes the lead although the store's plugin lacked memory")
+
+
+def stop():
+    with limited(t4test.T4(["--segment-size=1MiB", "--shutdown-grace=100ms"])).start() as server:
+        client = Client(server.address)
+        client.put(b"small", b"v")
+        server.faults.fail(1, FOREVER, "open")
+        puts = [client.begin("KV/Put", request("KV/Put", key=b"k%d" % i, value=LARGE)) for i in range(8)]
+        wait_for("the warning", lambda: WORDS["open"] in server.log())
+        TAP.ok(wait_for("/readyz", lambda: WORDS["open"] in readiness(server)), "/readyz names a shortage")
+        TAP.ok(server.stop(60) == 1 and any(put.exception() for put in puts), "a shortage does not hold up a stop for ever")
+        server.faults.good()
+        TAP.ok(Rest(server.start()).get("/keys/small")["value"] == "v" and unharmed(server), "and nothing is lost")
+
+
 @contextlib.contextmanager
 def ulimit(server, which, amount):
     before = resource.prlimit(server.process.pid, which)
@@ -313,7 +346,7 @@ def plans():
             TAP.ok((threads[-1] - threads[0]) / (len(threads) - 1) * len(threads) <= 60, "databases that have just woken fit into their half", threads)
 
 
-for part in (wakes, background, cluster, real_limits, starts, endless, plans):
+for part in (wakes, background, cluster, takeover, stop, real_limits, starts, endless, plans):
     if part.__name__ in sys.argv or len(sys.argv) == 1:
         part()
 TAP.done()

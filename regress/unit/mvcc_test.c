@@ -1015,6 +1015,50 @@ test_compaction_visits_written_keys(void **unused)
     mem_free(m);
 }
 
+static bool next_starves;
+
+/* Like LMDB, it loses its place. */
+static t4_status
+starved_next(struct t4_iter *it, struct t4_slice *key, struct t4_slice *value)
+{
+    t4_status status = real_next(it, key, value);
+
+    return next_starves ? T4_E_NOMEM : status;
+}
+
+static void
+test_a_walk_outlasts_a_step_without_memory(void **unused)
+{
+    struct model *m = mem_zalloc(sizeof *m);
+    struct mvcc_state state;
+    struct mvcc_reader r;
+    struct mvcc_walk walk;
+    struct t4_slice ikey;
+    struct version v;
+    unsigned n = 0;
+
+    (void)unused;
+    bed_init(&m->bed, "memory", NULL);
+    real_next = m->bed.ops.next;
+    m->bed.ops.next = starved_next;
+    bed_open(&m->bed);
+    model_open(m, &state);
+    flush_keys(m, 0, 99, 1);
+    flush_keys(m, 20, 59, 1);
+    assert_int_equal(mvcc_read_begin(m->mvcc, &r), T4_OK);
+    next_starves = true;
+    mvcc_walk_begin(&walk, &r, slice_str("k"), slice_of(NULL, 0), (uint64_t)m->revision);
+    while (mvcc_walk_next(&walk, &ikey, &v) == T4_OK)
+        n++;
+    assert_int_equal(n, 100);
+    mvcc_walk_end(&walk);
+    mvcc_read_end(&r);
+    mvcc_free(m->mvcc);
+    bed_close(&m->bed);
+    bed_destroy(&m->bed);
+    mem_free(m);
+}
+
 int
 main(void)
 {
@@ -1026,6 +1070,7 @@ main(void)
         cmocka_unit_test(test_compaction_repeats_what_failed),
         cmocka_unit_test(test_recent_keys_are_cached),
         cmocka_unit_test(test_compaction_visits_written_keys),
+        cmocka_unit_test(test_a_walk_outlasts_a_step_without_memory),
         cmocka_unit_test(test_memory),
         cmocka_unit_test(test_lmdb),
         cmocka_unit_test(test_scans_race_memory),

@@ -78,6 +78,12 @@ shortage_give_up_soon(void)
 }
 
 void
+shortage_give_up_after(uint64_t ns)
+{
+    process_shortages.stop_ns = now_ns() + ns;
+}
+
+void
 shortage_begin_serving(void)
 {
     process_shortages.gives_up = false;
@@ -99,18 +105,19 @@ shortage_note(enum resource r)
 {
     struct shortages *s = &process_shortages;
     uint64_t last = s->last_ns[r], warn = s->warn_ns[r], now = now_ns();
+    bool gives_up = s->gives_up || (s->stop_ns != 0 && now >= s->stop_ns);
     char words[256];
 
     if (last == 0 || now >= last + SECOND)
         s->first_ns[r] = now;
     s->last_ns[r] = now;
-    if (now >= warn && !s->gives_up &&
+    if (now >= warn && !gives_up &&
         atomic_compare_exchange_strong(&s->warn_ns[r], &warn, now + WARNING_NS))
         LOG_WARN(texts[r].message, "effect", "work waits or is refused meanwhile", "hint",
                  texts[r].hint, NULL);
     if (r == RESOURCE_MEMORY)
         set_reserve(NULL);
-    if (!s->gives_up || now < s->first_ns[r] + GIVE_UP_NS || !is_first_to_end())
+    if (!gives_up || now < s->first_ns[r] + GIVE_UP_NS || !is_first_to_end())
         return;
     snprintf(words, sizeof words, "t4: %s\n  %s\n", texts[r].message, texts[r].hint);
     log_writer_last_words(words);

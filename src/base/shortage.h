@@ -24,6 +24,7 @@ enum resource { RESOURCE_MEMORY, RESOURCE_THREADS, RESOURCE_FILES, RESOURCES };
 extern struct shortages {
     _Atomic uint64_t first_ns[RESOURCES], last_ns[RESOURCES]; /* refusals; 0: none */
     _Atomic uint64_t warn_ns[RESOURCES]; /* when the next warning is due */
+    _Atomic uint64_t stop_ns; /* by when a stop should be over; 0: none has begun */
     void *_Atomic reserve;
     _Atomic bool gives_up, is_ending, keeps_reserve;
 } process_shortages;
@@ -32,6 +33,8 @@ extern struct shortages {
 void shortage_give_up_soon(void);
 /* Ends that, and sets memory aside so that running requests can finish in a shortage. */
 void shortage_begin_serving(void);
+/* For a stop: gives up like a start, but only once the stop has had this much time. */
+void shortage_give_up_after(uint64_t ns);
 
 /* Records a refusal.  The caller has its own way to try again. */
 void shortage_note(enum resource r);

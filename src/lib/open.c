@@ -302,10 +302,16 @@ on_fatal(void *arg, const struct error *error)
         db->why = *error;
         atomic_store(&db->broken, true);
         LOG_ERROR(error->message, "hint", error->hint, NULL);
-        if (db->opened && !db->stopping) {
-            db->stopping = db->has_stopper = true;
-            thread_start(&db->stopper, "t4-stop", stopper_main, db);
-        }
+    }
+    /* Without a thread, t4_close() must still be able to do the stopping. */
+    for (uint64_t ns = 0; db->opened && !db->stopping;) {
+        db->stopping = db->has_stopper = thread_try_start(
+            &db->stopper, "t4-stop", stopper_main, db, THREAD_STACK_BYTES);
+        if (db->stopping)
+            break;
+        mutex_unlock(&db->lock);
+        shortage_wait(RESOURCE_THREADS, &ns);
+        mutex_lock(&db->lock);
     }
     mutex_unlock(&db->lock);
 }

@@ -426,7 +426,7 @@ t4_watch_open(t4_db *db, struct t4_slice key, struct t4_slice end,
     if (o.callback == NULL && w->fd < 0) {
         atomic_store(&w->references, 1);
         watch_unref(w);
-        return lib_leave(&c, lib_fail(error, T4_E_IO,
+        return lib_leave(&c, lib_fail(error, T4_E_NOMEM,
                                       "no file descriptor is left for the watch",
                                       "raise the process's limit (ulimit -n)"));
     }

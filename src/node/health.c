@@ -62,7 +62,10 @@ look_at_limits(struct node *n, struct node_health *h)
     else if (atomic_load(&n->limits.nospace))
         explain(h, "NOSPACE: ", "writes are refused until the alarm is disarmed");
     else if (limits_disk_is_stuck(&n->limits))
-        explain(h, "the disk does not respond, ", "so writes wait");
+        explain(h,
+                shortage_of(RESOURCE_FILES) ? "out of file descriptors, "
+                                            : "the disk does not respond, ",
+                "so writes wait");
 }
 
 static void

@@ -535,6 +535,10 @@ fetch(struct member *m, const struct log_task *t, uint64_t commit, struct error 
     event.index = a.object_frontier;
     event.writer = a.term;
 
+    /* A leader needs t4-store.  Waiting for it under the lock would stop ticks and peers. */
+    for (uint64_t ns = 0;
+         is_done && t->kind == ACT_BEGIN && thread_reserve(1, NULL) != T4_OK;)
+        shortage_wait(RESOURCE_THREADS, &ns);
     mutex_lock(&m->lock);
     if (is_done)
         note_fetched(m, &a, t->kind, &log);

@@ -142,6 +142,8 @@ refuse(const struct work *w, const char *what, const struct error *error)
     metric_add(&w->state->core->metrics, METRIC_REQUESTS_FAILED, 1);
     if (error->status == T4_E_NOSPACE)
         return ETCD_NO_ROOM_TO_SORT;
+    if (error->status == T4_E_NOMEM)
+        return ETCD_ENGINE_NO_MEMORY;
     return error->status == T4_E_CORRUPT ? ETCD_READ_FAILED : ETCD_TEMPORARY_FAILED;
 }
 
@@ -233,8 +235,8 @@ read_system_records(struct work *w, struct error *error)
     }
     if (status == T4_E_NOTFOUND)
         return T4_OK;
-    return error_set(error, T4_E_CORRUPT, "the storage engine cannot be read: %s",
-                     status_text(status));
+    return error_set(error, status == T4_E_NOMEM ? status : T4_E_CORRUPT,
+                     "the storage engine cannot be read: %s", status_text(status));
 }
 
 static t4_status

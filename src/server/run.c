@@ -962,6 +962,9 @@ stop(struct server *s)
 {
     set_state(s, HTTP_STOPPING, "closing connections");
     systemd_notify("STOPPING=1\nSTATUS=Stopping");
+    /* Requests get their grace, and the last upload its 10 seconds. */
+    shortage_give_up_after((uint64_t)s->options.set.process.shutdown_grace_ns +
+                           10 * SECOND);
     if (s->peers != NULL)
         peers_leave(s->peers);
     stop_serving(s);

@@ -194,6 +194,15 @@ engine_next_version(struct mvcc_walk *w)
         w->engine_value = value;
         return T4_OK;
     }
+    if (status ==
+        T4_E_NOMEM) { /* the iterator has lost its place, but a seek can insist */
+        struct buffer *after = &w->reader->scratch;
+
+        buffer_clear(after);
+        record_key_encode(after, w->ikey, w->engine_stamp);
+        buffer_append_u8(after, 0);
+        return engine_moved(w, engine_seek_to(w, buffer_slice(after)));
+    }
     status = engine_at(w, status, key, value);
     /* That test misses only keys with a zero byte, and those are decoded into a copy. */
     if (w->engine_ikey.data != NULL && w->engine_ikey.data != key.data)

@@ -257,12 +257,15 @@ static void
 borrowed_turn(struct watch_hub *h)
 {
     uint64_t batches = h->n_batches, entries = h->entries;
+    bool insisted;
 
     ONE_THREAD(&h->hub_thread);
     look_at_published(h);
     if (atomic_load(&h->ask_guards)) /* no event may leave before the thread has asked */
         return;
+    insisted = shortage_insist(true); /* previous values may come from the engine */
     follow_tail_briefly(h);
+    shortage_insist(insisted);
     pace(h, h->n_batches - batches, h->entries - entries);
     queues_pump(h);
     queues_tell(h);

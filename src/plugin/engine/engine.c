@@ -433,15 +433,22 @@ engine_iter(struct engine *e, struct t4_snap *snap, struct t4_iter **out)
     return known(st);
 }
 
-t4_status
-engine_seek(struct engine *e, struct t4_iter *it, struct t4_slice key,
-            struct t4_slice *out_key, struct t4_slice *out_value)
+static inline t4_status
+seek_once(struct engine *e, struct t4_iter *it, struct t4_slice key,
+          struct t4_slice *out_key, struct t4_slice *out_value)
 {
-    t4_status st = INSIST(e->ops.seek(it, key, out_key, out_value));
+    t4_status st = e->ops.seek(it, key, out_key, out_value);
 
     if (key.len > e->trusted_length && (st == T4_OK || st == T4_E_NOTFOUND))
         return verify_gap(e, it, key, out_key, out_value);
     return verified(e, st, out_key, out_value);
+}
+
+t4_status
+engine_seek(struct engine *e, struct t4_iter *it, struct t4_slice key,
+            struct t4_slice *out_key, struct t4_slice *out_value)
+{
+    return INSIST(seek_once(e, it, key, out_key, out_value));
 }
 
 t4_status

@@ -92,9 +92,12 @@ end_call(struct object_store *s, struct t4_call *call, uint32_t kind, int turn,
     store_requests_count_call(call, kind, result);
 }
 
+/* A plugin's lack of memory passes like an outage, which all callers know how to outlast. */
 static t4_status
 known(t4_status status)
 {
+    if (status == T4_E_NOMEM)
+        return T4_E_UNAVAILABLE;
     return status <= T4_OK && status >= T4_E_IO ? status : T4_E_INTERNAL;
 }
 
@@ -201,7 +204,7 @@ info_init(struct t4_object_info *info)
 static t4_status
 put_status(t4_status st)
 {
-    switch (known(st)) {
+    switch (st) {
     case T4_OK:
     case T4_E_PRECONDITION:
     case T4_E_BUSY:

@@ -121,8 +121,10 @@ bool ahead_take(struct object_store *s, struct t4_slice key, size_t limit,
 
 /*
  * race.c: lets writers compete for objects whose names begin with `name`.  Returns NULL
- * if two never won, otherwise what went wrong, as a static string.
+ * if two never won, otherwise what went wrong, as a static string.  Sets *lacks_threads if a
+ * race could not be run.
  */
-const char *object_race(struct object_store *s, struct t4_slice name);
+const char *object_race(struct object_store *s, struct t4_slice name,
+                        bool *lacks_threads);
 
 #endif

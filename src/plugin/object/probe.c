@@ -349,6 +349,7 @@ object_probe(struct object_store *s, struct t4_slice prefix, struct error *error
     struct check checks[CHECKS];
     struct buffer name = {0};
     const char *found;
+    bool lacks_threads = false;
     t4_status st = T4_OK;
 
     if (s->host != NULL && *s->is_probed)
@@ -358,7 +359,7 @@ object_probe(struct object_store *s, struct t4_slice prefix, struct error *error
         thread_start_or_run(&checks[i].thread, "t4-probe", check_main, &checks[i]);
     }
     name_object(s, prefix, "race", &name);
-    found = object_race(s, buffer_slice(&name));
+    found = object_race(s, buffer_slice(&name), &lacks_threads);
     buffer_free(&name);
     for (unsigned i = 0; i < CHECKS; i++) {
         thread_join(&checks[i].thread);
@@ -370,6 +371,11 @@ object_probe(struct object_store *s, struct t4_slice prefix, struct error *error
     }
     if (st == T4_OK && found != NULL)
         st = refuse(&(struct probe){.store = s, .error = error}, found);
+    if (st == T4_OK && lacks_threads) {
+        st = error_set(error, T4_E_UNAVAILABLE,
+                       "cannot start the threads that probe the store");
+        error_hint(error, "raise the limit on threads (ulimit -u, TasksMax=)");
+    }
     if (st == T4_OK)
         *s->is_probed = true;
     return st;

@@ -15,12 +15,14 @@
 
 #include "base/shortage.h"
 #include "base/slice.h"
+#include "base/units.h"
 #include "plugin/object/object_int.h"
 
 #define WRITERS 4u
 #define RACES 2u /* at the same time */
 /* Of each race.  In the first round, new connections may keep the writers apart. */
 #define ROUNDS 2u
+#define THREADS_WAIT_NS SECOND
 
 struct race;
 struct writer {
@@ -39,6 +41,7 @@ struct race {
     struct buffer name; /* its objects' names begin with this */
     struct thread thread;
     const char *found;
+    bool lacks_threads;
 };
 
 static void *
@@ -62,8 +65,12 @@ run(struct race *r, struct t4_object_info *winner)
     uint64_t waited_ns = 0;
 
     /* Or two races could each wait for the threads that the other holds. */
-    while (thread_reserve(WRITERS, NULL) != T4_OK)
+    while (thread_reserve(WRITERS, NULL) != T4_OK) {
+        r->lacks_threads |= waited_ns >= THREADS_WAIT_NS;
+        if (r->lacks_threads)
+            return 0;
         shortage_wait(RESOURCE_THREADS, &waited_ns);
+    }
     mutex_lock(&r->gate);
     for (unsigned i = 0; i < WRITERS; i++) {
         struct writer *w = &r->writers[i];
@@ -150,7 +157,7 @@ race_main(void *arg)
 }
 
 const char *
-object_race(struct object_store *s, struct t4_slice name)
+object_race(struct object_store *s, struct t4_slice name, bool *lacks_threads)
 {
     struct race races[RACES];
     const char *found = NULL;
@@ -164,6 +171,7 @@ object_race(struct object_store *s, struct t4_slice name)
     for (unsigned i = 0; i < RACES; i++) {
         thread_join(&races[i].thread);
         buffer_free(&races[i].name);
+        *lacks_threads |= races[i].lacks_threads;
         if (found == NULL)
             found = races[i].found;
     }
