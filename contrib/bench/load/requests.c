@@ -146,7 +146,8 @@ key(struct requests *q, uint64_t number)
     memcpy(p, s->prefix, prefix);
     for (size_t i = digits; i > 0; i--, number /= 10)
         p[prefix + i - 1] = (uint8_t)('0' + number % 10);
-    return slice_of(p, s->key_size);
+    q->key.len = s->key_size;
+    return buffer_slice(&q->key);
 }
 
 void
