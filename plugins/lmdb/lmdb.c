@@ -708,7 +708,7 @@ environment_stats(struct environment *environment, uint64_t *file, uint64_t *in_
     if (txn != NULL)
         mdb_txn_abort(txn);
     if (rc != 0 || (rc = mdb_env_get_fd(environment->env, &fd)) != 0)
-        return rc;
+        return begin_failure(environment->engine, rc);
     if (fstat(fd, &st) != 0)
         return errno;
     /* The host wrote no links. */

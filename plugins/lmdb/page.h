@@ -95,6 +95,18 @@ view_has_pages(const struct view *v, size_t first, size_t n)
     return first >= META_PAGES && first < end && n <= end - first;
 }
 
+static inline bool
+page_is(const struct view *v, size_t number, unsigned kind)
+{
+    const struct page *p = page_at(v->environment, number);
+
+#if MDB_VERSION_MAJOR > 0
+    if (p->txn > v->txn) /* LMDB would take it for a page that it may change in place */
+        return false;
+#endif
+    return p->number == number && p->kind == kind;
+}
+
 static inline unsigned
 page_nodes(const struct page *p)
 {

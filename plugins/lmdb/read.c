@@ -179,8 +179,7 @@ store_snap(struct t4_engine *e, struct t4_snap **out)
     if (rc != 0) {
         if (s != NULL)
             snap_close(s);
-        /* Only another process can outgrow the map.  Otherwise the meta page is wrong. */
-        return rc == MDB_MAP_RESIZED && !e->reading ? T4_E_CORRUPT : store_status(rc);
+        return store_status(begin_failure(e, rc));
     }
     s->turn++;
     s->view.pending = s->pending;

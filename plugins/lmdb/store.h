@@ -366,6 +366,13 @@ record_examine(const struct t4_engine *e, struct t4_slice key, struct t4_slice v
     return e->is_intact == NULL || e->is_intact(key, value) ? 0 : MDB_CORRUPTED;
 }
 
+/* For a read transaction.  Unless another process writes, only damage can outgrow the map. */
+static inline int
+begin_failure(const struct t4_engine *e, int rc)
+{
+    return rc == MDB_MAP_RESIZED && !e->reading ? MDB_CORRUPTED : rc;
+}
+
 /* Returns `rc`, or the lack of space that is behind it. */
 int store_cause(const struct environment *environment, int rc);
 /* Converts an error number of LMDB or the system to a status. */

@@ -73,7 +73,7 @@ find_page(const struct view *v, size_t number, unsigned height)
     if (!view_has_pages(v, number, 1))
         return NULL;
     p = page_at(v->environment, number);
-    if (p->number != number || p->kind != (height > 0 ? PAGE_BRANCH : PAGE_LEAF) ||
+    if (!page_is(v, number, height > 0 ? PAGE_BRANCH : PAGE_LEAF) ||
         OFFSET_BASE + p->gap_begin <= sizeof *p || p->gap_begin % 2 != 0 ||
         p->gap_begin > p->gap_end ||
         OFFSET_BASE + p->gap_end >= v->environment->page_bytes)

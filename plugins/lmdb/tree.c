@@ -210,7 +210,7 @@ cursor_verify_overflow(const struct cursor *c)
     number = load_size(node_data(n));
     needed = pages_for(c->view->environment, n->size);
     p = page_at(c->view->environment, number);
-    if (p->number != number || p->kind != PAGE_OVERFLOW || p->overflow_pages < needed ||
+    if (!page_is(c->view, number, PAGE_OVERFLOW) || p->overflow_pages < needed ||
         !view_has_pages(c->view, number, p->overflow_pages))
         return MDB_CORRUPTED;
     /*

@@ -184,13 +184,20 @@ tree_makes_sense(const struct view *v, enum table table)
                t->leaf_pages;
 }
 
+/* LMDB 1.0 stores a name with its NUL. */
+static struct t4_slice
+stored_name(enum table table)
+{
+    return (struct t4_slice){(const uint8_t *)table_names[table],
+                             strlen(table_names[table]) + (MDB_VERSION_MAJOR > 0)};
+}
+
 static enum table
 table_named(MDB_val name)
 {
     enum table t = TABLE_KEYS;
 
-    while (t < TABLES && (name.mv_size != strlen(table_names[t]) ||
-                          memcmp(name.mv_data, table_names[t], name.mv_size) != 0))
+    while (t < TABLES && compare_keys(slice_of_val(&name), stored_name(t)) != 0)
         t++;
     return t;
 }
@@ -295,7 +302,7 @@ view_verify(const struct view *v)
 int
 view_find_map(struct environment *environment, MDB_txn *txn)
 {
-    MDB_val key = text_val(table_names[TABLE_KEYS]), value;
+    MDB_val key = val_of(stored_name(TABLE_KEYS)), value;
     const struct page *p;
     MDB_envinfo info;
     MDB_stat st;

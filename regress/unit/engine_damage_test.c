@@ -273,7 +273,7 @@ byte_of_a_key(void)
 
         p = memmem(image.data + from, image.len - from, "key/", 4);
     } while (p == NULL || p[-4] == 2);
-    return (size_t)(p - image.data) + chance_below(&chance, 8);
+    return (size_t)(p - image.data) + chance_below(&chance, names[0].len);
 }
 
 static bool
