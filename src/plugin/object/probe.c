@@ -118,6 +118,18 @@ put(struct probe *p, uint32_t condition, const char *body, const char *tag, size
     return st;
 }
 
+static t4_status
+get(struct probe *p, struct buffer *got, struct t4_object_info *info)
+{
+    unsigned tries = 0;
+    t4_status st;
+
+    do
+        st = object_get(p->store, p->key, 0, T4_TO_THE_END, 4096, 0, got, info, p->error);
+    while (is_to_repeat(p, st, &tries));
+    return st;
+}
+
 /*
  * OK: the object has this body.  UNSUPPORTED: it does not, and the report is `otherwise`.
  */
@@ -126,20 +138,17 @@ expect_body(struct probe *p, const char *body, const char *otherwise)
 {
     struct t4_object_info info;
     struct buffer got = {0};
-    unsigned tries = 0;
-    t4_status st;
+    t4_status st = get(p, &got, &info);
 
-    do {
-        buffer_clear(&got);
-        st = object_get(p->store, p->key, 0, T4_TO_THE_END, 4096, 0, &got, &info,
-                        p->error);
-    } while (is_to_repeat(p, st, &tries));
     if (st == T4_E_NOTFOUND || st == T4_E_CORRUPT ||
-        (st == T4_OK && !slice_equal(buffer_slice(&got), slice_str(body))))
+        (st == T4_OK && !slice_equal(buffer_slice(&got), slice_str(body)))) {
         st = refuse(p, otherwise);
-    else if (st != T4_OK)
+        error_hint(p->error,
+                   "if a proxy or a CDN stands before the store, switch off its cache, "
+                   "also for 404s; otherwise use a store with consistent reads");
+    } else if (st != T4_OK) {
         st = failed(p, st, "reading the scratch object");
-    else { /* the next If-Match must use the tag from this answer */
+    } else { /* the next If-Match must use the tag from this answer */
         memcpy(p->tag, info.tag, info.tag_length);
         p->tag_length = info.tag_length;
     }
@@ -167,6 +176,18 @@ match_absent(struct probe *p)
     return expect_loss(p, T4_PUT_IF_MATCH, "\"0123456789abcdef\"", 18,
                        "if-match on an absent object",
                        "if-match (If-Match) succeeded on an object that does not exist");
+}
+
+/* Gives a cache the chance to remember a 404.  The read after the put is the test. */
+static t4_status
+read_absent(struct probe *p)
+{
+    struct buffer got = {0};
+    t4_status st = get(p, &got, NULL);
+
+    buffer_free(&got);
+    return st == T4_OK || st == T4_E_NOTFOUND ? T4_OK
+                                              : failed(p, st, "reading an absent object");
 }
 
 static t4_status
@@ -276,14 +297,15 @@ remove_scratch(struct probe *p)
 
 /* --- the checks --------------------------------------------------------------------- */
 
-#define CHECKS 4u
+#define CHECKS 5u
 #define STEPS 5u
 
 typedef t4_status step_fn(struct probe *p);
 
 /* A read follows each refused put, because the store may have carried it out anyway. */
 static step_fn *const STEPS_OF[CHECKS][STEPS] = {
-    {match_absent, create, create_again, read_created, remove_scratch},
+    {match_absent, read_absent, create, read_created, remove_scratch},
+    {create, create_again, read_created, remove_scratch},
     /* This one uses the tag of a read, and finds a cache that keeps the old version. */
     {create, read_created, match_fresh, read_replaced, remove_scratch},
     {create, match_fresh, match_stale, read_replaced, remove_scratch},
