@@ -165,6 +165,12 @@ on_filling(void *arg)
 }
 
 static bool
+on_store_is_full(void *arg)
+{
+    return leadership_store_is_full(((struct lead *)arg)->core->leadership);
+}
+
+static bool
 on_held(void *arg)
 {
     struct lead *l = arg;
@@ -294,12 +300,12 @@ return_permit(void *arg)
     usage_return_permit(((struct lead *)arg)->core->options.guest, PERMIT_CHECKPOINT);
 }
 
-/* [store thread] */
-static void
-start_checkpoints(struct lead *l, uint64_t term, const struct checkpoint_mark *mark)
+static struct checkpointer_options
+checkpointer_options_of(struct lead *l, uint64_t term)
 {
     const struct node_options *o = &l->core->options;
-    struct checkpointer_options options = {
+
+    return (struct checkpointer_options){
         .env = o->env,
         .store = o->store,
         .incarnation = l->core->identity.incarnation,
@@ -315,6 +321,7 @@ start_checkpoints(struct lead *l, uint64_t term, const struct checkpoint_mark *m
         .covered = on_covered,
         .remembered = on_remembered,
         .filling = on_filling,
+        .store_is_full = on_store_is_full,
         .held = on_held,
         .space = on_space,
         .pace = on_pace,
@@ -323,9 +330,33 @@ start_checkpoints(struct lead *l, uint64_t term, const struct checkpoint_mark *m
         .take_permit = take_permit,
         .return_permit = return_permit,
     };
+}
+
+static void
+on_make_room(void *arg, uint64_t term)
+{
+    struct checkpointer_options options = checkpointer_options_of(arg, term);
+    struct error error = {0};
+    t4_status status;
+
+    if (options.set.interval_ns == 0 || on_held(arg))
+        return;
+    options.covered = NULL; /* the local log has not been replayed yet */
+    options.generation = 0; /* the store may still lack our reset entry */
+    status = checkpointer_make_room(&options, &error);
+    if (status != T4_OK && status != T4_E_CANCELLED)
+        LOG_WARN("cannot free space in the object store", "reason", error.message, "hint",
+                 error.hint, NULL);
+}
+
+/* [store thread] */
+static void
+start_checkpoints(struct lead *l, uint64_t term, const struct checkpoint_mark *mark)
+{
+    struct checkpointer_options options = checkpointer_options_of(l, term);
     struct checkpointer *c;
 
-    if (o->checkpoint.interval_ns == 0) /* checkpoints are disabled */
+    if (options.set.interval_ns == 0) /* checkpoints are disabled */
         return;
     c = checkpointer_new(&options);
     checkpointer_start(c, mark);
@@ -509,7 +540,16 @@ on_unproven(void *arg, bool is_unproven)
 static void
 on_changed(void *arg)
 {
-    core_stir(((struct lead *)arg)->core);
+    struct lead *l = arg;
+
+    core_stir(l->core);
+    if (on_store_is_full(l)) {
+        struct checkpointer *c = lead_hold_checkpoints(l);
+
+        if (c != NULL)
+            checkpointer_wake(c);
+        lead_release_checkpoints(l);
+    }
 }
 
 /* --- starting ------------------------------------------------------------------------------- */
@@ -551,6 +591,7 @@ lead_identify(struct lead *l, struct error *error)
         .now_ms = on_now_ms,
         .raise_format = on_raise_format,
         .rebase = on_rebase,
+        .make_room = on_make_room,
         .acquired = on_acquired,
         .uploaded = on_uploaded,
         .accepted = on_accepted,

@@ -23,8 +23,9 @@
 #include "plugin/object/guest.h"
 
 #define LEAST_NS (60 * SECOND)
-#define LOW_DISK_NS SECOND /* replaces LEAST_NS while the local disk is low */
-#define COLLECT_EVERY 4u   /* least intervals between two rounds of removal */
+#define LOW_DISK_NS SECOND         /* replaces LEAST_NS while the local disk is low */
+#define COLLECT_EVERY 4u           /* least intervals between two rounds of removal */
+#define FULL_STORE_NS (5 * SECOND) /* replaces those while the store is full */
 #define ARCHIVES_PER_TURN 16u
 #define DAY_NS (86400 * SECOND)
 #define RETRY_NS (10 * SECOND)
@@ -167,6 +168,12 @@ look_at_space(const struct checkpointer *c)
     return space;
 }
 
+static bool
+is_store_full(const struct checkpointer *c)
+{
+    return c->options.store_is_full != NULL && c->options.store_is_full(c->options.arg);
+}
+
 static uint64_t
 smaller(uint64_t a, uint64_t b)
 {
@@ -231,6 +238,8 @@ collect_at(const struct checkpointer *c)
                                          : COLLECT_EVERY * c->options.least_interval_ns);
 
     ASSERT(mutex_is_held(&c->lock));
+    if (c->store_is_full)
+        at = smaller(at, c->collected_ns + FULL_STORE_NS);
     if (!c->dirty && at < c->retire_ns)
         at = c->retire_ns;
     return (c->dirty || c->retire_ns != 0) && at < day ? at : day;
@@ -288,6 +297,7 @@ find_work(struct checkpointer *c, uint64_t *sleep_ns)
     unsigned work;
 
     c->space = look_at_space(c);
+    c->store_is_full = is_store_full(c);
     mutex_lock(&c->lock);
     work = c->has_ended ? WORK_STOP : due(c, checkpointer_now(c), is_held, sleep_ns);
     c->lag.is_blocked = lag_is_urgent(c) && !(work & WORK_CHECKPOINT);
@@ -574,6 +584,33 @@ collect_round(struct checkpointer *c, struct error *error)
     return T4_OK;
 }
 
+/* A round deletes what the one before has retired.  A full store gets no pause between them. */
+static t4_status
+collect_rounds(struct checkpointer *c, struct error *error)
+{
+    uint64_t counter;
+    t4_status status;
+
+    do {
+        counter = objectlog_manifest(c->log)->counter;
+        status = collect_round(c, error);
+    } while (status == T4_OK && objectlog_manifest(c->log)->counter != counter &&
+             is_store_full(c) && checkpointer_between(c, NULL) == T4_OK);
+    return status;
+}
+
+t4_status
+checkpointer_make_room(const struct checkpointer_options *options, struct error *error)
+{
+    struct checkpointer *c = checkpointer_new(options);
+    t4_status status = open_log(c, error);
+
+    if (status == T4_OK)
+        status = collect_rounds(c, error);
+    checkpointer_free(c);
+    return status;
+}
+
 t4_status
 checkpointer_do(struct checkpointer *c, unsigned work, struct error *error)
 {
@@ -585,7 +622,7 @@ checkpointer_do(struct checkpointer *c, unsigned work, struct error *error)
         return checkpoint(c, error);
     if (work & WORK_FOLD)
         return folding_step(c, error);
-    return collect_round(c, error);
+    return collect_rounds(c, error);
 }
 
 /* --- outcomes ----------------------------------------------------------------------- */

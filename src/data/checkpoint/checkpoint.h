@@ -104,6 +104,8 @@ struct checkpointer_options {
      * Meanwhile, no checkpoint comes off the list.  NULL: never.
      */
     bool (*filling)(void *arg);
+    /* Optional.  True: uploads wait for space, so removal is urgent. */
+    bool (*store_is_full)(void *arg);
     /* Returns true while no work may begin.  It is asked once a second.  NULL: never. */
     bool (*held)(void *arg);
     /* Changes *space if the local disk is low or holds the store.  May be NULL. */
@@ -127,6 +129,12 @@ struct checkpointer_options {
 };
 
 struct checkpointer *checkpointer_new(const struct checkpointer_options *options);
+/*
+ * Runs rounds of removal on the caller's thread, for a term that has no checkpointer yet.
+ * It needs no local log.
+ */
+t4_status checkpointer_make_room(const struct checkpointer_options *options,
+                                 struct error *error);
 /* `mark`: the current end of the chain. */
 void checkpointer_start(struct checkpointer *c, const struct checkpoint_mark *mark);
 void checkpointer_mark(struct checkpointer *c, const struct checkpoint_mark *mark);

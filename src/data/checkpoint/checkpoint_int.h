@@ -351,8 +351,9 @@ struct checkpointer {
     unsigned archives_in_a_row;
     uint64_t published_bytes;      /* log in the last checkpoint */
     struct checkpoint_space space; /* as of the last look at what is due */
-    bool suspect; /* part of a checkpoint was damaged, perhaps of the newest one */
-    bool dirty;   /* there may be new garbage since the last round */
+    bool suspect;       /* part of a checkpoint was damaged, perhaps of the newest one */
+    bool store_is_full; /* at the last look */
+    bool dirty;         /* there may be new garbage since the last round */
     struct fork_point shared;   /* as of the last fold */
     struct checkpoint_run base; /* the lowest run of the newest checkpoint ... */
     uint64_t base_ms;           /* ... and the time of the first one that had it */

@@ -82,6 +82,7 @@ leadership_note_degraded(struct leadership *l, const struct error *why)
     mutex_lock(&l->lock);
     before = l->degraded;
     l->degraded = why != NULL;
+    l->store_is_full = why != NULL && why->status == T4_E_NOSPACE && !l->options.built_in;
     snprintf(l->degraded_why, sizeof l->degraded_why, "%s",
              why != NULL ? why->message : "");
     condition_broadcast(&l->changed);
@@ -95,6 +96,12 @@ leadership_note_degraded(struct leadership *l, const struct error *why)
         warn_of("the object store is not responding correctly; retrying", why);
     else
         LOG_INFO("the object store answers again", NULL);
+}
+
+bool
+leadership_store_is_full(struct leadership *l)
+{
+    return l->store_is_full;
 }
 
 static void

@@ -89,6 +89,11 @@ struct leadership_options {
     t4_status (*rebase)(void *arg, const struct checkpoint_object *c,
                         struct error *error);
     /*
+     * The term is ours, but the store is too full for the log's tail, so `acquired` must
+     * wait.  Deletes what it can, and is called again as long as that does not suffice.
+     */
+    void (*make_room)(void *arg, uint64_t term);
+    /*
      * The term is ours, the log is joined and started.  Returning anything but OK ends the
      * leadership with `failed`.
      */
@@ -236,6 +241,8 @@ void leadership_tick(struct leadership *l);
  * timeout_ns. Stop the log's sync thread first.
  */
 void leadership_stop(struct leadership *l, uint64_t timeout_ns);
+/* True while the store refuses a write for lack of space; never for the built-in one. */
+bool leadership_store_is_full(struct leadership *l);
 
 /* For status and metrics.  Any thread. */
 struct leadership_view {

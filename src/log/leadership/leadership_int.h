@@ -110,14 +110,15 @@ struct leadership {
     uint64_t retry_ns;      /* when to retry that, or a stuck upload; else 0 */
 
     struct mutex lock;
-    struct condition wake;         /* the store thread */
-    struct condition changed;      /* threads waiting for the state */
-    enum leadership_state state;   /* [lock] */
-    struct error why;              /* [lock] */
-    t4_status sought;              /* [store thread] status of `why` while seeking */
-    uint64_t said_ns;              /* [store thread] when we last logged it, or 0 */
-    bool degraded;                 /* [lock] */
-    char degraded_why[512];        /* [lock] */
+    struct condition wake;       /* the store thread */
+    struct condition changed;    /* threads waiting for the state */
+    enum leadership_state state; /* [lock] */
+    struct error why;            /* [lock] */
+    t4_status sought;            /* [store thread] status of `why` while seeking */
+    uint64_t said_ns;            /* [store thread] when we last logged it, or 0 */
+    bool degraded;               /* [lock] */
+    char degraded_why[512];      /* [lock] */
+    _Atomic bool store_is_full;
     bool stopping, finish;         /* [lock] finish: upload, release, end */
     bool sleeping, woken;          /* [lock] */
     bool started, thread_ended;    /* [lock] */

@@ -30,6 +30,7 @@
 #define GONE_NS (1200 * SECOND) /* S3 may miss an object for 15 minutes */
 #define PROOF_NS (10 * SECOND)
 #define STUCK_NS (2 * SECOND)
+#define ROOM_PAUSE_MAX_NS (256 * SECOND)
 #define NOTE_NS (300 * SECOND)
 
 enum work {
@@ -140,6 +141,16 @@ due(const struct leadership *l, uint64_t now, uint64_t *sleep_ns)
     return work;
 }
 
+/* [lock] */
+static void
+sleep_for(struct leadership *l, uint64_t ns)
+{
+    l->sleeping = true;
+    l->woken = false;
+    condition_wait_for(&l->wake, &l->lock, ns);
+    l->sleeping = false;
+}
+
 static unsigned
 wait_for_work(struct leadership *l)
 {
@@ -147,12 +158,8 @@ wait_for_work(struct leadership *l)
     uint64_t sleep_ns;
 
     mutex_lock(&l->lock);
-    while ((work = due(l, env_now_ns(l->options.env), &sleep_ns)) == 0) {
-        l->sleeping = true;
-        l->woken = false;
-        condition_wait_for(&l->wake, &l->lock, sleep_ns);
-        l->sleeping = false;
-    }
+    while ((work = due(l, env_now_ns(l->options.env), &sleep_ns)) == 0)
+        sleep_for(l, sleep_ns);
     mutex_unlock(&l->lock);
     return work;
 }
@@ -415,16 +422,45 @@ collect_and_tell(struct leadership *l, struct error *error)
     return status;
 }
 
+/*
+ * A single server uploads its tail before it leads, and only a leader's checkpointer
+ * deletes history.  In a full store, each would wait for the other.
+ */
+static void
+make_room_until_decided(struct leadership *l)
+{
+    uint64_t pause_ns = SECOND, next_ns = 0;
+
+    mutex_lock(&l->lock);
+    while (l->n_flights > 0 && !l->finish && !objectlog_append_is_decided(l->chain)) {
+        if (!l->store_is_full || env_now_ns(l->options.env) < next_ns) {
+            sleep_for(l, SECOND);
+            continue;
+        }
+        mutex_unlock(&l->lock);
+        l->options.make_room(l->options.arg, l->memory.term);
+        next_ns = env_now_ns(l->options.env) + pause_ns;
+        pause_ns *= pause_ns < ROOM_PAUSE_MAX_NS ? 2 : 1;
+        mutex_lock(&l->lock);
+    }
+    mutex_unlock(&l->lock);
+}
+
 t4_status
 upload_all(struct leadership *l, uint64_t last, struct error *error)
 {
     t4_status status = T4_OK;
     struct batch b;
 
-    while (status == T4_OK && l->uploaded < last)
-        status = l->sent < last && objectlog_append_fits(l->chain)
-                     ? send(l, last, error)
-                     : collect(l, &b, error);
+    while (status == T4_OK && l->uploaded < last) {
+        if (l->sent < last && objectlog_append_fits(l->chain)) {
+            status = send(l, last, error);
+            continue;
+        }
+        if (!l->is_clustered)
+            make_room_until_decided(l);
+        status = collect(l, &b, error);
+    }
     return status;
 }
 
