@@ -121,7 +121,7 @@ meaning(const struct azure_op *op, const struct http_response *r, const char *co
         return T4_E_BUSY;
     if (status < 300 || status >= 500 || status == 408 || status == 409 || status == 412)
         return op->put != NULL ? T4_E_UNKNOWN : T4_E_UNAVAILABLE;
-    if (code[0] == '\0')
+    if (code[0] == '\0' && *hint == NULL)
         *hint = "the answer does not come from a Blob service: check the endpoint and "
                 "any proxy";
     return T4_E_INVALID;
@@ -131,7 +131,7 @@ t4_status
 azure_refused(const struct azure_op *op, const struct http_response *r)
 {
     struct azure_refusal why;
-    const char *hint = NULL;
+    const char *hint = http_hint(r);
     char code[sizeof why.code], detail[384];
     t4_status st;
 

@@ -193,7 +193,8 @@ send_once(const struct azure_op *op, uint32_t kind, struct http_request request,
         /* Without a reason, one of our callbacks has reported the failure. */
         if (st != T4_OK && out->reason[0] != '\0')
             azure_fail(op, st, out->reason,
-                       out->untrusted ? "for a private CA, set azure.ca_bundle" : NULL);
+                       out->untrusted ? "for a private CA, set azure.ca_bundle"
+                                      : http_hint(out));
     }
     http_bytes_wipe(&authorization);
     return st;

@@ -36,7 +36,7 @@ no_answer(const struct gcs_op *op, t4_status st, const struct http_response *r)
     if (op->effect == GCS_WRITE)
         st = http_write_status(st, r);
     return gcs_fail(op, st, r->reason,
-                    r->untrusted ? "for a private CA, set gcs.ca_bundle" : NULL);
+                    r->untrusted ? "for a private CA, set gcs.ca_bundle" : http_hint(r));
 }
 
 t4_status
@@ -169,7 +169,9 @@ hint_of(const struct http_response *r, t4_status st, const struct gcs_refusal *w
         return denied_hint(r, why);
     if (r->status >= 300 && r->status < 400)
         return "there is no Cloud Storage at that address: check gcs.endpoint";
-    return NULL;
+    if (st == T4_E_NOSPACE)
+        return "raise the bucket's quota; " HTTP_QUOTA_HINT;
+    return http_hint(r);
 }
 
 /* Does the bucket exist?  OK; NOTFOUND; other errors: the request failed. */

@@ -21,6 +21,8 @@
 #include "http_common/http_client.h"
 
 #include <curl/curl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -31,6 +33,8 @@
 
 #define TICK_NS 50000000u /* how often to check deadline and cancellation */
 #define CONNECT_TIMEOUT_MS 10000L
+#define PROGRESS_BYTES 65536 /* of a body, after which the timeout starts again */
+#define UNSENT_BYTES 131072  /* that may wait in a socket */
 #define KEEP_DEFAULT 64
 #define MAX_AGENT 64
 #define MAX_PATH 4096
@@ -58,11 +62,12 @@ struct transfer {
     const struct http_client *client;
     const struct http_request *request;
     struct http_response *out;
-    t4_status st;    /* why a callback ended it */
-    bool begun;      /* the final answer's headers are complete */
-    bool stopped;    /* we ended it because we had all we needed */
-    size_t part, at; /* how much of the body libcurl has taken */
-    char why[128];   /* why a callback ended it, in words; libcurl has its own */
+    t4_status st;                    /* why a callback ended it */
+    bool begun;                      /* the final answer's headers are complete */
+    bool stopped;                    /* we ended it because we had all we needed */
+    size_t part, at;                 /* how much of the body libcurl has taken */
+    curl_off_t uploaded, downloaded; /* bytes of the two bodies */
+    char why[128]; /* why a callback ended it, in words; libcurl has its own */
     char error[CURL_ERROR_SIZE];
 };
 
@@ -411,6 +416,15 @@ set_trust(CURL *easy, const struct http_client *c)
     host->free(host, renewed);
 }
 
+/* Otherwise the kernel takes megabytes at once, and a slow upload looks like silence. */
+static int
+on_socket(void *arg, curl_socket_t fd, curlsocktype purpose)
+{
+    (void)arg, (void)purpose;
+    setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_BYTES}, sizeof(int));
+    return CURL_SOCKOPT_OK;
+}
+
 static void
 set_up(CURL *easy, struct transfer *t, struct curl_slist *headers)
 {
@@ -428,6 +442,7 @@ set_up(CURL *easy, struct transfer *t, struct curl_slist *headers)
     curl_easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L); /* do not wait for a stuck resolver */
     curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_TIMEOUT_MS);
     curl_easy_setopt(easy, CURLOPT_TCP_KEEPALIVE, 1L);
+    curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, on_socket);
     curl_easy_setopt(easy, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);
     curl_easy_setopt(easy, CURLOPT_UPLOAD_BUFFERSIZE, 262144L);
     curl_easy_setopt(easy, CURLOPT_BUFFERSIZE, 131072L);
@@ -506,12 +521,16 @@ status_of(CURLcode code)
 
 /*
  * Drives the transfer to its end.  *code is libcurl's result, unless deadline or caller
- * ended it.
+ * ended it.  Progress moves the deadline: on a slow link, a new try would get no further.
  */
 static t4_status
-drive(struct connection *connection, const struct t4_host *host, struct t4_call *call,
+drive(struct connection *connection, struct transfer *t, struct t4_call *call,
       uint64_t end, CURLcode *code)
 {
+    const struct t4_host *host = t->client->host;
+    uint64_t progress_ns = host->now_ns();
+    bool is_renewed = t->request->timeout_ns == 0 && end != UINT64_MAX;
+    curl_off_t moved = 0;
     int running = 1, left;
     t4_status st;
     CURLMsg *message;
@@ -523,10 +542,17 @@ drive(struct connection *connection, const struct t4_host *host, struct t4_call 
             return T4_E_NOMEM;
         if (running == 0)
             break;
+        now = host->now_ns();
+        curl_easy_getinfo(connection->easy, CURLINFO_SIZE_UPLOAD_T, &t->uploaded);
+        curl_easy_getinfo(connection->easy, CURLINFO_SIZE_DOWNLOAD_T, &t->downloaded);
+        if (is_renewed && t->uploaded + t->downloaded >= moved + PROGRESS_BYTES) {
+            moved = t->uploaded + t->downloaded;
+            end += now - progress_ns;
+            progress_ns = now;
+        }
         st = check_call(host, call, end);
         if (st != T4_OK)
             return st;
-        now = host->now_ns();
         if (end - now < step && end > now)
             step = end - now;
         curl_multi_poll(connection->multi, NULL, 0, (int)(step / 1000000 + 1), NULL);
@@ -546,21 +572,49 @@ give_reason(struct http_response *out, t4_status st, const char *text)
     return st;
 }
 
+static t4_status
+timed_out(const struct transfer *t)
+{
+    struct http_response *out = t->out;
+    size_t length = body_length(t->request);
+
+    if (!out->sent)
+        return give_reason(out, T4_E_TIMEOUT, "not connected in time");
+    snprintf(out->hint, sizeof out->hint,
+             "check the store and the network; if they are only slow, raise "
+             "--object-store-timeout");
+    if (t->begun)
+        snprintf(out->reason, sizeof out->reason, "the answer stalled after %lld bytes",
+                 (long long)t->downloaded);
+    else if (length > 0)
+        snprintf(out->reason, sizeof out->reason,
+                 "no answer in time, after sending %lld of %zu bytes",
+                 (long long)t->uploaded, length);
+    else
+        give_reason(out, T4_E_TIMEOUT, "no answer in time");
+    return T4_E_TIMEOUT;
+}
+
 /* Turns the end of the transfer into a status and a reason. */
 static t4_status
 conclude(struct transfer *t, t4_status st, CURLcode code)
 {
     struct http_response *out = t->out;
 
+    if (out->status == 413)
+        snprintf(
+            out->hint, sizeof out->hint,
+            "a proxy or the store limits the size of a request's body, and this one has "
+            "%zu bytes: remove the limit (in nginx, set client_max_body_size to 0)",
+            body_length(t->request));
     if (t->st != T4_OK) /* a callback ended it */
         return give_reason(out, t->st, t->st == T4_E_NOMEM ? "no memory" : t->why);
     if (t->stopped)
         return T4_OK;
-    if (st == T4_E_TIMEOUT || st == T4_E_CANCELLED)
-        return give_reason(out, st,
-                           st == T4_E_CANCELLED ? "cancelled"
-                           : out->sent          ? "no answer in time"
-                                                : "not connected in time");
+    if (st == T4_E_TIMEOUT)
+        return timed_out(t);
+    if (st == T4_E_CANCELLED)
+        return give_reason(out, st, "cancelled");
     if (st == T4_OK)
         st = status_of(code);
     if (st == T4_E_UNAVAILABLE && t->begun && out->status >= 300) {
@@ -605,7 +659,7 @@ http_perform(struct http_client *c, struct t4_call *call,
     }
     set_up(connection->easy, &t, headers);
     if (curl_multi_add_handle(connection->multi, connection->easy) == CURLM_OK) {
-        st = drive(connection, c->host, call, end, &code);
+        st = drive(connection, &t, call, end, &code);
         curl_easy_getinfo(connection->easy, CURLINFO_REQUEST_SIZE, &sent);
         curl_multi_remove_handle(connection->multi, connection->easy);
     } else {

@@ -28,6 +28,11 @@ struct http_client;
 /* of an answer's body, unless the request sets another limit */
 #define HTTP_DEFAULT_LIMIT (64u << 10)
 
+/* Follows the advice to raise a bucket's quota. */
+#define HTTP_QUOTA_HINT                                                                  \
+    "if it still accepts small objects, a server that starts with a shorter "            \
+    "--history-retention frees space"
+
 struct http_client_options {
     const char *ca_bundle; /* file of PEM certificates; NULL or "": the system's */
     const char *agent;     /* User-Agent, such as "t4-s3" */
@@ -54,6 +59,7 @@ struct http_response {
      * Why there is no answer, without secrets and paths; "": sink or begin reported it.
      */
     char reason[320];
+    char hint[200]; /* for trouble on the way, whatever the service; or "" */
 };
 
 struct http_request {
@@ -76,7 +82,8 @@ struct http_request {
      */
     bool detached;
     size_t limit; /* how much of the answer's body to keep; 0: HTTP_DEFAULT_LIMIT */
-    uint64_t timeout_ns; /* in addition to the call's deadline; 0: none */
+    /* In addition to the call's deadline.  0: none, and a body that keeps moving may pass that. */
+    uint64_t timeout_ns;
     /*
      * `sink` receives the body of a 2xx instead of response->body.  `begin`, which may be
      * NULL, is called before its first byte.  Any status except T4_OK ends the request
@@ -123,6 +130,12 @@ static inline t4_status
 http_write_status(t4_status st, const struct http_response *r)
 {
     return st != T4_OK && r->sent ? T4_E_UNKNOWN : st;
+}
+
+static inline const char *
+http_hint(const struct http_response *r)
+{
+    return r->hint[0] != '\0' ? r->hint : NULL;
 }
 
 /*

@@ -21,6 +21,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "http_common/http_client.h"
+
 enum advice {
     ADVICE_NONE,
     ADVICE_PERMISSION,
@@ -75,6 +77,7 @@ static const struct rule {
     {"QuotaExceeded", T4_E_NOSPACE, ADVICE_QUOTA},
     {"InsufficientStorage", T4_E_NOSPACE, ADVICE_QUOTA},
     {"XMinioStorageFull", T4_E_NOSPACE, ADVICE_QUOTA},
+    {"XMinioAdminBucketQuotaExceeded", T4_E_NOSPACE, ADVICE_QUOTA},
     {"NotImplemented", T4_E_UNSUPPORTED, ADVICE_NONE},
     {"MethodNotAllowed", T4_E_UNSUPPORTED, ADVICE_NONE},
     {"InternalError", T4_E_UNAVAILABLE, ADVICE_NONE},
@@ -138,6 +141,7 @@ explain_status(int http_status, const char *code, enum explain_effect effect)
         return rule != NULL && rule->status == T4_E_INVALID ? rule->status : doubt;
     case 408: return doubt; /* the body took too long */
     case 412: return T4_E_PRECONDITION;
+    case 413: return T4_E_INVALID; /* even a proxy has not passed the whole body on */
     case 429: return T4_E_BUSY;
     case 507: return T4_E_NOSPACE;
     }
@@ -292,7 +296,7 @@ explain_hint(const struct explain_case *c, char *out, size_t room)
         snprintf(out, room, "the store wants fewer requests; t4 sends them again later");
         break;
     case ADVICE_QUOTA:
-        snprintf(out, room, "raise the quota of bucket %s", c->bucket);
+        snprintf(out, room, "raise the quota of bucket %s; " HTTP_QUOTA_HINT, c->bucket);
         break;
     case ADVICE_KEY_LENGTH:
         snprintf(out, room,

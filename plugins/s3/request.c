@@ -144,7 +144,7 @@ request_fail(struct t4_store *s, struct t4_call *call, t4_status status,
     if (!reply->has_words)
         return status; /* it was reported, or is the sink's */
     return s->host->fail(call, status, reply->message, NULL,
-                         reply->hint[0] != '\0' ? reply->hint : NULL);
+                         reply->hint[0] != '\0' ? reply->hint : http_hint(&reply->http));
 }
 
 void

@@ -130,7 +130,7 @@ struct t4_host {
      * Since 1.3: an object store reports each request that a call makes, for the metrics.
      * `kind` is a T4_REQUEST_*.  `result` is OK, NOTFOUND, PRECONDITION, BUSY (throttled),
      * DENIED, UNKNOWN (no response), UNAVAILABLE (not sent) or any other error.  A call
-     * that reports nothing counts as one request.
+     * that reports nothing counts as one request.  A success may move the deadline.
      */
     void (*count_request)(struct t4_call *, uint32_t kind, t4_status result);
 };

@@ -92,8 +92,9 @@ struct store_counts;
 
 /* A call context for calls into a plugin: where host->fail() leaves its words. */
 struct t4_call {
-    struct error *error;         /* may be NULL */
-    uint64_t deadline_ns;        /* on the boot clock; 0 = none */
+    struct error *error;          /* may be NULL */
+    _Atomic uint64_t deadline_ns; /* on the boot clock; 0 = none */
+    uint64_t renewal_ns; /* each request that succeeds gives this much time anew; or 0 */
     const int32_t *cancelled;    /* may be NULL */
     int number;                  /* errno when the plugin called fail() */
     _Atomic bool is_counted;     /* the plugin has called count_request() */

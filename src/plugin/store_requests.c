@@ -12,6 +12,7 @@
 
 #include <inttypes.h>
 
+#include "base/env/env.h"
 #include "base/metrics.h"
 #include "base/usage/usage.h"
 #include "base/usage/workers.h"
@@ -40,6 +41,14 @@ static const struct {
 
 static _Atomic uint64_t counts[N_KINDS][N_RESULTS];
 
+/* A page of a listing does not count, because a store could send empty ones for ever. */
+static bool
+is_progress(uint32_t kind, t4_status result)
+{
+    return (result == T4_OK && kind != T4_REQUEST_LIST) ||
+           (result == T4_E_NOTFOUND && kind == T4_REQUEST_DELETE);
+}
+
 void
 store_requests_count(struct t4_call *call, uint32_t kind, t4_status result)
 {
@@ -54,6 +63,8 @@ store_requests_count(struct t4_call *call, uint32_t kind, t4_status result)
     if (call == NULL)
         return;
     call->is_counted = true;
+    if (call->renewal_ns != 0 && is_progress(kind, result))
+        call->deadline_ns = posix_now_ns() + call->renewal_ns;
     if (call->counts != NULL && result != T4_E_UNAVAILABLE)
         call->counts->of_kind[kind]++;
 }

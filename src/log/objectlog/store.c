@@ -11,6 +11,7 @@
  */
 #include <stdio.h>
 
+#include "base/log.h"
 #include "base/memory.h"
 #include "log/objectlog/objectlog_int.h"
 
@@ -135,6 +136,10 @@ after_failure(struct objectlog *c, enum persistence how, t4_status status, bool 
     if (how == TRY && !open && is_certain(status) &&
         (tries >= TRIES || status == T4_E_INVALID || status == T4_E_DENIED))
         return status;
+    /* This may go on for ever, and the caller cannot report it meanwhile. */
+    if (open && tries == TRIES && c->options.degraded == NULL && error != NULL)
+        LOG_WARN("a write to the object store keeps failing; retrying", "reason",
+                 error->message, "hint", error->hint, NULL);
     return is_object_busy ? wait_for_object(c, env_now_ns(c->options.env), error)
                           : objectlog_pause(c, tries, error);
 }

@@ -67,6 +67,7 @@ call_of(struct object_store *s, uint64_t timeout_ns, struct error *error)
         timeout_ns = OBJECT_DEFAULT_TIMEOUT_NS;
     return (struct t4_call){.error = error,
                             .deadline_ns = posix_now_ns() + timeout_ns,
+                            .renewal_ns = timeout_ns,
                             .cancelled = s->cancel,
                             .counts = &s->database->counts};
 }

@@ -83,7 +83,7 @@ t4_status object_set_ancestry(struct object_store *s, struct t4_slice text,
                               struct error *error);
 
 /*
- * timeout_ns 0 means the default of 60 s.  A put is either done (OK), certainly not done
+ * Progress renews timeout_ns (0: 60 s).  A put is either done (OK), certainly not done
  * (PRECONDITION, BUSY, TIMEOUT, CANCELLED, UNAVAILABLE, DENIED, INVALID, NOSPACE,
  * UNSUPPORTED), or UNKNOWN; any other status of a plugin becomes UNKNOWN.
  */
