@@ -16,6 +16,7 @@
 #include "base/memory.h"
 #include "base/usage/guests.h"
 #include "data/branch/branch.h"
+#include "data/hydrate/engine_copy.h"
 #include "node/disk_int.h"
 #include "node/lead_int.h"
 #include "node/member_int.h"
@@ -314,6 +315,7 @@ checkpointer_options_of(struct lead *l, uint64_t term)
         .term = term,
         .generation = l->core->identity.generation,
         .wal = l->core->wal,
+        .copy = {engine_copy_records, l->core->mvcc},
         .set = o->checkpoint,
         .pool = &l->core->pool,
         .metrics = &l->core->metrics,
@@ -790,5 +792,7 @@ lead_begin_term(struct lead *l, const struct leadership_acquired *a, struct erro
     l->term = a->term;
     if (status == T4_OK)
         start_checkpoints(l, a->term, &mark);
+    if (a->gap_end != 0 && atomic_load(&l->checkpoints) != NULL)
+        checkpointer_expect_gap(atomic_load(&l->checkpoints), a->gap_end);
     return status;
 }

@@ -503,6 +503,7 @@ checkpointer_target(const struct checkpointer *c, struct objectlog *log, uint64_
                                .term = c->options.term,
                                .index = index,
                                .metrics = c->options.metrics,
+                               .copy = c->options.copy,
                                .hashes_index = objectlog_lock(log)->data_format >=
                                                DATA_FORMAT_INDEX_HASHES,
                                .uploads_early = true};
@@ -574,6 +575,7 @@ collect_round(struct checkpointer *c, struct error *error)
         c->dirty = true;
         return error_wrap(error, "removing unneeded objects"), status;
     }
+    c->lost_checkpoints.id = 0;
     c->collected_ns = now;
     if (all)
         c->listed_ns = now;

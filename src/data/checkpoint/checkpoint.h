@@ -5,7 +5,7 @@
  * One thread, t4-checkpoint, does this in turn, so only one thread of this server writes
  * the manifest.  Folds have threads of their own.  Clients never wait for any of them, but
  * writers are paced if checkpoints are too slow.  The checkpointer reads the local log and
- * the object store, never the storage engine (I11).
+ * the object store.  It takes nothing from the storage engine that a hash does not prove (I11).
  *
  * Threads: the store thread calls checkpointer_mark().  Any thread may call
  * checkpointer_look() and checkpointer_stop().  The thread that made the checkpointer
@@ -30,6 +30,7 @@
 #include "base/env/env.h"
 #include "base/metrics.h"
 #include "base/settings/settings.h"
+#include "data/history/record_copy.h"
 #include "format/objects.h"
 #include "format/sst/sst.h"
 #include "log/wal/wal.h"
@@ -76,6 +77,7 @@ struct checkpointer_options {
      * far enough.
      */
     struct wal *wal;
+    struct record_copy copy; /* for lost files that the log cannot give */
 
     struct checkpoint_settings set;
     /*
@@ -138,6 +140,8 @@ t4_status checkpointer_make_room(const struct checkpointer_options *options,
 /* `mark`: the current end of the chain. */
 void checkpointer_start(struct checkpointer *c, const struct checkpoint_mark *mark);
 void checkpointer_mark(struct checkpointer *c, const struct checkpoint_mark *mark);
+/* The log has a gap below this slot.  Archives go up to there now, and so meet it. */
+void checkpointer_expect_gap(struct checkpointer *c, uint64_t gap_end);
 /* Makes it ask options.space() again. */
 void checkpointer_wake(struct checkpointer *c);
 /*

@@ -74,6 +74,7 @@ struct run_target {
     uint32_t data_format; /* of a store that has no lock yet; otherwise 0 will do */
     const struct file_set *reuse; /* files that may be named again; NULL: none */
     struct metrics *metrics;      /* may be NULL */
+    struct record_copy copy;      /* for lost inputs of a fold */
     bool hashes_index;            /* write files of the cheaper format */
     bool uploads_early;           /* do not wait for one file before making the next */
     uint32_t folded;              /* runs; set by fold_list() */
@@ -198,6 +199,7 @@ t4_status fold_list(struct run_target *t, struct run_list *list, uint32_t span,
 
 /* --- the list ----------------------------------------------------------------------- */
 
+void list_take_off(struct manifest_object *m, uint32_t i);
 /* Makes entry `i` of the list, which is `o`, the newest, and takes those above it off. */
 void list_begin_at(struct manifest_object *m, uint32_t i,
                    const struct checkpoint_object *o);
@@ -308,6 +310,11 @@ struct checkpoint_lag {
     bool is_blocked;                  /* a checkpoint is urgent, but may not begin */
 };
 
+/* Something that every look since then has found lost. */
+struct lasting_loss {
+    uint64_t id, since_ns;
+};
+
 #define KNOWN_SLOTS 512u /* an archive that is further behind hashes the segments again */
 
 struct checkpointer {
@@ -321,6 +328,7 @@ struct checkpointer {
     /* [lock] when the oldest of it arrived; 0: there is none. */
     uint64_t first_ns;
     uint64_t floor_slot; /* [lock] as in the manifest */
+    uint64_t gap_end;    /* [lock] checkpointer_expect_gap() */
     uint64_t hurried;    /* [lock] someone waits for a checkpoint of this index */
     bool stop;           /* [lock] */
     bool paused, busy;   /* [lock] checkpointer_pause(); the thread is working */
@@ -341,6 +349,7 @@ struct checkpointer {
     struct objectlog *log; /* take the lock to change it */
     struct survey survey;  /* of the log after the newest checkpoint */
     struct collector collector;
+    struct lasting_loss lost_slot, lost_checkpoints;
     uint64_t published_ns, collected_ns, listed_ns; /* 0: not yet in this process */
     uint64_t
         retire_ns;     /* when a checkpoint that waits only for its age has it; 0: none */
@@ -432,6 +441,14 @@ t4_status publish_retirement(struct checkpointer *c, struct error *error);
  * on the list, so it must come off with age like any other.
  */
 void publish_retirement_of_damaged(struct checkpointer *c);
+
+/*
+ * repair.c.  After an archive of up to `slots` slots has met the damage in *error.  OK: the
+ * floor has moved past it.
+ */
+t4_status repair_gap(struct checkpointer *c, uint64_t slots, struct error *error);
+/* Writes the newest checkpoint's object again, and takes lost older ones off the list. */
+void repair_checkpoints(struct checkpointer *c);
 
 /* archive.c */
 bool archive_is_due_locked(const struct checkpointer *c); /* [lock] */

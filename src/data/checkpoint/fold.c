@@ -133,6 +133,7 @@ open_inputs(struct run_target *t, const struct checkpoint_run *runs, uint32_t n,
         if (status != T4_OK)
             return status;
         in[i].checks_blocks = true;
+        in[i].copy = t->copy;
         source[i] = run_reader_source(&in[i]);
         for (size_t k = 0; k < in[i].run.n; k++)
             file_set_add(files, in[i].run.sst[k].info.sha256, in[i].run.sst[k].term,

@@ -364,6 +364,8 @@ publish_retirement_of_damaged(struct checkpointer *c)
      * If the newest one is damaged, an older one may be needed: see
      * publish_without_damaged().
      */
-    if (look_at_runs(c, &objectlog_manifest(c->log)->newest, &error) == T4_OK)
-        publish_retirement(c, &error); /* if this fails, the next round tries again */
+    if (look_at_runs(c, &objectlog_manifest(c->log)->newest, &error) != T4_OK)
+        return;
+    repair_checkpoints(c);
+    publish_retirement(c, &error); /* if this fails, the next round tries again */
 }

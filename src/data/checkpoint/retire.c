@@ -15,8 +15,8 @@
 
 #define KEPT_LEAST 2u
 
-static void
-take_off(struct manifest_object *m, uint32_t i)
+void
+list_take_off(struct manifest_object *m, uint32_t i)
 {
     memmove(&m->checkpoint[i], &m->checkpoint[i + 1],
             (m->n_checkpoints - i - 1) * sizeof m->checkpoint[0]);
@@ -45,14 +45,14 @@ make_room(struct manifest_object *m)
             best = i;
         }
     }
-    take_off(m, best);
+    list_take_off(m, best);
 }
 
 void
 list_begin_at(struct manifest_object *m, uint32_t i, const struct checkpoint_object *o)
 {
     while (i-- > 0)
-        take_off(m, 0);
+        list_take_off(m, 0);
     m->newest = *o;
 }
 
@@ -102,7 +102,7 @@ list_trim(struct manifest_object *m, uint32_t n)
     uint32_t before = m->n_checkpoints;
 
     while (n-- > 0 && oldest_may_go(m))
-        take_off(m, m->n_checkpoints - 1);
+        list_take_off(m, m->n_checkpoints - 1);
     return m->n_checkpoints < before;
 }
 
@@ -127,7 +127,7 @@ list_retire(struct manifest_object *m, uint64_t now_ms, uint64_t retention_ms)
      */
     while (oldest_may_go(m) &&
            m->checkpoint[m->n_checkpoints - 2].time_ms <= (changed ? bound : begin)) {
-        take_off(m, m->n_checkpoints - 1);
+        list_take_off(m, m->n_checkpoints - 1);
         changed = true;
     }
     return changed;

@@ -23,6 +23,7 @@
 #define HISTORY_HISTORY_H
 
 #include "base/env/env.h"
+#include "data/history/record_copy.h"
 #include "format/objects.h"
 #include "format/sst/sst.h"
 #include "log/objectlog/objectlog.h"
@@ -90,11 +91,12 @@ void history_close(struct history *h); /* NULL is allowed */
 struct run_reader {
     struct objectlog *log;
     struct run_index run;
-    bool mends;             /* make damaged files again if possible */
-    bool checks_blocks;     /* by sst_check_blocks(), not by the file's SHA-256 */
-    bool system;            /* return the index's system records after the last file */
-    size_t next, end;       /* files */
-    struct buffer from, to; /* encoded keys, if the range is limited */
+    bool mends;              /* make damaged files again if possible */
+    struct record_copy copy; /* for those that the log cannot give */
+    bool checks_blocks;      /* by sst_check_blocks(), not by the file's SHA-256 */
+    bool system;             /* return the index's system records after the last file */
+    size_t next, end;        /* files */
+    struct buffer from, to;  /* encoded keys, if the range is limited */
     struct buffer object;
     struct sst *sst;
     struct sst_cursor cursor;
@@ -211,5 +213,8 @@ t4_status history_rebuild(const struct rebuild_options *options,
 /* The same with an open log, whose place it changes. */
 t4_status rebuild_file(struct objectlog *log, const struct run_index *run, size_t which,
                        struct buffer *object, struct error *error);
+/* The same from a copy of the data.  False: it does not give those bytes. */
+bool rebuild_from_copy(struct objectlog *log, struct record_copy copy,
+                       const struct run_index *run, size_t which, struct buffer *object);
 
 #endif

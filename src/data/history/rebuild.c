@@ -8,7 +8,7 @@
  * another hash is thrown away.
  *
  * This needs the log of that time.  The store has it from the oldest listed checkpoint
- * on, as archives.
+ * on, as archives.  An older file can come from the leader's engine, by the same proof.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -176,13 +176,24 @@ try_all(struct rebuild *r, struct buffer *object, struct error *error)
     return status == T4_OK ? status : try_from(r, NULL, object, error);
 }
 
+static void
+put_back(struct objectlog *log, const char *key, const struct buffer *object,
+         const char *message)
+{
+    struct error reason;
+
+    LOG_WARN(message, "object", key, NULL);
+    if (objectlog_replace(log, key, buffer_slice(object), &reason) != T4_OK)
+        LOG_WARN("the rebuilt object could not be put back into the store", "object", key,
+                 "reason", reason.message, NULL);
+}
+
 t4_status
 rebuild_file(struct objectlog *log, const struct run_index *run, size_t which,
              struct buffer *object, struct error *error)
 {
     struct rebuild r = {.log = log, .run = run, .file = &run->sst[which]};
     char key[SST_KEY_BYTES];
-    struct error reason;
     t4_status status;
 
     sst_key(key, r.file->info.sha256, r.file->term, r.file->index);
@@ -198,13 +209,32 @@ rebuild_file(struct objectlog *log, const struct run_index *run, size_t which,
         error_wrap(error, "rebuilding the object %s from the log", key);
         return status;
     }
-    LOG_WARN(
-        "an object of a checkpoint was missing or damaged, and was rebuilt from the log",
-        "object", key, NULL);
-    if (objectlog_replace(log, key, buffer_slice(object), &reason) != T4_OK)
-        LOG_WARN("the rebuilt object could not be put back into the store", "object", key,
-                 "reason", reason.message, NULL);
+    put_back(
+        log, key, object,
+        "an object of a checkpoint was missing or damaged, and was rebuilt from the log");
     return T4_OK;
+}
+
+bool
+rebuild_from_copy(struct objectlog *log, struct record_copy copy,
+                  const struct run_index *run, size_t which, struct buffer *object)
+{
+    struct rebuild r = {.run = run, .file = &run->sst[which]};
+    char key[SST_KEY_BYTES];
+    t4_status status;
+
+    if (copy.read == NULL)
+        return false;
+    copy.read(copy.arg, run, &r.file->info, &r.changes);
+    status = make_file(&r, object, &(struct error){0});
+    sst_sorter_free(&r.changes);
+    if (status != T4_OK)
+        return false;
+    sst_key(key, r.file->info.sha256, r.file->term, r.file->index);
+    put_back(log, key, object,
+             "an object of a checkpoint was missing or damaged, and was rebuilt from the "
+             "storage engine");
+    return true;
 }
 
 t4_status

@@ -141,6 +141,9 @@ open_next(struct run_reader *r, struct error *error)
         status = fetch_file(r->log, &r->run, r->next, r->mends,
                             r->checks_blocks ? sst_check_blocks : sst_check_object,
                             &r->object, error);
+        if (status == T4_E_CORRUPT &&
+            rebuild_from_copy(r->log, r->copy, &r->run, r->next, &r->object))
+            status = T4_OK;
         if (status == T4_OK)
             status = sst_open(buffer_slice(&r->object), &r->sst, error);
         if (status != T4_OK)

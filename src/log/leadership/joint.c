@@ -729,7 +729,7 @@ choose_beginning(const struct leadership *l, struct chain_floor *place)
     base_is_gone = l->base_index != 0 && !manifest_lists(m, l->base_term, l->base_index);
     if ((clean || is_member(l)) && behind &&
         (l->local_end == 0 || !readable || base_is_gone ||
-         m->newest.index - l->local_end > FAR_BEHIND))
+         place->next_slot < l->gap_end || m->newest.index - l->local_end > FAR_BEHIND))
         return BEGIN_BY_CHECKPOINT;
     return readable ? BEGIN_BY_LOG : BEGIN_UNPROVEN;
 }
@@ -1042,6 +1042,7 @@ describe_join(const struct join *j, bool was_reset, struct leadership_acquired *
                                         .object_frontier = j->l->uploaded,
                                         .object_revision = j->l->revision,
                                         .place = j->l->memory.place,
+                                        .gap_end = j->l->gap_end,
                                         .all_leases_full = was_reset};
 }
 

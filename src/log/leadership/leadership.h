@@ -52,6 +52,7 @@ struct leadership_acquired {
     uint64_t object_frontier; /* index up to which the chain holds the log */
     int64_t object_revision;  /* of that entry */
     struct chain_floor place; /* where the chain continues */
+    uint64_t gap_end;     /* the chain lacks a slot below this one; 0: none is known */
     bool all_leases_full; /* a reset entry was appended: every lease gets its full time */
 };
 

@@ -97,6 +97,7 @@ struct leadership {
     struct chain_floor begun; /* place of the checkpoint that this process began from */
     uint64_t base_term, base_index; /* of the checkpoint that the engine needs; 0: none */
     struct objectlog_loss loss;     /* [store thread] the store's loss, if accepted */
+    uint64_t gap_end; /* a checkpoint at this slot covers a gap; 0: none is known */
     bool loss_accepted;
     bool log_is_short; /* the loss includes the newest entries */
     bool probed;       /* [store thread, or before it starts] in this process */

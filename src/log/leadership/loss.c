@@ -11,6 +11,9 @@
  * leader leaves such gaps. We check before taking the term, or our fence would fill the
  * slot that the lost segment must be restored to.
  *
+ * A cluster passes a gap that the newest checkpoint covers, and leaves the slot free. The
+ * checkpointer reports it, and gives up that history if it lasts (data/checkpoint/repair.c).
+ *
  * With --accept-loss we continue from the newest checkpoint if it is above the hole, and
  * otherwise from before the hole. We upload whatever our own log still has. If that is
  * not enough, a reset entry (joint.c) skips past every revision that was issued.
@@ -378,6 +381,19 @@ accept_loss(struct leadership *l, const struct findings *f, const struct finding
              "missing", missing, "known_by", first->says, NULL);
 }
 
+static void
+pass_gap(struct leadership *l, const struct findings *f, uint64_t gap_end)
+{
+    char missing[200];
+
+    l->gap_end = gap_end;
+    name_missing(f, missing, sizeof missing);
+    LOG_WARN("the store has lost a part of the log; continuing, because a checkpoint "
+             "covers it",
+             "missing", missing, "hint", "restore what is missing to keep all history",
+             NULL);
+}
+
 t4_status
 check_loss(struct leadership *l, struct error *error)
 {
@@ -387,20 +403,27 @@ check_loss(struct leadership *l, struct error *error)
 
     l->loss = (struct objectlog_loss){0}; /* forget any earlier attempt */
     l->loss_accepted = l->log_is_short = false;
+    l->gap_end = 0;
     if (l->found != OBJECTLOG_COMPLETE)
         return T4_OK;
     first.from = m->floor;
     status = look(l, &first, error);
     if (status != T4_OK || first.lost_to == 0)
         return status;
-    if (!l->options.set.accept_loss)
+    if (!l->options.set.accept_loss && !l->is_clustered)
         return refuse(l, &first, error);
     second = first;
     if (m->n_checkpoints > 0 && m->newest.place.next_slot > first.free) {
         second.from = m->newest.place; /* nothing below it is needed */
         status = look(l, &second, error);
     }
-    if (status == T4_OK)
+    if (status != T4_OK)
+        return status;
+    if (l->options.set.accept_loss)
         accept_loss(l, &second, &first);
-    return status;
+    else if (second.lost_to == 0)
+        pass_gap(l, &first, second.from.next_slot);
+    else
+        return refuse(l, &second, error);
+    return T4_OK;
 }

@@ -208,7 +208,11 @@ freeze_manifest(struct objectlog *c, uint64_t *slot, struct error *error)
         /* Everything after the gap is a leftover now, so treat it like a barrier. */
         if (c->loss.last_slot > next.barrier)
             next.barrier = c->loss.last_slot;
-        status = find_free_slot(c, next.floor.next_slot, slot, error);
+        /* A free slot below the newest checkpoint is a lost segment, not the end. */
+        *slot = next.floor.next_slot;
+        if (next.n_checkpoints > 0 && next.newest.place.next_slot > *slot)
+            *slot = next.newest.place.next_slot;
+        status = find_free_slot(c, *slot, slot, error);
         if (status != T4_OK)
             return status;
         next.term = c->term;
