@@ -84,7 +84,7 @@ const present = (d, width) => [
   h("p.big", {}, diskLoss(d)),
   d.store_error && h("p.bad", {}, `Uploads are failing: ${plain(d.store_error)}`),
   d.lag && stages(d),
-  !d.mirror && [h("h2", {}, "What each failure would cost"), failures(d)],
+  !d.mirror && !d.store_lost && [h("h2", {}, "What each failure would cost"), failures(d)],
   d.lag_history.length > 0 && lagChart(d.lag_history, width),
 ];
 

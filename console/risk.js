@@ -10,6 +10,11 @@ export function diskLoss(d) {
   if (d.mirror) return [nothing, " This server is a mirror, so etcd has every write."];
   if (d.mode === "built-in")
     return [h("b.bad", {}, "Everything."), " The only copy is on this disk. Give the server a bucket."];
+  if (d.store_lost)
+    return [
+      h("b.bad", {}, d.mode === "cluster" ? "The cluster would stop." : "Everything."),
+      " No server can start from the bucket. Save a snapshot before you stop any server.",
+    ];
   if (d.same_disk)
     return [
       h("b.bad", {}, d.mode === "cluster" ? "This server and the store." : "Everything."),

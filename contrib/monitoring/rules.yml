@@ -92,6 +92,12 @@ groups:
         annotations:
           summary: "The object store does not respond normally to {{ $labels.instance }}."
 
+      - alert: T4StoreLost
+        expr: t4_store_lost{job=~".*t4.*"} == 1 or increase(t4_store_losses_total{job=~".*t4.*"}[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The bucket of {{ $labels.instance }} lost its lock or manifest. A lost disk may lose everything: save a snapshot."
+
       - alert: T4StoreErrors
         expr: |
           sum by (job, namespace, instance) (rate(t4_store_requests_total{job=~".*t4.*", result=~"throttled|denied|no_response|not_sent|error"}[5m]))

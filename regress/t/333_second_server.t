@@ -171,6 +171,7 @@ def lock_is_left_alone(store):
         TAP.ok(until(lambda: values(client, b"a") and requests("get") >= looks + 5),
                "under linearizable reads the lock is read")
         TAP.equal(requests("put"), writes, "... and not written")
+        store.control("fail list leader-lock 1000000 before")  # so nothing confirms the absence
         os.rename(lock, lock + ".away")
         TAP.ok(until(lambda: "says that it has no lock" in instance.log()),
                "a store that misses the lock", instance.log_tail())

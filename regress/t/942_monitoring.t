@@ -55,6 +55,8 @@ CASES = [
     ("SyncSetSmall", LEADER, ("t4_cluster_sync_members", OFF, OFF), ("etcd_server_is_learner", OFF, OFF),
      ("etcd_server_is_learner instance=b", OFF, ON)),
     ("StoreDegraded", ("t4_store_degraded", ON, BLIP)),
+    ("StoreLost", ("t4_store_lost", BLIP, OFF)),
+    ("StoreLost", ("t4_store_losses_total", RECENTLY, LONG_AGO)),
     ("StoreErrors", ("t4_store_requests_total result=not_found", RISING, RISING),
      ("t4_store_requests_total result=conflict", OFF, RISING), ("t4_store_requests_total result=denied", "0+6x30", "0+1x30")),
     ("UploadsBehind", LEADER, ("t4_store_lag_seconds", RISING, "11x30")),

@@ -1275,11 +1275,12 @@ test_a_deleted_lock_is_put_back(void **unused)
     pair_init(&p, "deleted");
     assert_int_equal(lead(&p.a, &p.error), T4_OK);
     term = objectlog_lock(p.a.chain)->term;
-    assert_int_equal(objectlog_put_lock_back(p.a.chain, 0, 1, &p.error), T4_E_EXISTS);
+    assert_int_equal(objectlog_put_lock_back(p.a.chain, NULL, 0, 1, &p.error),
+                     T4_E_EXISTS);
     assert_int_equal(object_remove(p.a.store, &key, 1, 0, &p.error), T4_OK);
     assert_int_equal(objectlog_keep(p.a.chain, &p.error), T4_E_NOTFOUND);
     assert_int_equal(objectlog_renew(p.a.chain, 0, &p.error), T4_E_UNAVAILABLE);
-    assert_int_equal(objectlog_put_lock_back(p.a.chain, 0, 1, &p.error), T4_OK);
+    assert_int_equal(objectlog_put_lock_back(p.a.chain, NULL, 0, 1, &p.error), T4_OK);
     assert_int_equal(objectlog_open(&p.b.options, &p.b.chain, &found, &p.error), T4_OK);
     assert_true(objectlog_lock(p.b.chain)->released);
     assert_true(objectlog_lock(p.b.chain)->term > term + 1);

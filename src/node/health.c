@@ -53,6 +53,17 @@ look_at_single_server(struct node *n, struct node_health *h)
         explain(h, "object store: ", store.why);
 }
 
+/* The members still commit writes, so this holds none. */
+static void
+look_at_uploads(struct node *n, struct node_health *h)
+{
+    struct leadership_view store;
+
+    leadership_look(n->core.leadership, &store);
+    if (store.degraded)
+        explain(h, "object store: ", store.why);
+}
+
 static void
 look_at_limits(struct node *n, struct node_health *h)
 {
@@ -130,6 +141,8 @@ node_health(struct node *n, struct node_health *out)
     if (out->is_ready && out->why[0] == '\0')
         look_at_shortages(out);
     out->holds_writes |= out->leads && out->why[0] != '\0';
+    if (out->leads && out->why[0] == '\0' && node_is_clustered(n))
+        look_at_uploads(n, out);
     if (out->leads && out->why[0] == '\0')
         look_at_checkpoints(n, out);
     if (out->why[0] == '\0' && out->is_ready &&

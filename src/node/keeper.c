@@ -191,6 +191,7 @@ drop_segments(struct keeper *k, uint64_t now)
 
     (void)now;
     if (o->engine_ops == NULL || covered == 0 ||
+        leadership_store_is_lost(k->core->leadership) ||
         divergence_holds_logs(k->core, atomic_load(&k->limits->disk_low)))
         return REST_NS;
     if (wal_drop_below(k->core->wal, covered < flushed ? covered : flushed,

@@ -176,7 +176,8 @@ on_held(void *arg)
 {
     struct lead *l = arg;
 
-    return divergence_holds_logs(l->core, atomic_load(&l->limits->disk_low));
+    return leadership_store_is_lost(l->core->leadership) ||
+           divergence_holds_logs(l->core, atomic_load(&l->limits->disk_low));
 }
 
 /*
@@ -312,6 +313,7 @@ checkpointer_options_of(struct lead *l, uint64_t term)
         .incarnation = l->core->identity.incarnation,
         .address = l->core->lock_address,
         .timeout_ns = o->lead.timeout_ns,
+        .newest = leadership_manifest(l->core->leadership),
         .term = term,
         .generation = l->core->identity.generation,
         .wal = l->core->wal,

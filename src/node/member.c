@@ -85,6 +85,8 @@ explain(const struct member *m, char *out, size_t size)
             (c->commit < c->log.last || !m->is_ready))
             snprintf(out, size, "writes wait for the object store: %.400s",
                      store.degraded ? store.why : m->store_error.message);
+        else if (!cluster_is_able(c) && store.is_lost)
+            snprintf(out, size, "object store: %.400s", store.why);
         else if (!cluster_is_able(c))
             snprintf(out, size,
                      "this leader cannot reach its members or the object store, or its "
@@ -334,6 +336,10 @@ node_peer_down(struct node *n, uint64_t peer)
     if (i < CLUSTER_MAX) {
         m->peer[i].is_up = false;
         member_update_view(m);
+        if (m->core->options.hand_over == NULL && member_leads(m)) {
+            m->reader.must_mark = true;
+            lazy_wake(&m->reader.thread);
+        }
     }
     mutex_unlock(&m->lock);
 }

@@ -66,6 +66,8 @@ struct lock_worker {
     uint64_t timeout_ns; /* [thread] 0: the last request was answered */
     uint64_t id;         /* [lock] */
     bool is_due;         /* [lock] */
+    bool must_mark;      /* [lock] see mark_prefix() */
+    uint64_t mark_at_ns; /* [thread] a missing lock asks for that again */
 };
 
 struct wait_list {

@@ -6,17 +6,19 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "log/objectlog/newest.h"
 #include "log/objectlog/objectlog.h"
 #include "node/member_int.h"
 
 /* A hanging request delays a failover, so start low and double after each failure. */
 #define FIRST_TIMEOUT_NS UINT64_C(2000000000)
+#define MARK_AGAIN_NS UINT64_C(5000000000)
 
 _Static_assert(LOCK_MEMBERS_MAX >= CLUSTER_MAX, "the lock must hold any set");
 
 static t4_status
-get_lock(const struct core *c, uint64_t timeout_ns, struct lock_version *v,
-         struct error *error)
+get_lock(const struct core *c, uint64_t timeout_ns, struct object_version known,
+         struct lock_version *v, struct error *error)
 {
     struct buffer text = {0};
     t4_status status;
@@ -27,10 +29,15 @@ get_lock(const struct core *c, uint64_t timeout_ns, struct lock_version *v,
     if (status == T4_OK && lock_decode(buffer_slice(&text), &v->body) != T4_OK)
         status = error_set(error, T4_E_CORRUPT,
                            "%s is damaged, or a newer version of t4 wrote it", LOCK_KEY);
-    if (status == T4_OK && (v->body.cluster_id != c->identity.cluster_id ||
-                            v->body.lineage != c->identity.lineage))
-        status =
-            error_set(error, T4_E_INVALID, "%s belongs to another database", LOCK_KEY);
+    if (status == T4_E_NOTFOUND)
+        error_set(error, status,
+                  "%s is missing; run t4 snapshot save before you stop any server",
+                  LOCK_KEY);
+    known.cluster_id = c->identity.cluster_id;
+    known.lineage = c->identity.lineage;
+    /* An older lock may name members that lack committed writes. */
+    if (status == T4_OK)
+        status = version_check(LOCK_KEY, VERSION_OF(&v->body), known, error);
     buffer_free(&text);
     return status;
 }
@@ -126,15 +133,27 @@ gets_consent(struct member *m, struct cluster_event event)
     return may;
 }
 
+/*
+ * A server that has gone may return with an empty disk, and would create a new database in an
+ * emptied prefix. So the leader looks when it loses a peer, and any server that misses the lock.
+ */
+static void
+mark_prefix(struct lock_worker *w)
+{
+    leadership_mark_prefix(w->member->core->leadership);
+    w->mark_at_ns = core_now(w->member->core) + MARK_AGAIN_NS;
+}
+
 uint64_t
 member_lock_turn(void *worker)
 {
     struct lock_worker *w = worker;
     struct member *m = w->member;
-    bool swaps = w == &m->swapper, is_due, must_ask;
+    bool swaps = w == &m->swapper, is_due, must_ask, must_mark;
     uint64_t timeout_ns = w->timeout_ns != 0 ? w->timeout_ns : FIRST_TIMEOUT_NS;
     struct cluster_event event = {.kind = swaps ? EV_LOCK_SWAP : EV_LOCK_READ};
     struct lock_version v;
+    struct object_version known;
     struct error error = {0};
     t4_status status;
 
@@ -143,11 +162,21 @@ member_lock_turn(void *worker)
     w->is_due &= !is_due;
     event.id = w->id;
     v = m->swap;
+    known = VERSION_OF(&m->known.body);
+    must_mark = w->must_mark && !is_due; /* a read shows as much */
+    w->must_mark = false;
     must_ask = swaps && m->swap_needs_consent;
     mutex_unlock(&m->lock);
+    if (must_mark)
+        mark_prefix(w);
     if (!is_due || (must_ask && !gets_consent(m, event)))
         return UNTIL_WOKEN;
-    status = (swaps ? put_lock : get_lock)(m->core, timeout_ns, &v, &error);
+    status = swaps ? put_lock(m->core, timeout_ns, &v, &error)
+                   : get_lock(m->core, timeout_ns, known, &v, &error);
+    if (status == T4_OK)
+        leadership_saw_lock(m->core->leadership, &v.body);
+    else if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT || status == T4_E_INVALID)
+        leadership_saw_lock(m->core->leadership, NULL);
     if (status == T4_OK || status == T4_E_PRECONDITION) {
         error = (struct error){0};
         w->timeout_ns = 0;
@@ -163,5 +192,7 @@ member_lock_turn(void *worker)
     m->store_error = error;
     report(m, event, status, &v);
     mutex_unlock(&m->lock);
+    if (status == T4_E_NOTFOUND && core_now(m->core) >= w->mark_at_ns)
+        mark_prefix(w);
     return UNTIL_WOKEN;
 }

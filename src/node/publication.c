@@ -248,7 +248,8 @@ static bool
 waits_for_store(struct publication *p, struct node_request *r)
 {
     ASSERT(mutex_is_held(&p->lock));
-    if (!r->object_durable || atomic_load(&p->stored_index) >= r->release_index)
+    if (!r->object_durable || (atomic_load(&p->stored_index) >= r->release_index &&
+                               !leadership_store_is_lost(p->core->leadership)))
         return false;
     trace_step(r->trace, TRACE_UPLOAD);
     r->next = NULL;

@@ -316,6 +316,7 @@ open_manifest(struct restore *r, struct error *error)
                                         .incarnation = c->identity.incarnation,
                                         .address = c->advertise_urls,
                                         .timeout_ns = c->options.lead.timeout_ns,
+                                        .newest = leadership_manifest(c->leadership),
                                         .arg = r,
                                         .degraded = on_degraded};
     enum objectlog_found found;

@@ -79,8 +79,6 @@ look_at_self(const struct service *s, struct member_health *m)
         set_state(m, MEMBER_DEGRADED, "CORRUPT: ", slice_str("writes are refused"));
     else if (h.why[0] != '\0' && !h.blames_clock)
         set_state(m, MEMBER_DEGRADED, "", slice_str(h.why));
-    else if (h.leads && status.leadership.degraded)
-        set_state(m, MEMBER_DEGRADED, "object store: ", slice_str(status.leadership.why));
     else if (status.checkpoint.failing)
         set_state(m, MEMBER_DEGRADED, "checkpoints: ", slice_str(status.checkpoint.why));
     else

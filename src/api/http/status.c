@@ -47,6 +47,10 @@ at_stake(const struct node_status *s, bool shares_disk, bool is_clustered, char 
         snprintf(out, n,
                  "a disk lost now would lose everything: there is no object store but "
                  "the one on it");
+    else if (v->is_lost)
+        snprintf(out, n, "a disk lost now %s: no server can start from the object store",
+                 is_clustered ? "could not be replaced, and would stop the cluster"
+                              : "would lose everything");
     else if (shares_disk)
         snprintf(out, n,
                  "a disk lost now would lose %s: the object store is on the same disk as "
@@ -104,6 +108,7 @@ store(struct report *r, const struct node_status *s, const char *rule)
     if (s->checkpoint.failing)
         report_text(r, "checkpoint_reason", "checkpoints fail", s->checkpoint.why);
     report_bool(r, "degraded", "degraded", v->degraded);
+    report_bool(r, "store_lost", NULL, v->is_lost);
     if (v->why[0] != '\0')
         report_text(r, "reason", "reason", v->why);
 }

@@ -86,7 +86,10 @@ add_alarms(struct rest_call *c, const struct health *h)
         add_alarm(c->out, "NOSPACE",
                   "The quota alarm is active. Only reads and deletes work.",
                   "Delete keys and compact, then run t4 alarm disarm.", "");
-    if (h->uploads && s->leadership.degraded)
+    if (s->leadership.is_lost)
+        add_alarm(c->out, "STORE", "No server could start from the object store.",
+                  "Save a snapshot before you stop any server.", s->leadership.why);
+    else if (h->uploads && s->leadership.degraded)
         add_alarm(c->out, "STORE", "The object store is failing or slow.",
                   "Check the store and its credentials. The server keeps retrying.",
                   s->leadership.why);
@@ -203,6 +206,8 @@ get_durability(struct rest_call *c)
     rest_set_text(c->out, "store", v->url);
     rest_set_bool(c->out, "same_disk", h.place.shares_disk || s->store_is_built_in);
     rest_set_int(c->out, "revision", s->revision);
+    if (v->is_lost)
+        rest_set_bool(c->out, "store_lost", true);
     if (!h.uploads || !s->has_store)
         return;
     if (h.clustered)
@@ -289,6 +294,9 @@ static const struct rest_field durability_fields[] = {
         "The servers that sync writes in a cluster. With 0, the store commits them."),
     OPTIONAL("store_revision", INT64, "The newest revision in the store."),
     OPTIONAL("store_error", TEXT, "Why uploads are failing now."),
+    OPTIONAL(
+        "store_lost", BOOL,
+        "The lock or the manifest is lost, so no server could start from the store."),
     OPTIONAL("lag", OBJECT, "What is waiting for upload.",
              .of = FIELDS(REQUIRED("entries", INT, "Log entries."),
                           REQUIRED("revisions", INT, "Committed revisions among them."),

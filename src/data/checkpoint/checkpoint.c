@@ -430,6 +430,7 @@ open_log(struct checkpointer *c, struct error *error)
                                         .incarnation = c->options.incarnation,
                                         .address = c->options.address,
                                         .timeout_ns = c->options.timeout_ns,
+                                        .newest = c->options.newest,
                                         .first_pause_ns = c->options.first_pause_ns};
     enum objectlog_found found;
     struct objectlog *log;

@@ -66,12 +66,13 @@ struct checkpoint_space {
 
 struct checkpointer_options {
     struct env *env;
-    struct object_store *store; /* belongs to the caller */
-    uint64_t incarnation;       /* of this data directory */
-    const char *address;        /* of this server; belongs to the caller */
-    uint64_t timeout_ns;        /* for one request */
-    uint64_t first_pause_ns;    /* before the second try; 0: 50 ms */
-    uint64_t term, generation;  /* of this leader */
+    struct object_store *store;     /* belongs to the caller */
+    uint64_t incarnation;           /* of this data directory */
+    const char *address;            /* of this server; belongs to the caller */
+    uint64_t timeout_ns;            /* for one request */
+    struct newest_manifest *newest; /* see struct objectlog_options */
+    uint64_t first_pause_ns;        /* before the second try; 0: 50 ms */
+    uint64_t term, generation;      /* of this leader */
     /*
      * Entries come from here, or from the chain if this is NULL or does not reach back
      * far enough.

@@ -86,8 +86,9 @@ leadership_note_degraded(struct leadership *l, const struct error *why)
     snprintf(l->degraded_why, sizeof l->degraded_why, "%s",
              why != NULL ? why->message : "");
     condition_broadcast(&l->changed);
+    metric_set(l->options.metrics, METRIC_STORE_DEGRADED,
+               why != NULL || leadership_store_is_lost(l));
     mutex_unlock(&l->lock);
-    metric_set(l->options.metrics, METRIC_STORE_DEGRADED, why != NULL);
     if (before == (why != NULL))
         return; /* /status shows the newest reason; the log has the first */
     if (l->options.changed != NULL)
@@ -182,7 +183,8 @@ set_back(struct leadership *l, const char *what, uint64_t seen, uint64_t there,
               object_url(l->options.store), what, there, seen);
     error_cause(error, CAUSE_WRONG_DIRECTORY);
     return error_hint(
-        error, "it was rolled back to an older copy, or emptied: restore it; or use "
+        error, "it was rolled back to an older copy, or emptied; if a server still runs, "
+               "run t4 snapshot save before you stop it; restore the store, or use "
                "an empty --data-dir to continue with what the store holds");
 }
 
@@ -379,6 +381,11 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
         status = acquire_note_counters(l, error);
     if (status == T4_OK)
         status = join_logs(l, &j, term, out, error);
+    /* The lock was an old one and proves nothing, so the next start must jump (I10). */
+    if (status == T4_E_CORRUPT && objectlog_term_was_used(l->chain)) {
+        l->memory.taken = (struct previous_lock){.rule = RULE_LOCAL};
+        store_memory_write(l, NULL);
+    }
     return status == T4_E_IO ? T4_E_INTERNAL
                              : status; /* a local disk error: do not retry */
 }

@@ -104,6 +104,8 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
     if (status == T4_OK)
         status = acquire_bootstrap(l, error);
     if (status == T4_OK)
+        status = objectlog_refuse_old_lock(l->chain, error);
+    if (status == T4_OK)
         status = turn_meet_host(l, error);
     if (status != T4_OK)
         return status;
@@ -288,6 +290,7 @@ leadership_follow(struct leadership *l, const struct chain_floor *place, bool sa
         l->memory.place = *place;
     wal_set_object_frontier(l->wal, place->last_index);
     leadership_note_degraded(l, NULL);
+    store_check_report(l, NULL);
     if (save || now - l->stored_ns > MEMORY_NS || l->stored.place.next_slot == 0)
         leadership_end(l);
 }

@@ -35,6 +35,7 @@ leadership_new(const struct leadership_options *options, struct leadership **out
     l->data_dir = mem_strdup(options->data_dir);
     l->address = mem_strdup(options->address);
     mutex_init(&l->lock);
+    newest_manifest_init(&l->check.manifest);
     condition_init(&l->wake);
     condition_init(&l->changed);
     status = store_memory_read(l, error);
@@ -55,6 +56,7 @@ leadership_free(struct leadership *l)
     wal_reader_close(l->reader);
     objectlog_close(l->chain);
     buffer_free(&l->raw);
+    newest_manifest_free(&l->check.manifest);
     condition_destroy(&l->changed);
     condition_destroy(&l->wake);
     mutex_destroy(&l->lock);
@@ -481,9 +483,11 @@ leadership_look(struct leadership *l, struct leadership_view *out)
     out->waiting_ns = l->synced > l->object_index && l->waiting_since_ns != 0
                           ? now - l->waiting_since_ns
                           : 0;
-    out->degraded = l->degraded;
+    out->is_lost = l->state == LEADERSHIP_LEADING && leadership_store_is_lost(l);
+    out->degraded = l->degraded || out->is_lost;
     snprintf(out->why, sizeof out->why, "%s",
              l->state != LEADERSHIP_LEADING ? l->why.message
+             : out->is_lost                 ? l->check.why
              : l->degraded                  ? l->degraded_why
                                             : "");
     mutex_unlock(&l->lock);

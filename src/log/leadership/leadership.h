@@ -35,10 +35,11 @@
 #include "log/wal/wal.h"
 #include "plugin/object/object.h"
 
-/* A single server without a lease checks its lock this often: 432 GETs a day. */
+/* A single server without a lease checks its lock this often: 432 times a day. */
 #define LOCK_LOOK_NS UINT64_C(200000000000)
 
 struct leadership;
+struct newest_manifest;
 
 enum leadership_state {
     LEADERSHIP_SEEKING, /* not leading yet: waiting for the store or for the lock */
@@ -205,6 +206,13 @@ void leadership_remember(struct leadership *l);
 void leadership_hurry(struct leadership *l, uint64_t index);
 /* True while a damaged entry, which only this log had, stops the uploads. Any thread; cheap. */
 bool leadership_is_stuck(struct leadership *l);
+/*
+ * True while the lock or the manifest is known to be missing, damaged or older. Nothing in the
+ * store counts as durable then. Any thread; cheap; `l` may be NULL.
+ */
+bool leadership_store_is_lost(struct leadership *l);
+/* Every handle that writes the manifest for this leader needs it as its option `newest`. */
+struct newest_manifest *leadership_manifest(struct leadership *l);
 /* Raises the store's lock to this format before any later entry is uploaded. Any thread. */
 void leadership_require_format(struct leadership *l, uint32_t data_format);
 /*
@@ -253,6 +261,7 @@ struct leadership_view {
     int64_t object_revision;
     uint64_t waiting_ns; /* age of the oldest entry that is not in the store; 0: none */
     bool degraded;
+    bool is_lost;             /* see leadership_store_is_lost(); implies degraded */
     char url[1024], why[512]; /* why: of degraded, seeking or deposed */
 };
 void leadership_look(struct leadership *l, struct leadership_view *out);
@@ -302,6 +311,10 @@ t4_status leadership_begin_term(struct leadership *l, uint64_t term, bool alone,
                                 struct leadership_acquired *out, struct error *error);
 /* Then starts the store thread. It only uploads. */
 void leadership_upload(struct leadership *l, uint64_t term);
+/* Reports a lock that was just read or written, or with NULL an unusable one. Any thread. */
+void leadership_saw_lock(struct leadership *l, const struct lock_object *lock);
+/* Keeps new databases out of the prefix, if it was emptied. Any thread; it blocks. */
+void leadership_mark_prefix(struct leadership *l);
 /* With `delay`, segments wait until they are full or old. Any thread. */
 void leadership_delay_uploads(struct leadership *l, bool delay);
 /* Cancels the uploads or the fetch, without waiting. Any thread. */

@@ -11,6 +11,7 @@
  * heal.c          replaces a damaged local log
  * joint.c         the local log and the chain become one; reset entry
  * upload.c        the leader's loop: segments, rule, lease, watch over the lock, release
+ * store_check.c   does the store still have our lock and manifest?
  * leadership.c    the handle: threads, waits, views
  *
  * Lock: leadership.lock is a leaf; nothing is called with it held.
@@ -26,6 +27,7 @@
 #include "base/units.h"
 #include "log/leadership/lag.h"
 #include "log/leadership/leadership.h"
+#include "log/objectlog/newest.h"
 #include "log/objectlog/objectlog.h"
 
 #define MEMORY_NS (60 * SECOND) /* between routine writes of store-memory */
@@ -74,6 +76,22 @@ struct probing {
     struct error error;
 };
 
+struct store_check {
+    struct newest_manifest manifest;
+    _Atomic bool is_lost;
+
+    /* [leadership.lock] */
+    struct object_version lock; /* the newest that leadership_saw_lock() got */
+    uint64_t fresh_until_ns;
+    bool is_wanted, doubts_lock;
+    char why[512]; /* of is_lost */
+
+    /* [store thread] */
+    uint64_t term, timeout_ns;
+    uint64_t last_ns, synced; /* at the last check */
+    unsigned findings;        /* checks in a row that found a fault; any pauses uploads */
+};
+
 struct leadership {
     struct leadership_options options;
     char *data_dir, *address;
@@ -102,6 +120,7 @@ struct leadership {
     bool log_is_short; /* the loss includes the newest entries */
     bool probed;       /* [store thread, or before it starts] in this process */
     struct probing probe;
+    struct store_check check;
     bool
         opened; /* [store thread, or before it starts] a moment ago, by leadership_identify() */
 
@@ -156,7 +175,7 @@ struct leadership {
     uint64_t used_ns;       /* last use of the lease */
     uint64_t not_before_ns; /* when to retry a failed check */
     uint64_t noted_ns;      /* last write of the lock */
-    uint64_t gone_ns;       /* since when the lock is reported missing, or 0 */
+    bool misses_lock;       /* the last look found none */
     uint64_t proved_ns;     /* last attempt to write the missing lock */
     uint64_t put_ns;        /* how long the last segment's PUT took */
     uint32_t last_entries, entries_before; /* in the last two segments */
@@ -207,6 +226,15 @@ t4_status probing_result(struct leadership *l, struct error *error);
 /* UNSUPPORTED if a repeated probe has refused the store by now. Does not wait. */
 t4_status probing_refusal(struct leadership *l, struct error *error);
 void probing_end(struct leadership *l);
+
+/* store_check.c */
+void store_check_begin(struct leadership *l);
+/* [lock] Returns when the next check is due. */
+uint64_t store_check_at(const struct leadership *l);
+/* PRECONDITION: the term is over. */
+t4_status store_check(struct leadership *l, struct error *error);
+/* Shows what the store has lost, or with NULL that we know of no loss. */
+void store_check_report(struct leadership *l, const char *what);
 
 /* turn.c */
 /* Does the lock name this directory, as it last asked for it or led? */

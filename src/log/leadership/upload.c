@@ -27,7 +27,6 @@
 
 #define LINGER_MAX_NS (12 * MILLISECOND)
 #define LEASE_UNUSED_NS (60 * SECOND)
-#define GONE_NS (1200 * SECOND) /* S3 may miss an object for 15 minutes */
 #define PROOF_NS (10 * SECOND)
 #define STUCK_NS (2 * SECOND)
 #define ROOM_PAUSE_MAX_NS (256 * SECOND)
@@ -38,7 +37,8 @@ enum work {
     WORK_LOOK = 2, /* check the lock */
     WORK_ERRAND = 4,
     WORK_STOP = 8,
-    WORK_DECIDED = 16 /* the oldest segment in flight has an outcome */
+    WORK_DECIDED = 16, /* the oldest segment in flight has an outcome */
+    WORK_CHECK = 32    /* see store_check.c */
 };
 
 static bool
@@ -116,16 +116,20 @@ static unsigned
 due(const struct leadership *l, uint64_t now, uint64_t *sleep_ns)
 {
     unsigned work = 0;
-    uint64_t next = look_at(l);
+    uint64_t check_at = store_check_at(l);
+    uint64_t next = look_at(l) < check_at ? look_at(l) : check_at;
+    bool uploads = l->check.findings == 0;
 
     ASSERT(mutex_is_held(&l->lock));
     if (l->stopping || l->finish)
         return WORK_STOP;
     if (l->errand != NULL)
         work |= WORK_ERRAND;
-    if (objectlog_append_is_decided(l->chain))
+    if (check_at <= now)
+        work |= WORK_CHECK;
+    if (uploads && objectlog_append_is_decided(l->chain))
         work |= WORK_DECIDED;
-    if (l->synced > l->sent && objectlog_append_fits(l->chain)) {
+    if (uploads && l->synced > l->sent && objectlog_append_fits(l->chain)) {
         uint64_t at = send_at(l, now);
 
         if (at <= now)
@@ -592,42 +596,21 @@ answer_waits(struct leadership *l, bool proven)
     }
 }
 
-/* Recreates a deleted lock as released, after uploading every acknowledged write. */
-static t4_status
-put_lock_back(struct leadership *l, struct error *error)
-{
-    t4_status status = drain(l, error);
-
-    if (status == T4_OK)
-        status = objectlog_put_lock_back(l->chain, l->uploaded, l->revision, error);
-    if (status == T4_E_EXISTS) {
-        l->gone_ns = 0;
-        return T4_E_UNAVAILABLE; /* the next check shows who holds it */
-    }
-    return status == T4_OK
-               ? error_set(error, T4_E_PRECONDITION,
-                           "the lock of %s was deleted; this server recreated it",
-                           object_url(l->options.store))
-               : status;
-}
-
 /*
  * The store reports the lock missing, which it may do wrongly for minutes. Meanwhile a
- * successful conditional write is our proof. After GONE_NS we try to recreate the lock.
+ * successful conditional write is our proof. store_check.c decides whether it is lost.
  */
 static t4_status
 miss_lock(struct leadership *l, uint64_t lease_ms, struct error *error)
 {
     uint64_t now = env_now_ns(l->options.env);
 
-    if (l->gone_ns == 0) {
-        l->gone_ns = now;
+    if (!l->misses_lock) {
+        l->misses_lock = true;
         LOG_WARN("the store says that it has no lock; this server keeps leading", "store",
                  object_url(l->options.store), "known_cause",
                  "a bucket whose versioning was switched on a few minutes ago", NULL);
     }
-    if (now - l->gone_ns >= GONE_NS)
-        return put_lock_back(l, error);
     if (now - l->proved_ns < PROOF_NS)
         return T4_E_UNAVAILABLE;
     l->proved_ns = now;
@@ -638,8 +621,8 @@ miss_lock(struct leadership *l, uint64_t lease_ms, struct error *error)
 static t4_status
 look_later(struct leadership *l, t4_status status)
 {
-    if (status == T4_E_PRECONDITION || status == T4_E_CORRUPT ||
-        status == T4_E_UNSUPPORTED || status == T4_E_CANCELLED)
+    if (status == T4_E_PRECONDITION || status == T4_E_UNSUPPORTED ||
+        status == T4_E_CANCELLED)
         return status;
     l->not_before_ns = env_now_ns(l->options.env) + SECOND / 2;
     return T4_OK;
@@ -682,6 +665,11 @@ look(struct leadership *l, struct error *error)
                  : objectlog_keep_hosted(l->chain, &is_asked, error);
     if (is_asked && l->options.hand_over != NULL)
         l->options.hand_over(l->options.arg);
+    if (status == T4_OK)
+        leadership_saw_lock(l, objectlog_lock(l->chain));
+    else if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT ||
+             status == T4_E_UNAVAILABLE)
+        leadership_saw_lock(l, NULL); /* a swap reports a lost lock as UNAVAILABLE */
     if (status == T4_E_NOTFOUND)
         status = miss_lock(l, lease_ms, error);
     if (status != T4_OK) {
@@ -689,7 +677,7 @@ look(struct leadership *l, struct error *error)
         return look_later(l, status);
     }
     l->looked_ns = sent;
-    l->gone_ns = 0;
+    l->misses_lock = false;
     if (lease_ms == 0)
         return T4_OK;
     metric_add(l->options.metrics, METRIC_STORE_RENEWALS, 1);
@@ -757,6 +745,8 @@ do_work(struct leadership *l, unsigned work, struct error *error)
     }
     if (status == T4_OK && (work & WORK_LOOK))
         status = look(l, error);
+    if (status == T4_OK && (work & WORK_CHECK))
+        status = store_check(l, error);
     return status;
 }
 
@@ -765,12 +755,17 @@ lead(struct leadership *l, struct error *error)
 {
     t4_status status = settle(l, error);
 
+    store_check_begin(l);
     l->looked_ns = l->used_ns = l->noted_ns = env_now_ns(l->options.env);
     while (status == T4_OK) {
         unsigned work = wait_for_work(l);
 
         if (work & WORK_STOP) {
-            status = l->is_clustered ? T4_OK : upload_finish(l, error);
+            if (leadership_store_is_lost(l))
+                LOG_WARN("the object store is still incomplete; keep this data directory",
+                         NULL);
+            else if (!l->is_clustered)
+                status = upload_finish(l, error);
             break;
         }
         status = do_work(l, work, error);

@@ -72,6 +72,15 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
         return objectlog_broken(key, error, "it belongs to another cluster or lineage");
     if (c->term != 0 && s->term > c->term)
         return objectlog_led_by(key, s->term, error);
+    if (c->term != 0 && s->term == c->term && s->fence &&
+        s->writer != c->options.incarnation) {
+        c->term_was_used = true;
+        error_set(error, T4_E_CORRUPT,
+                  "%s shows that another server has had term %" PRIu64
+                  ": %s and %s were replaced by older versions",
+                  key, s->term, LOCK_KEY, MANIFEST_KEY);
+        return error_hint(error, SNAPSHOT_FIRST_HINT);
+    }
     /* A leftover of a fenced leader: the term rule of chain.pml. */
     if (s->term < t->term) {
         t->ignored++;
@@ -264,6 +273,12 @@ objectlog_read(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
     c->seen_term = t.term;
     c->positioned = c->term != 0 && c->n_flights == 0;
     return T4_OK;
+}
+
+bool
+objectlog_term_was_used(const struct objectlog *c)
+{
+    return c->term_was_used;
 }
 
 void

@@ -40,6 +40,7 @@
 #include "plugin/object/object.h"
 
 struct objectlog;
+struct newest_manifest;
 
 struct objectlog_options {
     struct env *env;
@@ -58,6 +59,8 @@ struct objectlog_options {
      * no harm to a fork, or to a member that has just won the lock.
      */
     bool overlaps_reads;
+    /* Optional.  A manifest that is older than this one is UNAVAILABLE (newest.h). */
+    struct newest_manifest *newest;
     uint32_t window; /* most segments in flight, up to WINDOW_MAX; 0: 1 */
     void *arg;       /* for the callbacks, which may run on any thread */
     /*
@@ -155,6 +158,12 @@ t4_status objectlog_raise_format(struct objectlog *c, uint32_t data_format,
  * read again.  *term: in: at least this term (0: the next one); out: the new one.
  */
 t4_status objectlog_take_over(struct objectlog *c, uint64_t *term, struct error *error);
+
+/* CORRUPT if an older lock was put back.  PRECONDITION: it has only changed since we read it. */
+t4_status objectlog_refuse_old_lock(struct objectlog *c, struct error *error);
+/* Finds the first slot from `floor` on that is free, or was free a moment ago. */
+t4_status objectlog_find_free_slot(struct objectlog *c, uint64_t floor, uint64_t *slot,
+                                   struct error *error);
 
 /* The same without the first step, for a caller that has put `term` into the lock itself. */
 t4_status objectlog_fence(struct objectlog *c, uint64_t term, struct error *error);
@@ -328,16 +337,29 @@ t4_status objectlog_keep(struct objectlog *c, struct error *error);
  */
 t4_status objectlog_claim(struct objectlog *c, struct error *error);
 /*
- * Creates a deleted lock again, released, and saying that everything acknowledged is in
- * the chain up to here.  The holder must then take it again.  EXISTS: there is a lock
- * after all.
+ * Each of these makes one attempt to replace the lost object `old`, or with NULL to create a
+ * missing one.  EXISTS: the store has something else by now.
+ *
+ * put_lock_back: the lock is released, and says that everything acknowledged is in the chain
+ * up to here.  The holder must then take it again.  rewrite_lock: a holder under the rule
+ * LOCAL keeps its term.  rewrite_manifest: *m is the newest version, and gets a new put id.
  */
-t4_status objectlog_put_lock_back(struct objectlog *c, uint64_t last_index,
-                                  int64_t last_revision, struct error *error);
+t4_status objectlog_put_lock_back(struct objectlog *c, const struct t4_object_info *old,
+                                  uint64_t last_index, int64_t last_revision,
+                                  struct error *error);
+t4_status objectlog_rewrite_lock(struct objectlog *c, const struct t4_object_info *old,
+                                 struct error *error);
+t4_status objectlog_rewrite_manifest(struct objectlog *c,
+                                     const struct t4_object_info *old,
+                                     struct manifest_object *m, struct error *error);
+/* If the lock and `cluster` are gone, tries to create `cluster`, so no start finds the prefix empty. */
+void objectlog_mark_prefix(struct object_store *store, uint64_t cluster_id,
+                           uint64_t lineage, uint64_t timeout_ns);
 /*
  * The holder swaps its lock.  renew: with this lease; 0 gives the lease back.  release:
  * everything acknowledged is in the chain up to here.  PRECONDITION: deposed.
- * UNAVAILABLE: for some time, the store has said that there is no lock.
+ * UNAVAILABLE: for some time, the store has said that there is no lock; or the lock is
+ * damaged or older.
  */
 t4_status objectlog_renew(struct objectlog *c, uint64_t lease_ms, struct error *error);
 t4_status objectlog_change_rule(struct objectlog *c, enum commit_rule rule,

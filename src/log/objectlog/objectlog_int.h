@@ -21,6 +21,7 @@
 #include "base/env/lazy.h"
 #include "format/archive.h"
 #include "format/codec/codec.h"
+#include "log/objectlog/newest.h"
 #include "log/objectlog/objectlog.h"
 #include "log/objectlog/own_segments.h"
 
@@ -81,6 +82,7 @@ struct objectlog {
     uint64_t seen_term; /* the highest term in the chain when it was read */
     uint64_t term;      /* our own; 0: not taken over */
     uint64_t fence_slot;
+    bool term_was_used;
     uint64_t ahead_to; /* slots below this are already being fetched */
     /* No object of a lower term can reach this slot or a later one. */
     uint64_t settled;
@@ -135,6 +137,11 @@ t4_status objectlog_check_registered(struct objectlog *c,
                                      t4_status (*meanwhile)(struct objectlog *,
                                                             struct error *),
                                      struct error *error);
+/* These make c->object the current version.  After an error, the last good one stays. */
+t4_status objectlog_adopt_lock(struct objectlog *c, const struct tag *tag,
+                               struct error *error);
+t4_status objectlog_adopt_manifest(struct objectlog *c, const struct tag *tag,
+                                   struct object_version known, struct error *error);
 t4_status objectlog_read_lock(struct objectlog *c, struct error *error);
 t4_status objectlog_read_manifest(struct objectlog *c, struct error *error);
 /* Swaps the lock to `next`, which becomes the current one if that succeeds. */

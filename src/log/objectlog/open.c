@@ -21,36 +21,68 @@ objectlog_damaged(const char *key, t4_status status, struct error *error)
         return error_hint(error, "start that version, or a newer one");
     }
     error_set(error, T4_E_CORRUPT, "the object %s is damaged", key);
+    if (strcmp(key, LOCK_KEY) == 0 || strcmp(key, MANIFEST_KEY) == 0)
+        return error_hint(error, SNAPSHOT_FIRST_HINT);
     return error_hint(error, "do not delete it: restore it from an older version or a "
                              "backup");
 }
 
 t4_status
+objectlog_adopt_lock(struct objectlog *c, const struct tag *tag, struct error *error)
+{
+    struct lock_object l;
+    t4_status status = lock_decode(buffer_slice(&c->object), &l);
+
+    if (status != T4_OK)
+        return objectlog_damaged(LOCK_KEY, status, error);
+    if (c->term != 0 &&
+        version_check(LOCK_KEY, VERSION_OF(&l), VERSION_OF(&c->leader), error) != T4_OK)
+        return error->status = T4_E_CORRUPT;
+    c->leader = l;
+    c->leader_tag = *tag;
+    return T4_OK;
+}
+
+t4_status
 objectlog_read_lock(struct objectlog *c, struct error *error)
 {
-    t4_status status = objectlog_get(c, LOCK_KEY, OBJECT_TEXT_MAX, &c->object,
-                                     &c->leader_tag, TRY, error);
+    struct tag tag;
+    t4_status status =
+        objectlog_get(c, LOCK_KEY, OBJECT_TEXT_MAX, &c->object, &tag, TRY, error);
 
     ONE_THREAD(&c->caller);
     c->has_leader = status == T4_OK;
+    return status == T4_OK ? objectlog_adopt_lock(c, &tag, error) : status;
+}
+
+t4_status
+objectlog_adopt_manifest(struct objectlog *c, const struct tag *tag,
+                         struct object_version known, struct error *error)
+{
+    struct manifest_object m;
+    t4_status status = manifest_decode(buffer_slice(&c->object), &m);
+
     if (status != T4_OK)
-        return status;
-    status = lock_decode(buffer_slice(&c->object), &c->leader);
-    return status == T4_OK ? T4_OK : objectlog_damaged(LOCK_KEY, status, error);
+        return objectlog_damaged(MANIFEST_KEY, status, error);
+    if (version_check(MANIFEST_KEY, VERSION_OF(&m), known, error) != T4_OK)
+        return error->status = T4_E_UNAVAILABLE; /* until the leader has rewritten it */
+    c->manifest = m;
+    c->manifest_tag = *tag;
+    newest_manifest_note(c->options.newest, &m);
+    return T4_OK;
 }
 
 t4_status
 objectlog_read_manifest(struct objectlog *c, struct error *error)
 {
-    t4_status status = objectlog_get(c, MANIFEST_KEY, OBJECT_TEXT_MAX, &c->object,
-                                     &c->manifest_tag, TRY, error);
+    struct object_version known = newest_manifest_version(c->options.newest);
+    struct tag tag;
+    t4_status status =
+        objectlog_get(c, MANIFEST_KEY, OBJECT_TEXT_MAX, &c->object, &tag, TRY, error);
 
     ONE_THREAD(&c->caller);
     c->has_manifest = status == T4_OK;
-    if (status != T4_OK)
-        return status;
-    status = manifest_decode(buffer_slice(&c->object), &c->manifest);
-    return status == T4_OK ? T4_OK : objectlog_damaged(MANIFEST_KEY, status, error);
+    return status == T4_OK ? objectlog_adopt_manifest(c, &tag, known, error) : status;
 }
 
 static t4_status
@@ -97,7 +129,8 @@ check_is_empty(struct objectlog *c, struct error *error)
         return T4_E_INVALID;
     error_set(error, T4_E_CORRUPT, "the store %s has objects but no %s",
               object_url(c->options.store), LOCK_KEY);
-    return error_hint(error, "use an empty prefix, or restore the missing object");
+    return error_hint(error,
+                      "for a new database, use an empty prefix; " SNAPSHOT_FIRST_HINT);
 }
 
 t4_status
@@ -214,7 +247,7 @@ check_complete(struct objectlog *c, struct error *error)
     if (missing != NULL) {
         error_set(error, T4_E_CORRUPT, "the store %s has %s but no %s",
                   object_url(c->options.store), CLUSTER_KEY, missing);
-        return error_hint(error, "restore the missing object; it is never created again");
+        return error_hint(error, SNAPSHOT_FIRST_HINT);
     }
     if (c->leader.cluster_id != c->cluster.cluster_id ||
         c->manifest.cluster_id != c->cluster.cluster_id ||
@@ -416,6 +449,27 @@ create_cluster(struct objectlog *c, struct error *error)
     c->cluster = o;
     c->has_cluster = true;
     return T4_OK;
+}
+
+/* `cluster` never changes, so this does no harm if the store has only missed it. */
+void
+objectlog_mark_prefix(struct object_store *store, uint64_t cluster_id, uint64_t lineage,
+                      uint64_t timeout_ns)
+{
+    struct t4_put put = {
+        .size = sizeof put, .condition = T4_PUT_IF_ABSENT, .key = slice_str(CLUSTER_KEY)};
+    struct t4_object_info info = {.size = sizeof info};
+    struct buffer text = {0};
+    struct error ignored = {0};
+
+    if (object_head(store, slice_str(LOCK_KEY), timeout_ns, &info, &ignored) !=
+            T4_E_NOTFOUND ||
+        object_head(store, put.key, timeout_ns, &info, &ignored) != T4_E_NOTFOUND)
+        return;
+    cluster_encode(&text, &(struct cluster_object){cluster_id, lineage, WINDOW_MAX});
+    put.body = buffer_slice(&text);
+    object_put(store, &put, timeout_ns, &info, &ignored);
+    buffer_free(&text);
 }
 
 static t4_status

@@ -52,6 +52,7 @@ objectlog_swap_lock(struct objectlog *c, const struct lock_object *next,
                     enum persistence how, struct error *error)
 {
     struct lock_object l = *next;
+    struct tag tag;
     t4_status status;
 
     ONE_THREAD(&c->caller);
@@ -67,15 +68,15 @@ objectlog_swap_lock(struct objectlog *c, const struct lock_object *next,
     objectlog_new_put_id(c, l.put_id);
     lock_encode(&c->scratch, &l);
     status = objectlog_put(c, LOCK_KEY, buffer_slice(&c->scratch), &c->leader_tag,
-                           objectlog_is_my_lock, l.put_id, how, &c->object,
-                           &c->leader_tag, error);
+                           objectlog_is_my_lock, l.put_id, how, &c->object, &tag, error);
     if (status == T4_OK) {
         c->leader = l;
+        c->leader_tag = tag;
     } else if (status == T4_E_PRECONDITION) {
-        t4_status read = lock_decode(buffer_slice(&c->object), &c->leader);
+        t4_status read = objectlog_adopt_lock(c, &tag, error);
 
         if (read != T4_OK)
-            return objectlog_damaged(LOCK_KEY, read, error);
+            return read;
         error_set(error, T4_E_PRECONDITION,
                   "another server has taken the lock of %s (%s, term %" PRIu64 ")",
                   object_url(c->options.store),
@@ -90,6 +91,8 @@ swap_manifest(struct objectlog *c, const struct manifest_object *next,
               struct error *error)
 {
     struct manifest_object m = *next;
+    struct object_version known = newest_manifest_version(c->options.newest);
+    struct tag tag;
     t4_status status;
 
     ONE_THREAD(&c->caller);
@@ -98,16 +101,18 @@ swap_manifest(struct objectlog *c, const struct manifest_object *next,
     m.counter = c->manifest.counter + 1;
     objectlog_new_put_id(c, m.put_id);
     manifest_encode(&c->scratch, &m);
-    status = objectlog_put(c, MANIFEST_KEY, buffer_slice(&c->scratch), &c->manifest_tag,
-                           objectlog_is_my_manifest, m.put_id, TRY, &c->object,
-                           &c->manifest_tag, error);
+    status =
+        objectlog_put(c, MANIFEST_KEY, buffer_slice(&c->scratch), &c->manifest_tag,
+                      objectlog_is_my_manifest, m.put_id, TRY, &c->object, &tag, error);
     if (status == T4_OK) {
         c->manifest = m;
+        c->manifest_tag = tag;
+        newest_manifest_note(c->options.newest, &m);
     } else if (status == T4_E_PRECONDITION) {
-        t4_status read = manifest_decode(buffer_slice(&c->object), &c->manifest);
+        t4_status read = objectlog_adopt_manifest(c, &tag, known, error);
 
         if (read != T4_OK)
-            return objectlog_damaged(MANIFEST_KEY, read, error);
+            return read;
     }
     return status;
 }
@@ -170,9 +175,9 @@ pass_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
     return T4_OK;
 }
 
-/* Finds the first slot from `floor` on that is free, or was free a moment ago. */
-static t4_status
-find_free_slot(struct objectlog *c, uint64_t floor, uint64_t *slot, struct error *error)
+t4_status
+objectlog_find_free_slot(struct objectlog *c, uint64_t floor, uint64_t *slot,
+                         struct error *error)
 {
     struct first_free f = {floor};
     char after[SLOT_KEY_BYTES] = "wal/";
@@ -212,7 +217,7 @@ freeze_manifest(struct objectlog *c, uint64_t *slot, struct error *error)
         *slot = next.floor.next_slot;
         if (next.n_checkpoints > 0 && next.newest.place.next_slot > *slot)
             *slot = next.newest.place.next_slot;
-        status = find_free_slot(c, *slot, slot, error);
+        status = objectlog_find_free_slot(c, *slot, slot, error);
         if (status != T4_OK)
             return status;
         next.term = c->term;
@@ -267,7 +272,7 @@ put_barrier(struct objectlog *c, struct segment *fence, uint64_t *slot, uint64_t
             uint64_t *higher, struct error *error)
 {
     struct manifest_object next = c->manifest;
-    t4_status status = find_free_slot(c, *slot, slot, error);
+    t4_status status = objectlog_find_free_slot(c, *slot, slot, error);
 
     if (status != T4_OK)
         return status;
@@ -341,12 +346,11 @@ settled_from(const struct objectlog *c)
 static t4_status
 look_again(struct objectlog *c, struct error *error)
 {
-    t4_status status = objectlog_read_manifest(c, error);
+    t4_status status = objectlog_refresh_manifest(c, error);
 
     if (status == T4_OK && c->manifest.term != c->term)
         return deposed(c, c->manifest.term, error);
-    return status == T4_E_NOTFOUND ? objectlog_damaged(MANIFEST_KEY, T4_E_CORRUPT, error)
-                                   : status;
+    return status;
 }
 
 /* A member or a new branch usually has nothing to read but its own fence. */
@@ -387,6 +391,26 @@ objectlog_fence(struct objectlog *c, uint64_t term, struct error *error)
     return status;
 }
 
+/* A term enters the lock first, so a lock that is read after the manifest cannot be behind. */
+t4_status
+objectlog_refuse_old_lock(struct objectlog *c, struct error *error)
+{
+    t4_status status;
+
+    if (c->manifest.term <= c->leader.term)
+        return T4_OK;
+    status = objectlog_read_lock(c, error);
+    if (status != T4_OK)
+        return status;
+    if (c->manifest.term <= c->leader.term)
+        return deposed(c, c->leader.term, error);
+    error_set(error, T4_E_CORRUPT,
+              "%s in %s was replaced by an older version: it has term %" PRIu64
+              ", and the manifest %" PRIu64,
+              LOCK_KEY, object_url(c->options.store), c->leader.term, c->manifest.term);
+    return error_hint(error, SNAPSHOT_FIRST_HINT);
+}
+
 t4_status
 objectlog_take_over(struct objectlog *c, uint64_t *term, struct error *error)
 {
@@ -396,6 +420,8 @@ objectlog_take_over(struct objectlog *c, uint64_t *term, struct error *error)
     c->positioned = false;
     /* A move may have marked it since the open. */
     status = objectlog_refuse_marked(c, error);
+    if (status == T4_OK)
+        status = objectlog_refuse_old_lock(c, error);
     if (status == T4_OK)
         status = take_lock(c, *term, error);
     if (status == T4_OK)
@@ -423,17 +449,24 @@ objectlog_refresh_manifest(struct objectlog *c, struct error *error)
 {
     t4_status status = objectlog_read_manifest(c, error);
 
-    return status == T4_E_NOTFOUND ? objectlog_damaged(MANIFEST_KEY, T4_E_CORRUPT, error)
-                                   : status;
+    if (status != T4_E_NOTFOUND)
+        return status;
+    error_set(error, T4_E_CORRUPT, "the object %s is missing", MANIFEST_KEY);
+    return error_hint(error, SNAPSHOT_FIRST_HINT);
 }
 
 t4_status
 objectlog_write_manifest(struct objectlog *c, uint64_t term,
                          const struct manifest_object *next, struct error *error)
 {
+    uint64_t counter = c->manifest.counter;
     t4_status status = T4_E_PRECONDITION;
 
     if (c->manifest.term == term)
+        status = swap_manifest(c, next, error);
+    /* The same version with another tag: it was lost, and has been written again. */
+    if (status == T4_E_PRECONDITION && c->manifest.term == term &&
+        c->manifest.counter == counter)
         status = swap_manifest(c, next, error);
     if (status == T4_E_PRECONDITION)
         error_set(error, T4_E_PRECONDITION,
@@ -465,6 +498,8 @@ change(struct objectlog *c, const struct lock_object *next, struct error *error)
         return deposed(c, c->leader.term, error);
     while (status == T4_E_PRECONDITION && is_held(c))
         status = objectlog_swap_lock(c, next, SETTLE, error);
+    if (status == T4_E_CORRUPT) /* like a missing lock, it must not end the holder */
+        status = error->status = T4_E_UNAVAILABLE;
     return status;
 }
 
@@ -517,35 +552,78 @@ objectlog_claim(struct objectlog *c, struct error *error)
     return objectlog_swap_lock(c, &next, TRY, error);
 }
 
-/*
- * Nobody can take a lock that does not exist.  But another server may have taken it
- * before it was deleted, and may be about to write the manifest.  So terms are skipped,
- * and two leaders never have the same one.
- */
-t4_status
-objectlog_put_lock_back(struct objectlog *c, uint64_t last_index, int64_t last_revision,
-                        struct error *error)
+/* Stores c->scratch.  After an unknown outcome, the caller's next read decides anew. */
+static t4_status
+replace_lost(struct objectlog *c, const char *key, const struct t4_object_info *old,
+             struct error *error)
 {
-    struct t4_put put = {
-        .size = sizeof put, .condition = T4_PUT_IF_ABSENT, .key = slice_str(LOCK_KEY)};
+    struct t4_put put = {.size = sizeof put,
+                         .condition = T4_PUT_IF_ABSENT,
+                         .key = slice_str(key),
+                         .body = buffer_slice(&c->scratch)};
     struct t4_object_info info = {.size = sizeof info};
-    struct lock_object l = c->leader;
     t4_status status;
 
-    l.counter++;
+    if (old != NULL) {
+        put.condition = T4_PUT_IF_MATCH;
+        put.if_match = slice_of(old->tag, old->tag_length);
+    }
+    status = object_put(c->options.store, &put, c->options.timeout_ns, &info, error);
+    return status == T4_E_PRECONDITION
+               ? error_set(error, T4_E_EXISTS, "%s in %s has changed meanwhile", key,
+                           object_url(c->options.store))
+               : status;
+}
+
+static t4_status
+replace_lost_lock(struct objectlog *c, const struct t4_object_info *old,
+                  struct lock_object *l, struct error *error)
+{
+    l->counter++;
+    set_lease(l, 0);
+    objectlog_new_put_id(c, l->put_id);
+    lock_encode(&c->scratch, l);
+    return replace_lost(c, LOCK_KEY, old, error);
+}
+
+/*
+ * Another server may have taken the lock before it was lost, and may be about to write the
+ * manifest.  So terms are skipped, and two leaders never have the same one.
+ */
+t4_status
+objectlog_put_lock_back(struct objectlog *c, const struct t4_object_info *old,
+                        uint64_t last_index, int64_t last_revision, struct error *error)
+{
+    struct lock_object l = c->leader;
+
     l.term += SKIPPED_TERMS;
     l.released = true;
     l.released_index = last_index;
     l.released_revision = last_revision;
-    set_lease(&l, 0);
-    objectlog_new_put_id(c, l.put_id);
-    lock_encode(&c->scratch, &l);
-    put.body = buffer_slice(&c->scratch);
-    status = object_put(c->options.store, &put, c->options.timeout_ns, &info, error);
-    return status == T4_E_PRECONDITION
-               ? error_set(error, T4_E_EXISTS, "the lock of %s exists after all",
-                           object_url(c->options.store))
-               : status;
+    return replace_lost_lock(c, old, &l, error);
+}
+
+t4_status
+objectlog_rewrite_lock(struct objectlog *c, const struct t4_object_info *old,
+                       struct error *error)
+{
+    struct lock_object l = c->leader;
+
+    return replace_lost_lock(c, old, &l, error);
+}
+
+/*
+ * The counter stays, so a swap whose response is still on its way remains the newer version.
+ * The tag changes, so a late request cannot match it.
+ */
+t4_status
+objectlog_rewrite_manifest(struct objectlog *c, const struct t4_object_info *old,
+                           struct manifest_object *m, struct error *error)
+{
+    CHECK(m->term == c->term);
+    objectlog_new_put_id(c, m->put_id);
+    manifest_encode(&c->scratch, m);
+    return replace_lost(c, MANIFEST_KEY, old, error);
 }
 
 t4_status
