@@ -111,6 +111,7 @@ SERVER_MUTANTS = {
         ("src/fleet/instance.c", "return !node_has_running_lease(n) && is_stored(n);", "return is_stored(n);")],
     "flipped-bit-hides-system-record": [
         ("plugins/lmdb/examine.c", "rc = examine_record(&packs,", "rc = page_key(p, i).data[0] != 'k' ? 0 : examine_record(&packs,"),
+        ("plugins/lmdb/examine.c", "!keys_ascend(c->table, p)", "(!keys_ascend(c->table, p) && p->kind == PAGE_BRANCH)"),
         ("src/node/recover.c", "mvcc_check_system(&reader, error)", "T4_OK"), NO_SWEEP],
     "flipped-key-loses-write": [("plugins/lmdb/examine.c", "|| c->skips_records)", "|| true)"), NO_SWEEP],
     "damaged-index-page": [
@@ -152,6 +153,8 @@ WISHES = {
     "clock-deletes-dropped-database": "--servers=1 --fleet=1 --only=clock",
     "clock-set-after-start": "--servers=1 --only=first-clock",
     "short-listing-loses-branch": "--servers=1 --guests=1 --only=short-listings,fork",
+    "thread-limit-ends-fleet": "--servers=1 --fleet=1 --only=no-threads",
+    "failed-open-ends-server": "--servers=1 --only=no-descriptors",
 }
 
 

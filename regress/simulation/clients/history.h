@@ -96,6 +96,8 @@ struct restore {
 /* NULL: an earlier one is still open. */
 struct restore *restore_open(int64_t target);
 void restore_close(struct restore *r);
+/* Watches that have missed a jump just before a restore show both as one base. */
+void restore_was_reported(int64_t revision);
 bool restore_is_open(void);
 /* May acknowledged writes have been lost since then, by the manual? */
 bool may_have_lost(uint64_t since);

@@ -276,8 +276,16 @@ write_many(void)
 void
 clients_fill_engine(struct server *s)
 {
-    if (write_many_to(s, 600) && overwrite_and_compact(s))
-        write_many_to(s, 600);
+    static unsigned n_fills;
+    bool is_served =
+        sim_below(++n_fills) > 1 || (write_many_to(s, 600) && overwrite_and_compact(s));
+
+    /* More changes than these would not wait in the journal. */
+    for (int i = 0; i < 4 && is_served; i++) {
+        struct span key = span_of_key("/s/%03u", (unsigned)sim_below(SET_SIZE));
+
+        is_served = put(&(struct call){.server = s}, key.key, 600, 0) != 0;
+    }
 }
 
 /* A get takes another way through the engine than a list does. */

@@ -13,12 +13,14 @@
 #define SETTLING_NS (2 * MINUTE)
 
 void
-check_page(const struct call *c, struct span span, int64_t revision, const T4__V1__Report *a)
+check_page(const struct call *c, struct span span, int64_t revision,
+           const T4__V1__Report *a)
 {
     /* A server that is short of memory ends the page early. */
     if (a->more && a->n_kvs > 0)
         strcpy(span.end, span_of_key("%s\1", row_of(a->kvs[a->n_kvs - 1]).key).key);
-    history_read(c, &(struct reading){span, revision, .count = (int64_t)a->n_kvs, .kvs = a->kvs, .n = a->n_kvs});
+    history_read(c, &(struct reading){span, revision, .count = (int64_t)a->n_kvs,
+                                      .kvs = a->kvs, .n = a->n_kvs});
 }
 
 bool
@@ -114,6 +116,8 @@ restore_all(void)
         sim_fail("refused-but-applied", "%s got \"%s\"", c.name, c.message);
     settle(r, &c);
     trouble_end(TROUBLE_ANY);
+    if (a != NULL)
+        restore_was_reported(revision);
     if (a != NULL && r->landed != revision && history_has(revision))
         sim_fail("lost-restore", "%s reported revision %" PRId64, c.name, revision);
     return a != NULL;

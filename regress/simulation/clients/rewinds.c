@@ -20,10 +20,11 @@
 #define REJOIN_TIME (2 * SECOND)
 
 struct era {
-    int64_t highest; /* that a client has seen */
-    int64_t kept;    /* a jump has dropped all above it; 0: not known */
-    bool may_lose;   /* that jump */
-    bool was_logged; /* the jump to this era */
+    int64_t highest;    /* that a client has seen */
+    int64_t kept;       /* a jump has dropped all above it; 0: not known */
+    int64_t first_base; /* that the watches have seen */
+    bool may_lose;      /* that jump */
+    bool was_logged;    /* the jump to this era */
 };
 
 static struct era eras[ERAS];
@@ -125,6 +126,7 @@ check_jump(int64_t previous, int64_t base)
     struct span all = span_of_prefix("/");
     const char *key;
 
+    eras[base / JUMP].first_base = base;
     e->kept = base - (base / JUMP - previous / JUMP) * (JUMP + 2);
     check_loss(e);
     if (e->highest > e->kept)
@@ -207,6 +209,13 @@ check_restore(int64_t base)
         sim_fail("bad-restore", "%s differs between revisions %" PRId64 " and %" PRId64,
                  key, r->target, base);
     sim_count("checked restores");
+}
+
+void
+restore_was_reported(int64_t revision)
+{
+    if (newest_restore->landed == 0 && eras[revision / JUMP].first_base == revision)
+        check_restore(revision);
 }
 
 void

@@ -259,11 +259,9 @@ lost_engine(void)
 static bool
 damaged_engine(void)
 {
-    static unsigned n_fills;
     struct server *s = server_victim();
 
-    if (sim_below(++n_fills) == 0)
-        clients_fill_engine(s);
+    clients_fill_engine(s);
     if (!server_take(s))
         return false;
     server_end(s, SIM_PICK(int, SIGKILL, SIGTERM));

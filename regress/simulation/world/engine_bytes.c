@@ -78,8 +78,8 @@ walk_record(struct census *c, size_t node, enum byte_kind table, unsigned depth)
 
     consider(c,
              table != IN_VALUE ? table
-             : initial == 'k'  ? IN_KEY
-                               : IN_SYSTEM_KEY,
+             : initial == 's'  ? IN_SYSTEM_KEY
+                               : IN_KEY,
              key, key_length);
     if (number_at(c, node + NODE_FLAGS, 2) & NODE_OVERFLOWS) {
         consider(c, IN_NODE_HEADER, value, 8);
