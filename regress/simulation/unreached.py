@@ -51,7 +51,7 @@ def by_messages(top: pathlib.Path, record: pathlib.Path) -> list[str]:
 
 
 def by_coverage(top: pathlib.Path) -> list[str]:
-    unreached = []
+    unreached: list[str] = []
     print(f"{'folder':20}{'lines run':>12}{'error paths reached':>24}")
     for folder in FOLDERS:
         n_lines = n_run = n_errors = 0

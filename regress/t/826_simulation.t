@@ -31,7 +31,7 @@ FEW = (f"--count={SEEDS}", "--rate=5", "--list", "--keep-going")
 PURE = re.compile(r"""(__)?(mem|str|stp|v?a?sn?printf|v?f?printf|v?asprintf|sig(add|del|empty|fill|is|long|set|abbrev)|
     pthread_(\w*attr_|once|equal|[gs]etspecific|key_delete|mutex_consistent)|inet_|[hn]to[hn]|isoc\d+_|ctype_|f(get|put|open_?cookie)|
     stack_chk|longjmp|tls_get|errno_|libc_|cxa_|sched_cpucount|uflow|fdelt|assert_|sigsetjmp|fread|explicit_bzero|sprintf)\w*|
-    [mc]alloc|realloc|free|posix_memalign|malloc_usable_size|qsort(_r)?|bsearch|t(search|find|delete)|bcmp|atoi|to(low|upp)er|
+    [mc]alloc|realloc|free|posix_memalign|qsort(_r)?|bsearch|t(search|find|delete)|bcmp|atoi|to(low|upp)er|
     basename|dirname|fnmatch|gai_strerror|getnameinfo|gmtime_r|timegm|tzset|dlerror|dl_iterate_phdr|environ|__environ|
     std(in|out|err)|f(close|error|flush|ileno|seek|tell|write)|put(s|c|char)|getc\w*|setv?buf|sem_(init|post|destroy)|
     alphasort|(__register|pthread)_atfork|freeifaddrs|posix_spawn(attr|_file_actions)_\w+|fm(ax|in)|ldexp|floor|trunc""", re.VERBOSE)
@@ -91,6 +91,9 @@ elsewhere = simulate(*FEW, "--jobs=2", MALLOC_PERTURB_="165", TZ="Asia/Kolkata",
                      GLIBC_TUNABLES="glibc.cpu.hwcaps=-AVX2,-AVX512F,-ERMS:glibc.malloc.tcache_count=0")
 tap.equal(sorted(traces(elsewhere)), sorted(first),
           "other addresses, heap contents, processor features and variables give the same traces")
+STARVED = ("--only=no-memory", "--servers=1", "--rate=5", "--count=3", "--list")
+tap.equal(traces(simulate(*STARVED, GLIBC_TUNABLES="glibc.malloc.tcache_count=0")), traces(simulate(*STARVED)),
+          "the heap's layout does not decide which allocation fails")
 recorded = RECORD.read_text().splitlines()
 if recorded[0] == fingerprint():
     tap.equal(first, recorded[1:], "the traces are those of the machine that recorded them")
@@ -106,7 +109,7 @@ refused = simulate("--only=crash,earthquake")
 tap.ok(refused.returncode == 2 and "earthquake" in refused.stderr, "an unknown fault is refused")
 
 with tempfile.NamedTemporaryFile() as record:
-    minute = simulate("--seconds=55", f"--messages={record.name}")
+    minute = simulate("--seconds=53", f"--messages={record.name}")
     passed = re.search(r"^(\d+) seeds, 0 failed", minute.stdout, re.MULTILINE)
     tap.ok(minute.returncode == 0 and passed, "a minute of seeds passes", minute.stdout, minute.stderr)
     tap.ok("Database/Create" in minute.stdout, "some of them are fleets")

@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <errno.h>
+#include <malloc.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/param.h>
@@ -48,6 +49,15 @@ SYS(void *, calloc, size_t count, size_t n)
 SYS(void *, realloc, void *p, size_t n)
 {
     return is_refused(n) ? NULL : realloc(p, n);
+}
+
+/*
+ * api/h2/allocator.c caches blocks of certain real sizes, so the heap's layout would decide which
+ * allocation fails.  It caches no multiple of 16.
+ */
+SYS(size_t, malloc_usable_size, void *p)
+{
+    return malloc_usable_size(p) / 16 * 16;
 }
 
 /*
