@@ -115,9 +115,12 @@ def tools():
         path.touch(0o600)
         path.write_text(os.urandom(32).hex())
         flag = "--object-store-encryption-key-file=%s" % path
-        family.start("main", flag).stop()
-        amazon.is_listed = lambda key: key < PREFIX + "sst/"
-        refused(family.run("store", "keys", flag), "is incomplete", "so does the count of the keys in use")
+        main = family.start("main", flag)
+        main.client.put(b"k", b"")
+        main.stop()
+        for first in PREFIX + "sst/", max(amazon.objects):
+            amazon.is_listed = lambda key, first=first: key < first
+            refused(family.run("store", "keys", flag), "is incomplete", "so does the count of the keys in use, before " + first)
 
 
 def probes():

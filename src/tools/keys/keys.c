@@ -143,24 +143,56 @@ note_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
     return T4_OK;
 }
 
+static t4_status
+note_any(void *found, struct t4_slice key, const struct t4_object_info *info)
+{
+    (void)key, (void)info;
+    *(bool *)found = true;
+    return T4_OK;
+}
+
+/* Fails if this slot exists, although listings end before it. */
+static t4_status
+check_slot(struct walk *w, uint64_t slot, const char *last)
+{
+    struct t4_object_info info = {.size = sizeof info};
+    char key[SLOT_KEY_BYTES];
+    bool is_new = false;
+    t4_status status;
+
+    slot_key(key, slot);
+    if (strcmp(last, key) >= 0)
+        return T4_OK;
+    status = object_head(w->store, slice_str(key), 0, &info, w->error);
+    if (status == T4_OK && slot > 0) /* a server may have added it meanwhile */
+        status = object_list(w->store, slice_str(""), slice_str(last), PAGE, 0, note_any,
+                             &is_new, w->error);
+    if (status == T4_OK && !is_new)
+        return object_listing_lacks(w->store, key, w->error);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
 /*
  * The operator will destroy the keys that we do not find in use (I8).  The log's slots are
- * listed last, and the first of them is never deleted.
+ * listed last, so we ask for the next one, and for the first that no archive has.
  */
 static t4_status
 check_end(struct walk *w, const char *last)
 {
-    struct t4_object_info info = {.size = sizeof info};
-    char key[SLOT_KEY_BYTES];
-    t4_status status;
+    struct manifest_object *m = mem_zalloc(sizeof *m);
+    uint64_t slot;
+    t4_status status =
+        check_slot(w, slot_key_parse(slice_str(last), &slot) ? slot + 1 : 0, last);
 
-    slot_key(key, 0);
-    if (strcmp(last, key) >= 0)
-        return T4_OK;
-    status = object_head(w->store, slice_str(key), 0, &info, w->error);
     if (status == T4_OK)
-        return object_listing_lacks(w->store, key, w->error);
-    return status == T4_E_NOTFOUND ? T4_OK : status;
+        status = fetch(w, "", MANIFEST_KEY, NULL);
+    if (status == T4_OK && manifest_decode(buffer_slice(&w->body), m) == T4_OK)
+        status = check_slot(w, m->floor.next_slot, last);
+    mem_free(m);
+    /* The count must also work without the manifest's key, to tell which one that is. */
+    return status == T4_E_NOTFOUND || status == T4_E_DENIED || status == T4_E_CORRUPT
+               ? T4_OK
+               : status;
 }
 
 static t4_status
