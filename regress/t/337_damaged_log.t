@@ -37,16 +37,20 @@ def segments(instance):
     return sorted(glob.glob(os.path.join(instance.data_dir, "wal", "*.wal")))
 
 
+def frame_of(data, value):
+    at, start, end = data.index(value), 0, 4096
+    while end <= at:
+        start, end = end, end + (24 + struct.unpack_from("<I", data, end)[0] + 7) // 8 * 8
+    return start, end
+
+
 def rewrite(instance, value, change):
     """Calls change(data, start, end) with the frame that holds the value."""
     for path in segments(instance):
         with open(path, "r+b") as file:
             data = bytearray(file.read())
-            at, start, end = data.find(value), 0, 4096
-            while end <= at:
-                start, end = end, end + (24 + struct.unpack_from("<I", data, end)[0] + 7) // 8 * 8
-            if at >= 0:
-                change(data, start, end)
+            if value in data:
+                change(data, *frame_of(data, value))
                 file.seek(0)
                 file.write(data)
                 return
@@ -162,7 +166,7 @@ def torn_tails():
         revision = crash_with(instance, tear)
         os.unlink(instance.data_dir + "/wal/progress")
         after = put(instance.start(), b"next")
-        TAP.ok(after > revision + GAP, "nor after a power failure, which loses what was not synced")
+        TAP.ok(after > revision + GAP, "nor without the second record of the end")
         instance.kill()
         disk = Disk(instance, instance.data_dir + "/wal/")
         wait_for_reserve(instance.start())
@@ -172,6 +176,38 @@ def torn_tails():
         disk.good()
         TAP.equal((put(instance.start(), b"next"), "a crash interrupted" in instance.log()), (after + 1, True),
                   "a kill in the middle of a write causes no jump")
+
+
+def reboot(instance, synced, writing=0):
+    """The file `progress` is from another boot, and has lost its last versions."""
+    path = pathlib.Path(instance.data_dir, "wal", "progress")
+    fields = path.read_bytes()[:8] + struct.pack("<QQQ", synced, writing, 1)
+    path.write_bytes(fields + struct.pack("<I", t4test.crc32c(fields)))
+
+
+def power_failures():
+    def start_of(value):
+        files = (pathlib.Path(path).read_bytes() for path in segments(instance))
+        return next(frame_of(data, value)[0] for data in files if value in data)
+
+    with t4test.T4(["--segment-size=1MiB"]) as instance:
+        revision = crash_with(instance, tear)
+        reboot(instance, 1, 2)
+        after = put(instance.start(), b"next")
+        TAP.ok(after > revision + GAP, "after a reboot, nothing proves that a torn write was unfinished")
+    for at_sector, name in ((True, "a zeroed sector that leaves no torn frame causes a jump too"),
+                            (False, "a log that ends within an intact sector causes no jump")):
+        with t4test.T4(["--segment-size=1MiB"]) as instance:
+            client = Client(instance.start().address)
+            for number in range(2000):
+                value = b"value %d." % number + b"x" * (number % 23)
+                revision = client.put(b"k", value).header.revision
+                if start_of(value) % 512 in ([0] if at_sector else range(128, 512)):
+                    break
+            instance.kill()
+            rewrite(instance, value, erase)
+            reboot(instance, 0)
+            TAP.equal(put(instance.start(), b"next") > revision + GAP, at_sector, "after a reboot, " + name)
 
 
 def stored_keys(instance):
@@ -197,6 +233,13 @@ def heals_at_start(name, instance, revision):
 
 
 def starts():
+    def make_unreadable(instance):
+        """The fault follows the link, so it spares the new log's file of that name."""
+        path, bad = segments(instance)[0], instance.directory + "/bad"
+        os.rename(path, bad)
+        os.symlink(bad, path)
+        Disk(instance, bad).says("read")
+
     def wipe(instance):
         for path in segments(instance):
             os.truncate(path, 0)
@@ -204,6 +247,7 @@ def starts():
     for name, damage, options in (("a bit", flip_marked, ()), ("all files", wipe, ()),
                                   ("a bit before writes that only the disk has", flip_marked, ASYNCHRONOUS),
                                   ("a header", flip_header, ASYNCHRONOUS),
+                                  ("a read error", make_unreadable, ASYNCHRONOUS),
                                   ("a lost file", lambda i: os.unlink(segments(i)[1]), ASYNCHRONOUS)):
         with DirStore() as store, server(store, *options) as instance:
             revision = fill(instance, UPLOADED)
@@ -315,6 +359,13 @@ def while_running():
         TAP.ok(b"marked" * 20 in snapshot.read_bytes(), "a snapshot rescues the write")
         flip_marked(instance)
         TAP.ok(put(instance, b"k2", metadata=UPLOADED), "uploads resume if the disk recovers")
+    with DirStore() as store, server(store, *ASYNCHRONOUS, "--upload-segment-size=1MiB") as instance:
+        disk = Disk(instance, instance.data_dir + "/wal/")
+        put(instance.start(), b"k0")
+        disk.says("read")
+        put(instance, b"k1", bytes(1100000))
+        wait_for("the upload", lambda: "the log is damaged" in readiness(instance))
+        TAP.equal(stored_keys(instance), [b"k0", b"k1"], "a read error does not end the only server that has the writes either")
 
 
 def members():
@@ -362,7 +413,7 @@ def members():
         TAP.ok(put(member, b"k") < GAP, "revisions did not jump")
 
 
-for part in (single_servers, torn_tails, starts, interrupted_repairs, refusals, while_running, members):
+for part in (single_servers, torn_tails, power_failures, starts, interrupted_repairs, refusals, while_running, members):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()

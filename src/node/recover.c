@@ -486,17 +486,26 @@ heal_log(struct evaluation *e, struct wal_options *options, struct recovered *ou
                : status;
 }
 
+/* A host retries without end, so it handles read errors itself, and saves only one copy. */
+static bool
+is_unreadable(const struct core *c, t4_status status, const struct error *error)
+{
+    return c->options.hand_over == NULL && wal_is_unreadable(status, error);
+}
+
 /* If the log may have lost an acknowledged write, the join must jump revisions (I10). */
 static t4_status
 judge_tail(struct core *c, struct recovered *out, struct error *error)
 {
+    bool is_in_doubt = out->log.may_be_short && c->leadership != NULL &&
+                       leadership_last_rule(c->leadership) != RULE_OBJECT;
+
     if (out->log.damaged) {
         out->log_was_short = true;
         return save_tail(c, error);
     }
-    if (out->log.may_be_short && c->leadership != NULL &&
-        leadership_last_rule(c->leadership) != RULE_OBJECT) {
-        out->log_was_short = true;
+    out->log_was_short |= is_in_doubt;
+    if (out->log.torn && is_in_doubt) {
         LOG_WARN("the log ends in an incomplete write; skipping it and its revisions",
                  "reason",
                  "either a power failure interrupted it, or the disk damaged it later",
@@ -540,7 +549,7 @@ open_log(struct evaluation *e, struct recovered *out, struct error *error)
     }
     if (status == T4_E_CORRUPT && options.is_replicated)
         status = replace_log(e, &options, out, error);
-    else if (status == T4_E_CORRUPT && can_heal)
+    else if (can_heal && (status == T4_E_CORRUPT || is_unreadable(c, status, error)))
         status = heal_log(e, &options, out, error);
     if (status == T4_OK)
         status = judge_tail(c, out, error);

@@ -320,8 +320,11 @@ send(struct leadership *l, uint64_t limit, struct error *error)
 
     buffer_clear(&l->raw);
     status = gather(l, &b, limit, error);
-    if (is_local(l) && atomic_load(&l->leads))
+    if (is_local(l) && atomic_load(&l->leads)) {
+        if (wal_is_unreadable(status, error))
+            status = error->status = T4_E_CORRUPT;
         note_stuck(l, status == T4_E_CORRUPT ? error : NULL);
+    }
     if (status == T4_E_CORRUPT) {
         wal_reader_close(l->reader);
         l->reader = NULL;

@@ -5,12 +5,11 @@
  */
 #include "log/objectlog/ages.h"
 
-#include <stdatomic.h>
 #include <stdlib.h>
 
+#include "base/env/boot.h"
 #include "base/memory.h"
 #include "base/units.h"
-#include "format/codec/codec.h"
 #include "log/objectlog/objectlog_int.h"
 #include "plugin/object/clock.h"
 
@@ -22,40 +21,6 @@
 #define UNSAVED_WITH_CLOCK_MS 3600000u
 
 /* --- clocks ------------------------------------------------------------------------- */
-
-static size_t
-read_start(struct env *env, const char *path, char *text, size_t size)
-{
-    struct error ignored = {0};
-    struct env_file *file;
-    size_t n = 0;
-
-    if (env->open(env->state, path, ENV_READONLY, &file, &ignored) != T4_OK)
-        return 0;
-    if (env->pread(env->state, file, text, size, 0, &n, &ignored) != T4_OK)
-        n = 0;
-    env->close(env->state, file);
-    return n;
-}
-
-/* A time namespace shifts the boot clock.  Without /proc, each process counts as a boot. */
-static uint64_t
-boot_id(struct env *env)
-{
-    static _Atomic uint64_t of_process;
-    uint8_t hash[SHA256_BYTES];
-    char text[256];
-    size_t n = read_start(env, "/proc/sys/kernel/random/boot_id", text, sizeof text / 2);
-
-    if (n == 0) {
-        env->random(env->state, hash, sizeof hash);
-        atomic_compare_exchange_strong(&of_process, &(uint64_t){0}, get_u64be(hash));
-        return of_process;
-    }
-    n += read_start(env, "/proc/self/timens_offsets", text + n, sizeof text - n);
-    sha256(slice_of(text, n), hash);
-    return get_u64be(hash);
-}
 
 /* One attempt to update an object. */
 struct update {
@@ -91,7 +56,7 @@ advance(struct update *u, struct error *error)
 {
     const struct objectlog_options *o = &u->log->options;
     const struct clock_reading then = u->list.as_of;
-    struct clock_reading now = {.boot_id = boot_id(o->env)};
+    struct clock_reading now = {.boot_id = env_boot_id(o->env)};
     bool is_same_boot =
         now.boot_id == then.boot_id && env_now_ns(o->env) / MILLISECOND >= then.boot_ms;
     uint64_t passed = 0, by_wall;

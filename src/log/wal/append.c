@@ -304,7 +304,7 @@ wal_start(struct wal *w, uint64_t generation, uint64_t term, struct error *error
     atomic_store(&w->written, start.first_index - 1);
     atomic_store(&w->synced, start.first_index - 1);
     atomic_store(&w->wants, true);
-    return T4_OK;
+    return progress_start(w, error);
 }
 
 void
@@ -732,10 +732,10 @@ wal_sync(struct wal *w, uint64_t *synced, struct error *error)
     }
     w->unsynced_count = 0;
     if (atomic_exchange(&w->synced, written) != written)
-        progress_write(w, 0);
-    if (synced != NULL)
+        status = progress_after_sync(w, error);
+    if (status == T4_OK && synced != NULL)
         *synced = written;
-    return T4_OK;
+    return status;
 }
 
 t4_status

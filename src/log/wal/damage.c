@@ -119,6 +119,20 @@ frame_judge(struct cursor *c, bool *damaged, struct error *error)
     return status;
 }
 
+bool
+segment_may_hide_loss(struct wal *w, const struct segment *s, uint64_t end)
+{
+    struct cursor c;
+    bool is_blank = false;
+    t4_status status =
+        cursor_open(&c, w, s, end - end % SECTOR_BYTES, end, SECTOR_BYTES, NULL);
+
+    if (status == T4_OK)
+        status = cursor_zero_rest(&c, &is_blank, NULL);
+    cursor_close(&c);
+    return status != T4_OK || is_blank;
+}
+
 /* --- saving ------------------------------------------------------------------------- */
 
 /* Creates <parent>/damaged-<id> durably, and returns its path and that of its log. */

@@ -405,11 +405,14 @@ static void
 compare_with_progress(struct scan *s)
 {
     struct progress p = progress_read(s->w, s->found->last_term);
+    const struct segment *tail = s->w->segments[s->tail];
 
     if (p.synced > s->end && !s->stopped)
-        stop(s, s->tail, s->w->segments[s->tail]->end);
+        stop(s, s->tail, tail->end);
     s->damaged |= p.synced > s->end;
-    s->found->may_be_short = s->stopped && !s->damaged && s->bad_index > p.writing;
+    s->found->may_be_short =
+        s->stopped ? !s->damaged && s->bad_index > p.writing
+                   : p.may_be_old && segment_may_hide_loss(s->w, tail, tail->end);
     /* A torn spare segment must be replaced, or the next start would doubt the log again. */
     s->w->continues &= !(s->stopped && s->w->options.is_only_copy);
 }

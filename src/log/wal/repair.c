@@ -11,6 +11,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -27,8 +28,9 @@
 struct search {
     struct wal old; /* only its options */
     struct wal_remains found;
-    bool is_unbroken; /* the next frame may continue the sequence */
-    uint64_t synced;  /* the largest synced_through seen */
+    bool is_unbroken;   /* the next frame may continue the sequence */
+    bool may_hide_loss; /* after the last frame so far */
+    uint64_t synced;    /* the largest synced_through seen */
     /* The second pass gives the entries of one sequence to take(). */
     uint64_t wanted;
     wal_replay_fn *take;
@@ -39,6 +41,13 @@ static uint64_t
 larger(uint64_t a, uint64_t b)
 {
     return a > b ? a : b;
+}
+
+bool
+wal_is_unreadable(t4_status status, const struct error *error)
+{
+    return status == T4_E_IO && error != NULL && error->op == FILE_OP_READ &&
+           error->number == EIO;
 }
 
 static t4_status
@@ -134,7 +143,13 @@ search_segment(struct search *s, uint64_t number, struct error *error)
     segment.salt = h.salt;
     if (status == T4_OK && h.number == number)
         status = search_frames(s, &c, &is_clean, error);
+    if (is_clean && c.offset > SEGMENT_HEADER_BYTES)
+        s->may_hide_loss = segment_may_hide_loss(&s->old, &segment, c.offset);
     cursor_close(&c);
+    if (wal_is_unreadable(status, error)) {
+        is_intact = is_clean = false;
+        status = T4_OK;
+    }
     s->found.is_torn |= !is_clean;
     if (!is_intact && (!is_clean || h.bytes != st.size))
         s->is_unbroken = s->found.has_end = false;
@@ -166,9 +181,11 @@ wal_find_remains(const struct wal_options *options, struct wal_remains *out,
 {
     struct search s = {0};
     t4_status status = search_log(&s, options, error);
+    struct progress p = progress_read(&s.old, s.found.term);
 
     *out = s.found;
-    out->is_torn |= larger(s.synced, progress_read(&s.old, out->term).synced) > out->last;
+    out->is_torn |=
+        larger(s.synced, p.synced) > out->last || (p.may_be_old && s.may_hide_loss);
     return status;
 }
 

@@ -77,8 +77,8 @@ struct wal_recovered {
     uint64_t object_frontier; /* the highest in any frame */
     bool torn;                /* there is a torn tail, which is ignored */
     /*
-     * Nothing proves that the torn write was unfinished: a synced sector may have turned into
-     * zeros.  A log with is_only_copy has that proof after a kill.
+     * A synced sector may have turned into zeros: nothing proves that the torn write was
+     * unfinished, or that no write is missing.  With is_only_copy, a kill leaves that proof.
      */
     bool may_be_short;
     /*
@@ -118,6 +118,9 @@ t4_status wal_save_tail(struct wal *w, const char *parent, char **folder,
                         struct error *error);
 t4_status wal_set_aside(const struct wal_options *options, const char *parent,
                         char **folder, struct error *error);
+
+/* True for a bad sector.  File systems with checksums report a flipped bit this way too. */
+bool wal_is_unreadable(t4_status status, const struct error *error);
 
 /* The last unbroken sequence of entries in a damaged log. */
 struct wal_remains {

@@ -186,6 +186,9 @@ struct wal {
     size_t part_count, part_capacity;
     struct buffer scratch;
     struct env_file *progress;
+    uint64_t boot_id;
+    size_t
+        recorded_segment; /* a start would notice the loss of all frames up to this one */
 };
 
 /* segment.c */
@@ -261,15 +264,22 @@ t4_status frame_judge(struct cursor *c, bool *damaged, struct error *error);
 void segment_flag(struct wal *w, uint64_t number);
 void segment_unflag(struct wal *w, uint64_t number);
 t4_status segment_check_flag(struct wal *w, uint64_t number, struct error *error);
+/*
+ * True if the sector at `end` has only zeros before it.  Then later frames may have turned into
+ * zeros without harming an earlier one.
+ */
+bool segment_may_hide_loss(struct wal *w, const struct segment *s, uint64_t end);
 
 /* progress.c */
 struct progress {
-    uint64_t synced, writing;
+    uint64_t synced, writing; /* 0 if the file is missing, damaged or older than `term` */
+    bool may_be_old;          /* the file exists, but was not written in this boot */
 };
-/* Zeros if the file is missing, damaged or older than `term`. */
 struct progress progress_read(struct wal *w, uint64_t term);
 /* `writing` is the last index of the write that follows, or 0. */
 void progress_write(struct wal *w, uint64_t writing);
+t4_status progress_start(struct wal *w, struct error *error);
+t4_status progress_after_sync(struct wal *w, struct error *error);
 void progress_close(struct wal *w);
 
 /* reader.c */
