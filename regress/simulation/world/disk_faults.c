@@ -472,17 +472,7 @@ crash_and_damage(enum log_damage kind)
         return false;
     if (writes_are_elsewhere())
         d.database = some_folder(s);
-    /* I10 names the limit: if the power fails too, the only copy may vanish without a trace. */
-    if (kind == ZERO_LAST_SECTOR && !writes_are_elsewhere()) {
-        if (!clients_are_served_by(s))
-            return s->is_busy = is_taken = false;
-        server_end(s, SIGKILL);
-        begin_spoiling();
-        spoil_log(s, &d);
-        server_start(s);
-    } else {
-        crash_and_spoil(s, spoil_log, &d);
-    }
+    crash_and_spoil(s, spoil_log, &d);
     if (!writes_are_elsewhere())
         restore_if_asked(s, &d);
     return release_damaged(s, &d);
