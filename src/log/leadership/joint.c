@@ -579,7 +579,8 @@ contains_checkpoint(const struct leadership *l)
         c->generation > l->ids.generation ||
         (l->is_clustered && c->generation < l->ids.generation))
         return false;
-    if (c->index <= l->applied)
+    /* A repaired log may begin right after the checkpoint, and have no entry to ask. */
+    if (c->index <= l->applied || (!l->is_clustered && l->log_begins == c->index + 1))
         return true;
     wal_replay(l->wal, l->local_end - 1, l->local_end, note_newest, &last,
                &(struct error){0});
