@@ -17,6 +17,7 @@
 #include "format/entry.h"
 #include "node/filling_int.h"
 #include "node/mirror.h"
+#include "node/publication_int.h"
 
 #define WAIT_NS UINT64_C(20000000000)
 #define THREADS 8u
@@ -282,7 +283,10 @@ ask_range(struct question *q, struct t4_slice key, struct t4_slice range_end,
           int64_t revision)
 {
     if (range_is_single(range_end)) {
-        ask_key(q, key, revision);
+        /* A version that is not published yet does not hide the checkpoint's from a read. */
+        ask_key(q, key,
+                revision > 0 ? revision
+                             : publication_now(q->filling->publication).revision);
         return;
     }
     set_bounds(q, key, range_end);

@@ -18,6 +18,7 @@
 struct filling {
     struct core *core;
     struct engine_work *engine_work;
+    struct publication *publication;
     struct hydration *hydration; /* NULL: the engine holds everything */
     /* Counts replacements of the engine.  Each voids what was known to be here. */
     _Atomic uint32_t epoch;

@@ -27,7 +27,8 @@ connect(struct node *n)
 {
     struct core *core = &n->core;
 
-    n->filling = (struct filling){.core = core, .engine_work = &n->engine_work};
+    n->filling = (struct filling){
+        .core = core, .engine_work = &n->engine_work, .publication = &n->publication};
     n->scripting = (struct scripting){
         .core = core, .filling = &n->filling, .publication = &n->publication};
     n->evaluation = (struct evaluation){.role = &n->role,
