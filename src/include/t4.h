@@ -801,7 +801,7 @@ typedef struct t4_report {
     size_t n_transactions, n_buckets, n_problems;
     const t4_transaction **transactions;
     const int64_t *buckets;          /* changed keys in each interval of time */
-    const struct t4_slice *problems; /* that a verification found */
+    const struct t4_slice *problems; /* that a verification found, or a doubtful time */
     int64_t unresolved;              /* conflicts that prevent the write */
     int64_t target_revision; /* that a merge or a restore of keys was compared with */
     int64_t objects, bytes;  /* verified or collected */
