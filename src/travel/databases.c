@@ -259,8 +259,8 @@ lead_hosted(const struct travel_context *c, const char *name, bool may_borrow,
 }
 
 static t4_status
-lead(const struct travel_context *c, const char *name, bool may_borrow,
-     struct travel_leader *l, struct error *error)
+lead_named(const struct travel_context *c, const char *name, bool may_borrow,
+           struct travel_leader *l, struct error *error)
 {
     struct past_database d;
     t4_status status = travel_open(c, name, &d, error); /* never create a database */
@@ -284,14 +284,14 @@ t4_status
 travel_lead(const struct travel_context *c, const char *name, struct travel_leader *l,
             struct error *error)
 {
-    return lead(c, name, true, l, error);
+    return lead_named(c, name, true, l, error);
 }
 
 t4_status
 travel_lead_alone(const struct travel_context *c, const char *name,
                   struct travel_leader *l, struct error *error)
 {
-    return lead(c, name, false, l, error);
+    return lead_named(c, name, false, l, error);
 }
 
 void

@@ -128,7 +128,8 @@ bool move_leader(void);
 bool replace_member(void);
 
 /* Compares the response of Branch/Read with the model. */
-void check_page(const struct call *c, struct span span, int64_t revision, const T4__V1__Report *a);
+void check_page(const struct call *c, struct span span, int64_t revision,
+                const T4__V1__Report *a);
 bool overwrite_and_compact(struct server *s);
 /* False: the server should be asked again. */
 bool compare_hash(struct server *s, int64_t revision);
