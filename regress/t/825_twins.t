@@ -120,7 +120,7 @@ def beside_the_original():
             stops_for(copy.start(wait=False), original, "a copy of the %s stops, and names it" % role)
             tap.ok(wait_for("the log", lambda o=original, c=copy: names(o, "runs on a copy", c)), "the original names the copy")
             tap.equal([line for line in copy.store.requests() if line.startswith(("put", "delete")) and
-                       not line.split()[1].startswith("probe/probe-")], [],
+                       not line.split()[1].startswith(("probe/probe-", "probe/race-"))], [],
                       "the copy has written nothing but the scratch objects of its start's probe")
         os.unlink(copy.data_dir + "/peer.key")
         os.unlink(copy.log_path)
