@@ -35,7 +35,7 @@ chunk_of(const struct environment *environment, size_t page)
     return environment->sums[page / CHUNK_PAGES];
 }
 
-/* Returns NULL if there is no table yet, or no memory. */
+/* Returns NULL if the table does not exist yet, or if allocation fails. */
 static struct sums_chunk *
 chunk_for(struct environment *environment, size_t page)
 {

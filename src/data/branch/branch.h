@@ -52,7 +52,7 @@ t4_status branch_open_ready(const struct branch_options *o, const char *name,
 /* Reads the mark in a branch's lock.  NOTFOUND: its folder seems empty. */
 t4_status branch_read_mark(const struct branch_options *o, struct branch_folder folder,
                            enum move_state *mark, struct error *error);
-/* OK if the registry no longer has this branch (I8).  NOTFOUND: there is no registry. */
+/* Returns OK if the branch is unregistered (I8), NOTFOUND if the registry is missing. */
 t4_status branch_confirm_removal(const struct branch_options *o, const char *name,
                                  uint64_t id, struct error *error);
 /* Reads from the store whether o->store has authentication on. */

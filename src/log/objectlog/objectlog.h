@@ -358,7 +358,7 @@ void objectlog_mark_prefix(struct object_store *store, uint64_t cluster_id,
 /*
  * The holder swaps its lock.  renew: with this lease; 0 gives the lease back.  release:
  * everything acknowledged is in the chain up to here.  PRECONDITION: deposed.
- * UNAVAILABLE: for some time, the store has said that there is no lock; or the lock is
+ * UNAVAILABLE: the store keeps reporting the lock as missing, or the lock is
  * damaged or older.
  */
 t4_status objectlog_renew(struct objectlog *c, uint64_t lease_ms, struct error *error);

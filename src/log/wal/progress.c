@@ -58,7 +58,7 @@ progress_close(struct wal *w)
     w->progress = NULL;
 }
 
-/* A failure is no error: without the file, every torn tail counts as a possible loss. */
+/* Best effort: without the file, every torn tail counts as a possible loss. */
 void
 progress_write(struct wal *w, uint64_t writing)
 {
