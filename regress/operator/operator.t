@@ -159,6 +159,7 @@ def install():
     top = FOLDER / "top"
     shutil.copytree(DEPLOY, top / "contrib/operator/deploy")
     (top / "kustomization.yaml").write_text(json.dumps(example("Install")))
+    kubectl("apply", "--validate=strict", "-f", DEPLOY / "namespace.yaml", "-f", DEPLOY / "crds.yaml")
     installed = kubectl("apply", "-k", top, "--validate=strict", "--warnings-as-errors", "-oyaml")
     TAP.ok("image: registry.example.com/t4-operator:" in installed, "the manifests install, and meet Pod Security restricted")
     kubectl("wait", "--for=condition=Established", "crd", "--all", "--timeout=2m")

@@ -1,9 +1,3 @@
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: t4-system
-  labels: {pod-security.kubernetes.io/enforce: restricted, pod-security.kubernetes.io/warn: restricted}
----
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: t4-operator, namespace: t4-system}
