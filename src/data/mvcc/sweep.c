@@ -190,6 +190,22 @@ compare(struct scan *s, const struct engine_hash *h)
     return T4_OK;
 }
 
+t4_status
+mvcc_check_all(struct mvcc_reader *r, struct error *error)
+{
+    struct scan s = {.reader = r};
+    struct engine_hash h;
+    t4_status status = engine_hash_read(r, &h);
+
+    buffer_free(&h.position);
+    while (status == T4_OK && (status = check_slice(&s)) == T4_OK &&
+           s.found.position.len > 0)
+        continue;
+    if (status == T4_OK && h.is_known) /* the engine's own count is not the snapshot's */
+        status = compare(&s, &h);
+    return scan_end(&s, mvcc_note_damage(r->mvcc, status), error);
+}
+
 static void
 advance(struct engine_hash *h, const struct engine_hash *found, struct sweep_slice *out)
 {

@@ -13,6 +13,9 @@
 /* Checks space 's', the state and the mark, as the reader's snapshot has them.  Any thread. */
 t4_status mvcc_check_system(struct mvcc_reader *r, struct error *error);
 
+/* Checks every record of the reader's snapshot, which takes long.  Any thread. */
+t4_status mvcc_check_all(struct mvcc_reader *r, struct error *error);
+
 struct sweep_slice {
     uint64_t records;
     bool is_first, is_last;
