@@ -213,7 +213,7 @@ static t4_status
 damaged(struct reader *r)
 {
     return refuse(r, T4_E_CORRUPT, "it is damaged: it was changed, truncated or renamed",
-                  "restore it from an older version or a backup");
+                  "run t4 store repair");
 }
 
 static t4_status

@@ -187,7 +187,7 @@ def replaced_server(cluster, role):
     empty(cluster)
     servers[role == "follower"].kill()
     wait_for("the mark", path(cluster, "cluster").exists, 60)
-    refuses(cluster.add(), "t4 snapshot save")
+    refuses(cluster.add(), "t4 store reseed")
     assert not path(cluster, LOCK).exists()
 
 

@@ -62,7 +62,7 @@ ARGUMENTS = {
     "inspect count": STOPPED + " --prefix=k",
     "inspect history": STOPPED + " k", "inspect diff": STOPPED + " --prefix=k",
     "status": STOPPED, "verify": STOPPED, "gc": STOPPED + " --dry-run", "recover": STOPPED, "wal export": STOPPED,
-    "store keys": STOPPED, "store move": STOPPED + " --to=file://{files}/to --dry-run",
+    "store keys": STOPPED, "store repair": STOPPED + " --dry-run", "store move": STOPPED + " --to=file://{files}/to --dry-run",
     "database set": "a --quota=1GiB", "database attach": "a file:///missing",
     **{"database " + word: "a" for word in ("create", "show", "drop", "undrop", "sleep", "wake", "detach")},
     "export": "out", "import": "{files}/export --data-dir=new",

@@ -34,5 +34,10 @@ void catalog_close(struct catalog *c);
 
 /* The URL of the catalog's own store, or of a database's.  Free it with mem_free(). */
 char *catalog_url_below(const char *fleet_url, const char *path);
+/* Where a database lies.  Free it. */
+struct record;
+char *catalog_url_of(const char *fleet, const struct record *r);
+/* The content of that database's object `fleet`.  It may point into the fleet's URL. */
+struct t4_slice catalog_claim(const char *fleet, const struct object_store *store);
 
 #endif

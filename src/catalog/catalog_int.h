@@ -17,7 +17,6 @@
 #include "log/objectlog/objectlog.h"
 #include "service/catalog.h"
 
-#define LIVE_PREFIX "databases/"    /* NAME */
 #define DROPPED_PREFIX "dropped/"   /* NAME.ID */
 #define DETACHED_PREFIX "detached/" /* NAME */
 #define DELETED_PREFIX "deleted/"   /* ID */

@@ -46,7 +46,12 @@ catalog_url_below(const char *fleet_url, const char *path)
 char *
 place_url(const struct catalog *c, const struct record *r)
 {
-    const char *fleet = c->set->place.object_store;
+    return catalog_url_of(c->set->place.object_store, r);
+}
+
+char *
+catalog_url_of(const char *fleet, const struct record *r)
+{
     bool adds_seal = member_text(r->json, "seal_key")[0] != '\0' &&
                      !object_url_names(fleet, "seal", 4);
     struct t4_slice base = without_query(fleet);
@@ -328,11 +333,10 @@ place_erase(struct place *p, bool keeps_locks, struct error *error)
 /* --- the owner ---------------------------------------------------------------------- */
 
 /* Below its own prefix a fleet uses a relative name, which also holds in a copy of it. */
-static struct t4_slice
-own_claim(const struct catalog *c, const struct object_store *store)
+struct t4_slice
+catalog_claim(const char *fleet, const struct object_store *store)
 {
     static const char up[] = "../../../../../../../..";
-    const char *fleet = c->set->place.object_store;
     struct t4_slice path = place_path(object_url(store)), own = place_path(fleet);
     size_t n = 0;
 
@@ -340,6 +344,12 @@ own_claim(const struct catalog *c, const struct object_store *store)
         n += path.data[i] == '/' ? strlen("../") : 0;
     return n > 0 && n <= sizeof up ? slice_of(up, n - 1)
                                    : without_query(without_seal(fleet));
+}
+
+static struct t4_slice
+own_claim(const struct catalog *c, const struct object_store *store)
+{
+    return catalog_claim(c->set->place.object_store, store);
 }
 
 /* A sleeper's lock is released, so only this object tells that a fleet still serves it. */
@@ -375,7 +385,8 @@ place_judge_claim(void *catalog, struct object_store *store, struct t4_slice tex
     error_set(error, T4_E_PRECONDITION, "%s",
               text.len > 0 ? "it has moved to another fleet" : "it has been detached");
     return error_hint(error,
-                      "the fleet's administrator can detach it here, or attach it again");
+                      "the fleet's administrator can detach it here, or attach it again; "
+                      "if its object " FLEET_KEY " was lost, run t4 store repair");
 }
 
 t4_status

@@ -13,6 +13,7 @@
 
 #include "fleet/tenant.h"
 
+#define LIVE_PREFIX "databases/" /* and the name: the key of a database that exists */
 #define RECORD_VERSION 1
 #define RECORD_BYTES_MAX (128u << 10)
 #define RECORD_LIST_MAX 16u /* addresses, and certificate names */

@@ -14,7 +14,8 @@ extern const struct command alarm_command, auth_command, branch_command,
     lease_command, mirror_command, plugin_command, put_command, quota_command,
     recover_command, role_command, script_command, snapshot_command,
     snapshot_status_command, status_command, store_command, store_keys_command,
-    txn_command, user_command, verify_command, wal_command, watch_command;
+    store_repair_command, txn_command, user_command, verify_command, wal_command,
+    watch_command;
 
 extern const struct command activity_command, log_command, mark_command, restore_command;
 extern const struct command export_command, import_command, member_command, usage_command;

@@ -485,6 +485,7 @@ copy_to_url(struct travel_link *l, const struct travel_request *q, const char *u
     struct object_store *target = NULL;
     t4_status status = q->dry_run ? T4_OK : object_open(url, &options, &target, error);
 
+    l->context.needs_no_lock = true;
     if (status == T4_OK)
         status = travel_copy(&l->context, q, target, f->keep_revisions, r, error);
     travel_warn_of_clock(l, r);

@@ -409,7 +409,7 @@ static const struct command move_command = {
 
 const struct command store_command = {
     .name = "store",
-    .what = "move an object store, or list the keys that seal it",
-    .subcommand =
-        (const struct command *const[]){&move_command, &store_keys_command, NULL},
+    .what = "move or repair an object store, or list the keys that seal it",
+    .subcommand = (const struct command *const[]){&move_command, &store_repair_command,
+                                                  &store_keys_command, NULL},
 };

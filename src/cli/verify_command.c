@@ -158,11 +158,11 @@ print_summary(const struct printing *p, const char *url, bool deep,
     report_array(&r, "problems", &p->problems);
     report_array(&r, "notes", &p->notes);
     if (x->bad > 0)
-        snprintf(text, sizeof text,
-                 "%" PRIu64
-                 " problems: see the BAD lines above; delete nothing, and restore these "
-                 "objects from the store's versions or from backups",
-                 x->bad);
+        snprintf(
+            text, sizeof text,
+            "%" PRIu64
+            " problems: see the BAD lines above; delete nothing, and run t4 store repair",
+            x->bad);
     report_line(&r, x->bad == 0 ? "no problems found" : text);
     report_end(&r);
     fwrite(b->data, 1, b->len, stdout);

@@ -109,10 +109,22 @@ static const struct text_line member_lines[] = {
 };
 
 bool
+lock_is_repaired(const struct lock_object *l)
+{
+    return strncmp(l->address, REPAIR_ADDRESS, strlen(REPAIR_ADDRESS)) == 0;
+}
+
+bool
+term_is_repair_of(uint64_t term, uint64_t earlier)
+{
+    return earlier > 0 && term > earlier && (term - earlier) % REPAIR_TERMS == 0;
+}
+
+bool
 lock_suits_cluster(const struct lock_object *l)
 {
     return l->data_format >= DATA_FORMAT_MEMBERS &&
-           (l->rule == RULE_OBJECT || l->released);
+           (l->rule == RULE_OBJECT || (l->released && !lock_is_repaired(l)));
 }
 
 void

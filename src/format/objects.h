@@ -83,6 +83,16 @@ struct lock_object {
     struct lock_member member[LOCK_MEMBERS_MAX];
 };
 
+/*
+ * `t4 store repair` gives the lock back to its last holder, under this address.  It adds a fixed
+ * number of terms, so that the holder can still tell whether it has had the last one.
+ */
+#define REPAIR_ADDRESS "t4 store repair"
+#define REPAIR_TERMS                                                                     \
+    10007u /* a prime, so that other jumps of the term are no multiples */
+bool lock_is_repaired(const struct lock_object *l);
+bool term_is_repair_of(uint64_t term, uint64_t earlier);
+
 /* False if only a single server can take this lock. */
 bool lock_suits_cluster(const struct lock_object *l);
 

@@ -157,6 +157,17 @@ text_open(struct text_reader *r, struct t4_slice text, const char *kind, unsigne
     return !r->bad;
 }
 
+bool
+text_has_wrong_checksum(struct t4_slice text)
+{
+    size_t n = text.len - CRC_LINE;
+    uint64_t crc;
+
+    return text.len >= CRC_LINE && memcmp(text.data + n, "crc ", 4) == 0 &&
+           parse_hex((const char *)text.data + n + 4, 8, &crc) &&
+           crc32c(0, text.data, n) != crc;
+}
+
 uint64_t
 text_read_u64(struct text_reader *r, const char *name)
 {

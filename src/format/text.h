@@ -40,6 +40,8 @@ bool text_open(struct text_reader *r, struct t4_slice text, const char *kind,
 /*
  * Each reads the next line, which must have this name; otherwise the reader becomes bad.
  */
+/* True if it ends as a text record does, but with another checksum. */
+bool text_has_wrong_checksum(struct t4_slice text);
 uint64_t text_read_u64(struct text_reader *r, const char *name);
 uint64_t text_read_hex(struct text_reader *r, const char *name);
 void text_read_bytes(struct text_reader *r, const char *name, uint8_t *data, size_t n);

@@ -30,9 +30,7 @@ get_lock(const struct core *c, uint64_t timeout_ns, struct object_version known,
         status = error_set(error, T4_E_CORRUPT,
                            "%s is damaged, or a newer version of t4 wrote it", LOCK_KEY);
     if (status == T4_E_NOTFOUND)
-        error_set(error, status,
-                  "%s is missing; run t4 snapshot save before you stop any server",
-                  LOCK_KEY);
+        error_set(error, status, "%s is missing; run t4 store repair", LOCK_KEY);
     known.cluster_id = c->identity.cluster_id;
     known.lineage = c->identity.lineage;
     /* An older lock may name members that lack committed writes. */
@@ -63,8 +61,13 @@ put_lock(const struct core *c, uint64_t timeout_ns, struct lock_version *v,
 
 /* How long the holder may take to answer a claim, in microseconds. */
 static uint64_t
-lease_of(const struct lock_object *l)
+lease_of(const struct member *m, const struct lock_object *l)
 {
+    /* A repair knew of no other server.  As the last leader, we have every committed entry. */
+    if (lock_is_repaired(l) && l->rule == RULE_LOCAL && l->move == MOVE_NONE &&
+        cluster_same_directory(l->holder, m->machine.inc) && !m->machine.o.lost_entries &&
+        term_is_repair_of(l->term, m->machine.promise))
+        return 0;
     if (!lock_suits_cluster(l) || l->move != MOVE_NONE)
         return CLUSTER_FOREVER;
     if (l->released)
@@ -80,7 +83,7 @@ translate(struct member *m, const struct lock_object *l, struct cluster_lock *ou
                                  .put_id = get_u64le(l->put_id),
                                  .term = l->term,
                                  .holder = l->holder,
-                                 .lease = lease_of(l),
+                                 .lease = lease_of(m, l),
                                  .claimed = l->claimant != 0,
                                  .for_majority = l->claimant == MAJORITY_CLAIMANT};
     for (uint32_t k = 0; k < l->n_members; k++) {

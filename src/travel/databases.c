@@ -147,6 +147,7 @@ travel_open_log(const struct travel_context *c, struct past_database *d,
                                   .store = d->store,
                                   .address = "",
                                   .accept_moved = true,
+                                  .needs_no_lock = c->needs_no_lock,
                                   .timeout_ns = c->timeout_ns};
     enum objectlog_found found;
     t4_status status;

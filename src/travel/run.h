@@ -21,7 +21,8 @@ struct travel_context {
     const char *tmp;               /* a folder for temporary files */
     uint64_t timeout_ns;           /* for one request to the store */
     const _Atomic bool *cancelled; /* ends long reads; may be NULL */
-    bool takes_over;           /* a temporary node takes the lock as a new server would */
+    bool takes_over;    /* a temporary node takes the lock as a new server would */
+    bool needs_no_lock; /* it only reads, and also from a store whose lock is lost */
     struct t4_slice root_hash; /* of the request's root_password */
     struct origin origin;
     /* Engine, plugins and limits for the node that writes to an idle database. */

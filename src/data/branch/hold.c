@@ -43,7 +43,7 @@ branch_registry_lost(const struct database *d, struct error *error)
 {
     error_set(error, T4_E_CORRUPT, "the object %s of %s is missing", REGISTRY_KEY,
               object_url(d->store));
-    error_hint(error, "restore it from an older version or a backup");
+    error_hint(error, "run t4 store repair");
     return T4_E_CORRUPT;
 }
 

@@ -9,6 +9,7 @@
 #include "base/env/lazy.h"
 #include "base/units.h"
 #include "data/checkpoint/checkpoint.h"
+#include "data/checkpoint/list.h"
 #include "data/history/history.h"
 #include "format/archive.h"
 #include "format/codec/codec.h"
@@ -199,16 +200,9 @@ t4_status fold_list(struct run_target *t, struct run_list *list, uint32_t span,
 
 /* --- the list ----------------------------------------------------------------------- */
 
-void list_take_off(struct manifest_object *m, uint32_t i);
 /* Makes entry `i` of the list, which is `o`, the newest, and takes those above it off. */
 void list_begin_at(struct manifest_object *m, uint32_t i,
                    const struct checkpoint_object *o);
-/*
- * Puts the checkpoint at the head of the list.  If the list is full, one from the middle
- * goes.
- */
-void list_add(struct manifest_object *m, const struct checkpoint_object *newest,
-              const uint8_t sha256[SHA256_BYTES]);
 /*
  * Takes checkpoints off that the retention window does not need.  At least two stay, and
  * at most a quarter of the window, or one checkpoint, goes at a time.  now_ms: the time

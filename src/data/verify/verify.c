@@ -75,7 +75,7 @@ read_small(struct verify *v, const char *key, struct buffer *out, struct error *
     t4_status status = fetch_object(v, key, OBJECT_TEXT_MAX, out, error);
 
     if (status == T4_E_NOTFOUND)
-        verify_bad(v, key, "is missing: t4 never makes it again");
+        verify_bad(v, key, "is missing");
     else if (status == T4_E_CORRUPT)
         verify_bad(v, key, "is unreadable: %s", error->message);
     return status;
@@ -143,7 +143,7 @@ manifest_missing(struct verify *v, struct error *error)
         return status;
     v->is_empty = status == T4_OK && v->listing.all == 0;
     if (!v->is_empty)
-        verify_bad(v, MANIFEST_KEY, "is missing: t4 never makes it again");
+        verify_bad(v, MANIFEST_KEY, "is missing");
     return T4_E_NOTFOUND;
 }
 
@@ -419,7 +419,7 @@ check_registry(struct verify *v, struct error *error)
 
     v->has_branches |= object_folder(v->options->store).id != 0;
     if (status == T4_E_NOTFOUND && v->has_branches)
-        verify_bad(v, REGISTRY_KEY, "is missing: t4 never makes it again");
+        verify_bad(v, REGISTRY_KEY, "is missing");
     else if (status == T4_OK || status == T4_E_CORRUPT)
         status = judge_small(v, REGISTRY_KEY, registry_decode(buffer_slice(&object), &r));
     if (status == T4_OK && registry_names(&r, names, sizeof names) > 0)

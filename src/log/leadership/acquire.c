@@ -182,10 +182,10 @@ set_back(struct leadership *l, const char *what, uint64_t seen, uint64_t there,
               ", but was %" PRIu64,
               object_url(l->options.store), what, there, seen);
     error_cause(error, CAUSE_WRONG_DIRECTORY);
-    return error_hint(
-        error, "it was rolled back to an older copy, or emptied; if a server still runs, "
-               "run t4 snapshot save before you stop it; restore the store, or use "
-               "an empty --data-dir to continue with what the store holds");
+    return error_hint(error,
+                      "keep this directory; if the store was rolled back, run t4 store "
+                      "repair --force; if it was emptied, run t4 store reseed; an empty "
+                      "--data-dir continues with what the store holds");
 }
 
 static t4_status
@@ -196,6 +196,23 @@ other_store(struct leadership *l, struct error *error)
               l->data_dir, l->memory.url, object_url(l->options.store));
     return error_hint(error, "start with the store it belongs to%s",
                       l->options.built_in ? ": name it with --object-store" : "");
+}
+
+/*
+ * If the chain had lost its end, a repair's fence may stand where we remember a segment.  So
+ * compare the logs again from the newest checkpoint on, which also uploads what is missing.
+ */
+static void
+doubt_place(struct leadership *l)
+{
+    const struct manifest_object *m = objectlog_manifest(l->chain);
+    struct chain_floor *place = &l->memory.place;
+
+    if (m->term >= place->term + REPAIR_TERMS / 2 && l->wal != NULL &&
+        place->next_slot > m->newest.place.next_slot &&
+        place->last_index >= m->newest.index &&
+        place->last_index <= wal_last_index(l->wal))
+        *place = m->newest.place;
 }
 
 t4_status
@@ -234,6 +251,8 @@ acquire_check_store(struct leadership *l, struct error *error)
         manifest->counter < m->manifest_counter)
         return set_back(l, "the manifest's counter", m->manifest_counter,
                         manifest->counter, error);
+    if (known)
+        doubt_place(l);
     return T4_OK;
 }
 
@@ -287,7 +306,7 @@ acquire_bootstrap(struct leadership *l, struct error *error)
                 object_url(l->options.store), CLUSTER_KEY);
             return error_hint(error,
                               "do not delete anything: try again in a few minutes, "
-                              "or restore the object from an older version or a backup");
+                              "or run t4 store repair");
         } else if (l->options.env->boot_ns(l->options.env->state) > until) {
             error_set(error, T4_E_INVALID,
                       "the store %s was created by another data directory (%s) and never "
@@ -366,10 +385,11 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
      * previous holder. We therefore remember the previous lock until a join completes.
      */
     if (!l->memory.joining || !turn_is_ours(l))
-        l->memory.taken = (struct previous_lock){.was_ours = turn_is_ours(l),
-                                                 .released = lock->released,
-                                                 .released_index = lock->released_index,
-                                                 .rule = lock->rule};
+        l->memory.taken =
+            (struct previous_lock){.was_ours = turn_is_ours(l),
+                                   .released = lock->released && !lock_is_repaired(lock),
+                                   .released_index = lock->released_index,
+                                   .rule = lock->rule};
     l->memory.joining = true;
     j = l->memory.taken;
     l->memory.term = lock->term + 1;

@@ -150,6 +150,8 @@ glance_at_lock(struct leadership *l, struct error *error)
     if (status == T4_OK && lock.counter > 0 && !lock.released &&
         lock_is_hosted(&lock) != (l->options.hand_over != NULL))
         status = T4_E_PRECONDITION;
+    if (status == T4_OK && lock_is_repaired(&lock) && !lock_suits_cluster(&lock))
+        status = T4_E_PRECONDITION;
     buffer_free(&text);
     if (status != T4_OK || lock.counter == 0)
         return status;

@@ -120,7 +120,7 @@ set_state(struct leadership *l, enum leadership_state state, const struct error 
         l->options.changed(l->options.arg);
 }
 
-/* Adds a hint for a deposed server. Returns true if it may lead again. */
+/* Adds a hint for a deposed server. Returns true if only its disk has some writes. */
 static bool
 explain_end(struct leadership *l, struct error *error)
 {
@@ -134,14 +134,14 @@ explain_end(struct leadership *l, struct error *error)
                    "entries %" PRIu64 " to %" PRIu64
                    " were acknowledged here and are on this disk only",
                    l->uploaded + 1, synced);
-        return false;
+        return true;
     }
     if (l->options.vacant == NULL || l->options.built_in)
         error_hint(error, "stop this server, or start it again to take the lead back");
     else
         error_hint(error, "this server leads again when the other one stops or fails; to "
                           "take the lead now, restart it with --take-over-now");
-    return l->options.vacant != NULL && !l->options.built_in;
+    return false;
 }
 
 void
@@ -193,11 +193,12 @@ store_main(void *arg)
     atomic_store(&l->leads, false);
     atomic_store(&l->lease_until_ns, 0);
     if (status == T4_E_PRECONDITION) {
-        bool returns = explain_end(l, &error);
+        bool has_tail = explain_end(l, &error);
 
         set_state(l, LEADERSHIP_DEPOSED, &error);
         l->options.deposed(l->options.arg, &error);
-        if (returns && turn_comes_back(l))
+        if (l->options.vacant != NULL && !l->options.built_in &&
+            turn_comes_back(l, has_tail))
             l->options.vacant(l->options.arg);
     } else if (status == T4_OK || status == T4_E_CANCELLED) {
         set_state(l, LEADERSHIP_ENDED, NULL);

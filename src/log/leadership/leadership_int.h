@@ -244,7 +244,7 @@ t4_status turn_meet_host(struct leadership *l, struct error *error);
 /* Waits until the lock may be taken. */
 t4_status turn_wait(struct leadership *l, struct error *error);
 /* After being deposed, waits until no server leads. Returns false if we stop first. */
-bool turn_comes_back(struct leadership *l);
+bool turn_comes_back(struct leadership *l, bool has_tail);
 
 /* joint.c */
 /*

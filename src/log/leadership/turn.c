@@ -49,11 +49,14 @@ turn_is_ours(const struct leadership *l)
 
     /*
      * Ours is the last term we asked for, the last we led if asking failed, or that of
-     * our own bootstrap.
+     * our own bootstrap.  A repair may have raised it.
      */
     return lock->holder == l->options.incarnation &&
            (lock->term == l->memory.term || lock->term == l->memory.led_term ||
-            (lock->term == 1 && lock->counter == 1));
+            (lock->term == 1 && lock->counter == 1) ||
+            (lock_is_repaired(lock) &&
+             (term_is_repair_of(lock->term, l->memory.term) ||
+              term_is_repair_of(lock->term, l->memory.led_term))));
 }
 
 static t4_status
@@ -65,7 +68,10 @@ refuse_local(struct leadership *l, struct error *error)
               "the store %s is led by the data directory of %s (term %" PRIu64
               ") with asynchronous upload: its newest writes may be on that disk only",
               object_url(l->options.store),
-              lock->address[0] != '\0' ? lock->address : "an unnamed server", lock->term);
+              lock_is_repaired(lock)     ? "its last leader"
+              : lock->address[0] != '\0' ? lock->address
+                                         : "an unnamed server",
+              lock->term);
     return error_hint(
         error, "stop that server (it releases the lock), or start it again on its own "
                "data directory; if that disk is lost, start with --take-over-now: "
@@ -292,7 +298,7 @@ turn_wait(struct leadership *l, struct error *error)
 }
 
 bool
-turn_comes_back(struct leadership *l)
+turn_comes_back(struct leadership *l, bool has_tail)
 {
     struct turn t = {0};
     struct error error = {0};
@@ -304,6 +310,11 @@ turn_comes_back(struct leadership *l)
         t4_status status =
             is_open ? objectlog_look_at_lock(l->chain, &error) : acquire_open(l, &error);
 
+        if (status == T4_OK) /* a repair writes the lock last */
+            status = objectlog_refuse_old_lock(l->chain, &error);
+        /* After any other server, history has gone on without our tail. */
+        if (status == T4_OK && has_tail)
+            return lock_is_repaired(objectlog_lock(l->chain)) && turn_is_ours(l);
         if (status == T4_OK)
             status = judge(l, &t, &is_free, &error);
         is_open = status == T4_OK;

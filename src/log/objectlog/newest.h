@@ -14,8 +14,8 @@
 #include "format/objects.h"
 
 #define SNAPSHOT_FIRST_HINT                                                              \
-    "if a server still runs, run t4 snapshot save before you stop it; put back only "    \
-    "the newest version of the object"
+    "keep the data directories, and run t4 store repair; if the prefix was emptied, "    \
+    "run t4 store reseed"
 
 /* Zeros: none is known. */
 struct object_version {

@@ -61,6 +61,10 @@ struct objectlog_options {
     bool overlaps_reads;
     /* Optional.  A manifest that is older than this one is UNAVAILABLE (newest.h). */
     struct newest_manifest *newest;
+    /* For readers: a missing or damaged lock is no error. */
+    bool needs_no_lock;
+    /* Optional.  objectlog_open() takes this instead of the store's lock. */
+    const struct lock_object *assumed_lock;
     uint32_t window; /* most segments in flight, up to WINDOW_MAX; 0: 1 */
     void *arg;       /* for the callbacks, which may run on any thread */
     /*
@@ -288,6 +292,17 @@ t4_status objectlog_create(struct objectlog *c, const char *key, struct t4_slice
                            struct error *error);
 t4_status objectlog_replace(struct objectlog *c, const char *key, struct t4_slice body,
                             struct error *error);
+/*
+ * For an object that may be lost.  fetch_version also gets the tag of a CORRUPT one, and says
+ * NOTFOUND only if a listing agrees (I8).  replace_version replaces that version, or with NULL
+ * creates the object.  PRECONDITION: the store has another one by now.
+ */
+t4_status objectlog_fetch_version(struct objectlog *c, const char *key, size_t limit,
+                                  struct buffer *out, struct t4_object_info *version,
+                                  struct error *error);
+t4_status objectlog_replace_version(struct objectlog *c, const char *key,
+                                    const struct t4_object_info *old,
+                                    struct t4_slice body, struct error *error);
 /* Replaces a text record.  PRECONDITION: it is no longer `old`. */
 t4_status objectlog_exchange(struct objectlog *c, const char *key, struct t4_slice old,
                              struct t4_slice body, struct error *error);

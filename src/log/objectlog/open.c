@@ -21,10 +21,11 @@ objectlog_damaged(const char *key, t4_status status, struct error *error)
         return error_hint(error, "start that version, or a newer one");
     }
     error_set(error, T4_E_CORRUPT, "the object %s is damaged", key);
-    if (strcmp(key, LOCK_KEY) == 0 || strcmp(key, MANIFEST_KEY) == 0)
+    if (strcmp(key, LOCK_KEY) == 0 || strcmp(key, MANIFEST_KEY) == 0 ||
+        strcmp(key, CLUSTER_KEY) == 0 || strcmp(key, REGISTRY_KEY) == 0)
         return error_hint(error, SNAPSHOT_FIRST_HINT);
-    return error_hint(error, "do not delete it: restore it from an older version or a "
-                             "backup");
+    return error_hint(
+        error, "do not delete it: run t4 store repair, or restore it from a backup");
 }
 
 t4_status
@@ -272,6 +273,25 @@ is_listed_as_empty(struct objectlog *c)
            n == 0;
 }
 
+/* Without the lock, only the newest data format is sure to cover what we read. */
+static t4_status
+look_without_lock(struct objectlog *c, enum objectlog_found *found, struct error *error)
+{
+    const struct manifest_object *m = &c->manifest;
+    t4_status status = objectlog_refresh_manifest(c, error);
+
+    *found = OBJECTLOG_COMPLETE;
+    c->cluster = (struct cluster_object){m->cluster_id, m->lineage, WINDOW_MAX};
+    c->leader = c->options.assumed_lock != NULL
+                    ? *c->options.assumed_lock
+                    : (struct lock_object){.data_format = DATA_FORMAT_NEWEST,
+                                           .cluster_id = m->cluster_id,
+                                           .lineage = m->lineage,
+                                           .term = m->term,
+                                           .rule = RULE_OBJECT};
+    return status;
+}
+
 static t4_status
 look(struct objectlog *c, enum objectlog_found *found, struct error *error)
 {
@@ -345,9 +365,13 @@ objectlog_open(const struct objectlog_options *options, struct objectlog **out,
                enum objectlog_found *found, struct error *error)
 {
     struct objectlog *c = objectlog_new(options);
-    t4_status status = options->overlaps_reads ? look_in_parallel(c, found, error)
-                                               : look(c, found, error);
+    t4_status status = options->assumed_lock != NULL ? look_without_lock(c, found, error)
+                       : options->overlaps_reads     ? look_in_parallel(c, found, error)
+                                                     : look(c, found, error);
 
+    if (status == T4_E_CORRUPT && options->needs_no_lock &&
+        look_without_lock(c, found, &(struct error){0}) == T4_OK)
+        status = T4_OK;
     *out = NULL;
     if (status != T4_OK) {
         objectlog_close(c);

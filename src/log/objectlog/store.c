@@ -411,6 +411,74 @@ objectlog_replace(struct objectlog *c, const char *key, struct t4_slice body,
     }
 }
 
+static t4_status
+strike_if_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct t4_slice *wanted = arg;
+
+    (void)info;
+    if (slice_equal(key, *wanted))
+        wanted->len = 0;
+    return T4_OK;
+}
+
+t4_status
+objectlog_fetch_version(struct objectlog *c, const char *key, size_t limit,
+                        struct buffer *out, struct t4_object_info *version,
+                        struct error *error)
+{
+    struct t4_slice unlisted = slice_str(key);
+    struct tag tag = {0};
+    t4_status status = objectlog_get(c, key, limit, out, &tag, TRY, error);
+
+    *version = (struct t4_object_info){.size = sizeof *version};
+    if (status == T4_E_NOTFOUND) {
+        status = objectlog_list(c, key, "", strike_if_listed, &unlisted, error);
+        if (status != T4_OK || unlisted.len > 0)
+            return status == T4_OK ? T4_E_NOTFOUND : status;
+    } else if (status == T4_E_CORRUPT) {
+        status = object_head(c->options.store, unlisted, c->options.timeout_ns, version,
+                             error);
+        if (status != T4_OK)
+            return status;
+    } else if (status != T4_OK) {
+        return status;
+    }
+    /* It may have been written between the two requests. */
+    if (tag.length == 0)
+        status = objectlog_get(c, key, limit, out, &tag, TRY, error);
+    if (status == T4_E_NOTFOUND) {
+        error_set(error, T4_E_UNAVAILABLE, "the store has %s, but does not return it",
+                  key);
+        return error_hint(error, "try again in a few minutes");
+    }
+    if (status == T4_OK) {
+        version->tag_length = tag.length;
+        memcpy(version->tag, tag.bytes, tag.length);
+    }
+    return status;
+}
+
+t4_status
+objectlog_replace_version(struct objectlog *c, const char *key,
+                          const struct t4_object_info *old, struct t4_slice body,
+                          struct error *error)
+{
+    struct tag tag;
+    t4_status status;
+
+    /* A directory store cannot read the tag of a truncated file, so no server can swap it. */
+    if (old != NULL && old->tag_length == 0)
+        return objectlog_replace(c, key, body, error);
+    if (old != NULL)
+        keep_tag(&tag, old);
+    status = objectlog_put(c, key, body, old != NULL ? &tag : NULL, is_same_body, &body,
+                           TRY, &c->object, NULL, error);
+    return status == T4_E_PRECONDITION
+               ? error_set(error, status, "%s has changed meanwhile", key)
+               : status;
+}
+
 /* A page of a listing.  If it is requested again, keys may come twice. */
 struct page {
     t4_list_fn *fn;

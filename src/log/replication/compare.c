@@ -144,6 +144,7 @@ compare_progress(struct cluster *c)
     uint32_t source = best_source(c);
 
     CHECK(c->role == CLUSTER_COMPARING && c->base == UINT64_MAX); /* (5) */
+    has_whole_log &= cluster_same_directory(c->set.inc[c->o.node], c->inc);
     if (c->leaving) {
         step_follow(c, 0, CLUSTER_MAX);
         step_action(c, ACT_LEFT)->alone = true;

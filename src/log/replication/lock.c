@@ -190,7 +190,9 @@ consider_campaign(struct cluster *c)
 {
     const struct cluster_lock *l = &c->lock;
     bool object = cluster_set_is_empty(&l->set), vouches = is_member(c);
-    bool was_member = cluster_same_directory(l->set.inc[c->o.node], c->inc);
+    uint64_t listed = l->set.inc[c->o.node];
+    bool was_member =
+        cluster_same_directory(listed, c->inc) || listed == cluster_stand_in(listed);
     /* A later term that we did not promise is that of a copy of our directory. */
     bool own = cluster_same_directory(l->holder, c->inc) &&
                (l->term == c->promise || (object && l->term < c->first_term));

@@ -54,6 +54,16 @@ cluster_same_directory(uint64_t a, uint64_t b)
     return a != 0 && b != 0 && a >> 32 == b >> 32;
 }
 
+/*
+ * A repaired lock names every server with this incarnation, made of the last leader's directory.
+ * Any of them may win and compare logs, but only that directory's log proves completeness.
+ */
+static inline uint64_t
+cluster_stand_in(uint64_t directory)
+{
+    return directory | UINT32_MAX;
+}
+
 /* The servers that must sync an entry before it is committed. inc[i] is the incarnation
  * of server i, or 0 if it is not a member. The empty set is the rule
  * `object`: the chain must store the entry. A set never has just one member. */

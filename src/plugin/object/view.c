@@ -101,7 +101,7 @@ object_set_ancestry(struct object_store *s, struct t4_slice text, struct error *
     ancestry_free(&a);
     error_set(error, T4_E_CORRUPT, "the object %s of %s is damaged", INHERITS_KEY,
               s->url);
-    error_hint(error, "restore it from an older version or a backup");
+    error_hint(error, "run t4 store repair");
     return T4_E_CORRUPT;
 }
 

@@ -197,7 +197,7 @@ read_cluster(struct move *m, struct object_store *s, struct buffer *text,
     if (status == T4_OK && cluster_decode(buffer_slice(text), out) != T4_OK) {
         error_set(error, T4_E_CORRUPT, "the object %s of %s is damaged", CLUSTER_KEY,
                   object_url(s));
-        return error_hint(error, "restore it from an older version or a backup");
+        return error_hint(error, "run t4 store repair");
     }
     return status;
 }

@@ -1,0 +1,108 @@
+/*
+ * files.c - repairs what verify finds in checkpoints and in the log.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "data/checkpoint/checkpoint.h"
+#include "data/verify/verify.h"
+#include "tools/repair/repair_int.h"
+
+#define FAULTS_MAX 10000u
+#define VERIFY_PARALLEL 8u
+
+static void
+note_fault(void *arg, const char *object, const char *what)
+{
+    struct repair *r = arg;
+    struct fault f = {0};
+
+    snprintf(f.key, sizeof f.key, "%s", object);
+    snprintf(f.what, sizeof f.what, "%s", what);
+    if (r->faults.len < FAULTS_MAX * sizeof f && repair_fault(r, f.key) == NULL)
+        buffer_append(&r->faults, &f, sizeof f);
+}
+
+static t4_status
+find_faults(struct repair *r, struct error *error)
+{
+    struct verify_result result;
+
+    buffer_clear(&r->faults);
+    return verify_store(
+        &(struct verify_options){.env = r->options->env,
+                                 .store = r->store,
+                                 .timeout_ns = r->options->set->lead.timeout_ns,
+                                 .parallel = VERIFY_PARALLEL,
+                                 .arg = r,
+                                 .bad = note_fault},
+        &result, error);
+}
+
+/* A leader can repair more than we can, because it has a log and an engine. */
+static bool
+may_have_leader(const struct repair *r)
+{
+    return !r->lock.released && !lock_is_repaired(&r->lock) &&
+           r->lock.move == MOVE_NONE && r->options->own_incarnation == 0;
+}
+
+/* What an older manifest names may be gone, so it must not decide what history we give up. */
+static t4_status
+renew_if_older(struct repair *r, const struct survey *s, struct error *error)
+{
+    const struct manifest_object *old = &r->manifest;
+    struct manifest_object next;
+    t4_status status = manifest_from_survey(r, s, &next, error);
+    struct fault *f;
+
+    if (s->term <= old->term && (status != T4_OK || may_have_leader(r) ||
+                                 (next.newest.index <= old->newest.index &&
+                                  s->floor.next_slot <= old->floor.next_slot)))
+        return T4_OK;
+    if (status != T4_OK)
+        return status;
+    EACH (f, r->faults)
+        f->is_mended = true;
+    return repair_take_term(
+        r, s, &next, "made anew, because it is older than other objects", false, error);
+}
+
+static t4_status
+repair_chain(struct repair *r, struct error *error)
+{
+    uint64_t changes = r->run->result->changes;
+    struct survey s = {0};
+    t4_status status = repair_read_roots(r, error);
+
+    if (status == T4_OK)
+        status = survey_make(r, 0, &s, error);
+    if (status == T4_OK)
+        status = renew_if_older(r, &s, error);
+    survey_free(&s);
+    if (status != T4_OK || r->options->dry_run || changes == r->run->result->changes)
+        return status;
+    status = find_faults(r, error);
+    return status == T4_OK ? repair_read_roots(r, error) : status;
+}
+
+t4_status
+repair_files(struct repair *r, struct error *error)
+{
+    t4_status status = find_faults(r, error);
+    const struct fault *f;
+
+    if (status == T4_OK && r->faults.len > 0)
+        status = repair_chain(r, error);
+    if (status != T4_OK)
+        return status;
+    EACH (f, r->faults)
+        if (!f->is_mended && !(r->options->dry_run && strcmp(f->key, REGISTRY_KEY) == 0))
+            repair_tell(r, REPAIR_LOSS, "%s %s", f->key, f->what);
+    if (r->has_losses && may_have_leader(r))
+        repair_tell(
+            r, REPAIR_NOTE,
+            "%s holds the lock, and may repair this from its disk; if that server is "
+            "gone, start another one, or add --force",
+            r->lock.address);
+    return T4_OK;
+}
