@@ -128,8 +128,12 @@ class Site:
         self.urls = [self.url + "/catalog" * ("--fleet" in options)]
         self.start()
         if "--fleet" in options:
-            self.urls.append(self.ask("POST", "/databases", {"name": "blue", "no_auth": True})["url"])
-            self.database = "blue"
+            self.create("blue")
+
+    def create(self, name: str, **fields: str) -> None:
+        self.database = None
+        self.urls.append(self.ask("POST", "/databases", {"name": name, "no_auth": True, **fields})["url"])
+        self.database = name
 
     def start(self, *options: str) -> None:
         """Starts the servers that are down. `options` replace those of the same names."""

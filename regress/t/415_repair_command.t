@@ -28,6 +28,11 @@ def refuses(site, words):
     assert site.servers[0].wait(60) == 1 and words in site.servers[0].log_tail(1)
 
 
+def write_key(site):
+    with open(os.open(site.top + "/keys", os.O_WRONLY | os.O_CREAT, 0o600), "w") as keys:
+        keys.write("k:" + os.urandom(32).hex() + "\n")
+
+
 def built_in(site):
     """a built-in store is repaired, as the hint says, and keeps the writes in the log"""
     site.url = ""
@@ -48,7 +53,7 @@ def built_in(site):
     assert site.repair() == 0 and "nothing to repair" in site.said and site.verifies()
     site.start()
     site.check_writes()
-    site.put()
+    site.put(durable=False)
     assert site.revision < JUMP
 
 
@@ -195,8 +200,7 @@ def gap(site):
 
 def sealed(site):
     """a sealed store is repaired only with its key"""
-    with open(os.open(site.top + "/keys", os.O_WRONLY | os.O_CREAT, 0o600), "w") as keys:
-        keys.write("k:" + os.urandom(32).hex() + "\n")
+    write_key(site)
     site.store_flags = ["--object-store-encryption-key-file=" + site.top + "/keys"]
     site.launch()
     site.put()
@@ -231,8 +235,22 @@ def fleet(site):
     site.check_writes()
 
 
-CASES = [case for case in (cluster, built_in, empty_disk, running_async, lost_async, set_back, interrupted, restored, gap, sealed, fleet)
-         if case.__name__ in sys.argv or len(sys.argv) == 1]
+def own_key(site):
+    """a fleet's database with a key of its own is repaired too"""
+    write_key(site)
+    site.launch("--fleet", "--database-key-dir=" + site.top)
+    site.create("red", seal_key="keys")
+    site.put()
+    site.stop()
+    lose_both(site)
+    assert site.repair() == 1 and "--database-key-dir" in site.said
+    assert site.repair("--database-key-dir=" + site.top, "--data-format=5") == 0 and "data format 5" in site.said
+    site.start()
+    site.check_writes()
+
+
+CASES = [case for case in (cluster, built_in, empty_disk, running_async, lost_async, set_back, interrupted, restored, gap,
+                           sealed, fleet, own_key) if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 for case, failure in zip(CASES, side_by_side([(case, None) for case in CASES], 6), strict=True):
     TAP.ok(not failure, case.__doc__, failure)
