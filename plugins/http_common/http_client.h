@@ -29,9 +29,7 @@ struct http_client;
 #define HTTP_DEFAULT_LIMIT (64u << 10)
 
 /* Follows the advice to raise a bucket's quota. */
-#define HTTP_QUOTA_HINT                                                                  \
-    "if it still accepts small objects, a server that starts with a shorter "            \
-    "--history-retention frees space"
+#define HTTP_QUOTA_HINT "t4 gc --retire with a shorter --history-retention frees space"
 
 struct http_client_options {
     const char *ca_bundle; /* file of PEM certificates; NULL or "": the system's */

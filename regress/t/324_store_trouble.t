@@ -172,7 +172,30 @@ def free_full_bucket(kind, retention, *options):
         TAP.ok(found[b"k"][0] == last and b"after" in found, kind + ": a shorter one frees it, and no write is lost")
 
 
+def gc_in_full_bucket():
+    """The bucket refuses even the manifest until much of it is deleted."""
+    def used():
+        return sum(map(len, list(amazon.objects.values())))
+
+    with Amazon() as amazon, Family(AmazonStore(amazon)) as family:
+        main = family.start("main", "--checkpoint-interval=100ms")
+        for _ in range(8):
+            revision = retry(put, main, b"k", os.urandom(VALUE_BYTES)).header.revision
+            main.client.compact(revision)
+            wait_for("a checkpoint", lambda revision=revision: metric(main, "t4_checkpoint_revision") >= revision)
+        expected = everything(main.client)
+        main.kill()
+        must(family.run("gc", "--retire"))
+        quota = used() - 2 * VALUE_BYTES
+        amazon.rule("PUT ", lambda h: used() > quota and h.refuse(403, "QuotaExceeded"), ALWAYS)
+        must(family.run("gc", "--retire", "--history-retention=0"))
+        TAP.ok(used() < quota, "t4 gc --retire frees a bucket that refuses every write")
+        must(family.run("verify", "--deep"))
+        TAP.ok(retry(everything, start(main).client) == expected, "and the server starts with every key")
+
+
 def full_bucket():
+    gc_in_full_bucket()
     free_full_bucket("single server", "10ms")
     free_full_bucket("asynchronous", "0", "--wal-sync-upload=false")
     free_full_bucket("member", "10ms", "--peer-listen=127.0.0.1:%d" % t4test.free_port())

@@ -24,7 +24,7 @@
 #include "server/run.h"
 
 struct gc_flags {
-    bool dry_run, drop_holds;
+    bool dry_run, drop_holds, retire;
     const char *keep;
 };
 
@@ -44,12 +44,13 @@ print_object(void *arg, const char *key, uint64_t bytes)
 static void
 print_checkpoint(void *arg, const struct checkpoint_name *c)
 {
+    const bool *dry_run = arg;
     char time[WHEN_BYTES];
 
-    (void)arg;
-    printf("would retire the checkpoint at index %" PRIu64 ", revision %" PRId64
+    printf("%s the checkpoint at index %" PRIu64 ", revision %" PRId64
            ", unix ms %" PRIu64 " (%s)\n",
-           c->index, c->revision, c->time_ms, when_format(c->time_ms, time));
+           *dry_run ? "would retire" : "retiring", c->index, c->revision, c->time_ms,
+           when_format(c->time_ms, time));
 }
 
 static void
@@ -83,6 +84,7 @@ collect(const struct invocation *v, const struct run_options *o,
                             .store = store,
                             .timeout_ns = o->set.lead.timeout_ns,
                             .dry_run = dry_run,
+                            .retires = f->retire,
                             .retention_ns = o->set.checkpoint.retention_ns,
                             .arg = &dry_run,
                             .removing = print_object,
@@ -140,6 +142,9 @@ static const struct flag gc_flags[] = {
     SWITCH(gc_flags, dry_run, "dry-run",
            "only print what would be deleted, and which checkpoints the leader would "
            "retire next under --history-retention"),
+    SWITCH(gc_flags, retire, "retire",
+           "also give up the history that is older than --history-retention, even if the "
+           "bucket is full"),
     SWITCH(gc_flags, drop_holds, "drop-holds",
            "do not wait for forks and copies; any that are still running will fail",
            .not_with = "dry-run"),
@@ -153,9 +158,9 @@ const struct command gc_command = {
     .what = "delete unneeded objects from an object store",
     .usage = "--object-store=URL [--dry-run] [--FLAG=VALUE]...\n"
              "--data-dir=DIR [--dry-run]",
-    .text = "A running leader does this automatically. The command takes no lock, so it "
-            "never\n"
-            "retires a checkpoint.\n",
+    .text =
+        "A running leader does this automatically. The command takes no lock, and gives\n"
+        "up history only with --retire.\n",
     .flags = gc_flags,
     .flags_bytes = sizeof(struct gc_flags),
     .takes = TAKES_SETTINGS,

@@ -66,6 +66,7 @@ take_the_log(struct lead *l, struct evaluation *e, const struct leadership_acqui
     struct published committed;
     t4_status status = set_generation(c, a->generation, error);
 
+    l->has_gap = a->gap_end != 0;
     if (commit < e->now.index) /* members committed more than the chain has */
         commit = e->now.index;
     /* Replay in two steps, to capture the committed state between them. */
@@ -318,6 +319,9 @@ checkpointer_options_of(struct lead *l, uint64_t term)
         .generation = l->core->identity.generation,
         .wal = l->core->wal,
         .copy = {engine_copy_records, l->core->mvcc},
+        .has_gap = l->has_gap,
+        .read_engine = lead_read_engine,
+        .advance = lead_advance,
         .set = o->checkpoint,
         .pool = &l->core->pool,
         .metrics = &l->core->metrics,
@@ -794,7 +798,5 @@ lead_begin_term(struct lead *l, const struct leadership_acquired *a, struct erro
     l->term = a->term;
     if (status == T4_OK)
         start_checkpoints(l, a->term, &mark);
-    if (a->gap_end != 0 && atomic_load(&l->checkpoints) != NULL)
-        checkpointer_expect_gap(atomic_load(&l->checkpoints), a->gap_end);
     return status;
 }

@@ -29,6 +29,7 @@ struct lead {
     uint64_t term;  /* that the store thread uploads for, in a cluster */
     bool was_fresh; /* the data directory was empty */
     bool is_started;
+    bool has_gap;         /* this term began past a gap in the store's log */
     _Atomic bool reports; /* startup is over, so a failure is fatal */
 };
 
@@ -42,6 +43,13 @@ void lead_close(struct lead *l);
 /* Returns the checkpointer or NULL. It stays valid until the second call. Any thread. */
 struct checkpointer *lead_hold_checkpoints(struct lead *l);
 void lead_release_checkpoints(struct lead *l);
+
+/* lead_repair.c.  As checkpointer_mend(), if this server leads. */
+void lead_mend(struct lead *l, const struct store_damage *damage);
+/* For struct checkpointer_options. */
+t4_status lead_read_engine(void *lead, engine_state_fn *fn, void *arg,
+                           struct error *error);
+void lead_advance(void *lead, uint64_t index);
 
 /* A clustered node uses these instead of lead_start(). See leadership_prepare() and _fetch(). */
 t4_status lead_prepare(struct lead *l, const struct recovered *r,

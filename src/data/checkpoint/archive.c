@@ -18,15 +18,6 @@
 #define USUAL_BYTES (4u << 20)      /* of an archive */
 #define MOST_SLOTS 512u             /* per archive, if many slots wait */
 
-void
-checkpointer_expect_gap(struct checkpointer *c, uint64_t gap_end)
-{
-    mutex_lock(&c->lock);
-    c->gap_end = gap_end;
-    mutex_unlock(&c->lock);
-    checkpointer_wake(c);
-}
-
 bool
 archive_is_due_locked(const struct checkpointer *c)
 {
@@ -35,8 +26,6 @@ archive_is_due_locked(const struct checkpointer *c)
 
     if (c->space.room < c->raw_bytes && c->space.room < USUAL_BYTES)
         return false;
-    if (c->floor_slot < c->gap_end && c->floor_slot < c->mark.place.next_slot)
-        return true;
     /* floor_slot has passed over fences that no entry followed, but they are still raw. */
     if (c->is_settling && c->mark.place.next_slot > c->floor_slot &&
         c->mark.place.next_slot >= c->view.archived + SETTLED_SLOTS)
@@ -45,8 +34,8 @@ archive_is_due_locked(const struct checkpointer *c)
            (c->raw_bytes >= due_bytes && c->mark.place.next_slot > c->floor_slot);
 }
 
-static void
-note_floor(struct checkpointer *c)
+void
+archive_note_floor(struct checkpointer *c)
 {
     c->dirty = true;
     mutex_lock(&c->lock);
@@ -64,8 +53,8 @@ note_floor(struct checkpointer *c)
     mutex_unlock(&c->lock);
 }
 
-static struct chain_floor
-place_after(void *arg, uint64_t slot)
+struct chain_floor
+archive_place_after(void *arg, uint64_t slot)
 {
     struct checkpointer *c = arg;
     struct chain_floor place;
@@ -88,16 +77,8 @@ archive_step(struct checkpointer *c, struct error *error)
     mutex_lock(&c->lock);
     newest = c->mark.place;
     mutex_unlock(&c->lock);
-    objectlog_know_own_segments(c->log, place_after, c);
+    objectlog_know_own_segments(c->log, archive_place_after, c);
     status = objectlog_archive(c->log, &newest, MOST_SLOTS, &a, &bytes, error);
-    if (status == T4_E_CORRUPT) {
-        uint64_t raw = newest.next_slot - objectlog_manifest(c->log)->floor.next_slot;
-
-        status = repair_gap(c, raw < MOST_SLOTS ? raw : MOST_SLOTS, error);
-        if (status == T4_OK)
-            note_floor(c);
-        return status;
-    }
     /* Only fences and leftovers: archive them with later slots. */
     if (status == T4_E_NOTFOUND) {
         mutex_lock(&c->lock);
@@ -113,7 +94,7 @@ archive_step(struct checkpointer *c, struct error *error)
     status = publish_manifest(c, &next, error);
     if (status == T4_OK) {
         collector_add_slots(&c->collector, &a);
-        note_floor(c);
+        archive_note_floor(c);
         if (c->options.metrics != NULL) {
             metric_add(c->options.metrics, METRIC_CHECKPOINT_ARCHIVES, 1);
             metric_add(c->options.metrics, METRIC_CHECKPOINT_UPLOADED, (int64_t)bytes);

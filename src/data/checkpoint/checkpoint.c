@@ -62,6 +62,8 @@ checkpointer_new(const struct checkpointer_options *options)
     c->options = *options;
     c->collector.removing = on_removing;
     c->collector.arg = c;
+    c->repair.reports.raw_slots = options->has_gap;
+    c->repair.due_ns = options->has_gap ? 0 : UINT64_MAX;
     c->space.room = c->space.history_bytes = UINT64_MAX;
     if (c->options.least_interval_ns == 0)
         c->options.least_interval_ns =
@@ -93,6 +95,17 @@ checkpointer_mark(struct checkpointer *c, const struct checkpoint_mark *mark)
     lag_update(c);
     mutex_unlock(&c->lock);
     lazy_wake(&c->thread);
+}
+
+struct checkpoint_mark
+checkpointer_newest_mark(struct checkpointer *c)
+{
+    struct checkpoint_mark mark;
+
+    mutex_lock(&c->lock);
+    mark = c->mark;
+    mutex_unlock(&c->lock);
+    return mark;
 }
 
 void
@@ -150,6 +163,10 @@ checkpointer_look(struct checkpointer *c, struct checkpoint_view *out)
 {
     mutex_lock(&c->lock);
     *out = c->view;
+    if (c->repair.why[0] != '\0' && !out->failing) {
+        out->lacks_data = true;
+        memcpy(out->why, c->repair.why, sizeof out->why);
+    }
     if (c->mark.place.next_slot > c->view.archived)
         out->raw_slots = c->mark.place.next_slot - c->view.archived;
     lag_describe(c, out);
@@ -265,7 +282,10 @@ due(const struct checkpointer *c, uint64_t now, bool is_held, uint64_t *sleep_ns
     }
     if (c->log == NULL)
         return WORK_OPEN;
-    if (archive_is_due_locked(c))
+    earlier(&next, c->repair.due_ns);
+    if (c->repair.due_ns <= now)
+        work |= WORK_REPAIR;
+    if (archive_is_due_locked(c) && !(c->repair.blocked & WORK_ARCHIVE))
         work |= WORK_ARCHIVE;
     at = checkpoint_at(c, now);
     earlier(&next, at);
@@ -273,7 +293,7 @@ due(const struct checkpointer *c, uint64_t now, bool is_held, uint64_t *sleep_ns
         work |= WORK_CHECKPOINT;
     if (folding_has_work(c))
         work |= WORK_FOLD;
-    at = collect_at(c);
+    at = c->repair.blocked & WORK_COLLECT ? UINT64_MAX : collect_at(c);
     earlier(&next, at);
     if (at <= now)
         work |= WORK_COLLECT;
@@ -329,12 +349,15 @@ take_turn(struct checkpointer *c, unsigned work)
 
     if (work == WORK_OPEN)
         return work;
+    /* Other work may fail for the same damage. */
+    if ((work & ~c->failing & WORK_REPAIR) && c->last_work == 0)
+        return c->last_work = WORK_REPAIR;
     /* An archive is a small step, and they must keep up with the writers. */
     if ((work & ~c->failing & WORK_ARCHIVE) && c->archives_in_a_row++ < archives)
         return WORK_ARCHIVE;
     c->archives_in_a_row = 0;
     do
-        c->last_work = c->last_work == 0 || c->last_work == WORK_COLLECT
+        c->last_work = c->last_work == 0 || c->last_work == WORK_REPAIR
                            ? WORK_ARCHIVE
                            : c->last_work * 2;
     while (!(work & c->last_work));
@@ -456,14 +479,9 @@ open_log(struct checkpointer *c, struct error *error)
                          "): another server leads",
                          object_url(c->options.store), objectlog_manifest(log)->term,
                          c->options.term);
-    /* Before look_back(), which would continue from the damaged checkpoint. */
-    if (c->suspect)
-        status = publish_without_damaged(c, error);
-    if (status == T4_OK)
-        status = look_back(c, error);
+    status = look_back(c, error);
     if (status != T4_OK)
         return status;
-    c->suspect = false;
     folding_follow_manifest(c);
     show(c);
     if (objectlog_manifest(log)->newest.index > 0 && c->options.covered != NULL)
@@ -511,7 +529,8 @@ checkpointer_target(const struct checkpointer *c, struct objectlog *log, uint64_
 }
 
 static t4_status
-checkpoint(struct checkpointer *c, struct error *error)
+checkpoint(struct checkpointer *c, bool is_forced, const struct checkpoint_object *base,
+           struct error *error)
 {
     struct checkpoint_mark mark;
     uint64_t bytes;
@@ -521,7 +540,7 @@ checkpoint(struct checkpointer *c, struct error *error)
     mutex_lock(&c->lock);
     mark = c->mark;
     bytes = c->bytes;
-    by_time = !has_enough_log(c) && c->hurried <= c->view.index;
+    by_time = !is_forced && !has_enough_log(c) && c->hurried <= c->view.index;
     mutex_unlock(&c->lock);
     status = by_time ? publish_survey(c, mark.index, error) : T4_OK;
     if (status != T4_OK)
@@ -532,7 +551,7 @@ checkpoint(struct checkpointer *c, struct error *error)
         mutex_unlock(&c->lock);
         return T4_OK;
     }
-    status = publish(c, &mark, error);
+    status = publish(c, &mark, base, error);
     if (status != T4_OK)
         return status;
     c->published_ns = checkpointer_now(c);
@@ -546,6 +565,13 @@ checkpoint(struct checkpointer *c, struct error *error)
     if (c->options.covered != NULL)
         c->options.covered(c->options.arg, mark.index);
     return T4_OK;
+}
+
+t4_status
+checkpointer_publish_now(struct checkpointer *c, const struct checkpoint_object *base,
+                         struct error *error)
+{
+    return checkpoint(c, true, base, error);
 }
 
 static t4_status
@@ -576,7 +602,6 @@ collect_round(struct checkpointer *c, struct error *error)
         c->dirty = true;
         return error_wrap(error, "removing unneeded objects"), status;
     }
-    c->lost_checkpoints.id = 0;
     c->collected_ns = now;
     if (all)
         c->listed_ns = now;
@@ -615,14 +640,35 @@ checkpointer_make_room(const struct checkpointer_options *options, struct error 
 }
 
 t4_status
+checkpointer_repair(const struct checkpointer_options *options, struct error *error)
+{
+    struct checkpointer *c = checkpointer_new(options);
+    t4_status status = open_log(c, error);
+
+    if (status == T4_OK) {
+        const struct manifest_object *m = objectlog_manifest(c->log);
+
+        c->mark.place = m->newest.place;
+        status = repair_step(c, true, error);
+        if (status == T4_E_CORRUPT && c->repair.gap.next_slot == 0 &&
+            publish_without_damaged(c, error) == T4_OK)
+            status = repair_step(c, true, error);
+    }
+    checkpointer_free(c);
+    return status;
+}
+
+t4_status
 checkpointer_do(struct checkpointer *c, unsigned work, struct error *error)
 {
     if (work & WORK_OPEN)
         return open_log(c, error);
+    if (work & WORK_REPAIR)
+        return repair_step(c, false, error);
     if (work & WORK_ARCHIVE)
         return archive_step(c, error);
     if (work & WORK_CHECKPOINT)
-        return checkpoint(c, error);
+        return checkpoint(c, false, NULL, error);
     if (work & WORK_FOLD)
         return folding_step(c, error);
     return collect_rounds(c, error);
@@ -631,18 +677,23 @@ checkpointer_do(struct checkpointer *c, unsigned work, struct error *error)
 /* --- outcomes ----------------------------------------------------------------------- */
 
 static void
-note_failure(struct checkpointer *c, t4_status status, const struct error *error)
+note_failure(struct checkpointer *c, unsigned kind, t4_status status,
+             const struct error *error)
 {
     uint64_t pause = smaller(RETRY_NS, least_interval(c));
 
     for (unsigned i = 0; i < c->failures && pause < RETRY_MAX_NS; i++)
         pause *= 2;
     c->failures++;
-    c->suspect |= status == T4_E_CORRUPT;
+    if (status == T4_E_CORRUPT && kind != WORK_REPAIR) {
+        repair_suspect(c, kind);
+        if (c->options.suspects != NULL)
+            c->options.suspects(c->options.arg);
+    }
     c->retry_ns = checkpointer_now(c) + (pause < RETRY_MAX_NS ? pause : RETRY_MAX_NS);
     mutex_lock(&c->lock);
     c->view.failing = true;
-    c->view.lacks_data = status == T4_E_CORRUPT;
+    c->view.lacks_data = status == T4_E_CORRUPT || kind == WORK_REPAIR;
     c->lag.built = 0;
     lag_update(c);
     snprintf(c->view.why, sizeof c->view.why, "%s", error->message);
@@ -724,7 +775,7 @@ turn(void *arg)
     status = kind == WORK_OPEN ? checkpointer_do(c, kind, &error)
                                : do_in_background(c, kind, &error);
     if (kind != WORK_OPEN && status == T4_OK)
-        note_done(c, work & ~kind);
+        note_done(c, work & ~kind & ~c->repair.blocked);
     else if (kind != WORK_OPEN)
         c->failing |= kind;
     if (status == T4_E_PRECONDITION) {
@@ -735,7 +786,7 @@ turn(void *arg)
     if (status == T4_OK && !(work & WORK_OPEN))
         note_success(c);
     else if (status != T4_OK && checkpointer_between(c, NULL) == T4_OK)
-        note_failure(c, status, &error);
+        note_failure(c, kind, status, &error);
     return 0;
 }
 
@@ -746,6 +797,7 @@ checkpointer_start(struct checkpointer *c, const struct checkpoint_mark *mark)
 {
     c->mark = *mark;
     c->mark.bytes = 0;
+    c->known[mark->place.next_slot % KNOWN_SLOTS] = mark->place;
     c->started = true;
     lazy_start(&c->thread, "t4-checkpoint", turn, c);
     lazy_wake(&c->thread);
@@ -794,6 +846,7 @@ checkpointer_free(struct checkpointer *c)
     lazy_destroy(&c->thread);
     objectlog_close(c->log);
     collector_free(&c->collector);
+    repair_free(&c->repair);
     condition_destroy(&c->wake);
     condition_destroy(&c->shown);
     condition_destroy(&c->idle);

@@ -5,7 +5,7 @@
  * One thread, t4-checkpoint, does this in turn, so only one thread of this server writes
  * the manifest.  Folds have threads of their own.  Clients never wait for any of them, but
  * writers are paced if checkpoints are too slow.  The checkpointer reads the local log and
- * the object store.  It takes nothing from the storage engine that a hash does not prove (I11).
+ * the object store.  It reads the storage engine only to repair the store (I11).
  *
  * Threads: the store thread calls checkpointer_mark().  Any thread may call
  * checkpointer_look() and checkpointer_stop().  The thread that made the checkpointer
@@ -33,6 +33,7 @@
 #include "data/history/record_copy.h"
 #include "format/objects.h"
 #include "format/sst/sst.h"
+#include "format/store_damage.h"
 #include "log/wal/wal.h"
 #include "plugin/object/object.h"
 
@@ -64,6 +65,11 @@ struct checkpoint_space {
     int64_t compacted;
 };
 
+/* Gets all records.  Of `state`, only the index and the revisions are set. */
+struct checkpoint_seed;
+typedef t4_status engine_state_fn(void *arg, const struct checkpoint_seed *state,
+                                  struct sst_source records, struct error *error);
+
 struct checkpointer_options {
     struct env *env;
     struct object_store *store;     /* belongs to the caller */
@@ -79,6 +85,7 @@ struct checkpointer_options {
      */
     struct wal *wal;
     struct record_copy copy; /* for lost files that the log cannot give */
+    bool has_gap; /* the store has lost a part of the log below the first mark */
 
     struct checkpoint_settings set;
     /*
@@ -124,6 +131,16 @@ struct checkpointer_options {
      * any thread.  May be NULL.
      */
     void (*pace)(void *arg, uint64_t bytes_per_second, uint64_t until_ns);
+    /* Optional.  The store seems to have lost an object. */
+    void (*suspects)(void *arg);
+    /*
+     * For repairs; both or neither.  The first verifies the engine and passes its committed
+     * state to fn.  The second asks for the upload of an entry, and logs an empty one if the log
+     * ends earlier.  It does not wait, and may have to be repeated.
+     */
+    t4_status (*read_engine)(void *arg, engine_state_fn *fn, void *fn_arg,
+                             struct error *error);
+    void (*advance)(void *arg, uint64_t index);
     /* The manifest has another term, and the thread ends. */
     void (*deposed)(void *arg, const struct error *why);
     /* Optional; around each task.  The first may block.  False: it runs without one. */
@@ -138,11 +155,18 @@ struct checkpointer *checkpointer_new(const struct checkpointer_options *options
  */
 t4_status checkpointer_make_room(const struct checkpointer_options *options,
                                  struct error *error);
+/*
+ * Reads the whole store of a database that nobody leads, rebuilds what it can, and gives up
+ * the history that is lost.  CORRUPT: the newest checkpoint stays incomplete.  It does not
+ * look at the raw slots after that checkpoint.
+ */
+t4_status checkpointer_repair(const struct checkpointer_options *options,
+                              struct error *error);
 /* `mark`: the current end of the chain. */
 void checkpointer_start(struct checkpointer *c, const struct checkpoint_mark *mark);
 void checkpointer_mark(struct checkpointer *c, const struct checkpoint_mark *mark);
-/* The log has a gap below this slot.  Archives go up to there now, and so meet it. */
-void checkpointer_expect_gap(struct checkpointer *c, uint64_t gap_end);
+/* Asks for a repair.  Any thread; it does not wait, and may be repeated. */
+void checkpointer_mend(struct checkpointer *c, const struct store_damage *damage);
 /* Makes it ask options.space() again. */
 void checkpointer_wake(struct checkpointer *c);
 /*
@@ -222,7 +246,8 @@ struct gc_options {
     struct object_store *store;
     uint64_t timeout_ns;
     bool dry_run;
-    /* Shows which checkpoints this would retire; only with dry_run. */
+    bool retires; /* the history that is older than retention_ns */
+    /* With dry_run, shows which checkpoints this would retire. */
     uint64_t retention_ns;
     void *arg;
     /* Called for each object that is deleted, or would be. */
@@ -241,7 +266,7 @@ struct gc_result {
 };
 /*
  * Deletes objects that the manifest does not reach, if they are older than its newest
- * checkpoint or have a lower term.  Takes no lock and writes no object.  NOTFOUND: the
+ * checkpoint or have a lower term.  Takes no lock, and writes only if it retires.  NOTFOUND: the
  * store is not complete.  CORRUPT.  PRECONDITION: another server has taken over
  * meanwhile.
  */

@@ -47,6 +47,9 @@ struct file_set {
 void file_set_add(struct file_set *s, const uint8_t hash[SHA256_BYTES], uint64_t term,
                   uint64_t index);
 void file_set_sort(struct file_set *s); /* call it before the functions below */
+/* Adds a name unless the set has it, and keeps the order. */
+void file_set_insert(struct file_set *s, const uint8_t hash[SHA256_BYTES], uint64_t term,
+                     uint64_t index);
 /* Finds a name by its hash alone; NULL: there is none. */
 const struct file_name *file_set_find(const struct file_set *s,
                                       const uint8_t hash[SHA256_BYTES]);
@@ -105,6 +108,11 @@ t4_status uploads_end(struct run_target *t, t4_status status, struct error *erro
 t4_status run_write(struct run_target *t, struct sst_source *records,
                     struct run_index *run, struct checkpoint_run *out,
                     struct error *error);
+/* Writes all records of a state as the only run of *o. */
+t4_status seed_write_base(struct run_target *target, const struct checkpoint_seed *seed,
+                          struct sst_source records, struct checkpoint_object *o,
+                          struct error *error);
+
 /* --- reading the log ---------------------------------------------------------------- */
 
 /* The state after entry `index`, and a summary of the log since the newest checkpoint. */
@@ -252,6 +260,13 @@ struct collector {
     uint32_t n_spared;
     bool spares_any_fold; /* another process leads, and its folds are unknown */
 
+    /* For a store that is too full to take this manifest: acts as if it had.  Usually NULL. */
+    const struct manifest_object *assumed;
+    bool only_checkpoints;
+    /* If a branch's checkpoint cannot be read, keep everything up to its index, and go on. */
+    bool passes_lost_pins;
+    uint64_t lost_pin_index;
+
     struct known_run *known;
     struct known_pin *pins;
     uint64_t registry_counter; /* the highest one seen */
@@ -309,6 +324,27 @@ struct lasting_loss {
     uint64_t id, since_ns;
 };
 
+#define REPORTED_SLOTS_MAX 32u
+
+/* What the next pass of repairs must look at. */
+struct repair_reports {
+    bool raw_slots, checkpoints, newest_files;
+    uint64_t slot[REPORTED_SLOTS_MAX];
+    uint32_t n_slots;
+};
+
+struct repair {
+    struct repair_reports reports; /* [lock] */
+    struct file_set suspects;      /* [lock] files that may be damaged */
+    uint64_t due_ns;               /* [lock] UINT64_MAX: nothing is known to be lost */
+    char why[512];                 /* [lock] names a loss whose wait has not ended */
+    struct lasting_loss *loss;
+    size_t n_losses;
+    struct chain_floor gap;   /* follows the log's last gap; zeros: none */
+    struct file_set hopeless; /* files and run indexes that could not be rebuilt */
+    unsigned blocked;         /* the kinds of work that wait for the repair */
+};
+
 #define KNOWN_SLOTS 512u /* an archive that is further behind hashes the segments again */
 
 struct checkpointer {
@@ -322,7 +358,6 @@ struct checkpointer {
     /* [lock] when the oldest of it arrived; 0: there is none. */
     uint64_t first_ns;
     uint64_t floor_slot; /* [lock] as in the manifest */
-    uint64_t gap_end;    /* [lock] checkpointer_expect_gap() */
     uint64_t hurried;    /* [lock] someone waits for a checkpoint of this index */
     bool stop;           /* [lock] */
     bool paused, busy;   /* [lock] checkpointer_pause(); the thread is working */
@@ -343,7 +378,7 @@ struct checkpointer {
     struct objectlog *log; /* take the lock to change it */
     struct survey survey;  /* of the log after the newest checkpoint */
     struct collector collector;
-    struct lasting_loss lost_slot, lost_checkpoints;
+    struct repair repair;
     uint64_t published_ns, collected_ns, listed_ns; /* 0: not yet in this process */
     uint64_t
         retire_ns;     /* when a checkpoint that waits only for its age has it; 0: none */
@@ -354,12 +389,11 @@ struct checkpointer {
     unsigned archives_in_a_row;
     uint64_t published_bytes;      /* log in the last checkpoint */
     struct checkpoint_space space; /* as of the last look at what is due */
-    bool suspect;       /* part of a checkpoint was damaged, perhaps of the newest one */
-    bool store_is_full; /* at the last look */
-    bool dirty;         /* there may be new garbage since the last round */
-    struct fork_point shared;   /* as of the last fold */
-    struct checkpoint_run base; /* the lowest run of the newest checkpoint ... */
-    uint64_t base_ms;           /* ... and the time of the first one that had it */
+    bool store_is_full;            /* at the last look */
+    bool dirty;                    /* there may be new garbage since the last round */
+    struct fork_point shared;      /* as of the last fold */
+    struct checkpoint_run base;    /* the lowest run of the newest checkpoint ... */
+    uint64_t base_ms;              /* ... and the time of the first one that had it */
 };
 
 enum work {
@@ -368,12 +402,18 @@ enum work {
     WORK_CHECKPOINT = 4,
     WORK_FOLD = 8,
     WORK_COLLECT = 16,
-    WORK_STOP = 32
+    WORK_REPAIR = 32,
+    WORK_STOP = 64
 };
 /* Does the most urgent of the given work.  Only on the thread. */
 t4_status checkpointer_do(struct checkpointer *c, unsigned work, struct error *error);
 uint64_t checkpoint_bytes(const struct checkpoint_object *o); /* of its runs' files */
 uint64_t checkpointer_now(const struct checkpointer *c);
+struct checkpoint_mark checkpointer_newest_mark(struct checkpointer *c);
+/* Makes a checkpoint at the newest mark, whether or not it is due.  `base`: see publish(). */
+t4_status checkpointer_publish_now(struct checkpointer *c,
+                                   const struct checkpoint_object *base,
+                                   struct error *error);
 /* Called between two files of a run.  CANCELLED: told to stop. */
 t4_status checkpointer_between(void *c, struct error *error);
 struct run_target checkpointer_target(const struct checkpointer *c, struct objectlog *log,
@@ -408,9 +448,12 @@ void lag_note_progress(struct checkpointer *c, uint64_t built);
 void lag_begin_window(struct checkpointer *c);
 void lag_describe(const struct checkpointer *c, struct checkpoint_view *out);
 
-/* publish.c: turns the log up to the mark into a checkpoint. */
+/*
+ * publish.c: turns the log up to the mark into a checkpoint.  It continues the index and the runs
+ * of `base`, or if that is NULL, of the newest checkpoint.
+ */
 t4_status publish(struct checkpointer *c, const struct checkpoint_mark *mark,
-                  struct error *error);
+                  const struct checkpoint_object *base, struct error *error);
 t4_status publish_survey(struct checkpointer *c, uint64_t last, struct error *error);
 /* Writes `next` as the manifest, with our term and generation. */
 t4_status publish_manifest(struct checkpointer *c, struct manifest_object *next,
@@ -436,15 +479,55 @@ t4_status publish_retirement(struct checkpointer *c, struct error *error);
  */
 void publish_retirement_of_damaged(struct checkpointer *c);
 
-/*
- * repair.c.  After an archive of up to `slots` slots has met the damage in *error.  OK: the
- * floor has moved past it.
- */
-t4_status repair_gap(struct checkpointer *c, uint64_t slots, struct error *error);
-/* Writes the newest checkpoint's object again, and takes lost older ones off the list. */
-void repair_checkpoints(struct checkpointer *c);
+/* The same for t4 gc, as far as the retention allows, and even in a store that refuses all writes. */
+t4_status publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
+                                     struct error *error);
+
+/* --- repairs ------------------------------------------------------------------------ */
+
+struct repair_pass {
+    struct checkpointer *c;
+    struct repair_reports reports;
+    uint64_t began_ns;
+    bool is_manual; /* read everything, and wait for nothing */
+    bool is_final;  /* a wait has ended, so this pass may give something up */
+    bool yields;    /* it has stopped early, to let other work run */
+    struct buffer object;
+
+    struct file_set listed;        /* the files in the store */
+    struct file_set whole, broken; /* the runs that were checked */
+    struct error broken_why;
+    uint64_t inherited; /* ancestry_inherited() */
+    bool in_history;    /* the newest checkpoint is complete */
+
+    struct lasting_loss *loss;
+    size_t n_losses;
+    struct error pending;        /* a loss that must wait; status OK: none */
+    struct manifest_object next; /* without what is given up */
+    bool drops_restore;
+    int64_t log_begins; /* the revision where `next` cuts the log; 0: it does not */
+};
+
+/* repair.c.  This kind of work has met damage. */
+void repair_suspect(struct checkpointer *c, unsigned work);
+t4_status repair_step(struct checkpointer *c, bool is_manual, struct error *error);
+void repair_free(struct repair *r);
+/* CORRUPT: it is too long, fails its seal, or neither a read nor a listing finds it. */
+t4_status repair_fetch(struct checkpointer *c, const char *key, size_t limit,
+                       struct buffer *object, struct error *error);
+/* Notes a loss.  A pass that does not note the same id restarts its wait. */
+bool repair_may_give_up(struct repair_pass *p, uint64_t id, const struct error *why);
+/* repair_log.c.  Sets repair.gap, and describes that in *why. */
+t4_status repair_log(struct repair_pass *p, struct error *why, struct error *error);
+/* repair_runs.c.  CORRUPT: the checkpoint stays incomplete. */
+t4_status repair_newest_checkpoint(struct repair_pass *p, struct error *error);
+/* Call it second.  Takes those that are given up off p->next. */
+t4_status repair_older_checkpoints(struct repair_pass *p, struct error *error);
 
 /* archive.c */
+void archive_note_floor(struct checkpointer *c);
+/* The place after a slot that this leader has filled lately, or any other place. */
+struct chain_floor archive_place_after(void *c, uint64_t slot);
 bool archive_is_due_locked(const struct checkpointer *c); /* [lock] */
 t4_status archive_step(struct checkpointer *c, struct error *error);
 

@@ -52,24 +52,6 @@ doomed_free(struct doomed *d)
     *d = (struct doomed){0};
 }
 
-/*
- * Called just before a removal: does the manifest still have the term whose garbage this
- * is?
- */
-static t4_status
-check_term(struct collector *g, struct error *error)
-{
-    t4_status status = objectlog_refresh_manifest(g->log, error);
-    uint64_t term = objectlog_manifest(g->log)->term;
-
-    if (status == T4_OK && term != g->term)
-        return error_set(error, T4_E_PRECONDITION,
-                         "the manifest now has term %" PRIu64 " instead of %" PRIu64
-                         ": another server leads",
-                         term, g->term);
-    return status;
-}
-
 static t4_status
 remove_all(struct collector *g, struct objectlog *log, const struct doomed *d,
            struct error *error)
@@ -93,7 +75,7 @@ remove_all(struct collector *g, struct objectlog *log, const struct doomed *d,
          * Check before each batch: another server may have taken over since the last one.
          */
         if (!g->dry_run && g->log != NULL)
-            status = check_term(g, error);
+            status = objectlog_check_term(g->log, g->term, error);
         if (status == T4_OK && !g->dry_run)
             status = objectlog_remove(log, batch, n, error);
         if (status == T4_OK) {
@@ -236,9 +218,18 @@ find_needed(struct collector *g, const struct manifest_object *m,
         k->needed = false;
     for (uint32_t i = 0; status == T4_OK && i < m->n_checkpoints; i++)
         status = need_checkpoint(g, &m->checkpoint[i], error);
-    for (size_t i = 0; status == T4_OK && i < registry->n; i++)
-        if (registry->line[i].checkpoint.index != 0)
-            status = need_pin(g, &registry->line[i].checkpoint, error);
+    g->lost_pin_index = 0;
+    for (size_t i = 0; status == T4_OK && i < registry->n; i++) {
+        const struct checkpoint_name *pin = &registry->line[i].checkpoint;
+
+        if (pin->index != 0)
+            status = need_pin(g, pin, error);
+        if (status == T4_E_CORRUPT && g->passes_lost_pins) {
+            if (pin->index > g->lost_pin_index)
+                g->lost_pin_index = pin->index;
+            status = T4_OK;
+        }
+    }
     forget_pins(g);
     if (status == T4_E_CORRUPT)
         error_wrap(error, "nothing is deleted while needed objects cannot be read");
@@ -301,7 +292,7 @@ is_spared(const struct collector *g, const struct manifest_object *m, uint64_t t
         spared |= index == g->spared[i];
     for (uint32_t i = 0; g->spares_any_fold && i < m->newest.n_runs; i++)
         spared |= index > m->newest.run[i].index;
-    return spared && term == m->term;
+    return (spared && term == m->term) || index <= g->lost_pin_index;
 }
 
 static bool
@@ -321,7 +312,7 @@ is_pinned(const struct collector *g, uint64_t term, uint64_t index)
     for (const struct known_pin *pin = g->pins; pin != NULL; pin = pin->next)
         if (pin->checkpoint.term == term && pin->checkpoint.index == index)
             return true;
-    return false;
+    return index <= g->lost_pin_index;
 }
 
 static t4_status
@@ -530,8 +521,7 @@ remove_slots(struct collector *g, bool all, struct error *error)
 /* --- a round ------------------------------------------------------------------------ */
 
 static t4_status
-sweep(struct collector *g, const struct manifest_object *m, struct sweep *s,
-      struct error *error)
+sweep(struct collector *g, struct sweep *s, struct error *error)
 {
     static const char *const prefix[] = {"checkpoint/", "run/", "sst/", "log/"};
     size_t n = sizeof prefix / sizeof prefix[0];
@@ -541,7 +531,8 @@ sweep(struct collector *g, const struct manifest_object *m, struct sweep *s,
      * Keep archives until their raw segments are gone: only they tell which slots may go.
      */
     n -= !g->slots_are_known;
-    (void)m;
+    if (g->only_checkpoints)
+        n = 1;
     for (size_t i = 0; i < n && status == T4_OK; i++)
         status = objectlog_walk(g->log, prefix[i], NULL, look_at, s, error);
     return status;
@@ -554,11 +545,11 @@ collect(struct collector *g, bool all_slots, struct error *error)
     struct manifest_object m;
     struct sweep s = {.g = g, .m = &m, .needed = &needed};
     const struct registry *registry;
-    t4_status status = check_term(g, error);
+    t4_status status = objectlog_check_term(g->log, g->term, error);
 
     if (status != T4_OK)
         return status;
-    m = *objectlog_manifest(g->log);
+    m = *(g->assumed != NULL ? g->assumed : objectlog_manifest(g->log));
     status = pins_read(g, all_slots, &registry, error); /* after the manifest: fork.pml */
     if (status != T4_OK || g->result.paused != GC_RUNS)
         return status;
@@ -566,7 +557,7 @@ collect(struct collector *g, bool all_slots, struct error *error)
     if (status == T4_OK)
         status = remove_slots(g, all_slots, error);
     if (status == T4_OK)
-        status = sweep(g, &m, &s, error);
+        status = sweep(g, &s, error);
     if (status == T4_OK)
         status = remove_all(g, g->log, &s.doomed, error);
     g->result.kept = s.kept;
@@ -604,7 +595,8 @@ show_retirements(const struct gc_options *o, const struct manifest_object *m)
 
     if (o->retiring == NULL || m->n_checkpoints == 0)
         return;
-    list_retire(&next, m->newest.time_ms, o->retention_ns / 1000000);
+    while (list_retire(&next, m->newest.time_ms, o->retention_ns / 1000000) && o->retires)
+        continue;
     for (uint32_t i = next.n_checkpoints; i < m->n_checkpoints; i++)
         o->retiring(o->arg, &m->checkpoint[i]);
 }
@@ -655,7 +647,10 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
             (!lock->released && lock->data_format >= DATA_FORMAT_LONG_FOLDS);
         if (o->dry_run)
             show_retirements(o, objectlog_manifest(g.log));
-        status = collect_beside_server(&g, error);
+        else if (o->retires)
+            status = publish_retirement_by_hand(&g, o, error);
+        if (status == T4_OK)
+            status = collect_beside_server(&g, error);
         *result = g.result;
     }
     objectlog_close(g.log);

@@ -89,6 +89,8 @@ moment_open(struct moment *m, const struct history_options *source,
     *m = (struct moment){.source = *source};
     task_step(task_current(), "reading the log", TASK_ENTRIES, 0);
     status = history_base(source, when, &m->base, error);
+    m->was_listed =
+        manifest_lists(objectlog_manifest(source->log), m->base.term, m->base.index);
     if (status == T4_OK)
         status = read_runs(m, error);
     if (status == T4_OK)
@@ -206,6 +208,10 @@ moment_write_system(struct moment *m, struct objectlog *to, struct system_record
     t4_status status;
 
     CHECK(c->index > m->point.index && m->n_runs < CHECKPOINT_RUNS_MAX);
+    /* A restore in place pauses the checkpointer, but not t4 gc --retire. */
+    if (to == m->source.log && m->was_listed &&
+        !manifest_lists(objectlog_manifest(to), m->base.term, m->base.index))
+        return error_set(error, T4_E_UNAVAILABLE, "that moment has just been retired");
     moment_system_changes(m, system, c->index, c->compacted, &changes);
     records = sst_sorter_source(&changes);
     status = run_write(&target, &records, &run, &c->run[0], error);

@@ -28,6 +28,7 @@ struct moment {
     struct system_records system;
     struct history_options source;
     struct buffer entries; /* the log from the base on, unless it is too long */
+    bool was_listed;       /* the base, when it was chosen */
     bool is_too_long;
     struct checkpoint_run run[CHECKPOINT_RUNS_MAX];
     uint32_t n_runs;

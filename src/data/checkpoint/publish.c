@@ -18,10 +18,17 @@ t4_status
 publish_manifest(struct checkpointer *c, struct manifest_object *next,
                  struct error *error)
 {
+    t4_status status;
+
     next->term = c->options.term;
     if (next->generation < c->options.generation)
         next->generation = c->options.generation;
-    return objectlog_write_manifest(c->log, c->options.term, next, error);
+    status = objectlog_write_manifest(c->log, c->options.term, next, error);
+    if (status == T4_E_PRECONDITION &&
+        objectlog_manifest(c->log)->term == c->options.term)
+        return error_set(error, T4_E_UNAVAILABLE,
+                         "another process has changed the manifest");
+    return status;
 }
 
 t4_status
@@ -77,7 +84,7 @@ compacted_at(const struct survey *s, const struct checkpoint_mark *mark)
 
 static t4_status
 build(struct checkpointer *c, struct run_list *list, const struct checkpoint_mark *mark,
-      struct error *error)
+      const struct checkpoint_object *base, struct error *error)
 {
     const struct checkpoint_object *newest = &objectlog_manifest(c->log)->newest;
     struct run_target target = checkpointer_target(c, c->log, mark->index);
@@ -86,16 +93,16 @@ build(struct checkpointer *c, struct run_list *list, const struct checkpoint_mar
     struct building b = {.c = c};
     t4_status status;
 
-    *list = (struct run_list){.n = newest->n_runs};
-    memcpy(list->run, newest->run, newest->n_runs * sizeof list->run[0]);
+    *list = (struct run_list){.n = base->n_runs};
+    memcpy(list->run, base->run, base->n_runs * sizeof list->run[0]);
     target.between = between_files;
     target.arg = &b;
-    builder_begin(&b.builder, &target, list, newest->index, mark->index, compacted,
+    builder_begin(&b.builder, &target, list, base->index, mark->index, compacted,
                   c->options.build_bytes);
     b.builder.part.region.pool = c->options.pool;
     b.builder.await_room = folding_await_room;
     b.builder.arg = c;
-    status = log_read(c->log, c->options.wal, &place, newest->index, mark->index,
+    status = log_read(c->log, c->options.wal, &place, base->index, mark->index,
                       build_entry, &b, error);
     if (status == T4_OK && c->survey.compacted != compacted) /* the next try knows it */
         status =
@@ -169,19 +176,22 @@ report(struct checkpointer *c, const struct checkpoint_object *o, uint64_t began
 }
 
 t4_status
-publish(struct checkpointer *c, const struct checkpoint_mark *mark, struct error *error)
+publish(struct checkpointer *c, const struct checkpoint_mark *mark,
+        const struct checkpoint_object *base, struct error *error)
 {
     uint64_t began = checkpointer_now(c);
     struct checkpoint_object o;
     struct manifest_object next;
     struct run_list list;
     uint8_t sha[SHA256_BYTES];
-    t4_status status =
-        mark->compacted == 0 ? publish_survey(c, mark->index, error) : T4_OK;
+    t4_status status = mark->compacted == 0 || base != NULL
+                           ? publish_survey(c, mark->index, error)
+                           : T4_OK;
 
     if (status != T4_OK)
         return status;
-    status = build(c, &list, mark, error);
+    status = build(c, &list, mark,
+                   base != NULL ? base : &objectlog_manifest(c->log)->newest, error);
     if (status != T4_OK)
         return error_wrap(error, "the checkpoint at entry %" PRIu64, mark->index), status;
     take_finished_folds(c, &list);
@@ -366,6 +376,77 @@ publish_retirement_of_damaged(struct checkpointer *c)
      */
     if (look_at_runs(c, &objectlog_manifest(c->log)->newest, &error) != T4_OK)
         return;
-    repair_checkpoints(c);
     publish_retirement(c, &error); /* if this fails, the next round tries again */
+}
+
+/*
+ * Deletes what `next` no longer lists, before it is written.  The checkpoint objects go first.  A
+ * fork that has read one has its hold by then, which stops the second round.
+ */
+static t4_status
+make_room_for(struct collector *g, const struct manifest_object *next,
+              struct error *error)
+{
+    t4_status status;
+
+    g->assumed = next;
+    g->only_checkpoints = true;
+    status = collect(g, true, error);
+    g->only_checkpoints = false;
+    if (status == T4_OK && g->result.paused == GC_RUNS)
+        status = collect(g, true, error);
+    g->assumed = NULL;
+    return status;
+}
+
+static t4_status
+publish_in_full_store(struct checkpointer *c, struct collector *g,
+                      struct manifest_object *next, struct error *error)
+{
+    t4_status status = publish_manifest(c, next, error);
+
+    if (status != T4_E_NOSPACE)
+        return status;
+    status = make_room_for(g, next, error);
+    if (status == T4_OK && objectlog_manifest(c->log)->counter != next->counter)
+        status = error_set(error, T4_E_UNAVAILABLE, "a server has changed the manifest");
+    if (status == T4_OK)
+        status = publish_manifest(c, next, error);
+    return status == T4_OK
+               ? T4_OK
+               : error_hint(error, "the manifest may still list deleted history: run the "
+                                   "same command again once the bucket accepts writes");
+}
+
+t4_status
+publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
+                           struct error *error)
+{
+    struct checkpointer *c =
+        checkpointer_new(&(struct checkpointer_options){.env = o->env, .term = g->term});
+    struct manifest_object before = *objectlog_manifest(g->log), next = before;
+    uint64_t end_ms = next.newest.time_ms, retention_ms = o->retention_ns / MILLISECOND;
+    const struct registry *registry;
+    bool changed = false, again = true;
+    t4_status status = pins_read(g, false, &registry, error);
+
+    c->log = g->log;
+    if (status == T4_OK && objectlog_manifest(g->log)->counter != before.counter)
+        status = error_set(error, T4_E_UNAVAILABLE, "a server has changed the manifest");
+    if (status == T4_OK)
+        status = hold_window_back(c, &next, retention_ms, &end_ms, error);
+    while (status == T4_OK && g->result.paused == GC_RUNS && again) {
+        again = list_retire(&next, end_ms, retention_ms);
+        if (!again && list_oldest_serves(&next, end_ms, retention_ms))
+            status = cut_log(c, &next, &again, error);
+        changed |= again;
+    }
+    for (uint32_t i = next.n_checkpoints; status == T4_OK && i < before.n_checkpoints;
+         i++)
+        o->retiring(o->arg, &before.checkpoint[i]);
+    if (status == T4_OK && changed)
+        status = publish_in_full_store(c, g, &next, error);
+    c->log = NULL;
+    checkpointer_free(c);
+    return status;
 }

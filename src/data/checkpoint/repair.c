@@ -1,9 +1,11 @@
 /*
- * repair.c - gets past lost segments and checkpoint objects.
+ * repair.c - decides when the store is repaired, and when history is given up.
  *
- * What a hash proves is written again at once.  Giving something up costs history, so that
- * waits until the loss has lasted (I8).  It is then a swap of the manifest, which fails if
- * another server leads.
+ * Whatever a hash proves is written again at once.  If that does not restore the present
+ * state, a new checkpoint does: from the local log, or with a base from the engine.  None of
+ * this harms a store that only seemed to miss an object.  Giving up history would, so that
+ * waits until the loss has lasted (I8).  It is a swap of the manifest, which fails if another
+ * server leads.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -11,26 +13,63 @@
 #include <stdio.h>
 
 #include "base/log.h"
+#include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
 
 #define WAIT_INTERVALS 20u /* of least_interval_ns: 20 minutes by default */
 #define WAIT_LEAST_NS (10 * SECOND)
-#define GAP_SLOTS 64u /* losses this near to the first one count as one gap */
+#define LOOKS_PER_WAIT 5u
+#define SUSPECTS_MAX 1024u /* files; the scrub reports the others again */
+#define UPLOAD_NS (60 * SECOND)
+
+/* --- reports ------------------------------------------------------------------------ */
+
+/* [lock] */
+static void
+note_slot(struct repair_reports *r, uint64_t slot)
+{
+    for (uint32_t i = 0; i < r->n_slots; i++)
+        if (r->slot[i] == slot)
+            return;
+    if (r->n_slots < REPORTED_SLOTS_MAX)
+        r->slot[r->n_slots++] = slot;
+}
+
+void
+checkpointer_mend(struct checkpointer *c, const struct store_damage *d)
+{
+    struct repair *r = &c->repair;
+    struct file_name f;
+
+    if (d->kind == DAMAGED_RECORD)
+        return;
+    mutex_lock(&c->lock);
+    if (d->kind == DAMAGED_SEGMENT || d->kind == DAMAGED_ARCHIVE)
+        note_slot(&r->reports, d->slot);
+    else
+        r->reports.checkpoints = true;
+    if (sst_key_parse(slice_str(d->key), f.sha256, &f.term, &f.index) &&
+        r->suspects.n < SUSPECTS_MAX)
+        file_set_insert(&r->suspects, f.sha256, f.term, f.index);
+    r->due_ns = 0;
+    mutex_unlock(&c->lock);
+    checkpointer_wake(c);
+}
+
+void
+repair_suspect(struct checkpointer *c, unsigned work)
+{
+    struct repair_reports *r = &c->repair.reports;
+
+    mutex_lock(&c->lock);
+    r->raw_slots |= work == WORK_ARCHIVE;
+    r->checkpoints |= work != WORK_ARCHIVE;
+    r->newest_files |= work == WORK_FOLD || work == WORK_CHECKPOINT;
+    c->repair.due_ns = 0;
+    mutex_unlock(&c->lock);
+}
 
 /* --- is it lost? -------------------------------------------------------------------- */
-
-/* `id` names what this look has found lost; 0: nothing.  Any change restarts the wait. */
-static bool
-may_give_up(struct checkpointer *c, struct lasting_loss *loss, uint64_t id)
-{
-    uint64_t now = checkpointer_now(c);
-
-    if (id != loss->id)
-        *loss = (struct lasting_loss){id, now};
-    return id != 0 && now - loss->since_ns >= WAIT_LEAST_NS &&
-           now - loss->since_ns >= WAIT_INTERVALS * c->options.least_interval_ns &&
-           (c->options.filling == NULL || !c->options.filling(c->options.arg));
-}
 
 static t4_status
 note_listed(void *is_listed, struct t4_slice key, const struct t4_object_info *info)
@@ -40,194 +79,323 @@ note_listed(void *is_listed, struct t4_slice key, const struct t4_object_info *i
     return T4_OK;
 }
 
-/* CORRUPT: it is too long, fails its seal, or neither a read nor a listing finds it. */
-static t4_status
-fetch_or_confirm_loss(struct checkpointer *c, const char *key, size_t limit,
-                      struct buffer *object)
-{
-    struct error ignored;
-    bool is_listed = false;
-    t4_status status = objectlog_fetch(c->log, key, limit, object, &ignored);
-
-    if (status == T4_E_NOTFOUND &&
-        objectlog_list(c->log, key, "", note_listed, &is_listed, &ignored) == T4_OK &&
-        !is_listed)
-        return T4_E_CORRUPT;
-    return status;
-}
-
-/* --- segments ----------------------------------------------------------------------- */
-
-/* Returns the slot after the first gap below `end`, or 0. */
-static uint64_t
-find_gap(struct checkpointer *c, uint64_t end)
-{
-    uint64_t slot = objectlog_manifest(c->log)->floor.next_slot, gap_end = 0;
-    struct buffer object = {0};
-    t4_status status = T4_OK;
-
-    while (status == T4_OK && slot < end && checkpointer_between(c, NULL) == T4_OK) {
-        char key[SLOT_KEY_BYTES];
-        struct segment segment;
-
-        slot_key(key, slot++);
-        status = fetch_or_confirm_loss(c, key, SEGMENT_OBJECT_MAX, &object);
-        if (status == T4_OK)
-            status = segment_decode(buffer_slice(&object), &segment);
-        if (status == T4_E_CORRUPT) {
-            end = slot + GAP_SLOTS < end ? slot + GAP_SLOTS : end;
-            gap_end = slot;
-            status = T4_OK;
-        }
-    }
-    buffer_free(&object);
-    return gap_end;
-}
-
-/* Finds the oldest readable checkpoint that covers the gap. */
-static bool
-find_checkpoint_after(struct checkpointer *c, uint64_t gap_end,
-                      struct checkpoint_object *out)
-{
-    const struct manifest_object *m = objectlog_manifest(c->log);
-
-    for (uint32_t i = m->n_checkpoints; i-- > 1;)
-        if (m->checkpoint[i].index > m->floor.last_index &&
-            objectlog_fetch_checkpoint(c->log, &m->checkpoint[i], out,
-                                       &(struct error){0}) == T4_OK &&
-            out->place.next_slot >= gap_end)
-            return true;
-    *out = m->newest;
-    return m->n_checkpoints > 0 && out->place.next_slot >= gap_end;
-}
-
-/* Reads every file, and rebuilds those that are lost. */
-static t4_status
-check_files(struct checkpointer *c, const struct checkpoint_object *o,
-            struct error *error)
-{
-    struct buffer object = {0};
-    t4_status status = T4_OK;
-
-    for (uint32_t i = 0; i < o->n_runs && status == T4_OK; i++) {
-        struct run_index run;
-
-        status = run_fetch(c->log, &o->run[i], &run, error);
-        if (status != T4_OK)
-            break;
-        for (size_t k = 0; k < run.n && status == T4_OK; k++) {
-            status = run_fetch_file(c->log, &run, k, false, &object, error);
-            /* The second read shows whether the store has taken the rebuilt file. */
-            if (status == T4_E_CORRUPT &&
-                (rebuild_file(c->log, &run, k, &object, &(struct error){0}) == T4_OK ||
-                 rebuild_from_copy(c->log, c->options.copy, &run, k, &object)))
-                status = run_fetch_file(c->log, &run, k, false, &object, error);
-            if (status == T4_OK)
-                status = checkpointer_between(c, error);
-        }
-        run_index_free(&run);
-    }
-    buffer_free(&object);
-    return status;
-}
-
 t4_status
-repair_gap(struct checkpointer *c, uint64_t slots, struct error *error)
+repair_fetch(struct checkpointer *c, const char *key, size_t limit, struct buffer *object,
+             struct error *error)
 {
-    const struct manifest_object *m = objectlog_manifest(c->log);
-    struct manifest_object next = *m;
-    struct checkpoint_object after;
-    uint64_t gap_end = find_gap(c, m->floor.next_slot + slots);
-    char key[SLOT_KEY_BYTES], revision[24];
-    t4_status status;
+    bool is_listed = false;
+    t4_status status = checkpointer_between(c, error);
 
-    if (gap_end != 0)
-        error_hint(error, "restore the object to keep all history; otherwise the server "
-                          "will give up the log up to the next checkpoint");
-    if (!may_give_up(c, &c->lost_slot, gap_end))
-        return T4_E_CORRUPT;
-    /* Our own next start must still find its place in the log. */
-    if (!find_checkpoint_after(c, gap_end, &after) ||
-        (c->options.remembered != NULL &&
-         c->options.remembered(c->options.arg) < after.place.last_index))
-        return T4_E_CORRUPT;
-    /* The log that goes may be the last source of a file that was lost too. */
-    status = check_files(c, &next.newest, error);
+    if (status == T4_OK)
+        status = objectlog_fetch(c->log, key, limit, object, error);
+    if (status != T4_E_NOTFOUND)
+        return status;
+    status = objectlog_list(c->log, key, "", note_listed, &is_listed, error);
     if (status != T4_OK)
         return status;
-    next.floor = next.archive = after.place;
-    status = publish_manifest(c, &next, error);
+    return is_listed
+               ? error_set(error, T4_E_UNAVAILABLE,
+                           "the store lists the object %s, but does not return it", key)
+               : error_set(error, T4_E_CORRUPT, "the object %s is missing", key);
+}
+
+static uint64_t
+wait_ns(const struct checkpointer *c)
+{
+    uint64_t ns = WAIT_INTERVALS * c->options.least_interval_ns;
+
+    return ns > WAIT_LEAST_NS ? ns : WAIT_LEAST_NS;
+}
+
+static bool
+has_lasted(const struct repair_pass *p, const struct lasting_loss *loss)
+{
+    return p->began_ns - loss->since_ns >= wait_ns(p->c);
+}
+
+bool
+repair_may_give_up(struct repair_pass *p, uint64_t id, const struct error *why)
+{
+    const struct repair *r = &p->c->repair;
+    struct lasting_loss loss = {id, p->began_ns};
+
+    for (size_t i = 0; i < r->n_losses; i++)
+        if (r->loss[i].id == id)
+            loss = r->loss[i];
+    p->loss = mem_realloc(p->loss, (p->n_losses + 1) * sizeof loss);
+    p->loss[p->n_losses++] = loss;
+    if (p->is_manual || (p->is_final && has_lasted(p, &loss)))
+        return true;
+    p->pending = *why;
+    return false;
+}
+
+/* --- the present state -------------------------------------------------------------- */
+
+/* Waits until the chain has this entry.  An idle database logs an empty one for it. */
+static t4_status
+await_entry(struct checkpointer *c, uint64_t index, struct error *error)
+{
+    uint64_t until = checkpointer_now(c) + UPLOAD_NS;
+
+    while (checkpointer_between(c, error) == T4_OK) {
+        bool is_stored;
+
+        c->options.advance(c->options.arg, index);
+        mutex_lock(&c->lock);
+        if (c->mark.index < index)
+            condition_wait_for(&c->wake, &c->lock, SECOND / 20);
+        is_stored = c->mark.index >= index;
+        mutex_unlock(&c->lock);
+        if (is_stored)
+            return T4_OK;
+        if (checkpointer_now(c) > until)
+            return error_set(error, T4_E_TIMEOUT,
+                             "the newest writes have not reached the object store");
+    }
+    return T4_E_CANCELLED;
+}
+
+struct rebasing {
+    struct checkpointer *c;
+    struct checkpoint_object base;
+};
+
+static t4_status
+write_base(void *arg, const struct checkpoint_seed *state, struct sst_source records,
+           struct error *error)
+{
+    struct rebasing *r = arg;
+    struct checkpointer *c = r->c;
+    uint64_t newest = objectlog_manifest(c->log)->newest.index;
+    struct run_target target = checkpointer_target(c, c->log, newest + 1);
+
+    if (state->index < newest)
+        return error_set(error, T4_E_UNAVAILABLE,
+                         "the storage engine has not reached the newest checkpoint yet");
+    target.between = checkpointer_between;
+    target.arg = c;
+    r->base.index = state->index;
+    return seed_write_base(&target, state, records, &r->base, error);
+}
+
+/* Makes a checkpoint that needs no earlier part of the store's log, or nothing earlier at all. */
+static t4_status
+checkpoint_anew(struct checkpointer *c, bool has_new_base, struct error *error)
+{
+    uint64_t least = objectlog_manifest(c->log)->newest.index + 1;
+    struct rebasing r = {.c = c};
+    struct error why = *error;
+    t4_status status = T4_OK;
+
+    if (c->options.advance == NULL)
+        return error_hint(error, "start the server that led last on its own data "
+                                 "directory, which repairs this");
+    folding_cancel(c);
+    if (has_new_base)
+        status = c->options.read_engine(c->options.arg, write_base, &r, error);
+    if (status == T4_OK)
+        status = await_entry(c, r.base.index > least ? r.base.index : least, error);
+    if (status == T4_OK)
+        status = checkpointer_publish_now(c, has_new_base ? &r.base : NULL, error);
     if (status != T4_OK)
-        return status;
-    slot_key(key, gap_end - 1);
-    snprintf(revision, sizeof revision, "%" PRId64, after.revision);
-    LOG_WARN("gave up the log before a checkpoint, because a segment is lost; of earlier "
-             "moments, only checkpoints can be restored",
-             "object", key, "revision", revision, NULL);
+        return error_wrap(error, "%.300s; making a checkpoint without it", why.message),
+               status;
+    LOG_WARN(has_new_base ? "wrote a new base from the storage engine"
+                          : "wrote a checkpoint from the local log, to cover a gap",
+             "reason", why.message, NULL);
     return T4_OK;
 }
 
-/* --- checkpoint objects ------------------------------------------------------------- */
+/* --- giving up ---------------------------------------------------------------------- */
 
-static bool
-is_lost(struct checkpointer *c, const struct checkpoint_name *name)
+/* Lets the log begin at the oldest checkpoint that covers the gap. */
+static t4_status
+cut_log_after(struct repair_pass *p, uint64_t gap_end, struct error *error)
 {
-    char key[CHECKPOINT_KEY_BYTES];
-    struct buffer object = {0};
-    t4_status status;
+    struct manifest_object *m = &p->next;
+    struct checkpoint_object after = m->newest, o;
 
-    checkpoint_key(key, name->term, name->revision, name->index);
-    status = fetch_or_confirm_loss(c, key, OBJECT_TEXT_MAX, &object);
-    if (status == T4_OK && !sha256_is(buffer_slice(&object), name->sha256))
-        status = T4_E_CORRUPT;
-    buffer_free(&object);
-    return status == T4_E_CORRUPT;
+    for (uint32_t i = 1; i < m->n_checkpoints; i++) {
+        t4_status status =
+            objectlog_fetch_checkpoint(p->c->log, &m->checkpoint[i], &o, error);
+
+        if (status == T4_OK && o.place.next_slot >= gap_end)
+            after = o;
+        else if (status != T4_OK && status != T4_E_CORRUPT)
+            return status;
+    }
+    if (after.place.next_slot < m->archive.next_slot)
+        return T4_OK;
+    m->archive = after.place;
+    if (m->floor.next_slot <= m->archive.next_slot)
+        m->floor = m->archive;
+    p->log_begins = after.revision;
+    return T4_OK;
 }
 
-/* The key contains the term, so no newer leader has put anything else there. */
-static void
-rewrite_newest(struct checkpointer *c, const struct manifest_object *m)
+static t4_status
+give_up(struct repair_pass *p, struct error *error)
 {
-    char key[CHECKPOINT_KEY_BYTES];
-    uint8_t sha[SHA256_BYTES];
-    struct buffer object = {0};
+    struct checkpointer *c = p->c;
+    const struct manifest_object before = *objectlog_manifest(c->log);
+    t4_status status = T4_OK;
+    char revision[24];
 
-    checkpoint_pack(&m->newest, key, &object, sha);
-    if (memcmp(sha, m->checkpoint[0].sha256, sizeof sha) == 0 &&
-        objectlog_replace(c->log, key, buffer_slice(&object), &(struct error){0}) ==
-            T4_OK)
-        LOG_WARN("a checkpoint object was missing or damaged, and was written again from "
-                 "the manifest",
-                 "object", key, NULL);
-    buffer_free(&object);
+    if (p->log_begins == 0 && p->next.n_checkpoints == before.n_checkpoints)
+        return T4_OK;
+    /* Our own next start must find its place in the log.  An upload saves that place. */
+    if (p->log_begins != 0 && c->options.remembered != NULL &&
+        c->options.remembered(c->options.arg) < p->next.archive.last_index)
+        status = await_entry(c, checkpointer_newest_mark(c).index + 1, error);
+    if (status == T4_OK)
+        status = publish_manifest(c, &p->next, error);
+    if (status != T4_OK)
+        return status;
+    archive_note_floor(c);
+    for (uint32_t i = 0; i < before.n_checkpoints; i++) {
+        const struct checkpoint_name *name = &before.checkpoint[i];
+
+        snprintf(revision, sizeof revision, "%" PRId64, name->revision);
+        if (!manifest_lists(&p->next, name->term, name->index))
+            LOG_WARN("gave up an older checkpoint, because an object is lost", "revision",
+                     revision, NULL);
+    }
+    snprintf(revision, sizeof revision, "%" PRId64, p->log_begins);
+    if (p->log_begins != 0)
+        LOG_WARN("gave up the log before a checkpoint, because an object is lost; of "
+                 "earlier moments, only checkpoints can be restored",
+                 "revision", revision, NULL);
+    return T4_OK;
+}
+
+/* --- a pass ------------------------------------------------------------------------- */
+
+static t4_status
+run_pass(struct repair_pass *p, struct error *error)
+{
+    struct checkpointer *c = p->c;
+    const struct manifest_object *m = objectlog_manifest(c->log);
+    const struct chain_floor *gap = &c->repair.gap;
+    struct error gap_why = {0};
+    t4_status status = objectlog_check_term(c->log, c->options.term, error);
+
+    if (status == T4_OK)
+        status = repair_log(p, &gap_why, error);
+    if (status == T4_OK && gap->next_slot > m->newest.place.next_slot) {
+        *error = gap_why;
+        status = checkpoint_anew(c, false, error);
+    }
+    if (status == T4_OK && p->reports.checkpoints) {
+        status = repair_newest_checkpoint(p, error);
+        if (status == T4_E_CORRUPT)
+            status = checkpoint_anew(c, true, error);
+    }
+    p->next = *m;
+    if (status == T4_OK && p->reports.checkpoints)
+        status = repair_older_checkpoints(p, error);
+    if (status == T4_OK && p->drops_restore)
+        status = cut_log_after(p, 0, error);
+    if (status == T4_OK && gap->next_slot != 0 &&
+        repair_may_give_up(p, gap->next_slot, &gap_why))
+        status = cut_log_after(p, gap->next_slot, error);
+    return status == T4_OK ? give_up(p, error) : status;
+}
+
+static void
+begin_pass(struct repair_pass *p)
+{
+    struct checkpointer *c = p->c;
+    struct repair *r = &c->repair;
+
+    p->began_ns = checkpointer_now(c);
+    mutex_lock(&c->lock);
+    p->reports = r->reports;
+    r->reports = (struct repair_reports){0};
+    r->due_ns = UINT64_MAX;
+    mutex_unlock(&c->lock);
+    for (size_t i = 0; i < r->n_losses; i++)
+        p->is_final |= has_lasted(p, &r->loss[i]);
+    p->is_final &= c->options.filling == NULL || !c->options.filling(c->options.arg);
+    p->reports.raw_slots |= p->is_manual;
+    p->reports.checkpoints |= r->n_losses > 0 || p->is_manual;
+    /* What we give up may be the last source of another object that is lost too. */
+    p->reports.newest_files |= p->is_final;
+    if (p->is_final)
+        file_set_free(&r->hopeless);
+}
+
+static void
+repeat_pass(struct repair_pass *p)
+{
+    struct repair *r = &p->c->repair;
+
+    mutex_lock(&p->c->lock);
+    r->reports.raw_slots |= p->reports.raw_slots;
+    r->reports.checkpoints |= p->reports.checkpoints;
+    r->reports.newest_files |= p->reports.newest_files;
+    for (uint32_t i = 0; i < p->reports.n_slots; i++)
+        note_slot(&r->reports, p->reports.slot[i]);
+    r->due_ns = 0;
+    mutex_unlock(&p->c->lock);
+    mem_free(p->loss);
+}
+
+static void
+end_pass(struct repair_pass *p)
+{
+    struct checkpointer *c = p->c;
+    struct repair *r = &c->repair;
+    bool waits = p->pending.status != T4_OK;
+
+    if (waits && r->n_losses == 0)
+        LOG_WARN("a part of the history cannot be rebuilt, and will be given up",
+                 "reason", p->pending.message, "hint",
+                 "restore the object to keep all history", NULL);
+    mem_free(r->loss);
+    r->loss = p->loss;
+    r->n_losses = waits ? p->n_losses : 0;
+    /* Their failures would only delay the other work. */
+    r->blocked = waits ? r->blocked | (c->failing & (WORK_ARCHIVE | WORK_COLLECT)) : 0;
+    if (p->n_losses == 0 && p->broken.n == 0)
+        file_set_free(&r->hopeless);
+    mutex_lock(&c->lock);
+    snprintf(r->why, sizeof r->why, "%s", p->pending.message);
+    if (r->due_ns != 0 && waits)
+        r->due_ns = checkpointer_now(c) + wait_ns(c) / LOOKS_PER_WAIT;
+    else if (r->due_ns != 0)
+        file_set_free(&r->suspects);
+    mutex_unlock(&c->lock);
+}
+
+t4_status
+repair_step(struct checkpointer *c, bool is_manual, struct error *error)
+{
+    struct repair_pass *p = mem_zalloc(sizeof *p);
+    t4_status status;
+
+    p->c = c;
+    p->is_manual = is_manual;
+    begin_pass(p);
+    status = run_pass(p, error);
+    if (status == T4_OK)
+        end_pass(p);
+    else
+        repeat_pass(p);
+    if (p->yields)
+        status = T4_OK;
+    file_set_free(&p->listed);
+    file_set_free(&p->whole);
+    file_set_free(&p->broken);
+    buffer_free(&p->object);
+    mem_free(p);
+    return status;
 }
 
 void
-repair_checkpoints(struct checkpointer *c)
+repair_free(struct repair *r)
 {
-    struct manifest_object next = *objectlog_manifest(c->log);
-    uint32_t listed = next.n_checkpoints;
-    uint64_t id = 0;
-    char count[24];
-
-    if (listed == 0)
-        return;
-    if (is_lost(c, &next.checkpoint[0]))
-        rewrite_newest(c, &next);
-    for (uint32_t i = listed - 1; i > 0; i--) {
-        const struct checkpoint_name *name = &next.checkpoint[i];
-
-        if (checkpointer_between(c, NULL) != T4_OK)
-            return;
-        if (!checkpoint_is_restored(name) && is_lost(c, name)) { /* see retire.c */
-            id ^= get_u64be(name->sha256);
-            list_take_off(&next, i);
-        }
-    }
-    if (!may_give_up(c, &c->lost_checkpoints, id) ||
-        publish_manifest(c, &next, &(struct error){0}) != T4_OK)
-        return;
-    snprintf(count, sizeof count, "%" PRIu32, listed - next.n_checkpoints);
-    LOG_WARN("gave up older checkpoints whose objects are missing or damaged",
-             "checkpoints", count, NULL);
+    file_set_free(&r->suspects);
+    file_set_free(&r->hopeless);
+    mem_free(r->loss);
 }

@@ -91,6 +91,16 @@ file_set_has(const struct file_set *s, const uint8_t hash[SHA256_BYTES], uint64_
 }
 
 void
+file_set_insert(struct file_set *s, const uint8_t hash[SHA256_BYTES], uint64_t term,
+                uint64_t index)
+{
+    if (file_set_has(s, hash, term, index))
+        return;
+    file_set_add(s, hash, term, index);
+    file_set_sort(s);
+}
+
+void
 file_set_free(struct file_set *s)
 {
     mem_free(s->at);

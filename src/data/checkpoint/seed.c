@@ -16,9 +16,10 @@
 
 #define TERM 1u /* as in a bootstrap */
 
-static t4_status
-write_base(struct run_target *target, const struct checkpoint_seed *seed,
-           struct sst_source records, struct checkpoint_object *o, struct error *error)
+t4_status
+seed_write_base(struct run_target *target, const struct checkpoint_seed *seed,
+                struct sst_source records, struct checkpoint_object *o,
+                struct error *error)
 {
     int64_t compacted = seed->compacted > 0 ? seed->compacted : 0;
     struct sst_reduce reduce = {
@@ -48,7 +49,7 @@ moment_write_foreign(struct moment *m, const struct foreign_state *state,
     t4_status status;
 
     *m = (struct moment){.point.revision = state->revision};
-    status = write_base(&target, &seed, state->records, &m->base, error);
+    status = seed_write_base(&target, &seed, state->records, &m->base, error);
     m->run[0] = m->base.run[0];
     m->n_runs = m->base.n_runs;
     m->point.index = m->n_runs > 0 ? seed.index : 0;
@@ -104,7 +105,7 @@ checkpoint_seed(struct objectlog *log, const struct checkpoint_seed *seed,
                                 .index = seed->index,
                                 .data_format = data_format,
                                 .resumes = seed->resumes};
-    t4_status status = write_base(&target, seed, records, &o, error);
+    t4_status status = seed_write_base(&target, seed, records, &o, error);
 
     if (status == T4_OK)
         status = checkpoint_put(log, &o, sha, error);

@@ -176,14 +176,29 @@ try_all(struct rebuild *r, struct buffer *object, struct error *error)
     return status == T4_OK ? status : try_from(r, NULL, object, error);
 }
 
+/* An inherited file goes to the ancestor that wrote it, because readers look there. */
 static void
-put_back(struct objectlog *log, const char *key, const struct buffer *object,
+put_back(struct objectlog *log, const struct run_sst *file, const struct buffer *object,
          const char *message)
 {
+    struct objectlog_options options = *objectlog_options(log);
+    const struct ancestry *ancestry;
+    char key[SST_KEY_BYTES];
     struct error reason;
+    t4_status status = objectlog_ancestry(log, &ancestry, &reason);
 
+    sst_key(key, file->info.sha256, file->term, file->index);
     LOG_WARN(message, "object", key, NULL);
-    if (objectlog_replace(log, key, buffer_slice(object), &reason) != T4_OK)
+    if (status == T4_OK && file->term <= ancestry_inherited(ancestry)) {
+        options.store = object_view(options.store, ancestry_owner(ancestry, file->term));
+        log = objectlog_new(&options);
+        status = objectlog_replace(log, key, buffer_slice(object), &reason);
+        objectlog_close(log);
+        object_close(options.store);
+    } else if (status == T4_OK) {
+        status = objectlog_replace(log, key, buffer_slice(object), &reason);
+    }
+    if (status != T4_OK)
         LOG_WARN("the rebuilt object could not be put back into the store", "object", key,
                  "reason", reason.message, NULL);
 }
@@ -210,7 +225,7 @@ rebuild_file(struct objectlog *log, const struct run_index *run, size_t which,
         return status;
     }
     put_back(
-        log, key, object,
+        log, r.file, object,
         "an object of a checkpoint was missing or damaged, and was rebuilt from the log");
     return T4_OK;
 }
@@ -220,7 +235,6 @@ rebuild_from_copy(struct objectlog *log, struct record_copy copy,
                   const struct run_index *run, size_t which, struct buffer *object)
 {
     struct rebuild r = {.run = run, .file = &run->sst[which]};
-    char key[SST_KEY_BYTES];
     t4_status status;
 
     if (copy.read == NULL)
@@ -230,8 +244,7 @@ rebuild_from_copy(struct objectlog *log, struct record_copy copy,
     sst_sorter_free(&r.changes);
     if (status != T4_OK)
         return false;
-    sst_key(key, r.file->info.sha256, r.file->term, r.file->index);
-    put_back(log, key, object,
+    put_back(log, r.file, object,
              "an object of a checkpoint was missing or damaged, and was rebuilt from the "
              "storage engine");
     return true;

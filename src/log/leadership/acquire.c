@@ -421,6 +421,7 @@ acquire(struct leadership *l, struct leadership_acquired *out, struct error *err
         t4_status status = l->options.built_in ? acquire_built_in(l, out, error)
                                                : acquire_attempt(l, out, error);
 
+        status = loss_pass_damage(l, status, false);
         if (status != T4_E_PRECONDITION && !acquire_is_passing(status))
             return status;
         leadership_seek(l, status, error);

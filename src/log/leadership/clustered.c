@@ -178,7 +178,7 @@ leadership_prepare(struct leadership *l, uint32_t data_format,
             return status;
     }
     for (;;) {
-        t4_status status = prepare_once(l, out, error);
+        t4_status status = loss_pass_damage(l, prepare_once(l, out, error), false);
 
         if (l->is_latecomer) { /* the first fetch finds that again, and can reopen the node */
             out->generation = l->ids.generation;
@@ -343,7 +343,7 @@ leadership_fetch(struct leadership *l, uint64_t term, bool leads,
         status = join_clustered(l, term, out, error);
     if (status == T4_OK) /* a full disk must not prevent an election */
         acquire_note_counters(l, NULL);
-    return simplify(status);
+    return simplify(loss_pass_damage(l, status, !leads));
 }
 
 bool

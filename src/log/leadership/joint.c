@@ -721,7 +721,8 @@ choose_beginning(const struct leadership *l, struct chain_floor *place)
     clean = place->last_index == l->local_end; /* no local entries past that place */
     behind = l->local_end < m->newest.index;
     readable = place->next_slot >= m->archive.next_slot &&
-               place->last_index >= m->archive.last_index;
+               place->last_index >= m->archive.last_index &&
+               (is_member(l) || !behind || place->next_slot >= l->gap_end);
     if (missed_restore(l) != NULL && readable)
         return clean ? BEGIN_BY_CHECKPOINT : BEGIN_RESTORED;
     /* What is left of such a log is all in the checkpoint. */
@@ -1130,6 +1131,10 @@ join_clustered(struct leadership *l, uint64_t term, struct leadership_acquired *
     l->compacted = -1;
     if (status == T4_OK)
         status = read_chain(&j, &tail, error);
+    /* Without a fence, a lost segment looks like the end.  The checkpoint knows better. */
+    if (status == T4_OK && m->counter == counter && l->local_end < m->newest.index &&
+        l->gap_end <= tail.next_slot)
+        l->gap_end = m->newest.place.next_slot;
     if (status != T4_OK)
         object_ahead_end(l->options.store);
     status = join_unless_overtaken(l, counter, status);

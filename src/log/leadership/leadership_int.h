@@ -115,7 +115,9 @@ struct leadership {
     struct chain_floor begun; /* place of the checkpoint that this process began from */
     uint64_t base_term, base_index; /* of the checkpoint that the engine needs; 0: none */
     struct objectlog_loss loss;     /* [store thread] the store's loss, if accepted */
-    uint64_t gap_end; /* a checkpoint at this slot covers a gap; 0: none is known */
+    uint64_t gap_end;    /* we pass a gap in the store's log below this slot; 0: none */
+    uint64_t damage_end; /* the same for what a join could not read */
+    uint64_t chain_term; /* the last one that may have written segments; 0: unknown */
     bool loss_accepted;
     bool log_is_short; /* the loss includes the newest entries */
     bool probed;       /* [store thread, or before it starts] in this process */
@@ -218,6 +220,11 @@ void leadership_seek(struct leadership *l, t4_status status, const struct error 
  * next take-over goes on without it.
  */
 t4_status check_loss(struct leadership *l, struct error *error);
+/*
+ * After an attempt to join.  Turns CORRUPT into UNAVAILABLE if the next one can pass the damage in
+ * the store's log, or if we follow a leader, which will repair it.
+ */
+t4_status loss_pass_damage(struct leadership *l, t4_status status, bool follows);
 
 /* probing.c.  A repeated probe begins only once the store answers. */
 void probing_begin(struct leadership *l, bool store_answers);

@@ -11,8 +11,9 @@
  * leader leaves such gaps. We check before taking the term, or our fence would fill the
  * slot that the lost segment must be restored to.
  *
- * A cluster passes a gap that the newest checkpoint covers, and leaves the slot free. The
- * checkpointer reports it, and gives up that history if it lasts (data/checkpoint/repair.c).
+ * We pass a gap that the newest checkpoint or our own log covers, and leave its slots free.
+ * The checkpointer then repairs it (data/checkpoint/repair.c). A single server that led last
+ * simply uploads a lost end again.
  *
  * With --accept-loss we continue from the newest checkpoint if it is above the hole, and
  * otherwise from before the hole. We upload whatever our own log still has. If that is
@@ -25,6 +26,7 @@
 #include <stdio.h>
 
 #include "base/log.h"
+#include "format/codec/codec.h"
 #include "format/entry.h"
 #include "log/leadership/leadership_int.h"
 
@@ -357,16 +359,17 @@ step_back(struct leadership *l, const struct findings *f)
         *place = (struct chain_floor){0};
 }
 
+/* Continues the log at the free slot. */
 static void
-accept_loss(struct leadership *l, const struct findings *f, const struct findings *first)
+accept_loss(struct leadership *l, const struct findings *f, struct chain_floor begins)
 {
-    struct objectlog_loss loss = {.last_slot = f->last, .index = f->known_index};
+    struct objectlog_loss loss = {.begins = begins,
+                                  .gap_end = l->gap_end,
+                                  .last_slot = f->last,
+                                  .index = f->known_index};
     uint64_t entries =
         f->known_index > f->tail.last_index ? f->known_index - f->tail.last_index : 0;
-    char missing[200];
 
-    if (f->from.next_slot > first->from.next_slot)
-        loss.begins = f->from;
     /* An entry has one revision at most. */
     loss.revision = f->revision + (int64_t)entries;
     if (loss.revision < f->known_revision)
@@ -376,22 +379,206 @@ accept_loss(struct leadership *l, const struct findings *f, const struct finding
     l->log_is_short = f->lost_to > 0;
     objectlog_accept_loss(l->chain, &loss);
     step_back(l, f);
-    name_missing(first, missing, sizeof missing);
-    LOG_WARN("the store has lost a part of the log; continuing because of --accept-loss",
-             "missing", missing, "known_by", first->says, NULL);
+}
+
+/* --- gaps that cost no write -------------------------------------------------------- */
+
+/* True if no other directory has written to the chain since our log was joined with it. */
+static bool
+led_last(const struct leadership *l)
+{
+    uint64_t term = objectlog_manifest(l->chain)->term;
+
+    return l->memory.incarnation == l->options.incarnation && l->memory.led_term > 0 &&
+           (l->memory.led_term >= term ||
+            (l->memory.joining && l->memory.taken.was_ours && turn_is_ours(l)));
+}
+
+/* True if a checkpoint can be made without the store's log up to this entry. */
+static bool
+has_entries_to(const struct leadership *l, uint64_t index)
+{
+    uint64_t covered = objectlog_manifest(l->chain)->newest.index;
+
+    return index <= wal_last_index(l->wal) &&
+           (index <= covered || wal_has(l->wal, covered + 1));
+}
+
+/* Our predecessor is dead, so it cannot be writing beyond the slot that we will fence. */
+static bool
+may_upload_again(const struct leadership *l, uint64_t index)
+{
+    return !l->is_clustered && led_last(l) && l->log_is_whole &&
+           (l->options.built_in || turn_is_ours(l)) && has_entries_to(l, index);
+}
+
+/* Two logs with the same entry agree on all earlier ones. */
+static bool
+has_first_entry(struct leadership *l, const struct segment *s)
+{
+    struct wal_reader *local = NULL;
+    struct error error = {0};
+    struct buffer raw = {0};
+    struct t4_slice stored, own;
+    uint64_t index;
+    bool same = has_entries_to(l, s->first_index) &&
+                decompress_append(&raw, s->payload, s->raw_bytes);
+    struct byte_reader r = reader_of(buffer_slice(&raw));
+
+    same = same && segment_entry_next(&r, &stored) &&
+           wal_reader_open_at(l->wal, s->first_index, &local, &error) == T4_OK &&
+           wal_reader_next(local, s->first_index, &index, &own, &error) == T4_OK &&
+           slice_equal(own, stored);
+    wal_reader_close(local);
+    buffer_free(&raw);
+    return same;
+}
+
+static t4_status
+read_slot(struct leadership *l, uint64_t slot, struct buffer *object, struct segment *s,
+          struct error *error)
+{
+    char key[SLOT_KEY_BYTES];
+    t4_status status;
+
+    slot_key(key, slot);
+    status = objectlog_fetch(l->chain, key, SEGMENT_OBJECT_MAX, object, error);
+    return status == T4_OK && segment_decode(buffer_slice(object), s) != T4_OK
+               ? T4_E_CORRUPT
+               : status;
+}
+
+static t4_status
+put_fence(struct leadership *l, uint64_t slot, const struct segment *like,
+          struct error *error)
+{
+    struct buffer object = {0};
+    char key[SLOT_KEY_BYTES];
+    t4_status status;
+
+    slot_key(key, slot);
+    segment_encode(&object, &(struct segment){.cluster_id = like->cluster_id,
+                                              .lineage = like->lineage,
+                                              .generation = like->generation,
+                                              .term = like->term,
+                                              .writer = like->writer,
+                                              .fence = true});
+    status = objectlog_refill(l->chain, objectlog_manifest(l->chain)->term, key,
+                              buffer_slice(&object), error);
+    buffer_free(&object);
+    return status;
+}
+
+/* Looks for a segment after the gap that connects to the chain before it, or to our log. */
+static t4_status
+find_successor(struct leadership *l, struct findings *f, struct error *error)
+{
+    struct buffer object = {0};
+    uint64_t term = f->tail.term, intact = 0;
+    t4_status status = T4_E_NOTFOUND;
+
+    for (uint32_t i = 0; i < f->n_behind && status == T4_E_NOTFOUND; i++) {
+        struct segment s = {0};
+        t4_status read = read_slot(l, f->behind[i], &object, &s, error);
+
+        if (read != T4_OK && read != T4_E_CORRUPT)
+            status = read;
+        if (read != T4_OK || (i > 0 && f->behind[i] > f->behind[i - 1] + 1))
+            intact = 0;
+        intact += read == T4_OK;
+        if (read != T4_OK || s.term < term)
+            continue;
+        term = s.term;
+        if (s.fence)
+            continue;
+        if (f->tail.next_slot == f->free &&
+            memcmp(s.previous, f->tail.hash, HASH_BYTES) == 0) {
+            status = put_fence(l, f->free, &s, error); /* the slot had no entries */
+        } else if ((intact >= WINDOW_MAX || s.term == l->chain_term ||
+                    s.term == objectlog_manifest(l->chain)->term ||
+                    (led_last(l) && s.term == l->memory.led_term)) &&
+                   has_first_entry(l, &s)) { /* so it is no leftover of a lost fence */
+            f->from = (struct chain_floor){.next_slot = f->behind[i],
+                                           .term = s.term,
+                                           .last_index = s.first_index - 1};
+            memcpy(f->from.hash, s.previous, HASH_BYTES);
+            l->memory.place = f->from;
+            l->gap_end = f->from.next_slot;
+            status = T4_OK;
+        }
+    }
+    buffer_free(&object);
+    return status;
+}
+
+/* The last leader's log has whatever the newest checkpoint has. */
+static void
+remember_checkpoint(struct leadership *l)
+{
+    const struct checkpoint_object *newest = &objectlog_manifest(l->chain)->newest;
+
+    if (!l->is_clustered && led_last(l) && newest->index <= l->local_end &&
+        l->memory.place.next_slot < newest->place.next_slot)
+        l->memory.place = newest->place;
+}
+
+/* Moves f->from past the slot f->free, or fills that slot.  NOTFOUND: we lack its entries. */
+static t4_status
+pass_gap(struct leadership *l, struct findings *f, struct error *error)
+{
+    const struct chain_floor *covered = &objectlog_manifest(l->chain)->newest.place;
+
+    if (remembers_place(l) && l->memory.place.next_slot > f->free &&
+        has_entries_to(l, l->memory.place.last_index) &&
+        (covered->next_slot <= f->free ||
+         l->memory.place.next_slot < covered->next_slot)) {
+        f->from = l->memory.place;
+    } else if (covered->next_slot > f->free) {
+        f->from = *covered;
+        remember_checkpoint(l);
+    } else {
+        return find_successor(l, f, error);
+    }
+    if (l->gap_end < f->from.next_slot)
+        l->gap_end = f->from.next_slot;
+    return T4_OK;
 }
 
 static void
-pass_gap(struct leadership *l, const struct findings *f, uint64_t gap_end)
+warn_of_loss(const char *message, const struct findings *f)
 {
     char missing[200];
 
-    l->gap_end = gap_end;
     name_missing(f, missing, sizeof missing);
-    LOG_WARN("the store has lost a part of the log; continuing, because a checkpoint "
-             "covers it",
-             "missing", missing, "hint", "restore what is missing to keep all history",
-             NULL);
+    LOG_WARN(message, "missing", missing, "known_by", f->says, NULL);
+}
+
+static t4_status
+pass_gaps(struct leadership *l, const struct findings *first, struct error *error)
+{
+    const struct checkpoint_object *newest = &objectlog_manifest(l->chain)->newest;
+    struct findings f = *first;
+    t4_status status = T4_OK;
+
+    while (status == T4_OK && f.lost_to > 0) {
+        if (f.n_behind == 0 && f.free >= newest->place.next_slot &&
+            f.tail.next_slot == f.free && may_upload_again(l, f.known_index)) {
+            if (l->memory.place.next_slot > f.free)
+                objectlog_place(l->chain, &l->memory.place);
+            accept_loss(l, &f, (struct chain_floor){0});
+            break;
+        }
+        status = pass_gap(l, &f, error);
+        if (status == T4_E_NOTFOUND)
+            return refuse(l, &f, error);
+        if (status == T4_OK)
+            status = look(l, &f, error);
+    }
+    if (status == T4_OK)
+        warn_of_loss("the store has lost a part of the log; continuing, because no write "
+                     "is missing here",
+                     first);
+    return status;
 }
 
 t4_status
@@ -399,31 +586,138 @@ check_loss(struct leadership *l, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(l->chain);
     struct findings first = {0}, second;
+    struct chain_floor begins = {0};
     t4_status status;
 
     l->loss = (struct objectlog_loss){0}; /* forget any earlier attempt */
     l->loss_accepted = l->log_is_short = false;
-    l->gap_end = 0;
+    l->gap_end = l->damage_end;
     if (l->found != OBJECTLOG_COMPLETE)
         return T4_OK;
+    if (m->term !=
+        l->memory.term) /* else an earlier attempt of ours may have raised it */
+        l->chain_term = m->term;
+    if (l->memory.place.next_slot < m->archive.next_slot) /* a command has cut the log */
+        remember_checkpoint(l);
     first.from = m->floor;
     status = look(l, &first, error);
     if (status != T4_OK || first.lost_to == 0)
         return status;
-    if (!l->options.set.accept_loss && !l->is_clustered)
-        return refuse(l, &first, error);
+    if (!l->options.set.accept_loss) {
+        status = pass_gaps(l, &first, error);
+        l->loss.gap_end = l->gap_end;
+        objectlog_accept_loss(l->chain, &l->loss);
+        return status;
+    }
     second = first;
     if (m->n_checkpoints > 0 && m->newest.place.next_slot > first.free) {
         second.from = m->newest.place; /* nothing below it is needed */
         status = look(l, &second, error);
+        begins = second.from;
     }
     if (status != T4_OK)
         return status;
-    if (l->options.set.accept_loss)
-        accept_loss(l, &second, &first);
-    else if (second.lost_to == 0)
-        pass_gap(l, &first, second.from.next_slot);
-    else
-        return refuse(l, &second, error);
+    accept_loss(l, &second, begins);
+    warn_of_loss(
+        "the store has lost a part of the log; continuing because of --accept-loss",
+        &first);
     return T4_OK;
+}
+
+/* --- damage ------------------------------------------------------------------------- */
+
+/* Reads the raw slots from f->from on.  True: f->free is damaged, and f->tail ends there. */
+static bool
+find_damage(struct leadership *l, struct findings *f, bool *is_last)
+{
+    struct buffer object = {0};
+    struct error error = {0};
+    struct segment s = {0};
+    bool found;
+    t4_status status;
+
+    f->tail.term = f->from.term;
+    memcpy(f->tail.hash, f->from.hash, HASH_BYTES);
+    for (f->free = f->from.next_slot;
+         (status = read_slot(l, f->free, &object, &s, &error)) == T4_OK; f->free++) {
+        if (s.term >= f->tail.term && !s.fence)
+            sha256(buffer_slice(&object), f->tail.hash);
+        f->tail.term = s.term > f->tail.term ? s.term : f->tail.term;
+    }
+    f->tail.next_slot = f->free;
+    found = status == T4_E_CORRUPT;
+    *is_last = true;
+    for (uint64_t slot = f->free + 1; found && f->n_behind < BEHIND_MAX; slot++) {
+        status = read_slot(l, slot, &object, &s, &error);
+        if (status != T4_OK && status != T4_E_CORRUPT)
+            break;
+        *is_last &= status == T4_OK && s.fence;
+        f->behind[f->n_behind++] = slot;
+    }
+    *is_last &= status == T4_E_NOTFOUND;
+    buffer_free(&object);
+    return found;
+}
+
+/* True if the next attempt will not meet the damage that follows this place. */
+static bool
+pass_damage(struct leadership *l, struct chain_floor from)
+{
+    const struct manifest_object *m = objectlog_manifest(l->chain);
+    struct findings f = {.from = from};
+    struct error error = {0};
+    bool is_last;
+
+    if (f.from.next_slot < m->newest.place.next_slot) {
+        remember_checkpoint(l);
+        l->gap_end = m->newest.place.next_slot;
+        return true;
+    }
+    if (f.from.next_slot < m->floor.next_slot) { /* perhaps in an archive */
+        if (!has_entries_to(l, m->floor.last_index) ||
+            (l->is_clustered
+                 ? m->floor.last_index > l->applied || m->generation != l->ids.generation
+                 : !led_last(l)))
+            return false;
+        l->memory.place = m->floor;
+        l->gap_end = m->floor.next_slot;
+        return true;
+    }
+    if (!find_damage(l, &f, &is_last))
+        return false;
+    /* As a fence, the slot no longer hides that our log is ahead of the chain. */
+    if (is_last && may_upload_again(l, l->local_end) &&
+        objectlog_lock(l->chain)->released_index <= l->local_end)
+        return put_fence(l, f.free,
+                         &(struct segment){.cluster_id = m->cluster_id,
+                                           .lineage = m->lineage,
+                                           .generation = m->generation,
+                                           .term = m->term,
+                                           .writer = l->options.incarnation},
+                         &error) == T4_OK;
+    return find_successor(l, &f, &error) == T4_OK;
+}
+
+t4_status
+loss_pass_damage(struct leadership *l, t4_status status, bool follows)
+{
+    struct findings f = {.from = l->memory.place};
+    const struct manifest_object *m;
+
+    if (status != T4_E_CORRUPT || l->chain == NULL || l->found != OBJECTLOG_COMPLETE ||
+        objectlog_term_was_used(l->chain))
+        return status;
+    m = objectlog_manifest(l->chain);
+    if (f.from.last_index > l->local_end || f.from.next_slot < m->archive.next_slot)
+        f.from = m->archive;
+    if (l->local_end == 0 || f.from.next_slot < l->damage_end)
+        f.from = m->newest.place;
+    objectlog_begin_at(l->chain, &f.from);
+    if (objectlog_read(l->chain, note_revision, &f, &f.tail, &(struct error){0}) !=
+        T4_E_CORRUPT)
+        return status; /* the damage is elsewhere */
+    if (!pass_damage(l, f.from))
+        return follows ? T4_E_UNAVAILABLE : status;
+    l->damage_end = l->gap_end;
+    return T4_E_UNAVAILABLE;
 }

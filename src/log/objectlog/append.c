@@ -51,9 +51,8 @@ put_segment(struct objectlog *c, struct flight *f, struct error *error)
         t4_status status;
 
         slot_key(key, f->slot);
-        status =
-            objectlog_put(c, key, buffer_slice(&f->body), NULL, objectlog_is_my_segment,
-                          f->put_id, SETTLE, &f->there, NULL, error);
+        status = objectlog_put(c, key, buffer_slice(&f->body), NULL, objectlog_is_buffer,
+                               &f->body, SETTLE, &f->there, NULL, error);
         if (status != T4_E_PRECONDITION)
             return status;
         status = segment_decode(buffer_slice(&f->there), &there);
@@ -144,6 +143,16 @@ objectlog_append_fits(struct objectlog *c)
     return yes;
 }
 
+/* Nothing is random, so that any server can rebuild a lost segment from its own log. */
+void
+objectlog_encode_segment(struct buffer *out, struct segment *s)
+{
+    put_u64be(s->put_id, s->term);
+    put_u64be(s->put_id + 8, s->first_index);
+    buffer_clear(out);
+    segment_encode(out, s);
+}
+
 /*
  * Builds the object.  Afterwards c->end is the end of the chain after it, except for the
  * slot.
@@ -152,13 +161,10 @@ static void
 encode(struct objectlog *c, struct flight *f, struct segment *s, struct t4_slice raw)
 {
     memcpy(s->previous, c->end.hash, HASH_BYTES);
-    objectlog_new_put_id(c, s->put_id);
     buffer_clear(&c->raw);
     compress_append(&c->raw, raw);
     s->payload = buffer_slice(&c->raw);
-    buffer_clear(&f->body);
-    segment_encode(&f->body, s);
-    memcpy(f->put_id, s->put_id, PUT_ID_BYTES);
+    objectlog_encode_segment(&f->body, s);
     sha256(buffer_slice(&f->body), f->hash);
     f->last = s->last_index;
     memcpy(c->end.hash, f->hash, HASH_BYTES);

@@ -323,10 +323,10 @@ take_slot(struct objectlog *c, struct archive *a, struct making *m, struct error
  * segment.
  */
 static t4_status
-make(struct objectlog *c, const struct chain_floor *newest, uint64_t slots,
-     struct archive *a, struct making *m, struct error *error)
+make(struct objectlog *c, const struct chain_floor *floor,
+     const struct chain_floor *newest, uint64_t slots, struct archive *a,
+     struct making *m, struct error *error)
 {
-    const struct chain_floor *floor = &c->manifest.floor;
     t4_status status = T4_OK;
 
     *a = (struct archive){.cluster_id = c->leader.cluster_id,
@@ -385,7 +385,7 @@ objectlog_archive(struct objectlog *c, const struct chain_floor *newest, uint64_
 
     *a = (struct archive){0};
     for (unsigned i = 0; i < STRETCHES && status == T4_E_EXISTS; i++) {
-        status = make(c, newest, slots, a, &m, error);
+        status = make(c, &c->manifest.floor, newest, slots, a, &m, error);
         if (status == T4_OK)
             status = put_archive(c, a, &m.bytes, error);
         slots = a->n > 1 ? a->n - 1 : a->n + 1;
@@ -395,5 +395,26 @@ objectlog_archive(struct objectlog *c, const struct chain_floor *newest, uint64_
     buffer_free(&m.bytes);
     if (status != T4_OK)
         archive_free(a);
+    return status;
+}
+
+t4_status
+objectlog_archive_again(struct objectlog *c, uint64_t term,
+                        const struct chain_floor *begin, const struct chain_floor *end,
+                        struct archive *a, struct error *error)
+{
+    char key[ARCHIVE_KEY_BYTES];
+    struct making m = {0};
+    t4_status status;
+
+    *a = (struct archive){0};
+    status = make(c, begin, end, SPAN, a, &m, error);
+    object_ahead_end(c->options.store);
+    archive_key(key, begin->next_slot, a->end.next_slot - 1);
+    if (status == T4_OK)
+        status = objectlog_refill(c, term, key, buffer_slice(&m.bytes), error);
+    if (status != T4_OK)
+        archive_free(a);
+    buffer_free(&m.bytes);
     return status;
 }

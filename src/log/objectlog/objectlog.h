@@ -132,6 +132,7 @@ t4_status objectlog_bootstrap(struct objectlog *c, uint64_t cluster_id, uint64_t
  */
 struct objectlog_loss {
     struct chain_floor begins;
+    uint64_t gap_end; /* free slots below this one are lost, and get no fence */
     uint64_t last_slot, index;
     int64_t revision;
 };
@@ -218,6 +219,8 @@ t4_status objectlog_look_at_lock(struct objectlog *c, struct error *error);
 t4_status objectlog_read(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
                          struct objectlog_tail *tail, struct error *error);
 
+/* Sets the put id and replaces *out.  The same fields always give the same bytes. */
+void objectlog_encode_segment(struct buffer *out, struct segment *s);
 /* May another segment be sent now?  Always true if none is in flight. */
 bool objectlog_append_fits(struct objectlog *c);
 /*
@@ -267,6 +270,21 @@ struct archive;
 t4_status objectlog_archive(struct objectlog *c, const struct chain_floor *newest,
                             uint64_t slots, struct archive *a, uint64_t *bytes,
                             struct error *error);
+
+/* The same below the floor, for the leader of `term`.  It replaces an archive of that name. */
+t4_status objectlog_archive_again(struct objectlog *c, uint64_t term,
+                                  const struct chain_floor *begin,
+                                  const struct chain_floor *end, struct archive *a,
+                                  struct error *error);
+
+/* Reads the manifest again.  PRECONDITION: it has another term. */
+t4_status objectlog_check_term(struct objectlog *c, uint64_t term, struct error *error);
+/*
+ * Replaces a missing or damaged object of the log, but never one that a later term has written.
+ * UNAVAILABLE: the store has something else by now.
+ */
+t4_status objectlog_refill(struct objectlog *c, uint64_t term, const char *key,
+                           struct t4_slice body, struct error *error);
 
 /*
  * Objects that are written once.  Requests are tried a few times; after an ambiguous

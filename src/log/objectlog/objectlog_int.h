@@ -40,7 +40,7 @@ struct flight {
     bool is_decided;           /* [lock] status and error are set */
     uint64_t slot;             /* [lock] */
     uint64_t last;             /* its last index */
-    uint8_t put_id[PUT_ID_BYTES], hash[HASH_BYTES];
+    uint8_t hash[HASH_BYTES];
     struct buffer body, there; /* there: the object that was found in a slot instead */
     t4_status status;
     struct error error;

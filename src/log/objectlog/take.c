@@ -214,7 +214,8 @@ freeze_manifest(struct objectlog *c, uint64_t *slot, struct error *error)
         if (c->loss.last_slot > next.barrier)
             next.barrier = c->loss.last_slot;
         /* A free slot below the newest checkpoint is a lost segment, not the end. */
-        *slot = next.floor.next_slot;
+        *slot = next.floor.next_slot > c->loss.gap_end ? next.floor.next_slot
+                                                       : c->loss.gap_end;
         if (next.n_checkpoints > 0 && next.newest.place.next_slot > *slot)
             *slot = next.newest.place.next_slot;
         status = objectlog_find_free_slot(c, *slot, slot, error);
@@ -456,6 +457,19 @@ objectlog_refresh_manifest(struct objectlog *c, struct error *error)
 }
 
 t4_status
+objectlog_check_term(struct objectlog *c, uint64_t term, struct error *error)
+{
+    t4_status status = objectlog_refresh_manifest(c, error);
+
+    if (status == T4_OK && c->manifest.term != term)
+        return error_set(error, T4_E_PRECONDITION,
+                         "the manifest now has term %" PRIu64 " instead of %" PRIu64
+                         ": another server leads",
+                         c->manifest.term, term);
+    return status;
+}
+
+t4_status
 objectlog_write_manifest(struct objectlog *c, uint64_t term,
                          const struct manifest_object *next, struct error *error)
 {
@@ -573,6 +587,29 @@ replace_lost(struct objectlog *c, const char *key, const struct t4_object_info *
                ? error_set(error, T4_E_EXISTS, "%s in %s has changed meanwhile", key,
                            object_url(c->options.store))
                : status;
+}
+
+/* A new leader writes the manifest first.  So a version that we saw before our term there is not its. */
+t4_status
+objectlog_refill(struct objectlog *c, uint64_t term, const char *key,
+                 struct t4_slice body, struct error *error)
+{
+    struct t4_object_info old = {.size = sizeof old};
+    t4_status status =
+        object_head(c->options.store, slice_str(key), c->options.timeout_ns, &old, error);
+    bool exists = status == T4_OK;
+
+    if (exists || status == T4_E_NOTFOUND)
+        status = objectlog_check_term(c, term, error);
+    if (status == T4_OK) {
+        buffer_clear(&c->scratch);
+        buffer_append_slice(&c->scratch, body);
+        status = replace_lost(c, key, exists ? &old : NULL, error);
+        buffer_free(&c->scratch);
+    }
+    if (status == T4_E_EXISTS || status == T4_E_NOTFOUND || status == T4_E_CORRUPT)
+        return error->status = T4_E_UNAVAILABLE;
+    return status;
 }
 
 static t4_status

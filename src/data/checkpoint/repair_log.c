@@ -1,0 +1,520 @@
+/*
+ * repair_log.c - puts lost segments, fences and archives back.
+ *
+ * We walk the chain backwards from a place that we trust, so we know the hash of each accepted
+ * segment before we come to it.  Walking forwards, a leftover could pass for the successor of a
+ * lost fence.  A segment's bytes follow from its entries and a few fields that its neighbours
+ * suggest, and the hash says which guess is right.  A fence has no hash in the chain, so any
+ * fence of the right term will do.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+
+#include "base/log.h"
+#include "base/memory.h"
+#include "data/checkpoint/checkpoint_int.h"
+
+#define PLACES_MAX (3u * WINDOW_MAX) /* enough for leftovers and the segments in flight */
+#define LOOK_BACK_SLOTS 256u
+#define AHEAD 8u /* slots fetched at the same time */
+
+struct stretch {
+    struct repair_pass *p;
+    struct checkpointer *c;
+    struct chain_floor begin;
+    struct chain_floor at; /* the chain is whole from here on; the term may be too high */
+    struct segment own, later, earlier; /* possible writers of a lost slot */
+    /* Those of the listed checkpoints, once a slot is lost. */
+    struct chain_floor trusted[MANIFEST_CHECKPOINTS_MAX];
+    uint32_t n_trusted;
+    /* Places below the lost slot, nearest first.  n_near have no other lost slot above them. */
+    struct chain_floor below[PLACES_MAX];
+    uint32_t n_below, n_near;
+};
+
+/* --- one slot ----------------------------------------------------------------------- */
+
+static struct segment
+own_fence(const struct checkpointer *c)
+{
+    const struct manifest_object *m = objectlog_manifest(c->log);
+
+    return (struct segment){.cluster_id = m->cluster_id,
+                            .lineage = m->lineage,
+                            .generation = m->generation,
+                            .term = c->options.term,
+                            .writer = c->options.incarnation,
+                            .fence = true};
+}
+
+/* CORRUPT: it is lost. */
+static t4_status
+read_slot(struct repair_pass *p, uint64_t slot, struct segment *s,
+          uint8_t hash[HASH_BYTES], struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(p->c->log);
+    char key[SLOT_KEY_BYTES];
+    t4_status status;
+
+    slot_key(key, slot);
+    status = repair_fetch(p->c, key, SEGMENT_OBJECT_MAX, &p->object, error);
+    if (status != T4_OK)
+        return status;
+    if (segment_decode(buffer_slice(&p->object), s) != T4_OK ||
+        s->cluster_id != m->cluster_id || s->lineage != m->lineage)
+        return error_set(error, T4_E_CORRUPT, "the object %s is damaged", key);
+    sha256(buffer_slice(&p->object), hash);
+    return T4_OK;
+}
+
+static t4_status
+put_back(struct checkpointer *c, uint64_t slot, struct t4_slice object,
+         struct error *error)
+{
+    char key[SLOT_KEY_BYTES];
+    t4_status status;
+
+    slot_key(key, slot);
+    status = objectlog_refill(c->log, c->options.term, key, object, error);
+    if (status == T4_OK)
+        LOG_WARN("an object of the log was missing or damaged, and was written again",
+                 "object", key, NULL);
+    return status;
+}
+
+static t4_status
+put_fence(struct repair_pass *p, uint64_t slot, uint64_t term, uint64_t writer,
+          struct error *error)
+{
+    struct segment fence = own_fence(p->c);
+
+    fence.term = term;
+    fence.writer = writer;
+    buffer_clear(&p->object);
+    segment_encode(&p->object, &fence);
+    return put_back(p->c, slot, buffer_slice(&p->object), error);
+}
+
+/* --- what a lost slot held ---------------------------------------------------------- */
+
+static t4_status
+read_trusted(struct stretch *s, struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(s->c->log);
+
+    for (uint32_t i = 0; i < m->n_checkpoints; i++) {
+        struct checkpoint_object o = m->newest;
+        t4_status status =
+            i > 0 ? objectlog_fetch_checkpoint(s->c->log, &m->checkpoint[i], &o, error)
+                  : T4_OK;
+
+        if (status == T4_OK)
+            s->trusted[s->n_trusted++] = o.place;
+        else if (status != T4_E_CORRUPT)
+            return status;
+        if (m->checkpoint[i].index < s->begin.last_index)
+            break;
+    }
+    return T4_OK;
+}
+
+static void
+add_place(struct stretch *s, uint64_t slot, struct chain_floor place)
+{
+    if (place.next_slot != slot || s->n_below == PLACES_MAX)
+        return;
+    for (uint32_t i = 0; i < s->n_below; i++)
+        if (s->below[i].last_index == place.last_index &&
+            memcmp(s->below[i].hash, place.hash, HASH_BYTES) == 0)
+            return;
+    s->below[s->n_below++] = place;
+}
+
+static t4_status
+look_below(struct stretch *s, uint64_t lost, struct error *error)
+{
+    bool is_near = true;
+
+    s->n_below = s->n_near = 0;
+    s->earlier = s->own;
+    for (uint64_t slot = lost; s->n_below < PLACES_MAX && lost - slot < LOOK_BACK_SLOTS;
+         slot--) {
+        struct chain_floor after = {.next_slot = slot};
+        struct segment head = {0};
+        t4_status status = T4_E_CORRUPT;
+
+        add_place(s, slot, s->begin);
+        for (uint32_t i = 0; i < s->n_trusted; i++)
+            add_place(s, slot, s->trusted[i]);
+        if (slot > 0)
+            add_place(s, slot, archive_place_after(s->c, slot - 1));
+        if (is_near && slot > s->begin.next_slot)
+            status = read_slot(s->p, slot - 1, &head, after.hash, error);
+        if (status != T4_OK && status != T4_E_CORRUPT)
+            return status;
+        after.last_index = head.last_index;
+        if (status == T4_OK && !head.fence)
+            add_place(s, slot, after);
+        if (status == T4_OK && (slot == lost || head.term > s->earlier.term))
+            s->earlier = head;
+        if (is_near)
+            s->n_near = s->n_below;
+        is_near = status == T4_OK;
+        if (slot == 0)
+            break;
+    }
+    return T4_OK;
+}
+
+/* Sets the payload from the local log.  False: that lacks the entries. */
+static bool
+read_payload(struct wal *wal, struct segment *guess, struct buffer *payload)
+{
+    struct wal_reader *reader = NULL;
+    struct buffer raw = {0};
+    struct error error = {0};
+    struct t4_slice entry;
+    uint64_t index = 0;
+
+    if (wal != NULL && guess->first_index <= guess->last_index &&
+        wal_reader_open_at(wal, guess->first_index, &reader, &error) == T4_OK)
+        while (raw.len <= SEGMENT_RAW_MAX &&
+               wal_reader_next(reader, guess->last_index, &index, &entry, &error) ==
+                   T4_OK)
+            segment_entry_append(&raw, entry);
+    wal_reader_close(reader);
+    buffer_clear(payload);
+    if (raw.len > 0 && index == guess->last_index)
+        compress_append(payload, buffer_slice(&raw));
+    guess->raw_bytes = (uint32_t)raw.len;
+    guess->payload = buffer_slice(payload);
+    buffer_free(&raw);
+    return payload->len > 0;
+}
+
+/* Tries the likely writers.  True: p->object is the lost segment. */
+static bool
+guess_writer(struct stretch *s, struct segment *guess)
+{
+    const struct segment *like[] = {&s->later, &s->earlier};
+
+    for (unsigned i = 0; i < 4; i++) {
+        guess->generation = like[i / 2]->generation;
+        guess->term = like[i / 2]->term;
+        guess->writer = like[i / 2]->writer;
+        guess->rule = i % 2 == 0 ? RULE_OBJECT : RULE_LOCAL;
+        objectlog_encode_segment(&s->p->object, guess);
+        if (sha256_is(buffer_slice(&s->p->object), s->at.hash))
+            return true;
+    }
+    return false;
+}
+
+static bool
+guess_segment(struct stretch *s, struct segment *guess)
+{
+    struct buffer payload = {0};
+    bool found = false;
+
+    *guess = s->own;
+    guess->fence = false;
+    guess->last_index = s->at.last_index;
+    for (uint32_t i = 0; i < s->n_near && i < WINDOW_MAX && !found; i++) {
+        guess->first_index = s->below[i].last_index + 1;
+        memcpy(guess->previous, s->below[i].hash, HASH_BYTES);
+        if (!read_payload(s->c->options.wal, guess, &payload))
+            continue;
+        for (uint32_t k = i; k < s->n_below && k < i + WINDOW_MAX && !found; k++) {
+            guess->committed = s->below[k].last_index;
+            found = guess_writer(s, guess);
+        }
+    }
+    buffer_free(&payload);
+    return found;
+}
+
+static void
+pass_segment(struct stretch *s, const struct segment *head)
+{
+    s->later = *head;
+    s->at.term = head->term;
+    s->at.last_index = head->first_index - 1;
+    memcpy(s->at.hash, head->previous, HASH_BYTES);
+}
+
+/* NOTFOUND: we cannot tell what it held. */
+static t4_status
+refill_slot(struct stretch *s, uint64_t slot, struct error *error)
+{
+    struct segment guess;
+    t4_status status = s->n_trusted == 0 ? read_trusted(s, error) : T4_OK;
+
+    if (status == T4_OK)
+        status = look_below(s, slot, error);
+    if (status != T4_OK)
+        return status;
+    for (uint32_t i = 0; i < s->n_trusted; i++)
+        if (s->trusted[i].next_slot > slot && s->trusted[i].term < s->at.term)
+            s->at.term = s->trusted[i].term;
+    for (uint32_t i = 0; i < s->n_below; i++)
+        if (memcmp(s->below[i].hash, s->at.hash, HASH_BYTES) == 0) /* it had no entries */
+            return put_fence(s->p, slot, s->at.term, s->later.writer, error);
+    if (!guess_segment(s, &guess))
+        return T4_E_NOTFOUND;
+    pass_segment(s, &guess);
+    return put_back(s->c, slot, buffer_slice(&s->p->object), error);
+}
+
+static t4_status
+step_back(struct stretch *s, struct error *error)
+{
+    uint64_t slot = s->at.next_slot - 1;
+    uint8_t hash[HASH_BYTES];
+    struct segment head = {0};
+    t4_status status = read_slot(s->p, slot, &head, hash, error);
+
+    if (status == T4_OK && memcmp(hash, s->at.hash, HASH_BYTES) == 0)
+        pass_segment(s, &head);
+    else if (status == T4_E_CORRUPT ||
+             (status == T4_OK && !head.fence && head.term >= s->at.term))
+        status = refill_slot(s, slot, error);
+    s->at.next_slot -= status == T4_OK;
+    return status;
+}
+
+/* Refills the slots from `begin` to *end.  NOTFOUND: a gap remains, and *end follows it. */
+static t4_status
+refill(struct repair_pass *p, struct chain_floor begin, struct chain_floor *end,
+       struct error *error)
+{
+    struct stretch s = {.p = p, .c = p->c, .begin = begin, .at = *end};
+    uint64_t asked = end->next_slot;
+    t4_status status = T4_OK;
+
+    s.own = s.later = own_fence(p->c);
+    while (status == T4_OK && s.at.next_slot > begin.next_slot) {
+        char key[SLOT_KEY_BYTES];
+
+        while (asked > begin.next_slot && asked + AHEAD > s.at.next_slot) {
+            slot_key(key, --asked);
+            objectlog_prefetch(p->c->log, key, SEGMENT_OBJECT_MAX);
+        }
+        status = step_back(&s, error);
+        if (status != T4_OK || memcmp(s.at.hash, end->hash, HASH_BYTES) != 0)
+            *end = s.at;
+    }
+    object_ahead_end(p->c->options.store);
+    /* An older object may have taken the place of a segment. */
+    return status == T4_OK && end->next_slot > begin.next_slot &&
+                   memcmp(s.at.hash, begin.hash, HASH_BYTES) != 0
+               ? T4_E_NOTFOUND
+               : status;
+}
+
+/* --- archives ----------------------------------------------------------------------- */
+
+struct archives {
+    struct repair_pass *p;
+    struct archive_name {
+        uint64_t first, last;
+    } * name; /* those that a reader may need, ascending */
+    size_t n;
+    char key[ARCHIVE_KEY_BYTES]; /* of the one that was read last: */
+    struct archive index;
+    struct buffer object;
+};
+
+static t4_status
+note_archive(void *arg, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct archives *a = arg;
+    const struct manifest_object *m = objectlog_manifest(a->p->c->log);
+    struct archive_name name;
+
+    (void)info;
+    if (archive_key_parse(key, &name.first, &name.last) &&
+        name.last >= m->archive.next_slot && name.first < m->floor.next_slot) {
+        a->name = mem_realloc(a->name, (a->n + 1) * sizeof name);
+        a->name[a->n++] = name;
+    }
+    return T4_OK;
+}
+
+static t4_status
+read_archive(struct archives *a, size_t i, struct error *error)
+{
+    t4_status status;
+
+    archive_free(&a->index);
+    archive_key(a->key, a->name[i].first, a->name[i].last);
+    status = repair_fetch(a->p->c, a->key, ARCHIVE_OBJECT_MAX, &a->object, error);
+    if (status == T4_OK &&
+        (archive_decode(buffer_slice(&a->object), &a->index) != T4_OK ||
+         a->index.lineage != objectlog_manifest(a->p->c->log)->lineage ||
+         a->index.begin.next_slot != a->name[i].first ||
+         a->index.end.next_slot != a->name[i].last + 1))
+        return error_set(error, T4_E_CORRUPT, "the object %s is damaged", a->key);
+    return status;
+}
+
+/* Fences must stay below the floor too (I6).  The archive records the hash of a new one. */
+static t4_status
+repair_fences(struct archives *a, struct error *error)
+{
+    struct repair_pass *p = a->p;
+    const struct archive_slot *last = &a->index.slot[a->index.n - 1];
+    bool has_changed = false;
+
+    for (struct archive_slot *s = a->index.slot; s < last; s++) {
+        uint8_t hash[HASH_BYTES];
+        struct segment head = {0};
+        t4_status status;
+
+        if (!s->skipped)
+            continue;
+        status = read_slot(p, s->slot, &head, hash, error);
+        if (status == T4_E_CORRUPT || (status == T4_OK && head.term != s->term))
+            status = put_fence(p, s->slot, s->term, 0, error);
+        if (status != T4_OK)
+            return status;
+        has_changed |= !sha256_is(buffer_slice(&p->object), s->hash);
+        sha256(buffer_slice(&p->object), s->hash);
+    }
+    if (!has_changed)
+        return T4_OK;
+    a->object.len = last->offset + last->length;
+    archive_end(&a->object, &a->index);
+    return objectlog_refill(p->c->log, p->c->options.term, a->key,
+                            buffer_slice(&a->object), error);
+}
+
+/* Makes the archives between two places from raw slots.  They replace names `from` to `to`. */
+static t4_status
+archive_again(struct archives *a, struct chain_floor begin, struct chain_floor end,
+              size_t from, size_t to, struct error *error)
+{
+    struct checkpointer *c = a->p->c;
+    struct chain_floor whole = end;
+    t4_status status = refill(a->p, begin, &whole, error);
+
+    while (status == T4_OK && begin.next_slot < end.next_slot) {
+        struct archive made;
+
+        status =
+            objectlog_archive_again(c->log, c->options.term, &begin, &end, &made, error);
+        if (status != T4_OK)
+            break;
+        archive_key(a->key, begin.next_slot, made.end.next_slot - 1);
+        LOG_WARN("an archive was missing or damaged, and was rebuilt", "object", a->key,
+                 NULL);
+        collector_add_slots(&c->collector, &made);
+        c->dirty = true;
+        begin = made.end;
+        archive_free(&made);
+    }
+    /* Readers prefer the longest archive, even if it is damaged. */
+    for (size_t i = from; status == T4_OK && i < to; i++)
+        if ((status = read_archive(a, i, error)) == T4_E_CORRUPT)
+            status = objectlog_remove(c->log, (struct t4_slice[]){slice_str(a->key)}, 1,
+                                      error);
+    return status;
+}
+
+static bool
+is_reported(const struct repair_pass *p, struct archive_name name)
+{
+    uint64_t gap_end = p->c->repair.gap.next_slot;
+    bool found = p->is_manual || (name.first < gap_end && gap_end <= name.last + 1);
+
+    for (uint32_t i = 0; i < p->reports.n_slots; i++)
+        found |= name.first <= p->reports.slot[i] && p->reports.slot[i] <= name.last;
+    return found;
+}
+
+/*
+ * The archives from name *at on reach the floor, but the next older one is lost.  Rebuilds
+ * everything down to an intact one.  NOTFOUND: a gap remains, and *end follows it.
+ */
+static t4_status
+close_gap(struct archives *a, size_t *at, struct chain_floor *end, struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(a->p->c->log);
+    struct chain_floor begin = m->archive;
+    size_t to = *at;
+    t4_status status = T4_E_CORRUPT;
+
+    while (to < a->n && (status = read_archive(a, to, error)) == T4_E_CORRUPT)
+        to++;
+    *end = status == T4_OK ? a->index.begin : m->floor;
+    if (status != T4_OK && status != T4_E_CORRUPT)
+        return status;
+    while (*at > 0 && (status = read_archive(a, *at - 1, error)) == T4_E_CORRUPT)
+        --*at;
+    if (*at > 0 && status != T4_OK)
+        return status;
+    if (*at > 0)
+        begin = a->index.end;
+    status = archive_again(a, begin, *end, *at, to, error);
+    if (status == T4_OK)
+        *end = begin;
+    return status;
+}
+
+/* Errors as for refill(). */
+static t4_status
+repair_archives(struct repair_pass *p, struct chain_floor *end, struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(p->c->log);
+    struct archives a = {.p = p};
+    t4_status status = objectlog_walk(p->c->log, "log/", NULL, note_archive, &a, error);
+
+    *end = m->floor;
+    for (size_t i = a.n; status == T4_OK && end->next_slot > m->archive.next_slot;) {
+        if (i == 0 || a.name[i - 1].last + 1 < end->next_slot)
+            status = T4_E_CORRUPT;
+        else if (is_reported(p, a.name[i - 1]) &&
+                 (status = read_archive(&a, i - 1, error)) == T4_OK)
+            status = repair_fences(&a, error);
+        if (status == T4_OK)
+            end->next_slot = a.name[--i].first;
+        else if (status == T4_E_CORRUPT)
+            status = close_gap(&a, &i, end, error);
+    }
+    archive_free(&a.index);
+    buffer_free(&a.object);
+    mem_free(a.name);
+    return status;
+}
+
+/* --- the whole log ------------------------------------------------------------------ */
+
+t4_status
+repair_log(struct repair_pass *p, struct error *why, struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(p->c->log);
+    struct chain_floor *gap = &p->c->repair.gap, end = *gap;
+    bool is_new = p->reports.raw_slots;
+    char key[SLOT_KEY_BYTES];
+    t4_status status = T4_OK;
+
+    if (!is_new && p->reports.n_slots == 0 && gap->next_slot == 0)
+        return T4_OK;
+    for (uint32_t i = 0; i < p->reports.n_slots; i++)
+        is_new |= p->reports.slot[i] >= gap->next_slot &&
+                  p->reports.slot[i] >= m->floor.next_slot;
+    if (is_new)
+        end = checkpointer_newest_mark(p->c).place;
+    if (end.next_slot > m->floor.next_slot)
+        status = refill(p, m->floor, &end, error);
+    if (status == T4_OK)
+        status = repair_archives(p, &end, error);
+    if (status != T4_OK && status != T4_E_NOTFOUND)
+        return status;
+    *gap = status == T4_OK ? (struct chain_floor){0} : end;
+    slot_key(key, end.next_slot - 1);
+    error_set(why, T4_E_CORRUPT, "the %s %s is missing or damaged",
+              end.next_slot > m->floor.next_slot ? "object" : "archive that ends with",
+              key);
+    return T4_OK;
+}
