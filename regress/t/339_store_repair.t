@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""339_store_repair.t - running servers get past a lost segment, checkpoint object or file.
+"""339_store_repair.t - servers put back what the store has lost, or give up only history.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -19,6 +19,7 @@ from storetest import metric
 
 TAP = t4test.Tap()
 OFTEN = ("--checkpoint-interval=100ms", "--upload-max-age=10ms")
+RARELY = "--checkpoint-interval=1h"
 
 
 def objects(cluster, folder):
@@ -50,37 +51,86 @@ def flip(path):
     path.write_bytes(data)
 
 
-def single(cluster):
-    server = cluster.add()
+def stored(server, *keys):
+    """Writes one segment for each key."""
+    for key in keys:
+        retry(server.client.call, "KV/Put", api.PutRequest(key=key, value=key), metadata=(("t4-durability", "object"),))
+
+
+def single(cluster, *options):
+    server = cluster.add(*options)
     server.peer = None
     return server.start()
 
 
-def check_store(cluster, leader, name):
+def command(cluster, *words):
+    return subprocess.run([t4test.T4.binary, *words, "--object-store=" + cluster.store.plain_url],
+                          capture_output=True, text=True, check=False)
+
+
+def logged(server, text, times=1):
+    wait_for(text, lambda: server.log().count(text) >= times)
+
+
+def check_store(cluster, leader, name, *options):
     """Waits for the repair, and then uses the store without any of the disks."""
-    wait_for("the repair", lambda: not is_degraded(leader))
+    wait_for("the repair", lambda: not is_degraded(leader) and command(cluster, "verify", *options).returncode == 0)
     expected = contents(leader)
     for server in cluster.running():
         server.stop()
-    run = subprocess.run([t4test.T4.binary, "verify", "--deep", "--object-store=" + cluster.store.plain_url],
-                         capture_output=True, text=True, check=False)
+    run = command(cluster, "verify", "--deep", *options)
     TAP.ok(run.returncode == 0, name + ": t4 verify finds nothing wrong", run.stdout, run.stderr)
-    TAP.ok(contents(single(cluster)) == expected, name + ": an empty disk gets every write")
+    fresh = single(cluster, *options)
+    TAP.ok(contents(fresh) == expected, name + ": an empty disk gets every write")
+    return fresh
 
 
 def failover(cluster):
-    cluster.start(2)
-    old, new = cluster.settle()
-    checkpointed(old, b"a", b"b", b"c", b"d")
-    expected, lost = contents(old), objects(cluster, "wal")[-3]
-    lost.unlink()
+    """The leader dies first, and no checkpoint has the lost entries."""
+    old, new = cluster.start(2)
+    stored(old, b"a", b"b", b"c", b"d", b"e")
+    expected, slots = contents(new), objects(cluster, "wal")
     old.kill()
+    slots[0].unlink()
+    flip(slots[-4])
+    slots[-2].unlink()
     cluster.settle()
-    TAP.equal(contents(new), expected, "a follower takes over although a segment is lost")
-    wait_for("the report", lambda: is_degraded(new))
-    TAP.ok(lost.name in new.page("/readyz")[1], "/readyz names the segment")
-    check_store(cluster, new, "a lost segment")
-    TAP.equal(first_kept_slot(cluster), int(lost.name) + 1, "the history after the gap stays")
+    TAP.equal(contents(new), expected, "a follower takes over although a fence and two segments are lost")
+    check_store(cluster, new, "segments from a follower's log")
+    TAP.equal(first_kept_slot(cluster), 0, "no history was given up")
+
+
+def killed(cluster):
+    """The directory does not remember how far it had uploaded."""
+    server = single(cluster)
+    for harm, which in ((Path.unlink, -3), (flip, -3), (flip, -1)):
+        stored(server, *(os.urandom(4) for _ in range(4)))
+        expected, revision = contents(server), server.client.status().header.revision
+        server.kill()
+        harm(objects(cluster, "wal")[which])
+        server.start()
+        TAP.ok(contents(server) == expected and server.client.status().header.revision == revision,
+               "a killed server starts after %s of segment %d" % (harm.__name__, which))
+    check_store(cluster, server, "segments from the own log").stop()
+    objects(cluster, "wal")[0].unlink()
+    TAP.ok(contents(single(cluster)) == expected, "an empty disk replaces a lost fence")
+
+
+def long_gap(cluster):
+    """Nothing tells where the lost segments ended, so they cannot be rebuilt."""
+    server = single(cluster, RARELY)
+    stored(server, b"a", b"b", b"c", b"d", b"e")
+    server.kill()
+    lost = objects(cluster, "wal")[-4:-2]
+    for path in lost:
+        path.unlink()
+    logged(server.start(), "to cover a gap")
+    wait_for("the report", lambda: "wal/" in server.page("/readyz")[1])
+    server.stop()
+    fresh = single(cluster)
+    TAP.equal(len(contents(fresh)), 5, "a checkpoint covers a long gap at once")
+    logged(fresh, "gave up the log")
+    check_store(cluster, fresh, "a gap that lasts")
 
 
 def segment_returns(cluster):
@@ -94,19 +144,31 @@ def segment_returns(cluster):
     away = lost.rename(Path(cluster.store.folder, "away"))
     behind.start()
     TAP.equal(contents(behind), expected, "a server whose log ends before the gap leads from the checkpoint")
-    wait_for("several looks", lambda: metric(behind, "t4_checkpoint_failures_total") >= 2)
+    logged(behind, "will be given up")
     TAP.ok(not lost.exists(), "its fence leaves the slot free")
     away.rename(lost)
     check_store(cluster, behind, "a segment that returns")
     TAP.equal(first_kept_slot(cluster), 0, "and no history was given up")
 
 
-def damaged_segment(cluster):
+def whole_log(cluster):
     server = single(cluster)
     checkpointed(server, b"a", b"b")
-    flip(objects(cluster, "wal")[-1])
-    wait_for("an archive", lambda: server.client.put(b"c") and is_degraded(server))
-    check_store(cluster, server, "a damaged segment under a single server")
+    for path in objects(cluster, "wal"):
+        path.unlink()
+    wait_for("an archive", lambda: stored(server, *[b"c"] * 10) or objects(cluster, "log"))
+    check_store(cluster, server, "all segments of a running leader")
+    TAP.equal(first_kept_slot(cluster), 0, "and all its history")
+
+
+def run_indexes(cluster):
+    server = single(cluster)
+    checkpointed(server, b"a", b"b", b"c", b"d", b"e")
+    server.stop()
+    for path in objects(cluster, "run"):
+        path.unlink()
+    check_store(cluster, server.start(), "all run indexes")
+    TAP.ok("gave up" not in server.log(), "with every checkpoint", server.log())
 
 
 def checkpoint_objects(cluster):
@@ -120,13 +182,13 @@ def checkpoint_objects(cluster):
     flip(newest)
     assert not newest.read_bytes().startswith(good)
     server.start()
-    wait_for("the report", lambda: is_degraded(server))
+    logged(server, "will be given up")
     TAP.ok(newest.read_bytes().startswith(good), "the newest checkpoint object is written again")
+    wait_for("a round of removal", lambda: not older.exists())
     check_store(cluster, server, "lost checkpoint objects")
-    TAP.ok(not older.exists(), "rounds of removal work again")
 
 
-def old_files(cluster):
+def old_files(cluster, has_changed=False):
     """Only the engine has the records, among them old versions, a tombstone and a lease's keys."""
     server = single(cluster)
     client = server.client
@@ -136,19 +198,36 @@ def old_files(cluster):
     client.call("KV/DeleteRange", api.DeleteRangeRequest(key=b"k30"))
     wait_for("the end of the early log", lambda: checkpointed(server, b"k40") or first_kept_slot(cluster) > 0)
     server.stop()
+    if has_changed:
+        server.options.append(RARELY)
+        retry(server.start().client.put, b"k20", b"without its lease")
+        client.call("KV/Compact", api.CompactionRequest(revision=client.put(b"k00").header.revision, physical=True))
+        server.stop()
+        server.options.pop()
     for path in objects(cluster, "sst"):
         path.unlink()
     server.start()
-    wait_for("a fold", lambda: client.put(b"k41", os.urandom(5000)) and metric(server, "t4_checkpoint_folds_total") > 0)
-    TAP.ok("rebuilt from the storage engine" in server.log(), "a file that is older than the log comes from the engine")
+    how = "wrote a new base" if has_changed else "rebuilt from the storage engine"
+    wait_for(how, lambda: client.put(b"k41", os.urandom(5000)) and how in server.log())
     checkpointed(server, b"x", b"y", b"z")
-    wait_for("the older checkpoints to go", lambda: metric(server, "t4_checkpoints_kept") <= 2)
-    check_store(cluster, server, "lost files")
+    fresh = check_store(cluster, server, how)
+    lease = fresh.client.call("Lease/LeaseTimeToLive", api.LeaseTimeToLiveRequest(ID=7, keys=True))
+    TAP.equal(len(lease.keys), 10 - has_changed, how + ": the lease has its keys")
 
 
-for part, *options in ((failover, "--election-timeout=2000"), (segment_returns,), (damaged_segment,),
-                       (checkpoint_objects,), (old_files, "--history-retention=0")):
+def changed_files(cluster):
+    old_files(cluster, True)
+
+
+def run_part(part, *options):
     if part.__name__ in sys.argv[1:] or len(sys.argv) == 1:
         with Cluster(*OFTEN, *options) as servers:
             part(servers)
+
+
+PARTS = ((long_gap,), (checkpoint_objects,), (changed_files, "--history-retention=0"),
+         (old_files, "--history-retention=0"), (failover, RARELY, "--election-timeout=2000"), (killed, RARELY),
+         (segment_returns, "--checkpoint-interval=2s"), (whole_log,), (run_indexes,))
+for row in PARTS:
+    run_part(*row)
 TAP.done()

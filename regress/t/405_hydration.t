@@ -368,8 +368,8 @@ def lost_index():
             TAP.ok("beginning from an older one" in instance.log(), "the server starts from an older one")
             TAP.equal(content.wrong(client), [], "nothing is missing")
             content.write(client, [b"tail/more"])
-            TAP.ok(until(lambda: "continuing from an older one" in instance.log()),
-                   "the damaged one goes off the list")
+            TAP.ok(until(lambda: "run index was missing or damaged, and was rebuilt" in instance.log()),
+                   "and writes the index again")
             content.write(client, [b"tail/again"])
             TAP.ok(until(lambda: subprocess.run(verify, capture_output=True).returncode == 0),
                    "then the store is whole again")

@@ -191,6 +191,8 @@ checkpoint_anew(struct checkpointer *c, bool has_new_base, struct error *error)
     if (c->options.advance == NULL)
         return error_hint(error, "start the server that led last on its own data "
                                  "directory, which repairs this");
+    if (c->options.suspects != NULL)
+        c->options.suspects(c->options.arg);
     folding_cancel(c);
     if (has_new_base)
         status = c->options.read_engine(c->options.arg, write_base, &r, error);

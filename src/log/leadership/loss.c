@@ -39,8 +39,8 @@ struct findings {
     struct chain_floor from;
     uint64_t free;               /* first slot that is not there */
     uint64_t behind[BEHIND_MAX]; /* filled slots above it */
-    uint32_t n_behind;
-    uint64_t last; /* the highest of them; 0: none */
+    uint32_t n_behind, n_fences; /* how many, and how many of those are fences */
+    uint64_t last;               /* the highest of them; 0: none */
     /* The log up to the free slot, if it had to be read. */
     struct objectlog_tail tail;
     int64_t revision;
@@ -252,8 +252,10 @@ ask_later_segments(struct leadership *l, struct findings *f, struct error *error
 
         slot_key(key, f->behind[i]);
         status = objectlog_fetch(l->chain, key, SEGMENT_OBJECT_MAX, &object, error);
-        if (status != T4_OK || segment_decode(buffer_slice(&object), &s) != T4_OK ||
-            s.fence || s.term < f->tail.term)
+        if (status != T4_OK || segment_decode(buffer_slice(&object), &s) != T4_OK)
+            continue;
+        f->n_fences += s.fence;
+        if (s.fence || s.term < f->tail.term)
             continue; /* no evidence, or a leftover */
         if (!released && f->behind[i] - f->free < WINDOW_MAX &&
             !segment_was_sent_after(&s, f->tail.last_index))
@@ -561,7 +563,7 @@ pass_gaps(struct leadership *l, const struct findings *first, struct error *erro
     t4_status status = T4_OK;
 
     while (status == T4_OK && f.lost_to > 0) {
-        if (f.n_behind == 0 && f.free >= newest->place.next_slot &&
+        if (f.n_behind == f.n_fences && f.free >= newest->place.next_slot &&
             f.tail.next_slot == f.free && may_upload_again(l, f.known_index)) {
             if (l->memory.place.next_slot > f.free)
                 objectlog_place(l->chain, &l->memory.place);
