@@ -82,7 +82,8 @@ function lagChart(points, width) {
 const present = (d, width) => [
   h("p.minor", {}, "What would a lost disk cost?"),
   h("p.big", {}, diskLoss(d)),
-  d.store_error && h("p.bad", {}, `Uploads are failing: ${plain(d.store_error)}`),
+  d.store_loss && h("p.bad", {}, `In the bucket, ${plain(d.store_loss)}.`),
+  !d.store_lost && d.store_error && h("p.bad", {}, `Uploads are failing: ${plain(d.store_error)}`),
   d.lag && stages(d),
   !d.mirror && !d.store_lost && [h("h2", {}, "What each failure would cost"), failures(d)],
   d.lag_history.length > 0 && lagChart(d.lag_history, width),

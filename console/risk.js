@@ -12,8 +12,8 @@ export function diskLoss(d) {
     return [h("b.bad", {}, "Everything."), " The only copy is on this disk. Give the server a bucket."];
   if (d.store_lost)
     return [
-      h("b.bad", {}, d.mode === "cluster" ? "The cluster would stop." : "Everything."),
-      " No server can start from the bucket. Save a snapshot before you stop any server.",
+      h("b.bad", {}, d.mode === "cluster" ? "It could not be replaced." : "Up to everything."),
+      " No server can start from the bucket. Keep the disks, and run t4 store repair or t4 store reseed.",
     ];
   if (d.same_disk)
     return [

@@ -96,7 +96,20 @@ groups:
         expr: t4_store_lost{job=~".*t4.*"} == 1 or increase(t4_store_losses_total{job=~".*t4.*"}[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The bucket of {{ $labels.instance }} lost its lock or manifest. A lost disk may lose everything: save a snapshot."
+          summary: "The bucket of {{ $labels.instance }} has lost objects. Until they are back, a lost disk may lose data: see t4 status."
+
+      - alert: T4StoreHistoryLost
+        expr: t4_store_history_lost{job=~".*t4.*"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The bucket of {{ $labels.instance }} lacks objects that the past or a branch needs."
+
+      - alert: T4DatabasesDamaged
+        expr: t4_store_damaged_databases{job=~".*t4.*"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} databases or branches of {{ $labels.instance }} have lost objects. A lost disk may lose their data."
 
       - alert: T4StoreErrors
         expr: |

@@ -122,6 +122,16 @@ need_key(struct t4_store *s, struct t4_call *call, bool create)
     return status == T4_E_NOTFOUND ? key_is_lost(s, call) : status;
 }
 
+t4_status
+name_key_put_back(struct t4_store *s, struct t4_call *call, struct t4_object_info *info)
+{
+    const struct name name = {.plain = TEXT(NAMES_OBJECT), .stored = TEXT(NAMES_OBJECT)};
+    struct t4_put put = {.body = {s->name_key, sizeof s->name_key}};
+
+    return s->has_name_key ? chunks_put(s, call, &name, &put, info)
+                           : key_is_lost(s, call);
+}
+
 /* --- names -------------------------------------------------------------------------- */
 
 static t4_status

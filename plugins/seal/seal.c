@@ -22,6 +22,8 @@ seal_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
     struct name name;
     t4_status status = name_hide(s, call, put->key, true, &name);
 
+    if (put->body.len == 0 && starts_with(put->key, TEXT(NAMES_OBJECT)))
+        return name_key_put_back(s, call, info);
     return status == T4_OK ? chunks_put(s, call, &name, put, info) : status;
 }
 

@@ -93,6 +93,9 @@ struct fixed_sink {
 };
 t4_sink_fn fill_fixed;
 
+/* Stores the key of the names again.  UNAVAILABLE: this process has not read it. */
+t4_status name_key_put_back(struct t4_store *s, struct t4_call *call,
+                            struct t4_object_info *info);
 /* names.c.  NOTFOUND, unless `for_put`: no object can have this name yet. */
 t4_status name_hide(struct t4_store *s, struct t4_call *call, struct t4_slice plain,
                     bool for_put, struct name *out);

@@ -24,6 +24,7 @@
 #include "format/entry.h"
 #include "format/merges.h"
 #include "format/objects.h"
+#include "format/scrub_record.h"
 #include "format/segment.h"
 #include "format/servers.h"
 #include "format/text.h"
@@ -117,6 +118,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct server_list servers;
     struct hosted_list hosted = {0};
     struct age_list ages = {0};
+    struct scrub_record scrub;
+    struct store_loss loss;
     struct merge_record merges;
     struct segment segment;
     t4_status status;
@@ -186,6 +189,10 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
             stop_at("accepted endpoints cannot be written again");
     }
     hosted_list_free(&hosted);
+    if (scrub_record_decode(object, &scrub) == T4_OK)
+        scrub_record_encode(&again, &scrub);
+    if (store_loss_decode(object, &loss) == T4_OK)
+        store_loss_encode(&again, &loss);
     if (age_list_decode(object, &ages) == T4_OK) {
         age_list_encode(&again, &ages);
         if (age_list_decode(buffer_slice(&again), &ages) != T4_OK)
@@ -295,11 +302,17 @@ damage_lines(struct buffer *out)
 }
 
 static void
-make_ages(struct buffer *out)
+make_notes(struct buffer *out)
 {
     struct age at[] = {{chance(9), chance(999)}, {chance(99), UINT64_MAX}};
 
-    age_list_encode(out, &(struct age_list){{1, chance(99), 3}, at, chance(3)});
+    if (chance(3) == 0)
+        scrub_record_encode(
+            out, &(struct scrub_record){7, "sst/a", (uint32_t)chance(3), {"wal/1"}});
+    else if (chance(2) == 0)
+        store_loss_encode(out, &(struct store_loss){LOSS_OF_HISTORY, "wal/1 is missing"});
+    else
+        age_list_encode(out, &(struct age_list){{1, chance(99), 3}, at, chance(3)});
     damage_lines(out);
 }
 
@@ -384,7 +397,7 @@ make_object(struct buffer *out)
         snprintf(lock.moved, sizeof lock.moved, "s3://elsewhere/prefix");
     buffer_clear(out);
     switch (chance(15)) {
-    case 14: make_ages(out); break;
+    case 14: make_notes(out); break;
     case 13: make_endpoints(out); break;
     case 12: make_merges(out); break;
     case 11: make_addresses(out); break;

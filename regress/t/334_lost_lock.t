@@ -6,29 +6,21 @@ The cases mostly wait for the leader's next check, so they run side by side.
 SPDX-License-Identifier: Apache-2.0
 """
 
-import concurrent.futures
 import os
 import pathlib
 import shutil
-import subprocess
 import sys
-import traceback
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
-import t4test
-from clustertest import Cluster, retry, wait_for
+from clustertest import retry, wait_for
 from etcdclient import api
+from losstest import ASYNC, DURABLE, checkpoint, durable_put, path, run_cases, says, single, t4
 from storetest import metric
 
 LOCK, MANIFEST = "leader-lock", "manifest/latest"
-ASYNC, SHORT_LEASE = "--wal-sync-upload=false", "--leadership-lease=2s"
-DURABLE = (("t4-durability", "object"),)
+SHORT_LEASE = "--leadership-lease=2s"
 WORDS = {"deleted": " is missing", "damaged": " is damaged", "older": " was replaced by an older version"}
-
-
-def path(cluster, key):
-    return pathlib.Path(cluster.store.path, key.replace("/", "+/"))
 
 
 def replace(cluster, key, content):
@@ -46,33 +38,9 @@ def empty(cluster):
     return away
 
 
-def single(cluster, *options):
-    server = cluster.add(*options)
-    server.peer = None
-    return server
-
-
-def durable_put(server, key):
-    return server.client.begin("KV/Put", api.PutRequest(key=key), metadata=DURABLE)
-
-
-def says(server, words):
-    wait_for(words, lambda: words in server.page("/readyz")[1], 60)
-
-
 def refuses(server, words):
     server.start(wait=False)
     assert server.wait(60) == 1 and words in server.log()
-
-
-def t4(*words):
-    done = subprocess.run([os.path.join(t4test.BUILD_DIR, "t4"), *words], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-
-
-def checkpoint(server):
-    revision = retry(lambda: durable_put(server, b"key").result()).header.revision
-    wait_for("a checkpoint", lambda: server.status()["checkpoint_revision"] >= revision)
 
 
 def in_second_term(cluster, *options):
@@ -144,17 +112,17 @@ def snapshot_without_store(cluster):
     """a synchronous server without its prefix gives a snapshot, and keeps a new database out"""
     server, _ = in_second_term(cluster, SHORT_LEASE)
     empty(cluster)
-    says(server, "t4 snapshot save")
+    says(server, "t4 store reseed")
     t4("snapshot", "save", cluster.store.path + ".db", "--endpoints=" + server.address)
     refuses(single(cluster), "has cluster but no leader-lock")
 
 
 def deleted_prefix(cluster):
     """a cluster reports a deleted prefix, and calls nothing durable until it is back"""
-    leader = cluster.start(2)[0]
+    leader, follower = cluster.start(2)
     durable_put(leader, b"before").result()
     away = empty(cluster)
-    wait_for("the loss", lambda: leader.client.range(b"before") and leader.status()["store_lost"], 60)
+    says(follower, "degraded: object store: leader-lock is missing")
     says(leader, "degraded: object store: leader-lock is missing and manifest/latest is missing")
     assert [metric(leader, "t4_store_" + name) for name in ("lost", "degraded", "losses_total")] == [1, 1, 1]
     read = leader.client.begin("KV/Range", api.RangeRequest(key=b"before"), metadata=DURABLE)
@@ -191,6 +159,37 @@ def replaced_server(cluster, role):
     assert not path(cluster, LOCK).exists()
 
 
+def idle(cluster):
+    """an idle server notices"""
+    server, _ = in_second_term(cluster, ASYNC)
+    server.stop()
+    server.start()
+    path(cluster, MANIFEST).unlink()
+    wait_for("the report", lambda: metric(server, "t4_store_losses_total") == 1, 60)
+
+
+def faster_server(cluster, kind):
+    """a new server that creates a database before the mark gives way, and the old ones go on"""
+    if kind == "cluster":
+        *old, gone = cluster.start(3)
+    else:
+        old = [in_second_term(cluster, ASYNC)[0]]
+    old[0].client.put(b"before")
+    with cluster.store_outage(list(cluster.servers)):
+        empty(cluster)
+        new = single(cluster)
+        if kind == "cluster":
+            gone.kill()
+            new.peer = gone.peer
+        new.start()
+        retry(new.client.put, b"new")  # being dialed proves nothing
+    assert new.wait(60) == 1 and "running servers still have the database" in new.log()
+    refuses(new, "do not belong to one cluster")
+    for server in old:
+        says(server, "another database")
+        assert [kv.key for kv in server.client.range(b"a", range_end=b"z", serializable=True).kvs] == [b"before"]
+
+
 def outage(cluster):
     """in an outage, a cluster's leader is degraded, but has lost nothing"""
     leader = cluster.start(2)[0]
@@ -201,22 +200,9 @@ def outage(cluster):
     write.result()
 
 
-def run(case):
-    """Returns what went wrong."""
-    try:
-        with Cluster("--election-timeout=3000") as cluster:
-            case[0](cluster, *case[1:])
-    except Exception:
-        return traceback.format_exc()
-    return ""
-
-
 CASES = [*((is_rewritten, LOCK, fault, mode) for fault in WORDS for mode in (ASYNC, SHORT_LEASE)),
          *((is_rewritten, MANIFEST, fault, SHORT_LEASE) for fault in WORDS),
          (old_lock,), (prefix_set_back,), (snapshot_without_store,), (deleted_prefix,), (old_lock_in_cluster,),
-         (replaced_server, "leader"), (replaced_server, "follower"), (outage,)]
-TAP = t4test.Tap()
-with concurrent.futures.ThreadPoolExecutor(9) as pool:
-    for (test, *details), failure in zip(CASES, pool.map(run, CASES), strict=True):
-        TAP.ok(not failure, ", ".join([*details, test.__doc__]), failure)
-TAP.done()
+         (replaced_server, "leader"), (replaced_server, "follower"), (outage,), (idle,),
+         (faster_server, "cluster"), (faster_server, "single")]
+run_cases(CASES)

@@ -18,6 +18,7 @@ import urllib.parse
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import kubevalues
+import storetest
 import t4test
 from consoletest import TAP, Console, chromium, expect
 from resttest import Reply, Rest, key_path
@@ -277,6 +278,19 @@ def branches(ui, api):
         assert len(tokens) == len({token for _, token in tokens}) == 2, tokens
 
 
+def lost_object(browser):
+    with storetest.DirStore() as store, t4test.T4([*store.options(), "--scrub-interval=500ms"]) as server:
+        server.start()
+        store.control("fail put cluster 1000 denied")
+        os.unlink(store.path + "/cluster")
+        storetest.until(lambda: storetest.metric(server, "t4_store_lost"))
+        ui = Console(browser, server)
+        with ui.test("a loss in the bucket is named, with what a lost disk would cost"):
+            ui.open("durability")
+            ui.shows("In the bucket, cluster is missing.")
+            ui.shows("Up to everything. No server can start from the bucket.")
+
+
 def main():
     with t4test.T4(["--node-id=alpha", "--plugin-option=rbac.bcrypt_cost=4"], {"TZ": "UTC0"}) as server:
         server.add_tls()
@@ -293,6 +307,7 @@ def main():
             for part in (pages, editing, going_back, objects, accounts, branches):
                 if not TAP.failed:
                     part(ui, root)
+            lost_object(browser)
     TAP.done()
 
 

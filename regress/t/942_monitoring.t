@@ -57,6 +57,8 @@ CASES = [
     ("StoreDegraded", ("t4_store_degraded", ON, BLIP)),
     ("StoreLost", ("t4_store_lost", BLIP, OFF)),
     ("StoreLost", ("t4_store_losses_total", RECENTLY, LONG_AGO)),
+    ("StoreHistoryLost", ("t4_store_history_lost", ON, BLIP)),
+    ("DatabasesDamaged", ("t4_store_damaged_databases", BLIP, OFF)),
     ("StoreErrors", ("t4_store_requests_total result=not_found", RISING, RISING),
      ("t4_store_requests_total result=conflict", OFF, RISING), ("t4_store_requests_total result=denied", "0+6x30", "0+1x30")),
     ("UploadsBehind", LEADER, ("t4_store_lag_seconds", RISING, "11x30")),

@@ -7,6 +7,7 @@
 
 #include "base/encode.h"
 #include "catalog/catalog_int.h"
+#include "fleet/sleepers.h"
 #include "node/cluster.h"
 #include "plugin/object/guest.h"
 #include "service/traffic.h"
@@ -64,6 +65,25 @@ add_view(void *o, const struct fleet_view *v)
     add_load(o, v->service);
 }
 
+/* A loss of one of its branches counts too. */
+static void
+add_loss(void *databases, const char *name, const struct store_loss *loss)
+{
+    char text[FLEET_NAME_BYTES + sizeof loss->what + 100];
+
+    snprintf(text, sizeof text, "in the object store of %s, %s, so %s", name, loss->what,
+             loss->level == LOSS_OF_RECOVERY ? "it cannot be recovered from there"
+                                             : "history or a branch is incomplete");
+    for (size_t i = 0; i < json_array_size(databases); i++) {
+        json_t *o = json_array_get(databases, i);
+
+        if (tenant_owns(member_text(o, "name"), name) && utf8_valid(slice_str(text)) &&
+            json_object_get(o, "run_state") != NULL &&
+            json_object_get(o, "problem") == NULL)
+            member_set_text(o, "problem", text);
+    }
+}
+
 static json_t *
 describe(struct catalog *c, const struct record *r)
 {
@@ -95,7 +115,11 @@ describe(struct catalog *c, const struct record *r)
 void
 show_answer(struct work *w, const struct record *r, bool is_repeated)
 {
-    member_set(w->out, "database", describe(w->catalog, r));
+    json_t *o = describe(w->catalog, r), *alone = json_pack("[O]", o);
+
+    fleet_list_losses(w->catalog->fleet, add_loss, alone);
+    json_decref(alone);
+    member_set(w->out, "database", o);
     member_set(w->out, "repeated", json_boolean(is_repeated));
 }
 
@@ -183,6 +207,7 @@ show_list(struct work *w)
         member_set(w->out, "items", p.items = json_array());
         status = keys_scan(w->catalog, prefix, buffer_slice(&first), add_item, &p, NULL,
                            &w->error);
+        fleet_list_losses(w->catalog->fleet, add_loss, p.items);
     }
     buffer_free(&first);
     return status;

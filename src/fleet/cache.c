@@ -69,6 +69,15 @@ has_less_room_than(const struct fleet *f, uint64_t part, uint64_t most)
 }
 
 bool
+cache_has(struct fleet *f, uint64_t id)
+{
+    char path[PATH_BYTES];
+    struct env_stat st;
+
+    return f->env->stat(f->env->state, path_of(f, id, "", path), &st, NULL) == T4_OK;
+}
+
+bool
 cache_is_unfinished(struct fleet *f, uint64_t id)
 {
     char path[PATH_BYTES];
@@ -76,7 +85,7 @@ cache_is_unfinished(struct fleet *f, uint64_t id)
 
     return f->env->stat(f->env->state, path_of(f, id, OPEN_NOTE, path), &st, NULL) ==
                T4_OK &&
-           f->env->stat(f->env->state, path_of(f, id, "", path), &st, NULL) == T4_OK;
+           cache_has(f, id);
 }
 
 /* The rename keeps a crash from leaving half a directory under its old name. */
@@ -141,17 +150,53 @@ list_cached(struct fleet *f, const char *suffix, size_t *n)
     return (void *)l.found.data;
 }
 
+/* Returns the tenant's id.  The name is empty if a crash has lost it. */
+static uint64_t
+read_note(struct fleet *f, uint64_t id, const char *suffix, char name[FLEET_NAME_BYTES])
+{
+    char path[PATH_BYTES], text[ID_DIGITS + FLEET_NAME_BYTES + 1] = "";
+    struct env *env = f->env;
+    struct env_file *note;
+    size_t got;
+
+    if (env->open(env->state, path_of(f, id, suffix, path), ENV_READONLY, &note, NULL) ==
+        T4_OK) {
+        env->pread(env->state, note, text, sizeof text - 1, 0, &got, NULL);
+        env->close(env->state, note);
+    }
+    memcpy(name, text + ID_DIGITS + 1, FLEET_NAME_BYTES);
+    name[text[ID_DIGITS] == ' ' ? strcspn(name, "\n") : 0] = '\0';
+    return strtoull(text, NULL, 16);
+}
+
+/*
+ * The store may have lost objects since the note was written, so it is checked first.  A store
+ * that fails ends this attempt, and the next begins after that database.
+ */
 static void
 make_room_except_for(struct fleet *f, uint64_t kept)
 {
     struct cached *all = NULL;
-    size_t n = 0;
+    size_t n = 0, first = atomic_exchange(&f->evicts_from, 0);
 
     if (has_less_room_than(f, LOW_PART, LOW_BYTES))
         all = list_cached(f, NOTE, &n);
-    for (size_t i = 0; i < n && has_less_room_than(f, LOW_PART, LOW_BYTES); i++)
-        if (all[i].id != kept)
-            evict(f, all[i].id, NOTE);
+    for (size_t i = 0; i < n && has_less_room_than(f, LOW_PART, LOW_BYTES); i++) {
+        uint64_t id = all[(first + i) % n].id;
+        char name[FLEET_NAME_BYTES];
+        t4_status status;
+
+        if (id == kept)
+            continue;
+        read_note(f, id, NOTE, name);
+        status = name[0] != '\0' ? sleepers_check(f->sleepers, name) : T4_OK;
+        if (status == T4_OK) {
+            evict(f, id, NOTE);
+        } else if (status != T4_E_CORRUPT) {
+            f->evicts_from = (first + i) % n + 1;
+            break;
+        }
+    }
     mem_free(all);
 }
 
@@ -162,23 +207,14 @@ fleet_make_room(struct fleet *f)
 }
 
 static enum tenant_fate
-read_note(struct fleet *f, uint64_t id, const char *suffix, tenant_fate_fn *fate_of,
-          void *arg)
+fate_by_note(struct fleet *f, uint64_t id, const char *suffix, tenant_fate_fn *fate_of,
+             void *arg)
 {
-    char path[PATH_BYTES], text[ID_DIGITS + TENANT_NAME_BYTES + 2] = "", *name;
-    struct env *env = f->env;
-    struct env_file *note;
-    uint64_t tenant;
-    size_t got;
+    char name[FLEET_NAME_BYTES];
+    uint64_t tenant = read_note(f, id, suffix, name);
 
-    if (env->open(env->state, path_of(f, id, suffix, path), ENV_READONLY, &note, NULL) !=
-        T4_OK)
-        return TENANT_LISTED;
-    env->pread(env->state, note, text, sizeof text - 1, 0, &got, NULL);
-    env->close(env->state, note);
-    tenant = strtoull(text, &name, 16);
-    name[strcspn(name, "/\n")] = '\0';
-    return *name == ' ' ? fate_of(arg, name + 1, tenant) : TENANT_LISTED;
+    name[strcspn(name, "/")] = '\0';
+    return name[0] != '\0' ? fate_of(arg, name, tenant) : TENANT_LISTED;
 }
 
 static bool
@@ -211,7 +247,7 @@ fleet_prune(struct fleet *f, tenant_fate_fn *fate_of, void *arg)
     bool is_done = true;
 
     for (size_t i = 0; i < n; i++) {
-        enum tenant_fate fate = read_note(f, all[i].id, OPEN_NOTE, fate_of, arg);
+        enum tenant_fate fate = fate_by_note(f, all[i].id, OPEN_NOTE, fate_of, arg);
 
         if (fate == TENANT_DELETED && !is_open(f, all[i].id))
             prune(f, all[i].id, OPEN_NOTE);
@@ -221,7 +257,7 @@ fleet_prune(struct fleet *f, tenant_fate_fn *fate_of, void *arg)
     mem_free(all);
     all = list_cached(f, NOTE, &n);
     for (size_t i = 0; i < n; i++)
-        if (read_note(f, all[i].id, NOTE, fate_of, arg) != TENANT_LISTED)
+        if (fate_by_note(f, all[i].id, NOTE, fate_of, arg) != TENANT_LISTED)
             prune(f, all[i].id, NOTE);
     mem_free(all);
     return is_done;

@@ -326,6 +326,14 @@ cluster_forget_crashes(struct fleet *f, const char *database)
     mutex_unlock(&f->cluster->lock);
 }
 
+void
+cluster_suspect(struct fleet *f, const char *name)
+{
+    mutex_lock(&f->cluster->lock);
+    tell_all(f->cluster, SAY_SUSPECT, name);
+    mutex_unlock(&f->cluster->lock);
+}
+
 /* --- asking who leads --------------------------------------------------------------- */
 
 struct question {
@@ -440,6 +448,7 @@ receive_for_server(struct fleet_cluster *c, struct fleet_address from,
     switch (m->kind) {
     case SAY_WAKE: wake_for_peer(c, m->name); return;
     case SAY_CLOSE: cluster_close_here(c->fleet, m->name); return;
+    case SAY_SUSPECT: sleepers_suspect(c->fleet->sleepers, m->name, NULL); return;
     case SAY_RETRY: crashes_forget_here(c->fleet, m->name); return;
     case SAY_HOLD:
     case SAY_HELD:

@@ -40,6 +40,7 @@ said_decode(struct t4_slice bytes, struct said *out)
     case SAY_WAKE:
     case SAY_CLOSE:
     case SAY_RETRY:
+    case SAY_SUSPECT:
     case SAY_HOLD: return read_name(&r, out->name);
     default: return true;
     }

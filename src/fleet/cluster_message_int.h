@@ -38,7 +38,8 @@ enum say {
     SAY_RETRY,
     /* In a database's stream.  The number is that of the question. */
     SAY_ASK_LEAD,
-    SAY_LEADING
+    SAY_LEADING,
+    SAY_SUSPECT /* in the server's stream */
 };
 
 struct said {

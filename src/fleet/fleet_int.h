@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "base/usage/guests.h"
 #include "fleet/branches_int.h"
+#include "fleet/sleepers.h"
 #include "fleet/tenant.h"
 
 #define TRANSPORTS_MAX 2
@@ -97,6 +98,8 @@ struct fleet {
     struct endpoints *endpoints;  /* [const] */
     _Atomic bool has_bound_names; /* a certificate name has been bound since the start */
     _Atomic uint64_t skips_claims_until_ns; /* see tenant_check_claim() */
+    struct sleepers *sleepers;              /* [const] */
+    _Atomic size_t evicts_from;             /* see make_room_except_for() */
     struct branches *branches;              /* [const] */
 
     struct mutex lock;
@@ -198,6 +201,8 @@ void share_close(struct instance *i);
 void cluster_wake_leader(struct fleet_database *d);
 /* Makes the other servers call crashes_forget_here(). */
 void cluster_forget_crashes(struct fleet *f, const char *database);
+/* Makes them call sleepers_suspect(). */
+void cluster_suspect(struct fleet *f, const char *name);
 bool cluster_lists(struct fleet *f, uint64_t server);
 /* Asks the peer, and waits briefly.  False: it does not lead that database, or is silent. */
 bool cluster_peer_leads(struct fleet *f, uint64_t peer, uint64_t id);
@@ -238,6 +243,7 @@ bool tenant_stays_awake(struct fleet_database *d);
 /* Makes room, and protects the instance's directory until cache_close(). */
 t4_status cache_open(struct fleet_database *d, struct error *error);
 void cache_close(const struct instance *i);
+bool cache_has(struct fleet *f, uint64_t id);
 /* True if that database has a directory here, and did not close with its writes stored. */
 bool cache_is_unfinished(struct fleet *f, uint64_t id);
 /* Deletes the directory of a closed database that has ceased to exist. */

@@ -262,7 +262,10 @@ instance_open(struct fleet_database *d, struct error *error)
     i->options.new_member_id = own.member_id;
     if (d->fleet->catalog != NULL)
         tenant_guard_store(d);
+    sleepers_take(d->fleet->sleepers, d->name, &i->options.known_loss);
     status = open_node(d, error);
+    if (status != T4_OK && i->options.known_loss.level != LOSS_NONE)
+        sleepers_suspect(d->fleet->sleepers, d->name, &i->options.known_loss);
     if (d->fleet->catalog != NULL)
         status = tenant_check_claim(d, status, error);
     if ((status == T4_E_INVALID || status == T4_E_NOTFOUND) &&
@@ -313,6 +316,7 @@ is_stored(struct node *n)
 
     node_status(n, &status);
     return status.leadership.term != 0 && !status.leadership.degraded &&
+           status.loss.level != LOSS_OF_RECOVERY &&
            status.leadership.object_index >= status.leadership.synced_index;
 }
 
@@ -335,6 +339,7 @@ instance_stop(struct fleet_database *d)
 {
     struct instance *i = d->instance;
     bool has_left = i->link != NULL && link_withdraw(i->link);
+    struct store_loss loss;
 
     if (d->fleet->catalog != NULL)
         d->fleet->catalog->closing(d->fleet->catalog->arg, d->name, i->service);
@@ -343,7 +348,10 @@ instance_stop(struct fleet_database *d)
     node_stop(i->node);
     if (i->link != NULL)
         link_close(i->link);
-    return d->fleet->cluster != NULL ? has_left : is_stored(i->node);
+    if (node_store_loss(i->node, &loss) != LOSS_NONE)
+        sleepers_suspect(d->fleet->sleepers, d->name, &loss);
+    return d->fleet->cluster != NULL ? has_left && loss.level != LOSS_OF_RECOVERY
+                                     : is_stored(i->node);
 }
 
 void

@@ -54,6 +54,7 @@ share_open(struct fleet_database *d)
 
     o->guest = i->account = account_of(d->fleet, d->name);
     o->sink = &i->sink;
+    o->watch = node_options_of(service_node(d->fleet->options.own))->watch;
     o->clock = node_options_of(service_node(d->fleet->options.own))->clock;
     if (o->database.memtable_bytes > MEMTABLE_BYTES)
         o->database.memtable_bytes = MEMTABLE_BYTES;

@@ -1068,6 +1068,7 @@ fleet_new(const struct fleet_options *o)
     condition_init(&f->changed);
     condition_init(&f->timer_wanted);
     f->branches = branches_new(f);
+    f->sleepers = sleepers_new(f);
     /* Now, because it must answer the waiting requests when no thread can start. */
     thread_start(&f->timer, "t4-fleet", keep_time, f);
     return f;
@@ -1087,6 +1088,7 @@ fleet_start(struct fleet *f)
     f->is_started = true;
     mutex_unlock(&f->lock);
     branches_start(f);
+    sleepers_start(f->sleepers);
     marks_list(f, table_wake);
 }
 
@@ -1121,6 +1123,7 @@ fleet_stop(struct fleet *f)
     if (f == NULL)
         return;
     branches_stop(f);
+    sleepers_stop(f->sleepers);
     if (f->cluster != NULL)
         fleet_begin_leaving(f);
     mutex_lock(&f->lock);
@@ -1152,6 +1155,7 @@ fleet_free(struct fleet *f)
             forget(f->table[i]);
     mem_free(f->table);
     meters_free(f->meters);
+    sleepers_free(f->sleepers);
     cluster_free(f->cluster);
     condition_destroy(&f->timer_wanted);
     condition_destroy(&f->changed);

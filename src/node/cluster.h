@@ -63,6 +63,9 @@ bool node_peer_up(struct node *n, uint64_t peer);
 void node_peer_down(struct node *n, uint64_t peer);
 bool node_peer_message(struct node *n, uint64_t peer, struct t4_slice message);
 
+/* A greeting has failed. One side may have created a database in the other's emptied prefix. */
+void node_peer_refused(struct node *n);
+
 /* Part of a long message has arrived. It stands in for the heartbeats behind it. */
 void node_peer_receiving(struct node *n, uint64_t peer);
 

@@ -35,6 +35,7 @@ core_init(struct core *c, const struct node_options *o)
     server_clock_init(&c->own_clock, o->env, o->store);
     if (o->clock == NULL)
         c->options.clock = &c->own_clock;
+    store_loss_init(c);
     task_list_init(&c->tasks, o->env, true);
     mutex_init(&c->lead_change.lock);
     mutex_init(&c->divergence.lock);
@@ -56,6 +57,7 @@ core_free(struct core *c)
         engine_close(c->engine);
     identity_close(c);
     server_clock_free(&c->own_clock);
+    store_loss_free(c);
     task_list_destroy(&c->tasks);
     mutex_destroy(&c->lead_change.lock);
     lazy_destroy(&c->keeper);

@@ -26,6 +26,7 @@
 #include "node/clock.h"
 #include "node/divergence_int.h"
 #include "node/node.h"
+#include "node/store_loss_int.h"
 
 struct identity {
     uint64_t cluster_id, lineage, generation;
@@ -72,6 +73,7 @@ struct core {
     _Atomic enum keeper_mode keeper_mode;
     _Atomic uint32_t n_unseen; /* core_note_write() calls since keeper_tick() acted */
     struct divergence divergence;
+    struct known_loss loss;
     struct server_clock own_clock;   /* use options.clock, which may be another */
     _Atomic uint64_t newest_ms;      /* the time of the newest entry */
     _Atomic uint64_t ahead_until_ms; /* the same, when it last lay in the future */

@@ -64,6 +64,26 @@ look_at_uploads(struct node *n, struct node_health *h)
         explain(h, "object store: ", store.why);
 }
 
+/* Only requests that ask for the store's durability wait, so this holds no writes either. */
+static void
+look_at_losses(struct node *n, struct node_health *h)
+{
+    uint32_t guests = n->core.loss.own_watch.n_damaged;
+    struct store_loss loss;
+
+    store_loss_look(&n->core, &loss);
+    if (loss.level != LOSS_NONE)
+        snprintf(h->why, sizeof h->why, "object store: %s, so %s", loss.what,
+                 loss.level == LOSS_OF_RECOVERY
+                     ? STORE_LOSS_ADVICE
+                     : "history or a branch is incomplete; run t4 verify");
+    else if (guests > 0) /* anybody may read this, so it has no names */
+        snprintf(h->why, sizeof h->why,
+                 "object store: %u of the hosted databases and branches have lost "
+                 "objects; the log names them",
+                 guests);
+}
+
 static void
 look_at_limits(struct node *n, struct node_health *h)
 {
@@ -143,8 +163,10 @@ node_health(struct node *n, struct node_health *out)
     out->holds_writes |= out->leads && out->why[0] != '\0';
     if (out->leads && out->why[0] == '\0' && node_is_clustered(n))
         look_at_uploads(n, out);
-    if (out->leads && out->why[0] == '\0')
+    if (out->leads && out->why[0] == '\0' && n->core.loss.level != LOSS_OF_RECOVERY)
         look_at_checkpoints(n, out);
+    if (out->is_ready && out->why[0] == '\0')
+        look_at_losses(n, out);
     if (out->why[0] == '\0' && out->is_ready &&
         metric_get(&n->core.metrics, METRIC_ANSWERS_CROWDED) > 0)
         explain(out, "clients are not reading their responses: ",

@@ -58,6 +58,13 @@ notice_outage(struct keeper *k, uint64_t now)
     return store.degraded ? LOOK_NS : REST_NS;
 }
 
+static uint64_t
+follow_loss(struct keeper *k, uint64_t now)
+{
+    store_loss_save(k->core);
+    return publication_release_held(k->publication, now) ? LOOK_NS : REST_NS;
+}
+
 /* So that an idle server has followed a step by the time of its next write. */
 static uint64_t
 watch_clock(struct keeper *k, uint64_t now)
@@ -191,7 +198,7 @@ drop_segments(struct keeper *k, uint64_t now)
 
     (void)now;
     if (o->engine_ops == NULL || covered == 0 ||
-        leadership_store_is_lost(k->core->leadership) ||
+        k->core->loss.level == LOSS_OF_RECOVERY ||
         divergence_holds_logs(k->core, atomic_load(&k->limits->disk_low)))
         return REST_NS;
     if (wal_drop_below(k->core->wal, covered < flushed ? covered : flushed,
@@ -315,6 +322,7 @@ static const struct chore {
     {look_at_space, WITH_LOG},   {expire_leases, LEADING},
     {log_remainders, LEADING},   {notice_outage, ALWAYS},
     {count_prefixes, LEADING},   {flush_checkpointed, WITH_LOG},
+    {follow_loss, ALWAYS},
 };
 
 /* It decides before the chores run, so they see whatever did not wake us. */

@@ -26,6 +26,7 @@
     8u                     /* of the log; beyond them, any entry is worth a checkpoint */
 #define UNFOLDED_SHARE 32u /* of the free disk space */
 #define SMALL_OBJECT_BYTES 65536u
+#define IDLE_CHECKS 16u /* of guests' locks and manifests, in ten seconds */
 #define STOP_NS UINT64_C(10000000000)
 
 /* --- events ------------------------------------------------------------------------------- */
@@ -146,6 +147,8 @@ on_covered(void *arg, uint64_t index)
     atomic_store(&l->publication->covered, index);
     /* Record our position before the older log is removed: see on_remembered(). */
     leadership_remember(l->core->leadership);
+    if (l->core->loss.level != LOSS_NONE) /* this checkpoint may do without the object */
+        scrubbing_ask(&l->scrubbing, SCRUB_CHECK);
     core_stir(l->core);
 }
 
@@ -424,6 +427,7 @@ on_accepted(void *arg, uint64_t index, int64_t compacted, uint64_t bytes,
     struct checkpoint_mark mark = {index, bytes, *place, compacted};
     struct checkpointer *c = atomic_load(&l->checkpoints);
 
+    l->scrubbing.end_slot = place->next_slot;
     if (l->core->member != NULL)
         member_stored(l->core->member, l->term, place);
     if (c != NULL)
@@ -477,6 +481,7 @@ on_acquired(void *arg, const struct leadership_acquired *a, struct error *error)
 
         start_checkpoints(l, a->term, &mark);
     }
+    scrubbing_begin_term(&l->scrubbing, a->place.next_slot);
     lead_announce(l);
     return T4_OK;
 }
@@ -560,6 +565,26 @@ on_changed(void *arg)
     }
 }
 
+/* Whatever took the lock or the manifest may have taken more. */
+static void
+on_loss_changed(void *arg)
+{
+    struct lead *l = arg;
+
+    store_loss_set(l->core, NULL);
+    if (l->core->options.scrub.interval_ns > 0)
+        scrubbing_ask(&l->scrubbing, SCRUB_CHECK);
+}
+
+/* Idle guests take turns, so that together they cost no more than a few busy ones. */
+static uint32_t
+on_idle_rounds(void *arg)
+{
+    const struct node_options *o = &((struct lead *)arg)->core->options;
+
+    return o->guest != NULL ? (o->watch->n_guests + IDLE_CHECKS - 1) / IDLE_CHECKS : 1;
+}
+
 /* --- starting ------------------------------------------------------------------------------- */
 
 /* The servers of a new cluster start together, and all adopt the ids of the fastest. */
@@ -609,6 +634,8 @@ lead_identify(struct lead *l, struct error *error)
         .failed = on_failed,
         .unproven = on_unproven,
         .changed = on_changed,
+        .loss_changed = on_loss_changed,
+        .idle_rounds = on_idle_rounds,
     };
     struct leadership_ids ids = {true, id->cluster_id, id->lineage, id->generation,
                                  id->format};
@@ -616,6 +643,11 @@ lead_identify(struct lead *l, struct error *error)
 
     if (status != T4_OK)
         return status;
+    if (o->checkpoint.interval_ns > 0) { /* a node for one task could repair nothing */
+        l->scrubbing = (struct scrubbing){.core = l->core, .arg = l};
+        scrubbing_start(&l->scrubbing);
+        store_loss_load(l->core);
+    }
     if (id->fresh) {
         struct leadership_ids there;
 
@@ -709,8 +741,10 @@ lead_stop(struct lead *l)
 void
 lead_close(struct lead *l)
 {
+    scrubbing_stop(&l->scrubbing);
     free_checkpoints(l); /* first: its thread uses leadership and filling */
     leadership_free(l->core->leadership);
+    scrubbing_free(&l->scrubbing);
     if (l->core->options.store != NULL)
         object_limit_puts(l->core->options.store, NULL, NULL);
     l->core->leadership = NULL;
@@ -796,6 +830,7 @@ lead_begin_term(struct lead *l, const struct leadership_acquired *a, struct erro
 
     role_leave(l->role);
     l->term = a->term;
+    scrubbing_begin_term(&l->scrubbing, a->place.next_slot);
     if (status == T4_OK)
         start_checkpoints(l, a->term, &mark);
     return status;

@@ -12,6 +12,7 @@
 
 #include "node/evaluation_int.h"
 #include "node/role_int.h"
+#include "node/scrubbing_int.h"
 
 struct lead {
     /* Unused without a store (core.leadership is NULL). */
@@ -26,6 +27,7 @@ struct lead {
     /* Those of earlier terms wait here until no other thread can be using them. */
     _Atomic uint32_t checkpoint_users;
     struct retired_checkpointer *retired;
+    struct scrubbing scrubbing;
     uint64_t term;  /* that the store thread uploads for, in a cluster */
     bool was_fresh; /* the data directory was empty */
     bool is_started;

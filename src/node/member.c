@@ -243,6 +243,12 @@ tick(struct member *m)
         !c->o.is_halted && m->leader_covered > atomic_load(&m->publication->covered))
         atomic_store(&m->publication->covered, m->leader_covered);
     m->own.covered = atomic_load(&m->publication->covered);
+    if (m->core->loss.level != LOSS_NONE || m->loss.level != LOSS_NONE) {
+        store_loss_look(m->core, &m->loss);
+        m->own.lacks_history = m->loss.level == LOSS_OF_HISTORY;
+        m->own.lacks_recovery = m->loss.level == LOSS_OF_RECOVERY;
+        m->own.lost = slice_str(m->loss.what);
+    }
     m->own.is_filling = filling_advances(m->lead->filling);
     member_step(m,
                 (struct cluster_event){.kind = EV_TICK,
@@ -344,6 +350,32 @@ node_peer_down(struct node *n, uint64_t peer)
     mutex_unlock(&m->lock);
 }
 
+void
+node_peer_refused(struct node *n)
+{
+    struct member *m = n->core.member;
+
+    mutex_lock(&m->lock);
+    if (m->is_running && core_now(m->core) - m->reader.refused_ns >= SECOND) {
+        m->reader.refused_ns = core_now(m->core);
+        m->reader.must_mark = true;
+        lazy_wake(&m->reader.thread);
+    }
+    mutex_unlock(&m->lock);
+}
+
+static void
+hear_of_loss(struct core *c, const struct peer_news *news)
+{
+    struct store_loss loss = {.level = news->lacks_recovery  ? LOSS_OF_RECOVERY
+                                       : news->lacks_history ? LOSS_OF_HISTORY
+                                                             : LOSS_NONE};
+
+    if (news->lost.len > 0 && news->lost.len < sizeof loss.what)
+        memcpy(loss.what, news->lost.data, news->lost.len);
+    store_loss_set(c, &loss);
+}
+
 /*
  * [lock] A restore or a recovery starts a new generation, which may replace even committed
  * entries. We then treat the leader's log as out of reach, and so fetch the chain.
@@ -363,6 +395,9 @@ hear_leader(struct member *m, struct peer_message *p)
         m->heard_at = m->machine.now;
     if (is_newest)
         m->heard.accepts = p->news.accepts;
+    if (is_newest &&
+        (p->news.lost.len > 0 || (p->news.accepts && m->core->loss.level != LOSS_NONE)))
+        hear_of_loss(m->core, &p->news);
     if (has_joined && p->news.generation != m->own.generation) {
         msg->install = true;
         msg->prev = msg->last = UINT64_MAX;

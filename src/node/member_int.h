@@ -66,6 +66,7 @@ struct lock_worker {
     uint64_t timeout_ns; /* [thread] 0: the last request was answered */
     uint64_t id;         /* [lock] */
     bool is_due;         /* [lock] */
+    uint64_t refused_ns; /* [lock] see node_peer_refused() */
     bool must_mark;      /* [lock] see mark_prefix() */
     uint64_t mark_at_ns; /* [thread] a missing lock asks for that again */
 };
@@ -111,6 +112,7 @@ struct member {
     struct cluster_actions actions;
     struct member_peer peer[CLUSTER_MAX];
     struct buffer message;
+    struct store_loss loss;        /* [lock] has the text of `own` */
     struct peer_news own, heard;   /* ours; the leader's */
     uint64_t leader_covered;       /* the newest `covered`, even if `heard` is older */
     uint64_t heard_term, heard_at; /* of its last message */

@@ -166,7 +166,7 @@ member_lock_turn(void *worker)
     event.id = w->id;
     v = m->swap;
     known = VERSION_OF(&m->known.body);
-    must_mark = w->must_mark && !is_due; /* a read shows as much */
+    must_mark = w->must_mark && !is_due; /* an election must not wait for it */
     w->must_mark = false;
     must_ask = swaps && m->swap_needs_consent;
     mutex_unlock(&m->lock);
@@ -195,7 +195,8 @@ member_lock_turn(void *worker)
     m->store_error = error;
     report(m, event, status, &v);
     mutex_unlock(&m->lock);
-    if (status == T4_E_NOTFOUND && core_now(m->core) >= w->mark_at_ns)
+    if ((status == T4_E_NOTFOUND || status == T4_E_INVALID) &&
+        core_now(m->core) >= w->mark_at_ns)
         mark_prefix(w);
     return UNTIL_WOKEN;
 }

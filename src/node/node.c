@@ -336,6 +336,7 @@ node_stop(struct node *n)
 
     atomic_store(&n->core.stopping, true);
     restore_stop(n);
+    scrubbing_stop(&n->lead.scrubbing);
     if (n->core.member != NULL)
         member_stop(n->core.member);
     checking_stop(&n->checking);

@@ -32,6 +32,7 @@
 #include "format/wire/failure.h"
 #include "log/leadership/leadership.h"
 #include "node/compactor.h"
+#include "node/store_loss.h"
 
 /* The etcd version that we reproduce, as reported by Status and /version. */
 #define NODE_ETCD_MINOR "3.7"
@@ -95,7 +96,10 @@ struct node_options {
     uint64_t new_member_id;      /* for a new data directory; 0: a random one */
     struct usage *usage;         /* outlives the node; NULL: the node makes its own */
     struct usage_account *guest; /* a hosted database's account in `usage`; or NULL */
-    struct server_clock *clock;  /* a guest's host's; NULL: the node makes its own */
+    struct scrub_settings scrub;
+    struct store_loss known_loss; /* found while it slept */
+    struct store_watch *watch;    /* a guest's host's */
+    struct server_clock *clock;   /* a guest's host's; NULL: the node makes its own */
     const struct log_sink *sink; /* a guest's, for work that it does on others' threads */
     uint64_t backlog_bytes;      /* limit on uncommitted work */
     uint64_t hydration_bytes;    /* limit on checkpoint data in flight (hydrate.h) */
@@ -240,6 +244,7 @@ struct node_request {
     uint32_t bytes;       /* size of the encoded request, for the backlog's bound */
     bool
         object_durable; /* answer only when everything seen is in the object store, too */
+    bool ignores_loss;  /* with that: it needs the upload, but promises no durability */
     /*
      * Called exactly once, on any thread, perhaps before node_submit() returns.  May submit
      * again and may free the request.
@@ -481,6 +486,8 @@ struct node_status {
     int64_t quota_bytes;       /* negative: none */
     uint64_t quota_used_bytes; /* the engine's bytes in use, plus memtables */
     bool has_store, store_is_built_in;
+    struct store_loss loss;
+    uint32_t n_damaged_guests;         /* 0 for a guest */
     struct leadership_view leadership; /* with a store */
     bool began_from_checkpoint;        /* this run started or resumed hydration */
     struct hydration_view hydration;

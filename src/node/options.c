@@ -20,6 +20,7 @@ node_options_take(struct node_options *o, const struct settings *s)
     o->wal = s->wal;
     o->lead = s->lead;
     o->checkpoint = s->checkpoint;
+    o->scrub = s->scrub;
     o->database = s->database;
     o->requests = s->requests;
     o->script = s->script;
@@ -61,7 +62,7 @@ node_options_for_one_task(struct node_options *o, const char *holder)
     o->database.moved = o->lead.take_over_now = o->lead.discard_divergent_tail =
         o->lead.accept_loss = false;
     /* The database's own server may keep more history, and have another quota. */
-    o->checkpoint.interval_ns = 0;
+    o->checkpoint.interval_ns = o->scrub.interval_ns = 0;
     o->database.compaction_retention = 0;
     o->database.quota_bytes = -1;
     o->script.dir = o->script.call_prefix = NULL;

@@ -19,11 +19,16 @@
  */
 #define KINDS_PER_FORMAT 64u
 
-/* The header: u32 length, kind, these flags as bits, the chain's hash, these numbers. */
+/*
+ * The header: u32 length, kind, these flags as bits, the chain's hash, these numbers. With one
+ * of the last two flags, a counted text follows, which t4 0.4.0 ignores.
+ */
 static const size_t flags[] = {
-    AT(msg.abstains),  AT(msg.install),  AT(msg.take_over),   AT(msg.able),
-    AT(msg.member),    AT(msg.matched),  AT(news.accepts),    AT(news.is_filling),
-    AT(msg.is_notice), AT(msg.compares), AT(msg.is_fetching), AT(msg.lost_entries)};
+    AT(msg.abstains),       AT(msg.install),        AT(msg.take_over),
+    AT(msg.able),           AT(msg.member),         AT(msg.matched),
+    AT(news.accepts),       AT(news.is_filling),    AT(msg.is_notice),
+    AT(msg.compares),       AT(msg.is_fetching),    AT(msg.lost_entries),
+    AT(news.lacks_history), AT(news.lacks_recovery)};
 static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.term),
                                  AT(msg.seq),
@@ -70,6 +75,8 @@ peer_message_begin(struct buffer *out, const struct cluster_msg *msg,
         memcpy(&number, base + numbers[i], sizeof number);
         buffer_append_varint(out, number);
     }
+    if (news->lacks_history || news->lacks_recovery)
+        buffer_append_counted(out, news->lost);
     put_u32le(out->data, (uint32_t)out->len - 4);
 }
 
@@ -124,6 +131,8 @@ peer_message_decode(struct t4_slice bytes, struct peer_message *out)
 
         memcpy(base + numbers[i], &number, sizeof number);
     }
+    if (out->news.lacks_history || out->news.lacks_recovery)
+        out->news.lost = reader_counted(&r);
     if (r.bad || out->msg.inc == 0 || out->msg.prev > INDEX_MAX)
         return T4_E_CORRUPT;
     memcpy(out->news.place.hash, hash.data, HASH_BYTES);

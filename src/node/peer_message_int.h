@@ -21,6 +21,9 @@ struct peer_news {
     bool is_filling;          /* it still needs the checkpoint that it started from */
     uint64_t covered;         /* a checkpoint holds the log up to here */
     struct chain_floor place; /* the end of the chain */
+    /* What the store has lost. The text belongs to the sender, or to the message. */
+    bool lacks_history, lacks_recovery;
+    struct t4_slice lost;
 };
 
 struct peer_message {

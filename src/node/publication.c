@@ -12,6 +12,8 @@
 #include "node/request_int.h"
 
 #define LEASE_LAG_NS 10000000u /* a publication later than this moves a lease's expiry */
+#define HELD_NS UINT64_C(30000000000)
+#define HELD_BYTES_MAX (64u << 20)
 #define STAGED_ROWS_MAX (1u << 21) /* 16 bytes each */
 
 /* --- accounts ----------------------------------------------------------------------- */
@@ -118,6 +120,7 @@ publication_init(struct publication *p, struct core *core,
     p->staged_tail = &p->staged;
     p->tail = &p->head;
     p->durable_tail = &p->durable;
+    p->held_tail = &p->held;
 }
 
 void
@@ -221,6 +224,41 @@ confirmed(struct leadership_wait *w, bool leads)
     request_answer_all(r, leads ? r->error : ETCD_NO_LEADER);
 }
 
+static uint64_t
+held_size(const struct node_request *r)
+{
+    return r->bytes + r->response.length + 16384u;
+}
+
+/*
+ * An upload makes nothing durable while no server could recover it.  Uploads go on, because
+ * the repair may need them, so the backlog does not limit these requests.
+ */
+static bool
+waits_for_repair(struct publication *p, struct node_request *r)
+{
+    bool fits;
+
+    if (!r->object_durable || r->ignores_loss || r->error != ETCD_OK ||
+        p->core->loss.level != LOSS_OF_RECOVERY || p->core->options.store_is_built_in)
+        return false;
+    r->next = NULL;
+    r->wait.until_ns = core_now(p->core) + HELD_NS;
+    mutex_lock(&p->lock);
+    fits = p->held_bytes < HELD_BYTES_MAX && !p->core->stopping;
+    if (fits) {
+        p->held_bytes += held_size(r);
+        *p->held_tail = r;
+        p->held_tail = &r->next;
+    }
+    mutex_unlock(&p->lock);
+    if (fits)
+        core_stir(p->core);
+    else
+        request_answer_all(r, ETCD_UNKNOWN_OUTCOME);
+    return true;
+}
+
 /* Answers a request, or passes it to the engine thread if it has work there. */
 static void
 finish(struct publication *p, struct node_request *r)
@@ -228,6 +266,8 @@ finish(struct publication *p, struct node_request *r)
     bool physical =
         (r->op == NODE_COMPACT && r->compact.physical) || r->op == NODE_DEFRAGMENT;
 
+    if (waits_for_repair(p, r))
+        return;
     if (physical && r->error == ETCD_OK) {
         trace_step(r->trace, TRACE_RUN);
         engine_work_add(p->engine_work, r);
@@ -475,6 +515,31 @@ publication_stored(struct publication *p, uint64_t index, int64_t revision)
     finish_all(p, released);
 }
 
+bool
+publication_release_held(struct publication *p, uint64_t now)
+{
+    bool is_repaired = p->core->loss.level != LOSS_OF_RECOVERY, any;
+    struct node_request *released = NULL, **end = &released;
+
+    mutex_lock(&p->lock);
+    while (p->held != NULL && (is_repaired || p->held->wait.until_ns <= now)) {
+        p->held_bytes -= held_size(p->held);
+        *end = p->held;
+        end = &p->held->next;
+        p->held = *end;
+    }
+    *end = NULL;
+    any = p->held != NULL;
+    if (!any)
+        p->held_tail = &p->held;
+    mutex_unlock(&p->lock);
+    if (is_repaired)
+        finish_all(p, released);
+    else
+        request_answer_all(released, ETCD_UNKNOWN_OUTCOME);
+    return any;
+}
+
 uint64_t
 publication_awaited_upload(struct publication *p)
 {
@@ -501,8 +566,11 @@ refuse_all(struct publication *p, bool deposed)
     mutex_lock(&p->lock);
     p->deposed |= deposed;
     *p->durable_tail = p->head;
-    all = p->durable;
-    p->head = p->durable = NULL;
+    *p->held_tail = p->durable;
+    all = p->held;
+    p->head = p->durable = p->held = NULL;
+    p->held_tail = &p->held;
+    p->held_bytes = 0;
     p->tail = &p->head;
     p->durable_tail = &p->durable;
     mutex_unlock(&p->lock);

@@ -49,11 +49,13 @@ struct publication {
     struct published now;                         /* [lock] */
     struct node_request *head, **tail;            /* [lock] in order of release_index */
     struct node_request *durable, **durable_tail; /* [lock] wait for the store, too */
-    bool deposed;                  /* [lock] nothing is published any more */
-    struct late_lease *late;       /* [lock] */
-    size_t n_late, late_capacity;  /* [lock] */
-    struct buffer awaited;         /* [lock] see publication_await_lease() */
-    _Atomic uint64_t stored_index; /* the store holds the log up to here */
+    struct node_request *held, **held_tail; /* [lock] are stored, but wait for a repair */
+    uint64_t held_bytes;                    /* [lock] */
+    bool deposed;                           /* [lock] nothing is published any more */
+    struct late_lease *late;                /* [lock] */
+    size_t n_late, late_capacity;           /* [lock] */
+    struct buffer awaited;                  /* [lock] see publication_await_lease() */
+    _Atomic uint64_t stored_index;          /* the store holds the log up to here */
     _Atomic int64_t stored_revision;
     _Atomic uint64_t covered; /* a checkpoint holds everything up to this index */
     _Atomic uint64_t synced_index, traced_index; /* see publication_synced() */
@@ -92,6 +94,8 @@ void publication_synced(struct publication *p, uint64_t index);
 void publication_advance(struct publication *p, struct published to);
 /* Records that the store holds everything up to `index`. [store thread] */
 void publication_stored(struct publication *p, uint64_t index, int64_t revision);
+/* Answers those that waited for a repair, if it is done or late. True: some still wait. */
+bool publication_release_held(struct publication *p, uint64_t now);
 /* The newest entry that a response needs to be in the store, or 0. */
 uint64_t publication_awaited_upload(struct publication *p);
 

@@ -116,6 +116,15 @@ node_lag_history(struct node *n, struct lag_history *out)
     leadership_lag_history(n->core.leadership, out);
 }
 
+enum loss_level
+node_store_loss(struct node *n, struct store_loss *out)
+{
+    if (out == NULL)
+        return n->core.loss.level;
+    store_loss_look(&n->core, out);
+    return out->level;
+}
+
 void
 node_status(struct node *n, struct node_status *out)
 {
@@ -149,6 +158,8 @@ node_status(struct node *n, struct node_status *out)
         .has_store = n->core.leadership != NULL,
         .store_is_built_in = n->core.options.store_is_built_in,
     };
+    store_loss_look(&n->core, &out->loss);
+    out->n_damaged_guests = n->core.loss.own_watch.n_damaged;
     out->n_alarms = limits_look(&n->limits, now.index, out->alarm);
     if (n->core.leadership != NULL)
         leadership_look(n->core.leadership, &out->leadership);
@@ -191,6 +202,7 @@ refresh_store_metrics(struct node *n)
 
     if (node_leads(n))
         look_at_checkpoints(&n->lead, &checkpoint);
+    metric_set(m, METRIC_STORE_DAMAGED_GUESTS, n->core.loss.own_watch.n_damaged);
     metric_set(m, METRIC_CHECKPOINT_LAG, (int64_t)checkpoint.pending_bytes);
     metric_set(m, METRIC_RECOVERY_MS, (int64_t)checkpoint.recovery_ms);
     leadership_look(n->core.leadership, &v);

@@ -131,6 +131,12 @@ on_outranked(void *arg, const struct error *why)
     p->parts.fatal(p->parts.arg, why);
 }
 
+static void
+on_refused(void *arg)
+{
+    node_peer_refused(((struct peers *)arg)->node);
+}
+
 /* --- from the node ------------------------------------------------------------------ */
 
 static void
@@ -396,7 +402,9 @@ static struct network *
 new_network(struct peers *p)
 {
     uint64_t election_ms = p->options->set.peers.election_ms;
+    struct response_header header;
 
+    node_header(p->node, &header);
     return network_new(&(struct network_options){
         .self = p->self,
         .roster = p->roster,
@@ -412,6 +420,8 @@ new_network(struct peers *p)
         .stream_receiving = on_stream_receiving,
         .term = term_with_leader,
         .outranked = on_outranked,
+        .refused = on_refused,
+        .cluster_id = header.cluster_id,
         .arg = p,
     });
 }

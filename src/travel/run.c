@@ -117,7 +117,8 @@ check(const struct travel_request *q)
 t4_status
 travel_wait_for_store(const struct travel_context *c, struct error *error)
 {
-    struct travel_write w = {.request = {.op = NODE_BARRIER, .object_durable = true}};
+    struct travel_write w = {
+        .request = {.op = NODE_BARRIER, .object_durable = true, .ignores_loss = true}};
     t4_status status = travel_submit(c, c->node, &w, error);
 
     chain_free(&w.request.response);

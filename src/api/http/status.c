@@ -47,10 +47,12 @@ at_stake(const struct node_status *s, bool shares_disk, bool is_clustered, char 
         snprintf(out, n,
                  "a disk lost now would lose everything: there is no object store but "
                  "the one on it");
-    else if (v->is_lost)
+    else if (s->loss.level == LOSS_OF_RECOVERY)
         snprintf(out, n, "a disk lost now %s: no server can start from the object store",
-                 is_clustered ? "could not be replaced, and would stop the cluster"
-                              : "would lose everything");
+                 !is_clustered ? (v->is_lost ? "would lose everything"
+                                             : "would lose acknowledged writes")
+                 : v->is_lost  ? "could not be replaced, and would stop the cluster"
+                               : "could not be replaced");
     else if (shares_disk)
         snprintf(out, n,
                  "a disk lost now would lose %s: the object store is on the same disk as "
@@ -79,6 +81,11 @@ store(struct report *r, const struct node_status *s, const char *rule)
     if (v->url[0] != '\0')
         report_text(r, "object_store", "object store", v->url);
     report_bool(r, "built_in", "built-in store", s->store_is_built_in);
+    report_bool(r, "store_lost", NULL, s->loss.level == LOSS_OF_RECOVERY);
+    if (s->loss.level != LOSS_NONE)
+        report_text(r, "store_loss", "lost in the store", s->loss.what);
+    if (s->n_damaged_guests > 0)
+        report_u64(r, "damaged_databases", "damaged databases", s->n_damaged_guests);
     if (rule == NULL) /* only the leader knows how far the store is */
         return;
     report_text(r, "commit_rule", "commit rule", rule);
@@ -108,7 +115,6 @@ store(struct report *r, const struct node_status *s, const char *rule)
     if (s->checkpoint.failing)
         report_text(r, "checkpoint_reason", "checkpoints fail", s->checkpoint.why);
     report_bool(r, "degraded", "degraded", v->degraded);
-    report_bool(r, "store_lost", NULL, v->is_lost);
     if (v->why[0] != '\0')
         report_text(r, "reason", "reason", v->why);
 }

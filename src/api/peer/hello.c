@@ -27,6 +27,7 @@ send_hello(struct peer_connection *c)
     buffer_append_u64(&b, c->network->options.self.id);
     buffer_append_u64(&b, c->peer);
     process_encode(&b, &own);
+    buffer_append_u64(&b, c->network->options.cluster_id);
     peer_connection_send(c, FRAME_HELLO, buffer_slice(&b));
     buffer_free(&b);
 }
@@ -60,6 +61,8 @@ receive_hello(struct peer_connection *c, struct error *error)
     if (f.kind != FRAME_HELLO || r.bad || version > PROTOCOL_VERSION ||
         channel >= CHANNELS || (reader_left(&r) > 0 && !process_decode(&r, &c->process)))
         return error_set(error, T4_E_DENIED, "the peer uses an unknown protocol");
+    if (reader_left(&r) >= 8 && reader_u64(&r) != n->options.cluster_id)
+        return error_set(error, T4_E_DENIED, "the peer belongs to another database");
     if (from == to && (to != n->options.self.id || c->process.id == n->process.id))
         return error_set(error, T4_E_NOTFOUND, "no twin is here");
     if (c->process.id == n->process.id)

@@ -86,8 +86,12 @@ authenticate(struct peer_connection *c)
     struct error error = {0};
 
     if ((!c->dialed || peer_connection_dial(c, &error) == T4_OK) &&
-        peer_connection_secure(c, &error) == T4_OK && hello_exchange(c, &error) == T4_OK)
-        return true;
+        peer_connection_secure(c, &error) == T4_OK) {
+        if (hello_exchange(c, &error) == T4_OK)
+            return true;
+        if (!c->is_probe && c->network->options.refused != NULL)
+            c->network->options.refused(c->network->options.arg);
+    }
     warn(c, &error);
     return false;
 }

@@ -50,6 +50,9 @@ struct network_options {
     uint64_t (*term)(void *arg);
     /* A twin of this server goes on, so this process must end. It does not return. */
     void (*outranked)(void *arg, const struct error *why);
+    /* Optional. The other side speaks TLS, but one of us did not accept the other's hello. */
+    void (*refused)(void *arg);
+    uint64_t cluster_id;
     void *arg;
 };
 

@@ -86,9 +86,20 @@ add_alarms(struct rest_call *c, const struct health *h)
         add_alarm(c->out, "NOSPACE",
                   "The quota alarm is active. Only reads and deletes work.",
                   "Delete keys and compact, then run t4 alarm disarm.", "");
-    if (s->leadership.is_lost)
+    if (s->loss.level == LOSS_OF_HISTORY)
+        add_alarm(c->out, "STORE",
+                  "The object store has lost data that the past or a branch needs.",
+                  "Run t4 verify. A lost disk would cost no current data.", s->loss.what);
+    if (s->n_damaged_guests > 0)
+        add_alarm(c->out, "STORE", "Hosted databases or branches have lost objects.",
+                  "The log and the list of databases name them. Keep the servers' disks, "
+                  "and run t4 store repair.",
+                  "");
+    if (s->loss.level == LOSS_OF_RECOVERY)
         add_alarm(c->out, "STORE", "No server could start from the object store.",
-                  "Save a snapshot before you stop any server.", s->leadership.why);
+                  "Keep the servers' disks. If this lasts, run t4 store repair, or t4 "
+                  "store reseed if the prefix is empty.",
+                  s->loss.what);
     else if (h->uploads && s->leadership.degraded)
         add_alarm(c->out, "STORE", "The object store is failing or slow.",
                   "Check the store and its credentials. The server keeps retrying.",
@@ -206,7 +217,9 @@ get_durability(struct rest_call *c)
     rest_set_text(c->out, "store", v->url);
     rest_set_bool(c->out, "same_disk", h.place.shares_disk || s->store_is_built_in);
     rest_set_int(c->out, "revision", s->revision);
-    if (v->is_lost)
+    if (s->loss.level != LOSS_NONE)
+        rest_set_text(c->out, "store_loss", s->loss.what);
+    if (s->loss.level == LOSS_OF_RECOVERY)
         rest_set_bool(c->out, "store_lost", true);
     if (!h.uploads || !s->has_store)
         return;
@@ -296,7 +309,10 @@ static const struct rest_field durability_fields[] = {
     OPTIONAL("store_error", TEXT, "Why uploads are failing now."),
     OPTIONAL(
         "store_lost", BOOL,
-        "The lock or the manifest is lost, so no server could start from the store."),
+        "The store has lost an object that a recovery needs. Followers report it too."),
+    OPTIONAL("store_loss", TEXT,
+             "Which object is lost. Without `store_lost`, only the past or a branch "
+             "needs it."),
     OPTIONAL("lag", OBJECT, "What is waiting for upload.",
              .of = FIELDS(REQUIRED("entries", INT, "Log entries."),
                           REQUIRED("revisions", INT, "Committed revisions among them."),

@@ -289,6 +289,7 @@ acquire_bootstrap(struct leadership *l, struct error *error)
             return T4_OK;
         if (l->found == OBJECTLOG_EMPTY ||
             objectlog_lock(l->chain)->holder == l->options.incarnation) {
+            l->founded_ns = env_now_ns(l->options.env);
             /* An older local log's tail is uploaded under the rule it was written by. */
             objectlog_want_format(l->chain, l->ids.data_format);
             status = objectlog_bootstrap(l->chain, l->ids.cluster_id, l->ids.lineage,

@@ -25,6 +25,7 @@ create_once(struct leadership *l, struct error *error)
 
     if (l->found == OBJECTLOG_COMPLETE)
         return T4_OK;
+    l->founded_ns = env_now_ns(l->options.env);
     objectlog_want_format(l->chain, l->ids.data_format);
     status = objectlog_bootstrap(l->chain, l->ids.cluster_id, l->ids.lineage, RULE_OBJECT,
                                  error);

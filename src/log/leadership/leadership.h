@@ -130,6 +130,10 @@ struct leadership_options {
      * thread; may be NULL.
      */
     void (*changed)(void *arg);
+    /* leadership_describe_loss() has another answer.  May be NULL. */
+    void (*loss_changed)(void *arg);
+    /* While idle, check the lock and the manifest only each nth time.  Under our lock; may be NULL. */
+    uint32_t (*idle_rounds)(void *arg);
 };
 
 /* A store's identity. */
@@ -211,6 +215,12 @@ bool leadership_is_stuck(struct leadership *l);
  * store counts as durable then. Any thread; cheap; `l` may be NULL.
  */
 bool leadership_store_is_lost(struct leadership *l);
+/* The same. If true, it also says which. */
+bool leadership_describe_loss(struct leadership *l, char *out, size_t size);
+#define STORE_LOSS_ADVICE                                                                \
+    "only the servers' disks have the whole database; keep them, and run t4 store "      \
+    "repair, "                                                                           \
+    "or t4 store reseed if the prefix is empty"
 /* Every handle that writes the manifest for this leader needs it as its option `newest`. */
 struct newest_manifest *leadership_manifest(struct leadership *l);
 /* Raises the store's lock to this format before any later entry is uploaded. Any thread. */

@@ -84,7 +84,7 @@ struct store_check {
     struct object_version lock; /* the newest that leadership_saw_lock() got */
     uint64_t fresh_until_ns;
     bool is_wanted, doubts_lock;
-    char why[512]; /* of is_lost */
+    char what[240], why[512]; /* of is_lost */
 
     /* [store thread] */
     uint64_t term, timeout_ns;
@@ -123,6 +123,8 @@ struct leadership {
     bool probed;       /* [store thread, or before it starts] in this process */
     struct probing probe;
     struct store_check check;
+    _Atomic uint64_t
+        founded_ns; /* when this process found the prefix empty; 0: it did not */
     bool
         opened; /* [store thread, or before it starts] a moment ago, by leadership_identify() */
 
@@ -242,6 +244,9 @@ uint64_t store_check_at(const struct leadership *l);
 t4_status store_check(struct leadership *l, struct error *error);
 /* Shows what the store has lost, or with NULL that we know of no loss. */
 void store_check_report(struct leadership *l, const char *what);
+
+/* prefix_guard.c.  INVALID: we have created a database where running servers had theirs. */
+t4_status prefix_give_way(struct leadership *l, struct error *error);
 
 /* turn.c */
 /* Does the lock name this directory, as it last asked for it or led? */

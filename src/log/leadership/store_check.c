@@ -5,8 +5,6 @@
  * finding pauses uploads.  The third in a row counts as a loss, which we report, and repair
  * if the other object shows that we still lead.
  *
- * A check follows writes or a read of the lock, so it never wakes an idle database.
- *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <stdio.h>
@@ -17,7 +15,7 @@
 #define CHECK_NS (10 * SECOND)
 #define CONFIRM_NS SECOND
 #define LOST_NS (5 * SECOND)  /* between checks during a loss */
-#define FRESH_NS (3 * SECOND) /* such a recent read of the lock saves ours */
+#define FRESH_NS (2 * SECOND) /* such a recent read of the lock saves ours */
 #define FINDINGS 3u
 /* Uploads wait for a check, so start low and double after each failure. */
 #define FIRST_TIMEOUT_NS (2 * SECOND)
@@ -44,17 +42,19 @@ uint64_t
 store_check_at(const struct leadership *l)
 {
     const struct store_check *k = &l->check;
+    uint32_t rounds = 1;
 
     ASSERT(mutex_is_held(&l->lock));
-    if (l->options.built_in) /* it protects against no lost disk */
+    if (l->options.built_in && l->found != OBJECTLOG_COMPLETE)
         return UINT64_MAX;
     if (k->findings >= FINDINGS)
         return k->last_ns + LOST_NS;
     if (k->findings > 0 || k->doubts_lock)
         return k->last_ns + CONFIRM_NS;
-    return k->is_wanted || l->synced != k->synced || l->n_flights > 0
-               ? k->last_ns + CHECK_NS
-               : UINT64_MAX;
+    if (!k->is_wanted && l->synced == k->synced && l->n_flights == 0 &&
+        l->options.idle_rounds != NULL)
+        rounds = l->options.idle_rounds(l->options.arg);
+    return k->last_ns + (rounds > 1 ? rounds : 1) * CHECK_NS;
 }
 
 void
@@ -146,7 +146,8 @@ examine(struct leadership *l, struct finding *f, version_decoder *decode,
     } else if ((status = version_check(f->key, found, known, &f->why)) != T4_OK) {
         f->verdict = status == T4_E_CORRUPT ? REPLACEABLE : UNUSABLE;
     } else {
-        f->verdict = found.term > l->check.term ? SUPERSEDED : INTACT;
+        f->verdict =
+            found.term > l->check.term && !l->options.built_in ? SUPERSEDED : INTACT;
     }
 }
 
@@ -180,21 +181,25 @@ check_the_rest(struct leadership *l, const struct manifest_object *m, struct err
     return status;
 }
 
-void
-leadership_mark_prefix(struct leadership *l)
-{
-    /* No start creates a hosted database or a branch. */
-    if (l->options.hand_over == NULL && object_folder(l->options.store).id == 0)
-        objectlog_mark_prefix(l->options.store, l->ids.cluster_id, l->ids.lineage,
-                              FIRST_TIMEOUT_NS);
-}
-
 /* --- reporting ---------------------------------------------------------------------- */
 
 bool
 leadership_store_is_lost(struct leadership *l)
 {
     return l != NULL && atomic_load(&l->check.is_lost);
+}
+
+bool
+leadership_describe_loss(struct leadership *l, char *out, size_t size)
+{
+    bool is_lost;
+
+    mutex_lock(&l->lock);
+    is_lost = l->check.is_lost;
+    if (is_lost)
+        snprintf(out, size, "%s", l->check.what);
+    mutex_unlock(&l->lock);
+    return is_lost;
 }
 
 struct newest_manifest *
@@ -211,17 +216,16 @@ store_check_report(struct leadership *l, const char *what)
 
     mutex_lock(&l->lock);
     was_lost = atomic_exchange(&k->is_lost, is_lost);
-    if (is_lost)
-        snprintf(k->why, sizeof k->why,
-                 "%.300s, so only the servers' disks have the database; run t4 snapshot "
-                 "save before you stop any server",
-                 what);
+    if (is_lost) {
+        snprintf(k->what, sizeof k->what, "%.239s", what);
+        snprintf(k->why, sizeof k->why, "%.300s, so " STORE_LOSS_ADVICE, what);
+    }
     metric_set(l->options.metrics, METRIC_STORE_DEGRADED, is_lost || l->degraded);
     mutex_unlock(&l->lock);
+    if ((was_lost || is_lost) && l->options.loss_changed != NULL)
+        l->options.loss_changed(l->options.arg);
     if (was_lost == is_lost)
         return;
-    metric_set(l->options.metrics, METRIC_STORE_LOST, is_lost);
-    metric_add(l->options.metrics, METRIC_STORE_LOSSES, is_lost);
     if (is_lost)
         LOG_ERROR("no server could start from the object store; uploads are paused",
                   "store", object_url(l->options.store), "reason", k->why, NULL);
@@ -301,6 +305,10 @@ try_to_resume(struct leadership *l, const struct finding *f, struct error *error
 
     if (status != T4_OK)
         return status == T4_E_BUSY ? T4_OK : status;
+    if (l->options.built_in) { /* nothing else reads them before the next swap */
+        objectlog_look_at_lock(l->chain, &(struct error){0});
+        objectlog_refresh_manifest(l->chain, &(struct error){0});
+    }
     LOG_WARN("the object store has its lock and manifest again; uploads resume", "hint",
              "find out what changed the bucket, and run t4 verify",
              f != NULL ? "rewritten" : NULL, f != NULL ? f->key : NULL, NULL);
@@ -331,7 +339,7 @@ judge(struct leadership *l, const struct finding *lock, const struct finding *ma
         k->findings = 0;
     if (worse->verdict < MISSING)
         return T4_OK;
-    if (lock->verdict == MISSING)
+    if (lock->verdict == MISSING || lock->verdict == UNUSABLE)
         leadership_mark_prefix(l);
     if (k->findings < FINDINGS && ++k->findings < FINDINGS)
         return T4_OK;
@@ -348,6 +356,10 @@ store_check(struct leadership *l, struct error *error)
     uint64_t now = env_now_ns(l->options.env);
     bool reads_lock;
 
+    if (l->options.built_in) { /* it takes its term with the first upload */
+        newest_manifest_note(&k->manifest, objectlog_manifest(l->chain));
+        k->term = newest_manifest_version(&k->manifest).term;
+    }
     mutex_lock(&l->lock);
     reads_lock = k->findings > 0 || now >= k->fresh_until_ns;
     if (version_is_older(known, k->lock))
@@ -363,6 +375,8 @@ store_check(struct leadership *l, struct error *error)
         k->timeout_ns = FIRST_TIMEOUT_NS;
     else if (k->timeout_ns < l->options.set.timeout_ns / 2)
         k->timeout_ns *= 2;
+    if (manifest.verdict == INTACT && prefix_give_way(l, error) != T4_OK)
+        return error->status;
     return judge(l, &lock, &manifest, error);
 }
 

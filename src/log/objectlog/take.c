@@ -657,7 +657,7 @@ t4_status
 objectlog_rewrite_manifest(struct objectlog *c, const struct t4_object_info *old,
                            struct manifest_object *m, struct error *error)
 {
-    CHECK(m->term == c->term);
+    CHECK(m->term == c->term || c->term == 0); /* a built-in store takes its term late */
     objectlog_new_put_id(c, m->put_id);
     manifest_encode(&c->scratch, m);
     return replace_lost(c, MANIFEST_KEY, old, error);

@@ -1,0 +1,284 @@
+#!/usr/bin/python3
+"""341_scrub.t - running servers find lost objects, say so, and keep their own copies meanwhile.
+
+The store refuses the writes of a repair, so that a loss lasts. The cases mostly wait, so they run side by side.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import contextlib
+import os
+import pathlib
+import shutil
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import t4test
+from clustertest import retry, wait_for
+from etcdclient import Client, api
+from fleettest import Fleet, FleetMember
+from losstest import ASYNC, DURABLE, checkpoint, durable_put, path, run_cases, says, single, t4
+from resttest import Rest
+from storetest import metric, status_page
+
+FAST = ("--scrub-interval=1s", "--scrub-rate=1GiB", "--checkpoint-interval=300ms")
+NO_REPAIR = ["fail put %s 1000000 denied" % prefix for prefix in ("sst/", "run/", "checkpoint/")]
+
+
+def objects(folder, pattern):
+    return sorted((p for p in pathlib.Path(folder).glob(pattern) if p.is_file()), key=os.path.getmtime)
+
+
+def write(file, content):
+    new = file.with_name(".new")
+    new.write_bytes(content)
+    new.rename(file)
+
+
+@contextlib.contextmanager
+def lost(file, how="missing"):
+    good = file.read_bytes()
+    if how == "missing":
+        file.unlink()
+    else:
+        write(file, good[:20] + bytes([good[20] ^ 1]) + good[21:])
+    yield
+    write(file, good)
+
+
+def is_ok(server):
+    wait_for("the end of the loss", lambda: server.page("/readyz")[1].strip() == "ok", 60)
+
+
+def passes(server, n):
+    for _ in range(n):
+        last = metric(server, "t4_scrub_finished_timestamp_seconds")
+        wait_for("a pass", lambda last=last: metric(server, "t4_scrub_finished_timestamp_seconds") > last, 60)
+
+
+def durable_read(server):
+    return server.client.begin("KV/Range", api.RangeRequest(key=b"key"), metadata=DURABLE)
+
+
+def seal(cluster):
+    keys = pathlib.Path(cluster.store.folder, "keys")
+    keys.write_text("one:" + "1a" * 32)
+    keys.chmod(0o600)
+    cluster.store.plain_url = "seal+" + cluster.store.plain_url
+    return "--plugin-option=seal.key_file=%s" % keys
+
+
+def is_reported(cluster, pattern):
+    """is reported, and holds durable requests if a recovery needs it"""
+    in_log, is_needed = pattern[:3] in ("wal", "log"), not pattern.startswith("checkpoint")
+    server = single(cluster, ASYNC, *FAST[:2 if in_log else 3])
+    server.start()
+    for _ in range(70 if pattern.startswith("log") else 1):
+        durable_put(server, b"key").result()
+    wait_for("the object", lambda: pattern.startswith("wal") or server.status()["archived_slots" if in_log else "checkpoint_index"])
+    server.store.control("readonly")
+    for how in ("missing", "damaged"):
+        with lost(objects(cluster.store.path, pattern)[-1], how):
+            says(server, "degraded: object store: " + pattern.split("+")[0])
+            says(server, " is " + how)
+            read, status = durable_read(server), server.status()
+            assert status["store_lost"] == is_needed == ("no server can start" in status["at_stake"])
+            assert metric(server, "t4_store_lost" if is_needed else "t4_store_history_lost") == 1
+            assert how in Rest(server).get("/durability")["store_loss"]
+            assert any(how in alarm.get("reason", "") for alarm in Rest(server).get("/status")["alarms"])
+            passes(server, 1)
+            assert not read.done() if is_needed else read.result()
+        assert read.result().kvs
+        wait_for("the end of the loss", lambda: "store_loss" not in server.status(), 60)
+
+
+def keeps_log(cluster):
+    """the local log stays during a loss"""
+    server = single(cluster, ASYNC, *FAST, "--wal-keep-bytes=0")
+    server.start()
+    checkpoint(server)
+    server.store.control("fail put cluster 1000000 denied")
+    first = min(objects(server.data_dir, "wal/0*"))
+    with lost(path(cluster, "cluster"), "damaged"):  # so checkpoints go on
+        says(server, "cluster is damaged")
+        for _ in range(4):
+            server.client.put(b"large", bytes(700000))
+        held = durable_put(server, b"key")
+        wait_for("a flush", lambda: metric(server, "t4_engine_flushed_index") >= 6, 60)
+        passes(server, 2)
+        assert first.exists() and not held.done()
+    held.result()
+    wait_for("a shorter log", lambda: not first.exists(), 60)
+
+
+def restart(cluster):
+    """a restart does not forget a damaged file"""
+    server = single(cluster, ASYNC, *FAST)
+    server.start()
+    checkpoint(server)
+    server.store.control(*NO_REPAIR)
+    with lost(objects(cluster.store.path, "sst+/*")[0], "damaged"):
+        wait_for("the note", pathlib.Path(server.data_dir, "store-loss").exists, 60)
+        assert server.stop() == 0
+        server.options[server.options.index(FAST[0])] = "--scrub-interval=168h"
+        server.start()
+        assert server.status()["store_lost"]
+        n = len(server.store.requests())
+        wait_for("checks", lambda: str(server.store.requests()[n:]).count("cluster") >= 4, 60)
+        assert server.status()["store_lost"]
+    retry(lambda: durable_read(server).result())
+
+
+def resumes(cluster):
+    """a server with an empty disk continues the pass"""
+    server = single(cluster, ASYNC, FAST[0], "--scrub-rate=64KiB")
+    server.start()
+    for _ in range(12):
+        durable_put(server, b"key").result()
+    server.store.control("hold get wal/%020d" % 11)
+    wait_for("progress", lambda: b"after wal/" in path(cluster, "probe/scrub").read_bytes(), 60)
+    assert server.stop() == 0
+    after = path(cluster, "probe/scrub").read_bytes().split(b"after ")[1].split()[0].decode()
+    second = single(cluster, ASYNC, "--scrub-interval=3s")
+    second.start()
+    passes(second, 1)
+    reads = str(second.store.requests()).split("probe/scrub")[1]
+    assert after not in reads and "wal/%020d" % 11 in reads, reads
+
+
+def failover(cluster):
+    """followers report a loss, and the next leader keeps holding durable requests"""
+    cluster.options += FAST
+    leader, follower = cluster.start(2)
+    checkpoint(leader)
+    for server in cluster.servers:
+        server.store.control(*NO_REPAIR)
+    with lost(objects(cluster.store.path, "sst+/*")[0], "damaged"):
+        says(follower, "is damaged, so only the servers' disks")
+        assert "could not be replaced" in follower.status()["at_stake"] and not follower.client.status().errors
+        leader.stop()
+        retry(follower.client.put, b"ordinary")
+        held = durable_put(follower, b"key")
+        passes(follower, 2)
+        assert not held.done()
+    held.result()
+
+
+def no_false_alarm(cluster):
+    """removals, restores, unforks, failing requests and a brief absence raise no alarm"""
+    server = single(cluster, "--scrub-interval=200ms", FAST[1], "--checkpoint-interval=100ms", "--history-retention=1s")
+    server.start()
+    at = "--endpoints=" + server.address
+    for i in range(4):
+        for _ in range(30):
+            revision = retry(server.client.put, b"key").header.revision
+        t4("branch", "fork", "b", at)
+        t4("restore", "--to-revision=%d" % revision, at)
+        server.store.control("fail get sst/ 6 before #%d" % i)
+        passes(server, 1)
+        server.store.control()
+        t4("branch", "unfork", "b", at)
+    with lost(path(cluster, "cluster")):
+        n = len(server.store.requests())
+        wait_for("one miss", lambda: any("cluster" in r and "list" in r for r in server.store.requests()[n:]), 60)
+        server.store.control("hold get cluster")
+    server.store.control()
+    passes(server, 3)
+    assert metric(server, "t4_store_losses_total") == 0 and "has lost" not in server.log()
+
+
+def sleeping_branch(cluster):
+    """a sleeping branch and the registry are checked without a wake"""
+    server = single(cluster, *FAST)
+    server.start()
+    checkpoint(server)
+    for name in ("a", "a/b"):
+        t4("branch", "fork", name, "--endpoints=" + server.address)
+    with lost(objects(cluster.store.path, "branches+/*/manifest+/latest")[-1]):
+        says(server, "1 of the hosted databases and branches")
+        wait_for("its name", lambda: "name=a/b" in server.log())
+    is_ok(server)
+    with lost(path(cluster, "branches/latest")):
+        says(server, "branches/latest is missing")
+    assert metric(server, "t4_fleet_wake_seconds_count") == 0
+
+
+def sealed_fleet(cluster):
+    """all servers of a sealed fleet name a sleeper's loss, and keep a database awake that they could repair"""
+    options = ("--fleet", seal(cluster), *FAST, "--sleep-after=1s")
+    for _ in range(2):
+        cluster.add(*options, kind=FleetMember).start(wait=False)
+    leader, follower = cluster.settle()
+    folders = {}
+    for name in ("blue", "red"):
+        folders[name] = leader.create(name, no_auth=True)["url"].split("file://")[1]
+    with lost(pathlib.Path(folders["red"], "leader-lock")):
+        for server in (leader, follower):
+            wait_for("the problem", lambda s=server: "leader-lock is missing" in s.show("red").get("problem", ""), 60)
+            assert metric(server, "t4_store_damaged_databases") == 1 and "problem" not in server.show("blue")
+            assert "red" not in server.page("/readyz")[1].split() and server.show("red")["run_state"] == "asleep"
+    is_ok(follower)
+    wait_for("a write", lambda: leader.rest("blue").put("/keys/a", b"1").status < 300)
+    for server in (leader, follower):
+        server.wait_state("blue", "asleep")
+    for server in (leader, follower):
+        server.store.control(*NO_REPAIR)
+    with lost(objects(folders["blue"], "sst+/*")[-1]):
+        follower.wait_state("blue", "awake")
+        passes(leader, 4)
+        assert follower.show("blue")["run_state"] == "awake" and "sst/" in follower.show("blue")["problem"]
+    for server in (leader, follower):
+        server.store.control()
+    is_ok(leader)
+
+
+def eviction(_):
+    """a low disk keeps the directory of a sleeper whose loss nobody has noticed yet"""
+    fleet = Fleet()
+    control = pathlib.Path(fleet.directory, "fault")
+    fleet.environment = {"LD_PRELOAD": t4test.BUILD_DIR + "/regress/preload/disk_fault.so", "T4_FAULT_DIR": fleet.data_dir,
+                         "T4_FAULT_CONTROL": str(control)}
+    with fleet:
+        harmed, whole = (fleet.create(name, no_auth=True) for name in ("harmed", "whole"))
+        for name in ("harmed", "whole"):
+            fleet.rest(name).put("/keys/a", b"1")
+            fleet.act(name, "sleep")
+            fleet.wait_state(name, "asleep")
+        pathlib.Path(harmed["url"].split("file://")[1], "manifest+/latest").unlink()
+        control.write_text("free %d\n" % min(10**8, shutil.disk_usage(fleet.data_dir).total // 70))
+        wait_for("the eviction", lambda: not pathlib.Path(fleet.data_dir, "db", whole["id"]).exists(), 60)
+        assert pathlib.Path(fleet.data_dir, "db", harmed["id"]).exists()
+        wait_for("the problem", lambda: "manifest/latest is missing" in fleet.show("harmed").get("problem", ""), 60)
+
+
+def seal_names(cluster):
+    """the key of a sealed store's names is written again"""
+    key = seal(cluster)
+    server = single(cluster, ASYNC, key, *FAST)
+    server.start()
+    checkpoint(server)
+    path(cluster, "seal/names").unlink()
+    wait_for("the repair", path(cluster, "seal/names").exists, 60)
+    t4("verify", "--object-store=" + cluster.store.plain_url, key)
+
+
+def built_in(_):
+    """the built-in store is checked, also by a server that has not written to it"""
+    with t4test.T4([*FAST, "--upload-max-age=100ms"]) as server, contextlib.closing(Client(server.address)) as client:
+        server.start()
+        retry(client.put, b"key")
+        wait_for("a checkpoint", lambda: status_page(server)["checkpoint_index"])
+        server.stop()
+        server.start()
+        manifest = objects(server.data_dir, "*/manifest+/latest")[0]
+        manifest.unlink()
+        wait_for("the repair", manifest.exists, 60)
+        revision = retry(client.put, b"key").header.revision
+        wait_for("a checkpoint", lambda: status_page(server)["checkpoint_revision"] >= revision)
+        objects(server.data_dir, "*/sst+/*")[-1].unlink()
+        wait_for("the report", lambda: 'reason="sst/' in server.log(), 60)
+
+
+run_cases([(sealed_fleet,), (built_in,), (eviction,), (sleeping_branch,), (failover,), (no_false_alarm,), (keeps_log,), (restart,), (resumes,),
+           *((is_reported, pattern) for pattern in ("sst+/*", "run+/*", "wal+/*", "log+/*", "checkpoint+/**/*")), (seal_names,)])

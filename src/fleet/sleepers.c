@@ -1,0 +1,578 @@
+/*
+ * sleepers.c - see sleepers.h.
+ *
+ * The leader of the server's own database visits all sleepers in rounds.  It tells the other
+ * servers of a loss, and each then checks that database itself until the loss has ended.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "fleet/sleepers.h"
+
+#include <stdio.h>
+
+#include "base/env/lazy.h"
+#include "base/memory.h"
+#include "data/scrub/scrub.h"
+#include "fleet/endpoints.h"
+#include "fleet/fleet_int.h"
+#include "format/servers.h"
+#include "plugin/object/place.h"
+
+#define ROUND_NS (24 * HOUR)
+#define BRIEF_TIMEOUT_NS (3 * SECOND)
+#define FAILURES_MAX 3u /* in a row; the next round tries again */
+#define SUSPECTS_MAX 1000u
+
+struct suspect {
+    char name[FLEET_NAME_BYTES];
+    struct store_loss loss;
+    uint64_t due_ns, pause_ns;
+};
+
+struct visit {
+    char name[FLEET_NAME_BYTES];
+    struct object_store *family, *store; /* [lock to set] */
+    uint64_t id;
+    bool is_removed;  /* only its branches are left */
+    bool is_orphaned; /* an ancestor is, so no other scrub reads that one's files */
+    struct scrub *scrub;
+    uint64_t due_ns;
+    unsigned failures;
+};
+
+struct sleepers {
+    struct fleet *fleet;
+    struct node *own;
+    struct store_watch *watch;
+    struct lazy_thread thread;
+    struct timer delay;
+    struct visit of_round, of_suspect; /* [thread] */
+    struct buffer queue;               /* [thread] the names that the round still lacks */
+    uint64_t round_ns;                 /* [thread] when the next begins */
+
+    struct mutex lock;       /* a leaf */
+    struct suspect *suspect; /* [lock] */
+    size_t n;                /* [lock] */
+    bool is_stopping;        /* [lock] */
+};
+
+static uint64_t
+least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* A short --scrub-interval shortens all other periods too. */
+static uint64_t
+period(const struct sleepers *s, uint64_t ns)
+{
+    uint64_t interval = s->fleet->options.node.scrub.interval_ns;
+
+    return interval > 0 ? least(interval, ns) : ns;
+}
+
+/* Names of branches begin with it. */
+static const char *
+own_name(const struct sleepers *s)
+{
+    struct object_store *store = s->fleet->options.node.store;
+
+    return object_folder(store).id != 0 ? object_place(store).branch : "";
+}
+
+/* --- the suspects ------------------------------------------------------------------- */
+
+static struct suspect *
+find_suspect(struct sleepers *s, const char *name)
+{
+    ASSERT(mutex_is_held(&s->lock));
+    for (size_t i = 0; i < s->n; i++)
+        if (strcmp(s->suspect[i].name, name) == 0)
+            return &s->suspect[i];
+    return NULL;
+}
+
+/* Returns true if the loss is news. */
+static bool
+note(struct sleepers *s, const char *name, const struct store_loss *loss)
+{
+    struct suspect *k;
+    bool is_news = true;
+
+    mutex_lock(&s->lock);
+    if ((k = find_suspect(s, name)) == NULL && s->n < SUSPECTS_MAX) {
+        s->suspect = mem_realloc(s->suspect, (s->n + 1) * sizeof *k);
+        k = &s->suspect[s->n++];
+        *k = (struct suspect){.pause_ns = 2 * SECOND};
+        snprintf(k->name, sizeof k->name, "%s", name);
+    }
+    if (k != NULL && loss != NULL) {
+        is_news = loss->level > k->loss.level;
+        s->watch->n_damaged += k->loss.level == LOSS_NONE;
+        k->loss = *loss;
+    }
+    mutex_unlock(&s->lock);
+    return is_news;
+}
+
+void
+sleepers_suspect(struct sleepers *s, const char *name, const struct store_loss *loss)
+{
+    note(s, name, loss);
+    lazy_wake(&s->thread);
+}
+
+void
+sleepers_take(struct sleepers *s, const char *name, struct store_loss *out)
+{
+    struct suspect *k;
+
+    *out = (struct store_loss){0};
+    mutex_lock(&s->lock);
+    if ((k = find_suspect(s, name)) != NULL) {
+        *out = k->loss;
+        s->watch->n_damaged -= k->loss.level != LOSS_NONE;
+        *k = s->suspect[--s->n];
+    }
+    mutex_unlock(&s->lock);
+}
+
+static void
+acquit(struct sleepers *s, const char *name)
+{
+    sleepers_take(s, name, &(struct store_loss){0});
+}
+
+struct loss_listing {
+    fleet_loss_fn *fn;
+    void *arg;
+};
+
+static void
+list_awake(void *listing, const struct fleet_view *view)
+{
+    const struct loss_listing *l = listing;
+    struct store_loss loss;
+
+    if (view->service != NULL &&
+        node_store_loss(service_node(view->service), &loss) != LOSS_NONE)
+        l->fn(l->arg, view->name, &loss);
+}
+
+void
+fleet_list_losses(struct fleet *f, fleet_loss_fn *fn, void *arg)
+{
+    struct sleepers *s = f->sleepers;
+
+    if (s->watch->n_damaged == 0)
+        return;
+    fleet_list(f, list_awake, &(struct loss_listing){fn, arg});
+    mutex_lock(&s->lock);
+    for (size_t i = 0; i < s->n; i++) {
+        struct suspect k = s->suspect[i];
+
+        mutex_unlock(&s->lock);
+        if (k.loss.level != LOSS_NONE)
+            fn(arg, k.name, &k.loss);
+        mutex_lock(&s->lock);
+    }
+    mutex_unlock(&s->lock);
+}
+
+/* --- finding a database ------------------------------------------------------------- */
+
+static t4_status
+get(const struct visit *v, const char *key, struct buffer *out)
+{
+    return object_get(v->store, slice_str(key), 0, T4_TO_THE_END, BRANCH_OBJECT_MAX,
+                      BRIEF_TIMEOUT_NS, out, NULL, NULL);
+}
+
+static t4_status
+read_registry(const struct visit *v, struct registry *out)
+{
+    struct buffer text = {0};
+    t4_status status = get(v, REGISTRY_KEY, &text);
+
+    if (status == T4_OK)
+        status = registry_decode(buffer_slice(&text), out);
+    buffer_free(&text);
+    return status == T4_E_NOTFOUND ? T4_E_CORRUPT : status;
+}
+
+/* A database that has left this fleet is none of our business.  The scrub reports a lost claim. */
+static t4_status
+check_claim(const struct fleet_catalog *catalog, const struct visit *v)
+{
+    struct buffer text = {0};
+    t4_status status = get(v, FLEET_KEY, &text);
+
+    if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT)
+        status = strchr(v->name, '/') == NULL ? T4_OK : T4_E_CORRUPT;
+    else if (status == T4_OK &&
+             catalog->check_claim(catalog->arg, v->store, buffer_slice(&text),
+                                  &(struct error){0}) != T4_OK)
+        status = T4_E_NOTFOUND;
+    buffer_free(&text);
+    return status;
+}
+
+static t4_status
+descend(struct visit *v, const char *path)
+{
+    struct registry r = {0};
+    t4_status status = T4_OK;
+
+    while (*path != '\0' && (status = read_registry(v, &r)) == T4_OK) {
+        size_t n = strcspn(path, "/");
+        const struct branch_line *line = registry_find_name(&r, slice_of(path, n));
+
+        if (line == NULL) {
+            status = T4_E_NOTFOUND;
+            break;
+        }
+        v->is_orphaned |= v->is_removed;
+        v->is_removed = !branch_is_ready(line);
+        object_enter(v->store,
+                     (struct branch_folder){object_folder(v->store).id, line->id});
+        path += n + (path[n] == '/');
+    }
+    registry_free(&r);
+    return status;
+}
+
+/* NOTFOUND: it no longer exists.  Call leave() even after a failure. */
+static t4_status
+arrive(struct sleepers *s, struct visit *v)
+{
+    const struct fleet_catalog *catalog = s->fleet->catalog;
+    struct object_store *base = s->fleet->options.node.store;
+    const char *branch = name_branch(s->fleet, v->name);
+    char database[FLEET_NAME_BYTES];
+    struct tenant t = {0};
+    t4_status status = T4_OK;
+
+    if (catalog != NULL) {
+        snprintf(database, sizeof database, "%.*s", (int)strcspn(v->name, "/"), v->name);
+        status =
+            catalog->find(catalog->arg, database, &t, &v->family, &(struct error){0});
+        base = v->family;
+    }
+    if (status != T4_OK)
+        return status;
+    base = object_view(base, catalog != NULL ? object_folder(base)
+                                             : (struct branch_folder){0, 0});
+    object_cancel_alone(base);
+    mutex_lock(&s->lock);
+    v->store = base;
+    if (s->is_stopping)
+        object_cancel(base);
+    mutex_unlock(&s->lock);
+    if (catalog != NULL)
+        status = check_claim(catalog, v);
+    if (status == T4_OK && branch != NULL)
+        status = descend(v, branch);
+    v->id = t.id ^ object_folder(v->store).id;
+    return status;
+}
+
+static void
+leave(struct sleepers *s, struct visit *v)
+{
+    struct visit old = *v;
+
+    mutex_lock(&s->lock);
+    *v = (struct visit){0};
+    mutex_unlock(&s->lock);
+    scrub_free(old.scrub);
+    object_close(old.store);
+    object_close(old.family);
+}
+
+static struct scrub *
+new_scrub(struct sleepers *s, const struct visit *v, bool is_brief)
+{
+    const struct node_options *o = &s->fleet->options.node;
+
+    return scrub_new(&(struct scrub_options){
+        .env = o->env,
+        .store = v->store,
+        .timeout_ns = is_brief ? BRIEF_TIMEOUT_NS : o->lead.timeout_ns,
+        .set = {v == &s->of_round ? o->scrub.interval_ns : 0, o->scrub.rate},
+        .spent_until_ns = &s->watch->spent_until_ns,
+        .is_hosted = !v->is_orphaned,
+        .is_tenant = s->fleet->catalog != NULL,
+        .is_brief = is_brief});
+}
+
+t4_status
+sleepers_check(struct sleepers *s, const char *name)
+{
+    const struct suspect *k;
+    struct scrub_view view;
+    struct visit v = {0};
+    t4_status status;
+
+    if (node_store_loss(s->own, NULL) == LOSS_OF_RECOVERY)
+        return T4_E_UNAVAILABLE;
+    mutex_lock(&s->lock);
+    k = find_suspect(s, name);
+    status = k != NULL && k->loss.level != LOSS_OF_HISTORY ? T4_E_CORRUPT : T4_OK;
+    mutex_unlock(&s->lock);
+    if (status != T4_OK)
+        return status;
+    snprintf(v.name, sizeof v.name, "%s", name);
+    status = arrive(s, &v);
+    if (status == T4_OK && !v.is_removed) {
+        scrub_step(v.scrub = new_scrub(s, &v, true), &view);
+        status = view.status == T4_OK && !view.is_certain ? T4_E_CORRUPT : view.status;
+    }
+    leave(s, &v);
+    if (status == T4_E_CORRUPT)
+        sleepers_suspect(s, name, NULL);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+/* --- a visit ------------------------------------------------------------------------ */
+
+static void
+note_state(void *state, const struct fleet_view *view)
+{
+    *(enum fleet_state *)state = view->state;
+}
+
+static enum fleet_state
+state_of(struct sleepers *s, const char *name)
+{
+    enum fleet_state state = FLEET_AWAKE;
+
+    if (strcmp(name, own_name(s)) != 0)
+        fleet_look(s->fleet, name, note_state, &state);
+    return state;
+}
+
+/* A drop or an unfork removes the name before it deletes any object. */
+static t4_status
+confirm_name(struct sleepers *s, const struct visit *v)
+{
+    struct visit again = {0};
+    t4_status status;
+
+    memcpy(again.name, v->name, sizeof again.name);
+    status = arrive(s, &again);
+    if (status == T4_OK && (again.is_removed || again.id != v->id))
+        status = T4_E_NOTFOUND;
+    leave(s, &again);
+    return status;
+}
+
+static void
+conclude(struct sleepers *s, const struct visit *v, const struct scrub_view *view)
+{
+    struct fleet *f = s->fleet;
+    t4_status status = view->loss.level != LOSS_NONE ? confirm_name(s, v) : T4_E_NOTFOUND;
+    enum fleet_state state = state_of(s, v->name);
+
+    if (status == T4_E_NOTFOUND)
+        acquit(s, v->name);
+    if (status != T4_OK || state == FLEET_AWAKE)
+        return;
+    if (f->cluster != NULL && node_leads(s->own))
+        cluster_suspect(f, v->name);
+    if (!note(s, v->name, &view->loss))
+        return;
+    LOG_ERROR("the object store has lost data of a sleeping database", "name", v->name,
+              "reason", view->loss.what, "hint", "if this lasts, run t4 store repair",
+              NULL);
+    /* Only its node can put back what the directory still has. */
+    if (view->loss.level == LOSS_OF_RECOVERY && !view->lacks_record &&
+        state == FLEET_ASLEEP && cache_has(f, v->id))
+        table_wake(f, v->name);
+}
+
+static void
+enqueue(struct sleepers *s, const char *parent, const char *word)
+{
+    char name[FLEET_NAME_BYTES] = "";
+
+    if (snprintf(name, sizeof name, "%s%s%s", parent, parent[0] != '\0' ? "/" : "",
+                 word) < (int)sizeof name)
+        buffer_append(&s->queue, name, sizeof name);
+}
+
+static void
+begin(struct sleepers *s, struct visit *v)
+{
+    t4_status status = arrive(s, v);
+    struct registry r = {0};
+
+    if (status == T4_OK && v == &s->of_round && read_registry(v, &r) == T4_OK)
+        for (size_t i = 0; i < r.n; i++)
+            if (r.line[i].name[0] != '\0')
+                enqueue(s, v->name, r.line[i].name);
+    registry_free(&r);
+    if (status == T4_OK && !v->is_removed && state_of(s, v->name) != FLEET_AWAKE) {
+        v->scrub = new_scrub(s, v, false);
+        return;
+    }
+    if (status == T4_OK || status == T4_E_NOTFOUND)
+        acquit(s, v->name);
+    else if (status != T4_E_CANCELLED)
+        metric_add(node_metrics(s->own), METRIC_SCRUB_FAILURES, 1);
+    leave(s, v);
+}
+
+/* Returns when to call it again. */
+static uint64_t
+proceed(struct sleepers *s, struct visit *v)
+{
+    struct scrub_view view;
+    uint64_t ns;
+
+    if (env_now_ns(s->fleet->env) < v->due_ns)
+        return v->due_ns;
+    ns = scrub_step(v->scrub, &view);
+    v->due_ns = env_now_ns(s->fleet->env) + least(ns, HOUR);
+    v->failures = view.status != T4_OK ? v->failures + 1 : 0;
+    metric_add(node_metrics(s->own), METRIC_SCRUB_BYTES, (int64_t)view.bytes);
+    metric_add(node_metrics(s->own), METRIC_SCRUB_FAILURES, view.status != T4_OK);
+    view.is_idle |= view.loss.level == LOSS_OF_RECOVERY; /* that cannot wait for a pass */
+    if (view.is_idle)
+        conclude(s, v, &view);
+    if (view.is_idle || v->failures == FAILURES_MAX)
+        leave(s, v);
+    return v->due_ns;
+}
+
+/* --- the thread --------------------------------------------------------------------- */
+
+static uint64_t
+begin_suspect(struct sleepers *s, uint64_t now)
+{
+    struct suspect *k = NULL;
+    uint64_t at = UINT64_MAX;
+
+    mutex_lock(&s->lock);
+    for (size_t i = 0; i < s->n; i++)
+        if (s->suspect[i].due_ns < at)
+            at = (k = &s->suspect[i])->due_ns;
+    if (k != NULL && at <= now) {
+        k->pause_ns = least(2 * k->pause_ns, period(s, 10 * MINUTE));
+        k->due_ns = now + k->pause_ns;
+        memcpy(s->of_suspect.name, k->name, sizeof k->name);
+    }
+    mutex_unlock(&s->lock);
+    if (at <= now)
+        begin(s, &s->of_suspect);
+    return at;
+}
+
+static void
+enqueue_tenant(void *sleepers, const char *name)
+{
+    if (strchr(name, '/') == NULL)
+        enqueue(sleepers, "", name);
+}
+
+/* The order is random, so a leader that often restarts neglects no database. */
+static uint64_t
+begin_next(struct sleepers *s, uint64_t now)
+{
+    struct fleet *f = s->fleet;
+    uint64_t spent_ns = s->watch->spent_until_ns, random;
+    uint8_t *name;
+
+    if (f->options.node.scrub.interval_ns == 0)
+        return UINT64_MAX;
+    if (s->queue.len == 0 && now < s->round_ns)
+        return s->round_ns;
+    if (!node_leads(s->own))
+        return now + period(s, SCRUB_DELAY_NS);
+    if (s->queue.len == 0) {
+        s->round_ns = now + period(s, ROUND_NS);
+        if (f->catalog != NULL)
+            endpoints_list(f, enqueue_tenant, s);
+        else
+            enqueue(s, "", own_name(s));
+        return now;
+    }
+    f->env->random(f->env->state, &random, sizeof random);
+    name = s->queue.data + random % (s->queue.len / FLEET_NAME_BYTES) * FLEET_NAME_BYTES;
+    memcpy(s->of_round.name, name, FLEET_NAME_BYTES);
+    s->queue.len -= FLEET_NAME_BYTES;
+    memmove(name, s->queue.data + s->queue.len, FLEET_NAME_BYTES);
+    if (s->queue.len == 0)
+        buffer_free(&s->queue);
+    begin(s, &s->of_round);
+    s->of_round.due_ns = spent_ns;
+    return now;
+}
+
+static uint64_t
+turn(void *sleepers)
+{
+    struct sleepers *s = sleepers;
+    uint64_t now = env_now_ns(s->fleet->env), at;
+
+    at = s->of_round.scrub != NULL ? proceed(s, &s->of_round) : begin_next(s, now);
+    at = least(at, s->of_suspect.scrub != NULL ? proceed(s, &s->of_suspect)
+                                               : begin_suspect(s, now));
+    now = env_now_ns(s->fleet->env);
+    return at == UINT64_MAX ? UNTIL_WOKEN : at > now ? at - now : 0;
+}
+
+static void
+on_delay(struct timer *t)
+{
+    lazy_wake(&container_of(t, struct sleepers, delay)->thread);
+}
+
+struct sleepers *
+sleepers_new(struct fleet *f)
+{
+    struct sleepers *s = mem_zalloc(sizeof *s);
+
+    s->fleet = f;
+    s->own = service_node(f->options.own);
+    s->watch = node_options_of(s->own)->watch;
+    mutex_init(&s->lock);
+    lazy_init(&s->thread);
+    timer_init(&s->delay, on_delay);
+    return s;
+}
+
+void
+sleepers_start(struct sleepers *s)
+{
+    if (s->fleet->options.node.store == NULL)
+        return;
+    s->round_ns = env_now_ns(s->fleet->env) + period(s, SCRUB_DELAY_NS);
+    lazy_start(&s->thread, "t4-scrub", turn, s);
+    timer_set(&s->delay, period(s, SCRUB_DELAY_NS));
+}
+
+void
+sleepers_stop(struct sleepers *s)
+{
+    mutex_lock(&s->lock);
+    s->is_stopping = true;
+    if (s->of_round.store != NULL)
+        object_cancel(s->of_round.store);
+    if (s->of_suspect.store != NULL)
+        object_cancel(s->of_suspect.store);
+    mutex_unlock(&s->lock);
+    lazy_stop(&s->thread);
+    leave(s, &s->of_round);
+    leave(s, &s->of_suspect);
+}
+
+void
+sleepers_free(struct sleepers *s)
+{
+    timer_destroy(&s->delay);
+    lazy_destroy(&s->thread);
+    mutex_destroy(&s->lock);
+    buffer_free(&s->queue);
+    mem_free(s->suspect);
+    mem_free(s);
+}

@@ -1,0 +1,34 @@
+/*
+ * sleepers.h - scrubs the databases that sleep, and remembers which have lost objects.
+ *
+ * Any thread.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef FLEET_SLEEPERS_H
+#define FLEET_SLEEPERS_H
+
+#include "fleet/fleet.h"
+#include "format/scrub_record.h"
+
+struct sleepers *sleepers_new(struct fleet *f);
+void sleepers_start(struct sleepers *s);
+void sleepers_stop(struct sleepers *s);
+void sleepers_free(struct sleepers *s);
+
+/* Has it checked soon, and again until its store is complete.  `loss` may be NULL. */
+void sleepers_suspect(struct sleepers *s, const char *name,
+                      const struct store_loss *loss);
+/* It opens, so its node takes the loss over. */
+void sleepers_take(struct sleepers *s, const char *name, struct store_loss *out);
+/*
+ * OK if a sleeper's directory is only a cache.  CORRUPT: its store may lack something.
+ * Otherwise the store has not answered.  It blocks.
+ */
+t4_status sleepers_check(struct sleepers *s, const char *name);
+
+/* Calls fn for each database that has lost objects, asleep or awake, without a lock. */
+typedef void fleet_loss_fn(void *arg, const char *name, const struct store_loss *loss);
+void fleet_list_losses(struct fleet *f, fleet_loss_fn *fn, void *arg);
+
+#endif

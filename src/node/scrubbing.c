@@ -1,0 +1,124 @@
+/*
+ * scrubbing.c - see scrubbing_int.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "base/memory.h"
+#include "data/scrub/scrub.h"
+#include "node/scrubbing_int.h"
+
+static struct scrub *
+new_scrub(struct scrubbing *s)
+{
+    const struct node_options *o = &s->core->options;
+
+    return scrub_new(
+        &(struct scrub_options){.env = o->env,
+                                .store = s->store,
+                                .timeout_ns = o->lead.timeout_ns,
+                                .set = o->scrub,
+                                .spent_until_ns = &o->watch->spent_until_ns,
+                                .is_hosted = o->hand_over != NULL,
+                                .is_tenant = o->may_take_lock != NULL,
+                                .end_slot = &s->end_slot,
+                                .newest = leadership_manifest(s->core->leadership),
+                                .repair = s->repair,
+                                .arg = s->arg});
+}
+
+static uint64_t
+turn(void *scrubbing)
+{
+    struct scrubbing *s = scrubbing;
+    struct core *c = s->core;
+    struct scrub_view view;
+    unsigned wishes;
+    uint64_t ns;
+
+    /* A member begins its term a moment before it leads. */
+    if (!c->leading && (s->wishes & SCRUB_ANEW) && c->loss.level != LOSS_NONE)
+        return SECOND / 4;
+    wishes = atomic_exchange(&s->wishes, 0);
+    if (!c->leading || (wishes & SCRUB_ANEW)) {
+        scrub_free(s->scrub);
+        s->scrub = NULL;
+    }
+    /* A leader may pause without a new term, and the built-in store begins empty. */
+    if (!c->leading || s->end_slot == 0 || leadership_store_is_lost(c->leadership)) {
+        ns = c->loss.level != LOSS_NONE ? SECOND : c->options.scrub.interval_ns;
+        if (c->leading && s->end_slot == 0)
+            store_loss_set(c, &(struct store_loss){0});
+        s->wishes |= SCRUB_CHECK;
+        return ns > 0 && ns < HOUR ? ns : HOUR;
+    }
+    if (s->scrub == NULL)
+        s->scrub = new_scrub(s);
+    if (wishes != 0)
+        scrub_hurry(s->scrub, (wishes & SCRUB_PASS) != 0);
+    ns = scrub_step(s->scrub, &view);
+    metric_add(&c->metrics, METRIC_SCRUB_BYTES, (int64_t)view.bytes);
+    metric_add(&c->metrics, METRIC_SCRUB_FAILURES, view.status != T4_OK);
+    metric_set(&c->metrics, METRIC_SCRUB_FINISHED, (int64_t)(view.finished_ms / 1000));
+    if (c->leading && (view.is_certain || view.loss.level == LOSS_OF_RECOVERY))
+        store_loss_set(c, &view.loss);
+    return ns;
+}
+
+static void
+on_delay(struct timer *t)
+{
+    lazy_wake(&container_of(t, struct scrubbing, delay)->thread);
+}
+
+void
+scrubbing_start(struct scrubbing *s)
+{
+    struct object_store *store = s->core->options.store;
+
+    s->store = object_view(store, object_folder(store));
+    object_cancel_alone(s->store);
+    timer_init(&s->delay, on_delay);
+    lazy_init(&s->thread);
+    lazy_start(&s->thread, "t4-scrub", turn, s);
+}
+
+void
+scrubbing_begin_term(struct scrubbing *s, uint64_t end_slot)
+{
+    uint64_t ns = s->core->options.scrub.interval_ns;
+
+    s->end_slot = end_slot;
+    s->wishes |= SCRUB_ANEW;
+    if (s->core->loss.level != LOSS_NONE)
+        scrubbing_ask(s, SCRUB_CHECK);
+    else if (s->store != NULL && ns > 0)
+        timer_set(&s->delay, ns < SCRUB_DELAY_NS ? ns : SCRUB_DELAY_NS);
+}
+
+void
+scrubbing_ask(struct scrubbing *s, enum scrub_wish wish)
+{
+    s->wishes |= wish;
+    if (s->store != NULL)
+        lazy_wake(&s->thread);
+}
+
+void
+scrubbing_stop(struct scrubbing *s)
+{
+    if (s->store == NULL)
+        return;
+    object_cancel(s->store);
+    lazy_stop(&s->thread);
+}
+
+void
+scrubbing_free(struct scrubbing *s)
+{
+    if (s->store == NULL)
+        return;
+    timer_destroy(&s->delay);
+    lazy_destroy(&s->thread);
+    scrub_free(s->scrub);
+    object_close(s->store);
+}
