@@ -115,6 +115,11 @@ def fleet(store):
     objects = render(example("A fleet") | {"s3": store | {"prefix": "fleet"}, "fullnameOverride": "many",
                                            "tls": {"enabled": True, "certManager": {"enabled": True}}})
     TAP.equal(objects["Service/blue"]["spec"]["selector"], objects["Service/many"]["spec"]["selector"], "a host name leads to the fleet")
+    for values, wanted in ((example("A fleet"), ["--serve-branches"]), (example("Fleets", page="operator.md"), ["--serve-branches"]),
+                           ({"fleet": {"enabled": True, "hostNames": ["blue"]}}, []),
+                           (example("A fleet") | {"extraArgs": ["--serve-branches=false"]}, ["--serve-branches=false"])):
+        flags = render(values | {"s3": store})["StatefulSet/t4"]["spec"]["template"]["spec"]["containers"][0]["args"]
+        TAP.equal([flag for flag in flags if "branches" in flag], wanted, "%s gets %s" % (values["fleet"], wanted))
     with Release(objects, issue(objects, "many-tls")) as release:
         pod = release.pods[0].create()
         pod.passes()

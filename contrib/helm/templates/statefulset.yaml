@@ -70,6 +70,10 @@ spec:
             {{- /* The release's own Service is in those domains too. An advertised host selects no database. */}}
             {{- $service := printf "%s.$(POD_NAMESPACE).svc" $name }}
             {{- $hosts = list $host $service (print $service "." .clusterDomain) }}
+            {{- $chosen := list .extraArgs .extraEnv | toJson | regexMatch "--serve-branches|T4_SERVE_BRANCHES" }}
+            {{- if and (not $chosen) (or .fleet.operator (toJson .fleet.hostNames | contains "--")) }}
+            - --serve-branches
+            {{- end }}
             {{- with .fleet.keySecret }}
             {{- $_ := set $secrets "database-keys" . }}
             - --database-key-dir=/etc/t4/database-keys
