@@ -59,6 +59,17 @@ def install_t4(sysroot: Sysroot, build: Path, root: Path) -> None:
                     "install-openid", f"DESTDIR={root}"], cwd=build, env=env, check=True)
 
 
+def copy_t4(program: Path, root: Path) -> None:
+    """Takes t4 and its plugins from a build folder or an installation."""
+    plugins = [*program.parent.glob("plugins/*.so")] or [*program.parent.parent.glob("lib/t4/*.so")]
+    if not plugins:
+        sys.exit(f"mkimage: {program} has no plugins. Name the t4 in a build folder or in an installation")
+    for folder, files in (("usr/bin", [program]), ("usr/lib/t4", plugins)):
+        subprocess.run(["install", "--strip", "-D", "-t", root / folder, *files], check=True)
+    # It was compiled for another prefix, but looks here first.
+    (root / "usr/bin/plugins").symlink_to("../lib/t4")
+
+
 def add_system_files(sysroot: Sysroot, root: Path) -> None:
     sysroot.copy_libraries([root / "usr/bin/t4", *root.glob("usr/lib/t4/*.so")], root)
     sysroot.copy(f"usr/lib/{sysroot.triplet}/ossl-modules/legacy.so", root)  # for old PKCS#12 files
@@ -87,7 +98,7 @@ def add_system_files(sysroot: Sysroot, root: Path) -> None:
     (root / "usr/lib/ssl/cert.pem").symlink_to("/etc/ssl/certs/ca-certificates.crt")
 
 
-def make_root(arch: str, root: Path | None = None) -> Path:
+def make_root(arch: str, root: Path | None = None, program: Path | None = None) -> Path:
     work = Path.cwd() / "packaging" / f"image-{arch}"
     if root is None:
         root = work / "root"
@@ -95,7 +106,10 @@ def make_root(arch: str, root: Path | None = None) -> Path:
     root.mkdir(parents=True)
     libraries = re.findall(r"^ (\S+-dev),$", (TOP / "contrib/debian/control").read_text(), re.M)
     sysroot = Sysroot(work, arch, ["base-files", "ca-certificates", "libc6-dev", "tzdata", *libraries])
-    install_t4(sysroot, work / "build", root)
+    if program:
+        copy_t4(program, root)
+    else:
+        install_t4(sysroot, work / "build", root)
     add_system_files(sysroot, root)
     return root
 
@@ -118,8 +132,8 @@ def operator_layer(arch: str) -> bytes:
         return oci.layer(Path(root), {})
 
 
-def write_archive(name: str, layer: bytes, config: dict[str, Any], arch: str) -> None:
-    version = output(TOP / "configure", "--version").split()[2]
+def write_archive(name: str, layer: bytes, config: dict[str, Any], arch: str, program: Path = TOP / "configure") -> None:
+    version = re.findall(r"\d+\.\d+\.\S+", output(program, "--version"))[0]
     archive = Path(f"{name}-image-{version}-{arch}.tar")
     oci.write(archive, layer, config, arch, f"{name}:{version}")
     print(f"wrote {archive} ({archive.stat().st_size / 1e6:.0f} MB)")
@@ -131,7 +145,10 @@ def main() -> None:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--root", type=Path, help="write the files to this new folder instead; needs root")
     mode.add_argument("--operator", action="store_true", help="build the Kubernetes operator's image instead")
+    mode.add_argument("--program", type=Path, help="for tests: pack this machine's build of t4, and compile nothing")
     args = parser.parse_args()
+    if args.program and args.arch:
+        parser.error("--program works only for this machine's architecture")
     if args.operator and not shutil.which(GO):
         sys.exit("mkimage: the operator needs Go. Install it from https://go.dev/dl")
     if not args.operator and not shutil.which("apt-get"):
@@ -146,6 +163,9 @@ def main() -> None:
     for arch in architectures:
         if args.operator:
             write_archive("t4-operator", operator_layer(arch), OPERATOR_CONFIG, arch)
+        elif args.program:
+            program = args.program.resolve()
+            write_archive("t4", oci.layer(make_root(arch, program=program), {DATA: UID}), CONFIG, arch, program)
         elif args.root:
             os.chown(make_root(arch, args.root.resolve()) / DATA, UID, UID)
         else:

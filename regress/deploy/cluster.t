@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""cluster.t - the chart runs on a real Kubernetes cluster.  Run make check-helm.
+"""cluster.t - the chart runs on any Kubernetes cluster, in a temporary namespace.  Run make check-helm.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -43,7 +43,8 @@ output(*KUBECTL, "create", "namespace", NAMESPACE)
 try:
     output(*KUBECTL, "run", "s3", "--image", S3["image"], "--port=7070", "--expose",
            *("--env=%s=%s" % pair for pair in S3["environment"].items()), "--command", "--", *S3["entrypoint"])
-    output(*KUBECTL, "create", "secret", "generic", "t4-passwords", "--from-literal=root=rootpw", "--from-literal=web=webpw")
+    output(*KUBECTL, "create", "secret", "generic", "t4-passwords",
+           *("--from-literal=%s=%spw" % (user, user) for user in ("root", *VALUES["auth"]["users"])))
     upgrade()
     TAP.ok(says("t4-0", "Status: true", "auth", "status") and says("t4-0", "OK", "put", "/shop/k", "kept"), "install")
     upgrade("--set=config.logFormat=json")

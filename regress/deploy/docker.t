@@ -1,31 +1,39 @@
 #!/usr/bin/python3
-"""docker.t - the Compose files run on a Docker engine.  Run make check-compose.
+"""docker.t - the Compose files on the node's Docker.  Run make check-compose.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
 import os
-import secrets
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import nodetest as node
 import t4test
-from deploytest import CONTRIB, compose, need, output
+from deploytest import commands
+from nodetest import Witness, sh
 
 TAP = t4test.Tap()
-COMPOSE = compose() or ["Docker Compose"]
-need(TAP, COMPOSE[0])
+UP, PUT = commands("Docker Compose")
+os.chdir(t4test.SRC_DIR)
 
-for file, writer, reader in (("one.yaml", "t4", "t4"), ("three.yaml", "t4-1", "t4-3")):
-    # A new project name protects the volumes of the user's own project.
-    project = [*COMPOSE, "-p", "t4-test-" + secrets.token_hex(4), "-f", CONTRIB / "compose" / file]
-    try:
-        output(*project, "up", "--build", "--wait")
-        TAP.equal(output(*project, "exec", "-T", writer, "t4", "put", "k", "v"), "OK\n", file + " starts")
-        output(*project, "down")
-        output(*project, "up", "--wait")
-        TAP.equal(output(*project, "exec", "-T", reader, "t4", "get", "k"), "k\nv\n", "new containers have the data")
-    finally:
-        output(*project, "down", "--volumes", "--rmi=local")
+for size, ports in (("one", {"t4": 3379}), ("three", {"t4-1": 13379, "t4-2": 23379, "t4-3": 33379})):
+    up = UP.replace("one.yaml", size + ".yaml")
+    compose = up.partition(" up")[0]
+    endpoints = "--endpoints=" + ",".join("127.0.0.1:%d" % port for port in ports.values())
+    for service in ports:
+        # Compose builds only a missing image, and the build needs a registry.
+        sh("docker tag t4:%s t4-%s-%s" % (node.VERSION, size, service))
+    sh(up)
+    TAP.equal(sh(PUT.replace("one.yaml exec t4", "%s.yaml exec %s" % (size, min(ports)))), "OK\n", size + ".yaml starts")
+    with Witness(TAP, endpoints) as witness:
+        for service in ports:
+            sh("%s kill %s; %s" % (compose, service, up))
+            witness.check(service + " is killed")
+        sh(compose + " down; " + up)
+        witness.check("down and up")
+    sh(compose + " down --volumes; " + up)
+    TAP.equal(node.client("get", "greeting", endpoints), "", "down --volumes deletes the data")
+    sh(compose + " down --volumes")
 TAP.done()

@@ -55,10 +55,20 @@ def compose():
     return program and [program]
 
 
+def section(heading, page):
+    """A page of the guide, from this heading on."""
+    return (CONTRIB.parent / "sql-like-docs/guide" / page).read_text().split("# %s\n" % heading)[1]
+
+
 def example(heading, number=0, page="deploy.md"):
     """A YAML block of the guide."""
-    text = (CONTRIB.parent / "sql-like-docs/guide" / page).read_text().split("# %s\n" % heading)[1]
-    return yaml.safe_load(re.findall(r"```yaml\n(.*?)```", text, re.S)[number])
+    return yaml.safe_load(re.findall(r"```yaml\n(.*?)```", section(heading, page), re.S)[number])
+
+
+def commands(heading, number=0, page="deploy.md"):
+    """The lines of a block that names no language."""
+    blocks = [text for language, text in re.findall(r"```(\w*)\n(.*?)```", section(heading, page), re.S) if not language]
+    return blocks[number].replace("\\\n", "").splitlines()
 
 
 def objects_of(text):

@@ -1,12 +1,17 @@
 #!/usr/bin/python3
-"""docker_test.py - runs the image archive and the Dockerfile's image in Docker, or with DOCKER=podman.
+"""docker_test.py - runs the image archive and the Dockerfile's image in Docker.
+
+It runs on the node of regress/node, unless DOCKER=docker or DOCKER=podman names this machine's engine.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
 import os
 
-from packagetest import HOST, IMAGE, SRC, TAP, VERSION, need
+from packagetest import ARCH, BUILD, HOST, IMAGE, SRC, TAP, VERSION, need
+
+# isort: split
+from deploytest import commands
 
 DOCKER = os.environ.get("DOCKER", "docker")
 NAME = f"t4-test-{os.getpid()}"
@@ -29,6 +34,12 @@ def serve(image):
 need(DOCKER, root=False)
 HOST.run(f"{DOCKER} load -i {IMAGE}")
 serve("t4:" + VERSION)
+if "NODE_DIR" in os.environ:
+    guide = "\n".join(commands("Container image", page="install.md")[1:]).replace("build/", BUILD + "/").replace("amd64", ARCH)
+    HOST.check("the guide's commands work", guide, "OK")
+    HOST.check("so does the published port", "t4 get greeting --endpoints=127.0.0.1:3379", "hello")
+    TAP.diag("docker build needs a registry: add DOCKER=docker to run it on this machine's engine")
+    TAP.done()
 HOST.run(f"cd {SRC}; {DOCKER} build --network=host --build-arg CFLAGS=-O0 -f contrib/image/Dockerfile -t {NAME} .")
 try:
     serve(NAME)

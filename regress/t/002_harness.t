@@ -7,6 +7,7 @@ SPDX-License-Identifier: Apache-2.0
 import os
 import re
 import runpy
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -71,11 +72,13 @@ def all_targets(scratch):
 
     (scratch / "Makefile").write_text("check-crash: ; echo the reason; false\ncheck-http: ; true\n"
                                       "check-mirror: ; @echo 'skipped: back.t: no etcd'; echo 'Result: NOTESTS'\n")
-    status, output = run(CHECK_ALL, "check-crash", "check-helm", "check-mirror", "check-http", folder=scratch)
+    for program in ("make", "true"):
+        (scratch / program).symlink_to(shutil.which(program))
+    status, output = run(CHECK_ALL, "check-crash", "check-helm", "check-mirror", "check-http", folder=scratch, PATH=str(scratch))
     TAP.equal((status, re.findall(r"^check-(\w+) +(\w+)", output, re.M)),
               (1, [("crash", "failed"), ("helm", "skipped"), ("mirror", "skipped"), ("http", "passed")]),
               "check-all goes on after a failure")
-    TAP.ok("CONTEXT=" in output and "no etcd" in output, "it says why it skips")
+    TAP.ok("micromamba" in output and "no etcd" in output, "it says why it skips")
     TAP.ok("the reason" in (scratch / "check-logs/check-crash.log").read_text(), "and keeps the output")
 
 

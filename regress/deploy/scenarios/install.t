@@ -1,0 +1,58 @@
+#!/usr/bin/python3
+"""install.t - the guide's first commands, its values for the clouds, and the plain manifests.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import re
+import shutil
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+
+import nodetest as node
+import t4test
+from deploytest import commands, example
+from nodetest import WEB, Scenario, Witness, inline, kubectl, sh, until
+
+TAP = t4test.Tap()
+
+with Scenario(TAP, "first") as first:
+    install, put = commands("Helm")
+    notes = sh(install)
+    TAP.equal(sh(put), "OK\n", "the guide's first two commands work")
+    for command in re.findall(r"^  (kubectl .*)", notes, re.M):
+        TAP.ok(node.typed(command), "so does the note's " + command)
+    with Witness(TAP, first.endpoint) as witness:
+        sh(inline("Maintenance", "helm uninstall"))
+        until("the pod's end", lambda: not node.pods())
+        sh(install)
+        witness.check("uninstalled and installed again")
+
+    # No pod starts, because there is no cloud to give it credentials.
+    for cloud in ("Amazon S3", "Google Cloud", "Azure"):
+        node.save("cloud.yaml", example(cloud))
+        rendered = sh("helm template cloud contrib/helm -f cloud.yaml")
+        TAP.ok(kubectl("create", "--dry-run=server", "--warnings-as-errors", "-f-", input=rendered), "Kubernetes accepts the values for " + cloud)
+
+for size in ("one", "three"):
+    with Scenario(TAP, size) as plain:
+        kustomization = example("Without Helm") | {"resources": [shutil.copy("contrib/manifests/%s.yaml" % size, ".")]}
+        literals = kustomization["secretGenerator"][0]["literals"]
+        literals[0] += "-" + size
+        literals += map("=".join, node.STORE.items())
+        node.save("kustomization.yaml", kustomization)
+        sh(inline("Without Helm", "kubectl apply"))
+        node.settle()
+        with Witness(TAP, plain.endpoint) as witness:
+            kubectl("delete", "pvc/data-t4-0", "pod/t4-0")
+            node.settle()
+            witness.check(size + ".yaml loses a volume")
+
+with Scenario(TAP, "rendered") as own:
+    node.save("FILE", node.users())
+    kubectl("apply", "-f-", input=sh(inline("Without Helm", "helm template").replace("NAMESPACE", own.namespace)))
+    kubectl("wait", "--for=condition=Complete", "job/t4-users", "--timeout=10m")
+    TAP.equal(node.client("put", "/shop/k", "v", own.endpoint, WEB), "OK\n", "manifests from helm template work")
+TAP.done()

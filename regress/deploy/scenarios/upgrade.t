@@ -1,0 +1,52 @@
+#!/usr/bin/python3
+"""upgrade.t - from the chart and image of 0.4.0 to these and back, at data format 4.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import re
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+
+import nodetest as node
+import t4test
+from nodetest import ROOT, WEB, Scenario, Witness, inline, kubectl, sh
+
+TAP = t4test.Tap()
+OLD = "0.4.0"
+
+
+def expect(version, data_format):
+    TAP.equal({kubectl("exec", name, "--", "t4", "--version").split()[1] for name in node.pods()}, {version}, "all pods run " + version)
+    status = kubectl("exec", "t4-0", "--", "t4", "status", "--endpoints=127.0.0.1:3381", ROOT)
+    TAP.ok(re.search(r"format:? +%d" % data_format, status), "at data format %d" % data_format, status)
+    TAP.equal([node.container(pod)["restartCount"] for pod in node.pods().values()], [0] * 3, "none has crashed")
+    TAP.equal(node.client("alarm", "list", scenario.endpoint, ROOT), "", "there is no alarm")
+
+
+with Scenario(TAP, "upgrade") as scenario:
+    node.push("t4:" + OLD)
+    values = node.three_servers() | node.users()
+    node.install(values, chart="%s/packaging/chart-%s.tgz" % (t4test.BUILD_DIR, OLD))
+    expect(OLD, 4)
+    with Witness(TAP, scenario.endpoint, WEB) as witness:
+        node.upgrade(values)
+        witness.check("the new chart")
+        expect(node.VERSION, 4)
+
+        sh(inline("Maintenance", "helm rollback"))
+        node.settle()
+        witness.check("the way back")
+        expect(OLD, 4)
+
+        values["image"] = {"tag": OLD}
+        node.upgrade(values)
+        values["image"] = {"tag": node.VERSION}
+        node.upgrade(values)
+        witness.check("forward again, with image.tag")
+        node.upgrade(values | {"extraArgs": ["--data-format=5"]})
+        witness.check("a raised format")
+        expect(node.VERSION, 5)
+TAP.done()
