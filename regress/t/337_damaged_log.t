@@ -232,14 +232,25 @@ def heals_at_start(name, instance, revision):
               ([b"k0", b"k1", b"k2", b"k3"], revision + 1, True), name + ": the start repairs the log, without a jump")
 
 
-def starts():
-    def make_unreadable(instance):
-        """The fault follows the link, so it spares the new log's file of that name."""
-        path, bad = segments(instance)[0], instance.directory + "/bad"
-        os.rename(path, bad)
-        os.symlink(bad, path)
-        Disk(instance, bad).says("read")
+def make_unreadable(instance, path=None):
+    """The fault follows the link, so it spares the new log's file of that name."""
+    path, bad = path or segments(instance)[0], instance.directory + "/bad"
+    os.rename(path, bad)
+    os.symlink(bad, path)
+    Disk(instance, bad).says("read")
 
+
+def newest_segment(instance):
+    return next(path for path in segments(instance) if LAST in pathlib.Path(path).read_bytes())
+
+
+def destroy_headers(instance):
+    for path in segments(instance):
+        with open(path, "r+b") as file:
+            file.write(bytes(4096))
+
+
+def starts():
     def wipe(instance):
         for path in segments(instance):
             os.truncate(path, 0)
@@ -247,6 +258,7 @@ def starts():
     for name, damage, options in (("a bit", flip_marked, ()), ("all files", wipe, ()),
                                   ("a bit before writes that only the disk has", flip_marked, ASYNCHRONOUS),
                                   ("a header", flip_header, ASYNCHRONOUS),
+                                  ("all headers", destroy_headers, ASYNCHRONOUS),
                                   ("a read error", make_unreadable, ASYNCHRONOUS),
                                   ("a lost file", lambda i: os.unlink(segments(i)[1]), ASYNCHRONOUS)):
         with DirStore() as store, server(store, *options) as instance:
@@ -278,6 +290,12 @@ def starts():
         rewrite(instance, LAST, flip_last)
         TAP.equal((stored_keys(instance.start()), put(instance, b"next") > revision), ([b"k"], True),
                   "the damaged last entry may be in the engine already")
+    with DirStore() as store, server(store, *ASYNCHRONOUS) as instance:
+        revision = put(instance.start(), b"k", LAST, UPLOADED)
+        instance.kill()
+        make_unreadable(instance, newest_segment(instance))
+        TAP.equal((put(instance.start(), b"next") > revision + GAP, stored_keys(instance)), (True, [b"k"]),
+                  "the whole newest file may be lost if the store has its writes")
 
 
 def interrupted_repairs():
@@ -307,6 +325,12 @@ def refusals():
         with server(store, "--take-over-now") as other:
             fill(other)
         refuses("the store has another leader's entry in its place", "may exist nowhere else")
+    with DirStore() as store, server(store, *ASYNCHRONOUS) as instance:
+        fill(instance, UPLOADED)
+        instance.kill()
+        path = pathlib.Path(newest_segment(instance))
+        path.write_bytes(bytes(path.stat().st_size))
+        refuses("a file of zeros had the only copy of a write", "may exist nowhere else")
     with DirStore() as store, server(store) as instance:
         fill(instance)
         instance.kill()
@@ -397,6 +421,10 @@ def members():
         member.kill()
         flip_header(member)
         heals("a header", "the header (offset 0) is damaged")
+
+        member.kill()
+        make_unreadable(member)
+        heals("a read error", "Input/output error")
 
         write(b"old", 4, 700000)
         rewrite(member, b"old 0 ", flip)

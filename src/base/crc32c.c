@@ -189,3 +189,12 @@ crc32c_find_flip(uint32_t difference, size_t n, size_t *from_end)
         }
     return false;
 }
+
+uint32_t
+crc32c_rewind(uint32_t difference, size_t n)
+{
+    for (size_t bit = 0; bit < 8 * n; bit++) /* undoes times_x() */
+        difference =
+            difference >> 31 ? (difference ^ POLYNOMIAL) << 1 | 1 : difference << 1;
+    return difference;
+}

@@ -21,5 +21,7 @@ uint32_t crc32c_portable(uint32_t seed, const void *data, size_t n);
  * explains it; *from_end then counts the bytes after the one with that bit.
  */
 bool crc32c_find_flip(uint32_t difference, size_t n, size_t *from_end);
+/* The change to the first 4 of n bytes (little endian) that causes this difference. */
+uint32_t crc32c_rewind(uint32_t difference, size_t n);
 
 #endif

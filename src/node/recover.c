@@ -535,7 +535,7 @@ open_log(struct evaluation *e, struct recovered *out, struct error *error)
         .is_replicated = log_is_replicated(c),
         .is_only_copy = c->leadership != NULL && c->options.commit_rule == RULE_LOCAL,
     };
-    bool can_heal = c->leadership != NULL && !options.is_replicated;
+    bool can_heal = c->leadership != NULL && !options.is_replicated, is_damaged;
     t4_status status = wal_finish_repair(&options, c->data_dir, error);
 
     if (status == T4_OK)
@@ -547,9 +547,10 @@ open_log(struct evaluation *e, struct recovered *out, struct error *error)
         if (status != T4_OK)
             *error = older;
     }
-    if (status == T4_E_CORRUPT && options.is_replicated)
+    is_damaged = status == T4_E_CORRUPT || is_unreadable(c, status, error);
+    if (is_damaged && options.is_replicated)
         status = replace_log(e, &options, out, error);
-    else if (can_heal && (status == T4_E_CORRUPT || is_unreadable(c, status, error)))
+    else if (is_damaged && can_heal)
         status = heal_log(e, &options, out, error);
     if (status == T4_OK)
         status = judge_tail(c, out, error);

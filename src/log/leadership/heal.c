@@ -84,6 +84,9 @@ has_every_write(const struct reading *chain, const struct wal_remains *r,
         chain->end < l->memory.place.last_index || chain->end < lock->released_index ||
         chain->end < (l->memory.rule == RULE_OBJECT ? r->object_frontier : r->last))
         return false;
+    if (!r->has_end && r->proven_term != 0 && r->proven_term == l->memory.led_term &&
+        r->proven_last <= chain->own_end)
+        return true;
     if (l->options.built_in) /* it can lead without taking the lock */
         return lock->released && l->memory.lock_counter > 0 && l->memory.led_term == 0;
     return l->memory.rule == RULE_OBJECT || (lock->released && turn_is_ours(l));

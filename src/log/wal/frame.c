@@ -52,6 +52,7 @@
 #define FORMAT 1u
 #define CRC_OFFSET 12
 #define START_BODY_BYTES 41u
+#define PLACE_BYTES 20u /* salt, offset and length */
 
 static const uint8_t magic[8] = {'t', '4', 'w', 'a', 'l', '\r', '\n', 032};
 
@@ -162,7 +163,7 @@ frame_size_at(const uint8_t *p)
 static uint32_t
 checksum(const uint8_t *p, size_t size, uint64_t salt, uint64_t offset)
 {
-    uint8_t place[20];
+    uint8_t place[PLACE_BYTES];
 
     put_u64le(place, salt);
     put_u64le(place + 8, offset);
@@ -246,6 +247,14 @@ frame_find_flip(const uint8_t *p, uint64_t salt, uint64_t offset, size_t *at)
         return false;
     *at = size - 1 - from_end;
     return true;
+}
+
+uint64_t
+frame_find_salt(const uint8_t p[START_FRAME_BYTES])
+{
+    return crc32c_rewind(get_u32le(p + 4) ^
+                             checksum(p, START_FRAME_BYTES, 0, SEGMENT_HEADER_BYTES),
+                         PLACE_BYTES + START_FRAME_BYTES - 8);
 }
 
 bool

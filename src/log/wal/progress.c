@@ -45,6 +45,7 @@ progress_read(struct wal *w, uint64_t term)
     /* A later term may have cut the log without updating this file. */
     if (get_u64le(data) < term)
         return p;
+    p.term = get_u64le(data);
     p.synced = get_u64le(data + 8);
     p.writing = p.may_be_old ? 0 : get_u64le(data + 16);
     return p;

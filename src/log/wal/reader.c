@@ -370,6 +370,8 @@ wal_reader_next(struct wal_reader *r, uint64_t limit, uint64_t *index,
             status = cursor_frame(&r->cursor, &f, &valid, error);
         if (status == T4_OK && !valid)
             status = skip_damage(r, error);
+        if (wal_is_unreadable(status, error))
+            segment_flag(r->w, r->cursor.segment->number);
         if (status == T4_E_IO)
             return report(r->w, r->cursor.segment->number, status, error);
         if (status != T4_OK)

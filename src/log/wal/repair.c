@@ -30,6 +30,7 @@ struct search {
     struct wal_remains found;
     bool is_unbroken;   /* the next frame may continue the sequence */
     bool may_hide_loss; /* after the last frame so far */
+    bool end_is_unsure; /* only the file `progress` can confirm it */
     uint64_t synced;    /* the largest synced_through seen */
     /* The second pass gives the entries of one sequence to take(). */
     uint64_t wanted;
@@ -98,53 +99,104 @@ search_frames(struct search *s, struct cursor *c, bool *is_clean, struct error *
     }
 }
 
-/*
- * The checksum finds one flipped bit in the fields.  After other damage they may still be
- * right, which the frames' checksums will tell.
- */
-static struct segment_header
-guess_header(uint8_t block[SEGMENT_HEADER_BYTES])
+/* The checksum also finds one flipped bit in the fields.  False: *h is only a guess. */
+static bool
+correct_header(uint8_t block[SEGMENT_HEADER_BYTES], struct segment_header *h)
 {
-    struct segment_header h = header_fields(block);
+    bool is_right = header_decode(block, h, NULL) == T4_OK;
 
-    for (unsigned bit = 0; bit < 8 * HEADER_FIELD_BYTES; bit++) {
+    *h = header_fields(block);
+    for (unsigned bit = 0; bit < 8 * HEADER_FIELD_BYTES && !is_right; bit++) {
         block[bit / 8] ^= (uint8_t)(1u << bit % 8);
-        if (header_decode(block, &h, NULL) == T4_OK)
-            break;
+        is_right = header_decode(block, h, NULL) == T4_OK;
         block[bit / 8] ^= (uint8_t)(1u << bit % 8);
     }
-    return h;
+    return is_right;
+}
+
+/*
+ * Gives the segment the salt that its start frame implies.  That makes any such frame pass, so
+ * a second frame must confirm it, if there is more.
+ */
+static t4_status
+recover_salt(struct cursor *c, struct segment *segment, bool *fits, struct error *error)
+{
+    struct env *env = c->w->env;
+    uint8_t first[START_FRAME_BYTES] = {0};
+    struct frame f;
+    size_t got;
+    t4_status status = env->pread(env->state, c->file, first, sizeof first,
+                                  SEGMENT_HEADER_BYTES, &got, error);
+
+    segment->salt = frame_find_salt(first);
+    c->offset += START_FRAME_BYTES;
+    if (status == T4_OK)
+        status = cursor_frame(c, &f, fits, error);
+    if (status == T4_OK && !*fits)
+        status = cursor_zero_rest(c, fits, error);
+    c->offset = SEGMENT_HEADER_BYTES;
+    return status;
+}
+
+/* *is_lost: not even the file's size is known, and *h has only what the file itself shows. */
+static t4_status
+read_header(struct cursor *c, struct segment *segment, struct segment_header *h,
+            bool *is_lost, struct error *error)
+{
+    struct env *env = c->w->env;
+    uint8_t block[SEGMENT_HEADER_BYTES] = {0};
+    bool fits = false;
+    size_t got;
+    t4_status status =
+        env->pread(env->state, c->file, block, sizeof block, 0, &got, error);
+
+    if (status != T4_OK && !wal_is_unreadable(status, error))
+        return status;
+    if (correct_header(block, h))
+        return T4_OK;
+    status = recover_salt(c, segment, &fits, error);
+    if (status == T4_OK && fits) {
+        h->salt = segment->salt;
+        *is_lost = h->number != segment->number;
+    }
+    if (*is_lost) {
+        h->number = segment->number;
+        h->bytes = c->end;
+    }
+    return status;
 }
 
 static t4_status
 search_segment(struct search *s, uint64_t number, struct error *error)
 {
     struct env *env = s->old.env;
-    uint8_t block[SEGMENT_HEADER_BYTES] = {0};
     struct segment segment = {.number = number}, *loaded = NULL;
     t4_status status = segment_load(&s->old, number, &loaded, error);
-    bool is_intact = status == T4_OK, is_clean = false;
-    struct segment_header h;
+    bool is_intact = status == T4_OK, is_clean = false, lost_header = false;
+    struct segment_header h = {0};
     struct cursor c = {0};
     char path[PATH_BYTES];
     struct env_stat st = {0};
-    size_t got;
 
     segment_free(&s->old, loaded);
     segment_path(&s->old, number, path);
-    if (status == T4_OK || status == T4_E_CORRUPT)
+    if (status == T4_OK || status == T4_E_CORRUPT || wal_is_unreadable(status, error))
         status = env->stat(env->state, path, &st, error);
     if (status == T4_OK)
         status = cursor_open(&c, &s->old, &segment, SEGMENT_HEADER_BYTES, st.size,
                              CHUNK_BYTES, error);
     if (status == T4_OK)
-        status = env->pread(env->state, c.file, block, sizeof block, 0, &got, error);
-    h = is_intact ? header_fields(block) : guess_header(block);
+        status = read_header(&c, &segment, &h, &lost_header, error);
     segment.salt = h.salt;
     if (status == T4_OK && h.number == number)
         status = search_frames(s, &c, &is_clean, error);
-    if (is_clean && c.offset > SEGMENT_HEADER_BYTES)
+    if (is_clean && c.offset > SEGMENT_HEADER_BYTES) {
         s->may_hide_loss = segment_may_hide_loss(&s->old, &segment, c.offset);
+        s->end_is_unsure = false;
+    }
+    /* The file may be cut short.  Without frames, it is a spare one, or has lost them too. */
+    s->end_is_unsure |= lost_header;
+    s->is_unbroken &= !lost_header || c.offset > SEGMENT_HEADER_BYTES;
     cursor_close(&c);
     if (wal_is_unreadable(status, error)) {
         is_intact = is_clean = false;
@@ -184,8 +236,14 @@ wal_find_remains(const struct wal_options *options, struct wal_remains *out,
     struct progress p = progress_read(&s.old, s.found.term);
 
     *out = s.found;
-    out->is_torn |=
-        larger(s.synced, p.synced) > out->last || (p.may_be_old && s.may_hide_loss);
+    out->is_torn |= larger(s.synced, p.synced) > out->last ||
+                    (p.may_be_old && (s.may_hide_loss || s.end_is_unsure));
+    if (s.end_is_unsure && (p.term != out->term || p.synced > out->last))
+        out->has_end = false;
+    if (!p.may_be_old) {
+        out->proven_term = p.term;
+        out->proven_last = p.synced;
+    }
     return status;
 }
 

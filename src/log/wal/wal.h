@@ -129,6 +129,8 @@ struct wal_remains {
     bool has_end; /* false: a file that may continue it is missing or unreadable */
     bool is_torn; /* the newest writes after it may be lost */
     uint64_t generation, term, object_frontier;
+    /* That term acknowledged nothing beyond that entry.  0: unknown. */
+    uint64_t proven_term, proven_last;
 };
 t4_status wal_find_remains(const struct wal_options *options, struct wal_remains *out,
                            struct error *error);

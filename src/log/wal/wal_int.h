@@ -80,6 +80,8 @@ bool frame_parse(const uint8_t *p, size_t n, uint64_t salt, uint64_t offset,
  * *at is then that bit's byte.
  */
 bool frame_find_flip(const uint8_t *p, uint64_t salt, uint64_t offset, size_t *at);
+/* If this first frame of a segment is intact, the result works like the segment's salt. */
+uint64_t frame_find_salt(const uint8_t p[START_FRAME_BYTES]);
 /*
  * Returns whether this could be the first 32 bytes of a frame, in a log whose indexes end
  * below `ceiling`.  It is cheap, for the search after a bad frame.
@@ -272,8 +274,8 @@ bool segment_may_hide_loss(struct wal *w, const struct segment *s, uint64_t end)
 
 /* progress.c */
 struct progress {
-    uint64_t synced, writing; /* 0 if the file is missing, damaged or older than `term` */
-    bool may_be_old;          /* the file exists, but was not written in this boot */
+    uint64_t term, synced, writing; /* 0 if the file is missing, damaged or too old */
+    bool may_be_old; /* the file exists, but was not written in this boot */
 };
 struct progress progress_read(struct wal *w, uint64_t term);
 /* `writing` is the last index of the write that follows, or 0. */
