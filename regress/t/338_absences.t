@@ -61,6 +61,9 @@ def collector():
         before = set(amazon.objects)
         must(family.run("gc"))
         TAP.equal(before - set(amazon.objects), set(), "a listing without branches does not free their files")
+        amazon.rule("GET /bucket/%sbranches/latest" % PREFIX, amazon.status(404, "NoSuchKey"), ALWAYS)
+        said = family.run("gc")
+        TAP.ok(before <= set(amazon.objects) and "branches/latest" in said[1], "nor do both together", said)
 
 
 def unfork():
@@ -121,6 +124,14 @@ def tools():
         for first in PREFIX + "sst/", max(amazon.objects):
             amazon.is_listed = lambda key, first=first: key < first
             refused(family.run("store", "keys", flag), "is incomplete", "so does the count of the keys in use, before " + first)
+        amazon.is_listed = lambda key: True
+        stale = amazon.objects[PREFIX + "cluster"]
+        path.write_text("new:%s\n%s" % (secret := os.urandom(32).hex(), path.read_text()))
+        must(family.run("store", "keys", "--reseal", flag))
+        path.write_text("new:" + secret)
+        amazon.objects[PREFIX + "probe/ages-branches"] = stale
+        said = family.run("store", "keys", "--reseal", flag)
+        TAP.ok(said[0] == 0, "ages under a key that is gone do not stop a reseal", said)
 
 
 def probes():

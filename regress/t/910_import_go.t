@@ -126,6 +126,13 @@ def interruptions(source, target):
              "--s3-endpoint=" + source.url, "--s3-region=us-east-1"]
     keys = {"T4_S3_ACCESS_KEY_ID": ID, "T4_S3_SECRET_ACCESS_KEY": SECRET}
 
+    log = sorted(key for key in source.objects if "/wal/" in key)
+    for name, end in ("last segment", log[-1]), ("log", log[0]):
+        source.is_listed = lambda key, end=end: key < end
+        status, _, said = run(*words[:2], "--dry-run", *words[-2:], environment=keys)
+        TAP.ok(status == 1 and "is incomplete" in said, "a listing without the %s is refused" % name, said)
+    source.is_listed = lambda key: True
+
     def held(request, step):
         target.control("hold " + request)
         process = start(*words, environment=keys)

@@ -289,6 +289,8 @@ t4_status collect(struct collector *g, bool all_slots, struct error *error);
 /* Deletes everything below a prefix of `log`, which need not be g->log. */
 t4_status collect_prefix(struct collector *g, struct objectlog *log, const char *prefix,
                          struct error *error);
+/* Confirms a 404 for the registry by creating an empty one, or sets result.paused. */
+t4_status pins_prove_none(struct collector *g, struct error *error);
 /* Reads the registry and sets result.paused.  thorough: also lists the children. */
 t4_status pins_read(struct collector *g, bool thorough, const struct registry **out,
                     struct error *error);

@@ -558,7 +558,9 @@ collect(struct collector *g, bool all_slots, struct error *error)
         status = remove_slots(g, all_slots, error);
     if (status == T4_OK)
         status = sweep(g, &s, error);
-    if (status == T4_OK)
+    if (status == T4_OK && s.doomed.n > 0 && registry->counter == 0 && !g->dry_run)
+        status = pins_prove_none(g, error);
+    if (status == T4_OK && g->result.paused == GC_RUNS)
         status = remove_all(g, g->log, &s.doomed, error);
     g->result.kept = s.kept;
     g->result.kept_bytes = s.kept_bytes;

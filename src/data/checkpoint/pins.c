@@ -13,6 +13,7 @@
 #include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
 
+#define CREATE_TRIES 5u
 #define PARENT_PART (sizeof BRANCHES_PREFIX - 1 + 17) /* "branches/PARENT-" */
 
 struct folders {
@@ -140,7 +141,7 @@ pins_read(struct collector *g, bool thorough, const struct registry **out,
     if (status != T4_OK || (!had_branches && (*out)->counter == 0))
         return status;
     lost = (*out)->counter == 0 || (*out)->counter < g->registry_counter;
-    if (!lost)
+    if (!lost && ((*out)->counter > 1 || (*out)->n > 0)) /* else nothing can be lost */
         g->registry_counter = (*out)->counter;
     if (!lost && (thorough || !g->registry_is_trusted))
         status = sweep_folders(g, &lost, error);
@@ -150,5 +151,41 @@ pins_read(struct collector *g, bool thorough, const struct registry **out,
             g->result.paused = GC_HELD;
     if (lost)
         g->result.paused = GC_REGISTRY_LOST;
+    return status;
+}
+
+/* An unknown outcome need not be settled: a late empty registry replaces nothing. */
+static t4_status
+create_registry(const struct objectlog_options *o, struct error *error)
+{
+    struct t4_put put = {sizeof put, T4_PUT_IF_ABSENT, .key = slice_str(REGISTRY_KEY)};
+    struct registry empty = {.counter = 1};
+    struct buffer text = {0};
+    unsigned tries = 0;
+    t4_status status;
+
+    o->env->random(o->env->state, empty.put_id, sizeof empty.put_id);
+    registry_encode(&text, &empty);
+    put.body = buffer_slice(&text);
+    do
+        status = object_put(o->store, &put, o->timeout_ns, NULL, error);
+    while (
+        (status == T4_E_UNKNOWN || status == T4_E_UNAVAILABLE || status == T4_E_BUSY) &&
+        ++tries < CREATE_TRIES);
+    buffer_free(&text);
+    return status;
+}
+
+t4_status
+pins_prove_none(struct collector *g, struct error *error)
+{
+    t4_status status = create_registry(objectlog_options(g->log), error);
+    const struct registry *r;
+
+    if (status != T4_E_PRECONDITION) /* only deletion can make room in a full bucket */
+        return status == T4_E_NOSPACE ? T4_OK : status;
+    status = objectlog_read_registry(g->log, &r, error);
+    if (status == T4_OK && (r->counter == 0 || r->n > 0))
+        g->result.paused = r->counter == 0 ? GC_REGISTRY_LOST : GC_HELD;
     return status;
 }

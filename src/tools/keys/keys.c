@@ -123,6 +123,10 @@ visit(struct walk *w, const char *name, uint64_t bytes)
         if (status == T4_OK)
             status = find_key(w, name, &key);
     }
+    /* Older releases do not reseal ages.  Unreadable ones are replaced at their next use. */
+    if (strstr(name, AGES_PREFIX) != NULL &&
+        (status == T4_E_DENIED || status == T4_E_CORRUPT || status == T4_E_INVALID))
+        return T4_OK;
     if (status != T4_OK)
         return status == T4_E_NOTFOUND ? T4_OK : status; /* deleted meanwhile */
     key->objects++;

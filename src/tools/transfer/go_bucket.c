@@ -14,6 +14,7 @@
 /* With synchronous upload, each write has a tiny segment of its own. */
 #define PREFETCH_SEGMENTS 16u
 #define PREFETCH_BYTES_MAX (4 << 20)
+#define NEXT_TERMS 8u /* a term may have no segment */
 
 /* What the bucket held at one moment. */
 struct inventory {
@@ -261,6 +262,34 @@ check_unchanged(struct go_bucket *b, struct error *error)
     return status;
 }
 
+/* A listing that ends early leaves no gap, so we ask for the segment that would follow. */
+static t4_status
+check_end(struct go_bucket *b, uint64_t next, struct error *error)
+{
+    const struct transfer_options *o = &b->transfer->options;
+    struct go_segment last = {.key = "",
+                              .term = (uint64_t)json_integer_value(
+                                  json_object_get(b->inventory.checkpoint, "term"))};
+
+    parse_segment(b, json_array_size(b->inventory.segments) - 1, &last);
+    for (unsigned i = 0; i <= NEXT_TERMS; i++) {
+        struct t4_object_info info = {.size = sizeof info};
+        char key[48];
+        t4_status status;
+
+        snprintf(key, sizeof key, "wal/%010" PRIu64 "/%020" PRIu64, last.term + i, next);
+        if (strcmp(key, last.key) <= 0)
+            continue;
+        status =
+            object_head(o->source.store, slice_str(key), o->timeout_ns, &info, error);
+        if (status != T4_E_NOTFOUND)
+            return status == T4_OK ? object_listing_lacks(o->source.store, key, error)
+                                   : status;
+    }
+    *error = (struct error){0};
+    return T4_OK;
+}
+
 t4_status
 go_bucket_read(struct go_bucket *b, struct draft *d, struct error *error)
 {
@@ -283,6 +312,8 @@ go_bucket_read(struct go_bucket *b, struct draft *d, struct error *error)
         status = go_list(&b->own, "branches", branches, error);
     if (status == T4_OK && !b->transfer->options.live)
         status = check_unchanged(b, error);
+    if (status == T4_OK && !b->transfer->options.live && b->own.store != NULL)
+        status = check_end(b, state.sequence + 1, error);
     b->transfer->omitted[OMIT_BRANCHES] = json_array_size(branches);
     json_decref(branches);
     go_state_free(&state);
