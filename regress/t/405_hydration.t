@@ -15,6 +15,7 @@ import random
 import shutil
 import subprocess
 import sys
+import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
@@ -434,9 +435,40 @@ def damaged():
             instance.stop()
 
 
+def reads_during_replay():
+    """The log has a newer version of the key, which reads cannot see until the replay is over."""
+    import etcdclient
+    with DirStore() as store, server(store, *NEVER) as reader:
+        with server(store, "--checkpoint-interval=100ms") as first:
+            assert checkpointed(first.start(), client_of(first).put(b"k", b"old").header.revision)
+            first.stop()
+        store.control("hold get sst/")
+        reader.start().stop()
+        store.control()
+        with server(store, *NEVER) as other:
+            client = client_of(other.start())
+            client.put(b"k", b"new")
+            for batch in range(200):
+                client.txn(success=[{"request_put": {"key": b"%d/%d" % (batch, n)}} for n in range(128)])
+            other.kill()
+        store.control("hold get sst/", "hold get leader-lock")
+        reader.options.append("--take-over-now")
+        reader.start(wait=False)
+        assert until(lambda: "serving reads only" in reader.log())
+        client, gets = client_of(reader), []
+        client.status()
+        store.control("hold get sst/")
+        while len(gets) < 900 and not any(get.done() for get in gets[-10:]):
+            gets.append(client.begin("KV/Range", etcdclient.api.RangeRequest(key=b"k", serializable=True)))
+            time.sleep(0.003)
+        store.control()
+        TAP.equal({get.result().count for get in gets}, {1}, "no get misses its key while the log is replayed")
+
+
 def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
+    reads_during_replay()
     held_back()
     over_the_quota()
     killed()
