@@ -18,7 +18,6 @@ import os
 import re
 import resource
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
@@ -289,6 +288,9 @@ def real_limits():
             said = outcome(client, "KV/Txn", success=[read] * 64)
             TAP.ok("out of memory" in said, "a response beyond ulimit -d fails alone", said)
             TAP.ok(client.put(b"small", b"w") and unharmed(server), "and small requests go on")
+        done = subprocess.run([t4test.BUILD_DIR + "/regress/tools/lib_calls", server.directory + "/lib", "lmdb", "no_files", "v"],
+                              capture_output=True, timeout=60, check=False)
+        TAP.ok(done.returncode == 0, "t4_close() returns in a program that has used up its descriptors", done)
 
 
 def starts():
@@ -305,17 +307,15 @@ def starts():
 def endless():
     if ROUNDS != "all":
         return
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    with limited(Fleet()) as fleet:
+    with limited(Fleet("--shutdown-grace=100ms")) as fleet:
         write = tenant(fleet, "shop")
         sleep(fleet, "shop")
-        fleet.faults.fail(200, FOREVER)
-        attempt(write)
-        TAP.ok(fleet.wait(120) == -signal.SIGABRT and "out of memory for 30 seconds" in fleet.log(), "memory that never returns ends the server",
-               fleet.log_tail())
-        fleet.faults.good()
-        fleet.start()
-        TAP.ok(retry(attempt, write) and unharmed(fleet), "but no database is blamed")
+        fleet.faults.fail(200, 35)
+        with contextlib.suppress(TimeoutError):
+            attempt(write)
+        TAP.ok(wait_for("a write", lambda: unharmed(fleet) and attempt(write), 120), "a server outlasts 35 seconds without memory")
+        fleet.faults.fail(1, FOREVER)
+        TAP.equal(fleet.stop(60), 1, "and can be stopped without any")
 
 
 def needed_threads(server):

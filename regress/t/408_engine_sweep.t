@@ -8,6 +8,7 @@ import json
 import os
 import shutil
 import struct
+import subprocess
 import sys
 from pathlib import Path
 
@@ -163,6 +164,18 @@ def branch():
                "a branch is rebuilt with its own and its source's keys, while the server runs")
 
 
+def library():
+    """The fault fails only plain reads.  In the map, a real bad sector would end the program."""
+    with t4test.T4(environment={"T4_TEST_SWEEP": "100ms"}) as one:
+        disk = Disk(one, one.data_dir + "/engine/data.mdb")
+        with subprocess.Popen([t4test.BUILD_DIR + "/regress/tools/lib_calls", one.data_dir, "lmdb", "await_failure", "v"],
+                              env=os.environ | one.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as program:
+            assert any(line.startswith("before") for line in program.stdout)
+            disk.says("read")
+            said = program.stdout.read()
+        TAP.ok("is damaged" in said and Path(one.data_dir, "engine-damaged").exists(), "libt4 reports an unreadable sector as damage", said)
+
+
 def checkpoint_and_damage(one):
     """Leaves a stopped server that needs the checkpoint's files.  Returns its engine's bytes."""
     client = Client(one.address)
@@ -223,6 +236,6 @@ def no_room_for_two():
                "without room for two engines, the old one goes once the bucket has shown the whole checkpoint", one.log_tail())
 
 
-for part in (single_server, follower, tenant, branch, incomplete_bucket, no_room_for_two):
+for part in (single_server, follower, tenant, branch, library, incomplete_bucket, no_room_for_two):
     part()
 TAP.done()

@@ -18,6 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "t4.h"
@@ -148,6 +149,25 @@ get(void)
     return status;
 }
 
+static void
+use_up_files(void)
+{
+    setrlimit(RLIMIT_NOFILE, &(struct rlimit){128, 128});
+    while (dup(STDOUT_FILENO) >= 0)
+        continue;
+}
+
+static t4_status
+await_failure(void)
+{
+    t4_status status = T4_OK;
+
+    fflush(stdout);
+    for (int i = 0; i < 3000 && (status = get()) == T4_OK; i++)
+        usleep(10000);
+    return status;
+}
+
 static t4_status
 range(void)
 {
@@ -271,6 +291,8 @@ static const struct {
     {"lease_time_to_live", granted, time_to_live},
     {"watch", nothing, watch},
     {"metrics", nothing, metrics},
+    {"no_files", use_up_files, get},
+    {"await_failure", nothing, await_failure},
 };
 
 /* --- the process --------------------------------------------------------------------------- */
@@ -281,6 +303,8 @@ open_database(const char *dir, const char *engine)
     t4_options *options = t4_options_new();
 
     t4_options_set(options, "storage_engine", engine);
+    if (getenv("T4_TEST_SWEEP") != NULL)
+        t4_options_set(options, "engine_check_interval", getenv("T4_TEST_SWEEP"));
     must(t4_open(dir, options, &db, &error), "open");
     t4_options_free(options);
 }

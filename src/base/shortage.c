@@ -22,7 +22,7 @@
 #define WARNING_NS (10 * SECOND)
 #define PAUSE_MAX_NS (100 * MILLISECOND)
 #define GIVE_UP_NS (3 * SECOND)
-#define MEMORY_WAIT_NS (30 * SECOND)
+#define PLUGIN_WAIT_NS (30 * SECOND)
 #define PLUGIN_FILES 8u                  /* more than one call of a plugin opens */
 #define RESERVE_BYTES ((size_t)32 << 20) /* never touched, so it takes no real memory */
 
@@ -137,11 +137,6 @@ void
 shortage_wait(enum resource r, uint64_t *waited_ns)
 {
     shortage_note(r);
-    if (r == RESOURCE_MEMORY && *waited_ns >= MEMORY_WAIT_NS && is_first_to_end()) {
-        log_set_sink(NULL); /* or the crash would count against this thread's database */
-        log_writer_abort("t4: out of memory for %d seconds; stopping",
-                         (int)(MEMORY_WAIT_NS / SECOND));
-    }
     pause_after(waited_ns);
 }
 
@@ -163,11 +158,11 @@ shortage_insist(bool on)
     return before;
 }
 
-/* The plugin may have a limit of its own, so its lack of memory must not end the process here. */
+/* The plugin may have a limit of its own, so we wait for long only if the system refuses too. */
 bool
 shortage_wait_for_plugin(uint64_t *waited_ns)
 {
-    if (!insists || *waited_ns >= MEMORY_WAIT_NS)
+    if (!insists || (*waited_ns >= PLUGIN_WAIT_NS && shortage_has_memory(RESERVE_BYTES)))
         return false;
     for (uint64_t ns = 0; !shortage_has_files(PLUGIN_FILES);)
         pause_after(&ns);

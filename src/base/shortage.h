@@ -39,8 +39,8 @@ void shortage_give_up_after(uint64_t ns);
 /* Records a refusal.  The caller has its own way to try again. */
 void shortage_note(enum resource r);
 /*
- * Records a refusal, and pauses before the next try.  *waited_ns starts at 0.  All threads may
- * be waiting for each other's memory, so one wait of 30 seconds for it ends the process.
+ * Records a refusal, and pauses before the next try.  *waited_ns starts at 0.  Only a command,
+ * a start or a stop ever gives up.
  */
 void shortage_wait(enum resource r, uint64_t *waited_ns);
 /* Waits if this errno of a failed open means a shortage.  If not, returns false. */

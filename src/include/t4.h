@@ -44,8 +44,8 @@
  *   T4_E_NOSPACE      the disk is full; reads and deletes still work
  *   T4_E_BUSY         too much work is pending; nothing was done: try again
  *   T4_E_REFUSED      a trigger refused; it may choose INVALID, NOTFOUND or EXISTS instead
- * After every error except T4_E_UNKNOWN, nothing was done.  If an allocation fails for 30
- * seconds, the process ends; acknowledged writes survive that, as they survive
+ * After every error except T4_E_UNKNOWN, nothing was done.  A call that has begun waits
+ * while the system refuses it memory.  Acknowledged writes survive a crash,
  * kill -9 and a power failure.
  *
  * Versions.  Structs that you pass in begin with `size`: set it to sizeof.  Later

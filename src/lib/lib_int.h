@@ -85,7 +85,8 @@ struct t4_db {
     struct backends backends; /* [const after open] */
     struct node *node;        /* [const after open] */
     struct service *service;  /* [const after open] */
-    uint32_t *alive; /* on a page that fork() wipes: 1 in the process that opened */
+    uint32_t *alive;    /* on a page that fork() wipes: 1 in the process that opened */
+    int spare_files[4]; /* for t4_close(); -1: none */
     _Atomic uint32_t references; /* the user's, one for each handle and each call */
     struct log_sink sink;        /* [const after open] */
     t4_log_fn *log;

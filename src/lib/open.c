@@ -17,6 +17,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <stdlib.h>
+#include <sys/eventfd.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -24,6 +25,8 @@
 #include "base/memory.h"
 #include "base/shortage.h"
 #include "lib/lib_int.h"
+
+#define FIRST_BYTES ((size_t)1 << 20) /* enough to reach node_reserve() */
 
 static _Thread_local const t4_db *calling_back; /* whose callback this thread is in */
 
@@ -369,6 +372,22 @@ struct opening {
     t4_status status;
 };
 
+/* A program that is out of descriptors cannot free any while it waits in t4_close(). */
+static void
+take_spare_files(t4_db *db)
+{
+    for (size_t i = 0; i < sizeof db->spare_files / sizeof(int); i++)
+        db->spare_files[i] = eventfd(0, EFD_CLOEXEC);
+}
+
+static void
+free_spare_files(t4_db *db)
+{
+    for (size_t i = 0; i < sizeof db->spare_files / sizeof(int); i++)
+        if (db->spare_files[i] >= 0)
+            close(db->spare_files[i]);
+}
+
 static void
 close_parts(t4_db *db)
 {
@@ -410,6 +429,7 @@ open_node(struct opening *o, const struct settings *set)
     }
     options.store = db->backends.store;
     options.formats = db->backends.formats;
+    options.avoids_sigbus = true;
     options.fatal = on_fatal;
     options.fatal_arg = db;
     options.deposed = on_deposed;
@@ -483,6 +503,10 @@ t4_open(const char *data_dir, const t4_options *options, t4_db **out, t4_error *
         return lib_fail(error, T4_E_INVALID, "no data directory was given", "");
     if (ending_is_here())
         return lib_fail(error, T4_E_CLOSED, "the process is exiting", "");
+    if (!shortage_has_memory(FIRST_BYTES)) {
+        shortage_error(RESOURCE_MEMORY, &o.error);
+        return lib_fail(error, T4_E_NOMEM, o.error.message, o.error.hint);
+    }
     ending_watch();
     o.db = new_db(options);
     run_on_thread(o.db, "t4-open", open_main, &o);
@@ -493,6 +517,7 @@ t4_open(const char *data_dir, const t4_options *options, t4_db **out, t4_error *
         lib_unref(o.db);
         return o.status;
     }
+    take_spare_files(o.db);
     *out = o.db;
     return T4_OK;
 }
@@ -506,6 +531,7 @@ close_main(void *arg)
     bool first, stopper;
 
     gate_shut(&db->calls);
+    free_spare_files(db);
     mutex_lock(&db->lock);
     first = !db->stopping;
     db->stopping = true;

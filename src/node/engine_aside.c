@@ -59,7 +59,11 @@ store_has_checkpoint(struct engine_aside *a)
             status = verify_run(a->filling, log, &from->run[i], &error);
         objectlog_close(log);
     }
-    if (status != T4_OK && status != T4_E_CANCELLED)
+    if (status == T4_OK)
+        LOG_WARN(
+            "the disk has no room for two storage engines; deleting the old one early",
+            "reason", "the object store has delivered the whole checkpoint", NULL);
+    else if (status != T4_E_CANCELLED)
         LOG_ERROR("the disk is full, but the old storage engine stays: it may have keys "
                   "that the object store lacks",
                   "reason", error.message, "hint",

@@ -8,12 +8,18 @@
  */
 #include "node/engine_sweep_int.h"
 
+#include <errno.h>
+
+#include "base/env/file.h"
 #include "base/log.h"
+#include "base/memory.h"
 #include "base/units.h"
 #include "base/usage/guests.h"
 #include "data/mvcc/sweep.h"
 
 #define SLICE_MAX_NS (40 * MILLISECOND) /* a longer one has waited, and not worked */
+#define MAPPED_FILE "engine/data.mdb"
+#define READ_BYTES ((size_t)2 << 20)
 #define RETRY_NS (10 * SECOND)
 #define SAVE_SLICES 1024u /* what a crash repeats at most: about a minute */
 
@@ -67,17 +73,50 @@ finish(struct engine_sweep *s)
     metric_set(&c->metrics, METRIC_ENGINE_SWEPT_AT,
                (int64_t)(env->wall_ns(env->state) / SECOND));
     metric_add(&c->metrics, METRIC_ENGINE_SWEEPS, s->is_whole);
+    s->has_read_file = false;
+    s->read_bytes = 0;
     if (s->is_whole && next_ns > s->due_ns)
         s->due_ns = next_ns;
+}
+
+/*
+ * In LMDB's map, a sector that the disk cannot read raises SIGBUS.  A sweep would end a program
+ * over data that it never asked for, after each opening.  A plain read only fails.
+ */
+static t4_status
+read_file_slice(struct engine_sweep *s, struct error *error)
+{
+    struct env *env = s->core->options.env;
+    char *path = env_path(s->core->data_dir, MAPPED_FILE);
+    struct env_file *file;
+    t4_status status = env->open(env->state, path, ENV_READONLY, &file, error);
+    size_t got = 0;
+
+    mem_free(path);
+    if (status == T4_OK) {
+        void *data = mem_alloc(READ_BYTES);
+
+        status =
+            env->pread(env->state, file, data, READ_BYTES, s->read_bytes, &got, error);
+        env->close(env->state, file);
+        mem_free(data);
+    }
+    if (status != T4_OK && status != T4_E_NOTFOUND) /* another engine lacks the file */
+        return error->number == EIO ? T4_E_CORRUPT : status;
+    s->read_bytes += got;
+    s->has_read_file = got < READ_BYTES;
+    return T4_OK;
 }
 
 static void
 check_slice(struct engine_sweep *s, uint64_t now)
 {
     struct core *c = s->core;
-    struct sweep_slice slice;
+    struct sweep_slice slice = {0};
     struct error error = {0};
-    t4_status status = mvcc_sweep(c->mvcc, &slice, &error);
+    t4_status status = c->options.avoids_sigbus && !s->has_read_file
+                           ? read_file_slice(s, &error)
+                           : mvcc_sweep(c->mvcc, &slice, &error);
 
     if (status == T4_E_CORRUPT) {
         LOG_ERROR("a sweep has found damage", "reason", error.message, NULL);

@@ -14,6 +14,8 @@ struct engine_sweep {
     uint64_t due_ns;   /* of the next slice */
     uint64_t began_ns; /* of this sweep */
     uint64_t slices;
+    uint64_t read_bytes; /* of the mapped file, before this sweep */
+    bool has_read_file;
     bool is_whole; /* this sweep began since the start */
 };
 

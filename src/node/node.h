@@ -73,6 +73,7 @@ struct node_options {
     /* Called when writes become possible, perhaps before node_open() returns. */
     void (*leading)(void *arg);
     void *deposed_arg;
+    bool avoids_sigbus; /* no handler would have the engine rebuilt: see engine_sweep.c */
     /*
      * Optional. Called once after `deposed`, with the same argument and on a node thread,
      * when no server leads any more. To lead again, stop and close this node and reopen
