@@ -153,8 +153,11 @@ static void
 use_up_files(void)
 {
     setrlimit(RLIMIT_NOFILE, &(struct rlimit){128, 128});
-    while (dup(STDOUT_FILENO) >= 0)
-        continue;
+    for (int i = 0; i < 100; i++) { /* background work may still close some */
+        while (dup(STDOUT_FILENO) >= 0)
+            continue;
+        usleep(5000);
+    }
 }
 
 static t4_status
@@ -291,7 +294,7 @@ static const struct {
     {"lease_time_to_live", granted, time_to_live},
     {"watch", nothing, watch},
     {"metrics", nothing, metrics},
-    {"no_files", use_up_files, get},
+    {"no_files", use_up_files, metrics},
     {"await_failure", nothing, await_failure},
 };
 
@@ -362,7 +365,8 @@ main(int argc, char **argv)
     word = t4_text(argv[4]);
     map_control();
     open_database(argv[1], argv[2]);
-    fill();
+    if (calls[i].prepare != use_up_files) /* closing an empty database needs one */
+        fill();
     print_state("at open");
     calls[i].prepare();
     print_state("before");
