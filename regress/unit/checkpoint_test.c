@@ -1033,6 +1033,7 @@ test_by_hand(void **unused)
     assert_true(result.objects > 0);
     assert_int_equal(count_objects(l.store, ""), before);
     o.dry_run = false;
+    before += 1 - count_objects(l.store, "branches/"); /* it creates the registry */
     assert_int_equal(checkpoint_gc(&o, &result, &error), T4_OK);
     assert_int_equal(count_objects(l.store, ""), before - result.objects);
     assert_store_is_whole(&l);
