@@ -179,10 +179,12 @@ def gc_in_full_bucket():
 
     with Amazon() as amazon, Family(AmazonStore(amazon)) as family:
         main = family.start("main", "--checkpoint-interval=100ms")
-        for _ in range(8):
-            revision = retry(put, main, b"k", os.urandom(VALUE_BYTES)).header.revision
-            main.client.compact(revision)
-            wait_for("a checkpoint", lambda revision=revision: metric(main, "t4_checkpoint_revision") >= revision)
+
+        def has_history():
+            main.client.compact(put(main, b"k", os.urandom(VALUE_BYTES)).header.revision)
+            return metric(main, "t4_checkpoint_folds_total") >= 6
+
+        wait_for("some folds", has_history)
         expected = everything(main.client)
         main.kill()
         must(family.run("gc", "--retire"))

@@ -160,6 +160,26 @@ on_remembered(void *arg)
     return leadership_remembered(l->core->leadership);
 }
 
+static void
+on_suspicion(void *arg)
+{
+    scrubbing_ask(&((struct lead *)arg)->scrubbing, SCRUB_PASS);
+}
+
+static void
+on_damage(void *arg, const struct store_damage *damage)
+{
+    struct lead *l = arg;
+    struct checkpointer *c = lead_hold_checkpoints(l);
+
+    if (c != NULL)
+        checkpointer_mend(c, damage);
+    lead_release_checkpoints(l);
+    /* Its checkpointer starts with the first upload, and will get the next report. */
+    if (c == NULL && l->core->options.store_is_built_in && damage->kind != DAMAGED_RECORD)
+        lead_advance(l, atomic_load(&l->publication->stored_index) + 1);
+}
+
 static bool
 on_filling(void *arg)
 {
@@ -324,6 +344,7 @@ checkpointer_options_of(struct lead *l, uint64_t term)
         .copy = {engine_copy_records, l->core->mvcc},
         .has_gap = l->has_gap,
         .read_engine = lead_read_engine,
+        .suspects = on_suspicion,
         .advance = lead_advance,
         .set = o->checkpoint,
         .pool = &l->core->pool,
@@ -644,7 +665,7 @@ lead_identify(struct lead *l, struct error *error)
     if (status != T4_OK)
         return status;
     if (o->checkpoint.interval_ns > 0) { /* a node for one task could repair nothing */
-        l->scrubbing = (struct scrubbing){.core = l->core, .arg = l};
+        l->scrubbing = (struct scrubbing){.core = l->core, .repair = on_damage, .arg = l};
         scrubbing_start(&l->scrubbing);
         store_loss_load(l->core);
     }

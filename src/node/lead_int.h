@@ -18,6 +18,7 @@ struct lead {
     /* Unused without a store (core.leadership is NULL). */
     struct core *core;
     struct role *role;
+    struct intake *intake;
     struct filling *filling;
     struct limits *limits;
     struct publication *publication;
@@ -46,9 +47,7 @@ void lead_close(struct lead *l);
 struct checkpointer *lead_hold_checkpoints(struct lead *l);
 void lead_release_checkpoints(struct lead *l);
 
-/* lead_repair.c.  As checkpointer_mend(), if this server leads. */
-void lead_mend(struct lead *l, const struct store_damage *damage);
-/* For struct checkpointer_options. */
+/* lead_repair.c, for struct checkpointer_options. */
 t4_status lead_read_engine(void *lead, engine_state_fn *fn, void *arg,
                            struct error *error);
 void lead_advance(void *lead, uint64_t index);

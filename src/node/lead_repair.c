@@ -3,9 +3,9 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "base/memory.h"
 #include "data/hydrate/engine_copy.h"
-#include "node/node_int.h"
+#include "node/intake_int.h"
+#include "node/lead_int.h"
 
 t4_status
 lead_read_engine(void *lead, engine_state_fn *fn, void *arg, struct error *error)
@@ -43,7 +43,6 @@ void
 lead_advance(void *lead, uint64_t index)
 {
     struct lead *l = lead;
-    struct node *n = container_of(l, struct node, lead);
     struct evaluation *e =
         role_try(l->role); /* its holder may be waiting for our caller */
 
@@ -54,21 +53,9 @@ lead_advance(void *lead, uint64_t index)
             apply_effects(e, &(struct effects){.urgent = true});
             apply_hand_over(e);
         }
-        node_leave_role(n);
-        log_buffer_kick(&n->log_buffer);
+        log_buffer_kick(e->log_buffer);
+        role_leave(l->role);
+        intake_wake(l->intake);
     }
     leadership_hurry(l->core->leadership, index);
-}
-
-void
-lead_mend(struct lead *l, const struct store_damage *damage)
-{
-    struct checkpointer *c = lead_hold_checkpoints(l);
-
-    if (c != NULL)
-        checkpointer_mend(c, damage);
-    lead_release_checkpoints(l);
-    /* Its checkpointer starts with the first upload, and will get the next report. */
-    if (c == NULL && l->core->options.store_is_built_in && damage->kind != DAMAGED_RECORD)
-        lead_advance(l, atomic_load(&l->publication->stored_index) + 1);
 }

@@ -67,6 +67,7 @@ connect(struct node *n)
     n->replacement = (struct replacement){
         .sync = &n->sync, .engine_thread = &n->engine_thread, .keeper = &n->keeper};
     n->lead = (struct lead){.core = core,
+                            .intake = &n->intake,
                             .replacement = &n->replacement,
                             .role = &n->role,
                             .filling = &n->filling,

@@ -14,6 +14,7 @@
 #include "log/objectlog/own_segments.h"
 
 #define DUE_SLOTS 64u
+#define LEFT_SLOTS 16u              /* of earlier terms */
 #define DUE_BYTES scaled(16u << 20) /* of entries: about 4 MiB of objects */
 #define USUAL_BYTES (4u << 20)      /* of an archive */
 #define MOST_SLOTS 512u             /* per archive, if many slots wait */
@@ -26,6 +27,9 @@ archive_is_due_locked(const struct checkpointer *c)
 
     if (c->space.room < c->raw_bytes && c->space.room < USUAL_BYTES)
         return false;
+    /* A busy leader has left these, and an idle successor would keep them raw for ever. */
+    if (c->floor_slot > 0 && c->first_slot >= c->floor_slot + LEFT_SLOTS)
+        return true;
     /* floor_slot has passed over fences that no entry followed, but they are still raw. */
     if (c->is_settling && c->mark.place.next_slot > c->floor_slot &&
         c->mark.place.next_slot >= c->view.archived + SETTLED_SLOTS)

@@ -797,6 +797,7 @@ checkpointer_start(struct checkpointer *c, const struct checkpoint_mark *mark)
 {
     c->mark = *mark;
     c->mark.bytes = 0;
+    c->first_slot = mark->place.next_slot;
     c->known[mark->place.next_slot % KNOWN_SLOTS] = mark->place;
     c->started = true;
     lazy_start(&c->thread, "t4-checkpoint", turn, c);

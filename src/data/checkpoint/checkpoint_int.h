@@ -360,6 +360,7 @@ struct checkpointer {
     /* [lock] when the oldest of it arrived; 0: there is none. */
     uint64_t first_ns;
     uint64_t floor_slot; /* [lock] as in the manifest */
+    uint64_t first_slot; /* [const] of the first mark */
     uint64_t hurried;    /* [lock] someone waits for a checkpoint of this index */
     bool stop;           /* [lock] */
     bool paused, busy;   /* [lock] checkpointer_pause(); the thread is working */

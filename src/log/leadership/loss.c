@@ -392,7 +392,7 @@ led_last(const struct leadership *l)
     uint64_t term = objectlog_manifest(l->chain)->term;
 
     return l->memory.incarnation == l->options.incarnation && l->memory.led_term > 0 &&
-           (l->memory.led_term >= term ||
+           (l->memory.led_term >= term || term_is_repair_of(term, l->memory.led_term) ||
             (l->memory.joining && l->memory.taken.was_ours && turn_is_ours(l)));
 }
 
