@@ -847,7 +847,7 @@ checkpointer_free(struct checkpointer *c)
     lazy_destroy(&c->thread);
     objectlog_close(c->log);
     collector_free(&c->collector);
-    repair_free(&c->repair);
+    repair_state_free(&c->repair);
     condition_destroy(&c->wake);
     condition_destroy(&c->shown);
     condition_destroy(&c->idle);

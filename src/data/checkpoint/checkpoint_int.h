@@ -335,7 +335,7 @@ struct repair_reports {
     uint32_t n_slots;
 };
 
-struct repair {
+struct repair_state {
     struct repair_reports reports; /* [lock] */
     struct file_set suspects;      /* [lock] files that may be damaged */
     uint64_t due_ns;               /* [lock] UINT64_MAX: nothing is known to be lost */
@@ -381,7 +381,7 @@ struct checkpointer {
     struct objectlog *log; /* take the lock to change it */
     struct survey survey;  /* of the log after the newest checkpoint */
     struct collector collector;
-    struct repair repair;
+    struct repair_state repair;
     uint64_t published_ns, collected_ns, listed_ns; /* 0: not yet in this process */
     uint64_t
         retire_ns;     /* when a checkpoint that waits only for its age has it; 0: none */
@@ -514,7 +514,7 @@ struct repair_pass {
 /* repair.c.  This kind of work has met damage. */
 void repair_suspect(struct checkpointer *c, unsigned work);
 t4_status repair_step(struct checkpointer *c, bool is_manual, struct error *error);
-void repair_free(struct repair *r);
+void repair_state_free(struct repair_state *r);
 /* CORRUPT: it is too long, fails its seal, or neither a read nor a listing finds it. */
 t4_status repair_fetch(struct checkpointer *c, const char *key, size_t limit,
                        struct buffer *object, struct error *error);

@@ -38,7 +38,7 @@ note_slot(struct repair_reports *r, uint64_t slot)
 void
 checkpointer_mend(struct checkpointer *c, const struct store_damage *d)
 {
-    struct repair *r = &c->repair;
+    struct repair_state *r = &c->repair;
     struct file_name f;
 
     if (d->kind == DAMAGED_RECORD)
@@ -116,7 +116,7 @@ has_lasted(const struct repair_pass *p, const struct lasting_loss *loss)
 bool
 repair_may_give_up(struct repair_pass *p, uint64_t id, const struct error *why)
 {
-    const struct repair *r = &p->c->repair;
+    const struct repair_state *r = &p->c->repair;
     struct lasting_loss loss = {id, p->began_ns};
 
     for (size_t i = 0; i < r->n_losses; i++)
@@ -308,7 +308,7 @@ static void
 begin_pass(struct repair_pass *p)
 {
     struct checkpointer *c = p->c;
-    struct repair *r = &c->repair;
+    struct repair_state *r = &c->repair;
 
     p->began_ns = checkpointer_now(c);
     mutex_lock(&c->lock);
@@ -330,7 +330,7 @@ begin_pass(struct repair_pass *p)
 static void
 repeat_pass(struct repair_pass *p)
 {
-    struct repair *r = &p->c->repair;
+    struct repair_state *r = &p->c->repair;
 
     mutex_lock(&p->c->lock);
     r->reports.raw_slots |= p->reports.raw_slots;
@@ -347,7 +347,7 @@ static void
 end_pass(struct repair_pass *p)
 {
     struct checkpointer *c = p->c;
-    struct repair *r = &c->repair;
+    struct repair_state *r = &c->repair;
     bool waits = p->pending.status != T4_OK;
 
     if (waits && r->n_losses == 0)
@@ -395,7 +395,7 @@ repair_step(struct checkpointer *c, bool is_manual, struct error *error)
 }
 
 void
-repair_free(struct repair *r)
+repair_state_free(struct repair_state *r)
 {
     file_set_free(&r->suspects);
     file_set_free(&r->hopeless);

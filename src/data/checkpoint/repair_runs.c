@@ -28,7 +28,7 @@ note_file(void *listed, struct t4_slice key, const struct t4_object_info *info)
 static bool
 is_suspect(struct repair_pass *p, const struct run_sst *f)
 {
-    struct repair *r = &p->c->repair;
+    struct repair_state *r = &p->c->repair;
     bool is_reported;
 
     mutex_lock(&p->c->lock);
