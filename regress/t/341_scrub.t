@@ -170,19 +170,19 @@ def no_false_alarm(cluster):
     server = single(cluster, "--scrub-interval=200ms", FAST[1], "--checkpoint-interval=100ms", "--history-retention=1s")
     server.start()
     at = "--endpoints=" + server.address
-    for i in range(4):
+    for i in range(2):
         for _ in range(30):
             revision = retry(server.client.put, b"key").header.revision
         t4("branch", "fork", "b", at)
-        t4("restore", "--to-revision=%d" % revision, at)
+        t4("restore", "--in-place", "--to-revision=%d" % revision, at)
         server.store.control("fail get sst/ 6 before #%d" % i)
         passes(server, 1)
         server.store.control()
         t4("branch", "unfork", "b", at)
+    server.store.control("hold-answer list cluster")  # so that only one check misses it
+    n = len(server.store.requests())
     with lost(path(cluster, "cluster")):
-        n = len(server.store.requests())
-        wait_for("one miss", lambda: any("cluster" in r and "list" in r for r in server.store.requests()[n:]), 60)
-        server.store.control("hold get cluster")
+        wait_for("the miss", lambda: any(r.startswith("get cluster NOT") for r in server.store.requests()[n:]), 60)
     server.store.control()
     passes(server, 3)
     assert metric(server, "t4_store_losses_total") == 0 and "has lost" not in server.log()

@@ -269,7 +269,9 @@ schedule(struct scrub *s, struct series *series)
                            ? CONFIRM_NS
                            : least(2 * series->pause_ns, is_needed ? MINUTE : HOUR);
     series->due_ns = is_needed && interval > 0 ? now + least(interval, HOUR) : UINT64_MAX;
-    if (strikes != UINT32_MAX)
+    if (strikes < STRIKES)
+        series->due_ns = now + CONFIRM_NS;
+    else if (strikes != UINT32_MAX)
         series->due_ns = least(series->due_ns, now + series->pause_ns);
 }
 
