@@ -86,7 +86,7 @@ static t4_status
 check_not_nested(struct work *w, const char *url)
 {
     struct catalog *c = w->catalog;
-    const char *fleet = c->set->place.object_store;
+    const char *fleet = fleet_store_url(c->fleet);
     struct buffer text = {0};
     char *above, *first, *slash;
     t4_status status = T4_OK;
@@ -305,7 +305,7 @@ attach_database(struct work *w)
         status = record_check(&r, c->set, &w->error);
     }
     if (status == T4_OK)
-        status = place_check_url(c, url, &w->error);
+        status = place_check_url(fleet_store_url(c->fleet), url, &w->error);
     if (status == T4_OK &&
         (status = keys_get(c, LIVE_PREFIX, r.name, &there, &w->error)) == T4_E_NOTFOUND) {
         place_set_url(c, &r, url);

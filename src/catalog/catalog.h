@@ -40,4 +40,15 @@ char *catalog_url_of(const char *fleet, const struct record *r);
 /* The content of that database's object `fleet`.  It may point into the fleet's URL. */
 struct t4_slice catalog_claim(const char *fleet, const struct object_store *store);
 
+struct catalog_place {
+    char name[FLEET_NAME_BYTES], url[2 * LOCATION_BYTES], seal_key[256];
+    uint64_t id;
+    bool is_ready, is_unlisted; /* unlisted: dropped or detached */
+    bool is_outside;            /* its URL does not follow the fleet's */
+};
+/* Reads a record without a running catalog.  If only its URL is refused, *out has its name. */
+t4_status catalog_locate(const struct settings *set, const char *fleet_url,
+                         struct t4_slice record, struct catalog_place *out,
+                         struct error *error);
+
 #endif

@@ -14,6 +14,7 @@
 #include "base/units.h"
 #include "catalog/catalog.h"
 #include "catalog/record.h"
+#include "fleet/reseed.h"
 #include "log/objectlog/objectlog.h"
 #include "service/catalog.h"
 
@@ -148,7 +149,7 @@ void place_set_url(const struct catalog *c, struct record *r, const char *url);
 /* False: it lies where a creation puts it. */
 bool place_is_chosen(const struct record *r);
 /* INVALID unless this fleet may serve a database there.  It makes no request. */
-t4_status place_check_url(const struct catalog *c, const char *url, struct error *error);
+t4_status place_check_url(const char *fleet, const char *url, struct error *error);
 /* The path within the bucket. */
 struct t4_slice place_path(const char *url);
 /* True if the paths are equal, or one is below the other. */

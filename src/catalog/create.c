@@ -92,7 +92,7 @@ abandon(struct work *w, const struct record *r, struct place *p, struct record *
 static void
 make_parent_folder(struct catalog *c)
 {
-    char *url = catalog_url_below(c->set->place.object_store, "db");
+    char *url = catalog_url_below(fleet_store_url(c->fleet), "db");
     struct object_store *store;
     struct error ignored = {0};
 

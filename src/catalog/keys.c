@@ -91,7 +91,7 @@ keys_decode(struct catalog *c, struct t4_slice key, struct t4_slice value,
     if (place_is_chosen(out)) {
         char *url = place_url(c, out);
 
-        status = place_check_url(c, url, error);
+        status = place_check_url(fleet_store_url(c->fleet), url, error);
         mem_free(url);
     }
     return status;

@@ -44,12 +44,6 @@ catalog_url_below(const char *fleet_url, const char *path)
 }
 
 char *
-place_url(const struct catalog *c, const struct record *r)
-{
-    return catalog_url_of(c->set->place.object_store, r);
-}
-
-char *
 catalog_url_of(const char *fleet, const struct record *r)
 {
     bool adds_seal = member_text(r->json, "seal_key")[0] != '\0' &&
@@ -68,6 +62,12 @@ catalog_url_of(const char *fleet, const struct record *r)
     return (char *)url.data;
 }
 
+char *
+place_url(const struct catalog *c, const struct record *r)
+{
+    return catalog_url_of(fleet_store_url(c->fleet), r);
+}
+
 struct t4_slice
 place_path(const char *url)
 {
@@ -84,7 +84,7 @@ is_below(struct t4_slice path, struct t4_slice top)
 void
 place_set_url(const struct catalog *c, struct record *r, const char *url)
 {
-    struct t4_slice own = place_path(c->set->place.object_store), path = place_path(url);
+    struct t4_slice own = place_path(fleet_store_url(c->fleet)), path = place_path(url);
     char *same;
 
     member_set(r->json, "url", NULL);
@@ -141,9 +141,9 @@ has_plain_segments(struct t4_slice path)
 }
 
 t4_status
-place_check_url(const struct catalog *c, const char *url, struct error *error)
+place_check_url(const char *fleet, const char *url, struct error *error)
 {
-    const char *fleet = c->set->place.object_store, *plain = without_seal(url);
+    const char *plain = without_seal(url);
     struct t4_slice bucket = bucket_of(fleet), path, own = place_path(fleet);
     char *catalog;
     bool overlaps;
@@ -349,7 +349,33 @@ catalog_claim(const char *fleet, const struct object_store *store)
 static struct t4_slice
 own_claim(const struct catalog *c, const struct object_store *store)
 {
-    return catalog_claim(c->set->place.object_store, store);
+    return catalog_claim(fleet_store_url(c->fleet), store);
+}
+
+t4_status
+catalog_locate(const struct settings *set, const char *fleet_url, struct t4_slice record,
+               struct catalog_place *out, struct error *error)
+{
+    struct record r = {0};
+    t4_status status = record_decode(record, set, &r, error);
+
+    *out = (struct catalog_place){.id = r.tenant.id};
+    if (status == T4_OK) {
+        char *url = catalog_url_of(fleet_url, &r);
+
+        out->is_ready = r.state == RECORD_READY;
+        out->is_unlisted = r.state == RECORD_DROPPED || r.state == RECORD_DETACHED;
+        out->is_outside = json_object_get(r.json, "url") != NULL;
+        snprintf(out->name, sizeof out->name, "%s", r.name);
+        snprintf(out->url, sizeof out->url, "%s", url);
+        snprintf(out->seal_key, sizeof out->seal_key, "%s",
+                 member_text(r.json, "seal_key"));
+        if (place_is_chosen(&r))
+            status = place_check_url(fleet_url, url, error);
+        mem_free(url);
+    }
+    record_free(&r);
+    return status;
 }
 
 /* A sleeper's lock is released, so only this object tells that a fleet still serves it. */

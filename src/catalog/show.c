@@ -246,7 +246,7 @@ t4_status
 show_summary(struct work *w)
 {
     struct catalog *c = w->catalog;
-    const char *url = c->set->place.object_store;
+    const char *url = fleet_store_url(c->fleet);
     uint64_t size = 0;
 
     member_set(w->out, "url", json_stringn_nocheck(url, strcspn(url, "?")));

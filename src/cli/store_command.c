@@ -409,7 +409,8 @@ static const struct command move_command = {
 
 const struct command store_command = {
     .name = "store",
-    .what = "move or repair an object store, or list the keys that seal it",
-    .subcommand = (const struct command *const[]){&move_command, &store_repair_command,
-                                                  &store_keys_command, NULL},
+    .what = "move, repair or re-seed an object store, or list the keys that seal it",
+    .subcommand =
+        (const struct command *const[]){&move_command, &store_repair_command,
+                                        &store_reseed_command, &store_keys_command, NULL},
 };

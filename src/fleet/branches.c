@@ -315,27 +315,15 @@ branches_save(struct fleet *f)
 static t4_status
 read_copy(const struct fleet *f, struct hosted_list *list)
 {
-    char *path = env_path(f->options.set->place.data_dir, COPY_FILE);
-    struct env *env = f->env;
-    struct error error = {0};
     struct buffer text = {0};
-    struct env_file *file;
-    struct env_stat st;
-    t4_status status = env->stat(env->state, path, &st, &error);
+    t4_status status = env_read_file(f->env, f->options.set->place.data_dir, COPY_FILE,
+                                     SIZE_MAX, &text, NULL);
 
-    if (status == T4_OK)
-        status = env->open(env->state, path, ENV_READONLY, &file, &error);
-    if (status == T4_OK) {
-        status = env->pread(env->state, file, buffer_reserve(&text, st.size + 1), st.size,
-                            0, &text.len, &error);
-        env->close(env->state, file);
-    }
     if (status == T4_OK)
         status = hosted_list_decode(buffer_slice(&text), list);
     if (status != T4_OK)
         hosted_list_free(list);
     buffer_free(&text);
-    mem_free(path);
     return status;
 }
 

@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "base/usage/guests.h"
 #include "fleet/branches_int.h"
+#include "fleet/reseed.h"
 #include "fleet/sleepers.h"
 #include "fleet/tenant.h"
 
@@ -85,6 +86,7 @@ struct fleet_database {
 struct fleet {
     struct fleet_options options; /* [const] */
     struct env *env;
+    const char *_Atomic new_url; /* see fleet_store_url() */
     uint64_t seed;
     struct meters *meters;
     struct fleet_transport transports[TRANSPORTS_MAX]; /* [const after the start] */
@@ -271,9 +273,7 @@ bool table_sleep(struct fleet_database *d, uint64_t used_ns);
 
 /* As in fleet.h, but only on this server. */
 void table_close(struct fleet *f, const char *name);
-t4_status table_hold(struct fleet *f, const char *name, struct error *error);
 void table_begin_hold(struct fleet *f, const char *name); /* does not wait */
 bool table_is_closed(struct fleet *f, const char *name);
-void table_release(struct fleet *f, const char *name);
 
 #endif

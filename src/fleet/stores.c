@@ -53,13 +53,35 @@ t4_status
 stores_open(struct fleet *f, const char *url, const char *seal_key,
             struct object_store **out, struct error *error)
 {
-    const char *folder = f->options.set->fleet.key_dir;
+    return fleet_open_store_beside(f->options.node.store, f->options.set, url, seal_key,
+                                   out, error);
+}
+
+const char *
+fleet_store_url(const struct fleet *f)
+{
+    return f->new_url != NULL ? f->new_url : f->options.set->place.object_store;
+}
+
+void
+fleet_set_store_url(struct fleet *f, const char *url)
+{
+    f->new_url = url;
+}
+
+t4_status
+fleet_open_store_beside(struct object_store *own, const struct settings *set,
+                        const char *url, const char *seal_key, struct object_store **out,
+                        struct error *error)
+{
+    struct object_host *host = object_host(own, set->place.plugin_dir, rank);
+    const char *folder = set->fleet.key_dir;
     char *path;
     t4_status status;
 
     *out = NULL;
     if (seal_key == NULL || seal_key[0] == '\0')
-        return object_open_guest(host_of(f), url, NULL, out, error);
+        return object_open_guest(host, url, NULL, out, error);
     if (seal_key[0] == '.' || strchr(seal_key, '/') != NULL) {
         error_set(error, T4_E_INVALID, "a seal key must be a file's name, not a path");
         return error_hint(error, "put the file into --database-key-dir");
@@ -69,7 +91,7 @@ stores_open(struct fleet *f, const char *url, const char *seal_key,
         return error_hint(error, "start it with --database-key-dir");
     }
     path = env_path(folder, seal_key);
-    status = object_open_guest(host_of(f), url, path, out, error);
+    status = object_open_guest(host, url, path, out, error);
     mem_free(path);
     return status;
 }

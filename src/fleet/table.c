@@ -943,6 +943,15 @@ table_begin_hold(struct fleet *f, const char *name)
     mutex_unlock(&f->lock);
 }
 
+struct node *
+fleet_borrow_node(struct fleet *f, const char *name, struct fleet_use *u)
+{
+    *u = (struct fleet_use){.is_passive = true};
+    return fleet_enter(f, name, u) == FLEET_ANSWERED && u->error == ETCD_OK
+               ? service_node(u->service)
+               : NULL;
+}
+
 t4_status
 table_hold(struct fleet *f, const char *name, struct error *error)
 {

@@ -29,18 +29,18 @@
 #define VERSION_BYTES 64
 #define HOUR_NS UINT64_C(3600000000000)
 
-static t4_status
-lock_directory(struct core *c, struct error *error)
+t4_status
+node_directory_lock(struct env *env, const char *data_dir, struct env_file **lock,
+                    struct error *error)
 {
-    struct env *env = c->options.env;
-    char *path = env_path(c->data_dir, "lock");
-    t4_status status = env->open(env->state, path, ENV_CREATE, &c->lock_file, error);
+    char *path = env_path(data_dir, "lock");
+    t4_status status = env->open(env->state, path, ENV_CREATE, lock, error);
 
     if (status == T4_OK) {
-        status = env->lock(env->state, c->lock_file, error);
+        status = env->lock(env->state, *lock, error);
         if (status == T4_E_BUSY) {
             error_set(error, status, "another server uses the data directory %s",
-                      c->data_dir);
+                      data_dir);
             error_hint(error, "stop it, or give this one another --data-dir");
         }
     }
@@ -419,7 +419,7 @@ identity_open(struct core *c, struct error *error)
 
     if (status != T4_OK)
         return error_hint(error, "create the directory or give another --data-dir");
-    status = lock_directory(c, error);
+    status = node_directory_lock(c->options.env, c->data_dir, &c->lock_file, error);
     if (status != T4_OK)
         return status;
     path = env_path(c->data_dir, "identity");

@@ -413,7 +413,7 @@ struct retired_checkpointer {
     struct checkpointer *checkpointer;
 };
 
-/* The store thread must have ended. */
+/* On the store thread, or after it has ended. */
 static void
 free_checkpoints(struct lead *l)
 {
@@ -441,6 +441,17 @@ stop_checkpoints(struct lead *l)
 }
 
 static void
+on_reseeding(void *arg)
+{
+    struct lead *l = arg;
+
+    stop_checkpoints(l);
+    free_checkpoints(l);
+    l->has_gap = false;
+    scrubbing_ask(&l->scrubbing, SCRUB_ANEW);
+}
+
+static void
 on_accepted(void *arg, uint64_t index, int64_t compacted, uint64_t bytes,
             const struct chain_floor *place)
 {
@@ -454,7 +465,7 @@ on_accepted(void *arg, uint64_t index, int64_t compacted, uint64_t bytes,
     if (c != NULL)
         checkpointer_mark(c, &mark);
     else if (!atomic_load(&l->core->stopping))
-        /* built-in store: the term starts here */
+        /* a built-in store has got its term, or a store was re-seeded */
         start_checkpoints(l, atomic_load(&l->core->term), &mark);
 }
 
@@ -649,6 +660,7 @@ lead_identify(struct lead *l, struct error *error)
         .acquired = on_acquired,
         .uploaded = on_uploaded,
         .accepted = on_accepted,
+        .reseeding = on_reseeding,
         .deposed = on_deposed,
         .vacant = o->vacant != NULL ? on_vacant : NULL,
         .hand_over = o->hand_over != NULL ? on_hand_over : NULL,

@@ -525,6 +525,9 @@ struct node_directory {
 t4_status node_directory_hold(struct env *env, const char *data_dir,
                               struct node_directory *out, struct error *error);
 void node_directory_release(struct node_directory *d);
+/* Only takes the lock, so it accepts a copy.  Close *lock if it is set, even after a failure. */
+t4_status node_directory_lock(struct env *env, const char *data_dir,
+                              struct env_file **lock, struct error *error);
 
 /*
  * A data directory's identity, read without locking or writing. NOTFOUND means that the

@@ -281,6 +281,8 @@ run_options_make(const struct given_settings *given, char *const *environment,
 void
 run_options_free(struct run_options *o)
 {
+    mem_free(o->followed[0]);
+    mem_free(o->followed[1]);
     for (size_t i = 0; i < o->n_warnings; i++)
         mem_free(o->warnings[i]);
     for (size_t i = 0; i < o->n_texts; i++)

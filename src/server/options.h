@@ -45,6 +45,7 @@ struct run_options {
     char *changed; /* the settings that differ from the default, "--flag=value ..." */
     char *texts[SETTING_LIST_MAX + 5]; /* owned strings that settings point into */
     size_t n_texts;
+    char *followed[2]; /* the URLs of run_options_follow_store() */
 };
 
 /* The flags from the command line, in order, as parsed by cli/words.h. */
@@ -68,6 +69,8 @@ struct given_settings {
  */
 t4_status run_options_make(const struct given_settings *given, char *const *environment,
                            struct run_options *out, struct error *error);
+/* Replaces the URL of a store that was re-seeded elsewhere. */
+void run_options_follow_store(struct run_options *o);
 void run_options_free(struct run_options *o);
 /* The client commands read these, often from the same environment as the server. */
 bool run_options_is_client_variable(const char *name);

@@ -10,9 +10,11 @@
 
 #include "base/buffer.h"
 #include "base/env/file.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "catalog/catalog.h"
 #include "format/data_format.h"
+#include "reseed/reseed.h"
 #include "server/options_int.h"
 #include "server/systemd.h"
 
@@ -493,4 +495,22 @@ options_make(struct options_reader *r)
     options_warn_unused(r);
     make_changed(r);
     return T4_OK;
+}
+
+void
+run_options_follow_store(struct run_options *o)
+{
+    const char **urls[] = {&o->set.place.object_store, &o->backends.place.object_store};
+
+    for (size_t i = 0; i < 2; i++) {
+        char *url = reseed_follow(env_posix(), o->set.place.data_dir, *urls[i]);
+
+        if (url == NULL)
+            return;
+        mem_free(o->followed[i]);
+        *urls[i] = o->followed[i] = url;
+    }
+    LOG_WARN("the object store was re-seeded elsewhere; using the new one", "hint",
+             "set --object-store to the URL in the data directory's file store-moved",
+             NULL);
 }

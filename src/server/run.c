@@ -61,6 +61,7 @@
 #include "node/mirror.h"
 #include "plugin/backends/backends.h"
 #include "plugin/store_requests.h"
+#include "reseed/reseed.h"
 #include "server/addresses.h"
 #include "server/descriptors.h"
 #include "server/fleet_start.h"
@@ -88,6 +89,7 @@
 struct server {
     struct run_options options;
     struct memory_plan memory;
+    struct reseeder *reseeder;
     struct usage *usage;
     struct listen *listen;
     struct tls *tls; /* NULL without TLS */
@@ -760,6 +762,8 @@ open_fleet(struct server *s)
         .own = s->service});
     s->addresses = addresses_new(o, s->fleet, s->listen, s->tls);
     s->catalog = fleet_open_catalog(o, s->fleet);
+    s->reseeder = reseeder_start(&(struct donor_options){
+        &o->set, &o->backends, &s->backends, o->set.place.data_dir, s->fleet});
     http_set_fleet(s->http, s->fleet);
 }
 
@@ -909,6 +913,7 @@ stop_serving(struct server *s)
     addresses_stop(s->addresses);
     if (s->tls != NULL)
         tls_serve_http2(s->tls, NULL, NULL);
+    reseeder_stop(s->reseeder);
     if (s->api != NULL)
         stop_grpc(s);
     if (s->node != NULL && test_hold_enabled())
@@ -937,6 +942,8 @@ stop_serving(struct server *s)
     atomic_store(&s->has_service, false);
     catalog_close(s->catalog);
     s->catalog = NULL;
+    reseeder_free(s->reseeder);
+    s->reseeder = NULL;
     service_free(s->service);
     addresses_free(s->addresses);
     s->addresses = NULL;
@@ -993,6 +1000,7 @@ start_serving(struct server *s, struct error *error)
         st = peers_open(o, &s->peers, error);
     if (st != T4_OK)
         return st;
+    run_options_follow_store(&s->options);
     st = owner_check(o->set.place.data_dir, error);
     if (st == T4_OK)
         st = fleet_check_directory(o, error);

@@ -284,6 +284,7 @@ add_subject(struct buffer *out, const struct service_request *r, size_t max)
         add_bytes(out, "name", r->usage.user, max);
         add_bytes(out, "address", r->usage.address, max);
         break;
+    case SERVICE_RESEED:
     case SERVICE_DATABASE:
         add_text(out, "action", r->database.action);
         add_text(out, "name", r->database.name);

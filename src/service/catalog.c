@@ -18,6 +18,23 @@ service_attach_catalog(struct service *s, const struct service_catalog *c)
 }
 
 void
+service_attach_reseeder(struct service *s, const struct service_catalog *c)
+{
+    s->reseeder = c;
+}
+
+void
+service_reseed(struct service_request *r)
+{
+    const struct service_catalog *c = r->service->reseeder;
+
+    if (c != NULL)
+        c->submit(c->arg, r);
+    else
+        service_refuse(r, ETCD_PERMISSION_DENIED);
+}
+
+void
 service_database(struct service_request *r)
 {
     const struct service_catalog *c = r->service->catalog;

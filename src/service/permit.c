@@ -541,6 +541,7 @@ need_for_request(struct inquiry *q, const struct service_request *r)
     case SERVICE_COMPACT:
     case SERVICE_DEFRAGMENT:
     case SERVICE_DISCONNECT:
+    case SERVICE_RESEED:
     case SERVICE_DATABASE:
     case SERVICE_MEMBER_ADD:
     case SERVICE_MEMBER_REMOVE:
@@ -690,6 +691,7 @@ is_for_host(const struct service_request *r)
     case SERVICE_MEMBER_UPDATE:
     case SERVICE_MEMBER_PROMOTE:
     case SERVICE_MOVE_LEADER:
+    case SERVICE_RESEED:
     case SERVICE_DOWNGRADE: return true;
     default: return false;
     }
@@ -725,7 +727,9 @@ service_withhold_denial(const struct service_request *r, enum etcd_error error)
     case ETCD_INVALID_TOKEN: /* an expired one stays so, and its client must log in again */
         return r->outdated ? error : ETCD_NO_LEADER;
     case ETCD_USER_EMPTY: /* an operator must be asked to log in, to see what is wrong */
-        return r->op == SERVICE_STATUS || r->op == SERVICE_REST ? error : ETCD_NO_LEADER;
+        return r->op == SERVICE_STATUS || r->op == SERVICE_REST || r->op == SERVICE_RESEED
+                   ? error
+                   : ETCD_NO_LEADER;
     case ETCD_PERMISSION_DENIED:
     case ETCD_USER_NOT_FOUND:
     case ETCD_AUTH_FAILED:

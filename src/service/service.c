@@ -484,6 +484,7 @@ static const struct operation_rule rules[] = {
     ROW(TRAVEL, "Branch", service_travel, LOCAL, 0, .is = travel_is),
     ROW(MIRROR, "Mirror", service_former_mirror, CONTROL, 0, .is = mirror_is),
     ROW(DATABASE, "Database", service_database, LOCAL, OP_LOCAL, .is = database_is),
+    ROW(RESEED, "Reseed", service_reseed, LOCAL, OP_LOCAL | OP_IF_DIVERGED),
     ROW(HASH, "Hash", service_hash, LOCAL, ABOUT_SERVER),
     ROW(HASH_KV, "HashKV", service_hash, LOCAL, ABOUT_SERVER),
 

@@ -131,6 +131,7 @@ enum service_op {
     SERVICE_SCRIPT,   /* the arguments are in node.script */
     SERVICE_TRAVEL,   /* the past and branches */
     SERVICE_MIRROR,   /* the status or the promotion of a mirror */
+    SERVICE_RESEED,   /* a step of t4 store reseed; its arguments are in `database` */
     SERVICE_DATABASE, /* manages the databases of a fleet */
     SERVICE_REST,     /* admits a caller to a route of the REST API */
     /* only for service_permit() */

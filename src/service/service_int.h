@@ -52,8 +52,9 @@ struct service {
     struct traffic *traffic;
     struct router *router; /* NULL on a single server */
 
-    const struct service_mirror *mirror;   /* NULL unless it started as a mirror */
-    const struct service_catalog *catalog; /* NULL unless it is a fleet's catalog */
+    const struct service_mirror *mirror;    /* NULL unless it started as a mirror */
+    const struct service_catalog *catalog;  /* NULL unless it is a fleet's catalog */
+    const struct service_catalog *reseeder; /* NULL unless it is a server's own */
 };
 
 /* Each answers the request once.  Do not touch the request after that. */
@@ -63,7 +64,8 @@ void service_refuse(struct service_request *r, enum etcd_error error);
 
 const char *service_op_name(enum service_op op);
 
-/* Carries out SERVICE_DATABASE. */
+/* These carry out SERVICE_RESEED and SERVICE_DATABASE. */
+void service_reseed(struct service_request *r);
 void service_database(struct service_request *r);
 
 /* Step 1 of some operations. */

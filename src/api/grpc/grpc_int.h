@@ -526,6 +526,7 @@ void cluster_member_promote(struct call *c, const ProtobufCMessage *m);
 void branch_call(struct call *c, const ProtobufCMessage *m);
 extern const struct wire_schema wire_schema_database[];
 void database_call(struct call *c, const ProtobufCMessage *m);
+void store_reseed_call(struct call *c, const ProtobufCMessage *m);
 void quota_call(struct call *c, const ProtobufCMessage *m);
 void mirror_status_call(struct call *c, const ProtobufCMessage *m);
 void mirror_promote_call(struct call *c, const ProtobufCMessage *m);

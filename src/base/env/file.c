@@ -64,3 +64,27 @@ env_replace_file(struct env *env, const char *dir, const char *name, env_fill_fn
     mem_free(path);
     return status;
 }
+
+t4_status
+env_read_file(struct env *env, const char *dir, const char *name, size_t limit,
+              struct buffer *out, struct error *error)
+{
+    char *path = env_path(dir, name);
+    struct env_file *file = NULL;
+    struct env_stat st;
+    size_t got = 0;
+    t4_status status = env->stat(env->state, path, &st, error);
+
+    if (status == T4_OK)
+        status = st.size <= limit
+                     ? env->open(env->state, path, ENV_READONLY, &file, error)
+                     : error_set(error, T4_E_CORRUPT, "the file %s is too large", path);
+    if (status == T4_OK) {
+        status = env->pread(env->state, file, buffer_reserve(out, st.size + 1), st.size,
+                            0, &got, error);
+        env->close(env->state, file);
+    }
+    out->len += got;
+    mem_free(path);
+    return status;
+}

@@ -19,6 +19,10 @@ typedef void env_fill_fn(void *arg, const struct env_stat *st, struct buffer *te
 t4_status env_replace_file(struct env *env, const char *dir, const char *name,
                            env_fill_fn *fill, void *arg, struct error *error);
 
+/* Appends such a file to *out.  CORRUPT: it has more than `limit` bytes. */
+t4_status env_read_file(struct env *env, const char *dir, const char *name, size_t limit,
+                        struct buffer *out, struct error *error);
+
 /* Returns dir/name; free it with mem_free(). */
 char *env_path(const char *dir, const char *name);
 

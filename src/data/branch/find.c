@@ -307,8 +307,17 @@ branch_base(const struct branch_options *o, struct checkpoint_name *out,
         return refuse_main(error);
     database_at(o, object_folder(o->store), &d);
     status = objectlog_read_registry(d.log, &r, error);
-    if (status == T4_OK && kept_line(r) == NULL)
+    if (status == T4_OK && kept_line(r) == NULL) {
         status = branch_missing(object_url(o->store), error);
+        if (r->counter > 0) {
+            error_set(error, status,
+                      "the branch at %s no longer has the state of its fork",
+                      object_url(o->store));
+            error_hint(error,
+                       "it was removed or re-seeded, so it cannot be merged or reset; "
+                       "copy what t4 branch diff shows, or promote it");
+        }
+    }
     if (status == T4_OK)
         *out = kept_line(r)->checkpoint;
     database_close(&d);

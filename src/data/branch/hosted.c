@@ -77,8 +77,7 @@ static t4_status
 check_not_empty(struct database *own, struct error *error)
 {
     struct buffer text = {0};
-    t4_status status =
-        objectlog_fetch(own->log, CLUSTER_KEY, OBJECT_TEXT_MAX, &text, error);
+    t4_status status = objectlog_fetch(own->log, LOCK_KEY, OBJECT_TEXT_MAX, &text, error);
 
     buffer_free(&text);
     return status != T4_E_NOTFOUND

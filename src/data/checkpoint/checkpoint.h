@@ -230,6 +230,10 @@ struct checkpoint_seed {
 struct objectlog;
 t4_status checkpoint_seed(struct objectlog *log, const struct checkpoint_seed *seed,
                           struct sst_source records, struct error *error);
+/* Writes only the base of such a checkpoint, and enters it in *c, which has all else. */
+t4_status checkpoint_write_base(struct objectlog *log, uint32_t data_format,
+                                struct sst_source records, struct checkpoint_object *c,
+                                struct error *error);
 /* Returns the key, the bytes and the hash of the object that stores `c`. */
 void checkpoint_pack(const struct checkpoint_object *c, char key[CHECKPOINT_KEY_BYTES],
                      struct buffer *object, uint8_t sha[HASH_BYTES]);

@@ -38,6 +38,23 @@ seed_write_base(struct run_target *target, const struct checkpoint_seed *seed,
 }
 
 t4_status
+checkpoint_write_base(struct objectlog *log, uint32_t data_format,
+                      struct sst_source records, struct checkpoint_object *c,
+                      struct error *error)
+{
+    struct checkpoint_seed seed = {
+        .index = c->index, .revision = c->revision, .compacted = c->compacted};
+    struct run_target target = {.log = log,
+                                .term = c->term,
+                                .index = c->index,
+                                .data_format = data_format,
+                                .uploads_early = true,
+                                .resumes = true};
+
+    return seed_write_base(&target, &seed, records, c, error);
+}
+
+t4_status
 moment_write_foreign(struct moment *m, const struct foreign_state *state,
                      struct objectlog *to, uint64_t term, uint64_t index,
                      struct error *error)

@@ -1,5 +1,5 @@
 /*
- * errand.c - the steps of a restore in place that run on the store thread.
+ * errand.c - the steps of a restore in place, or of re-seeding, that run on the store thread.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -7,6 +7,8 @@
 
 struct errand {
     const struct checkpoint_object *restored; /* NULL: only report the place */
+    struct lock_object *paused;               /* not NULL: pause, and report the lock */
+    bool checks, is_done;
     struct chain_floor place;
 };
 
@@ -39,8 +41,16 @@ errand_run(struct leadership *l)
 
     if (e->restored != NULL)
         skip(l, e->restored);
+    if (e->paused != NULL) {
+        store_check_declare_loss(l);
+        l->options.reseeding(l->options.arg);
+        *e->paused = *objectlog_lock(l->chain);
+    }
+    if (e->checks)
+        l->check.last_ns = 0;
     e->place = l->memory.place;
     mutex_lock(&l->lock);
+    e->is_done = true;
     l->errand = NULL;
     condition_broadcast(&l->changed);
     mutex_unlock(&l->lock);
@@ -50,17 +60,17 @@ errand_run(struct leadership *l)
 static bool
 send_errand(struct leadership *l, struct errand *e)
 {
-    bool done;
-
     mutex_lock(&l->lock);
-    l->errand = e;
-    condition_broadcast(&l->wake);
-    while (l->errand != NULL && l->state == LEADERSHIP_LEADING)
+    while (!e->is_done && l->state == LEADERSHIP_LEADING) {
+        if (l->errand == NULL)
+            l->errand = e;
+        condition_broadcast(&l->wake);
         condition_wait(&l->changed, &l->lock);
-    done = l->errand == NULL;
-    l->errand = NULL;
+    }
+    if (l->errand == e)
+        l->errand = NULL;
     mutex_unlock(&l->lock);
-    return done;
+    return e->is_done;
 }
 
 t4_status
@@ -78,4 +88,21 @@ void
 leadership_skip(struct leadership *l, const struct checkpoint_object *restored)
 {
     send_errand(l, &(struct errand){.restored = restored});
+}
+
+bool
+leadership_pause_uploads(struct leadership *l, struct paused_leader *out)
+{
+    struct errand e = {.paused = &out->lock};
+
+    if (!send_errand(l, &e))
+        return false;
+    out->place = e.place;
+    return true;
+}
+
+bool
+leadership_check_now(struct leadership *l)
+{
+    return send_errand(l, &(struct errand){.checks = true});
 }

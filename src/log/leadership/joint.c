@@ -20,14 +20,13 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "format/entry.h"
+#include "format/epoch.h"
 #include "log/leadership/leadership_int.h"
 #include "log/replication/replication.h"
 
 #define APPEND_BYTES (4u << 20)
 /* Beyond this many entries, a checkpoint is faster than the log. */
 #define FAR_BEHIND 200000u
-/* The origin of the reset entry of a leader that went on without its silent members. */
-#define ALONE_TASK "member-wait"
 #define NEVER_ACKNOWLEDGED "a divergent tail that was never acknowledged was cut off"
 
 /* A tail that was saved to a file. */
@@ -596,6 +595,23 @@ has_lost_its_end(const struct leadership *l)
            l->memory.place.last_index > l->local_end;
 }
 
+/* True if the store was re-seeded since we last read it, from a state that our log contains. */
+static bool
+contains_seed(const struct leadership *l)
+{
+    const struct chain_floor *first = &objectlog_manifest(l->chain)->archive;
+    struct newest last = {0};
+
+    if (first->next_slot != epoch_start(epoch_of(first->next_slot)) ||
+        first->next_slot <= l->memory.place.next_slot || first->last_index > l->local_end)
+        return false;
+    if (first->last_index <= l->applied)
+        return l->recovered_term >= first->term;
+    wal_replay(l->wal, l->local_end - 1, l->local_end, note_newest, &last,
+               &(struct error){0});
+    return last.term >= first->term;
+}
+
 /* The last place where our log and the chain are known to agree, or zeros. */
 static struct chain_floor
 known_place(const struct leadership *l)
@@ -613,6 +629,8 @@ known_place(const struct leadership *l)
         place = l->memory.place;
     if (!l->is_clustered && has_lost_its_end(l) && contains_checkpoint(l))
         place = objectlog_manifest(l->chain)->newest.place;
+    if (contains_seed(l) && l->begun.next_slot < first->next_slot)
+        return *first;
     /* `begun` reaches the memory only after the log has passed it. */
     return l->begun.last_index > place.last_index ? l->begun : place;
 }

@@ -109,6 +109,8 @@ struct leadership_options {
      */
     void (*accepted)(void *arg, uint64_t index, int64_t compacted, uint64_t bytes,
                      const struct chain_floor *place);
+    /* The manifest is being replaced: make no checkpoints until the next `accepted`. */
+    void (*reseeding)(void *arg);
     /* Another server leads.  Nothing may be acknowledged any more. */
     void (*deposed)(void *arg, const struct error *why);
     /*
@@ -283,6 +285,7 @@ struct leadership_recollection {
     /* Built-in store only: the last server stopped cleanly and uploaded everything. */
     bool all_in_store;
     uint64_t lock_counter, manifest_counter; /* highest seen */
+    struct chain_floor place;                /* the chain has been this long */
     uint32_t rule; /* enum commit_rule of its own newest term; 0: it never led */
 };
 /* CORRUPT: the memory is damaged. */

@@ -27,6 +27,7 @@
 #include "base/units.h"
 #include "log/leadership/lag.h"
 #include "log/leadership/leadership.h"
+#include "log/leadership/reseed.h"
 #include "log/objectlog/newest.h"
 #include "log/objectlog/objectlog.h"
 
@@ -245,6 +246,12 @@ t4_status store_check(struct leadership *l, struct error *error);
 /* Shows what the store has lost, or with NULL that we know of no loss. */
 void store_check_report(struct leadership *l, const char *what);
 
+/* Treats the store as lost until a check finds otherwise. */
+void store_check_declare_loss(struct leadership *l);
+
+/* reseed.c: continues in a re-seeded store.  It fails only if the term is over. */
+t4_status reseed_continue(struct leadership *l, struct error *error);
+
 /* prefix_guard.c.  INVALID: we have created a database where running servers had theirs. */
 t4_status prefix_give_way(struct leadership *l, struct error *error);
 
@@ -259,13 +266,6 @@ t4_status turn_wait(struct leadership *l, struct error *error);
 bool turn_comes_back(struct leadership *l, bool has_tail);
 
 /* joint.c */
-/*
- * Completes and encodes a reset entry that has its term, origin and `reset`, and the time
- * of the entry before it. Its revision is far above that entry's, and above `known`.
- */
-struct entry;
-void join_encode_reset(uint64_t now_ms, struct entry *e, int64_t known,
-                       struct buffer *out);
 /*
  * A leader may remove what a member is about to read, also one that has just deposed it. So
  * damage counts only if the manifest still has this counter. Otherwise returns UNAVAILABLE.

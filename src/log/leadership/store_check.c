@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "base/log.h"
+#include "format/epoch.h"
 #include "log/leadership/leadership_int.h"
 
 #define CHECK_NS (10 * SECOND)
@@ -32,6 +33,7 @@ enum verdict {
 struct finding {
     const char *key;
     enum verdict verdict;
+    uint64_t epoch;
     struct t4_object_info info;
     struct error why;
 };
@@ -148,6 +150,7 @@ examine(struct leadership *l, struct finding *f, version_decoder *decode,
     } else {
         f->verdict =
             found.term > l->check.term && !l->options.built_in ? SUPERSEDED : INTACT;
+        f->epoch = epoch_of(found.counter);
     }
 }
 
@@ -327,12 +330,17 @@ judge(struct leadership *l, const struct finding *lock, const struct finding *ma
 {
     const struct finding *worse = lock->verdict > manifest->verdict ? lock : manifest;
     const struct finding *other = worse == lock ? manifest : lock;
+    bool is_reseeded = manifest->epoch > epoch_of(objectlog_manifest(l->chain)->counter);
     struct store_check *k = &l->check;
 
     /* In an intact store, the next upload or look finds the new leader. */
-    if (k->findings > 0 && (worse->verdict == SUPERSEDED || other->verdict == SUPERSEDED))
+    if ((k->findings > 0 || is_reseeded) &&
+        (worse->verdict == SUPERSEDED || other->verdict == SUPERSEDED))
         return error_set(error, T4_E_PRECONDITION, "another server leads %s",
                          object_url(l->options.store));
+    /* Re-seeding writes the lock last. */
+    if (is_reseeded && k->findings >= FINDINGS)
+        return worse->verdict == INTACT ? reseed_continue(l, error) : T4_OK;
     if (worse->verdict == INTACT && k->findings >= FINDINGS)
         return try_to_resume(l, NULL, error);
     if (worse->verdict < MISSING && k->findings < FINDINGS)
@@ -392,4 +400,12 @@ store_check_begin(struct leadership *l)
     k->synced = l->uploaded;
     newest_manifest_note(&k->manifest, objectlog_manifest(l->chain));
     store_check_report(l, NULL);
+}
+
+void
+store_check_declare_loss(struct leadership *l)
+{
+    if (l->check.findings < FINDINGS)
+        store_check_report(l, LOCK_KEY " is missing");
+    l->check.findings = FINDINGS;
 }

@@ -245,6 +245,8 @@ check_complete(struct objectlog *c, struct error *error)
                           : !c->has_manifest ? MANIFEST_KEY
                                              : NULL;
 
+    if (missing != NULL && c->leader.move == MOVE_DONE) /* re-seeded elsewhere */
+        return objectlog_refuse_marked(c, error);
     if (missing != NULL) {
         error_set(error, T4_E_CORRUPT, "the store %s has %s but no %s",
                   object_url(c->options.store), CLUSTER_KEY, missing);

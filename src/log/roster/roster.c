@@ -333,7 +333,7 @@ fetch_addresses(struct roster *r, struct server_list *list, struct error *error)
     return r->has_addresses ? T4_OK : st;
 }
 
-/* A missing object reads as an empty list. */
+/* A missing object reads as our copy, so that a cluster outlives the loss of its store. */
 static t4_status
 fetch(struct roster *r, struct server_list *list, struct t4_object_info *info,
       struct error *error)
@@ -342,7 +342,9 @@ fetch(struct roster *r, struct server_list *list, struct t4_object_info *info,
     t4_status st = get(r, SERVERS_KEY, &text, info, error);
 
     if (st == T4_E_NOTFOUND) {
-        *list = (struct server_list){.version = r->list.version};
+        *list = r->list;
+        r->owes_new_version = true;
+        r->has_addresses &= r->addresses_info.tag_length == 0;
         st = T4_OK;
     } else if (st == T4_OK && servers_decode(buffer_slice(&text), list) != T4_OK) {
         error_set(error, T4_E_CORRUPT, "the object \"" SERVERS_KEY "\" of %s is damaged",

@@ -42,12 +42,13 @@ struct object_host {
 struct object_host *
 object_host(struct object_store *own, const char *plugin_dir, object_ranker *rank)
 {
-    struct object_host *h = own->owner->guests, *first = NULL;
+    struct object_store *owner = object_current(own->owner);
+    struct object_host *h = owner->guests, *first = NULL;
 
     if (h != NULL)
         return h;
     h = mem_zalloc(sizeof *h);
-    h->own = own->owner;
+    h->own = owner;
     h->plugin_dir = plugin_dir;
     h->rank = rank;
     gate_init(&h->gate, classes, sizeof classes / sizeof classes[0]);

@@ -35,7 +35,7 @@
 const char *
 object_url(const struct object_store *s)
 {
-    return s->url;
+    return object_current(s)->url;
 }
 
 void
@@ -239,7 +239,7 @@ object_put(struct object_store *s, const struct t4_put *put, uint64_t timeout_ns
            struct t4_object_info *info, struct error *error)
 {
     struct t4_call call = call_of(s, timeout_ns, error);
-    struct layer *l = &s->layers[0];
+    struct layer *l = object_current(s)->layers;
     uint64_t sent_ns = env_now_ns(s->env);
     struct t4_object_info own;
     struct t4_put placed = *put;
@@ -316,7 +316,7 @@ object_get_now(struct object_store *s, struct t4_slice key, uint64_t offset,
 {
     struct t4_call call = call_of(s, timeout_ns, error);
     struct collector c = {.out = out, .start = out->len, .limit = limit};
-    struct layer *l = &s->layers[0];
+    struct layer *l = object_current(s)->layers;
     uint64_t sent_ns = env_now_ns(s->env);
     struct t4_object_info own;
     uint64_t expected;
@@ -369,7 +369,7 @@ object_head(struct object_store *s, struct t4_slice key, uint64_t timeout_ns,
             struct t4_object_info *info, struct error *error)
 {
     struct t4_call call = call_of(s, timeout_ns, error);
-    struct layer *l = &s->layers[0];
+    struct layer *l = object_current(s)->layers;
     uint64_t sent_ns = env_now_ns(s->env);
     struct t4_object_info own;
     char room[VIEW_KEY_BYTES];
@@ -403,7 +403,7 @@ object_remove(struct object_store *s, const struct t4_slice *keys, size_t n,
               uint64_t timeout_ns, struct error *error)
 {
     struct t4_call call = call_of(s, timeout_ns, error);
-    struct layer *l = &s->layers[0];
+    struct layer *l = object_current(s)->layers;
     char(*room)[VIEW_KEY_BYTES];
     struct t4_slice *placed;
     int turn;
@@ -477,7 +477,7 @@ object_list(struct object_store *s, struct t4_slice prefix, struct t4_slice afte
     struct t4_call call = call_of(s, timeout_ns, error);
     struct listing g = {.hidden = strlen(s->prefix), .left = max, .fn = fn, .arg = arg};
     char prefix_room[VIEW_KEY_BYTES], after_room[VIEW_KEY_BYTES];
-    struct layer *l = &s->layers[0];
+    struct layer *l = object_current(s)->layers;
     int turn;
     t4_status st = check_key(prefix, true, error);
 

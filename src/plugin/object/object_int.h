@@ -76,7 +76,12 @@ struct object_store {
     struct ancestry ancestry;         /* [ancestry_lock] until it has a name */
     const char *_Atomic branch;       /* that name, for threads that must not wait */
     bool shares_disk;                 /* [const] see place.h */
+
+    struct object_store *_Atomic successor; /* set once; see redirect.h */
 };
+
+/* redirect.c.  Returns the store whose layers and URL stand for those of `s`. */
+struct object_store *object_current(const struct object_store *s);
 
 /* clock.c */
 void object_note_date(struct object_store *s, int64_t date_ms, uint64_t sent_ns);

@@ -316,6 +316,7 @@ object_close(struct object_store *s)
     if (s == NULL)
         return 0;
     ahead_free(s);
+    left = object_close(s->successor);
     guest_free_host(s->guests);
     ancestry_free(&s->ancestry);
     mutex_destroy(&s->ancestry_lock);

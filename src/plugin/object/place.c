@@ -83,7 +83,8 @@ object_place(const struct object_store *s)
 
     if (s == NULL)
         return p;
-    p.main_url = slice_of(s->url, view_split_url(s->url, &folder));
+    p.main_url = slice_str(object_url(s));
+    p.main_url.len = view_split_url((const char *)p.main_url.data, &folder);
     p.shares_disk = s->shares_disk;
     p.is_branch = s->folder.id != 0;
     if (p.is_branch)

@@ -43,6 +43,8 @@ object_enter(struct object_store *s, struct branch_folder folder)
     size_t root = view_split_url(s->url, &s->folder);
 
     object_ahead_end(s);
+    if (s->owner != s)
+        object_close(atomic_exchange(&s->successor, NULL));
     s->branch = NULL;
     ancestry_free(&s->ancestry);
     s->folder = folder;

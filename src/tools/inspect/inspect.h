@@ -32,7 +32,8 @@ struct inspection_options {
     const struct t4_engine_ops *engine_ops; /* of the plugin; NULL: the memory engine */
     void *engine_plugin;
     const char *engine_name;
-    uint64_t log_bytes; /* largest part of the log to hold in memory; 0: 1 GiB */
+    uint64_t log_bytes;  /* largest part of the log to hold in memory; 0: 1 GiB */
+    uint64_t last_index; /* ignore the log after it, and any damage there; 0: none */
 };
 
 struct inspection_facts {
@@ -58,6 +59,7 @@ t4_status inspection_open(const struct inspection_options *options,
                           struct inspection **out, struct error *error);
 void inspection_close(struct inspection *i);
 const struct inspection_facts *inspection_facts(const struct inspection *i);
+struct mvcc_reader *inspection_reader(struct inspection *i);
 
 /*
  * --- questions that both a directory and a server can answer

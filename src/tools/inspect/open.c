@@ -48,6 +48,8 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
     uint32_t sub = 0;
     bool good = entry_decode_head(&reader, &e) && e.index == index;
 
+    if (i->options.last_index != 0 && index > i->options.last_index)
+        return T4_OK;
     r->bytes += bytes.len;
     if (r->bytes > i->options.log_bytes) {
         error_set(error, T4_E_NOSPACE,
@@ -155,7 +157,7 @@ read_log(struct inspection *i, struct error *error)
                           "server, which gets them from the object store");
         return T4_E_BUSY;
     }
-    return found.damaged > 0 ? damaged(&r, error) : T4_OK;
+    return found.damaged > 0 && i->options.last_index == 0 ? damaged(&r, error) : T4_OK;
 }
 
 /* --- the engine --------------------------------------------------------------------- */
@@ -326,4 +328,10 @@ const struct inspection_facts *
 inspection_facts(const struct inspection *i)
 {
     return &i->facts;
+}
+
+struct mvcc_reader *
+inspection_reader(struct inspection *i)
+{
+    return &i->reader;
 }

@@ -308,6 +308,7 @@ repair_take_term(struct repair *r, const struct survey *s, struct manifest_objec
         l.released_revision = r->lock.released_revision;
     }
     l.term = next->term = (r->lock.term > term ? r->lock.term : term) + REPAIR_TERMS;
+    r->least_counter = next->floor.next_slot;
     next->counter = repair_counter(r, r->manifest.counter);
     env->random(env->state, next->put_id, sizeof next->put_id);
     manifest_encode(&r->text, next);

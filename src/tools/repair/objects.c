@@ -139,6 +139,8 @@ repair_counter(const struct repair *r, uint64_t known)
 {
     uint64_t now = r->options->env->wall_ns(r->options->env->state) / 1000;
 
+    if (known < r->least_counter)
+        known = r->least_counter;
     return known < now ? now : known + UINT32_MAX;
 }
 

@@ -62,6 +62,7 @@ struct repair {
     struct stored cluster_at, lock_at, manifest_at;
     struct lock_object lock;
     struct manifest_object manifest;
+    uint64_t least_counter; /* re-seeding starts counters and slots at the same number */
 
     struct buffer faults; /* struct fault */
 };

@@ -1,0 +1,302 @@
+#!/usr/bin/python3
+"""411_store_reseed.t - the disks of running or stopped servers fill a lost store.
+
+Arguments select cases by name. T4_RESEED=all adds more variants.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import concurrent.futures
+import itertools
+import os
+import pathlib
+import shutil
+import sys
+import traceback
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import t4test
+from clustertest import Cluster, retry, wait_for
+from etcdclient import api
+from fleettest import FleetMember
+from reseedtest import directories, endpoints, reseed, t4, wipe
+
+ASYNC, SYNC = "--wal-sync-upload=false", "--wal-sync-upload=true"
+ROOT, PATIENT = "--user=root:secret", "--command-timeout=60s"
+JUMP = 1 << 36
+
+
+def single(cluster, *options, **kind):
+    server = cluster.add(*options, **kind)
+    server.peer = None
+    return server.start()
+
+
+def durable_put(server, key):
+    return retry(server.client.call, "KV/Put", api.PutRequest(key=key, value=key),
+                 metadata=(("t4-durability", "object"),)).header.revision
+
+
+def state(server):
+    return list(retry(server.client.range, b"\0", b"\0").kvs)
+
+
+def target(cluster, where):
+    """Servers that are added from now on use it. Returns the flag."""
+    cluster.store.plain_url += "-new" if where == "new" else ""
+    return "--to=" + cluster.store.plain_url
+
+
+def seal(cluster):
+    key = pathlib.Path(cluster.store.path + ".key")
+    key.write_text("ab" * 32 + "\n")
+    key.chmod(0o600)
+    flag = "--object-store-encryption-key-file=%s" % key
+    cluster.options += (flag,)
+    return flag
+
+
+def from_store_alone(cluster, *flags):
+    """Returns a server with an empty disk, which sees only a copy of the store as it is now."""
+    for server in cluster.running():
+        server.stop()
+    t4("verify", "--deep", "--object-store=" + cluster.store.plain_url, *flags)
+    return single(cluster)
+
+
+def running_server(cluster, mode, where):
+    """a sealed server keeps its keys, history, leases and revisions, twice over"""
+    key = seal(cluster)
+    server = single(cluster, mode, "--checkpoint-interval=200ms")
+    lease = retry(server.client.lease_grant, 600).ID
+    first = server.client.put(b"a", b"old").header.revision
+    server.client.put(b"a", b"new", lease=lease)
+    assert "nothing to re-seed" in reseed(endpoints([server]))
+    for name in b"b", b"c", b"d":
+        revision = durable_put(server, name)
+        wait_for("a checkpoint", lambda wanted=revision: server.status()["checkpoint_revision"] >= wanted)
+        if name != b"d":
+            wipe(cluster.store.plain_url.removeprefix("file://"))
+            assert "with all its writes" in reseed(endpoints([server]), target(cluster, where))
+    before = state(server)
+    server.kill()
+    server.start()  # with its old flags
+    assert revision == first + 4 and state(server) == before
+    fresh = from_store_alone(cluster, key)
+    assert state(fresh) == before and fresh.client.range(b"a", revision=first).kvs[0].value == b"old"
+    assert list(fresh.client.time_to_live(lease, keys=True).keys) == [b"a"]
+
+
+def running_cluster(cluster, where):
+    """a cluster's clients notice nothing, and it can fail over again"""
+    servers = cluster.start(3)
+    term = servers[0].client.put(b"before").header.raft_term
+    wipe(cluster.store.path)
+    to = target(cluster, where)
+    assert "is running too" in reseed(endpoints(servers[:1]), to, status=1)
+    with concurrent.futures.ThreadPoolExecutor(1) as background:
+        command = background.submit(reseed, endpoints(servers[::-1]), to)
+        for i in itertools.count():
+            header = servers[i % 3].client.put(b"key%d" % i).header
+            assert (header.revision, header.raft_term) == (i + 3, term)
+            if concurrent.futures.wait([command], 0.02).done:
+                break
+        command.result()
+    before = state(servers[0])
+    servers[0].kill()
+    assert state(cluster.settle()[0]) == before == state(from_store_alone(cluster))
+
+
+def dead_leader(cluster, disk):
+    """followers re-seed after their leader has died, and jump unless they get its disk"""
+    leader, *others = cluster.start(3)
+    for words in ("user", "add", "root:secret"), ("user", "grant-role", "root", "root"), ("user", "add", "eve:eve"), \
+            ("auth", "enable"):
+        t4(*words, endpoints([leader]), PATIENT)
+    wipe(cluster.store.path)
+    assert "permission denied" in reseed(endpoints([leader]), "--user=eve:eve", status=1)
+    t4("put", "last", "write", endpoints([leader]), ROOT, PATIENT)
+    leader.kill()
+    wait_for("no leader", lambda: not any(server.is_ready() for server in others))
+    more = [*directories([leader]), target(cluster, "same")] if disk == "kept" else []
+    assert ("revisions continue at" in reseed(endpoints(others), ROOT, *more)) == (disk == "lost")
+    leader.start(wait=False)
+    wait_for("all three", lambda: all(server.is_ready() for server in cluster.servers))
+    assert t4("get", "last", endpoints([leader]), ROOT, PATIENT) == "last\nwrite\n"
+    assert "user name is empty" in t4("get", "last", endpoints(others), PATIENT, status=1)
+
+
+def killed_cluster(cluster, given):
+    """the best log of killed servers wins; a server that was left out saves its later writes"""
+    leader, second, behind = cluster.start(3)
+    durable_put(leader, b"early")
+    behind.kill()
+    cluster.settle()
+    wipe(cluster.store.path)
+    revision = leader.client.put(b"late").header.revision
+    to = target(cluster, "new")
+    assert "another server uses" in reseed(*directories([leader]), to, status=1)
+    leader.kill()
+    second.kill()
+    reseed(*directories([behind, second, leader] if given == "all" else [behind]), to)
+    for server in cluster.servers:
+        server.options = [word + "-new" if word.startswith("--object-store=") else word for word in server.options]
+        server.start(wait=False)
+    found = retry(cluster.settle()[0].client.range, b"late")
+    if given == "all":
+        assert found.kvs and found.header.revision == revision
+    else:
+        assert not found.kvs and found.header.revision > JUMP and list(pathlib.Path(leader.data_dir).glob("divergent-*"))
+    assert state(leader) == state(behind) == state(from_store_alone(cluster))
+
+
+def killed_server(cluster, *options):
+    """a killed server goes on with its directory, above all its revisions"""
+    server = single(cluster, "--checkpoint-interval=200ms", *options)
+    revision = durable_put(server, b"a")
+    revision = durable_put(server, b"a")
+    wait_for("a checkpoint", lambda: server.status()["checkpoint_revision"] >= revision)
+    server.client.compact(revision, physical=True)
+    server.client.put(b"b")
+    before = state(server)
+    server.kill()
+    wipe(cluster.store.path)
+    reseed(*directories([server]), target(cluster, "same"))
+    server.start()
+    assert state(server) == before and server.client.range(b"a").header.revision > JUMP
+    assert state(from_store_alone(cluster)) == before
+
+
+def refusals(cluster):
+    """nobody redirects a healthy server, or overwrites other data; a store that returns is fenced"""
+    server = single(cluster, ASYNC)
+    durable_put(server, b"a")
+    old, at = cluster.store.path, endpoints([server])
+    assert "is not lost" in reseed(at, "--to=file://%s-x" % old, status=1) and not os.path.exists(old + "-x")
+    forgotten = cluster.add("--take-over-now")
+    target(cluster, "new")
+    single(cluster).stop()
+    server.store.control("outage")
+    assert "another database" in reseed(*directories(cluster.servers[2:]), "--to=file://" + old, status=1)
+    shutil.copytree(old, old + ".backup")
+    wipe(old)
+    server.store.control()
+    for url, words in ((cluster.store.plain_url, "another database"), ("other://x/y", "keeps the kind"),
+                       ("file://%s/below" % old, "inside the other")):
+        assert words in reseed(at, "--to=" + url, status=1)
+    assert "is fenced" in reseed(at, target(cluster, "new"))
+    shutil.rmtree(old)
+    os.rename(old + ".backup", old)
+    wait_for("the fence", lambda: b"-new-new" in pathlib.Path(old, "leader-lock").read_bytes())
+    forgotten.start(wait=False)
+    assert forgotten.wait(60) == 1 and "was moved to" in forgotten.log()
+
+
+def interrupted(cluster, how):
+    """an attempt that fails at any object can be repeated"""
+    server = single(cluster, ASYNC)
+    durable_put(server, b"a")
+    before = state(server)
+    words = [endpoints([server])]
+    if how == "stopped":
+        server.kill()
+        words = [*directories([server]), *server.store.options()]
+    wipe(cluster.store.path)
+    for key in "sst/", "run/", "checkpoint/", "manifest/", "leader-lock", "leader-lock":
+        server.store.control("fail put %s 1000 denied" % key)
+        reseed(*words, status=1)
+    server.store.control()
+    assert "re-seeded" in reseed(*words) and "nothing to re-seed" in reseed(*words)
+    assert state(from_store_alone(cluster)) == before
+
+
+def branches(cluster):
+    """branches keep their names below an empty main and a lost parent"""
+    server = single(cluster)
+    at = (endpoints([server]), PATIENT)
+    for name in "used", "unused", "unused/child":
+        t4("branch", "fork", name, *at)
+    for name in "used", "unused/child":
+        t4("put", "key", name, "--branch=" + name, *at)
+    wipe(cluster.store.path)
+    assert "cannot save unused:" in reseed(at[0], status=1)
+    reseed(at[0], "--accept-loss")
+    t4("put", "other", "main", *at)
+    at = (endpoints([from_store_alone(cluster)]), PATIENT)
+    for name in "used", "unused/child":
+        assert t4("get", "key", "--branch=" + name, *at) == "key\n%s\n" % name
+        assert name in t4("branch", "list", *at)
+        t4("verify", "--deep", "--object-store=" + cluster.store.plain_url, "--branch=" + name)
+    assert "re-seeded" in t4("branch", "merge", "used", "--into=main", *at, status=1)
+    assert "other" in t4("branch", "diff", "used", "main", *at)
+    t4("branch", "unfork", "unused/child", *at)
+
+
+def fleet(cluster, how, where, size):
+    """a fleet saves awake and sleeping databases and branches, and names those without a copy"""
+    key = seal(cluster)
+    keys = "--database-key-dir=" + os.path.dirname(cluster.store.path)
+    cluster.options += ("--fleet", keys)
+    if size == "alone":
+        servers = [single(cluster, kind=FleetMember)]
+    else:
+        servers = [cluster.add(kind=FleetMember).start(wait=False) for _ in range(2)] and cluster.settle()
+    first, at = servers[0], (endpoints(servers), PATIENT)
+    first.create("awake", no_auth=True, seal_key=os.path.basename(key))
+    for name in "sleeper", "unused":
+        first.create(name, no_auth=True)
+    t4("branch", "fork", "fix", "--database=awake", *at)
+    names = {"awake": ["--database=awake"], "sleeper": ["--database=sleeper"], "fix": ["--database=awake", "--branch=fix"]}
+    for name, flags in names.items():
+        t4("put", "key", name, *flags, *at)
+    first.act("sleeper", "sleep")
+    for server in servers:
+        server.wait_state("sleeper", "asleep")
+    if size != "alone":  # as when its disk runs low
+        for note in wait_for("the note", lambda: list(pathlib.Path(first.data_dir).glob("db/*.closed"))):
+            shutil.rmtree(note.with_suffix(""))
+    wipe(cluster.store.path)
+    words = [target(cluster, where), *([at[0]] if how == "running" else [*directories(servers), key, keys])]
+    for server in servers if how == "stopped" else ():
+        server.kill()
+    assert reseed(*words, status=1).count("cannot save") == 1
+    assert "cannot save unused" in reseed(*words, "--accept-loss")
+    for server in servers if how == "stopped" else ():
+        server.start()
+    for flags in names.values():
+        wait_for("a write", lambda flags=flags: first.t4("put", "later", "x", *flags)[0] == 0)
+    first.create("next", no_auth=True)
+    for server in servers:
+        server.stop()
+    for folder in pathlib.Path(cluster.store.plain_url.removeprefix("file://")).glob("db/[asn]*"):
+        t4("verify", "--deep", "--object-store=file://%s" % folder, key)
+    at = (endpoints([single(cluster, kind=FleetMember)]), PATIENT)
+    for name, flags in names.items():
+        assert t4("get", "", "--prefix", *flags, *at) == "key\n%s\nlater\nx\n" % name
+    t4("get", "a", "--database=next", *at)
+    t4("database", "drop", "unused", "--force", *at)
+
+
+def run(case):
+    try:
+        with Cluster("--election-timeout=3000", "--bcrypt-cost=4") as cluster:
+            case[0](cluster, *case[1:])
+    except Exception:
+        return traceback.format_exc()
+    return ""
+
+
+CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader, "lost"), (killed_cluster, "all"),
+         (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster")]
+if os.environ.get("T4_RESEED") == "all":
+    CASES += [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
+              (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
+              (interrupted, "stopped"), (fleet, "running", "same", "cluster"), (fleet, "running", "same", "alone"),
+              (fleet, "stopped", "new", "cluster"), (fleet, "stopped", "same", "alone")]
+CASES = [case for case in CASES if case[0].__name__ in sys.argv or len(sys.argv) == 1]
+TAP = t4test.Tap()
+with concurrent.futures.ThreadPoolExecutor(4) as pool:
+    for (test, *details), failure in zip(CASES, pool.map(run, CASES), strict=True):
+        TAP.ok(not failure, ", ".join([*details, test.__doc__]), failure)
+TAP.done()

@@ -1,0 +1,92 @@
+/*
+ * reseed.c - see reseed.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "node/reseed.h"
+
+#include "base/units.h"
+#include "node/member_int.h"
+#include "node/node_int.h"
+
+#define POLL_NS (5 * MILLISECOND)
+#define PATIENCE_NS (60 * SECOND) /* without progress */
+
+t4_status
+node_read_copy(struct node *n, struct mvcc_reader *reader, struct node_copy *out,
+               struct error *error)
+{
+    struct t4_engine_stats stats = {.size = sizeof stats};
+    struct response_header header;
+    struct published now;
+    t4_status status;
+
+    core_engine_stats(&n->core, &stats);
+    /* A flush keeps only the newest system records, so none may have overtaken us. */
+    while ((status = node_begin_read(n, &now, &header, reader)) == T4_OK &&
+           publication_now(&n->publication).index != now.index)
+        mvcc_read_end(reader);
+    *out = (struct node_copy){now.index, stats.records, now.revision, now.compacted};
+    return status == T4_OK
+               ? T4_OK
+               : error_set(error, status, "cannot read the storage engine: %s",
+                           status_text(status));
+}
+
+bool
+node_holds_term(struct node *n)
+{
+    return leadership_state(n->core.leadership) == LEADERSHIP_LEADING;
+}
+
+static bool
+may_wait(struct node *n, uint64_t since_ns)
+{
+    mutex_lock(&n->restoring.lock);
+    condition_wait_for(&n->restoring.ended, &n->restoring.lock, POLL_NS);
+    mutex_unlock(&n->restoring.lock);
+    return !n->core.stopping && node_holds_term(n) &&
+           core_now(&n->core) - since_ns < PATIENCE_NS;
+}
+
+t4_status
+node_pause_uploads(struct node *n, struct paused_leader *out, struct error *error)
+{
+    bool leads = leadership_pause_uploads(n->core.leadership, out);
+    uint64_t since_ns = core_now(&n->core);
+    struct member *m = n->core.member;
+
+    while (leads && publication_now(&n->publication).index < out->place.last_index)
+        leads = may_wait(n, since_ns);
+    /* While a swap is undecided, commits satisfy the old members as well as the new. */
+    if (leads && m != NULL) {
+        mutex_lock(&m->lock);
+        leads = member_leads(m) && m->known.body.term == out->lock.term;
+        out->lock = m->known.body;
+        mutex_unlock(&m->lock);
+    }
+    return leads ? T4_OK
+                 : error_set(error, T4_E_UNAVAILABLE, "this server has stopped leading");
+}
+
+t4_status
+node_resume_uploads(struct node *n, struct error *error)
+{
+    uint64_t wanted = publication_now(&n->publication).index, stored = 0;
+    uint64_t since_ns = core_now(&n->core);
+    struct leadership_view view;
+
+    leadership_check_now(n->core.leadership);
+    do {
+        leadership_look(n->core.leadership, &view);
+        if (!view.is_lost && view.object_index >= wanted)
+            return T4_OK;
+        leadership_hurry(n->core.leadership, wanted);
+        if (view.object_index != stored)
+            since_ns = core_now(&n->core);
+        stored = view.object_index;
+    } while (may_wait(n, since_ns));
+    return error_set(error, T4_E_UNAVAILABLE,
+                     "the store is complete, but this server has not uploaded its newest "
+                     "writes; its log says why");
+}

@@ -1,0 +1,32 @@
+/*
+ * reseed.h - what re-seeding needs of a running node.  Any thread; the calls block.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef NODE_RESEED_H
+#define NODE_RESEED_H
+
+#include "data/mvcc/mvcc.h"
+#include "log/leadership/reseed.h"
+#include "node/node.h"
+
+struct node_copy {
+    uint64_t index, records; /* records: an estimate */
+    int64_t revision, compacted;
+};
+
+/* Begins a read that shows every space as of a published entry. */
+t4_status node_read_copy(struct node *n, struct mvcc_reader *reader,
+                         struct node_copy *out, struct error *error);
+/* True if it has a term of its own, even if it cannot commit. */
+bool node_holds_term(struct node *n);
+/*
+ * Stops uploads and checkpoints, and waits until all that was uploaded is published.  It may be
+ * repeated, for the newest lock.  UNAVAILABLE: the node does not lead.
+ */
+t4_status node_pause_uploads(struct node *n, struct paused_leader *out,
+                             struct error *error);
+/* Waits until it has found the new store, and has uploaded what is published by now. */
+t4_status node_resume_uploads(struct node *n, struct error *error);
+
+#endif

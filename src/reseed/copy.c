@@ -1,0 +1,201 @@
+/*
+ * copy.c - reads one server's copy of a database, whether it is open or not.
+ *
+ * The base is a committed state, so every other server can compare its log with what follows.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "base/env/file.h"
+#include "base/memory.h"
+#include "format/entry.h"
+#include "node/cluster.h"
+#include "reseed/donor_int.h"
+
+static void
+ignore_remark(void *arg, bool damage, const struct error *what)
+{
+    (void)arg, (void)damage, (void)what;
+}
+
+t4_status
+copy_read_log(const struct subject *s, uint64_t after, wal_replay_fn *take, void *arg,
+              struct wal_inspection *found, struct error *error)
+{
+    char *dir = env_path(s->dir, "wal");
+    t4_status status = wal_inspect_above(s->donor->env, dir, after, take, ignore_remark,
+                                         arg, found, error);
+
+    mem_free(dir);
+    return status;
+}
+
+static t4_status
+note_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
+{
+    struct byte_reader r = reader_of(bytes);
+    struct copy *c = arg;
+    struct entry e;
+
+    (void)error;
+    if (index > c->last_index + 1 || !entry_decode_head(&r, &e)) {
+        c->is_damaged = true;
+        return T4_OK;
+    }
+    if (c->last_term == 0)
+        c->time_ms = e.time_ms;
+    if (e.kind != ENTRY_NORMAL)
+        c->last_compaction = index;
+    if (e.kind == ENTRY_RESET && e.reset.generation > c->generation)
+        c->generation = e.reset.generation;
+    c->last_index = index;
+    c->last_term = e.term;
+    c->last_revision = e.revision;
+    c->last_time_ms = e.time_ms;
+    return T4_OK;
+}
+
+static t4_status
+scan_log(const struct subject *s, struct copy *c, struct error *error)
+{
+    struct env *env = s->donor->env;
+    struct wal_inspection found = {0};
+    t4_status status;
+
+    c->last_index = c->base.index;
+    c->last_revision = c->base.revision;
+    c->generation = s->identity.generation;
+    /* A log that began from a checkpoint may have no entry. */
+    c->time_ms = c->last_time_ms = env->wall_ns(env->state) / 1000000;
+    status = copy_read_log(s, c->base.index - (c->base.index > 0), note_entry, c, &found,
+                           error);
+    /* A leader's engine has all that it has acknowledged, and its log is being written. */
+    c->is_damaged = !c->leads && (c->is_damaged || found.damaged > 0);
+    c->term = found.term > c->last_term ? found.term : c->last_term;
+    if (s->identity.memory.place.term > c->term)
+        c->term = s->identity.memory.place.term;
+    if (found.generation > c->generation)
+        c->generation = found.generation;
+    return status;
+}
+
+static t4_status
+still_loading(struct error *error)
+{
+    return error_set(error, T4_E_UNAVAILABLE,
+                     "it had not finished loading the data from the store");
+}
+
+static t4_status
+open_node(struct subject *s, struct copy *c, struct error *error)
+{
+    struct node_cluster_view view;
+    t4_status status = node_read_copy(s->node, &c->own, &c->base, error);
+
+    if (status != T4_OK)
+        return status;
+    c->reader = &c->own;
+    c->leads = node_holds_term(s->node);
+    status = scan_log(s, c, error);
+    node_cluster_look(s->node, &view);
+    if (view.term > c->term)
+        c->term = view.term;
+    return status == T4_OK && !c->own.complete ? still_loading(error) : status;
+}
+
+static t4_status
+inspect(const struct subject *s, const struct inspection_options *o, struct copy *c,
+        struct error *error)
+{
+    const struct inspection_facts *facts;
+    t4_status status;
+
+    copy_close(c);
+    *c = (struct copy){0};
+    status = inspection_open(o, &c->inspection, error);
+    if (status != T4_OK)
+        return status;
+    facts = inspection_facts(c->inspection);
+    c->reader = inspection_reader(c->inspection);
+    c->base = (struct node_copy){facts->index, facts->engine.records, facts->revision,
+                                 facts->compacted};
+    status = scan_log(s, c, error);
+    return status == T4_OK && facts->hydrating ? still_loading(error) : status;
+}
+
+static t4_status
+open_directory(const struct subject *s, bool applies_log, struct copy *c,
+               struct error *error)
+{
+    const struct backends *b = s->donor->options.backends;
+    /* A checkpoint needs an entry, even if the engine has none yet. */
+    struct inspection_options o = {.env = s->donor->env,
+                                   .data_dir = s->dir,
+                                   .engine_name =
+                                       s->donor->options.set->place.storage_engine,
+                                   .last_index = 1};
+    t4_status status = T4_E_NOTFOUND;
+
+    if (b->engine_plugin != NULL) {
+        o.engine_ops = &b->engine_ops;
+        o.engine_plugin = plugin_state(b->engine_plugin);
+        status = inspect(s, &o, c, error);
+    }
+    if (status != T4_OK && c->inspection == NULL) { /* the log may have everything */
+        struct error why = {0};
+
+        o.engine_ops = NULL;
+        if (inspect(s, &o, c, &why) == T4_OK && c->base.index == 1)
+            status = T4_OK;
+        else if (b->engine_plugin == NULL)
+            error_set(error, status, "its log does not begin with the first entry");
+    }
+    /* The engine may have carried out a compaction that only the log records. */
+    o.last_index = applies_log         ? c->last_index
+                   : c->base.index > 1 ? c->last_compaction
+                                       : 0;
+    return status == T4_OK && o.last_index > c->base.index ? inspect(s, &o, c, error)
+                                                           : status;
+}
+
+static bool
+has_diverged(const struct subject *s)
+{
+    struct env *env = s->donor->env;
+    char *path = env_path(s->dir, "diverged");
+    struct env_stat st;
+    bool has = s->node != NULL ? node_is_diverged(s->node)
+                               : env->stat(env->state, path, &st, NULL) == T4_OK;
+
+    mem_free(path);
+    return has;
+}
+
+t4_status
+copy_open(struct subject *s, bool applies_log, struct copy *out, struct error *error)
+{
+    struct fleet *fleet = s->donor->options.fleet;
+
+    *out = (struct copy){0};
+    if (s->identity.lineage == 0)
+        return error_set(error, T4_E_NOTFOUND, "it has no copy");
+    if (has_diverged(s))
+        return error_set(error, T4_E_CORRUPT, "its data differs from the other servers'");
+    if (s->node != NULL)
+        return open_node(s, out, error);
+    if (fleet != NULL && !s->is_held) {
+        if (table_hold(fleet, s->request->name, error) != T4_OK)
+            return error->status = T4_E_TIMEOUT;
+        s->is_held = true;
+    }
+    return open_directory(s, applies_log, out, error);
+}
+
+void
+copy_close(struct copy *c)
+{
+    if (c->reader == &c->own)
+        mvcc_read_end(&c->own);
+    inspection_close(c->inspection);
+    c->reader = NULL;
+    c->inspection = NULL;
+}

@@ -1,0 +1,117 @@
+/*
+ * donor_int.h - what the files of a donor share.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef RESEED_DONOR_INT_H
+#define RESEED_DONOR_INT_H
+
+#include "catalog/catalog.h"
+#include "fleet/reseed.h"
+#include "log/objectlog/objectlog.h"
+#include "node/reseed.h"
+#include "reseed/reseed.h"
+#include "tools/inspect/inspect.h"
+
+#define GLANCE_NS UINT64_C(5000000000) /* for a store that may be gone */
+
+/* An *address* is the URL of a server's store without wrappers, parameters and folders. */
+struct donor {
+    struct donor_options options;
+    struct object_options plugins;
+    struct env *env;
+    bool is_fleet;
+    char *own_dir;
+    struct env_file *lock_file; /* of a stopped server */
+
+    char
+        from[LOCATION_BYTES]; /* the address in use; empty for a stopped built-in store */
+    char to[LOCATION_BYTES];
+    char *url;          /* of the target, as --object-store would give it */
+    struct buffer lent; /* the char * of each URL that the fleet has got */
+
+    struct mutex lock;
+    struct object_store *target; /* [lock to set] of main, or of the catalog */
+    struct object_store *tenant; /* [lock to set] during a step */
+    _Atomic bool is_stopping;
+};
+
+/* The database of one step. */
+struct subject {
+    struct donor *donor;
+    const T4__V1__ReseedRequest *request;
+    struct catalog_place place; /* id 0 outside a fleet, and for the catalog */
+    struct ancestry ancestry;
+    struct object_store *store; /* in the target */
+    struct objectlog *log;      /* on that */
+    char *dir;
+    struct node_directory_view identity; /* zeros without a directory */
+    struct fleet_use use;
+    struct node *node; /* NULL unless it is open */
+    bool is_held;      /* closed for us */
+};
+
+/* moved.c */
+void url_address(const char *url, bool is_catalog, char out[LOCATION_BYTES]);
+/* Returns the URL with another address, or NULL if it does not lie at `from`.  Free it. */
+char *url_readdress(const char *url, const char *from, const char *to);
+bool url_is_directory(const char *url);
+t4_status moved_record(const struct donor *d, struct error *error);
+/* False: the directory's store has not moved to `to`. */
+bool moved_from(const struct donor *d, const char *to, char from[LOCATION_BYTES]);
+/* Opens a store without creating its folder. */
+t4_status moved_open(const struct donor *d, const char *url, struct object_store **out,
+                     struct error *error);
+/* Marks the lock of `old`.  With `creates`, also if there is none. */
+t4_status moved_fence(const struct donor *d, struct object_store *old,
+                      struct object_store *current, const char *to, bool creates,
+                      struct error *error);
+
+/* target.c */
+struct target_state {
+    bool is_stored;
+    struct buffer unfinished; /* the manifest of an interrupted attempt; free it */
+    uint64_t epoch;
+    uint64_t term, last_index; /* of the newest upload that has survived */
+};
+/* EXISTS: the target holds something that we must not replace. */
+t4_status target_examine(const struct subject *s, struct target_state *out,
+                         struct error *error);
+t4_status target_check_empty(const struct subject *s, struct error *error);
+/* True if the store answers with a lock and a manifest that our server would accept. */
+bool target_is_usable(const struct subject *s, struct object_store *store);
+t4_status target_register(const struct subject *s, enum branch_state state,
+                          struct error *error);
+
+/* copy.c: a committed state in the engine, and the log after it. */
+struct copy {
+    struct inspection *inspection; /* of a database that is not open */
+    struct mvcc_reader own, *reader;
+    struct node_copy base;
+    uint64_t time_ms, term, generation; /* the base's; the newest that the log has seen */
+    uint64_t last_index, last_term, last_time_ms, last_compaction;
+    int64_t last_revision;
+    bool leads, is_damaged;
+};
+/* With `applies_log`, the reader of a closed database also shows the whole log.  Always close. */
+t4_status copy_open(struct subject *s, bool applies_log, struct copy *out,
+                    struct error *error);
+/* Passes on the entries after `after`.  They may have gaps, and go beyond last_index. */
+t4_status copy_read_log(const struct subject *s, uint64_t after, wal_replay_fn *take,
+                        void *arg, struct wal_inspection *found, struct error *error);
+void copy_close(struct copy *c);
+
+/* seed.c */
+t4_status seed_write(struct subject *s, int64_t *revision, struct error *error);
+t4_status seed_bury(struct subject *s, struct error *error);
+
+/* list.c */
+void append_response(struct buffer *out, const T4__V1__ReseedResponse *r);
+t4_status list_databases(struct subject *own, struct buffer *out, struct error *error);
+void list_servers(const struct subject *own, struct buffer *out);
+
+/* donor.c: replaces one of the stores that a stop cancels. */
+void donor_set_store(struct donor *d, struct object_store **slot,
+                     struct object_store *store);
+
+#endif

@@ -1,0 +1,250 @@
+/*
+ * moved.c - remembers that a store was re-seeded at another URL, and fences the old one.
+ *
+ * A server may restart long before its flags are changed, so DATA/store-moved redirects them.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <stdio.h>
+
+#include "base/env/file.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "format/epoch.h"
+#include "format/text.h"
+#include "reseed/donor_int.h"
+
+#define FILE_NAME "store-moved"
+#define KIND "t4-store-moved"
+#define FORMAT 1
+
+struct moved {
+    char first[LOCATION_BYTES]; /* differs from `from` after several moves */
+    char from[LOCATION_BYTES], to[LOCATION_BYTES];
+};
+
+static const struct text_line lines[] = {
+    TEXT_LINE("first", TEXT_SENTENCE, struct moved, first),
+    TEXT_LINE("from", TEXT_SENTENCE, struct moved, from),
+    TEXT_LINE("to", TEXT_SENTENCE, struct moved, to),
+};
+
+/* --- URLs --------------------------------------------------------------------------- */
+
+static const char *
+without_wrappers(const char *url)
+{
+    while (url[strcspn(url, "+:")] == '+')
+        url = strchr(url, '+') + 1;
+    return url;
+}
+
+void
+url_address(const char *url, bool is_catalog, char out[LOCATION_BYTES])
+{
+    size_t n, folder = is_catalog                  ? sizeof FLEET_CATALOG
+                       : object_url_is_branch(url) ? BRANCH_FOLDER_BYTES - 1
+                                                   : 0;
+
+    url = without_wrappers(url);
+    for (n = strcspn(url, "?"); n > 0 && url[n - 1] == '/';)
+        n--;
+    snprintf(out, LOCATION_BYTES, "%.*s", (int)(n > folder ? n - folder : n), url);
+}
+
+char *
+url_readdress(const char *url, const char *from, const char *to)
+{
+    const char *inner = without_wrappers(url);
+    size_t n = strlen(from);
+    struct buffer out = {0};
+
+    if (strncmp(inner, from, n) != 0 || strcspn(inner + n, "/?") > 0)
+        return NULL;
+    buffer_printf(&out, "%.*s%s%s", (int)(inner - url), url, to, inner + n);
+    buffer_append_u8(&out, 0);
+    return (char *)out.data;
+}
+
+bool
+url_is_directory(const char *url)
+{
+    return object_url_names(url, "dir", strlen("dir"));
+}
+
+/* --- the file ----------------------------------------------------------------------- */
+
+static bool
+read_file(struct env *env, const char *data_dir, struct moved *m)
+{
+    struct buffer text = {0};
+    struct text_reader r;
+    unsigned format;
+    t4_status status =
+        env_read_file(env, data_dir, FILE_NAME, OBJECT_TEXT_MAX, &text, NULL);
+
+    if (status == T4_OK) {
+        text_open(&r, buffer_slice(&text), KIND, &format);
+        TEXT_READ_LINES(&r, lines, m);
+        status = text_verdict(&r, format, FORMAT);
+    }
+    if (status == T4_E_CORRUPT)
+        LOG_WARN("ignoring the damaged file " FILE_NAME, "data_dir", data_dir, "hint",
+                 "check that --object-store names the new store, and delete it", NULL);
+    buffer_free(&text);
+    return status == T4_OK;
+}
+
+static void
+fill(void *moved, const struct env_stat *st, struct buffer *text)
+{
+    (void)st;
+    text_begin(text, KIND, FORMAT);
+    TEXT_LINES(text, lines, moved);
+    text_end(text);
+}
+
+t4_status
+moved_record(const struct donor *d, struct error *error)
+{
+    struct moved m;
+
+    if (!read_file(d->env, d->options.data_dir, &m))
+        memcpy(m.first, d->from, sizeof m.first);
+    memcpy(m.from, d->from, sizeof m.from);
+    memcpy(m.to, d->to, sizeof m.to);
+    return env_replace_file(d->env, d->options.data_dir, FILE_NAME, fill, &m, error);
+}
+
+bool
+moved_from(const struct donor *d, const char *to, char from[LOCATION_BYTES])
+{
+    struct moved m;
+
+    if (!read_file(d->env, d->options.data_dir, &m) || strcmp(m.to, to) != 0 ||
+        strcmp(m.from, to) == 0)
+        return false;
+    memcpy(from, m.from, sizeof m.from);
+    return true;
+}
+
+char *
+reseed_follow(struct env *env, const char *data_dir, const char *url)
+{
+    struct moved m;
+    char *moved;
+
+    if (url == NULL || !read_file(env, data_dir, &m))
+        return NULL;
+    moved = url_readdress(url, m.from, m.to);
+    if (moved == NULL)
+        moved = url_readdress(url, m.first, m.to);
+    if (moved == NULL || strcmp(moved, url) != 0)
+        return moved;
+    mem_free(moved);
+    return NULL;
+}
+
+/* --- fencing ------------------------------------------------------------------------ */
+
+t4_status
+moved_open(const struct donor *d, const char *url, struct object_store **out,
+           struct error *error)
+{
+    const char *path = strstr(url, ":///");
+    struct env_stat st;
+
+    *out = NULL;
+    if (url_is_directory(url) && path != NULL && strchr(path, '%') == NULL &&
+        d->env->stat(d->env->state, path + 3, &st, error) == T4_E_NOTFOUND)
+        return T4_E_NOTFOUND;
+    return object_open(url, &d->plugins, out, error);
+}
+
+static t4_status
+get_lock(struct object_store *store, struct lock_object *lock,
+         struct t4_object_info *info, struct error *error)
+{
+    struct buffer text = {0};
+    t4_status status = object_get(store, slice_str(LOCK_KEY), 0, T4_TO_THE_END,
+                                  OBJECT_TEXT_MAX, GLANCE_NS, &text, info, error);
+
+    if (status == T4_OK && lock_decode(buffer_slice(&text), lock) != T4_OK)
+        status = error_set(error, T4_E_CORRUPT, "%s is damaged", LOCK_KEY);
+    buffer_free(&text);
+    return status;
+}
+
+/* A writer that does not read the lock must meet a fence.  Only a whole store has writers. */
+static void
+fence_chain(const struct donor *d, struct object_store *old)
+{
+    struct objectlog_options options = {.env = d->env,
+                                        .store = old,
+                                        .address = "t4 store reseed",
+                                        .timeout_ns = GLANCE_NS};
+    struct error ignored = {0};
+    enum objectlog_found found;
+    struct objectlog *log;
+
+    if (objectlog_open(&options, &log, &found, &ignored) == T4_OK &&
+        found == OBJECTLOG_COMPLETE)
+        objectlog_take_from_members(log, &(uint64_t){0}, &ignored);
+    objectlog_close(log);
+}
+
+static t4_status
+put_mark(const struct donor *d, struct object_store *old, const struct lock_object *ours,
+         const char *to, struct error *error)
+{
+    struct t4_put put = {.size = sizeof put, .key = slice_str(LOCK_KEY)};
+    struct t4_object_info info = {.size = sizeof info};
+    struct lock_object there = {0}, mark = {.data_format = ours->data_format,
+                                            .cluster_id = ours->cluster_id,
+                                            .lineage = ours->lineage,
+                                            .counter = ours->counter,
+                                            .rule = RULE_OBJECT,
+                                            .released = true,
+                                            .move = MOVE_DONE};
+    struct buffer text = {0};
+    t4_status status = get_lock(old, &there, &info, error);
+
+    if (status != T4_OK && status != T4_E_NOTFOUND)
+        return status;
+    objectlog_mark_prefix(old, ours->cluster_id, ours->lineage, GLANCE_NS);
+    mark.term = (there.term > ours->term ? there.term : ours->term) + 1;
+    snprintf(mark.moved, sizeof mark.moved, "%s", to);
+    d->env->random(d->env->state, mark.put_id, sizeof mark.put_id);
+    lock_encode(&text, &mark);
+    put.condition = status == T4_OK ? T4_PUT_IF_MATCH : T4_PUT_IF_ABSENT;
+    put.if_match = slice_of(info.tag, info.tag_length);
+    put.body = buffer_slice(&text);
+    status = object_put(old, &put, GLANCE_NS, NULL, error);
+    buffer_free(&text);
+    return status;
+}
+
+t4_status
+moved_fence(const struct donor *d, struct object_store *old, struct object_store *current,
+            const char *to, bool creates, struct error *error)
+{
+    struct lock_object there = {0}, ours = {0};
+    t4_status status = get_lock(old, &there, NULL, error);
+    bool has_lock = status == T4_OK;
+
+    if (has_lock ? there.move != MOVE_NONE : status != T4_E_NOTFOUND || !creates)
+        return status;
+    status = get_lock(current, &ours, NULL, error);
+    /* The prefix may have been given to another database, or to this one again. */
+    if (status != T4_OK ||
+        (has_lock &&
+         (there.cluster_id != ours.cluster_id || there.lineage != ours.lineage ||
+          epoch_of(there.counter) >= epoch_of(ours.counter))))
+        return status;
+    if (has_lock) {
+        LOG_WARN("the previous object store has a lock again; marking it as moved",
+                 "store", object_url(old), NULL);
+        fence_chain(d, old);
+    }
+    return put_mark(d, old, &ours, to, error);
+}

@@ -1,0 +1,66 @@
+/*
+ * reseed.h - fills a lost store from the disks of running or stopped servers.
+ *
+ * A *donor* is one server's data directory.  It carries out the steps of t4.v1.Store/Reseed, in
+ * that server or, if it has stopped, in the command.  reseed_run() decides on the steps.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef RESEED_RESEED_H
+#define RESEED_RESEED_H
+
+#include "fleet/fleet.h"
+#include "pb/t4pb/store.pb-c.h"
+#include "plugin/backends/backends.h"
+
+#define STEP(name) T4__V1__RESEED_REQUEST__STEP__##name
+
+struct donor;
+
+/* What they point to must outlive the donor. */
+struct donor_options {
+    const struct settings *set; /* for a stopped server, with the target's URL */
+    const struct backends_options *stores;
+    const struct backends *backends; /* the engine, and a running server's store */
+    const char *data_dir;
+    struct fleet *fleet; /* NULL: the server has stopped */
+};
+
+/* Locks the directory of a stopped server.  Close the donor after a failure too. */
+t4_status donor_open(const struct donor_options *o, struct donor **out,
+                     struct error *error);
+/* Appends an encoded ReseedResponse.  One thread at a time; it blocks. */
+t4_status donor_step(struct donor *d, const T4__V1__ReseedRequest *q, struct buffer *out,
+                     struct error *error);
+void donor_close(struct donor *d); /* accepts NULL */
+
+/* --- in a server -------------------------------------------------------------------- */
+
+/* Returns the URL that has replaced this one for the directory, or NULL.  Free it. */
+char *reseed_follow(struct env *env, const char *data_dir, const char *url);
+
+struct reseeder;
+/* Answers the own service's requests, and keeps a previous store fenced. */
+struct reseeder *reseeder_start(const struct donor_options *o);
+/* Before fleet_stop(), and after the service's last request.  Both accept NULL. */
+void reseeder_stop(struct reseeder *r);
+void reseeder_free(struct reseeder *r);
+
+/* --- the command -------------------------------------------------------------------- */
+
+#define DONORS_MAX 64u
+
+struct reseed_options {
+    size_t n_donors;
+    const char *const *names; /* of the donors, for messages */
+    const char *to;           /* or NULL */
+    bool accept_loss;
+    void *arg;
+    t4_status (*ask)(void *arg, size_t donor, const T4__V1__ReseedRequest *q,
+                     T4__V1__ReseedResponse **out, struct error *error);
+    void (*say)(void *arg, const char *line);
+};
+
+t4_status reseed_run(const struct reseed_options *o, struct error *error);
+
+#endif

@@ -1,0 +1,415 @@
+/*
+ * seed.c - writes one copy of a database into the target.
+ *
+ * Order: `cluster`, base, log, checkpoint object, manifest, lock.  The first keeps new databases
+ * out of the prefix.  The lock comes last, because running servers act on it at once.  Until
+ * then nothing counts, and another attempt takes a higher epoch.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/env/task.h"
+#include "base/memory.h"
+#include "data/checkpoint/checkpoint.h"
+#include "data/hydrate/engine_copy.h"
+#include "format/codec/codec.h"
+#include "format/entry.h"
+#include "format/epoch.h"
+#include "node/cluster.h"
+#include "plugin/object/clock.h"
+#include "reseed/donor_int.h"
+
+/* Above any term that a server we have not seen may have.  Keys have ten digits for it. */
+#define SKIPPED_TERMS 1000000u
+#define TERM_MAX UINT64_C(9000000000)
+#define EPOCH_MAX (1u << 28)
+#define SEGMENT_BYTES (4u << 20)
+
+struct seed {
+    struct subject *subject;
+    const T4__V1__ReseedRequest *request;
+    struct target_state found;
+    struct paused_leader leader;
+    struct copy copy;
+    struct sst_source records;
+    uint64_t term, start;   /* start: of the new epoch */
+    struct chain_floor end; /* of the chain that is written */
+    int64_t revision;
+    struct buffer raw, text; /* raw: the entries up to last_added */
+    uint64_t last_added;
+    struct checkpoint_object checkpoint;
+    struct manifest_object manifest;
+    struct lock_object lock;
+};
+
+static void
+step(const char *what, enum task_unit unit, uint64_t total)
+{
+    task_step(task_current(), what, unit, total);
+}
+
+static t4_status
+create(struct seed *z, const char *key, struct error *error)
+{
+    return objectlog_create(z->subject->log, key, buffer_slice(&z->text), error);
+}
+
+static t4_status
+has_changed(struct error *error)
+{
+    error_set(error, T4_E_BUSY, "its leader or its log has changed meanwhile");
+    return error_hint(error, "name all running servers, and run the command again");
+}
+
+/* --- the base ----------------------------------------------------------------------- */
+
+static t4_status
+next_record(void *state, struct t4_slice *key, struct t4_slice *value,
+            struct error *error)
+{
+    struct seed *z = state;
+
+    task_advance(task_current(), TASK_RECORDS, 1);
+    return z->records.next(z->records.state, key, value, error);
+}
+
+static t4_status
+write_base(struct seed *z, struct error *error)
+{
+    const struct node_copy *base = &z->copy.base;
+    struct engine_records *records;
+    t4_status status;
+
+    step("verifying the storage engine", TASK_UNCOUNTED, 0);
+    status =
+        engine_records_open(z->copy.reader, base->index, base->revision, &records, error);
+    if (status != T4_OK)
+        return status;
+    step("writing the checkpoint", TASK_RECORDS, base->records);
+    z->records = engine_records_source(records);
+    status =
+        checkpoint_write_base(z->subject->log, z->subject->identity.data_format,
+                              (struct sst_source){next_record, z}, &z->checkpoint, error);
+    engine_records_close(records);
+    return status;
+}
+
+/* --- the log ------------------------------------------------------------------------ */
+
+static t4_status
+put_slot(struct seed *z, struct segment *s, struct error *error)
+{
+    char key[SLOT_KEY_BYTES];
+
+    s->cluster_id = z->checkpoint.cluster_id;
+    s->lineage = z->checkpoint.lineage;
+    s->generation = z->checkpoint.generation;
+    buffer_clear(&z->text);
+    segment_encode(&z->text, s);
+    slot_key(key, z->end.next_slot++);
+    return create(z, key, error);
+}
+
+/* Without an entry there is no checkpoint, so the chain must begin at slot 0 again. */
+static t4_status
+write_fences(struct seed *z, struct error *error)
+{
+    const struct chain_floor *known =
+        z->request->keeps_leading ? &z->leader.place : &z->subject->identity.memory.place;
+    t4_status status = T4_OK;
+
+    if (known->last_index > 0)
+        return error_set(error, T4_E_CORRUPT, "its storage engine and its log are empty");
+    while (z->end.next_slot < known->next_slot &&
+           (status == T4_OK || status == T4_E_EXISTS))
+        status = put_slot(z, &(struct segment){.term = 1, .fence = true}, error);
+    return status == T4_E_EXISTS ? T4_OK : status;
+}
+
+static t4_status
+flush_segment(struct seed *z, struct error *error)
+{
+    struct segment s = {.term = z->term,
+                        .rule = RULE_OBJECT,
+                        .first_index = z->end.last_index + 1,
+                        .last_index = z->last_added,
+                        .committed = z->end.last_index,
+                        .raw_bytes = (uint32_t)z->raw.len};
+    struct buffer payload = {0};
+    t4_status status;
+
+    if (z->raw.len == 0)
+        return T4_OK;
+    memcpy(s.previous, z->end.hash, HASH_BYTES);
+    compress_append(&payload, buffer_slice(&z->raw));
+    s.payload = buffer_slice(&payload);
+    status = put_slot(z, &s, error);
+    sha256(buffer_slice(&z->text), z->end.hash);
+    z->end.last_index = s.last_index;
+    buffer_clear(&z->raw);
+    buffer_free(&payload);
+    return status;
+}
+
+static t4_status
+add_entry(struct seed *z, struct t4_slice entry, struct error *error)
+{
+    t4_status status =
+        z->raw.len + entry.len > SEGMENT_BYTES ? flush_segment(z, error) : T4_OK;
+
+    segment_entry_append(&z->raw, entry);
+    z->last_added++;
+    task_advance(task_current(), TASK_ENTRIES, 1);
+    return status;
+}
+
+static t4_status
+take_entry(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
+{
+    struct seed *z = arg;
+
+    return index == z->last_added + 1 && index <= z->copy.last_index
+               ? add_entry(z, entry, error)
+               : T4_OK;
+}
+
+/* I10.  A member that returns with more entries then saves and reports them. */
+static t4_status
+add_reset(struct seed *z, struct error *error)
+{
+    const struct copy *c = &z->copy;
+    struct entry e = {.term = z->term,
+                      .time_ms = c->last_time_ms,
+                      .reset = {c->generation + 1, c->last_index, c->last_revision}};
+    struct buffer entry = {0};
+    t4_status status;
+
+    if (z->subject->identity.data_format >= DATA_FORMAT_ORIGINS)
+        e.origin = origin_of_task(ALONE_TASK);
+    join_encode_reset(object_checked_time_ms(z->subject->store), &e,
+                      z->request->jump_above, &entry);
+    z->revision = e.revision;
+    status = add_entry(z, buffer_slice(&entry), error);
+    buffer_free(&entry);
+    return status;
+}
+
+static t4_status
+write_log(struct seed *z, struct error *error)
+{
+    struct wal_inspection found;
+    t4_status status;
+
+    z->last_added = z->end.last_index;
+    z->revision = z->copy.last_revision;
+    step("writing the log", TASK_ENTRIES, z->copy.last_index - z->last_added);
+    status = copy_read_log(z->subject, z->last_added, take_entry, z, &found, error);
+    if (status == T4_OK && z->last_added != z->copy.last_index)
+        status = has_changed(error);
+    if (status == T4_OK && z->request->jump_above != 0)
+        status = add_reset(z, error);
+    return status == T4_OK ? flush_segment(z, error) : status;
+}
+
+/* --- manifest and lock -------------------------------------------------------------- */
+
+/* A leader reports its newest lock.  Without one, nothing may have been committed since. */
+static t4_status
+confirm(struct seed *z, struct error *error)
+{
+    struct node *n = z->subject->node;
+    uint64_t committed;
+
+    if (n == NULL)
+        return T4_OK;
+    if (z->request->keeps_leading)
+        return node_pause_uploads(n, &z->leader, error) == T4_OK &&
+                       z->leader.lock.term == z->term &&
+                       z->leader.place.last_index <= z->checkpoint.index
+                   ? T4_OK
+                   : has_changed(error);
+    return wal_last_index(node_log(n, &committed)) == z->copy.last_index &&
+                   node_cluster_leader(n) == 0
+               ? T4_OK
+               : has_changed(error);
+}
+
+static t4_status
+write_manifest(struct seed *z, struct error *error)
+{
+    const struct subject *s = z->subject;
+    struct env *env = s->donor->env;
+    char key[CHECKPOINT_KEY_BYTES];
+    uint8_t hash[HASH_BYTES];
+    t4_status status = objectlog_look_at_lock(s->log, error);
+
+    if (status != T4_E_NOTFOUND)
+        return status == T4_OK ? T4_E_EXISTS : status;
+    buffer_clear(&z->text);
+    checkpoint_pack(&z->checkpoint, key, &z->text, hash);
+    checkpoint_first_objects(&z->checkpoint, hash, s->identity.data_format, &z->lock,
+                             &z->manifest);
+    z->manifest.n_checkpoints = z->checkpoint.index > 0;
+    z->manifest.term = z->term;
+    z->manifest.counter = z->start;
+    env->random(env->state, z->manifest.put_id, PUT_ID_BYTES);
+    /* An earlier attempt may have left the same key, with another slot in it. */
+    if (z->manifest.n_checkpoints > 0 &&
+        objectlog_replace(s->log, key, buffer_slice(&z->text), error) != T4_OK)
+        return error->status;
+    manifest_encode(&z->text, &z->manifest);
+    return z->found.unfinished.len > 0
+               ? objectlog_exchange(s->log, MANIFEST_KEY,
+                                    buffer_slice(&z->found.unfinished),
+                                    buffer_slice(&z->text), error)
+               : create(z, MANIFEST_KEY, error);
+}
+
+static t4_status
+publish(struct seed *z, enum move_state mark, struct error *error)
+{
+    struct lock_object *lock = &z->lock;
+    t4_status status = write_manifest(z, error);
+
+    if (z->request->keeps_leading) {
+        if (z->leader.lock.data_format < lock->data_format)
+            z->leader.lock.data_format = lock->data_format;
+        *lock = z->leader.lock;
+        lock->claimant = 0;
+    }
+    lock->term = z->term;
+    lock->counter = z->start;
+    lock->move = mark;
+    lock->released_index = z->end.last_index;
+    lock->released_revision = z->revision;
+    memcpy(lock->put_id, z->manifest.put_id, PUT_ID_BYTES);
+    if (status == T4_OK) {
+        lock_encode(&z->text, lock);
+        status = create(z, LOCK_KEY, error);
+    }
+    if (status != T4_E_EXISTS && status != T4_E_PRECONDITION)
+        return status;
+    error_set(error, T4_E_EXISTS, "%s has got a lock or a manifest meanwhile",
+              object_url(z->subject->store));
+    return error_hint(error, "the store has returned, or another command is filling it");
+}
+
+/* --- the whole ---------------------------------------------------------------------- */
+
+static t4_status
+begin(struct seed *z, struct subject *s, struct error *error)
+{
+    const T4__V1__ReseedRequest *q = s->request;
+    t4_status status = target_examine(s, &z->found, error);
+
+    z->subject = s;
+    z->request = q;
+    if (status != T4_OK)
+        return status;
+    if (z->found.is_stored)
+        return error_set(error, T4_E_EXISTS, "%s is not lost", object_url(s->store));
+    if (q->term > TERM_MAX || q->epoch > EPOCH_MAX || q->jump_above < 0 ||
+        q->jump_above > INT64_MAX / 2 || (q->keeps_leading && s->node == NULL))
+        return error_set(error, T4_E_INVALID, "the request does not fit this copy");
+    z->term = q->term + SKIPPED_TERMS;
+    z->start = epoch_start((q->epoch > z->found.epoch ? q->epoch : z->found.epoch) + 1);
+    z->checkpoint = (struct checkpoint_object){.cluster_id = s->identity.cluster_id,
+                                               .lineage = s->identity.lineage,
+                                               .generation = 1};
+    cluster_encode(&z->text, &(struct cluster_object){s->identity.cluster_id,
+                                                      s->identity.lineage, WINDOW_MAX});
+    return create(z, CLUSTER_KEY, error);
+}
+
+static void
+end(struct seed *z)
+{
+    copy_close(&z->copy);
+    buffer_free(&z->found.unfinished);
+    buffer_free(&z->raw);
+    buffer_free(&z->text);
+    mem_free(z);
+}
+
+static t4_status
+write_data(struct seed *z, struct error *error)
+{
+    struct checkpoint_object *c = &z->checkpoint;
+    struct copy *copy = &z->copy;
+    t4_status status = copy_open(z->subject, false, copy, error);
+
+    if (status != T4_OK)
+        return status;
+    if (copy->term > z->request->term ||
+        (!z->request->keeps_leading && copy->last_index != z->request->last_index))
+        return has_changed(error);
+    c->generation = copy->generation;
+    /* Every log with an entry of this term contains the base. */
+    c->term = copy->last_term != 0 ? copy->last_term : copy->term;
+    c->index = copy->base.index;
+    c->revision = z->revision = copy->base.revision;
+    c->compacted = copy->base.compacted;
+    c->time_ms = copy->time_ms;
+    if (c->index > 0)
+        c->place = z->end = (struct chain_floor){
+            .next_slot = z->start, .term = c->term, .last_index = c->index};
+    status = c->index > 0 ? write_base(z, error) : write_fences(z, error);
+    copy_close(copy);
+    return status == T4_OK && !z->request->keeps_leading ? write_log(z, error) : status;
+}
+
+t4_status
+seed_write(struct subject *s, int64_t *revision, struct error *error)
+{
+    struct seed *z = mem_zalloc(sizeof *z);
+    bool leads = s->request->keeps_leading;
+    t4_status status = begin(z, s, error);
+
+    if (status == T4_OK && leads) {
+        status = node_pause_uploads(s->node, &z->leader, error);
+        z->term = z->leader.lock.term;
+        if (z->start <= z->leader.lock.counter)
+            z->start = epoch_start(epoch_of(z->leader.lock.counter) + 1);
+    }
+    if (status == T4_OK)
+        status = write_data(z, error);
+    if (status == T4_OK)
+        status = confirm(z, error);
+    if (status == T4_OK)
+        status = publish(z, MOVE_NONE, error);
+    *revision = z->revision;
+    end(z);
+    if (status != T4_OK || !leads)
+        return status;
+    step("uploading the newest writes", TASK_UNCOUNTED, 0);
+    return node_resume_uploads(s->node, error);
+}
+
+/* It looks like a branch that was unforked while it had children. */
+t4_status
+seed_bury(struct subject *s, struct error *error)
+{
+    struct objectlog_options options = *objectlog_options(s->log);
+    struct seed *z = mem_zalloc(sizeof *z);
+    struct objectlog *root;
+    t4_status status;
+
+    options.store = object_view(s->store, (struct branch_folder){0, 0});
+    root = objectlog_new(&options);
+    status = objectlog_look_at_lock(root, error);
+    s->identity =
+        (struct node_directory_view){.cluster_id = objectlog_lock(root)->cluster_id,
+                                     .lineage = object_folder(s->store).id};
+    objectlog_close(root);
+    object_close(options.store);
+    if (status == T4_OK)
+        status = begin(z, s, error);
+    if (status == T4_OK)
+        status = target_register(s, BRANCH_REMOVING, error);
+    if (status == T4_OK)
+        status = publish(z, MOVE_REMOVED, error);
+    end(z);
+    return status == T4_E_NOTFOUND ? T4_OK : status; /* main is lost too */
+}

@@ -1,0 +1,243 @@
+/*
+ * target.c - looks at what a prefix still holds, and makes a database known there.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <stdio.h>
+
+#include "format/epoch.h"
+#include "format/servers.h"
+#include "reseed/donor_int.h"
+
+#define REPAIR_HINT                                                                      \
+    "t4 store repair keeps what is left; or move the objects away, or add --to with an " \
+    "empty prefix"
+
+static t4_status
+check_ids(const struct subject *s, uint64_t cluster_id, uint64_t lineage,
+          struct error *error)
+{
+    if (s->identity.lineage == 0 ||
+        (cluster_id == s->identity.cluster_id && lineage == s->identity.lineage))
+        return T4_OK;
+    error_set(error, T4_E_EXISTS, "%s holds another database", object_url(s->store));
+    return error_hint(error, "use an empty prefix");
+}
+
+static bool
+is_current(const struct subject *s, struct t4_slice lock_text,
+           struct t4_slice manifest_text)
+{
+    struct manifest_object manifest;
+    struct lock_object lock;
+
+    return lock_decode(lock_text, &lock) == T4_OK && lock.move != MOVE_DONE &&
+           manifest_decode(manifest_text, &manifest) == T4_OK &&
+           check_ids(s, lock.cluster_id, lock.lineage, &(struct error){0}) == T4_OK &&
+           lock.counter >= s->identity.memory.lock_counter &&
+           manifest.counter >= s->identity.memory.manifest_counter;
+}
+
+bool
+target_is_usable(const struct subject *s, struct object_store *store)
+{
+    struct buffer lock = {0}, manifest = {0};
+    bool is_usable =
+        object_get(store, slice_str(LOCK_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
+                   GLANCE_NS, &lock, NULL, NULL) == T4_OK &&
+        object_get(store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
+                   GLANCE_NS, &manifest, NULL, NULL) == T4_OK &&
+        is_current(s, buffer_slice(&lock), buffer_slice(&manifest));
+
+    buffer_free(&lock);
+    buffer_free(&manifest);
+    return is_usable;
+}
+
+/* A missing object reads as empty.  If the store is wrong about that, our creation fails. */
+static t4_status
+fetch(const struct subject *s, const char *key, struct buffer *out, struct error *error)
+{
+    t4_status status = objectlog_fetch(s->log, key, SEGMENT_OBJECT_MAX, out, error);
+
+    if (status == T4_E_NOTFOUND)
+        buffer_clear(out);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+static t4_status
+note_slot(void *last, struct t4_slice key, const struct t4_object_info *info)
+{
+    uint64_t slot;
+
+    (void)info;
+    if (slot_key_parse(key, &slot))
+        *(uint64_t *)last = slot;
+    return T4_OK;
+}
+
+/* A leader uploads for some seconds before it notices the loss. */
+static t4_status
+examine_slots(const struct subject *s, struct target_state *out, struct error *error)
+{
+    struct buffer object = {0};
+    char key[SLOT_KEY_BYTES];
+    struct segment newest;
+    uint64_t last = UINT64_MAX;
+    t4_status status = objectlog_walk(s->log, "wal/", "", note_slot, &last, error);
+
+    if (status != T4_OK || last == UINT64_MAX)
+        return status;
+    if (epoch_of(last) > out->epoch)
+        out->epoch = epoch_of(last);
+    slot_key(key, last);
+    status = fetch(s, key, &object, error);
+    /* Those without a writer come from an interrupted attempt. */
+    if (status == T4_OK && segment_decode(buffer_slice(&object), &newest) == T4_OK &&
+        newest.writer != 0) {
+        status = check_ids(s, newest.cluster_id, newest.lineage, error);
+        out->term = newest.term;
+        out->last_index = newest.last_index;
+    }
+    buffer_free(&object);
+    return status;
+}
+
+/* Every leader raises the counter, so nobody has ever used such a manifest. */
+static bool
+is_unfinished(struct t4_slice text, uint64_t *epoch)
+{
+    struct manifest_object m;
+
+    if (manifest_decode(text, &m) != T4_OK)
+        return false;
+    *epoch = epoch_of(m.counter);
+    return m.counter == epoch_start(*epoch);
+}
+
+t4_status
+target_examine(const struct subject *s, struct target_state *out, struct error *error)
+{
+    struct buffer text = {0}, *manifest = &out->unfinished;
+    struct cluster_object cluster;
+    t4_status status = fetch(s, CLUSTER_KEY, &text, error);
+
+    *out = (struct target_state){0};
+    if (status == T4_OK && cluster_decode(buffer_slice(&text), &cluster) == T4_OK)
+        status = check_ids(s, cluster.cluster_id, cluster.lineage, error);
+    if (status == T4_OK)
+        status = fetch(s, LOCK_KEY, &text, error);
+    if (status == T4_OK)
+        status = fetch(s, MANIFEST_KEY, manifest, error);
+    out->is_stored =
+        status == T4_OK && is_current(s, buffer_slice(&text), buffer_slice(manifest));
+    if (status == T4_OK && !out->is_stored &&
+        (text.len > 0 ||
+         (manifest->len > 0 && !is_unfinished(buffer_slice(manifest), &out->epoch)))) {
+        error_set(error, T4_E_EXISTS, "%s is not empty: it has %s", object_url(s->store),
+                  text.len > 0 ? LOCK_KEY : MANIFEST_KEY);
+        status = error_hint(error, REPAIR_HINT);
+    }
+    buffer_free(&text);
+    return status == T4_OK && !out->is_stored ? examine_slots(s, out, error) : status;
+}
+
+static t4_status
+note_object(void *found, struct t4_slice key, const struct t4_object_info *info)
+{
+    (void)info;
+    *(bool *)found |= !slice_has_prefix(key, slice_str(PROBE_PREFIX));
+    return T4_OK;
+}
+
+/* With `cluster`, target_examine() knows whose the objects are. */
+t4_status
+target_check_empty(const struct subject *s, struct error *error)
+{
+    struct buffer text = {0};
+    bool has_objects = false;
+    t4_status status =
+        objectlog_fetch(s->log, CLUSTER_KEY, OBJECT_TEXT_MAX, &text, error);
+
+    buffer_free(&text);
+    if (status == T4_E_NOTFOUND)
+        status = objectlog_list(s->log, "", "", note_object, &has_objects, error);
+    if (status != T4_OK || !has_objects)
+        return status;
+    error_set(error, T4_E_EXISTS, "%s is not empty", object_url(s->store));
+    return error_hint(error, "use an empty prefix");
+}
+
+/* --- registering -------------------------------------------------------------------- */
+
+static t4_status
+add_line(void *arg, struct registry *r, struct error *error)
+{
+    const struct branch_line *line = arg;
+    struct branch_line *there = registry_find(r, line->id);
+
+    if (there == NULL && registry_find_name(r, slice_str(line->name)) != NULL) {
+        error_set(error, T4_E_EXISTS, "another branch is called %s", line->name);
+        return error_hint(error,
+                          "unfork that one, or leave out the server with the older one");
+    }
+    if (there == NULL)
+        registry_add(r, line);
+    else if (line->state == BRANCH_REMOVING)
+        there->state = line->state;
+    return T4_OK;
+}
+
+static t4_status
+create_if_missing(const struct subject *s, const char *key, struct t4_slice body,
+                  struct error *error)
+{
+    t4_status status = objectlog_create(s->log, key, body, error);
+
+    return status == T4_E_EXISTS ? T4_OK : status;
+}
+
+/* The line comes first, because the parent's collector deletes a folder that has none. */
+static t4_status
+register_branch(const struct subject *s, enum branch_state state, struct error *error)
+{
+    const struct ancestry *a = &s->ancestry;
+    const ProtobufCBinaryData *inherits = &s->request->inherits;
+    struct objectlog_options options = *objectlog_options(s->log);
+    struct branch_line line = {.id = a->step[a->n - 1].id,
+                               .state = state,
+                               .created_ms =
+                                   options.env->wall_ns(options.env->state) / 1000000,
+                               .until_ms = s->request->until_ms};
+    struct buffer text = {0};
+    struct objectlog *parent;
+    t4_status status;
+
+    memcpy(line.name, a->step[a->n - 1].name, sizeof line.name);
+    if (line.until_ms != 0 && line.until_ms < line.created_ms)
+        line.until_ms = line.created_ms;
+    options.store = object_view(s->store, ancestry_owner(a, ancestry_inherited(a)));
+    parent = objectlog_new(&options);
+    status = objectlog_edit_registry(parent, add_line, &line, error);
+    objectlog_close(parent);
+    object_close(options.store);
+    registry_encode(&text, &(struct registry){.counter = 1});
+    if (status == T4_OK)
+        status = create_if_missing(s, REGISTRY_KEY, buffer_slice(&text), error);
+    if (status == T4_OK)
+        status = create_if_missing(s, INHERITS_KEY,
+                                   slice_of(inherits->data, inherits->len), error);
+    buffer_free(&text);
+    return status;
+}
+
+t4_status
+target_register(const struct subject *s, enum branch_state state, struct error *error)
+{
+    if (s->ancestry.n > 0)
+        return register_branch(s, state, error);
+    return s->place.id != 0
+               ? create_if_missing(s, FLEET_KEY, catalog_claim(s->donor->url, s->store),
+                                   error)
+               : T4_OK;
+}
