@@ -132,6 +132,17 @@ def put(server, key, value=b""):
     return server.client.call("KV/Put", api.PutRequest(key=key, value=value), metadata=[("t4-durability", "object")])
 
 
+def make_history(main):
+    """Only folds leave files that the newest checkpoints do not need, and a busy machine delays them."""
+    def has_history():
+        revision = put(main, b"k", os.urandom(VALUE_BYTES)).header.revision
+        main.client.compact(revision)
+        wait_for("a checkpoint", lambda: metric(main, "t4_checkpoint_revision") >= revision)
+        return metric(main, "t4_checkpoint_folds_total") >= 6
+
+    wait_for("some folds", has_history)
+
+
 def free_full_bucket(kind, retention, *options):
     def used():
         return sum(map(len, list(amazon.objects.values())))
@@ -145,10 +156,7 @@ def free_full_bucket(kind, retention, *options):
 
     with Amazon() as amazon, Family(AmazonStore(amazon)) as family:
         main = family.start("main", *options, "--checkpoint-interval=100ms")
-        for _ in range(8):
-            revision = retry(put, main, b"k", os.urandom(VALUE_BYTES)).header.revision
-            main.client.compact(revision)
-            wait_for("a checkpoint", lambda revision=revision: metric(main, "t4_checkpoint_revision") >= revision)
+        make_history(main)
         main.stop()
         main.options.pop()  # rounds of removal are now minutes apart
         retry(put, start(main), b"small")
@@ -179,12 +187,7 @@ def gc_in_full_bucket():
 
     with Amazon() as amazon, Family(AmazonStore(amazon)) as family:
         main = family.start("main", "--checkpoint-interval=100ms")
-
-        def has_history():
-            main.client.compact(put(main, b"k", os.urandom(VALUE_BYTES)).header.revision)
-            return metric(main, "t4_checkpoint_folds_total") >= 6
-
-        wait_for("some folds", has_history)
+        make_history(main)
         expected = everything(main.client)
         main.kill()
         must(family.run("gc", "--retire"))

@@ -320,6 +320,16 @@ is_stored(struct node *n)
            status.leadership.object_index >= status.leadership.synced_index;
 }
 
+/* A wake would restart the wait before lost history is given up. */
+static bool
+awaits_repair(struct node *n)
+{
+    struct node_status status;
+
+    node_status(n, &status);
+    return status.checkpoint.lacks_data && !status.checkpoint.failing;
+}
+
 /* A start gives each lease its time again, so sleep would keep leases alive. */
 bool
 instance_prepare_sleep(struct fleet_database *d)
@@ -331,7 +341,7 @@ instance_prepare_sleep(struct fleet_database *d)
     if (node_has_running_lease(n) || !is_stored(n))
         return false;
     node_settle(n, CHECKPOINT_WAIT_NS);
-    return !node_has_running_lease(n) && is_stored(n);
+    return !node_has_running_lease(n) && is_stored(n) && !awaits_repair(n);
 }
 
 bool

@@ -385,8 +385,7 @@ conclude(struct sleepers *s, const struct visit *v, const struct scrub_view *vie
               "reason", view->loss.what, "hint", "if this lasts, run t4 store repair",
               NULL);
     /* Only its node can put back what the directory still has. */
-    if (view->loss.level == LOSS_OF_RECOVERY && !view->lacks_record &&
-        state == FLEET_ASLEEP && cache_has(f, v->id))
+    if (!view->lacks_record && state == FLEET_ASLEEP && cache_has(f, v->id))
         table_wake(f, v->name);
 }
 

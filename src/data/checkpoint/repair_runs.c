@@ -283,8 +283,7 @@ repair_older_checkpoints(struct repair_pass *p, struct error *error)
     struct manifest_object *m = &p->next;
 
     p->in_history = true;
-    /* Oldest first, because a fold is rebuilt from older runs.  So those get another try. */
-    file_set_free(&p->broken);
+    /* Oldest first, because a fold is rebuilt from older runs. */
     for (uint32_t i = m->n_checkpoints; i-- > 1;) {
         t4_status status = repair_checkpoint(p, m->checkpoint[i], error);
 
