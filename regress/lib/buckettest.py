@@ -29,6 +29,7 @@ from resttest import Rest
 
 LOCK, MANIFEST, REGISTRY = "leader-lock", "manifest/latest", "branches/latest"
 LEASE = "--leadership-lease=1500ms"
+DURABLE = {"t4-durability": "object"}
 JUMP = 2**36
 
 
@@ -175,7 +176,7 @@ class Site:
         written = self.written.setdefault(self.database, {})
         for _ in range(n):
             key = "k" + os.urandom(4).hex()
-            revision = int(self.ask("PUT", "/keys/" + key, key.encode(), {"t4-durability": "object"} if durable else {})["revision"])
+            revision = int(self.ask("PUT", "/keys/" + key, key.encode(), DURABLE if durable else {})["revision"])
             assert revision > self.revision, "a revision was used twice"
             self.revision, written[key] = revision, key
 
@@ -229,12 +230,14 @@ class Site:
 
     def check_writes(self) -> None:
         for name, written in self.written.items():
-            found = {item["key"]: item["value"] for item in self.ask("GET", "/keys", database=name, limit=1000)["items"]}
+            found = {item["key"]: item["value"] for item in self.ask("GET", "/keys", database=name, prefix="k", limit=1000)["items"]}
             assert found == written, f"{name}: {found.keys() ^ written.keys()}"
 
     def check_bucket(self) -> None:
         """The running servers take a write, and then the bucket alone has everything."""
         self.put()
+        for name in self.written:
+            self.ask("PUT", "/keys/other", b"", DURABLE, database=name)
         self.stop()
         assert self.verifies()
         for server in self.servers[1:]:

@@ -120,19 +120,29 @@ def cluster(site):
     assert site.revision > JUMP
 
 
-def set_back(site):
-    """after a whole prefix was set back, the server uploads its log again"""
-    site.launch(RARELY)
+def set_back(site, servers=1):
+    """after a whole prefix was set back, the servers upload their log again"""
+    site.launch(RARELY, servers=servers)
     site.put()
     old = site.copy()
-    site.put()
+    if servers > 1:
+        site.await_members()
+    site.put(1 if servers == 1 else 8)
     site.stop()
     for key in site.objects.list():
         site.objects.put(key, old[key]) if key in old else site.objects.delete(key)
-    refuses(site, "t4 store repair --force")
+    if servers == 1:
+        refuses(site, "t4 store repair --force")
     assert site.repair("--force") == 0
     site.start()
+    if servers > 1:
+        site.await_members()
     site.check_bucket()
+
+
+def cluster_set_back(site):
+    """a follower then forgets its place in the longer chain"""
+    set_back(site, 2)
 
 
 def interrupted(site):
@@ -222,7 +232,7 @@ def fleet(site):
     site.stop()
     site.lose_disks()
     branch = site.objects.list("branches/0")[0].rpartition("branches/")[0]
-    for key in "fleet", REGISTRY, branch + LOCK, branch + REGISTRY, site.objects.list("wal/")[0]:
+    for key in "fleet", REGISTRY, branch + LOCK, branch + REGISTRY, site.objects.list("sst/")[0], site.objects.list("wal/")[0]:
         site.objects.delete(key)
     lose_both(site)
     site.prefix(site.urls[0]).delete(MANIFEST)
@@ -250,7 +260,7 @@ def own_key(site):
 
 
 CASES = [case for case in (cluster, built_in, empty_disk, running_async, lost_async, set_back, interrupted, restored, gap,
-                           sealed, fleet, own_key) if case.__name__ in sys.argv or len(sys.argv) == 1]
+                           cluster_set_back, sealed, fleet, own_key) if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 for case, failure in zip(CASES, side_by_side([(case, None) for case in CASES], 6), strict=True):
     TAP.ok(not failure, case.__doc__, failure)

@@ -199,20 +199,36 @@ other_store(struct leadership *l, struct error *error)
 }
 
 /*
- * If the chain had lost its end, a repair's fence may stand where we remember a segment.  So
- * compare the logs again from the newest checkpoint on, which also uploads what is missing.
+ * If the chain had lost its end before a repair, other objects now stand where we remember ours.
+ * So compare the logs again from an earlier checkpoint on, which also uploads what is missing.
  */
-static void
-doubt_place(struct leadership *l)
+static t4_status
+doubt_place(struct leadership *l, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(l->chain);
     struct chain_floor *place = &l->memory.place;
+    struct checkpoint_object c = m->newest;
 
-    if (m->term >= place->term + REPAIR_TERMS / 2 && l->wal != NULL &&
-        place->next_slot > m->newest.place.next_slot &&
-        place->last_index >= m->newest.index &&
-        place->last_index <= wal_last_index(l->wal))
-        *place = m->newest.place;
+    if (m->term < place->term + REPAIR_TERMS / 2 ||
+        place->next_slot <= m->archive.next_slot || l->wal == NULL ||
+        place->last_index > wal_last_index(l->wal))
+        return T4_OK;
+    for (uint32_t i = 0; i < m->n_checkpoints; i++) {
+        const struct checkpoint_name *name = &m->checkpoint[i];
+        t4_status status;
+
+        if (name->term > place->term || name->index > place->last_index)
+            continue;
+        status = i > 0 ? objectlog_fetch_checkpoint(l->chain, name, &c, error) : T4_OK;
+        if (status == T4_E_CORRUPT ||
+            (status == T4_OK && c.place.next_slot < m->archive.next_slot))
+            continue;
+        if (status == T4_OK)
+            *place = c.place;
+        return status;
+    }
+    *place = m->archive.term <= place->term ? m->archive : (struct chain_floor){0};
+    return T4_OK;
 }
 
 t4_status
@@ -251,9 +267,7 @@ acquire_check_store(struct leadership *l, struct error *error)
         manifest->counter < m->manifest_counter)
         return set_back(l, "the manifest's counter", m->manifest_counter,
                         manifest->counter, error);
-    if (known)
-        doubt_place(l);
-    return T4_OK;
+    return known ? doubt_place(l, error) : T4_OK;
 }
 
 t4_status

@@ -289,7 +289,10 @@ leadership_follow(struct leadership *l, const struct chain_floor *place, bool sa
 
     if (!join_thread(l, false))
         return;
-    if (place->next_slot > l->memory.place.next_slot)
+    /* After a repair, the chain may be shorter than it was. */
+    if (place->term != l->memory.place.term
+            ? place->term > l->memory.place.term
+            : place->next_slot > l->memory.place.next_slot)
         l->memory.place = *place;
     wal_set_object_frontier(l->wal, place->last_index);
     leadership_note_degraded(l, NULL);

@@ -85,6 +85,30 @@ repair_chain(struct repair *r, struct error *error)
     return status == T4_OK ? repair_read_roots(r, error) : status;
 }
 
+static t4_status
+rebuild(struct repair *r, struct error *error)
+{
+    struct buffer before = r->faults;
+    const struct fault *f;
+    t4_status status = checkpointer_repair(
+        &(struct checkpointer_options){.env = r->options->env,
+                                       .store = r->store,
+                                       .address = REPAIR_ADDRESS,
+                                       .timeout_ns = r->options->set->lead.timeout_ns,
+                                       .term = r->manifest.term},
+        error);
+
+    r->faults = (struct buffer){0};
+    if (status == T4_OK || status == T4_E_CORRUPT)
+        status = find_faults(r, error);
+    EACH (f, before)
+        if (status == T4_OK && repair_fault(r, f->key) == NULL)
+            repair_tell(r, REPAIR_CHANGE, "%s %s: rebuilt, or no longer needed", f->key,
+                        f->what);
+    buffer_free(&before);
+    return status;
+}
+
 t4_status
 repair_files(struct repair *r, struct error *error)
 {
@@ -93,6 +117,9 @@ repair_files(struct repair *r, struct error *error)
 
     if (status == T4_OK && r->faults.len > 0)
         status = repair_chain(r, error);
+    if (status == T4_OK && r->faults.len > 0 && !may_have_leader(r) &&
+        !r->options->dry_run)
+        status = rebuild(r, error);
     if (status != T4_OK)
         return status;
     EACH (f, r->faults)
@@ -104,5 +131,9 @@ repair_files(struct repair *r, struct error *error)
             "%s holds the lock, and may repair this from its disk; if that server is "
             "gone, start another one, or add --force",
             r->lock.address);
+    else if (r->has_losses && r->options->dry_run)
+        repair_tell(r, REPAIR_NOTE,
+                    "a repair would try to rebuild these objects, and give up any "
+                    "history that it cannot");
     return T4_OK;
 }
