@@ -155,7 +155,7 @@ def free_full_bucket(kind, retention, *options):
         return {key for key in list(amazon.objects) if "/checkpoint/" in key}
 
     with Amazon() as amazon, Family(AmazonStore(amazon)) as family:
-        main = family.start("main", *options, "--checkpoint-interval=100ms")
+        main = family.start("main", *options, "--checkpoint-interval=600ms")
         make_history(main)
         main.stop()
         main.options.pop()  # rounds of removal are now minutes apart
@@ -186,7 +186,7 @@ def gc_in_full_bucket():
         return sum(map(len, list(amazon.objects.values())))
 
     with Amazon() as amazon, Family(AmazonStore(amazon)) as family:
-        main = family.start("main", "--checkpoint-interval=100ms")
+        main = family.start("main", "--checkpoint-interval=600ms")
         make_history(main)
         expected = everything(main.client)
         main.kill()
