@@ -135,6 +135,9 @@ def endpoints_and_unfork():
     brief.settle()
     tap.equal([url for member in brief.on(c).member_list().members for url in member.clientURLs],
               ["unix://" + os.path.realpath(c.data_dir) + "/sockets/brief.sock"], "MemberList has no URL of main, and no other server's socket")
+    lists = [retry(brief.on(server).call, "Cluster/MemberList", api.MemberListRequest(linearizable=True)) for server in cluster.servers]
+    tap.equal([[url for member in listed.members for url in member.clientURLs] for listed in lists],
+              [["unix://" + os.path.realpath(path)] for path in sockets], "a linearizable one also has the socket of the server that was asked")
     result = t4(b, "branch", "unfork", "brief")
     tap.ok(result.returncode == 0 and not any(brief.is_awake(server) for server in cluster.servers),
            "unfork closes a branch that is in use, on all servers", result.stdout)

@@ -174,6 +174,53 @@ def lost_answer(cluster):
     leader.store.control()
 
 
+def spellings(cluster):
+    leader = cluster.settle()[0]
+    for learner in [member for member, fields in listed(leader).items() if fields[3]]:
+        change(leader, "Remove", ID=learner)
+
+    def replace(server, listen, advertised):
+        """Starts the server on an empty disk. Returns its id, and whether it is a learner."""
+        shutil.rmtree(server.data_dir, ignore_errors=True)
+        server.peer = "%s:%d" % (listen, port)
+        server.options[-1] = "--advertise-peer=%s:%d" % (advertised, port)
+        status = retry(server.start().client.status)
+        if not status.isLearner:
+            cluster.settle()  # so that it does not stop while it enters the sync set
+        server.stop()
+        return status.header.member_id, status.isLearner
+
+    e, port = cluster.add("--advertise-peer="), t4test.free_port()
+    for url, listen, advertised in (("https://127.0.0.1:", "", "localhost"), ("unix://127.0.0.1:", "127.0.0.1", "127.0.0.1"),
+                                    ("http://[::ffff:7f00:1]:0", "127.0.0.1", "127.0.0.1"),
+                                    ("https://localhost:", "127.0.0.1", "127.0.0.1")):
+        learner = add(leader, url + str(port), learner=True).member.ID
+        tap.equal(replace(e, listen, advertised), (learner, True), "the learner %sPORT may advertise %s" % (url, advertised))
+        if "localhost" not in url:
+            change(leader, "Remove", ID=learner)
+    f = cluster.add("--advertise-peer=")
+    tap.ok(replace(f, "127.0.0.1", "localhost")[1] and learner not in listed(leader),
+           "a learner stays one if it keeps only its address, spelled anew")
+    tap.ok(replace(f, "127.0.0.2", "127.0.0.2")[1], "or only its name and port")
+
+    for learner in [member for member, fields in listed(leader).items() if fields[3]]:
+        change(leader, "Remove", ID=learner)
+    add(leader, "https://127.0.0.3:%d" % port, learner=True)
+    tap.ok(not replace(e, "127.0.0.1", "127.0.0.1")[1] and re.search("WARN.*learner.*127.0.0.3", e.log()),
+           "a server at another address is no learner, and says so", e.log_tail())
+
+
+def last_running(cluster):
+    leader, follower = cluster.settle()
+    stopped = follower.id()
+    cluster.add("--replica").start()
+    follower.stop()
+    wait_for("the leader to notice", lambda: follower.name + " is unreachable" in leader.page("/status")[1])
+    tap.ok("not enough started members" in change(leader, "Remove", ID=leader.id()),
+           "the leader cannot be removed while the others are stopped, unstarted or replicas")
+    tap.ok(change(leader, "Remove", ID=stopped) == OK and leader.client.put(b"k"), "a stopped member can, and the leader serves on")
+
+
 with Cluster("--election-timeout=60000", "--member-wait=forever") as three:
     old_format(three)
     third = three.add()
@@ -183,4 +230,6 @@ with Cluster("--election-timeout=60000", "--member-wait=forever") as three:
     move(three, third, voter_id)
     lost_answer(three)
     emptied_learner(three)
+    spellings(three)
+    last_running(three)
 tap.done()

@@ -6,6 +6,7 @@ unit/guests_test.c has the rule between databases, and unit/guest_store_test.c t
 SPDX-License-Identifier: Apache-2.0
 """
 
+import base64
 import glob
 import json
 import os
@@ -66,6 +67,10 @@ def accounts_and_tokens(scratch):
         nameless = make_jwt(SECRET, username="root", revision=1000)
         TAP.equal([get(Branch(server, name, token=nameless)) for name in ("main", "blue")], [OK, BAD_TOKEN],
                   "a JWT that names no database works only in main")
+        claim = json.loads(base64.urlsafe_b64decode(blue.token.split(".")[1] + "=="))["t4_database"]
+        named = make_jwt(SECRET, username="root", revision=1000, t4_database=claim)
+        TAP.equal([get(Branch(server, name, token=named)) for name in ("main", "blue")], [BAD_TOKEN, OK],
+                  "another issuer names a database with the claim t4_database")
         TAP.equal(listed(blue), {("user", "root"), ("user", "ann")}, "a branch lists only its own users")
         TAP.equal(listed(root), {("user", "root"), ("user", "ann"), ("database", "blue"), ("database", "green")},
                   "main lists each branch as a whole")

@@ -5,22 +5,21 @@
  */
 #include "server/peers.h"
 
-#include <ifaddrs.h>
-#include <net/if.h>
 #include <signal.h>
 #include <unistd.h>
 
 #include "api/listen/listen.h"
 #include "api/peer/network.h"
-#include "base/env/lookup.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
 #include "fleet/cluster.h"
 #include "node/cluster.h"
+#include "server/own_address.h"
 #include "service/forward.h"
 
 #define GREETING_NS (5000 * MILLISECOND)
+#define LOOKUPS_NS (12000 * MILLISECOND)
 #define LEAVE_NS (10000 * MILLISECOND)
 
 _Static_assert(SERVERS_MAX <= NODE_SERVERS_MAX, "the node has room for every server");
@@ -30,6 +29,7 @@ _Static_assert((int)FLEET_REQUESTS == (int)CHANNEL_REQUESTS &&
                "the fleet and the network count alike");
 
 struct peers {
+    uint64_t lookups_ns; /* how much longer the start may wait for name servers */
     const struct run_options *options;
     struct peers_parts parts;
     struct node *node;
@@ -310,61 +310,21 @@ has_leader(void *arg)
     return term_with_leader(arg) != 0;
 }
 
-/* Finds the first address that other machines may reach. A pod's name would not resolve. */
 static bool
-find_own_address(int family, char *host, size_t n)
+is_own_address(void *arg, const char *host, const char *port)
 {
-    struct ifaddrs *list;
-    bool found = false;
+    struct peers *p = arg;
 
-    if (getifaddrs(&list) != 0)
-        return false;
-    for (const struct ifaddrs *a = list; a != NULL && !found; a = a->ifa_next)
-        found = a->ifa_addr != NULL && a->ifa_addr->sa_family == family &&
-                (a->ifa_flags & (IFF_UP | IFF_LOOPBACK)) == IFF_UP &&
-                getnameinfo(a->ifa_addr,
-                            family == AF_INET ? sizeof(struct sockaddr_in)
-                                              : sizeof(struct sockaddr_in6),
-                            host, (socklen_t)n, NULL, 0, NI_NUMERICHOST) == 0 &&
-                strncmp(host, "fe80:", 5) != 0 && strncmp(host, "169.254.", 8) != 0;
-    freeifaddrs(list);
-    return found;
-}
-
-/* Leaves `out` empty if it finds none. */
-static void
-find_numeric_address(const struct address *listen, struct numeric_address *out)
-{
-    struct addrinfo *list;
-
-    if (listen->is_wildcard) {
-        if (!find_own_address(AF_INET, out->ip, sizeof out->ip) &&
-            !find_own_address(AF_INET6, out->ip, sizeof out->ip))
-            out->ip[0] = '\0';
-    } else if (lookup_host(listen->host, listen->port, UINT64_MAX, NULL, &list) == 0) {
-        getnameinfo(list->ai_addr, list->ai_addrlen, out->ip, sizeof out->ip, NULL, 0,
-                    NI_NUMERICHOST);
-        freeaddrinfo(list);
-    }
-    if (out->ip[0] != '\0')
-        snprintf(out->port, sizeof out->port, "%s", listen->port);
+    return own_address_matches(p->options, host, port, &p->lookups_ns);
 }
 
 static t4_status
 describe_self(const struct run_options *o, struct listed_server *self,
               struct error *error)
 {
-    const struct address *a = &o->peer_advertised;
-
     self->is_replica = o->set.peers.replica;
     snprintf(self->name, sizeof self->name, "%s", o->set.clients.node_id);
-    snprintf(self->host, sizeof self->host, "%s", a->host);
-    snprintf(self->port, sizeof self->port, "%s", a->port);
-    if (a->is_wildcard && !find_own_address(AF_INET, self->host, sizeof self->host) &&
-        !find_own_address(AF_INET6, self->host, sizeof self->host))
-        snprintf(self->host, sizeof self->host, "127.0.0.1");
-    if (!lookup_is_numeric(self->host))
-        find_numeric_address(&o->peer_listen, &self->numeric);
+    own_address_find(o, self);
     if (snprintf(self->client_urls, sizeof self->client_urls, "%s",
                  o->set.clients.advertise_urls) < (int)sizeof self->client_urls)
         return T4_OK;
@@ -393,6 +353,7 @@ open_roster(struct peers *p, struct error *error)
                                                   .changed = on_roster_changed,
                                                   .may_skip_read = leads_followers,
                                                   .has_leader = has_leader,
+                                                  .is_own_address = is_own_address,
                                                   .arg = p},
                          &p->roster, error);
     return st;
@@ -461,6 +422,7 @@ peers_open(const struct run_options *o, struct peers **out, struct error *error)
     t4_status st = describe_self(o, &p->self, error);
 
     p->options = o;
+    p->lookups_ns = LOOKUPS_NS;
     if (st == T4_OK)
         st = mutual_open(&o->set.peers, &p->tls, error);
     if (st == T4_OK)
@@ -471,7 +433,7 @@ peers_open(const struct run_options *o, struct peers **out, struct error *error)
 }
 
 uint64_t
-peers_announced_id(const struct peers *p, struct object_store *store)
+peers_announced_id(struct peers *p, struct object_store *store)
 {
     const struct settings *set = &p->options->set;
     struct node_directory_view directory;
@@ -480,7 +442,7 @@ peers_announced_id(const struct peers *p, struct object_store *store)
     if (node_directory_look(env_posix(), p->options->own_dir, &directory, &error) !=
         T4_E_NOTFOUND)
         return 0;
-    return roster_announced_id(store, set->lead.timeout_ns, &p->self);
+    return roster_announced_id(store, set->lead.timeout_ns, &p->self, is_own_address, p);
 }
 
 t4_status

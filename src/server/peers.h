@@ -36,7 +36,7 @@ struct peers_parts {
 };
 
 /* For a new data directory: the id that MemberAdd has announced for this server, or 0. */
-uint64_t peers_announced_id(const struct peers *p, struct object_store *store);
+uint64_t peers_announced_id(struct peers *p, struct object_store *store);
 /*
  * Registers this server, connects to the others, and starts the protocol. It fails before
  * all that if another process runs as this server.

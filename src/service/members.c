@@ -15,6 +15,7 @@
 #include "format/wire/fields.h"
 #include "node/cluster.h"
 #include "service/forward_int.h"
+#include "service/member_health.h"
 
 void
 members_write(struct service_request *r, uint32_t field)
@@ -105,16 +106,35 @@ is_running(const struct router *t, uint64_t id)
     return id == t->self || t->peers.is_connected(t->peers.arg, id);
 }
 
+/*
+ * This server leads, so it serves. A member that lacks only a leader is about to follow it, and
+ * one in the sync set has caught up since its last report.
+ */
+static void
+list_serving(const struct service *s, uint64_t ids[SERVERS_MAX])
+{
+    struct cluster_health c;
+
+    service_cluster_health(s, &c);
+    for (const struct member_health *m = c.member; m < c.member + c.n; m++)
+        if (m->id == s->router->self ||
+            (m->state != MEMBER_UNREACHABLE &&
+             (m->state != MEMBER_NOT_READY || m->is_leaderless || m->is_syncing)))
+            *ids++ = m->id;
+}
+
 static void
 change_member(struct service_request *r, enum roster_action action)
 {
     const struct router *t = r->service->router;
-    const struct roster_edit edit = {.action = action,
-                                     .member = member_of(r),
-                                     .max_learners = t->peers.max_learners,
-                                     .is_running = action == ROSTER_UPDATE &&
-                                                   is_running(t, r->member.id)};
+    struct roster_edit edit = {.action = action,
+                               .member = member_of(r),
+                               .max_learners = t->peers.max_learners,
+                               .is_running = action == ROSTER_UPDATE &&
+                                             is_running(t, r->member.id)};
 
+    if (action == ROSTER_REMOVE)
+        list_serving(r->service, edit.serving);
     if (t->peers.borrows_roster)
         service_refuse(r, ETCD_PERMISSION_DENIED);
     else

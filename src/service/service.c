@@ -421,10 +421,12 @@ database_is(const struct service_request *r, enum operation_flag flag)
     return flag == (r->database.writes ? OP_NEEDS_CALLER : OP_READ_ONLY);
 }
 
+/* Only the client's server knows its socket for a hosted database, whose leader has no newer list. */
 static bool
 member_list_is(const struct service_request *r, enum operation_flag flag)
 {
-    return flag == OP_LOCAL && !r->linearizable;
+    return flag == OP_LOCAL &&
+           (!r->linearizable || r->service->options.client_urls != NULL);
 }
 
 static bool

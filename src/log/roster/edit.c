@@ -11,7 +11,7 @@
 
 struct peer_url {
     struct t4_slice text;
-    struct t4_slice host, port; /* empty for a Unix socket */
+    struct t4_slice host, port; /* empty for the path of a Unix socket */
 };
 
 static int
@@ -30,10 +30,10 @@ next_url(const char **urls, struct peer_url *out)
     *urls = url + n;
     *out = (struct peer_url){.text = slice_of(url, n)};
     host = memmem(url, n, "://", 3);
-    if (host == NULL || lower(url[0]) != 'h')
+    if (host == NULL)
         return n > 0;
     host += 3;
-    end = host + strcspn(host, " ?#");
+    end = host + strcspn(host, " /?#");
     for (const char *p = host; p < end; p++)
         if (*p == '@')
             host = p + 1;
@@ -71,6 +71,29 @@ any_points_to_server(const char *urls, const struct listed_server *s)
 {
     for (struct peer_url u; next_url(&urls, &u);)
         if (points_to_server(&u, s))
+            return true;
+    return false;
+}
+
+/* Sets the server's host and port, unless the URL has none that fit. */
+static bool
+copy_address(const struct peer_url *u, struct listed_server *s)
+{
+    if (u->host.len == 0 || u->host.len >= sizeof s->host || u->port.len == 0 ||
+        u->port.len >= sizeof s->port)
+        return false;
+    snprintf(s->host, sizeof s->host, "%.*s", (int)u->host.len, u->host.data);
+    snprintf(s->port, sizeof s->port, "%.*s", (int)u->port.len, u->port.data);
+    return true;
+}
+
+static bool
+any_passes(const char *urls, roster_address_test *test, void *arg)
+{
+    struct listed_server s;
+
+    for (struct peer_url u; next_url(&urls, &u);)
+        if (copy_address(&u, &s) && test(arg, s.host, s.port))
             return true;
     return false;
 }
@@ -126,13 +149,27 @@ find_announced(struct server_list *list, uint64_t id)
     return NULL;
 }
 
+/* A server that returns to its listed address is not new, even with an empty disk. */
+static bool
+is_new(const struct server_list *list, const struct listed_server *s)
+{
+    for (uint32_t i = 0; i < list->n; i++)
+        if (servers_advertise_alike(&list->server[i], s))
+            return false;
+    return true;
+}
+
 struct announced_server *
-roster_announcement_of(struct server_list *list, const struct listed_server *s)
+roster_announcement_of(struct server_list *list, const struct listed_server *s,
+                       roster_address_test *test, void *arg)
 {
     struct announced_server *a = find_announced(list, s->id);
 
     for (uint32_t i = 0; a == NULL && i < list->n_announced; i++)
         if (any_points_to_server(list->announced[i].peer_urls, s))
+            a = &list->announced[i];
+    for (uint32_t i = 0; a == NULL && test != NULL && i < list->n_announced; i++)
+        if (is_new(list, s) && any_passes(list->announced[i].peer_urls, test, arg))
             a = &list->announced[i];
     return a;
 }
@@ -188,11 +225,8 @@ move_server(struct listed_server *s, const struct roster_edit *e)
         return ROSTER_RUNS_ELSEWHERE;
     urls = e->member.peer_urls;
     next_url(&urls, &first);
-    if (next_url(&urls, &u) || first.host.len == 0 || first.host.len >= sizeof s->host ||
-        first.port.len == 0 || first.port.len >= sizeof s->port)
+    if (next_url(&urls, &u) || !copy_address(&first, s))
         return ROSTER_BAD_URLS;
-    snprintf(s->host, sizeof s->host, "%.*s", (int)first.host.len, first.host.data);
-    snprintf(s->port, sizeof s->port, "%.*s", (int)first.port.len, first.port.data);
     s->numeric = (struct numeric_address){0};
     return ROSTER_DONE;
 }
@@ -223,21 +257,26 @@ promote(struct listed_server *s, const struct announced_server *a, bool is_repea
     return ROSTER_DONE;
 }
 
+/* The stored list decides, so two removals at once cannot each count on the other's server. */
 static bool
-has_other_voter(const struct server_list *list, const struct listed_server *s)
+has_other_voter(struct server_list *list, const struct listed_server *s,
+                const struct roster_edit *e)
 {
-    for (uint32_t i = 0; i < list->n; i++)
-        if (&list->server[i] != s && !list->server[i].is_replica)
+    for (uint32_t i = 0; i < SERVERS_MAX; i++) {
+        const struct listed_server *other = roster_resolve(list, e->serving[i]);
+
+        if (other != NULL && other != s && !other->is_replica)
             return true;
+    }
     return false;
 }
 
 /* An announced id is barred too, because a server that is starting may have adopted it. */
 static enum roster_outcome
 remove_member(struct server_list *list, struct listed_server *s,
-              struct announced_server *a)
+              struct announced_server *a, const struct roster_edit *e)
 {
-    if (s != NULL && !has_other_voter(list, s))
+    if (s != NULL && !has_other_voter(list, s, e))
         return ROSTER_LAST_VOTER;
     if (list->n_removed == SERVERS_REMOVED_MAX)
         memmove(list->removed, list->removed + 1,
@@ -266,7 +305,7 @@ roster_apply(struct server_list *list, const struct roster_edit *e, bool is_repe
     case ROSTER_ANNOUNCE: break; /* the id is random, so this is a repeat */
     case ROSTER_UPDATE: return update(list, s, a, e);
     case ROSTER_PROMOTE: return promote(s, a, is_repeat);
-    case ROSTER_REMOVE: return remove_member(list, s, a);
+    case ROSTER_REMOVE: return remove_member(list, s, a, e);
     case ROSTER_FORGET:
         if (s != NULL)
             roster_erase(list, s);

@@ -23,6 +23,8 @@ struct roster_edit {
     struct announced_server member;
     uint64_t max_learners; /* ANNOUNCE */
     bool is_running;       /* UPDATE: a server with this id is known to run */
+    uint64_t
+        serving[SERVERS_MAX]; /* REMOVE: the servers that could carry on; the rest is 0 */
 };
 
 enum roster_outcome {
@@ -50,9 +52,16 @@ enum roster_outcome roster_apply(struct server_list *list, const struct roster_e
 struct listed_server *roster_resolve(struct server_list *list, uint64_t id);
 void roster_erase(struct server_list *list, struct listed_server *s);
 
-/* The announcement with this server's id or else its peer address, or NULL. */
+/* Do this host and port lead to the server in question? It may wait for a name server. */
+typedef bool roster_address_test(void *arg, const char *host, const char *port);
+
+/*
+ * The announcement with this server's id or else its peer address, or NULL. For a new server,
+ * `test` recognizes other spellings of the address; it may be NULL.
+ */
 struct announced_server *roster_announcement_of(struct server_list *list,
-                                                const struct listed_server *s);
+                                                const struct listed_server *s,
+                                                roster_address_test *test, void *arg);
 void roster_withdraw(struct server_list *list, struct announced_server *a);
 
 #endif

@@ -123,20 +123,59 @@ shares_address(const struct listed_server *s, const struct listed_server *self)
 }
 
 /*
- * A starting server has just bound its address, so other entries for it are outdated. A
- * learner passes its role on, because an emptied disk is no promotion.
+ * Is this new server a learner that has lost its disk? That is no promotion. The entry with
+ * its address decides. Else the address may be spelled differently now, or a pod may have
+ * kept only its name and port. That entry stays until api/peer finds it unreachable.
  */
-static void
-erase_same_address(struct server_list *list, struct listed_server *self)
+static bool
+replace_learner(const struct roster *r, struct server_list *list)
 {
-    for (uint32_t i = list->n; i-- > 0;) {
-        struct listed_server *s = &list->server[i];
+    const struct listed_server *self = &r->options.self;
+    struct listed_server *s;
+    uint32_t n_namesakes = 0;
+    bool namesake_learns = false;
 
-        if (shares_address(s, self)) {
-            self->was_learner |= s->was_learner && s->is_replica;
+    for (s = list->server; s < list->server + list->n; s++)
+        if (shares_address(s, self))
+            return s->was_learner && s->is_replica;
+    for (s = list->server; s < list->server + list->n; s++) {
+        bool learns = s->was_learner && s->is_replica;
+
+        if (learns && r->options.is_own_address(r->options.arg, s->host, s->port)) {
             roster_erase(list, s);
+            return true;
+        }
+        if (strcmp(s->name, self->name) == 0 && strcmp(s->port, self->port) == 0) {
+            n_namesakes++;
+            namesake_learns = learns;
         }
     }
+    return n_namesakes == 1 && namesake_learns;
+}
+
+/* A starting server has just bound its address, so other entries for it are outdated. */
+static void
+erase_same_address(struct server_list *list, const struct listed_server *self)
+{
+    for (uint32_t i = list->n; i-- > 0;)
+        if (shares_address(&list->server[i], self))
+            roster_erase(list, &list->server[i]);
+}
+
+/* The learner may be this server, behind a name that does not resolve here. */
+static void
+warn_of_unstarted_learners(const struct server_list *list,
+                           const struct listed_server *self)
+{
+    for (uint32_t i = 0; self != NULL && !self->is_replica && i < list->n_announced; i++)
+        if (list->announced[i].is_learner)
+            LOG_WARN("this server joins as a full member, while a learner with another "
+                     "address has not started",
+                     "learner", list->announced[i].peer_urls, "host", self->host, "port",
+                     self->port, "remedy",
+                     "if this server was meant, remove it, and start it with an empty "
+                     "data directory and the learner's address in --advertise-peer",
+                     NULL);
 }
 
 static void
@@ -192,13 +231,16 @@ static void
 take_membership(struct roster *r, struct server_list *list, struct listed_server *self)
 {
     const struct listed_server *known = servers_find(list, self->id);
-    struct announced_server *a = roster_announcement_of(list, self);
+    struct announced_server *a = roster_announcement_of(
+        list, self, r->started ? NULL : r->options.is_own_address, r->options.arg);
 
     if (known == NULL) /* the list has lost us */
         known = servers_find(&r->list, self->id);
     if (known != NULL) {
         self->announced_id = known->announced_id;
         self->was_learner = known->was_learner;
+    } else if (!r->started && a == NULL) {
+        self->was_learner = replace_learner(r, list);
     }
     if (a != NULL) {
         if (a->id != self->id)
@@ -220,6 +262,7 @@ add_self(struct roster *r, struct server_list *list, bool *yields, struct error 
 
     if (was_removed(list, self.id))
         return T4_OK;
+    take_membership(r, list, &self);
     if (!r->started)
         erase_same_address(list, &self);
     entry = servers_find(list, self.id);
@@ -228,7 +271,6 @@ add_self(struct roster *r, struct server_list *list, bool *yields, struct error 
         return error_hint(error, "remove one with etcdctl member remove; if none is "
                                  "running, delete the object \"" SERVERS_KEY "\"");
     }
-    take_membership(r, list, &self);
     *yields = entry != NULL && !is_own_entry(entry, &self) && !may_replace(r, entry);
     if (entry == NULL)
         entry = &list->server[list->n++];
@@ -442,6 +484,8 @@ try_update(struct roster *r, struct change *change, struct error *error)
                              "replaced a listed server that has the same peer address",
                              "if that server still runs, give each its own address with "
                              "--advertise-peer");
+    if (!r->started && servers_find(&stored, r->options.self.id) == NULL)
+        warn_of_unstarted_learners(&wanted, servers_find(&wanted, r->options.self.id));
     if (r->is_displaced && !yields)
         r->restore_at_ns = env_now_ns(r->options.env) + IDLE_NS;
     r->is_displaced = yields;
@@ -521,7 +565,8 @@ roster_main(void *arg)
 
 uint64_t
 roster_announced_id(struct object_store *store, uint64_t timeout_ns,
-                    const struct listed_server *self)
+                    const struct listed_server *self, roster_address_test *is_own_address,
+                    void *arg)
 {
     struct t4_object_info info = {.size = sizeof info};
     const struct announced_server *a = NULL;
@@ -532,7 +577,7 @@ roster_announced_id(struct object_store *store, uint64_t timeout_ns,
     if (object_get(store, slice_str(SERVERS_KEY), 0, T4_TO_THE_END, SERVERS_TEXT_MAX,
                    timeout_ns, &text, &info, &error) == T4_OK &&
         servers_decode(buffer_slice(&text), &list) == T4_OK)
-        a = roster_announcement_of(&list, self);
+        a = roster_announcement_of(&list, self, is_own_address, arg);
     buffer_free(&text);
     return a != NULL ? a->id : 0;
 }

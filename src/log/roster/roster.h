@@ -21,14 +21,16 @@ struct roster_options {
     struct listed_server self;
     /* The list changed. This server is missing from it only if it was removed. */
     void (*changed)(void *arg);
-    bool (*may_skip_read)(void *arg); /* asked before each periodic read */
-    bool (*has_leader)(void *arg);    /* this server leads, or follows a leader */
+    bool (*may_skip_read)(void *arg);    /* asked before each periodic read */
+    bool (*has_leader)(void *arg);       /* this server leads, or follows a leader */
+    roster_address_test *is_own_address; /* asked only by roster_register() */
     void *arg;
 };
 
 /* The id that MemberAdd has announced for this server's address. 0: none, or no answer. */
 uint64_t roster_announced_id(struct object_store *store, uint64_t timeout_ns,
-                             const struct listed_server *self);
+                             const struct listed_server *self,
+                             roster_address_test *is_own_address, void *arg);
 
 /* Reads the list. If the store is down, the copy in the data directory will do. */
 t4_status roster_open(const struct roster_options *o, struct roster **out,
