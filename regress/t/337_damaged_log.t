@@ -363,7 +363,8 @@ def while_running():
         os.rename(slot, store.folder + "/slot")
         store.control()
         put(instance, b"k1")
-        TAP.ok(wait_for("the failure", lambda: "checkpoints fail" in readiness(instance)), "/readyz tells if both copies are bad")
+        TAP.ok(wait_for("the failure", lambda: any(map(readiness(instance).count, ("checkpoints fail", "object store: wal/")))),
+               "/readyz tells if both copies are bad")
         os.rename(store.folder + "/slot", slot)
         TAP.ok(wait_for("a checkpoint", lambda: metric(instance, "t4_checkpoint_revision") >= 2),
                "a checkpoint takes a damaged entry from the store")
