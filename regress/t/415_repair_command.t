@@ -259,8 +259,27 @@ def own_key(site):
     site.check_writes()
 
 
+def reseeded(site):
+    """a reseeded database and its branch can be repaired too"""
+    site.launch()
+    site.put()
+    site.fork("side")
+    site.kill()
+    for key in site.objects.list():
+        site.objects.delete(key)
+    assert site.t4("store", "reseed", "--data-dir=" + site.servers[0].data_dir, "--to=" + site.url) == 0
+    site.lose_disks()
+    for names in (LOCK, MANIFEST, REGISTRY), "inherits":
+        for key in site.objects.list():
+            if key.endswith(names):
+                site.objects.delete(key)
+        assert site.repair("--accept-loss") == 0 and site.verifies()
+    site.start()
+    site.check_writes()
+
+
 CASES = [case for case in (cluster, built_in, empty_disk, running_async, lost_async, set_back, interrupted, restored, gap,
-                           cluster_set_back, sealed, fleet, own_key) if case.__name__ in sys.argv or len(sys.argv) == 1]
+                           cluster_set_back, sealed, fleet, own_key, reseeded) if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 for case, failure in zip(CASES, side_by_side([(case, None) for case in CASES], 6), strict=True):
     TAP.ok(not failure, case.__doc__, failure)

@@ -61,7 +61,7 @@ print_result(const struct gc_result *r, bool dry_run)
                r->paused == GC_HELD ? "another command is reading the store; if it was "
                                       "killed, add --drop-holds"
                                     : REGISTRY_KEY
-                   " is missing or out of date; restore its newest version");
+                   " is missing or out of date; run t4 store repair --force");
         return;
     }
     printf("%s %" PRIu64 " objects, %" PRIu64 " bytes\n",

@@ -35,6 +35,7 @@ explain_no_leader(const struct member *m, char *out, size_t size)
                  "that no other server runs on a copy of this data directory",
                  l->address);
     else if (l->n_members > 0 &&
+             !(lock_is_repaired(l) && m->machine.lock.set.inc[SELF] != 0) &&
              !cluster_same_directory(m->machine.lock.set.inc[SELF], m->machine.inc))
         snprintf(
             out, size,

@@ -593,7 +593,7 @@ collect_round(struct checkpointer *c, struct error *error)
         before.paused != GC_REGISTRY_LOST)
         LOG_WARN("nothing is deleted in the object store: " REGISTRY_KEY
                  " is missing or out of date",
-                 "hint", "restore its newest version", NULL);
+                 "hint", "run t4 store repair --force", NULL);
     c->dirty |= c->collector.result.paused == GC_HELD;
     if (status == T4_OK && c->collector.registry_is_trusted &&
         c->options.tend_branches != NULL)

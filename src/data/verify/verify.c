@@ -338,6 +338,8 @@ take_orphan(void *arg, struct fetched *f, struct error *error)
     if (f->status == T4_OK || f->status == T4_E_NOTFOUND)
         return T4_OK;
     verify_bad(v, f->key, "%s (no kept checkpoint needs it)", f->error.message);
+    if (v->options->unused != NULL && !v->has_branches && f->status == T4_E_CORRUPT)
+        v->options->unused(v->options->arg, f->key);
     return T4_OK;
 }
 

@@ -38,6 +38,8 @@ struct verify_options {
     void *arg;
     /* An object is missing or wrong; `what` continues its name. */
     void (*bad)(void *arg, const char *object, const char *what);
+    /* Optional.  Follows bad() if nothing needs that object, not even a branch. */
+    void (*unused)(void *arg, const char *object);
     void (*note)(void *arg, const char *what); /* worth knowing, but not damage */
     /* For tests that act in the middle of a run.  Progress goes to the caller's task. */
     void (*phase)(void *arg, const char *phase);

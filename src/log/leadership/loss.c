@@ -497,6 +497,7 @@ find_successor(struct leadership *l, struct findings *f, struct error *error)
             memcmp(s.previous, f->tail.hash, HASH_BYTES) == 0) {
             status = put_fence(l, f->free, &s, error); /* the slot had no entries */
         } else if ((intact >= WINDOW_MAX || s.term == l->chain_term ||
+                    term_is_repair_of(l->chain_term, s.term) ||
                     s.term == objectlog_manifest(l->chain)->term ||
                     (led_last(l) && s.term == l->memory.led_term)) &&
                    has_first_entry(l, &s)) { /* so it is no leftover of a lost fence */

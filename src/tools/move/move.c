@@ -132,7 +132,8 @@ check_counters(const struct move *m, struct error *error)
         return T4_OK;
     error_set(error, T4_E_INVALID,
               "the store %s is older than its data directory expects", source_url(m));
-    return error_hint(error, "an older copy of it was put back: restore the newest one");
+    return error_hint(error,
+                      "an older copy of it was put back: run t4 store repair --force");
 }
 
 /* Has the source received all acknowledged writes, and has its server stopped? */

@@ -13,18 +13,25 @@ struct parent {
     struct buffer checkpoints; /* struct found_checkpoint, once one is needed */
 };
 
-/* A branch keeps its first checkpoint for ever.  Index 0: it is lost. */
+/* A reseeded branch inherits no file, and its log begins at a multiple of 2^32. */
+static bool
+is_reseeded(const struct found_checkpoint *c)
+{
+    return c->object.place.next_slot > UINT32_MAX;
+}
+
+/* A fork keeps its first checkpoint for ever.  Index 0: it is lost.  If reseeded, any will do. */
 static t4_status
 find_first(struct repair *branch, struct found_checkpoint *out, struct error *error)
 {
+    const struct found_checkpoint *c;
     struct buffer all = {0};
     t4_status status = survey_checkpoints(branch, &all, error);
 
     memset(out, 0, sizeof *out);
-    if (all.len > 0)
-        memcpy(out, all.data, sizeof *out);
-    if (out->object.place.next_slot != 0)
-        memset(out, 0, sizeof *out);
+    EACH (c, all)
+        if (c->object.place.next_slot == 0 || is_reseeded(c))
+            *out = *c;
     buffer_free(&all);
     return status;
 }
@@ -112,7 +119,8 @@ add_line(struct parent *p, struct repair *child, const char *name, struct error 
     line.state = state_of(p, child, line.name);
     line.revision = first.name.revision;
     line.created_ms = first.name.time_ms;
-    status = find_base(p, &first.object, &line.checkpoint, error);
+    if (!is_reseeded(&first))
+        status = find_base(p, &first.object, &line.checkpoint, error);
     if (status != T4_OK)
         return status == T4_E_CORRUPT && line.state == BRANCH_REMOVING ? T4_OK : status;
     if ((hold = registry_find(p->registry, line.id)) != NULL)
@@ -137,7 +145,7 @@ write_inherits(struct parent *p, struct repair *child, const struct branch_line 
         first.name.index == 0) /* the branch's own turn names the loss */
         return status;
     memcpy(step.name, line->name, sizeof step.name);
-    step.term = first.name.term - 1;
+    step.term = is_reseeded(&first) ? p->ancestry->n + 1 : first.name.term - 1;
     ancestry_encode(&child->text, p->ancestry, &step);
     return repair_write(child, at, buffer_slice(&child->text),
                         "made anew from the registry and the first checkpoint", error);
@@ -173,11 +181,12 @@ keep_first(struct parent *p, uint64_t id, struct error *error)
     struct found_checkpoint first;
     t4_status status = find_first(p->r, &first, error);
 
-    registry_add(p->registry, &(struct branch_line){.id = id,
-                                                    .state = BRANCH_KEPT,
-                                                    .revision = first.name.revision,
-                                                    .created_ms = first.name.time_ms,
-                                                    .checkpoint = first.name});
+    if (first.name.index != 0 && !is_reseeded(&first))
+        registry_add(p->registry, &(struct branch_line){.id = id,
+                                                        .state = BRANCH_KEPT,
+                                                        .revision = first.name.revision,
+                                                        .created_ms = first.name.time_ms,
+                                                        .checkpoint = first.name});
     p->is_changed = true;
     return status;
 }

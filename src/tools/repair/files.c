@@ -22,6 +22,15 @@ note_fault(void *arg, const char *object, const char *what)
         buffer_append(&r->faults, &f, sizeof f);
 }
 
+static void
+note_unused(void *arg, const char *object)
+{
+    struct fault *f = repair_fault(arg, object);
+
+    if (f != NULL)
+        f->is_unused = true;
+}
+
 static t4_status
 find_faults(struct repair *r, struct error *error)
 {
@@ -34,7 +43,8 @@ find_faults(struct repair *r, struct error *error)
                                  .timeout_ns = r->options->set->lead.timeout_ns,
                                  .parallel = VERIFY_PARALLEL,
                                  .arg = r,
-                                 .bad = note_fault},
+                                 .bad = note_fault,
+                                 .unused = note_unused},
         &result, error);
 }
 
@@ -89,7 +99,7 @@ static t4_status
 rebuild(struct repair *r, struct error *error)
 {
     struct buffer before = r->faults;
-    const struct fault *f;
+    struct fault *f;
     t4_status status = checkpointer_repair(
         &(struct checkpointer_options){.env = r->options->env,
                                        .store = r->store,
@@ -105,6 +115,11 @@ rebuild(struct repair *r, struct error *error)
         if (status == T4_OK && repair_fault(r, f->key) == NULL)
             repair_tell(r, REPAIR_CHANGE, "%s %s: rebuilt, or no longer needed", f->key,
                         f->what);
+    EACH (f, r->faults)
+        if (status == T4_OK && f->is_unused) {
+            status = repair_remove(r, f->key, "nothing needs it", error);
+            f->is_mended = true;
+        }
     buffer_free(&before);
     return status;
 }

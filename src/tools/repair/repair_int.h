@@ -70,7 +70,7 @@ struct repair {
 /* What verify has reported. */
 struct fault {
     char key[128], what[400];
-    bool is_mended;
+    bool is_unused, is_mended;
 };
 
 /* --- objects.c ---------------------------------------------------------------------- */
