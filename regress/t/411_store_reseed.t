@@ -58,7 +58,7 @@ def seal(cluster):
 
 
 def from_store_alone(cluster, *flags):
-    """Returns a server with an empty disk, which sees only a copy of the store as it is now."""
+    """Stops the servers, verifies the store, and returns a server with an empty disk."""
     for server in cluster.running():
         server.stop()
     t4("verify", "--deep", "--object-store=" + cluster.store.plain_url, *flags)
@@ -120,11 +120,79 @@ def dead_leader(cluster, disk):
     leader.kill()
     wait_for("no leader", lambda: not any(server.is_ready() for server in others))
     more = [*directories([leader]), target(cluster, "same")] if disk == "kept" else []
-    assert ("revisions continue at" in reseed(endpoints(others), ROOT, *more)) == (disk == "lost")
+    said = reseed(endpoints(others), ROOT, *more)
+    assert ("revisions continue at" in said) == (disk == "lost"), said
     leader.start(wait=False)
     wait_for("all three", lambda: all(server.is_ready() for server in cluster.servers))
     assert t4("get", "last", endpoints([leader]), ROOT, PATIENT) == "last\nwrite\n"
     assert "user name is empty" in t4("get", "last", endpoints(others), PATIENT, status=1)
+
+
+def dead_follower(cluster):
+    """a leader that could not drop a dead member commits again"""
+    leader, other, dead = cluster.start(3)
+    wipe(cluster.store.path)
+    revision = leader.client.put(b"a").header.revision
+    dead.kill()
+    write = leader.client.begin("KV/Put", api.PutRequest(key=b"b"))
+    wait_for("the stall", lambda: leader.status()["store_lost"] and not leader.is_ready())
+    assert "with all its writes" in reseed(endpoints([other, leader]))
+    write.exception()
+    assert durable_put(other, b"c") == revision + 2
+    assert state(leader) == state(from_store_alone(cluster))
+
+
+def damaged_engine(cluster):
+    """a copy with a flipped bit is passed over"""
+    cluster.options += ("--checkpoint-interval=200ms",)
+    servers = cluster.start(2)
+    durable_put(servers[0], b"precious" * 9)
+    engine = pathlib.Path(servers[0].data_dir, "engine", "data.mdb")
+    wait_for("the flush", lambda: b"precious" in engine.read_bytes())
+    durable_put(servers[0], b"precious" * 9)
+    before = state(servers[0])
+    for server in servers:
+        server.kill()
+    engine.write_bytes(engine.read_bytes().replace(b"precious", b"prectous"))
+    wipe(cluster.store.path)
+    assert "cannot use" in reseed(*directories(servers), target(cluster, "same"))
+    assert state(from_store_alone(cluster)) == before
+
+
+def branch_server(cluster):
+    """a branch with a server of its own is saved beside main"""
+    main = single(cluster)
+    durable_put(main, b"main")
+    t4("branch", "fork", "own", endpoints([main]), PATIENT)
+    own = single(cluster, "--branch=own")
+    durable_put(own, b"own")
+    before = state(own)
+    wipe(cluster.store.path)
+    for server in own, main:
+        reseed(endpoints([server]))
+    own.kill()
+    wipe(cluster.store.path)
+    reseed(*directories([own]), target(cluster, "same"), "--branch=own")
+    reseed(endpoints([main]))
+    from_store_alone(cluster, "--branch=own")
+    assert state(single(cluster, "--branch=own")) == before
+
+
+def with_repairs(cluster):
+    """repairs and re-seeding may follow each other"""
+    server = single(cluster)
+    for i in range(3):
+        durable_put(server, b"key%d" % i)
+        server.stop()
+        if i == 1:
+            wipe(cluster.store.path)
+            reseed(*directories([server]), target(cluster, "same"))
+        else:
+            os.unlink(cluster.store.path + "/leader-lock")
+            assert "t4 store repair" in reseed(*directories([server]), target(cluster, "same"), status=1)
+            t4("store", "repair", "--object-store=" + cluster.store.plain_url)
+        server.start()
+    assert len(state(from_store_alone(cluster))) == 3
 
 
 def killed_cluster(cluster, given):
@@ -154,7 +222,7 @@ def killed_cluster(cluster, given):
 def killed_server(cluster, *options):
     """a killed server goes on with its directory, above all its revisions"""
     server = single(cluster, "--checkpoint-interval=200ms", *options)
-    revision = durable_put(server, b"a")
+    durable_put(server, b"a")
     revision = durable_put(server, b"a")
     wait_for("a checkpoint", lambda: server.status()["checkpoint_revision"] >= revision)
     server.client.compact(revision, physical=True)
@@ -177,11 +245,9 @@ def refusals(cluster):
     forgotten = cluster.add("--take-over-now")
     target(cluster, "new")
     single(cluster).stop()
-    server.store.control("outage")
     assert "another database" in reseed(*directories(cluster.servers[2:]), "--to=file://" + old, status=1)
     shutil.copytree(old, old + ".backup")
     wipe(old)
-    server.store.control()
     for url, words in ((cluster.store.plain_url, "another database"), ("other://x/y", "keeps the kind"),
                        ("file://%s/below" % old, "inside the other")):
         assert words in reseed(at, "--to=" + url, status=1)
@@ -241,7 +307,9 @@ def fleet(cluster, how, where, size):
     if size == "alone":
         servers = [single(cluster, kind=FleetMember)]
     else:
-        servers = [cluster.add(kind=FleetMember).start(wait=False) for _ in range(2)] and cluster.settle()
+        for _ in range(2):
+            cluster.add(kind=FleetMember).start(wait=False)
+        servers = cluster.settle()
     first, at = servers[0], (endpoints(servers), PATIENT)
     first.create("awake", no_auth=True, seal_key=os.path.basename(key))
     for name in "sleeper", "unused":
@@ -292,6 +360,7 @@ CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader,
 if os.environ.get("T4_RESEED") == "all":
     CASES += [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
               (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
+              (dead_follower,), (damaged_engine,), (branch_server,), (with_repairs,),
               (interrupted, "stopped"), (fleet, "running", "same", "cluster"), (fleet, "running", "same", "alone"),
               (fleet, "stopped", "new", "cluster"), (fleet, "stopped", "same", "alone")]
 CASES = [case for case in CASES if case[0].__name__ in sys.argv or len(sys.argv) == 1]

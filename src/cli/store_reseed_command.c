@@ -18,6 +18,7 @@
 #include "server/progress.h"
 #include "server/run.h"
 
+#define LOGIN_TRIES 12u /* each waits in the server */
 #define INTERRUPTED "run the same command again to resume"
 
 struct reseed_flags {
@@ -37,6 +38,26 @@ struct donors {
     struct backends backends;
 };
 
+/* A server takes logins again only when it has missed its leader for a few elections. */
+static int
+call(struct client *c, const T4__V1__ReseedRequest *q, T4__V1__ReseedResponse **out,
+     struct error *error)
+{
+    for (unsigned tries = 1;; tries++) {
+        int code =
+            client_ask(c, "/t4.v1.Store/Reseed", q, &t4__v1__reseed_response__descriptor,
+                       CLIENT_FOREVER, out, error);
+
+        if (code == 0 || !etcd_error_in(error->message, ETCD_NO_LEADER))
+            return code;
+        error_hint(error,
+                   "without a leader, that also stands for a wrong password or a user "
+                   "other than root");
+        if (tries == LOGIN_TRIES)
+            return code;
+    }
+}
+
 static t4_status
 ask_server(struct donors *d, struct client *c, const T4__V1__ReseedRequest *q,
            T4__V1__ReseedResponse **out, struct error *error)
@@ -46,8 +67,7 @@ ask_server(struct donors *d, struct client *c, const T4__V1__ReseedRequest *q,
 
     if (q->step == STEP(SEED))
         server_task_follow(&task, d->session->v, c, "Reseed");
-    code = client_ask(c, "/t4.v1.Store/Reseed", q, &t4__v1__reseed_response__descriptor,
-                      CLIENT_FOREVER, out, error);
+    code = call(c, q, out, error);
     if (q->step == STEP(SEED)) { /* its thread uses the task */
         progress_end();
         server_task_free(&task);
@@ -116,6 +136,8 @@ read_settings(struct donors *d, const char *to, struct error *error)
     if (to != NULL)
         v.setting[v.n_settings++] = (struct given_setting){store, to};
     status = given_settings(&v, NULL, &d->options, error);
+    if (v.client.branch != NULL)
+        d->options.set.place.branch = v.client.branch;
     if (status != T4_OK || d->options.backends.place.object_store != NULL)
         return status;
     error_set(error, T4_E_INVALID, "--data-dir needs --to");
@@ -158,7 +180,7 @@ name_donors(struct donors *d, struct error *error)
 
     if (f->to != NULL && !backends_is_url(f->to))
         return error_set(error, T4_E_INVALID, "--to is not a URL of at most 1000 bytes");
-    if ((f->data_dir.n == 0 || flag_typed(v, "endpoints")) &&
+    if ((f->data_dir.n == 0 || client_flag_typed(v, "endpoints")) &&
         endpoints_each(v->client.endpoints, v->environment, add_name, d, error) != T4_OK)
         return error->status;
     d->n_running = d->n;

@@ -143,7 +143,7 @@ open_directory(const struct subject *s, bool applies_log, struct copy *c,
     if (status != T4_OK && c->inspection == NULL) { /* the log may have everything */
         struct error why = {0};
 
-        o.engine_ops = NULL;
+        o.ignores_engine = true;
         if (inspect(s, &o, c, &why) == T4_OK && c->base.index == 1)
             status = T4_OK;
         else if (b->engine_plugin == NULL)

@@ -18,6 +18,7 @@
  *   quota.c      t4.v1.Quota
  *   usage.c      the Usage service
  *   script.c     t4.v1.Script
+ *   store.c      t4.v1.Store
  *   forward.c    calls that a follower forwards to the leader
  *   gateway.c    etcd's JSON gateway, with gateway_http.c and gateway_paths.c
  *   counts.c     calls counted by method, status and client, for /metrics

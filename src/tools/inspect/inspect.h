@@ -33,6 +33,7 @@ struct inspection_options {
     void *engine_plugin;
     const char *engine_name;
     uint64_t log_bytes;  /* largest part of the log to hold in memory; 0: 1 GiB */
+    bool ignores_engine; /* read only the log, which must begin with the first entry */
     uint64_t last_index; /* ignore the log after it, and any damage there; 0: none */
 };
 

@@ -168,8 +168,11 @@ open_engine(struct inspection *i, struct error *error)
     const struct inspection_options *o = &i->options;
     char *dir = env_path(o->data_dir, "engine");
     t4_status status =
-        engine_open_reading(o->engine_ops != NULL ? o->engine_ops : engine_memory_ops(),
-                            o->engine_plugin, o->engine_name, dir, &i->engine, error);
+        o->ignores_engine
+            ? engine_open(engine_memory_ops(), NULL, "memory", dir, &i->engine, error)
+            : engine_open_reading(
+                  o->engine_ops != NULL ? o->engine_ops : engine_memory_ops(),
+                  o->engine_plugin, o->engine_name, dir, &i->engine, error);
 
     if (status == T4_E_NOTFOUND) {
         error_set(error, status,
