@@ -70,7 +70,7 @@ recover_store(const struct invocation *v, const struct run_options *o,
     if (status != T4_OK)
         return complain(v, &error, EXIT_FAILED);
     target = target_of_store(v, store, NULL);
-    if (r.lock.n_members > 0)
+    if (r.is_needed)
         print_loss(&target, &r, set->accept_loss);
     else if (r.lock.rule == RULE_LOCAL && !r.lock.released)
         puts("the lock has no members; if its holder is lost, start one server with "

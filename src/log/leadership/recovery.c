@@ -2,7 +2,7 @@
  * recovery.c - frees a store whose members have all lost their disks.
  *
  * We take the lock under the rule LOCAL, which says that writes may be missing. If we are
- * interrupted, no server starts without --take-over-now, which appends the reset entry too.
+ * interrupted, the next run goes on.  So does --take-over-now, which appends the reset entry too.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -12,6 +12,7 @@
 #include "log/leadership/leadership_int.h"
 #include "plugin/object/clock.h"
 
+#define OWN_ADDRESS "t4 recover"
 #define CLAIM_SECONDS 75u /* a leader with members reads the lock once a minute */
 
 static t4_status
@@ -97,7 +98,9 @@ static t4_status
 accept_loss(const struct recovery_options *o, struct objectlog *chain, struct recovery *r,
             struct error *error)
 {
-    t4_status status = o->wait_second != NULL ? check_is_dead(o, chain, error) : T4_OK;
+    t4_status status = o->wait_second != NULL && r->lock.n_members > 0
+                           ? check_is_dead(o, chain, error)
+                           : T4_OK;
     uint64_t term = 0;
 
     if (status == T4_OK)
@@ -116,7 +119,7 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
 {
     struct objectlog_options options = {.env = o->env,
                                         .store = o->store,
-                                        .address = "t4 recover",
+                                        .address = OWN_ADDRESS,
                                         .timeout_ns = o->timeout_ns};
     enum objectlog_found found;
     struct objectlog *chain;
@@ -128,18 +131,19 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
     if (status != T4_OK)
         return status;
     *out = (struct recovery){.lock = *objectlog_lock(chain)};
+    out->is_needed = out->lock.n_members > 0 ||
+                     (!out->lock.released && strcmp(out->lock.address, OWN_ADDRESS) == 0);
     if (found != OBJECTLOG_COMPLETE)
         status = error_set(error, T4_E_NOTFOUND, "there is no complete store in %s",
                            object_url(o->store));
-    else if (out->lock.n_members > 0)
+    else if (out->is_needed)
         status = find_end(chain, out, error);
-    if (status == T4_OK && out->lock.n_members > 0 &&
-        out->revision < out->lock.released_revision)
+    if (status == T4_OK && out->is_needed && out->revision < out->lock.released_revision)
         status = error_set(error, T4_E_CORRUPT,
                            "the store %s has lost a part of the log; restore the missing "
                            "objects below wal/ first",
                            object_url(o->store));
-    if (status == T4_OK && out->lock.n_members > 0 && o->accept_loss)
+    if (status == T4_OK && out->is_needed && o->accept_loss)
         status = accept_loss(o, chain, out, error);
     objectlog_close(chain);
     return status;

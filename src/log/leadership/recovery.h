@@ -20,7 +20,8 @@ struct recovery_options {
 };
 
 struct recovery {
-    struct lock_object lock; /* as found; without members there is nothing to do */
+    struct lock_object lock; /* as found */
+    bool is_needed;          /* it has members, or an earlier run was interrupted */
     uint64_t index, generation, time_ms; /* of the store's newest entry */
     int64_t revision;
     int64_t new_revision; /* with accept_loss */
