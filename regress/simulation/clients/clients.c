@@ -30,6 +30,7 @@ static const struct workload {
     {"leaser", lease_step, 70, 10, 3, 2, NEEDS_NOTHING},
     {"locker", lock_step, 50, 15, 3, 3, NEEDS_NOTHING},
     {"candidate", election_step, 40, 15, 8, 3, NEEDS_NOTHING},
+    {"rest", rest_step, 50, 8, 2, 2, NEEDS_NOTHING},
     {"counter", counter_step, 80, 10, 2, 2, NEEDS_SCRIPTS},
     {"loader", module_step, 50, 3, 4, 1, NEEDS_SCRIPTS},
     {"grantor", permission_step, 100, 10, 8, 2, NEEDS_AUTH},
@@ -52,12 +53,6 @@ struct clients clients;
 static uint64_t beat_ns;
 static unsigned n_running;
 static struct waiters stopping, stopped;
-
-void
-nap(uint64_t low_ms, uint64_t high_ms)
-{
-    sim_sleep(sim_between(low_ms * MILLISECOND, high_ms * MILLISECOND));
-}
 
 static struct server *
 or_its_clone(struct server *s)
@@ -82,11 +77,29 @@ is_false_alarm(const struct server *s, const char *line)
            trouble_during(TROUBLE_BAD_DISK, 0, sim_now()) == 0;
 }
 
+/* A store's URL stands for its database. */
+static void
+check_term(const struct server *s, const char *line)
+{
+    static struct buffer taken;
+    const char *from = strstr(line, " store="), *to = strstr(line, " revision=");
+    size_t n = (size_t)(to + 1 - from);
+
+    if (strstr(line, "built-in") != NULL) /* it takes a term only for an upload */
+        return;
+    if (taken.len > 0 && memmem(taken.data, taken.len, from, n) != NULL)
+        sim_fail("two-leaders", "%s takes a term that has had a leader: %s",
+                 s->machine->name, line);
+    buffer_append(&taken, from, n);
+}
+
 void
 clients_see_log(const struct server *s, const char *line)
 {
     if (is_false_alarm(s, line))
         sim_fail("false-alarm", "%s: %s", s->machine->name, line);
+    if (strstr(line, " INFO leading ") != NULL)
+        check_term(s, line);
     if (strstr(line, " INFO sleeping database=") != NULL)
         sim_count("sleeps");
     if (s->own_flags == NULL && strstr(line, " database=") == NULL)
@@ -171,6 +184,7 @@ clients_begin(void)
 {
     beat_ns = SIM_PICK(uint64_t, 1, 100 * MILLISECOND, 250 * MILLISECOND);
     clients.padding = SIM_PICK(size_t, 200, 3000, 3000, PADDING_MOST);
+    formats_set_up();
     clients_expect_service("the first start");
     for (unsigned i = 0; i < world.n_servers; i++)
         sim_start("historian", watch_everything, world.servers[i]);
@@ -263,4 +277,5 @@ clients_end(void)
     copies_check();
     if (world.has_guests)
         guests_check_bucket();
+    copies_promote_fork();
 }

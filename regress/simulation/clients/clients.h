@@ -27,7 +27,6 @@ extern struct clients clients;
 
 /* --- clients.c ----------------------------------------------------------------------- */
 
-void nap(uint64_t low_ms, uint64_t high_ms);
 /* Any server, or a clone. */
 struct server *client_server(void);
 
@@ -41,6 +40,8 @@ void ask_or_fail(const char *method, const void *request);
 bool log_in(struct server *s, const char *user, char token[TOKEN_BYTES]);
 bool log_in_to(struct server *s, const char *guest, const char *user,
                const char *password, char token[TOKEN_BYTES]);
+/* Logs in there if it must.  NULL: authentication is off. */
+const char *token_of_root(struct server *s);
 bool some_server_is_damaged(void);
 /* The value of a metric on a server's page, or -1. */
 int64_t metric_in(const struct buffer *page, const char *name);
@@ -71,6 +72,7 @@ void module_step(struct server *home);
 void permission_step(struct server *home);
 void guest_step(struct server *home);
 void administrator_step(struct server *home);
+void rest_step(struct server *home);
 
 /* A task that watches all keys on one server. */
 void watch_everything(void *server);
@@ -111,9 +113,22 @@ void service_monitor(void *server);
 /* By how much two clocks may have drifted apart. */
 uint64_t clock_skew(void);
 void times_see_write(const struct call *c, int64_t revision);
+/* The history of all writes so far may be gone. */
+void times_forget(void);
 bool check_retention(void);
 /* It sets all clocks right. */
 void times_check_end(void);
+
+/* --- formats.c ----------------------------------------------------------------------- */
+
+void formats_set_up(void);
+/* The database has at least this data format. */
+unsigned stored_format(void);
+
+/* --- rest.c -------------------------------------------------------------------------- */
+
+/* Returns the new revision or 0, once the server no longer works on it. */
+int64_t restore_in_background(struct call *c, int64_t target);
 
 /* --- operations ---------------------------------------------------------------------- */
 
@@ -126,6 +141,12 @@ bool copy_database(void);
 bool save_snapshot(void);
 bool move_leader(void);
 bool replace_member(void);
+bool reset_branch(void);
+bool promote_branch(void);
+bool move_store_away(void);
+bool recover_cluster(void);
+bool raise_format(void);
+bool work_in_background(void);
 
 /* Compares the response of Branch/Read with the model. */
 void check_page(const struct call *c, struct span span, int64_t revision,
@@ -143,6 +164,7 @@ struct spare {
     struct server *server;
     char token[TOKEN_BYTES];
     bool is_for_guest; /* whose clients log in themselves */
+    bool may_be_refused;
     char flags[3][96];
     const char *words[4];
 };
@@ -151,8 +173,12 @@ struct spare {
 struct machine *spare_machine(struct spare *s, const char *name);
 /* Starts it in /data/DIR.  False: it has not become ready, and has been stopped. */
 bool spare_start(struct spare *s, const char *dir, const char *store, const char *flag);
+/* A server with an empty disk must not start there. */
+void spare_expect_refusal(const char *store);
 struct call spare_call(struct spare *s);
 /* Serves the forks, copies and snapshots that were kept, and compares them with the model. */
 void copies_check(void);
+/* Lets the kept fork replace main, which nothing can use afterwards. */
+void copies_promote_fork(void);
 
 #endif

@@ -12,6 +12,7 @@
 
 #include "clients/clients.h"
 #include "os/disk.h"
+#include "os/store.h"
 
 #define SNAPSHOT_FILE "/data/snapshot.db"
 
@@ -50,7 +51,8 @@ spare_start(struct spare *s, const char *dir, const char *store, const char *fla
         s->words[i] = i < n ? s->flags[i] : NULL;
     s->server->own_flags = s->words;
     server_start(s->server);
-    s->server->may_exit = !world.is_calm; /* it needs the store for its first start */
+    /* It needs the store for its first start. */
+    s->server->may_exit = !world.is_calm || s->may_be_refused;
     while (server_runs(s->server) && sim_now() < deadline) {
         sim_sleep(20 * MILLISECOND + 2 * usual_latency());
         if (server_page(s->server, "/readyz", NULL) == 200 &&
@@ -59,6 +61,17 @@ spare_start(struct spare *s, const char *dir, const char *store, const char *fla
     }
     server_end(s->server, SIGKILL);
     return false;
+}
+
+void
+spare_expect_refusal(const char *store)
+{
+    static struct spare stray = {.is_for_guest = true, .may_be_refused = true};
+    struct machine *m = spare_machine(&stray, "stray");
+
+    if (spare_start(&stray, "stray", store, NULL))
+        sim_fail("served-when-gone", "a server with an empty disk serves %s", store);
+    disk_remove(m->disk, "/data/stray");
 }
 
 struct call
@@ -74,10 +87,9 @@ static int64_t
 fork_by_command(const char *name)
 {
     static const char label[] = "\"fork_revision\":";
-    const struct sim_process *p =
-        command_run_on(world.operator, MINUTE,
-                       (const char *[]){"branch", "fork", name, "--json",
-                                        "--object-store=" STORE_URL, NULL});
+    const struct sim_process *p = command_run_on(
+        world.operator, MINUTE,
+        (const char *[]){"branch", "fork", name, "--json", world.store_flag, NULL});
     const char *at =
         p->exit_status == 0 ? strstr((const char *)p->output.data, label) : NULL;
 
@@ -137,7 +149,7 @@ copy_database(void)
     static unsigned n_copies;
     int64_t revision = history_past();
     char to[40], into[48];
-    struct span url = span_of_key(STORE_URL "-copy%u", ++n_copies);
+    struct span url = span_of_key(BUCKET_URL "/copy%u", ++n_copies);
 
     if (!world.has_bucket || revision == 0)
         return false;
@@ -145,7 +157,9 @@ copy_database(void)
     snprintf(to, sizeof to, "--to-revision=%" PRId64, revision);
     snprintf(into, sizeof into, "--into=%s", url.key);
     if (command_run_on(world.operator, MINUTE,
-                       (const char *[]){"restore", to, "--from=" STORE_URL, into, NULL})
+                       (const char *[]){"restore", to,
+                                        text_of("--from=%s", world.store_url), into,
+                                        NULL})
                 ->exit_status != 0 ||
         may_have_lost(0))
         return false;
@@ -213,17 +227,41 @@ copies_check(void)
         struct span flag = span_of_key("--branch=%s", fork_kept.name.key);
 
         verify_deeply(flag.key);
-        serve_and_compare("fork", STORE_URL, flag.key, fork_kept.revision);
+        serve_and_compare("fork", world.store_url, flag.key, fork_kept.revision);
     }
     if (copy_kept.revision != 0)
         serve_and_compare("copy", copy_kept.name.key, NULL, copy_kept.revision);
     if (has_snapshot)
-        serve_and_compare("snapshot", STORE_URL "-snapshot",
+        serve_and_compare("snapshot", BUCKET_URL "/snapshot",
                           "--from-snapshot=" SNAPSHOT_FILE, 0);
-    if (world.has_bucket &&
-        (revision = serve_and_compare("bucket", STORE_URL, NULL, 0)) < history_floor())
+    if (world.has_bucket && (revision = serve_and_compare("bucket", world.store_url, NULL,
+                                                          0)) < history_floor())
         sim_fail("lost-write",
                  "after a clean stop, the bucket ends at revision %" PRId64
                  " of %" PRId64,
                  revision, history_floor());
+}
+
+/* --- promoting the fork -------------------------------------------------------------- */
+
+/* The checker was killed while it held both locks, so this needs --force. */
+void
+copies_promote_fork(void)
+{
+    const char *name = fork_kept.name.key, *flag = text_of("--branch=%s", name);
+    int64_t revision;
+
+    if (fork_kept.revision == 0)
+        return;
+    command_insist(workstation(),
+                   WORDS("branch", "promote", name, world.store_flag, "--force"));
+    store_await_late_writes(workstation());
+    spare_expect_refusal(world.store_url);
+    command_run_roughly(workstation(), WORDS("gc", world.store_flag));
+    verify_deeply(flag);
+    revision = serve_and_compare("promoted", world.store_url, flag, fork_kept.revision);
+    if (revision <= history_floor())
+        sim_fail("stale", "%s replaces revision %" PRId64 " of main with %" PRId64, name,
+                 history_floor(), revision);
+    sim_count("promotions over main");
 }

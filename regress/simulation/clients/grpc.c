@@ -338,6 +338,10 @@ select_database(const struct call *c, nghttp2_nv *out)
     if (name == NULL || c->server->own_flags != NULL)
         return 1;
     branch = strchr(name, '/');
+    if (branch != NULL && !world.is_fleet) {
+        out[1] = header("t4-branch", name);
+        return 2;
+    }
     snprintf(first, sizeof first, "%.*s", (int)strcspn(name, "/"), name);
     if (sim_percent(50)) {
         snprintf(host, sizeof host, "%s%s%s." DOMAIN, first, branch != NULL ? "--" : "",

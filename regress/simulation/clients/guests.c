@@ -52,6 +52,12 @@ name_of(const struct guest *g)
     return span_of_key("%s%s%s", g->root->name, has_both ? "/" : "", g->branch);
 }
 
+const char *
+guest_url(const struct guest *g)
+{
+    return text_of("%s%s", world.fleet_url, g->root->path);
+}
+
 void
 guest_set_standing(struct guest *g, enum standing standing)
 {
@@ -82,6 +88,7 @@ must_have(const struct guest *g, unsigned i, uint64_t began)
     const struct expectation *e = &g->of[i];
 
     return e->presence == PRESENT && e->since < began &&
+           (writes[i].guest != g || writes[i].began > g->reset_until) &&
            (writes[i].lease_until == 0 || sim_now() < writes[i].lease_until) &&
            (e->is_uploaded || !may_have_lost(writes[i].began));
 }
@@ -102,6 +109,28 @@ guest_note_upload(const struct guest *root, uint64_t when)
     EACH_GUEST (g)
         for (unsigned i = 0; g->root == root && i < n_writes; i++)
             g->of[i].is_uploaded |= must_have(g, i, when);
+}
+
+void
+guest_note_reset(struct guest *g, uint64_t began)
+{
+    for (unsigned i = 0; i < n_writes; i++) {
+        struct expectation *e = &g->of[i];
+
+        if (writes[i].guest == g && e->presence == PRESENT && e->since < began &&
+            e->undone_at == 0)
+            e->undone_at = sim_now();
+    }
+}
+
+void
+guest_note_promotion(struct guest *g, struct guest *parent)
+{
+    guest_set_standing(parent, DELETED);
+    if (g->revision <= parent->revision) {
+        g->revision = parent->revision + 1;
+        g->revision_seen_at = parent->revision_seen_at;
+    }
 }
 
 void
@@ -205,13 +234,14 @@ write_to(struct guest *g, struct call *c, bool has_lease)
         sim_fail("applied-twice", "%s has another revision than a read", c->name);
     if (a != NULL)
         *e = (struct expectation){PRESENT, sim_now(), a->header->revision,
-                                  c->wants_upload};
+                                  .is_uploaded = c->wants_upload};
     else if (call_was_refused(c) && e->presence == PRESENT)
         sim_fail("refused-but-applied", "a read has found %s", c->name);
     else if (call_was_refused(c))
         e->presence = ABSENT;
     if (call_says(c, "lease not found") && sim_now() < writes[i].lease_until &&
-        !may_have_lost(writes[i].began) && guest_has_been(g, SERVED, writes[i].began))
+        writes[i].began > g->reset_until && !may_have_lost(writes[i].began) &&
+        guest_has_been(g, SERVED, writes[i].began))
         sim_fail("lease-early", "%s: %s", c->name, c->message);
     return a != NULL;
 }
@@ -226,6 +256,9 @@ check_key(struct guest *g, const struct call *c, const Mvccpb__KeyValue *kv)
         sim_fail(writes[i].guest == g ? "refused-but-applied" : "wrong-database",
                  "%s finds write %u of %s in %s", c->name, i,
                  name_of(writes[i].guest).key, name_of(g).key);
+    if (e->undone_at != 0 && e->undone_at < c->began)
+        sim_fail("bad-restore", "%s finds write %u in %s after its reset", c->name, i,
+                 name_of(g).key);
     if (kv->version != 1 || (e->revision != 0 && kv->mod_revision != e->revision))
         sim_fail("applied-twice", "%s finds write %u again in %s", c->name, i,
                  name_of(g).key);
@@ -327,35 +360,42 @@ guest_step(struct server *home)
 
 /* --- the operator -------------------------------------------------------------------- */
 
-bool
+void *
+guest_ask_main(struct guest *g, struct call *c, const char *method, const void *request)
+{
+    return world.is_fleet ? ask_guest(g->root, c, method, request)
+                          : ask(c, method, request);
+}
+
+struct guest *
 guest_fork(struct guest *parent)
 {
     T4__V1__ForkRequest q = T4__V1__FORK_REQUEST__INIT;
     struct call c = {.server = client_server(), .patience_ns = MINUTE};
-    struct guest *g = guest_new(parent);
+    struct guest *g = guest_new(world.is_fleet ? parent : NULL);
+    const char *above = parent != NULL ? parent->branch : "";
 
-    if (g == NULL)
-        return false;
-    snprintf(g->branch, sizeof g->branch, "live%u", n_guests);
+    if (g == NULL || snprintf(g->branch, sizeof g->branch, "%s%sl%u", above,
+                              above[0] != '\0' ? "/" : "", n_guests) >= NAME_BYTES)
+        return NULL;
     q.branch = g->branch;
-    if ((parent != NULL ? ask_guest(parent, &c, "Branch/Fork", &q)
-                        : ask(&c, "Branch/Fork", &q)) == NULL)
-        return false;
-    if (parent != NULL) {
+    if (guest_ask_main(g, &c, "Branch/Fork", &q) == NULL)
+        return NULL;
+    if (parent != NULL)
         guest_inherit(g, parent, c.began);
-    } else {
-        strcpy(g->url, STORE_URL);
+    if (g->root == g) {
+        strcpy(g->path, OWN_PATH);
         strcpy(g->password, clients.has_auth ? PASSWORD : "");
     }
     guest_set_standing(g, SERVED);
-    return true;
+    return g;
 }
 
 void
 guests_set_up(void)
 {
     for (int i = 0; i < 2; i++)
-        if (!guest_fork(NULL))
+        if (guest_fork(NULL) == NULL)
             sim_fail("set-up", "a fork has failed");
 }
 
@@ -370,7 +410,7 @@ guest_visit(struct guest *g, int signal)
 
     if (!server_take(spare.server))
         return true;
-    serves = spare_start(&spare, "guest", g->root->url,
+    serves = spare_start(&spare, "guest", guest_url(g),
                          g->branch[0] != '\0' ? flag.key : NULL);
     g->token[0] = '\0';
     serves = serves && is_served(g, &(struct call){.server = spare.server});
@@ -428,9 +468,8 @@ run_on_guest(const struct guest *g, const char *command, const char *flag)
 {
     struct span branch = span_of_key("--branch=%s", g->branch);
     const struct sim_process *p;
-    char store[sizeof g->url + 16];
+    const char *store = text_of("--object-store=%s", guest_url(g));
 
-    snprintf(store, sizeof store, "--object-store=%s", g->root->url);
     p = command_run_on(world.operator, 30 * MINUTE,
                        (const char *[]){command, store, flag,
                                         g->branch[0] != '\0' ? branch.key : NULL, NULL});

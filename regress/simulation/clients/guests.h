@@ -28,6 +28,7 @@ struct expectation {
     uint64_t since;   /* of PRESENT */
     int64_t revision; /* 0: not known */
     bool is_uploaded;
+    uint64_t undone_at; /* a reset had taken it back by then; 0: none has */
 };
 
 struct guest {
@@ -35,12 +36,16 @@ struct guest {
     struct guest *root;
     char name[NAME_BYTES]; /* of a tenant; others may have it before and after */
     char branch[NAME_BYTES];
-    char url[80];
+    char path[80];             /* below world.fleet_url */
     char password[NAME_BYTES]; /* empty: its authentication is off */
     enum standing standing;
     uint64_t standing_since;
     bool has_given_up_name;
     unsigned n_calls; /* by its name, that are under way */
+
+    bool is_taken; /* by a reset or a promotion */
+    /* A reset may have undone its own writes that began earlier. */
+    uint64_t reset_until;
 
     /* The rest is private to guests.c. */
     char token[TOKEN_BYTES];
@@ -63,8 +68,17 @@ void guest_set_standing(struct guest *g, enum standing standing);
 bool guest_has_been(const struct guest *g, enum standing standing, uint64_t since);
 /* The copy was taken between `began` and now. */
 void guest_inherit(struct guest *copy, const struct guest *source, uint64_t began);
+/* A reset that began then has succeeded. */
+void guest_note_reset(struct guest *g, uint64_t began);
+/* It has replaced `parent`, so its revisions must be higher. */
+void guest_note_promotion(struct guest *g, struct guest *parent);
+/* Sends a request about a branch to the main database above it. */
+void *guest_ask_main(struct guest *g, struct call *c, const char *method,
+                     const void *request);
+/* A branch has the URL of its main database. */
+const char *guest_url(const struct guest *g);
 /* Makes a live branch of `parent`, or of the server's own database if that is NULL. */
-bool guest_fork(struct guest *parent);
+struct guest *guest_fork(struct guest *parent);
 /* The bucket has all writes that it and its branches had acknowledged by then. */
 void guest_note_upload(const struct guest *root, uint64_t when);
 /* Its clients stop using its name, because another database may take their requests. */

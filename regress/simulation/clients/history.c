@@ -561,6 +561,8 @@ history_saw_newest(const struct call *c, const Etcdserverpb__ResponseHeader *h,
     history_saw(c, h->revision);
     if (has_written)
         times_see_write(c, h->revision);
+    if (has_written && c->wants_upload)
+        rewinds_see_upload(h->revision);
     service_saw(c, h->raft_term, has_written);
 }
 

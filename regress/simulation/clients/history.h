@@ -108,6 +108,7 @@ bool revision_was_kept(int64_t revision);
 
 /* For history.c and the log. */
 void rewinds_see_revision(const struct call *c, int64_t revision);
+void rewinds_see_upload(int64_t revision);
 void rewinds_see_base(int64_t previous, int64_t base);
 void rewinds_see_log(const struct server *s, const char *line);
 /* True if a jump that may lose writes lies between the two. */

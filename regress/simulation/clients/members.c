@@ -168,7 +168,7 @@ promote(struct server *s)
         q.id = a->header->member_id;
         if (ask(&(struct call){.server = server_any()}, "Cluster/MemberPromote", &q) !=
             NULL)
-            sim_count("promotions");
+            sim_count("promoted learners");
     }
 }
 

@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "clients/clients.h"
+#include "format/data_format.h"
 #include "os/disk.h"
 
 #define KEYS 5
@@ -36,7 +37,7 @@ static bool
 serve_branch(const struct session *s)
 {
     return server_runs(brancher.server) ||
-           spare_start(&brancher, "branch", STORE_URL,
+           spare_start(&brancher, "branch", world.store_url,
                        span_of_key("--branch=%s", s->name.key).key);
 }
 
@@ -177,7 +178,7 @@ merge_both_ways(void)
     struct machine *m;
     unsigned n_merges = 0;
 
-    if (!world.has_bucket)
+    if (!world.has_bucket || stored_format() < DATA_FORMAT_MERGES)
         return false;
     m = spare_machine(&brancher, "brancher");
     if (!server_take(brancher.server))

@@ -8,8 +8,6 @@
 #include "clients/clients.h"
 #include "os/store.h"
 
-#define COMMAND_NS (30 * MINUTE) /* a slow store may hold thousands of segments */
-
 /* --- compactions --------------------------------------------------------------------- */
 
 static bool
@@ -172,36 +170,29 @@ compare_hashes(void)
 static const struct sim_process *
 run_on_store(const char *command, const char *flag, const char *other_flag)
 {
-    const char *store =
-        world.has_bucket ? "--object-store=" STORE_URL : "--data-dir=" DATA_DIR;
+    const char *store = world.has_bucket ? world.store_flag : "--data-dir=" DATA_DIR;
 
     return command_run_on(world.has_bucket ? world.operator: world.servers[0]->machine,
                           COMMAND_NS, (const char *[]){command, store, flag, other_flag, NULL});
 }
 
-static const char *
-last_output(const struct sim_process *p)
-{
-    return p->output.len == 0 ? ""
-                              : (const char *)p->output.data +
-                                    (p->output.len > 400 ? p->output.len - 400 : 0);
-}
-
 void
 verify_deeply(const char *flag)
 {
+    uint64_t began = sim_now();
     const struct sim_process *p = run_on_store("verify", "--deep", flag);
 
-    if (p->exit_status != 0)
+    if (p->exit_status != 0 && !trouble_since(TROUBLE_BUCKET, began))
         sim_fail("verify", "t4 verify --deep: %s", last_output(p));
 }
 
 void
 collect_garbage(void)
 {
+    uint64_t began = sim_now();
     const struct sim_process *p = run_on_store("gc", NULL, NULL);
 
-    if (p->exit_status != 0 &&
+    if (p->exit_status != 0 && !trouble_since(TROUBLE_BUCKET, began) &&
         (world.is_calm || strstr(last_output(p), "damaged") != NULL))
         sim_fail("gc", "t4 gc: %s", last_output(p));
 }
@@ -228,9 +219,9 @@ rotate_key(void)
     if (!settings_rotate_key())
         return false;
     nap(1500, 1500); /* the servers read their keys once a second */
-    return command_run_on(world.operator, COMMAND_NS,
-                          (const char *[]){"store", "keys", "--reseal",
-                                           "--object-store=" STORE_URL, NULL})
+    return command_run_on(
+               world.operator, COMMAND_NS,
+               (const char *[]){"store", "keys", "--reseal", world.store_flag, NULL})
                ->exit_status == 0;
 }
 
@@ -254,5 +245,11 @@ const struct action operations[] = {
     {"snapshot", 1, save_snapshot},
     {"move-leader", 4, move_leader},
     {"replace-member", 2, replace_member},
+    {"reset", 3, reset_branch},
+    {"promote", 2, promote_branch},
+    {"move-store", 1, move_store_away},
+    {"recover", 1, recover_cluster},
+    {"raise-format", 3, raise_format},
+    {"background", 2, work_in_background},
     {NULL, 0, NULL},
 };

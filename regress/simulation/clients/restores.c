@@ -96,7 +96,6 @@ restore_all(void)
 {
     T4__V1__RestoreRequest q = T4__V1__RESTORE_REQUEST__INIT;
     struct call c = impatient_call();
-    const T4__V1__Report *a;
     struct restore *r;
     int64_t revision;
 
@@ -106,21 +105,26 @@ restore_all(void)
         return false;
     sim_note("a restore to revision %" PRId64 " begins", q.revision);
     trouble_begin(TROUBLE_ANY);
-    a = ask(&c, "Branch/Restore", &q);
-    revision = a != NULL ? a->revision : 0;
-    sim_note("%s: %s", c.name, a != NULL ? "done" : c.message);
-    if (a != NULL)
+    if (sim_percent(25)) {
+        revision = restore_in_background(&c, q.revision);
+    } else {
+        const T4__V1__Report *a = ask(&c, "Branch/Restore", &q);
+
+        revision = a != NULL ? a->revision : 0;
+    }
+    sim_note("%s: %s", c.name, revision != 0 ? "done" : c.message);
+    if (revision != 0)
         history_saw(&c, revision);
     r->was_refused = call_was_refused(&c);
     if (r->was_refused && r->landed != 0)
         sim_fail("refused-but-applied", "%s got \"%s\"", c.name, c.message);
     settle(r, &c);
     trouble_end(TROUBLE_ANY);
-    if (a != NULL)
+    if (revision != 0)
         restore_was_reported(revision);
-    if (a != NULL && r->landed != revision && history_has(revision))
+    if (revision != 0 && r->landed != revision && history_has(revision))
         sim_fail("lost-restore", "%s reported revision %" PRId64, c.name, revision);
-    return a != NULL;
+    return revision != 0;
 }
 
 /* --- some keys ----------------------------------------------------------------------- */

@@ -21,6 +21,7 @@
 
 struct era {
     int64_t highest;    /* that a client has seen */
+    int64_t uploaded;   /* the highest that was acknowledged as being in the bucket */
     int64_t kept;       /* a jump has dropped all above it; 0: not known */
     int64_t first_base; /* that the watches have seen */
     bool may_lose;      /* that jump */
@@ -49,8 +50,9 @@ can_jump(void)
 bool
 may_have_lost(uint64_t since)
 {
-    return can_jump() && !world.commits_by_upload &&
-           trouble_during(TROUBLE_BAD_DISK, earlier_by(since, 1), sim_now()) > 0;
+    return trouble_since(TROUBLE_LOSS, since) ||
+           (can_jump() && !world.commits_by_upload &&
+            trouble_during(TROUBLE_BAD_DISK, earlier_by(since, 1), sim_now()) > 0);
 }
 
 bool
@@ -75,12 +77,28 @@ check_loss(const struct era *e)
                  "a jump kept revision %" PRId64 ", but clients have seen %" PRId64
                  " and no disk was bad",
                  e->kept, e->highest);
+    if (e->kept != 0 && e->uploaded > e->kept)
+        sim_fail("lost-write",
+                 "a jump kept revision %" PRId64 ", but %" PRId64
+                 " was acknowledged as uploaded",
+                 e->kept, e->uploaded);
+}
+
+void
+rewinds_see_upload(int64_t revision)
+{
+    struct era *e = &eras[revision / JUMP];
+
+    if (revision > e->uploaded)
+        e->uploaded = revision;
+    check_loss(e);
 }
 
 static void
 judge_jump(const struct call *c, int64_t revision)
 {
     uint64_t from = earlier_by(advanced_at, world.member_wait_ns + JUMP_DELAY);
+    bool was_asked = trouble_since(TROUBLE_JUMP, from);
     bool has_reason =
         world.is_cluster
             ? trouble_during(TROUBLE_SILENCE, from, sim_now()) + REJOIN_TIME >=
@@ -88,10 +106,10 @@ judge_jump(const struct call *c, int64_t revision)
             : trouble_during(TROUBLE_BAD_DISK, from, sim_now()) > 0 ||
                   world.torn_at > from;
 
-    if (!can_jump() || !has_reason)
+    if (!was_asked && (!can_jump() || !has_reason))
         sim_fail("needless-jump", "%s has jumped from revision %" PRId64 " to %" PRId64,
                  c->name, eras[era_now].highest, revision);
-    if (!eras[revision / JUMP].was_logged)
+    if (!was_asked && !eras[revision / JUMP].was_logged)
         sim_fail("silent-jump", "no server has logged the jump to %" PRId64, revision);
     eras[era_now].may_lose = may_have_lost(from);
     era_now = revision / JUMP;

@@ -37,17 +37,24 @@ log_in_to(struct server *s, const char *guest, const char *user, const char *pas
     return a != NULL;
 }
 
+const char *
+token_of_root(struct server *s)
+{
+    if (!clients.has_auth)
+        return NULL;
+    /* A login costs more CPU than a hundred puts. */
+    if (!token_is_valid && sim_now() >= next_login) {
+        next_login = sim_now() + 500 * MILLISECOND;
+        token_is_valid = log_in(s, "root", root_token);
+    }
+    return root_token;
+}
+
 void
 ask_begin(struct call *c, const char *method, const void *request)
 {
-    if (c->token == NULL && clients.has_auth) {
-        /* A login costs more CPU than a hundred puts. */
-        if (!token_is_valid && sim_now() >= next_login) {
-            next_login = sim_now() + 500 * MILLISECOND;
-            token_is_valid = log_in(c->server, "root", root_token);
-        }
-        c->token = root_token;
-    }
+    if (c->token == NULL)
+        c->token = token_of_root(c->server);
     c->floor = history_floor();
     grpc_begin(c, method, request);
 }

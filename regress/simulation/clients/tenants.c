@@ -112,7 +112,9 @@ take_answer(struct guest *g, struct call *c, struct outcome *o)
         sim_fail("wrong-database", "%s gives %s the id %s after %s", c->name, g->name,
                  a->database->id, t->id);
     snprintf(t->id, sizeof t->id, "%s", a->database->id);
-    snprintf(g->url, sizeof g->url, "%s", a->database->url);
+    snprintf(
+        g->path, sizeof g->path, "%s",
+        strchr(strstr(a->database->url, BUCKET_URL "/") + strlen(BUCKET_URL "/"), '/'));
 }
 
 static struct outcome
@@ -316,7 +318,7 @@ fork_tenant(struct guest *g)
     EACH_GUEST (other)
         if (other != g && other->root == g && other->standing == SERVED)
             return;
-    if (guest_fork(g))
+    if (guest_fork(g) != NULL)
         sim_count("branches of tenants");
 }
 
@@ -350,9 +352,9 @@ data_of(const struct guest *g)
 {
     uint64_t began = tenant_of(g)->drop_began, at;
     uint64_t from = began > MINUTE ? began - MINUTE : 0;
-    const char *key;
+    const char *url = guest_url(g), *key;
 
-    for (size_t i = 0; (key = store_key_below(g->url, i, &at)) != NULL; i++)
+    for (size_t i = 0; (key = store_key_below(url, i, &at)) != NULL; i++)
         if (strstr(key, LOCK_KEY) == NULL && strncmp(key, "seal/", 5) != 0 &&
             strcmp(key, FLEET_KEY) != 0 &&
             (at < began || trouble_during(TROUBLE_ANY, from, at) == 0))
@@ -432,7 +434,7 @@ attach(struct guest *g)
     info.name = g->name;
     info.no_auth = g->password[0] == '\0';
     q.database = &info;
-    q.url = g->url;
+    q.url = field_of(guest_url(g));
     tenant_of(g)->quota_bytes = 0;
     guest_set_standing(g, CHANGING);
     if (insist(g, "Database/Attach", &q, false))
@@ -561,7 +563,7 @@ expect_deletion(struct guest *g)
             return;
         }
         if (sim_now() > deadline)
-            sim_fail("not-deleted", "%s still has %s", g->url,
+            sim_fail("not-deleted", "%s still has %s", guest_url(g),
                      item != NULL ? "its record" : data_of(g));
     }
 }

@@ -31,6 +31,12 @@ times_see_write(const struct call *c, int64_t revision)
                   sizeof(struct timed_write));
 }
 
+void
+times_forget(void)
+{
+    buffer_clear(&timed_writes);
+}
+
 bool
 check_retention(void)
 {

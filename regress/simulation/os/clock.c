@@ -134,3 +134,9 @@ SYS(int, nanosleep, const struct timespec *how_long, struct timespec *left)
     sim_wait(NULL, clock_after(ns_of(how_long)));
     return 0;
 }
+
+SYS(unsigned, sleep, unsigned seconds)
+{
+    sim_wait(NULL, clock_after(seconds * SECOND));
+    return 0;
+}

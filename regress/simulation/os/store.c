@@ -9,6 +9,7 @@
 #include "os/store.h"
 
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <sys/param.h>
 
@@ -55,11 +56,13 @@ struct write {
 
 struct store_settings store_settings;
 const struct store_trap *store_trap;
+void (*store_observer)(const char *key, struct t4_slice body);
 
 static struct object *objects; /* sorted by key */
 static size_t n_objects;
 static struct store_fault *faults;
 static unsigned cuts[SIM_MACHINES];
+static uint64_t disturbed_until[SIM_MACHINES];
 
 /* --- objects ------------------------------------------------------------------------ */
 
@@ -151,6 +154,8 @@ replace(struct write *w)
               : ++generation;
     o->info.tag_length = (uint32_t)sprintf(o->info.tag, "\"%" PRIx64 "\"", tag);
     w->info = info_of(o);
+    if (store_observer != NULL)
+        store_observer(o->key, buffer_slice(&o->body));
     return T4_OK;
 }
 
@@ -216,6 +221,26 @@ store_is_well(const struct machine *m)
     return cuts[m->index] == 0;
 }
 
+static void
+note_disturbance(const struct machine *m, uint64_t until)
+{
+    disturbed_until[m->index] = MAX(disturbed_until[m->index], until);
+}
+
+bool
+store_has_been_well(const struct machine *m, uint64_t since)
+{
+    return store_is_well(m) && disturbed_until[m->index] < since;
+}
+
+void
+store_await_late_writes(const struct machine *m)
+{
+    do
+        sim_sleep(5 * POLL_NS);
+    while (disturbed_until[m->index] + 5 * POLL_NS > sim_now());
+}
+
 /* The sum of all faults that affect it now. */
 static struct store_fault
 fault_of(const struct request *r)
@@ -232,6 +257,8 @@ fault_of(const struct request *r)
         sum.lost += f->lost;
         sum.late += f->late;
         sum.shortened += f->shortened;
+        sum.fatal += f->fatal;
+        note_disturbance(r->machine, sim_now());
     }
     return sum;
 }
@@ -374,9 +401,19 @@ static t4_status
 send_write(struct write *w, struct t4_object_info *info)
 {
     struct request r = w->request;
+    uint64_t arrival = sim_now() + r.half_ns + (r.is_late ? sim_below(LATE_NS) : 0);
+    /* The probe's many writes would draw nearly all kills. */
+    unsigned fatal = strstr(r.key, "probe/") == NULL ? fault_of(&r).fatal : 0;
     t4_status result;
 
-    sim_at(sim_now() + r.half_ns + (r.is_late ? sim_below(LATE_NS) : 0), arrive, w);
+    sim_at(arrival, arrive, w);
+    if (!store_is_well(r.machine))
+        note_disturbance(r.machine, arrival);
+    if (fatal > 0 && sim_percent(fatal)) {
+        sim_note("killed in a write of %s", r.key);
+        w->is_abandoned = true;
+        sim_signal(sim_self(), SIGKILL);
+    }
     pass_trap(&r, false);
     while (!w->has_arrived && !r.is_late && check_call(&r) == T4_OK)
         sim_wait(&w->arrived, sim_now() + POLL_NS);

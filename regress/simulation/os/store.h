@@ -33,6 +33,7 @@ struct store_fault {
     unsigned lost;      /* only the answer is lost */
     unsigned late;      /* a write fails, but takes effect seconds later */
     unsigned shortened; /* a listing ends early, and seems complete */
+    unsigned fatal;     /* the sender of a write is killed before it has the answer */
     struct store_fault *next;
 };
 
@@ -43,9 +44,15 @@ void store_remove_fault(const struct store_fault *f);
 void store_cut_off(const struct machine *m, bool is_cut);
 /* True if no fault affects that machine now. */
 bool store_is_well(const struct machine *m);
+/* True if none has since then, and no late write of it has been on its way. */
+bool store_has_been_well(const struct machine *m, uint64_t since);
+void store_await_late_writes(const struct machine *m);
 
 /* The nth object below a URL: its key without that prefix, or NULL after the last. */
 const char *store_key_below(const char *url, size_t nth, uint64_t *written_at);
+
+/* Sees each object that is stored.  The key begins with the bucket.  It must not wait. */
+extern void (*store_observer)(const char *key, struct t4_slice body);
 
 /* Runs `spring` in the task of each such request.  It may end the process. */
 struct store_trap {

@@ -29,12 +29,6 @@ static struct disk *images[SIM_MACHINES][2];
 /* --- helpers ------------------------------------------------------------------------ */
 
 static void
-nap(uint64_t least_ms, uint64_t most_ms)
-{
-    sim_sleep(sim_between(least_ms * MILLISECOND, most_ms * MILLISECOND));
-}
-
-static void
 stay_down(void)
 {
     nap(0, SIM_PICK(uint64_t, 100, 2000, 2000, 9000));
@@ -307,11 +301,18 @@ bad_disk_take(void)
     return true;
 }
 
+bool
+servers_take_with_disks(void)
+{
+    return bad_disk_take() && (is_taken = servers_take());
+}
+
 static void
 begin_spoiling(void)
 {
+    if (!is_spoilt)
+        trouble_begin(TROUBLE_BAD_DISK);
     is_spoilt = true;
-    trouble_begin(TROUBLE_BAD_DISK);
 }
 
 static bool

@@ -22,6 +22,12 @@ static const struct action *const fault_lists[] = {
     process_faults, network_faults, clock_faults, disk_faults, store_faults, NULL};
 static const struct action *const operation_lists[] = {operations, NULL};
 
+void
+nap(uint64_t low_ms, uint64_t high_ms)
+{
+    sim_sleep(sim_between(low_ms * MILLISECOND, high_ms * MILLISECOND));
+}
+
 /* --- trouble ------------------------------------------------------------------------- */
 
 static struct record {
@@ -66,6 +72,12 @@ trouble_during(enum trouble kind, uint64_t from, uint64_t to)
     return ns;
 }
 
+bool
+trouble_since(enum trouble kind, uint64_t from)
+{
+    return trouble_during(kind, from, SIM_NEVER) > 0;
+}
+
 /* --- choosing ------------------------------------------------------------------------ */
 
 struct menu {
@@ -76,7 +88,7 @@ struct menu {
 };
 
 static uint64_t end_ns;
-static unsigned n_running;
+static unsigned n_running, n_operators;
 static struct waiters all_done;
 
 static bool
@@ -97,7 +109,7 @@ faults_know(const char *name)
            strcmp(name, "none") == 0;
 }
 
-static bool
+bool
 is_chosen(const char *name, unsigned percent)
 {
     char word[64];
@@ -164,6 +176,12 @@ faults_before_start(void)
     sim_count("first-clock");
 }
 
+bool
+operations_overlap(void)
+{
+    return n_operators > 1;
+}
+
 void
 faults_run(void)
 {
@@ -173,7 +191,8 @@ faults_run(void)
     fill(&faults, fault_lists);
     fill(&work, operation_lists);
     start("faults", &faults, SIM_PICK(unsigned, 1, 1, 2, 2, 3));
-    start("operations", &work, SIM_PICK(unsigned, 1, 2));
+    n_operators = SIM_PICK(unsigned, 1, 2);
+    start("operations", &work, n_operators);
     sim_wait(NULL, end_ns);
     while (n_running > 0)
         sim_wait(&all_done, SIM_NEVER);

@@ -10,9 +10,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/log.h"
 #include "base/memory.h"
-#include "cli/commands.h"
 #include "os/disk.h"
 #include "os/sockets.h"
 #include "os/store.h"
@@ -30,37 +28,6 @@ struct life {
     bool is_first;
     bool has_reserve; /* at its start */
 };
-
-/* --- commands ------------------------------------------------------------------------ */
-
-static int
-t4(void *words)
-{
-    char *const *argv = words;
-    int argc = 0;
-
-    while (argv[argc] != NULL)
-        argc++;
-    log_configure(LOG_LEVEL_WARN, LOG_FORMAT_TEXT); /* as main() does */
-    return command_run(&program, argc, argv, settings_environment());
-}
-
-const struct sim_process *
-command_run_on(struct machine *m, uint64_t limit_ns, const char *const *words)
-{
-    struct buffer line = {0};
-    struct sim_process *p;
-
-    for (const char *const *w = words; *w != NULL; w++)
-        buffer_printf(&line, " %s", *w);
-    sim_note("> t4%.*s", (int)line.len, (const char *)line.data);
-    buffer_free(&line);
-    p = sim_spawn(m, t4, (void *)(uintptr_t)words);
-    if (!sim_wait_for_end(p, sim_now() + limit_ns))
-        sim_signal(p, SIGKILL);
-    sim_note("< t4 %s: status %d", words[0], p->exit_status);
-    return p;
-}
 
 /* --- a server's life ----------------------------------------------------------------- */
 
@@ -169,7 +136,7 @@ server_start(struct server *s)
     if (s->machine->is_off || s->disk_failures != failures)
         world.torn_at = sim_now();
     s->disk_failures = failures;
-    s->process = sim_spawn(s->machine, t4, (void *)(uintptr_t)settings_command(s));
+    s->process = t4_spawn(s->machine, settings_command(s));
     s->process->on_line = see_line;
     s->process->on_line_arg = s;
     *life = (struct life){s, .process = s->process, .began = sim_now()};
@@ -214,6 +181,34 @@ server_take(struct server *s)
     return s->is_busy = true;
 }
 
+bool
+servers_take(void)
+{
+    uint64_t deadline = sim_now() + 10 * SECOND;
+    unsigned n = 0;
+
+    while (n < world.n_servers && sim_now() < deadline)
+        if (server_take(world.servers[n]))
+            n++;
+        else
+            sim_sleep(SECOND / 10);
+    if (n == world.n_servers)
+        return true;
+    while (n-- > 0)
+        world.servers[n]->is_busy = false;
+    return false;
+}
+
+void
+servers_release(void)
+{
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        if (!server_runs(world.servers[i]))
+            server_start(world.servers[i]);
+        world.servers[i]->is_busy = false;
+    }
+}
+
 struct server *
 server_any(void)
 {
@@ -221,30 +216,35 @@ server_any(void)
 }
 
 int
-server_page(struct server *s, const char *path, struct buffer *body)
+server_exchange(struct server *s, int port, uint64_t deadline, struct buffer *text)
 {
-    uint64_t deadline = sim_now() + PAGE_MOST_NS;
-    int fd = socket_dial(s->machine, PROBE_PORT, deadline), status = 0;
-    struct buffer text = {0};
-    const char *start;
+    int fd = socket_dial(s->machine, port, deadline);
     ssize_t n = 1;
 
     if (fd < 0)
         return 0;
-    buffer_printf(&text, "GET %s HTTP/1.0\r\nHost: %s\r\n\r\n", path, s->machine->ip);
-    sys_write(fd, text.data, text.len);
-    text.len = 0;
+    sys_write(fd, text->data, text->len);
+    text->len = 0;
     while (n > 0 && socket_wait(fd, POLLIN, deadline))
-        if ((n = sys_read(fd, buffer_reserve(&text, 16384), 16384)) > 0)
-            text.len += (size_t)n;
+        if ((n = sys_read(fd, buffer_reserve(text, 16384), 16384)) > 0)
+            text->len += (size_t)n;
     sys_close(fd);
-    buffer_append_u8(&text, '\0');
-    start = strstr((const char *)text.data, "\r\n\r\n");
-    if (n == 0 && start != NULL) {
-        status = atoi((const char *)text.data + strlen("HTTP/1.1 "));
-        if (body != NULL)
-            buffer_append(body, start + 4, strlen(start + 4));
-    }
+    buffer_append_u8(text, '\0');
+    return n == 0 && strstr((const char *)text->data, "\r\n\r\n") != NULL
+               ? atoi((const char *)text->data + strlen("HTTP/1.1 "))
+               : 0;
+}
+
+int
+server_page(struct server *s, const char *path, struct buffer *body)
+{
+    struct buffer text = {0};
+    int status;
+
+    buffer_printf(&text, "GET %s HTTP/1.0\r\nHost: %s\r\n\r\n", path, s->machine->ip);
+    status = server_exchange(s, PROBE_PORT, sim_now() + PAGE_MOST_NS, &text);
+    if (status != 0 && body != NULL)
+        buffer_append_text(body, strstr((const char *)text.data, "\r\n\r\n") + 4);
     buffer_free(&text);
     return status;
 }

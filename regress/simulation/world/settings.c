@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/memory.h"
 #include "base/scale.h"
+#include "format/data_format.h"
 #include "os/disk.h"
 #include "os/sockets.h"
 #include "world/storage.h"
@@ -38,17 +39,26 @@ static bool is_sealed;
 static unsigned current_key;
 static uint64_t link_ns;
 
-__attribute__((format(printf, 2, 3))) static void
-add(struct words *w, const char *format, ...)
+const char *
+text_of(const char *format, ...)
 {
     va_list args;
-    char *word;
+    char *text;
 
     va_start(args, format);
-    CHECK(w->n + 1 < WORDS_MOST && vasprintf(&word, format, args) >= 0);
+    CHECK(vasprintf(&text, format, args) >= 0);
     va_end(args);
+    return text;
+}
+
+static void
+add_word(struct words *w, const char *word)
+{
+    CHECK(w->n + 1 < WORDS_MOST);
     w->at[w->n++] = word;
 }
+
+#define add(w, ...) add_word(w, text_of(__VA_ARGS__))
 
 static void
 add_all(struct words *w, const char *const *more)
@@ -173,6 +183,23 @@ settings_prepare(struct machine *m)
                                  (int32_t)world.drift_ppm);
 }
 
+const char *
+settings_new_place(void)
+{
+    static unsigned n_places;
+
+    return text_of(BUCKET_URL "/p%u", ++n_places);
+}
+
+void
+settings_use_place(const char *url)
+{
+    world.has_bucket = true;
+    world.fleet_url = url;
+    world.store_url = text_of("%s" OWN_PATH, url);
+    world.store_flag = text_of("--object-store=%s", world.store_url);
+}
+
 void
 settings_choose(void)
 {
@@ -197,12 +224,15 @@ settings_choose(void)
     choose_storage();
     choose_service();
     if (world.has_bucket)
-        add(&clustered, "--object-store=%s", world.is_fleet ? FLEET_URL : STORE_URL);
+        settings_use_place(settings_new_place());
+    world.data_format = DATA_FORMAT_NEWEST;
+    if (is_chosen("raise-format",
+                  30)) /* fleets began with the format after that of users */
+        world.data_format = (unsigned)sim_between(DATA_FORMAT_USERS + world.is_fleet,
+                                                  DATA_FORMAT_NEWEST - 1);
     choose_guests();
     if (world.is_cluster)
         choose_cluster();
-    else if (world.has_bucket && !world.commits_by_upload)
-        add(&clustered, "--wal-sync-upload=false");
 
     disk_health(world.operator->disk)->volume_bytes = UINT64_C(1) << 30;
     storage_begin();
@@ -241,7 +271,12 @@ settings_command(const struct server *s)
         return w->at;
     }
     add(w, "--data-dir=%s", world.is_fleet ? FLEET_DIR : DATA_DIR);
+    add(w, "--data-format=%u", world.data_format);
     add_all(w, clustered.at);
+    if (world.has_bucket)
+        add(w, "--object-store=%s", world.is_fleet ? world.fleet_url : world.store_url);
+    if (world.has_bucket && !world.is_cluster && !world.commits_by_upload)
+        add(w, "--wal-sync-upload=false");
     if (world.is_cluster)
         add(w, "--peer-listen=%s:%d", ip, PEER_PORT);
     if (s->is_replica)

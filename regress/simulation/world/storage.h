@@ -24,6 +24,8 @@ bool disk_is_well(const struct machine *m);
  * somebody else has it.
  */
 bool bad_disk_take(void);
+/* Takes that right and all servers, or nothing. */
+bool servers_take_with_disks(void);
 /* Waits until that server has caught up, and then gives up the right.  NULL: at once. */
 void bad_disk_release(struct server *s);
 /* With that right: replaces the disk of a server that is down with an empty one. */

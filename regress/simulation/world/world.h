@@ -16,10 +16,10 @@
 #define PEER_PORT 3380
 #define PROBE_PORT 3381
 #define FLEET_DIR "/data"
-#define FLEET_URL "sim://b/fleet"
+#define BUCKET_URL "sim://b"
 /* The server's own database lies where a catalog does, so faults and checks fit both. */
 #define DATA_DIR FLEET_DIR "/catalog"
-#define STORE_URL FLEET_URL "/catalog" /* other paths in that bucket are free to use */
+#define OWN_PATH "/catalog" /* below world.fleet_url */
 #define DOMAIN "t4.test"
 
 struct server {
@@ -44,6 +44,10 @@ struct world {
     struct server *servers[SERVERS_MOST];
     unsigned n_servers;
     struct server *clone; /* while one runs beside its original; clients use it too */
+
+    /* Where the data is now.  The last is --object-store with the second. */
+    const char *fleet_url, *store_url, *store_flag;
+    unsigned data_format; /* that servers start with */
 
     /* What the seed has chosen. */
     bool is_cluster;        /* the servers have --peer-listen; otherwise there is one */
@@ -73,6 +77,12 @@ extern struct world world;
 bool settings_rotate_key(void);
 /* Servers that start from now on wait for member_wait_ns, not forever. */
 void settings_limit_member_wait(void);
+/* An unused place for world.fleet_url. */
+const char *settings_new_place(void);
+/* Servers and commands use that place from now on, also instead of a built-in store. */
+void settings_use_place(const char *url);
+/* The text stays valid. */
+const char *text_of(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 /* --- servers.c ----------------------------------------------------------------------- */
 
@@ -87,6 +97,10 @@ void server_lose_power(struct server *s);
 bool server_runs(const struct server *s);
 /* False: another fault or operation has it.  Clear is_busy afterwards. */
 bool server_take(struct server *s);
+/* Takes all of world.servers, or none.  It waits some seconds for them. */
+bool servers_take(void);
+/* Starts those that are down, and gives all back. */
+void servers_release(void);
 /* One of world.servers, at random. */
 struct server *server_any(void);
 /* The one that says that it leads, or NULL.  It asks them, so it takes time. */
@@ -95,6 +109,13 @@ struct server *server_leader(void);
 struct server *server_victim(void);
 /* GETs a page of the probes' port.  Returns the status, or 0.  `body` may be NULL. */
 int server_page(struct server *s, const char *path, struct buffer *body);
+/* The same for any request.  `text` has it, and then the whole response with a NUL. */
+int server_exchange(struct server *s, int port, uint64_t deadline, struct buffer *text);
+
+/* --- commands.c ---------------------------------------------------------------------- */
+
+#define WORDS(...) ((const char *[]){__VA_ARGS__, NULL})
+#define COMMAND_NS (30 * MINUTE) /* a slow store may hold thousands of segments */
 
 /*
  * Runs `t4 WORDS...` on a machine, for commands that need no server.  It is killed after
@@ -102,6 +123,17 @@ int server_page(struct server *s, const char *path, struct buffer *body);
  */
 const struct sim_process *command_run_on(struct machine *m, uint64_t limit_ns,
                                          const char *const *words);
+/* A machine for commands that, unlike world.operator, suffers the faults of the store. */
+struct machine *workstation(void);
+/* The command may be killed at any write, its answers get lost, and its writes land late. */
+const struct sim_process *command_run_roughly(struct machine *m,
+                                              const char *const *words);
+/* Repeats it, roughly at first, until it succeeds or fails without any fault. */
+const struct sim_process *command_finish(struct machine *m, const char *const *words);
+/* The same, but that failure fails the run. */
+const struct sim_process *command_insist(struct machine *m, const char *const *words);
+bool process_said(const struct sim_process *p, const char *text);
+const char *last_output(const struct sim_process *p);
 
 /* --- faults.c ------------------------------------------------------------------------ */
 
@@ -116,6 +148,9 @@ struct action {
 extern const struct action process_faults[], network_faults[], clock_faults[],
     disk_faults[], store_faults[], operations[];
 
+void nap(uint64_t low_ms, uint64_t high_ms);
+/* Does this seed run two operations at a time? */
+bool operations_overlap(void);
 /* Sets the wall clocks of all servers right. */
 void clocks_correct(void);
 
@@ -127,6 +162,9 @@ enum trouble {
     TROUBLE_FULL_DISK, /* a disk was full; NOSPACE may last some seconds longer */
     TROUBLE_CLOCK,     /* a wall clock was set wrong */
     TROUBLE_LISTING,   /* listings were short: requests may fail, and garbage may stay */
+    TROUBLE_BUCKET, /* the database was not whole in its place, so work on it may fail */
+    TROUBLE_JUMP,   /* the operator has run a command that may jump the revisions */
+    TROUBLE_LOSS, /* all disks were lost, and with them the writes that were not uploaded */
     TROUBLES
 };
 
@@ -135,6 +173,7 @@ void trouble_begin(enum trouble kind);
 void trouble_end(enum trouble kind);
 /* For how much of that interval of true time was there such trouble? */
 uint64_t trouble_during(enum trouble kind, uint64_t from, uint64_t to);
+bool trouble_since(enum trouble kind, uint64_t from);
 
 /* --- the clients (../clients) -------------------------------------------------------- */
 

@@ -28,8 +28,15 @@ const char *const *settings_command(const struct server *s);
 /* The variables of every process. */
 char *const *settings_environment(void);
 
+/* --- commands.c ---------------------------------------------------------------------- */
+
+/* The words must stay valid while it runs. */
+struct sim_process *t4_spawn(struct machine *m, const char *const *words);
+
 /* --- faults.c ------------------------------------------------------------------------ */
 
+/* Draws whether this seed has that fault or operation, unless the command line decides. */
+bool is_chosen(const char *name, unsigned percent);
 void faults_before_start(void);
 /* Returns when world.chaos_ns has passed, and the last fault and operation have ended. */
 void faults_run(void);

@@ -1,0 +1,104 @@
+/*
+ * formats.c - raises the data format, and checks that nothing is stored ahead of it (I15).
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "clients/clients.h"
+#include "format/objects.h"
+#include "format/sst/sst.h"
+#include "os/disk.h"
+#include "os/store.h"
+
+#define SST_FORMAT_FROM_END 16 /* bytes; see formats.md */
+
+static unsigned raised; /* the last raise that was seen to finish */
+static unsigned locked; /* 0: the lock is sealed, or in a built-in store */
+
+static void
+see_object(const char *key, struct t4_slice body)
+{
+    const char *own = world.has_bucket ? strstr(world.store_url, "://") + 3 : NULL;
+    struct lock_object lock;
+
+    if (own == NULL || strncmp(key, own, strlen(own)) != 0)
+        return;
+    key += strlen(own) + 1;
+    if (strcmp(key, LOCK_KEY) == 0 && lock_decode(body, &lock) == T4_OK) {
+        if (lock.data_format < locked || lock.data_format > world.data_format)
+            sim_fail("wrong-format",
+                     "the lock goes from format %u to %u, and %u was asked for", locked,
+                     lock.data_format, world.data_format);
+        locked = lock.data_format;
+    }
+    if (strncmp(key, "sst/", 4) == 0 && locked != 0 &&
+        locked < DATA_FORMAT_INDEX_HASHES &&
+        get_u32le(body.data + body.len - SST_FORMAT_FROM_END) == SST_HASHES_INDEX)
+        sim_fail("wrong-format", "%s is too new for a store of format %u", key, locked);
+}
+
+void
+formats_set_up(void)
+{
+    raised = world.data_format;
+    store_observer = see_object;
+}
+
+unsigned
+stored_format(void)
+{
+    return raised;
+}
+
+static unsigned
+format_of(const struct server *s)
+{
+    struct buffer text = {0};
+    unsigned format = 0;
+
+    if (disk_get_file(s->machine->disk, DATA_DIR "/identity", &text))
+        format = (unsigned)atoi((const char *)text.data + strlen("t4-identity "));
+    buffer_free(&text);
+    return format;
+}
+
+/* Each server restarts with the flag, and some crash while they raise the format. */
+bool
+raise_format(void)
+{
+    unsigned first = (unsigned)sim_below(world.n_servers), wanted;
+
+    if (raised == DATA_FORMAT_NEWEST)
+        return false;
+    wanted = world.data_format = raised + 1;
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        struct server *s = world.servers[(first + i) % world.n_servers];
+
+        if (!server_take(s))
+            return false;
+        do {
+            server_end(s, SIM_PICK(int, SIGTERM, SIGKILL));
+            if (sim_percent(30))
+                server_lose_power(s);
+            server_start(s);
+            sim_sleep(sim_below(40 * usual_latency()));
+        } while (sim_percent(40));
+        s->is_busy = false;
+        nap(0, 2000);
+    }
+    for (int i = 0; i < 30 && raised < wanted; i++, nap(200, 1000)) {
+        struct server *s = server_any();
+
+        if (world.clone != NULL || !clients_are_served_by(s) || s->is_busy)
+            continue;
+        if (format_of(s) < wanted || (locked != 0 && locked < wanted))
+            sim_fail("wrong-format",
+                     "%s serves format %u, and the lock has %u, after a raise to %u",
+                     s->name, format_of(s), locked, wanted);
+        raised = MAX(raised, wanted);
+    }
+    return raised >= wanted;
+}
