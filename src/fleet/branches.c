@@ -719,6 +719,31 @@ was_replaced(struct branches *b, const struct branch_options *o,
            mark == MOVE_PROMOTED;
 }
 
+/* The registry lacks that name.  Only its own lock proves that a branch we know has gone (I8). */
+static t4_status
+confirm_absence(struct branches *b, const struct branch_options *o, const char *name,
+                struct error *error)
+{
+    struct branch_folder folder = {0};
+    const struct known *k;
+    enum move_state mark;
+    t4_status status;
+
+    mutex_lock(&b->lock);
+    if ((k = find_name(b, name)) != NULL)
+        folder = k->branch.folder;
+    mutex_unlock(&b->lock);
+    branches_doubt(b->fleet, name);
+    if (folder.id == 0)
+        return T4_E_NOTFOUND;
+    status = branch_read_mark(o, folder, &mark, &(struct error){0});
+    if (status == T4_E_NOTFOUND || (status == T4_OK && mark != MOVE_NONE))
+        return T4_E_NOTFOUND;
+    error_set(error, T4_E_UNAVAILABLE, "the store's list of branches lacks %s",
+              name_branch(b->fleet, name));
+    return error_hint(error, "if this lasts, run t4 store repair");
+}
+
 t4_status
 branches_open(struct fleet_database *d, struct object_store *database,
               struct object_store **out, struct error *error)
@@ -738,7 +763,7 @@ branches_open(struct fleet_database *d, struct object_store *database,
     }
     status = branch_open_ready(&o, name, out, &line, error);
     if (status == T4_E_NOTFOUND)
-        branches_doubt(f, d->name);
+        status = confirm_absence(b, &o, d->name, error);
     /* Retrying cannot help, and the table keeps nothing for a name that is not found. */
     if (status == T4_E_DENIED && object_folder(database).id != 0)
         status = error->status = T4_E_NOTFOUND;
