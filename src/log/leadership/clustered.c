@@ -338,6 +338,11 @@ leadership_fetch(struct leadership *l, uint64_t term, bool leads,
     mutex_unlock(&l->lock);
     l->is_elected = leads;
     status = open_store(l, error);
+    /* A member that exited here would take a good copy out of reach of a repair. */
+    if (status == T4_E_CORRUPT) {
+        error->status = T4_E_UNAVAILABLE;
+        return T4_E_UNAVAILABLE;
+    }
     if (status == T4_OK && l->found != OBJECTLOG_COMPLETE)
         status = error_set(error, T4_E_UNAVAILABLE, "the store %s is incomplete",
                            object_url(l->options.store));
