@@ -396,6 +396,19 @@ delete_directory(struct fleet *f, const struct hosted_branch *branch, uint64_t f
     return T4_OK;
 }
 
+/* A branch without objects counts as removed only if the rest of the store agrees. */
+static t4_status
+read_mark(const struct branch_options *o, const char *name, struct branch_folder folder,
+          enum move_state *mark, struct error *error)
+{
+    t4_status status = branch_read_mark(o, folder, mark, error);
+
+    if (status != T4_E_NOTFOUND)
+        return status;
+    *mark = MOVE_REMOVED;
+    return branch_confirm_removal(o, name, folder.id, error);
+}
+
 /* A branch whose database was dropped or detached keeps its directory: it may come back. */
 static t4_status
 check_exists(struct branches *b, const struct hosted_branch *branch, bool *exists,
@@ -410,12 +423,8 @@ check_exists(struct branches *b, const struct hosted_branch *branch, bool *exist
     if (status != T4_OK)
         return status == T4_E_NOTFOUND ? T4_OK : status;
     o = options_for(b->fleet, family.store);
-    status = branch_read_mark(&o, branch->folder, &mark, error);
-    if (status == T4_E_NOTFOUND) {
-        mark = MOVE_REMOVED;
-        status = branch_confirm_removal(&o, name_branch(b->fleet, branch->name),
-                                        branch->folder.id, error);
-    }
+    status =
+        read_mark(&o, name_branch(b->fleet, branch->name), branch->folder, &mark, error);
     family_close(b, &family);
     if (status != T4_OK) /* without a registry we forget the branch, but delete nothing */
         return status == T4_E_NOTFOUND ? T4_OK : status;
@@ -736,7 +745,7 @@ confirm_absence(struct branches *b, const struct branch_options *o, const char *
     branches_doubt(b->fleet, name);
     if (folder.id == 0)
         return T4_E_NOTFOUND;
-    status = branch_read_mark(o, folder, &mark, &(struct error){0});
+    status = read_mark(o, name_branch(b->fleet, name), folder, &mark, &(struct error){0});
     if (status == T4_E_NOTFOUND || (status == T4_OK && mark != MOVE_NONE))
         return T4_E_NOTFOUND;
     error_set(error, T4_E_UNAVAILABLE, "the store's list of branches lacks %s",
