@@ -17,7 +17,7 @@ take_branch(void)
     for (unsigned i = 0; i < n_guests; i++) {
         struct guest *g = &guests[(first + i) % n_guests];
 
-        if (g->branch[0] != '\0' && !g->is_taken &&
+        if (g->branch[0] != '\0' && !g->is_taken && world.keeper == NULL &&
             guest_has_been(g, SERVED, SIM_NEVER)) {
             g->is_taken = true;
             return g;

@@ -71,6 +71,10 @@ client_server(void)
 static bool
 is_false_alarm(const struct server *s, const char *line)
 {
+    if (strstr(line, "from the storage engine") != NULL ||
+        strstr(line, "store has lost data") != NULL ||
+        strstr(line, "a checkpoint without it") != NULL)
+        return !trouble_since(TROUBLE_BUCKET, 0) && !trouble_since(TROUBLE_LISTING, 0);
     return strstr(line, "damage") != NULL && strstr(line, "or incomplete") == NULL &&
            (strstr(line, "engine") != NULL || strstr(line, "directory is") != NULL) &&
            !some_server_is_damaged() && disk_health(s->machine->disk)->failures == 0 &&

@@ -10,6 +10,7 @@
 
 #define PADDING_MOST 40000
 #define TOKEN_BYTES 512
+#define LOSS_NOTICE_NS (15 * SECOND) /* for a lost lock or manifest */
 #define PASSWORD "secret"
 /* Only below this prefix may a value be written twice, by an undo or a partial restore. */
 #define RESTORABLE "/p/"
@@ -87,6 +88,8 @@ void guests_set_up(void);
 void guests_check_end(void);
 void guests_check_bucket(void);
 void tenants_set_up(void);
+/* No guest is being created, reset, replaced or changed. */
+bool guests_are_at_rest(void);
 /* The catalog has jumped, and may have lost records. */
 void tenants_doubt(void);
 /* Dropped databases must be deleted.  It also lets all others sleep. */
@@ -178,6 +181,8 @@ void spare_expect_refusal(const char *store);
 struct call spare_call(struct spare *s);
 /* Serves the forks, copies and snapshots that were kept, and compares them with the model. */
 void copies_check(void);
+/* The bucket may have lost files of the kept fork, which no disk has. */
+void copies_forget_fork(void);
 /* Lets the kept fork replace main, which nothing can use afterwards. */
 void copies_promote_fork(void);
 

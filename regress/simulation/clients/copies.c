@@ -143,6 +143,12 @@ fork_branch(void)
     return true;
 }
 
+void
+copies_forget_fork(void)
+{
+    fork_kept.revision = 0;
+}
+
 bool
 copy_database(void)
 {

@@ -28,7 +28,9 @@ see_object(const char *key, struct t4_slice body)
         return;
     key += strlen(own) + 1;
     if (strcmp(key, LOCK_KEY) == 0 && lock_decode(body, &lock) == T4_OK) {
-        if (lock.data_format < locked || lock.data_format > world.data_format)
+        /* A lock that is made anew gets the lowest format that fits what is stored. */
+        if ((lock.data_format < locked && world.keeper == NULL) ||
+            lock.data_format > world.data_format)
             sim_fail("wrong-format",
                      "the lock goes from format %u to %u, and %u was asked for", locked,
                      lock.data_format, world.data_format);
@@ -92,7 +94,8 @@ raise_format(void)
     for (int i = 0; i < 30 && raised < wanted; i++, nap(200, 1000)) {
         struct server *s = server_any();
 
-        if (world.clone != NULL || !clients_are_served_by(s) || s->is_busy)
+        if (world.clone != NULL || !clients_are_served_by(s) || world.keeper != NULL ||
+            s->is_busy)
             continue;
         if (format_of(s) < wanted || (locked != 0 && locked < wanted))
             sim_fail("wrong-format",

@@ -42,7 +42,8 @@ static const ProtobufCServiceDescriptor *const services[] = {
     &etcdserverpb__cluster__descriptor,  &etcdserverpb__auth__descriptor,
     &v3lockpb__lock__descriptor,         &t4__v1__script__descriptor,
     &t4__v1__branch__descriptor,         &t4__v1__server__descriptor,
-    &v3electionpb__election__descriptor, &t4__v1__database__descriptor};
+    &v3electionpb__election__descriptor, &t4__v1__database__descriptor,
+    &t4__v1__store__descriptor};
 
 /* --- libnghttp2's callbacks ---------------------------------------------------------- */
 
@@ -198,13 +199,20 @@ dial(const struct server *s, uint64_t deadline)
     return k;
 }
 
+/* Its descriptors mean nothing in a command's process. */
+static bool
+has_pool(void)
+{
+    return sim_self()->machine == world.operator;
+}
+
 /* A connection to a former process would make a healthy server look broken. */
 static struct connection *
 connect_to(const struct server *s, uint64_t deadline)
 {
     struct connection *k;
 
-    while ((k = idle[s->machine->index]) != NULL) {
+    while (has_pool() && (k = idle[s->machine->index]) != NULL) {
         idle[s->machine->index] = k->next;
         receive(k);
         if (!k->is_broken && !k->is_going_away && k->peer == s->process && server_runs(s))
@@ -223,7 +231,7 @@ release(struct call *c)
 
     k->call = NULL;
     c->connection = NULL;
-    if (k->is_broken || (is_open && sim_percent(30))) {
+    if (k->is_broken || !has_pool() || (is_open && sim_percent(30))) {
         disconnect(k);
         return;
     }

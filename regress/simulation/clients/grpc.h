@@ -16,6 +16,7 @@
 #include "t4pb/database.pb-c.h"
 #include "t4pb/script.pb-c.h"
 #include "t4pb/server.pb-c.h"
+#include "t4pb/store.pb-c.h"
 #include "world/world.h"
 
 #define PATIENCE (3 * SECOND)

@@ -298,7 +298,9 @@ is_served(struct guest *g, struct call *c)
     Etcdserverpb__PutRequest q = ETCDSERVERPB__PUT_REQUEST__INIT;
 
     *c = (struct call){.server = c->server};
-    if (!read_from(g, c))
+    /* After an expired token, the next request logs in again. */
+    if (!read_from(g, c) && (c->code != CODE_UNAUTHENTICATED ||
+                             !read_from(g, &(struct call){.server = c->server})))
         return false;
     *c = (struct call){.server = c->server};
     q.key = bytes_of("/alive");
@@ -394,8 +396,11 @@ guest_fork(struct guest *parent)
 void
 guests_set_up(void)
 {
-    for (int i = 0; i < 2; i++)
-        if (guest_fork(NULL) == NULL)
+    for (unsigned n = 0; n < 2; nap(0, 500))
+        if (guest_fork(NULL) != NULL)
+            n++;
+        else if (!trouble_since(TROUBLE_CLOCK, 0) ||
+                 n_guests == GUESTS_MOST) /* see ask_or_fail() */
             sim_fail("set-up", "a fork has failed");
 }
 

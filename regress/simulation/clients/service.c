@@ -53,7 +53,8 @@ worth_of(uint64_t from, uint64_t to)
         return to - from;
     /* A leader that is still loading a checkpoint needs the store to find a lease's keys. */
     for (unsigned i = 0; i < world.n_servers; i++)
-        if (!store_is_well(world.servers[i]->machine))
+        if (!store_is_well(world.servers[i]->machine) ||
+            trouble_since(TROUBLE_BUCKET, from))
             return 0;
     if (trouble_during(TROUBLE_SILENCE, from, to) == 0 && to - from < 2 * SECOND)
         return (to - from) / 2;
@@ -147,8 +148,9 @@ can_take_over(struct server *s)
     const T4__V1__DescribeResponse *a;
 
     if (!world.is_cluster || written[s->machine->index].process != s->process ||
-        s->may_exit || s->is_damaged || s->twin != NULL || !store_is_well(s->machine) ||
-        !disk_is_well(s->machine))
+        trouble_since(TROUBLE_LOCK, sim_now()) ||
+        trouble_since(TROUBLE_MISS, sim_now()) || s->may_exit || s->is_damaged ||
+        s->twin != NULL || !store_is_well(s->machine) || !disk_is_well(s->machine))
         return false;
     a = ask(&(struct call){.server = s, .patience_ns = LOOK_NS}, "Server/Describe", &q);
     for (size_t i = 0; a != NULL && a->knows_sync_set && i < a->n_members; i++)
@@ -218,7 +220,9 @@ check_agreement(struct server *s)
 static void
 check_readiness(struct stall *t)
 {
-    uint64_t most = 4 * SECOND + failover_ns();
+    uint64_t most =
+        (trouble_since(TROUBLE_LOCK, t->began) ? LOSS_NOTICE_NS : 4 * SECOND) +
+        failover_ns();
     struct buffer page = {0};
     int status = server_page(t->server, "/readyz", &page);
 

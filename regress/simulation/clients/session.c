@@ -88,7 +88,7 @@ is_unexplained(const struct call *c)
         return !some_disk_was_full();
     switch (c->code) {
     case CODE_DATA_LOSS:
-        return !some_server_is_damaged() &&
+        return !some_server_is_damaged() && !trouble_since(TROUBLE_BUCKET, c->began) &&
                trouble_during(TROUBLE_LISTING, c->began, sim_now()) == 0;
     case CODE_DENIED: return c->token == root_token;
     case CODE_INTERNAL: return trouble_during(TROUBLE_ANY, c->began, sim_now()) == 0;
@@ -126,6 +126,9 @@ ask_or_fail(const char *method, const void *request)
 {
     struct call c = {.server = server_any(), .patience_ns = MINUTE};
 
+    /* By this server's clock, the token of another may have expired. */
+    if (clients.has_auth && trouble_since(TROUBLE_CLOCK, 0))
+        token_is_valid = log_in(c.server, "root", root_token);
     if (ask(&c, method, request) == NULL)
         sim_fail("set-up", "%s: %s", c.name, c.message);
 }

@@ -75,6 +75,15 @@ take(enum standing standing)
     return NULL;
 }
 
+bool
+guests_are_at_rest(void)
+{
+    EACH_GUEST (g)
+        if (g->is_taken || tenant_of(g)->is_busy)
+            return false;
+    return true;
+}
+
 void
 tenants_doubt(void)
 {
@@ -522,6 +531,8 @@ administrator_step(struct server *home)
     struct guest *g;
 
     (void)home;
+    if (world.keeper != NULL) /* a drop or a detach would delete its copy */
+        return;
     EACH_GUEST (other)
         if (other->standing == DROPPED && !tenant_of(other)->is_busy &&
             data_of(other) == NULL)

@@ -46,7 +46,8 @@ check_retention(void)
     const T4__V1__Report *a = world.has_bucket ? ask(&c, "Branch/Window", &q) : NULL;
     const struct timed_write *w = (const void *)timed_writes.data;
 
-    for (size_t i = 0; a != NULL && i < timed_writes.len / sizeof *w; i++)
+    for (size_t i = 0;
+         a != NULL && world.keeper == NULL && i < timed_writes.len / sizeof *w; i++)
         if (w[i].revision < a->before->revision && revision_was_kept(w[i].revision) &&
             sim_now() + clock_skew() < w[i].began + world.history_retention_ns)
             sim_fail("short-history",

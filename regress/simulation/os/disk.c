@@ -208,6 +208,8 @@ find(struct disk *d, struct inode *at, const char *path, bool follows, unsigned 
             out->inode = at->parent != NULL ? at->parent : at;
         else
             out->inode = look_up(at, out->name, &position);
+        if (out->inode != NULL && out->inode->mounted != NULL)
+            out->inode = out->inode->mounted->root;
         if (out->inode != NULL && S_ISLNK(out->inode->mode) && (follows || *path != 0)) {
             char target[PATH_MAX] = "";
             int result;
@@ -595,6 +597,15 @@ disk_restore_folder(struct disk *d, struct disk *image, const char *path)
         set_name(p.folder, p.name, copy_tree(d, old));
         visit(old, forget_copy);
     }
+}
+
+void
+disk_mount(struct disk *d, const char *path, struct disk *other)
+{
+    if (inode_at(d, path) != NULL)
+        return;
+    disk_put_file(d, path, "", 0, 0600);
+    inode_at(d, path)->mounted = other;
 }
 
 void

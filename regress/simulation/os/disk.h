@@ -57,6 +57,8 @@ bool disk_get_file(struct disk *d, const char *path, struct buffer *out);
 const char *disk_name_in(struct disk *d, const char *folder, size_t nth);
 /* Removes a file or a whole folder, if it exists. */
 void disk_remove(struct disk *d, const char *path);
+/* For good.  It does nothing if the path exists. */
+void disk_mount(struct disk *d, const char *path, struct disk *other);
 void disk_flip_bit(struct disk *d, const char *path, uint64_t offset, unsigned bit);
 
 #endif

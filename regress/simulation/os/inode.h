@@ -32,7 +32,8 @@ struct inode {
     struct inode *parent;   /* of a folder */
     struct name *names;     /* in a folder, sorted */
     size_t n_names;
-    struct inode *copy; /* while the disk is being copied */
+    struct disk *mounted; /* a path to it leads to the root of that disk */
+    struct inode *copy;   /* while the disk is being copied */
 };
 
 /* A name in a folder. */

@@ -91,11 +91,17 @@ object_at(const char *key)
     return i < n_objects && strcmp(objects[i].key, key) == 0 ? &objects[i] : NULL;
 }
 
+static const char *
+key_of(const char *url)
+{
+    return strstr(url, "://") + 3;
+}
+
 const char *
 store_key_below(const char *url, size_t nth, uint64_t *written_at)
 {
     char prefix[KEY_BYTES];
-    size_t n = (size_t)snprintf(prefix, sizeof prefix, "%s/", strstr(url, "://") + 3);
+    size_t n = (size_t)snprintf(prefix, sizeof prefix, "%s/", key_of(url));
     size_t i = position_of(prefix) + nth;
 
     if (i >= n_objects || strncmp(objects[i].key, prefix, n) != 0)
@@ -119,12 +125,47 @@ info_of(const struct object *o)
     return info;
 }
 
+/* Takes the body. */
+static struct object *
+set_object(const char *key, struct buffer *body, uint64_t written_at)
+{
+    static uint64_t generation;
+    struct object *o = object_at(key);
+    uint64_t tag;
+
+    if (o == NULL) {
+        size_t i = position_of(key);
+
+        objects = mem_realloc(objects, (n_objects + 1) * sizeof *o);
+        o = &objects[i];
+        memmove(o + 1, o, (n_objects++ - i) * sizeof *o);
+        *o = (struct object){.key = mem_strdup(key)};
+    }
+    buffer_free(&o->body);
+    o->body = *body;
+    *body = (struct buffer){0};
+    o->written_at = written_at;
+    o->info = (struct t4_object_info){
+        .size = sizeof o->info, .length = o->body.len, .modified_ms = now_ms()};
+    tag = store_settings.tags_by_content
+              ? (uint64_t)o->body.len << 32 | crc32c(0, o->body.data, o->body.len)
+              : ++generation;
+    o->info.tag_length = (uint32_t)sprintf(o->info.tag, "\"%" PRIx64 "\"", tag);
+    return o;
+}
+
+static void
+remove_object(struct object *o)
+{
+    mem_free(o->key);
+    buffer_free(&o->body);
+    memmove(o, o + 1, (size_t)(objects + --n_objects - o) * sizeof *o);
+}
+
 static t4_status
 replace(struct write *w)
 {
-    static uint64_t generation;
-    struct object *o = object_at(w->request.key);
-    uint64_t tag;
+    const struct object *o = object_at(w->request.key);
 
     if (o != NULL && store_settings.one_write_a_second &&
         sim_now() < o->written_at + SECOND)
@@ -135,24 +176,7 @@ replace(struct write *w)
         (o == NULL || !slice_equal(buffer_slice(&w->if_match),
                                    slice_of(o->info.tag, o->info.tag_length))))
         return T4_E_PRECONDITION;
-    if (o == NULL) {
-        size_t i = position_of(w->request.key);
-
-        objects = mem_realloc(objects, (n_objects + 1) * sizeof *o);
-        o = &objects[i];
-        memmove(o + 1, o, (n_objects++ - i) * sizeof *o);
-        *o = (struct object){.key = mem_strdup(w->request.key)};
-    }
-    buffer_free(&o->body);
-    o->body = w->body;
-    w->body = (struct buffer){0};
-    o->written_at = sim_now();
-    o->info = (struct t4_object_info){
-        .size = sizeof o->info, .length = o->body.len, .modified_ms = now_ms()};
-    tag = store_settings.tags_by_content
-              ? (uint64_t)o->body.len << 32 | crc32c(0, o->body.data, o->body.len)
-              : ++generation;
-    o->info.tag_length = (uint32_t)sprintf(o->info.tag, "\"%" PRIx64 "\"", tag);
+    o = set_object(w->request.key, &w->body, sim_now());
     w->info = info_of(o);
     if (store_observer != NULL)
         store_observer(o->key, buffer_slice(&o->body));
@@ -171,11 +195,103 @@ erase(const struct write *w)
             continue;
         if (sim_is_verbose)
             sim_detail("bucket: %s removes %s", w->request.machine->name, o->key);
-        mem_free(o->key);
-        buffer_free(&o->body);
-        memmove(o, o + 1, (size_t)(objects + --n_objects - o) * sizeof *o);
+        remove_object(o);
     }
     return T4_OK;
+}
+
+/* --- losses ------------------------------------------------------------------------- */
+
+struct store_image {
+    const char *url;
+    uint64_t taken_at;
+    size_t n;
+    struct object objects[];
+};
+
+/* NULL after the last. */
+static struct object *
+object_below(const char *url, size_t nth)
+{
+    const char *prefix = key_of(url);
+    size_t i = position_of(prefix) + nth;
+
+    return i < n_objects && strncmp(objects[i].key, prefix, strlen(prefix)) == 0
+               ? &objects[i]
+               : NULL;
+}
+
+void
+store_lose(const char *url)
+{
+    for (struct object *o; (o = object_below(url, 0)) != NULL;)
+        remove_object(o);
+}
+
+struct store_image *
+store_copy(const char *url)
+{
+    struct store_image *image = mem_zalloc(sizeof *image + n_objects * sizeof *objects);
+
+    image->url = url;
+    image->taken_at = sim_now();
+    for (const struct object *o; (o = object_below(url, image->n)) != NULL; image->n++) {
+        image->objects[image->n] =
+            (struct object){mem_strdup(o->key), .written_at = o->written_at};
+        buffer_append_slice(&image->objects[image->n].body, buffer_slice(&o->body));
+    }
+    return image;
+}
+
+void
+store_free_image(struct store_image *image)
+{
+    for (struct object *o = image->objects; o < image->objects + image->n; o++) {
+        mem_free(o->key);
+        buffer_free(&o->body);
+    }
+    mem_free(image);
+}
+
+bool
+store_set_back(struct store_image *image)
+{
+    bool has_changed = false;
+    struct object *o;
+
+    for (size_t i = 0; (o = object_below(image->url, i)) != NULL; i++)
+        has_changed |= o->written_at > image->taken_at;
+    if (has_changed)
+        store_lose(image->url);
+    for (o = image->objects; has_changed && o < image->objects + image->n; o++)
+        set_object(o->key, &o->body, o->written_at);
+    return has_changed;
+}
+
+/* Decay keeps the tag, and another program's write changes it. */
+void
+store_damage(const char *url)
+{
+    struct object *o = object_at(key_of(url));
+    struct buffer body = o->body;
+    size_t at = body.len > 0 ? sim_below(body.len) : 0;
+
+    if (body.len > 0 && sim_percent(80))
+        body.data[at] ^= (uint8_t)(1u << sim_below(8));
+    else
+        body.len = at;
+    if (body.len < o->body.len || sim_percent(50)) {
+        o->body = (struct buffer){0};
+        set_object(o->key, &body, o->written_at);
+    }
+}
+
+uint64_t
+store_written_at(const char *url)
+{
+    const struct object *o = object_at(key_of(url));
+
+    return o != NULL ? o->written_at : 0;
 }
 
 /* --- faults ------------------------------------------------------------------------- */
@@ -258,6 +374,7 @@ fault_of(const struct request *r)
         sum.late += f->late;
         sum.shortened += f->shortened;
         sum.fatal += f->fatal;
+        sum.missed += f->missed;
         note_disturbance(r->machine, sim_now());
     }
     return sum;
@@ -470,6 +587,23 @@ store_remove(struct t4_store *s, struct t4_call *call, const struct t4_slice *ke
 
 /* --- reads -------------------------------------------------------------------------- */
 
+static bool
+is_missed(const struct request *r)
+{
+    unsigned percent = strstr(r->key, "probe/") == NULL ? fault_of(r).missed : 0;
+
+    return percent > 0 && sim_percent(percent);
+}
+
+static bool
+is_hidden(const struct request *r, const char *key)
+{
+    for (const struct store_fault *f = faults; f != NULL; f = f->next)
+        if (f->hides && affects(f, r->machine) && strstr(key, f->part) != NULL)
+            return true;
+    return false;
+}
+
 static t4_status
 store_get(struct t4_store *s, struct t4_call *call, struct t4_slice key, uint64_t offset,
           uint64_t length, t4_sink_fn *sink, void *arg, struct t4_object_info *info)
@@ -482,7 +616,7 @@ store_get(struct t4_store *s, struct t4_call *call, struct t4_slice key, uint64_
 
     if (status != T4_OK)
         return status;
-    o = object_at(r.key);
+    o = is_missed(&r) ? NULL : object_at(r.key);
     if (o != NULL) {
         *info = info_of(o);
         if (offset < o->body.len)
@@ -530,13 +664,13 @@ store_list(struct t4_store *s, struct t4_call *call, struct t4_slice prefix,
     }
     page = mem_alloc(n * sizeof *page);
     for (size_t i = 0; i < n; i++) {
-        page[i].key = mem_strdup(objects[first + i].key + strlen(s->prefix));
+        page[i].key = mem_strdup(objects[first + i].key);
         page[i].info = info_of(&objects[first + i]);
     }
     status = answer(&r, T4_OK);
     for (size_t i = 0; i < n; i++) {
-        if (status == T4_OK)
-            status = fn(arg, slice_str(page[i].key), &page[i].info);
+        if (status == T4_OK && !is_hidden(&r, page[i].key))
+            status = fn(arg, slice_str(page[i].key + strlen(s->prefix)), &page[i].info);
         mem_free(page[i].key);
     }
     mem_free(page);

@@ -33,6 +33,8 @@ struct store_fault {
     unsigned lost;      /* only the answer is lost */
     unsigned late;      /* a write fails, but takes effect seconds later */
     unsigned shortened; /* a listing ends early, and seems complete */
+    unsigned missed;    /* a read finds no object */
+    bool hides;         /* listings leave the keys out */
     unsigned fatal;     /* the sender of a write is killed before it has the answer */
     struct store_fault *next;
 };
@@ -50,6 +52,17 @@ void store_await_late_writes(const struct machine *m);
 
 /* The nth object below a URL: its key without that prefix, or NULL after the last. */
 const char *store_key_below(const char *url, size_t nth, uint64_t *written_at);
+
+/* These take the URL of an object, or a prefix that ends with a slash. */
+void store_lose(const char *url);
+struct store_image *store_copy(const char *url);
+/* Once for each image.  Objects that it lacks are removed.  False: nothing had changed. */
+bool store_set_back(struct store_image *image);
+void store_free_image(struct store_image *image);
+/* Flips a bit of the object, or cuts it short. */
+void store_damage(const char *url);
+/* When did a request last write the object?  0: it is missing. */
+uint64_t store_written_at(const char *url);
 
 /* Sees each object that is stored.  The key begins with the bucket.  It must not wait. */
 extern void (*store_observer)(const char *key, struct t4_slice body);

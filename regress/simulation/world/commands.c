@@ -79,7 +79,8 @@ command_run_roughly(struct machine *m, const char *const *words)
     f.lost = SIM_PICK(unsigned, 0, 0, 10);
     f.fatal = SIM_PICK(unsigned, 0, 3, 10, 30);
     store_add_fault(&f);
-    p = command_run_on(m, COMMAND_NS, words);
+    p = command_run_on(
+        m, sim_percent(25) ? sim_below(100 * world.store_latency_ns) : COMMAND_NS, words);
     store_remove_fault(&f);
     if (p->exit_status == 128 + SIGKILL)
         sim_count("killed commands");

@@ -115,7 +115,7 @@ damage_log(struct machine *m, struct damage *d)
 }
 
 bool
-repair_log(struct machine *m, struct damage *d)
+undo_log_damage(struct machine *m, struct damage *d)
 {
     const char *name;
 

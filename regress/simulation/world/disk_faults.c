@@ -184,7 +184,7 @@ fail_in_folder(struct server *s, struct disk_health *h)
 {
     struct folder guest = some_guest_folder(s->machine);
 
-    if (strcmp(guest.path, DATA_DIR) == 0)
+    if (strcmp(guest.path, DATA_DIR) == 0 || s == world.keeper)
         return;
     h->failing_folder = guest.path;
     s->may_exit = true;
@@ -232,17 +232,23 @@ some_folder(const struct server *s)
     return sim_percent(50) ? some_guest_folder(s->machine) : (struct folder){DATA_DIR};
 }
 
+static void
+remove_engine(const struct server *s)
+{
+    sim_note("%s loses its engine", s->machine->name);
+    disk_remove(disk_of(s), DATA_DIR "/engine");
+}
+
 /* The engine is only a cache, so these two do not count as a bad disk. */
 static bool
 lost_engine(void)
 {
     struct server *s = server_victim();
 
-    if (!server_take(s))
+    if (s == world.keeper || !server_take(s))
         return false;
     server_end(s, SIM_PICK(int, SIGKILL, SIGTERM));
-    sim_note("%s loses its engine", s->machine->name);
-    disk_remove(disk_of(s), DATA_DIR "/engine");
+    remove_engine(s);
     stay_down();
     server_start(s);
     s->is_busy = false;
@@ -256,7 +262,7 @@ damaged_engine(void)
     struct server *s = server_victim();
 
     clients_fill_engine(s);
-    if (!server_take(s))
+    if (s == world.keeper || !server_take(s))
         return false;
     server_end(s, SIM_PICK(int, SIGKILL, SIGTERM));
     s->is_damaged = true;
@@ -280,7 +286,7 @@ rotting_engine(void)
 {
     struct server *s = server_victim();
 
-    if (s->is_busy || !server_runs(s))
+    if (s == world.keeper || s->is_busy || !server_runs(s))
         return false;
     s->is_damaged = true;
     sim_expect_faults(s->process);
@@ -436,7 +442,8 @@ release_damaged(struct server *s, struct damage *d)
     if (!has_caught_up(s))
         return true;
     sim_sleep(SECOND); /* a watch may find it first */
-    if (d->kind != ZERO_LAST_SECTOR && d->path[0] != '\0' && repair_log(s->machine, d)) {
+    if (d->kind != ZERO_LAST_SECTOR && d->path[0] != '\0' &&
+        undo_log_damage(s->machine, d)) {
         if (!server_take(s))
             return true;
         server_end(s, SIGKILL);
@@ -460,7 +467,7 @@ restore_if_asked(struct server *s, struct damage *d)
     s->may_exit = false;
     if (!server_runs(s) && d->path[0] != '\0' &&
         strstr((const char *)s->process->output.data, DATA_DIR "/wal") != NULL)
-        repair_log(s->machine, d);
+        undo_log_damage(s->machine, d);
 }
 
 static bool
@@ -734,6 +741,17 @@ wiped_disk(void)
     release_victim(s);
     trouble_end(TROUBLE_SILENCE);
     return true;
+}
+
+void
+bad_disk_lose_copy(struct server *s)
+{
+    server_end(s, SIGKILL);
+    if (world.waits_forever || sim_percent(50))
+        remove_engine(s);
+    else
+        bad_disk_wipe(s);
+    server_start(s);
 }
 
 /* All crash, and one stays down for longer than the others wait.  No disk is bad meanwhile. */

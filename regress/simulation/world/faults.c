@@ -21,6 +21,7 @@
 static const struct action *const fault_lists[] = {
     process_faults, network_faults, clock_faults, disk_faults, store_faults, NULL};
 static const struct action *const operation_lists[] = {operations, NULL};
+static const struct action *const loss_lists[] = {losses, NULL};
 
 void
 nap(uint64_t low_ms, uint64_t high_ms)
@@ -90,6 +91,7 @@ struct menu {
 static uint64_t end_ns;
 static unsigned n_running, n_operators;
 static struct waiters all_done;
+static bool is_paused;
 
 static bool
 lists_have(const struct action *const *lists, const char *name)
@@ -105,8 +107,8 @@ bool
 faults_know(const char *name)
 {
     return lists_have(fault_lists, name) || lists_have(operation_lists, name) ||
-           strcmp(name, "lasting") == 0 || strcmp(name, "first-clock") == 0 ||
-           strcmp(name, "none") == 0;
+           lists_have(loss_lists, name) || strcmp(name, "lasting") == 0 ||
+           strcmp(name, "first-clock") == 0 || strcmp(name, "none") == 0;
 }
 
 bool
@@ -143,13 +145,19 @@ act(void *arg)
         sim_wait(NULL, next < end_ns ? next : end_ns);
         if (sim_now() >= end_ns)
             break;
+        if (is_paused)
+            continue;
         a = m->choices[sim_below(m->n)];
-        if (m->is_trouble)
+        if (m->is_trouble) {
             trouble_begin(TROUBLE_ANY);
+            trouble_begin(TROUBLE_FAULT);
+        }
         if (a->run())
             sim_count(a->name);
-        if (m->is_trouble)
+        if (m->is_trouble) {
+            trouble_end(TROUBLE_FAULT);
             trouble_end(TROUBLE_ANY);
+        }
     }
     n_running--;
     sim_wake_all(&all_done);
@@ -176,6 +184,22 @@ faults_before_start(void)
     sim_count("first-clock");
 }
 
+void
+faults_pause(bool on)
+{
+    for (is_paused = on; on && records[TROUBLE_FAULT].depth > 0;)
+        sim_sleep(SECOND / 2);
+}
+
+bool
+faults_name_losses(void)
+{
+    for (const struct action *a = losses; wishes.only != NULL && a->name != NULL; a++)
+        if (is_chosen(a->name, 0))
+            return true;
+    return false;
+}
+
 bool
 operations_overlap(void)
 {
@@ -185,7 +209,7 @@ operations_overlap(void)
 void
 faults_run(void)
 {
-    static struct menu faults = {.is_trouble = true}, work;
+    static struct menu faults = {.is_trouble = true}, work, harm;
 
     end_ns = sim_now() + world.chaos_ns;
     fill(&faults, fault_lists);
@@ -193,6 +217,9 @@ faults_run(void)
     start("faults", &faults, SIM_PICK(unsigned, 1, 1, 2, 2, 3));
     n_operators = SIM_PICK(unsigned, 1, 2);
     start("operations", &work, n_operators);
+    while (world.has_losses && harm.n == 0)
+        fill(&harm, loss_lists);
+    start("losses", &harm, 1);
     sim_wait(NULL, end_ns);
     while (n_running > 0)
         sim_wait(&all_done, SIM_NEVER);

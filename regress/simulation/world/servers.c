@@ -76,6 +76,11 @@ had_to_stop(const struct life *life)
     const char *why = last_words(life->process);
     bool is_new = life->is_first || strstr(log, "as a new member") != NULL;
 
+    /* A start may refuse a bucket that lacks something. */
+    if ((trouble_since(TROUBLE_BUCKET, life->began) ||
+         trouble_since(TROUBLE_MISS, life->began)) &&
+        strstr(log, " INFO ready ") == NULL && life->process->exit_status == 1)
+        return true;
     return s->is_damaged ||
            (trouble_during(TROUBLE_LISTING, life->began, sim_now()) > 0 &&
             strstr(why, "no archive below log/") != NULL) ||
@@ -106,7 +111,8 @@ supervise(void *arg)
         trouble_begin(TROUBLE_SILENCE);
     }
     while (s->process == life.process && (is_missed || !s->may_exit)) {
-        sim_wait(&s->restarted, sim_now() + SECOND);
+        /* Refused starts would take most of the CPU time. */
+        sim_wait(&s->restarted, sim_now() + (world.keeper != NULL ? 5 : 1) * SECOND);
         if (s->process == life.process && !s->may_exit && s != world.clone)
             server_start(s);
     }

@@ -91,6 +91,9 @@ choose_storage(void)
     add(&common, "--upload-segment-size=%s", PICK_TEXT("64KiB", "4MiB"));
     add(&common, "--leadership-lease=%s", PICK_TEXT("1s", "2s", "6s"));
     add(&common, "--object-store-timeout=4s");
+
+    add(&common, "--scrub-interval=%s",
+        world.has_losses ? PICK_TEXT("10s", "30s") : PICK_TEXT("30s", "168h", "168h"));
     if (is_sealed)
         add(&common, "--plugin-option=seal.refresh=1s");
 }
@@ -208,7 +211,10 @@ settings_choose(void)
     world.n_servers = wishes.servers != 0 ? wishes.servers : n;
     world.is_cluster = world.n_servers > 1 || sim_percent(20);
     world.is_fleet = (sim_percent(25) && !wishes.guests) || wishes.fleet;
-    world.has_bucket = world.is_cluster || world.is_fleet || sim_percent(70);
+    world.has_losses =
+        wishes.only != NULL ? faults_name_losses() : sim_percent(wishes.losses);
+    world.has_bucket =
+        world.is_cluster || world.has_losses || world.is_fleet || sim_percent(70);
     world.commits_by_upload = !world.is_cluster && world.has_bucket && sim_percent(60);
     world.chaos_ns = SIM_PICK(uint64_t, 30, 60, 120, 300) * SECOND;
     n = SIM_PICK(unsigned, 5, 20, 20, 20, 60);
@@ -216,6 +222,8 @@ settings_choose(void)
         world.chaos_ns = 1200 * SECOND;
         n = 1;
     }
+    if (world.has_losses && world.chaos_ns > 2 * MINUTE) /* their scrub is costly */
+        world.chaos_ns = 2 * MINUTE;
     world.request_rate = wishes.rate != 0 ? wishes.rate : n;
     world.drift_ppm = SIM_PICK(uint32_t, 0, 100, 10000);
     is_sealed = world.has_bucket && sim_percent(25);

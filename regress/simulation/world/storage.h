@@ -13,6 +13,8 @@
 /* Chooses the kind of store, and sets the usual latencies in `world`. */
 void storage_begin(void);
 
+/* For some seconds, the bucket says that some objects do not exist. */
+bool store_miss_objects(void);
 /* Call it when a server starts with an empty engine.  It may take long. */
 void store_disturb_recovery(const struct server *s);
 
@@ -30,6 +32,8 @@ bool servers_take_with_disks(void);
 void bad_disk_release(struct server *s);
 /* With that right: replaces the disk of a server that is down with an empty one. */
 void bad_disk_wipe(struct server *s);
+/* With that right: a server loses its engine or its disk, and starts again. */
+void bad_disk_lose_copy(struct server *s);
 
 /* --- damage.c ------------------------------------------------------------------------ */
 
@@ -58,7 +62,7 @@ struct damage {
 
 void damage_log(struct machine *m, struct damage *d);
 /* Undoes it, if that segment still exists.  True: the server has marked a segment as damaged. */
-bool repair_log(struct machine *m, struct damage *d);
+bool undo_log_damage(struct machine *m, struct damage *d);
 void damage_engine(struct machine *m, struct folder database);
 
 /* --- engine_bytes.c ------------------------------------------------------------------ */

@@ -97,6 +97,32 @@ short_listings(void)
     return s != NULL;
 }
 
+/* Too briefly for the leader to give up any history.  Listings may agree. */
+bool
+store_miss_objects(void)
+{
+    struct store_fault f = {.missed = SIM_PICK(unsigned, 30, 100, 100)};
+
+    f.part = SIM_PICK(const char *, "manifest/latest", "leader-lock", "/cluster",
+                      "branches/latest", "wal/", "log/0", "sst/", "run/", "checkpoint/");
+    f.hides = f.missed == 100 && sim_percent(60);
+    if (sim_percent(30))
+        f.machine = server_victim()->machine;
+    sim_note("the bucket misses %u%% of the keys with \"%s\" for %s%s", f.missed, f.part,
+             f.machine != NULL ? f.machine->name : "all",
+             f.hides ? ", also in listings" : "");
+    trouble_begin(TROUBLE_LISTING);
+    trouble_begin(TROUBLE_MISS);
+    store_add_fault(&f);
+    nap(200, SIM_PICK(uint64_t, 1000, 8000));
+    store_remove_fault(&f);
+    sim_note("the bucket finds them again");
+    sim_sleep(10 * SECOND); /* two in a row would be a lasting loss */
+    trouble_end(TROUBLE_MISS);
+    trouble_end(TROUBLE_LISTING);
+    return true;
+}
+
 /* A server that needs the bucket most is often the one that just started. */
 void
 store_disturb_recovery(const struct server *s)

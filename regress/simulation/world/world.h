@@ -45,6 +45,9 @@ struct world {
     unsigned n_servers;
     struct server *clone; /* while one runs beside its original; clients use it too */
 
+    /* While the bucket lacks something, no fault damages the copy on this server. */
+    struct server *keeper;
+
     /* Where the data is now.  The last is --object-store with the second. */
     const char *fleet_url, *store_url, *store_flag;
     unsigned data_format; /* that servers start with */
@@ -54,6 +57,7 @@ struct world {
     bool has_bucket;        /* otherwise the one server uses its built-in store */
     bool waits_forever;     /* --member-wait=forever */
     bool commits_by_upload; /* a write is in the bucket before it is acknowledged */
+    bool has_losses;        /* the bucket loses objects */
     bool has_guests;        /* live branches, or a fleet's databases */
     bool is_fleet;          /* the usual clients then use its catalog */
     uint64_t election_ns, member_wait_ns, sleep_after_ns, drop_retention_ns,
@@ -125,7 +129,7 @@ const struct sim_process *command_run_on(struct machine *m, uint64_t limit_ns,
                                          const char *const *words);
 /* A machine for commands that, unlike world.operator, suffers the faults of the store. */
 struct machine *workstation(void);
-/* The command may be killed at any write, its answers get lost, and its writes land late. */
+/* The command may be killed at any time, its answers get lost, and its writes land late. */
 const struct sim_process *command_run_roughly(struct machine *m,
                                               const char *const *words);
 /* Repeats it, roughly at first, until it succeeds or fails without any fault. */
@@ -146,9 +150,11 @@ struct action {
 
 /* Each list ends with a NULL name.  A seed uses a subset of each. */
 extern const struct action process_faults[], network_faults[], clock_faults[],
-    disk_faults[], store_faults[], operations[];
+    disk_faults[], store_faults[], operations[], losses[];
 
 void nap(uint64_t low_ms, uint64_t high_ms);
+/* While they are paused, no fault or operation begins.  Pausing waits for running faults. */
+void faults_pause(bool on);
 /* Does this seed run two operations at a time? */
 bool operations_overlap(void);
 /* Sets the wall clocks of all servers right. */
@@ -163,6 +169,9 @@ enum trouble {
     TROUBLE_CLOCK,     /* a wall clock was set wrong */
     TROUBLE_LISTING,   /* listings were short: requests may fail, and garbage may stay */
     TROUBLE_BUCKET, /* the database was not whole in its place, so work on it may fail */
+    TROUBLE_LOCK,   /* the same, and no server may be able to lead */
+    TROUBLE_MISS,   /* the bucket has wrongly missed objects */
+    TROUBLE_FAULT,  /* a fault other than a loss in the bucket */
     TROUBLE_JUMP,   /* the operator has run a command that may jump the revisions */
     TROUBLE_LOSS, /* all disks were lost, and with them the writes that were not uploaded */
     TROUBLES

@@ -12,6 +12,7 @@
 struct wishes {
     unsigned servers, rate;
     bool guests, fleet;
+    unsigned losses;  /* the percentage of the seeds whose bucket loses objects */
     const char *only; /* names of faults and operations, between commas */
 };
 
@@ -37,6 +38,8 @@ struct sim_process *t4_spawn(struct machine *m, const char *const *words);
 
 /* Draws whether this seed has that fault or operation, unless the command line decides. */
 bool is_chosen(const char *name, unsigned percent);
+/* Does the command line ask for a loss in the bucket? */
+bool faults_name_losses(void);
 void faults_before_start(void);
 /* Returns when world.chaos_ns has passed, and the last fault and operation have ended. */
 void faults_run(void);

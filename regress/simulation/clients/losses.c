@@ -1,0 +1,483 @@
+/*
+ * losses.c - the bucket loses, damages and sets back objects, and is emptied (I16).
+ *
+ * There is one loss at a time.  One server, the keeper, has a whole copy when it begins, and no
+ * fault damages that copy.  So the model of the clients allows no write to be lost.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <signal.h>
+
+#include "clients/guests.h"
+#include "format/branches.h"
+#include "format/objects.h"
+#include "os/disk.h"
+#include "world/storage.h"
+
+#define SELF_REPAIR_NS MINUTE
+#define COMMAND_REPAIR_NS (2 * MINUTE) /* without other faults */
+#define HISTORY_WAIT_NS                                                                  \
+    (22 * MINUTE) /* before a leader gives up what it cannot rebuild */
+
+struct loss {
+    bool is_alone;        /* the other faults pause */
+    const char *database; /* its URL */
+    const char *object;   /* its URL; of many, the lock's */
+    bool stops_elections;
+    bool is_rollback; /* of the whole prefix, which only the disks can tell */
+    bool is_served;   /* again, but its history may still have a gap */
+    uint64_t began;
+    bool (*command)(struct loss *l); /* the guide's; false: it has failed */
+    const char *place;               /* that a re-seed fills */
+    const char *flag;                /* for that command, or NULL */
+    const char *why;                 /* it has not healed yet */
+};
+
+/* --- the keeper ---------------------------------------------------------------------- */
+
+static int64_t
+metric_of(struct server *s, const char *name)
+{
+    struct buffer page = {0};
+    int64_t n = server_page(s, "/metrics", &page) == 200 ? metric_in(&page, name) : -1;
+
+    buffer_free(&page);
+    return n;
+}
+
+static bool
+serves_all(struct server *s)
+{
+    return clients_are_served_by(s) && guests_are_served_by(s);
+}
+
+static bool
+has_whole_copy(struct server *s)
+{
+    uint64_t began = sim_now();
+
+    if (s->is_replica || s->is_damaged || !serves_all(s))
+        return false;
+    sim_sleep(20 * usual_latency()); /* for the downloads of those that have just woken */
+    return metric_of(s, "t4_hydration_done_bytes") >=
+               metric_of(s, "t4_hydration_bytes") &&
+           store_has_been_well(s->machine, began) && !s->is_busy &&
+           !trouble_since(TROUBLE_SILENCE, began) && !may_have_rewound(began);
+}
+
+static bool
+end(bool result)
+{
+    world.keeper = NULL;
+    faults_pause(false);
+    bad_disk_release(result ? server_any() : NULL);
+    return result;
+}
+
+/* Call end() or heal() if it succeeds. */
+static bool
+begin(struct loss *l)
+{
+    if (!bad_disk_take())
+        return false;
+    faults_pause(true);
+    world.keeper = server_victim();
+    l->is_alone |= sim_percent(30);
+    for (int i = 0; i < 5; i++, nap(1000, 2000))
+        if (guests_are_at_rest() && has_whole_copy(world.keeper))
+            return true;
+    return end(false);
+}
+
+/* --- noticing ------------------------------------------------------------------------ */
+
+static bool
+is_still_wrong(const struct loss *l)
+{
+    return store_written_at(l->object) < l->began;
+}
+
+static bool
+is_about(const struct loss *l, const char *key)
+{
+    return strcmp(l->object, text_of("%s/%s", world.store_url, key)) == 0;
+}
+
+/* The leader must report a lost lock or manifest, unless it has just written it anyway. */
+static void
+expect_notice(const struct loss *l)
+{
+    uint64_t deadline = l->began + LOSS_NOTICE_NS + 20 * usual_latency();
+
+    for (; is_still_wrong(l); nap(1000, 1000)) {
+        for (unsigned i = 0; i < world.n_servers; i++) {
+            struct buffer page = {0};
+            bool says_ok = server_page(world.servers[i], "/readyz", &page) == 200 &&
+                           slice_has_prefix(buffer_slice(&page), slice_str("ok"));
+
+            buffer_free(&page);
+            if (!says_ok) {
+                sim_count("noticed losses");
+                return;
+            }
+        }
+        if (sim_now() > deadline)
+            sim_fail("unnoticed-loss", "all servers say ok without %s", l->object);
+    }
+}
+
+/* A new manifest may make a lost object needless. */
+static void
+expect_no_upload(const struct loss *l)
+{
+    struct call c = {server_leader(), .wants_upload = true};
+
+    if (c.server == NULL || strcmp(l->database, world.store_url) != 0 ||
+        metric_of(c.server, "t4_store_lost") != 1)
+        return;
+    if (put(&c, "/uploaded", 0, 0) != 0 && is_still_wrong(l) &&
+        store_written_at(text_of("%s/" MANIFEST_KEY, l->database)) < l->began)
+        sim_fail("false-upload",
+                 "%s counts as uploaded, although the loss of %s is known", c.name,
+                 l->object);
+    sim_count("checked uploads during a loss");
+}
+
+/* --- healing ------------------------------------------------------------------------- */
+
+static const char *
+store_at(const char *place)
+{
+    return world.is_fleet ? place : text_of("%s" OWN_PATH, place);
+}
+
+static bool
+repair(struct loss *l)
+{
+    const struct sim_process *p = command_finish(
+        workstation(),
+        WORDS("store", "repair", text_of("--object-store=%s", store_at(world.fleet_url)),
+              l->flag));
+
+    l->why = last_output(p);
+    return p->exit_status == 0;
+}
+
+static bool
+has_healed(struct loss *l)
+{
+    const struct sim_process *p;
+
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        struct server *s = world.servers[i];
+
+        l->why = text_of("%s does not serve, or reports a loss", s->name);
+        if (metric_of(s, "t4_store_lost") != 0 || !serves_all(s))
+            return false;
+    }
+    p = command_run_on(
+        world.operator, COMMAND_NS,
+        WORDS("verify", "--deep", text_of("--object-store=%s", l->database)));
+    l->is_served = true;
+    l->why = process_said(p, "BAD ") ? strstr((const char *)p->output.data, "BAD ")
+                                     : last_output(p);
+    return p->exit_status == 0;
+}
+
+static bool
+heals_within(struct loss *l, uint64_t ns)
+{
+    uint64_t deadline = sim_now() + ns;
+
+    for (uint64_t pause_ns = SECOND; sim_now() < deadline; pause_ns += pause_ns / 2) {
+        sim_sleep(pause_ns);
+        expect_no_upload(l);
+        if (pause_ns > 2 * SECOND && has_healed(l))
+            return true;
+    }
+    return false;
+}
+
+/* A server crashes, or loses its own copy. */
+static void
+strike_again(void)
+{
+    struct server *s = server_victim();
+
+    nap(0, SIM_PICK(uint64_t, 0, 3000, 20000));
+    if (!server_take(s))
+        return;
+    if (s != world.keeper && sim_percent(70)) {
+        bad_disk_lose_copy(s);
+        sim_count("losses in the bucket and on a disk");
+    } else {
+        server_end(s, SIM_PICK(int, SIGKILL, SIGTERM));
+        nap(0, 10000);
+        server_start(s);
+    }
+    s->is_busy = false;
+}
+
+/* The first command meets the other faults.  Once they pause, one command must be enough. */
+static void
+call_operator(struct loss *l)
+{
+    trouble_begin(TROUBLE_JUMP);
+    trouble_begin(TROUBLE_LOCK);
+    if (l->is_alone || !l->command(l) || !heals_within(l, 10 * SECOND)) {
+        faults_pause(true);
+        l->command(l);
+        if (!heals_within(l, COMMAND_REPAIR_NS) &&
+            !(l->is_served && heals_within(l, HISTORY_WAIT_NS)))
+            sim_fail("no-repair", "after the loss of %s: %.*s", l->object,
+                     (int)strcspn(l->why, "\n"), l->why);
+    }
+    trouble_end(TROUBLE_LOCK);
+    trouble_end(TROUBLE_JUMP);
+    sim_count("losses that a command repaired");
+}
+
+static void
+set_trouble(const struct loss *l, void (*begin_or_end)(enum trouble kind))
+{
+    begin_or_end(TROUBLE_ANY);
+    begin_or_end(TROUBLE_BUCKET);
+    if (l->stops_elections)
+        begin_or_end(TROUBLE_LOCK);
+}
+
+static bool
+heal(struct loss *l)
+{
+    l->began = sim_now();
+    sim_note("%s keeps a copy%s", world.keeper->name,
+             l->is_alone ? ", and the faults pause" : "");
+    set_trouble(l, trouble_begin);
+    faults_pause(l->is_alone);
+    if (l->is_alone && !l->is_rollback &&
+        (is_about(l, LOCK_KEY) || is_about(l, MANIFEST_KEY)))
+        expect_notice(l);
+    if (l->is_alone && l->place != NULL && !l->is_rollback)
+        spare_expect_refusal(l->database);
+    if (!l->is_rollback && sim_percent(50))
+        strike_again();
+    if (!l->is_rollback &&
+        heals_within(l, l->stops_elections ? sim_below(20 * SECOND) : SELF_REPAIR_NS))
+        sim_count("losses that the servers repaired");
+    else
+        call_operator(l);
+    sim_note("the bucket has healed");
+    times_forget();
+    if (l->command != repair || !l->stops_elections)
+        copies_forget_fork();
+    set_trouble(l, trouble_end);
+    return end(true);
+}
+
+/* --- single objects ------------------------------------------------------------------ */
+
+/* The servers' own, or a tenant. */
+static const char *
+some_database(void)
+{
+    const struct guest *g =
+        n_guests > 0 && sim_percent(50) ? &guests[sim_below(n_guests)] : NULL;
+
+    return g != NULL && guest_has_been(g, SERVED, SIM_NEVER) ? guest_url(g)
+                                                             : world.store_url;
+}
+
+/* Any object whose key begins like that, or one of the newest.  NULL: there is none. */
+static const char *
+some_object(const char *database, const char *prefix)
+{
+    uint64_t spread = SIM_PICK(uint64_t, SECOND, 10 * SECOND, 1000 * MINUTE), at,
+             best = 0;
+    const char *key, *chosen = NULL;
+
+    for (size_t i = 0; (key = store_key_below(database, i, &at)) != NULL; i++) {
+        if (strncmp(key, prefix, strlen(prefix)) == 0 &&
+            (at += sim_below(spread)) > best) {
+            best = at;
+            chosen = key;
+        }
+    }
+    return chosen != NULL ? text_of("%s/%s", database, chosen) : NULL;
+}
+
+static bool
+harm(const char *prefix, bool stops_elections)
+{
+    struct loss l = {.stops_elections = stops_elections, .command = repair};
+    bool is_lost = sim_percent(50);
+
+    if (!begin(&l))
+        return false;
+    l.database = some_database();
+    if ((l.object = some_object(l.database, prefix)) == NULL)
+        return end(false);
+    sim_note("the bucket %s %s", is_lost ? "loses" : "damages", l.object);
+    (is_lost ? store_lose : store_damage)(l.object);
+    return heal(&l);
+}
+
+static bool
+lost_segment(void)
+{
+    return harm(SIM_PICK(const char *, "wal/", "wal/", "log/"), false);
+}
+
+static bool
+lost_file(void)
+{
+    return harm(SIM_PICK(const char *, "sst/", "sst/", "run/", "checkpoint/"), false);
+}
+
+static bool
+lost_lock(void)
+{
+    return harm(SIM_PICK(const char *, LOCK_KEY, LOCK_KEY, MANIFEST_KEY, MANIFEST_KEY,
+                         CLUSTER_KEY, "branches/latest"),
+                true);
+}
+
+/* --- older versions ------------------------------------------------------------------ */
+
+/* It includes begin(). */
+static bool
+set_back(struct loss *l, const char *url)
+{
+    struct store_image *image = store_copy(url);
+    bool has_changed;
+
+    l->database = world.store_url;
+    /* Only a server that has seen the newer version can tell, so no fault strikes before. */
+    l->is_alone = l->stops_elections = true;
+    nap(0, SIM_PICK(uint64_t, 3000, 20000));
+    has_changed =
+        begin(l) &&
+        ((l->database == world.store_url && store_set_back(image)) || end(false));
+    store_free_image(image);
+    if (has_changed)
+        sim_note("the bucket sets %s back", url);
+    return has_changed;
+}
+
+static bool
+old_lock(void)
+{
+    struct loss l = {.command = repair, .flag = "--force"};
+
+    l.object =
+        text_of("%s/%s", world.store_url, SIM_PICK(const char *, LOCK_KEY, MANIFEST_KEY));
+    return set_back(&l, l.object) && heal(&l);
+}
+
+/* --- everything ---------------------------------------------------------------------- */
+
+/* Returns its --data-dir for the workstation, or NULL if it has none. */
+static const char *
+stop_and_mount(struct server *s)
+{
+    const char *path = text_of("/mnt/%s", s->name);
+
+    server_end(s, SIM_PICK(int, SIGKILL, SIGTERM));
+    disk_mount(workstation()->disk, path, s->machine->disk);
+    return disk_get_file(s->machine->disk, DATA_DIR "/identity", NULL)
+               ? text_of("--data-dir=%s%s", path, world.is_fleet ? FLEET_DIR : DATA_DIR)
+               : NULL;
+}
+
+/* No disk has a fork that was never served, so this needs --accept-loss. */
+static bool
+reseed(struct loss *l)
+{
+    const char *words[6 + SERVERS_MOST] = {"store", "reseed", "--accept-loss",
+                                           text_of("--to=%s", store_at(l->place))};
+    const char *endpoints = NULL;
+    bool stops_all = sim_percent(40);
+    const struct sim_process *p;
+    size_t n = 4;
+
+    if (!servers_take())
+        return false;
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        struct server *s = world.servers[i];
+
+        if (stops_all || server_page(s, "/readyz", NULL) != 200) {
+            words[n] = stop_and_mount(s);
+            n += words[n] != NULL;
+        } else {
+            endpoints = endpoints != NULL ? text_of("%s,%s", endpoints, s->name)
+                                          : text_of("--endpoints=%s", s->name);
+        }
+    }
+    words[n] = endpoints;
+    if ((p = command_finish(workstation(), words))->exit_status == 0) {
+        settings_use_place(l->place);
+        l->database = world.store_url;
+        l->object = text_of("%s/" LOCK_KEY, l->database);
+        sim_count(endpoints != NULL ? "re-seeds from running servers"
+                                    : "re-seeds from directories");
+    }
+    servers_release();
+    return p->exit_status == 0;
+}
+
+static bool
+lose_everything(struct loss *l)
+{
+    l->command = reseed;
+    l->database = world.store_url;
+    l->object = text_of("%s/" LOCK_KEY, l->database);
+    l->place = sim_percent(50) ? world.fleet_url : settings_new_place();
+    EACH_GUEST (g) /* no server keeps a copy of these */
+        if (g->standing == DROPPED || g->standing == DETACHED || g->standing == DELETED)
+            guest_set_standing(g, FORSAKEN);
+    sim_note("the bucket loses everything");
+    store_lose(text_of("%s/", world.fleet_url));
+    return heal(l);
+}
+
+static bool
+emptied_bucket(void)
+{
+    struct loss l = {.stops_elections = true};
+
+    return begin(&l) && lose_everything(&l);
+}
+
+/* The disks are newer, so the operator empties the prefix and re-seeds it. */
+static bool
+old_bucket(void)
+{
+    struct loss l = {.is_rollback = true};
+
+    if (!set_back(&l, text_of("%s/", world.fleet_url)))
+        return false;
+    set_trouble(&l, trouble_begin);
+    nap(0, 20000);
+    set_trouble(&l, trouble_end);
+    return lose_everything(&l);
+}
+
+static bool
+missed_objects(void)
+{
+    trouble_begin(TROUBLE_ANY);
+    store_miss_objects();
+    trouble_end(TROUBLE_ANY);
+    return true;
+}
+
+const struct action losses[] = {
+    {"missed-objects", 3, missed_objects},
+    {"lost-segment", 3, lost_segment},
+    {"lost-file", 3, lost_file},
+    {"lost-lock", 3, lost_lock},
+    {"old-lock", 2, old_lock},
+    {"old-bucket", 1, old_bucket},
+    {"emptied-bucket", 3, emptied_bucket},
+    {NULL, 0, NULL},
+};
