@@ -138,13 +138,14 @@ def closing(server):
         client.put(b"big", bytes(1 << 20))
     TAP.equal(Rest(server).delete("/branches/busy", force=1).status, 204, "a client that does not read cannot keep a branch open")
     no_leader = ("UNAVAILABLE", "etcdserver: no leader")
-    TAP.equal((end_of(watch), end_of(keepalive), waiter.exception().details()), (no_leader, no_leader, no_leader[1]),
+    stopped = ("UNAVAILABLE", "etcdserver: server stopped")  # etcd's client resumes no watch after "no leader"
+    TAP.equal((end_of(watch), end_of(keepalive), waiter.exception().details()), (stopped, no_leader, no_leader[1]),
               "its streams end so that clients resume")
     try:
         for _ in unread:
             pass
     except grpc.RpcError as error:
-        TAP.equal((error.code().name, error.details()), no_leader, "even that client's, once it reads")
+        TAP.equal((error.code().name, error.details()), stopped, "even that client's, once it reads")
     ends.set()
     Rest(server).put("/keys/w", b"1")
     TAP.equal(len(other.events(1)), 1, "main's streams go on")

@@ -147,18 +147,26 @@ each_stream(struct grpc_api *api, const char *name, bool of_health,
     buffer_free(&found);
 }
 
-/* Clients open such a stream again.  A write is left to end by itself. */
+/*
+ * Clients open such a stream again.  But etcd's client gives up all its watches after "no
+ * leader", so only those that asked for that error get it.  A write is left to end by itself.
+ */
 static void
 end_unless_write(struct stream *s)
 {
-    if (!s->method->kind->is_write)
+    if (s->method->kind == &watch_stream_kind && !requires_leader(&s->metadata))
+        stream_fail(s, ETCD_STOPPED);
+    else if (!s->method->kind->is_write)
         stream_fail(s, ETCD_NO_LEADER);
 }
 
 static void
 end_any(struct stream *s)
 {
-    stream_fail(s, s->method->kind->is_write ? ETCD_UNKNOWN_OUTCOME : ETCD_NO_LEADER);
+    if (s->method->kind->is_write)
+        stream_fail(s, ETCD_UNKNOWN_OUTCOME);
+    else
+        end_unless_write(s);
 }
 
 static void
