@@ -12,7 +12,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import nodetest as node
 import t4test
 from deploytest import example, run
-from nodetest import PASSWORDS, ROOT, WEB, Scenario, get, inline, kubectl, sh
+from nodetest import PASSWORDS, ROOT, WEB, Scenario, get, inline, sh
 
 TAP = t4test.Tap()
 
