@@ -676,8 +676,8 @@ lead_identify(struct lead *l, struct error *error)
 
     if (status != T4_OK)
         return status;
+    l->scrubbing = (struct scrubbing){.core = l->core, .repair = on_damage, .arg = l};
     if (o->checkpoint.interval_ns > 0) { /* a node for one task could repair nothing */
-        l->scrubbing = (struct scrubbing){.core = l->core, .repair = on_damage, .arg = l};
         scrubbing_start(&l->scrubbing);
         store_loss_load(l->core);
     }
