@@ -28,6 +28,11 @@ def refuses(site, words):
     assert site.servers[0].wait(60) == 1 and words in site.servers[0].log_tail(1)
 
 
+def put_back(site, old):
+    for key in site.objects.list():
+        site.objects.put(key, old[key]) if key in old else site.objects.delete(key)
+
+
 def write_key(site):
     with open(os.open(site.top + "/keys", os.O_WRONLY | os.O_CREAT, 0o600), "w") as keys:
         keys.write("k:" + os.urandom(32).hex() + "\n")
@@ -129,14 +134,29 @@ def set_back(site, servers=1):
         site.await_members()
     site.put(1 if servers == 1 else 8)
     site.stop()
-    for key in site.objects.list():
-        site.objects.put(key, old[key]) if key in old else site.objects.delete(key)
+    put_back(site, old)
     if servers == 1:
         refuses(site, "t4 store repair --force")
     assert site.repair("--force") == 0
     site.start()
     if servers > 1:
         site.await_members()
+    site.check_bucket()
+
+
+def earlier_term(site):
+    """an asynchronous server knows its lock, although the prefix was set back past its term"""
+    site.launch(*ASYNC)
+    site.put()
+    site.stop()
+    old = site.copy()
+    site.start()
+    site.put()
+    site.put(durable=False)
+    site.kill()
+    put_back(site, old)
+    assert site.repair("--force") == 0
+    site.start()
     site.check_bucket()
 
 
@@ -279,7 +299,7 @@ def reseeded(site):
 
 
 CASES = [case for case in (cluster, built_in, empty_disk, running_async, lost_async, set_back, interrupted, restored, gap,
-                           cluster_set_back, sealed, fleet, own_key, reseeded) if case.__name__ in sys.argv or len(sys.argv) == 1]
+                           earlier_term, cluster_set_back, sealed, fleet, own_key, reseeded) if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 for case, failure in zip(CASES, side_by_side([(case, None) for case in CASES], 6), strict=True):
     TAP.ok(not failure, case.__doc__, failure)

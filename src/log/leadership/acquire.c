@@ -182,10 +182,10 @@ set_back(struct leadership *l, const char *what, uint64_t seen, uint64_t there,
               ", but was %" PRIu64,
               object_url(l->options.store), what, there, seen);
     error_cause(error, CAUSE_WRONG_DIRECTORY);
-    return error_hint(error,
-                      "keep this directory; if the store was rolled back, run t4 store "
-                      "repair --force; if it was emptied, run t4 store reseed; an empty "
-                      "--data-dir continues with what the store holds");
+    return error_hint(
+        error, "keep this directory; for an older lock or manifest, run t4 store repair "
+               "--force; if the whole store was rolled back or emptied, run t4 store "
+               "reseed; an empty --data-dir continues with what the store holds");
 }
 
 static t4_status

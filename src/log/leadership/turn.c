@@ -49,13 +49,15 @@ turn_is_ours(const struct leadership *l)
 
     /*
      * Ours is the last term we asked for, the last we led if asking failed, or that of
-     * our own bootstrap.  A repair may have raised it.
+     * our own bootstrap.  A repair may have raised it, or an earlier one of ours if the store
+     * was set back.
      */
     return lock->holder == l->options.incarnation &&
            (lock->term == l->memory.term || lock->term == l->memory.led_term ||
             (lock->term == 1 && lock->counter == 1) ||
             (lock_is_repaired(lock) &&
-             (term_is_repair_of(lock->term, l->memory.term) ||
+             (lock->term - l->memory.term < REPAIR_TERMS ||
+              term_is_repair_of(lock->term, l->memory.term) ||
               term_is_repair_of(lock->term, l->memory.led_term))));
 }
 

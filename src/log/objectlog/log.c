@@ -88,7 +88,8 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
     }
     t->term = s->term;
     if (s->fence) {
-        t->foreign_fence |= s->writer != c->options.incarnation;
+        /* A repair that knows of no leader writes 0. */
+        t->foreign_fence |= s->writer != 0 && s->writer != c->options.incarnation;
         t->ignored++;
         return T4_OK;
     }

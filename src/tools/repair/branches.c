@@ -209,7 +209,7 @@ repair_registry(struct repair *r, const struct buffer *folders, struct registry 
         status = objectlog_ancestry(r->log, &p.ancestry, error);
     if (at.state != STORED_INTACT)
         registry_free(out);
-    p.is_trusted = at.state == STORED_INTACT && !r->options->force;
+    p.is_trusted = at.state == STORED_INTACT && !r->force;
     p.is_changed = !p.is_trusted && (at.state != STORED_MISSING || folders->len > 0);
     if (status == T4_OK && id != 0 && at.state != STORED_INTACT)
         status = keep_first(&p, id, error);

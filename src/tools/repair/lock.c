@@ -328,7 +328,7 @@ repair_roots(struct repair *r, bool *is_usable, struct error *error)
 {
     struct manifest_object next = r->manifest;
     uint64_t slot = next.newest.place.next_slot;
-    bool keeps_manifest = r->manifest_at.state == STORED_INTACT && !r->options->force;
+    bool keeps_manifest = r->manifest_at.state == STORED_INTACT && !r->force;
     struct survey s = {0};
     t4_status status =
         r->cluster_at.state == STORED_MISSING ? refuse_unfinished(r, error) : T4_OK;
@@ -359,7 +359,7 @@ repair_roots(struct repair *r, bool *is_usable, struct error *error)
                                   keeps_manifest
                                       ? "kept, with a higher term"
                                       : "made anew from the checkpoints and the log",
-                                  r->options->force, error);
+                                  r->force, error);
     survey_free(&s);
     return status;
 }

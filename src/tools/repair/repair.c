@@ -141,8 +141,14 @@ repair_database(struct family *f, struct repair *r)
                     "it cannot be checked without its object " INHERITS_KEY);
         return;
     }
-    for (unsigned i = 0; i < ATTEMPTS && status == T4_E_PRECONDITION; i++)
+    for (unsigned i = 0; i < ATTEMPTS && status == T4_E_PRECONDITION; i++) {
+        /* A leader that goes on writing manifests has found nothing older. */
+        r->force = r->options->force && i + 1 < ATTEMPTS;
+        if (r->force != r->options->force)
+            repair_tell(r, REPAIR_NOTE,
+                        "--force is left out here, because a leader is at work");
         status = repair_once(f, r, &children, &error);
+    }
     if (status == T4_E_PRECONDITION)
         error_hint(&error, "a server keeps changing the store; run the command again");
     if (status != T4_OK)

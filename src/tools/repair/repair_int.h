@@ -55,7 +55,7 @@ struct repair {
     struct object_store *store;
     struct objectlog *log;
     struct buffer text; /* the object that was read last */
-    bool is_hosted, has_losses;
+    bool force, is_hosted, has_losses;
     struct server_list servers; /* of its cluster */
 
     struct cluster_object ids;

@@ -187,6 +187,7 @@ static bool
 take(struct reading *g, const struct segment *o, struct t4_slice bytes)
 {
     struct survey *s = g->s;
+    uint64_t before = o->first_index - 1;
     bool counts = o->term >= s->end.term;
 
     note_header(s, o);
@@ -199,7 +200,7 @@ take(struct reading *g, const struct segment *o, struct t4_slice bytes)
     if (!counts || o->fence)
         return true;
     if (g->has_segments && o->first_index != s->end.last_index + 1)
-        buffer_append(&s->restores, &(uint64_t){o->first_index - 1}, sizeof(uint64_t));
+        buffer_append(&s->restores, &before, sizeof before);
     if (!g->has_segments && o->first_index != s->start.last_index + 1)
         s->has_start = false;
     note_entries(g, o);
