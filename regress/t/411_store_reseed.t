@@ -236,6 +236,23 @@ def killed_server(cluster, *options):
     assert state(from_store_alone(cluster)) == before
 
 
+def sealed_remains(cluster):
+    """sealed files that have lost the key of their names need a new prefix"""
+    key = seal(cluster)
+    server = single(cluster, "--checkpoint-interval=200ms")
+    revision = durable_put(server, b"a")
+    wait_for("a checkpoint", lambda: server.status()["checkpoint_revision"] >= revision)
+    before = state(server)
+    server.stop()
+    files, = pathlib.Path(cluster.store.path).glob("sst*")
+    aside = files.rename(cluster.store.path + ".sst")
+    wipe(cluster.store.path)
+    os.renames(aside, files)
+    assert "seal/names is missing" in reseed(*directories([server]), key, target(cluster, "same"), status=1)
+    reseed(*directories([server]), key, target(cluster, "new"))
+    assert state(from_store_alone(cluster, key)) == before
+
+
 def refusals(cluster):
     """nobody redirects a healthy server, or overwrites other data; a store that returns is fenced"""
     server = single(cluster, ASYNC)
@@ -337,7 +354,9 @@ def fleet(cluster, how, where, size):
     first.create("next", no_auth=True)
     for server in servers:
         server.stop()
-    for folder in pathlib.Path(cluster.store.plain_url.removeprefix("file://")).glob("db/[asn]*"):
+    folders = list(pathlib.Path(cluster.store.plain_url.removeprefix("file://")).glob("db/[asn]*"))
+    assert len(folders) >= 3, folders
+    for folder in folders:
         t4("verify", "--deep", "--object-store=file://%s" % folder, key)
     at = (endpoints([single(cluster, kind=FleetMember)]), PATIENT)
     for name, flags in names.items():
@@ -360,7 +379,7 @@ CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader,
 if os.environ.get("T4_RESEED") == "all":
     CASES += [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
               (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
-              (dead_follower,), (damaged_engine,), (branch_server,), (with_repairs,),
+              (dead_follower,), (damaged_engine,), (branch_server,), (with_repairs,), (sealed_remains,),
               (interrupted, "stopped"), (fleet, "running", "same", "cluster"), (fleet, "running", "same", "alone"),
               (fleet, "stopped", "new", "cluster"), (fleet, "stopped", "same", "alone")]
 CASES = [case for case in CASES if case[0].__name__ in sys.argv or len(sys.argv) == 1]
