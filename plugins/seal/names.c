@@ -54,7 +54,8 @@ key_is_lost(struct t4_store *s, struct t4_call *call)
 {
     return s->host->fail(call, T4_E_UNAVAILABLE,
                          NAMES_OBJECT " is missing, damaged or from another store", NULL,
-                         "restore it from an older version or a backup");
+                         "restore it from an older version or a backup; for t4 store "
+                         "reseed, empty the prefix again");
 }
 
 static t4_status

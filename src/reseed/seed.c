@@ -282,6 +282,8 @@ publish(struct seed *z, enum move_state mark, struct error *error)
     lock->term = z->term;
     lock->counter = z->start;
     lock->move = mark;
+    if (mark != MOVE_NONE) /* a mark without a name does not decode */
+        snprintf(lock->moved, sizeof lock->moved, "%s", z->request->name);
     lock->released_index = z->end.last_index;
     lock->released_revision = z->revision;
     memcpy(lock->put_id, z->manifest.put_id, PUT_ID_BYTES);
