@@ -40,7 +40,7 @@ MUTANTS = {
     "refused-means-won": ("lock.c", "l->put_id == c->swap.want.put_id &&", ""),
     "equal-lock-bodies": ("lock.c", "c->swap.want.version++; c->swap.want.put_id = step_random(c);", ""),
     "ignore-the-promise": ("follower.c", "m->term < c->promise", "false"),
-    "ignore-the-directory": ("lock.c", "cluster_same_directory(l->set.inc[c->o.node], c->inc)",
+    "ignore-the-directory": ("lock.c", "cluster_same_directory(listed, c->inc)",
                              "l->set.inc[c->o.node] != 0"),
     "an-outsider-campaigns": ("lock.c", "(!object && !was_member)", "false"),
     "resume-the-old-term": ("lock.c", "if (c->invited == l->term)",
@@ -108,7 +108,7 @@ SERVER_MUTANTS = {
     "cut-off-server-leads-dropped-tenant": [("src/fleet/instance.c", "? tenant_confirm : NULL", "? NULL : NULL")],
     "tenant-sleeps-with-lease": [
         ("src/fleet/instance.c", "if (node_has_running_lease(n) || !is_stored(n))", "if (!is_stored(n))"),
-        ("src/fleet/instance.c", "return !node_has_running_lease(n) && is_stored(n);", "return is_stored(n);")],
+        ("src/fleet/instance.c", "!node_has_running_lease(n) &&", "")],
     "flipped-bit-hides-system-record": [
         ("plugins/lmdb/examine.c", "rc = examine_record(&packs,", "rc = page_key(p, i).data[0] != 'k' ? 0 : examine_record(&packs,"),
         ("plugins/lmdb/examine.c", "!keys_ascend(c->table, p)", "(!keys_ascend(c->table, p) && p->kind == PAGE_BRANCH)"),
@@ -140,6 +140,27 @@ SERVER_MUTANTS = {
     "thread-limit-ends-fleet": [("src/base/env/thread.c", "shortage_note(RESOURCE_THREADS);", "abort();")],
     "failed-allocation-ends-server": [("src/base/memory.c", "shortage_wait(RESOURCE_MEMORY, &waited_ns);", "abort();")],
     "failed-open-ends-server": [("src/base/env/posix.c", "EINTR || shortage_wait_to_open(errno, &waited_ns)", "EINTR")],
+    "recover-does-not-resume": [("src/log/leadership/recovery.c", "strcmp(out->lock.address, OWN_ADDRESS) == 0", "false")],
+    "promotion-reuses-revisions": [("src/travel/branches.c", ".min_revision = min_revision,", "")],
+    "moved-store-stays-open": [("src/tools/move/move.c", "return status == T4_OK ? remove_moving(m, error) : status;",
+                                "return status == T4_OK ? unmark(m, NULL), remove_moving(m, error) : status;")],
+    "file-precedes-format": [("src/data/checkpoint/checkpoint.c", "DATA_FORMAT_INDEX_HASHES,", "0,")],
+    "rest-ignores-idempotency-key": [("src/api/rest/arguments.c", 'c->idempotency_key = rest_bytes(c->in, "Idempotency-Key");', "")],
+    "empty-server-founds-second-database": [("src/log/leadership/prefix_guard.c",
+        "objectlog_mark_prefix(l->options.store, own.cluster_id, own.lineage, TIMEOUT_NS);", ";")],
+    "deleted-prefix-looks-healthy": [("src/log/leadership/store_check.c", "f->verdict = MISSING;", "f->verdict = INTACT;")],
+    "disks-cannot-replace-bucket": [("src/reseed/seed.c", "status = create(z, LOCK_KEY, error);", "")],
+    "lost-file-is-never-rewritten": [
+        ("src/node/lead.c", ".copy = {engine_copy_records, l->core->mvcc},", ""),
+        ("src/data/checkpoint/repair.c", "status = checkpoint_anew(c, true, error);", ";")],
+    "lost-segment-stops-failover": [("src/log/leadership/loss.c", "pass_gaps(l, &first, error)", "refuse(l, &first, error)")],
+    "damaged-lock-is-final": [("src/tools/repair/lock.c", "status = write_lock(r, l, how, error);", "")],
+    "old-lock-makes-two-leaders": [
+        ("src/log/objectlog/log.c", "s->term == c->term && s->fence &&", "false &&"),
+        ("src/log/objectlog/take.c", "if (c->manifest.term <= c->leader.term) return T4_OK;", "return T4_OK;")],
+    "old-manifest-looks-healthy": [("src/log/objectlog/newest.c", "if (!version_is_older(found, known))", "if (true)")],
+    "upload-counts-during-loss": [("src/node/publication.c", "if (waits_for_repair(p, r))", "if (false)")],
+    "missed-registry-denies-branch": [("src/fleet/branches.c", "if (folder.id == 0)", "if (true)")],
 }
 
 # These need a rare mix of faults, so their seeds are told which to use.
@@ -155,6 +176,20 @@ WISHES = {
     "short-listing-loses-branch": "--servers=1 --guests=1 --only=short-listings,fork",
     "thread-limit-ends-fleet": "--servers=1 --fleet=1 --only=no-threads",
     "failed-open-ends-server": "--servers=1 --only=no-descriptors",
+    "recover-does-not-resume": "--servers=2 --rate=2 --only=recover",
+    "promotion-reuses-revisions": "--servers=1 --rate=2 --only=fork",
+    "moved-store-stays-open": "--servers=1 --rate=2 --only=move-store",
+    "file-precedes-format": "--servers=1 --rate=2 --only=raise-format",
+    "rest-ignores-idempotency-key": "--servers=1 --only=none",
+    **dict.fromkeys(["empty-server-founds-second-database", "deleted-prefix-looks-healthy"],
+                    "--servers=2 --rate=2 --only=emptied-bucket"),
+    "disks-cannot-replace-bucket": "--servers=1 --rate=2 --only=emptied-bucket",
+    **dict.fromkeys(["lost-file-is-never-rewritten", "upload-counts-during-loss"], "--servers=1 --rate=2 --only=lost-file"),
+    "lost-segment-stops-failover": "--servers=2 --rate=2 --only=lost-segment,crash",
+    "damaged-lock-is-final": "--servers=2 --rate=2 --only=lost-lock",
+    "old-lock-makes-two-leaders": "--servers=1 --rate=2 --only=released-lock",
+    "old-manifest-looks-healthy": "--servers=1 --rate=2 --only=old-lock",
+    "missed-registry-denies-branch": "--servers=1 --rate=5 --guests=1 --only=missed-objects",
 }
 
 

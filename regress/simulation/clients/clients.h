@@ -181,7 +181,7 @@ void spare_expect_refusal(const char *store);
 struct call spare_call(struct spare *s);
 /* Serves the forks, copies and snapshots that were kept, and compares them with the model. */
 void copies_check(void);
-/* The bucket may have lost files of the kept fork, which no disk has. */
+/* After a loss in the bucket: no disk has a copy of the kept fork. */
 void copies_forget_fork(void);
 /* Lets the kept fork replace main, which nothing can use afterwards. */
 void copies_promote_fork(void);

@@ -25,8 +25,9 @@ struct loss {
     const char *database; /* its URL */
     const char *object;   /* its URL; of many, the lock's */
     bool stops_elections;
-    bool is_rollback; /* of the whole prefix, which only the disks can tell */
-    bool is_served;   /* again, but its history may still have a gap */
+    bool is_rollback;      /* of the whole prefix, which only the disks can tell */
+    bool meets_new_server; /* at once */
+    bool is_served;        /* again, but its history may still have a gap */
     uint64_t began;
     bool (*command)(struct loss *l); /* the guide's; false: it has failed */
     const char *place;               /* that a re-seed fills */
@@ -112,18 +113,14 @@ expect_notice(const struct loss *l)
 
     for (; is_still_wrong(l); nap(1000, 1000)) {
         for (unsigned i = 0; i < world.n_servers; i++) {
-            struct buffer page = {0};
-            bool says_ok = server_page(world.servers[i], "/readyz", &page) == 200 &&
-                           slice_has_prefix(buffer_slice(&page), slice_str("ok"));
-
-            buffer_free(&page);
-            if (!says_ok) {
+            if (metric_of(world.servers[i], "t4_store_lost") == 1 ||
+                server_leader() == NULL) {
                 sim_count("noticed losses");
                 return;
             }
         }
         if (sim_now() > deadline)
-            sim_fail("unnoticed-loss", "all servers say ok without %s", l->object);
+            sim_fail("unnoticed-loss", "no server reports the loss of %s", l->object);
     }
 }
 
@@ -132,16 +129,34 @@ static void
 expect_no_upload(const struct loss *l)
 {
     struct call c = {server_leader(), .wants_upload = true};
+    int64_t n_losses;
+    const char *manifest = text_of("%s/" MANIFEST_KEY, l->database);
 
     if (c.server == NULL || strcmp(l->database, world.store_url) != 0 ||
         metric_of(c.server, "t4_store_lost") != 1)
         return;
+    n_losses = metric_of(c.server, "t4_store_losses_total");
     if (put(&c, "/uploaded", 0, 0) != 0 && is_still_wrong(l) &&
-        store_written_at(text_of("%s/" MANIFEST_KEY, l->database)) < l->began)
+        (store_written_at(manifest) < l->began ||
+         (metric_of(c.server, "t4_store_lost") == 1 &&
+          metric_of(c.server, "t4_store_losses_total") == n_losses && l->is_alone)))
         sim_fail("false-upload",
                  "%s counts as uploaded, although the loss of %s is known", c.name,
                  l->object);
     sim_count("checked uploads during a loss");
+}
+
+/* Most repairs follow the notice within milliseconds. */
+static void
+delay_repair(const struct loss *l)
+{
+    struct store_fault f = {.part = strstr(l->object, "://") + 3,
+                            .latency_ns = 3 * SECOND};
+
+    store_add_fault(&f);
+    for (int i = 0; i < 50 && is_still_wrong(l); i++, nap(1000, 1000))
+        expect_no_upload(l);
+    store_remove_fault(&f);
 }
 
 /* --- healing ------------------------------------------------------------------------- */
@@ -208,7 +223,10 @@ strike_again(void)
     nap(0, SIM_PICK(uint64_t, 0, 3000, 20000));
     if (!server_take(s))
         return;
-    if (s != world.keeper && sim_percent(70)) {
+    /* Until the others have marked an emptied prefix, an empty disk founds a database there. */
+    if (s != world.keeper &&
+        store_written_at(text_of("%s/" CLUSTER_KEY, world.store_url)) != 0 &&
+        sim_percent(70)) {
         bad_disk_lose_copy(s);
         sim_count("losses in the bucket and on a disk");
     } else {
@@ -255,6 +273,10 @@ heal(struct loss *l)
              l->is_alone ? ", and the faults pause" : "");
     set_trouble(l, trouble_begin);
     faults_pause(l->is_alone);
+    if (l->meets_new_server)
+        spare_expect_refusal(l->database);
+    if (!l->stops_elections && sim_percent(30))
+        delay_repair(l);
     if (l->is_alone && !l->is_rollback &&
         (is_about(l, LOCK_KEY) || is_about(l, MANIFEST_KEY)))
         expect_notice(l);
@@ -269,7 +291,8 @@ heal(struct loss *l)
         call_operator(l);
     sim_note("the bucket has healed");
     times_forget();
-    if (l->command != repair || !l->stops_elections)
+    /* After --force, only the servers may lead the fork next. */
+    if (l->command != repair || !l->stops_elections || l->flag != NULL)
         copies_forget_fork();
     set_trouble(l, trouble_end);
     return end(true);
@@ -344,11 +367,10 @@ lost_lock(void)
 
 /* --- older versions ------------------------------------------------------------------ */
 
-/* It includes begin(). */
+/* It includes begin(), and frees the image. */
 static bool
-set_back(struct loss *l, const char *url)
+set_back(struct loss *l, const char *url, struct store_image *image)
 {
-    struct store_image *image = store_copy(url);
     bool has_changed;
 
     l->database = world.store_url;
@@ -371,7 +393,25 @@ old_lock(void)
 
     l.object =
         text_of("%s/%s", world.store_url, SIM_PICK(const char *, LOCK_KEY, MANIFEST_KEY));
-    return set_back(&l, l.object) && heal(&l);
+    return set_back(&l, l.object, store_copy(l.object)) && heal(&l);
+}
+
+/* Such a lock invites any server to take the running leader's own term. */
+static bool
+released_lock(void)
+{
+    struct loss l = {.command = repair, .flag = "--force"};
+    struct store_image *image;
+
+    if (!servers_take())
+        return false;
+    for (unsigned i = 0; i < world.n_servers; i++)
+        server_end(world.servers[i], SIGTERM);
+    l.object = text_of("%s/" LOCK_KEY, world.store_url);
+    image = store_copy(l.object);
+    servers_release();
+    l.meets_new_server = true;
+    return set_back(&l, l.object, image) && heal(&l);
 }
 
 /* --- everything ---------------------------------------------------------------------- */
@@ -414,7 +454,12 @@ reseed(struct loss *l)
         }
     }
     words[n] = endpoints;
-    if ((p = command_finish(workstation(), words))->exit_status == 0) {
+    p = command_finish(workstation(), words);
+    if (p->exit_status != 0 && process_said(p, "empty the prefix again")) {
+        store_lose(text_of("%s/", l->place));
+        p = command_finish(workstation(), words);
+    }
+    if (p->exit_status == 0) {
         settings_use_place(l->place);
         l->database = world.store_url;
         l->object = text_of("%s/" LOCK_KEY, l->database);
@@ -453,8 +498,9 @@ static bool
 old_bucket(void)
 {
     struct loss l = {.is_rollback = true};
+    const char *url = text_of("%s/", world.fleet_url);
 
-    if (!set_back(&l, text_of("%s/", world.fleet_url)))
+    if (!set_back(&l, url, store_copy(url)))
         return false;
     set_trouble(&l, trouble_begin);
     nap(0, 20000);
@@ -477,6 +523,7 @@ const struct action losses[] = {
     {"lost-file", 3, lost_file},
     {"lost-lock", 3, lost_lock},
     {"old-lock", 2, old_lock},
+    {"released-lock", 1, released_lock},
     {"old-bucket", 1, old_bucket},
     {"emptied-bucket", 3, emptied_bucket},
     {NULL, 0, NULL},
