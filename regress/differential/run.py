@@ -247,6 +247,10 @@ class Pair:
                 and not any(isinstance(answer, Failure) for answer in answers)):
             self.check(step, reference, subject, subject.ID > 0, "a lease id must be positive")
             self.ids.learn_lease(reference.ID, subject.ID)
+        if (step.name == "Lease/LeaseLeases" and not any(isinstance(answer, Failure) for answer in answers)
+                and reference.leases != self.ids.from_subject(subject).leases):
+            # etcd reads the clock twice in each comparison of its sort, so a pause there upsets the order.
+            reference = self.clients[0].call(step.name, step.request)
         return self.compare(step, reference, subject)
 
     def step_range_stream(self, step):
