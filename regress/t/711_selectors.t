@@ -5,9 +5,12 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
+import shutil
 import socket
 import stat
+import subprocess
 import sys
+import tempfile
 import threading
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -151,6 +154,44 @@ def closing(server):
     TAP.equal(len(other.events(1)), 1, "main's streams go on")
 
 
+def behind_nginx(server):
+    nginx = shutil.which("nginx", path=t4test.BUILD_DIR + "/nginx/usr/sbin:/usr/sbin")
+    if nginx is None:
+        TAP.skip("no nginx; contrib/quickstart check unpacks it")
+        return
+    with open(os.path.join(t4test.SRC_DIR, "sql-like-docs/guide/branches.md")) as page:
+        guide = page.read().split("```nginx\n")[1].split("```")[0]
+    locations = {t4test.free_port(): text for text in (guide, "location / { grpc_pass grpc://t4_servers; }")}
+    with open(os.path.join(server.directory, "nginx.conf"), "w") as file:
+        file.write("daemon off; master_process off; pid nginx.pid; events {} http { access_log off; %s upstream t4_servers { server %s; } %s }" % (
+            "".join("%s_temp_path nginx;" % kind for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")), server.address,
+            "".join("server { listen 127.0.0.1:%d http2; %s }" % each for each in locations.items())))
+    with subprocess.Popen([nginx, "-p", server.directory, "-e", "nginx.log", "-c", file.name]) as proxy:
+        try:
+            wait_for("nginx", lambda: os.path.exists(os.path.join(server.directory, "nginx.pid")))
+            TAP.equal([who("http://127.0.0.1:%d" % port, host) for port in locations for host in ("host.db.test", "db.test")],
+                      ["host", "main"] + ["INVALID_ARGUMENT"] * 2, "nginx works with the guide's setting, and its default does not reach main")
+        finally:
+            proxy.kill()
+
+
+def pod_names():
+    """As the chart starts a server."""
+    with tempfile.TemporaryDirectory() as folder, t4test.T4(
+            ["--database-domain=db.test", "--host-whitelist=*", "--advertise-client-urls=http://t4-0.t4-headless.db.svc.cluster.local:1"]) as server:
+        plain, unix = "http://" + server.address, "unix://%s/t4.sock" % folder
+        server.options.append("--listen=%s,%s" % (server.address, unix))
+        Rest(server.start()).put("/keys/who", b"main")
+        TAP.equal([who(plain, host) for host in ("t4", "t4.db.svc", "t4-headless.db", "t4-12.t4-headless.db.svc.cluster.local", "t4.other")],
+                  ["main"] * 4 + ["INVALID_ARGUMENT"], "the chart's Services and pods reach main")
+        TAP.equal([who(unix, host) for host in (None, "t4.sock", "upstream")], ["main", "main", "INVALID_ARGUMENT"], "so does a socket's name")
+        check_etcdctl(unix, "main")
+        server.stop()
+        server.options.append("--main-hosts=*")
+        server.start()
+        TAP.equal(who(plain, "upstream"), "main", "--main-hosts=* accepts every name")
+
+
 def names(server):
     plain, port = "http://" + server.address, "127.0.0.1:%d" % t4test.free_port()
     Rest(server).put("/keys/who", b"main")
@@ -158,7 +199,14 @@ def names(server):
               "with a domain, a fork's endpoints are host names")
     fork(server, "bound", certificate_names=["job", "t4-bound-job"], listen=[port])
     TAP.equal([who(plain, host) for host in ("host.db.test:1", "HOST.db.test.", "main.db.test", "db.test", "host.other.test", "nope.db.test")],
-              ["host", "host", "main", "main", "main", "NOT_FOUND"], ":authority selects below the domain")
+              ["host", "host", "main", "main", "INVALID_ARGUMENT", "NOT_FOUND"], ":authority selects below the domain")
+    own = ("localhost:1", "192.0.2.1:1", "[2001:db8::1]:1", socket.gethostname(), "Balancer.test", "listed.db.test")
+    TAP.equal([who(plain, host) for host in own], ["main"] * len(own), "addresses, own names and --main-hosts reach main")
+    TAP.equal([who(plain, "upstream", headers=[("x-forwarded-host", host)]) for host in ("host.db.test, proxy", "balancer.test", "other.test")],
+              ["host", "main", "INVALID_ARGUMENT"], "x-forwarded-host counts in place of a rewritten host")
+    TAP.equal((who(plain, "upstream", headers=header("main")), Selecting(plain, "upstream").call("Health/Check", api.HealthCheckRequest()).status),
+              ("main", SERVING), "a foreign host may ask for main by name, and check the health")
+    behind_nginx(server)
     TAP.equal((fork(server, "v1.2")[0][:5], who(plain, "v1.2.db.test"), who(plain, "www.host.db.test")), ("unix:", "v1.2", "NOT_FOUND"),
               "a host with more labels does not reach main")
     TAP.equal([who(server.url, host, "client", headers) for host, headers in (
@@ -168,6 +216,9 @@ def names(server):
                "https://host.db.test:%d/t4/v1/keys/who" % server.tls, "-H"]
     TAP.ok('"host"' in pki.run(*connect, "Host: localhost").stdout and "TLS server name" in pki.run(*connect, "Host: bound.db.test").stdout,
            "the TLS server name selects by itself, and the host cannot override it")
+    TAP.equal([pki.run(*connect, "Host: " + host, "-H", "Sec-Fetch-Site: none", "-w", "%{http_code}").stdout[-3:]
+               for host in ("host.db.test", "bound.db.test", "main.db.test", "db.test")], ["200", "421", "421", "421"],
+              "a browser that reuses the connection for another host is told to connect again")
     TAP.equal([who(server.url, host, "job", headers) for host, headers in ((None, ()), (None, header("main")), ("host.db.test", ()))],
               ["bound", "INVALID_ARGUMENT", "INVALID_ARGUMENT"], "a bound certificate reaches only its branch")
     check_etcdctl(server.url, "bound", "--cacert=ca.pem", *pki.identity("job"))
@@ -197,10 +248,11 @@ with SERVER.start():
               "a stop ends a branch's streams, and removes its sockets")
 
 if t4test.transport() == "own":
+    pod_names()
     pki.cert("--host=*.db.test")
     pki.cert("--client=job")
     pki.issue("strict", subject="/CN=t4-bound-job")
-    with pki.T4(["--database-domain=db.test", "--trusted-ca-file=" + pki.path("ca.pem")]).start() as SERVER:
+    with pki.T4(["--database-domain=db.test", "--main-hosts=balancer.test,listed.db.test", "--trusted-ca-file=" + pki.path("ca.pem")]).start() as SERVER:
         names(SERVER)
         SERVER.stop()
         SERVER.options.append("--serve-branches=false")

@@ -45,6 +45,7 @@ def selectors():
         for base, headers, expected in (
                 ("", {}, "main"), ("/db/main", {}, "main"), ("/db/preview", {}, "preview"), ("/db/preview%2Ffix", {}, "preview/fix"),
                 ("", {"t4-branch": "preview"}, "preview"), ("", {"Host": "preview--fix.db.test:1"}, "preview/fix"),
+                ("", {"X-Forwarded-Host": "preview.db.test"}, "preview"),
                 ("/db/preview", {"t4-branch": "preview", "Host": "Preview.db.test"}, "preview")):
             value = json.loads(page(base + ROOT + "/keys/who", headers, version)[1]).get("value")
             with Gateway(SERVER.port, version=version).open(base + "/v3/kv/range", {"key": b64("who")}, headers) as response:
@@ -55,6 +56,7 @@ def selectors():
             ("/db/preview", {"t4-branch": "main"}, 400, "invalid-request"), ("/db/", {}, 400, "invalid-request"),
             ("/db/..", {}, 400, "invalid-request"), ("/db/main%00", {}, 400, "invalid-request"),
             ("", {"t4-branch": ""}, 400, "invalid-request"), ("", {"t4-branch": "main", "T4-BRANCH": "preview"}, 400, "invalid-request"),
+            ("", {"X-Forwarded-Host": "other.test"}, 400, "invalid-request"),
             ("", {"t4-database": "preview"}, 400, "invalid-request"), ("", {"Host": "preview.other.test"}, 403, "foreign-origin")):
         got, text = page(base + ROOT + "/keys/who", headers)
         TAP.equal((got, json.loads(text).get("type"), Gateway(SERVER.port).status(base + "/v3/kv/range", {"key": b64("who")}, headers)),

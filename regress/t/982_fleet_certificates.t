@@ -74,7 +74,7 @@ def own_cas():
     page, session = fetch(tls, "blue.db.test")
     TAP.ok('"blue"' in page, "HTTP has the same rules")
     TAP.equal([fetch(tls, "blue.db.test", path, host)[0][9:12] for path, host in (("/db/green/t4/v1/keys/who", None), ("/t4/v1/keys/who", "green.db.test"))],
-              ["400"] * 2, "for a path and for a host")
+              ["400", "421"], "for a path and for a host")
     TAP.equal(fetch(tls, "green.db.test", session=session)[0], "refused", "a TLS session cannot be resumed at another database")
     hello = pki.run("openssl", "s_client", "-connect", "127.0.0.1:%d" % SERVER.tls, "-servername", "blue.db.test").stdout
     TAP.ok("No client certificate CA names sent" in hello, "a stranger is not told a tenant's CA")

@@ -234,8 +234,9 @@ fleet_has_catalog(const struct fleet *f)
 
 #define MAX_CONNECTIONS 16
 
-static const struct http_options options = {.max_connections = MAX_CONNECTIONS,
-                                            .response_bytes = 1 << 20};
+static const struct settings no_settings;
+static const struct http_options options = {
+    .set = &no_settings, .max_connections = MAX_CONNECTIONS, .response_bytes = 1 << 20};
 static struct http_server *server;
 static struct node *node;
 static bool of_probe; /* new connections count as probes */

@@ -458,6 +458,7 @@ static const struct {
     {"member-wait", "forever", {"0", "25h", "always"}},
     {"peer-check-interval", "5m", {"soon"}},
     {"serve-branches", "true", {"maybe"}},
+    {"main-hosts", "etcd.example.com", {""}},
     {"database-domain", "t4.example.com", {""}},
     {"sleep-after", "forever", {"0", "721h"}},
     {"max-awake", "10", {"-1", "1000001"}},

@@ -69,11 +69,13 @@ struct fleet_selectors {
     struct t4_slice listener;    /* the database whose own address it connected to */
     struct t4_slice server_name; /* of TLS */
     struct t4_slice host;        /* :authority or Host, perhaps with a port */
+    struct t4_slice first_host;  /* X-Forwarded-Host */
     struct t4_slice certificate; /* the database that its certificate is tied to */
     struct t4_slice database;    /* the header t4-database */
     struct t4_slice branch;      /* the header t4-branch */
     struct t4_slice path;        /* NAME in /db/NAME/, decoded */
     bool is_local;               /* it is on this machine */
+    bool is_unix;                /* it uses a Unix socket */
     bool is_for_server; /* its request makes sense without a database, even in a fleet */
 };
 

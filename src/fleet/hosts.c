@@ -1,5 +1,5 @@
 /*
- * hosts.c - host names below --database-domain, and the URLs of a database.
+ * hosts.c - the host names and URLs of the server and of its databases.
  *
  * Wildcard certificates cover one label, so "--" stands for the slash of a name.
  *
@@ -9,6 +9,8 @@
 
 #include <stdio.h>
 
+#include "base/env/lookup.h"
+
 static uint8_t
 lower(uint8_t c)
 {
@@ -16,28 +18,12 @@ lower(uint8_t c)
 }
 
 static bool
-is_same_host(const uint8_t *a, const char *b, size_t n)
+is_same_host(struct t4_slice a, struct t4_slice b)
 {
-    for (size_t i = 0; i < n; i++)
-        if (lower(a[i]) != lower((uint8_t)b[i]))
+    for (size_t i = 0; i < a.len && i < b.len; i++)
+        if (lower(a.data[i]) != lower(b.data[i]))
             return false;
-    return true;
-}
-
-/* `list` has hosts or URLs, separated by commas.  It may be NULL. */
-static bool
-lists_host(const char *list, struct t4_slice host)
-{
-    while (list != NULL && *list != '\0') {
-        size_t item = strcspn(list, ","), scheme = strcspn(list, ":,");
-        const char *name =
-            strncmp(list + scheme, "://", 3) == 0 ? list + scheme + 3 : list;
-
-        if (strcspn(name, ":/,") == host.len && is_same_host(host.data, name, host.len))
-            return true;
-        list += item + (list[item] == ',');
-    }
-    return false;
+    return a.len == b.len;
 }
 
 /* Some releases of etcd's client send "http://HOST:PORT" or "#initially=[HOST:PORT]". */
@@ -45,17 +31,139 @@ static struct t4_slice
 bare_host(struct t4_slice host)
 {
     static const char *const prefixes[] = {"#initially=[", "http://", "https://"};
-    const uint8_t *colon;
+    bool is_ipv6;
+    size_t n = 0;
 
     for (size_t i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++)
         if (slice_has_prefix(host, slice_str(prefixes[i])))
             host =
                 slice_of(host.data + strlen(prefixes[i]), host.len - strlen(prefixes[i]));
-    if (host.len > 0 && (colon = memchr(host.data, ':', host.len)) != NULL)
-        host.len = (size_t)(colon - host.data);
-    host.len -= host.len > 0 && host.data[host.len - 1] == '.';
-    return host;
+    is_ipv6 = slice_has_prefix(host, slice_str("["));
+    if (is_ipv6)
+        host = slice_of(host.data + 1, host.len - 1);
+    while (n < host.len &&
+           (host.data[n] == 0 || strchr(is_ipv6 ? "]" : ":/,", host.data[n]) == NULL))
+        n++;
+    return slice_of(host.data, n - (n > 0 && host.data[n - 1] == '.'));
 }
+
+bool
+hosts_are_equal(struct t4_slice a, struct t4_slice b)
+{
+    return is_same_host(bare_host(a), bare_host(b));
+}
+
+/* `list` has hosts or URLs, separated by commas.  It may be NULL. */
+static bool
+lists_host(const char *list, struct t4_slice host)
+{
+    for (size_t n; list != NULL && *(list += strspn(list, ", ")) != '\0'; list += n) {
+        n = strcspn(list, ", ");
+        if (is_same_host(bare_host(slice_of(list, n)), host))
+            return true;
+    }
+    return false;
+}
+
+/* --- the server's own names --------------------------------------------------------- */
+
+/* Is `host` NAME followed by none, some or all of the labels of `domain`? */
+static bool
+is_in_search_path(struct t4_slice host, struct t4_slice name, struct t4_slice domain)
+{
+    size_t n = host.len - name.len;
+
+    return host.len >= name.len && is_same_host(slice_of(host.data, name.len), name) &&
+           n <= domain.len && (n == domain.len || domain.data[n] == '.') &&
+           is_same_host(slice_of(host.data + name.len, n), slice_of(domain.data, n));
+}
+
+/*
+ * A pod that advertises SET-N.HEADLESS.NAMESPACE.svc.DOMAIN also answers to the Services SET
+ * and HEADLESS, and to the other pods' names: some clients send their first endpoint to all.
+ */
+static bool
+is_our_service(const char *urls, struct t4_slice host)
+{
+    struct t4_slice own = bare_host(slice_of(urls, strcspn(urls, ", "))), domain;
+    const uint8_t *end = own.data + own.len, *dot[3], *dash;
+    size_t pod;
+
+    for (int i = 0; i < 3; i++) {
+        const uint8_t *from = i > 0 ? dot[i - 1] + 1 : own.data;
+
+        if ((dot[i] = memchr(from, '.', (size_t)(end - from))) == NULL)
+            return false;
+    }
+    dash = memrchr(own.data, '-', (size_t)(dot[0] - own.data));
+    if (dash == NULL ||
+        !slice_has_prefix(slice_of(dot[2], (size_t)(end - dot[2])), slice_str(".svc.")))
+        return false;
+    domain = slice_of(dot[1], (size_t)(end - dot[1]));
+    pod = (size_t)(dash + 1 - own.data);
+    if (is_in_search_path(host, slice_of(own.data, pod - 1), domain))
+        return true;
+    if (host.len > pod &&
+        is_same_host(slice_of(host.data, pod), slice_of(own.data, pod))) {
+        while (pod < host.len && host.data[pod] >= '0' && host.data[pod] <= '9')
+            pod++;
+        if (pod < host.len && host.data[pod] == '.')
+            host = slice_of(host.data + pod + 1, host.len - pod - 1);
+    }
+    return is_in_search_path(host, slice_of(dot[0] + 1, (size_t)(dot[1] - dot[0] - 1)),
+                             domain);
+}
+
+/* Such a name selects nothing, even if it is below a domain. */
+static bool
+is_declared(const struct settings *set, struct t4_slice host)
+{
+    return lists_host(set->fleet.domain, host) ||
+           lists_host(set->clients.advertise_urls, host) ||
+           lists_host(set->clients.hosts, host) ||
+           lists_host(set->fleet.main_hosts, host);
+}
+
+bool
+host_is_own(const struct settings *set, struct t4_slice host)
+{
+    const char *urls = set->clients.advertise_urls;
+    char text[256];
+
+    host = bare_host(host);
+    if (is_declared(set, host) || is_same_host(host, slice_str("localhost")) ||
+        lists_host(set->clients.listen, host) || lists_host(set->peers.advertise, host) ||
+        (urls != NULL && is_our_service(urls, host)))
+        return true;
+    snprintf(text, sizeof text, "%.*s", SLICE_ARGS(host));
+    return lookup_is_numeric(text) || lookup_is_machine_name(text);
+}
+
+/* On a Unix socket, clients send "localhost", its path, perhaps escaped, or its file name. */
+static bool
+is_socket_name(const struct settings *set, struct t4_slice host)
+{
+    if (memchr(host.data, '/', host.len) != NULL ||
+        memchr(host.data, '%', host.len) != NULL)
+        return true;
+    for (const char *at = set->clients.listen; (at = strpbrk(at, ":/")) != NULL;) {
+        at++;
+        if (hosts_are_equal(slice_of(at, strcspn(at, ",")), host) &&
+            at[strcspn(at, ",/")] != '/')
+            return true;
+    }
+    return false;
+}
+
+bool
+host_reaches_main(const struct settings *set, struct t4_slice host, bool is_unix)
+{
+    return set->fleet.domain == NULL || host.len == 0 ||
+           lists_host(set->fleet.main_hosts, slice_str("*")) ||
+           (is_unix && is_socket_name(set, host)) || host_is_own(set, host);
+}
+
+/* --- the names of databases --------------------------------------------------------- */
 
 bool
 host_to_name(const struct settings *set, struct t4_slice host, char name[LABEL_BYTES])
@@ -76,9 +184,7 @@ host_to_name(const struct settings *set, struct t4_slice host, char name[LABEL_B
             return false;
         label = (size_t)(dot - host.data);
     }
-    if (lists_host(set->fleet.domain, host) ||
-        lists_host(set->clients.advertise_urls, host) ||
-        lists_host(set->clients.hosts, host))
+    if (is_declared(set, host))
         return false;
     for (size_t i = 0; i < label && label < LABEL_BYTES; i++) {
         bool is_slash = host.data[i] == '-' && host.data[i + 1] == '-';

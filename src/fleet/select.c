@@ -7,6 +7,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <stdio.h>
+#include <sys/param.h>
 
 #include "fleet/endpoints_int.h"
 #include "fleet/fleet_int.h"
@@ -110,6 +111,20 @@ set_host(const struct fleet *f, struct choice *c, struct t4_slice host, const ch
         set_name(f, c, slice_str(name), by);
 }
 
+static struct t4_slice
+client_host(const struct fleet_selectors *s)
+{
+    return s->first_host.len > 0 ? s->first_host : s->host;
+}
+
+/* A fleet needs no such check: there, a request that has lost its host selects no database. */
+static bool
+may_mean_main(const struct fleet *f, const struct fleet_selectors *s)
+{
+    return fleet_has_catalog(f) || serves_only_itself(f) ||
+           host_reaches_main(f->options.set, client_host(s), s->is_unix);
+}
+
 static enum etcd_error
 check_audience(const struct fleet *f, const struct fleet_selectors *s, struct choice *c)
 {
@@ -141,6 +156,7 @@ fleet_select(struct fleet *f, const struct fleet_selectors *s,
     set_name(f, &c, s->listener, "the address");
     set_host(f, &c, s->server_name, "the TLS server name");
     set_host(f, &c, s->host, "the host name");
+    set_host(f, &c, s->first_host, "the header x-forwarded-host");
     set_name(f, &c, s->certificate, "the certificate");
     set_name(f, &c, s->path, "the path");
     set_name(f, &c, s->database, "the header t4-database");
@@ -148,6 +164,13 @@ fleet_select(struct fleet *f, const struct fleet_selectors *s,
         set_part(&c, true, s->branch, "the header t4-branch");
     if (c.error != ETCD_OK)
         return c.error;
+    if (c.branch[0] == '\0' && !s->is_for_server && !may_mean_main(f, s))
+        return failure_set(
+            failure, CODE_INVALID_ARGUMENT,
+            "t4: the host name %.*s is neither this server's nor a branch's" HINT_MARK
+            "let the proxy pass on the client's host name, or add this one to "
+            "--main-hosts",
+            (int)MIN(client_host(s).len, 255), (const char *)client_host(s).data);
     if (own != NULL && strncmp(own, BRANCH_MAIN "/", sizeof BRANCH_MAIN) == 0)
         own += sizeof BRANCH_MAIN;
     if (strcmp(c.branch, own != NULL ? own : BRANCH_MAIN) == 0)
@@ -309,6 +332,7 @@ fleet_select_for(struct fleet *f, struct caller *caller, struct fleet_selectors 
     s->server_name = slice_or_none(p->origin.server_name);
     s->certificate = slice_str(certified);
     s->is_local = peer_is_local(p);
+    s->is_unix = strcmp(p->host, "unix") == 0;
     if (error == ETCD_OK)
         error = fleet_select(f, s, name, failure);
     s->certificate = slice_str("");

@@ -563,10 +563,7 @@ start_http_server(struct server *s, struct error *error)
                                    .usage = s->usage,
                                    .body_bytes = set->grpc.memory_bytes / 4,
                                    .response_bytes = s->memory.answers,
-                                   .origins = set->clients.cors,
-                                   .hosts = set->clients.hosts,
-                                   .own_urls = set->clients.advertise_urls,
-                                   .domains = set->fleet.domain};
+                                   .set = set};
 
     if (set->tls.cert_file != NULL && options.max_connections > s->max_relays)
         options.max_connections = s->max_relays;

@@ -81,7 +81,14 @@ void
 gateway_refuse(struct http_request *r, unsigned status, const char *message)
 {
     grpc_status_code code = GRPC_STATUS_RESOURCE_EXHAUSTED;
+    struct buffer body = {0};
 
+    if (status == 421) { /* gRPC has no such code, and a browser needs this very status */
+        gateway_append_error(&body, false, GRPC_STATUS_INVALID_ARGUMENT,
+                             slice_str(message));
+        http_respond(r, status, GATEWAY_JSON, &body);
+        return;
+    }
     for (int other = STATUS_CODES - 1; other > 0; other--)
         if (http_status_of((grpc_status_code)other) == status)
             code = (grpc_status_code)other;

@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "api/http/http_int.h"
+#include "fleet/hosts.h"
 #include "fleet/select.h"
 
 #define NO_NAME slice_str(".") /* fleet_select() refuses it */
@@ -30,7 +31,8 @@ static void
 read_selectors(const struct exchange *x, struct fleet_selectors *s)
 {
     const struct http_request *r = &x->request;
-    const char *host = http_header(r, "host");
+    const char *host = http_header(r, "host"),
+               *first = http_header(r, "x-forwarded-host");
 
     *s = (struct fleet_selectors){.database = selector_header(r, "t4-database"),
                                   .branch = selector_header(r, "t4-branch"),
@@ -39,6 +41,32 @@ read_selectors(const struct exchange *x, struct fleet_selectors *s)
         s->path = NO_NAME;
     if (host != NULL && !x->loop->options.is_for_probes)
         s->host = slice_str(host);
+    if (first != NULL && !x->loop->options.is_for_probes)
+        s->first_host = slice_str(first);
+}
+
+/*
+ * A browser reuses a connection for every host that the server's certificate covers, but the
+ * TLS server name has already chosen a database.  Status 421 makes it connect again.
+ */
+static bool
+is_misdirected(const struct exchange *x)
+{
+    const struct http_request *r = &x->request;
+    const char *host = http_header(r, "host"),
+               *tls_name = r->caller.peer->origin.server_name;
+    char name[LABEL_BYTES];
+
+    if (host == NULL || tls_name == NULL || x->loop->options.is_for_probes ||
+        hosts_are_equal(slice_str(host), slice_str(tls_name)))
+        return false;
+    if (host_to_name(x->loop->options.set, slice_str(host), name))
+        return r->use.error != ETCD_OK;
+    /* Programs and proxies may select by the TLS server name alone. */
+    return http_header(r, "sec-fetch-site") != NULL &&
+           http_header(r, "x-forwarded-for") == NULL &&
+           host_is_own(x->loop->options.set, slice_str(host)) &&
+           host_to_name(x->loop->options.set, slice_str(tls_name), name);
 }
 
 static enum etcd_error
@@ -53,8 +81,8 @@ select_name(struct exchange *x, struct fleet *fleet, char name[FLEET_NAME_BYTES]
         name[0] = '\0';
         return s.database.len + s.branch.len + s.path.len > 0 ? ETCD_STOPPED : ETCD_OK;
     }
-    s.is_for_server = fleet_has_catalog(fleet) && x->mount.is_for_server != NULL &&
-                      x->mount.is_for_server(&x->request);
+    s.is_for_server =
+        x->mount.is_for_server != NULL && x->mount.is_for_server(&x->request);
     if (!x->loop->options.is_for_probes)
         return fleet_select_for(fleet, &x->request.caller, &s, name, failure);
     /* This address is the operator's: its certificates neither select nor name guests. */
@@ -129,6 +157,12 @@ exchange_enter(struct exchange *x)
         return;
     }
     r->service = NULL;
+    if (is_misdirected(x)) {
+        exchange_refuse(
+            x, MHD_HTTP_MISDIRECTED_REQUEST,
+            "this connection's TLS server name is another host; open a new connection");
+        return;
+    }
     r->is_guest = true;
     r->use.failure = mem_alloc(sizeof failure);
     if (r->use.error == ETCD_FAILURE)

@@ -45,15 +45,13 @@ enum http_state {
 
 #define HTTP_PROBE_CONNECTIONS 64u
 
-/* For the client addresses.  The strings must outlive the server. */
+/* For the client addresses.  The settings must outlive the server. */
 struct http_options {
     struct usage *usage; /* outlives the server; NULL: it has its own accounts */
     uint32_t max_connections;
     size_t body_bytes, response_bytes; /* limits for all connections together */
-    /* Comma-separated, or NULL: --cors, --host-whitelist and the advertised URLs. */
-    const char *origins, *hosts, *own_urls;
-    const char *domains; /* the same for --database-domain */
-    bool is_for_probes;  /* private */
+    const struct settings *set;        /* for the accepted origins and host names */
+    bool is_for_probes;                /* private */
 };
 
 /* Starts the server in the state HTTP_STARTING. Errors: IO. */

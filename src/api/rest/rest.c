@@ -350,6 +350,7 @@ problem_of_refusal(const struct http_request *r, unsigned status)
     case 403: return r->use.error != ETCD_OK ? PROBLEM_DENIED : PROBLEM_FOREIGN;
     case 404: return PROBLEM_NO_DATABASE;
     case 413: return PROBLEM_TOO_LARGE;
+    case 421: return PROBLEM_MISDIRECTED;
     case 429: return PROBLEM_BUSY;
     default: return status < 500 ? PROBLEM_INVALID : PROBLEM_UNAVAILABLE;
     }

@@ -6,6 +6,8 @@
 #include "base/env/lookup.h"
 
 #include <arpa/inet.h>
+#include <strings.h>
+#include <unistd.h>
 
 #include "base/env/env.h"
 #include "base/env/thread.h"
@@ -70,6 +72,14 @@ lookup_is_numeric(const char *host)
 
     return inet_pton(AF_INET, host, &address) == 1 ||
            inet_pton(AF_INET6, host, &address) == 1;
+}
+
+bool
+lookup_is_machine_name(const char *host)
+{
+    char name[256] = "";
+
+    return gethostname(name, sizeof name - 1) == 0 && strcasecmp(name, host) == 0;
 }
 
 int

@@ -17,6 +17,8 @@
 
 /* True for an IPv4 or IPv6 address. */
 bool lookup_is_numeric(const char *host);
+/* True for what gethostname() returns. */
+bool lookup_is_machine_name(const char *host);
 
 /*
  * Finds the TCP addresses of a host and a decimal port. Returns what getaddrinfo() does, or
