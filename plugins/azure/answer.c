@@ -41,7 +41,7 @@ static const struct {
     {"AuthorizationResourceTypeMismatch", T4_E_DENIED,
      "an account SAS needs the resource types container and object"},
     {"KeyBasedAuthenticationNotPermitted", T4_E_DENIED,
-     "the account forbids keys: use an identity or a user delegation SAS"},
+     "the account forbids keys: use an identity"},
     {"LeaseIdMissing", T4_E_DENIED,
      "another program holds a lease on the blob: az storage blob lease break ends it"},
     {"BlobImmutableDueToPolicy", T4_E_DENIED, IMMUTABLE_HINT},

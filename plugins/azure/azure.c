@@ -101,10 +101,13 @@ locate(struct t4_store *s, struct t4_call *call)
                  a->suffix, s->container);
     host = strstr(s->url, "://") + 3;
     s->path_start = (size_t)(strchr(host, '/') - s->url);
-    /* An access token would work there too, and t4 would use the wrong account. */
+    /*
+     * An access token would work there too, and t4 would use the wrong account.  Names such as
+     * ACCOUNT-secondary are the account's own.
+     */
     dot = host + strcspn(host, "./");
     if (strncasecmp(dot, ".blob.core.", 11) == 0 &&
-        ((size_t)(dot - host) != strlen(s->account) ||
+        (strcspn(host, "-.") != strlen(s->account) ||
          strncasecmp(host, s->account, strlen(s->account)) != 0))
         return a->host->fail(call, T4_E_INVALID,
                              "the endpoint belongs to another account than the URL", NULL,
@@ -129,7 +132,7 @@ static t4_status
 store_open(void *plugin, struct t4_call *call, const struct t4_store_open *open,
            struct t4_store **out)
 {
-    const struct azure *a = plugin;
+    struct azure *a = plugin;
     struct t4_store *s = a->host->alloc(a->host, sizeof *s);
     const char *wrong;
     t4_status st;
@@ -207,6 +210,7 @@ azure_load(const struct t4_host *host, struct t4_call *call,
     }
     snprintf(message, sizeof message, "azure: credentials come from %s", a->source_name);
     host->log(host, T4_LOG_INFO, message);
+    azure_announce_sas_end(a, true);
     *plugin = a;
     return T4_OK;
 }

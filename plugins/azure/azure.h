@@ -39,7 +39,9 @@ struct azure { /* the plugin's state, which load() returns; constant afterwards 
     uint8_t key[AZURE_MAX_KEY];
     size_t key_length;
     struct azure_sas sas;
-    struct http_token *token; /* NULL with a key or a SAS */
+    _Atomic int64_t sas_warned_ms; /* the only field that changes */
+    bool has_token_proxy;          /* AKS has set up an identity binding */
+    struct http_token *token;      /* NULL with a key or a SAS */
     char token_url[AZURE_MAX_URL], client_id[128];
     char secret[1024];         /* the client secret, or App Service's IDENTITY_HEADER */
     char assertion_file[4096]; /* of workload identity */
@@ -48,7 +50,7 @@ struct azure { /* the plugin's state, which load() returns; constant afterwards 
 enum azure_namespace { AZURE_NOT_SEEN, AZURE_FLAT, AZURE_HIERARCHICAL };
 
 struct t4_store { /* constant, except for `names` */
-    const struct azure *azure;
+    struct azure *azure;
     char account[AZURE_MAX_ACCOUNT + 1], container[AZURE_MAX_CONTAINER + 1];
     char url[AZURE_MAX_URL + 128];      /* of the container */
     size_t path_start;                  /* where the path begins in it */
@@ -74,6 +76,8 @@ struct azure_op {
 
 /* Fills in credentials and endpoint from the environment.  Errors were reported. */
 t4_status azure_find_credentials(struct azure *a, struct t4_call *call);
+/* Logs when the SAS expires: at the start, and then hourly in its last two days. */
+void azure_announce_sas_end(struct azure *a, bool is_start);
 http_token_fn azure_fetch_token;
 
 /* --- request.c, answer.c ------------------------------------------------------------ */

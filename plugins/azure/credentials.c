@@ -10,7 +10,8 @@
  *      machine's own identity.
  *  (2) No message quotes the value of a variable.
  *
- * Entry point: azure_find_credentials(), on the host's main thread.
+ * Entry points: azure_find_credentials(), on the host's main thread;
+ * azure_announce_sas_end(), on any.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -18,10 +19,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
+#include <time.h>
 
 #include "azure.h"
 
 #define AUTHORITY "login.microsoftonline.com"
+#define PUBLIC_CLOUD "core.windows.net"
+#define HOUR_MS INT64_C(3600000)
 #define INSTANCE "http://169.254.169.254"
 
 /* Returns a variable without the blanks and line ends that files leave around it. */
@@ -128,6 +132,30 @@ use_sas(struct search *s, struct t4_slice text)
                "give only the part of the URL after the '?', including sig=");
 }
 
+void
+azure_announce_sas_end(struct azure *a, bool is_start)
+{
+    int64_t now, warned = a->sas_warned_ms;
+    time_t end = (time_t)(a->sas.end_ms / 1000);
+    char when[32], message[200];
+    struct tm parts;
+    bool is_near;
+
+    if (end == 0)
+        return;
+    now = http_wall_ms();
+    is_near = a->sas.end_ms - now < 48 * HOUR_MS;
+    if (is_near ? llabs(now - warned) < HOUR_MS ||
+                      !atomic_compare_exchange_strong(&a->sas_warned_ms, &warned, now)
+                : !is_start)
+        return;
+    strftime(when, sizeof when, "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&end, &parts));
+    snprintf(message, sizeof message, "azure: the SAS %s at %s%s",
+             now < a->sas.end_ms ? "expires" : "expired", when,
+             is_near ? "; restart with a new one, or use an identity" : "");
+    a->host->log(a->host, is_near ? T4_LOG_WARN : T4_LOG_INFO, message);
+}
+
 static void
 use_connection_string(struct search *s)
 {
@@ -213,6 +241,7 @@ use_workload_identity(struct search *s)
     static const char name[] = "AZURE_FEDERATED_TOKEN_FILE";
 
     use_entra(s, AZURE_WORKLOAD_IDENTITY, "workload identity");
+    s->a->has_token_proxy = is_set("AZURE_KUBERNETES_TOKEN_PROXY");
     if (!is_set(name) ||
         !http_copy(variable(name), s->a->assertion_file, sizeof s->a->assertion_file))
         refuse(s, name, "does not name a file", "workload identity needs it");
@@ -279,33 +308,50 @@ find_identity(struct search *s)
         use_managed_identity(s);
 }
 
-/* A sovereign cloud's tokens must not go to the public cloud. */
+/* Returns the domain of the authority's cloud, or NULL if t4 does not know it. */
 static const char *
 suffix_of_authority(void)
 {
-    const char *host = getenv("AZURE_AUTHORITY_HOST");
+    static const struct {
+        const char *authority, *suffix;
+    } clouds[] = {
+        {AUTHORITY, PUBLIC_CLOUD},
+        {"login.microsoft.com", PUBLIC_CLOUD},
+        {"login.windows.net", PUBLIC_CLOUD},
+        {"sts.windows.net", PUBLIC_CLOUD},
+        {"login.microsoftonline.us", "core.usgovcloudapi.net"},
+        {"login.usgovcloudapi.net", "core.usgovcloudapi.net"},
+        {"login.chinacloudapi.cn", "core.chinacloudapi.cn"},
+        {"login.partner.microsoftonline.cn", "core.chinacloudapi.cn"},
+    };
+    struct t4_slice host = variable("AZURE_AUTHORITY_HOST");
 
-    if (host != NULL && strcasestr(host, "login.microsoftonline.us") != NULL)
-        return "core.usgovcloudapi.net";
-    if (host != NULL && (strcasestr(host, "login.chinacloudapi.cn") != NULL ||
-                         strcasestr(host, "login.partner.microsoftonline.cn") != NULL))
-        return "core.chinacloudapi.cn";
-    return "core.windows.net";
+    for (size_t i = 0; i < sizeof clouds / sizeof clouds[0]; i++)
+        if (host.len == 0 ||
+            strcasestr((const char *)host.data, clouds[i].authority) != NULL)
+            return clouds[i].suffix;
+    return NULL;
 }
 
 t4_status
 azure_find_credentials(struct azure *a, struct t4_call *call)
 {
     static const char endpoint[] = "AZURE_STORAGE_SERVICE_ENDPOINT";
+    const char *suffix = suffix_of_authority();
     struct search s = {a, call, T4_OK};
 
     snprintf(a->protocol, sizeof a->protocol, "https");
-    snprintf(a->suffix, sizeof a->suffix, "%s", suffix_of_authority());
+    snprintf(a->suffix, sizeof a->suffix, "%s", suffix != NULL ? suffix : PUBLIC_CLOUD);
     if (equals("AZURE_STORAGE_AUTH_MODE", "login") || !find_storage_secret(&s))
         find_identity(&s);
     if (a->endpoint[0] == '\0')
         take_word(&s, endpoint, variable(endpoint), a->endpoint, sizeof a->endpoint);
     if (a->endpoint[0] != '\0')
         tidy_url(&s, "the Blob service's endpoint", a->endpoint);
+    /* A sovereign cloud's tokens must not go to the public cloud. */
+    else if (suffix == NULL && a->source != AZURE_KEY && a->source != AZURE_SAS)
+        refuse(&s, "AZURE_AUTHORITY_HOST",
+               "names a cloud whose storage domain t4 does not know",
+               "set azure.endpoint");
     return s.st;
 }

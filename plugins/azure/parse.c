@@ -104,6 +104,22 @@ azure_parse_connection(struct t4_slice text, struct azure_connection *out)
     return NULL;
 }
 
+/* A SAS may leave out the seconds, or the whole time of day.  0: invalid. */
+static int64_t
+sas_time(struct t4_slice value)
+{
+    char text[64], whole[] = "0000-00-00T00:00:00Z";
+    size_t n =
+        http_copy(value, text, sizeof text) ? http_decode(text, value.len) : SIZE_MAX;
+
+    if (n == SIZE_MAX)
+        return 0;
+    if (n != 10 && !(n == 17 && text[16] == 'Z'))
+        return http_parse_timestamp((struct t4_slice){(const uint8_t *)text, n});
+    memcpy(whole, text, n == 10 ? 10 : 16);
+    return http_parse_timestamp(http_slice(whole));
+}
+
 bool
 azure_parse_sas(struct t4_slice text, struct azure_sas *out)
 {
@@ -115,10 +131,15 @@ azure_parse_sas(struct t4_slice text, struct azure_sas *out)
         strpbrk(out->query, "?#") != NULL)
         return false;
     out->signature[0] = '\0';
+    out->end_ms = 0;
     while (text.len > 0) {
-        struct t4_slice value = split(&text, '&');
+        struct t4_slice value = split(&text, '&'), name = split(&value, '=');
+        /* A user delegation SAS also ends with its key. */
+        int64_t end_ms = is(name, "se") || is(name, "ske") ? sas_time(value) : 0;
 
-        if (is(split(&value, '='), "sig"))
+        if (end_ms > 0 && (out->end_ms == 0 || end_ms < out->end_ms))
+            out->end_ms = end_ms;
+        if (is(name, "sig"))
             http_copy(value, out->signature, sizeof out->signature);
     }
     memcpy(out->decoded, out->signature, sizeof out->decoded);
@@ -318,12 +339,13 @@ azure_parse_token_error(struct t4_slice json, struct azure_refusal *out)
 
 bool
 azure_parse_token(struct t4_slice json, int64_t now, struct http_bytes *token,
-                  int64_t *seconds)
+                  int64_t *seconds, int64_t *refresh_in)
 {
     json_t *root = json_loadb((const char *)json.data, json.len, 0, NULL);
     struct t4_slice word = text_of(root, "access_token");
     bool good;
 
+    *refresh_in = number_of(root, "refresh_in");
     *seconds = number_of(root, "expires_in");
     if (*seconds == 0) /* App Service only says when it ends */
         *seconds = number_of(root, "expires_on") - now;

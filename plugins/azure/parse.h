@@ -28,6 +28,7 @@ struct azure_sas {
     char query[AZURE_MAX_SAS]; /* without the '?' */
     /* The secret part, as in the query and decoded. */
     char signature[AZURE_MAX_SAS], decoded[AZURE_MAX_SAS];
+    int64_t end_ms; /* since 1970; 0: it does not say */
 };
 /* Returns false if the text cannot be the query of a URL, or has no signature. */
 bool azure_parse_sas(struct t4_slice text, struct azure_sas *out);
@@ -65,6 +66,6 @@ void azure_parse_token_error(struct t4_slice json, struct azure_refusal *out);
  * token.  `now` is in seconds since 1970.
  */
 bool azure_parse_token(struct t4_slice json, int64_t now, struct http_bytes *token,
-                       int64_t *seconds);
+                       int64_t *seconds, int64_t *refresh_in);
 
 #endif

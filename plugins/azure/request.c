@@ -210,6 +210,7 @@ azure_perform(const struct azure_op *op, uint32_t kind,
     t4_status st = add_path(op, &url);
 
     *out = (struct http_response){.length = -1};
+    azure_announce_sas_end(op->store->azure, false);
     if (st == T4_OK && !add_query(op, &url))
         st = T4_E_NOMEM;
     copy.url = url.data;

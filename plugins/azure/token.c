@@ -124,6 +124,7 @@ refused(const struct fetch *f, struct http_response *r)
     struct azure_refusal why;
     char detail[384];
 
+    http_token_answered(f->a->token, r);
     http_strike_out(r->body.data, r->body.len, f->secret.data);
     http_strike_out(r->body.data, r->body.len, f->encoded.data);
     azure_parse_token_error(http_bytes_slice(&r->body), &why);
@@ -143,6 +144,9 @@ refused(const struct fetch *f, struct http_response *r)
         : f->a->source == AZURE_CLIENT_SECRET
             ? "check AZURE_TENANT_ID and AZURE_CLIENT_ID, and whether the secret has "
               "expired"
+        : f->a->has_token_proxy
+            ? "t4 does not use AZURE_KUBERNETES_TOKEN_PROXY: give the identity a "
+              "federated credential in place of the identity binding"
             : "the identity needs a federated credential with this cluster's issuer "
               "and this service account as its subject");
 }
@@ -158,7 +162,7 @@ no_answer_hint(const struct azure *a, const struct http_response *r)
 
 t4_status
 azure_fetch_token(void *arg, struct t4_call *call, uint64_t timeout_ns,
-                  struct http_bytes *token, int64_t *seconds)
+                  struct http_bytes *token, struct http_token_life *life)
 {
     const struct azure *a = arg;
     struct fetch f = {.a = a, .call = call};
@@ -180,7 +184,7 @@ azure_fetch_token(void *arg, struct t4_call *call, uint64_t timeout_ns,
             st = refused(&f, &r);
         else if (!azure_parse_token(http_bytes_slice(&r.body),
                                     (r.date_ms > 0 ? r.date_ms : http_wall_ms()) / 1000,
-                                    token, seconds))
+                                    token, &life->seconds, &life->refresh_in))
             st = fail(&f, T4_E_UNAVAILABLE, "the answer contains no valid token", NULL);
     }
     http_response_free(&r);

@@ -130,6 +130,7 @@ refused(struct gcs_auth *a, struct t4_call *call, const struct http_response *r)
     char detail[384];
     t4_status st = T4_E_DENIED;
 
+    http_token_answered(a->token, r);
     json_refusal(http_bytes_slice(&r->body), &why);
     snprintf(detail, sizeof detail, "HTTP %d%s%s%s%s", r->status,
              why.reason[0] != '\0' ? ", " : "", why.reason,
@@ -163,7 +164,7 @@ no_answer(struct gcs_auth *a, struct t4_call *call, t4_status st,
 
 static t4_status
 fetch(void *arg, struct t4_call *call, uint64_t timeout_ns, struct http_bytes *token,
-      int64_t *seconds)
+      struct http_token_life *life)
 {
     struct gcs_auth *a = arg;
     struct gcs_credentials credentials = {0};
@@ -196,7 +197,7 @@ fetch(void *arg, struct t4_call *call, uint64_t timeout_ns, struct http_bytes *t
         st = no_answer(a, call, st, &r);
     else if (r.status != 200)
         st = refused(a, call, &r);
-    else if (!json_access_token(http_bytes_slice(&r.body), token, seconds))
+    else if (!json_access_token(http_bytes_slice(&r.body), token, &life->seconds))
         st = http_token_fail(a->token, call, T4_E_UNAVAILABLE,
                              "the token server's answer has no access token", NULL, NULL);
 done:

@@ -2,8 +2,8 @@
  * http_token.c - keeps one access token and renews it in time.
  *
  * One thread fetches a token.  The others continue with the current one, or wait if there
- * is none.  A token is replaced before it expires; if that fails, it is used as long as
- * it is valid.
+ * is none.  A token is replaced halfway through its life, so that it outlasts an outage
+ * of its service.
  *
  * Invariant: the one thread that fetches sets `refreshing`, and holds no lock meanwhile.
  *
@@ -15,21 +15,19 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "http_common/http_renewal.h"
+
 #define SECOND 1000000000ull
-/* Replace a token this long before it expires (Google's metadata server: 240 s). */
-#define AHEAD_NS (225 * SECOND)
-/* Try again this long after a failure if the old one is valid. */
-#define AGAIN_NS (10 * SECOND)
+#define MILLISECOND 1000000ull
 #define FETCH_TIMEOUT_NS (10 * SECOND)
-#define AHEAD_TIMEOUT_NS (3 * SECOND) /* while the old token is still valid */
 #define WAIT_NS 50000000u
 
 struct http_token {
-    const struct t4_host *host; /* [const] */
-    const char *plugin;         /* [const] */
-    http_token_fn *fetch;       /* [const] */
-    void *arg;                  /* [const] */
-    char why[400];              /* [refreshing] why the last fetch failed, for the log */
+    const struct t4_host *host;  /* [const] */
+    const char *plugin;          /* [const] */
+    http_token_fn *fetch;        /* [const] */
+    void *arg;                   /* [const] */
+    struct http_renewal renewal; /* [refreshing], or else [lock] */
     pthread_mutex_t lock;
     pthread_cond_t changed;
     bool refreshing;         /* [lock] */
@@ -42,8 +40,13 @@ struct http_token {
 void
 http_token_note(struct http_token *t, const char *message, const char *detail)
 {
-    snprintf(t->why, sizeof t->why, "%.200s%s%.190s", message, detail != NULL ? ": " : "",
-             detail != NULL ? detail : "");
+    http_renewal_note(&t->renewal, message, detail, NULL);
+}
+
+void
+http_token_answered(struct http_token *t, const struct http_response *answer)
+{
+    http_renewal_answered(&t->renewal, answer);
 }
 
 t4_status
@@ -57,7 +60,7 @@ http_token_fail(struct http_token *t, struct t4_call *call, t4_status st,
     if (st == T4_E_TIMEOUT && (t->host->deadline_ns(call) == 0 ||
                                t->host->now_ns() < t->host->deadline_ns(call)))
         st = T4_E_UNAVAILABLE;
-    http_token_note(t, message, detail);
+    http_renewal_note(&t->renewal, message, detail, hint);
     return t->host->fail(call, st, message, detail, hint);
 }
 
@@ -69,35 +72,41 @@ static t4_status
 refresh(struct http_token *t, struct t4_call *call, bool valid)
 {
     struct http_bytes token = {0};
-    uint64_t now, life;
-    int64_t seconds = 0;
-    char message[600];
+    struct http_token_life life = {0};
+    uint64_t now;
+    char message[1000];
     t4_status st;
 
     t->refreshing = true;
     pthread_mutex_unlock(&t->lock);
     /* The token's life begins after the request was sent, so this is early enough. */
     now = t->host->now_ns();
-    st = t->fetch(t->arg, call, valid ? AHEAD_TIMEOUT_NS : FETCH_TIMEOUT_NS, &token,
-                  &seconds);
+    st = t->fetch(t->arg, call, valid ? HTTP_RENEWAL_TIMEOUT_NS : FETCH_TIMEOUT_NS,
+                  &token, &life);
     pthread_mutex_lock(&t->lock);
+    http_renewal_ended(&t->renewal, t->host, st);
     t->refreshing = false;
     pthread_cond_broadcast(&t->changed);
     if (st == T4_OK) {
-        life = (uint64_t)seconds * SECOND;
         http_bytes_wipe(&t->token);
         t->token = token;
         t->serial++;
-        t->end_ns = now + life;
-        t->refresh_ns = t->end_ns - (life / 2 < AHEAD_NS ? life / 2 : AHEAD_NS);
+        t->end_ns = now + (uint64_t)life.seconds * SECOND;
+        t->refresh_ns = now + (t->end_ns - now) / 2;
+        if (life.refresh_in > 0 && life.refresh_in < life.seconds / 2)
+            t->refresh_ns = now + (uint64_t)life.refresh_in * SECOND;
         return T4_OK;
     }
     http_bytes_wipe(&token);
     if (valid) {
-        t->refresh_ns = t->host->now_ns() + AGAIN_NS;
+        int64_t left_ms =
+            t->end_ns > now ? (int64_t)((t->end_ns - now) / MILLISECOND) : 0;
+
+        t->refresh_ns =
+            t->host->now_ns() + (uint64_t)http_renewal_retry_ms(left_ms) * MILLISECOND;
         snprintf(message, sizeof message,
                  "%s: cannot renew the access token; the current one is still valid: %s",
-                 t->plugin, t->why);
+                 t->plugin, t->renewal.why);
         t->host->log(t->host, T4_LOG_WARN, message);
     }
     return st;
@@ -143,6 +152,10 @@ http_token_header(struct http_token *t, struct t4_call *call, uint64_t refused_s
 
         if (valid && (now < t->refresh_ns || t->refreshing))
             break;
+        if (!t->refreshing && http_renewal_is_paused(&t->renewal, t->host)) {
+            st = valid ? T4_OK : http_renewal_fail(&t->renewal, t->host, call);
+            break;
+        }
         st = t->refreshing ? wait_for_other(t, call) : refresh(t, call, valid);
         if (valid)
             st = T4_OK;

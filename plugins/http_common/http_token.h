@@ -11,12 +11,17 @@
 
 struct http_token;
 
+struct http_token_life {
+    int64_t seconds;
+    int64_t refresh_in; /* the seconds after which its service wants it replaced, or 0 */
+};
+
 /*
- * Fetches a token and appends it; *seconds: how long it is valid.  Only one thread at a
- * time calls it.  It reports failures with http_token_fail().
+ * Fetches a token and appends it.  Only one thread at a time calls it.
+ * It reports failures with http_token_fail().
  */
 typedef t4_status http_token_fn(void *arg, struct t4_call *call, uint64_t timeout_ns,
-                                struct http_bytes *token, int64_t *seconds);
+                                struct http_bytes *token, struct http_token_life *life);
 
 /* Fetches nothing yet.  `plugin` names the plugin in the log.  NULL: no memory. */
 struct http_token *http_token_open(const struct t4_host *host, const char *plugin,
@@ -31,6 +36,8 @@ void http_token_close(struct http_token *t); /* NULL is allowed */
 t4_status http_token_header(struct http_token *t, struct t4_call *call, uint64_t refused,
                             struct http_bytes *header, uint64_t *serial);
 
+/* Takes note of a refusal's Retry-After. */
+void http_token_answered(struct http_token *t, const struct http_response *answer);
 /* Keeps the reason of a failed fetch, for the log. */
 void http_token_note(struct http_token *t, const char *message, const char *detail);
 /* Does the same, and reports it like host->fail(). */

@@ -19,7 +19,7 @@
 #include <stdlib.h>
 
 #include "address.h"
-#include "http_common/http_client.h"
+#include "http_common/http_renewal.h"
 
 #define CREDENTIALS_ID_ROOM 256
 #define CREDENTIALS_SECRET_ROOM 512
@@ -103,13 +103,14 @@ t4_status profile_read(const struct t4_host *host, struct t4_call *call,
 
 /* --- fetch.c, sts.c ----------------------------------------------------------------- */
 
-/* One fetch, and why it failed: the text of the last report, for the log. */
+/* One fetch. */
 struct fetch {
     const struct t4_host *host;
     struct http_client *client;
     struct t4_call *call;
     const struct credentials_source *source;
-    char why[400];
+    struct http_renewal *renewal;
+    bool is_early; /* the old credentials are still valid */
 };
 /* Like host->fail(), but also keeps the text. */
 t4_status fetch_fail(struct fetch *f, t4_status st, const char *message,

@@ -21,8 +21,7 @@ t4_status
 fetch_fail(struct fetch *f, t4_status st, const char *message, const char *detail,
            const char *hint)
 {
-    snprintf(f->why, sizeof f->why, "%.190s%s%.200s", message, detail != NULL ? ": " : "",
-             detail != NULL ? detail : "");
+    http_renewal_note(f->renewal, message, detail, hint);
     return f->host->fail(f->call, st, message, detail, hint);
 }
 
@@ -54,7 +53,7 @@ fetch_files(struct fetch *f, struct credentials *out)
     char message[256];
 
     if (st != T4_OK) {
-        snprintf(f->why, sizeof f->why, "cannot read the settings files");
+        http_renewal_note(f->renewal, "cannot read the settings files", NULL, NULL);
     } else if (p.id[0] == '\0' || p.secret[0] == '\0') {
         snprintf(message, sizeof message, "profile %s no longer has credentials",
                  f->source->profile);
@@ -78,7 +77,8 @@ read_token(struct fetch *f, const char *what, char *out, size_t room)
     bool good;
 
     if (st != T4_OK) {
-        snprintf(f->why, sizeof f->why, "cannot read %s %.300s", what, path);
+        snprintf(message, sizeof message, "cannot read %s %s", what, path);
+        http_renewal_note(f->renewal, message, NULL, NULL);
         return st == T4_E_NOMEM ? st : T4_E_DENIED;
     }
     good = text_copy_trimmed(text, out, room) && out[0] != '\0' &&
@@ -159,6 +159,7 @@ ask_machine(struct fetch *f, const char *method, const char *url, const char *he
     snprintf(message, sizeof message, "no credentials from %s (%s)", f->source->words,
              url);
     if (st == T4_OK) {
+        http_renewal_answered(f->renewal, answer);
         http_strike_out(answer->body.data, answer->body.len, secret);
         text_json_string(body_of(answer), "code", code, sizeof code);
         if (!text_json_string(body_of(answer), "message", words, sizeof words) &&

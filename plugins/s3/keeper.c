@@ -1,9 +1,9 @@
 /*
  * keeper.c - holds the credentials of a store and renews them.
  *
- * The first call within RENEW_AHEAD of their end renews temporary credentials.  Other
+ * The first call in the second half of their life renews temporary credentials.  Other
  * calls continue with the old ones meanwhile, and only wait when those have expired.  If
- * a renewal fails while the old ones are valid, it is logged and repeated after RETRY.
+ * a renewal fails while the old ones are valid, it is logged and repeated later.
  *
  * Invariant: at most one fetch is in progress (`fetching`), and it holds no lock.
  *
@@ -19,11 +19,9 @@
 
 #include "credentials.h"
 
-#define RENEW_AHEAD_MS (5 * 60 * 1000)
 /* With less time left, credentials count as expired. */
 #define USABLE_MS (10 * 1000)
 #define READ_AGAIN_MS (5 * 60 * 1000) /* files do not say when their credentials expire */
-#define RETRY_MS (20 * 1000)
 #define WAIT_STEP_MS 200
 
 struct credentials_keeper {
@@ -31,10 +29,11 @@ struct credentials_keeper {
     struct http_client *client;              /* [const] */
     const struct credentials_source *source; /* [const] */
     pthread_mutex_t lock;
-    pthread_cond_t changed;     /* `fetching` has ended */
-    bool fetching, have;        /* [lock] */
-    int64_t renew_ms;           /* [lock] wall clock */
-    struct credentials current; /* [lock] */
+    pthread_cond_t changed;            /* `fetching` has ended */
+    bool fetching, have, came_expired; /* [lock] */
+    int64_t renew_ms;                  /* [lock] wall clock */
+    struct credentials current;        /* [lock] */
+    struct http_renewal renewal;       /* [fetching], or else [lock] */
 };
 
 struct credentials_keeper *
@@ -125,26 +124,25 @@ wait_a_little(struct credentials_keeper *k, struct t4_call *call)
 static int64_t
 renewal(const struct credentials_source *source, const struct credentials *c, int64_t now)
 {
-    int64_t ahead = RENEW_AHEAD_MS;
-
     if (is_permanent(source))
         return INT64_MAX;
     if (c->expires_ms == 0)
         return now + READ_AGAIN_MS;
-    /* short-lived: when half of their life is over. */
-    if (c->expires_ms - now < 2 * ahead)
-        ahead = (c->expires_ms - now) / 2;
-    return c->expires_ms - ahead;
+    return now + (c->expires_ms - now) / 2;
 }
 
 /* Needs the lock, with `fetching` set, and releases it meanwhile. */
 static t4_status
 fetch(struct credentials_keeper *k, struct t4_call *call)
 {
-    struct fetch f = {
-        .host = k->host, .client = k->client, .call = call, .source = k->source};
+    struct fetch f = {.host = k->host,
+                      .client = k->client,
+                      .call = call,
+                      .source = k->source,
+                      .renewal = &k->renewal,
+                      .is_early = usable(k, http_wall_ms())};
     struct credentials fresh;
-    char message[600];
+    char message[1000];
     t4_status st;
     int64_t now;
 
@@ -153,6 +151,16 @@ fetch(struct credentials_keeper *k, struct t4_call *call)
     st = credentials_fetch(&f, &fresh);
     now = http_wall_ms();
     pthread_mutex_lock(&k->lock);
+    /* During an outage, an instance keeps returning expired ones, which S3 may accept. */
+    if (st == T4_OK && fresh.expires_ms != 0 && now >= fresh.expires_ms - USABLE_MS) {
+        http_renewal_note(&k->renewal, "the credentials have expired", k->source->words,
+                          NULL);
+        http_renewal_ended(&k->renewal, k->host, T4_E_UNAVAILABLE);
+        k->came_expired = true;
+    } else {
+        http_renewal_ended(&k->renewal, k->host, st);
+        k->came_expired = false;
+    }
     if (st == T4_OK) {
         k->current = fresh;
         k->have = true;
@@ -160,9 +168,9 @@ fetch(struct credentials_keeper *k, struct t4_call *call)
     } else if (usable(k, now)) {
         snprintf(message, sizeof message,
                  "s3: cannot renew the credentials; the current ones are still valid: %s",
-                 f.why);
+                 k->renewal.why);
         k->host->log(k->host, T4_LOG_WARN, message);
-        k->renew_ms = now + RETRY_MS;
+        k->renew_ms = now + http_renewal_retry_ms(k->current.expires_ms - now);
         st = T4_OK;
     }
     k->fetching = false;
@@ -185,6 +193,10 @@ credentials_get(struct credentials_keeper *k, struct t4_call *call,
             break;
         if (k->fetching) {
             st = wait_a_little(k, call);
+        } else if (http_renewal_is_paused(&k->renewal, k->host)) {
+            if (!usable(k, now) && !(k->have && k->came_expired))
+                st = http_renewal_fail(&k->renewal, k->host, call);
+            break;
         } else {
             k->fetching = true;
             st = fetch(k, call);

@@ -70,6 +70,7 @@ refused(struct fetch *f, const struct question *q, struct http_response *answer)
     const char *hint;
     t4_status st;
 
+    http_renewal_answered(f->renewal, answer);
     http_strike_out(answer->body.data, answer->body.len, q->secret);
     if (q->signer != NULL)
         http_strike_out(answer->body.data, answer->body.len, q->signer->token);
@@ -194,7 +195,7 @@ ask(struct fetch *f, const struct question *q, struct str *form, struct credenti
         .n_headers = 1,
         .has_body = true,
         .limit = ANSWER_MOST,
-        .timeout_ns = STS_NS,
+        .timeout_ns = f->is_early ? HTTP_RENEWAL_TIMEOUT_NS : STS_NS,
     };
     const char *hint, *wrong = address_endpoint(f->source->sts_url, &a, &hint);
     t4_status st = T4_E_NOMEM;

@@ -68,7 +68,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct azure_page page = {0};
     struct http_bytes token = {0};
     struct azure_refusal why;
-    int64_t seconds;
+    int64_t refresh_in, seconds;
     t4_status st;
 
     xml_init();
@@ -83,7 +83,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     must_be_printable(&why);
     azure_parse_token_error(text, &why);
     must_be_printable(&why);
-    if (azure_parse_token(text, 1000, &token, &seconds)) {
+    if (azure_parse_token(text, 1000, &token, &seconds, &refresh_in)) {
         MUST(azure_is_word(http_bytes_slice(&token)) && seconds > 0 && seconds < 1000000);
         accepted.tokens++;
     }

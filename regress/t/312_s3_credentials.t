@@ -126,7 +126,12 @@ def services(amazon, folder):
             expect(tool, "head a", "OK", "short-lived credentials from " + name)
             expect(tool, "head a", "OK", "and again")
             TAP.equal(amazon.given, 2, "are renewed before they expire")
+            TAP.equal(({tool.status("head a") for _ in range(50)}, amazon.given < 20), ({"OK"}, True),
+                      "a service that has no better ones is not asked for each request")
         amazon.life = 3600
+        with Tool("s3://bucket", endpoint, environment) as tool:
+            amazon.rule("", amazon.status(429, headers=[("Retry-After", "Fri, 01 Jan 2100 00:00:00 GMT")]))
+            TAP.equal([tool.status("head a") for _ in range(2)], ["BUSY"] * 2, "the Retry-After of %s is obeyed" % name)
     with Tool("s3://bucket", endpoint, web) as tool:
         amazon.rule("/sts", amazon.status(500))
         expect(tool, "put absent x 1 1", "UNAVAILABLE", "STS is down: no put", "STS")

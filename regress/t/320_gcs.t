@@ -26,6 +26,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 import gcs_servers as gcs  # noqa: E402
 import t4test  # noqa: E402
 from t4test import CLOSED_PORT  # noqa: E402
+from storetest import until  # noqa: E402
 
 TAP = t4test.Tap()
 MIB = 1024 * 1024
@@ -425,6 +426,13 @@ def renewal_fails():
                     failed.append(answer)
             TAP.ok(not failed and google.given == 0 and tool.status("get a 0 end") == "OK",
                    "if early renewal fails, the old token stays in use", *failed)
+            google.clear()
+            google.tokens.clear()
+            google.rule("/computeMetadata", google.status(503), 100)
+            TAP.equal(({tool.status("get a 0 end") for _ in range(100)}, google.count("/computeMetadata") < 20), ({"UNAVAILABLE"}, True),
+                      "a token server that keeps failing is left alone")
+            google.clear()
+            TAP.ok(until(lambda: tool.status("get a 0 end") == "OK"), "and asked again after the pause")
 
 
 # ---- what failures mean ---------------------------------------------------------------------

@@ -121,6 +121,19 @@ def clouds(_, mock):
         with Tool("", https_proxy=mock.url, **environment) as tool:
             tool.run("head x")
             TAP.equal(mock.requests[-1].path, "%s.blob.%s:443" % (ACCOUNT, suffix), "the account's host in " + suffix)
+    with Tool("", https_proxy=mock.url, AZURE_AUTHORITY_HOST="login.invalid", AZURE_TENANT_ID="t", AZURE_CLIENT_ID="c", AZURE_CLIENT_SECRET="secret-x") as tool:
+        tool.expect(None, "INVALID", "an unknown cloud's token does not go to the public one", "azure.endpoint")
+    with Tool("https://%s-secondary.blob.core.invalid" % ACCOUNT, **sas) as tool:
+        tool.expect(None, "OK", "the geo-redundant copy belongs to the account")
+
+
+def sas_ends(azurite, _):
+    for days, form, words in ((1, "se=2999-01-01&ske=%Y-%m-%dT%H%%3A%M%%3A%SZ", "restart"), (9, "se=%Y-%m-%dT%H:%MZ", "expires"), (-1, "se=%Y-%m-%d", "expired")):
+        when = time.gmtime(time.time() + days * 86400)
+        with Tool(azurite.endpoint, AZURE_STORAGE_SAS_TOKEN="sig=YWJj&" + time.strftime(form, when)) as tool:
+            tool.run("head x")
+        TAP.equal([(words in line, time.strftime("%Y-%m-%dT", when) in line) for line in tool.everything if "azure: the SAS" in line], [(True, True)],
+                  "the log says once when a SAS ends: %+d days" % days)
 
 
 def identities(_, mock):
@@ -145,6 +158,9 @@ def identities(_, mock):
                 answers = [tool.run(command).split()[0] for command in ("put any id 1 1", "head id")]
             TAP.equal((answers, mock.asked[before:]), (["OK", "OK"], [asked]), "one token serves all requests: " + asked[0])
 
+        with Tool(mock.endpoint, AZURE_KUBERNETES_TOKEN_PROXY=mock.url, **workload) as tool:
+            mock.rule("/oauth2/", mock.raw(400, {"error": "invalid_request"}))
+            tool.expect("head id", "DENIED", "the hint names an identity binding", "AZURE_KUBERNETES_TOKEN_PROXY")
         with Tool(mock.endpoint, **workload) as tool:
             tool.run("head id")
             mock.tokens.clear()
@@ -168,6 +184,14 @@ def identities(_, mock):
         mock.clear()
         mock.life, before = 3600, len(mock.asked)
         TAP.ok(until(lambda: tool.run("head id").startswith("OK") and len(mock.asked) > before), "a token is renewed in time")
+    with Tool(mock.endpoint, **instance) as tool:
+        mock.clear()
+        mock.rule("/metadata/", lambda h: mock.issue(h, "instance", expires_in="86400", refresh_in="1"))
+        mock.rule("/metadata/", mock.raw(429, {}, [("Retry-After", "300")]))
+        TAP.ok(until(lambda: tool.run("head id").startswith("OK") and mock.count("/metadata/") == 2), "it is renewed at refresh_in, and outlasts a failure")
+        mock.tokens.clear()
+        tool.expect("head id", "BUSY", "without a token, the last failure is reported again", "HTTP 429")
+        TAP.equal(mock.count("/metadata/"), 2, "and Retry-After is obeyed")
     with Tool(mock.endpoint) as tool:
         tool.expect("head id", "UNAVAILABLE", "no metadata service: the hint names the alternatives", "AZURE_STORAGE_KEY")
 
@@ -278,6 +302,12 @@ def listings(_, mock):
             found.append(tool.keys("- %s 2" % after))
         TAP.equal((found, any(sent("startFrom"))), ([["a/0", "a/1"], ["a-b", "a/0"]], False),
                   "a hierarchical namespace is listed in bytewise order, without its directories")
+        tool.run("timeout 3000")
+        for number in range(9, -1, -1):
+            page(["k%d" % number], number or "", "file")
+            mock.rules[-1][1] = lambda h, answer=mock.rules[-1][1]: time.sleep(0.35) or answer(h)  # a slow service
+        TAP.equal(tool.keys("- - 1"), ["k0"], "each page has its own timeout")
+        tool.run("timeout 0")
         mock.rule("/l/a", mock.raw(200, b"", [("ETag", '"1"'), ("x-ms-resource-type", "directory")]), 2)
         TAP.equal([tool.run(command).split()[0] for command in ("head a", "get a 0 end")], ["NOTFOUND"] * 2,
                   "a directory is not an object")
@@ -322,7 +352,7 @@ def main():
         TAP.skip_all("no Azurite here: regress/object-servers/build installs it (needs npm)")
     with Azurite() as azurite, Microsoft(azurite.start()) as mock:
         azurite.make_container("tests")
-        for part in (secrets, wrong_settings, clouds, identities, failures, blocks, listings, database, conformance):
+        for part in (secrets, wrong_settings, clouds, sas_ends, identities, failures, blocks, listings, database, conformance):
             part(azurite, mock)
     text = "\n".join(PRINTED)
     TAP.equal([word for word in ("secret-", KEY[:20], SIGNATURE, urllib.parse.unquote(SIGNATURE)) if word in text], [],

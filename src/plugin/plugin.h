@@ -95,6 +95,7 @@ struct t4_call {
     struct error *error;          /* may be NULL */
     _Atomic uint64_t deadline_ns; /* on the boot clock; 0 = none */
     uint64_t renewal_ns; /* each request that succeeds gives this much time anew; or 0 */
+    _Atomic uint64_t pages;      /* of listings, so far */
     const int32_t *cancelled;    /* may be NULL */
     int number;                  /* errno when the plugin called fail() */
     _Atomic bool is_counted;     /* the plugin has called count_request() */

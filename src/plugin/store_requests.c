@@ -41,11 +41,14 @@ static const struct {
 
 static _Atomic uint64_t counts[N_KINDS][N_RESULTS];
 
-/* A page of a listing does not count, because a store could send empty ones for ever. */
+/* Only so many pages of a listing count, because a store could send empty ones for ever. */
+#define TIMED_PAGES 1000u
+
 static bool
-is_progress(uint32_t kind, t4_status result)
+is_progress(struct t4_call *call, uint32_t kind, t4_status result)
 {
-    return (result == T4_OK && kind != T4_REQUEST_LIST) ||
+    return (result == T4_OK &&
+            (kind != T4_REQUEST_LIST || call->pages++ < TIMED_PAGES)) ||
            (result == T4_E_NOTFOUND && kind == T4_REQUEST_DELETE);
 }
 
@@ -63,7 +66,7 @@ store_requests_count(struct t4_call *call, uint32_t kind, t4_status result)
     if (call == NULL)
         return;
     call->is_counted = true;
-    if (call->renewal_ns != 0 && is_progress(kind, result))
+    if (call->renewal_ns != 0 && is_progress(call, kind, result))
         call->deadline_ns = posix_now_ns() + call->renewal_ns;
     if (call->counts != NULL && result != T4_E_UNAVAILABLE)
         call->counts->of_kind[kind]++;
