@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/go-logr/logr"
+	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/util/workqueue"
 	"k8s.io/klog/v2"
 	"sigs.k8s.io/controller-runtime/pkg/builder"
@@ -76,6 +77,11 @@ func serve() error {
 	if o.kube, err = client.New(cluster, client.Options{Scheme: scheme, Mapper: m.GetRESTMapper(), HTTPClient: m.GetHTTPClient()}); err != nil {
 		return err
 	}
+	core, err := typedcore.NewForConfigAndClient(cluster, m.GetHTTPClient())
+	if err != nil {
+		return err
+	}
+	o.readSecret = newSecretReader(core.RESTClient())
 	// With metadata alone, one object that cannot be decoded does not stop the watch of all others.
 	watch := func(kind client.Object, workers int, r reconcile.Reconciler) error {
 		retries := workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](200*time.Millisecond, min(o.resync, 30*time.Second))

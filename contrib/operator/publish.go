@@ -19,8 +19,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-const clientType = group + "/client"
-
 // publish needs no answer from the fleet, so certificates are renewed even while it is down.
 func (j *job) publish(ctx context.Context, f *fleet) error {
 	// After a detach, the host name may already point to the target.
@@ -44,7 +42,8 @@ func (o *operator) writeService(ctx context.Context, f *fleet, r *record) error 
 	if isOurs, err := o.pointService(ctx, f, r); isOurs || err != nil {
 		return err
 	}
-	s := corev1.Service{Spec: corev1.ServiceSpec{Selector: f.pods, Ports: f.ports()}}
+	var s corev1.Service
+	f.route(&s.Spec)
 	s.Namespace, s.Name = o.namespace, r.hostLabel()
 	s.Labels = map[string]string{databaseLabel: r.Database, recordLabel: r.name}
 	err := o.kube.Create(ctx, &s)
@@ -60,15 +59,23 @@ func (o *operator) pointService(ctx context.Context, f *fleet, r *record) (isOur
 	if err := o.kube.Get(ctx, o.own(r.hostLabel()), &s); err != nil || s.Labels[recordLabel] != r.name {
 		return false, client.IgnoreNotFound(err)
 	}
-	if equality.Semantic.DeepEqual(s.Spec.Selector, f.pods) && equality.Semantic.DeepEqual(s.Spec.Ports, f.ports()) {
+	old := s.Spec.DeepCopy()
+	if f.route(&s.Spec); equality.Semantic.DeepEqual(old, &s.Spec) {
 		return true, nil
 	}
-	s.Spec.Selector, s.Spec.Ports = f.pods, f.ports()
 	return true, o.kube.Update(ctx, &s)
 }
 
-func (f *fleet) ports() []corev1.ServicePort {
-	return []corev1.ServicePort{{Name: f.port.Name, Protocol: f.port.Protocol, Port: f.port.Port, TargetPort: f.port.TargetPort}}
+// route sets the selector and the client port. It keeps what others have added, such as a node port.
+func (f *fleet) route(s *corev1.ServiceSpec) {
+	i := slices.IndexFunc(s.Ports, func(p corev1.ServicePort) bool {
+		return p.Name == f.port.Name || p.Port == f.port.Port && p.Protocol == f.port.Protocol
+	})
+	if i < 0 {
+		i, s.Ports = len(s.Ports), append(s.Ports, corev1.ServicePort{Name: f.port.Name})
+	}
+	p := &s.Ports[i]
+	s.Selector, p.Protocol, p.Port, p.TargetPort = f.pods, f.port.Protocol, f.port.Port, f.port.TargetPort
 }
 
 func (o *operator) deleteService(ctx context.Context, r *record) error {
@@ -104,29 +111,6 @@ func (j *job) renew(ctx context.Context, f *fleet) (err error) {
 	j.status.CertificateExpires = metav1.NewTime(expires)
 	j.returnAt(due)
 	return nil
-}
-
-// writeSecret writes blindly, so the operator needs no right to read the tenants' Secrets. The API
-// server skips an update that changes nothing. It refuses to change a Secret's type, which protects
-// any other Secret of this name.
-func (j *job) writeSecret(ctx context.Context, f *fleet, endpoint string) error {
-	pair := j.record.client
-	s := &corev1.Secret{Type: clientType, Data: map[string][]byte{
-		"endpoints": []byte(endpoint), "ca.crt": f.ca, "tls.crt": pair.cert, "tls.key": pair.key,
-		// HyperShift's names
-		"etcd-client-ca.crt": f.ca, "etcd-client.crt": pair.cert, "etcd-client.key": pair.key,
-	}}
-	s.Namespace, s.Name = j.db.Namespace, secretName(j.db)
-	s.OwnerReferences = []metav1.OwnerReference{{
-		APIVersion: groupVersion.String(), Kind: "Database", Name: j.db.Name, UID: j.db.UID, Controller: new(true)}}
-	err := j.kube.Update(ctx, s)
-	if apierrors.IsNotFound(err) {
-		return j.kube.Create(ctx, s)
-	}
-	if apierrors.IsInvalid(err) {
-		return failure("NameTaken", "another Secret has the name %s, and stays as it is: %v", s.Name, err)
-	}
-	return err
 }
 
 func (j *job) getDataStore(ctx context.Context, name string) (*unstructured.Unstructured, error) {
@@ -165,15 +149,15 @@ func (j *job) writeDataStore(ctx context.Context, f *fleet) error {
 	file := func(in *record, key string) object {
 		return object{"secretReference": object{"namespace": j.namespace, "name": recordPrefix + in.name, "keyPath": key}}
 	}
-	old := store.Object["spec"]
-	store.Object["spec"] = object{
+	old, _ := store.Object["spec"].(object)
+	store.Object["spec"] = merged(old, object{
 		"driver":    "etcd",
 		"endpoints": []any{f.addressOf(r)},
 		"tlsConfig": object{
 			"certificateAuthority": object{"certificate": file(r, "kamaji-ca.crt"), "privateKey": file(j.root, "ca.key")},
 			"clientCertificate":    object{"certificate": file(r, "tls.crt"), "privateKey": file(r, "tls.key")},
 		},
-	}
+	})
 	if isNew {
 		store.SetLabels(map[string]string{recordLabel: r.name})
 		err = j.kube.Create(ctx, store)

@@ -27,6 +27,7 @@ import (
 
 type operator struct {
 	kube                client.Client // without a cache: a stale record could repeat a step that is over
+	readSecret          secretReader  // of a tenant
 	namespace           string        // of the operator, the fleets, the records and the Services
 	resync              time.Duration
 	certificateLifetime time.Duration

@@ -44,7 +44,7 @@ type record struct {
 	ca        keyPair // empty in a branch's record
 	client    keyPair
 	kamajiCAs []byte
-	version   string // of the Secret; empty before the first save
+	stored    corev1.Secret // with what others have added; empty before the first save
 }
 
 // path is what t4's commands take as --database.
@@ -66,10 +66,12 @@ func (r *record) user() string {
 func (r *record) isDue(now time.Time) bool { return !r.Expires.IsZero() && !now.Before(r.Expires) }
 
 func (r *record) secret(namespace string) *corev1.Secret {
-	s := &corev1.Secret{Type: recordType, Data: map[string][]byte{"record.json": toJSON(r)}}
-	s.Namespace, s.Name, s.ResourceVersion = namespace, recordPrefix+r.name, r.version
-	s.Labels = map[string]string{databaseLabel: r.Database, namespaceLabel: r.Namespace}
+	s := r.stored.DeepCopy()
+	s.Namespace, s.Name, s.Type = namespace, recordPrefix+r.name, recordType
+	s.Labels = merged(s.Labels, map[string]string{databaseLabel: r.Database, namespaceLabel: r.Namespace})
+	s.Data = merged(s.Data, map[string][]byte{"record.json": toJSON(r)})
 	for key, value := range r.files() {
+		delete(s.Data, key)
 		if len(*value) > 0 {
 			s.Data[key] = *value
 		}
@@ -83,7 +85,7 @@ func (r *record) files() map[string]*[]byte {
 }
 
 func parseRecord(s *corev1.Secret) (*record, error) {
-	r := &record{name: strings.TrimPrefix(s.Name, recordPrefix), version: s.ResourceVersion}
+	r := &record{name: strings.TrimPrefix(s.Name, recordPrefix), stored: *s}
 	if err := json.Unmarshal(s.Data["record.json"], r); err != nil || s.Type != recordType {
 		return nil, fmt.Errorf("the Secret %s/%s is not a valid record", s.Namespace, s.Name)
 	}
@@ -105,7 +107,7 @@ func (o *operator) load(ctx context.Context, name string) (*record, error) {
 // save fails if the record has changed since it was loaded.
 func (o *operator) save(ctx context.Context, r *record) (err error) {
 	s := r.secret(o.namespace)
-	if r.version == "" {
+	if s.ResourceVersion == "" {
 		err = o.kube.Create(ctx, s)
 	} else {
 		err = o.kube.Update(ctx, s)
@@ -113,12 +115,12 @@ func (o *operator) save(ctx context.Context, r *record) (err error) {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errNotSaved, err)
 	}
-	r.version = s.ResourceVersion
+	r.stored = *s
 	return nil
 }
 
 func (o *operator) forget(ctx context.Context, r *record) error {
-	return client.IgnoreNotFound(o.kube.Delete(ctx, r.secret(o.namespace), client.Preconditions{ResourceVersion: &r.version}))
+	return client.IgnoreNotFound(o.kube.Delete(ctx, r.secret(o.namespace), client.Preconditions{ResourceVersion: &r.stored.ResourceVersion}))
 }
 
 // descendants returns the records of all branches below a database or a branch.

@@ -6,6 +6,7 @@ package main
 
 import (
 	"encoding/json"
+	"maps"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -113,6 +114,14 @@ func clone[T any](from *T) *T {
 	to := new(T)
 	must(json.Unmarshal(toJSON(from), to))
 	return to
+}
+
+// merged returns a new map, in which ours wins.
+func merged[V any](theirs, ours map[string]V) map[string]V {
+	all := map[string]V{}
+	maps.Copy(all, theirs)
+	maps.Copy(all, ours)
+	return all
 }
 
 func toJSON(value any) []byte {

@@ -126,6 +126,10 @@ func (w *world) Get(_ context.Context, k client.ObjectKey, into client.Object, _
 	return w.request(true, func() error { return w.read(k.Namespace, k.Name, into) })
 }
 
+func (w *world) readSecret(ctx context.Context, k client.ObjectKey, into *corev1.Secret) error {
+	return w.Get(ctx, k, into)
+}
+
 func (w *world) List(_ context.Context, into client.ObjectList, options ...client.ListOption) error {
 	o := (&client.ListOptions{}).ApplyOptions(options)
 	var items []json.RawMessage
@@ -287,7 +291,7 @@ func (w *world) checkHost(_ context.Context, address, _ string, roots *x509.Cert
 }
 
 func (w *world) newOperator() *operator {
-	return &operator{kube: w, namespace: system, resync: time.Minute, certificateLifetime: 90 * time.Hour,
+	return &operator{kube: w, readSecret: w.readSecret, namespace: system, resync: time.Minute, certificateLifetime: 90 * time.Hour,
 		now: func() time.Time { return w.clock }, transport: w.transport, checkHost: w.checkHost, arriving: map[*job]string{}}
 }
 

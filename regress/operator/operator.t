@@ -143,7 +143,9 @@ def entries(name):
 def unpack():
     """Returns the image's settings. Every operator below is the program from this image."""
     archive = Path(os.environ["T4_OPERATOR_IMAGE"])
-    output("skopeo", "copy", "oci-archive:%s" % archive, "oci:%s/oci:operator" % FOLDER)
+    policy = FOLDER / "policy.json"  # the node's skopeo is not installed, so it has none
+    policy.write_text(json.dumps({"default": [{"type": "reject"}], "transports": {"oci-archive": {"": [{"type": "insecureAcceptAnything"}]}}}))
+    output("skopeo", "--policy", policy, "copy", "oci-archive:%s" % archive, "oci:%s/oci:operator" % FOLDER)
     output("umoci", "raw", "unpack", "--image=%s/oci:operator" % FOLDER, ROOT)
     ROOT.chmod(0o755)
     guide = (CONTRIB.parent / "sql-like-docs/guide/operator.md").read_text()
@@ -206,7 +208,7 @@ def validation():
     TAP.ok("its own types" in run("kubectl", account, "create", "-f-", input=json.dumps(plain)).stderr and
            "Forbidden" in run("kubectl", account, "-nshop", "get", "secret", "blue-t4").stderr and
            "Forbidden" in run("kubectl", account, "-n" + NAMESPACE, "get", "pods").stderr,
-           "the operator can neither write other Secrets, nor read a tenant's, nor see pods")
+           "the operator can neither write other Secrets, nor get a tenant's, nor see pods")
     for reason, *words in (("its own types", "-n" + NAMESPACE, "delete", "secret", "t4-passwords"),
                            ("its own label", "-n" + NAMESPACE, "delete", "service", "t4-a"),
                            ("not change a spec", "-nshop", "patch", "database", "blue", "--type=merge", '-p{"spec": {"deletionPolicy": "Delete"}}')):
@@ -216,6 +218,26 @@ def validation():
     create(database("taken", deletionPolicy="Delete"), "NameTaken")
     TAP.equal(secret("taken-t4"), {"a": "b"}, "it leaves a foreign Secret alone")
     delete("taken")
+
+
+def sharing():
+    path, data = "/api/v1/namespaces/shop/secrets/blue-t4", secret("blue-t4")
+    ours, = get(path)["metadata"]["ownerReferences"]
+    other = {"apiVersion": "v1", "kind": "ConfigMap", "name": "theirs", "uid": "theirs"}
+    theirs = {"labels": {"a": "b"}, "annotations": {"c": "d"}, "finalizers": ["example.com/theirs"]}
+    for what, owners, wanted in (("a second", [ours, other], [ours, other]), ("no", [], [ours]), ("an older", [ours | {"uid": "older"}], [ours])):
+        kubectl("-nshop", "patch", "secret", "blue-t4", "--type=merge", "-p", json.dumps(
+            {"metadata": theirs | {"ownerReferences": owners}, "stringData": {"tls.crt": "old", "theirs": "x"}}))
+        wait_for("the certificate", lambda: secret("blue-t4")["tls.crt"] != "old")
+        found = get(path)["metadata"]
+        TAP.equal(({key: found.get(key) for key in theirs}, found["ownerReferences"], found.get("deletionTimestamp"), secret("blue-t4")),
+                  (theirs, wanted, None, data | {"theirs": "x"}), "it corrects a Secret with %s owner, and keeps others' fields" % what)
+    kubectl("-nshop", "create", "secret", "generic", "foreign", "--from-literal=a=b")
+    for reason, *words in (("Forbidden", "get", "secret", "foreign"), ("only in a dry run", "delete", "secret", "blue-t4"),
+                           ("its own types", "delete", "secret", "foreign", "--dry-run=server", "--cascade=orphan")):
+        done = run("kubectl", "--token=" + operator.token, "-nshop", *words)
+        TAP.ok(reason in done.stderr, "it cannot " + " ".join(words), done.stderr)
+    TAP.equal(run("kubectl", "--token=" + operator.token, "-nshop", "auth", "can-i", "patch", "secrets").stdout, "no\n", "nor patch Secrets")
 
 
 def mount(name):
@@ -530,7 +552,8 @@ def deletion(name):
 
 with contextlib.ExitStack() as stack:
     storage = stack.enter_context(t4test.T4())
-    kube = stack.enter_context(kubetest.ApiServer(storage.start().address, options=["--authorization-mode=RBAC"]))
+    kube = stack.enter_context(kubetest.ApiServer(storage.start().address, options=[
+        "--authorization-mode=RBAC", "--enable-admission-plugins=OwnerReferencesPermissionEnforcement"]))
     image, replicas = unpack(), []
     install()
     FOLDER.chmod(0o755)
@@ -546,6 +569,7 @@ with contextlib.ExitStack() as stack:
     with contextlib.ExitStack() as running:
         blue, tenant = creation()
         validation()
+        sharing()
         branches()
         isolation(blue)
         moves(blue, tenant)

@@ -8,8 +8,9 @@ metadata: {name: t4-operator}
 rules:
   - {apiGroups: [t4.internal], resources: [databases], verbs: [get, list, watch, patch]} # patch: the finalizer
   - {apiGroups: [t4.internal], resources: [databases/status], verbs: [update]}
-  # Neither of these reads a Secret. The admission policy below limits what all rules can write.
-  - {apiGroups: [""], resources: [secrets], verbs: [create, update]}
+  # Never grant these without the admission policy below, which limits them to the operator's own Secrets. It could not limit get or patch.
+  # delete: a dry run returns the Secret, and OwnerReferencesPermissionEnforcement requires this right to change an owner.
+  - {apiGroups: [""], resources: [secrets], verbs: [create, update, delete]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -23,7 +24,7 @@ metadata: {name: t4-operator, namespace: t4-system}
 rules:
   - {apiGroups: [t4.internal], resources: [fleets], verbs: [get, list, watch]}
   - {apiGroups: [t4.internal], resources: [fleets/status], verbs: [update]}
-  - {apiGroups: [""], resources: [secrets], verbs: [get, list, delete]}
+  - {apiGroups: [""], resources: [secrets], verbs: [get, list]}
   - {apiGroups: [""], resources: [services], verbs: [get, create, update, delete]}
   # Leader election
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
@@ -55,6 +56,8 @@ spec:
   validations:
     - expression: variables.kind != 'Secret' || variables.objects.all(o, o.type.startsWith('t4.internal/'))
       message: t4's operator may write only Secrets of its own types
+    - expression: variables.kind != 'Secret' || request.operation != 'DELETE' || request.dryRun || dyn(oldObject).type == 't4.internal/record'
+      message: t4's operator may delete a tenant's Secret only in a dry run
     - expression: >-
         !(variables.kind in ['Service', 'DataStore']) ||
         variables.objects.all(o, has(o.metadata.labels) && 't4.internal/record' in o.metadata.labels)
