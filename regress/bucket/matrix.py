@@ -16,7 +16,6 @@ from collections.abc import Iterator
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import object_servers
-import storetest
 import t4test
 from buckettest import DURABLE, LOCK, MANIFEST, REGISTRY, Site, side_by_side
 from clustertest import wait_for
@@ -143,6 +142,8 @@ def cases() -> Iterator[tuple[str, ...]]:
             continue
         if (fault == "older" and kind not in MUTABLE) or shape != {"servers": "cluster", "claim": "fleet"}.get(kind, shape):
             continue
+        if (store, state) == ("s3", "diskless"):  # the command makes the same requests as after a kill
+            continue
         # Without a disk, nothing shows that a whole prefix was set back.
         if kind == "everything" and (fault == "damaged" or (state, fault) == ("diskless", "older")):
             continue
@@ -152,14 +153,11 @@ def cases() -> Iterator[tuple[str, ...]]:
 
 def main() -> None:
     tap, chosen = t4test.Tap(), list(cases())
-    with contextlib.ExitStack() as stack:
-        stores = {"file": None}
-        if any(case[0] == "s3" for case in chosen):
-            assert os.path.exists(object_servers.Versitygw.path), "run regress/object-servers/build first"
-            stores["s3"] = stack.enter_context(storetest.S3Store())
-        work = [(functools.partial(run, *case[1:]), stores[case[0]]) for case in chosen]
-        for case, failure in zip(chosen, side_by_side(work, int(os.environ.get("WIDTH") or 16)), strict=True):
-            tap.ok(not failure, " ".join(case), failure)
+    if any(case[0] == "s3" for case in chosen):
+        assert os.path.exists(object_servers.Versitygw.path), "run regress/object-servers/build first"
+    work = [(functools.partial(run, *case[1:]), case[0] == "s3") for case in chosen]
+    for case, failure in zip(chosen, side_by_side(work, int(os.environ.get("WIDTH") or 16)), strict=True):
+        tap.ok(not failure, " ".join(case), failure)
     tap.done()
 
 

@@ -102,7 +102,8 @@ class S3Prefix:
 class Site:
     """One or more servers. `database` is the one under test, and `objects` is its prefix."""
 
-    def __init__(self, s3: storetest.S3Store | None = None) -> None:
+    def __init__(self, is_on_s3: bool) -> None:
+        s3 = storetest.S3Store() if is_on_s3 else None
         self.s3, self.top = s3, tempfile.mkdtemp(prefix="t4test-bucket-")
         self.url = "s3://bucket/" + os.path.basename(self.top) if s3 else f"file://{self.top}/bucket"
         self.store_flags = ["--plugin-option=" + setting for setting in s3.settings] if s3 else []
@@ -251,13 +252,15 @@ class Site:
     def close(self) -> None:
         for server in self.servers:
             server.close()
+        if self.s3:
+            self.s3.close()
         if not os.environ.get("T4_TEST_KEEP"):
             shutil.rmtree(self.top)
 
 
-def side_by_side(cases: Sequence[tuple[Callable, Any]], width: int) -> Iterator[str]:
-    """Calls each function with a new Site on its S3 store or None. Yields what went wrong."""
-    def run(case: tuple[Callable, Any]) -> str:
+def side_by_side(cases: Sequence[tuple[Callable, bool]], width: int) -> Iterator[str]:
+    """Calls each function with a new Site, on S3 if its flag says so. Yields what went wrong."""
+    def run(case: tuple[Callable, bool]) -> str:
         with contextlib.closing(Site(case[1])) as site:
             try:
                 case[0](site)

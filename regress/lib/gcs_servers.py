@@ -137,7 +137,8 @@ class Process:
     def start(self):
         with open(os.path.join(self.directory, "log"), "ab") as log:
             self.process = subprocess.Popen(self.argv(), stdin=subprocess.DEVNULL, stdout=log,
-                                            stderr=log, cwd=self.directory)
+                                            stderr=log, cwd=self.directory,
+                                            start_new_session=True)  # or its clients starve it: see t4test.py
         deadline = time.monotonic() + SECONDS
         while True:
             try:

@@ -301,6 +301,6 @@ def reseeded(site):
 CASES = [case for case in (cluster, built_in, empty_disk, running_async, lost_async, set_back, interrupted, restored, gap,
                            earlier_term, cluster_set_back, sealed, fleet, own_key, reseeded) if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
-for case, failure in zip(CASES, side_by_side([(case, None) for case in CASES], 6), strict=True):
+for case, failure in zip(CASES, side_by_side([(case, False) for case in CASES], 6), strict=True):
     TAP.ok(not failure, case.__doc__, failure)
 TAP.done()
