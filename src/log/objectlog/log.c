@@ -79,7 +79,7 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
                   "%s shows that another server has had term %" PRIu64
                   ": %s and %s were replaced by older versions",
                   key, s->term, LOCK_KEY, MANIFEST_KEY);
-        return error_hint(error, SNAPSHOT_FIRST_HINT);
+        return error_hint(error, REPAIR_HINT);
     }
     /* A leftover of a fenced leader: the term rule of chain.pml. */
     if (s->term < t->term) {

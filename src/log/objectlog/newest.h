@@ -13,7 +13,7 @@
 #include "base/error.h"
 #include "format/objects.h"
 
-#define SNAPSHOT_FIRST_HINT                                                              \
+#define REPAIR_HINT                                                                      \
     "keep the data directories, and run t4 store repair; if the prefix was emptied, "    \
     "run t4 store reseed"
 

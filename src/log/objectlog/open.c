@@ -23,7 +23,7 @@ objectlog_damaged(const char *key, t4_status status, struct error *error)
     error_set(error, T4_E_CORRUPT, "the object %s is damaged", key);
     if (strcmp(key, LOCK_KEY) == 0 || strcmp(key, MANIFEST_KEY) == 0 ||
         strcmp(key, CLUSTER_KEY) == 0 || strcmp(key, REGISTRY_KEY) == 0)
-        return error_hint(error, SNAPSHOT_FIRST_HINT);
+        return error_hint(error, REPAIR_HINT);
     return error_hint(
         error, "do not delete it: run t4 store repair, or restore it from a backup");
 }
@@ -130,8 +130,7 @@ check_is_empty(struct objectlog *c, struct error *error)
         return T4_E_INVALID;
     error_set(error, T4_E_CORRUPT, "the store %s has objects but no %s",
               object_url(c->options.store), LOCK_KEY);
-    return error_hint(error,
-                      "for a new database, use an empty prefix; " SNAPSHOT_FIRST_HINT);
+    return error_hint(error, "for a new database, use an empty prefix; " REPAIR_HINT);
 }
 
 t4_status
@@ -250,7 +249,7 @@ check_complete(struct objectlog *c, struct error *error)
     if (missing != NULL) {
         error_set(error, T4_E_CORRUPT, "the store %s has %s but no %s",
                   object_url(c->options.store), CLUSTER_KEY, missing);
-        return error_hint(error, SNAPSHOT_FIRST_HINT);
+        return error_hint(error, REPAIR_HINT);
     }
     if (c->leader.cluster_id != c->cluster.cluster_id ||
         c->manifest.cluster_id != c->cluster.cluster_id ||

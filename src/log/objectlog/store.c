@@ -23,7 +23,7 @@
 /* Some stores report an existing object as missing for minutes. */
 #define GONE_HINT                                                                        \
     "a store may say so for some minutes after versioning was switched on; if it "       \
-    "continues, the object was deleted; " SNAPSHOT_FIRST_HINT
+    "continues, the object was deleted; " REPAIR_HINT
 
 /* The request certainly had no effect, and repeating it will not help soon. */
 static bool

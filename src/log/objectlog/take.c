@@ -409,7 +409,7 @@ objectlog_refuse_old_lock(struct objectlog *c, struct error *error)
               "%s in %s was replaced by an older version: it has term %" PRIu64
               ", and the manifest %" PRIu64,
               LOCK_KEY, object_url(c->options.store), c->leader.term, c->manifest.term);
-    return error_hint(error, SNAPSHOT_FIRST_HINT);
+    return error_hint(error, REPAIR_HINT);
 }
 
 t4_status
@@ -453,7 +453,7 @@ objectlog_refresh_manifest(struct objectlog *c, struct error *error)
     if (status != T4_E_NOTFOUND)
         return status;
     error_set(error, T4_E_CORRUPT, "the object %s is missing", MANIFEST_KEY);
-    return error_hint(error, SNAPSHOT_FIRST_HINT);
+    return error_hint(error, REPAIR_HINT);
 }
 
 t4_status
