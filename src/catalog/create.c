@@ -116,6 +116,9 @@ fill(struct work *w, struct record *r, struct snapshot_file *snapshot)
         status = make_ready(w, r, &p);
     else if (!w->catalog->is_stopping)
         abandon(&own, r, &p, NULL);
+    /* To a client, NOTFOUND says that its template does not exist. */
+    if (status == T4_E_NOTFOUND && w->error.cause == CAUSE_STORE && p.store != NULL)
+        status = w->error.status = T4_E_UNAVAILABLE;
     place_close(&p);
     return status;
 }

@@ -185,13 +185,30 @@ read_local(const struct history_options *o, struct replay *r, struct error *erro
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
+/* Without this, a missing segment would pass for the log's end, and give an earlier state. */
+static t4_status
+check_end(const struct replay *r, uint64_t slot, uint64_t known_end, struct error *error)
+{
+    char key[SLOT_KEY_BYTES];
+
+    if (slot >= known_end ||
+        (r->moment->revision != 0 && r->moment->revision == r->point->revision) ||
+        (r->moment->index != 0 && r->moment->index == r->point->index))
+        return T4_OK;
+    slot_key(key, slot);
+    error_set(error, T4_E_CORRUPT,
+              "the object %s is missing, so that moment cannot be read", key);
+    return error_hint(error, "try again; if it stays missing, run t4 verify");
+}
+
 static t4_status
 read_log(const struct history_options *o, const struct checkpoint_object *base,
          struct replay *r, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(o->log);
     const struct checkpoint_name *restore;
-    struct objectlog_tail tail;
+    uint64_t known_end = m->newest.place.next_slot;
+    struct objectlog_tail tail = {0};
     t4_status status = T4_OK;
 
     objectlog_begin_at(o->log, &base->place);
@@ -211,6 +228,8 @@ read_log(const struct history_options *o, const struct checkpoint_object *base,
                   r->moment->revision, restore->revision);
         return point_to_list(error);
     }
+    if (status == T4_OK && (restore != NULL || o->wal_dir == NULL))
+        status = check_end(r, tail.next_slot, known_end, error);
     if (status == T4_OK && restore != NULL)
         r->passed = true;
     else if (status == T4_OK && o->wal_dir != NULL)
