@@ -160,6 +160,7 @@ SERVER_MUTANTS = {
         ("src/log/objectlog/take.c", "if (c->manifest.term <= c->leader.term) return T4_OK;", "return T4_OK;")],
     "old-manifest-looks-healthy": [("src/log/objectlog/newest.c", "if (!version_is_older(found, known))", "if (true)")],
     "upload-counts-during-loss": [("src/node/publication.c", "if (waits_for_repair(p, r))", "if (false)")],
+    "missed-segment-spoils-restore": [("src/data/history/find.c", "if (slot >= known_end ||", "if (true ||")],
     "missed-registry-denies-branch": [("src/fleet/branches.c", "if (folder.id == 0)", "if (true)")],
 }
 
@@ -189,6 +190,7 @@ WISHES = {
     "damaged-lock-is-final": "--servers=2 --rate=2 --only=lost-lock",
     "old-lock-makes-two-leaders": "--servers=1 --rate=2 --only=released-lock",
     "old-manifest-looks-healthy": "--servers=1 --rate=2 --only=old-lock",
+    "missed-segment-spoils-restore": "--servers=1 --rate=5 --only=missed-objects,restore,read-past",
     "missed-registry-denies-branch": "--servers=1 --rate=5 --guests=1 --only=missed-objects",
 }
 

@@ -376,13 +376,15 @@ guest_fork(struct guest *parent)
     struct call c = {.server = client_server(), .patience_ns = MINUTE};
     struct guest *g = guest_new(world.is_fleet ? parent : NULL);
     const char *above = parent != NULL ? parent->branch : "";
+    const T4__V1__Report *a;
 
     if (g == NULL || snprintf(g->branch, sizeof g->branch, "%s%sl%u", above,
                               above[0] != '\0' ? "/" : "", n_guests) >= NAME_BYTES)
         return NULL;
     q.branch = g->branch;
-    if (guest_ask_main(g, &c, "Branch/Fork", &q) == NULL)
+    if ((a = guest_ask_main(g, &c, "Branch/Fork", &q)) == NULL)
         return NULL;
+    g->branch_id = a->branches[0]->id;
     if (parent != NULL)
         guest_inherit(g, parent, c.began);
     if (g->root == g) {

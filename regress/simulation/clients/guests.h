@@ -36,6 +36,7 @@ struct guest {
     struct guest *root;
     char name[NAME_BYTES]; /* of a tenant; others may have it before and after */
     char branch[NAME_BYTES];
+    uint64_t branch_id;
     char path[80];             /* below world.fleet_url */
     char password[NAME_BYTES]; /* empty: its authentication is off */
     enum standing standing;

@@ -311,6 +311,25 @@ some_database(void)
                                                              : world.store_url;
 }
 
+/* The URL of a live branch of the servers' own database, or else `database`. */
+static const char *
+some_branch(const char *database)
+{
+    const struct guest *g =
+        world.has_guests && !world.is_fleet ? &guests[sim_below(n_guests)] : NULL;
+    const char *key, *id;
+    uint64_t at;
+
+    if (g == NULL || g->standing != SERVED)
+        return database;
+    id = text_of("-%016" PRIx64 "/", g->branch_id);
+    for (size_t i = 0; (key = store_key_below(database, i, &at)) != NULL; i++)
+        if (strstr(key, id) != NULL)
+            return text_of("%s/%.*s", database, (int)(strchr(strstr(key, id), '/') - key),
+                           key);
+    return database;
+}
+
 /* Any object whose key begins like that, or one of the newest.  NULL: there is none. */
 static const char *
 some_object(const char *database, const char *prefix)
@@ -338,8 +357,14 @@ harm(const char *prefix, bool stops_elections)
     if (!begin(&l))
         return false;
     l.database = some_database();
+    if (sim_percent(50))
+        l.database = some_branch(l.database);
     if ((l.object = some_object(l.database, prefix)) == NULL)
         return end(false);
+    /* Nothing has a copy of a branch's first checkpoint, so t4 verify would name it for good. */
+    is_lost |= !stops_elections && strstr(l.database, BRANCHES_PREFIX) != NULL &&
+               store_written_at(l.object) <=
+                   store_written_at(text_of("%s/" CLUSTER_KEY, l.database)) + SECOND;
     sim_note("the bucket %s %s", is_lost ? "loses" : "damages", l.object);
     (is_lost ? store_lose : store_damage)(l.object);
     return heal(&l);
