@@ -66,6 +66,18 @@ def collector():
         TAP.ok(before <= set(amazon.objects) and "branches/latest" in said[1], "nor do both together", said)
 
 
+def past():
+    with database() as (amazon, family):
+        main = family.start("main")
+        main.client.put(b"k", b"newer")
+        main.client.put(b"k", b"newest")
+        main.stop()
+        must(family.run("restore", "--in-place", "--to-revision=2"))
+        amazon.rule("GET /bucket/%swal/" % PREFIX, amazon.status(404, "NoSuchKey"), ALWAYS)
+        amazon.is_listed = lambda key: "/wal/" not in key
+        refused(family.run("branch", "fork", "b", "--revision=3"), "is missing", "a 404 for a segment gives no earlier state")
+
+
 def unfork():
     with database("a", "a/child") as (amazon, family):
         folder = "%sbranches/%016x-%s/" % (PREFIX, 0, family.branches()["a"]["id"])
@@ -156,7 +168,7 @@ def probes():
         fails(instance, "but it goes on in the background")
 
 
-for part in (collector, unfork, dropped, tools, probes):
+for part in (collector, past, unfork, dropped, tools, probes):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()
