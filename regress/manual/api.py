@@ -24,7 +24,7 @@ def fields(path: pathlib.Path, message: str) -> str:
     body = re.findall(rf"^message {message.split()[-1].split('.')[-1]} {{(.*?)}}(?=\n+(?:\w|\Z))", text, re.M | re.S)[0]
     found = []
     for kind, name in re.findall(r"([\w.>]+) (\w+) = \d+[; ]", body):
-        values = re.search(rf"enum {kind} {{(.*?)}}", body + text, re.S)
+        values = None if f"message {kind} {{" in body else re.search(rf"enum {kind} {{(.*?)}}", body + text, re.S)
         if name != "header":
             found.append(f"`{name}`" + (f" ({', '.join(re.findall(r'([A-Z_]+) =', values[1]))})" if values else ""))
     return ("*stream of* " if message.startswith("stream ") else "") + ", ".join(found)

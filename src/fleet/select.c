@@ -7,7 +7,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <stdio.h>
-#include <sys/param.h>
 
 #include "fleet/endpoints_int.h"
 #include "fleet/fleet_int.h"
@@ -170,7 +169,8 @@ fleet_select(struct fleet *f, const struct fleet_selectors *s,
             "t4: the host name %.*s is neither this server's nor a branch's" HINT_MARK
             "let the proxy pass on the client's host name, or add this one to "
             "--main-hosts",
-            (int)MIN(client_host(s).len, 255), (const char *)client_host(s).data);
+            client_host(s).len < 255 ? (int)client_host(s).len : 255,
+            (const char *)client_host(s).data);
     if (own != NULL && strncmp(own, BRANCH_MAIN "/", sizeof BRANCH_MAIN) == 0)
         own += sizeof BRANCH_MAIN;
     if (strcmp(c.branch, own != NULL ? own : BRANCH_MAIN) == 0)

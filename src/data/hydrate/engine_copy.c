@@ -132,10 +132,10 @@ engine_records_open(struct mvcc_reader *r, uint64_t index, int64_t revision,
                     struct engine_records **out, struct error *error)
 {
     struct engine_records *e;
-    t4_status status =
-        r->complete ? mvcc_check_all(r, error)
-                    : error_set(error, T4_E_UNAVAILABLE,
-                                "the storage engine has not loaded all data yet");
+    t4_status status = r->complete
+                           ? mvcc_check_all(r, error)
+                           : error_set(error, T4_E_UNAVAILABLE,
+                                       "the storage engine has not loaded all data yet");
 
     *out = NULL;
     if (status != T4_OK)
