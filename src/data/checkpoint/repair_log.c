@@ -511,7 +511,9 @@ repair_log(struct repair_pass *p, struct error *why, struct error *error)
         status = repair_archives(p, &end, error);
     if (status != T4_OK && status != T4_E_NOTFOUND)
         return status;
-    *gap = status == T4_OK ? (struct chain_floor){0} : end;
+    *gap = (struct chain_floor){0};
+    if (status != T4_OK)
+        *gap = end;
     slot_key(key, end.next_slot - 1);
     error_set(why, T4_E_CORRUPT, "the %s %s is missing or damaged",
               end.next_slot > m->floor.next_slot ? "object" : "archive that ends with",
