@@ -132,11 +132,12 @@ def restart(cluster):
 
 def resumes(cluster):
     """a server with an empty disk continues the pass"""
-    server = single(cluster, ASYNC, FAST[0], "--scrub-rate=64KiB")
+    server = single(cluster, ASYNC, FAST[0], "--scrub-rate=64KiB", "--log-level=debug")
     server.start()
     for _ in range(12):
         durable_put(server, b"key").result()
     server.store.control("hold get wal/%020d" % 11)
+    wait_for("the read", lambda: "holding a request" in server.log(), 60)  # an earlier pass may end before that slot
     wait_for("progress", lambda: b"after wal/" in path(cluster, "probe/scrub").read_bytes(), 60)
     assert server.stop() == 0
     after = path(cluster, "probe/scrub").read_bytes().split(b"after ")[1].split()[0].decode()

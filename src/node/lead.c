@@ -500,6 +500,8 @@ on_acquired(void *arg, const struct leadership_acquired *a, struct error *error)
     t4_status status = take_the_log(l, e, a, error);
     bool behind_reset = evaluate_store_is_behind(e);
 
+    /* First, or the scrub would take the store for empty, and forget a known loss. */
+    scrubbing_begin_term(&l->scrubbing, a->place.next_slot);
     if (status == T4_OK) /* within the role, so that no request sees a partial state */
         core_set_leading(l->core, true);
     role_leave(l->role);
@@ -513,7 +515,6 @@ on_acquired(void *arg, const struct leadership_acquired *a, struct error *error)
 
         start_checkpoints(l, a->term, &mark);
     }
-    scrubbing_begin_term(&l->scrubbing, a->place.next_slot);
     lead_announce(l);
     return T4_OK;
 }
