@@ -418,6 +418,30 @@ publish_in_full_store(struct checkpointer *c, struct collector *g,
                                    "same command again once the bucket accepts writes");
 }
 
+/* Without a server's disk, only the history can bring back a lost file (I16). */
+static t4_status
+read_newest(struct objectlog *log, const struct checkpoint_object *o, struct error *error)
+{
+    struct buffer object = {0};
+    t4_status status = T4_OK;
+
+    for (uint32_t i = 0; i < o->n_runs && status == T4_OK; i++) {
+        struct run_index run;
+
+        status = run_fetch(log, &o->run[i], &run, error);
+        if (status != T4_OK)
+            break;
+        for (size_t k = 0; k < run.n && status == T4_OK; k++)
+            status = run_fetch_file(log, &run, k, false, &object, error);
+        run_index_free(&run);
+    }
+    buffer_free(&object);
+    if (status != T4_E_CORRUPT)
+        return status;
+    error_wrap(error, "no history is given up while the newest checkpoint is incomplete");
+    return error_hint(error, "run t4 store repair first");
+}
+
 t4_status
 publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
                            struct error *error)
@@ -431,8 +455,6 @@ publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
     t4_status status = pins_read(g, false, &registry, error);
 
     c->log = g->log;
-    if (status == T4_OK && objectlog_manifest(g->log)->counter != before.counter)
-        status = error_set(error, T4_E_UNAVAILABLE, "a server has changed the manifest");
     if (status == T4_OK)
         status = hold_window_back(c, &next, retention_ms, &end_ms, error);
     while (status == T4_OK && g->result.paused == GC_RUNS && again) {
@@ -441,6 +463,10 @@ publish_retirement_by_hand(struct collector *g, const struct gc_options *o,
             status = cut_log(c, &next, &again, error);
         changed |= again;
     }
+    if (status == T4_OK && changed)
+        status = read_newest(g->log, &next.newest, error);
+    if (status == T4_OK && objectlog_manifest(g->log)->counter != before.counter)
+        status = error_set(error, T4_E_UNAVAILABLE, "a server has changed the manifest");
     for (uint32_t i = next.n_checkpoints; status == T4_OK && i < before.n_checkpoints;
          i++)
         o->retiring(o->arg, &before.checkpoint[i]);
