@@ -234,6 +234,7 @@ wait_for_store(struct service_request *r)
     r->node.op = NODE_BARRIER;
     r->node.bytes = 0;
     r->node.object_durable = true;
+    r->node.ignores_loss = false;
     r->node.admit = NULL;
     r->node.done = store_has_all;
     node_submit(r->service->node, &r->node);

@@ -260,6 +260,7 @@ service_through_log(struct service_request *r, void (*done)(struct node_request 
     r->node.bytes = r->bytes;
     r->node.is_relayed = r->is_forwarded;
     r->node.object_durable = r->object_durable;
+    r->node.ignores_loss = false;
     r->node.admit = r->op == SERVICE_SCRIPT ? admit_script : service_permit_in_log;
     r->node.done = done;
     if (r->op == SERVICE_SCRIPT)
