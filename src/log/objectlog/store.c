@@ -18,6 +18,7 @@
 #define FIRST_PAUSE_NS 50000000u
 #define LONGEST_PAUSE_NS 5000000000u
 #define PACED_NS UINT64_C(600000000000) /* manifest writes, after one was throttled */
+#define HIDDEN_TRIES 16u                /* about 35 seconds */
 #define KEY_BYTES 1024                  /* the longest key of a store */
 
 /* Some stores report an existing object as missing for minutes. */
@@ -223,6 +224,21 @@ put_paced(struct objectlog *c, const struct t4_put *put, struct t4_object_info *
     return status;
 }
 
+static bool
+is_same_body(struct t4_slice object, void *arg)
+{
+    const struct t4_slice *body = arg;
+
+    return slice_equal(object, *body);
+}
+
+static t4_status
+report_hidden(const char *key, struct error *error)
+{
+    error_set(error, T4_E_UNAVAILABLE, "the store has %s, but does not return it", key);
+    return error_hint(error, "try again in a few minutes");
+}
+
 static t4_status
 put_until_decided(struct objectlog *c, const char *key, struct t4_slice body,
                   const struct tag *tag, bool (*mine)(struct t4_slice object, void *arg),
@@ -266,6 +282,10 @@ put_until_decided(struct objectlog *c, const char *key, struct t4_slice body,
                           object_url(c->options.store), key);
                 return error_hint(error, GONE_HINT);
             }
+            /* Every try was refused, and the caller can repeat it with the same bytes. */
+            if (tag == NULL && mine == is_same_body && ++gone == *tries &&
+                gone >= HIDDEN_TRIES)
+                return report_hidden(key, error);
             /* The precondition failed, but the object is missing: ask again. */
             error_set(error, T4_E_UNKNOWN,
                       "%s: the precondition failed, but the object does not exist", key);
@@ -351,14 +371,6 @@ objectlog_fetch_checkpoint(struct objectlog *c, const struct checkpoint_name *na
         error_hint(error, "restore it from an older version or a backup");
     buffer_free(&object);
     return status;
-}
-
-static bool
-is_same_body(struct t4_slice object, void *arg)
-{
-    const struct t4_slice *body = arg;
-
-    return slice_equal(object, *body);
 }
 
 t4_status
@@ -447,11 +459,8 @@ objectlog_fetch_version(struct objectlog *c, const char *key, size_t limit,
     /* It may have been written between the two requests. */
     if (tag.length == 0)
         status = objectlog_get(c, key, limit, out, &tag, TRY, error);
-    if (status == T4_E_NOTFOUND) {
-        error_set(error, T4_E_UNAVAILABLE, "the store has %s, but does not return it",
-                  key);
-        return error_hint(error, "try again in a few minutes");
-    }
+    if (status == T4_E_NOTFOUND)
+        return report_hidden(key, error);
     if (status == T4_OK) {
         version->tag_length = tag.length;
         memcpy(version->tag, tag.bytes, tag.length);
