@@ -20,7 +20,9 @@ import t4test
 from clustertest import Cluster, retry, wait_for
 from etcdclient import api
 from fleettest import FleetMember
+from object_servers import Amazon
 from reseedtest import directories, endpoints, reseed, t4, wipe
+from s3test import settings
 
 ASYNC, SYNC = "--wal-sync-upload=false", "--wal-sync-upload=true"
 ROOT, PATIENT = "--user=root:secret", "--command-timeout=60s"
@@ -259,6 +261,9 @@ def refusals(cluster):
     durable_put(server, b"a")
     old, at = cluster.store.path, endpoints([server])
     assert "is not lost" in reseed(at, "--to=file://%s-x" % old, status=1) and not os.path.exists(old + "-x")
+    server.store.control("fail get leader-lock 2 before")
+    assert "is not lost" in reseed(at, "--to=file://%s-x" % old, status=1) and not os.path.exists(old + "-x")
+    server.store.control()
     forgotten = cluster.add("--take-over-now")
     target(cluster, "new")
     single(cluster).stop()
@@ -266,7 +271,8 @@ def refusals(cluster):
     shutil.copytree(old, old + ".backup")
     wipe(old)
     for url, words in ((cluster.store.plain_url, "another database"), ("other://x/y", "keeps the kind"),
-                       ("file://%s/below" % old, "inside the other")):
+                       ("file://%s/below" % old, "inside the other"), ("file://%s-x\r" % old, "plain"),
+                       ("file://%s/./%s/below" % os.path.split(old), "plain")):
         assert words in reseed(at, "--to=" + url, status=1)
     assert "is fenced" in reseed(at, target(cluster, "new"))
     shutil.rmtree(old)
@@ -365,6 +371,63 @@ def fleet(cluster, how, where, size):
     t4("database", "drop", "unused", "--force", *at)
 
 
+def returning_fleet(cluster):
+    """an old store that returns piece by piece is fenced in all that was saved, and nowhere else"""
+    server = single(cluster, "--fleet", kind=FleetMember)
+    old, at = pathlib.Path(cluster.store.path), (endpoints([server]), PATIENT)
+    for name in "saved", "unused", "dropped":
+        server.create(name, no_auth=True)
+    t4("database", "drop", "dropped", "--force", *at)
+    t4("put", "a", "b", "--database=saved", *at)
+    t4("branch", "fork", "fix", "--database=saved", *at)
+    t4("get", "a", "--database=saved", "--branch=fix", *at)
+    away = pathlib.Path(str(old) + ".away")
+    server.stop()
+    old.rename(away)
+    assert "not covered: dropped" in reseed(*directories([server]), target(cluster, "new"), "--accept-loss")
+    server.start()
+    os.renames(away / "catalog", old / "catalog")
+    wait_for("the fence", lambda: b"-new" in (old / "catalog/leader-lock").read_bytes())
+    (away / "db").rename(old / "db")
+    locks = list(old.glob("db/saved*/**/leader-lock"))
+    assert len(locks) == 2, locks
+    wait_for("the fences", lambda: all(b"-new/db/saved" in lock.read_bytes() for lock in locks))
+    assert [b"-new" in lock.read_bytes() for lock in old.glob("db/unused*/leader-lock")] == [False]
+    for flags in (), ("--branch=fix",):
+        t4("put", "a", "c", "--database=saved", *flags, *at)
+
+
+def hidden_object(cluster):
+    """a store that neither takes nor returns an object ends the command"""
+    server = single(cluster)
+    durable_put(server, b"a")
+    server.stop()
+    wipe(cluster.store.path)
+    with Amazon() as amazon:
+        amazon.rule("PUT /bucket/new/sst/", lambda h: h.refuse(412, "PreconditionFailed"), 16)
+        words = [*directories([server]), "--to=s3://bucket/new", *("--plugin-option=" + s for s in settings(amazon))]
+        assert "does not return it" in reseed(*words, status=1)
+        assert "re-seeded" in reseed(*words)
+
+
+def read_branches(cluster, how):
+    """branches that were only read keep their parents' keys"""
+    server = single(cluster)
+    at, names = (endpoints([server]), PATIENT), ("a", "a/b", "a/b/c")
+    durable_put(server, b"key")
+    for name in names:
+        t4("branch", "fork", name, *at)
+        t4("get", "key", "--branch=" + name, *at)
+    if how == "stopped":
+        server.stop()
+    wipe(cluster.store.path)
+    reseed(*(at[:1] if how == "running" else directories([server])), target(cluster, "same"))
+    at = (endpoints([from_store_alone(cluster)]), PATIENT)
+    for name in names:
+        assert t4("get", "key", "--branch=" + name, *at) == "key\nkey\n"
+        t4("verify", "--deep", "--object-store=" + cluster.store.plain_url, "--branch=" + name)
+
+
 def run(case):
     try:
         with Cluster("--election-timeout=3000", "--bcrypt-cost=4") as cluster:
@@ -381,7 +444,8 @@ if os.environ.get("T4_RESEED") == "all":
               (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
               (dead_follower,), (damaged_engine,), (branch_server,), (with_repairs,), (sealed_remains,),
               (interrupted, "stopped"), (fleet, "running", "same", "cluster"), (fleet, "running", "same", "alone"),
-              (fleet, "stopped", "new", "cluster"), (fleet, "stopped", "same", "alone")]
+              (fleet, "stopped", "new", "cluster"), (fleet, "stopped", "same", "alone"), (returning_fleet,), (hidden_object,),
+              (read_branches, "running"), (read_branches, "stopped")]
 CASES = [case for case in CASES if case[0].__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 with concurrent.futures.ThreadPoolExecutor(4) as pool:

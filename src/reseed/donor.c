@@ -18,6 +18,8 @@
 #include "plugin/object/redirect.h"
 #include "reseed/donor_int.h"
 
+#define GLANCES 5u
+
 static bool
 is_own(const struct subject *s)
 {
@@ -55,12 +57,42 @@ lies_in(const char *inner, const char *outer)
     return lies;
 }
 
+/* Otherwise lies_in() misjudges it, or the file store-moved cannot hold it. */
+static bool
+is_plain(const char *address)
+{
+    for (const char *p = address; *p != '\0'; p++) {
+        size_t dots = *p == '/' ? strspn(p + 1, ".") : 0;
+
+        if ((unsigned char)*p < ' ' || *p == 0x7f ||
+            (dots > 0 && dots == strcspn(p + 1, "/")))
+            return false;
+    }
+    return true;
+}
+
+/* A healthy store also fails a request now and then. */
+static bool
+is_lost(const struct subject *own)
+{
+    struct env *env = own->donor->env;
+    uint64_t until_ns = env_now_ns(env) + GLANCE_NS * 3 / 2;
+
+    for (unsigned i = 0; i < GLANCES && env_now_ns(env) < until_ns; i++)
+        if (target_is_usable(own, own->donor->options.backends->store))
+            return false;
+    return true;
+}
+
 static t4_status
 check_move(const struct subject *own, struct error *error)
 {
     const struct donor *d = own->donor;
     const char *to = own->request->to;
 
+    if (!is_plain(d->to))
+        return error_set(error, T4_E_INVALID,
+                         "the URL must be plain, without . or .. or control characters");
     if (lies_in(d->from, d->to) || lies_in(d->to, d->from))
         return error_set(error, T4_E_INVALID, "one of %s and %s lies inside the other",
                          d->from, d->to);
@@ -75,7 +107,7 @@ check_move(const struct subject *own, struct error *error)
                   d->from);
         return error_hint(error, "to change them, stop the servers and use --data-dir");
     }
-    if (!target_is_usable(own, d->options.backends->store))
+    if (is_lost(own))
         return T4_OK;
     error_set(error, T4_E_PRECONDITION, "its store %s is not lost", d->from);
     return error_hint(error,

@@ -52,6 +52,11 @@ struct subject {
 };
 
 /* moved.c */
+struct moved {
+    char first[LOCATION_BYTES]; /* differs from `from` after several moves */
+    char from[LOCATION_BYTES], to[LOCATION_BYTES];
+};
+t4_status moved_decode(struct t4_slice text, struct moved *out);
 void url_address(const char *url, bool is_catalog, char out[LOCATION_BYTES]);
 /* Returns the URL with another address, or NULL if it does not lie at `from`.  Free it. */
 char *url_readdress(const char *url, const char *from, const char *to);
@@ -59,6 +64,7 @@ bool url_is_directory(const char *url);
 t4_status moved_record(const struct donor *d, struct error *error);
 /* False: the directory's store has not moved to `to`. */
 bool moved_from(const struct donor *d, const char *to, char from[LOCATION_BYTES]);
+bool moved_lacks_folder(const struct donor *d, const char *url);
 /* Opens a store without creating its folder. */
 t4_status moved_open(const struct donor *d, const char *url, struct object_store **out,
                      struct error *error);

@@ -38,7 +38,8 @@ append_tenant(const struct donor *d, struct t4_slice record, struct buffer *out)
     T4__V1__ReseedDatabase tenant = T4__V1__RESEED_DATABASE__INIT;
     struct catalog_place place;
 
-    catalog_locate(d->options.set, d->url, record, &place, &(struct error){0});
+    catalog_locate(d->options.set, d->options.set->place.object_store, record, &place,
+                   &(struct error){0});
     tenant.name = place.name;
     tenant.record = (ProtobufCBinaryData){record.len, (uint8_t *)(uintptr_t)record.data};
     tenant.is_unlisted = place.is_unlisted;

@@ -18,11 +18,6 @@
 #define KIND "t4-store-moved"
 #define FORMAT 1
 
-struct moved {
-    char first[LOCATION_BYTES]; /* differs from `from` after several moves */
-    char from[LOCATION_BYTES], to[LOCATION_BYTES];
-};
-
 static const struct text_line lines[] = {
     TEXT_LINE("first", TEXT_SENTENCE, struct moved, first),
     TEXT_LINE("from", TEXT_SENTENCE, struct moved, from),
@@ -74,20 +69,26 @@ url_is_directory(const char *url)
 
 /* --- the file ----------------------------------------------------------------------- */
 
+t4_status
+moved_decode(struct t4_slice text, struct moved *out)
+{
+    struct text_reader r;
+    unsigned format;
+
+    text_open(&r, text, KIND, &format);
+    TEXT_READ_LINES(&r, lines, out);
+    return text_verdict(&r, format, FORMAT);
+}
+
 static bool
 read_file(struct env *env, const char *data_dir, struct moved *m)
 {
     struct buffer text = {0};
-    struct text_reader r;
-    unsigned format;
     t4_status status =
         env_read_file(env, data_dir, FILE_NAME, OBJECT_TEXT_MAX, &text, NULL);
 
-    if (status == T4_OK) {
-        text_open(&r, buffer_slice(&text), KIND, &format);
-        TEXT_READ_LINES(&r, lines, m);
-        status = text_verdict(&r, format, FORMAT);
-    }
+    if (status == T4_OK)
+        status = moved_decode(buffer_slice(&text), m);
     if (status == T4_E_CORRUPT)
         LOG_WARN("ignoring the damaged file " FILE_NAME, "data_dir", data_dir, "hint",
                  "check that --object-store names the new store, and delete it", NULL);
@@ -147,18 +148,24 @@ reseed_follow(struct env *env, const char *data_dir, const char *url)
 
 /* --- fencing ------------------------------------------------------------------------ */
 
-t4_status
-moved_open(const struct donor *d, const char *url, struct object_store **out,
-           struct error *error)
+bool
+moved_lacks_folder(const struct donor *d, const char *url)
 {
     const char *path = strstr(url, ":///");
     struct env_stat st;
 
+    return url_is_directory(url) && path != NULL && strchr(path, '%') == NULL &&
+           d->env->stat(d->env->state, path + 3, &st, NULL) == T4_E_NOTFOUND;
+}
+
+t4_status
+moved_open(const struct donor *d, const char *url, struct object_store **out,
+           struct error *error)
+{
     *out = NULL;
-    if (url_is_directory(url) && path != NULL && strchr(path, '%') == NULL &&
-        d->env->stat(d->env->state, path + 3, &st, error) == T4_E_NOTFOUND)
-        return T4_E_NOTFOUND;
-    return object_open(url, &d->plugins, out, error);
+    return moved_lacks_folder(d, url)
+               ? error_set(error, T4_E_NOTFOUND, "%s does not exist", url)
+               : object_open(url, &d->plugins, out, error);
 }
 
 static t4_status

@@ -14,6 +14,7 @@
 #define WAITING_MAX 8u
 /* Less than --member-wait, after which a forgotten server would lead there alone. */
 #define WATCH_NS (5 * SECOND)
+#define HOSTED_PER_WATCH 8u
 
 struct reseeder {
     struct donor *donor;
@@ -21,7 +22,9 @@ struct reseeder {
     struct workers *worker; /* [donor.lock] NULL until the first request */
     _Atomic uint32_t n_requests;
     struct lazy_thread watch;
-    struct object_store *old; /* [donor.lock to set] */
+    struct object_store *old, *old_tenant, *new_tenant; /* [donor.lock to set] */
+    T4__V1__ReseedResponse *hosted; /* the watch's list of databases, or NULL */
+    size_t next_hosted;
 };
 
 struct queued_step {
@@ -29,6 +32,109 @@ struct queued_step {
     struct reseeder *reseeder;
     struct service_request *request;
 };
+
+static void
+forget_hosted(struct reseeder *r)
+{
+    if (r->hosted != NULL)
+        protobuf_c_message_free_unpacked(&r->hosted->base, NULL);
+    r->hosted = NULL;
+    r->next_hosted = 0;
+}
+
+static void
+list_hosted(struct reseeder *r)
+{
+    struct donor *d = r->donor;
+    struct subject own = {
+        .donor = d, .store = d->options.backends->store, .dir = d->own_dir};
+    struct error ignored = {0};
+    struct buffer list = {0};
+
+    own.node = fleet_borrow_node(d->options.fleet, "", &own.use);
+    if (own.node == NULL)
+        return;
+    if (node_directory_look(d->env, own.dir, &own.identity, &ignored) == T4_OK &&
+        list_databases(&own, &list, &ignored) == T4_OK && list.len > 0)
+        r->hosted = t4__v1__reseed_response__unpack(NULL, list.len, list.data);
+    fleet_leave(&own.use);
+    buffer_free(&list);
+}
+
+/* Returns NULL for a branch of the own database. */
+static const ProtobufCBinaryData *
+record_of(const struct reseeder *r, const char *name)
+{
+    for (size_t i = 0; i < r->hosted->n_databases; i++) {
+        const T4__V1__ReseedDatabase *t = r->hosted->databases[i];
+
+        if (t->id == 0 && !t->is_unlisted &&
+            slice_equal(slice_str(t->name), slice_of(name, strcspn(name, "/"))))
+            return &t->record;
+    }
+    return NULL;
+}
+
+static struct object_store *
+open_tenant(struct donor *d, const ProtobufCBinaryData *record, const char *address,
+            struct object_store *beside, struct object_store **slot)
+{
+    struct object_store *store = NULL;
+    struct catalog_place place;
+    struct error ignored = {0};
+
+    if (catalog_locate(d->options.set, address, slice_of(record->data, record->len),
+                       &place, &ignored) == T4_OK &&
+        !place.is_outside && !moved_lacks_folder(d, place.url))
+        fleet_open_store_beside(beside, d->options.set, place.url, place.seal_key, &store,
+                                &ignored);
+    donor_set_store(d, slot, store);
+    return store;
+}
+
+/* One that was not saved has no new lock, so its only copy stays usable. */
+static void
+fence_hosted(struct reseeder *r, const T4__V1__ReseedDatabase *h, const char *from,
+             const char *to)
+{
+    const ProtobufCBinaryData *record = record_of(r, h->name);
+    struct donor *d = r->donor;
+    struct object_store *old = r->old, *current = d->options.backends->store;
+    struct branch_folder folder = {h->parent, h->id};
+    char address[LOCATION_BYTES];
+
+    if (record != NULL) {
+        old = open_tenant(d, record, from, old, &r->old_tenant);
+        current = open_tenant(d, record, to, current, &r->new_tenant);
+    }
+    if (old != NULL && current != NULL) {
+        url_address(object_url(current), false, address);
+        old = object_view(old, folder);
+        current = object_view(current, folder);
+        moved_fence(d, old, current, address, false, &(struct error){0});
+        object_close(old);
+        object_close(current);
+    }
+    donor_set_store(d, &r->old_tenant, NULL);
+    donor_set_store(d, &r->new_tenant, NULL);
+}
+
+/* A bucket returns object by object, so they take turns for as long as we watch. */
+static void
+fence_next_hosted(struct reseeder *r, const char *from, const char *to)
+{
+    if (r->hosted == NULL)
+        list_hosted(r);
+    for (size_t i = 0;
+         i < HOSTED_PER_WATCH && r->hosted != NULL && !r->donor->is_stopping; i++) {
+        const T4__V1__ReseedDatabase *h = r->hosted->databases[r->next_hosted++];
+
+        if (!h->is_unlisted && h->name[0] != '\0')
+            fence_hosted(r, h, from, to);
+        if (r->next_hosted == r->hosted->n_databases)
+            forget_hosted(r);
+    }
+}
 
 static uint64_t
 watch_previous(void *arg)
@@ -49,8 +155,8 @@ watch_previous(void *arg)
         donor_set_store(d, &r->old, old);
     }
     mem_free(url);
-    if (r->old != NULL)
-        moved_fence(d, r->old, own, to, false, &ignored);
+    if (r->old != NULL && moved_fence(d, r->old, own, to, false, &ignored) == T4_OK)
+        fence_next_hosted(r, from, to);
     return WATCH_NS;
 }
 
@@ -141,6 +247,8 @@ reseeder_stop(struct reseeder *r)
     cancel(r->donor->target);
     cancel(r->donor->tenant);
     cancel(r->old);
+    cancel(r->old_tenant);
+    cancel(r->new_tenant);
     mutex_unlock(&r->donor->lock);
     lazy_stop(&r->watch);
 }
@@ -153,6 +261,7 @@ reseeder_free(struct reseeder *r)
     if (r->worker != NULL)
         workers_free(r->worker);
     lazy_destroy(&r->watch);
+    forget_hosted(r);
     object_close(r->old);
     donor_close(r->donor);
     mem_free(r);
