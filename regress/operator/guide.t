@@ -72,6 +72,7 @@ with Scenario(TAP, "t4-system", create=False):
     shown = sh(command.removeprefix("$ "))
     TAP.ok(shown.splitlines()[0].split() == header.split() and "t4-a" in shown, "the first example shows what the guide shows", shown)
     node.client("put", "k", "parent", *blue)
+    kubectl("-nshop", "annotate", "secret/blue-t4", "example.com/other=kept")
 
     with Witness(TAP, *blue) as tenant:
         wanted = example("Branches", page=PAGE)
@@ -96,6 +97,7 @@ with Scenario(TAP, "t4-system", create=False):
             tenant.check("a new operator moves it back")
             branch.check("and its branch")
 
+    TAP.equal(get("-nshop", "secret/blue-t4")["metadata"]["annotations"]["example.com/other"], "kept", "another controller's annotation stays")
     kubectl("-nshop", "delete", "database", "rehearsal", "blue", "--timeout=10m")
     TAP.ok(until("the Secrets' end", lambda: not get("-nshop", "secrets")["items"]), "deleting the objects deletes their Secrets")
     TAP.equal(node.client("get", "k", *create(example("Deleting and adopting", page=PAGE))), "k\nparent\n", "another adopts the data")
