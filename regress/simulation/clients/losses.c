@@ -188,7 +188,9 @@ has_healed(struct loss *l)
         struct server *s = world.servers[i];
 
         l->why = text_of("%s does not serve, or reports a loss", s->name);
-        if (metric_of(s, "t4_store_lost") != 0 || !serves_all(s))
+        if (metric_of(s, "t4_store_lost") != 0 || !serves_all(s) ||
+            /* A leader meets the fence of a repair only when it uploads. */
+            put(&(struct call){s, .wants_upload = true}, "/uploaded", 0, 0) == 0)
             return false;
     }
     p = command_run_on(
@@ -465,8 +467,10 @@ reseed(struct loss *l)
     const struct sim_process *p;
     size_t n = 4;
 
-    if (!servers_take())
-        return false;
+    /* An operation may hold a server while it waits for a leader. */
+    while (!servers_take())
+        if (sim_now() > l->began + COMMAND_NS)
+            return false;
     for (unsigned i = 0; i < world.n_servers; i++) {
         struct server *s = world.servers[i];
 
