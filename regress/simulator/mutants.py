@@ -160,7 +160,7 @@ SERVER_MUTANTS = {
         ("src/log/objectlog/take.c", "if (c->manifest.term <= c->leader.term) return T4_OK;", "return T4_OK;")],
     "old-manifest-looks-healthy": [("src/log/objectlog/newest.c", "if (!version_is_older(found, known))", "if (true)")],
     "upload-counts-during-loss": [("src/node/publication.c", "if (waits_for_repair(p, r))", "if (false)")],
-    "missed-segment-spoils-restore": [("src/data/history/find.c", "if (slot >= known_end ||", "if (true ||")],
+    "missed-segment-spoils-restore": [("src/data/history/find.c", "if ((slot >= known_end", "if (true || (true")],
     "missed-registry-denies-branch": [("src/fleet/branches.c", "if (folder.id == 0)", "if (true)")],
 }
 

@@ -7,6 +7,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import contextlib
+import datetime
 import os
 import pathlib
 import sys
@@ -14,7 +15,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import t4test
-from branchtest import EAGER, Family, everything, must, start
+from branchtest import EAGER, Family, ask, everything, must, start
 from clustertest import retry, wait_for
 from fleettest import Fleet
 from object_servers import Amazon
@@ -76,6 +77,39 @@ def past():
         amazon.rule("GET /bucket/%swal/" % PREFIX, amazon.status(404, "NoSuchKey"), ALWAYS)
         amazon.is_listed = lambda key: "/wal/" not in key
         refused(family.run("branch", "fork", "b", "--revision=3"), "is missing", "a 404 for a segment gives no earlier state")
+
+
+def present():
+    @contextlib.contextmanager
+    def missed_segment():
+        key = [key for key in list(amazon.objects) if "/wal/" in key and b"newest" in amazon.objects[key]][-1]
+        amazon.rule("GET /bucket/" + key, amazon.status(404, "NoSuchKey"), ALWAYS)
+        yield
+        amazon.clear()
+
+    with database() as (amazon, family):
+        main = family.start("main", "--scrub-interval=0")  # it would repair the loss
+        main.client.put(b"k", b"newest")
+        must(ask(main, "restore", "list"))  # waits for the upload
+        with missed_segment():
+            refused(ask(main, "branch", "fork", "early"), "is missing", "a 404 for the last segment gives no earlier fork")
+        must(ask(main, "branch", "fork", "b"))
+        with missed_segment():
+            now = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+            refused(ask(main, "restore", "--in-place", "--to-time=" + now), "is missing", "nor an earlier restore")
+        must(ask(main, "put", "k", "newest of b", "--branch=b"))
+        must(ask(main, "branch", "fork", "b/whole"))
+        with missed_segment():
+            refused(ask(main, "branch", "fork", "b/early"), "is missing", "nor an earlier fork of a branch")
+            refused(ask(main, "branch", "merge", "b", "--into=main"), "is missing", "nor a merge without the last write")
+    with Amazon() as amazon, AmazonStore(amazon) as store, \
+            Fleet("--scrub-interval=0", url=store.plain_url, environment=store.environment, settings=store.settings) as fleet:
+        fleet.create("blue", no_auth=True)
+        fleet.rest("blue").put("/keys/k", b"newest")
+        fleet.create("whole", template="blue", no_auth=True)
+        with missed_segment():
+            reply = fleet.admin.post("/databases", {"name": "early", "template": "blue", "no_auth": True})
+            TAP.ok(reply.status >= 500 and "is missing" in str(reply), "nor an earlier copy of a template", reply)
 
 
 def unfork():
@@ -168,7 +202,7 @@ def probes():
         fails(instance, "but it goes on in the background")
 
 
-for part in (collector, past, unfork, dropped, tools, probes):
+for part in (collector, past, present, unfork, dropped, tools, probes):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()

@@ -230,9 +230,13 @@ t4_status family_shut_out(struct work *w, struct family *f);
 /* Wakes those whose lock is not released: a disk may have their newest writes. */
 void family_wake_unfinished(const struct family *f);
 void family_close(struct family *f);
-/* Wakes the database or one of its branches, and has its leader carry a request out. */
+/*
+ * Wakes the database or one of its branches, and has its leader carry a request out.
+ * `revision` gets that of the response, and may be NULL.
+ */
 t4_status family_ask(struct catalog *c, const struct record *r, const char *name,
-                     struct service_request *request, struct error *error);
+                     struct service_request *request, int64_t *revision,
+                     struct error *error);
 
 /* --- the requests ------------------------------------------------------------------- */
 

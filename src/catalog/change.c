@@ -54,7 +54,7 @@ set_password(struct work *w, const struct record *r, const char *password)
     q.node.accounts.user = slice_str("root");
     q.auth.hash_in_base64 = slice_str(member_text(o, "root_hash"));
     if (status == T4_OK)
-        status = family_ask(w->catalog, r, r->name, &q, &w->error);
+        status = family_ask(w->catalog, r, r->name, &q, NULL, &w->error);
     json_decref(o);
     if (status == T4_OK)
         LOG_INFO("set the password of a database's root", "name", r->name, NULL);
@@ -157,7 +157,7 @@ change_wake(struct work *w)
 
     if (status == T4_OK) {
         crashes_forget(w->catalog->fleet, r.name);
-        status = family_ask(w->catalog, &r, r.name, NULL, &w->error);
+        status = family_ask(w->catalog, &r, r.name, NULL, NULL, &w->error);
     }
     if (status == T4_OK)
         show_answer(w, &r, false);

@@ -7,6 +7,8 @@
 
 #include "catalog/catalog_int.h"
 #include "format/codec/codec.h"
+#include "format/wire/decode.h"
+#include "format/wire/fields.h"
 
 static void
 add(struct family *f, const char *parent, const char *word, struct branch_folder folder)
@@ -243,9 +245,26 @@ belongs_to(struct catalog *c, const struct record *r, struct service *s)
     return does;
 }
 
+static int64_t
+revision_of(const struct chain *response)
+{
+    struct response_header header = {0};
+    struct buffer bytes = {0};
+    struct wire_field f;
+
+    chain_copy(response, buffer_reserve(&bytes, response->length + 1));
+    bytes.len = response->length;
+    for (struct byte_reader in = reader_of(buffer_slice(&bytes));
+         wire_next_field(&in, &f);)
+        if (f.number == PB_HEADER)
+            wire_read_header(f.bytes, &header);
+    buffer_free(&bytes);
+    return header.revision;
+}
+
 t4_status
 family_ask(struct catalog *c, const struct record *r, const char *name,
-           struct service_request *request, struct error *error)
+           struct service_request *request, int64_t *revision, struct error *error)
 {
     struct failure_report failure;
     struct fleet_use use = {.failure = &failure};
@@ -259,6 +278,8 @@ family_ask(struct catalog *c, const struct record *r, const char *name,
         request->node.origin = origin_of_task("catalog");
         service_submit_and_wait(use.service, request);
         request->node.failure = NULL;
+        if (revision != NULL && request->node.error == ETCD_OK)
+            *revision = revision_of(&request->node.response);
         chain_free(&request->node.response);
         e = request->node.error;
     }

@@ -26,6 +26,7 @@ struct seeding {
     struct buffer root_hash;
     bool has_root; /* with a password, or for certificates */
     char *tmp;
+    int64_t uploaded; /* the revision that the template's leader has confirmed, or 0 */
 };
 
 static void
@@ -107,7 +108,7 @@ seed_empty(struct seeding *s)
  */
 static t4_status
 upload_template(struct work *w, const struct record *template, struct place *source,
-                struct object_store *store, const char *branch)
+                struct object_store *store, const char *branch, int64_t *revision)
 {
     struct service_request barrier = {
         .op = SERVICE_TXN, .object_durable = true, .encode = keys_encode_txn};
@@ -123,7 +124,7 @@ upload_template(struct work *w, const struct record *template, struct place *sou
                  branch[0] != '\0' ? "/" : "", branch) >= (int)sizeof name)
         return error_set(&w->error, T4_E_INVALID, "the template's name is too long");
     if (status == T4_OK && !is_stored)
-        status = family_ask(w->catalog, template, name, &barrier, &w->error);
+        status = family_ask(w->catalog, template, name, &barrier, revision, &w->error);
     return status == T4_OK ? T4_OK : error_wrap(&w->error, "cannot read the template");
 }
 
@@ -138,6 +139,29 @@ branch_of(const char *name)
     if (strncmp(branch, "/" BRANCH_MAIN "/", sizeof BRANCH_MAIN + 1) == 0)
         branch += sizeof BRANCH_MAIN;
     return branch + (*branch == '/');
+}
+
+/* Otherwise a segment that the store misses would leave the newest writes out of the copy. */
+static t4_status
+require_whole_log(struct history_options *source, int64_t uploaded, struct error *error)
+{
+    const struct lock_object *lock = objectlog_lock(source->log);
+    struct history_point end;
+    t4_status status;
+
+    if (lock->released) {
+        source->committed = lock->released_index;
+        return T4_OK;
+    }
+    status = history_find(source, &(struct history_moment){0}, &end, error);
+    if (status != T4_OK)
+        return status;
+    source->committed = end.index;
+    if (end.revision >= uploaded)
+        return T4_OK;
+    error_set(error, T4_E_CORRUPT,
+              "the end of the template's log is missing in the store");
+    return error_hint(error, "try again; if it stays missing, run t4 verify");
 }
 
 static t4_status
@@ -162,6 +186,8 @@ copy_from(struct seeding *s, struct place *source, struct object_store *store)
     if (status == T4_OK && found != OBJECTLOG_COMPLETE)
         status =
             error_set(&s->work->error, T4_E_CORRUPT, "the template's data is missing");
+    if (status == T4_OK)
+        status = require_whole_log(&q.source, s->uploaded, &s->work->error);
     if (status == T4_OK)
         status = checkpoint_copy(&q, &result, &s->work->error);
     objectlog_close(q.source.log);
@@ -193,8 +219,9 @@ seed_copy(struct seeding *s)
         status = branch_open(&o, name + n + 1, &branch, &w->error);
     }
     if (status == T4_OK)
-        status = upload_template(w, &template, &source,
-                                 branch != NULL ? branch : source.store, branch_of(name));
+        status =
+            upload_template(w, &template, &source, branch != NULL ? branch : source.store,
+                            branch_of(name), &s->uploaded);
     if (status == T4_OK)
         status = copy_from(s, &source, branch != NULL ? branch : source.store);
     object_close(branch);
@@ -239,7 +266,7 @@ t4_status
 seed_database(struct work *w, const struct record *r, struct place *p,
               struct snapshot_file *snapshot)
 {
-    struct seeding s = {w, r, p, {0}, !r->tenant.no_auth, upload_folder(w->catalog)};
+    struct seeding s = {w, r, p, {0}, !r->tenant.no_auth, upload_folder(w->catalog), 0};
     t4_status status;
 
     if (!base64_decode(&s.root_hash, slice_str(member_text(r->json, "root_hash"))))

@@ -337,7 +337,10 @@ open_manifest(struct restore *r, struct error *error)
 static t4_status
 write_runs(struct restore *r, struct error *error)
 {
-    struct history_options source = {.env = r->node->core.options.env, .log = r->log};
+    struct history_options source = {.env = r->node->core.options.env,
+                                     .log = r->log,
+                                     .committed =
+                                         atomic_load(&r->node->publication.stored_index)};
     /* Objects above the newest checkpoint are never taken for garbage. */
     uint64_t index = objectlog_manifest(r->log)->newest.index + 1;
     t4_status status;

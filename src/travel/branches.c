@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "base/memory.h"
+#include "data/branch/fork.h"
 #include "travel/travel_int.h"
 
 /* Every fork copies the log since the last checkpoint.  Above this size, we make one. */
@@ -132,7 +133,8 @@ check_endpoints(const struct travel_context *c, const struct travel_request *q,
 
 /* A fork reads only the store, and opening a hosted parent makes it upload its writes. */
 static t4_status
-flush_parent(const struct travel_context *c, const char *name, struct error *error)
+flush_parent(const struct travel_context *c, const char *name, uint64_t *stored_index,
+             struct error *error)
 {
     struct past_database d = {0};
     char *parent = branch_parent_name(name);
@@ -140,6 +142,11 @@ flush_parent(const struct travel_context *c, const char *name, struct error *err
 
     if (c->host != NULL && strchr(name, '/') != NULL)
         status = travel_open(c, parent, &d, error);
+    else if (c->node != NULL && strchr(name, '/') != NULL)
+        status = travel_open_store(c, parent, &d.store, error);
+    if (status == T4_OK)
+        *stored_index =
+            travel_stored_index(c, parent, d.store != NULL ? d.store : c->store);
     travel_close(&d);
     mem_free(parent);
     return status;
@@ -159,17 +166,20 @@ travel_fork(const struct travel_context *c, const struct travel_request *q,
                                .wal_dir = c->wal_dir,
                                .data_format = travel_directory_format(c),
                                .root_hash = c->root_hash};
+    uint64_t stored = 0;
     t4_status status = create_built_in_store(c, error);
 
     snprintf(name, size, "%s%s%s", parent, parent[0] != '\0' ? "/" : "", name_of(q));
     if (status == T4_OK)
         status = check_endpoints(c, q, name, error);
     if (status == T4_OK)
-        status = flush_parent(c, name, error);
+        status = flush_parent(c, name, &stored, error);
     if (c->node != NULL && (q->at.revision | q->at.time_ms | q->at.checkpoint) == 0)
         node_checkpoint(c->node, COPIED_LOG_MAX, CHECKPOINT_WAIT_NS);
     if (status == T4_OK)
-        status = branch_fork(&o, &fork, add_branch, report, error);
+        status = c->node != NULL
+                     ? branch_fork_served(&o, &fork, stored, add_branch, report, error)
+                     : branch_fork(&o, &fork, add_branch, report, error);
     if (status == T4_OK && c->host != NULL)
         status = c->host->forked(c->host->branches.arg, q, report, error);
     mem_free(name);

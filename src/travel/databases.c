@@ -165,6 +165,27 @@ travel_open_log(const struct travel_context *c, struct past_database *d,
     return error_hint(error, "use the --object-store that the server was started with");
 }
 
+uint64_t
+travel_stored_index(const struct travel_context *c, const char *name,
+                    const struct object_store *store)
+{
+    struct node_status status = {0};
+    struct node *node = NULL;
+    void *loan = NULL;
+
+    if (travel_is_own(c, store))
+        node = c->node;
+    else if (c->host != NULL)
+        node = c->host->borrow(c->host->branches.arg, name, &loan);
+    if (node != NULL &&
+        object_folder(node_options_of(node)->store).id == object_folder(store).id)
+        node_status(node, &status);
+    if (loan != NULL)
+        c->host->give_back(loan);
+    return status.leadership.state == LEADERSHIP_LEADING ? status.leadership.object_index
+                                                         : 0;
+}
+
 void
 travel_close(struct past_database *d)
 {

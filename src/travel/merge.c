@@ -119,6 +119,18 @@ set_range(struct merge *m)
     buffer_free(&hi);
 }
 
+/* Otherwise a segment that the store misses would leave the newest writes out of the merge. */
+static void
+require_whole_log(const struct travel_context *c, const char *name,
+                  struct past_database *d)
+{
+    const struct lock_object *lock = objectlog_lock(d->log);
+
+    if (d->wal == NULL)
+        d->committed = lock->released ? lock->released_index
+                                      : travel_stored_index(c, name, d->store);
+}
+
 static t4_status
 merge_once(struct merge *m, struct error *error)
 {
@@ -133,8 +145,11 @@ merge_once(struct merge *m, struct error *error)
     if (status == T4_OK)
         status = find_fork(c, source->store, target->store, &m->fork_database, &m->fork,
                            error);
-    if (status == T4_OK)
+    if (status == T4_OK) {
+        require_whole_log(c, q->branch, source);
+        require_whole_log(c, q->other, target);
         status = merge_side_read(m, &m->source, q->at, error);
+    }
     if (status == T4_OK && m->source.at.revision < m->fork.revision)
         status = error_set(error, T4_E_INVALID, "the moment to merge is before the fork");
     if (status == T4_OK)

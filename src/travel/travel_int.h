@@ -134,6 +134,9 @@ t4_status travel_open(const struct travel_context *c, const char *name,
 t4_status travel_open_log(const struct travel_context *c, struct past_database *d,
                           struct error *error);
 void travel_close(struct past_database *d);
+/* How far the log in `store` reaches, according to its leader in this process; 0: unknown. */
+uint64_t travel_stored_index(const struct travel_context *c, const char *name,
+                             const struct object_store *store);
 
 struct travel_leader {
     struct node *node;

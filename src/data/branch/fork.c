@@ -12,6 +12,7 @@
 #include "base/env/thread.h"
 #include "base/memory.h"
 #include "data/branch/branch_int.h"
+#include "data/branch/fork.h"
 #include "data/checkpoint/checkpoint.h"
 
 struct fork {
@@ -24,7 +25,8 @@ struct fork {
     struct system_records system;
     struct checkpoint_object first;
     struct buffer ancestry;
-    uint32_t data_format; /* the parent's, so that the same versions can serve both */
+    uint64_t stored_index; /* the parent's log reaches at least this far */
+    uint32_t data_format;  /* the parent's, so that the same versions can serve both */
 };
 
 /* --- reading the parent ------------------------------------------------------------- */
@@ -57,8 +59,11 @@ static t4_status
 open_parent(struct fork *f, struct error *error)
 {
     t4_status status = database_read_unordered(&f->parent, error);
-    enum move_state mark = objectlog_lock(f->parent.log)->move;
+    const struct lock_object *lock = objectlog_lock(f->parent.log);
+    enum move_state mark = lock->move;
 
+    if (lock->released && lock->released_index > f->stored_index)
+        f->stored_index = lock->released_index;
     if (status != T4_OK || mark == MOVE_PROMOTING || mark == MOVE_PROMOTED)
         return status;
     return objectlog_refuse_marked(f->parent.log, error);
@@ -73,6 +78,7 @@ read_moment(struct fork *f, struct error *error)
     struct history_options source = {
         .env = f->options->env,
         .log = f->parent.log,
+        .committed = f->stored_index,
         .wal_dir = object_folder(f->parent.store).id == 0 ? f->request->wal_dir : NULL};
     bool is_past = when->index != 0 || when->revision != 0 || when->time_ms != 0;
     struct moment present = {0};
@@ -302,7 +308,15 @@ t4_status
 branch_fork(const struct branch_options *o, const struct branch_fork *fork,
             branch_info_fn *fn, void *arg, struct error *error)
 {
-    struct fork f = {.options = o, .request = fork};
+    return branch_fork_served(o, fork, 0, fn, arg, error);
+}
+
+t4_status
+branch_fork_served(const struct branch_options *o, const struct branch_fork *fork,
+                   uint64_t stored_index, branch_info_fn *fn, void *arg,
+                   struct error *error)
+{
+    struct fork f = {.options = o, .request = fork, .stored_index = stored_index};
     struct branch_options at_parent = *o;
     t4_status status = find_parent(&f, error);
 

@@ -187,11 +187,12 @@ read_local(const struct history_options *o, struct replay *r, struct error *erro
 
 /* Without this, a missing segment would pass for the log's end, and give an earlier state. */
 static t4_status
-check_end(const struct replay *r, uint64_t slot, uint64_t known_end, struct error *error)
+check_end(const struct replay *r, uint64_t slot, uint64_t known_end, uint64_t known_index,
+          struct error *error)
 {
     char key[SLOT_KEY_BYTES];
 
-    if (slot >= known_end ||
+    if ((slot >= known_end && r->point->index >= known_index) ||
         (r->moment->revision != 0 && r->moment->revision == r->point->revision) ||
         (r->moment->index != 0 && r->moment->index == r->point->index))
         return T4_OK;
@@ -208,6 +209,8 @@ read_log(const struct history_options *o, const struct checkpoint_object *base,
     const struct manifest_object *m = objectlog_manifest(o->log);
     const struct checkpoint_name *restore;
     uint64_t known_end = m->newest.place.next_slot;
+    /* Without a local log, all that the caller knows as committed must be in the store. */
+    uint64_t known_index = o->wal == NULL ? o->committed : 0;
     struct objectlog_tail tail = {0};
     t4_status status = T4_OK;
 
@@ -229,7 +232,8 @@ read_log(const struct history_options *o, const struct checkpoint_object *base,
         return point_to_list(error);
     }
     if (status == T4_OK && (restore != NULL || o->wal_dir == NULL))
-        status = check_end(r, tail.next_slot, known_end, error);
+        status = check_end(r, tail.next_slot, known_end,
+                           restore == NULL ? known_index : 0, error);
     if (status == T4_OK && restore != NULL)
         r->passed = true;
     else if (status == T4_OK && o->wal_dir != NULL)

@@ -337,7 +337,10 @@ take_orphan(void *arg, struct fetched *f, struct error *error)
     /* The leader removed it meanwhile. */
     if (f->status == T4_OK || f->status == T4_E_NOTFOUND)
         return T4_OK;
-    verify_bad(v, f->key, "%s (no kept checkpoint needs it)", f->error.message);
+    verify_bad(v, f->key, "%s (%s)", f->error.message,
+               v->has_branches ? "only a branch can need it: restore it from a backup, "
+                                 "or unfork that branch and run t4 gc"
+                               : "no kept checkpoint needs it");
     if (v->options->unused != NULL && !v->has_branches && f->status == T4_E_CORRUPT)
         v->options->unused(v->options->arg, f->key);
     return T4_OK;
