@@ -292,8 +292,9 @@ def emptied_store():
             path.rename(bucket.with_name("away-" + path.name))
         t4(main, f"branch fork other --listen=127.0.0.1:{t4test.free_port()}")  # it compares the lists first
         TAP.ok(directory(main, live).exists(), "a store that looks empty does not delete the only copy of a write")
-        for path in bucket.parent.glob("away-*"):
-            path.rename(bucket / path.name[len("away-"):])
+        for path in [*bucket.parent.glob("away-*"), *bucket.parent.glob("away-*/**/*")]:
+            if path.is_file():  # one by one, because the server may have created a folder again
+                os.renames(path, bucket / str(path.relative_to(bucket.parent))[len("away-"):])
         for path in [*bucket.glob("branches+/0*"), *bucket.glob("**/endpoints")]:
             path.rename(bucket.with_name("away-" + path.name))
         t4(main, f"branch fork third --listen=127.0.0.1:{t4test.free_port()}")
