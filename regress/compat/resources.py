@@ -16,7 +16,7 @@ from installed_t4 import compare, frozen, pack, unpack
 CRDS = "contrib/operator/deploy/crds.yaml"
 # What it is, the file, the part of that file, and the names in that part.
 NAMES = (
-    ("key of a client's Secret", "publish.go", r"Type: clientType, Data:.*?\}\}", r'"([\w.-]+)":'),
+    ("key of a client's Secret", "*.go", r'\[\]byte\{\s*"endpoints":.*?\}', r'"([\w.-]+)":'),
     ("end of that Secret's name", "names.go", r"func secretName.*?\}", r'"(.+?)"'),
     ("key of a record's Secret", "record.go", r"map\[string\]\*?\[\]byte\{.*?\}", r'"([\w.-]+)":'),
     ("start of that Secret's name", "record.go", r"recordPrefix =.*?\n", r'"(.+?)"'),

@@ -93,6 +93,7 @@ ELSEWHERE = {
     "snapshot status --tmp": None,  # only for records above 32 MiB
     **{"store repair --" + word: "415_repair_command.t" for word in ("accept-loss", "data-format", "database-key-dir")},
     "store repair --leadership-lease": "../lib/buckettest.py", "store repair --tmp": None,  # only for a huge catalog
+    "store reseed --accept-loss": "411_store_reseed.t", "gc --retire": "324_store_trouble.t",
     "store keys --reseal": "840_seal.t", "verify --parallel": "420_verify.t",
     "user add --interactive": "562_auth_commands.t", "user passwd --interactive": "562_auth_commands.t",
     # Every client takes these. They are tried with t4 get.
