@@ -184,7 +184,9 @@ def faster_server(cluster, kind):
         new.start()
         retry(new.client.put, b"new")  # being dialed proves nothing
     assert new.wait(60) == 1 and "running servers still have the database" in new.log()
-    refuses(new, "do not belong to one cluster")
+    refuses(new, "running servers still have the database")
+    # Two checks refuse this second start, and either may come first.
+    assert "do not belong to one cluster" in new.log() or new.log().count("running servers still have the database") == 2
     for server in old:
         says(server, "another database")
         assert [kv.key for kv in server.client.range(b"a", range_end=b"z", serializable=True).kvs] == [b"before"]
