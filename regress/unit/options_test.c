@@ -458,6 +458,8 @@ static const struct {
     {"member-wait", "forever", {"0", "25h", "always"}},
     {"peer-check-interval", "5m", {"soon"}},
     {"serve-branches", "true", {"maybe"}},
+    {"scrub-interval", "0", {"87601h", "-1s", ""}},
+    {"scrub-rate", "16KiB", {"15KiB", "17GiB", ""}},
     {"main-hosts", "etcd.example.com", {""}},
     {"database-domain", "t4.example.com", {""}},
     {"sleep-after", "forever", {"0", "721h"}},
