@@ -129,9 +129,9 @@ def set_back(site, servers=1):
     """after a whole prefix was set back, the servers upload their log again"""
     site.launch(RARELY, servers=servers)
     site.put()
-    old = site.copy()
-    if servers > 1:
+    if servers > 1:  # --force cannot know of a server that joined later
         site.await_members()
+    old = site.copy()
     site.put(1 if servers == 1 else 8)
     site.stop()
     put_back(site, old)
