@@ -25,7 +25,7 @@ def lose_both(site):
 
 def refuses(site, words):
     site.start()
-    assert site.servers[0].wait(60) == 1 and words in site.servers[0].log_tail(1)
+    assert site.servers[0].wait(60) == 1 and words in site.servers[0].log().rsplit(" ERROR ", 1)[1]
 
 
 def put_back(site, old):
