@@ -89,7 +89,7 @@ struct lock_object {
  */
 #define REPAIR_ADDRESS "t4 store repair"
 #define REPAIR_TERMS                                                                     \
-    10007u /* a prime, so that other jumps of the term are no multiples */
+    10007u /* a prime, so other jumps of the term are not its multiples */
 bool lock_is_repaired(const struct lock_object *l);
 bool term_is_repair_of(uint64_t term, uint64_t earlier);
 

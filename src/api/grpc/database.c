@@ -64,7 +64,7 @@ database_enter(struct queue *q, const struct method *m, grpc_call *core,
     }
     if (q->transport->host_of != NULL)
         s.host = q->transport->host_of(core);
-    /* Each proxy may add one, and the first is the client's.  So several are no error. */
+    /* Each proxy may add one, and the first is the client's.  So we allow several. */
     (void)read_header(metadata, "x-forwarded-host", &s.first_host, NULL);
     if (read_header(metadata, HEADER_DATABASE, &s.database, failure) != ETCD_OK ||
         read_header(metadata, HEADER_BRANCH, &s.branch, failure) != ETCD_OK ||

@@ -500,7 +500,7 @@ find_successor(struct leadership *l, struct findings *f, struct error *error)
                     term_is_repair_of(l->chain_term, s.term) ||
                     s.term == objectlog_manifest(l->chain)->term ||
                     (led_last(l) && s.term == l->memory.led_term)) &&
-                   has_first_entry(l, &s)) { /* so it is no leftover of a lost fence */
+                   has_first_entry(l, &s)) { /* so a lost fence did not leave it */
             f->from = (struct chain_floor){.next_slot = f->behind[i],
                                            .term = s.term,
                                            .last_index = s.first_index - 1};

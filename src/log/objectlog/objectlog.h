@@ -61,7 +61,7 @@ struct objectlog_options {
     bool overlaps_reads;
     /* Optional.  A manifest that is older than this one is UNAVAILABLE (newest.h). */
     struct newest_manifest *newest;
-    /* For readers: a missing or damaged lock is no error. */
+    /* For readers: a missing or damaged lock is not an error. */
     bool needs_no_lock;
     /* Optional.  objectlog_open() takes this instead of the store's lock. */
     const struct lock_object *assumed_lock;
