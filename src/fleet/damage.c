@@ -159,6 +159,7 @@ damage_set_aside(struct fleet_database *d, struct error *error)
     struct error why = {0};
     struct env_stat st;
 
+    ASSERT(i->node == NULL); /* invariant 6: nothing is written after the proof below */
     snprintf(aside, sizeof aside, "%s" DAMAGED_SUFFIX, i->directory);
     snprintf(folder, sizeof folder, "%s/db", d->fleet->options.set->place.data_dir);
     if (!has_writes_elsewhere(i, error))

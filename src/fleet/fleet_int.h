@@ -55,20 +55,21 @@ struct fleet_database {
     struct fleet_database *same_hash;       /* [lock] */
     struct fleet_database *next, *previous; /* [lock] in fleet.busy */
     bool is_listed;                         /* [lock] there */
-    enum fleet_state state;                 /* [lock] */
+    enum fleet_state state;                 /* [lock] see fleet_set_state() */
     struct instance *instance;              /* [lock to set] */
 
-    struct job job;    /* wakes or closes it */
-    bool has_job;      /* [lock] it is queued or runs */
-    bool must_close;   /* [lock] even if it is in use */
-    bool must_wake;    /* [lock] even if nobody waits */
-    bool is_open;      /* [lock] its node runs, though it may still be waking */
-    bool is_ready;     /* [lock] in a cluster: its node may serve clients */
-    bool is_dismissed; /* [lock] it must close because its leader found it idle */
-    bool is_known;     /* [lock] it has been found, so the entry is worth keeping */
-    bool slept_idle;   /* [lock] it last closed because it was idle */
-    uint32_t n_holds;  /* [lock] */
-    uint32_t n_pins;   /* [lock] keep the entry, but not the instance */
+    struct job job;     /* wakes or closes it */
+    bool has_job;       /* [lock] it is queued or runs */
+    bool must_close;    /* [lock] even if it is in use */
+    bool must_wake;     /* [lock] even if nobody waits */
+    bool is_open;       /* [lock] its node runs, though it may still be waking */
+    bool is_ready;      /* [lock] in a cluster: its node may serve clients */
+    bool is_dismissed;  /* [lock] it must close because its leader found it idle */
+    bool is_known;      /* [lock] it has been found, so the entry is worth keeping */
+    bool slept_idle;    /* [lock] it last closed because it was idle */
+    bool is_unfinished; /* [lock] it is closed, but still has its mark */
+    uint32_t n_holds;   /* [lock] */
+    uint32_t n_pins;    /* [lock] keep the entry, but not the instance */
 
     uint32_t n_uses, n_active;                /* [lock] the active ones are not passive */
     struct fleet_use *waiting, **waiting_end; /* [lock] oldest first */
@@ -118,6 +119,12 @@ struct fleet {
     struct thread timer;
     struct condition timer_wanted;
 };
+
+/* --- state.c: under the lock -------------------------------------------------------- */
+
+/* The only place where a state changes.  Set the entry's other fields first. */
+void fleet_set_state(struct fleet_database *d, enum fleet_state next);
+void fleet_check_state(const struct fleet_database *d);
 
 /* --- select.c ----------------------------------------------------------------------- */
 

@@ -211,6 +211,7 @@ open_node(struct fleet_database *d, struct error *error)
                             .message = "one of its files could not be read or written"};
     t4_status status;
 
+    ASSERT(d->fleet->catalog == NULL || i->claim_store != NULL); /* invariant 7 */
     if (d->has_bad_file && !damage_set_aside(d, &earlier))
         LOG_WARN("opening the database with its damaged directory", "hint", earlier.hint,
                  NULL);
@@ -360,6 +361,9 @@ instance_stop(struct fleet_database *d)
         link_close(i->link);
     if (node_store_loss(i->node, &loss) != LOSS_NONE)
         sleepers_suspect(d->fleet->sleepers, d->name, &loss);
+    /* Invariant 7: a single server has stored its log only after it read the claim. */
+    ASSERT(d->fleet->catalog == NULL || d->fleet->cluster != NULL || i->is_claimed ||
+           !is_stored(i->node));
     return d->fleet->cluster != NULL ? has_left && loss.level != LOSS_OF_RECOVERY
                                      : is_stored(i->node);
 }

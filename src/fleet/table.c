@@ -1,10 +1,6 @@
 /*
  * table.c - the table of databases, and their sleep and wake.
  *
- *   asleep -> waking -> awake -> closing -> asleep
- *                |                  |
- *                +----> failed <----+       and asleep again after a delay
- *
  * Every change ends with advance(), which starts whatever the entry needs next.  At most
  * one job works on an entry, and only that job opens or closes its instance.  In a cluster it
  * goes on waking after that job, until it has caught up with a leader.
@@ -208,6 +204,8 @@ admit(struct fleet_database *d, struct fleet_use *u)
     d->n_active += !u->is_passive;
     u->database = d;
     u->service = d->instance->service;
+    /* Invariant 1: its own service checks the client, against its own users. */
+    ASSERT(d->state == FLEET_AWAKE && service_node(u->service) == d->instance->node);
 }
 
 /* Takes the uses that began to wait before `until_ns` out of the entry's list. */
@@ -268,8 +266,7 @@ become_closed(struct fleet_database *d, bool is_marked)
 
     f->n_open--;
     d->has_job = d->must_close = d->is_open = d->is_ready = d->is_dismissed = false;
-    d->state = FLEET_ASLEEP;
-    /* A database whose lock is not released must not sleep. */
+    d->is_unfinished = is_marked;
     d->must_wake |= is_marked && d->n_holds == 0;
     if (d->failure != NULL) {
         uint64_t delay = RETRY_MIN_NS << (d->n_failures < 10 ? d->n_failures : 10);
@@ -282,15 +279,15 @@ become_closed(struct fleet_database *d, bool is_marked)
         for (struct fleet_use *u = refused; u != NULL; u = u->next)
             refuse(u, d, d->failure);
         if (d->failure->status == T4_E_NOTFOUND) { /* it may be created at any moment */
-            d->is_known = d->must_wake = false;
+            d->is_known = d->must_wake = d->is_unfinished = false;
             clear_failure(d);
         } else {
-            d->state = FLEET_FAILED;
             d->n_failures++;
             meters_count(f->meters, FLEET_FAILURE);
             d->retry_ns = now + (delay < RETRY_MAX_NS ? delay : RETRY_MAX_NS);
         }
     }
+    fleet_set_state(d, d->failure != NULL ? FLEET_FAILED : FLEET_ASLEEP);
     d->used_ns = now;
     snprintf(name, sizeof name, "%s", d->name);
     condition_broadcast(&f->changed);
@@ -308,6 +305,7 @@ drop_instance(struct fleet_database *d)
 
     mutex_lock(&d->fleet->lock);
     d->instance = NULL;
+    fleet_check_state(d);
     mutex_unlock(&d->fleet->lock);
     meters_remove(d->fleet->meters, i->node);
     instance_free(i);
@@ -322,7 +320,7 @@ finish_waking(struct fleet_database *d)
     struct fleet_use *admitted = NULL;
 
     if (d->state == FLEET_WAKING && !d->has_job && (d->is_ready || f->cluster == NULL)) {
-        d->state = FLEET_AWAKE;
+        fleet_set_state(d, FLEET_AWAKE);
         d->used_ns = env_now_ns(f->env);
         if (!d->must_close)
             admitted = take_waiting(d, UINT64_MAX);
@@ -443,7 +441,7 @@ begin_closing(struct fleet_database *d)
     mutex_lock(&f->lock);
     closes = d->must_close || (is_prepared && is_idle(d, now));
     if (closes) {
-        d->state = FLEET_CLOSING;
+        fleet_set_state(d, FLEET_CLOSING);
         d->slept_idle = !d->must_close || d->is_dismissed;
     } else {
         d->has_job = false;
@@ -548,12 +546,13 @@ advance(struct fleet_database *d)
     if (d->state == FLEET_ASLEEP && is_wanted && d->n_holds == 0 && f->is_started &&
         !f->is_stopping && !f->is_deposed && !is_full(f)) {
         adapt_patience(d);
-        d->state = FLEET_WAKING;
-        d->must_wake = false;
+        d->must_wake = d->is_unfinished = false;
         d->instance = instance_new(d);
         f->n_open++;
         start_job(d, f->wakers, run_wake);
+        fleet_set_state(d, FLEET_WAKING);
     }
+    fleet_check_state(d);
     set_listed(d, d->state != FLEET_ASLEEP || is_wanted);
     if (!d->is_listed && !d->is_known && d->n_holds == 0 && d->n_pins == 0)
         forget(d);
@@ -562,7 +561,7 @@ advance(struct fleet_database *d)
 static void
 request_close(struct fleet_database *d)
 {
-    d->must_wake = false;
+    d->must_wake = d->is_unfinished && d->n_holds == 0;
     if (d->state == FLEET_WAKING || d->state == FLEET_AWAKE)
         d->must_close = true;
     /* An opening may wait for the store without end. */
@@ -705,8 +704,8 @@ tick(struct fleet_database *d, uint64_t now, struct fleet_use **end)
                              "read the server's log"
                            : "it is still opening; check that the object store answers");
     if (d->state == FLEET_FAILED && now >= d->retry_ns) {
-        d->state = FLEET_ASLEEP;
         clear_failure(d);
+        fleet_set_state(d, FLEET_ASLEEP);
     }
     if (d->state == FLEET_AWAKE && !d->has_job && is_idle(d, now) &&
         (d->fleet->cluster == NULL || link_leads(d->instance->link)))
@@ -759,8 +758,8 @@ enter(struct fleet_database *d, struct fleet_use *u)
     struct fleet *f = d->fleet;
 
     if (d->state == FLEET_FAILED && !u->is_passive && env_now_ns(f->env) >= d->retry_ns) {
-        d->state = FLEET_ASLEEP;
         clear_failure(d);
+        fleet_set_state(d, FLEET_ASLEEP);
     }
     if (f->is_stopping)
         u->error = ETCD_STOPPED;
@@ -807,6 +806,9 @@ fleet_enter(struct fleet *f, const char *name, struct fleet_use *u)
     mutex_lock(&f->lock);
     d = find_or_add(f, name);
     entry = enter(d, u);
+    /* Invariant 2: the answer is this database or an error. */
+    ASSERT(entry != FLEET_ANSWERED ||
+           (u->error == ETCD_OK ? u->database == d : u->service == NULL));
     if (entry == FLEET_ANSWERED && u->error != ETCD_OK && !u->is_passive &&
         d->state != FLEET_AWAKE)
         meters_count(f->meters, FLEET_REFUSAL);
@@ -983,26 +985,18 @@ table_release(struct fleet *f, const char *name)
     mutex_lock(&f->lock);
     d = find(f, name);
     CHECK(d != NULL && d->n_holds > 0);
-    d->n_holds--;
     if (d->state == FLEET_FAILED) {
-        d->state = FLEET_ASLEEP;
         d->n_failures = 0;
         clear_failure(d);
+        fleet_set_state(d, FLEET_ASLEEP);
     }
-    d->must_wake |= is_marked && d->state == FLEET_ASLEEP;
+    d->n_holds--;
+    d->must_wake |= (is_marked || d->is_unfinished) && d->state == FLEET_ASLEEP;
     advance(d);
     mutex_unlock(&f->lock);
 }
 
 /* --- for operators ------------------------------------------------------------------ */
-
-const char *
-fleet_state_name(enum fleet_state state)
-{
-    static const char *const names[] = {"asleep", "waking", "awake", "closing", "failed"};
-
-    return names[state];
-}
 
 /* Releases the lock while fn runs. */
 static void
@@ -1171,16 +1165,4 @@ fleet_free(struct fleet *f)
     mutex_destroy(&f->lock);
     mutex_destroy(&f->cache_lock);
     mem_free(f);
-}
-
-bool
-fleet_has_catalog(const struct fleet *f)
-{
-    return f->options.set->fleet.enabled;
-}
-
-struct service *
-fleet_own_service(const struct fleet *f)
-{
-    return f->options.own;
 }
