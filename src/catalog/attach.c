@@ -150,7 +150,7 @@ check_lock(struct work *w, const struct record *r, const struct family *f,
         return error_hint(&w->error, "run t4 run --data-format=%u on it once",
                           DATA_FORMAT_NEWEST);
     }
-    if (member_bool(w->in, "dry_run") || !member_bool(w->in, "force") || lock->released ||
+    if (w->in.attach->dry_run || !w->in.attach->force || lock->released ||
         lock->move != MOVE_NONE || (is_ours && lock_is_hosted(lock)) ||
         (lock->rule != RULE_LOCAL && lock->n_members == 0))
         return T4_OK;
@@ -167,7 +167,7 @@ check_lock(struct work *w, const struct record *r, const struct family *f,
 static t4_status
 check_database(struct work *w, const struct record *r, struct family *f, t4_status *claim)
 {
-    bool is_lenient = member_bool(w->in, "dry_run") || member_bool(w->in, "force");
+    bool is_lenient = w->in.attach->dry_run || w->in.attach->force;
     t4_status status = place_open(w->catalog, r, &f->place, &w->error);
     const struct lock_object *lock;
 
@@ -209,7 +209,7 @@ take(struct work *w, const struct record *old, struct record *r, struct family *
         status = keys_replace(w, old, r, revision);
     if (status != T4_OK)
         return status;
-    status = place_claim(&f->place, member_bool(w->in, "force"), &w->error);
+    status = place_claim(&f->place, w->in.attach->force, &w->error);
     if (status == T4_E_PRECONDITION && old == NULL) /* another fleet was faster */
         keys_replace(&(struct work){.catalog = w->catalog}, r, NULL, 0);
     if (status != T4_OK)
@@ -258,7 +258,7 @@ adopt(struct work *w, struct record *r, const char *url)
         status = check_lock(w, r, &f, claim);
     if (status == T4_OK)
         status = attach_check_unique(w, r, &unused);
-    if (status == T4_OK && !member_bool(w->in, "dry_run"))
+    if (status == T4_OK && !w->in.attach->dry_run)
         status = take(w, NULL, r, &f, revision);
     if (status == T4_OK)
         show_answer(w, r, false);
@@ -283,7 +283,7 @@ adopt_again(struct work *w, const struct record *r)
     if ((claim == T4_E_NOTFOUND || claim == T4_E_PRECONDITION || claim == T4_E_CORRUPT) &&
         (status = check_database(w, r, &f, &claim)) == T4_OK)
         status = check_lock(w, r, &f, claim);
-    if (status == T4_OK && claim != T4_OK && !member_bool(w->in, "dry_run"))
+    if (status == T4_OK && claim != T4_OK && !w->in.attach->dry_run)
         status = take(w, r, &same, &f, 0);
     if (status == T4_OK)
         show_answer(w, r, claim == T4_OK);
@@ -297,8 +297,8 @@ attach_database(struct work *w)
 {
     struct catalog *c = w->catalog;
     struct record r = {0}, there = {0};
-    t4_status status = create_record(w, 1, &r);
-    const char *url = member_text(w->in, "url");
+    t4_status status = create_record(w, w->in.attach->database, 1, &r);
+    const char *url = w->in.attach->url;
 
     if (status == T4_OK) {
         member_set_text(r.json, "url", url);
@@ -337,7 +337,7 @@ disclaim(struct work *w, const struct record *r)
     if (status == T4_OK)
         status = place_disclaim(&p, &w->error);
     place_close(&p);
-    if (status == T4_OK || !member_bool(w->in, "force"))
+    if (status == T4_OK || !w->in.named->force)
         return status;
     member_set_text(
         w->out, "warning",
@@ -350,13 +350,12 @@ static t4_status
 repeat_detach(struct work *w)
 {
     struct catalog *c = w->catalog;
-    const char *id = member_text(w->in, "id");
+    const char *id = w->in.named->id;
     struct neighbours n = {.work = w};
     struct error missing = w->error;
     struct record r = {0};
     char *url = NULL;
-    t4_status status =
-        keys_get(c, DETACHED_PREFIX, member_text(w->in, "name"), &r, &w->error);
+    t4_status status = keys_get(c, DETACHED_PREFIX, w->in.named->name, &r, &w->error);
 
     if (status == T4_OK && id[0] != '\0' && strcmp(id, member_text(r.json, "id")) != 0)
         status = (w->error = missing).status;
@@ -398,14 +397,14 @@ attach_undo(struct work *w)
     struct catalog *c = w->catalog;
     struct record old = {0}, next = {0};
     struct family f = {0};
-    t4_status status = keys_get_named(w, w->in, &old);
+    t4_status status = keys_get_named(w, w->in.named->name, w->in.named->id, &old);
 
     if (status == T4_E_NOTFOUND) {
         record_free(&old);
         return repeat_detach(w);
     }
     if (status == T4_OK && (status = family_retire(c, &old, &f, &w->error)) != T4_OK) {
-        if ((member_bool(w->in, "force") && !c->is_stopping) ||
+        if ((w->in.named->force && !c->is_stopping) ||
             (status == T4_E_PRECONDITION && f.place.store != NULL && has_left(&f)))
             status = T4_OK;
         else if (status == T4_E_INVALID || status == T4_E_DENIED ||

@@ -16,6 +16,7 @@
 #include "catalog/record.h"
 #include "fleet/reseed.h"
 #include "log/objectlog/objectlog.h"
+#include "pb/t4pb/database.pb-c.h"
 #include "service/catalog.h"
 
 #define DROPPED_PREFIX "dropped/"   /* NAME.ID */
@@ -91,11 +92,22 @@ struct catalog {
     bool watch_has_ended, watch_is_closed; /* [lock] */
 };
 
+/* A request's message.  Only the pointer of its type is set. */
+struct catalog_request {
+    const T4__V1__DatabaseRequest *named;
+    const T4__V1__DatabaseCreateRequest *create;
+    const T4__V1__DatabaseSetRequest *set;
+    const T4__V1__DatabaseAttachRequest *attach;
+    const T4__V1__DatabaseListRequest *list;
+    const T4__V1__DatabaseUploadRequest *upload;
+};
+
 /* One request, or one step of the server's own. */
 struct work {
     struct catalog *catalog;
     struct service_request *request; /* NULL: the server's own */
-    json_t *in, *out;                /* the messages as trees */
+    struct catalog_request in;
+    json_t *out; /* the response as a tree */
     struct error error;
     bool has_lost_race; /* nothing was written, so it may start again */
     bool is_deleting;
@@ -132,8 +144,12 @@ t4_status keys_get(struct catalog *c, const char *prefix, const char *name,
                    struct record *out, struct error *error);
 /* True if this fleet has lately deleted the database with this id. */
 bool keys_is_deleted(struct catalog *c, uint64_t id);
-/* The ready database that the request names, by its members name and id. */
-t4_status keys_get_named(struct work *w, const json_t *request, struct record *out);
+/* The ready database with that name and, unless `id` is empty, that id. */
+t4_status keys_get_named(struct work *w, const char *name, const char *id,
+                         struct record *out);
+/* The same for a name that may have a branch, such as blue/preview. */
+t4_status keys_get_owner(struct work *w, const char *name, const char *id,
+                         struct record *out);
 /*
  * Replaces a record in one transaction, which moves it if its state has another key.  Either
  * may be NULL.  Unless `unchanged_since` is 0, no database may have been written after it.
@@ -265,7 +281,8 @@ t4_status seed_database(struct work *w, const struct record *r, struct place *p,
 /* Sets the member root_hash. */
 t4_status create_hash(struct work *w, struct t4_slice password, json_t *o);
 /* A ready record with the request's name and settings. */
-t4_status create_record(struct work *w, uint64_t id, struct record *out);
+t4_status create_record(struct work *w, const T4__V1__DatabaseInfo *asked, uint64_t id,
+                        struct record *out);
 t4_status create_database(struct work *w);
 /* Finishes an interrupted one, unless this server is working on it. */
 t4_status create_resume(struct work *w, const char *name);

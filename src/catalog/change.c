@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "catalog/catalog_int.h"
+#include "catalog/message.h"
 #include "fleet/crashes.h"
 #include "format/wire/fields.h"
 
@@ -70,19 +71,23 @@ set_password(struct work *w, const struct record *r, const char *password)
 t4_status
 change_settings(struct work *w)
 {
-    const json_t *asked = json_object_get(w->in, "database");
-    const json_t *fields = json_object_get(w->in, "fields");
-    const char *password = member_text(w->in, "root_password");
+    const T4__V1__DatabaseSetRequest *q = w->in.set;
+    const char *password = q->root_password;
     struct record old = {0}, next = {0};
-    t4_status status = keys_get_named(w, asked, &old);
     int64_t revision = 0;
+    t4_status status;
+    json_t *asked;
     bool is_same;
 
+    if (q->database == NULL)
+        return record_check_name("", &w->error);
+    status = keys_get_named(w, q->database->name, q->database->id, &old);
     if (status == T4_OK)
         record_copy(&next, &old);
-    for (size_t i = 0; status == T4_OK && i < json_array_size(fields); i++)
-        status =
-            set_field(w, next.json, asked, json_string_value(json_array_get(fields, i)));
+    asked = message_to_json(&q->database->base);
+    for (size_t i = 0; status == T4_OK && i < q->n_fields; i++)
+        status = set_field(w, next.json, asked, q->fields[i]);
+    json_decref(asked);
     if (status == T4_OK && strcmp(member_text(next.json, "sleep"), "auto") == 0)
         member_set(next.json, "sleep", NULL);
     if (status == T4_OK && strcmp(member_text(old.json, "seal_key"),
@@ -127,7 +132,7 @@ change_sleep(struct work *w)
     struct fleet *f = w->catalog->fleet;
     struct record r = {0};
     struct relatives open = {r.name, {0}};
-    t4_status status = keys_get_named(w, w->in, &r);
+    t4_status status = keys_get_named(w, w->in.named->name, w->in.named->id, &r);
 
     if (status == T4_OK && r.tenant.never_sleeps) {
         error_set(&w->error, T4_E_PRECONDITION, "database %s never sleeps", r.name);
@@ -153,7 +158,7 @@ t4_status
 change_wake(struct work *w)
 {
     struct record r = {0};
-    t4_status status = keys_get_named(w, w->in, &r);
+    t4_status status = keys_get_named(w, w->in.named->name, w->in.named->id, &r);
 
     if (status == T4_OK) {
         crashes_forget(w->catalog->fleet, r.name);

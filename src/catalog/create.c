@@ -11,6 +11,7 @@
 
 #include "base/encode.h"
 #include "catalog/catalog_int.h"
+#include "catalog/message.h"
 #include "data/snapshot/restore.h"
 #include "node/health.h"
 
@@ -167,18 +168,23 @@ create_resume(struct work *w, const char *name)
 /* --- the request -------------------------------------------------------------------- */
 
 t4_status
-create_record(struct work *w, uint64_t id, struct record *out)
+create_record(struct work *w, const T4__V1__DatabaseInfo *asked, uint64_t id,
+              struct record *out)
 {
-    const json_t *asked = json_object_get(w->in, "database");
+    json_t *settings;
 
+    if (asked == NULL)
+        return record_check_name("", &w->error);
     out->json = json_object();
     member_set_int(out->json, "version", RECORD_VERSION);
-    member_set_text(out->json, "name", member_text(asked, "name"));
+    member_set_text(out->json, "name", asked->name);
     member_set_id(out->json, "id", id);
     member_set_text(out->json, "state", "ready");
     member_set_int(out->json, "created", (int64_t)catalog_now_ms(w->catalog));
-    record_copy_settings(out->json, asked);
-    if (strcmp(member_text(asked, "sleep"), "auto") == 0)
+    settings = message_to_json(&asked->base);
+    record_copy_settings(out->json, settings);
+    json_decref(settings);
+    if (strcmp(asked->sleep, "auto") == 0)
         member_set(out->json, "sleep", NULL);
     return record_check(out, w->catalog->set, &w->error);
 }
@@ -186,12 +192,12 @@ create_record(struct work *w, uint64_t id, struct record *out)
 static t4_status
 describe_request(struct work *w, struct record *r)
 {
-    const char *template = member_text(w->in, "template");
-    bool has_snapshot = json_object_get(w->in, "snapshot") != NULL;
-    bool has_revision = json_object_get(w->in, "template_revision") != NULL;
-    bool has_time = json_object_get(w->in, "template_time") != NULL;
-    bool keeps_users = member_bool(w->in, "keep_users");
-    t4_status status = create_record(w, catalog_random_id(w->catalog), r);
+    const T4__V1__DatabaseCreateRequest *q = w->in.create;
+    const char *template = q->template_;
+    bool has_snapshot = q->snapshot[0] != '\0';
+    bool has_revision = q->template_revision != 0;
+    bool has_time = q->template_time != 0;
+    t4_status status = create_record(w, q->database, catalog_random_id(w->catalog), r);
     const char *why = NULL;
 
     if (status != T4_OK)
@@ -200,19 +206,19 @@ describe_request(struct work *w, struct record *r)
         why = "give either a template or a snapshot";
     else if (has_revision + has_time > (template[0] != '\0'))
         why = "a moment needs a template, and is either a revision or a time";
-    else if (keeps_users && template[0] == '\0' && !has_snapshot)
+    else if (q->keep_users && template[0] == '\0' && !has_snapshot)
         why = "keep_users needs a template or a snapshot";
-    else if (json_object_get(w->in, "root_password") != NULL &&
-             (keeps_users || r->tenant.no_auth))
+    else if (q->root_password[0] != '\0' && (q->keep_users || r->tenant.no_auth))
         why = "a root password cannot be combined with keep_users or no_auth";
     else if (strlen(template) >= FLEET_NAME_BYTES)
         why = "the template's name is too long";
     if (why != NULL)
         return error_set(&w->error, T4_E_INVALID, "%s", why);
-    for (size_t i = 0; i < N_SOURCE_MEMBERS; i++)
-        member_set(r->json, source_members[i],
-                   json_deep_copy(json_object_get(w->in, source_members[i])));
-    member_set_text(r->json, "snapshot", member_text(w->in, "snapshot"));
+    member_set_text(r->json, "template", template);
+    member_set_int(r->json, "template_revision", q->template_revision);
+    member_set_int(r->json, "template_time", q->template_time);
+    member_set(r->json, "keep_users", q->keep_users ? json_true() : NULL);
+    member_set_text(r->json, "snapshot", q->snapshot);
     member_set_text(r->json, "state", "creating");
     member_set_id(r->json, "creator", w->catalog->member_id);
     return record_check(r, w->catalog->set, &w->error);
@@ -245,7 +251,7 @@ create_hash(struct work *w, struct t4_slice password, json_t *o)
 static bool
 generates_password(const struct work *w, const struct record *r)
 {
-    return json_object_get(w->in, "root_password") == NULL && !r->tenant.no_auth &&
+    return w->in.create->root_password[0] == '\0' && !r->tenant.no_auth &&
            !member_bool(r->json, "keep_users") &&
            json_object_get(r->json, "client_ca") == NULL;
 }
@@ -258,7 +264,7 @@ choose_password(struct work *w, struct record *r)
     uint8_t random[PASSWORD_RANDOM_BYTES];
     t4_status status = T4_OK;
 
-    buffer_append_slice(&password, slice_str(member_text(w->in, "root_password")));
+    buffer_append_slice(&password, slice_str(w->in.create->root_password));
     if (generates_password(w, r)) {
         c->env->random(c->env->state, random, sizeof random);
         for (size_t i = 0; i < sizeof random; i++) /* safe in shells and URLs */
@@ -275,7 +281,7 @@ choose_password(struct work *w, struct record *r)
 static bool
 is_same_request(struct work *w, const struct record *asked, const struct record *there)
 {
-    const char *password = member_text(w->in, "root_password");
+    const char *password = w->in.create->root_password;
     const char *by = json_object_get(asked->json, "snapshot_sha256") != NULL
                          ? "snapshot_sha256"
                          : "snapshot";
@@ -347,12 +353,10 @@ static t4_status
 pin_template(struct work *w, struct record *r)
 {
     const char *name = member_text(r->json, "template");
-    json_t *wanted = json_object();
     struct record template = {0};
     t4_status status = T4_OK;
 
-    member_set(wanted, "name", json_stringn_nocheck(name, strcspn(name, "/")));
-    if (name[0] != '\0' && (status = keys_get_named(w, wanted, &template)) == T4_OK)
+    if (name[0] != '\0' && (status = keys_get_owner(w, name, "", &template)) == T4_OK)
         member_set_id(r->json, "template_id", template.tenant.id);
     if (status == T4_OK && json_object_get(template.json, "seal_key") != NULL &&
         json_object_get(r->json, "seal_key") == NULL) {
@@ -361,7 +365,6 @@ pin_template(struct work *w, struct record *r)
         status = error_hint(&w->error, "add --seal-key, with the same file or another");
     }
     record_free(&template);
-    json_decref(wanted);
     return status;
 }
 
@@ -369,7 +372,7 @@ static void
 warn_creator(struct work *w)
 {
     struct node *node = service_node(w->catalog->service);
-    int64_t time_ms = member_int(w->in, "template_time");
+    int64_t time_ms = w->in.create->template_time;
     char text[CLOCK_WARNING_BYTES];
     const char *open =
         node_auth_is_enabled(node)
@@ -438,7 +441,7 @@ open_snapshot(struct work *w, const char *path, struct record *r,
 t4_status
 create_database(struct work *w)
 {
-    const char *upload = member_text(w->in, "snapshot");
+    const char *upload = w->in.create->snapshot;
     struct record asked = {0}, there = {0};
     struct snapshot_file *snapshot = NULL;
     t4_status status = describe_request(w, &asked);

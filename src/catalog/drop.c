@@ -44,8 +44,8 @@ choose(void *search, struct t4_slice key, struct record *r, const struct error *
 static t4_status
 find_dropped(struct work *w, struct record *out)
 {
-    const char *name = member_text(w->in, "name");
-    struct search s = {member_text(w->in, "id"), out};
+    const char *name = w->in.named->name;
+    struct search s = {w->in.named->id, out};
     char prefix[CATALOG_KEY_BYTES];
     t4_status status = record_check_name(name, &w->error);
 
@@ -68,7 +68,7 @@ check_owner(struct work *w, struct family *f)
     t4_status status = place_check_claim(&f->place, &why);
     bool is_unclaimed = status == T4_E_NOTFOUND || status == T4_E_CORRUPT;
 
-    if (status == T4_OK || (is_unclaimed && member_bool(w->in, "force")))
+    if (status == T4_OK || (is_unclaimed && w->in.named->force))
         return T4_OK;
     w->error = why;
     if (is_unclaimed) {
@@ -89,7 +89,7 @@ drop_database(struct work *w)
     struct record old = {0}, next = {0};
     struct family family = {0};
     bool is_forced = false;
-    t4_status status = keys_get_named(w, w->in, &old);
+    t4_status status = keys_get_named(w, w->in.named->name, w->in.named->id, &old);
 
     if (status == T4_E_NOTFOUND && (status = find_dropped(w, &old)) == T4_OK)
         show_answer(w, &old, true);
@@ -99,7 +99,7 @@ drop_database(struct work *w)
     }
     status = family_retire(c, &old, &family, &w->error);
     if (status == T4_E_PRECONDITION || status == T4_E_CORRUPT) {
-        is_forced = member_bool(w->in, "force");
+        is_forced = w->in.named->force;
         error_hint(&w->error, "add --force to drop it anyway");
     }
     if (status != T4_OK && family.place.store == NULL)
@@ -189,25 +189,20 @@ revive(struct work *w, const struct record *old, struct record *next)
 static t4_status
 repeat_undo(struct work *w, const char *name)
 {
-    json_t *wanted = json_object();
     struct record r = {0};
-    t4_status status;
+    t4_status status = keys_get_named(w, name, w->in.named->id, &r);
 
-    member_set_text(wanted, "name", name);
-    member_set_text(wanted, "id", member_text(w->in, "id"));
-    status = keys_get_named(w, wanted, &r);
-    if (status == T4_OK && json_object_get(wanted, "id") == NULL &&
+    if (status == T4_OK && w->in.named->id[0] == '\0' &&
         !member_bool(r.json, "undropped"))
         status = T4_E_NOTFOUND; /* it has only the same name */
     if (status == T4_OK) {
         show_answer(w, &r, true);
     } else if (status == T4_E_NOTFOUND) {
         error_set(&w->error, status, "%s is not a dropped database, or has been deleted",
-                  member_text(w->in, "name"));
+                  w->in.named->name);
         error_hint(&w->error, "t4 database list --dropped shows them");
     }
     record_free(&r);
-    json_decref(wanted);
     return status;
 }
 
@@ -217,7 +212,7 @@ drop_undo(struct work *w)
     static const char *const of_drop[] = {"delete_after", "retention_ms", "locks",
                                           "forced", "problem"};
     const char *name =
-        member_text(w->in, json_object_get(w->in, "new_name") ? "new_name" : "name");
+        w->in.named->new_name[0] != '\0' ? w->in.named->new_name : w->in.named->name;
     struct record old = {0}, next = {0};
     t4_status status = find_dropped(w, &old);
 

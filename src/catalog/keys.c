@@ -203,9 +203,8 @@ keys_is_deleted(struct catalog *c, uint64_t id)
 }
 
 t4_status
-keys_get_named(struct work *w, const json_t *request, struct record *out)
+keys_get_named(struct work *w, const char *name, const char *id, struct record *out)
 {
-    const char *name = member_text(request, "name"), *id = member_text(request, "id");
     t4_status status = keys_get(w->catalog, LIVE_PREFIX, name, out, &w->error);
 
     if (status == T4_OK && id[0] != '\0' && strcmp(id, member_text(out->json, "id")) != 0)
@@ -215,6 +214,15 @@ keys_get_named(struct work *w, const json_t *request, struct record *out)
         return status;
     error_set(&w->error, T4_E_UNAVAILABLE, "database %s is still being created", name);
     return error_hint(&w->error, "try again later");
+}
+
+t4_status
+keys_get_owner(struct work *w, const char *name, const char *id, struct record *out)
+{
+    char database[FLEET_NAME_BYTES];
+
+    snprintf(database, sizeof database, "%.*s", (int)strcspn(name, "/"), name);
+    return keys_get_named(w, database, id, out);
 }
 
 static void

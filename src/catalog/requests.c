@@ -10,7 +10,6 @@
 #include "catalog/catalog_int.h"
 #include "catalog/message.h"
 #include "data/sort/sort.h"
-#include "pb/t4pb/database.pb-c.h"
 
 #define REQUESTS_MAX 256u
 #define READERS 2u
@@ -88,9 +87,24 @@ attempt(struct work *w, const struct action *a, struct accounts **held)
     if ((refusal = service_catalog_admit(w->request, held)) != ETCD_OK)
         return refusal;
     status = a->run(w);
-    if (status == T4_OK && a->changes_records && !member_bool(w->in, "dry_run"))
+    if (status == T4_OK && a->changes_records &&
+        (w->in.attach == NULL || !w->in.attach->dry_run))
         status = keys_await_store(w);
     return status == T4_OK ? ETCD_OK : fail(w, status);
+}
+
+#define IF_IT_IS(m, type)                                                                \
+    ((m)->descriptor == &t4__v1__database_##type##__descriptor ? (const void *)(m) : NULL)
+
+static struct catalog_request
+typed(const ProtobufCMessage *m)
+{
+    return (struct catalog_request){.named = IF_IT_IS(m, request),
+                                    .create = IF_IT_IS(m, create_request),
+                                    .set = IF_IT_IS(m, set_request),
+                                    .attach = IF_IT_IS(m, attach_request),
+                                    .list = IF_IT_IS(m, list_request),
+                                    .upload = IF_IT_IS(m, upload_request)};
 }
 
 static void
@@ -99,10 +113,8 @@ run(struct job *job)
     struct queued *q = container_of(job, struct queued, job);
     struct service_request *r = q->request;
     const ProtobufCMessage *m = r->database.message;
-    struct work w = {.catalog = q->catalog,
-                     .request = r,
-                     .in = message_to_json(m),
-                     .out = json_object()};
+    struct work w = {
+        .catalog = q->catalog, .request = r, .in = typed(m), .out = json_object()};
     const struct action *a = actions;
     struct accounts *held = NULL;
     struct buffer fields = {0};
@@ -130,7 +142,6 @@ run(struct job *job)
     accounts_unref(held);
     buffer_free(&fields);
     owned_free(root);
-    json_decref(w.in);
     json_decref(w.out);
     mem_free(q);
 }

@@ -200,15 +200,13 @@ seed_copy(struct seeding *s)
     struct work *w = s->work;
     const char *name = member_text(s->record->json, "template");
     size_t n = strcspn(name, "/");
-    json_t *wanted = json_object();
     struct object_store *branch = NULL;
     struct record template = {0};
     struct place source = {0};
     t4_status status;
 
-    member_set(wanted, "name", json_stringn_nocheck(name, n));
-    member_set_text(wanted, "id", member_text(s->record->json, "template_id"));
-    status = keys_get_named(w, wanted, &template);
+    status =
+        keys_get_owner(w, name, member_text(s->record->json, "template_id"), &template);
     if (status == T4_OK)
         status = place_open(w->catalog, &template, &source, &w->error);
     if (status == T4_OK && place_check_claim(&source, &w->error) == T4_E_PRECONDITION)
@@ -227,7 +225,6 @@ seed_copy(struct seeding *s)
     object_close(branch);
     place_close(&source);
     record_free(&template);
-    json_decref(wanted);
     return status;
 }
 

@@ -127,7 +127,7 @@ t4_status
 show_database(struct work *w)
 {
     struct record r = {0};
-    t4_status status = keys_get_named(w, w->in, &r);
+    t4_status status = keys_get_named(w, w->in.named->name, w->in.named->id, &r);
 
     if (status == T4_E_UNAVAILABLE && r.name[0] != '\0') /* it is being created */
         status = T4_OK;
@@ -188,9 +188,9 @@ add_item(void *page, struct t4_slice key, struct record *r, const struct error *
 t4_status
 show_list(struct work *w)
 {
-    const char *top = member_bool(w->in, "dropped") ? DROPPED_PREFIX : LIVE_PREFIX;
-    const char *start = member_text(w->in, "prefix");
-    int64_t limit = member_int(w->in, "limit");
+    const char *top = w->in.list->dropped ? DROPPED_PREFIX : LIVE_PREFIX;
+    const char *start = w->in.list->prefix;
+    int64_t limit = w->in.list->limit;
     struct page p = {w, NULL, limit > 0 ? (size_t)limit : PAGE_MAX, 0, strlen(top)};
     char prefix[CATALOG_KEY_BYTES];
     struct buffer first = {0};
@@ -200,7 +200,7 @@ show_list(struct work *w)
     if (limit < 0 || limit > PAGE_MAX || strlen(start) >= TENANT_NAME_BYTES)
         return error_set(&w->error, T4_E_INVALID,
                          "limit must be at most 1000, and prefix at most 40 bytes");
-    if (!base64url_decode(&first, slice_str(member_text(w->in, "token"))) ||
+    if (!base64url_decode(&first, slice_str(w->in.list->token)) ||
         (first.len > 0 && !slice_has_prefix(buffer_slice(&first), slice_str(prefix)))) {
         status = error_set(&w->error, T4_E_INVALID, "the token is not from this listing");
     } else {

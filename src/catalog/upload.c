@@ -9,7 +9,6 @@
 
 #include "base/env/file.h"
 #include "catalog/catalog_int.h"
-#include "pb/t4pb/database.pb-c.h"
 
 #define IDLE_NS (10 * MINUTE)
 
@@ -155,7 +154,7 @@ write_piece(struct work *w, const char *path, uint64_t offset, struct t4_slice d
 t4_status
 upload_piece(struct work *w)
 {
-    const T4__V1__DatabaseUploadRequest *m = w->request->database.message;
+    const T4__V1__DatabaseUploadRequest *m = w->in.upload;
     bool is_first = m->snapshot[0] == '\0';
     t4_status status = is_first ? begin(w) : T4_OK;
     char *path;
