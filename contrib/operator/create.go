@@ -34,6 +34,9 @@ func (j *job) claim(ctx context.Context) error {
 	case r != nil && r.Namespace != j.db.Namespace, r == nil && adopt.Retained != "":
 		return j.nothingToAdopt()
 	case r != nil && r.OwnerUID == j.db.UID:
+		if err := j.catchUp(ctx, r); err != nil {
+			return err
+		}
 		return j.hold(ctx, r)
 	case r != nil:
 		if isOwned, err := j.hasOwner(ctx, r); isOwned || err != nil {
@@ -44,6 +47,7 @@ func (j *job) claim(ctx context.Context) error {
 				"with adopt.retained: %[1]s, or with another name", j.db.Name)
 		}
 		r.Settings, r.Refused = nil, nil
+		r.Created = r.Created || adopt.Retained != "" && r.Branch == "" // an adoption never creates
 	case j.db.Spec.Branch.Parent != "":
 		r, err = j.planBranch(ctx)
 	default:
@@ -57,6 +61,17 @@ func (j *job) claim(ctx context.Context) error {
 		return err
 	}
 	return j.hold(ctx, r)
+}
+
+// catchUp corrects a record that was restored from the middle of the creation.
+func (j *job) catchUp(ctx context.Context, r *record) (err error) {
+	if r.Created || j.db.Spec.Adopt != (Adopt{}) {
+		return nil
+	}
+	if r.Created, err = j.hasHadData(ctx, j.db); err != nil || !r.Created {
+		return err
+	}
+	return j.save(ctx, r)
 }
 
 // nothingToAdopt does not tell whether another namespace has such data.
@@ -85,24 +100,48 @@ func (j *job) planDatabase(ctx context.Context) (*record, error) {
 	if err != nil {
 		return nil, err
 	}
-	name, adopts := recordName(j.db), j.db.Spec.Adopt.Existing != ""
-	var chosen *fleet
-	for _, f := range fleets {
-		e, err := f.describe(ctx, name)
-		switch {
-		case err != nil:
-			return nil, err
-		case e != nil && !adopts:
-			return nil, failure("DataExists", "the fleet %s already has this database: create the object "+
-				"with adopt.existing: %s, or with another name", f.name, name)
-		case chosen == nil && (!adopts || e.namespace() == j.db.Namespace):
-			chosen = f
-		}
+	name, chosen := recordName(j.db), fleets[0]
+	if j.db.Spec.Adopt.Existing != "" {
+		chosen, err = j.findExisting(ctx, name, fleets)
+	} else {
+		err = j.checkNew(ctx, name, chosen)
 	}
-	if chosen == nil {
-		return nil, j.nothingToAdopt()
+	if err != nil {
+		return nil, err
 	}
 	return &record{Database: name, Fleet: chosen.name, ca: newCA(name, j.now())}, nil
+}
+
+// checkNew also asks the fleets that the spec excludes: the spec may have changed since the record was lost.
+func (j *job) checkNew(ctx context.Context, name string, chosen *fleet) error {
+	hasHadData, err := j.hasHadData(ctx, j.db)
+	if err != nil {
+		return err
+	}
+	found, err := j.survey(ctx, name, func(fleet string) bool { return !hasHadData && fleet != chosen.name && j.hasLacked(fleet, name) })
+	if len(found) > 0 {
+		return failure("DataExists", "the fleet %s already has this database: create the object "+
+			"with adopt.existing: %s, or with another name", found[0].fleet.name, name)
+	}
+	if err == nil && hasHadData {
+		return j.lostRecord()
+	}
+	return err
+}
+
+func (j *job) findExisting(ctx context.Context, name string, allowed []*fleet) (*fleet, error) {
+	named := j.db.Spec.Fleet
+	found, err := j.survey(ctx, name, func(fleet string) bool { return named != "" && fleet != named })
+	found = slices.DeleteFunc(found, func(l listing) bool {
+		return l.entry.namespace() != j.db.Namespace || !slices.ContainsFunc(allowed, func(f *fleet) bool { return f.name == l.fleet.name })
+	})
+	if err != nil || len(found) == 0 {
+		return nil, cmp.Or(err, j.nothingToAdopt())
+	}
+	if len(found) > 1 {
+		return nil, ambiguous(name, found[0].fleet, found[1].fleet)
+	}
+	return found[0].fleet, nil
 }
 
 func (j *job) parent(ctx context.Context) (*record, error) {
@@ -144,6 +183,9 @@ func (j *job) planBranch(ctx context.Context) (*record, error) {
 	if err := s.call(ctx, "GET", branchRoute(r.Branch), nil, nil); !isNotFound(err) {
 		return nil, cmp.Or(err, failure("DataExists", "the branch %s exists already: use another name", r.path()))
 	}
+	if hasHadData, err := j.hasHadData(ctx, j.db); hasHadData || err != nil {
+		return nil, cmp.Or(err, j.lostRecord())
+	}
 	return r, nil
 }
 
@@ -164,7 +206,7 @@ func (j *job) hasExpired(ctx context.Context, r *record) bool {
 	if err == nil {
 		err = s.call(ctx, "GET", branchRoute(r.Branch), nil, nil)
 	}
-	return isNotFound(err) || reasonOf(err) == "DataMissing"
+	return s != nil && isNotFound(err)
 }
 
 // isSpent is true for a retained branch that has expired since.
@@ -185,18 +227,12 @@ func (j *job) sweep(ctx context.Context, root *record) error {
 
 // enterDatabase first makes sure that the fleet has the database, so "not found" is about a branch.
 func (j *job) enterDatabase(ctx context.Context) (*fleet, *session, error) {
-	if j.root.Move != nil {
-		return nil, nil, failure("Moving", "waiting until %s has moved", j.root.Database)
-	}
-	f, err := j.fleet(ctx, j.root.Fleet)
+	at, err := j.locate(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	if e, err := f.describe(ctx, j.root.Database); err != nil || !e.belongsTo(j.root) {
-		return nil, nil, cmp.Or(err, j.missing())
-	}
-	s, err := j.enter(f, j.root)
-	return f, s, err
+	s, err := j.enter(at.fleet, j.root)
+	return at.fleet, s, err
 }
 
 func (j *job) create(ctx context.Context) (err error) {
@@ -285,6 +321,9 @@ func (j *job) fork(ctx context.Context) error {
 	}
 	var branch struct{ Expires int64 } // in milliseconds
 	if err = s.call(ctx, "GET", branchRoute(r.Branch), nil, &branch); isNotFound(err) {
+		if j.db.Spec.Adopt != (Adopt{}) {
+			return j.nothingToAdopt()
+		}
 		request := fields{"name": path.Base(r.Branch)}
 		if from := path.Dir(r.Branch); from != "." {
 			request["from"] = from

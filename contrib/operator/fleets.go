@@ -158,6 +158,9 @@ func (j *job) candidates(ctx context.Context) ([]*fleet, error) {
 		if err == nil {
 			load[f.name], err = f.countDatabases(ctx)
 		}
+		if err == nil && load[f.name] == 0 {
+			err = j.checkRestored(ctx, f)
+		}
 		if errs = append(errs, err); err == nil {
 			found = append(found, f)
 		}
@@ -176,23 +179,56 @@ func (j *job) candidates(ctx context.Context) ([]*fleet, error) {
 	return found, nil
 }
 
+// checkRestored refuses an empty fleet that should have databases. It would attract all new ones, and
+// the restore of its catalog would then lose them.
+func (o *operator) checkRestored(ctx context.Context, f *fleet) error {
+	lost, err := o.records(ctx, client.HasLabels{databaseLabel}, func(r *record) bool { return r.Fleet == f.name && r.Created && r.Move == nil })
+	if len(lost) > 0 {
+		return failure("FleetInvalid", "the fleet %s is empty, but should have databases: restore it, or name it in spec.fleet", f.name)
+	}
+	return err
+}
+
+// takeInventory notes the fleet's names, so that its silence later need not hold up every new database.
+func (o *operator) takeInventory(ctx context.Context, f *fleet) error {
+	names := map[string]bool{}
+	err := f.list(ctx, "/databases?limit=1000", func(e entry) error {
+		names[e.text("name")] = true
+		return nil
+	})
+	if err == nil {
+		o.inventories.Store(f.name, names)
+	}
+	return err
+}
+
+// hasLacked is true if the fleet's last list lacked the name. What the operator has put there since has a record.
+func (o *operator) hasLacked(fleet, name string) bool {
+	names, ok := o.inventories.Load(fleet)
+	return ok && !names.(map[string]bool)[name]
+}
+
 func (j *job) arrived() {
 	j.mutex.Lock()
 	defer j.mutex.Unlock()
 	delete(j.arriving, j)
 }
 
-// reconcileFleet only reports whether the operator can use the fleet.
+// reconcileFleet reports whether the operator can use the fleet, and changes nothing in it.
 func (o *operator) reconcileFleet(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
 	var object Fleet
 	if err := o.kube.Get(ctx, request.NamespacedName, &object); err != nil {
 		o.logins.Delete(request.Name)
+		o.inventories.Delete(request.Name)
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
 	old := clone(&object)
 	f, err := o.fleet(ctx, object.Name)
 	if err == nil {
 		object.Status.Databases, err = f.countDatabases(ctx)
+	}
+	if err == nil {
+		err = o.takeInventory(ctx, f)
 	}
 	meta.SetStatusCondition(&object.Status.Conditions, condition("Ready", err == nil, "Available", err, &object))
 	if !equality.Semantic.DeepEqual(old.Status, object.Status) {

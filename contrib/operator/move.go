@@ -18,6 +18,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"sigs.k8s.io/controller-runtime/pkg/log"
 )
@@ -40,6 +41,9 @@ type refusal struct {
 func (j *job) move(ctx context.Context) error {
 	r := j.record
 	if r.Branch != "" {
+		if j.root.Owner == "" { // nobody else would finish the move of a retained database
+			return j.finishMove(ctx)
+		}
 		return nil
 	}
 	// The spec may have changed since an earlier pass began this one.
@@ -94,10 +98,14 @@ func (j *job) planMove(ctx context.Context) error {
 	if err != nil || to == r.Fleet {
 		return err
 	}
-	e, err := source.describe(ctx, r.Database)
-	if err != nil || !e.belongsTo(r) {
+	at, err := j.locate(ctx)
+	if errors.Is(err, errNotSaved) {
 		return err
+	} else if err != nil || r.Fleet != source.name {
+		j.returnAt(j.now().Add(time.Second))
+		return nil // the rest of the pass reports it, and the next one plans from the corrected record
 	}
+	e := at.entry
 	m := &move{To: to, Generation: j.db.Generation, ID: e.text("id"), Request: e.attachment()}
 	if err := j.checkTarget(ctx, source, m); err != nil {
 		return err
@@ -123,8 +131,8 @@ func (j *job) checkTarget(ctx context.Context, source *fleet, m *move) error {
 		err = errors.New("the fleets have different ports, so the endpoint would change")
 	default:
 		// Clients have the source's ca.crt. The target's differs for a while after the CA's renewal.
-		if err = j.checkHost(ctx, target.address, target.hostOf(j.record), source.roots); err == nil {
-			err = target.call(ctx, "POST", "/databases/"+j.record.Database+":attach?dry_run=true", m.Request, nil)
+		if err = j.checkHost(ctx, target.address, target.hostOf(j.root), source.roots); err == nil {
+			err = target.call(ctx, "POST", "/databases/"+j.root.Database+":attach?dry_run=true", m.Request, nil)
 		}
 	}
 	if err != nil {
@@ -134,10 +142,27 @@ func (j *job) checkTarget(ctx context.Context, source *fleet, m *move) error {
 }
 
 func (j *job) finishMove(ctx context.Context) error {
-	r, m := j.record, j.record.Move
-	if m == nil {
+	r := j.root
+	if r.Move == nil {
 		return nil
 	}
+	err := j.advanceMove(ctx)
+	if err == nil || r.Move == nil || errors.Is(err, errNotSaved) {
+		return err
+	}
+	// The record may be older than the move's end, or an administrator has attached the database.
+	// The source does not count, because a detach may still be running there.
+	if at, searchErr := j.search(ctx); searchErr == nil && at.fleet.name != r.Fleet {
+		return j.settleIn(ctx, at.fleet)
+	}
+	if errors.Is(err, errNoFleet) {
+		return fmt.Errorf("%w; install it again, or attach %v to another fleet", err, r.Move.Request["url"])
+	}
+	return err
+}
+
+func (j *job) advanceMove(ctx context.Context) error {
+	r, m := j.root, j.root.Move
 	if !m.Detached {
 		if err := j.detach(ctx); err != nil {
 			return err
@@ -165,31 +190,19 @@ func (j *job) finishMove(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot attach the database: %w", err)
 	}
-	branches, err := j.descendants(ctx, r)
-	if err != nil {
-		return err
-	}
-	for _, each := range append([]*record{r}, branches...) {
-		// A Service that is missing or foreign is its own object's problem, and must not hold the move up.
-		if _, err := j.pointService(ctx, f, each); err != nil {
-			return err
-		}
-	}
-	log.FromContext(ctx).Info("moved", "database", r.Database, "to", f.name)
-	r.Fleet, r.Move = f.name, nil
-	return j.save(ctx, r)
+	return j.settleIn(ctx, f)
 }
 
 // stillWants is false if in doubt. The next plan then decides.
 func (j *job) stillWants(m *move) bool {
-	return j.db.DeletionTimestamp == nil && j.db.Generation == m.Generation
+	return j.record == j.root && j.db.DeletionTimestamp == nil && j.db.Generation == m.Generation
 }
 
 var errSilent = errors.New("the outcome is unknown")
 
 // Only a successful attach counts: a fleet may list a database that it has not claimed.
 func (j *job) attach(ctx context.Context, name string) (*fleet, error) {
-	r := j.record
+	r := j.root
 	f, err := j.fleet(ctx, name)
 	if err != nil {
 		return nil, err
@@ -206,7 +219,7 @@ func (j *job) attach(ctx context.Context, name string) (*fleet, error) {
 // detach looks at the spec and the target again, since the intent may be old. An earlier detach may
 // still be running, so a move that is called off goes on too, and ends in the source.
 func (j *job) detach(ctx context.Context) error {
-	r, m := j.record, j.record.Move
+	r, m := j.root, j.root.Move
 	source, err := j.fleet(ctx, r.Fleet)
 	if err != nil {
 		return err

@@ -15,6 +15,7 @@ const (
 	namespaceLabel = group + "/namespace" // in a fleet's catalog: the namespace that may use the database
 	databaseLabel  = group + "/database"  // on records and Services: the database, also for its branches
 	recordLabel    = group + "/record"    // on Services and DataStores: the record that they belong to
+	dataAnnotation = group + "/data"      // on a Database that has had data: the name of its record
 
 	maxHostLabel = 63
 )

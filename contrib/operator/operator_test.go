@@ -306,6 +306,7 @@ func TestPlacement(t *testing.T) {
 	w.expect(w.apply("shop", "three", zone("b")), "Asleep b AsExpected")
 	w.expect(w.apply("shop", "three", zone("a")), "Asleep a AsExpected")
 	w.expect(w.apply("shop", "four", zone("c")), "Pending FleetNotFound")
+	w.watchFleets()
 	w.fleets["b"].isDown = true
 	w.expect(w.apply("shop", "four", DatabaseSpec{}), "Asleep a AsExpected")
 }
@@ -371,7 +372,7 @@ func TestRemovedSettingGoesAfterFailures(t *testing.T) {
 	}
 }
 
-func TestBranchOfMissingDataCanBeDeleted(t *testing.T) {
+func TestBranchOfMissingDataCanOnlyBeRetained(t *testing.T) {
 	for what, lose := range map[string]func(*world){
 		"database": func(w *world) { clear(w.fleets["a"].databases) },
 		"record":   func(w *world) { delete(w.objects, "Secret/"+system+"/"+recordPrefix+blue) },
@@ -381,7 +382,9 @@ func TestBranchOfMissingDataCanBeDeleted(t *testing.T) {
 			w.apply("shop", "blue", inA)
 			branch := w.apply("shop", "test", DatabaseSpec{Branch: ofBlue.Branch, DeletionPolicy: "Delete"})
 			lose(w)
-			w.equal("the object and its Service are gone", w.remove("shop", "test") == nil && w.zoneOf(branch) == "", true)
+			w.equal("the object waits", w.remove("shop", "test") != nil && w.zoneOf(branch) == "a", true)
+			w.equal("the object and its Service are gone", w.apply("shop", "test", ofBlue) == nil && w.zoneOf(branch) == "", true)
+			w.equal("its record stays", w.hasRecord("test"), true)
 		})
 	}
 }

@@ -7,6 +7,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -19,14 +20,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// publish needs no answer from the fleet, so certificates are renewed even while it is down.
+// publish writes the credentials. It needs no answer from the fleet, so certificates are renewed even while it is down.
 func (j *job) publish(ctx context.Context, f *fleet) error {
-	// After a detach, the host name may already point to the target.
-	if m := j.root.Move; m == nil || !m.Detached {
-		if err := j.writeService(ctx, f, j.record); err != nil {
-			return err
-		}
-	}
 	if err := j.renew(ctx, f); err != nil {
 		return err
 	}
@@ -36,6 +31,15 @@ func (j *job) publish(ctx context.Context, f *fleet) error {
 	}
 	j.status.Endpoint, j.status.SecretName = endpoint, secretName(j.db)
 	return nil
+}
+
+// service returns nil if the record's Service is missing or foreign.
+func (o *operator) service(ctx context.Context, r *record) (*corev1.Service, error) {
+	var s corev1.Service
+	if err := o.kube.Get(ctx, o.own(r.hostLabel()), &s); err != nil || s.Labels[recordLabel] != r.name {
+		return nil, client.IgnoreNotFound(err)
+	}
+	return &s, nil
 }
 
 func (o *operator) writeService(ctx context.Context, f *fleet, r *record) error {
@@ -55,15 +59,15 @@ func (o *operator) writeService(ctx context.Context, f *fleet, r *record) error 
 
 // pointService points the record's Service, if it has one, at the fleet's pods. It keeps its address.
 func (o *operator) pointService(ctx context.Context, f *fleet, r *record) (isOurs bool, err error) {
-	var s corev1.Service
-	if err := o.kube.Get(ctx, o.own(r.hostLabel()), &s); err != nil || s.Labels[recordLabel] != r.name {
-		return false, client.IgnoreNotFound(err)
+	s, err := o.service(ctx, r)
+	if s == nil {
+		return false, err
 	}
 	old := s.Spec.DeepCopy()
 	if f.route(&s.Spec); equality.Semantic.DeepEqual(old, &s.Spec) {
 		return true, nil
 	}
-	return true, o.kube.Update(ctx, &s)
+	return true, o.kube.Update(ctx, s)
 }
 
 // route sets the selector and the client port. It keeps what others have added, such as a node port.
@@ -79,11 +83,11 @@ func (f *fleet) route(s *corev1.ServiceSpec) {
 }
 
 func (o *operator) deleteService(ctx context.Context, r *record) error {
-	var s corev1.Service
-	if err := o.kube.Get(ctx, o.own(r.hostLabel()), &s); err != nil || s.Labels[recordLabel] != r.name {
-		return client.IgnoreNotFound(err)
+	s, err := o.service(ctx, r)
+	if s == nil {
+		return err
 	}
-	return client.IgnoreNotFound(o.kube.Delete(ctx, &s))
+	return client.IgnoreNotFound(o.kube.Delete(ctx, s))
 }
 
 // renew brings the certificates in the record up to date.
@@ -168,7 +172,7 @@ func (j *job) writeDataStore(ctx context.Context, f *fleet) error {
 		return fmt.Errorf("cannot write the DataStore %s: %w", name, err)
 	}
 	j.status.DataStoreName = name
-	return nil
+	return j.followControlPlanes(ctx, store)
 }
 
 // deleteDataStore succeeds only once the object is gone. Kamaji holds it while control planes use
@@ -181,12 +185,15 @@ func (j *job) deleteDataStore(ctx context.Context) error {
 	store, err := j.getDataStore(ctx, r.DataStore)
 	if err == nil && store.GetLabels()[recordLabel] == r.name {
 		if err = j.kube.Delete(ctx, store); err == nil && len(store.GetFinalizers()) > 0 {
+			if err := j.followControlPlanes(ctx, store); errors.Is(err, errNotSaved) { // a later pass repeats anything else
+				return err
+			}
 			return failure("InUse", "waiting for Kamaji to release the DataStore %s: delete the control planes that use it", r.DataStore)
 		}
 	}
 	if client.IgnoreNotFound(err) != nil && !meta.IsNoMatchError(err) {
 		return err
 	}
-	r.DataStore = ""
+	r.DataStore, r.UsedBy = "", nil
 	return j.save(ctx, r)
 }

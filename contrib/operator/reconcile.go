@@ -35,8 +35,9 @@ type operator struct {
 	transport           func(address string, config *tls.Config) http.RoundTripper
 	checkHost           func(ctx context.Context, address, host string, roots *x509.CertPool) error
 
-	logins sync.Map // by the Fleet's name
-	busy   sync.Map // by the namespace and the database's name: a database and its branches take turns
+	logins      sync.Map // by the Fleet's name
+	inventories sync.Map // by the Fleet's name: the names of its databases when it last responded
+	busy        sync.Map // by the namespace and the database's name: a database and its branches take turns
 
 	mutex    sync.Mutex
 	arriving map[*job]string // the fleet that each running pass has chosen, and that may not count its database yet
@@ -142,37 +143,54 @@ func (j *job) run(ctx context.Context) error {
 			return err
 		}
 	}
-	// A move that cannot go on must not keep the certificate from being renewed.
+	if err := j.noteData(ctx); err != nil {
+		return err
+	}
+	// Neither a move that cannot go on nor missing data may keep the certificate from being renewed.
 	moveErr := j.move(ctx)
 	if errors.Is(moveErr, errNotSaved) {
 		return moveErr
 	}
-	f, err := j.fleet(ctx, j.root.Fleet)
-	if err == nil {
-		err = j.publish(ctx, f)
-	}
-	if err != nil {
+	at, err := j.route(ctx)
+	if errors.Is(err, errNotSaved) || errors.Is(err, errNoFleet) {
 		return errors.Join(moveErr, err)
 	}
-	if err = j.observe(ctx, f); errors.Is(err, errNotSaved) {
-		return err
+	f, publishErr := at.fleet, error(nil)
+	if f == nil {
+		f, publishErr = j.fleet(ctx, j.root.Fleet)
+	}
+	if publishErr == nil {
+		publishErr = j.publish(ctx, f)
+	}
+	if publishErr != nil {
+		return errors.Join(moveErr, publishErr)
+	}
+	if err == nil && at.entry.belongsTo(j.root) {
+		if err = j.observe(ctx, f, at.entry); errors.Is(err, errNotSaved) {
+			return err
+		}
 	}
 	return errors.Join(moveErr, err, j.writeDataStore(ctx, f))
 }
 
-// observe wakes nothing. So all that it knows of a branch is that its database is there.
-func (j *job) observe(ctx context.Context, f *fleet) error {
-	e, err := f.describe(ctx, j.root.Database)
-	switch {
-	case err != nil:
-		return err
-	case e == nil && j.root.Move != nil:
+// route points the host name at the fleet that has the database. If in doubt, it leaves it as it is.
+func (j *job) route(ctx context.Context) (listing, error) {
+	if r := j.root; r.Move != nil {
 		j.returnAt(j.now().Add(time.Second))
-		return nil
-	case e == nil || !e.belongsTo(j.root):
+		return j.ask(ctx, r.Fleet, r.Database) // the source may still serve it
+	}
+	at, err := j.locate(ctx)
+	if err == nil {
+		err = j.writeService(ctx, at.fleet, j.record)
+	} else if reasonOf(err) == "DataMissing" {
 		j.status.State = "Missing"
-		return j.missing()
-	case j.record.Branch != "":
+	}
+	return at, err
+}
+
+// observe wakes nothing. So all that it knows of a branch is that its database is there.
+func (j *job) observe(ctx context.Context, f *fleet, e entry) error {
+	if j.record.Branch != "" {
 		j.status.State, j.isReady = "Branched", true
 		if now := j.now(); j.record.isDue(now) { // the fleet still has it, so ask less and less often
 			j.returnAt(now.Add(time.Second + now.Sub(j.record.Expires)))
@@ -195,11 +213,6 @@ func (j *job) observe(ctx context.Context, f *fleet) error {
 	}
 	j.isReady = true
 	return j.applySettings(ctx, f, e)
-}
-
-func (j *job) missing() error {
-	return failure("DataMissing", "somebody has dropped, detached or reassigned %s in the fleet %s; "+
-		"the operator does not replace it with an empty database", j.root.Database, j.root.Fleet)
 }
 
 func formatSize(bytes int64) string {

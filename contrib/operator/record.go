@@ -32,6 +32,7 @@ type record struct {
 	Created   bool      `json:"created,omitempty"`  // from now on, missing data is an error, not a task
 	Expires   time.Time `json:"expires,omitzero"`
 	DataStore string    `json:"dataStore,omitempty"` // written before that object is
+	UsedBy    []string  `json:"usedBy,omitempty"`    // its control planes, as of the last pass
 
 	// A branch goes by these of its database.
 	Fleet    string   `json:"fleet,omitempty"`
@@ -125,8 +126,12 @@ func (o *operator) forget(ctx context.Context, r *record) error {
 
 // descendants returns the records of all branches below a database or a branch.
 func (o *operator) descendants(ctx context.Context, of *record) ([]*record, error) {
+	return o.records(ctx, client.MatchingLabels{databaseLabel: of.Database}, func(r *record) bool { return strings.HasPrefix(r.path(), of.path()+"/") })
+}
+
+func (o *operator) records(ctx context.Context, labelled client.ListOption, matches func(*record) bool) ([]*record, error) {
 	var list corev1.SecretList
-	if err := o.kube.List(ctx, &list, client.InNamespace(o.namespace), client.MatchingLabels{databaseLabel: of.Database}); err != nil {
+	if err := o.kube.List(ctx, &list, client.InNamespace(o.namespace), labelled); err != nil {
 		return nil, err
 	}
 	var found []*record
@@ -135,7 +140,7 @@ func (o *operator) descendants(ctx context.Context, of *record) ([]*record, erro
 		if err != nil {
 			return nil, err
 		}
-		if strings.HasPrefix(r.path(), of.path()+"/") {
+		if matches(r) {
 			found = append(found, r)
 		}
 	}

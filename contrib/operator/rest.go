@@ -26,7 +26,8 @@ const (
 	requestTimeout   = 2 * time.Minute // a detach waits for the uploads
 	readTimeout      = 10 * time.Second
 	silentPause      = 10 * time.Second
-	maxResponseBytes = 1 << 20
+	maxResponseBytes = 4 << 20 // a page of the catalog has about 2 MiB at most
+	maxPages         = 10000
 )
 
 // A problem is an error response.
@@ -172,6 +173,28 @@ func (s *session) describe(ctx context.Context, name string) (entry, error) {
 		return nil, nil
 	}
 	return e, err
+}
+
+// list visits the items of all pages. The route must have a query.
+func (s *session) list(ctx context.Context, route string, visit func(entry) error) error {
+	token := ""
+	for range maxPages {
+		var page struct {
+			Items []entry
+			Next  string
+		}
+		err := s.call(ctx, "GET", route+token, nil, &page)
+		for _, item := range page.Items {
+			if err == nil {
+				err = visit(item)
+			}
+		}
+		if err != nil || page.Next == "" {
+			return err
+		}
+		token = "&token=" + url.QueryEscape(page.Next)
+	}
+	return fmt.Errorf("%s: %s has more than %d pages", s.name, route, maxPages)
 }
 
 func (s *session) countDatabases(ctx context.Context) (int, error) {

@@ -35,13 +35,17 @@ func newSecretReader(core rest.Interface) secretReader {
 	}
 }
 
+// A cluster's own policy may refuse the dry run.
+func isReadRefused(err error) bool {
+	return apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err)
+}
+
 // writeSecret changes only the operator's keys and its owner reference. The API server refuses to
 // change a Secret's type, which protects any other Secret of this name.
 func (j *job) writeSecret(ctx context.Context, f *fleet, endpoint string) error {
 	key, old := client.ObjectKey{Namespace: j.db.Namespace, Name: secretName(j.db)}, &corev1.Secret{}
 	readErr := j.readSecret(ctx, key, old)
-	// A cluster's own policy may refuse the dry run. A valid certificate then matters more than others' fields.
-	isRefused := apierrors.IsForbidden(readErr) || apierrors.IsInvalid(readErr) || apierrors.IsBadRequest(readErr)
+	isRefused := isReadRefused(readErr) // a valid certificate then matters more than others' fields
 	if client.IgnoreNotFound(readErr) != nil && !isRefused {
 		return readErr
 	}

@@ -48,7 +48,7 @@ func TestOthersFieldsSurviveRenewalAndMove(t *testing.T) {
 	db.Status.Conditions = append(db.Status.Conditions, metav1.Condition{Type: "Theirs", Status: metav1.ConditionTrue})
 	for _, o := range before {
 		o.SetLabels(merged(o.GetLabels(), theirs))
-		o.SetAnnotations(theirs)
+		o.SetAnnotations(merged(o.GetAnnotations(), theirs))
 		o.SetFinalizers(append(o.GetFinalizers(), "theirs"))
 		o.SetOwnerReferences(append(o.GetOwnerReferences(), metav1.OwnerReference{Name: "theirs", UID: "theirs"}))
 		w.store(o)

@@ -51,6 +51,7 @@ type world struct {
 	serial        int
 	fleets        map[string]*fakeFleet
 	branches      map[string]bool
+	deletions     []entry             // what the history of any database shows. Only the schema /live/ has keys left
 	running       *operator           // if set, all passes share it
 	meanwhile     func(*http.Request) // runs before each request to a fleet
 
@@ -63,6 +64,8 @@ type fakeFleet struct {
 	databases                                          map[string]entry
 	ca                                                 keyPair // has signed the servers' certificate
 	isDown, lacksKey, refusesToAttach, refusesToDetach bool
+	dropped                                            []entry
+	isStale                                            bool // its catalog was restored, and it has no claims
 	timesOut, failsToClaim                             bool
 }
 
@@ -139,7 +142,7 @@ func (w *world) List(_ context.Context, into client.ObjectList, options ...clien
 		}
 		var object metav1.PartialObjectMetadata
 		must(json.Unmarshal(w.objects[k], &object))
-		if o.LabelSelector.Matches(labels.Set(object.Labels)) {
+		if o.LabelSelector == nil || o.LabelSelector.Matches(labels.Set(object.Labels)) {
 			items = append(items, w.objects[k])
 		}
 	}
@@ -239,6 +242,14 @@ func (w *world) serve(f *fakeFleet, request *http.Request) (result any, refusal 
 		return fields{"token": "token"}, ""
 	case collection == "fleet":
 		return fields{"databases": len(f.databases)}, ""
+	case collection == "revisions":
+		return fields{"items": w.deletions}, ""
+	case collection == "keys":
+		return fields{"count": strings.Count(request.URL.RawQuery, "live")}, ""
+	case route == "GET databases" && request.URL.Query().Has("dropped"):
+		return fields{"items": f.dropped}, ""
+	case route == "GET databases" && name == "":
+		return fields{"items": slices.Collect(maps.Values(f.databases))}, ""
 	case route == "POST branches":
 		w.branches[host+"/"+body.text("name")] = true
 		if body["ttl"] != nil {
@@ -256,7 +267,7 @@ func (w *world) serve(f *fakeFleet, request *http.Request) (result any, refusal 
 	case verb == "attach" && (f.lacksKey || f.refusesToAttach && request.URL.RawQuery == ""):
 		return nil, "invalid-request"
 	case verb == "attach" && request.URL.RawQuery != "":
-		return fields{}, ""
+		return fields{"repeated": e != nil && !f.failsToClaim && !f.isStale}, ""
 	case verb == "attach":
 		for _, other := range w.fleets {
 			if other != f && other.databases[name] != nil {
@@ -268,6 +279,9 @@ func (w *world) serve(f *fakeFleet, request *http.Request) (result any, refusal 
 	case e == nil:
 		return nil, "not-found"
 	case verb == "detach" || request.Method == "DELETE":
+		if verb == "" {
+			f.dropped = append(slices.Clip(f.dropped), e)
+		}
 		delete(f.databases, name)
 		return e, ""
 	default:
@@ -275,7 +289,7 @@ func (w *world) serve(f *fakeFleet, request *http.Request) (result any, refusal 
 		return e, ""
 	}
 	body["state"], body["run_state"], body["size_bytes"] = "ready", "asleep", 3<<20
-	f.databases[name] = body
+	body["name"], f.databases[name] = name, body
 	if verb == "attach" && f.failsToClaim { // it lists the database, but does not serve it
 		return nil, "unknown-outcome"
 	}

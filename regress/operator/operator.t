@@ -516,8 +516,29 @@ def kamaji():
            (root, "role delete shop_red", "deleted"), (root, "del --prefix /shop_red/", "1\n"),
            (root, "user get shop_red", "User: shop_red"), (root, "user delete shop_red", "deleted"),
            (user, "put /shop_red/key value", "Error"))
+    later = json.loads(pki.must(etcdctl(root, "put", "/shop_red/later", "value", "-wjson")))["header"]["revision"]
+    pki.must(etcdctl(root, "compact", str(later)))
     kubectl("patch", "datastore", "shop.red", "--type=merge", "-p", '{"metadata": {"finalizers": null}}')
     TAP.ok(wait_for("the deletion", lambda: not get(path_of("red"))) and not get(DATASTORES + "shop.red"), "then both go")
+    create(example("Kamaji", 1))
+    TAP.equal(value(secret("red-again-t4"), "/shop_red/key"), "value", "a retained branch has the keys that Kamaji has deleted")
+
+
+def older_record():
+    name = create(database("moved", fleet="t4-a", deletionPolicy="Delete"))["name"]
+    data, old = secret("moved-t4"), secret("database." + name, NAMESPACE)
+    pki.must(etcdctl(data, "put", "key", "kept"))
+    patch("moved", fleet="t4-b")
+    settled("moved", fleet="t4-b")
+    service = "/api/v1/namespaces/%s/services/%s" % (NAMESPACE, name)
+    before = get(service)
+    kubectl("-n" + NAMESPACE, "patch", "secret", "database." + name, "-p", json.dumps({"stringData": {"record.json": old["record.json"]}}))
+    wait_for("the correction", lambda: json.loads(secret("database." + name, NAMESPACE)["record.json"])["fleet"] == "t4-b")
+    TAP.equal((get(service), value(data, "key")), (before, "kept"), "a record from before a move is corrected, and the Service is untouched")
+    admin("t4-b", "drop", name)
+    settled("moved", "DataMissing")
+    delete("moved")
+    TAP.ok(not get(service), "a deletion ends if the fleet lists the database as dropped")
 
 
 def deletion(name):
@@ -574,6 +595,7 @@ with contextlib.ExitStack() as stack:
         isolation(blue)
         moves(blue, tenant)
     kamaji()
+    older_record()
     deletion(blue)
     logs = "".join(process.log() for process in (operator, *replicas))
     TAP.equal([line for line in logs.splitlines() if "forbidden" in line and "datastores" not in line], [],
