@@ -19,7 +19,7 @@
 #include "chance.h"
 #include "format/ages.h"
 #include "format/archive.h"
-#include "format/branches.h"
+#include "format/branch_limits.h"
 #include "format/codec/codec.h"
 #include "format/entry.h"
 #include "format/merges.h"
@@ -116,6 +116,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct moving_object moving;
     struct restoring_object restoring;
     struct server_list servers;
+    struct text_set names = {0};
     struct hosted_list hosted = {0};
     struct age_list ages = {0};
     struct scrub_record scrub;
@@ -189,6 +190,10 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
             stop_at("accepted endpoints cannot be written again");
     }
     hosted_list_free(&hosted);
+    branch_sizes_decode(object, &again);
+    if (text_set_decode(object, &names) == T4_OK)
+        text_set_encode(&again, &names);
+    text_set_free(&names);
     if (scrub_record_decode(object, &scrub) == T4_OK)
         scrub_record_encode(&again, &scrub);
     if (store_loss_decode(object, &loss) == T4_OK)
@@ -332,6 +337,28 @@ make_endpoints(struct buffer *out)
     damage_lines(out);
 }
 
+static void
+make_limits(struct buffer *out)
+{
+    struct text_set names = {0};
+    struct buffer sizes = {0};
+
+    for (uint64_t n = chance(4); n > 0; n--) {
+        struct branch_size size = {
+            {chance(2), chance(9)}, chance(9), chance(99), chance(99)};
+
+        buffer_append(&sizes, &size, sizeof size);
+        text_set_add(&names, &"a job"[chance(5)]);
+    }
+    if (chance(2) > 0)
+        branch_sizes_encode(out, &sizes);
+    else
+        text_set_encode(out, &names);
+    text_set_free(&names);
+    buffer_free(&sizes);
+    damage_lines(out);
+}
+
 /* Now and then it has too many states, and must still decode. */
 static void
 make_merges(struct buffer *out)
@@ -396,7 +423,8 @@ make_object(struct buffer *out)
     if (lock.move != MOVE_NONE)
         snprintf(lock.moved, sizeof lock.moved, "s3://elsewhere/prefix");
     buffer_clear(out);
-    switch (chance(15)) {
+    switch (chance(16)) {
+    case 15: make_limits(out); break;
     case 14: make_notes(out); break;
     case 13: make_endpoints(out); break;
     case 12: make_merges(out); break;

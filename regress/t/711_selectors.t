@@ -233,6 +233,10 @@ def names(server):
     TAP.equal(old.who(), "NOT_FOUND", "a connection whose certificate has lost its branch does not reach main")
     TAP.equal([who(server.url, None, "strict", headers) for headers in ((), header("main"), header("host"))], ["UNAVAILABLE"] * 3,
               "with t4-bound-, neither does a new connection")
+    TAP.equal(who(server.url, None, "job"), "UNAVAILABLE", "nor with any other name that was once bound")
+    fork(server, "again", certificate_names=["job"])
+    TAP.equal(who(server.url, None, "job"), "again", "such a name can be bound again")
+    Rest(server).delete("/branches/again", force=1)
 
 
 SERVER = t4test.T4(["--sleep-after=300ms"])
@@ -257,13 +261,18 @@ if t4test.transport() == "own":
         SERVER.stop()
         SERVER.options.append("--serve-branches=false")
         SERVER.start()
-        TAP.equal((who(SERVER.url, "host.db.test", "job"), who(SERVER.url, None, "job", header("host"))), ("main", "FAILED_PRECONDITION"),
+        TAP.equal((who(SERVER.url, "host.db.test", "client"), who(SERVER.url, None, "client", header("host"))), ("main", "FAILED_PRECONDITION"),
                   "on a server that serves no branches, host names select nothing, and the header fails")
         TAP.equal(who(SERVER.url, None, "strict"), "UNAVAILABLE", "a server that knows no binding refuses t4-bound- too")
         SERVER.stop()
         SERVER.options = [option for option in SERVER.options if not option.startswith(("--serve-branches", "--database-domain"))]
         SERVER.start()
-        TAP.equal(who(SERVER.url, None, "strict"), "main", "without those flags it is an ordinary name")
+        TAP.equal([who(SERVER.url, None, name) for name in ("job", "strict")], ["UNAVAILABLE"] * 2, "the names stay refused without those flags")
+        SERVER.stop()
+        for copy in ("bound-names", "store/probe+/bound-names"):
+            os.unlink(os.path.join(SERVER.data_dir, copy))
+        SERVER.start()
+        TAP.equal(who(SERVER.url, None, "strict"), "main", "if none was ever bound, t4-bound- is then an ordinary name")
 TAP.ok("does not see host names" in pki.t4("run", "--grpc-transport=core", "--database-domain=db.test").stdout,
        "gRPC's C core is refused a domain, which it would ignore")
 TAP.done()

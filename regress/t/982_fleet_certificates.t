@@ -132,6 +132,12 @@ def catalog():
     TAP.equal([fetch(context(name), host, "/t4/v1/databases")[0][9:12] == "200"
                for name, host in (("root", "localhost"), ("job", "localhost"), ("green", "blue.db.test"))], [True, False, False],
               "only an unbound certificate of the server's CA names a user in the catalog")
+    SERVER.admin.log_in("root", "unused").delete("/databases/bound")
+    SERVER.stop()
+    os.unlink(os.path.join(SERVER.data_dir, "bound-names"))
+    SERVER.start()
+    wait_for("the stored names", lambda: os.path.exists(os.path.join(SERVER.data_dir, "bound-names")))
+    TAP.equal(fetch(context("job"), "localhost", "/t4/v1/databases")[0][9:12], "503", "that of a dropped database never does")
 
 
 def put_works(client):

@@ -46,8 +46,8 @@ set_up(void **state)
     table = usage_new(1, clock_ns);
     server = usage_server(table);
     usage_set_limit(server, POOL, CAPACITY);
-    blue = hold(usage_guest_get(server, slice_str("blue")));
-    green = hold(usage_guest_get(server, slice_str("green")));
+    blue = hold(usage_guest_get(server, slice_str("blue"), 1));
+    green = hold(usage_guest_get(server, slice_str("green"), 1));
     return 0;
 }
 
@@ -121,7 +121,7 @@ many_users_and_branches_get_one_tenants_share(void **state)
 
         snprintf(name, sizeof name, "blue/%u", i);
         grab(user(blue, i));
-        grab(user(hold(usage_guest_get(blue, slice_str(name))), 0));
+        grab(user(hold(usage_guest_get(blue, slice_str(name), 1)), 0));
     }
     assert_in_range(usage_held(blue, POOL), CAPACITY / 2, CAPACITY * 5 / 8 + 1);
     assert_true(grab(user(green, 0)) >= CAPACITY / 4);
@@ -170,7 +170,7 @@ a_tenants_limits_bind_its_root_and_its_branches(void **state)
 {
     struct usage_account *root = root_of(blue), *other = root_of(green);
     struct usage_account *fork =
-        root_of(hold(usage_guest_get(blue, slice_str("blue/x"))));
+        root_of(hold(usage_guest_get(blue, slice_str("blue/x"), 1)));
     struct peer *first = connect_as(900), *second = connect_as(901);
 
     (void)state;

@@ -294,7 +294,7 @@ remember(enum log_level level, const char *message, va_list ap)
         return;
     put_escaped(&l, message, false, false);
     put_pairs(&l, false, ap);
-    log_recent_add(level, thread_database(), l.data);
+    log_recent_add(level, thread_sink, l.data);
 }
 
 void

@@ -19,6 +19,7 @@
 #define BASE_LOG_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 enum log_level { LOG_LEVEL_ERROR = 1, LOG_LEVEL_WARN, LOG_LEVEL_INFO, LOG_LEVEL_DEBUG };
 enum log_format { LOG_FORMAT_TEXT, LOG_FORMAT_JSON };
@@ -40,6 +41,7 @@ struct log_sink {
     void *arg;
     /* Instead of the above: events go to the process's log, with this name as `database`. */
     const char *database;
+    _Atomic uint64_t database_id; /* tells it from earlier ones of that name */
 };
 /*
  * From now on the calling thread, and threads that it starts, log to `sink`, which must

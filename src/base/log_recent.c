@@ -14,7 +14,7 @@ static struct log_event ring[LOG_RECENT_EVENTS]; /* [lock] */
 static uint64_t newest;                          /* [lock] */
 
 void
-log_recent_add(enum log_level level, const char *database, const char *text)
+log_recent_add(enum log_level level, const struct log_sink *sink, const char *text)
 {
     struct log_event e = {.level = level};
     size_t n = strnlen(text, sizeof e.text - sizeof "...");
@@ -23,8 +23,11 @@ log_recent_add(enum log_level level, const char *database, const char *text)
     while (n > 0 && (text[n] & 0xc0) == 0x80) /* do not split a character */
         n--;
     memcpy(e.text, text, n);
-    if (database != NULL)
-        memcpy(e.database, database, strnlen(database, sizeof e.database - 1));
+    if (sink != NULL && sink->database != NULL) {
+        memcpy(e.database, sink->database,
+               strnlen(sink->database, sizeof e.database - 1));
+        e.database_id = sink->database_id;
+    }
     if (text[n] != '\0')
         memcpy(e.text + n, "...", sizeof "...");
     clock_gettime(CLOCK_REALTIME, &now);

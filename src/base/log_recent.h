@@ -19,11 +19,12 @@ struct log_event {
     uint64_t time_ms;
     enum log_level level;
     char database[256]; /* empty: the server, or its own database */
-    char text[1000];    /* the message and its pairs in the text format; valid UTF-8 */
+    uint64_t database_id;
+    char text[1000]; /* the message and its pairs in the text format; valid UTF-8 */
 };
 
-/* Truncates a text that does not fit.  `database` may be NULL. */
-void log_recent_add(enum log_level level, const char *database, const char *text);
+/* Truncates a text that does not fit.  `sink` may be NULL. */
+void log_recent_add(enum log_level level, const struct log_sink *sink, const char *text);
 /* Copies the newest event with an id below `before`. False: none is kept. */
 bool log_recent_before(uint64_t before, struct log_event *out);
 

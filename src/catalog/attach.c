@@ -216,6 +216,7 @@ take(struct work *w, const struct record *old, struct record *r, struct family *
         return status == T4_E_PRECONDITION ? status : T4_E_UNKNOWN;
     LOG_INFO("attached a database", "name", r->name, "url", object_url(f->place.store),
              NULL);
+    fleet_find_branches(w->catalog->fleet, r->name);
     crashes_forget(w->catalog->fleet, r->name); /* a wake may just have been refused */
     family_wake_unfinished(f);
     return T4_OK;

@@ -236,6 +236,7 @@ drop_undo(struct work *w)
         status = revive(w, &old, &next);
     if (status == T4_OK) {
         LOG_INFO("brought a dropped database back", "name", name, NULL);
+        fleet_find_branches(w->catalog->fleet, name);
         fleet_wake(w->catalog->fleet, name);
         show_answer(w, &next, false);
     }

@@ -319,6 +319,8 @@ ask(struct invocation *v, struct travel_request q)
     } else if (r->n_branches > 0) {
         print_fork(&link, r, r->branches[0]);
     }
+    for (size_t i = 0; i < r->n_warnings; i++)
+        command_warn(v, "%s", r->warnings[i]->text);
     owned_free(r);
     travel_disconnect(&link);
     return EXIT_OK;

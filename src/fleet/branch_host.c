@@ -90,6 +90,16 @@ borrow(void *arg, const char *branch, void **loan)
     return service_node(use->service);
 }
 
+static struct shared_quota *
+join_quota(void *arg, const struct object_store *store)
+{
+    struct family_host *h = arg;
+
+    return h->travel.is_hosted
+               ? quota_join(container_of(h, struct instance, host), object_folder(store))
+               : NULL;
+}
+
 static const char *
 encode_window(struct service_request *r, struct chain *out)
 {
@@ -361,6 +371,9 @@ family_host_init(struct family_host *h, struct fleet *f, const char *name)
 {
     h->travel = (struct travel_host){.branches = {h, hold, release},
                                      .is_hosted = name[0] != '\0',
+                                     .is_fleet = fleet_has_catalog(f),
+                                     .join_quota = join_quota,
+                                     .leave_quota = quota_leave,
                                      .borrow = borrow,
                                      .give_back = give_back,
                                      .flush = flush,

@@ -15,8 +15,10 @@
 #include "base/hash.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "fleet/crashes.h"
 #include "fleet/endpoints.h"
 #include "fleet/fleet_int.h"
+#include "format/branch_limits.h"
 #include "service/host.h"
 
 #define COPY_FILE "endpoints"
@@ -57,9 +59,10 @@ struct branches {
     struct family *families; /* [lock] a stop cancels them */
     struct known *known;     /* [lock] oldest first */
     size_t n;
-    bool is_dirty, is_unsaved;          /* [lock] the store's list; the copy */
-    bool is_syncing, is_saving;         /* [lock] */
-    uint64_t sync_ms, sync_pause_ms;    /* [lock] after a failure */
+    struct text_set returned;        /* [lock] databases whose branches we have to list */
+    bool is_dirty, is_unsaved;       /* [lock] the store's list; the copy */
+    bool is_syncing, is_saving;      /* [lock] */
+    uint64_t sync_ms, sync_pause_ms; /* [lock] after a failure */
     uint64_t lookups_ns[LOOKUP_GROUPS]; /* [lock] when all lookups are available again */
     struct lazy_thread keeper;          /* runs only while something is due */
     bool is_started, is_stopping, keeper_runs; /* [lock] */
@@ -140,6 +143,7 @@ add(struct branches *b, const struct hosted_branch *branch, bool is_new)
         .is_new = is_new, .is_doubted = k != NULL && !is_new, .due_ms = branch->until_ms};
     hosted_branch_copy(&b->known[b->n].branch, branch);
     set_endpoints(b, &b->known[b->n++].branch);
+    quota_note_branch(b->fleet, branch, true);
     b->is_unsaved = true;
 }
 
@@ -203,6 +207,8 @@ branches_add(struct fleet *f, const struct hosted_branch *branch)
 
     mutex_lock(&b->lock);
     k = find_id(b, branch->folder.id);
+    if (k != NULL) /* its database may have left and come back */
+        quota_note_branch(f, branch, true);
     if (f->options.audience != FLEET_NOBODY && k == NULL) {
         add(b, branch, true);
         mark_dirty(b);
@@ -270,6 +276,23 @@ branches_doubt(struct fleet *f, const char *name)
     branches_doubt_missing(f, name, NULL);
 }
 
+void
+branches_save_names(struct fleet *f)
+{
+    if (bound_names_are_stored(f->bound_names))
+        return;
+    mutex_lock(&f->branches->lock);
+    mark_dirty(f->branches);
+    mutex_unlock(&f->branches->lock);
+}
+
+void
+branches_forget_trouble(struct fleet *f, const char *name)
+{
+    crashes_forget_here(f, name);
+    sleepers_take(f->sleepers, name, &(struct store_loss){0});
+}
+
 /* --- the copy on the disk ------------------------------------------------------------ */
 
 static void
@@ -279,30 +302,41 @@ fill(void *text, const struct env_stat *st, struct buffer *out)
     buffer_append_slice(out, buffer_slice(text));
 }
 
+bool
+branches_write_file(struct fleet *f, const char *name, struct buffer *text)
+{
+    struct error error = {0};
+
+    if (env_replace_file(f->env, f->options.set->place.data_dir, name, fill, text,
+                         &error) == T4_OK)
+        return true;
+    LOG_WARN("cannot save the endpoints of the branches on the disk", "reason",
+             error.message, NULL);
+    return false;
+}
+
 void
 branches_save(struct fleet *f)
 {
     struct branches *b = f->branches;
     struct hosted_list list = {0};
     struct buffer text = {0};
-    struct error error = {0};
 
     mutex_lock(&b->lock);
     while (b->is_saving)
         condition_wait(&b->changed, &b->lock);
     if (b->is_unsaved) {
+        bool is_saved;
+
         b->is_unsaved = false;
         b->is_saving = true;
         for (size_t i = 0; i < b->n; i++)
             hosted_list_add(&list, &b->known[i].branch);
         mutex_unlock(&b->lock);
         hosted_list_encode(&text, &list);
-        if (env_replace_file(f->env, f->options.set->place.data_dir, COPY_FILE, fill,
-                             &text, &error) != T4_OK)
-            LOG_WARN("cannot save the endpoints of the branches on the disk", "reason",
-                     error.message, NULL);
+        is_saved = branches_write_file(f, COPY_FILE, &text);
         mutex_lock(&b->lock);
-        b->is_unsaved |= error.status != T4_OK;
+        b->is_unsaved |= !is_saved;
         b->is_saving = false;
         condition_broadcast(&b->changed);
     }
@@ -431,6 +465,7 @@ check_exists(struct branches *b, const struct hosted_branch *branch, bool *exist
     if (mark == MOVE_PROMOTING)
         return error_set(error, T4_E_BUSY, "a branch is replacing %s", branch->name);
     *exists = mark != MOVE_REMOVED && mark != MOVE_PROMOTED;
+    quota_note_branch(b->fleet, branch, *exists);
     return *exists ? T4_OK : delete_directory(b->fleet, branch, family.id, error);
 }
 
@@ -451,6 +486,8 @@ settle_doubts(struct branches *b, struct error *error)
         b->known[i].is_doubted = false;
         mutex_unlock(&b->lock);
         result = check_exists(b, &branch, &exists, &why);
+        if (result == T4_OK && !exists)
+            branches_forget_trouble(b->fleet, branch.name);
         mutex_lock(&b->lock);
         if (result != T4_OK) {
             b->known[i].is_doubted = true;
@@ -464,6 +501,66 @@ settle_doubts(struct branches *b, struct error *error)
         }
     }
     return status;
+}
+
+/* --- the branches of a database that has come back ----------------------------------- */
+
+void
+fleet_find_branches(struct fleet *f, const char *database)
+{
+    struct branches *b = f->branches;
+
+    if (f->options.audience == FLEET_NOBODY)
+        return;
+    mutex_lock(&b->lock);
+    text_set_add(&b->returned, database);
+    mark_dirty(b);
+    mutex_unlock(&b->lock);
+}
+
+static void
+add_listed(void *host, const struct branch_info *info)
+{
+    const struct family_host *h = host;
+    char name[FLEET_NAME_BYTES];
+
+    if (info->id != 0 && strcmp(info->state, "removed") != 0 &&
+        strcmp(info->state, "replaced") != 0 &&
+        snprintf(name, sizeof name, "%s/%s", h->database, info->name) < (int)sizeof name)
+        branches_add(h->fleet,
+                     &(struct hosted_branch){.name = name,
+                                             .folder = {info->parent_id, info->id},
+                                             .until_ms = info->expires_ms});
+}
+
+/* [lock, released meanwhile] Sets *error if one of them has to be tried again. */
+static void
+list_returned(struct branches *b, struct error *error)
+{
+    struct text_set due = b->returned;
+
+    b->returned = (struct text_set){0};
+    for (size_t i = 0; i < due.n; i++) {
+        struct family_host host;
+        struct family family;
+        struct branch_options o;
+        struct error why = {0};
+        t4_status status;
+
+        mutex_unlock(&b->lock);
+        family_host_init(&host, b->fleet, due.name[i]);
+        status = family_open(b, due.name[i], &family, &why);
+        o = options_for(b->fleet, family.store);
+        if (status == T4_OK)
+            status = branch_list(&o, add_listed, &host, &why);
+        family_close(b, &family);
+        mutex_lock(&b->lock);
+        if (status != T4_OK && status != T4_E_NOTFOUND) {
+            text_set_add(&b->returned, due.name[i]);
+            *error = why;
+        }
+    }
+    text_set_free(&due);
 }
 
 /* --- the list in the store ----------------------------------------------------------- */
@@ -537,12 +634,24 @@ exchange(struct exchange *x, bool *has_doubts, struct error *error)
     return status;
 }
 
+/* [lock, released meanwhile] */
+static t4_status
+sync_names(struct branches *b, struct error *error)
+{
+    t4_status status;
+
+    mutex_unlock(&b->lock);
+    status = bound_names_sync(b->fleet->bound_names, b->store, error);
+    mutex_lock(&b->lock);
+    return status;
+}
+
 t4_status
 branches_sync(struct fleet *f, struct error *error)
 {
     struct branches *b = f->branches;
     struct exchange x = {.branches = b};
-    struct error doubt = {0};
+    struct error doubt = {0}, names = {0};
     bool has_doubts = f->options.audience != FLEET_NOBODY;
     t4_status status = T4_OK;
 
@@ -554,7 +663,12 @@ branches_sync(struct fleet *f, struct error *error)
     while (has_doubts && status == T4_OK) {
         has_doubts = false;
         doubt.status = settle_doubts(b, &doubt);
+        list_returned(b, &doubt);
         status = exchange(&x, &has_doubts, error);
+    }
+    if (sync_names(b, &names) != T4_OK && status == T4_OK) {
+        *error = names;
+        status = names.status;
     }
     if (status == T4_OK && doubt.status == T4_OK) {
         b->sync_ms = b->sync_pause_ms = 0;
@@ -598,6 +712,11 @@ expire(struct branches *b, const char *name, struct error *error)
         o.store = above;
         status = branch_expire(&o, false, error);
         object_close(above);
+        o.store = family.store;
+        if (strcmp(parent, BRANCH_MAIN) != 0) /* it may have expired first */
+            branch_unfork(&o,
+                          &(struct branch_unfork){.name = parent, .only_resume = true},
+                          &(struct error){0});
     }
     family_close(b, &family);
     mem_free(parent);
@@ -852,6 +971,7 @@ on_announcement(void *arg)
 {
     struct branches *b = arg;
 
+    quota_doubt(b->fleet);
     mutex_lock(&b->lock);
     mark_dirty(b);
     mutex_unlock(&b->lock);
@@ -864,6 +984,8 @@ branches_new(struct fleet *f)
     struct object_store *own = f->options.node.store;
 
     b->fleet = f;
+    f->bound_names = bound_names_new(f);
+    f->families = families_new(f);
     b->hand_overs = workers_new("t4-hand-over", HAND_OVERS_AT_ONCE);
     mutex_init(&b->lock);
     condition_init(&b->changed);
@@ -900,9 +1022,9 @@ branches_start(struct fleet *f)
     struct hosted_list copy = {0};
     t4_status status;
 
-    if (b->store == NULL || f->options.audience == FLEET_NOBODY)
+    if (b->store == NULL)
         return;
-    status = read_copy(f, &copy);
+    status = f->options.audience != FLEET_NOBODY ? read_copy(f, &copy) : T4_E_NOTFOUND;
     mutex_lock(&b->lock);
     for (size_t i = 0; i < copy.n; i++)
         if (find_id(b, copy.line[i].folder.id) == NULL)
@@ -926,7 +1048,7 @@ branches_stop(struct fleet *f)
 
     mutex_lock(&b->lock);
     /* The list should have the last fork, because this disk may not come back. */
-    if (b->n > 0)
+    if (b->n > 0 || b->returned.n > 0 || !bound_names_are_stored(f->bound_names))
         await_sync(b);
     b->is_stopping = true;
     for (struct family *family = b->families; family != NULL; family = family->next)
@@ -936,6 +1058,7 @@ branches_stop(struct fleet *f)
     if (b->store != NULL)
         object_cancel(b->store);
     lazy_stop(&b->keeper);
+    families_stop(f->families);
 }
 
 void
@@ -955,6 +1078,9 @@ branches_free(struct branches *b)
         hosted_branch_free(&b->known[i].branch);
     mem_free(b->known);
     buffer_free(&b->gone);
+    text_set_free(&b->returned);
+    bound_names_free(b->fleet->bound_names);
+    families_free(b->fleet->families);
     if (b->store != NULL)
         object_close(b->store);
     condition_destroy(&b->changed);

@@ -40,6 +40,46 @@ t4_status branches_sync(struct fleet *f, struct error *error);
 /* Closes it for a few seconds, so that another process can take its lock. */
 void branches_hand_over(struct fleet *f, const char *name);
 
+/* Replaces a file in the data directory, or logs why it cannot. */
+bool branches_write_file(struct fleet *f, const char *name, struct buffer *text);
+/* Soon stores the certificate names that have been bound since the last time. */
+void branches_save_names(struct fleet *f);
+/* Forgets the crashes, failures and losses of a database or branch whose name is free again. */
+void branches_forget_trouble(struct fleet *f, const char *name);
+
+/* --- bound_names.c: the certificate names that were ever bound ----------------------- */
+
+/* A certificate name with this prefix is worthless unless it is bound. */
+#define BOUND_PREFIX "t4-bound-"
+
+struct bound_names *bound_names_new(struct fleet *f); /* reads the copy on the disk */
+void bound_names_free(struct bound_names *b);
+t4_status bound_names_check_room(struct bound_names *b, const char *name,
+                                 struct error *error);
+void bound_names_add(struct bound_names *b, const char *name);
+bool bound_names_has(struct bound_names *b, const char *name);
+bool bound_names_are_stored(struct bound_names *b);
+/* Unites the set with the store's, and writes the copy.  It blocks.  One call at a time. */
+t4_status bound_names_sync(struct bound_names *b, struct object_store *store,
+                           struct error *error);
+
+/* --- quota.c: a fleet's database shares its quota with its branches ------------------- */
+
+struct instance;
+struct families *families_new(struct fleet *f);
+void families_stop(struct families *all);
+void families_free(struct families *all);
+/*
+ * For the node of `i`, or a temporary one that `i` starts in that folder.  NULL: it shares no
+ * quota.  Leave after the node has closed.  Both block briefly.
+ */
+struct shared_quota *quota_join(const struct instance *i, struct branch_folder folder);
+void quota_leave(struct shared_quota *q); /* accepts NULL */
+void quota_note_branch(struct fleet *f, const struct hosted_branch *branch, bool exists);
+void quota_forget(struct fleet *f, const char *database);
+/* Another server may have stored newer sizes. */
+void quota_doubt(struct fleet *f);
+
 /* --- branch_host.c: what operations on branches ask of the server -------------------- */
 
 struct family_host {

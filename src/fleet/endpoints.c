@@ -22,10 +22,10 @@
 #include "fleet/fleet_int.h"
 #include "fleet/hosts.h"
 #include "fleet/network.h"
+#include "format/branch_limits.h"
 
 #define ADDRESSES_MAX 8u /* of one name */
 #define CERTIFICATES_MAX 64u
-#define COMMON_NAME_MAX 256u
 #define RETRY_MIN_NS (250 * MILLISECOND)
 #define RETRY_MAX_NS (8 * SECOND)
 
@@ -268,6 +268,8 @@ check_form(struct fleet *f, const char *name, const struct endpoint_set *set,
             return error_hint(error,
                               "choose another name, and give its user the role root");
         }
+        if (bound_names_check_room(f->bound_names, text, error) != T4_OK)
+            return error->status;
     }
     if (set->client_ca == NULL || set->client_ca[0] == '\0')
         return T4_OK;
@@ -382,8 +384,6 @@ replace(struct fleet *f, const char *name, struct key *made)
         struct key *same = find_in_set(old, k->kind, k->text);
 
         insert(e, k);
-        if (k->kind == KEY_CERTIFICATE)
-            f->has_bound_names = true;
         if (same != NULL) {
             k->socket = same->socket;
             k->has_failed = same->has_failed;
@@ -391,6 +391,9 @@ replace(struct fleet *f, const char *name, struct key *made)
         }
     }
     mutex_unlock(&e->lock);
+    for (const struct key *k = made; k != NULL; k = k->next)
+        if (k->kind == KEY_CERTIFICATE)
+            bound_names_add(f->bound_names, k->text);
     free_set(e, old);
     if (must_cut)
         e->network.cut(e->network.arg, name);

@@ -81,6 +81,7 @@ struct fleet_database {
     _Atomic bool has_bad_file; /* it failed for that, and still has that directory */
     uint32_t n_failures;       /* [lock] in a row */
     uint64_t retry_ns;         /* [lock] */
+    uint64_t last_id;          /* [job] of the last instance */
     char name[];
 };
 
@@ -98,11 +99,13 @@ struct fleet {
     struct fleet_cluster *cluster; /* [const after the start] NULL: a single server */
     void (*on_announcement)(void *arg);
     void *announcement_arg;
-    struct endpoints *endpoints;  /* [const] */
-    _Atomic bool has_bound_names; /* a certificate name has been bound since the start */
+    struct endpoints *endpoints;            /* [const] */
+    _Atomic bool has_bound_names;           /* a certificate name has ever been bound */
     _Atomic uint64_t skips_claims_until_ns; /* see tenant_check_claim() */
     struct sleepers *sleepers;              /* [const] */
     _Atomic size_t evicts_from;             /* see make_room_except_for() */
+    struct bound_names *bound_names;        /* [const] */
+    struct families *families;              /* [const] */
     struct branches *branches;              /* [const] */
 
     struct mutex lock;
@@ -169,6 +172,12 @@ void stores_adopt(struct fleet *f, struct object_store *view);
 t4_status stores_open(struct fleet *f, const char *url, const char *seal_key,
                       struct object_store **out, struct error *error);
 
+/* Changes `text`, which is empty if the object is missing or damaged.  False: no change. */
+typedef bool stores_edit_fn(void *arg, struct buffer *text);
+/* Reads a small object and swaps it, again if somebody else was faster.  It blocks briefly. */
+t4_status stores_edit(struct object_store *store, const char *key, stores_edit_fn *edit,
+                      void *arg, struct error *error);
+
 /* --- crashes.c ---------------------------------------------------------------------- */
 
 /* Gives up its engine after a crash, and refuses it after two.  It has its directory. */
@@ -194,13 +203,14 @@ bool damage_set_aside(struct fleet_database *d, struct error *error);
 
 /* --- share.c: what a database gets of the server ------------------------------------- */
 
-/* Gives the instance its account, and fits its options to it. */
+/* Fits the instance's options to its share. */
 void share_open(struct fleet_database *d);
 /* Refuses it if the server is close to a limit of the system. */
 t4_status share_admit(struct fleet_database *d, struct error *error);
 /* Applies a tenant's record to it or its branch, before the node opens. */
-void share_limit(struct fleet_database *d, const struct usage_guest_limits *limits,
-                 bool allows_scripts);
+void share_limit(struct fleet_database *d, const struct tenant *t);
+/* Gives the instance the account and the log events of its id. */
+void share_identify(struct fleet_database *d);
 /* After its node has closed.  It is harmless without share_open(). */
 void share_close(struct instance *i);
 

@@ -145,6 +145,7 @@ find(struct fleet_database *d, struct error *error)
     object_limit_puts(store, NULL, NULL);
     /* A copy of a prefix has branches with the same ids. */
     i->id = i->tenant.id ^ object_folder(store).id;
+    share_identify(d);
     mutex_lock(&d->fleet->lock);
     i->store = store;
     mutex_unlock(&d->fleet->lock);
@@ -264,6 +265,7 @@ instance_open(struct fleet_database *d, struct error *error)
     if (d->fleet->catalog != NULL)
         tenant_guard_store(d);
     sleepers_take(d->fleet->sleepers, d->name, &i->options.known_loss);
+    i->options.shared_quota = quota_join(i, object_folder(i->store));
     status = open_node(d, error);
     if (status != T4_OK && i->options.known_loss.level != LOSS_NONE)
         sleepers_suspect(d->fleet->sleepers, d->name, &i->options.known_loss);
@@ -374,6 +376,7 @@ instance_free(struct instance *i)
     service_free(i->service);
     if (i->node != NULL)
         node_close(i->node);
+    quota_leave(i->options.shared_quota);
     link_free(i->link);
     object_close(i->claim_store);
     if (i->store != NULL)

@@ -15,9 +15,6 @@
 #include "fleet/select.h"
 #include "format/branches.h"
 
-/* A certificate name with this prefix is worthless unless it is bound. */
-#define BOUND_PREFIX "t4-bound-"
-
 /* An empty part is open. */
 struct choice {
     char database[FLEET_NAME_BYTES], branch[FLEET_NAME_BYTES];
@@ -320,6 +317,20 @@ read_certificate(struct fleet *f, const struct peer *p, char name[FLEET_NAME_BYT
     return ETCD_OK;
 }
 
+/* In a fleet's other databases an unbound certificate names no user, so it does no harm. */
+static enum etcd_error
+check_unbound(struct fleet *f, const struct peer *p, struct failure_report *failure)
+{
+    if (!f->has_bound_names || p->common_name[0] == '\0' ||
+        !bound_names_has(f->bound_names, p->common_name))
+        return ETCD_OK;
+    /* It may be bound again in a moment, so clients should retry. */
+    return failure_set(failure, CODE_UNAVAILABLE,
+                       "t4: the certificate's name is reserved for a branch or database, "
+                       "but is not bound to one now" HINT_MARK
+                       "bind it again, or use a certificate with another name");
+}
+
 enum etcd_error
 fleet_select_for(struct fleet *f, struct caller *caller, struct fleet_selectors *s,
                  char name[FLEET_NAME_BYTES], struct failure_report *failure)
@@ -338,10 +349,13 @@ fleet_select_for(struct fleet *f, struct caller *caller, struct fleet_selectors 
     s->certificate = slice_str("");
     if (error == ETCD_OK)
         error = fleet_check_peer(f, p, name, failure);
-    if (error == ETCD_OK && fleet_has_catalog(f) && certified[0] == '\0' &&
-        name[0] != '\0' && !slice_equal(tenant_of(name), slice_str(FLEET_CATALOG)))
-        caller->is_gateway = true;
-    return error;
+    if (error != ETCD_OK || certified[0] != '\0')
+        return error;
+    if (!fleet_has_catalog(f) || name[0] == '\0' ||
+        slice_equal(tenant_of(name), slice_str(FLEET_CATALOG)))
+        return check_unbound(f, p, failure);
+    caller->is_gateway = true;
+    return ETCD_OK;
 }
 
 const struct log_sink *

@@ -16,19 +16,17 @@
 #define HYDRATION_PART 16u
 #define WATCH_PART 4u
 
-/* A tenant's branches are below it, whether it is awake or not. */
-static struct usage_account *
-account_of(const struct fleet *f, const char *name)
+/* Takes over the reference. */
+static void
+set_account(struct fleet_database *d, struct usage_account *a)
 {
-    struct usage_account *server = usage_server(f->options.node.usage), *tenant, *a;
-    size_t n = fleet_has_catalog(f) ? strcspn(name, "/") : strlen(name);
+    struct instance *i = d->instance;
+    struct usage_account *old = i->account;
 
-    tenant = usage_guest_get(server, slice_of(name, n));
-    if (name[n] == '\0')
-        return tenant;
-    a = usage_guest_get(tenant, slice_str(name));
-    usage_account_unref(tenant);
-    return a;
+    mutex_lock(&d->fleet->lock);
+    i->options.guest = i->account = a;
+    mutex_unlock(&d->fleet->lock);
+    usage_account_unref(old);
 }
 
 /* The defaults suit one database on a disk.  What the operator has chosen stays. */
@@ -52,7 +50,6 @@ share_open(struct fleet_database *d)
     struct instance *i = d->instance;
     struct node_options *o = &i->options;
 
-    o->guest = i->account = account_of(d->fleet, d->name);
     o->sink = &i->sink;
     o->watch = node_options_of(service_node(d->fleet->options.own))->watch;
     o->clock = node_options_of(service_node(d->fleet->options.own))->clock;
@@ -114,19 +111,39 @@ share_admit(struct fleet_database *d, struct error *error)
 }
 
 void
-share_limit(struct fleet_database *d, const struct usage_guest_limits *limits,
-            bool allows_scripts)
+share_limit(struct fleet_database *d, const struct tenant *t)
 {
-    usage_set_guest_limits(usage_tenant(d->instance->account), limits);
-    d->instance->options.forbids_scripts = !allows_scripts;
+    struct instance *i = d->instance;
+
+    set_account(
+        d, usage_guest_get(usage_server(i->options.usage), fleet_tenant_name(d), t->id));
+    usage_set_guest_limits(i->account, &t->limits);
+    i->options.forbids_scripts = !t->lua;
+}
+
+/* A tenant's branches are below it, whether it is awake or not. */
+void
+share_identify(struct fleet_database *d)
+{
+    struct instance *i = d->instance;
+
+    i->sink.database_id = i->id;
+    if (name_branch(d->fleet, d->name) != NULL)
+        set_account(d, usage_guest_get(usage_clients(i->options.usage, i->account),
+                                       slice_str(d->name), i->id));
+    /* What this server remembers under the name may be about an earlier database. */
+    if (d->last_id != 0 && d->last_id != i->id) {
+        d->has_bad_file = false;
+        sleepers_take(d->fleet->sleepers, d->name, &(struct store_loss){0});
+    }
+    d->last_id = i->id;
 }
 
 void
 share_close(struct instance *i)
 {
-    if (i->account == NULL)
-        return;
-    usage_hold_memtables(i->account, 0);
+    if (i->id != 0)
+        usage_hold_memtables(i->account, 0);
     if (i->is_admitted)
         usage_close_guest(i->options.usage);
     usage_account_unref(i->account);

@@ -11,6 +11,8 @@
 #include "plugin/object/guest.h"
 
 #define KEY_CHECK_NS (3 * SECOND)
+#define EDIT_NS (3 * SECOND)
+#define EDIT_TRIES 8u
 #define FENCE_BYTES 140u /* a segment without a payload */
 
 static bool
@@ -112,4 +114,37 @@ stores_check_key(struct object_store *store, struct error *error)
         return T4_OK;
     error->status = T4_E_UNAVAILABLE; /* the client is not at fault, and may try again */
     return error->status;
+}
+
+t4_status
+stores_edit(struct object_store *store, const char *key, stores_edit_fn *edit, void *arg,
+            struct error *error)
+{
+    struct buffer text = {0};
+    t4_status status = T4_E_PRECONDITION;
+
+    for (unsigned i = 0; i < EDIT_TRIES && status == T4_E_PRECONDITION; i++) {
+        struct t4_object_info info = {.size = sizeof info};
+        struct t4_put put = {.size = sizeof put, .key = slice_str(key)};
+
+        buffer_clear(&text);
+        status = object_get(store, put.key, 0, T4_TO_THE_END, BRANCH_OBJECT_MAX, EDIT_NS,
+                            &text, &info, error);
+        if (status == T4_OK) {
+            put.condition = T4_PUT_IF_MATCH;
+            put.if_match = slice_of(info.tag, info.tag_length);
+        } else if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT) {
+            put.condition = status == T4_E_NOTFOUND ? T4_PUT_IF_ABSENT : T4_PUT_ANY;
+            buffer_clear(&text);
+        } else {
+            break;
+        }
+        status = T4_OK;
+        if (edit(arg, &text)) {
+            put.body = buffer_slice(&text);
+            status = object_put(store, &put, EDIT_NS, NULL, error);
+        }
+    }
+    buffer_free(&text);
+    return status;
 }

@@ -80,7 +80,7 @@ tenant_find(struct fleet_database *d, struct error *error)
         status = f->catalog->find(f->catalog->arg, database, &t, &i->tenant_store, error);
         if (status != T4_OK)
             return status;
-        share_limit(d, &t.limits, t.lua);
+        share_limit(d, &t);
         mutex_lock(&f->lock);
         is_outdated = i->must_find_again;
         i->must_find_again = false;
@@ -274,6 +274,11 @@ fleet_retune(struct fleet *f, const char *database, const struct tenant *t)
             table_wake(f, (char *)names.data + at);
     }
     buffer_free(&names);
-    if (t == NULL)
-        branches_doubt(f, database);
+    if (t != NULL) {
+        branches_save_names(f);
+        return;
+    }
+    quota_forget(f, database);
+    branches_doubt(f, database);
+    branches_forget_trouble(f, database);
 }

@@ -46,6 +46,8 @@ void fleet_retune(struct fleet *f, const char *database, const struct tenant *t)
 /* Opens a database's store with the server's client.  `seal_key` may be NULL or "". */
 t4_status fleet_open_store(struct fleet *f, const char *url, const char *seal_key,
                            struct object_store **out, struct error *error);
+/* Soon gives the branches of a database that has come back their endpoints, on all servers. */
+void fleet_find_branches(struct fleet *f, const char *database);
 /* Wakes it without a request. */
 void fleet_wake(struct fleet *f, const char *name);
 /* True if this fleet has the logs that a database's unreleased lock relies on.  It blocks. */

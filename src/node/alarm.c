@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "format/wire/fields.h"
 #include "node/evaluation_int.h"
+#include "node/shared_quota.h"
 
 #define PREFIX_BYTES (sizeof ALARM_PREFIX - 1)
 #define KEY_BYTES (PREFIX_BYTES + 8 + 4)
@@ -116,7 +117,11 @@ has_space_alarm(const struct limits *l)
 bool
 alarm_lacks_space(struct evaluation *e, const struct node_request *r)
 {
-    return has_space_alarm(e->limits) || exceeds_quota(e, r);
+    struct shared_quota *shared = e->core->options.shared_quota;
+
+    return has_space_alarm(e->limits) || exceeds_quota(e, r) ||
+           (shared != NULL &&
+            !shared->admits(shared, (uint64_t)r->bytes + WRITE_OVERHEAD, r->dry_run));
 }
 
 /*

@@ -102,7 +102,7 @@ write_slice(struct engine_thread *t)
     engine_keep_format(t->core->engine, t->core->identity.format);
     status = t->status = mvcc_work(t->core->mvcc, &pause, &error);
     /* Measure before answering, so that the quota reflects the freed space. */
-    if (status == T4_OK)
+    if (status == T4_OK || (status == T4_E_NOTFOUND && t->limits->is_estimate))
         limits_measure(t->limits);
     answer_compactions(t);
     resume_writes(t);

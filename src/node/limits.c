@@ -77,11 +77,14 @@ void
 limits_measure(struct limits *l)
 {
     struct t4_engine_stats stats = {.size = sizeof stats};
+    bool is_complete = filling_is_complete(l->filling);
     uint64_t bytes = 0;
     t4_status status;
 
     if (mvcc_is_flushing(l->core->mvcc))
         return;
+    if (!is_complete)
+        l->is_estimate = true;
     status = engine_stats(l->core->engine, &stats);
     if (status == T4_OK)
         bytes = stats.in_use_bytes;
@@ -91,6 +94,7 @@ limits_measure(struct limits *l)
     bytes += filling_missing_bytes(l->filling);
     atomic_store_explicit(&l->engine_measure, bytes - mvcc_flushed_bytes(l->core->mvcc),
                           memory_order_relaxed);
+    l->is_estimate = !is_complete;
 }
 
 uint64_t

@@ -48,6 +48,7 @@ struct limits {
     _Atomic uint64_t disk_wait_ns[DISK_WAITERS]; /* since when; 0: it does not wait */
     /* Bytes that the engine held, less those flushed until then: see limits_measure(). */
     _Atomic uint64_t engine_measure;
+    _Atomic bool is_estimate; /* it was measured while the engine was being filled */
     /* What the checkpointer allows writers: bytes per second (0: any), and until when. */
     _Atomic uint64_t pace, pace_until_ns;
     struct mutex lock;

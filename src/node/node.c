@@ -12,6 +12,7 @@
 #include "node/disk_int.h"
 #include "node/member_int.h"
 #include "node/node_int.h"
+#include "node/shared_quota.h"
 
 #define MIB (1024u * 1024)
 /* What an opening needs: t4-sync, t4-watch, t4-store or t4-apply, and one t4-hydrate. */
@@ -263,6 +264,13 @@ take_lead(struct node *n, const struct recovered *recovered, struct error *error
     return alone ? T4_OK : lead_start(&n->lead, recovered, error);
 }
 
+static void
+attach_to_quota(struct shared_quota *q, struct node *n)
+{
+    if (q != NULL)
+        q->attach(q, n);
+}
+
 /* Starts the serving threads. We hold the role, so a late join with the store waits. */
 static void
 serve(struct node *n)
@@ -279,6 +287,7 @@ serve(struct node *n)
     /* The keeper and the first request read these. */
     leases_changed(e);
     limits_measure(&n->limits);
+    attach_to_quota(n->core.options.shared_quota, n);
     /* The sync thread publishes to the hub, and the other two threads need both. */
     start_hub(n);
     sync_start(&n->sync);
@@ -376,6 +385,7 @@ node_has_stopped(const struct node *n)
 void
 node_close(struct node *n)
 {
+    attach_to_quota(n->core.options.shared_quota, NULL);
     release(n);
 }
 

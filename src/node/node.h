@@ -97,6 +97,7 @@ struct node_options {
     uint64_t new_member_id;      /* for a new data directory; 0: a random one */
     struct usage *usage;         /* outlives the node; NULL: the node makes its own */
     struct usage_account *guest; /* a hosted database's account in `usage`; or NULL */
+    struct shared_quota *shared_quota; /* outlives the node; may be NULL */
     struct scrub_settings scrub;
     struct store_loss known_loss; /* found while it slept */
     struct store_watch *watch;    /* a guest's host's */

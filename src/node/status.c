@@ -10,6 +10,7 @@
 #include "node/cluster.h"
 #include "node/health.h"
 #include "node/node_int.h"
+#include "node/shared_quota.h"
 
 /* Keys counted per scrape, which takes about 20 ms. */
 #define KEYS_COUNTED 100000u
@@ -98,6 +99,17 @@ coming(struct node *n, const struct t4_engine_stats *stats)
     uint64_t used = limits_used(&n->limits);
 
     return used > stats->in_use_bytes ? used - stats->in_use_bytes : 0;
+}
+
+struct node_size
+node_size(struct node *n)
+{
+    struct node_size size = {.is_estimate = n->limits.is_estimate};
+
+    size.used = limits_used(&n->limits);
+    size.written = mvcc_inserted_bytes(n->core.mvcc);
+    size.revision = publication_now(&n->publication).revision;
+    return size;
 }
 
 static void

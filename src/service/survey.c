@@ -12,7 +12,7 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
-#include "base/usage/usage.h"
+#include "base/usage/guests.h"
 #include "format/wire/decode.h"
 #include "format/wire/fields.h"
 #include "service/forward_int.h"
@@ -155,7 +155,7 @@ is_client(const struct service *s, struct usage_account *a)
 {
     enum usage_kind kind = usage_account_kind(a);
 
-    if (usage_account_parent(a) != s->clients)
+    if (usage_account_parent(a) != s->clients || usage_is_replaced(a))
         return false;
     if (kind == USAGE_USER || kind == USAGE_ADDRESS || kind == USAGE_DATABASE)
         return true;

@@ -16,6 +16,20 @@
 #define CHECKPOINT_WAIT_NS UINT64_C(5000000000)
 
 static void
+warn_about(t4_report *r, const char *branch, const char *predicate)
+{
+    t4_warning *w = travel_add_warning(r);
+    struct buffer text = {0};
+
+    buffer_printf(&text, "%s %s", branch, predicate);
+    buffer_append_u8(&text, '\0');
+    w->key = slice_str(travel_text(r, branch));
+    w->text = travel_text(r, (const char *)text.data);
+    r->warned++;
+    buffer_free(&text);
+}
+
+static void
 add_branch(void *report, const struct branch_info *info)
 {
     t4_report *r = report;
@@ -34,6 +48,37 @@ add_branch(void *report, const struct branch_info *info)
     if (info->moment_ms != 0)
         r->at =
             (t4_moment){.revision = info->revision, .time_ms = (int64_t)info->moment_ms};
+    if (info->warning != NULL)
+        warn_about(r, info->name, info->warning);
+}
+
+static void
+add_branch_of_tenant(void *report, const struct branch_info *info)
+{
+    add_branch(report, info);
+    if (info->predates_limits)
+        warn_about(report, info->name,
+                   "was forked by an older release, so it does not count against the "
+                   "database's quota; replace it with a new fork");
+}
+
+static bool
+is_in_fleet(const struct travel_context *c)
+{
+    return c->host != NULL && c->host->is_fleet;
+}
+
+/* A fleet cannot do without the main of a database or of its catalog. */
+static t4_status
+check_retirement(const struct travel_context *c, const char *name, struct error *error)
+{
+    if (!is_in_fleet(c) || name == NULL || strcmp(name, BRANCH_MAIN) != 0)
+        return T4_OK;
+    error_set(error, T4_E_PRECONDITION, "in a fleet, main cannot be removed or replaced");
+    return error_hint(error, "%s",
+                      c->host->is_hosted
+                          ? "the fleet's administrator can run t4 database drop"
+                          : "to set the catalog back, use t4 restore");
 }
 
 static const char *
@@ -57,7 +102,9 @@ travel_branches(const struct travel_context *c, const struct travel_request *q,
     if (named != NULL)
         o.store = named;
     is_main = object_folder(o.store).id == 0;
-    status = branch_list(&o, add_branch, report, error);
+    status = branch_list(
+        &o, is_in_fleet(c) && c->host->is_hosted ? add_branch_of_tenant : add_branch,
+        report, error);
     if (named != NULL)
         object_close(named);
     if (status == T4_OK && c->host != NULL)
@@ -215,9 +262,11 @@ travel_unfork(const struct travel_context *c, const struct travel_request *q,
     struct branch_unfork unfork = {
         .name = name_of(q), .force = q->force, .keep_branches = q->keep_files};
     struct node_directory held = {0};
-    t4_status status = hold_if_built_in(c, unfork.name, &held, error);
+    t4_status status = check_retirement(c, unfork.name, error);
 
     (void)report;
+    if (status == T4_OK)
+        status = hold_if_built_in(c, unfork.name, &held, error);
     if (status == T4_OK)
         status = branch_unfork(&o, &unfork, error);
     if (status == T4_OK && c->host != NULL)
@@ -310,7 +359,8 @@ travel_promote(const struct travel_context *c, const struct travel_request *q,
     if (q->abort)
         return branch_promote(&o, &promote, error);
     parent = branch_parent_name(promote.name);
-    if (check_parent(c, parent, error) != T4_OK) {
+    if (check_parent(c, parent, error) != T4_OK ||
+        check_retirement(c, parent, error) != T4_OK) {
         mem_free(parent);
         return error->status;
     }

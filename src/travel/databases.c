@@ -247,6 +247,8 @@ start_node(const struct travel_context *c, struct travel_leader *l, struct error
         o.commit_rule = RULE_OBJECT;
         o.wal.segment_bytes = o.wal.reserve_bytes = TEMPORARY_LOG_BYTES;
     }
+    if (l->host != NULL)
+        o.shared_quota = l->quota = l->host->join_quota(l->host->branches.arg, l->store);
     status = node_reserve(1, error);
     if (status == T4_OK)
         status = node_open(&o, &l->node, error);
@@ -327,6 +329,8 @@ travel_release(struct travel_leader *l)
         thread_join(&l->supervisor);
         node_close(l->node);
     }
+    if (l->quota != NULL)
+        l->host->leave_quota(l->quota);
     if (l->loan != NULL)
         l->host->give_back(l->loan);
     if (l->held != NULL)

@@ -12,16 +12,22 @@
 #include "format/travel/travel.h"
 
 struct node;
+struct shared_quota;
 
 struct travel_host {
     struct branch_host branches; /* its `arg` is for all functions */
     bool is_hosted;              /* the database that receives the requests is, too */
+    bool is_fleet;
 
     /* Returns the branch's node if it is awake and leads here; otherwise NULL. */
     struct node *(*borrow)(void *arg, const char *name, void **loan);
     void (*give_back)(void *loan);
     /* If it is open here, waits until the store has all of its acknowledged writes. */
     t4_status (*flush)(void *arg, const char *name, struct error *error);
+
+    /* For a temporary node on that store.  NULL: it shares no quota. */
+    struct shared_quota *(*join_quota)(void *arg, const struct object_store *store);
+    void (*leave_quota)(struct shared_quota *quota);
 
     /* Before and after a fork.  The second adds the endpoints to the report. */
     t4_status (*check_fork)(void *arg, const char *name, const struct travel_request *q,

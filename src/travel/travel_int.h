@@ -139,6 +139,7 @@ uint64_t travel_stored_index(const struct travel_context *c, const char *name,
                              const struct object_store *store);
 
 struct travel_leader {
+    struct shared_quota *quota; /* of a temporary node */
     struct node *node;
     struct object_store *store;
 

@@ -21,7 +21,7 @@ request_for(const struct rest_call *c, enum travel_op op)
 }
 
 static void
-set_branch(json_t *o, const t4_branch *b)
+set_branch(json_t *o, const t4_report *r, const t4_branch *b)
 {
     const struct travel_branch *t = travel_branch_of(b);
 
@@ -29,6 +29,9 @@ set_branch(json_t *o, const t4_branch *b)
         rest_add_bytes(o, "endpoints", t->endpoints[i]);
     for (size_t i = 0; i < t->n_certificate_names; i++)
         rest_add_bytes(o, "certificate_names", t->certificate_names[i]);
+    for (size_t i = 0; i < r->n_warnings; i++)
+        if (slice_equal(r->warnings[i]->key, slice_str(b->name)))
+            rest_add_bytes(o, "warnings", slice_str(r->warnings[i]->text));
     rest_set_text(o, "name", b->name);
     rest_set_text(o, "state", b->state);
     if (b->created_ms > 0) {
@@ -46,7 +49,7 @@ static void
 show_branches(struct rest_call *c, const t4_report *r)
 {
     for (size_t i = 0; i < r->n_branches; i++)
-        set_branch(i == 0 ? rest_object(c->out, "self") : rest_add(c->out, "items"),
+        set_branch(i == 0 ? rest_object(c->out, "self") : rest_add(c->out, "items"), r,
                    r->branches[i]);
     rest_set_int(c->out, "revision", c->revision);
 }
@@ -61,7 +64,7 @@ static void
 show_branch(struct rest_call *c, const t4_report *r)
 {
     if (r->n_branches > 0)
-        set_branch(c->out, r->branches[0]);
+        set_branch(c->out, r, r->branches[0]);
 }
 
 static void
@@ -69,7 +72,7 @@ show_named(struct rest_call *c, const t4_report *r)
 {
     for (size_t i = 0; i < r->n_branches; i++)
         if (strcmp(r->branches[i]->name, rest_text(c->in, "name")) == 0)
-            set_branch(c->out, r->branches[i]);
+            set_branch(c->out, r, r->branches[i]);
     if (!rest_has(c->out, "name"))
         rest_fail(c, PROBLEM_NOT_FOUND,
                   "there is no such branch; GET " REST_ROOT "/branches lists them");
@@ -171,6 +174,7 @@ static const struct rest_field branch_fields[] = {
     OPTIONAL("server", TEXT, "The address of the server that uses it."),
     OPTIONAL("endpoints", TEXT, "The URLs at which this server serves it.", .list = true),
     OPTIONAL("certificate_names", TEXT, "The names of the client certificates that select it.", .list = true),
+    OPTIONAL("warnings", TEXT, "What is unexpected about its expiry or its quota.", .list = true),
     {0}};
 
 static const struct rest_field merge_fields[] = {

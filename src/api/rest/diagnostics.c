@@ -12,6 +12,7 @@
 #include "base/settings/shown.h"
 #include "base/units.h"
 #include "data/watch/survey.h"
+#include "fleet/select.h"
 #include "plugin/plugin.h"
 #include "service/conceal.h"
 #include "service/slow.h"
@@ -129,8 +130,9 @@ list_events(struct rest_call *c)
         int level = (int)e.level - LOG_LEVEL_ERROR;
         json_t *o;
 
-        if (level > lowest || (c->use.database != NULL &&
-                               strcmp(e.database, fleet_name(c->use.database)) != 0))
+        if (level > lowest ||
+            (c->use.database != NULL &&
+             e.database_id != fleet_log_sink(c->use.database)->database_id))
             continue;
         o = rest_add(c->out, "items");
         rest_set_int(o, "id", (int64_t)e.id);

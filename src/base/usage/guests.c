@@ -31,11 +31,32 @@ usage_table(const struct usage_account *a)
     return a->table;
 }
 
-struct usage_account *
-usage_guest_get(struct usage_account *parent, struct t4_slice name)
+bool
+usage_is_replaced(const struct usage_account *a)
 {
-    struct usage_account *a = usage_account_get(parent, USAGE_DATABASE, name);
+    return a->guest != NULL && a->guest->is_replaced;
+}
 
+/* False: it belongs to another database, and will not be found again. */
+static bool
+claim(struct usage_account *a, uint64_t id)
+{
+    mutex_lock(&a->table->lock);
+    if (a->guest->id == 0)
+        a->guest->id = id;
+    else if (a->guest->id != id)
+        a->guest->is_replaced = true;
+    mutex_unlock(&a->table->lock);
+    return !a->guest->is_replaced;
+}
+
+struct usage_account *
+usage_guest_get(struct usage_account *parent, struct t4_slice name, uint64_t id)
+{
+    struct usage_account *a;
+
+    while (!claim(a = usage_account_get(parent, USAGE_DATABASE, name), id))
+        usage_account_unref(a);
     for (enum usage_pool pool = 0; pool < USAGE_POOL_COUNT; pool++)
         if (!usage_pools[pool].is_spent && pool != USAGE_CONNECTIONS &&
             pool != USAGE_WATCHERS)

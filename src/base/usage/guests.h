@@ -16,8 +16,13 @@
 #include "base/usage/usage.h"
 
 struct usage *usage_table(const struct usage_account *a);
-/* Finds or creates a database's account, sets its capacities, and returns a reference. */
-struct usage_account *usage_guest_get(struct usage_account *parent, struct t4_slice name);
+/*
+ * Finds or creates a database's account, sets its capacities, and returns a reference.  It
+ * replaces an account with the same name and another id.
+ */
+struct usage_account *usage_guest_get(struct usage_account *parent, struct t4_slice name,
+                                      uint64_t id);
+bool usage_is_replaced(const struct usage_account *a);
 
 /* --- how many may be open ----------------------------------------------------------- */
 

@@ -219,7 +219,7 @@ find_locked(struct usage *u, const struct usage_account *parent, enum usage_kind
     for (struct usage_account *a = u->bucket[hash % USAGE_BUCKETS]; a != NULL;
          a = a->next)
         if (a->hash == hash && a->parent == parent && a->kind == kind &&
-            slice_equal(usage_account_name(a), name)) {
+            !usage_is_replaced(a) && slice_equal(usage_account_name(a), name)) {
             ref_locked(u, a);
             return a;
         }

@@ -25,6 +25,8 @@ struct usage_counter {
 
 /* What only the account of a database has. */
 struct usage_guest {
+    uint64_t id;                /* [lock] of the database; 0: not known yet */
+    _Atomic bool is_replaced;   /* another database has its name now */
     uint32_t n_clients;         /* [lock] accounts in use below it */
     _Atomic uint64_t memtables; /* what it draws on the budget */
     /* Only a tenant uses the rest, also for its branches. */

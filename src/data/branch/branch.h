@@ -52,6 +52,13 @@ t4_status branch_open_ready(const struct branch_options *o, const char *name,
 /* Reads the mark in a branch's lock.  NOTFOUND: its folder seems empty. */
 t4_status branch_read_mark(const struct branch_options *o, struct branch_folder folder,
                            enum move_state *mark, struct error *error);
+/*
+ * Reads whether it was forked by a release whose branches had no limits.  NOTFOUND: it has no
+ * registry.
+ */
+t4_status branch_predates_limits(const struct branch_options *o,
+                                 struct branch_folder folder, bool *predates,
+                                 struct error *error);
 /* Returns OK if the branch is unregistered (I8), NOTFOUND if the registry is missing. */
 t4_status branch_confirm_removal(const struct branch_options *o, const char *name,
                                  uint64_t id, struct error *error);
@@ -87,6 +94,8 @@ struct branch_info {
     int64_t revision;                /* of the fork */
     uint64_t moment_ms;              /* fork only: when that revision was written */
     uint64_t created_ms, expires_ms; /* since 1970; 0: none */
+    bool predates_limits;            /* see branch_predates_limits() */
+    const char *warning; /* continues a sentence that begins with its name; or NULL */
 };
 typedef void branch_info_fn(void *arg, const struct branch_info *info);
 
@@ -102,7 +111,7 @@ t4_status branch_drop_holds(const struct branch_options *o, struct error *error)
 struct branch_fork {
     const char *name;             /* a full name, or one word for a child of o->store */
     struct history_moment moment; /* zeros: the newest entry in the store */
-    uint64_t expires_ms;          /* from now; 0: never */
+    uint64_t expires_ms;          /* from now; 0: with its parent */
     const char *wal_dir;          /* main's local log: see history_options */
     uint32_t data_format;         /* of the directory with that log, or 0 */
     /* If not empty, root becomes the only user, with this password hash. */

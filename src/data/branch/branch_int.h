@@ -60,6 +60,19 @@ t4_status database_mark(struct database *d, enum move_state mark, const char *br
 t4_status database_find_expired(struct database *d, const struct registry *r,
                                 struct registry *expired, struct error *error);
 
+/* When the database expires, as its parent's registry says.  0: never. */
+t4_status database_expiry(struct database *d, uint64_t *until_ms, struct error *error);
+/*
+ * The until_ms of the KEPT line of a branch that its parent's limits bind.  Releases up to
+ * 0.4.0 write 0 there, and keep what they find.
+ */
+#define KEPT_WITHIN_LIMITS 1u
+bool registry_is_within_limits(const struct registry *own);
+/* True if the caller has rights only in a branch. */
+bool branch_is_confined(const struct branch_options *o);
+/* Refuses to retire the main of a fleet's database. */
+t4_status database_check_detached(struct database *d, struct error *error);
+
 t4_status branch_check_name(const char *name, struct error *error);
 const char *branch_last_word(const char *name);
 t4_status branch_missing(const char *name, struct error *error);

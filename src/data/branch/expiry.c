@@ -58,3 +58,23 @@ database_find_expired(struct database *d, const struct registry *r,
     mem_free(ages);
     return status == T4_E_NOSPACE ? T4_OK : status; /* removal is what makes room */
 }
+
+t4_status
+database_expiry(struct database *d, uint64_t *until_ms, struct error *error)
+{
+    struct branch_options anywhere = *d->options;
+    struct database parent = {0}, again = {0};
+    struct branch_line line;
+    t4_status status;
+
+    *until_ms = 0;
+    if (object_folder(d->store).id == 0)
+        return T4_OK;
+    anywhere.confined = false;
+    status = database_find_pair(&anywhere, d->name, &parent, &line, &again, error);
+    if (status == T4_OK && line.state == BRANCH_READY)
+        *until_ms = line.until_ms;
+    database_close(&again);
+    database_close(&parent);
+    return status;
+}

@@ -28,6 +28,12 @@ branch_random_id(const struct branch_options *o)
     return id;
 }
 
+bool
+branch_is_confined(const struct branch_options *o)
+{
+    return o->confined && object_folder(o->store).id != 0;
+}
+
 /* --- names -------------------------------------------------------------------------- */
 
 t4_status
@@ -295,6 +301,38 @@ kept_line(const struct registry *r)
     return NULL;
 }
 
+bool
+registry_is_within_limits(const struct registry *own)
+{
+    const struct branch_line *kept = kept_line(own);
+
+    return kept != NULL && kept->until_ms == KEPT_WITHIN_LIMITS;
+}
+
+/* A re-seeded branch has no such line, so its age is unknown. */
+static bool
+predates_limits(const struct registry *own)
+{
+    return kept_line(own) != NULL && !registry_is_within_limits(own);
+}
+
+t4_status
+branch_predates_limits(const struct branch_options *o, struct branch_folder folder,
+                       bool *predates, struct error *error)
+{
+    const struct registry *r;
+    struct database d;
+    t4_status status;
+
+    database_at(o, folder, &d);
+    status = objectlog_read_registry(d.log, &r, error);
+    if (status == T4_OK && r->counter == 0)
+        status = branch_missing(object_url(d.store), error);
+    *predates = status == T4_OK && predates_limits(r);
+    database_close(&d);
+    return status;
+}
+
 t4_status
 branch_base(const struct branch_options *o, struct checkpoint_name *out,
             struct error *error)
@@ -339,9 +377,20 @@ state_of(const struct lock_object *lock)
     }
 }
 
+static bool
+has_child_after(const struct registry *r, uint64_t ms)
+{
+    for (size_t i = 0; i < r->n; i++)
+        if (branch_is_ready(&r->line[i]) &&
+            (r->line[i].until_ms == 0 || r->line[i].until_ms > ms))
+            return true;
+    return false;
+}
+
+/* `own` is its registry, or NULL if it is damaged. */
 static void
-report(const struct database *d, const struct branch_line *line, bool is_readable,
-       branch_info_fn *fn, void *arg)
+report(const struct database *d, const struct branch_line *line,
+       const struct registry *own, branch_info_fn *fn, void *arg)
 {
     const struct lock_object *lock = objectlog_lock(d->log);
     char *parent = branch_parent_name(d->name), host[ADDRESS_BYTES];
@@ -350,7 +399,7 @@ report(const struct database *d, const struct branch_line *line, bool is_readabl
         .parent = parent != NULL ? parent : "",
         .id = object_folder(d->store).id,
         .parent_id = object_folder(d->store).parent,
-        .state = is_readable ? state_of(lock) : "damaged",
+        .state = own != NULL ? state_of(lock) : "damaged",
         .server = lock->move == MOVE_NONE && !lock->released ? lock->address : "",
         .checkpoint = ""};
 
@@ -364,6 +413,11 @@ report(const struct database *d, const struct branch_line *line, bool is_readabl
         info.created_ms = line->created_ms;
         info.expires_ms = line->state == BRANCH_READY ? line->until_ms : 0;
     }
+    info.predates_limits = own != NULL && predates_limits(own);
+    if (info.predates_limits && info.expires_ms != 0 &&
+        has_child_after(own, info.expires_ms))
+        info.warning = "was forked by an older release, so it does not expire while it "
+                       "has branches; unfork them";
     fn(arg, &info);
     mem_free(parent);
 }
@@ -387,7 +441,7 @@ list_from(struct database *d, const struct branch_line *line, branch_info_fn *fn
         status = objectlog_look_at_lock(d->log, error);
     if (status != T4_OK && status != T4_E_NOTFOUND && status != T4_E_CORRUPT)
         return status;
-    report(d, line != NULL ? line : kept_line(r), status == T4_OK, fn, arg);
+    report(d, line != NULL ? line : kept_line(r), status == T4_OK ? r : NULL, fn, arg);
     status = T4_OK;
     if (r->n > 1)
         qsort(r->line, r->n, sizeof *r->line, by_name);

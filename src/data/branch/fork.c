@@ -25,6 +25,7 @@ struct fork {
     struct system_records system;
     struct checkpoint_object first;
     struct buffer ancestry;
+    const char *warning;
     uint64_t stored_index; /* the parent's log reaches at least this far */
     uint32_t data_format;  /* the parent's, so that the same versions can serve both */
 };
@@ -102,6 +103,30 @@ read_moment(struct fork *f, struct error *error)
     return status;
 }
 
+/* A child expires no later than its parent, unless main's root gives it a longer time. */
+static t4_status
+choose_expiry(struct fork *f, struct error *error)
+{
+    uint64_t wanted = f->request->expires_ms, limit = 0;
+
+    f->line.until_ms = wanted != 0 ? f->line.created_ms + wanted : 0;
+    if (wanted != 0 && !branch_is_confined(f->options))
+        return T4_OK;
+    if (database_expiry(&f->parent, &limit, error) != T4_OK)
+        return error->status;
+    if (limit == 0 || (wanted != 0 && f->line.until_ms <= limit))
+        return T4_OK;
+    if (limit <= f->line.created_ms) {
+        error_set(error, T4_E_PRECONDITION, "%s has expired", f->parent.name);
+        return error_hint(error,
+                          "to keep its data, send the fork to main, with --expires");
+    }
+    f->line.until_ms = limit;
+    f->warning = "expires with its parent; only a fork that is sent to main can have a "
+                 "longer --expires";
+    return T4_OK;
+}
+
 /* --- writing the branch ------------------------------------------------------------- */
 
 /* A fold reads inherited files, so the view needs its ancestry before the store has it. */
@@ -142,6 +167,7 @@ write_runs(struct fork *f, struct error *error)
     c->place = (struct chain_floor){.term = c->term, .last_index = c->index};
     f->kept = (struct branch_line){.id = f->line.id,
                                    .state = BRANCH_KEPT,
+                                   .until_ms = KEPT_WITHIN_LIMITS,
                                    .revision = c->revision,
                                    .created_ms = f->line.created_ms,
                                    .checkpoint = {.term = c->term,
@@ -249,8 +275,8 @@ build(struct fork *f, struct error *error)
     f->line.state = BRANCH_READY;
     f->line.revision = f->moment.point.revision;
     f->line.created_ms = branch_now_ms(f->options);
-    if (f->request->expires_ms != 0)
-        f->line.until_ms = f->line.created_ms + f->request->expires_ms;
+    if (choose_expiry(f, error) != T4_OK)
+        return error->status;
     if (f->data_format >= DATA_FORMAT_MERGES)
         system_records_continue(
             &f->system, &(struct merged_state){.database = object_folder(f->parent.store),
@@ -301,7 +327,8 @@ report(const struct fork *f, branch_info_fn *fn, void *arg)
                                   .revision = f->line.revision,
                                   .moment_ms = f->first.time_ms,
                                   .created_ms = f->line.created_ms,
-                                  .expires_ms = f->line.until_ms});
+                                  .expires_ms = f->line.until_ms,
+                                  .warning = f->warning});
 }
 
 t4_status
@@ -326,7 +353,7 @@ branch_fork_served(const struct branch_options *o, const struct branch_fork *for
     if (status == T4_OK)
         status = build(&f, error);
     if (status == T4_OK) {
-        if (fork->expires_ms != 0)
+        if (f.line.until_ms != 0)
             begin_aging(&f.hold->database);
         report(&f, fn, arg);
         hold_free(f.hold);

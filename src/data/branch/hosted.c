@@ -6,6 +6,7 @@
 #include "log/objectlog/hosted.h"
 
 #include "data/branch/branch_int.h"
+#include "format/servers.h"
 
 t4_status
 database_hold(struct database *d, struct error *error)
@@ -29,6 +30,23 @@ database_release(const struct database *d)
 {
     if (d->options->host != NULL)
         d->options->host->release(d->options->host->arg, d->name);
+}
+
+t4_status
+database_check_detached(struct database *d, struct error *error)
+{
+    struct buffer fleet = {0};
+    t4_status status = T4_OK;
+
+    if (object_folder(d->store).id == 0)
+        status = objectlog_fetch(d->log, FLEET_KEY, OBJECT_TEXT_MAX, &fleet, error);
+    if (status == T4_OK && fleet.len > 0) {
+        error_set(error, T4_E_PRECONDITION, "main belongs to a fleet");
+        status = error_hint(error, "run t4 database drop or detach; if the fleet is "
+                                   "gone, delete the object " FLEET_KEY);
+    }
+    buffer_free(&fleet);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
 static bool

@@ -151,6 +151,22 @@ retire_parent(struct promotion *p, struct error *error)
     return status;
 }
 
+/* A promoted branch never expires, so it would outlive its parent. */
+static t4_status
+check_expiry(struct promotion *p, struct error *error)
+{
+    uint64_t until_ms = 0;
+
+    if (branch_is_confined(p->parent.options) &&
+        database_expiry(&p->parent, &until_ms, error) != T4_OK)
+        return error->status;
+    if (until_ms == 0)
+        return T4_OK;
+    error_set(error, T4_E_DENIED, "%s expires, so only main's root may replace it",
+              p->parent.name);
+    return error_hint(error, "send the request to main, or use --object-store");
+}
+
 static t4_status
 promote(struct promotion *p, struct error *error)
 {
@@ -160,6 +176,10 @@ promote(struct promotion *p, struct error *error)
         return T4_OK;
     if (!has_mark(p, MOVE_PROMOTING))
         status = objectlog_refuse_marked(p->parent.log, error);
+    if (status == T4_OK)
+        status = database_check_detached(&p->parent, error);
+    if (status == T4_OK)
+        status = check_expiry(p, error);
     if (status == T4_OK && !p->request->force)
         status = database_check_idle(&p->parent, error);
     if (status == T4_OK)

@@ -207,6 +207,8 @@ check_unneeded(struct database *d, const struct branch_line *line,
     size_t children = registry_names(r, names, sizeof names);
 
     registry_free(&expired);
+    if (status == T4_OK)
+        status = database_check_detached(d, error);
     if (status != T4_OK)
         return status;
     if (mark != MOVE_NONE && mark != MOVE_PROMOTED)
@@ -427,6 +429,8 @@ expire(struct database *parent, struct branch_line *line, struct database *d,
     const struct lock_object *lock = objectlog_lock(d->log);
     struct t4_object_info info;
     struct branch_unfork u = {.name = d->name};
+    const struct registry *own;
+    char names[300];
     t4_status status =
         object_head(d->store, slice_str(LOCK_KEY), d->options->timeout_ns, &info, error);
 
@@ -437,6 +441,13 @@ expire(struct database *parent, struct branch_line *line, struct database *d,
         return status;
     u.force = lock->is_watched && lock->claimant != 0 &&
               age_of_claim(d) > SILENT_MS + 2 * lock->lease_ms;
+    if (objectlog_read_registry(d->log, &own, error) != T4_OK)
+        return error->status;
+    u.keep_branches = registry_is_within_limits(own);
+    if (!u.keep_branches && registry_names(own, names, sizeof names) > 0)
+        LOG_WARN("keeping an expired branch, because it has branches, and was re-seeded "
+                 "or forked by an older release",
+                 "branch", d->name, "branches", names, "hint", "unfork them", NULL);
     status = remove_database(parent, line, d, &u, error);
     if (status == T4_OK)
         LOG_INFO("removed an expired branch", "branch", d->name, NULL);
@@ -477,7 +488,7 @@ tend(struct database *d, bool deep, struct error *error)
         t4_status result;
 
         database_child(d, &due.line[i], &child);
-        result = deep ? tend(&child, true, &why) : T4_OK;
+        result = tend(&child, deep, &why); /* its children may expire with it */
         if (result == T4_OK)
             result = tend_child(d, &due.line[i], &child, &expired, &why);
         database_close(&child);

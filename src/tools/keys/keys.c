@@ -12,6 +12,7 @@
 
 #include "base/memory.h"
 #include "format/ages.h"
+#include "format/branch_limits.h"
 #include "format/objects.h"
 #include "format/segment.h"
 
@@ -213,7 +214,9 @@ visit_all(struct walk *w)
             /* A refused start may leave a scratch object under a key that nothing needs. */
             if (status == T4_OK &&
                 (strstr(l->name, PROBE_PREFIX) == NULL ||
-                 strstr(l->name, AGES_PREFIX) != NULL) &&
+                 strstr(l->name, AGES_PREFIX) != NULL ||
+                 strstr(l->name, SIZES_KEY) != NULL ||
+                 strstr(l->name, BOUND_NAMES_KEY) != NULL) &&
                 nested_store_prefix(slice_str(l->name)) == 0)
                 status = visit(w, l->name, l->bytes);
             snprintf(after, sizeof after, "%s", l->name);
