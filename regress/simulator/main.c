@@ -64,6 +64,33 @@ disturb_clone(int peer)
     }
 }
 
+/* What an operator does to the mode and the voters. A fault soon follows. */
+static void
+reconfigure(int i)
+{
+    bool wants_votes = chance(600);
+
+    switch (random_below(6)) {
+    case 0: S.n[i].needs_lock = chance(300); break;
+    case 1: S.n[i].wants_votes = wants_votes; break;
+    case 2:
+    case 3:
+        for (int k = 0; k < NODES_MAX; k++) {
+            S.n[k].wants_votes = wants_votes;
+            S.n[k].needs_lock = false;
+            S.n[k].is_unlisted &= chance(500);
+        }
+        break;
+    default:
+        S.n[i].is_unlisted = !S.n[i].is_unlisted && (S.nodes > 3 || chance(300));
+        if (S.n[i].is_unlisted)
+            node_leave(i);
+    }
+    if (S.trace)
+        printf("%9.3f reconfigured, server %d\n", S.now / 1e6, i);
+    sim_run(random_below(400 * MS));
+}
+
 /* Starts a fault, or ends some. */
 static void
 inject_fault(void)
@@ -138,15 +165,29 @@ random_run(uint64_t seed)
                              : CLUSTER_WAIT_QUORUM;
     /* Without an end to the wait, no committed entry may ever be lost. */
     S.member_wait = seed % 5 < 3 ? CLUSTER_FOREVER : seed % 5 == 3 ? 12 * SEC : 3 * SEC;
-    sim_begin(seed, 2 + (int)(seed % 4 == 0 ? 0 : seed % 4 == 3 ? 3 : 1));
+    S.uses_votes = seed / 4 % 2 == 1;
+    if (S.uses_votes)
+        sim_begin(seed, seed % 2 ? 3 : 5);
+    else
+        sim_begin(seed, 2 + (int)(seed % 4 == 0 ? 0 : seed % 4 == 3 ? 3 : 1));
     S.pace = 30 * MS + random_below(300 * MS);
     end = S.now + 10 * SEC + random_below(40 * SEC);
     sim_run(random_below(8 * SEC));
     while (S.now < end) {
+        if (S.uses_votes && chance(100)) /* or there would rarely be a majority */
+            heal();
+        if (S.uses_votes && chance(300))
+            reconfigure((int)random_below((uint64_t)S.nodes));
         inject_fault();
         sim_run(random_below(chance(300) ? 200 * MS : 3 * SEC));
     }
+    if (S.uses_votes && chance(700))
+        must_commit_without_store();
     heal();
+    /* Restarted voters would wait for a lost disk for ever, so the operator steps in. */
+    for (int i = 0; i < S.nodes && S.uses_votes; i++)
+        for (int k = 0; k < S.nodes && S.n[i].directories > 1; k++)
+            S.n[k].c.o.member_wait = S.member_wait = 12 * SEC;
     if (S.trace)
         printf("%9.3f healed\n", S.now / 1e6);
     uint64_t took = must_recover(25 * SEC);
@@ -162,15 +203,17 @@ guarded(void (*run)(uint64_t), uint64_t seed)
 {
     S.mode = CLUSTER_WAIT_QUORUM;
     S.member_wait = 12 * SEC;
-    if (setjmp(S.fail))
+    S.uses_votes = false;
+    if (setjmp(S.fail) == 0)
+        run(seed);
+    else if (S.why[0] != '\0')
         return false;
-    run(seed);
     sum.runs++;
     sum.writes += S.acknowledged;
     sum.reads += S.reads;
     sum.leaders += S.leaders;
     sum.faults += S.faults;
-    sum.jumps += S.chain.generation;
+    sum.jumps += S.chain.generation + S.voted_jumps;
     return true;
 }
 

@@ -1064,13 +1064,19 @@ static const struct scenario SCENARIOS[] = {
     {"store-down", store_down},
     {"store-down-campaigning", store_down_campaigning},
     {"store-down-object", store_down_object},
+    {NULL, NULL},
 };
 
 const struct scenario *
 scenario_after(const struct scenario *s)
 {
-    s = s == NULL ? SCENARIOS : s + 1;
-    if (s == SCENARIOS + sizeof SCENARIOS / sizeof SCENARIOS[0])
-        s = BAD_DISK_SCENARIOS;
-    return s->name != NULL ? s : NULL;
+    static const struct scenario *const tables[] = {SCENARIOS, BAD_DISK_SCENARIOS,
+                                                    MAJORITY_SCENARIOS};
+    const struct scenario *previous = NULL;
+
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++)
+        for (const struct scenario *t = tables[i]; t->name != NULL; previous = t++)
+            if (previous == s)
+                return t;
+    return NULL;
 }

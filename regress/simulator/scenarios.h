@@ -15,7 +15,10 @@ struct scenario {
     void (*run)(uint64_t seed);
 };
 
-extern const struct scenario BAD_DISK_SCENARIOS[];
+extern const struct scenario BAD_DISK_SCENARIOS[], MAJORITY_SCENARIOS[];
+
+/* Ends the faults but for the store and some servers. A majority of voters must commit. */
+void must_commit_without_store(void);
 
 /* Returns the first scenario for NULL, and NULL after the last one. */
 const struct scenario *scenario_after(const struct scenario *s);

@@ -27,6 +27,9 @@ enum kind {
     E_PUT,       /* a segment, at the store */
     E_STORED,    /* the answer */
     E_BEGIN,
+    E_LIST,
+    E_ATTACH, /* at the store */
+    E_ATTACHED,
     E_TAKE_AGAIN, /* retry timers */
     E_PUT_AGAIN,
     E_CLIENT,
@@ -226,6 +229,38 @@ is_before_jump(const struct node *n)
     return n->file.generation < S.chain.generation;
 }
 
+const struct cluster_voters *
+committed_voters(void)
+{
+    return &S.list[S.committed[S.last_committed].list].voters;
+}
+
+/* A voter's disk is good again once it has a committed list that names its process. */
+static void
+note_named(struct node *n)
+{
+    const struct cluster_voters *v = committed_voters();
+
+    if (v->is_open && v->set.inc[n->number] == n->c.inc && n->applied >= v->index &&
+        n->c.synced >= n->applied) {
+        n->state = DISK_GOOD;
+        n->sees_damage = n->c.o.lost_entries = false;
+    }
+}
+
+/* With a bad disk and a silent voter, a jump may lose entries. Nothing is promised then. */
+static void
+check_voted_jump(void)
+{
+    bool has_bad_disk = S.n[S.nodes].number >= 0;
+
+    S.voted_jumps++;
+    for (int i = 0; i < S.nodes; i++)
+        has_bad_disk |= S.n[i].state == DISK_BEHIND;
+    if (has_bad_disk && S.member_wait != CLUSTER_FOREVER)
+        longjmp(S.fail, 1);
+}
+
 static void
 check_commit(int i, uint64_t index)
 {
@@ -364,6 +399,52 @@ static void upload_more(int i);
 static void perform_actions(int i, const struct packet *p, struct cluster_actions *o);
 
 static void
+print_set(const struct cluster_set *s, const char *end)
+{
+    for (int i = 0; i < S.nodes; i++)
+        if (s->inc[i] != 0)
+            printf(" %lu.%u", s->inc[i] >> 32, (uint32_t)s->inc[i]);
+    printf("%s\n", end);
+}
+
+static void
+show_voters(struct node *n)
+{
+    uint32_t k = n->file.e[n->file.last].list;
+    struct cluster_voters v = S.list[k].voters;
+
+    v.is_open &= S.list[k].generation >= n->file.generation;
+    cluster_set_voters(&n->c, &v);
+}
+
+/* Makes the next entry hold the list that the leader has asked for, if any. */
+static void
+prepare_list(int i)
+{
+    struct node *n = &S.n[i];
+    struct cluster_voters v = n->c.next;
+
+    if (!n->c.has_next)
+        return;
+    if (++S.lists == LISTS_MAX)
+        sim_fail("lists of voters multiply without limit");
+    v.index = n->file.last + 1;
+    v.term = n->c.term;
+    for (int k = 0; k < S.nodes; k++)
+        if (v.since[k] == CLUSTER_THIS_ENTRY)
+            v.since[k] = v.index;
+    if (S.trace) {
+        printf("%9.3f server %d logs %s list %lu%s:", S.now / 1e6, i,
+               v.is_open ? "open" : "closed", v.index, n->must_jump ? " and jumps" : "");
+        print_set(&v.set, "");
+    }
+    n->writes_list = S.lists;
+    S.list[S.lists].voters = v;
+    S.list[S.lists].generation = n->file.generation;
+    cluster_set_voters(&n->c, &v);
+}
+
+static void
 step(int i, struct cluster_event ev, const struct packet *p)
 {
     struct node *n = &S.n[i];
@@ -374,10 +455,12 @@ step(int i, struct cluster_event ev, const struct packet *p)
     if (!n->up || !n->leads)
         return;
     upload_more(i);
-    if (n->c.log.last < n->c.base)
+    if (n->c.log.last < n->c.base) {
+        prepare_list(i);
         step(i, (struct cluster_event){.kind = EV_PROPOSE, .count = 1}, NULL);
-    else if (!cluster_accepts(&n->c) && !n->c.drained)
+    } else if (!cluster_accepts(&n->c) && !n->c.drained) {
         step(i, (struct cluster_event){.kind = EV_DRAINED, .id = n->c.yield_at}, NULL);
+    }
 }
 
 static uint64_t
@@ -515,17 +598,21 @@ upload_more(int i)
 {
     struct node *n = &S.n[i];
     struct segment *s = &n->seg;
+    uint64_t last = cluster_uploadable(&n->c);
 
-    if (n->up_open || n->c.chain_match >= n->c.synced ||
+    if (!n->is_attached && cluster_holds_lock(&n->c) && S.now >= n->up_at) {
+        n->up_at = S.now + SEC;
+        to_store((struct event){.kind = E_ATTACH, .node = i, .term = n->c.term}, NULL, 0);
+    }
+    if (!n->is_attached || n->up_open || n->c.chain_match >= last ||
         (S.now < n->up_at && !cluster_needs_chain(&n->c)))
         return;
     n->up_open = true;
     n->up_try++;
     s->term = n->c.term;
     s->first = n->c.chain_match + 1;
-    s->last =
-        n->c.synced < s->first + SEGMENT_MAX ? n->c.synced : s->first + SEGMENT_MAX - 1;
-    n->up_at = s->last < n->c.synced ? 0 : S.now + random_below(3 * SEC);
+    s->last = last < s->first + SEGMENT_MAX ? last : s->first + SEGMENT_MAX - 1;
+    n->up_at = s->last < last ? 0 : S.now + random_below(3 * SEC);
     s->before = n->file.e[s->first - 1].hash;
     memcpy(s->e, &n->file.e[s->first], sizeof(s->e[0]) * (s->last - s->first + 1));
     put_segment(i);
@@ -550,10 +637,10 @@ perform_actions(int i, const struct packet *p, struct cluster_actions *o)
 
         switch (a->kind) {
         case ACT_PROMISE:
-            log_write(n, (struct write){W_TERM, a->seq, a->term, 0, {0, 0, 0}});
+            log_write(n, (struct write){W_TERM, a->seq, a->term, 0, {0}});
             break;
         case ACT_CUT:
-            log_write(n, (struct write){W_CUT, a->seq, a->index, 0, {0, 0, 0}});
+            log_write(n, (struct write){W_CUT, a->seq, a->index, 0, {0}});
             break;
         case ACT_APPEND:
             for (j = a->first; j <= a->index; j++) {
@@ -563,12 +650,16 @@ perform_actions(int i, const struct packet *p, struct cluster_actions *o)
                     sim_fail("server %d appends entry %lu to a different history", i, j);
                 log_write(n, (struct write){W_ENTRY, a->seq, j, 0, e});
             }
+            show_voters(n);
             break;
         case ACT_WRITE:
             for (j = a->first; j <= a->index; j++) {
+                uint32_t list = n->writes_list ? n->writes_list : n->file.e[j - 1].list;
+
+                n->writes_list = 0;
                 h = mix(n->file.e[j - 1].hash, a->term, ++S.values);
-                log_write(n,
-                          (struct write){W_ENTRY, a->seq, j, 0, {a->term, S.values, h}});
+                log_write(n, (struct write){
+                                 W_ENTRY, a->seq, j, 0, {a->term, S.values, h, list}});
             }
             break;
         case ACT_INSTALL: after(20 * MS + random_below(SEC), E_INSTALL, i); break;
@@ -588,7 +679,19 @@ perform_actions(int i, const struct packet *p, struct cluster_actions *o)
             n->up_open = n->takes_alone = false;
             after(0, E_TAKE_AGAIN, i);
             break;
+        case ACT_BEGIN_VOTED:
+            n->is_attached = n->up_open = false;
+            n->up_at = 0;
+            if (a->alone)
+                check_voted_jump();
+            after(random_below(5 * MS), E_BEGIN, i);
+            break;
+        case ACT_VOTERS:
+            n->must_jump = a->alone;
+            after(random_below(5 * MS), E_LIST, i);
+            break;
         case ACT_BEGIN:
+            n->is_attached = true;
             n->take_term = a->alone ? a->term : 0;
             n->takes_alone = a->alone;
             after(0, a->alone ? E_TAKE_AGAIN : E_BEGIN, i);
@@ -654,7 +757,7 @@ node_start(int i)
     cluster_defaults(&o, (uint32_t)n->number, (uint32_t)S.nodes, SEC);
     o.directory = n->directory;
     o.lost_entries = n->sees_damage;
-    n->sees_damage = false;
+    n->sees_damage &= S.uses_votes;
     o.member_wait = S.member_wait;
     o.mode = S.mode;
     o.batch = 64;
@@ -664,6 +767,7 @@ node_start(int i)
                   n->is_old ? n->directory
                             : cluster_incarnation(n->directory, ++S.ids * 2),
                   n->file.promise, &l);
+    show_voters(n);
     after(random_below(50 * MS), E_TICK, i);
 }
 
@@ -701,7 +805,8 @@ new_directory(int i)
 
     n->disk.promise = n->disk.start = n->disk.last = n->disk.applied = 0;
     n->disk.generation = 0;
-    n->disk.e[0] = (struct entry){0, 0, 0};
+    n->sees_damage = false;
+    n->disk.e[0] = (struct entry){0};
     n->directory = ((uint64_t)(i + 1) * 1000 + n->directories++) << 32;
     node_snapshot(i);
 }
@@ -811,6 +916,7 @@ heal(void)
     for (int i = 0; i <= S.nodes; i++) {
         S.n[i].full = S.n[i].hangs = S.n[i].store_in = S.n[i].store_out = false;
         S.n[i].sync_cost = 2 * MS;
+        S.n[i].needs_lock = false;
         if (S.n[i].paused > S.now || (S.n[i].up && S.n[i].c.leaving))
             node_kill(i);
         if (!S.n[i].gone)
@@ -849,7 +955,8 @@ may_lose_disk(int i)
     if (!survives(&S.lock.set, i) || S.n[S.nodes].number >= 0)
         return false;
     for (int k = 0; k < S.nodes; k++)
-        if (k != i && S.n[k].state == DISK_BEHIND)
+        if (k != i &&
+            (S.uses_votes ? S.n[k].state != DISK_GOOD : S.n[k].state == DISK_BEHIND))
             return false;
     for (int k = 0; k < S.nodes; k++)
         if (S.n[k].up && S.n[k].c.swap.open && !survives(&S.n[k].c.swap.want.set, i))
@@ -889,10 +996,7 @@ print_lock(const struct cluster_lock *l)
 {
     printf("%9.3f lock: term %lu holder %lu members", S.now / 1e6, l->term,
            l->holder >> 32);
-    for (int i = 0; i < S.nodes; i++)
-        if (l->set.inc[i] != 0)
-            printf(" %lu.%u", l->set.inc[i] >> 32, (uint32_t)l->set.inc[i]);
-    printf("%s\n", l->lease ? "" : " released");
+    print_set(&l->set, l->epoch ? " votes" : l->lease ? "" : " released");
 }
 
 static void
@@ -907,12 +1011,12 @@ swap_lock(const struct event *e)
     } else if (e->etag != S.etag) {
         answer.status = STORE_REFUSED;
     } else {
-        if (S.trace && (l->term != S.lock.term ||
+        if (S.trace && (l->term != S.lock.term || l->epoch != S.lock.epoch ||
                         memcmp(&l->set, &S.lock.set, sizeof(l->set)) != 0 || !l->lease))
             print_lock(l);
         S.lock = *l;
         S.etag = etag_of(l);
-        for (int i = 0; i < S.nodes; i++)
+        for (int i = 0; i < S.nodes && l->epoch == 0; i++)
             if (l->set.inc[i] == 0 || (S.n[i].up && l->set.inc[i] == S.n[i].c.inc))
                 S.n[i].state = DISK_GOOD;
     }
@@ -931,7 +1035,8 @@ jump(int i, uint64_t term)
         chain->e[chain->last + 1] = f->e[chain->last + 1];
     S.values++;
     chain->e[chain->last + 1] =
-        (struct entry){term, S.values, mix(chain->e[chain->last].hash, term, S.values)};
+        (struct entry){term, S.values, mix(chain->e[chain->last].hash, term, S.values),
+                       chain->e[chain->last].list};
     chain->last++;
     check_jump(i);
     chain->generation++;
@@ -954,6 +1059,26 @@ take_chain(const struct event *e)
     answer.data = malloc(sizeof(S.chain));
     image_copy(answer.data, &S.chain);
     from_store(answer);
+}
+
+/* A leader by votes fences the chain, which must be a prefix of what it has committed. */
+static void
+attach_chain(struct event e)
+{
+    const struct node *n = &S.n[e.node];
+    uint64_t k = S.chain.last;
+
+    if (S.fence > e.term)
+        e.status = STORE_REFUSED;
+    else
+        S.fence = S.chain.promise = e.term;
+    if (S.fence == e.term && n->leads && n->c.term == e.term && !n->is_attached &&
+        (k > n->c.commit ||
+         (k >= n->file.start && n->file.e[k].hash != S.chain.e[k].hash)))
+        sim_fail("the chain is not a prefix of the log of leader %d", e.node);
+    e.kind = E_ATTACHED;
+    e.id = k;
+    from_store(e);
 }
 
 static void
@@ -1034,7 +1159,7 @@ join_chain(struct node *n, const struct image *chain)
 
     n->file.generation = n->disk.generation = chain->generation;
     if (n->file.promise < chain->promise)
-        log_write(n, (struct write){W_TERM, 0, chain->promise, 0, {0, 0, 0}});
+        log_write(n, (struct write){W_TERM, 0, chain->promise, 0, {0}});
     if (k > n->file.start &&
         (k > n->file.last || n->file.e[k].hash != chain->e[k].hash)) {
         log_write(n, (struct write){W_BEGIN, 0, k, 0, chain->e[k]});
@@ -1056,6 +1181,7 @@ end_fetch(int i, const struct image *chain, struct cluster_event ev)
 {
     struct node *n = &S.n[i];
     struct cluster_log l;
+    uint64_t seq;
 
     if (chain != NULL && is_latecomer(n, chain)) { /* it rebuilds itself */
         uint64_t promise = n->file.promise;
@@ -1083,15 +1209,29 @@ end_fetch(int i, const struct image *chain, struct cluster_event ev)
     if (ev.kind == EV_INSTALLED && ev.index > l.start)
         l.start = ev.index;
     ev.log = &l;
+    show_voters(n);
+    seq = n->c.disk_seq;
     step(i, ev, NULL);
+    if (n->up && n->c.promise_seq != 0 && n->c.promise_seq <= seq)
+        step(i, (struct cluster_event){.kind = EV_SYNCED, .seq = seq}, NULL);
 }
 
 static void
 install(int i)
 {
     bool fails = S.store_down || S.n[i].store_in || S.n[i].store_out;
+    const struct image *source = fails ? NULL : &S.chain;
+    static struct image committed;
+    int l = leader();
 
-    end_fetch(i, fails ? NULL : &S.chain, (struct cluster_event){.kind = EV_INSTALLED});
+    /* A leader by votes sends its committed state itself. */
+    if (l >= 0 && S.n[l].c.by_votes && S.n[l].c.term == S.n[i].c.term && !S.cut[l][i]) {
+        image_copy(&committed, &S.n[l].file);
+        committed.last =
+            S.n[l].applied > S.n[l].c.log.start ? S.n[l].applied : S.n[l].c.log.start;
+        source = &committed;
+    }
+    end_fetch(i, source, (struct cluster_event){.kind = EV_INSTALLED});
 }
 
 /* ---- clients ---- */
@@ -1158,6 +1298,15 @@ answered(int i, struct event *e)
         ev.lock = e->data;
         break;
     case E_LOCK_SWAP: ev.kind = EV_LOCK_SWAP; break;
+    case E_ATTACHED:
+        if (!n->leads || n->c.term != e->term || n->is_attached ||
+            e->status == STORE_UNKNOWN)
+            return;
+        n->is_attached = true;
+        ev.kind = EV_CHAIN_STORED;
+        ev.term = e->term;
+        ev.index = e->id;
+        break;
     case E_TAKEN:
         if (n->take_term != e->term || e->id != n->takes_alone ||
             e->status == STORE_UNKNOWN)
@@ -1205,6 +1354,11 @@ at_server(struct event *e)
     switch (e->kind) {
     case E_TICK:
         n->c.o.majority = majority_seen_by(i);
+        n->c.o.wants_votes = n->wants_votes;
+        n->c.o.needs_lock = n->needs_lock;
+        for (int k = 0; k < S.nodes; k++)
+            n->c.o.may_vote[k] = !S.n[k].is_unlisted;
+        note_named(n);
         step(i,
              (struct cluster_event){.kind = EV_TICK, .full = n->full, .busy = n->hangs},
              NULL);
@@ -1237,6 +1391,11 @@ at_server(struct event *e)
             NULL);
         break;
     }
+    case E_LIST:
+        prepare_list(i);
+        if (n->writes_list != 0)
+            step(i, (struct cluster_event){.kind = EV_PROPOSE, .count = 1}, NULL);
+        break;
     case E_INSTALL: install(i); break;
     case E_BEGIN:
         end_fetch(i, NULL,
@@ -1277,6 +1436,7 @@ at_store(struct event *e)
                                   .data = copy(&S.lock, sizeof(S.lock))});
         break;
     case E_SWAP_LOCK: swap_lock(e); break;
+    case E_ATTACH: attach_chain(*e); break;
     case E_TAKE: take_chain(e); break;
     default: put_chain(e);
     }
@@ -1286,7 +1446,7 @@ static void
 handle(struct event *e)
 {
     bool store = e->kind == E_READ_LOCK || e->kind == E_SWAP_LOCK || e->kind == E_TAKE ||
-                 e->kind == E_PUT;
+                 e->kind == E_PUT || e->kind == E_ATTACH;
 
     if (store) {
         at_store(e);
@@ -1350,6 +1510,9 @@ sim_begin(uint64_t seed, int nodes)
         n->up_at = 0;
         if (n->w == NULL)
             n->w = malloc(sizeof(*n->w) * OPS_MAX);
+        n->wants_votes = S.uses_votes;
+        n->is_unlisted = false;
+        n->writes_list = 0;
         new_directory(i);
     }
     memset(S.cut, 0, sizeof(S.cut));
@@ -1358,9 +1521,9 @@ sim_begin(uint64_t seed, int nodes)
     S.held = S.favorite = -1;
     memset(S.client, 0, sizeof(S.client));
     S.chain.promise = S.chain.start = S.chain.last = S.chain.generation = 0;
-    S.lost = S.stale = 0;
+    S.lost = S.stale = S.voted_jumps = S.lists = 0;
     S.expects_conflict = false;
-    S.chain.e[0] = S.committed[0] = (struct entry){0, 0, 0};
+    S.chain.e[0] = S.committed[0] = (struct entry){0};
     S.committed_by[0] = 0;
     S.last_committed = S.floor = S.fence = S.checkpoint = S.checkpoint_by = 0;
     S.values = S.ids = S.acknowledged = S.reads = S.leaders = S.faults = S.swaps = 0;

@@ -18,6 +18,7 @@ enum {
     LOG_MAX = 30000,
     OPS_MAX = 32768,
     CLIENTS = 12,
+    LISTS_MAX = 2048,
     SEGMENT_MAX = 1024
 };
 
@@ -27,6 +28,7 @@ enum {
 /* `hash` covers all entries up to this one: equal hashes are equal histories. */
 struct entry {
     uint64_t term, value, hash;
+    uint32_t list; /* the last list of voters up to here, in S.list */
 };
 
 /* What a log file holds. */
@@ -80,6 +82,11 @@ struct node {
     bool up_open;
     struct segment seg;
     bool full;
+    bool wants_votes, needs_lock;
+    bool is_unlisted;     /* the list of servers does not let it vote */
+    bool is_attached;     /* this leader has fenced the chain */
+    bool must_jump;       /* with its next list of voters */
+    uint32_t writes_list; /* the one that its next entry has, or 0 */
     uint64_t left_at;
 };
 
@@ -106,6 +113,15 @@ struct sim {
     struct image chain;
     uint64_t checkpoint, checkpoint_by; /* last index; term of its writer */
 
+    /* votes */
+    bool uses_votes;
+    struct {
+        struct cluster_voters voters;
+        uint64_t generation;
+    } list[LISTS_MAX]; /* all that were ever written; the first stands for none */
+    uint32_t lists;
+    uint64_t voted_jumps;
+
     /* the checker */
     struct entry committed[LOG_MAX];
     uint64_t committed_by[LOG_MAX]; /* term */
@@ -122,7 +138,7 @@ struct sim {
     enum cluster_mode mode;
 
     uint64_t best, worst; /* times without writes, over the seeds of a scenario */
-    char why[200];
+    char why[200];        /* empty after a longjmp(): the run has left what is promised */
     jmp_buf fail;
     bool trace;
 };
@@ -157,6 +173,7 @@ void node_clone(int i);
 /* Stops the clone. It may have been the member, so its original's disk is then behind. */
 void node_end_clone(void);
 int leader(void); /* of the highest term; -1: none */
+const struct cluster_voters *committed_voters(void);
 bool may_lose_disk(int i);
 /* One disk at a time may be damaged, set back or cloned. */
 bool may_spoil_disk(int i);

@@ -451,6 +451,7 @@ static const struct {
     {"pprof", "true", {"maybe"}},
     {"peer-listen", NULL, {"127.0.0.1:1"}}, /* needs a store */
     {"advertise-peer", NULL, {"127.0.0.1:1"}},
+    {"elections", "majority", {"", "raft"}},
     {"follower-wait-mode", "all", {"", "some"}},
     {"replica", "false", {"maybe", "true"}},
     {"max-learners", "0", {"", "16"}},

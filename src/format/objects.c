@@ -9,6 +9,7 @@
  *                  and `move` (begun, done) follows.  Both mean data format 2.  From 3 on,
  *                  the number is the store's data format, and `move`, `watched` and
  *                  `claimant` are always there.  Under the rule `members`, their lines follow.
+ *                  So they do under `votes`, and then `epoch`.
  *   t4-checkpoint  After `runs` come the lines of each run, newest first.
  *   t4-manifest    If there are checkpoints, the lines of the newest one follow
  *                  `checkpoints`, from `index` on, then the names of all, newest first.
@@ -127,6 +128,20 @@ lock_suits_cluster(const struct lock_object *l)
            (l->rule == RULE_OBJECT || (l->released && !lock_is_repaired(l)));
 }
 
+bool
+lock_has_votes(const struct lock_object *l)
+{
+    return l->n_members > 0 && l->epoch != 0;
+}
+
+const char *
+lock_rule_name(const struct lock_object *l)
+{
+    return lock_has_votes(l)  ? "votes"
+           : l->n_members > 0 ? "members"
+                              : rule_name[l->rule];
+}
+
 void
 lock_encode(struct buffer *out, const struct lock_object *l)
 {
@@ -136,7 +151,7 @@ lock_encode(struct buffer *out, const struct lock_object *l)
         format = l->data_format;
     text_begin(out, "t4-lock", format);
     TEXT_LINES(out, lock_lines, l);
-    text_string(out, "rule", l->n_members > 0 ? "members" : rule_name[l->rule]);
+    text_string(out, "rule", lock_rule_name(l));
     text_u64(out, "lease-ms", l->lease_ms);
     text_string(out, "released", l->released ? "yes" : "no");
     TEXT_LINES(out, release_lines, l);
@@ -148,6 +163,8 @@ lock_encode(struct buffer *out, const struct lock_object *l)
         text_u64(out, "members", l->n_members);
     for (uint32_t i = 0; i < l->n_members; i++)
         TEXT_LINES(out, member_lines, &l->member[i]);
+    if (lock_has_votes(l))
+        text_u64(out, "epoch", l->epoch);
     text_end(out);
 }
 
@@ -185,14 +202,16 @@ lock_decode(struct t4_slice text, struct lock_object *l)
 {
     struct text_reader r;
     unsigned format;
-    bool has_members;
+    bool has_members, has_votes;
     char word[16];
 
     memset(l, 0, sizeof *l);
     text_open(&r, text, "t4-lock", &format);
     TEXT_READ_LINES(&r, lock_lines, l);
     text_read_string(&r, "rule", word, sizeof word);
-    has_members = format >= DATA_FORMAT_MEMBERS && strcmp(word, "members") == 0;
+    has_votes = format >= DATA_FORMAT_VOTES && strcmp(word, "votes") == 0;
+    has_members =
+        has_votes || (format >= DATA_FORMAT_MEMBERS && strcmp(word, "members") == 0);
     if (has_members || strcmp(word, rule_name[RULE_OBJECT]) == 0)
         l->rule = RULE_OBJECT;
     else if (strcmp(word, rule_name[RULE_LOCAL]) == 0)
@@ -210,6 +229,8 @@ lock_decode(struct t4_slice text, struct lock_object *l)
         TEXT_READ_LINES(&r, claim_lines, l);
     if (has_members)
         read_members(&r, l);
+    if (has_votes && (l->epoch = text_read_u64(&r, "epoch")) == 0)
+        r.bad = true;
     l->data_format = format > DATA_FORMAT_OLDEST ? format : DATA_FORMAT_OLDEST;
     return text_verdict(&r, format, DATA_FORMAT_NEWEST);
 }

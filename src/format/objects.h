@@ -81,6 +81,8 @@ struct lock_object {
     /* An entry that all of these have synced is committed, even if the chain lacks it. */
     uint32_t n_members;
     struct lock_member member[LOCK_MEMBERS_MAX];
+    /* With members, not 0: they are voters, and have been since the lock had this counter. */
+    uint64_t epoch;
 };
 
 /*
@@ -92,6 +94,9 @@ struct lock_object {
     10007u /* a prime, so other jumps of the term are not its multiples */
 bool lock_is_repaired(const struct lock_object *l);
 bool term_is_repair_of(uint64_t term, uint64_t earlier);
+
+bool lock_has_votes(const struct lock_object *l);
+const char *lock_rule_name(const struct lock_object *l);
 
 /* False if only a single server can take this lock. */
 bool lock_suits_cluster(const struct lock_object *l);

@@ -186,6 +186,12 @@ apply_effects(struct evaluation *e, const struct effects *f)
     if (e->prefixes.n > 0 &&
         (error = etcd_read_error(weigh(e, f, &figures, &n_figures))) != ETCD_OK)
         return error;
+    if (f->jumps) { /* a new generation would send the followers to the store */
+        head.kind = ENTRY_RESET;
+        head.revision = f->compact_to;
+        head.reset = (struct entry_reset){e->core->identity.generation, e->now.index,
+                                          e->now.revision};
+    }
     head.mutations += (uint32_t)n_figures;
     if (e->core->identity.format >= DATA_FORMAT_ORIGINS)
         head.origin = e->origin;
@@ -244,6 +250,32 @@ apply_compaction(struct evaluation *e, int64_t revision)
     record.value = buffer_slice(&value);
     error = apply_effects(e, &f);
     buffer_free(&value);
+    return error;
+}
+
+enum etcd_error
+apply_voters(struct evaluation *e, const struct voters_record *list, bool jumps)
+{
+    struct mutation record[] = {{.space = SPACE_SYSTEM, .key = slice_str(VOTERS_KEY)},
+                                {.space = SPACE_SYSTEM, .key = slice_str(COMPACTED_KEY)}};
+    struct effects f = {.extra = record,
+                        .n_extra = jumps ? 2 : 1,
+                        .compact_to = jumps ? e->now.revision + REVISION_GAP + 2 : 0,
+                        .jumps = jumps,
+                        .urgent = true};
+    struct buffer voters = {0}, compacted = {0};
+    enum etcd_error error;
+
+    CHECK(e->core->identity.format >= DATA_FORMAT_VOTES); /* I15 */
+    voters_encode(&voters, list);
+    buffer_append_varint(&compacted, (uint64_t)f.compact_to);
+    record[0].value = buffer_slice(&voters);
+    record[1].value = buffer_slice(&compacted);
+    error = apply_effects(e, &f);
+    if (error == ETCD_OK)
+        e->voters = *list;
+    buffer_free(&voters);
+    buffer_free(&compacted);
     return error;
 }
 

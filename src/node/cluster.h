@@ -26,9 +26,12 @@ enum node_wait_mode {
     NODE_WAIT_ALL     /* every follower that keeps up */
 };
 
+enum node_elections { NODE_ELECTIONS_LOCK, NODE_ELECTIONS_MAJORITY };
+
 struct node_cluster_options {
     enum node_wait_mode wait_mode;
-    bool is_replica; /* never counts for a commit, and never leads */
+    bool wants_majority; /* --elections=majority */
+    bool is_replica;     /* never counts for a commit, and never leads */
     /* It first reads the lock after an election timeout, so that one server goes first. */
     bool lets_others_campaign;
     uint64_t election_ns;    /* the longest wait for a silent leader; 0: one second */
@@ -83,6 +86,10 @@ struct node_cluster_view {
     /* On the leader: the servers that must sync a write. None: the store commits it. */
     uint64_t member[NODE_SERVERS_MAX];
     uint32_t n_members;
+    /* On any server: a majority of these elects and commits. They are the leader's members. */
+    bool by_majority;
+    uint64_t voter[NODE_SERVERS_MAX];
+    uint32_t n_voters;
     char why[512]; /* why it is not ready, or why writes wait; else empty */
 };
 
@@ -109,6 +116,21 @@ void node_cluster_progress(struct node *n, struct node_progress *out);
  */
 void node_cluster_count(struct node *n, uint32_t voters, uint32_t unreachable,
                         uint32_t leaderless);
+
+/* Names the listed servers that are not replicas. The leader makes them the voters. */
+void node_cluster_set_servers(struct node *n, const uint64_t *id, uint32_t count);
+
+/* Changes node_cluster_options.wants_majority. */
+void node_cluster_want_majority(struct node *n, bool wants);
+
+/*
+ * Makes the cluster elect through the lock until the second call, and waits until it does.
+ * Holds nest. One on a follower lasts only while the leader hears that server. After
+ * UNAVAILABLE nothing is held. Do not call the first with the commit role.
+ */
+t4_status node_cluster_hold_lock(struct node *n, uint64_t timeout_ns,
+                                 struct error *error);
+void node_cluster_release_lock(struct node *n);
 
 /* Waits until this server serves `revision`. False: it does, or cannot wait; no callback. */
 bool node_when_applied(struct node *n, int64_t revision, struct leadership_wait *w);

@@ -121,6 +121,9 @@ evaluate_store_is_behind(const struct evaluation *e)
     int64_t stored =
         atomic_load_explicit(&e->publication->stored_revision, memory_order_relaxed);
 
+    /* Voters go on without the store, even after a jump. */
+    if (e->voters.is_open && e->voters.term == e->core->term && e->core->member != NULL)
+        return false;
     return e->core->leadership != NULL && (e->now.revision - stored >= STORE_BEHIND_MAX ||
                                            leadership_is_stuck(e->core->leadership));
 }

@@ -26,6 +26,7 @@
 #include "data/lease/lease.h"
 #include "data/txn/txn.h"
 #include "format/entry.h"
+#include "format/voters.h"
 #include "node/limits_int.h"
 #include "node/log_buffer_int.h"
 #include "node/mirror.h"
@@ -58,7 +59,8 @@ struct evaluation {
     struct accounts *accounts;
     struct prefix_uses prefixes;
     struct mirror_record mirror;
-    struct origin origin; /* of the request being evaluated */
+    struct voters_record voters; /* index 0: none */
+    struct origin origin;        /* of the request being evaluated */
 
     /* Entry timestamps (apply.c). */
     uint64_t time_ms, time_boot_ns; /* the newest, and when it was set */
@@ -77,6 +79,7 @@ struct effects {
     size_t n, n_extra;
     bool new_revision;
     int64_t compact_to; /* > 0: this is a compaction */
+    bool jumps;         /* and the revision jumps there (I10) */
     bool urgent;        /* may use the reserve under NOSPACE */
 };
 
@@ -113,6 +116,8 @@ enum etcd_error apply_effects(struct evaluation *e, const struct effects *f);
 enum etcd_error apply_record(struct evaluation *e, const struct mutation *record,
                              bool urgent);
 enum etcd_error apply_compaction(struct evaluation *e, int64_t revision);
+enum etcd_error apply_voters(struct evaluation *e, const struct voters_record *list,
+                             bool jumps);
 /* Moves any pending entry to the log buffer. Needed between entries of one request. */
 void apply_hand_over(struct evaluation *e);
 /* Queues the response, then hands over the entry. r may be freed after this. */

@@ -67,7 +67,6 @@ take_the_log(struct lead *l, struct evaluation *e, const struct leadership_acqui
     struct published committed;
     t4_status status = set_generation(c, a->generation, error);
 
-    l->has_gap = a->gap_end != 0;
     if (commit < e->now.index) /* members committed more than the chain has */
         commit = e->now.index;
     /* Replay in two steps, to capture the committed state between them. */
@@ -500,6 +499,7 @@ on_acquired(void *arg, const struct leadership_acquired *a, struct error *error)
     t4_status status = take_the_log(l, e, a, error);
     bool behind_reset = evaluate_store_is_behind(e);
 
+    l->has_gap = a->gap_end != 0;
     /* First, or the scrub would take the store for empty, and forget a known loss. */
     scrubbing_begin_term(&l->scrubbing, a->place.next_slot);
     if (status == T4_OK) /* within the role, so that no request sees a partial state */
@@ -517,6 +517,29 @@ on_acquired(void *arg, const struct leadership_acquired *a, struct error *error)
     }
     lead_announce(l);
     return T4_OK;
+}
+
+static void
+on_attached(void *arg, const struct leadership_acquired *a)
+{
+    struct checkpoint_mark mark = {.index = a->object_frontier, .place = a->place};
+    struct lead *l = arg;
+
+    free_checkpoints(l);
+    l->has_gap = a->gap_end != 0;
+    publication_stored(l->publication, a->object_frontier, a->object_revision);
+    member_stored(l->core->member, a->term, &a->place);
+    scrubbing_begin_term(&l->scrubbing, a->place.next_slot);
+    start_checkpoints(l, a->term, &mark);
+    if (leadership_is_abandoned(
+            l->core->leadership)) /* lead_stop() may have come first */
+        stop_checkpoints(l);
+}
+
+static void
+on_diverged(void *arg, const struct error *why)
+{
+    divergence_raise(((struct lead *)arg)->core, why->message, false);
 }
 
 static void
@@ -661,6 +684,8 @@ lead_identify(struct lead *l, struct error *error)
         .acquired = on_acquired,
         .uploaded = on_uploaded,
         .accepted = on_accepted,
+        .attached = on_attached,
+        .diverged = on_diverged,
         .reseeding = on_reseeding,
         .deposed = on_deposed,
         .vacant = o->vacant != NULL ? on_vacant : NULL,
@@ -864,8 +889,20 @@ lead_begin_term(struct lead *l, const struct leadership_acquired *a, struct erro
 
     role_leave(l->role);
     l->term = a->term;
+    l->has_gap = a->gap_end != 0;
     scrubbing_begin_term(&l->scrubbing, a->place.next_slot);
     if (status == T4_OK)
         start_checkpoints(l, a->term, &mark);
+    return status;
+}
+
+t4_status
+lead_begin_voted(struct lead *l, const struct leadership_acquired *a, struct error *error)
+{
+    t4_status status = take_the_log(l, role_take(l->role), a, error);
+
+    role_leave(l->role);
+    l->scrubbing.end_slot = 0;
+    leadership_begin_voted(l->core->leadership, a->term, a->object_frontier);
     return status;
 }

@@ -15,6 +15,7 @@
 #define TICK_NS (SECOND / 20)
 #define COMPLAIN_NS (3 * SECOND) /* a problem that lasts this long is logged */
 #define COMPLAIN_AGAIN_NS (60 * SECOND)
+#define UNMET_NS (15 * SECOND)
 
 /* --- the view ----------------------------------------------------------------------- */
 
@@ -24,7 +25,17 @@ explain_no_leader(const struct member *m, char *out, size_t size)
 {
     const struct lock_object *l = &m->known.body;
 
-    if (m->store_error.status != T4_OK)
+    if (cluster_awaits_voters(&m->machine))
+        snprintf(out, size, "most voters have restarted, and wait for the others; %s",
+                 m->machine.o.member_wait == CLUSTER_FOREVER
+                     ? "if those are lost, restart with --member-wait=1s"
+                     : "they go on after --member-wait");
+    else if (cluster_has_votes(&m->machine) ||
+             (lock_has_votes(l) && m->store_error.status == T4_OK))
+        snprintf(out, size,
+                 "no leader, and an election needs a majority of the voters; start "
+                 "them, or run t4 recover --alone if they are lost");
+    else if (m->store_error.status != T4_OK)
         snprintf(out, size, "no leader, and an election needs the object store: %.400s",
                  m->store_error.message);
     else if (l->move != MOVE_NONE)
@@ -122,6 +133,10 @@ look(struct member *m, struct node_cluster_view *out)
     for (uint32_t i = 0; i < c->o.nodes && out->n_members < NODE_SERVERS_MAX; i++)
         if (c->role != CLUSTER_FOLLOWER && c->set.inc[i] != 0)
             out->member[out->n_members++] = m->peer[i].id;
+    out->by_majority = cluster_has_votes(c) && c->voters.is_open;
+    for (uint32_t i = 0; i < c->o.nodes && out->n_voters < NODE_SERVERS_MAX; i++)
+        if (out->by_majority && c->voters.set.inc[i] != 0)
+            out->voter[out->n_voters++] = m->peer[i].id;
     explain(m, out->why, sizeof out->why);
     divergence_show(m->core, out);
     mutex_unlock(&m->lock);
@@ -178,6 +193,24 @@ node_cluster_count(struct node *n, uint32_t voters, uint32_t unreachable,
     mutex_unlock(&m->lock);
 }
 
+void
+node_cluster_set_servers(struct node *n, const uint64_t *id, uint32_t count)
+{
+    struct member *m = n->core.member;
+    struct cluster_set listed = {0};
+
+    mutex_lock(&m->lock);
+    for (uint32_t k = 0; k < count && m->is_running; k++) {
+        uint32_t i = member_add(m, id[k], &listed);
+
+        if (i < CLUSTER_MAX)
+            listed.inc[i] = 1;
+    }
+    for (uint32_t i = 0; i < CLUSTER_MAX; i++)
+        m->machine.o.may_vote[i] = listed.inc[i] != 0;
+    mutex_unlock(&m->lock);
+}
+
 uint64_t
 node_cluster_leader(const struct node *n)
 {
@@ -201,12 +234,41 @@ node_is_clustered(const struct node *n)
 /* --- the tick ----------------------------------------------------------------------- */
 
 static void
+log_elections(struct member *m, const struct node_cluster_view *v, uint64_t now)
+{
+    struct logged *said = &m->said;
+    bool is_as_wanted;
+
+    if (v->by_majority != said->by_majority)
+        LOG_INFO(v->by_majority ? "a majority of the voters elects the leader"
+                                : "the lock in the object store elects the leader",
+                 NULL);
+    said->by_majority = v->by_majority;
+    mutex_lock(&m->lock);
+    is_as_wanted = v->by_majority == m->options.wants_majority || m->lock_holds > 0;
+    mutex_unlock(&m->lock);
+    if (is_as_wanted || !v->is_ready || v->is_replica || said->unmet_ns == 0)
+        said->unmet_ns = now + UNMET_NS;
+    if (now < said->unmet_ns)
+        return;
+    said->unmet_ns = UINT64_MAX;
+    LOG_WARN("the cluster does not follow this server's --elections yet", "needs",
+             v->by_majority ? "the object store, and --elections=lock on most voters"
+             : m->core->identity.format < DATA_FORMAT_VOTES
+                 ? "--data-format=5"
+                 : "the object store, three servers that are not replicas, and "
+                   "--elections=majority on all",
+             NULL);
+}
+
+static void
 log_changes(struct member *m, struct logged *said, bool is_comparing, uint64_t now)
 {
     struct node_cluster_view v;
     char id[24], number[24];
 
     look(m, &v);
+    log_elections(m, &v, now);
     if (is_comparing && v.term != said->compared_term) { /* a new reason */
         said->compared_term = v.term;
         said->complain_ns = now + COMPLAIN_NS / 6;
@@ -227,10 +289,33 @@ log_changes(struct member *m, struct logged *said, bool is_comparing, uint64_t n
         LOG_INFO("following", "leader", id, "term", number, NULL);
     } else if (v.n_members > 0) {
         snprintf(number, sizeof number, "%u", v.n_members);
-        LOG_INFO("writes commit on the members", "members", number, NULL);
+        LOG_INFO(v.by_majority ? "writes commit on a majority of the members"
+                               : "writes commit on the members",
+                 "members", number, NULL);
     } else {
         LOG_INFO("writes commit in the object store", NULL);
     }
+}
+
+/* [lock] The log thread leaves the store alone as long as we lead. */
+static void
+attach_to_store(struct member *m)
+{
+    if (!m->must_attach || !member_leads(m) || !cluster_holds_lock(&m->machine) ||
+        !leadership_can_attach(m->core->leadership) || thread_reserve(1, NULL) != T4_OK)
+        return;
+    m->must_attach = false;
+    m->lead->term = m->led_term;
+    leadership_attach(m->core->leadership, m->machine.commit);
+}
+
+/* [lock] */
+static void
+update_wishes(struct member *m)
+{
+    m->machine.o.wants_votes =
+        m->options.wants_majority && m->core->identity.format >= DATA_FORMAT_VOTES;
+    m->machine.o.needs_lock = m->lock_holds > 0;
 }
 
 /* [lock] */
@@ -251,6 +336,8 @@ tick(struct member *m)
         m->own.lost = slice_str(m->loss.what);
     }
     m->own.is_filling = filling_advances(m->lead->filling);
+    update_wishes(m);
+    attach_to_store(m);
     member_step(m,
                 (struct cluster_event){.kind = EV_TICK,
                                        .full = atomic_load(&m->limits->disk_full),
@@ -394,8 +481,10 @@ hear_leader(struct member *m, struct peer_message *p)
     m->heard_term = msg->term;
     if (msg->able)
         m->heard_at = m->machine.now;
-    if (is_newest)
+    if (is_newest) {
         m->heard.accepts = p->news.accepts;
+        m->leader_has_votes = msg->by_votes;
+    }
     if (is_newest &&
         (p->news.lost.len > 0 || (p->news.accepts && m->core->loss.level != LOSS_NONE)))
         hear_of_loss(m->core, &p->news);
@@ -463,6 +552,9 @@ node_cluster_await_peer(struct node *n, uint64_t peer)
     i = member_find(m, peer);
     if (i < CLUSTER_MAX && cluster_awaits(&m->machine, i))
         m->machine.compare.since = m->machine.now;
+    if (i < CLUSTER_MAX && cluster_awaits_voters(&m->machine) &&
+        m->machine.voters.set.inc[i] != 0)
+        m->machine.waiting.since = m->machine.now;
     mutex_unlock(&m->lock);
 }
 
@@ -501,6 +593,62 @@ node_cluster_promote(struct node *n)
 
     mutex_lock(&m->lock);
     m->machine.o.replica = false;
+    mutex_unlock(&m->lock);
+}
+
+void
+node_cluster_want_majority(struct node *n, bool wants)
+{
+    struct member *m = n->core.member;
+
+    mutex_lock(&m->lock);
+    m->options.wants_majority = wants;
+    mutex_unlock(&m->lock);
+}
+
+/* [lock] */
+static bool
+may_have_votes(const struct member *m)
+{
+    const struct cluster *c = &m->machine;
+
+    if (c->role == CLUSTER_FOLLOWER)
+        return cluster_has_votes(c) || m->leader_has_votes;
+    return c->by_votes || c->change.phase != SWITCH_NONE ||
+           (cluster_accepts(c) && !m->own.accepts);
+}
+
+t4_status
+node_cluster_hold_lock(struct node *n, uint64_t timeout_ns, struct error *error)
+{
+    struct member *m = n->core.member;
+    uint64_t began = core_now(m->core);
+    bool has_failed;
+
+    mutex_lock(&m->lock);
+    m->lock_holds++;
+    update_wishes(m);
+    while (m->is_running && may_have_votes(m) && core_now(m->core) - began < timeout_ns)
+        condition_wait_for(&m->left, &m->lock, TICK_NS / 5);
+    has_failed = may_have_votes(m);
+    m->lock_holds -= has_failed;
+    mutex_unlock(&m->lock);
+    if (!has_failed)
+        return T4_OK;
+    error_set(error, T4_E_UNAVAILABLE,
+              "the cluster could not suspend --elections=majority in time");
+    return error_hint(
+        error, "that needs the object store and most voters; try again when both answer");
+}
+
+void
+node_cluster_release_lock(struct node *n)
+{
+    struct member *m = n->core.member;
+
+    mutex_lock(&m->lock);
+    CHECK(m->lock_holds > 0);
+    m->lock_holds--;
     mutex_unlock(&m->lock);
 }
 
@@ -594,6 +742,8 @@ node_cluster_start(struct node *n, const struct node_cluster_options *o)
     cluster_start(&m->machine, &protocol, core_now(m->core) / 1000, random[1],
                   cluster_incarnation(protocol.directory, random[2]), m->log_term, &log);
     m->machine.look = !o->lets_others_campaign || protocol.take_over;
+    member_show_voters(m);
+    update_wishes(m);
     m->is_running = m->has_threads = true;
     mutex_unlock(&m->lock);
     thread_start(&m->log_thread, "t4-apply", member_log_main, m);
@@ -633,6 +783,7 @@ member_free(struct member *m)
     buffer_free(&m->message);
     buffer_free(&m->newest);
     buffer_free(&m->marks);
+    buffer_free(&m->lists);
     timer_destroy(&m->timer);
     lazy_destroy(&m->reader.thread);
     lazy_destroy(&m->swapper.thread);

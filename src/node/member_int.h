@@ -1,6 +1,7 @@
 /*
  * member_int.h - runs the cluster protocol (log/replication) for a node.
  *
+ *   member_voters.c numbers the servers, and tracks the lists of voters in the log
  *   member_step.c   feeds the state machine, and performs or queues its actions
  *   member_waits.c  requests that wait for a read index
  *   member_lock.c   the threads that read and swap the lock
@@ -26,6 +27,7 @@
 #define NODE_MEMBER_INT_H
 
 #include "base/env/defer.h"
+#include "format/voters.h"
 #include "node/cluster.h"
 #include "node/core_int.h"
 #include "node/log_buffer_int.h"
@@ -79,6 +81,8 @@ struct wait_list {
 struct logged {
     uint64_t term, complain_ns;
     uint32_t n_members;
+    bool by_majority;
+    uint64_t unmet_ns; /* when to say that --elections has had no effect */
     uint64_t compared_term;
 };
 
@@ -130,6 +134,14 @@ struct member {
     struct buffer marks; /* a struct published for each unpublished group */
     bool must_trim;      /* a peer needs entries that our log has dropped */
 
+    /* Votes */
+    struct buffer lists;       /* of struct voters_record, see member_voters.c */
+    bool must_list, must_jump; /* after ACT_VOTERS */
+    bool must_attach;          /* this term has not started the store thread yet */
+    bool leader_has_votes;     /* as last heard */
+    uint64_t offered, unoffered_bytes; /* to the store thread: the last entry; the rest */
+    uint32_t lock_holds;               /* see node_cluster_hold_lock() */
+
     /* The lock */
     struct lock_version known, swap;
     bool swap_needs_consent;             /* [lock] of node_options.may_take_lock */
@@ -158,6 +170,25 @@ struct member {
     bool is_marked;
 };
 
+/* member_voters.c; all but the last need the lock */
+
+/* Returns a server's number, or CLUSTER_MAX if it has none. */
+uint32_t member_find(const struct member *m, uint64_t id);
+/* The same, but assigns a number if one outside `keep` is free. */
+uint32_t member_add(struct member *m, uint64_t id, const struct cluster_set *keep);
+void member_close_reader(struct member_peer *p);
+/* Gives the state machine the last list. */
+void member_show_voters(struct member *m);
+/* The log gets an entry, whose head has been read; or it now ends at `last`. */
+void member_note_voters(struct member *m, struct byte_reader mutations);
+void member_cut_voters(struct member *m, uint64_t last);
+/* The record that ACT_VOTERS asks for, as entry `index`. */
+void member_next_voters(const struct member *m, uint64_t index,
+                        struct voters_record *out);
+/* Finds the lists again after the log or the state was replaced. It takes the role. */
+t4_status member_load_voters(struct member *m, struct cluster_log *log,
+                             struct error *error);
+
 /* member_step.c; all need the lock, except where noted */
 
 /*
@@ -174,11 +205,6 @@ bool member_has_drained(const struct member *m);
 bool member_log_has_work(const struct member *m);
 /* True if the waiting reads should get their round now. */
 bool member_round_is_due(const struct member *m, uint64_t now_ns);
-/* Returns a server's number, or CLUSTER_MAX if it has none. */
-uint32_t member_find(const struct member *m, uint64_t id);
-/* The same, but assigns a number if one outside `keep` is free. */
-uint32_t member_add(struct member *m, uint64_t id, const struct cluster_set *keep);
-void member_close_reader(struct member_peer *p);
 void wait_list_move(struct wait_list *to, struct wait_list *from);
 
 /*

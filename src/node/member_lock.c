@@ -83,6 +83,7 @@ translate(struct member *m, const struct lock_object *l, struct cluster_lock *ou
                                  .put_id = get_u64le(l->put_id),
                                  .term = l->term,
                                  .holder = l->holder,
+                                 .epoch = l->epoch,
                                  .lease = lease_of(m, l),
                                  .claimed = l->claimant != 0,
                                  .for_majority = l->claimant == MAJORITY_CLAIMANT};
@@ -152,7 +153,7 @@ member_lock_turn(void *worker)
 {
     struct lock_worker *w = worker;
     struct member *m = w->member;
-    bool swaps = w == &m->swapper, is_due, must_ask, must_mark;
+    bool swaps = w == &m->swapper, is_due, must_ask, must_mark, is_unattached;
     uint64_t timeout_ns = w->timeout_ns != 0 ? w->timeout_ns : FIRST_TIMEOUT_NS;
     struct cluster_event event = {.kind = swaps ? EV_LOCK_SWAP : EV_LOCK_READ};
     struct lock_version v;
@@ -194,7 +195,10 @@ member_lock_turn(void *worker)
     mutex_lock(&m->lock);
     m->store_error = error;
     report(m, event, status, &v);
+    is_unattached = member_leads(m) && m->must_attach;
     mutex_unlock(&m->lock);
+    if (is_unattached && error.status != T4_OK) /* no store thread would notice */
+        leadership_note_degraded(m->core->leadership, &error);
     if ((status == T4_E_NOTFOUND || status == T4_E_INVALID) &&
         core_now(m->core) >= w->mark_at_ns)
         mark_prefix(w);

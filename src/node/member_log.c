@@ -13,6 +13,7 @@
 #include "base/memory.h"
 #include "base/shortage.h"
 #include "base/units.h"
+#include "log/leadership/reseed.h"
 #include "node/evaluation_int.h"
 #include "node/intake_int.h"
 #include "node/lead_int.h"
@@ -309,16 +310,51 @@ set_accepting(struct member *m, const struct evaluation *e, bool accepts)
         core_set_leading(m->core, false);
 }
 
-/* The term's first entry is empty. Its commit tells us what earlier terms committed. */
+/* [role] Logs the list of voters that the state machine has asked for, or an empty entry. */
+static bool
+log_own_entry(struct member *m, struct evaluation *e, const char *task)
+{
+    struct voters_record list;
+    bool has_list, jumps;
+    char kept[24];
+
+    mutex_lock(&m->lock);
+    has_list = m->must_list;
+    jumps = has_list && m->must_jump;
+    m->must_list = false;
+    member_next_voters(m, e->now.index + 1, &list);
+    mutex_unlock(&m->lock);
+    e->origin = origin_of_task(jumps ? ALONE_TASK : task);
+    snprintf(kept, sizeof kept, "%" PRId64, e->now.revision);
+    if (jumps)
+        LOG_WARN(
+            "going on without a quorum of voters that kept running: nothing is lost "
+            "unless a disk was damaged or set back; revisions continue above all that "
+            "may have been issued",
+            "newest_kept", kept, NULL);
+    return (has_list ? apply_voters(e, &list, jumps)
+                     : apply_effects(e, &(struct effects){.urgent = true})) == ETCD_OK;
+}
+
+static void
+log_voters(struct member *m)
+{
+    struct evaluation *e = role_take(m->role);
+    bool is_written = log_own_entry(m, e, "voters");
+
+    apply_hand_over(e);
+    leave_role(m);
+    if (!is_written)
+        member_stored(m, m->led_term, NULL);
+}
+
+/* The commit of the term's first entry tells us what earlier terms committed. */
 static void
 begin_term(struct member *m)
 {
     struct evaluation *e = role_take(m->role);
-    const struct effects nothing = {.urgent = true};
-    bool is_written;
+    bool is_written = log_own_entry(m, e, "election");
 
-    e->origin = origin_of_task("election");
-    is_written = apply_effects(e, &nothing) == ETCD_OK;
     set_accepting(m, e, is_written);
     apply_hand_over(e);
     leave_role(m);
@@ -376,6 +412,7 @@ step_down(struct member *m, struct error *error)
 
     mutex_lock(&m->lock);
     m->led_term = m->catch_up_to = 0;
+    m->must_list = m->must_attach = false;
     buffer_clear(&m->marks);
     buffer_free(&m->newest);
     mutex_unlock(&m->lock);
@@ -416,8 +453,10 @@ begin_terms(struct member *m, struct cluster_log *log, uint64_t applied)
 static t4_status
 read_terms(struct member *m, struct cluster_log *log, struct error *error)
 {
-    return wal_replay(m->core->wal, log->last, wal_last_index(m->core->wal), note_term,
-                      log, error);
+    t4_status status = wal_replay(m->core->wal, log->last, wal_last_index(m->core->wal),
+                                  note_term, log, error);
+
+    return status == T4_OK ? member_load_voters(m, log, error) : status;
 }
 
 /* Describes the log after a fetch, which may have changed it even if it failed. */
@@ -437,6 +476,17 @@ describe_log(struct member *m, uint64_t was_applied, bool only_grew,
     return read_terms(m, log, error);
 }
 
+/* [lock] */
+static void
+note_term_begun(struct member *m, uint64_t term, uint64_t last)
+{
+    m->led_term = term;
+    m->led_commit = m->unoffered_bytes = 0;
+    m->offered = last;
+    m->catch_up_since = m->machine.now;
+    m->catch_up_to = m->newest_first = last + 1;
+}
+
 /* [lock] Tells the state machine about a successful fetch. */
 static void
 note_fetched(struct member *m, const struct leadership_acquired *a,
@@ -446,11 +496,9 @@ note_fetched(struct member *m, const struct leadership_acquired *a,
     if (m->core->identity.format > m->own.data_format)
         m->own.data_format = m->core->identity.format;
     m->own.place = a->place;
+    member_show_voters(m); /* a new generation has none */
     if (kind == ACT_BEGIN) {
-        m->led_term = a->term;
-        m->led_commit = 0;
-        m->catch_up_since = m->machine.now;
-        m->catch_up_to = m->newest_first = log->last + 1;
+        note_term_begun(m, a->term, log->last);
         /* Under the lock, so that the store thread's events follow ours. */
         leadership_upload(m->core->leadership, a->term);
     } else if (kind == ACT_INSTALL && a->object_frontier > log->start) {
@@ -490,11 +538,25 @@ start_over_as_latecomer(struct member *m)
     return start_over(m);
 }
 
+/* [lock], which it releases. Gives the log back to the state machine. */
+static t4_status
+return_log(struct member *m, struct cluster_event event, struct error *error)
+{
+    bool leads;
+
+    member_step(m, event, NULL);
+    leads = member_leads(m);
+    mutex_unlock(&m->lock);
+    if (leads)
+        begin_term(m);
+    return leads || m->led_term == 0 ? T4_OK : step_down(m, error);
+}
+
 /* ACT_INSTALL, ACT_CHAIN_TAKE and ACT_BEGIN all lend the log to log/leadership. */
 static t4_status
 fetch(struct member *m, const struct log_task *t, uint64_t commit, struct error *error)
 {
-    bool leads, is_done;
+    bool is_done;
     uint64_t applied = publication_now(m->publication).index;
     struct leadership_acquired a;
     struct cluster_log log;
@@ -542,12 +604,43 @@ fetch(struct member *m, const struct log_task *t, uint64_t commit, struct error 
     mutex_lock(&m->lock);
     if (is_done)
         note_fetched(m, &a, t->kind, &log);
-    member_step(m, event, NULL);
-    leads = member_leads(m);
+    return return_log(m, event, error);
+}
+
+/* A winner by votes has every committed entry. The tick connects it to the store later. */
+static t4_status
+begin_voted(struct member *m, const struct log_task *t, uint64_t commit,
+            struct error *error)
+{
+    struct leadership_acquired a = {.term = t->term,
+                                    .generation = m->core->identity.generation,
+                                    .object_revision = m->publication->stored_revision,
+                                    .all_leases_full = t->alone};
+    t4_status status =
+        publication_now(m->publication).index < commit ? apply(m, commit, error) : T4_OK;
+    uint64_t applied = publication_now(m->publication).index;
+    struct cluster_log log;
+
+    close_apply_reader(m);
+    mutex_lock(&m->lock);
+    log = m->machine.log;
+    if (m->heard.place.last_index > m->own.place.last_index)
+        m->own.place = m->heard.place;
+    a.object_frontier =
+        m->own.place.last_index < applied ? m->own.place.last_index : applied;
     mutex_unlock(&m->lock);
-    if (leads)
-        begin_term(m);
-    return leads || m->led_term == 0 ? T4_OK : step_down(m, error);
+    if (status == T4_OK)
+        status = lead_begin_voted(m->lead, &a, error);
+    intake_wake(m->intake);
+    if (status != T4_OK)
+        return status;
+    mutex_lock(&m->lock);
+    note_term_begun(m, t->term, log.last);
+    m->must_attach = true;
+    return return_log(
+        m,
+        (struct cluster_event){.kind = EV_BEGUN, .log = &log, .index = a.object_frontier},
+        error);
 }
 
 /* --- starting ----------------------------------------------------------------------- */
@@ -603,7 +696,7 @@ struct turn {
     uint64_t commit;
     struct peer_news heard;
     uint32_t data_format;
-    bool leads, accepts, must_reset, must_record, is_quiet;
+    bool leads, accepts, must_list, must_reset, must_record, is_quiet;
 };
 
 /* [lock] */
@@ -616,6 +709,7 @@ begin_turn(struct member *m, bool is_quiet)
                      .data_format = m->own.data_format,
                      .leads = member_leads(m),
                      .accepts = cluster_accepts(&m->machine),
+                     .must_list = m->must_list,
                      .must_reset = m->must_reset,
                      .must_record = m->must_record,
                      .is_quiet = is_quiet};
@@ -683,7 +777,8 @@ follow(struct member *m, const struct turn *turn, struct error *error)
         status =
             t->kind == ACT_INSTALL || t->kind == ACT_CHAIN_TAKE || t->kind == ACT_BEGIN
                 ? fetch(m, t, turn->commit, error)
-                : write_task(m, t, error);
+            : t->kind == ACT_BEGIN_VOTED ? begin_voted(m, t, turn->commit, error)
+                                         : write_task(m, t, error);
     }
     if (status != T4_OK || m->led_term != 0 ||
         leadership_is_latecomer(m->core->leadership))
@@ -705,7 +800,7 @@ follow(struct member *m, const struct turn *turn, struct error *error)
 static bool
 turn_is_small(const struct member *m)
 {
-    if (m->tasks != NULL || m->must_reset || !waits_are_brief(m))
+    if (m->tasks != NULL || m->must_reset || m->must_list || !waits_are_brief(m))
         return false;
     if (m->led_term == 0)
         return m->has_confirmed && m->machine.commit <= m->applied;
@@ -739,6 +834,8 @@ run_turn(struct member *m, const struct turn *turn)
         defer_begin();
         publish(m);
         defer_end();
+        if (turn->must_list) /* an opening entry comes before any write */
+            log_voters(m);
         steer(m, turn->accepts);
     } else {
         bool insisted = shortage_insist(true);

@@ -18,41 +18,6 @@
 
 /* --- peers -------------------------------------------------------------------------- */
 
-uint32_t
-member_find(const struct member *m, uint64_t id)
-{
-    for (uint32_t i = 0; i < m->machine.o.nodes; i++)
-        if (m->peer[i].id == id)
-            return i;
-    return CLUSTER_MAX;
-}
-
-void
-member_close_reader(struct member_peer *p)
-{
-    wal_reader_close(p->reader);
-    p->reader = NULL;
-}
-
-uint32_t
-member_add(struct member *m, uint64_t id, const struct cluster_set *keep)
-{
-    uint32_t i = member_find(m, id);
-
-    if (i < CLUSTER_MAX)
-        return i;
-    for (i = SELF + 1; i < CLUSTER_MAX; i++) {
-        if (m->peer[i].is_up || keep->inc[i] != 0 || !cluster_forget_peer(&m->machine, i))
-            continue;
-        member_close_reader(&m->peer[i]);
-        m->peer[i] = (struct member_peer){.id = id};
-        if (i >= m->machine.o.nodes)
-            m->machine.o.nodes = i + 1;
-        break;
-    }
-    return i;
-}
-
 bool
 member_peer_is_filling(struct member *m)
 {
@@ -210,9 +175,10 @@ queue_entries(struct member *m, const struct cluster_action *a,
         struct byte_reader r = reader_of(bytes);
         struct entry e;
 
-        if (entry_decode_head(&r, &e) && e.index >= a->first)
-            wal_group_add(&queue_task(m, a, bytes.len)->entries, e.index, e.revision,
-                          bytes);
+        if (!entry_decode_head(&r, &e) || e.index < a->first)
+            continue;
+        wal_group_add(&queue_task(m, a, bytes.len)->entries, e.index, e.revision, bytes);
+        member_note_voters(m, r);
     }
 }
 
@@ -223,6 +189,7 @@ describe_holder(const struct member *m, const struct cluster_lock *want,
 {
     l->term = want->term;
     l->holder = want->holder;
+    l->epoch = want->epoch;
     snprintf(l->address, sizeof l->address, "%s", m->core->lock_address);
     l->rule = RULE_OBJECT;
     l->lease_ms = want->lease / 1000;
@@ -233,7 +200,8 @@ describe_holder(const struct member *m, const struct cluster_lock *want,
         if (want->set.inc[i] != 0)
             l->member[l->n_members++] =
                 (struct lock_member){m->peer[i].id, want->set.inc[i]};
-    if (m->machine.role == CLUSTER_LEADER) { /* evidence for leadership/loss.c */
+    if (m->machine.role == CLUSTER_LEADER &&
+        !m->must_attach) { /* evidence for leadership/loss.c */
         struct leadership_view stored;
 
         leadership_look(m->core->leadership, &stored);
@@ -370,7 +338,7 @@ member_log_has_work(const struct member *m)
         return c->commit > m->applied || (m->heard.place.last_index <= m->applied &&
                                           (m->heard.place.next_slot != m->followed_slot ||
                                            m->heard.covered != m->followed_covered));
-    if (!member_leads(m) || m->own.accepts != cluster_accepts(c))
+    if (!member_leads(m) || m->must_list || m->own.accepts != cluster_accepts(c))
         return true;
     if (m->marks.len == 0)
         return member_has_drained(m);
@@ -390,7 +358,9 @@ member_update_view(struct member *m)
     if (leads ? member_leads(m) && m->own.accepts
               : follows && m->heard.accepts && m->peer[c->leader].is_up)
         leader = m->peer[c->leader].id;
-    if (m->catch_up_to != 0 && m->applied >= m->catch_up_to) {
+    /* A rolling restart must not stop the next voter before this one counts. */
+    if (m->catch_up_to != 0 && m->applied >= m->catch_up_to &&
+        !cluster_awaits_naming(c)) {
         m->has_caught_up = true;
         m->must_record = !m->is_recorded;
         m->catch_up_to = 0;
@@ -430,8 +400,16 @@ perform(struct member *m, const struct cluster_action *a, const struct peer_mess
         m->catch_up_to = 0;
         queue_task(m, a, 0);
         break;
-    case ACT_PROMISE:
     case ACT_CUT:
+        member_cut_voters(m, a->index);
+        queue_task(m, a, 0);
+        break;
+    case ACT_VOTERS:
+        m->must_list = true;
+        m->must_jump = a->alone;
+        break;
+    case ACT_PROMISE:
+    case ACT_BEGIN_VOTED:
     case ACT_CHAIN_TAKE:
     case ACT_BEGIN: queue_task(m, a, 0); break;
     case ACT_APPEND: queue_entries(m, a, from); break;
@@ -494,6 +472,18 @@ ask_for_read_index(struct member *m)
     m->read_sent = c->now;
 }
 
+static void
+offer_for_upload(struct member *m)
+{
+    uint64_t index = cluster_uploadable(&m->machine);
+
+    if (!member_leads(m) || index <= m->offered)
+        return;
+    leadership_synced(m->core->leadership, index, m->unoffered_bytes);
+    m->offered = index;
+    m->unoffered_bytes = 0;
+}
+
 void
 member_step(struct member *m, struct cluster_event event, const struct peer_message *from)
 {
@@ -510,6 +500,7 @@ member_step(struct member *m, struct cluster_event event, const struct peer_mess
                   (struct cluster_event){.kind = EV_TRIMMED, .index = m->machine.commit},
                   NULL);
     }
+    offer_for_upload(m);
     member_update_view(m);
     ask_for_read_index(m);
     if (m->machine.role == CLUSTER_LEADER)
@@ -530,8 +521,14 @@ propose(struct member *m, const struct log_group *g)
         buffer_free(&m->newest);
     buffer_clear(&m->newest);
     m->newest_first = g->wal.first_index;
-    for (size_t at = 0; wal_group_next(&g->wal, &at, &entry);)
+    for (size_t at = 0; wal_group_next(&g->wal, &at, &entry);) {
+        struct byte_reader r = reader_of(entry);
+        struct entry e;
+
         segment_entry_append(&m->newest, entry);
+        if (m->machine.has_next && entry_decode_head(&r, &e))
+            member_note_voters(m, r);
+    }
     buffer_append(&m->marks, &g->after, sizeof g->after);
     member_step(m, (struct cluster_event){.kind = EV_PROPOSE, .count = g->wal.entries},
                 NULL);
@@ -556,7 +553,7 @@ member_end_write(struct member *m, const struct log_group *g)
     mutex_lock(&m->lock);
     m->sync_writes = false;
     if (g != NULL && member_leads(m))
-        leadership_synced(m->core->leadership, g->after.index, g->bytes);
+        m->unoffered_bytes += g->bytes;
     if (g != NULL)
         member_step(m,
                     (struct cluster_event){

@@ -21,14 +21,15 @@
 
 /*
  * The header: u32 length, kind, these flags as bits, the chain's hash, these numbers. With one
- * of the last two flags, a counted text follows, which t4 0.4.0 ignores.
+ * of the flags `lacks_...`, a counted text follows, which t4 0.4.0 ignores.
  */
 static const size_t flags[] = {
-    AT(msg.abstains),       AT(msg.install),        AT(msg.take_over),
-    AT(msg.able),           AT(msg.member),         AT(msg.matched),
-    AT(news.accepts),       AT(news.is_filling),    AT(msg.is_notice),
-    AT(msg.compares),       AT(msg.is_fetching),    AT(msg.lost_entries),
-    AT(news.lacks_history), AT(news.lacks_recovery)};
+    AT(msg.abstains),       AT(msg.install),         AT(msg.take_over),
+    AT(msg.able),           AT(msg.member),          AT(msg.matched),
+    AT(news.accepts),       AT(news.is_filling),     AT(msg.is_notice),
+    AT(msg.compares),       AT(msg.is_fetching),     AT(msg.lost_entries),
+    AT(news.lacks_history), AT(news.lacks_recovery), AT(msg.by_votes),
+    AT(msg.wants_votes),    AT(msg.needs_lock)};
 static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.term),
                                  AT(msg.seq),
@@ -119,7 +120,7 @@ peer_message_decode(struct t4_slice bytes, struct peer_message *out)
         return T4_E_UNSUPPORTED;
     out->news.data_format = DATA_FORMAT_MEMBERS + (uint32_t)(kind / KINDS_PER_FORMAT);
     kind %= KINDS_PER_FORMAT;
-    if (kind > MSG_ENTRIES)
+    if (kind > MSG_VOTE)
         return T4_E_UNSUPPORTED;
     out->msg.kind = (enum cluster_msg_kind)kind;
     bits = reader_varint(&r);

@@ -69,6 +69,10 @@ system_record(struct evaluation *e, struct t4_slice key, const struct t4_slice *
     if (receipt_is_key(key) || mark_is_key(key) ||
         slice_equal(key, slice_str(MERGES_KEY)))
         return true;
+    if (slice_equal(key, slice_str(VOTERS_KEY))) {
+        e->voters = (struct voters_record){0};
+        return value == NULL || voters_decode(*value, &e->voters);
+    }
     if (alarm_is_key(key))
         return alarm_record(e, key, value);
     if (slice_equal(key, slice_str(MIRROR_KEY))) {
@@ -312,6 +316,7 @@ forget_system_records(struct evaluation *e)
     lease_table_free(e->leases);
     e->leases = lease_table_new(e->core->identity.incarnation);
     limits_forget_alarms(e->limits);
+    e->voters = (struct voters_record){0};
     mirroring_set(e, (struct mirror_record){0});
     accounts_unref(e->accounts);
     e->accounts = accounts_new();

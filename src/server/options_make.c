@@ -14,6 +14,7 @@
 #include "base/memory.h"
 #include "catalog/catalog.h"
 #include "format/data_format.h"
+#include "node/cluster.h"
 #include "reseed/reseed.h"
 #include "server/options_int.h"
 #include "server/systemd.h"
@@ -254,6 +255,9 @@ make_peers(struct options_reader *r)
         return options_refuse(
             r, "wal-sync-upload",
             "is for a single server; a cluster has --follower-wait-mode");
+    if (set->elections == NODE_ELECTIONS_MAJORITY && set->wait_mode != NODE_WAIT_QUORUM)
+        return options_refuse(r, "follower-wait-mode",
+                              "must be quorum with --elections=majority");
     if (set->cert_file != NULL && set->ca_file == NULL)
         return options_refuse(r, "peer-tls-cert", "needs --peer-tls-ca as well");
     if (set->cert_file == NULL && (set->ca_file != NULL || set->key_file != NULL))

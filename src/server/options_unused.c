@@ -77,10 +77,10 @@ check_features(struct options_reader *r)
     warn_unless(r, s->tls.cert_file != NULL,
                 "tls-*-version cipher-suites client-tls-key-password-file",
                 "on clients without --client-tls-cert");
-    warn_unless(
-        r, s->peers.listen != NULL,
-        "follower-wait-mode election-timeout member-wait peer-check-interval peer-tls-*",
-        "without --peer-listen");
+    warn_unless(r, s->peers.listen != NULL,
+                "elections follower-wait-mode election-timeout member-wait "
+                "peer-check-interval peer-tls-*",
+                "without --peer-listen");
     warn_unless(r,
                 s->tracing.enabled || has_variable(r, "OTEL_EXPORTER_OTLP_*ENDPOINT=?*"),
                 "distributed-tracing-*", "without --enable-distributed-tracing");

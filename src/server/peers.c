@@ -282,6 +282,7 @@ on_roster_changed(void *arg)
     struct listed_server self;
 
     network_roster_changed(p->network);
+    service_roster_changed(p->parts.service);
     if (roster_find(p->roster, p->self.id, &self)) {
         if (self.was_promoted) {
             node_cluster_promote(p->node);
@@ -472,16 +473,18 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
                                          .max_learners = set->max_learners,
                                          .serve = serve_forwarded,
                                          .leaderless = on_leaderless});
-    node_cluster_start(p->node, &(struct node_cluster_options){
-                                    .wait_mode = (enum node_wait_mode)set->wait_mode,
-                                    .is_replica = p->self.is_replica,
-                                    .member_wait_ns = set->member_wait_ns,
-                                    .election_ns = set->election_ms * MILLISECOND,
-                                    .check_ns = set->check_ns,
-                                    .arg = p,
-                                    .send = send_replication,
-                                    .send_notice = send_notice,
-                                    .changed = on_view_changed});
+    node_cluster_start(p->node,
+                       &(struct node_cluster_options){
+                           .wait_mode = (enum node_wait_mode)set->wait_mode,
+                           .wants_majority = set->elections == NODE_ELECTIONS_MAJORITY,
+                           .is_replica = p->self.is_replica,
+                           .member_wait_ns = set->member_wait_ns,
+                           .election_ns = set->election_ms * MILLISECOND,
+                           .check_ns = set->check_ns,
+                           .arg = p,
+                           .send = send_replication,
+                           .send_notice = send_notice,
+                           .changed = on_view_changed});
     fleet_join(parts->fleet, &(struct fleet_network){.roster = p->roster,
                                                      .self = p->self.id,
                                                      .backlog_bytes = parts->queue_bytes,
@@ -489,6 +492,7 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
                                                      .send = send_in_stream,
                                                      .unsent = unsent_in_stream,
                                                      .silence_ms = server_silence_ms});
+    service_roster_changed(parts->service);
     roster_start(p->roster);
     network_start(p->network);
     listen_serve_tls(p->listen, on_accept, p);

@@ -63,6 +63,8 @@ void service_join(struct service *s, const struct service_peers *peers);
 void service_depart(struct service *s);
 
 void service_leader_changed(struct service *s);
+/* Tells the node which servers may vote. Each health report does so too. */
+void service_roster_changed(struct service *s);
 /* Returns false if the message is malformed. */
 bool service_peer_message(struct service *s, uint64_t peer, struct t4_slice message);
 void service_peer_down(struct service *s, uint64_t peer);

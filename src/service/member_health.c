@@ -299,6 +299,20 @@ hand_over_if_lacking(struct router *t, const struct cluster_health *c, uint64_t 
 }
 
 void
+service_roster_changed(struct service *s)
+{
+    struct server_list list;
+    uint64_t id[SERVERS_MAX];
+    uint32_t n = 0;
+
+    roster_list(s->router->peers.roster, &list);
+    for (uint32_t i = 0; i < list.n; i++)
+        if (!list.server[i].is_replica)
+            id[n++] = list.server[i].id;
+    node_cluster_set_servers(s->node, id, n);
+}
+
+void
 member_health_tick(struct router *t, uint64_t now, bool leader_changed)
 {
     uint64_t leader = node_cluster_leader(t->service->node);
@@ -324,5 +338,6 @@ member_health_tick(struct router *t, uint64_t now, bool leader_changed)
     }
     t->leader_stalls = leader_stalls;
     node_cluster_count(t->service->node, voters, unreachable, leaderless);
+    service_roster_changed(t->service);
     hand_over_if_lacking(t, &c, now);
 }

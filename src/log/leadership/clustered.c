@@ -195,14 +195,88 @@ leadership_prepare(struct leadership *l, uint32_t data_format,
 
 /* --- the store thread --------------------------------------------------------------- */
 
+static t4_status
+open_chain(struct leadership *l, bool leads, struct error *error)
+{
+    t4_status status;
+
+    l->is_elected = leads;
+    status = open_store(l, error);
+    if (status == T4_OK && l->found != OBJECTLOG_COMPLETE)
+        status = error_set(error, T4_E_UNAVAILABLE, "the store %s is incomplete",
+                           object_url(l->options.store));
+    return status;
+}
+
+static t4_status
+fence(struct leadership *l, uint64_t term, struct error *error)
+{
+    uint64_t counter = objectlog_manifest(l->chain)->counter;
+    t4_status status = join_unless_overtaken(l, counter, check_loss(l, error));
+
+    if (status == T4_OK)
+        status = probing_result(l, error);
+    if (status == T4_OK)
+        status = objectlog_fence(l->chain, term, error);
+    if (status == T4_OK)
+        l->memory.term = l->memory.led_term = term;
+    return status;
+}
+
+static t4_status
+attach_once(struct leadership *l, struct leadership_acquired *out, struct error *error)
+{
+    t4_status status = open_chain(l, true, error);
+
+    if (status == T4_OK)
+        status = fence(l, l->voted_term, error);
+    if (status == T4_OK)
+        status = join_voted(l, l->voted_term, out, error);
+    return loss_pass_damage(l, status, false);
+}
+
+/* The voters serve meanwhile, so even a damaged store only delays the uploads. */
+static t4_status
+attach(struct leadership *l, struct error *error)
+{
+    struct leadership_acquired a;
+    t4_status status;
+
+    while ((status = attach_once(l, &a, error)) != T4_OK) {
+        uint64_t until = env_now_ns(l->options.env) + SECOND;
+
+        if (leadership_is_abandoned(l) || status == T4_E_PRECONDITION ||
+            status == T4_E_UNSUPPORTED)
+            return status;
+        if (status == T4_E_EXISTS) {
+            l->options.diverged(l->options.arg, error);
+            return T4_E_PRECONDITION;
+        }
+        leadership_note_degraded(l, error);
+        while (env_now_ns(l->options.env) < until)
+            if (leadership_pause(l, SECOND, error) != T4_OK)
+                return T4_E_CANCELLED;
+    }
+    acquire_note_counters(l, NULL);
+    mutex_lock(&l->lock);
+    l->object_index = l->uploaded;
+    l->object_revision = l->revision;
+    l->state = LEADERSHIP_LEADING;
+    mutex_unlock(&l->lock);
+    l->options.attached(l->options.arg, &a);
+    return T4_OK;
+}
+
 static void *
 upload_main(void *arg)
 {
     struct leadership *l = arg;
     struct error error = {0};
-    t4_status status = lead(l, &error);
+    t4_status status = l->voted_term != 0 ? attach(l, &error) : T4_OK;
     bool abandoned;
 
+    if (status == T4_OK)
+        status = lead(l, &error);
     upload_from(l, l->uploaded); /* its reader would keep old segments */
     mutex_lock(&l->lock);
     l->state = LEADERSHIP_SEEKING;
@@ -225,6 +299,7 @@ leadership_upload(struct leadership *l, uint64_t term)
 {
     CHECK(term == l->memory.led_term); /* it has fenced the chain: replication.h (4) */
     leadership_show_term(l, term);
+    l->voted_term = 0;
     mutex_lock(&l->lock);
     l->state = LEADERSHIP_LEADING;
     l->thread_ended = false;
@@ -273,6 +348,55 @@ join_thread(struct leadership *l, bool wait)
 }
 
 void
+leadership_begin_voted(struct leadership *l, uint64_t term, uint64_t uploaded)
+{
+    uint64_t now = env_now_ns(l->options.env);
+
+    mutex_lock(&l->lock);
+    l->term_shown = term;
+    l->object_index = uploaded;
+    l->why = (struct error){0};
+    l->waiting_since_ns = l->unsent_since_ns = now;
+    l->waiting_bytes = l->unsent_bytes = l->hurry_to = 0;
+    l->lag.n = 0;
+    lag_history_note(&l->lag, 0, now);
+    mutex_unlock(&l->lock);
+}
+
+bool
+leadership_can_attach(struct leadership *l)
+{
+    return join_thread(l, false);
+}
+
+void
+leadership_attach(struct leadership *l, uint64_t committed)
+{
+    CHECK(!l->started);
+    mutex_lock(&l->lock);
+    l->voted_term = l->term_shown;
+    l->local_end = l->applied = l->synced = committed;
+    if (l->hurry_to < committed) /* we do not know how long these have waited */
+        l->hurry_to = committed;
+    l->stopping = l->finish;
+    l->thread_ended = false;
+    l->started = true;
+    mutex_unlock(&l->lock);
+    thread_start(&l->thread, "t4-store", upload_main, l);
+}
+
+bool
+leadership_is_abandoned(struct leadership *l)
+{
+    bool is_abandoned;
+
+    mutex_lock(&l->lock);
+    is_abandoned = l->stopping;
+    mutex_unlock(&l->lock);
+    return is_abandoned;
+}
+
+void
 leadership_end(struct leadership *l)
 {
     join_thread(l, true);
@@ -302,21 +426,6 @@ leadership_follow(struct leadership *l, const struct chain_floor *place, bool sa
 }
 
 static t4_status
-fence(struct leadership *l, uint64_t term, struct error *error)
-{
-    uint64_t counter = objectlog_manifest(l->chain)->counter;
-    t4_status status = join_unless_overtaken(l, counter, check_loss(l, error));
-
-    if (status == T4_OK)
-        status = probing_result(l, error);
-    if (status == T4_OK)
-        status = objectlog_fence(l->chain, term, error);
-    if (status == T4_OK)
-        l->memory.term = l->memory.led_term = term;
-    return status;
-}
-
-static t4_status
 simplify(t4_status status)
 {
     if (status == T4_E_PRECONDITION || status == T4_E_CANCELLED ||
@@ -336,16 +445,12 @@ leadership_fetch(struct leadership *l, uint64_t term, bool leads,
     mutex_lock(&l->lock);
     l->stopping = l->finish;
     mutex_unlock(&l->lock);
-    l->is_elected = leads;
-    status = open_store(l, error);
+    status = open_chain(l, leads, error);
     /* A member that exited here would take a good copy out of reach of a repair. */
     if (status == T4_E_CORRUPT) {
         error->status = T4_E_UNAVAILABLE;
         return T4_E_UNAVAILABLE;
     }
-    if (status == T4_OK && l->found != OBJECTLOG_COMPLETE)
-        status = error_set(error, T4_E_UNAVAILABLE, "the store %s is incomplete",
-                           object_url(l->options.store));
     if (status == T4_OK && leads)
         status = fence(l, term, error);
     if (status == T4_OK)

@@ -1202,3 +1202,81 @@ join_begin_term(struct leadership *l, uint64_t term, bool alone,
     describe_join(&j, jumps, out);
     return T4_OK;
 }
+
+/* --- a leader by votes -------------------------------------------------------------- */
+
+static t4_status
+not_in_log(uint64_t index, struct error *error)
+{
+    return error_set(
+        error, T4_E_EXISTS,
+        "the object store has an entry %" PRIu64 " that the voters' log lacks", index);
+}
+
+static t4_status
+expect_entry(void *arg, uint64_t index, struct t4_slice entry,
+             const struct segment *segment, struct error *error)
+{
+    struct join *j = arg;
+    bool same = false;
+    t4_status status =
+        index <= j->l->local_end ? compare(j, index, entry, &same, error) : T4_OK;
+
+    (void)segment;
+    return status == T4_OK && !same ? not_in_log(index, error) : status;
+}
+
+/* A checkpoint may cover entries that a jump has given up. Ours there have a later term. */
+static bool
+contradicts_checkpoint(struct leadership *l, const struct checkpoint_object *c)
+{
+    struct newest own = {c->revision, c->time_ms, 0};
+
+    if (c->index > l->local_end)
+        return true;
+    if (wal_has(l->wal, c->index))
+        wal_replay(l->wal, c->index - 1, c->index, note_newest, &own, &(struct error){0});
+    return own.term > c->term;
+}
+
+t4_status
+join_voted(struct leadership *l, uint64_t term, struct leadership_acquired *out,
+           struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(l->chain);
+    struct join j = {.l = l, .term = term, .generation = l->ids.generation};
+    struct newest end = {.revision = 1};
+    struct objectlog_tail tail;
+    struct chain_floor place;
+    t4_status status;
+
+    if (m->n_checkpoints > 0 && contradicts_checkpoint(l, &m->newest))
+        return not_in_log(m->newest.index, error);
+    l->recovered_term = term;
+    l->ids.data_format = objectlog_lock(l->chain)->data_format;
+    if (contains_checkpoint(l))
+        l->memory.place = m->newest.place;
+    place = known_place(l);
+    objectlog_begin_at(l->chain, &place);
+    status = objectlog_read(l->chain, expect_entry, &j, &tail, error);
+    wal_reader_close(j.local);
+    if (status == T4_OK && !wal_has(l->wal, tail.last_index + 1))
+        status =
+            error_set(error, T4_E_UNAVAILABLE,
+                      "the store's log ends at entry %" PRIu64
+                      ", and this server's begins later; make another server the leader",
+                      tail.last_index);
+    if (status == T4_OK && tail.last_index > 0)
+        status = newest_at(l, tail.last_index, &end, error);
+    if (status != T4_OK) {
+        object_ahead_end(l->options.store);
+        return status;
+    }
+    l->revision = end.revision;
+    l->time_ms = end.time_ms;
+    l->compacted = -1;
+    objectlog_place(l->chain, &l->memory.place);
+    upload_from(l, tail.last_index);
+    describe_join(&j, false, out);
+    return T4_OK;
+}

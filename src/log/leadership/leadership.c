@@ -487,9 +487,9 @@ leadership_look(struct leadership *l, struct leadership_view *out)
     out->is_lost = l->state == LEADERSHIP_LEADING && leadership_store_is_lost(l);
     out->degraded = l->degraded || out->is_lost;
     snprintf(out->why, sizeof out->why, "%s",
-             l->state != LEADERSHIP_LEADING ? l->why.message
-             : out->is_lost                 ? l->check.why
-             : l->degraded                  ? l->degraded_why
-                                            : "");
+             l->state != LEADERSHIP_LEADING && l->why.message[0] != '\0' ? l->why.message
+             : out->is_lost                                              ? l->check.why
+             : l->degraded                                               ? l->degraded_why
+                                                                         : "");
     mutex_unlock(&l->lock);
 }

@@ -109,6 +109,10 @@ struct leadership_options {
      */
     void (*accepted)(void *arg, uint64_t index, int64_t compacted, uint64_t bytes,
                      const struct chain_floor *place);
+    /* After leadership_attach(): the chain is fenced, and is a prefix of our log. */
+    void (*attached)(void *arg, const struct leadership_acquired *a);
+    /* Instead: it has entries that our log lacks. */
+    void (*diverged)(void *arg, const struct error *why);
     /* The manifest is being replaced: make no checkpoints until the next `accepted`. */
     void (*reseeding)(void *arg);
     /* Another server leads.  Nothing may be acknowledged any more. */
@@ -324,6 +328,19 @@ t4_status leadership_begin_term(struct leadership *l, uint64_t term, bool alone,
                                 struct leadership_acquired *out, struct error *error);
 /* Then starts the store thread. It only uploads. */
 void leadership_upload(struct leadership *l, uint64_t term);
+/*
+ * A leader by votes uses these two instead of the last three, and neither waits. The first
+ * begins its term, with the chain known to reach `uploaded`. It then reports only committed
+ * entries as synced. Once the lock has its term, the second starts the store thread, which
+ * fences the chain and uploads. That needs leadership_can_attach() and a reserved thread.
+ */
+void leadership_begin_voted(struct leadership *l, uint64_t term, uint64_t uploaded);
+void leadership_attach(struct leadership *l, uint64_t committed);
+/* False while the store thread of an earlier term is still in a request. */
+bool leadership_can_attach(struct leadership *l);
+bool leadership_is_abandoned(struct leadership *l);
+/* Records why the store is failing, or with NULL that it has recovered. Any thread. */
+void leadership_note_degraded(struct leadership *l, const struct error *why);
 /* Reports a lock that was just read or written, or with NULL an unusable one. Any thread. */
 void leadership_saw_lock(struct leadership *l, const struct lock_object *lock);
 /* Keeps new databases out of the prefix, if it was emptied. Any thread; it blocks. */

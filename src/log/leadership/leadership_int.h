@@ -107,6 +107,7 @@ struct leadership {
     bool is_elected;   /* the chain is being opened for a term that this member has won */
     bool is_clustered; /* the cluster protocol owns the lock */
     bool is_latecomer; /* see leadership_is_latecomer() */
+    uint64_t voted_term; /* that the store thread must fence the chain for, or 0 */
     _Atomic bool delays_uploads;
     uint64_t applied;   /* see leadership_set_applied() */
     uint64_t local_end; /* [store thread] of the log at start, then as joined */
@@ -213,8 +214,6 @@ t4_status leadership_pause(struct leadership *l, uint64_t ns, struct error *erro
 t4_status acquire_check_store(struct leadership *l, struct error *error);
 /* Writes down what the store showed: its counters, and that it is this directory's. */
 t4_status acquire_note_counters(struct leadership *l, struct error *error);
-/* Records why the store is failing, or with NULL that it has recovered. */
-void leadership_note_degraded(struct leadership *l, const struct error *why);
 /* Records what we are waiting for. Logs it on a change, and rarely otherwise. */
 void leadership_seek(struct leadership *l, t4_status status, const struct error *why);
 
@@ -274,6 +273,9 @@ t4_status join_unless_overtaken(struct leadership *l, uint64_t counter, t4_statu
 /* As leadership_fetch(), on an open chain. */
 t4_status join_clustered(struct leadership *l, uint64_t term,
                          struct leadership_acquired *out, struct error *error);
+/* Checks a fenced chain against a log that is in use. EXISTS: it is not a prefix of it. */
+t4_status join_voted(struct leadership *l, uint64_t term, struct leadership_acquired *out,
+                     struct error *error);
 /* As leadership_begin_term(). */
 t4_status join_begin_term(struct leadership *l, uint64_t term, bool alone,
                           struct leadership_acquired *out, struct error *error);

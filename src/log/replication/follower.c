@@ -21,6 +21,8 @@ respond(struct cluster *c, uint32_t to, uint64_t seq)
     m->compares = true;
     m->is_fetching = c->fetching;
     m->lost_entries = c->o.lost_entries;
+    m->wants_votes = c->o.wants_votes;
+    m->needs_lock = c->o.needs_lock;
     m->synced = c->synced;
     m->synced_term = log_term(&c->log, c->synced);
     return m;
@@ -111,6 +113,13 @@ follower_write(struct cluster *c, const struct cluster_msg *m)
     return true;
 }
 
+/* The other voters may need a removed one to commit its removal. */
+static bool
+awaits_removal(const struct cluster *c, const struct cluster_msg *m)
+{
+    return m->by_votes && !c->o.may_vote[c->o.node] && c->voters.set.inc[c->o.node] != 0;
+}
+
 static void
 hear_leader(struct cluster *c, const struct cluster_msg *m)
 {
@@ -121,11 +130,19 @@ hear_leader(struct cluster *c, const struct cluster_msg *m)
     if (m->able) {
         step_restart_timer(c);
         c->asks_first = false;
+        c->waiting.since = 0;
+        c->swap.open &=
+            !m->by_votes; /* its outcome may stay unknown for a whole outage */
     }
+    if (m->able || m->install || m->last > m->prev)
+        c->trial.id = 0;
     c->seq = higher(c->seq, m->seq);
     /* A candidate stays, because it must release the lock if it wins. */
-    if (c->leaving && !m->member && !(c->swap.open && c->swap.want.term > m->term))
+    if (c->leaving && !m->member && !awaits_removal(c, m) &&
+        !(c->swap.open && c->swap.want.term > m->term))
         step_action(c, ACT_LEFT);
+    if (m->by_votes)
+        return;
     if ((m->take_over || (c->o.take_over && m->member)) && !c->look && !c->swap.open) {
         c->invited = m->term;
         c->inviter_abstains = m->abstains;
@@ -192,6 +209,8 @@ follower_append(struct cluster *c, const struct cluster_msg *m)
     follower_commit(c, m->commit);
     if (!wrote && !m->is_notice)
         follower_acknowledge(c);
+    if (m->take_over && m->by_votes)
+        votes_on_invitation(c);
 }
 
 /* Having promised that term, we keep our synced entries until its winner replaces them. */

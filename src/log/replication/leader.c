@@ -12,7 +12,7 @@
 static const struct cluster_set *
 pending_set(const struct cluster *c)
 {
-    return c->swap.open ? &c->swap.want.set : &c->set;
+    return c->swap.open && !c->by_votes ? &c->swap.want.set : &c->set;
 }
 
 /* The process before us may still run, on a copy of our disk. */
@@ -38,8 +38,36 @@ leader_hears(const struct cluster *c, uint32_t i)
 bool
 cluster_needs_chain(const struct cluster *c)
 {
+    if (c->change.phase != SWITCH_NONE)
+        return true;
+    if (c->by_votes) /* its term may end, with no successor to upload the rest */
+        return c->leaving || c->now - c->confirmed_at >= c->o.drop ||
+               c->chain_match < c->log.start;
     return cluster_set_is_empty(&c->set) || cluster_set_is_empty(pending_set(c)) ||
            cluster_set_is_empty(&c->wanted) || c->chain_match < c->log.start;
+}
+
+uint64_t
+cluster_uploadable(const struct cluster *c)
+{
+    return c->by_votes ? c->commit : c->synced; /* (4), (8) */
+}
+
+/* The newest message that a quorum of voters has answered, or entry that it has synced. */
+static uint64_t
+reached_by_voters(const struct cluster *c, bool of_messages)
+{
+    struct cluster_vote vote[CLUSTER_MAX];
+
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        const struct cluster_peer *p = &c->peer[i];
+
+        vote[i] = (struct cluster_vote){p->inc, of_messages ? p->seq : p->match,
+                                        p->lost_entries};
+    }
+    vote[c->o.node] = (struct cluster_vote){c->inc, of_messages ? UINT64_MAX : c->synced,
+                                            c->o.lost_entries};
+    return votes_quorum(c, &c->electors, vote);
 }
 
 /* --- replication -------------------------------------------------------------------- */
@@ -88,12 +116,13 @@ send_append(struct cluster *c, uint32_t to)
     m->term = c->term;
     m->seq = ++c->ids;
     m->able = cluster_is_able(c);
-    m->member = counts(c, to);
+    m->by_votes = c->by_votes;
+    m->member = counts(c, to) && !(c->by_votes && voters_are_settled(c));
     if (c->role == CLUSTER_COMPARING)
         compare_ask(c, m);
     if (c->role != CLUSTER_LEADER) /* the log may still change */
         return m;
-    m->commit = c->commit;
+    m->commit = p->told = c->commit;
     m->reset = p->reset ? p->inc : 0;
     m->take_over = c->successor == to;
     m->abstains = c->leaving || c->full;
@@ -114,14 +143,19 @@ leader_send(struct cluster *c, uint32_t to)
     send_append(c, to);
 }
 
-/* A notice gets no answer, so it does not count as a heartbeat. */
+/*
+ * A notice gets no answer, so it does not count as a heartbeat. It may overtake entries, so a
+ * voter that the majority has outrun gets it after its acknowledgement.
+ */
 static void
 announce_commit(struct cluster *c)
 {
     for (uint32_t i = 0; i < c->o.nodes; i++) {
-        if (leader_hears(c, i) && c->peer[i].match == c->log.last)
+        if (!leader_hears(c, i) || c->peer[i].told == c->commit)
+            continue;
+        if (c->peer[i].match == c->log.last)
             send_append(c, i)->is_notice = true;
-        else if (leader_hears(c, i))
+        else if (!c->by_votes)
             leader_send(c, i);
     }
 }
@@ -198,6 +232,7 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
     if (c->role == CLUSTER_FOLLOWER || m->term < c->term)
         return;
     if (m->term > c->term) {
+        c->outbid = higher(c->outbid, m->term);
         step_follow(c, 0, CLUSTER_MAX);
         return;
     }
@@ -212,6 +247,9 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
     p->seq = higher(p->seq, m->seq);
     p->heard = c->now;
     p->abstains = m->abstains;
+    p->lost_entries = m->lost_entries;
+    p->wants_votes = m->wants_votes;
+    p->needs_lock = m->needs_lock;
     if (c->role == CLUSTER_COMPARING)
         compare_on_ack(c, m);
     if (c->role != CLUSTER_LEADER)
@@ -219,6 +257,8 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
     note_progress(c, p, m);
     if (rewind_peer(c, p, m) || can_send_entries(c, m->from))
         leader_send(c, m->from);
+    if (c->by_votes && c->commit == c->log.last)
+        announce_commit(c);
     leader_progress(c);
 }
 
@@ -240,6 +280,8 @@ answered_by(const struct cluster *c, const struct cluster_set *s)
 static uint64_t
 confirmed(const struct cluster *c)
 {
+    if (c->by_votes)
+        return reached_by_voters(c, true);
     return higher(c->lock_proof,
                   lower(answered_by(c, &c->set), answered_by(c, pending_set(c))));
 }
@@ -248,7 +290,7 @@ static void
 start_round(struct cluster *c)
 {
     c->round = c->ids + 1;
-    if (cluster_needs_chain(c))
+    if (!c->by_votes && cluster_needs_chain(c))
         lock_read(c);
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (i != c->o.node && counts(c, i))
@@ -277,6 +319,8 @@ answer_reads(struct cluster *c)
     uint64_t proof;
 
     if (c->reads == 0 || c->commit < c->base)
+        return;
+    if (c->change.phase == SWITCH_DECIDED) /* the other rule may have a leader by now */
         return;
     proof = confirmed(c);
     for (uint32_t i = 0; i < c->reads; i++)
@@ -314,6 +358,19 @@ leader_durable(const struct cluster *c, const struct cluster_set *s)
     return higher(index, c->chain_match);
 }
 
+static uint64_t
+committable(const struct cluster *c)
+{
+    uint64_t index;
+
+    if (c->by_votes) /* watches and uploads read our own log */
+        return lower(reached_by_voters(c, false), c->synced);
+    index = lower(leader_durable(c, &c->set), leader_durable(c, pending_set(c)));
+    /* Under load the next rule would never reach the commit index unless we wait for it. */
+    index = lower(index, leader_durable(c, &c->wanted));
+    return index;
+}
+
 void
 leader_progress(struct cluster *c)
 {
@@ -324,22 +381,52 @@ leader_progress(struct cluster *c)
     if (c->role != CLUSTER_LEADER ||
         ((c->commit < c->log.last || c->reads > 0) && lock_pauses_leader(c)))
         return;
-    index = lower(leader_durable(c, &c->set), leader_durable(c, pending_set(c)));
-    /* Under load the next rule would never reach the commit index unless we wait for it. */
-    index = lower(index, leader_durable(c, &c->wanted));
+    index = committable(c);
     /* The term's first entry commits all that earlier terms may have committed. */
     if (index >= c->base && index > c->commit) {
-        CHECK(index <= c->synced && c->term == c->promise); /* (2) */
-        ASSERT(index <= leader_durable(c, &c->lock.set));   /* (2) */
+        CHECK(index <= c->synced && c->term == c->promise);              /* (2) */
+        ASSERT(c->by_votes || index <= leader_durable(c, &c->lock.set)); /* (2) */
         step_commit(c, index);
         if (index == c->log.last) /* no append is coming that would tell them */
             announce_commit(c);
     }
     answer_reads(c);
-    members_hand_over(c);
+    voters_progress(c);
+    if (c->change.phase < SWITCH_PAUSED)
+        members_hand_over(c);
 }
 
 /* --- the term ----------------------------------------------------------------------- */
+
+static void
+take_office(struct cluster *c, const struct cluster_set *set)
+{
+    c->role = CLUSTER_JOINING;
+    c->wanted = c->set = *set;
+    c->confirmed_at = c->working_at = c->now;
+    c->base = UINT64_MAX;
+    c->chain_match = c->round = c->lock_proof = c->yield_at = 0;
+    c->successor = c->target = CLUSTER_MAX;
+    c->o.take_over = c->has_no_successor = c->is_outvoted = false;
+    c->fetching = true;
+    memset(c->peer, 0, sizeof c->peer);
+}
+
+void
+leader_elected(struct cluster *c)
+{
+    step_follow(c, c->promise, c->o.node);
+    c->by_votes = true;
+    c->pause_until = 0;
+    take_office(c, &c->electors.set);
+    if (c->electors.is_open)
+        leader_begin(c, c->trusts_disks);
+    else /* a voter that began from a checkpoint may not have known its last term */
+        step_action(c, ACT_CHAIN_TAKE)->term = c->term;
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        if (i != c->o.node)
+            leader_send(c, i);
+}
 
 void
 leader_won(struct cluster *c)
@@ -347,16 +434,8 @@ leader_won(struct cluster *c)
     CHECK(c->lock.term > c->promise); /* (1) */
     step_follow(c, c->lock.term, c->o.node);
     step_promise(c, c->term);
-    c->role = CLUSTER_JOINING;
-    c->wanted = c->set = c->lock.set;
-    c->confirmed_at = c->working_at = c->now;
-    c->base = UINT64_MAX;
-    c->chain_match = c->round = c->lock_proof = c->yield_at = 0;
-    c->successor = c->target = CLUSTER_MAX;
-    c->o.take_over = c->has_no_successor = c->is_outvoted = false;
-    c->fetching = true;
+    take_office(c, &c->lock.set);
     step_action(c, ACT_CHAIN_TAKE)->term = c->term;
-    memset(c->peer, 0, sizeof c->peer);
     for (uint32_t i = 0; i < c->o.nodes; i++) {
         c->peer[i].inc = c->set.inc[i];
         if (c->set.inc[i] != 0 && !cluster_same_directory(c->set.inc[i], c->suspect))
@@ -388,7 +467,12 @@ leader_on_chain(struct cluster *c, const struct cluster_event *ev)
 {
     if (!has_joined(c, ev))
         return;
-    if (cluster_set_is_empty(&c->set) || names_us(c, &c->set))
+    if (c->by_votes && c->voters.epoch == c->electors.epoch &&
+        c->voters.index != c->electors.index)
+        step_follow(c, 0, CLUSTER_MAX); /* the chain had a newer list */
+    else if (c->by_votes)
+        leader_begin(c, c->trusts_disks);
+    else if (cluster_set_is_empty(&c->set) || names_us(c, &c->set))
         leader_begin(c, false);
     else
         compare_start(c);
@@ -397,7 +481,7 @@ leader_on_chain(struct cluster *c, const struct cluster_event *ev)
 void
 leader_begin(struct cluster *c, bool alone)
 {
-    struct cluster_action *a = step_action(c, ACT_BEGIN);
+    struct cluster_action *a = step_action(c, c->by_votes ? ACT_BEGIN_VOTED : ACT_BEGIN);
 
     CHECK(c->synced == c->log.last && c->log.last >= c->chain_match); /* (4) */
     a->term = c->term;
@@ -417,6 +501,7 @@ leader_on_begun(struct cluster *c, const struct cluster_event *ev)
         c->peer[i].kept = c->now;
     }
     step_role(c, CLUSTER_LEADER);
+    voters_begin(c);
     leader_broadcast(c);
 }
 
@@ -467,7 +552,7 @@ leader_tick(struct cluster *c, bool is_busy)
 
     if (c->role == CLUSTER_FOLLOWER)
         return;
-    proof = is_held_up(c) ? c->lock_proof : confirmed(c);
+    proof = !c->by_votes && is_held_up(c) ? c->lock_proof : confirmed(c);
     if (proof > c->confirmed_id) {
         c->confirmed_id = proof;
         c->confirmed_at = c->now;
@@ -479,11 +564,18 @@ leader_tick(struct cluster *c, bool is_busy)
     if (c->role != CLUSTER_JOINING ? c->synced == c->log.last && !is_busy
                                    : cluster_set_is_empty(&c->set) && c->promise_seq == 0)
         c->working_at = c->now;
+    if (c->by_votes &&
+        !cluster_is_able(c)) { /* only an election waits out silent voters */
+        step_follow(c, 0, CLUSTER_MAX);
+        return;
+    }
     c->is_outvoted &= c->o.majority == MAJORITY_UNREACHABLE;
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (i != c->o.node && c->now - c->peer[i].last_sent >= c->o.heartbeat)
             leader_send(c, i);
-    if (c->role == CLUSTER_LEADER)
-        members_choose(c);
+    if (c->role == CLUSTER_LEADER) {
+        (c->by_votes ? voters_choose : members_choose)(c);
+        voters_tick(c);
+    }
     leader_progress(c);
 }

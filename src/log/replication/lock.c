@@ -16,7 +16,8 @@
 static uint64_t
 watch_interval(const struct cluster *c)
 {
-    return c->o.member_wait == CLUSTER_FOREVER || cluster_set_is_empty(&c->set)
+    return c->o.member_wait == CLUSTER_FOREVER || c->by_votes ||
+                   cluster_set_is_empty(&c->set)
                ? CLUSTER_FOREVER
                : higher(c->o.member_wait / 3, c->o.retry);
 }
@@ -83,6 +84,33 @@ remember(struct cluster *c, const struct cluster_lock *l, uint64_t etag)
     c->etag = etag;
 }
 
+struct cluster_lock
+lock_for_term(const struct cluster *c, uint64_t term)
+{
+    struct cluster_lock l = c->lock;
+
+    l.term = term;
+    l.holder = c->o.directory;
+    l.lease = c->o.lock_lease;
+    l.claimed = false;
+    return l;
+}
+
+bool
+cluster_holds_lock(const struct cluster *c)
+{
+    return c->role == CLUSTER_LEADER && c->lock.term == c->term && c->commit >= c->base;
+}
+
+/* A leader by votes may be ahead of the lock. Only its own swap may end their rule. */
+static bool
+deposes(const struct cluster *c, const struct cluster_lock *l)
+{
+    if (!c->by_votes || c->change.phase == SWITCH_DECIDED)
+        return l->term != c->term;
+    return l->term > c->term || votes_are_over(l, c->electors.epoch);
+}
+
 /* The swap has taken effect, or never will. */
 static void
 settle(struct cluster *c, const struct cluster_lock *l, uint64_t etag)
@@ -91,16 +119,21 @@ settle(struct cluster *c, const struct cluster_lock *l, uint64_t etag)
     c->read_floor = c->ids;
     remember(c, l, etag);
     if (c->role == CLUSTER_FOLLOWER) {
-        if (l->put_id == c->swap.want.put_id && !l->claimed && c->promise < l->term)
+        bool is_ours = l->put_id == c->swap.want.put_id && !l->claimed;
+
+        if (is_ours && l->epoch == 0 && c->promise < l->term)
             leader_won(c);
-    } else if (l->term != c->term) {
+        else if (is_ours && l->epoch != 0 && c->promise == l->term && c->ballot.id != 0)
+            votes_won(c);
+    } else if (deposes(c, l)) {
         step_follow(c, 0, CLUSTER_MAX);
     } else if (l->lease == 0) {
         step_follow(c, 0, CLUSTER_MAX);
         if (c->leaving)
             step_action(c, ACT_LEFT);
     } else {
-        leader_rule(c, &l->set);
+        voters_on_swap(c);
+        leader_rule(c, c->by_votes ? &c->electors.set : &l->set);
     }
 }
 
@@ -143,15 +176,19 @@ cluster_is_leaderless(const struct cluster *c)
     return c->role == CLUSTER_FOLLOWER && !c->fetching && has_timed_out(c, false);
 }
 
+/* Votes leave promises of terms that never reached the lock. */
+static bool
+had_votes(const struct cluster *c)
+{
+    return c->voters.index != 0;
+}
+
 static void
 campaign(struct cluster *c, bool drop_holder)
 {
-    struct cluster_lock want = c->lock;
+    uint64_t used = had_votes(c) ? higher(c->promise, c->outbid) : 0;
+    struct cluster_lock want = lock_for_term(c, higher(c->lock.term, used) + 1);
 
-    want.term++;
-    want.holder = c->o.directory;
-    want.lease = c->o.lock_lease;
-    want.claimed = false;
     c->suspect = drop_holder ? c->lock.holder : 0;
     /* A member has all that the set has, so its swap can drop the old leader. */
     for (uint32_t i = 0; i < c->o.nodes && cluster_set_count(&want.set) > 2; i++)
@@ -180,7 +217,8 @@ claim(struct cluster *c)
 static void
 answer_claim(struct cluster *c)
 {
-    c->is_outvoted |= c->lock.for_majority && c->o.majority == MAJORITY_UNREACHABLE;
+    c->is_outvoted |=
+        !c->by_votes && c->lock.for_majority && c->o.majority == MAJORITY_UNREACHABLE;
     if (!c->is_outvoted && c->now - c->working_at < c->o.stuck)
         lock_swap(c, &c->lock);
 }
@@ -197,7 +235,9 @@ consider_campaign(struct cluster *c)
     bool own = cluster_same_directory(l->holder, c->inc) &&
                (l->term == c->promise || (object && l->term < c->first_term));
 
-    if (c->promise > l->term) /* the response predates that term */
+    if (votes_decide(c)) /* (9) */
+        return;
+    if (c->promise > l->term && !had_votes(c)) /* the response predates that term */
         return;
     if (c->leaving && !vouches) {
         step_action(c, ACT_LEFT)->alone = was_member;
@@ -244,9 +284,9 @@ lock_on_read(struct cluster *c, const struct cluster_event *ev)
             consider_campaign(c);
         c->look = false;
         c->invited = 0;
-    } else if (ev->lock->term != c->term) {
+    } else if (deposes(c, ev->lock)) {
         step_follow(c, 0, CLUSTER_MAX);
-    } else {
+    } else if (ev->lock->term == c->term) {
         c->lock_proof = ev->id;
         if (!c->swap.open && c->lock.claimed)
             answer_claim(c);
@@ -261,6 +301,9 @@ wants_read(const struct cluster *c)
         return true;
     if (c->role == CLUSTER_FOLLOWER)
         return !c->swap.open && !c->fetching && (c->look || has_timed_out(c, false));
+    if (c->by_votes)
+        return c->lock.epoch != c->electors.epoch ||
+               c->now - c->read_at >= c->o.idle_read;
     /* Until it is a member, only the lock confirms its term. */
     if (c->role != CLUSTER_LEADER && !cluster_set_is_empty(&c->set) && !is_member(c))
         return true;
@@ -270,6 +313,23 @@ wants_read(const struct cluster *c)
            (cluster_set_is_empty(&c->set) || c->o.majority == MAJORITY_UNREACHABLE
                 ? c->o.lock_lease / 2
                 : c->o.idle_read);
+}
+
+/* A leader by votes needs its term in the lock to upload. Commands find the voters there. */
+static void
+update_lock(struct cluster *c)
+{
+    struct cluster_lock want = lock_for_term(c, c->term);
+    bool differs = c->lock.term < c->term;
+
+    if (c->swap.open || c->lock.epoch != c->electors.epoch || !voters_are_settled(c))
+        return;
+    want.set = c->set;
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        differs |= want.set.inc[i] != c->lock.set.inc[i] &&
+                   !cluster_same_directory(want.set.inc[i], c->lock.set.inc[i]);
+    if (differs && !deposes(c, &c->lock))
+        lock_swap(c, &want);
 }
 
 void
@@ -282,4 +342,6 @@ lock_tick(struct cluster *c)
         send_swap(c);
     if ((c->read_id == 0 || c->now - c->read_at >= c->o.retry) && wants_read(c))
         lock_read(c);
+    if (c->by_votes)
+        update_lock(c);
 }

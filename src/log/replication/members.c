@@ -126,6 +126,27 @@ resume(struct cluster *c)
         c->peer[i].was_invited = false;
 }
 
+/* Voters elect the best log, even on a server that should not lead. */
+static bool
+is_unfit(const struct cluster *c)
+{
+    return c->full ||
+           (c->by_votes &&
+            (c->o.replica || !cluster_same_directory(c->set.inc[c->o.node], c->inc)));
+}
+
+/* The last voter to lead uploads what it can, and leaves the lock as it is. */
+static void
+leave_votes(struct cluster *c)
+{
+    bool is_stored = c->chain_match >= c->commit;
+
+    if (!is_stored && c->now - c->yield_at < c->o.able)
+        return;
+    step_follow(c, 0, CLUSTER_MAX);
+    step_action(c, ACT_LEFT)->alone = !is_stored;
+}
+
 /*
  * The leader stops accepting, commits what it has, and invites a successor to campaign.
  * It keeps its term until then, so a failed handover costs no election.
@@ -145,12 +166,14 @@ members_hand_over(struct cluster *c)
         /* It then drops its members, and releases the lock. */
         c->has_no_successor |= c->leaving && c->successor != CLUSTER_MAX;
     }
-    if (!c->leaving && c->target == CLUSTER_MAX && (!c->full || c->now < c->hold_until)) {
+    if (!c->leaving && c->target == CLUSTER_MAX &&
+        (!is_unfit(c) || c->now < c->hold_until)) {
         resume(c);
         return;
     }
     best = best_successor(c);
-    if (best == CLUSTER_MAX && !(c->leaving && cluster_set_is_empty(&c->set))) {
+    if (best == CLUSTER_MAX &&
+        !(c->leaving && (c->by_votes || cluster_set_is_empty(&c->set)))) {
         resume(c);
         return;
     }
@@ -158,9 +181,14 @@ members_hand_over(struct cluster *c)
         c->yield_at = c->now;
         c->drained = false;
     }
-    if (!c->drained || c->swap.open || c->commit < higher(c->log.last, c->base))
+    if (!c->drained || (c->by_votes ? c->has_next : c->swap.open) ||
+        c->commit < higher(c->log.last, c->base))
         return;
-    if (best == CLUSTER_MAX) {
+    if (c->by_votes && best != CLUSTER_MAX && c->peer[best].match < c->log.last)
+        return;
+    if (c->by_votes && best == CLUSTER_MAX) {
+        leave_votes(c);
+    } else if (best == CLUSTER_MAX) {
         struct cluster_lock released = c->lock;
 
         released.lease = 0;

@@ -19,6 +19,13 @@
  *  (6) Clocks affect only how long things take, never what is committed or read. The one
  *      exception is the end of that wait.
  *
+ * Under the rule `votes`, these replace (2), (4) and (5):
+ *  (7) Every committed entry is on a majority of the voters. A quorum is a majority of the
+ *      listed processes, or all listed directories. A winner with less jumps its revisions.
+ *  (8) Only committed entries are uploaded, so the chain is a prefix of every leader's log.
+ *  (9) While one server may take the lock, no open log can commit. The rule ends only after a
+ *      committed closing entry, and a winner whose log is not open swaps the lock first.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #ifndef LOG_REPLICATION_H
@@ -71,11 +78,24 @@ struct cluster_set {
     uint64_t inc[CLUSTER_MAX];
 };
 
+#define CLUSTER_THIS_ENTRY UINT64_MAX
+
+/* What an entry says about the voters. */
+struct cluster_voters {
+    uint64_t index, term; /* of that entry; 0: there is none */
+    uint64_t epoch;       /* as in the lock */
+    bool is_open;         /* false: a closing entry */
+    struct cluster_set set;
+    uint64_t since[CLUSTER_MAX]; /* the process counts once this entry is committed */
+};
+
 /* The body of `leader-lock`. version and put_id make every body unique. */
 struct cluster_lock {
     uint64_t version, put_id;
     uint64_t term;
     uint64_t holder; /* its directory */
+    uint64_t
+        epoch; /* not 0: the rule is `votes` since this version, and `set` has voters */
     struct cluster_set set;
     /* The holder answers a claim within this time. 0: released. CLUSTER_FOREVER: keep off. */
     uint64_t lease;
@@ -108,8 +128,10 @@ enum cluster_msg_kind {
     MSG_ACK,
     MSG_READ,
     MSG_READ_OK,
-    MSG_PULL,   /* term, prev: a winner that compares logs wants the entries after prev */
-    MSG_ENTRIES /* term, prev, last: the caller adds as many as it can, all of one term */
+    MSG_PULL, /* term, prev: a winner that compares logs wants the entries after prev */
+    MSG_ENTRIES, /* term, prev, last: the caller adds as many as it can, all of one term */
+    MSG_CAMPAIGN, /* id, term (0: a trial); end, prev_term: the candidate's last entry */
+    MSG_VOTE /* id, term, lost_entries; matched: granted; able: it has a better log */
 };
 
 struct cluster_msg {
@@ -128,7 +150,8 @@ struct cluster_msg {
     bool install;   /* entries were trimmed: fetch them from the chain */
     bool take_over; /* the receiver should campaign now */
     bool able;      /* the leader confirmed its leadership recently */
-    bool member;    /* the receiver is in the set */
+    bool member;    /* the receiver must not leave yet */
+    bool by_votes;  /* the leader's rule */
     bool is_notice; /* it only announces a commit, and needs no ACK */
     uint64_t reset; /* an incarnation that has lost entries, and must take a new id */
 
@@ -138,6 +161,7 @@ struct cluster_msg {
     uint64_t end;   /* of the sender's log */
     bool compares;  /* it has the next four fields and knows PULL; t4 0.3.0 does not */
     bool is_fetching, lost_entries;
+    bool wants_votes, needs_lock; /* its options */
     uint64_t synced, synced_term; /* its last durable entry */
 
     uint64_t id; /* READ, READ_OK */
@@ -200,7 +224,9 @@ enum cluster_action_kind {
     ACT_LOCK_SWAP,  /* id, etag (If-Match), lock: the whole body */
     ACT_CHAIN_TAKE, /* term: the same, but fence it first */
     ACT_BEGIN, /* term: prepare to lead; `alone`: first put a jump of revisions in the chain */
-               /* Notifications. */
+    ACT_BEGIN_VOTED, /* term, alone: prepare to lead, without the store; then EV_BEGUN */
+    ACT_VOTERS, /* propose an entry with the list `next`; `alone`: and a jump of revisions */
+                /* Notifications. */
     ACT_SEND,     /* msg */
     ACT_COMMIT,   /* index: publish and acknowledge up to here */
     ACT_ROLE,     /* role, term; a new leader must propose an entry */
@@ -239,14 +265,16 @@ struct cluster_options {
     enum cluster_mode mode;
     bool replica;                   /* never a member, never a candidate */
     enum cluster_majority majority; /* the caller may change it between steps */
-    bool take_over;                 /* campaign as soon as that is safe */
-    uint64_t heartbeat;             /* the longest interval between appends */
-    uint64_t wait;                  /* election timeout */
-    uint64_t jitter;                /* the most that is added to `wait` at random */
-    uint64_t drop;   /* a member that is silent or stalled this long is dropped */
-    uint64_t settle; /* a server that keeps up for that long is added */
-    uint64_t able;   /* a leader unconfirmed this long allows elections */
-    uint64_t stuck;  /* so does one whose sync or join takes this long */
+    /* And these: the operator's choice; something needs the other rule for now; the servers. */
+    bool wants_votes, needs_lock, may_vote[CLUSTER_MAX];
+    bool take_over;     /* campaign as soon as that is safe */
+    uint64_t heartbeat; /* the longest interval between appends */
+    uint64_t wait;      /* election timeout */
+    uint64_t jitter;    /* the most that is added to `wait` at random */
+    uint64_t drop;      /* a member that is silent or stalled this long is dropped */
+    uint64_t settle;    /* a server that keeps up for that long is added */
+    uint64_t able;      /* a leader unconfirmed this long allows elections */
+    uint64_t stuck;     /* so does one whose sync or join takes this long */
     uint64_t
         lock_lease; /* without members, the leader reads the lock twice in this time */
     uint64_t idle_read; /* with members, it reads the lock at this interval */
@@ -271,9 +299,9 @@ struct cluster_peer {
     uint64_t rewound_seq;       /* last sent when `sent` went back */
     uint64_t heard, kept;       /* when it last responded; when it last made progress */
     uint64_t kept_since, again; /* since when it keeps up; when it may rejoin */
-    uint64_t last_sent;
+    uint64_t last_sent, told;   /* told: the commit index in the last message */
     uint32_t flaps;
-    bool abstains, reset;
+    bool abstains, reset, lost_entries, wants_votes, needs_lock;
     bool was_invited; /* in this handover */
     struct cluster_answer answer;
 };
@@ -282,6 +310,24 @@ struct cluster_read {
     uint64_t id;
     uint64_t after; /* it needs a response to a later request than this */
     uint32_t from;
+};
+
+/* What one process contributes to a quorum: a vote, an index or a message's number. */
+struct cluster_vote {
+    uint64_t inc, value;
+    bool lost_entries;
+};
+
+struct cluster_poll {
+    uint64_t id; /* 0: closed */
+    struct cluster_vote vote[CLUSTER_MAX];
+};
+
+enum cluster_switch {
+    SWITCH_NONE,
+    SWITCH_PREPARING, /* uploads catch up */
+    SWITCH_PAUSED,    /* it takes no writes */
+    SWITCH_DECIDED    /* it answers nothing until it knows the lock's rule */
 };
 
 struct cluster {
@@ -338,6 +384,30 @@ struct cluster {
         uint64_t pull_at; /* when to ask it again */
     } compare;
 
+    /* Votes */
+    struct cluster_voters voters;   /* the last list in the log */
+    struct cluster_voters electors; /* the one that this candidate or leader counts by */
+    struct cluster_voters next; /* with `has_next`: after ACT_VOTERS, not logged yet */
+    bool has_next;
+    bool by_votes;     /* this leader's rule */
+    bool trusts_disks; /* it campaigns, or has won, without a quorum */
+    struct cluster_poll trial, ballot;
+    uint64_t trial_at,
+        name_at;     /* the earliest times for a trial, and to name a process */
+    uint64_t outbid; /* the highest promise of another server */
+    struct {
+        uint64_t id; /* 0: none */
+        uint32_t to;
+    } owed; /* a vote that waits for our promise to be durable */
+    struct {
+        uint64_t since, seen, outdone_until;
+    } waiting; /* for silent voters */
+    struct {
+        enum cluster_switch phase;
+        uint64_t since, again;
+        uint64_t index, read_id; /* what it waits for while preparing */
+    } change;
+
     /* Leader */
     struct cluster_set set;    /* the current rule; an open swap's set also applies */
     struct cluster_set wanted; /* the rule that it is working towards */
@@ -377,6 +447,22 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev,
 
 /* Whether this server is comparing logs, and has no answer from that member. */
 bool cluster_awaits(const struct cluster *c, uint32_t peer);
+
+/*
+ * Reports the last list in the log: after the start, with each action or fetch that changes it,
+ * and just before the EV_PROPOSE of its entry.
+ */
+void cluster_set_voters(struct cluster *c, const struct cluster_voters *list);
+/* Whether this server elects and commits by votes, as far as it knows. */
+bool cluster_has_votes(const struct cluster *c);
+/* Whether this server is a voter, but its process does not count yet. */
+bool cluster_awaits_naming(const struct cluster *c);
+/* Whether this candidate waits out `member_wait`. */
+bool cluster_awaits_voters(const struct cluster *c);
+/* Whether this leader has its term in the lock. By votes, it may then fence and upload. */
+bool cluster_holds_lock(const struct cluster *c);
+/* The newest entry that this leader may upload. */
+uint64_t cluster_uploadable(const struct cluster *c);
 
 /* Whether this server leads and takes new requests. If a leader does not, send EV_DRAINED. */
 bool cluster_accepts(const struct cluster *c);

@@ -8,6 +8,8 @@
 
 #include "log/replication/replication.h"
 
+#define VOTERS_MIN 3u
+
 static inline uint64_t
 higher(uint64_t a, uint64_t b)
 {
@@ -47,6 +49,8 @@ void follower_fetched(struct cluster *c, const struct cluster_event *ev);
 /* lock.c */
 void lock_read(struct cluster *c);
 void lock_swap(struct cluster *c, const struct cluster_lock *want);
+/* The known lock, with this server as its holder. */
+struct cluster_lock lock_for_term(const struct cluster *c, uint64_t term);
 void lock_tick(struct cluster *c);
 /* Whether a leader with work to finish must first see the outcome of a read. */
 bool lock_pauses_leader(struct cluster *c);
@@ -55,6 +59,7 @@ void lock_on_read(struct cluster *c, const struct cluster_event *ev);
 
 /* leader.c */
 void leader_won(struct cluster *c);
+void leader_elected(struct cluster *c);
 void leader_tick(struct cluster *c, bool is_busy);
 void leader_on_ack(struct cluster *c, const struct cluster_msg *m);
 void leader_on_chain(struct cluster *c, const struct cluster_event *ev);
@@ -78,6 +83,32 @@ void compare_ask(const struct cluster *c, struct cluster_msg *m);
 void compare_on_ack(struct cluster *c, const struct cluster_msg *m);
 void compare_on_entries(struct cluster *c, const struct cluster_msg *m);
 void compare_progress(struct cluster *c);
+
+/* votes.c */
+/* The highest value that a quorum of this list has reached, or 0. */
+uint64_t votes_quorum(const struct cluster *c, const struct cluster_voters *v,
+                      const struct cluster_vote *vote);
+/* Whether this lock shows that the votes of that epoch have ended. */
+bool votes_are_over(const struct cluster_lock *l, uint64_t epoch);
+/* Whether this follower must be elected by votes, and so may not simply take the lock. */
+bool votes_decide(const struct cluster *c);
+void votes_tick(struct cluster *c);
+void votes_on_request(struct cluster *c, const struct cluster_msg *m);
+void votes_on_vote(struct cluster *c, const struct cluster_msg *m);
+void votes_on_invitation(struct cluster *c);
+void votes_on_synced(struct cluster *c);
+void votes_won(struct cluster *c);
+
+/* voters.c */
+/* Asks for the list that a term or an epoch begins with, if any. */
+void voters_begin(struct cluster *c);
+/* Whether the last list and an entry of this term are committed. */
+bool voters_are_settled(const struct cluster *c);
+void voters_choose(struct cluster *c);
+/* These three drive a switch. The last one follows the outcome of a leader's swap. */
+void voters_tick(struct cluster *c);
+void voters_progress(struct cluster *c);
+void voters_on_swap(struct cluster *c);
 
 /* members.c */
 void members_choose(struct cluster *c);

@@ -116,6 +116,7 @@ step_promise(struct cluster *c, uint64_t term)
 {
     CHECK(term > c->promise); /* (3) */
     c->promise = term;
+    c->owed.id = c->ballot.id = 0;
     step_write(c, ACT_PROMISE)->term = term;
     if (c->promise_seq == 0)
         c->promised_at = c->now;
@@ -168,6 +169,9 @@ step_follow(struct cluster *c, uint64_t term, uint32_t leader)
     c->leader = leader;
     c->matched = c->seq = 0;
     c->reads = 0;
+    c->trial.id = c->ballot.id = 0;
+    c->by_votes = c->has_next = false;
+    c->change.phase = SWITCH_NONE;
     step_restart_timer(c);
     if (led)
         step_role(c, CLUSTER_FOLLOWER);
@@ -211,6 +215,9 @@ cluster_forget_peer(struct cluster *c, uint32_t peer)
     if (c->leader == peer || c->lock.set.inc[peer] != 0 ||
         (c->swap.open && c->swap.want.set.inc[peer] != 0))
         return false;
+    if (c->o.may_vote[peer] || c->voters.set.inc[peer] != 0 ||
+        (c->has_next && c->next.set.inc[peer] != 0))
+        return false;
     if (c->role != CLUSTER_FOLLOWER &&
         (c->wanted.inc[peer] != 0 || c->target == peer || c->successor == peer))
         return false;
@@ -235,6 +242,8 @@ on_message(struct cluster *c, const struct cluster_msg *m)
         break;
     case MSG_PULL: follower_on_pull(c, m); break;
     case MSG_ENTRIES: compare_on_entries(c, m); break;
+    case MSG_CAMPAIGN: votes_on_request(c, m); break;
+    case MSG_VOTE: votes_on_vote(c, m); break;
     }
 }
 
@@ -260,6 +269,7 @@ on_synced(struct cluster *c, const struct cluster_event *ev)
         follower_acknowledge(c);
     else
         leader_progress(c);
+    votes_on_synced(c);
 }
 
 /* If this process was suspended, its peers' silence meanwhile says nothing about them. */
@@ -273,6 +283,8 @@ discount_pause(struct cluster *c)
         return;
     c->heard = lower(c->heard + pause, c->now);
     c->compare.since = lower(c->compare.since + pause, c->now);
+    if (c->by_votes)
+        c->confirmed_at = lower(c->confirmed_at + pause, c->now);
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (c->peer[i].heard != 0) {
             c->peer[i].heard = lower(c->peer[i].heard + pause, c->now);
@@ -288,6 +300,7 @@ dispatch(struct cluster *c, const struct cluster_event *ev)
         c->full = ev->full;
         discount_pause(c);
         lock_tick(c);
+        votes_tick(c);
         leader_tick(c, ev->busy);
         break;
     case EV_MESSAGE: on_message(c, ev->msg); break;

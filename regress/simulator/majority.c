@@ -1,0 +1,319 @@
+/*
+ * majority.c - scenarios with the rule `votes`, and the check of its liveness.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <string.h>
+
+#include "scenarios.h"
+
+static void
+set_flags(bool wants_votes)
+{
+    for (int i = 0; i < NODES_MAX; i++)
+        S.n[i].wants_votes = wants_votes;
+}
+
+static bool
+all_vote(void)
+{
+    const struct cluster_voters *v = committed_voters();
+
+    for (int i = 0; i < S.nodes; i++)
+        if (v->set.inc[i] != (S.n[i].is_unlisted ? 0 : S.n[i].c.inc))
+            return false;
+    return v->is_open;
+}
+
+static void
+expect_voters(void)
+{
+    if (!sim_until(all_vote, 30 * SEC))
+        sim_fail("the listed servers do not become the voters");
+    sim_run(200 * MS);
+}
+
+static void
+voters_of(uint64_t seed, int n)
+{
+    S.uses_votes = true;
+    sim_begin(seed, n);
+    S.pace = 20 * MS;
+    expect_voters();
+    sim_run(random_below(2 * SEC));
+}
+
+static void
+expect_jumps(uint64_t n)
+{
+    if (S.voted_jumps != n)
+        sim_fail("the revisions have jumped %lu times", S.voted_jumps);
+}
+
+/* Whether most voters are up, by each list that may still apply, and none closes the log. */
+static bool
+has_majority(void)
+{
+    for (uint32_t k = S.committed[S.last_committed].list; k <= S.lists; k++) {
+        const struct cluster_voters *v = &S.list[k].voters;
+        uint32_t up = 0;
+
+        for (int i = 0; i < S.nodes; i++)
+            up += S.n[i].up && cluster_same_directory(v->set.inc[i], S.n[i].directory);
+        if (!v->is_open || 2 * up <= cluster_set_count(&v->set))
+            return false;
+    }
+    return true;
+}
+
+void
+must_commit_without_store(void)
+{
+    bool waits = S.member_wait != CLUSTER_FOREVER;
+
+    heal();
+    set_flags(true);
+    for (int i = 0; i < S.nodes; i++) {
+        S.n[i].is_unlisted = false;
+        if (S.n[i].state != DISK_GOOD)
+            return;
+    }
+    S.store_down = true;
+    for (int i = 0; waits && i < S.nodes / 2; i++)
+        node_kill((int)random_below((uint64_t)S.nodes));
+    sim_run(100 * MS);
+    since = S.now;
+    /* A slow sync may still be under way, and a clock may be slow. */
+    if (has_majority() &&
+        !sim_until(writes_again, 10 * SEC + (waits ? S.member_wait : 0)))
+        sim_fail("a connected majority with intact disks does not commit");
+}
+
+/* ---- without the store ---- */
+
+static void
+failover(uint64_t seed)
+{
+    voters_of(seed, seed % 2 ? 3 : 5);
+    S.store_down = true;
+    for (int i = 0; i < S.nodes / 2; i++) {
+        node_power_cut(leader());
+        expect_write_within(2 * SEC);
+    }
+    finish();
+    expect_jumps(0);
+}
+
+static void
+rolling_restart(uint64_t seed)
+{
+    voters_of(seed, 3);
+    S.store_down = true;
+    for (int i = 0; i < 3; i++) {
+        node_leave(i);
+        expect_write_within(400 * MS);
+        sim_run(300 * MS);
+        if (S.n[i].up)
+            sim_fail("server %d cannot leave", i);
+        node_start(i);
+        expect_voters();
+    }
+    finish();
+    expect_jumps(0);
+}
+
+static void
+frozen_follower(uint64_t seed)
+{
+    voters_of(seed, 3);
+    S.longest_gap = S.leaders = 0;
+    node_pause(other(leader()), 5 * SEC);
+    sim_run(8 * SEC);
+    if (S.longest_gap > 100 * MS || S.leaders > 0)
+        sim_fail("writes have paused for %lu ms", S.longest_gap / MS);
+}
+
+static void
+cold_start(uint64_t seed)
+{
+    bool is_one_silent = seed % 2;
+
+    voters_of(seed, 3);
+    S.store_down = true;
+    for (int i = 0; i < 3; i++)
+        node_power_cut(i);
+    for (int i = is_one_silent; i < 3; i++)
+        node_start(i);
+    if (is_one_silent)
+        expect_no_writes(11 * SEC);
+    expect_write_within(6 * SEC);
+    finish();
+    if ((S.voted_jumps > 0) != is_one_silent)
+        expect_jumps(is_one_silent);
+}
+
+/* {A, B} and {C, the store}. The checker sees any answer from C. */
+static void
+alone_with_store(uint64_t seed)
+{
+    voters_of(seed, 3);
+    S.favorite = seed % 2 ? leader() : other(leader());
+    node_isolate(S.favorite, true);
+    for (int i = 0; i < 3; i++)
+        S.n[i].store_out = i != S.favorite;
+    sim_run(20 * SEC);
+    expect_write_within(200 * MS);
+    finish();
+}
+
+/* ---- bad disks ---- */
+
+/* Only A and B have the newest entries. B forgets them, and A falls silent. */
+static void
+voter_set_back(uint64_t seed)
+{
+    int a, b;
+
+    S.member_wait = CLUSTER_FOREVER;
+    voters_of(seed, 3);
+    a = leader();
+    b = other(a);
+    node_snapshot(b);
+    node_isolate(3 - a - b, true);
+    sim_run(500 * MS);
+    node_set_back(b);
+    node_isolate(3 - a - b, false);
+    node_isolate(a, true);
+    node_start(b);
+    expect_no_writes(20 * SEC);
+    finish();
+    expect_jumps(0);
+}
+
+/* {A, a clone of B} and {B, C} */
+static void
+voter_cloned(uint64_t seed)
+{
+    int a, b;
+
+    S.member_wait = CLUSTER_FOREVER;
+    voters_of(seed, 3);
+    a = leader();
+    b = other(a);
+    node_snapshot(b);
+    node_clone(b);
+    node_isolate(a, true);
+    S.cut[a][3] = S.cut[3][a] = false;
+    S.n[a].meets_clone = true;
+    sim_run(6 * SEC);
+    finish();
+}
+
+static void
+voter_emptied(uint64_t seed)
+{
+    voters_of(seed, 3);
+    S.store_down = true;
+    for (int i = 0; i < 3; i++) {
+        node_lose_disk(i);
+        expect_voters();
+    }
+    finish();
+    expect_jumps(0);
+}
+
+/* ---- changes ---- */
+
+static bool
+lock_decides(void)
+{
+    return S.lock.epoch == 0;
+}
+
+static void
+shrink_and_grow(uint64_t seed)
+{
+    voters_of(seed, 5);
+    for (int i = 0; i < 3; i++) {
+        expect_voters();
+        S.n[i].is_unlisted = true;
+        sim_run(60 * MS);
+        node_leave(i);
+    }
+    if (!sim_until(lock_decides, 10 * SEC))
+        sim_fail("two servers do not return to the lock");
+    sim_run(SEC);
+    for (int i = 0; i < 3; i++) {
+        S.n[i].is_unlisted = false;
+        node_start(i);
+        expect_voters();
+    }
+    finish();
+}
+
+/* Two voters are removed at once, and the leader keeps only one of the rest. */
+static void
+change_and_split(uint64_t seed)
+{
+    int a, b;
+
+    voters_of(seed, 5);
+    a = leader();
+    b = (a + 1) % 5;
+    node_isolate(a, true);
+    node_isolate(b, true);
+    S.cut[a][b] = S.cut[b][a] = false;
+    for (int k = 2; k < 4; k++) {
+        S.n[(a + k) % 5].is_unlisted = true;
+        S.n[a].c.peer[(a + k) % 5].abstains = true;
+    }
+    sim_run(5 * SEC);
+    finish();
+}
+
+static bool
+watched_switches(void)
+{
+    return S.n[watched].c.change.phase == SWITCH_DECIDED;
+}
+
+/* The leader's swap takes effect, but it never hears of that, and keeps one follower. */
+static void
+switch_and_split(uint64_t seed)
+{
+    int c;
+
+    voters_of(seed, 3);
+    set_flags(false);
+    if (chance(500)) {
+        sim_until(lock_decides, 10 * SEC);
+        sim_run(random_below(2 * SEC));
+        set_flags(true);
+    }
+    S.favorite = watched = leader();
+    c = other(watched);
+    if (!lock_decides())
+        node_isolate(c, true);
+    if (!sim_until(watched_switches, 10 * SEC) || !sim_until(watched_campaigns, 5 * SEC))
+        sim_fail("the leader does not switch");
+    S.n[watched].store_in = S.n[3 - watched - c].store_out = true;
+    S.n[c].c.o.take_over = true;
+    node_isolate(chance(700) ? c : watched, true);
+    sim_run(15 * SEC);
+    finish();
+}
+
+const struct scenario MAJORITY_SCENARIOS[] = {
+    {"votes-failover", failover},
+    {"votes-rolling-restart", rolling_restart},
+    {"votes-frozen-follower", frozen_follower},
+    {"votes-cold-start", cold_start},
+    {"votes-alone-with-store", alone_with_store},
+    {"voter-set-back", voter_set_back},
+    {"voter-cloned", voter_cloned},
+    {"voter-emptied", voter_emptied},
+    {"voters-shrink-and-grow", shrink_and_grow},
+    {"voters-change-and-split", change_and_split},
+    {"switch-and-split", switch_and_split},
+    {NULL, NULL},
+};
