@@ -127,8 +127,13 @@ frozen_follower(uint64_t seed)
 {
     voters_of(seed, 3);
     S.longest_gap = S.leaders = 0;
-    node_pause(other(leader()), 5 * SEC);
-    sim_run(8 * SEC);
+    if (seed % 2)
+        node_isolate(other(leader()), true);
+    else
+        S.n[other(leader())].sync_cost = 3 * SEC;
+    sim_run(5 * SEC);
+    heal();
+    sim_run(3 * SEC);
     if (S.longest_gap > 100 * MS || S.leaders > 0)
         sim_fail("writes have paused for %lu ms", S.longest_gap / MS);
 }

@@ -57,7 +57,8 @@ MUTANTS = {
     "read-before-the-first-commit": ("leader.c", "|| c->commit < c->base", ""),
     "read-without-a-round": ("leader.c", "proof > c->read[i].after", "true"),
     "read-joins-a-running-round": ("leader.c", "{id, c->ids, from}", "{id, c->round ? c->round - 1 : 0, from}"),
-    "any-lock-confirms-a-read": ("lock.c", "ev->lock->term != c->term", "false"),
+    "any-lock-confirms-a-read": ("lock.c", "deposes(c, ev->lock)) { step_follow(c, 0, CLUSTER_MAX); } else if (ev->lock->term == c->term)",
+                                 "true)"),
     "believe-the-disk": ("leader.c", "|| names_us(c, &c->set))", "|| true)"),
     "a-clone-counts-as-follower": ("leader.c", "s->inc[i] == c->peer[i].inc ? c->peer[i].match",
                                    "true ? c->peer[i].match"),
@@ -78,6 +79,34 @@ MUTANTS = {
     "an-idle-leader-does-not-wait": ("lock.c", "return c->now < c->pause_until;", "return false;"),
     "trust-below-the-commit-index": ("follower.c", "c->fetching ? 0 : find_conflict(c, m)", "0"),
     "invite-one-successor": ("members.c", "c->peer[c->successor].was_invited = true;", ";"),
+    # The rule `votes`. The comments name the variants in contrib/models.
+    "take-the-lock-from-voters": ("lock.c", "if (votes_decide(c))",  # LONE
+                                  "if (votes_decide(c) && has_timed_out(c, true)) c->lock.epoch = 0; else if (votes_decide(c))"),
+    "the-lock-hides-the-votes": ("world.c", "S.lock = *l;", "S.lock = *l; S.lock.epoch = 0;"),  # UNMARKED
+    "upload-uncommitted-entries": ("leader.c", "c->by_votes ? c->commit : c->synced", "c->synced"),  # UPLOAD
+    "switch-on-unprepared": ("voters.c", "c->drained && all_is_stored(c)",  # NOPRE
+                             "!c->by_votes && !c->swap.open && wants_switch(c)) { struct cluster_lock l = c->lock; "
+                             "l.set = first_voters(c); l.epoch = l.version + 1; enter(c, SWITCH_DECIDED); "
+                             "c->yield_at = 0; lock_swap(c, &l); } else if (c->drained && all_is_stored(c)"),
+    "switch-off-without-closing": ("voters.c", "list.is_open = false;", ""),  # NOCLOSE
+    "a-closed-log-leads-at-once": ("votes.c", "if (c->electors.is_open) {", "if (c->electors.is_open = true) {"),  # CLOSED
+    "read-during-a-switch": ("leader.c", "c->change.phase == SWITCH_DECIDED", "false"),  # READS
+    "believe-a-restarted-voter": ("votes.c", "v->set.inc[i] == inc &&", "cluster_same_directory(v->set.inc[i], inc) &&"),  # BELIEVE
+    "count-a-voter-early": ("votes.c", "&& v->since[i] <= follower_permanent(c)", ""),  # EARLY
+    "the-lock-confirms-for-voters": ("leader.c", "if (c->by_votes) return reached_by_voters(c, true);",  # LOCKREAD
+                                     "if (c->by_votes) return c->lock.term == c->term ? c->ids : reached_by_voters(c, true);"),
+    "half-is-a-quorum": ("votes.c", "named > n / 2 ? sorted[n / 2]", "named > (n - 1) / 2 ? sorted[(n - 1) / 2]"),
+    "vote-for-any-log": ("votes.c", "if (has_better_log(c, m))", "if (false)"),
+    "vote-for-the-longer-log": ("votes.c", "m->prev_term != last_term(c) ?", "false ?"),
+    "vote-twice": ("votes.c", "m->term <= c->promise", "m->term < c->promise"),
+    "changes-overlap": ("voters.c", "voters_are_settled(c) && c->o.may_vote", "c->o.may_vote"),  # OVERLAP
+    "trust-disks-at-once": ("votes.c", "&& has_waited(c)", ""),
+    "never-trust-disks": ("votes.c", "&& has_waited(c)", "&& false"),  # NOWAIT
+    "trust-disks-without-a-jump": ("leader.c", "if (c->electors.is_open) leader_begin(c, c->trusts_disks);",  # NOJUMP
+                                   "if (c->electors.is_open) leader_begin(c, c->trusts_disks = false);"),
+    "never-name-a-process": ("voters.c", "c->now >= c->name_at", "false"),
+    "campaign-without-a-trial": ("votes.c", "ask_all(c, &c->trial, 0);", "campaign(c, false);"),
+    "ignore-terms-of-votes": ("lock.c", "return c->voters.index != 0;", "return false;"),
 }
 
 LEADER = "src/log/replication/leader.c"

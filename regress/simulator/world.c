@@ -184,7 +184,7 @@ apply_write(struct image *d, const struct write *w)
 static void
 log_write(struct node *n, struct write w)
 {
-    if (n->writes == OPS_MAX || w.index >= LOG_MAX)
+    if (n->writes == OPS_MAX || (w.kind != W_TERM && w.index >= LOG_MAX))
         sim_fail("simulator: too many writes");
     apply_write(&n->file, &w);
     w.end = n->file.last;

@@ -123,6 +123,23 @@ list_serving(const struct service *s, uint64_t ids[SERVERS_MAX])
             *ids++ = m->id;
 }
 
+/* Returns false if the voters have yet to follow an earlier removal. */
+static bool
+list_voters(const struct service *s, uint64_t ids[SERVERS_MAX])
+{
+    struct node_cluster_view view;
+    struct server_list list;
+    uint32_t listed = 0;
+
+    _Static_assert(NODE_SERVERS_MAX <= SERVERS_MAX, "every voter fits");
+    node_cluster_look(s->node, &view);
+    memcpy(ids, view.voter, view.n_voters * sizeof *ids);
+    roster_list(s->router->peers.roster, &list);
+    for (uint32_t i = 0; i < list.n; i++)
+        listed += !list.server[i].is_replica;
+    return listed >= view.n_voters;
+}
+
 static void
 change_member(struct service_request *r, enum roster_action action)
 {
@@ -137,6 +154,8 @@ change_member(struct service_request *r, enum roster_action action)
         list_serving(r->service, edit.serving);
     if (t->peers.borrows_roster)
         service_refuse(r, ETCD_PERMISSION_DENIED);
+    else if (action == ROSTER_REMOVE && !list_voters(r->service, edit.voters))
+        service_answer(r, ETCD_NO_LEADER); /* the router tries again */
     else
         roster_change(t->peers.roster, &edit, changed, r);
 }

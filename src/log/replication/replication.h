@@ -389,8 +389,10 @@ struct cluster {
     struct cluster_voters electors; /* the one that this candidate or leader counts by */
     struct cluster_voters next; /* with `has_next`: after ACT_VOTERS, not logged yet */
     bool has_next;
-    bool by_votes;     /* this leader's rule */
-    bool trusts_disks; /* it campaigns, or has won, without a quorum */
+    bool by_votes;              /* this leader's rule */
+    bool trusts_disks;          /* it campaigns, or has won, without a quorum */
+    struct cluster_set trusted; /* the processes that it then relies on */
+    uint64_t needed_until;      /* it has lately refused a candidate with a worse log */
     struct cluster_poll trial, ballot;
     uint64_t trial_at,
         name_at;     /* the earliest times for a trial, and to name a process */

@@ -144,6 +144,7 @@ votes_on_request(struct cluster *c, const struct cluster_msg *m)
 {
     if (has_better_log(c, m)) {
         send_vote(c, m->from, m->id, false)->able = true;
+        c->needed_until = c->now + c->o.able;
     } else if (m->term == 0) {
         send_vote(c, m->from, m->id, !has_leader(c) && c->promise_seq == 0);
     } else if (m->term <= c->promise) {
@@ -199,9 +200,9 @@ prepare(struct cluster *c)
         c->ballot.id = 0;
     if (!c->electors.is_open && c->swap.open)
         return false;
-    /* Until its removal is committed, the others may need it and lack its entries. */
-    return is_listed(c) || (c->electors.index > follower_permanent(c) && !c->o.replica &&
-                            !cluster_set_is_empty(&c->electors.set));
+    /* A candidate with another list may need our vote, and lack our entries. */
+    return is_listed(c) ||
+           (c->now < c->needed_until && !cluster_set_is_empty(&c->electors.set));
 }
 
 static void
@@ -211,12 +212,14 @@ campaign(struct cluster *c, bool trusts_disks)
     uint64_t heard = c->heard;
 
     if (trusts_disks)
-        term += TERM_GAP + step_random_below(c, 2 * TERM_GAP);
+        term += TERM_GAP + step_random_below(c, 64 * TERM_GAP);
     step_follow(c, 0, CLUSTER_MAX);
     step_promise(c, term);
     c->heard = heard; /* a split vote must not cost another whole timeout */
     c->trial_at = c->now + c->o.heartbeat + step_random_below(c, c->o.jitter);
     c->trusts_disks = trusts_disks;
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        c->trusted.inc[i] = c->trial.vote[i].inc;
     ask_all(c, &c->ballot, term);
 }
 
@@ -304,6 +307,9 @@ votes_on_vote(struct cluster *c, const struct cluster_msg *m)
     if (m->able)
         c->waiting.outdone_until = c->now + c->o.wait;
     if (!m->matched)
+        return;
+    /* A process that started after the trial may have forgotten a vote above the gap. */
+    if (poll == &c->ballot && c->trusts_disks && m->inc != c->trusted.inc[m->from])
         return;
     poll->vote[m->from] = (struct cluster_vote){m->inc, 1, m->lost_entries};
     if (poll == &c->ballot)

@@ -259,16 +259,22 @@ promote(struct listed_server *s, const struct announced_server *a, bool is_repea
 
 /* The stored list decides, so two removals at once cannot each count on the other's server. */
 static bool
-has_other_voter(struct server_list *list, const struct listed_server *s,
+others_carry_on(struct server_list *list, const struct listed_server *s,
                 const struct roster_edit *e)
 {
+    uint32_t servers = 0, votes = 0, voters = 0;
+
     for (uint32_t i = 0; i < SERVERS_MAX; i++) {
         const struct listed_server *other = roster_resolve(list, e->serving[i]);
 
-        if (other != NULL && other != s && !other->is_replica)
-            return true;
+        voters += e->voters[i] != 0;
+        if (other == NULL || other == s || other->is_replica)
+            continue;
+        servers++;
+        for (uint32_t k = 0; k < SERVERS_MAX; k++)
+            votes += e->voters[k] == other->id;
     }
-    return false;
+    return voters > 0 ? 2 * votes > voters : servers > 0;
 }
 
 /* An announced id is barred too, because a server that is starting may have adopted it. */
@@ -276,7 +282,7 @@ static enum roster_outcome
 remove_member(struct server_list *list, struct listed_server *s,
               struct announced_server *a, const struct roster_edit *e)
 {
-    if (s != NULL && !has_other_voter(list, s, e))
+    if (s != NULL && !others_carry_on(list, s, e))
         return ROSTER_LAST_VOTER;
     if (list->n_removed == SERVERS_REMOVED_MAX)
         memmove(list->removed, list->removed + 1,

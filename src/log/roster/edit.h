@@ -25,6 +25,7 @@ struct roster_edit {
     bool is_running;       /* UPDATE: a server with this id is known to run */
     uint64_t
         serving[SERVERS_MAX]; /* REMOVE: the servers that could carry on; the rest is 0 */
+    uint64_t voters[SERVERS_MAX]; /* REMOVE: most of these must carry on; likewise */
 };
 
 enum roster_outcome {

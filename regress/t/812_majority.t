@@ -1,0 +1,181 @@
+#!/usr/bin/python3
+"""812_majority.t - with --elections=majority, most servers go on without the object store.
+
+The store never answers during an outage here, as if its packets were dropped. A loaded machine
+may cause extra elections, so requests are retried. regress/simulator has the races.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import contextlib
+import itertools
+import os
+import re
+import shutil
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import t4test
+from authtest import OK, outcome
+from clustertest import Cluster, retry, wait_for
+from etcdclient import api
+
+tap = t4test.Tap()
+MAJORITY, JUMP = "--elections=majority", 1 << 36
+acknowledged, serial = {}, itertools.count()
+
+
+def write(server, **options):
+    key = b"k/%d" % next(serial)
+    acknowledged[key] = retry(server.client.call, "KV/Put", api.PutRequest(key=key), **options).header.revision
+    return acknowledged[key]
+
+
+def upload(server):
+    return write(server, metadata=[("t4-durability", "object")])
+
+
+def has_all(server):
+    found = {kv.key: kv.mod_revision for kv in retry(server.client.prefix, b"k/").kvs}
+    return all(found.get(key, 0) >= revision for key, revision in acknowledged.items())
+
+
+def voters(cluster):
+    with open(os.path.join(cluster.store.path, "leader-lock"), "rb") as lock:
+        text = lock.read()
+    return {int(n, 16) for n in re.findall(rb"^member:? (\w+)", text, re.MULTILINE) if b" votes\n" in text}
+
+
+def settle(cluster):
+    """Waits until the running servers are the voters, and all know it."""
+    ids = {server.id() for server in cluster.running()}
+    wait_for("the voters", lambda: voters(cluster) == ids)
+    for server in cluster.running():
+        upload(server)
+    return cluster.settle()
+
+
+@contextlib.contextmanager
+def silent_store(cluster):
+    for server in cluster.servers:
+        server.store.control("hold any *")
+    yield
+    for server in cluster.servers:
+        server.store.control()
+
+
+def restart(server, change):
+    server.stop()
+    change(server.options)
+    server.start(wait=False)
+    wait_for("the restart", server.is_ready)
+    write(server)
+
+
+def switch_on(cluster):
+    for server in cluster.start(3):
+        early = voters(cluster)
+        restart(server, lambda options: options.append(MAJORITY))
+    tap.ok(not early and all(map(has_all, settle(cluster))), "a rolling restart switches on, with its last server")
+
+
+def without_store(cluster):
+    with silent_store(cluster):
+        leader, b, c = cluster.settle()
+        with c.frozen():
+            write(b)
+            tap.ok(has_all(b), "a frozen follower stops neither writes nor linearizable reads")
+        leader, b, c = cluster.settle()
+        leader.kill()
+        write(b)
+        tap.ok(has_all(c), "two servers fail over")
+        lease = retry(b.client.call, "Lease/LeaseGrant", api.LeaseGrantRequest(TTL=1)).ID
+        outcome(b.client, "KV/Put", key=b"leased", lease=lease)
+        leader.start(wait=False)
+        tap.ok(wait_for("the expiry", lambda: c.client.range(b"leased").count == 0), "leases expire")
+        tap.ok(wait_for("a handover", lambda: outcome(cluster.settle()[0].client, "Maintenance/MoveLeader",
+                                                      targetID=leader.id()) == OK), "the lead moves to a restarted server")
+        tap.ok(wait_for("a warning", lambda: "object store" in cluster.settle()[0].page("/readyz")[1]),
+               "a leader that has never reached the store says so")
+        for server in cluster.servers:
+            server.kill()
+        for server in cluster.servers:
+            server.start(wait=False)
+        tap.ok(write(b) < JUMP and all(map(has_all, cluster.settle())), "all three start again, and lose nothing")
+
+
+def silent_voter(cluster):
+    a, b, c = settle(cluster)
+    with cluster.store_outage():
+        before = write(a)
+        for server in (a, b, c):
+            server.kill()
+        for server in (b, c):
+            server.options[server.options.index("--member-wait=forever")] = "--member-wait=1s"
+            server.start(wait=False)
+        tap.ok(write(b) > JUMP and has_all(c), "two of three start after --member-wait, and jump the revisions")
+        tap.ok("compacted" in outcome(c.client, "KV/Range", key=b"k", revision=before), "older revisions count as compacted")
+        a.start(wait=False)
+        tap.ok(has_all(a), "the third follows across the jump")
+
+
+def no_lone_survivor(cluster):
+    a, b, c = settle(cluster)
+    with a.frozen(), b.frozen():
+        tap.ok(wait_for("a reason", lambda: "majority of the voters" in c.page("/readyz")[1]),
+               "one server does not go on through the store, and says why")
+
+
+def remove(server, member):
+    return outcome(server.client, "Cluster/MemberRemove", ID=member)
+
+
+def change_voters(cluster):
+    a, b, c = settle(cluster)
+    c.kill()
+    wait_for("the loss", lambda: "unreachable 1" in a.page("/metrics")[1])
+    tap.ok(wait_for("a refusal", lambda: "not enough started members" in remove(a, b.id())),
+           "a removal that would leave no majority is refused")
+    shutil.rmtree(c.data_dir)
+    c.start(wait=False)
+    tap.ok(all(map(has_all, settle(cluster))), "an empty disk replaces its voter")
+
+    a, b, c = cluster.settle()
+    for member in (a.id(), b.id()):
+        wait_for("the removal", lambda member=member: re.search(OK + "|not found", remove(c, member)))
+    for server in (a, b):
+        wait_for("its exit", lambda server=server: not server.running())
+        server.kill()
+    write(c)
+    tap.ok(not voters(cluster) and has_all(c), "a cluster that shrinks to one server returns to the lock")
+
+    for server in (cluster.add(MAJORITY, "--replica"), cluster.add(MAJORITY, "--replica")):
+        server.start()
+        write(server)
+        early = voters(cluster)
+        wait_for("the promotion", lambda server=server: re.search(
+            OK + "|only promote a learner member$", outcome(c.client, "Cluster/MemberPromote", ID=server.id())))
+    tap.ok(not early and all(map(has_all, settle(cluster))), "it votes again once the third server is promoted")
+
+
+def switch_off(cluster):
+    a, b, c = cluster.settle()
+    restart(a, lambda options: options.remove(MAJORITY))
+    tap.ok(voters(cluster), "one server without the flag changes nothing")
+    restart(b, lambda options: options.remove(MAJORITY))
+    wait_for("the lock", lambda: not voters(cluster))
+    a.stop()
+    b.stop()
+    write(c)
+    tap.ok(has_all(c), "two switch it off, and then one server goes on alone")
+
+
+with Cluster("--member-wait=forever") as three:
+    switch_on(three)
+    without_store(three)
+    silent_voter(three)
+    no_lone_survivor(three)
+    change_voters(three)
+    switch_off(three)
+tap.done()
