@@ -17,7 +17,7 @@
 #include "data/sort/sort.h"
 #include "fleet/fleet_int.h"
 
-#define NOTE ".closed"
+#define NOTE CLOSED_SUFFIX
 #define OPEN_NOTE ".open"
 #define DOOMED ".deleted"
 #define ID_DIGITS 16

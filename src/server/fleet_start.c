@@ -10,6 +10,7 @@
 #include "base/env/file.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "fleet/member_id.h"
 
 #define CHECK_NS (2 * SECOND)
 
@@ -116,6 +117,14 @@ fleet_explain_failure(struct object_store *store, struct error *error)
         return;
     error_set(error, error->status, "the store %s belongs to a fleet", object_url(store));
     error_hint(error, "add --fleet, or use the URL that t4 database detach prints");
+}
+
+uint64_t
+fleet_earlier_member_id(const struct run_options *o)
+{
+    return o->set.fleet.enabled && !has_file(o->own_dir, "identity")
+               ? fleet_member_id_in(env_posix(), o->set.place.data_dir)
+               : 0;
 }
 
 struct catalog *

@@ -17,6 +17,11 @@ t4_status fleet_check_prefix(const struct run_options *o, struct error *error);
 bool fleet_has_prefix(struct object_store *store);
 /* After a start has failed with CORRUPT: says so if the store is a fleet's. */
 void fleet_explain_failure(struct object_store *store, struct error *error);
+/*
+ * The member id that this server had before its catalog's directory was replaced, or 0.  The
+ * locks of the databases that were awake still name it, and count on this server's logs.
+ */
+uint64_t fleet_earlier_member_id(const struct run_options *o);
 /* NULL without --fleet. */
 struct catalog *fleet_open_catalog(const struct run_options *o, struct fleet *fleet);
 

@@ -434,7 +434,7 @@ peers_open(const struct run_options *o, struct peers **out, struct error *error)
 }
 
 uint64_t
-peers_announced_id(struct peers *p, struct object_store *store)
+peers_announced_id(struct peers *p, struct object_store *store, uint64_t earlier)
 {
     const struct settings *set = &p->options->set;
     struct node_directory_view directory;
@@ -443,7 +443,8 @@ peers_announced_id(struct peers *p, struct object_store *store)
     if (node_directory_look(env_posix(), p->options->own_dir, &directory, &error) !=
         T4_E_NOTFOUND)
         return 0;
-    return roster_announced_id(store, set->lead.timeout_ns, &p->self, is_own_address, p);
+    return roster_announced_id(store, set->lead.timeout_ns, earlier, &p->self,
+                               is_own_address, p);
 }
 
 t4_status

@@ -35,8 +35,9 @@ struct peers_parts {
     struct fleet *fleet;
 };
 
-/* For a new data directory: the id that MemberAdd has announced for this server, or 0. */
-uint64_t peers_announced_id(struct peers *p, struct object_store *store);
+/* For a new data directory: its member id by roster_announced_id(), or 0. */
+uint64_t peers_announced_id(struct peers *p, struct object_store *store,
+                            uint64_t earlier);
 /*
  * Registers this server, connects to the others, and starts the protocol. It fails before
  * all that if another process runs as this server.

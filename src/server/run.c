@@ -693,8 +693,10 @@ open_node(struct server *s, struct error *error)
     options.deposed_arg = s;
     options.vacant = vacant;
     options.clustered = s->peers != NULL;
+    options.new_member_id = fleet_earlier_member_id(&s->options);
     if (options.clustered)
-        options.new_member_id = peers_announced_id(s->peers, options.store);
+        options.new_member_id =
+            peers_announced_id(s->peers, options.store, options.new_member_id);
     if (s->returns) { /* these flags applied to the first start only */
         options.returns = !options.clustered;
         options.database.moved = options.lead.take_over_now =

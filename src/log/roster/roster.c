@@ -564,7 +564,7 @@ roster_main(void *arg)
 /* --- the interface ------------------------------------------------------------------ */
 
 uint64_t
-roster_announced_id(struct object_store *store, uint64_t timeout_ns,
+roster_announced_id(struct object_store *store, uint64_t timeout_ns, uint64_t earlier,
                     const struct listed_server *self, roster_address_test *is_own_address,
                     void *arg)
 {
@@ -576,10 +576,13 @@ roster_announced_id(struct object_store *store, uint64_t timeout_ns,
 
     if (object_get(store, slice_str(SERVERS_KEY), 0, T4_TO_THE_END, SERVERS_TEXT_MAX,
                    timeout_ns, &text, &info, &error) == T4_OK &&
-        servers_decode(buffer_slice(&text), &list) == T4_OK)
+        servers_decode(buffer_slice(&text), &list) == T4_OK &&
+        (earlier == 0 || was_removed(&list, earlier))) {
+        earlier = 0;
         a = roster_announcement_of(&list, self, is_own_address, arg);
+    }
     buffer_free(&text);
-    return a != NULL ? a->id : 0;
+    return a != NULL ? a->id : earlier;
 }
 
 t4_status

@@ -27,9 +27,12 @@ struct roster_options {
     void *arg;
 };
 
-/* The id that MemberAdd has announced for this server's address. 0: none, or no answer. */
+/*
+ * The id for a new data directory: the server's `earlier` one, unless that is 0 or was removed.
+ * Otherwise the one that MemberAdd has announced for its address. 0: none, or no answer.
+ */
 uint64_t roster_announced_id(struct object_store *store, uint64_t timeout_ns,
-                             const struct listed_server *self,
+                             uint64_t earlier, const struct listed_server *self,
                              roster_address_test *is_own_address, void *arg);
 
 /* Reads the list. If the store is down, the copy in the data directory will do. */
