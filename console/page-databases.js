@@ -67,7 +67,7 @@ const SETTINGS = [
   flag("no_auth", "Authentication", "Required", "Not required"),
   list("listen", "Own addresses, one a line"),
   list("certificate_names", "Certificate names, one a line"),
-  text("client_ca", "Client CA, in PEM", { rows: 2 }),
+  { ...text("client_ca", "Client CA, in PEM", { rows: 2 }), read: v => v.trim() || "default" },
   limit("connections", "Most connections"),
   limit("watchers", "Most watchers"),
   limit("requests_per_second", "Most requests a second"),

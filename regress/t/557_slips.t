@@ -57,6 +57,10 @@ def repeated_and_extra_words():
     expect(f"log --object-store=file:///none --object-store={STORE} --limit=1", says="--object-store is given more")
     expect("restore --in-place --to-revision=1 --prefix=b --prefix=a", 2, "--prefix is given more than once")
     expect("branch merge ci --into=main --prefix=", 2, "--prefix is empty")
+    for expiry in ("0", "1us", "87601h"):
+        expect("branch fork brief --expires=" + expiry, 2, "valid: 1ms to 87600h")
+    expect("usage keys --period=0", 2, "valid: 1s to 7d")
+    expect("usage disconnect --address=", 2, "needs a value")
     expect("branch unfork ci --branch-id=other", 2, "different branches")
     expect("script call m.f --idempotency-key=", 2, "needs a value")
     expect("txn", 2, "--at does not work in a transaction", stdin="\nget a --at=1\n\n\n")

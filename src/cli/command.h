@@ -30,7 +30,7 @@ enum flag_type {
     FLAG_TEXT,     /* const char * */
     FLAG_SECRET,   /* const char *; wiped from the argument list */
     FLAG_PATH,     /* const char *, not empty */
-    FLAG_NAME,     /* the same, for other text: an empty one would select everything */
+    FLAG_NAME,     /* the same, for other text: an empty one would remove a guard */
     FLAG_LIST,     /* struct text_list: each use appends */
     FLAG_SETTING,  /* a flag of t4 run, repeated in this command's help */
 };

@@ -120,7 +120,7 @@ change(struct settings_request *r, const char *whole, const char *part, json_t *
 static bool
 resets(const char *text)
 {
-    return text[0] == '\0' || strcmp(text, "default") == 0;
+    return strcmp(text, "default") == 0;
 }
 
 static void
@@ -446,7 +446,7 @@ list(struct client_session *s)
 }
 
 /* clang-format off */
-#define TEXT(member, name, argument, help) FLAG(database_flags, member, name, TEXT, argument, help)
+#define TEXT(member, name, argument, help) FLAG(database_flags, member, name, NAME, argument, help)
 #define JSON SWITCH(database_flags, json, "json", "print one JSON object per database")
 #define ID FLAG(database_flags, id, "id", NAME, "ID", "only the database with this id, in case its name was reused")
 #define SEAL_KEY FLAG(database_flags, seal_key, "seal-key", NAME, "FILE", "its own key file, in the servers' --database-key-dir")

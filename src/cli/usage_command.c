@@ -327,7 +327,7 @@ static const struct command list_command = {
 };
 
 static const struct flag disconnect_flags[] = {
-    FLAG(usage_flags, address, "address", TEXT, "ADDRESS",
+    FLAG(usage_flags, address, "address", NAME, "ADDRESS",
          "disconnect everybody but root at this address"),
     JSON_FLAG,
     FLAGS_END,

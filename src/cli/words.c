@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/distance.h"
 #include "base/memory.h"
 #include "base/parse.h"
@@ -108,6 +109,18 @@ parse_number(const struct flag *f, const char *text, int64_t *out)
     return value_parse_int(text, out) && *out >= least && *out <= most;
 }
 
+/* The same for a range such as "1s to 7d". */
+static bool
+parse_duration(const struct flag *f, const char *text, int64_t *out)
+{
+    int64_t least = 0, most = INT64_MAX;
+    char low[16], high[16];
+
+    if (f->valid != NULL && sscanf(f->valid, "%15s to %15s", low, high) == 2)
+        CHECK(value_parse_duration(low, &least) && value_parse_duration(high, &most));
+    return value_parse_duration(text, out) && *out >= least && *out <= most;
+}
+
 static void
 append_text(struct pool *pool, struct text_list *list, const char *text)
 {
@@ -134,7 +147,7 @@ set_value(struct pool *pool, const struct flag *f, char *values, const char *tex
         return true;
     case FLAG_NUMBER: return parse_number(f, text, member);
     case FLAG_ID: return word_parse_id(text, member);
-    case FLAG_DURATION: return value_parse_duration(text, member);
+    case FLAG_DURATION: return parse_duration(f, text, member);
     case FLAG_CHOICE: /* an empty one is the default, as in etcdctl */
         return text[0] == '\0' || value_parse_choice(f->valid, text, member);
     case FLAG_LIST: append_text(pool, member, text); return true;

@@ -59,6 +59,7 @@ copy_parameters(struct copier *c, const char *query)
         n = strcspn(query, "&");
         c->field->name = decode(c, query, name, true);
         c->field->value = decode(c, query + value, n - value, true);
+        c->field->is_bare = value == name;
         c->field++;
     }
 }
@@ -90,7 +91,7 @@ copy_header(struct copier *c, const char *name, const char *value)
     char *letter = c->text;
     size_t n = strlen(value);
 
-    c->field->name = copy(c, name, strlen(name));
+    *c->field = (struct http_field){.name = copy(c, name, strlen(name))};
     for (; *letter != '\0'; letter++)
         *letter = (char)tolower((uint8_t)*letter);
     while (n > 0 && isblank((uint8_t)value[n - 1]))

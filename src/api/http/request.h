@@ -17,6 +17,7 @@
 /* A header or a query parameter.  A NUL follows both slices. */
 struct http_field {
     struct t4_slice name, value;
+    bool is_bare; /* a parameter without "=" */
 };
 
 /* The body is valid until the handler ends the request, the rest until release(). */

@@ -20,6 +20,8 @@ call(struct rest_call *c, const char *action)
     char path[64];
 
     snprintf(path, sizeof path, "/t4.v1.Database/%s", action);
+    if (strcmp(member_text(c->in, "client_ca"), "default") == 0)
+        member_set(c->in, "client_ca", NULL);
     rest_set(request, "database", json_incref(c->in));
     message = message_from_json(m->input, request, c->memory);
     if (m->input == &t4__v1__database_upload_request__descriptor)
@@ -124,8 +126,8 @@ static const struct rest_field setting_fields[] = {
     OPTIONAL("no_auth", BOOL, "It is served even while its authentication is off."),
     OPTIONAL("listen", TEXT, "Its own addresses.", .list = true),
     OPTIONAL("certificate_names", TEXT, "Common names that select it, under the server's CAs.", .list = true),
-    OPTIONAL("client_ca", TEXT, "Its own CAs in PEM. Clients then need a certificate from one of them."),
-    OPTIONAL("seal_key", TEXT, "A file in `--database-key-dir`. It cannot be changed."),
+    OPTIONAL("client_ca", TEXT, "Its own CAs in PEM. Clients then need a certificate from one of them. `default`: none.", .min = 1),
+    OPTIONAL("seal_key", TEXT, "A file in `--database-key-dir`. It cannot be changed.", .min = 1),
     OPTIONAL("limits", OBJECT, "Its limits on each server. 0: none of its own.",
              .of = limit_fields, .title = "DatabaseLimits"),
     {0}};
@@ -161,7 +163,7 @@ static const struct rest_field result_fields[] = {
     {0}};
 
 static const struct rest_field named[] = {
-    NAME, OPTIONAL("id", TEXT, "Only if the database has this id.", .max = 16), {0}};
+    NAME, OPTIONAL("id", TEXT, "Only if the database has this id.", .min = 1, .max = 16), {0}};
 
 const struct rest_route rest_database_routes[] = {
     ROUTE(GET, "/fleet", get_fleet, "Sum up the fleet", FLEET,
@@ -189,10 +191,10 @@ const struct rest_route rest_database_routes[] = {
           .body = FIELDS(
               NAME, INCLUDE(setting_fields),
               OPTIONAL("root_password", TEXT, "If it is missing, one is generated, except with `client_ca`, "
-                       "`no_auth` or `keep_users`.", .max = PASSWORD_BYTES_MAX),
-              OPTIONAL("template", TEXT, "Copy this database, or a branch such as `blue/preview`."),
+                       "`no_auth` or `keep_users`.", .min = 1, .max = PASSWORD_BYTES_MAX),
+              OPTIONAL("template", TEXT, "Copy this database, or a branch such as `blue/preview`.", .min = 1),
               OPTIONAL("template_at", MOMENT, "At this revision or time.", .min = 1),
-              OPTIONAL("snapshot", TEXT, "Or start from the snapshot that was uploaded under this id."),
+              OPTIONAL("snapshot", TEXT, "Or start from the snapshot that was uploaded under this id.", .min = 1),
               OPTIONAL("keep_users", BOOL, "Keep the source's users and roles. Otherwise root is the only user.")),
           .status = 201, .other_status = 200, .response = result_fields),
     ROUTE(POST, "/databases:upload", upload_snapshot, "Send a piece of a snapshot", FLEET,
@@ -218,7 +220,7 @@ const struct rest_route rest_database_routes[] = {
                            OPTIONAL("force", BOOL, "Even if it is damaged, or a lock is not released.")),
           .response = result_fields),
     ROUTE(POST, "/databases/{name}:undrop", undrop_database, "Bring a dropped database back", FLEET,
-          .params = FIELDS(INCLUDE(named), OPTIONAL("new_name", TEXT, "Under this name.", .max = 40)),
+          .params = FIELDS(INCLUDE(named), OPTIONAL("new_name", TEXT, "Under this name.", .min = 1, .max = 40)),
           .response = result_fields),
     ROUTE(POST, "/databases/{name}:sleep", sleep_database, "Close a database until its next request", FLEET,
           .params = named, .response = result_fields),
