@@ -30,6 +30,8 @@
 struct listed {
     char name[TENANT_NAME_BYTES];
     bool is_ready, never_sleeps, is_stale, has_new_size;
+    bool lacks_unit;      /* see record_lacks_unit() */
+    uint64_t unit_due_ns; /* of the next attempt to add it */
     uint64_t id, creator, size_bytes;
     uint64_t seen_ns; /* when its record was last written */
 };
@@ -86,6 +88,9 @@ struct catalog {
     bool must_prune;    /* [lock] a database has gone */
     uint64_t prune_ns;  /* [its chore] when to prune again; 0: never */
     uint64_t looked_ms; /* [its chore] */
+
+    struct workers *purgers; /* [its chore] they start with the first deletion */
+    struct purge *purges;    /* [lock] queued or running */
 
     struct watch_stream *watch;            /* [follower] */
     struct buffer events;                  /* [lock] one message of the watch */
@@ -183,7 +188,7 @@ t4_status place_check_complete(struct place *p, struct error *error);
 /* Sets a record's lineage, which only copies of the same prefix share. */
 void place_set_lineage(json_t *record, uint64_t cluster_id, uint64_t lineage);
 t4_status place_read_lineage(struct place *p, json_t *record, struct error *error);
-/* Deletes all objects.  With `keeps_locks`, the locks and the seal stay. */
+/* erase.c.  Deletes its own objects.  With `keeps_locks`, the locks and the seal stay. */
 t4_status place_erase(struct place *p, bool keeps_locks, struct error *error);
 /* The object `fleet` names the fleet that serves the database.  PRECONDITION: another. */
 t4_status place_claim(struct place *p, bool force, struct error *error);
@@ -297,6 +302,9 @@ t4_status drop_database(struct work *w);
 t4_status drop_undo(struct work *w);
 /* Deletes the data and the record, or notes in the record why it may not. */
 t4_status drop_purge(struct work *w, const struct record *r);
+
+/* purge.c.  Takes the record over and calls drop_purge() later, unless that is under way. */
+void purge_begin(struct catalog *c, struct record *r);
 
 /* attach.c */
 /* Refuses a copy of a live database's prefix.  *revision: for keys_replace(). */

@@ -3,6 +3,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdio.h>
+
 #include "catalog/catalog_int.h"
 #include "catalog/message.h"
 #include "fleet/crashes.h"
@@ -16,7 +18,8 @@ set_field(struct work *w, json_t *record, const json_t *asked, const char *field
     const char *whole = strncmp(field, "labels.", 7) == 0   ? "labels"
                         : strncmp(field, "limits.", 7) == 0 ? "limits"
                                                             : field;
-    json_t *value = json_object_get(asked, whole), *parts;
+    json_t *value = json_object_get(asked, whole),
+           *parts = json_object_get(record, whole);
 
     if (!record_is_setting(whole))
         return error_set(&w->error, T4_E_INVALID, "%.64s is not a setting of a database",
@@ -25,7 +28,7 @@ set_field(struct work *w, json_t *record, const json_t *asked, const char *field
         member_set(record, whole, json_deep_copy(value));
         return T4_OK;
     }
-    if ((parts = json_object_get(record, whole)) == NULL)
+    if (!json_is_object(parts))
         member_set(record, whole, parts = json_object());
     member_set(parts, dot + 1, json_deep_copy(json_object_get(value, dot + 1)));
     if (json_object_size(parts) == 0)
@@ -68,6 +71,67 @@ set_password(struct work *w, const struct record *r, const char *password)
     return status;
 }
 
+/* Accepts an invalid record too, if it is valid without its settings. */
+static t4_status
+get_for_change(struct work *w, const T4__V1__DatabaseInfo *asked, struct record *out)
+{
+    t4_status status = keys_get_named(w, asked->name, asked->id, out);
+    char key[CATALOG_KEY_BYTES];
+    struct record bare = {0};
+    struct buffer text = {0};
+
+    if (status != T4_E_CORRUPT || !json_is_object(out->json))
+        return status;
+    record_copy(&bare, out);
+    record_copy_settings(bare.json, NULL);
+    record_encode(&text, &bare);
+    snprintf(key, sizeof key, LIVE_PREFIX "%s", asked->name);
+    if (keys_decode(w->catalog, slice_str(key), buffer_slice(&text), &bare,
+                    &(struct error){0}) == T4_OK &&
+        bare.state == RECORD_READY &&
+        (asked->id[0] == '\0' || strcmp(asked->id, member_text(bare.json, "id")) == 0)) {
+        memcpy(out->name, bare.name, sizeof out->name);
+        out->state = bare.state;
+        out->tenant = bare.tenant;
+        w->error = (struct error){0};
+        status = T4_OK;
+    }
+    buffer_free(&text);
+    record_free(&bare);
+    return status;
+}
+
+static bool
+differ_in(const struct record *a, const struct record *b, const char *setting)
+{
+    return strcmp(member_text(a->json, setting), member_text(b->json, setting)) != 0;
+}
+
+static t4_status
+check_change(struct work *w, const struct record *old, struct record *next)
+{
+    const struct settings *set = w->catalog->set;
+    bool has_new_mode = differ_in(old, next, "auto_compaction_mode");
+
+    if (differ_in(old, next, "seal_key")) {
+        error_set(&w->error, T4_E_INVALID, "seal_key cannot be changed");
+        return error_hint(&w->error, "to rotate the key, add a new one to its file");
+    }
+    record_set_unit(next->json, has_new_mode ? set->database.compaction_mode
+                                             : old->tenant.compaction_mode);
+    if (record_check(next, set, &w->error) != T4_OK)
+        return w->error.status;
+    /* gRPC cannot tell a reset from a value that is empty by mistake. */
+    if (next->tenant.no_auth && differ_in(old, next, "client_ca") &&
+        json_object_get(next->json, "client_ca") == NULL)
+        member_set_text(w->out, "warning",
+                        "without its client CA, the database is open to every client "
+                        "while its authentication is off");
+    return has_new_mode || differ_in(old, next, "auto_compaction_retention")
+               ? record_check_mode(next, &w->error)
+               : T4_OK;
+}
+
 t4_status
 change_settings(struct work *w)
 {
@@ -81,7 +145,7 @@ change_settings(struct work *w)
 
     if (q->database == NULL)
         return record_check_name("", &w->error);
-    status = keys_get_named(w, q->database->name, q->database->id, &old);
+    status = get_for_change(w, q->database, &old);
     if (status == T4_OK)
         record_copy(&next, &old);
     asked = message_to_json(&q->database->base);
@@ -90,13 +154,8 @@ change_settings(struct work *w)
     json_decref(asked);
     if (status == T4_OK && strcmp(member_text(next.json, "sleep"), "auto") == 0)
         member_set(next.json, "sleep", NULL);
-    if (status == T4_OK && strcmp(member_text(old.json, "seal_key"),
-                                  member_text(next.json, "seal_key")) != 0) {
-        error_set(&w->error, T4_E_INVALID, "seal_key cannot be changed");
-        status = error_hint(&w->error, "to rotate the key, add a new one to its file");
-    }
     if (status == T4_OK)
-        status = record_check(&next, w->catalog->set, &w->error);
+        status = check_change(w, &old, &next);
     is_same = status == T4_OK && record_has_same_settings(old.json, next.json);
     if (status == T4_OK && !is_same)
         status = reach_check(w, &next, &revision);

@@ -72,12 +72,43 @@ is_interrupted(struct catalog *c, struct listed *l, void *arg)
             (leads(c) && env_now_ns(c->env) - l->seen_ns > ABANDONED_NS));
 }
 
+static bool
+lacks_unit(struct catalog *c, struct listed *l, void *arg)
+{
+    bool is_due =
+        l->is_ready && l->lacks_unit && leads(c) && env_now_ns(c->env) >= l->unit_due_ns;
+
+    (void)arg;
+    if (is_due)
+        l->unit_due_ns = env_now_ns(c->env) + MINUTE;
+    return is_due;
+}
+
+/* For the records of 0.4.0, before a restart with another flag can change their meaning. */
+static t4_status
+add_unit(struct work *w, const char *name)
+{
+    struct record r = {0}, next = {0};
+    t4_status status = keys_get_named(w, name, "", &r);
+
+    if (status == T4_OK && record_lacks_unit(r.json)) {
+        record_copy(&next, &r);
+        record_set_unit(next.json, r.tenant.compaction_mode);
+        status = keys_replace(w, &r, &next, 0);
+    }
+    record_free(&next);
+    record_free(&r);
+    return status;
+}
+
 static void
 finish_creations(struct catalog *c)
 {
-    if (service_is_ready(c->service))
-        for_each(c, "cannot finish creating a database", is_interrupted, NULL,
-                 create_resume);
+    if (!service_is_ready(c->service))
+        return;
+    for_each(c, "cannot record the unit of a database's retention", lacks_unit, NULL,
+             add_unit);
+    for_each(c, "cannot finish creating a database", is_interrupted, NULL, create_resume);
 }
 
 static bool
@@ -195,11 +226,11 @@ purge(struct catalog *c)
         struct record *r = &d->record;
         struct work w = {.catalog = c};
 
-        if (is_old && !c->is_stopping &&
-            (r->state == RECORD_DROPPED ? drop_purge(&w, r)
-                                        : keys_replace(&w, r, NULL, 0)) != T4_OK &&
-            !w.has_lost_race)
-            LOG_WARN("cannot delete a dropped database yet", "name", r->name, "reason",
+        if (is_old && r->state == RECORD_DROPPED)
+            purge_begin(c, r);
+        else if (r->state != RECORD_DROPPED && !c->is_stopping &&
+                 keys_replace(&w, r, NULL, 0) != T4_OK && !w.has_lost_race)
+            LOG_WARN("cannot remove an expired record yet", "name", r->name, "reason",
                      w.error.message, NULL);
         record_free(r);
     }

@@ -186,7 +186,10 @@ create_record(struct work *w, const T4__V1__DatabaseInfo *asked, uint64_t id,
     json_decref(settings);
     if (strcmp(asked->sleep, "auto") == 0)
         member_set(out->json, "sleep", NULL);
-    return record_check(out, w->catalog->set, &w->error);
+    record_set_unit(out->json, w->catalog->set->database.compaction_mode);
+    if (record_check(out, w->catalog->set, &w->error) != T4_OK)
+        return w->error.status;
+    return record_check_mode(out, &w->error);
 }
 
 static t4_status

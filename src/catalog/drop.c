@@ -21,7 +21,22 @@
 struct search {
     const char *id;
     struct record *newest;
+    size_t n;
 };
+
+static int64_t
+dropped_at(const struct record *r)
+{
+    return member_int(r->json, "delete_after") - member_int(r->json, "retention_ms");
+}
+
+/* The clock decides only between records that a restore has written together. */
+static bool
+is_later_drop(const struct record *a, const struct record *b)
+{
+    return a->key_created != b->key_created ? a->key_created > b->key_created
+                                            : dropped_at(a) >= dropped_at(b);
+}
 
 static bool
 choose(void *search, struct t4_slice key, struct record *r, const struct error *why)
@@ -32,8 +47,7 @@ choose(void *search, struct t4_slice key, struct record *r, const struct error *
     if (why != NULL ||
         (s->id[0] != '\0' && strcmp(s->id, member_text(r->json, "id")) != 0))
         return true;
-    if (member_int(r->json, "delete_after") >=
-        member_int(s->newest->json, "delete_after")) {
+    if (s->n++ == 0 || is_later_drop(r, s->newest)) {
         record_copy(s->newest, r);
         buffer_append_slice(&s->newest->stored, buffer_slice(&r->stored));
     }
@@ -45,7 +59,7 @@ static t4_status
 find_dropped(struct work *w, struct record *out)
 {
     const char *name = w->in.named->name;
-    struct search s = {w->in.named->id, out};
+    struct search s = {w->in.named->id, out, 0};
     char prefix[CATALOG_KEY_BYTES];
     t4_status status = record_check_name(name, &w->error);
 
@@ -54,6 +68,13 @@ find_dropped(struct work *w, struct record *out)
     if (status == T4_OK)
         status =
             keys_scan(w->catalog, prefix, slice_str(""), choose, &s, NULL, &w->error);
+    if (s.n > 1)
+        member_set(
+            w->out, "warning",
+            json_sprintf("%zu dropped databases had the name %s, and this is the last "
+                         "to be dropped; t4 database list --dropped --json shows "
+                         "the ids of the others, for --id",
+                         s.n, name));
     return status == T4_OK && out->json == NULL ? T4_E_NOTFOUND : status;
 }
 

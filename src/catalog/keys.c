@@ -135,6 +135,7 @@ keys_scan(struct catalog *c, const char *prefix, struct t4_slice first, keys_fn 
             if (f.number != PB_RANGE_RESPONSE_KVS || !wire_read_key_value(f.bytes, &kv))
                 continue;
             is_valid = keys_decode(c, kv.key, kv.value, &record, &why) == T4_OK;
+            record.key_created = kv.create_revision;
             goes_on = fn(arg, kv.key, &record, is_valid ? NULL : &why);
             buffer_clear(&from);
             buffer_append_slice(&from, kv.key);
@@ -182,7 +183,10 @@ keys_get(struct catalog *c, const char *prefix, const char *name, struct record 
         if (status != T4_OK) {
             status = error->status = T4_E_CORRUPT;
             error_wrap(error, "the catalog's record of %s is invalid", name);
-            error_hint(error, "restore or delete the catalog's key %s", key);
+            error_hint(error,
+                       "t4 database set can replace a wrong setting; otherwise "
+                       "restore or delete the catalog's key %s",
+                       key);
         }
     }
     buffer_free(&response);

@@ -11,7 +11,6 @@
 
 #define SEAL "seal+"
 #define URL_BYTES_MAX 900
-#define ERASE_KEYS 1000u
 
 /* --- URLs --------------------------------------------------------------------------- */
 
@@ -275,57 +274,6 @@ place_read_lineage(struct place *p, json_t *record, struct error *error)
     if (status == T4_OK)
         place_set_lineage(record, objectlog_lock(log)->cluster_id,
                           objectlog_lock(log)->lineage);
-    objectlog_close(log);
-    return status;
-}
-
-struct erasure {
-    bool keeps_locks;
-    struct buffer keys;   /* each with a NUL */
-    struct buffer nested; /* the prefix of the last database that lies below this one */
-};
-
-static t4_status
-note_key(void *arg, struct t4_slice key, const struct t4_object_info *info)
-{
-    struct erasure *e = arg;
-    struct branch_folder folder;
-    size_t skip = branch_folder_parse(key, &folder) && key.len >= BRANCH_FOLDER_BYTES
-                      ? BRANCH_FOLDER_BYTES - 1
-                      : 0;
-
-    (void)info;
-    if (nested_store_prefix(key) >
-        0) { /* these keys come before its `fleet` and `seal` */
-        buffer_clear(&e->nested);
-        buffer_append(&e->nested, key.data, nested_store_prefix(key));
-    }
-    if ((e->nested.len > 0 && slice_has_prefix(key, buffer_slice(&e->nested))) ||
-        (e->keeps_locks &&
-         slice_equal(slice_of(key.data + skip, key.len - skip), slice_str(LOCK_KEY))))
-        return T4_OK;
-    buffer_append_slice(&e->keys, key);
-    buffer_append_u8(&e->keys, 0);
-    return T4_OK;
-}
-
-t4_status
-place_erase(struct place *p, bool keeps_locks, struct error *error)
-{
-    struct objectlog *log = log_of(p);
-    struct erasure e = {.keeps_locks = keeps_locks};
-    t4_status status = objectlog_walk(log, "", "", note_key, &e, error);
-
-    for (size_t at = 0; status == T4_OK && at < e.keys.len;) {
-        struct t4_slice keys[ERASE_KEYS];
-        size_t n = 0;
-
-        for (; n < ERASE_KEYS && at < e.keys.len; at += keys[n++].len + 1)
-            keys[n] = slice_str((const char *)e.keys.data + at);
-        status = objectlog_remove(log, keys, n, error);
-    }
-    buffer_free(&e.keys);
-    buffer_free(&e.nested);
     objectlog_close(log);
     return status;
 }

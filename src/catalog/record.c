@@ -8,12 +8,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "base/encode.h"
+#include "base/parse.h"
 
 #define LOWER_AND_DIGITS "abcdefghijklmnopqrstuvwxyz0123456789"
 #define WORD LOWER_AND_DIGITS "ABCDEFGHIJKLMNOPQRSTUVWXYZ._-"
 #define VALUES_MAX 1024u /* bounds the memory of the tree */
+#define MODE "auto_compaction_mode"
+#define RETENTION "auto_compaction_retention"
+#define UNIT "auto_compaction_unit"
 #define LABELS_MAX 64u
 #define ITEM_BYTES 320u
 #define NUMBER_MAX ((INT64_C(1) << 53) - 1)
@@ -32,8 +37,8 @@ static const struct member {
     {"labels", LABELS, true, NULL},
     {"quota_bytes", NUMBER, true, NULL},
     {"history_retention", LINE, true, "history-retention"},
-    {"auto_compaction_mode", LINE, true, "auto-compaction-mode"},
-    {"auto_compaction_retention", LINE, true, "auto-compaction-retention"},
+    {MODE, LINE, true, "auto-compaction-mode"},
+    {RETENTION, LINE, true, "auto-compaction-retention"},
     {"upload_max_age", LINE, true, "upload-max-age"},
     {"sleep", LINE, true, NULL},
     {"lua", FLAG, true, NULL},
@@ -46,6 +51,7 @@ static const struct member {
     {"name", LINE, false, NULL},
     {"id", LINE, false, NULL},
     {"state", LINE, false, NULL},
+    {UNIT, LINE, false, NULL},
     {"url", LINE, false, NULL},
     {"path", LINE, false, NULL},
     {"lineage", LINE, false, NULL},
@@ -158,6 +164,62 @@ record_has_same_settings(const json_t *a, const json_t *b)
     return true;
 }
 
+/* --- the unit of the retention ------------------------------------------------------ */
+
+static bool
+needs_unit(const json_t *o)
+{
+    int64_t number;
+
+    return json_object_get(o, MODE) == NULL &&
+           value_parse_int(member_text(o, RETENTION), &number);
+}
+
+bool
+record_lacks_unit(const json_t *o)
+{
+    return needs_unit(o) && json_object_get(o, UNIT) == NULL;
+}
+
+void
+record_set_unit(json_t *o, uint32_t mode)
+{
+    if (!needs_unit(o))
+        member_set(o, UNIT, NULL);
+    else if (record_lacks_unit(o))
+        member_set_text(o, UNIT, mode == COMPACTION_REVISION ? "revisions" : "hours");
+}
+
+/* The mode of a record that names none. */
+static uint32_t
+implied_mode(const json_t *o, const struct settings *server)
+{
+    static const char flag[] = "auto-compaction-retention";
+    struct settings trial;
+
+    if (!needs_unit(o))
+        return COMPACTION_PERIODIC;
+    if (!record_lacks_unit(o))
+        return strcmp(member_text(o, UNIT), "revisions") == 0 ? COMPACTION_REVISION
+                                                              : COMPACTION_PERIODIC;
+    trial = *server; /* a number that is too large for hours was accepted as revisions */
+    return setting_set(setting_find(SETTINGS_SERVER, flag, strlen(flag)),
+                       member_text(o, RETENTION), &trial) == NULL
+               ? server->database.compaction_mode
+               : COMPACTION_REVISION;
+}
+
+t4_status
+record_check_mode(const struct record *r, struct error *error)
+{
+    const char *mode = member_text(r->json, MODE);
+
+    if (mode[0] == '\0' || (strcasecmp(mode, "revision") == 0) ==
+                               (r->tenant.compaction_mode == COMPACTION_REVISION))
+        return T4_OK;
+    return error_set(error, T4_E_INVALID, MODE " needs " RETENTION " as well");
+}
+
 /* --- checks ------------------------------------------------------------------------- */
 
 static bool
@@ -257,6 +319,7 @@ check_members(const json_t *o, struct settings *set, struct error *error)
 {
     uint32_t mode = set->database.compaction_mode;
 
+    set->database.compaction_mode = implied_mode(o, set);
     EACH_MEMBER(m)
     {
         json_t *value = json_object_get(o, m->name);
@@ -277,10 +340,8 @@ check_members(const json_t *o, struct settings *set, struct error *error)
         }
     }
     /* The server's retention has the unit of the server's mode. */
-    if (set->database.compaction_mode != mode &&
-        json_object_get(o, "auto_compaction_retention") == NULL)
-        return error_set(error, T4_E_INVALID,
-                         "auto_compaction_mode needs auto_compaction_retention as well");
+    if (json_object_get(o, RETENTION) == NULL)
+        set->database.compaction_mode = mode;
     return T4_OK;
 }
 

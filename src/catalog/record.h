@@ -32,6 +32,7 @@ struct record {
     json_t *json;
     struct buffer stored; /* the bytes that it was read from */
     int64_t revision;     /* of its key; only from keys_get() */
+    int64_t key_created;  /* a revision; only from keys_scan() */
     /* record_check() takes these from the JSON. */
     char name[TENANT_NAME_BYTES];
     enum record_state state;
@@ -48,6 +49,13 @@ t4_status record_decode(struct t4_slice value, const struct settings *defaults,
 void record_encode(struct buffer *out, const struct record *r);
 void record_copy(struct record *to, const struct record *from);
 void record_free(struct record *r);
+
+/* True if only the server's flag says whether its retention counts hours or revisions. */
+bool record_lacks_unit(const json_t *record);
+/* Then this records the unit of that compaction mode.  It also removes a needless unit. */
+void record_set_unit(json_t *record, uint32_t mode);
+/* For new compaction settings, which have passed record_check(). */
+t4_status record_check_mode(const struct record *r, struct error *error);
 
 /* Settings are the members that a client chooses. */
 bool record_is_setting(const char *name);

@@ -286,6 +286,8 @@ catalog_close(struct catalog *c)
     workers_free(c->readers);
     workers_free(c->changers);
     workers_free(c->chore_workers);
+    if (c->purgers != NULL)
+        workers_free(c->purgers);
     for (size_t i = 0; i < c->n_listed; i++)
         mem_free(c->listed[i]);
     mem_free(c->listed);

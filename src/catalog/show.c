@@ -94,6 +94,11 @@ describe(struct catalog *c, const struct record *r)
     const struct listed *l;
 
     record_copy_settings(o, r->json);
+    if (r->tenant.compaction_mode != c->set->database.compaction_mode ||
+        json_object_get(o, "auto_compaction_mode") != NULL)
+        member_set_text(o, "auto_compaction_mode",
+                        r->tenant.compaction_mode == COMPACTION_REVISION ? "revision"
+                                                                         : "periodic");
     for (size_t i = 0; i < sizeof shown / sizeof *shown; i++)
         member_set(o, shown[i], json_deep_copy(json_object_get(r->json, shown[i])));
     member_set_text(o, "sleep", r->tenant.never_sleeps ? "never" : "auto");

@@ -1,0 +1,167 @@
+#!/usr/bin/python3
+"""979_fleet_catalog.t - no slip, restart, drop or restore of the catalog exposes or destroys a fleet's data.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import json
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import t4test
+from clustertest import retry, wait_for
+from fleettest import Fleet, FleetCluster
+from hostedtest import Hosted
+
+TAP = t4test.Tap()
+
+
+def t4(*words):
+    subprocess.run([t4test.T4.binary, *words], check=True, capture_output=True)
+
+
+def restart(fleet, *options):
+    fleet.stop()
+    fleet.options += options
+    fleet.start()
+
+
+def record(fleet, name):
+    return json.loads(fleet.rest("catalog").get("/keys/databases/" + name)["value"])
+
+
+def edit_record(fleet, name, **members):
+    fleet.rest("catalog").put("/keys/databases/" + name, json.dumps(record(fleet, name) | members).encode())
+
+
+def empty_values(fleet):
+    t4("cert", "--dir=" + fleet.directory + "/ca")
+    ca = pathlib.Path(fleet.directory, "ca/ca.pem").read_text()
+    fleet.create("blue", no_auth=True, quota_bytes=1 << 21, limits={"connections": 50})
+    edit_record(fleet, "blue", client_ca=ca)  # this server has no TLS
+    before = record(fleet, "blue")
+    flags = sorted(set(re.findall(r"^ +(--[a-z-]+=)", fleet.t4("database", "set", "--help")[1], re.M)))
+    assert "--client-ca=" in flags, flags
+    TAP.equal([flag for flag in flags if fleet.t4("database", "set", "blue", flag)[0] != 2], [], "set refuses every empty flag")
+    TAP.equal(fleet.t4("database", "create", "red", "--no-auth", "--client-ca=")[0], 2, "so does create")
+    replies = [fleet.admin.post("/databases", {"name": "red", member: ""})
+               for member in ("client_ca", "seal_key", "template", "snapshot", "root_password")]
+    replies += [fleet.admin.call("PATCH", "/databases/blue", {"client_ca": ""}), fleet.act("blue", "undrop", new_name=""),
+                fleet.admin.delete("/databases/blue", id=""), fleet.admin.delete("/databases/blue", force=""),
+                fleet.act("blue", "detach", id=""), fleet.rest("catalog").delete("/keys", prefix="", all=""),
+                fleet.rest("catalog").post("/branches", {"name": "b", "from": ""})]
+    TAP.equal([reply.status for reply in replies], [400] * len(replies), "REST refuses empty guards")
+    TAP.equal(record(fleet, "blue"), before, "and nothing has changed")
+    TAP.ok("open to every client" in fleet.t4("database", "set", "blue", "--client-ca=default")[1], "a reset of the only guard warns")
+    edit_record(fleet, "blue", client_ca=ca)
+    fleet.admin.call("PATCH", "/databases/blue", {"client_ca": "default"})
+    TAP.ok("client_ca" not in record(fleet, "blue"), "REST has the word default too")
+
+
+def changed_flags(fleet):
+    fleet.create("duration", no_auth=True, auto_compaction_retention="1h")
+    fleet.create("number", no_auth=True, auto_compaction_retention="24")
+    fleet.create("mode", no_auth=True, auto_compaction_mode="periodic")
+    edit_record(fleet, "blue", auto_compaction_retention="24")  # as 0.4.0 writes it
+    wait_for("the unit", lambda: "auto_compaction_unit" in record(fleet, "blue"), 30)
+    restart(fleet, "--auto-compaction-mode=revision", "--auto-compaction-retention=10000")
+    for name, mode in (("duration", "periodic"), ("number", "periodic"), ("blue", "periodic"), ("mode", "revision")):
+        TAP.equal([fleet.rest(name).put("/keys/a", b"1").status // 100, fleet.t4("database", "set", name, "--label=a=b")[0],
+                   fleet.show(name).get("auto_compaction_mode")], [2, 0, mode], "under another server mode, %s is %s" % (name, mode))
+    TAP.equal([fleet.t4("database", "set", "number", flag)[0] for flag in ("--auto-compaction-retention=default", "--auto-compaction-mode=periodic")],
+              [0, 1], "a new mode still needs a retention")
+
+    edit_record(fleet, "blue", history_retention="soon", labels=7)
+    TAP.equal([fleet.t4("database", "set", "blue", "--label=a=b", *flag)[0] for flag in ([], ["--history-retention=1h"])] +
+              [fleet.rest("blue").get("/keys/a").get("value")], [1, 0, "1"], "set repairs an invalid record")
+    edit_record(fleet, "mode", url="file:///elsewhere")
+    TAP.ok("outside the fleet's bucket" in fleet.t4("database", "set", "mode", "--label=c=d")[1], "unless more than a setting is wrong")
+
+
+def namesakes(fleet):
+    ids = []
+    for retention in ("2h", "1h"):
+        restart(fleet, "--drop-retention=" + retention)
+        ids.append(fleet.create("twice", no_auth=True)["id"])
+        fleet.admin.delete("/databases/twice")
+    reply = fleet.act("twice", "undrop")
+    TAP.ok(reply["id"] == ids[1] and "2 dropped databases" in reply.get("warning", ""), "undrop takes the last drop, and says so", reply)
+
+
+def deletions(fleet):
+    def said(text, name):
+        return wait_for(text, lambda: re.search("%s.*%s.*" % (text, name), fleet.log()), 60)[0]
+
+    def files(top):
+        return {str(path.relative_to(top)) for path in top.rglob("[!.]*") if path.is_file() and "/." not in str(path)[len(str(top)):]}
+
+    stuck, shop = (pathlib.Path(fleet.create(name, no_auth=True)["url"].split("://")[1]) for name in ("a-stuck", "shop"))
+    assert fleet.rest("a-stuck").post("/branches", {"name": "b"}).status == 201
+    fleet.rest("shop").put("/keys/a", b"1")
+    foreign = {"invoices.csv", "backups+/monday.db", "log+/app.log", "wal+/1", "probe+/results.csv", "inner+/cluster", "inner+/addresses"}
+    for name in foreign:
+        (shop / name).parent.mkdir(exist_ok=True)
+        shutil.copy(shop / "cluster", shop / name)
+    branch = next((stuck / "branches+").glob("*-*+")).name
+    restart(fleet, "--drop-retention=1s", "--object-store-timeout=2s")
+    fleet.store.control("fail put branches/%s/leader-lock 1000000 lost" % branch.rstrip("+"))
+    for name in ("a-stuck", "shop"):
+        wait_for("the drop", lambda name=name: fleet.admin.delete("/databases/" + name).status == 200)
+    TAP.ok(said("deleted a dropped database", "shop"), "a prefix that does not answer delays no other deletion")
+    TAP.ok(said("has not finished", "a-stuck"), "and the log names it")
+    TAP.equal(files(shop), foreign | {"leader-lock"}, "a deletion leaves the objects of others")
+    TAP.ok("objects=7" in said("kept objects", "shop"), "and logs them")
+    fleet.store.control()
+    said("deleted a dropped database", "a-stuck")
+    TAP.equal(files(stuck), {"leader-lock", "branches+/%s/leader-lock" % branch}, "the delayed one finishes, with its branch")
+
+
+def restored_catalog(cluster):
+    def start():
+        for server in cluster.servers:
+            server.start(wait=False)
+        wait_for("the catalog", lambda: all(server.is_ready() for server in cluster.servers))
+
+    first, _, last = (cluster.add() for _ in range(3))
+    start()
+    snapshot = first.directory + "/catalog.db"
+    first.create("blue", no_auth=True, upload_max_age="5m")
+    assert first.t4("snapshot", "save", snapshot, "--database=catalog")[0] == 0
+    url = first.create("later", no_auth=True, upload_max_age="5m")["url"]
+    catalog, blue, later = (Hosted(cluster, name, "t4-database") for name in ("catalog", "blue", "later"))
+    for database in (blue, later):
+        retry(database.on(database.settle()).put, b"k", b"not uploaded")
+    for server in cluster.servers:
+        server.process.kill()
+    for server in cluster.servers:
+        server.kill()
+        shutil.rmtree(server.data_dir + "/catalog")
+    shutil.rmtree(cluster.store.path + "/catalog")
+    t4("snapshot", "restore", snapshot, "--data-dir=%s/catalog" % first.data_dir, "--object-store=%s/catalog" % cluster.store.plain_url)
+    start()
+    TAP.equal(blue.get(last, b"k"), [b"not uploaded"], "a crash of all servers and a restore of the catalog lose no write")
+    wait_for("the attach", lambda: first.act("later", "attach", {"url": url, "no_auth": True, "force": True}).status == 200)
+    TAP.equal(later.get(last, b"k"), [b"not uploaded"], "nor in a database that is newer than the snapshot")
+
+    removed = retry(catalog.on(last).status).header.member_id
+    last.stop()
+    wait_for("the removal", lambda: re.search("removed|not found", first.t4("member", "remove", "%x" % removed, "--database=catalog")[1]))
+    shutil.rmtree(last.data_dir + "/catalog")
+    last.start()
+    TAP.ok(retry(catalog.on(last).status).header.member_id != removed, "a removed server does not get its id back")
+
+
+with Fleet("--bcrypt-cost=4") as FLEET:
+    empty_values(FLEET)
+    changed_flags(FLEET)
+    namesakes(FLEET)
+    deletions(FLEET)
+with FleetCluster() as CLUSTER:
+    restored_catalog(CLUSTER)
+TAP.done()
