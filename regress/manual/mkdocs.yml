@@ -85,6 +85,7 @@ nav:
       - internals/checkpoints.md
       - internals/restore.md
       - internals/branches.md
+      - internals/fleets.md
       - internals/formats.md
       - internals/scripts.md
       - internals/counting.md
