@@ -67,6 +67,8 @@ def quota(fleet):
     must(fleet, "branch merge b --into=c --database=blue")
     TAP.equal(fill(fleet, "blue"), 1, "an unfork makes room at once, and a merge takes some")
     fleet.restart()
+    for name in ("blue", "blue/c"):  # their last writes count once they have opened again
+        must(fleet, "get k --database=" + name)
     TAP.equal(fill(fleet, "blue/b"), 0, "a crash makes none")
 
 
