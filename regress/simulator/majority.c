@@ -104,6 +104,19 @@ failover(uint64_t seed)
     expect_jumps(0);
 }
 
+/* On a slow network, several servers campaign for one term. */
+static void
+split_vote(uint64_t seed)
+{
+    voters_of(seed, 5);
+    for (int i = 0; i < 5; i++)
+        for (int k = 0; k < 5; k++)
+            S.slow[i][k] = 20 * MS + random_below(60 * MS);
+    node_kill(leader());
+    expect_write_within(8 * SEC);
+    finish();
+}
+
 static void
 rolling_restart(uint64_t seed)
 {
@@ -308,8 +321,39 @@ switch_and_split(uint64_t seed)
     finish();
 }
 
+static bool
+watched_prepares(void)
+{
+    return S.n[watched].c.change.phase != SWITCH_NONE;
+}
+
+/* Three new servers are cut off as the switch begins. The two members commit without them. */
+static void
+switch_with_newcomers(uint64_t seed)
+{
+    sim_begin(seed, 5);
+    S.pace = 5 * MS;
+    for (int i = 2; i < 5; i++)
+        node_kill(i);
+    set_flags(true);
+    sim_until(all_members, 30 * SEC);
+    watched = leader();
+    S.n[watched].needs_lock = true;
+    for (int i = 2; i < 5; i++)
+        node_start(i);
+    sim_run(500 * MS);
+    S.n[watched].needs_lock = false;
+    sim_until(watched_prepares, 5 * SEC);
+    for (int i = 2; i < 5; i++)
+        S.cut[0][i] = S.cut[1][i] = S.cut[i][0] = S.cut[i][1] = true;
+    S.slow_chain = 60 * SEC;
+    sim_run(5 * SEC);
+    finish();
+}
+
 const struct scenario MAJORITY_SCENARIOS[] = {
     {"votes-failover", failover},
+    {"votes-split", split_vote},
     {"votes-rolling-restart", rolling_restart},
     {"votes-frozen-follower", frozen_follower},
     {"votes-cold-start", cold_start},
@@ -320,5 +364,6 @@ const struct scenario MAJORITY_SCENARIOS[] = {
     {"voters-shrink-and-grow", shrink_and_grow},
     {"voters-change-and-split", change_and_split},
     {"switch-and-split", switch_and_split},
+    {"switch-with-newcomers", switch_with_newcomers},
     {NULL, NULL},
 };

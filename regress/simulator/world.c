@@ -293,6 +293,9 @@ check_leader(int i, uint64_t term)
     uint64_t k = S.last_committed;
 
     S.leaders++;
+    if (term == S.led_term)
+        sim_fail("term %lu has two leaders", term);
+    S.led_term = term;
     if (is_before_jump(&S.n[i]))
         return;
     while (k > 0 && S.committed_by[k] >= term)
@@ -1521,7 +1524,7 @@ sim_begin(uint64_t seed, int nodes)
     S.held = S.favorite = -1;
     memset(S.client, 0, sizeof(S.client));
     S.chain.promise = S.chain.start = S.chain.last = S.chain.generation = 0;
-    S.lost = S.stale = S.voted_jumps = S.lists = 0;
+    S.lost = S.stale = S.voted_jumps = S.led_term = S.lists = 0;
     S.expects_conflict = false;
     S.chain.e[0] = S.committed[0] = (struct entry){0};
     S.committed_by[0] = 0;

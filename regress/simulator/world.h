@@ -121,6 +121,7 @@ struct sim {
     } list[LISTS_MAX]; /* all that were ever written; the first stands for none */
     uint32_t lists;
     uint64_t voted_jumps;
+    uint64_t led_term; /* of the last server that began to lead */
 
     /* the checker */
     struct entry committed[LOG_MAX];

@@ -90,6 +90,8 @@ def without_store(cluster):
         leader.kill()
         write(b)
         tap.ok(has_all(c), "two servers fail over")
+        tap.equal(len(wait_for("the list", lambda: c.client.call(
+            "Cluster/MemberList", api.MemberListRequest(linearizable=True))).members), 3, "the members can be listed")
         lease = retry(b.client.call, "Lease/LeaseGrant", api.LeaseGrantRequest(TTL=1)).ID
         outcome(b.client, "KV/Put", key=b"leased", lease=lease)
         leader.start(wait=False)
@@ -125,6 +127,31 @@ def no_lone_survivor(cluster):
     with a.frozen(), b.frozen():
         tap.ok(wait_for("a reason", lambda: "majority of the voters" in c.page("/readyz")[1]),
                "one server does not go on through the store, and says why")
+
+
+def all_set_back(cluster):
+    for server in settle(cluster):
+        server.kill()
+    for server in cluster.servers:
+        shutil.copytree(server.data_dir, server.data_dir + ".old")
+        server.start(wait=False)
+    for server in settle(cluster):
+        server.kill()
+    for server in cluster.servers:
+        shutil.rmtree(server.data_dir)
+        os.rename(server.data_dir + ".old", server.data_dir)
+        server.options.append("--moved")
+    for server in cluster.servers:
+        server.start(wait=False)
+    tap.ok(wait_for("the alarm", lambda: any("DIVERGED" in server.page("/readyz")[1] for server in cluster.servers)),
+           "voters that lack a part of the store's log raise an alarm")
+    for server in cluster.servers:
+        server.kill()
+    for server in cluster.servers:
+        server.options.append("--discard-divergent-tail")
+        server.start(wait=False)
+        server.options.pop()
+    tap.ok(all(map(has_all, settle(cluster))), "--discard-divergent-tail continues with the store's history")
 
 
 def remove(server, member):
@@ -176,6 +203,7 @@ with Cluster("--member-wait=forever") as three:
     without_store(three)
     silent_voter(three)
     no_lone_survivor(three)
+    all_set_back(three)
     change_voters(three)
     switch_off(three)
 tap.done()

@@ -218,6 +218,8 @@ raise_format(const struct member *m, struct lock_object *l)
 
     if (wanted < m->own.data_format) /* the lock was restored from a backup */
         wanted = m->own.data_format;
+    if (lock_has_votes(l) && l->data_format < DATA_FORMAT_VOTES)
+        l->data_format = DATA_FORMAT_VOTES;
     if (l->term != m->known.body.term && wanted > l->data_format)
         l->data_format = wanted;
 }

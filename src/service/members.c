@@ -212,9 +212,20 @@ static bool
 waits_for_list(struct service_request *r)
 {
     struct roster *roster = r->service->router->peers.roster;
+    struct node_cluster_view view;
+    struct node_status status;
 
     if (!r->linearizable || !roster_is_outdated(roster))
         return false;
+    /* Voters elect during an outage too, and a silent store would hold the request too long. */
+    node_cluster_look(r->service->node, &view);
+    node_status(r->service->node, &status);
+    if (view.by_majority && status.leadership.degraded)
+        return false;
+    if (view.by_majority) {
+        service_answer(r, ETCD_NO_LEADER); /* the router tries again */
+        return true;
+    }
     r->may_keep_thread = false;
     roster_change(roster, &(struct roster_edit){.action = ROSTER_READ}, list_now, r);
     return true;

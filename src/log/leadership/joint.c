@@ -882,7 +882,7 @@ drop_unproven(struct join *j, uint64_t proven, struct error *error)
         return cut_tail(j, proven, l->memory.rule != RULE_OBJECT, error);
     if (l->options.set.discard_divergent_tail)
         return diverge(j, proven, error);
-    for (uint32_t i = 0; i < lock->n_members; i++)
+    for (uint32_t i = 0; i < lock->n_members && !lock_has_votes(lock); i++)
         if (cluster_same_directory(lock->member[i].incarnation, l->options.incarnation))
             return refuse_tail(j, proven, error); /* they may be committed */
     return l->applied < objectlog_manifest(l->chain)->newest.index

@@ -238,6 +238,10 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
     }
     if (m->seq == 0)
         return;
+    /* A voter that returns may have more than we do. It must not lose that before the jump. */
+    if (c->by_votes && c->trusts_disks && c->commit < c->base &&
+        m->inc != c->trusted.inc[m->from])
+        return;
     if (m->inc != p->inc) {
         if (m->seq <= p->seq) /* from its previous process */
             return;

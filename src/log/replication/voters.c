@@ -276,7 +276,8 @@ voters_tick(struct cluster *c)
     bool is_late = c->now - c->change.since >= limit;
 
     if (c->change.phase == SWITCH_DECIDED) {
-        if (is_late) /* another server may reach the store */
+        if (c->now - c->change.since >=
+            2 * limit) /* another server may reach the store */
             step_follow(c, 0, CLUSTER_MAX);
     } else if (!wants_switch(c) || (c->change.phase != SWITCH_NONE && is_late)) {
         if (c->change.phase == SWITCH_PAUSED)
