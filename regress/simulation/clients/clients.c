@@ -81,11 +81,18 @@ is_false_alarm(const struct server *s, const char *line)
            trouble_during(TROUBLE_BAD_DISK, 0, sim_now()) == 0;
 }
 
+static struct buffer taken;
+
+void
+clients_forget_terms(void)
+{
+    buffer_clear(&taken);
+}
+
 /* A store's URL stands for its database. */
 static void
 check_term(const struct server *s, const char *line)
 {
-    static struct buffer taken;
     const char *from = strstr(line, " store="), *to = strstr(line, " revision=");
     size_t n = (size_t)(to + 1 - from);
 
@@ -279,6 +286,10 @@ clients_end(void)
     collect_garbage();
     verify_deeply(NULL);
     copies_check();
+    if (catalog_restore_saved()) {
+        stop_servers();
+        copies_forget_fork();
+    }
     if (world.has_guests)
         guests_check_bucket();
     copies_promote_fork();

@@ -30,6 +30,8 @@ extern struct clients clients;
 
 /* Any server, or a clone. */
 struct server *client_server(void);
+/* A store was replaced, so its terms begin again. */
+void clients_forget_terms(void);
 
 /* --- session.c: calls as root, whose errors are judged ------------------------------- */
 
@@ -95,6 +97,15 @@ void tenants_doubt(void);
 /* Dropped databases must be deleted.  It also lets all others sleep. */
 void tenants_check_end(void);
 
+/* --- catalogs.c ---------------------------------------------------------------------- */
+
+/* These enclose a restore of a fleet's catalog.  False: it must not happen now. */
+bool catalog_begin_restore(void);
+void catalog_end_restore(void);
+bool catalog_save(void);
+/* Starts the stopped servers, crashes them, and restores that snapshot.  False: there is none. */
+bool catalog_restore_saved(void);
+
 /* --- service.c: does the cluster work when it must? ---------------------------------- */
 
 /* A point on a clock that runs only while one leader demonstrably works. */
@@ -151,6 +162,8 @@ bool recover_cluster(void);
 bool raise_format(void);
 bool work_in_background(void);
 
+/* After a failure, `file` is empty. */
+bool snapshot_fetch(struct call *c, struct buffer *file);
 /* Compares the response of Branch/Read with the model. */
 void check_page(const struct call *c, struct span span, int64_t revision,
                 const T4__V1__Report *a);

@@ -174,24 +174,33 @@ copy_database(void)
 }
 
 bool
-save_snapshot(void)
+snapshot_fetch(struct call *c, struct buffer *file)
 {
     Etcdserverpb__SnapshotRequest q = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
-    struct call c = {.server = client_server(), .patience_ns = 15 * SECOND};
     const Etcdserverpb__SnapshotResponse *a;
+
+    c->patience_ns = 15 * SECOND;
+    ask_begin(c, "Maintenance/Snapshot", &q);
+    while ((a = grpc_next(c)) != NULL)
+        buffer_append(file, a->blob.data, a->blob.len);
+    ask_end(c);
+    if (c->code != CODE_OK)
+        buffer_free(file);
+    return c->code == CODE_OK;
+}
+
+bool
+save_snapshot(void)
+{
     struct buffer file = {0};
 
-    ask_begin(&c, "Maintenance/Snapshot", &q);
-    while ((a = grpc_next(&c)) != NULL)
-        buffer_append(&file, a->blob.data, a->blob.len);
-    ask_end(&c);
-    if (c.code == CODE_OK) {
-        disk_put_file(spare_machine(&checker, "checker")->disk, SNAPSHOT_FILE, file.data,
-                      file.len, 0600);
-        has_snapshot = true;
-    }
+    if (!snapshot_fetch(&(struct call){.server = client_server()}, &file))
+        return false;
+    disk_put_file(spare_machine(&checker, "checker")->disk, SNAPSHOT_FILE, file.data,
+                  file.len, 0600);
+    has_snapshot = true;
     buffer_free(&file);
-    return c.code == CODE_OK;
+    return true;
 }
 
 /* --- checking them ------------------------------------------------------------------- */

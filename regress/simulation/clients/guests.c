@@ -395,6 +395,15 @@ guest_fork(struct guest *parent)
     return g;
 }
 
+/* The read brings that server up to date. */
+bool
+guest_snapshot(struct guest *g, struct buffer *file)
+{
+    struct call c = {server_any(), .guest = g->name, .token = g->token};
+
+    return read_from(g, &(struct call){.server = c.server}) && snapshot_fetch(&c, file);
+}
+
 void
 guests_set_up(void)
 {

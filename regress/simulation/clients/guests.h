@@ -80,6 +80,8 @@ void *guest_ask_main(struct guest *g, struct call *c, const char *method,
 const char *guest_url(const struct guest *g);
 /* Makes a live branch of `parent`, or of the server's own database if that is NULL. */
 struct guest *guest_fork(struct guest *parent);
+/* It has all writes that the tenant has acknowledged so far. */
+bool guest_snapshot(struct guest *g, struct buffer *file);
 /* The bucket has all writes that it and its branches had acknowledged by then. */
 void guest_note_upload(const struct guest *root, uint64_t when);
 /* Its clients stop using its name, because another database may take their requests. */

@@ -243,6 +243,7 @@ const struct action operations[] = {
     {"merge", 2, merge_both_ways},
     {"copy", 1, copy_database},
     {"snapshot", 1, save_snapshot},
+    {"restore-catalog", 1, catalog_save},
     {"move-leader", 4, move_leader},
     {"replace-member", 2, replace_member},
     {"reset", 3, reset_branch},

@@ -91,17 +91,16 @@ settle(struct restore *r, const struct call *c)
     }
 }
 
-bool
-restore_all(void)
+static bool
+restore_to(int64_t target)
 {
     T4__V1__RestoreRequest q = T4__V1__RESTORE_REQUEST__INIT;
     struct call c = impatient_call();
     struct restore *r;
     int64_t revision;
 
-    q.revision = history_past();
-    /* The model of a fleet cannot follow a catalog that goes back. */
-    if (q.revision == 0 || world.is_fleet || (r = restore_open(q.revision)) == NULL)
+    q.revision = target;
+    if ((r = restore_open(q.revision)) == NULL)
         return false;
     sim_note("a restore to revision %" PRId64 " begins", q.revision);
     trouble_begin(TROUBLE_ANY);
@@ -125,6 +124,26 @@ restore_all(void)
     if (revision != 0 && r->landed != revision && history_has(revision))
         sim_fail("lost-restore", "%s reported revision %" PRId64, c.name, revision);
     return revision != 0;
+}
+
+bool
+restore_all(void)
+{
+    int64_t target = history_past();
+    bool is_restored;
+
+    if (target == 0 || restore_is_open())
+        return false;
+    if (!world.is_fleet)
+        return restore_to(target);
+    nap(0, 10000); /* the administrator changes some records */
+    if (!catalog_begin_restore())
+        return false;
+    is_restored = restore_to(target);
+    if (restore_is_open()) /* it may still land */
+        tenants_doubt();
+    catalog_end_restore();
+    return is_restored;
 }
 
 /* --- some keys ----------------------------------------------------------------------- */

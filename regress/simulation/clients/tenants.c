@@ -10,7 +10,7 @@
 #include <signal.h>
 #include <stdio.h>
 
-#include "clients/guests.h"
+#include "clients/tenants.h"
 #include "format/objects.h"
 #include "format/servers.h"
 #include "os/disk.h"
@@ -18,19 +18,23 @@
 
 #define ALIVE_MOST 4
 #define HEALING_NS (2 * MINUTE)
-#define ID_BYTES 17
+#define PIECE_BYTES 20000u
 
 /* The same index as in `guests`. */
 static struct tenant {
     char id[ID_BYTES];
     bool is_busy;
-    int64_t quota_bytes;
+    int64_t quota_bytes;    /* -1: not known */
+    struct buffer snapshot; /* while it is being created from one */
     uint64_t drop_began;
     uint64_t doubt_at;                /* when a request last ended without an outcome */
     const struct sim_process *orphan; /* may still work on one whose client has gone */
 } tenants[GUESTS_MOST];
 
 static unsigned n_names;
+static unsigned n_steps; /* of the administrator, that are under way */
+static bool is_paused;
+static bool has_restored; /* the catalog may have drops that the model lacks */
 
 static struct tenant *
 tenant_of(const struct guest *g)
@@ -81,7 +85,53 @@ guests_are_at_rest(void)
     EACH_GUEST (g)
         if (g->is_taken || tenant_of(g)->is_busy)
             return false;
-    return true;
+    return !is_paused;
+}
+
+struct guest *
+tenant_with_id(const char *id)
+{
+    EACH_GUEST (g)
+        if (strcmp(tenant_of(g)->id, id) == 0)
+            return g;
+    return NULL;
+}
+
+void
+tenant_await_requests(struct guest *g)
+{
+    while (!is_free(g))
+        nap(100, 300);
+}
+
+static bool
+are_all_free(void)
+{
+    EACH_GUEST (g)
+        if (g->is_taken || !is_free(g))
+            return false;
+    return n_steps == 0;
+}
+
+bool
+tenants_pause(void)
+{
+    uint64_t deadline = sim_now() + 10 * SECOND;
+
+    if (is_paused)
+        return false;
+    for (is_paused = true; !are_all_free() && sim_now() < deadline;)
+        nap(100, 300);
+    return is_paused = are_all_free();
+}
+
+void
+tenants_resume(void)
+{
+    EACH_GUEST (g)
+        tenant_of(g)->quota_bytes = -1;
+    is_paused = false;
+    has_restored = true;
 }
 
 void
@@ -112,7 +162,8 @@ take_answer(struct guest *g, struct call *c, struct outcome *o)
             t->orphan = c->process;
     }
     if (o->code != CODE_OK) {
-        o->code = c->code;
+        o->code =
+            call_says(c, "does not have that snapshot") ? CODE_UNAVAILABLE : c->code;
         memcpy(o->message, c->message, sizeof o->message);
     }
     if (a == NULL || g->standing == FORSAKEN)
@@ -126,6 +177,29 @@ take_answer(struct guest *g, struct call *c, struct outcome *o)
         strchr(strstr(a->database->url, BUCKET_URL "/") + strlen(BUCKET_URL "/"), '/'));
 }
 
+/* After a failure, the creation fails too, because the server does not know the id. */
+static void
+upload_and_create(struct call *c, const struct buffer *file,
+                  T4__V1__DatabaseCreateRequest create)
+{
+    T4__V1__DatabaseUploadRequest q = T4__V1__DATABASE_UPLOAD_REQUEST__INIT;
+    char id[ID_BYTES] = "";
+
+    create.snapshot = q.snapshot = id;
+    for (size_t at = 0; at < file->len; at += PIECE_BYTES) {
+        const T4__V1__DatabaseUploadResponse *a;
+
+        q.offset = (int64_t)at;
+        q.data = (ProtobufCBinaryData){
+            file->len - at < PIECE_BYTES ? file->len - at : PIECE_BYTES, file->data + at};
+        a = ask(&(struct call){c->server, .patience_ns = MINUTE}, "Database/Upload", &q);
+        snprintf(id, sizeof id, "%s", a != NULL ? a->snapshot : "0");
+        if (a == NULL)
+            break;
+    }
+    ask_begin(c, "Database/Create", &create);
+}
+
 static struct outcome
 try_once(struct guest *g, const char *method, const void *request)
 {
@@ -135,7 +209,11 @@ try_once(struct guest *g, const char *method, const void *request)
 
     for (unsigned i = 0; i < n; i++) {
         calls[i] = (struct call){client_server(), .patience_ns = 10 * MINUTE};
-        ask_begin(&calls[i], method, request);
+        if (tenant_of(g)->snapshot.len > 0)
+            upload_and_create(&calls[i], &tenant_of(g)->snapshot,
+                              *(const T4__V1__DatabaseCreateRequest *)request);
+        else
+            ask_begin(&calls[i], method, request);
         grpc_wait(&calls[i], sim_now() + sim_below(4 * usual_latency()));
     }
     for (unsigned i = 0; i < n; i++)
@@ -144,17 +222,18 @@ try_once(struct guest *g, const char *method, const void *request)
     return o;
 }
 
-static void
-expect_healing(const struct guest *g, uint64_t began, const char *what, const char *why)
+void
+tenants_expect_healing(const char *name, uint64_t began, const char *what,
+                       const char *why)
 {
     if (is_quiet_for(TROUBLE_ANY, began, HEALING_NS + world.member_wait_ns))
-        sim_fail("no-healing", "%s of %s does not finish: %s", what, g->name, why);
+        sim_fail("no-healing", "%s of %s does not finish: %s", what, name, why);
     nap(100, 2000);
 }
 
-/* False: it has ended with NotFound, which `may_be_missing` must allow, or is forsaken. */
-static bool
-insist(struct guest *g, const char *method, const void *request, bool may_be_missing)
+bool
+tenant_insist(struct guest *g, const char *method, const void *request,
+              bool may_be_missing)
 {
     for (uint64_t began = sim_now();;) {
         struct outcome o = try_once(g, method, request);
@@ -169,12 +248,12 @@ insist(struct guest *g, const char *method, const void *request, bool may_be_mis
             sim_fail("lost-database", "%s of %s: %s", method, g->name, o.message);
         if (o.code == CODE_EXISTS)
             sim_fail("not-repeatable", "%s of %s: %s", method, g->name, o.message);
-        expect_healing(g, began, method, o.message);
+        tenants_expect_healing(g->name, began, method, o.message);
     }
 }
 
-static T4__V1__DatabaseRequest
-request_for(struct guest *g)
+T4__V1__DatabaseRequest
+tenant_request(struct guest *g)
 {
     T4__V1__DatabaseRequest q = T4__V1__DATABASE_REQUEST__INIT;
 
@@ -228,7 +307,7 @@ rename_if_needed(struct guest *g)
 static bool
 await_creation(struct guest *g)
 {
-    T4__V1__DatabaseRequest q = request_for(g);
+    T4__V1__DatabaseRequest q = tenant_request(g);
 
     tenant_of(g)->is_busy = false; /* nobody takes an unborn one */
     for (uint64_t began = sim_now(); g->standing != FORSAKEN;) {
@@ -243,9 +322,27 @@ await_creation(struct guest *g)
         }
         if (c.code == CODE_NOT_FOUND && is_settled)
             break;
-        expect_healing(g, began, "the creation", c.message);
+        tenants_expect_healing(g->name, began, "the creation", c.message);
     }
     return false;
+}
+
+/* A snapshot of the template, the template as it is, or as it was a moment ago. */
+static void
+choose_source(struct guest *g, struct guest *template, T4__V1__DatabaseCreateRequest *q)
+{
+    if (sim_percent(40) && guest_snapshot(template, &tenant_of(g)->snapshot)) {
+        sim_count("creations from snapshots");
+        return;
+    }
+    q->template_ = template->name;
+    if (world.history_retention_ns >= 60 * MINUTE && !world.has_losses &&
+        (world.waits_forever || world.commits_by_upload) && !may_have_lost(0) &&
+        sim_percent(60)) {
+        q->template_revision = template->revision;
+        nap(0, 2000);
+        sim_count("creations from the past");
+    }
 }
 
 static bool
@@ -260,15 +357,19 @@ create_as(struct guest *g, struct guest *template)
     q.database = &info;
     q.root_password = g->password;
     if (template != NULL)
-        q.template_ = template->name;
+        choose_source(g, template, &q);
     if (sim_percent(50) && try_once(g, "Database/Create", &q).code != CODE_OK &&
         !await_creation(g))
         return false;
     tenant_of(g)->is_busy = true;
-    if (!insist(g, "Database/Create", &q, template != NULL && may_have_lost(0)))
+    if (!tenant_insist(g, "Database/Create", &q, template != NULL && may_have_lost(0)))
         return false;
     if (template != NULL)
         guest_inherit(g, template, began);
+    for (unsigned i = 0; template != NULL && q.template_revision != 0 && i < WRITES_MOST;
+         i++)
+        if (template->of[i].revision > q.template_revision)
+            g->of[i].presence = ABSENT;
     guest_set_standing(g, SERVED);
     return true;
 }
@@ -298,6 +399,7 @@ create(void)
             guest_give_up_name(other);
     if (create_as(g, template) && reuses)
         sim_count("reused names");
+    buffer_free(&tenant_of(g)->snapshot);
     tenant_of(g)->is_busy = false;
     if (template != NULL)
         tenant_of(template)->is_busy = false;
@@ -318,7 +420,30 @@ set(struct guest *g)
     q.database = &info;
     q.fields = (char *[]){field_of("quota_bytes"), field_of("sleep")};
     q.n_fields = 2;
-    insist(g, "Database/Set", &q, false);
+    tenant_insist(g, "Database/Set", &q, false);
+}
+
+static void
+set_password(struct guest *g)
+{
+    T4__V1__DatabaseSetRequest q = T4__V1__DATABASE_SET_REQUEST__INIT;
+    T4__V1__DatabaseInfo info = T4__V1__DATABASE_INFO__INIT;
+    char old[NAME_BYTES], token[TOKEN_BYTES];
+
+    EACH_GUEST (other)
+        if (other != g && other->root == g) /* the model has one password for both */
+            return;
+    if (g->password[0] == '\0')
+        return;
+    strcpy(old, g->password);
+    snprintf(g->password, sizeof g->password, "new%u", ++n_names);
+    info.name = g->name;
+    q.database = &info;
+    q.root_password = g->password;
+    if (tenant_insist(g, "Database/Set", &q, false) &&
+        log_in_to(server_any(), g->name, "root", old, token))
+        sim_fail("wrongly-allowed", "the old password of %s still works", g->name);
+    sim_count("new passwords");
 }
 
 static void
@@ -336,7 +461,7 @@ static void
 sleep_or_wake(void)
 {
     struct guest *g = guests[sim_below(n_guests)].root;
-    T4__V1__DatabaseRequest q = request_for(g);
+    T4__V1__DatabaseRequest q = tenant_request(g);
     struct call c = {client_server(), .patience_ns = MINUTE};
     const char *method = sim_percent(60) ? "Database/Sleep" : "Database/Wake";
 
@@ -388,12 +513,12 @@ note_deletion(struct guest *g)
 static void
 retire(struct guest *g, const char *method, enum standing standing)
 {
-    T4__V1__DatabaseRequest q = request_for(g);
+    T4__V1__DatabaseRequest q = tenant_request(g);
     uint64_t began = tenant_of(g)->drop_began = sim_now();
 
     guest_set_standing(g, CHANGING);
     /* The retention may pass before a repetition gets through. */
-    if (insist(g, method, &q, standing == DROPPED)) {
+    if (tenant_insist(g, method, &q, standing == DROPPED)) {
         guest_note_upload(g, began);
         guest_set_standing(g, standing);
     } else {
@@ -410,14 +535,19 @@ drop(struct guest *g)
 static void
 undrop(struct guest *g)
 {
-    T4__V1__DatabaseRequest q = request_for(g);
+    T4__V1__DatabaseRequest q = tenant_request(g);
     char old_name[NAME_BYTES];
+    unsigned n_namesakes = 0;
 
+    EACH_GUEST (other)
+        n_namesakes += strcmp(other->name, g->name) == 0;
+    if (n_namesakes == 1 && !has_restored && sim_percent(50))
+        q.id = field_of("");
     q.name = strcpy(old_name, g->name);
     rename_if_needed(g);
     q.new_name = g->name;
     guest_set_standing(g, CHANGING);
-    if (insist(g, "Database/Undrop", &q, true))
+    if (tenant_insist(g, "Database/Undrop", &q, true))
         guest_set_standing(g, SERVED);
     else
         note_deletion(g);
@@ -432,33 +562,58 @@ detach(struct guest *g)
 }
 
 static void
-attach(struct guest *g)
+check_dry_run(struct guest *g, T4__V1__DatabaseAttachRequest q)
+{
+    T4__V1__DatabaseRequest named = tenant_request(g);
+    struct server *s = server_any();
+    const T4__V1__DatabaseResponse *a;
+
+    q.dry_run = true;
+    if (ask(&(struct call){.server = s}, "Database/Attach", &q) == NULL)
+        return;
+    a = ask(&(struct call){.server = s}, "Database/Show", &named);
+    if (a != NULL && a->warning[0] == '\0' && g->standing != FORSAKEN)
+        sim_fail("served-when-gone", "a dry run has attached %s", g->name);
+    sim_count("dry runs");
+}
+
+bool
+tenant_attach(struct guest *g, bool force)
 {
     T4__V1__DatabaseAttachRequest q = T4__V1__DATABASE_ATTACH_REQUEST__INIT;
     T4__V1__DatabaseInfo info = T4__V1__DATABASE_INFO__INIT;
 
-    if (sim_percent(30))
-        q.force = !guest_visit(g, sim_percent(70) ? SIGTERM : SIGKILL);
-    rename_if_needed(g);
     info.name = g->name;
     info.no_auth = g->password[0] == '\0';
     q.database = &info;
     q.url = field_of(guest_url(g));
+    q.force = force;
     tenant_of(g)->quota_bytes = 0;
     guest_set_standing(g, CHANGING);
-    if (insist(g, "Database/Attach", &q, false))
-        guest_set_standing(g, SERVED);
-    if (q.force) { /* until then the dead server has the lock, and a drop asks for --force */
-        T4__V1__DatabaseRequest wake = request_for(g);
+    if (sim_percent(30))
+        check_dry_run(g, q);
+    return tenant_insist(g, "Database/Attach", &q, false);
+}
 
-        insist(g, "Database/Wake", &wake, false);
+static void
+attach(struct guest *g)
+{
+    bool force = sim_percent(30) && !guest_visit(g, sim_percent(70) ? SIGTERM : SIGKILL);
+
+    rename_if_needed(g);
+    if (tenant_attach(g, force))
+        guest_set_standing(g, SERVED);
+    if (force) { /* until then the dead server has the lock, and a drop asks for --force */
+        T4__V1__DatabaseRequest wake = tenant_request(g);
+
+        tenant_insist(g, "Database/Wake", &wake, false);
     }
 }
 
 /* --- list ---------------------------------------------------------------------------- */
 
-static const T4__V1__DatabaseListResponse *
-list(struct call *c, bool of_dropped)
+const T4__V1__DatabaseListResponse *
+tenants_list(struct call *c, bool of_dropped)
 {
     T4__V1__DatabaseListRequest q = T4__V1__DATABASE_LIST_REQUEST__INIT;
     const T4__V1__DatabaseListResponse *a;
@@ -481,7 +636,7 @@ static void
 check_list(void)
 {
     struct call c = {.server = client_server()};
-    const T4__V1__DatabaseListResponse *a = list(&c, false);
+    const T4__V1__DatabaseListResponse *a = tenants_list(&c, false);
 
     EACH_GUEST (g) {
         const T4__V1__DatabaseInfo *item = a != NULL ? item_of(a, g) : NULL;
@@ -499,11 +654,12 @@ check_list(void)
 static void
 show(struct guest *g)
 {
-    T4__V1__DatabaseRequest q = request_for(g);
+    T4__V1__DatabaseRequest q = tenant_request(g);
     struct call c = {.server = client_server()};
     const T4__V1__DatabaseResponse *a = ask(&c, "Database/Show", &q);
 
     if (a != NULL && a->warning[0] == '\0' && g->standing == SERVED &&
+        tenant_of(g)->quota_bytes >= 0 &&
         a->database->quota_bytes != tenant_of(g)->quota_bytes)
         sim_fail("lost-write", "%s shows an earlier quota of %s", c.name, g->name);
 }
@@ -523,20 +679,23 @@ administrator_step(struct server *home)
     static const struct {
         enum standing from;
         void (*run)(struct guest *g);
-    } changes[] = {{SERVED, set},     {SERVED, show},    {SERVED, fork_tenant},
-                   {SERVED, drop},    {SERVED, drop},    {SERVED, detach},
-                   {DROPPED, undrop}, {DROPPED, undrop}, {DETACHED, attach},
-                   {DETACHED, attach}};
+    } changes[] = {{SERVED, set},         {SERVED, show},    {SERVED, set_password},
+                   {SERVED, fork_tenant}, {SERVED, drop},    {SERVED, drop},
+                   {SERVED, detach},      {DROPPED, undrop}, {DROPPED, undrop},
+                   {DETACHED, attach},    {DETACHED, attach}};
     size_t i = sim_below(sizeof changes / sizeof *changes);
     struct guest *g;
 
     (void)home;
+    if (is_paused)
+        return;
     if (world.keeper != NULL) /* a drop or a detach would delete its copy */
         return;
     EACH_GUEST (other)
         if (other->standing == DROPPED && !tenant_of(other)->is_busy &&
             data_of(other) == NULL)
             note_deletion(other);
+    n_steps++;
     if (sim_percent(20)) {
         create();
     } else if (sim_percent(20)) {
@@ -547,6 +706,7 @@ administrator_step(struct server *home)
         changes[i].run(g);
         tenant_of(g)->is_busy = false;
     }
+    n_steps--;
 }
 
 /* --- the end ------------------------------------------------------------------------- */
@@ -560,7 +720,7 @@ expect_deletion(struct guest *g)
     for (; trouble_during(TROUBLE_CLOCK, t->drop_began, sim_now()) == 0;
          nap(1000, 1000)) {
         struct call c = {.server = server_any()};
-        const T4__V1__DatabaseListResponse *a = list(&c, true);
+        const T4__V1__DatabaseListResponse *a = tenants_list(&c, true);
         const T4__V1__DatabaseInfo *item = a != NULL ? item_of(a, g) : NULL;
 
         if (a != NULL && item == NULL &&
@@ -585,7 +745,7 @@ let_all_sleep(void)
 {
     for (uint64_t began = sim_now();;) {
         struct call c = {.server = server_any()};
-        const T4__V1__DatabaseListResponse *a = list(&c, false);
+        const T4__V1__DatabaseListResponse *a = tenants_list(&c, false);
         const char *name = NULL;
 
         for (size_t i = 0; a != NULL && i < a->n_items; i++)
@@ -604,18 +764,58 @@ let_all_sleep(void)
             q.n_fields = 1;
             ask(&(struct call){.server = server_any()}, "Database/Set", &q);
         }
-        expect_healing(guests, began, "a change", c.message);
+        tenants_expect_healing("a tenant", began, "a change", c.message);
     }
+}
+
+/* Only now does no other request change the state before the response describes it. */
+static void
+check_wake_and_sleep(struct guest *g)
+{
+    T4__V1__DatabaseRequest q = tenant_request(g);
+    struct server *s = server_any();
+    const T4__V1__DatabaseResponse *a =
+        ask(&(struct call){.server = s}, "Database/Wake", &q);
+
+    if (a != NULL && strcmp(a->database->run_state, "asleep") == 0)
+        sim_fail("wrong-state", "%s is asleep after t4 database wake", g->name);
+    a = ask(&(struct call){s, .patience_ns = MINUTE}, "Database/Sleep", &q);
+    if (a != NULL && a->warning[0] == '\0' &&
+        strcmp(a->database->run_state, "awake") == 0)
+        sim_fail("wrong-state", "%s is awake after t4 database sleep", g->name);
+}
+
+static void
+check_summary(void)
+{
+    T4__V1__DatabaseSummaryRequest q = T4__V1__DATABASE_SUMMARY_REQUEST__INIT;
+    struct call c = {.server = server_any()};
+    const T4__V1__DatabaseSummaryResponse *a;
+    int64_t least = 0, most = 0;
+
+    EACH_GUEST (g) {
+        least += g->root == g && g->standing == SERVED;
+        most += g->root == g && !is_gone(g);
+    }
+    nap(1000, 1000); /* each server counts what its watch has seen */
+    a = ask(&c, "Database/Summary", &q);
+    if (a != NULL && !trouble_since(TROUBLE_ANY, c.began - SECOND) &&
+        (a->databases < least || a->databases > most))
+        sim_fail("wrong-state", "%s counts %" PRId64 " databases", c.name, a->databases);
 }
 
 void
 tenants_check_end(void)
 {
-    for (struct guest *g; (g = take(DETACHED)) != NULL;)
+    for (struct guest *g; (g = take(DETACHED)) != NULL; tenant_of(g)->is_busy = false)
         attach(g);
     check_list();
     EACH_GUEST (g)
         if (g->standing == DROPPED || g->standing == DELETED)
             expect_deletion(g);
     let_all_sleep();
+    check_summary();
+    EACH_GUEST (g)
+        if (g->root == g && g->standing == SERVED && sim_percent(50))
+            check_wake_and_sleep(g);
 }
