@@ -34,6 +34,7 @@ SECTIONS: dict[str, tuple[Callable[..., str], str]] = {
     "commands": (commands.index, "src/cli"),
     "settings": (tables.settings, "settings.tbl"),
     "refused-flags": (tables.refused_flags, "settings.tbl"),
+    "etcd-flags": (tables.etcd_flags, "etcd_flags.tbl"),
     "library-options": (tables.library_options, "settings.tbl"),
     "metrics": (tables.metrics, "metrics.tbl or the code that prints them"),
     "errors": (tables.errors, "etcd_errors.tbl"),

@@ -57,6 +57,15 @@ def refused_flags() -> str:
     return table(["flag", "asks for"], [[f"`--{name}`", code(needs[reason])] for name, reason, _ in setting_rows("REFUSED")])
 
 
+def etcd_flags() -> str:
+    def listed(macro: str) -> list[list[str]]:
+        return [[", ".join(f"`--{name}`" for name in row[0].split()), code(row[1])] for row in rows("server/etcd_flags.tbl", macro)]
+
+    return "\n\n".join(["These work as in `t4 run`:\n" + ",\n".join(names for names, _ in listed("SAME")) + ".",
+                        table(["refused, unless empty or off", "instead"], listed("REFUSED")),
+                        table(["ignored", "because"], listed("IGNORED"))])
+
+
 def library_options() -> str:
     shared, own = [], []
     for _, _, kind, _, takers, name, _, default, valid, text, more in setting_rows("SETTING"):

@@ -116,9 +116,13 @@ def directory_of_etcd():
         etcd.start().stop()
         database = Path(etcd.data_dir, "member", "snap", "db")
         before = database.read_bytes()
+        refusal(etcd.data_dir, "only etcd's data", "holds etcd's data", "--from-snapshot")
+        aside = Path(etcd.data_dir, "member").rename(Path(etcd.directory, "aside"))
+        server.start().stop()
+        aside.rename(Path(etcd.data_dir, "member"))
         server.start().stop()
         TAP.ok("another program's database" in server.log() and "--from-snapshot" in server.log(),
-               "etcd's directory: a warning says how to move its keys", server.log())
+               "etcd's data beside t4's: a warning says how to move its keys", server.log())
         TAP.ok(database.read_bytes() == before, "etcd's database is unchanged")
 
 

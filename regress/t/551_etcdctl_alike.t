@@ -113,8 +113,6 @@ class Side:
 
     def command(self, line):
         words = [word.format(**self.leases) if "{" in word else word for word in shlex.split(line)]
-        if words[0] == "compaction" and self.program.endswith("t4"):
-            words[0] = "compact"
         return [self.program, *words, "--endpoints", "http://" + self.server.address] \
             if "--" not in words else \
             [self.program, words[0], "--endpoints", "http://" + self.server.address, *words[1:]]

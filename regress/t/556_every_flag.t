@@ -40,7 +40,7 @@ ARGUMENTS = {
     "snapshot save": "out", "snapshot status": "{files}/snapshot",
     "snapshot restore": "{files}/snapshot --data-dir=new",
     "member add": "m --peer-urls=https://127.0.0.1:1", "member update": "1 --peer-urls=https://127.0.0.1:1",
-    "member remove": "1", "member promote": "1",
+    "member remove": "1", "member promote": "1", "move-leader": "1",
     "usage disconnect": "ann", "usage revoke-tokens": "ann",
     "user add": "bob:secret", "user delete": "bob", "user get": "ann",
     "user passwd": "ann --new-user-password-file={files}/password",
@@ -223,9 +223,9 @@ def main():
     with t4test.T4(["--bcrypt-cost=4"]) as server, t4test.T4(["--bcrypt-cost=4"]) as stopped:
         places = prepare(server, stopped)
         trial = Trial(Relay(server.address), places)
-        # Commands that would lock the others out come last. options_test.c has the flags of t4 run.
+        # Commands that would lock the others out come last. options_test.c and 915_etcd_flags.t have the servers' flags.
         for command in sorted(commands(), key=lambda name: name in ("auth enable", "auth apply", "store move")):
-            if command != "run" and command in (sys.argv[1:] or [command]):
+            if command not in ("run", "etcd") and command in (sys.argv[1:] or [command]):
                 check(trial, command)
         trial.relay.server.stop(0)
     TAP.done()

@@ -37,8 +37,9 @@ static bool
 is_in_layout(struct t4_slice key)
 {
     static const char *const names[] = {
-        LOCK_KEY,      MANIFEST_KEY, CLUSTER_KEY,  SERVERS_KEY, ADDRESSES_KEY, MOVING_KEY,
-        RESTORING_KEY, REGISTRY_KEY, INHERITS_KEY, ALIAS_KEY,   ENDPOINTS_KEY, FLEET_KEY};
+        LOCK_KEY,    MANIFEST_KEY,  CLUSTER_KEY,   SERVERS_KEY,  ADDRESSES_KEY,
+        ADOPTED_KEY, MOVING_KEY,    RESTORING_KEY, REGISTRY_KEY, INHERITS_KEY,
+        ALIAS_KEY,   ENDPOINTS_KEY, FLEET_KEY};
     uint8_t hash[SHA256_BYTES];
     uint64_t a, b;
     int64_t revision;

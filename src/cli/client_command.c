@@ -61,6 +61,13 @@ const struct flag client_flags[] = {
     FLAG(client_flags, key_password_file, "key-password-file", PATH, "FILE",
          "file with the passphrase of that key", .variable = "T4_KEY_PASSWORD_FILE",
          .only_with = "cert key"),
+    SWITCH(client_flags, kubeadm, "kubeadm",
+           "on a control-plane machine: default to localhost:2379 and kubeadm's "
+           "certificates",
+           .variable = "T4_KUBEADM"),
+    FLAG(client_flags, kubeadm_dir, "kubeadm-dir", PATH, "DIR",
+         "kubeadm's certificatesDir; implies --kubeadm",
+         .default_text = "/etc/kubernetes/pki", .variable = "T4_KUBEADM_DIR"),
     SWITCH(client_flags, skip_verify, "insecure-skip-tls-verify",
            "use TLS without verifying the server"),
     SWITCH(client_flags, insecure_transport, "insecure-transport",

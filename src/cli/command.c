@@ -5,11 +5,13 @@
  */
 #include "cli/command.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <string.h>
 
 #include "cli/answer_print.h"
 #include "cli/client_command.h"
+#include "cli/kubeadm.h"
 #include "cli/unused.h"
 #include "cli/words.h"
 #include "server/progress.h"
@@ -68,6 +70,12 @@ misused(const struct invocation *v, const char *hint, const char *format, ...)
 
 /* --- finding ------------------------------------------------------------------------------- */
 
+bool
+program_is_named(const char *names)
+{
+    return name_matches(names, program_invocation_short_name);
+}
+
 static const struct command *
 find_below(const struct command *c, const char *name)
 {
@@ -115,6 +123,11 @@ run_words(struct invocation *v, int argc, char *const *argv)
     struct error error = {0};
     bool help = false;
 
+    if ((v->command->takes & PARSES_ITSELF) != 0) {
+        v->word = (const char **)(uintptr_t)argv;
+        v->n = argc;
+        return v->command->run(v);
+    }
     if (words_parse(v, argc, argv, &help, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
     if (help) {
@@ -123,6 +136,8 @@ run_words(struct invocation *v, int argc, char *const *argv)
     }
     warn_of_unused_flags(v);
     warn_of_unused_variables(v);
+    if (kubeadm_fill_flags(v, &error) != T4_OK)
+        return complain(v, &error, EXIT_USAGE);
     return v->command->run != NULL ? v->command->run(v) : client_session_run(v);
 }
 

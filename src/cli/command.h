@@ -96,6 +96,7 @@ enum command_takes {
     DROPS_ARGUMENTS = 64,   /* beyond `most`, as etcdctl does; with a warning */
     OPENS_DATABASE = 128,   /* without a server, so it reads the settings for writing */
     PRINTS_IDS = 256,       /* in JSON, so --hex applies */
+    PARSES_ITSELF = 512,    /* it gets all words as arguments, flags too */
 };
 
 struct invocation;
@@ -149,6 +150,8 @@ struct client_flags {
     bool hex, debug, insecure_transport, skip_verify;
     const char *cacert, *cert, *key, *key_password_file;
     const char *user, *password, *password_file, *token, *token_file;
+    bool kubeadm;
+    const char *kubeadm_dir;
     struct tls_client *tls; /* loaded from the files above */
     /* Dummy targets for refused and ignored flags. */
     const char *absent;
@@ -182,6 +185,9 @@ int command_run(const struct command *program, int argc, char *const *argv,
  */
 int command_find(struct invocation *v, const struct command *program, int argc,
                  char *const *argv, char **before, int *n_before);
+
+/* Was the program started under one of these names?  Spaces separate them. */
+bool program_is_named(const char *names);
 
 /* Was it given --json, or --write-out=json? */
 bool wants_json(const struct invocation *v);

@@ -158,6 +158,7 @@ static const struct flag compact_flags[] = {
 
 const struct command compact_command = {
     .name = "compact",
+    .alias = "compaction",
     .what = "discard the history before a revision",
     .usage = "[--FLAG=VALUE]... REVISION",
     .flags = compact_flags,

@@ -60,6 +60,9 @@ version(struct invocation *v)
         puts(T4_VERSION);
         return EXIT_OK;
     }
+    if (program_is_named("etcdctl etcdutl")) /* scripts read these two lines */
+        printf("%s version: %s\nAPI version: %.3s\n", program_invocation_short_name,
+               NODE_ETCD_VERSION, NODE_ETCD_VERSION);
     printf("t4 %s\n", T4_VERSION);
     printf("etcd API %s\n", NODE_ETCD_VERSION);
     printf("plugin ABI %d.%d\n", T4_ABI_MAJOR, T4_ABI_MINOR);
@@ -135,6 +138,7 @@ static const struct command help_command = {
 
 const struct command program = {
     .subcommand = (const struct command *const[]){&run_command,
+                                                  &etcd_command,
                                                   &put_command,
                                                   &get_command,
                                                   &del_command,
@@ -144,6 +148,7 @@ const struct command program = {
                                                   &compact_command,
                                                   &endpoint_command,
                                                   &member_command,
+                                                  &move_leader_command,
                                                   &defrag_command,
                                                   &alarm_command,
                                                   &snapshot_command,
@@ -242,7 +247,7 @@ tidy_environment(void)
 int
 main(int argc, char **argv)
 {
-    static char version_name[] = "version", help_name[] = "help";
+    static char version_name[] = "version", help_name[] = "help", etcd_name[] = "etcd";
 
     shortage_give_up_soon();
     json_set_alloc_funcs(mem_alloc, mem_free); /* or good JSON could seem damaged */
@@ -250,6 +255,10 @@ main(int argc, char **argv)
     terminal_escape_output();
     tidy_environment();
     log_configure(LOG_LEVEL_WARN, LOG_FORMAT_TEXT); /* t4 run has flags for that */
+    if (argc > 0 && program_is_named("etcd")) {
+        argv[0] = etcd_name;
+        return close_output(command_run(&program, argc, argv, environ));
+    }
     if (argc > 1 && strcmp(argv[1], "--version") == 0)
         argv[1] = version_name;
     else if (argc > 1 && (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0))

@@ -1,7 +1,8 @@
 /*
- * member_command.c - t4 member list, add, remove, update and promote.
+ * member_command.c - t4 member list, add, remove, update and promote, and t4 move-leader.
  *
- * They print what etcdctl prints.  The list adds each member's health.
+ * They print what etcdctl prints.  The list adds each member's health, unless the program is
+ * named etcdctl.
  *
  * Runs on: the main thread.
  *
@@ -15,6 +16,7 @@
 #include "cli/answer_table.h"
 #include "cli/client_command.h"
 #include "cli/commands.h"
+#include "cli/endpoints.h"
 #include "cli/target.h"
 #include "server/run.h"
 
@@ -211,17 +213,18 @@ list(struct client_session *s)
     const struct member_flags *f = s->v->flags;
     Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
     Etcdserverpb__MemberListResponse *answer;
-    T4__V1__DescribeResponse *health;
+    T4__V1__DescribeResponse *health = NULL;
     struct error error = {0};
-    int code;
+    int code = 0;
 
     request.linearizable = f->consistency == 0;
     answer = client_session_ask(s, "/etcdserverpb.Cluster/MemberList", &request,
                                 &etcdserverpb__member_list_response__descriptor);
     if (answer == NULL)
         return s->status;
-    code = client_describe(s->client, (uint64_t)s->v->client.command_timeout_ns, &health,
-                           &error);
+    if (!program_is_named("etcdctl"))
+        code = client_describe(s->client, (uint64_t)s->v->client.command_timeout_ns,
+                               &health, &error);
     if (s->style.form == ANSWER_JSON)
         print_roll(&s->style, ROLL_OF(answer, .health = health));
     else if (s->style.form == ANSWER_FIELDS)
@@ -470,4 +473,72 @@ const struct command member_command = {
     .subcommand =
         (const struct command *const[]){&list_command, &add_command, &remove_command,
                                         &update_command, &promote_command, NULL},
+};
+
+/* --- t4 move-leader ----------------------------------------------------------------- */
+
+struct leader_search {
+    struct client_session *s;
+    uint64_t leader; /* 0 until s->client is connected to it */
+};
+
+static bool
+look_for_leader(void *arg, const char *endpoint)
+{
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    Etcdserverpb__StatusResponse *a;
+    struct leader_search *search = arg;
+    struct client_session *s = search->s;
+
+    client_free(s->client);
+    s->client = NULL;
+    s->v->client.endpoints =
+        strcpy(pool_alloc(s->v->pool, strlen(endpoint) + 1), endpoint);
+    a = client_session_ask(s, "/etcdserverpb.Maintenance/Status", &request,
+                           &etcdserverpb__status_response__descriptor);
+    if (a != NULL && a->header != NULL && a->header->member_id == a->leader)
+        search->leader = a->leader;
+    client_free_answer(a);
+    return search->leader == 0;
+}
+
+static int
+transfer_leadership(struct client_session *s)
+{
+    Etcdserverpb__MoveLeaderRequest request = ETCDSERVERPB__MOVE_LEADER_REQUEST__INIT;
+    Etcdserverpb__MoveLeaderResponse *answer;
+    struct leader_search search = {.s = s};
+    struct error error = {0};
+    int status = read_id(s, &request.targetid);
+
+    if (status != EXIT_OK)
+        return status;
+    if (endpoints_each(s->v->client.endpoints, s->v->environment, look_for_leader,
+                       &search, &error) != T4_OK)
+        return complain(s->v, &error, EXIT_USAGE);
+    if (search.leader == 0) {
+        error_set(&error, T4_E_NOTFOUND, "none of the endpoints is the leader");
+        error_hint(&error, "add it to --endpoints; t4 endpoint status --cluster shows "
+                           "which server leads");
+        return complain(s->v, &error, EXIT_FAILED);
+    }
+    answer = client_session_ask(s, "/etcdserverpb.Maintenance/MoveLeader", &request,
+                                &etcdserverpb__move_leader_response__descriptor);
+    if (answer == NULL)
+        return s->status;
+    printf("Leadership transferred from %" PRIx64 " to %" PRIx64 "\n", search.leader,
+           request.targetid);
+    client_free_answer(answer);
+    return EXIT_OK;
+}
+
+const struct command move_leader_command = {
+    .name = "move-leader",
+    .what = "make another member the leader",
+    .usage = "[--FLAG=VALUE]... ID",
+    .takes = TAKES_CLIENT_FLAGS,
+    .unused = "write-out",
+    .least = 1,
+    .most = 1,
+    .ask = transfer_leadership,
 };

@@ -19,7 +19,6 @@ static const struct {
     {"", "set write", "t4 put stores a value"},
     {"", "ls list keys scan read cat", "t4 get --prefix PREFIX reads keys"},
     {"", "rm delete remove", "t4 help del shows how to delete keys"},
-    {"", "compaction", "t4 help compact shows how to discard history"},
     {"", "backup dump save",
      "t4 snapshot save FILE writes a backup, and t4 export FILE a readable one"},
     {"", "undo undelete revert rollback",
@@ -51,7 +50,7 @@ static const struct {
 /* People run what is suggested, so a guess is never one of these. */
 static const char destructive[] =
     "del delete remove reset* unfork revoke* compact restore recover gc promote merge "
-    "move kill rollback disable disarm disconnect apply back";
+    "move* kill rollback disable disarm disconnect apply back";
 
 static const char *
 usual_word(const char *group, const char *word)

@@ -18,7 +18,8 @@
 
 #define SERVERS_KEY "servers"
 #define ADDRESSES_KEY "addresses"
-#define FLEET_KEY "fleet" /* the URL of the fleet that serves this database */
+#define ADOPTED_KEY "adopted" /* the used values of t4 etcd --adopt-store */
+#define FLEET_KEY "fleet"     /* the URL of the fleet that serves this database */
 #define SERVERS_MAX 16u
 #define SERVERS_REMOVED_MAX 32u
 #define SERVERS_TEXT_MAX 65536u

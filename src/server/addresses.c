@@ -40,7 +40,10 @@ struct addresses {
 
 /* --- unix sockets ------------------------------------------------------------------- */
 
-/* The path must fit into a socket's address, and into a list of URLs. */
+/*
+ * The path must fit into a socket's address, and into a list of URLs.  kubeadm copies etcd's data
+ * directory at an upgrade, and fails on a socket.
+ */
 static void
 choose_folder(struct addresses *a)
 {
@@ -48,7 +51,7 @@ choose_folder(struct addresses *a)
     const char *data = real != NULL ? real : a->options->set.place.data_dir;
     size_t n = (size_t)snprintf(a->folder, sizeof a->folder, "%s/sockets", data);
 
-    if (n + HASHED_NAME_BYTES > SOCKET_PATH_MAX ||
+    if (a->options->etcd != NULL || n + HASHED_NAME_BYTES > SOCKET_PATH_MAX ||
         strspn(a->folder, PLAIN_BYTES "/+") < n)
         snprintf(a->folder, sizeof a->folder, "/tmp/t4-%u-%016" PRIx64,
                  (unsigned)geteuid(), hash_bytes(0, data, strlen(data)));

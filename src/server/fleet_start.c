@@ -14,18 +14,6 @@
 
 #define CHECK_NS (2 * SECOND)
 
-static bool
-has_file(const char *dir, const char *name)
-{
-    struct env *env = env_posix();
-    char *path = env_path(dir, name);
-    struct env_stat st;
-    bool has = env->stat(env->state, path, &st, NULL) == T4_OK;
-
-    mem_free(path);
-    return has;
-}
-
 t4_status
 fleet_check_directory(const struct run_options *o, struct error *error)
 {
@@ -34,13 +22,13 @@ fleet_check_directory(const struct run_options *o, struct error *error)
     char *above;
     t4_status status;
 
-    if (!o->set.fleet.enabled && has_file(dir, FLEET_CATALOG "/identity")) {
+    if (!o->set.fleet.enabled && directory_has(dir, FLEET_CATALOG "/identity")) {
         error_set(error, T4_E_INVALID, "the data directory %s belongs to a fleet", dir);
         return error_hint(error, "add --fleet, or use another --data-dir");
     }
     if (!o->set.fleet.enabled)
         return T4_OK;
-    if (has_file(dir, "identity")) {
+    if (directory_has(dir, "identity")) {
         error_set(error, T4_E_INVALID,
                   "the data directory %s belongs to a single database", dir);
         return error_hint(error, "give the fleet an empty --data-dir");
@@ -72,7 +60,7 @@ fleet_check_prefix(const struct run_options *o, struct error *error)
     struct object_store *store;
     t4_status status;
 
-    if (!o->set.fleet.enabled || has_file(o->own_dir, "identity"))
+    if (!o->set.fleet.enabled || directory_has(o->own_dir, "identity"))
         return T4_OK;
     /* The lock has the same name below a seal, which would set itself up here. */
     if (strncmp(url, "seal+", 5) == 0)
@@ -102,7 +90,7 @@ fleet_has_prefix(struct object_store *store)
     object_cancel_alone(view); /* a failed node has cancelled the store */
     /* A directory store does not show the objects of the stores below it. */
     has = path != NULL
-              ? has_file(path + strlen("file://"), FLEET_CATALOG)
+              ? directory_has(path + strlen("file://"), FLEET_CATALOG)
               : head(view, FLEET_CATALOG "/" LOCK_KEY, CHECK_NS, &ignored) == T4_OK;
     /* A single database may have another one below it that is called catalog. */
     has = has && head(view, LOCK_KEY, CHECK_NS, &ignored) == T4_E_NOTFOUND;
@@ -122,7 +110,7 @@ fleet_explain_failure(struct object_store *store, struct error *error)
 uint64_t
 fleet_earlier_member_id(const struct run_options *o)
 {
-    return o->set.fleet.enabled && !has_file(o->own_dir, "identity")
+    return o->set.fleet.enabled && !directory_has(o->own_dir, "identity")
                ? fleet_member_id_in(env_posix(), o->set.place.data_dir)
                : 0;
 }

@@ -90,7 +90,7 @@ static void
 look_at_name(void *arg, const char *name)
 {
     static const char *const known[] = {
-        "lock", "store", "tmp", NOTE, NOTE ".new",
+        "lock", "store", "tmp", "first-start", NOTE, NOTE ".new",
         /* File systems put these, and dot files, at the root of a volume. */
         "lost+found", "aquota.user", "aquota.group", "System Volume Information",
         "$RECYCLE.BIN"};

@@ -16,6 +16,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "base/env/file.h"
 #include "base/memory.h"
 
 /* --- helpers ------------------------------------------------------------------------ */
@@ -58,6 +59,18 @@ options_keep(struct run_options *o, char *text)
     return o->texts[o->n_texts++] = text;
 }
 
+bool
+directory_has(const char *dir, const char *name)
+{
+    struct env *env = env_posix();
+    char *path = env_path(dir, name);
+    struct env_stat st;
+    bool has = env->stat(env->state, path, &st, NULL) == T4_OK;
+
+    mem_free(path);
+    return has;
+}
+
 /* --- finding the texts -------------------------------------------------------------- */
 
 /* List values may be secrets, so the error does not quote them. */
@@ -94,8 +107,8 @@ read_given(struct options_reader *r, const struct given_settings *given)
 }
 
 /* Orchestrators set T4_SERVICE_HOST, T4_PORT and the like for a service named t4. */
-static bool
-is_service_link(const char *name, const char *value)
+bool
+options_is_service_link(const char *name, const char *value)
 {
     return strstr(name, "_SERVICE_HOST") != NULL ||
            strstr(name, "_SERVICE_PORT") != NULL || strstr(name, "_PORT_") != NULL ||
@@ -107,7 +120,8 @@ run_options_is_client_variable(const char *name)
 {
     return name_matches(
         "T4_ENDPOINTS T4_CACERT T4_CERT T4_KEY T4_KEY_PASSWORD_FILE T4_USER "
-        "T4_PASSWORD T4_PASSWORD_FILE T4_JWT_TOKEN T4_TOKEN_FILE T4_DATABASE",
+        "T4_PASSWORD T4_PASSWORD_FILE T4_JWT_TOKEN T4_TOKEN_FILE T4_DATABASE "
+        "T4_KUBEADM T4_KUBEADM_DIR",
         name);
 }
 
@@ -135,7 +149,7 @@ check_variable(struct options_reader *r, const char *entry)
     name[n] = '\0';
     snprintf(variable, sizeof variable, "%.*s", (int)(equals - entry), entry);
     if (options_named(name) != NULL || run_options_is_client_variable(variable) ||
-        is_service_link(variable, equals + 1))
+        options_is_service_link(variable, equals + 1))
         return T4_OK;
     needs = setting_refusal(name);
     if (needs != NULL) {
@@ -170,15 +184,15 @@ read_list_variable(struct options_reader *r, const struct setting *s, const char
     return st;
 }
 
-static const char *
-variable_of(const struct options_reader *r, const struct setting *s)
+const char *
+options_variable(char *const *environment, const struct setting *s)
 {
     const char *names[] = {s->name, setting_alias(SETTINGS_SERVER, s)}, *value = NULL;
     char variable[SETTING_NAME_BYTES];
 
     for (size_t i = 0; i < 2 && value == NULL && names[i] != NULL; i++) {
         setting_variable(names[i], variable, sizeof variable);
-        value = environment_value(r->environment, variable);
+        value = environment_value(environment, variable);
     }
     return value;
 }
@@ -192,7 +206,7 @@ read_variables(struct options_reader *r, bool own_store)
         st = check_variable(r, *entry);
     for (size_t i = 0; i < settings_count && st == T4_OK; i++) {
         const struct setting *s = &settings_table[i];
-        const char *value = variable_of(r, s);
+        const char *value = options_variable(r->environment, s);
 
         if (r->found[i].source == FROM_FLAG || value == NULL ||
             (s->takers & SETTINGS_SERVER) == 0)
@@ -266,7 +280,8 @@ run_options_make(const struct given_settings *given, char *const *environment,
     t4_status st;
 
     *out = (struct run_options){.backends.other_store = given->other_store,
-                                .backends.for_command = given->for_command};
+                                .backends.for_command = given->for_command,
+                                .etcd = given->etcd};
     settings_default(&out->set);
     st = read_given(&r, given);
     if (st == T4_OK)

@@ -22,10 +22,13 @@
 #define MAX_LISTEN 16
 #define MAX_WARNINGS 32
 
+struct etcd_flags;
+
 struct run_options {
     struct settings set;                      /* including defaults found at run time */
     enum setting_source source[SETTINGS_MAX]; /* indexed like settings_table */
     struct backends_options backends;
+    const struct etcd_flags *etcd; /* NULL unless this is t4 etcd */
 
     /* Derived from the settings. */
     bool data_dir_given;                             /* it is not the default */
@@ -58,8 +61,9 @@ struct given_settings {
     size_t n;
     /* The URL of a second store whose plugin also takes settings, or NULL. */
     const char *other_store;
-    bool for_command; /* other than t4 run */
-    bool own_store;   /* ignore the variables that name a store */
+    bool for_command;              /* other than t4 run */
+    bool own_store;                /* ignore the variables that name a store */
+    const struct etcd_flags *etcd; /* or NULL */
 };
 
 /*
@@ -74,6 +78,9 @@ void run_options_follow_store(struct run_options *o);
 void run_options_free(struct run_options *o);
 /* The client commands read these, often from the same environment as the server. */
 bool run_options_is_client_variable(const char *name);
+
+/* Does this file or folder exist? */
+bool directory_has(const char *dir, const char *name);
 
 /* Print the help, or one tab-separated line per flag for the documentation test. */
 void run_options_help(FILE *out);

@@ -500,6 +500,23 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
     return listen_begin(p->listen, LISTEN_FOR_CLIENTS, error);
 }
 
+bool
+peers_expect_self(struct peers *p, struct server_list *list)
+{
+    for (uint32_t i = 0; i < list->n; i++)
+        if (servers_advertise_alike(&list->server[i], &p->self))
+            return true;
+    p->lookups_ns = LOOKUPS_NS;
+    return roster_announcement_of(list, &p->self, is_own_address, p) != NULL;
+}
+
+t4_status
+peers_probe(struct peers *p, const struct listed_server *server)
+{
+    return servers_advertise_alike(server, &p->self) ? T4_E_UNAVAILABLE
+                                                     : network_probe(p->tls, server);
+}
+
 void
 peers_render_metrics(void *arg, struct buffer *out)
 {

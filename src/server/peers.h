@@ -11,6 +11,7 @@
 
 #include "api/grpc/grpc.h"
 #include "fleet/fleet.h"
+#include "format/servers.h"
 #include "server/options.h"
 #include "service/service.h"
 
@@ -22,6 +23,11 @@ struct peers;
 /* Binds the peer address and reads the TLS files. Sets *out even if it fails. */
 t4_status peers_open(const struct run_options *o, struct peers **out,
                      struct error *error);
+
+/* Is this server's address listed or announced? */
+bool peers_expect_self(struct peers *p, struct server_list *list);
+/* As network_probe().  This server's own address counts as silent. */
+t4_status peers_probe(struct peers *p, const struct listed_server *server);
 
 struct peers_parts {
     struct service *service;

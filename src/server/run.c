@@ -64,9 +64,12 @@
 #include "reseed/reseed.h"
 #include "server/addresses.h"
 #include "server/descriptors.h"
+#include "server/etcd_flags.h"
+#include "server/first_start.h"
 #include "server/fleet_start.h"
 #include "server/from_snapshot.h"
 #include "server/memory_plan.h"
+#include "server/move_at_start.h"
 #include "server/options.h"
 #include "server/owner.h"
 #include "server/peers.h"
@@ -662,6 +665,33 @@ open_backends(struct server *s, struct error *error)
     return backends_open_store(&s->backends, options, error);
 }
 
+static void
+show_wait(void *s, const char *reason)
+{
+    set_state(s, HTTP_STARTING, reason);
+}
+
+/* Settles which database the node will find. */
+static t4_status
+prepare_data(struct server *s, struct error *error)
+{
+    struct run_options *o = &s->options;
+    t4_status st = T4_OK;
+
+    if (o->etcd != NULL && move_at_start_is_due(o)) {
+        set_state(s, HTTP_STARTING, "moving the database to the object store");
+        st = move_at_start(o, &s->backends, fatal, error);
+    }
+    if (st == T4_OK && o->etcd != NULL)
+        st = first_start_admit(
+            &(struct first_start){o, s->backends.store, s->peers, show_wait, s}, error);
+    if (st == T4_OK && o->set.begin.from_snapshot != NULL) {
+        set_state(s, HTTP_STARTING, "restoring the snapshot");
+        st = from_snapshot(o, s->backends.store, error);
+    }
+    return st;
+}
+
 static t4_status
 open_node(struct server *s, struct error *error)
 {
@@ -708,6 +738,8 @@ open_node(struct server *s, struct error *error)
     crash_guard(set->place.data_dir, options.data_dir);
     s->node_options = options;
     st = node_open(&options, &s->node, error);
+    if (s->options.etcd != NULL)
+        first_start_finish(&s->options);
     if (st == T4_E_CORRUPT && !set->fleet.enabled && options.store != NULL)
         fleet_explain_failure(options.store, error);
     s->has_failed_for_good = st == T4_E_CORRUPT || st == T4_E_UNSUPPORTED;
@@ -726,6 +758,8 @@ open_service(struct server *s, struct error *error)
     options.set = s->options.set.requests;
     options.auth = s->options.set.auth;
     options.jwt = s->jwt;
+    if (s->options.etcd != NULL)
+        options.peer_url = s->options.etcd->peer_url;
     options.call_prefix = s->options.set.script.call_prefix;
     if (s->backends.n_auth > 0) {
         options.auth_ops = &s->backends.auth[0].ops;
@@ -1000,17 +1034,17 @@ start_serving(struct server *s, struct error *error)
     if (st != T4_OK)
         return st;
     run_options_follow_store(&s->options);
-    st = owner_check(o->set.place.data_dir, error);
+    st = first_start_refuse_etcd(o, error);
+    if (st == T4_OK)
+        st = owner_check(o->set.place.data_dir, error);
     if (st == T4_OK)
         st = fleet_check_directory(o, error);
     if (st == T4_OK)
         st = fleet_check_prefix(o, error);
     if (st == T4_OK)
         st = open_backends(s, error);
-    if (st == T4_OK && o->set.begin.from_snapshot != NULL && !s->returns) {
-        set_state(s, HTTP_STARTING, "restoring the snapshot");
-        st = from_snapshot(&s->options, s->backends.store, error);
-    }
+    if (st == T4_OK && !s->returns)
+        st = prepare_data(s, error);
     if (st == T4_OK)
         st = open_node(s, error);
     /* Clients are about to be served, so from here a signal must stop us gracefully. */
@@ -1136,7 +1170,8 @@ server_run(const struct given_settings *given, char *const *environment,
     int status = EXIT_OK;
 
     if (run_options_make(given, environment, o, &error) != T4_OK) {
-        fprintf(stderr, "t4 run: %s\n", error.message);
+        fprintf(stderr, "t4 %s: %s\n", given->etcd != NULL ? "etcd" : "run",
+                error.message);
         if (error.hint[0] != '\0')
             fprintf(stderr, "  %s\n", error.hint);
         run_options_free(o);
@@ -1150,6 +1185,8 @@ server_run(const struct given_settings *given, char *const *environment,
     LOG_INFO("starting", "version", T4_VERSION, "settings", o->changed, NULL);
     for (size_t i = 0; i < o->n_warnings; i++)
         LOG_WARN(o->warnings[i], NULL);
+    if (o->etcd != NULL)
+        etcd_flags_log(o->etcd);
     s.apply_users = apply_users;
     status = serve(&s);
     log_writer_flush();

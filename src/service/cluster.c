@@ -26,11 +26,11 @@
 /* --- the member --------------------------------------------------------------------- */
 
 /*
- * http://HOST:2380 with the host of the first client URL; for the path of a socket,
- * localhost.
+ * The advertised URL, or else http://HOST:2380 with the host of the first client URL; for the
+ * path of a socket, localhost.
  */
 static void
-peer_url(const char *client_urls, char *out)
+peer_url(const struct service *s, const char *client_urls, char *out)
 {
     const char *host = strstr(client_urls, "://"), *end;
     int n;
@@ -41,7 +41,9 @@ peer_url(const char *client_urls, char *out)
         if (*p == ':' && memchr(p, ']', (size_t)(end - p)) == NULL)
             end = p;
     n = (int)(end - host);
-    if (n == 0 || n > PEER_URL_BYTES - 20 || strncmp(client_urls, "unix", 4) == 0)
+    if (s->options.peer_url != NULL && !s->options.is_guest)
+        snprintf(out, PEER_URL_BYTES, "%s", s->options.peer_url);
+    else if (n == 0 || n > PEER_URL_BYTES - 20 || strncmp(client_urls, "unix", 4) == 0)
         snprintf(out, PEER_URL_BYTES, "http://localhost:" PEER_PORT);
     else
         snprintf(out, PEER_URL_BYTES, "http://%.*s:" PEER_PORT, n, host);
@@ -100,7 +102,7 @@ service_members_write(struct service_request *r)
         return;
     }
     node_status(r->service->node, &status);
-    peer_url(status.advertise_urls, peer);
+    peer_url(r->service, status.advertise_urls, peer);
     service_write_member(r, PB_MEMBER_LIST_RESPONSE_MEMBERS, status.member_id,
                          status.name, peer, status.advertise_urls, false);
 }
@@ -275,13 +277,14 @@ static void
 own_peer_url(const struct service_request *r, struct node_status *status, char *peer)
 {
     node_status(r->service->node, status);
-    peer_url(status->advertise_urls, peer);
+    peer_url(r->service, status->advertise_urls, peer);
 }
 
 void
 service_member_add(struct service_request *r)
 {
-    enum etcd_error error = ETCD_CANNOT_GROW;
+    enum etcd_error error =
+        r->service->options.peer_url != NULL ? ETCD_NEEDS_STORE : ETCD_CANNOT_GROW;
     struct node_status status;
     char peer[PEER_URL_BYTES];
 

@@ -821,3 +821,26 @@ network_free(struct network *n)
     mutex_destroy(&n->lock);
     mem_free(n);
 }
+
+t4_status
+network_probe(struct mutual_tls *tls, const struct listed_server *server)
+{
+    struct metrics *unused = mem_zalloc(sizeof *unused);
+    struct network *n =
+        network_new(&(struct network_options){.tls = tls, .metrics = unused});
+    struct peer_connection *c = peer_connection_new(n, -1);
+    struct error ignored = {0};
+    t4_status st = T4_E_NOMEM;
+
+    if (c != NULL) {
+        c->to = *server;
+        st = peer_connection_dial(c, &ignored);
+        if (st == T4_OK && mutual_has_ca(tls) &&
+            peer_connection_secure(c, &ignored) != T4_OK)
+            st = T4_E_DENIED;
+        peer_connection_free(c);
+    }
+    network_free(n);
+    mem_free(unused);
+    return st;
+}

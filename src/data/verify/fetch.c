@@ -208,6 +208,7 @@ take_unknown(struct pages *p, struct t4_slice key)
         slice_equal(key, slice_str(REGISTRY_KEY)) ||
         slice_equal(key, slice_str(SERVERS_KEY)) ||
         slice_equal(key, slice_str(ADDRESSES_KEY)) ||
+        slice_equal(key, slice_str(ADOPTED_KEY)) ||
         slice_equal(key, slice_str(FLEET_KEY)) ||
         /* From a start-up probe in progress. */
         slice_has_prefix(key, slice_str("probe/")))

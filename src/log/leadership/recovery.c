@@ -145,6 +145,9 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
                            object_url(o->store));
     if (status == T4_OK && out->is_needed && o->accept_loss)
         status = accept_loss(o, chain, out, error);
+    else if (status == T4_OK && o->accept_loss && o->checks_any_holder &&
+             o->wait_second != NULL && !out->lock.released)
+        status = check_is_dead(o, chain, error);
     objectlog_close(chain);
     return status;
 }

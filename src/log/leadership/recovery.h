@@ -14,7 +14,8 @@ struct recovery_options {
     struct env *env;
     struct object_store *store;
     uint64_t timeout_ns;
-    bool accept_loss; /* false: only report */
+    bool accept_loss;       /* false: only report */
+    bool checks_any_holder; /* wait for a sign of life even if nothing can be lost */
     /* Sleeps a second while we wait for a sign of life. NULL: do not wait. */
     void (*wait_second)(unsigned seconds_left);
 };

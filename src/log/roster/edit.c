@@ -277,6 +277,24 @@ others_carry_on(struct server_list *list, const struct listed_server *s,
     return voters > 0 ? 2 * votes > voters : servers > 0;
 }
 
+static void
+bar_id(struct server_list *list, uint64_t id)
+{
+    if (list->n_removed == SERVERS_REMOVED_MAX)
+        memmove(list->removed, list->removed + 1,
+                --list->n_removed * sizeof list->removed[0]);
+    list->removed[list->n_removed++] = id;
+}
+
+void
+roster_remove_all(struct server_list *list)
+{
+    while (list->n > 0)
+        bar_id(list, list->server[--list->n].id);
+    while (list->n_announced > 0)
+        bar_id(list, list->announced[--list->n_announced].id);
+}
+
 /* An announced id is barred too, because a server that is starting may have adopted it. */
 static enum roster_outcome
 remove_member(struct server_list *list, struct listed_server *s,
@@ -284,10 +302,7 @@ remove_member(struct server_list *list, struct listed_server *s,
 {
     if (s != NULL && !others_carry_on(list, s, e))
         return ROSTER_LAST_VOTER;
-    if (list->n_removed == SERVERS_REMOVED_MAX)
-        memmove(list->removed, list->removed + 1,
-                --list->n_removed * sizeof list->removed[0]);
-    list->removed[list->n_removed++] = s != NULL ? s->id : a->id;
+    bar_id(list, s != NULL ? s->id : a->id);
     if (s != NULL)
         roster_erase(list, s);
     else

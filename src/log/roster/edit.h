@@ -52,6 +52,8 @@ enum roster_outcome roster_apply(struct server_list *list, const struct roster_e
 /* Also finds a server by the id that was announced for it.  NULL: there is none. */
 struct listed_server *roster_resolve(struct server_list *list, uint64_t id);
 void roster_erase(struct server_list *list, struct listed_server *s);
+/* Removes every server and announcement.  None of them may return. */
+void roster_remove_all(struct server_list *list);
 
 /* Do this host and port lead to the server in question? It may wait for a name server. */
 typedef bool roster_address_test(void *arg, const char *host, const char *port);

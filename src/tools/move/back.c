@@ -107,6 +107,7 @@ is_known(struct t4_slice key)
     return slice_equal(key, slice_str(LOCK_KEY)) ||
            slice_equal(key, slice_str(SERVERS_KEY)) ||
            slice_equal(key, slice_str(ADDRESSES_KEY)) ||
+           slice_equal(key, slice_str(ADOPTED_KEY)) ||
            slice_equal(key, slice_str(ENDPOINTS_KEY)) ||
            slice_equal(key, slice_str(MANIFEST_KEY));
 }

@@ -1,0 +1,215 @@
+#!/usr/bin/python3
+"""916_stacked.t - t4 etcd under kubeadm's commands: first starts, joins, resets and the loss of all machines.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import pathlib
+import re
+import shutil
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import pki
+import t4test
+from authtest import outcome
+from clustertest import Cluster, retry, wait_for
+from etcdclient import api
+from stackedtest import ETCDCTL, ETCDUTL, Machine, certificates
+
+tap = t4test.Tap()
+ADOPT = ["--adopt-store", "--take-over-now"]
+
+
+def keys(server):
+    return [kv.key.decode() for kv in retry(server.client.prefix, b"/").kvs]
+
+
+def upload(server, key):
+    return retry(server.client.call, "KV/Put", api.PutRequest(key=key), metadata=[("t4-durability", "object")]).header.revision
+
+
+def client(server, *words, program=ETCDCTL):
+    return pki.must(pki.run(program, *words, "--kubeadm-dir=" + server.pki, "--endpoints=" + server.url, "--command-timeout=60s"))
+
+
+def refuses(server, words, name):
+    tap.ok(words in server.refusal(), name, server.log_tail())
+
+
+def wait_for_votes(cluster):
+    wait_for("elections by majority", lambda: b" votes\n" in pathlib.Path(cluster.store.path, "leader-lock").read_bytes())
+    for server in cluster.running():
+        upload(server, b"/a")
+
+
+def init(a):
+    a.joins = True
+    refuses(a, "there is no database", "empty directory, existing, empty prefix: refused")
+    a.reset().options += ADOPT
+    refuses(a, "--adopt-store expects", "--adopt-store with a wrong prefix creates no empty cluster")
+    del a.options[-2:]
+    os.makedirs(a.data_dir + "/member/snap")
+    refuses(a, "--from-snapshot", "etcd's directory: refused, with the way to migrate")
+    tap.equal(os.listdir(a.data_dir), ["member"], "and left as it was")
+    a.reset().store.control("outage")
+    a.start(wait=False)
+    wait_for("the warning", lambda: "has to wait" in a.log())
+    a.store.control("hold-answer put cluster")
+    wait_for("the new database", lambda: os.path.exists(a.store.plain_url.removeprefix("file://") + "/cluster"))
+    a.kill()
+    a.store.control()
+    tap.ok(upload(a.start(), b"/a"), "empty directory, new, empty prefix: creates the database, despite an outage and a crash")
+    tap.equal(re.findall("WARN(?!.*(?:wait|store)).*", a.log()), [], "kubeadm's flags cause no warning")
+
+
+def join(cluster, a, b, c):
+    b.joins = True
+    tap.ok(b.start(wait=False).waits_for("not a member") and list(retry(a.members)) == [a.peer_url],
+           "empty directory, existing, a database: waits for its announcement")
+    a.store.control("latency 1100")  # a read and a write take longer than kubeadm waits
+    tap.ok("DEADLINE_EXCEEDED" in a.announce(b), "MemberAdd takes effect although the bucket is too slow for kubeadm")
+    tap.ok("DEADLINE_EXCEEDED" in a.promote(b), "so does MemberPromote")
+    a.store.control("fail put servers 2 after")
+    a.admit(c)
+    a.store.control()
+    tap.equal({url: (m.name, m.isLearner) for url, m in retry(a.members).items()}, {m.peer_url: (m.name, False) for m in (a, b, c)},
+              "with lost answers too, each machine is a member once")
+    wait_for_votes(cluster)
+    tap.equal([keys(b), keys(c)], [["/a"]] * 2, "and has the keys")
+
+
+def cold_start(cluster):
+    for server in cluster.servers:
+        server.kill()
+        server.joins, server.others = False, []
+    with cluster.store_outage():
+        for server in cluster.servers:
+            server.start(wait=False)
+        for server in cluster.servers:
+            wait_for("the startup probe", server.is_ready)
+            tap.ok(retry(server.client.put, b"/a") and not retry(server.client.status).errors,
+                   "t4's directory: %s starts and is healthy, without the bucket" % server.name)
+    leader, other, _ = cluster.settle()
+    tap.ok("transferred from %x to %x" % (leader.id(), other.id()) in pki.run(
+        ETCDCTL, "move-leader", "%x" % other.id(), "--command-timeout=60s", "--endpoints=%s,%s" % (other.address, leader.address)).stdout,
+        "etcdctl move-leader finds the leader")
+
+
+def lose_one(cluster, a, c):
+    c.reset().pki = certificates("other")
+    refuses(c, "TLS handshake", "kubeadm init with a new CA does not join the old cluster")
+    c.pki = a.pki
+    c.options += ADOPT
+    tap.ok(keys(c.start()) == ["/a"] and "adopted" not in c.log(), "empty directory, new, a database: a listed server joins the others")
+    cluster.settle()
+    for server in cluster.servers:
+        server.store.control("latency 300", "fail put servers 1 after")
+    a.remove(c)
+    tap.equal(c.wait(), 0, "MemberRemove works with a slow bucket and a lost answer")
+    for server in cluster.servers:
+        server.store.control()
+    refuses(c.reset(), "is running", "a reset machine neither rejoins nor adopts the store of a living cluster")
+    a.admit(c)
+    wait_for_votes(cluster)
+
+
+def lose_all(cluster, a, b, c):
+    upload(a, b"/b")
+    with cluster.store_outage():
+        last = retry(a.client.put, b"/lost").header.revision
+        for server in cluster.servers:
+            server.kill()
+    refuses(a.reset(), "add --adopt-store", "empty directory, new, a database, no server answers: refused")
+    a.options += ADOPT
+    tap.equal(keys(a.start()), ["/a", "/b"], "--adopt-store continues with what the bucket has")
+    tap.ok(re.search("WARN.*writes after this revision are lost.*revision=\\d", a.log()), "and says what is lost", a.log_tail())
+    tap.ok(upload(a, b"/c") > last + 1 and list(retry(a.members)) == [a.peer_url], "revisions jump, and the old members are gone")
+    b.start(wait=False).wait()
+    tap.ok(list(retry(a.members)) == [a.peer_url], "an old member cannot return with its disk", b.log_tail())
+    a.admit(c.reset())
+    revision = upload(a.restart(crash=False), b"/d")
+    tap.ok(keys(c) == ["/a", "/b", "/c", "/d"] and (a.log() + c.log()).count("adopted the store") == 1, "the flag is harmless at joins and restarts")
+    c.stop()
+    a.stop()
+    refuses(c.reset(), "already used", "and for a member that loses its disk while the others are down")
+    c.options.append("--adopt-store=again")
+    tap.ok(upload(c.start(), b"/e") == revision + 1 and "no acknowledged write is lost" in c.log(),
+           "a new word adopts again; after a clean stop, nothing is lost", c.log_tail())
+
+
+def life_of_a_cluster(cluster):
+    a, b, c = (cluster.add(kind=Machine) for _ in range(3))
+    init(a)
+    join(cluster, a, b, c)
+    cold_start(cluster)
+    lose_one(cluster, a, c)
+    lose_all(cluster, a, b, c)
+
+
+def unreachable_leader(cluster):
+    a, b = cluster.add("--advertise-peer=" + t4test.CLOSED_PORT).start(), cluster.add("--adopt-store", kind=Machine)
+    b.start(wait=False)
+    wait_for("the refusal", lambda: keys(a) or not b.running())
+    tap.ok("holds the lock" in b.log() and upload(a, b"/a") == 2, "a leader that only the bucket can reach keeps its store", b.log_tail())
+
+
+def static_cluster(cluster):
+    a, b, c = (cluster.add(kind=Machine) for _ in range(3))
+    for server in cluster.servers:
+        server.others = [other for other in cluster.servers if other is not server]
+    upload(a.start(), b"/a")
+    a.stop()
+    tap.ok(b.start(wait=False).waits_for("another member"), "a member of a static --initial-cluster waits for the others")
+    a.start(wait=False)
+    tap.equal([keys(c.start()), keys(b)], [["/a"]] * 2, "and joins them without an announcement")
+
+
+def without_bucket(cluster):
+    a, b = cluster.add("--data-format=4", kind=Machine), cluster.add(kind=Machine)
+    a.has_bucket = b.has_bucket = False
+    b.joins = True
+    refuses(b, "needs --object-store", "without a bucket, a joining server starts no database of its own")
+    retry(a.start().client.put, b"/a")
+    tap.equal(list(retry(a.members)), [a.peer_url], "one machine works, with kubeadm's peer URL")
+    tap.ok("--object-store=" in outcome(a.client, "Cluster/MemberAdd", peerURLs=[b.peer_url]), "MemberAdd says how to get a bucket")
+    client(a, "snapshot", "save", "snapshot")
+    socket = re.search("unix://(\\S+)", client(a, "branch", "fork", "trial", program=a.binary))[1]
+    tap.ok(pathlib.Path(socket).is_socket() and not any(path.is_socket() for path in pathlib.Path(a.data_dir).rglob("*")),
+           "a branch's socket is outside the directory that an upgrade copies")
+    client(a, "branch", "unfork", "trial", program=a.binary)
+    a.stop()
+    with t4test.Etcd() as etcd:
+        etcd.data_dir = a.data_dir
+        tap.ok(etcd.start(wait=False).wait() != 0 and not os.path.exists(a.data_dir + "/member"),
+               "etcd does not start empty on t4's directory either", etcd.log_tail())
+    shutil.move(shutil.copytree(a.data_dir, a.directory + "/etcd"), a.data_dir)  # as kubeadm 1.34 after a failed upgrade
+    a.options.remove("--data-format=4")
+    last = retry(a.start().client.put, b"/b").header.revision
+    a.kill()
+    a.has_bucket = b.has_bucket = True
+    a.store.control("hold put manifest/")
+    a.start(wait=False)
+    wait_for("the move", lambda: os.path.exists(cluster.store.path + "/moving"))
+    a.kill()
+    a.store.control()
+    a.start().admit(b)
+    tap.equal((keys(b), upload(b, b"/c")), (["/a", "/b"], last + 1), "--object-store moves the data, despite crashes before and during the move")
+    tap.equal([server.status()["data_format"] for server in (a, b)], [4, 4], "no start has raised the data format")
+    b.stop()
+    a.stop()
+    a.has_bucket = False
+    refuses(a, cluster.store.path, "if the flag is lost again, the stale built-in store is not served")
+    pki.must(pki.run(ETCDUTL, "snapshot", "restore", "snapshot", "--data-dir", b.reset().data_dir))
+    refuses(b, "cannot move", "a directory from etcdutl snapshot restore is not dropped for the bucket's database")
+    b.store.plain_url += "2"
+    tap.equal(keys(b.start()), ["/a"], "and moves to a new prefix")
+
+
+for part in (life_of_a_cluster, unreachable_leader, static_cluster, without_bucket):
+    if part.__name__ in (sys.argv[1:] or [part.__name__]):
+        with Cluster() as machines:
+            part(machines)
+tap.done()

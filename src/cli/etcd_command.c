@@ -1,0 +1,99 @@
+/*
+ * etcd_command.c - t4 etcd.  server/etcd_flags.c reads its words, by the rules of Go.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "base/log.h"
+#include "cli/auth_command.h"
+#include "cli/commands.h"
+#include "node/node.h"
+#include "server/etcd_flags.h"
+#include "server/run.h"
+
+static int
+print_translation(const struct invocation *v, const struct given_settings *given)
+{
+    const struct etcd_flags *e = given->etcd;
+    struct error error = {0};
+    struct run_options o;
+    t4_status st = run_options_make(given, v->environment, &o, &error);
+
+    etcd_flags_log(e);
+    for (size_t i = 0; i < o.n_warnings; i++)
+        LOG_WARN(o.warnings[i], NULL);
+    if (st == T4_OK) {
+        printf("settings: %s\nfirst start: --initial-cluster-state=%s", o.changed,
+               e->is_joining ? "existing" : "new");
+        if (e->initial_cluster != NULL)
+            printf(" --initial-cluster=%s", e->initial_cluster);
+        if (e->adopt_word != NULL)
+            printf(" --adopt-store=%s", e->adopt_word);
+        printf("\n%s", (const char *)e->reasons.data);
+    }
+    run_options_free(&o);
+    return st == T4_OK ? EXIT_OK : complain(v, &error, EXIT_USAGE);
+}
+
+static int
+run_as_etcd(struct invocation *v)
+{
+    struct error error = {0};
+    struct etcd_flags e;
+    t4_status st = etcd_flags_read(v->n, v->word, v->environment, &e, &error);
+    const struct given_settings given = {.at = e.settings, .n = e.n_settings, .etcd = &e};
+    int status = EXIT_OK;
+
+    if (st != T4_OK)
+        status = complain(v, &error, EXIT_USAGE);
+    else if (e.wants_help)
+        command_help(stdout, v);
+    else if (e.wants_version)
+        printf("etcd Version: %s\nt4 Version: %s\n", NODE_ETCD_VERSION, T4_VERSION);
+    else if (e.is_dry_run)
+        status = print_translation(v, &given);
+    else
+        status = server_run(&given, v->environment, auth_apply_in_server);
+    etcd_flags_free(&e);
+    return status;
+}
+
+/* Only for the help and for completion. */
+static const struct flag shown_flags[] = {
+    SHOWN_SETTING("object-store", "URL",
+                  "the store of all members; without it, this is a single server"),
+    {.name = "config-file",
+     .type = FLAG_PATH,
+     .argument = "FILE",
+     .help = "etcd's configuration file, which replaces etcd's flags and variables"},
+    {.name = "initial-cluster",
+     .type = FLAG_TEXT,
+     .argument = "LIST",
+     .help = "for an empty data directory: the members, as NAME=URL,..."},
+    {.name = "initial-cluster-state",
+     .type = FLAG_CHOICE,
+     .argument = "STATE",
+     .valid = "new|existing",
+     .default_text = "new",
+     .help =
+         "for an empty data directory: create a new cluster, or join an existing one"},
+    {.name = "adopt-store",
+     .type = FLAG_TEXT,
+     .argument = "WORD",
+     .help = "continue the store's database after all members are lost; each word works "
+             "once, and the flag alone means true"},
+    {.name = "dry-run", .help = "check the flags, print what becomes of them, and exit"},
+    {.name = "version", .help = "print the versions of the etcd API and of t4"},
+    FLAGS_END,
+};
+
+const struct command etcd_command = {
+    .name = "etcd",
+    .what = "serve with etcd's flags, in place of etcd",
+    .usage = "[--FLAG=VALUE]...",
+    .text = "It takes the flags and ETCD_* variables of etcd 3.5 to 3.7, and those of t4 "
+            "run.\n"
+            "A link to t4 that is named etcd runs this command.\n",
+    .flags = shown_flags,
+    .takes = PARSES_ITSELF,
+    .run = run_as_etcd,
+};

@@ -1,0 +1,200 @@
+/*
+ * adopt.c - see adopt.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "server/adopt.h"
+
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "base/env/when.h"
+#include "base/log.h"
+#include "log/leadership/recovery.h"
+#include "log/roster/edit.h"
+#include "server/etcd_flags.h"
+
+/* A missing object reads as empty, without a tag. */
+static t4_status
+read_text(const struct first_start *f, const char *key, struct buffer *text,
+          struct t4_object_info *info, struct error *error)
+{
+    t4_status st;
+
+    *info = (struct t4_object_info){.size = sizeof *info};
+    st = object_get(f->store, slice_str(key), 0, T4_TO_THE_END, SERVERS_TEXT_MAX,
+                    f->options->set.lead.timeout_ns, text, info, error);
+    if (st != T4_E_NOTFOUND)
+        return st;
+    info->tag_length = 0;
+    return T4_OK;
+}
+
+static t4_status
+swap_text(const struct first_start *f, const char *key, const struct buffer *text,
+          const struct t4_object_info *old, struct error *error)
+{
+    struct t4_object_info info = {.size = sizeof info};
+    const struct t4_put put = {.size = sizeof put,
+                               .key = slice_str(key),
+                               .body = buffer_slice(text),
+                               .condition = old->tag_length > 0 ? T4_PUT_IF_MATCH
+                                                                : T4_PUT_IF_ABSENT,
+                               .if_match = slice_of(old->tag, old->tag_length)};
+
+    return object_put(f->store, &put, f->options->set.lead.timeout_ns, &info, error);
+}
+
+/* --- the word ----------------------------------------------------------------------- */
+
+static bool
+has_line(const struct buffer *text, const char *word)
+{
+    for (size_t start = 0, i = 0; i < text->len; i++) {
+        if (text->data[i] != '\n')
+            continue;
+        if (slice_equal(slice_of(text->data + start, i - start), slice_str(word)))
+            return true;
+        start = i + 1;
+    }
+    return false;
+}
+
+static t4_status
+check_word(const struct first_start *f, struct error *error)
+{
+    const char *word = f->options->etcd->adopt_word;
+    struct t4_object_info info;
+    struct buffer used = {0};
+    t4_status st = read_text(f, ADOPTED_KEY, &used, &info, error);
+
+    if (st == T4_OK && has_line(&used, word)) {
+        error_set(error, T4_E_INVALID,
+                  "the data directory is empty, no server of %s answers, and "
+                  "--adopt-store=%s was already used",
+                  object_url(f->store), word);
+        st = error_hint(error, "start the other servers; if all are lost again, give "
+                               "--adopt-store a new value, such as today's date");
+    }
+    buffer_free(&used);
+    return st;
+}
+
+t4_status
+adopt_use_up_word(const struct first_start *f, struct error *error)
+{
+    const char *word = f->options->etcd->adopt_word;
+    struct t4_object_info info;
+    struct buffer used = {0};
+    t4_status st = read_text(f, ADOPTED_KEY, &used, &info, error);
+
+    if (st == T4_OK && !has_line(&used, word)) {
+        buffer_printf(&used, "%s\n", word);
+        st = swap_text(f, ADOPTED_KEY, &used, &info, error);
+    }
+    buffer_free(&used);
+    return st;
+}
+
+/* --- the members -------------------------------------------------------------------- */
+
+t4_status
+adopt_read_servers(const struct first_start *f, struct server_list *list,
+                   struct t4_object_info *info, struct error *error)
+{
+    struct buffer text = {0};
+    t4_status st = read_text(f, SERVERS_KEY, &text, info, error);
+
+    memset(list, 0, sizeof *list);
+    if (st == T4_OK && info->tag_length > 0 &&
+        servers_decode(buffer_slice(&text), list) != T4_OK) {
+        error_set(error, T4_E_CORRUPT, "the list of servers in %s is damaged",
+                  object_url(f->store));
+        st = error_hint(error, "delete the object \"" SERVERS_KEY
+                               "\"; running servers will register again");
+    }
+    buffer_free(&text);
+    return st;
+}
+
+/* kubeadm joins no machine while a listed member is unhealthy. */
+static t4_status
+remove_all_members(const struct first_start *f, struct error *error)
+{
+    struct t4_object_info info;
+    struct server_list list;
+    struct buffer text = {0};
+    t4_status st = adopt_read_servers(f, &list, &info, error);
+
+    if (st != T4_OK || list.n + list.n_announced == 0)
+        return st;
+    roster_remove_all(&list);
+    list.version++;
+    servers_encode(&text, &list);
+    st = swap_text(f, SERVERS_KEY, &text, &info, error);
+    buffer_free(&text);
+    return st;
+}
+
+/* --- the lock ----------------------------------------------------------------------- */
+
+static void
+wait_for_leader(unsigned seconds_left)
+{
+    char left[16];
+
+    snprintf(left, sizeof left, "%u", seconds_left);
+    if (seconds_left % 15 == 0)
+        LOG_INFO("checking that no leader is alive", "seconds_left", left, NULL);
+    sleep(1);
+}
+
+static void
+log_loss(const char *message, const struct recovery *r)
+{
+    char revision[24], time[WHEN_BYTES];
+
+    snprintf(revision, sizeof revision, "%" PRId64, r->revision);
+    LOG_WARN(message, "revision", revision, "written",
+             r->index > 0 ? when_format(r->time_ms, time) : "never", "last_leader",
+             r->lock.address, NULL);
+}
+
+t4_status
+adopt_store(const struct first_start *f, struct error *error)
+{
+    const struct lead_settings *set = &f->options->set.lead;
+    struct recovery_options options = {.env = env_posix(),
+                                       .store = f->store,
+                                       .timeout_ns = set->timeout_ns,
+                                       .checks_any_holder = true,
+                                       .wait_second =
+                                           set->take_over_now ? NULL : wait_for_leader};
+    struct recovery r;
+    t4_status st = check_word(f, error);
+
+    if (st == T4_OK)
+        st = recovery_run(&options, &r, error);
+    if (st != T4_OK)
+        return st;
+    if (r.is_needed)
+        log_loss("adopting the store will lose any writes after this revision; if an old "
+                 "member still has its data directory, stop this server now",
+                 &r);
+    f->show_wait(f->arg, "checking that no leader is alive, before adopting the store");
+    options.accept_loss = true;
+    st = recovery_run(&options, &r, error);
+    if (st == T4_E_BUSY) /* waiting would take the store at that cluster's next outage */
+        return error->status = T4_E_INVALID;
+    if (st == T4_OK)
+        st = remove_all_members(f, error);
+    if (st == T4_OK && r.is_needed)
+        log_loss("adopted the store and removed its old members; any writes after this "
+                 "revision are lost, and revisions jump",
+                 &r);
+    else if (st == T4_OK)
+        LOG_WARN("adopted the store and removed its old members; no acknowledged write "
+                 "is lost",
+                 NULL);
+    return st;
+}

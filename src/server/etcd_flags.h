@@ -1,0 +1,42 @@
+/*
+ * etcd_flags.h - turns etcd's flags, variables and configuration file into settings of `t4 run`.
+ *
+ * A flag overrides its ETCD_* variable, which overrides the T4_* variable, which overrides
+ * etcd's default.  As in etcd, a configuration file replaces etcd's flags and variables.
+ *
+ * Threads: the main thread.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef SERVER_ETCD_FLAGS_H
+#define SERVER_ETCD_FLAGS_H
+
+#include "server/options.h"
+
+struct etcd_flags {
+    struct given_setting *settings;
+    size_t n_settings;
+    const char *initial_cluster; /* "NAME=URL,...", or NULL */
+    bool is_joining;             /* --initial-cluster-state=existing */
+    const char *adopt_word;      /* --adopt-store, or NULL */
+    const char *peer_url;        /* as advertised, even by a server without peers */
+    bool wants_help, wants_version, is_dry_run;
+
+    struct buffer ignored;  /* "--flag --flag" */
+    struct buffer reasons;  /* a line for each of them */
+    struct buffer warnings; /* strings, each with its NUL */
+    char **texts;           /* owned strings that the rest points into */
+    size_t n_texts;
+};
+
+/* The arguments must outlive *out.  Call etcd_flags_free() even after a failure. */
+t4_status etcd_flags_read(int argc, const char *const *argv, char *const *environment,
+                          struct etcd_flags *out, struct error *error);
+void etcd_flags_log(const struct etcd_flags *e);
+void etcd_flags_free(struct etcd_flags *e);
+
+/* Does --initial-cluster list a member with this name?  One with another name? */
+bool etcd_flags_list(const struct etcd_flags *e, const char *name);
+bool etcd_flags_list_others(const struct etcd_flags *e, const char *name);
+
+#endif

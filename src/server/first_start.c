@@ -1,0 +1,299 @@
+/*
+ * first_start.c - see first_start.h.
+ *
+ * A start that creates or adopts a database changes the store before the directory has an
+ * identity.  If it were interrupted there, the next start would refuse that store.  So it first
+ * notes the store's URL in the file `first-start`.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "server/first_start.h"
+
+#include <time.h>
+
+#include "base/env/file.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "base/units.h"
+#include "server/adopt.h"
+#include "server/etcd_flags.h"
+
+#define NOTE "first-start"
+#define NOTE_MAX 4096
+#define ETCD_GUARD "proxy" /* etcd starts no member in a directory with this entry */
+
+/* --- the directory ------------------------------------------------------------------ */
+
+/* A restored or imported database gets its identity from its first server. */
+static bool
+has_t4_data(const struct run_options *o)
+{
+    return directory_has(o->own_dir, "identity") ||
+           directory_has(o->own_dir, "restored") ||
+           directory_has(o->own_dir, "store/" CLUSTER_KEY);
+}
+
+t4_status
+first_start_refuse_etcd(const struct run_options *o, struct error *error)
+{
+    const char *dir = o->set.place.data_dir;
+
+    if (has_t4_data(o) ||
+        (!directory_has(dir, "member/snap") && !directory_has(dir, "member/wal")))
+        return T4_OK;
+    error_set(error, T4_E_INVALID,
+              "the data directory %s holds etcd's data, which t4 cannot serve in place",
+              dir);
+    return error_hint(error, "nothing was changed, so etcd can start again. To migrate, "
+                             "start t4 on an empty directory, with --mirror for a "
+                             "running etcd or with --from-snapshot for its snapshot");
+}
+
+static void
+fill_note(void *store, const struct env_stat *st, struct buffer *text)
+{
+    (void)st;
+    buffer_append_text(text, object_url(store));
+}
+
+static t4_status
+note_store(const struct first_start *f, struct error *error)
+{
+    struct env *env = env_posix();
+    t4_status st = env->mkdir(env->state, f->options->own_dir, error);
+
+    return st == T4_OK ? env_replace_file(env, f->options->own_dir, NOTE, fill_note,
+                                          f->store, error)
+                       : st;
+}
+
+static bool
+is_store_noted(const struct first_start *f)
+{
+    struct buffer text = {0};
+    bool is_noted = env_read_file(env_posix(), f->options->own_dir, NOTE, NOTE_MAX, &text,
+                                  &(struct error){0}) == T4_OK &&
+                    slice_equal(buffer_slice(&text), slice_str(object_url(f->store)));
+
+    buffer_free(&text);
+    return is_noted;
+}
+
+static void
+fill_guard(void *arg, const struct env_stat *st, struct buffer *text)
+{
+    (void)arg, (void)st;
+    buffer_append_text(text, "This directory holds t4's data. This file keeps etcd from "
+                             "starting an empty database here.\n");
+}
+
+void
+first_start_finish(const struct run_options *o)
+{
+    struct env *env = env_posix();
+    char *path = env_path(o->own_dir, NOTE);
+
+    if (directory_has(o->own_dir, "identity")) {
+        env->unlink(env->state, path, NULL);
+        if (!directory_has(o->set.place.data_dir, ETCD_GUARD)) /* each start tries */
+            env_replace_file(env, o->set.place.data_dir, ETCD_GUARD, fill_guard, NULL,
+                             &(struct error){0});
+    }
+    mem_free(path);
+}
+
+/* --- the store and its servers ------------------------------------------------------ */
+
+/* NOTFOUND: the prefix is empty.  One lost object does not make it so. */
+static t4_status
+find_database(const struct first_start *f, struct error *error)
+{
+    static const char *const keys[] = {CLUSTER_KEY, LOCK_KEY, MANIFEST_KEY};
+    t4_status st = T4_E_NOTFOUND;
+
+    for (size_t i = 0; i < sizeof keys / sizeof keys[0] && st == T4_E_NOTFOUND; i++) {
+        struct t4_object_info info = {.size = sizeof info};
+
+        st = object_head(f->store, slice_str(keys[i]), f->options->set.lead.timeout_ns,
+                         &info, error);
+    }
+    return st;
+}
+
+struct sighting {
+    const struct listed_server *listener; /* something listens at its address */
+    bool has_member;                      /* and that is a peer of ours */
+    bool has_initial_member;              /* which --initial-cluster lists */
+};
+
+static struct sighting
+look_for_servers(const struct first_start *f, const struct server_list *list)
+{
+    struct sighting seen = {0};
+
+    for (const struct listed_server *s = list->server; s < list->server + list->n; s++) {
+        t4_status st = peers_probe(f->peers, s);
+
+        if (st != T4_E_UNAVAILABLE)
+            seen.listener = s;
+        seen.has_member |= st == T4_OK;
+        seen.has_initial_member |=
+            st == T4_OK && etcd_flags_list(f->options->etcd, s->name);
+    }
+    return seen;
+}
+
+/* --- the cases.  BUSY: wait, and look again ----------------------------------------- */
+
+static t4_status
+admit_without_store(const struct run_options *o, struct error *error)
+{
+    const struct etcd_flags *e = o->etcd;
+
+    if (!e->is_joining && e->adopt_word == NULL &&
+        !etcd_flags_list_others(e, o->set.clients.node_id))
+        return T4_OK;
+    error_set(error, T4_E_INVALID,
+              "%s needs --object-store; without it, this server would start an empty "
+              "database of its own",
+              e->is_joining           ? "--initial-cluster-state=existing"
+              : e->adopt_word != NULL ? "--adopt-store"
+                                      : "--initial-cluster with other members");
+    return error_hint(error, "give all members the same --object-store");
+}
+
+static t4_status
+admit_to_empty_store(const struct first_start *f, struct error *error)
+{
+    const struct etcd_flags *e = f->options->etcd;
+
+    if (!e->is_joining && e->adopt_word == NULL)
+        return note_store(f, error);
+    error_set(error, T4_E_INVALID, "there is no database in %s, but %s expects one",
+              object_url(f->store),
+              e->is_joining ? "--initial-cluster-state=existing" : "--adopt-store");
+    return error_hint(error, "check --object-store; if the bucket was lost, fill it from "
+                             "the other members with t4 store reseed");
+}
+
+static t4_status
+refuse_running(const struct first_start *f, const struct sighting *seen,
+               struct error *error)
+{
+    const struct listed_server *s = seen->listener;
+
+    error_set(error, T4_E_INVALID,
+              "the cluster in %s is running (%.100s listens on %.100s port %s), and %s",
+              object_url(f->store), s->name, s->host, s->port,
+              seen->has_member ? "this server is not a member"
+                               : "a TLS handshake with it failed");
+    return error_hint(error,
+                      "to join it, use kubeadm join or etcdctl member add, with that "
+                      "cluster's certificates; for a new cluster, use another prefix");
+}
+
+static t4_status
+admit_to_database(const struct first_start *f, struct server_list *list,
+                  struct error *error)
+{
+    const struct etcd_flags *e = f->options->etcd;
+    bool is_expected = peers_expect_self(f->peers, list);
+    struct sighting seen;
+    t4_status st;
+
+    if (e->is_joining && is_expected)
+        return T4_OK;
+    if (e->is_joining)
+        return error_set(error, T4_E_BUSY,
+                         "%s is not a member of the cluster; waiting for kubeadm join or "
+                         "etcdctl member add",
+                         e->peer_url);
+    seen = look_for_servers(f, list);
+    if (seen.has_initial_member || (is_expected && seen.has_member))
+        return T4_OK;
+    if (seen.listener != NULL)
+        return refuse_running(f, &seen, error);
+    if (e->adopt_word != NULL) {
+        st = adopt_store(f, error);
+        if (st == T4_OK)
+            st = note_store(f, error);
+        return st == T4_OK ? adopt_use_up_word(f, error) : st;
+    }
+    /* They may all be starting for the first time. */
+    if (etcd_flags_list_others(e, f->options->set.clients.node_id))
+        return error_set(
+            error, T4_E_BUSY,
+            "%s holds a database; waiting for another member of --initial-cluster. If "
+            "all their data directories are lost, start one with --adopt-store",
+            object_url(f->store));
+    error_set(error, T4_E_INVALID,
+              "the data directory is empty, but %s holds a database, and none of its "
+              "servers answers",
+              object_url(f->store));
+    return error_hint(error,
+                      "for a new cluster, use another prefix. To continue the old one, "
+                      "start its other servers; if all are lost, add --adopt-store");
+}
+
+static t4_status
+admit_member(const struct first_start *f, struct error *error)
+{
+    struct t4_object_info info;
+    struct server_list list;
+    t4_status st;
+
+    if (is_store_noted(f))
+        return f->options->etcd->adopt_word != NULL ? adopt_use_up_word(f, error) : T4_OK;
+    st = find_database(f, error);
+    if (st == T4_E_NOTFOUND)
+        return admit_to_empty_store(f, error);
+    if (st == T4_OK)
+        st = adopt_read_servers(f, &list, &info, error);
+    return st == T4_OK ? admit_to_database(f, &list, error) : st;
+}
+
+/* A kubelet waits for minutes before it restarts a server that has failed a few times. */
+static t4_status
+wait_for_admission(const struct first_start *f, struct error *error)
+{
+    t4_status shown = T4_OK;
+
+    for (uint64_t ns = 100 * MILLISECOND;; ns = ns < SECOND ? 2 * ns : 2 * SECOND) {
+        t4_status st = admit_member(f, error);
+
+        if (st != T4_E_BUSY && st != T4_E_UNAVAILABLE && st != T4_E_TIMEOUT &&
+            st != T4_E_UNKNOWN && st != T4_E_PRECONDITION)
+            return st;
+        if (st != shown)
+            LOG_WARN("the first start has to wait", "reason", error->message, NULL);
+        shown = st;
+        f->show_wait(f->arg, error->message);
+        nanosleep(&(struct timespec){(time_t)(ns / SECOND), (long)(ns % SECOND)}, NULL);
+    }
+}
+
+/* kubeadm gives all members the same extra flags, at every start. */
+t4_status
+first_start_admit(const struct first_start *f, struct error *error)
+{
+    struct run_options *o = f->options;
+    struct settings *set = &o->set;
+    t4_status st = T4_OK;
+
+    if (set->begin.from_snapshot != NULL &&
+        (o->etcd->is_joining ||
+         (f->peers != NULL && directory_has(o->own_dir, "identity")))) {
+        LOG_WARN("--from-snapshot is ignored, because this server belongs to an existing "
+                 "cluster",
+                 NULL);
+        set->begin.from_snapshot = NULL;
+    }
+    /* A restore and a mirror make their own checks. */
+    if (!has_t4_data(o) && set->begin.from_snapshot == NULL &&
+        set->mirror.endpoints == NULL)
+        st = f->peers != NULL ? wait_for_admission(f, error)
+                              : admit_without_store(o, error);
+    if (o->etcd->adopt_word != NULL)
+        set->lead.take_over_now = false;
+    return st;
+}

@@ -1,0 +1,107 @@
+/*
+ * move_at_start.c - see move_at_start.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "server/move_at_start.h"
+
+#include "base/log.h"
+#include "node/node.h"
+#include "tools/move/move.h"
+
+/* All zero for a directory that no server has used. */
+static struct leadership_recollection
+memory_of(const struct run_options *o)
+{
+    struct node_directory_view directory;
+
+    node_directory_look(env_posix(), o->own_dir, &directory, &(struct error){0});
+    return directory.memory;
+}
+
+bool
+move_at_start_is_due(const struct run_options *o)
+{
+    struct leadership_recollection memory = memory_of(o);
+
+    return o->set.place.object_store != NULL &&
+           directory_has(o->own_dir, "store/" CLUSTER_KEY) &&
+           (memory.built_in || memory.url[0] == '\0');
+}
+
+static t4_status
+open_built_in_store(const struct run_options *o, struct backends *out,
+                    struct error *error)
+{
+    const struct backends_options options = {
+        .place = {.data_dir = o->own_dir, .plugin_dir = o->set.place.plugin_dir}};
+
+    return backends_open_store(out, &options, error);
+}
+
+/* After a crash, the log has writes that the built-in store lacks.  A clean stop adds them. */
+static t4_status
+start_and_stop(const struct run_options *o, const struct backends *b,
+               void (*fatal)(void *arg, const struct error *error), struct error *error)
+{
+    struct settings set = o->set;
+    struct backends source = {0};
+    struct node_options options;
+    struct node *node;
+    t4_status st = open_built_in_store(o, &source, error);
+
+    set.place.object_store = NULL;
+    node_options_default(&options);
+    node_options_take(&options, &set);
+    node_options_for_one_task(&options, "t4 store move");
+    options.env = env_posix();
+    options.store = source.store;
+    options.fatal = fatal;
+    if (b->engine_plugin != NULL) {
+        options.engine_ops = &b->engine_ops;
+        options.engine_plugin = plugin_state(b->engine_plugin);
+    }
+    if (st == T4_OK)
+        st = node_open(&options, &node, error);
+    if (st == T4_OK) {
+        node_stop(node);
+        node_close(node);
+    }
+    backends_close(&source);
+    return st;
+}
+
+t4_status
+move_at_start(const struct run_options *o, const struct backends *b,
+              void (*fatal)(void *arg, const struct error *error), struct error *error)
+{
+    struct node_directory directory = {0};
+    struct backends source = {0};
+    struct move_result result;
+    t4_status st = memory_of(o).all_in_store ? T4_OK : start_and_stop(o, b, fatal, error);
+
+    if (st == T4_OK)
+        st = node_directory_hold(env_posix(), o->own_dir, &directory, error);
+    if (st == T4_OK)
+        st = open_built_in_store(o, &source, error);
+    if (st == T4_OK)
+        st = move_store(
+            &(struct move_options){.env = env_posix(),
+                                   .source = source.store,
+                                   .target = b->store,
+                                   .timeout_ns = o->set.lead.timeout_ns,
+                                   .built_in = true,
+                                   .all_in_store = directory.memory.all_in_store,
+                                   .lock_counter = directory.memory.lock_counter,
+                                   .manifest_counter = directory.memory.manifest_counter},
+            &result, error);
+    backends_close(&source);
+    node_directory_release(&directory);
+    if (st != T4_OK)
+        return error_wrap(error, "cannot move the database in %s to --object-store",
+                          o->own_dir);
+    LOG_INFO(
+        "moved the database to the object store", "store", object_url(b->store), "hint",
+        "the data directory's folder store is no longer used and can be deleted", NULL);
+    return T4_OK;
+}
