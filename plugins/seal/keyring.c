@@ -14,6 +14,7 @@
 #include "seal.h"
 
 #define SECOND UINT64_C(1000000000)
+#define RETRY_NS (2 * SECOND) /* while there are no keys */
 
 static const struct key *
 find(const struct key_list *list, const char *id)
@@ -57,6 +58,7 @@ adopt(struct keyring *r, const struct key_list *fresh)
     pthread_mutex_lock(&r->lock);
     r->list = *fresh;
     pthread_mutex_unlock(&r->lock);
+    r->has_keys = true;
     if (rotates)
         log_key(r, T4_LOG_INFO, &fresh->key[0], "now seals new objects");
 }
@@ -80,7 +82,8 @@ wait_for_refresh(struct keyring *r)
     bool stopping;
 
     clock_gettime(CLOCK_MONOTONIC, &until);
-    ns = (uint64_t)until.tv_nsec + r->refresh_ns;
+    ns = (uint64_t)until.tv_nsec +
+         (r->has_keys || r->refresh_ns < RETRY_NS ? r->refresh_ns : RETRY_NS);
     until.tv_sec += (time_t)(ns / SECOND);
     until.tv_nsec = (long)(ns % SECOND);
     pthread_mutex_lock(&r->lock);
@@ -97,9 +100,10 @@ refresh(void *arg)
     struct keyring *r = arg;
 
     pthread_setname_np(pthread_self(), "t4-seal");
-    while (wait_for_refresh(r)) {
+    while (!r->has_tried || wait_for_refresh(r)) {
         pthread_mutex_lock(&r->reloading);
         reload(r);
+        r->has_tried = true;
         pthread_mutex_unlock(&r->reloading);
     }
     return NULL;
@@ -108,11 +112,12 @@ refresh(void *arg)
 t4_status
 keyring_start(struct keyring *r, struct t4_call *call)
 {
-    t4_status status = source_read(r, call, &r->list);
+    t4_status status = r->starts_late ? T4_OK : source_read(r, call, &r->list);
     sigset_t all, before;
 
     if (status != T4_OK)
         return status;
+    r->has_keys = r->has_tried = !r->starts_late;
     r->lock = r->reloading = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
     r->stop = (pthread_cond_t)PTHREAD_COND_INITIALIZER;
     sigfillset(&all);
@@ -131,6 +136,21 @@ keyring_stop(struct keyring *r)
     pthread_cond_signal(&r->stop);
     pthread_mutex_unlock(&r->lock);
     pthread_join(r->thread, NULL);
+}
+
+t4_status
+keyring_await(struct keyring *r, struct t4_call *call)
+{
+    const struct t4_host *host = r->host;
+
+    while (!r->has_tried && !host->cancelled(call) &&
+           (host->deadline_ns(call) == 0 || host->now_ns() < host->deadline_ns(call)))
+        nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
+    if (r->has_keys)
+        return T4_OK;
+    return host->fail(call, host->cancelled(call) ? T4_E_CANCELLED : T4_E_UNAVAILABLE,
+                      "the key command has not delivered the keys yet", NULL,
+                      "run the command by hand to see why");
 }
 
 void

@@ -129,7 +129,7 @@ seal_list(struct t4_store *s, struct t4_call *call, struct t4_slice prefix,
           struct t4_slice after, uint32_t max, t4_list_fn *fn, void *arg)
 {
     struct listing l = {s, call, prefix, after, .last = stable_part(after)};
-    t4_status status = T4_OK;
+    t4_status status = keyring_await(s->keyring, call);
     bool more = max > 0;
 
     for (uint32_t page = max; status == T4_OK && more; page = PAGE) {

@@ -165,11 +165,12 @@ t4_status
 name_hide(struct t4_store *s, struct t4_call *call, struct t4_slice plain, bool for_put,
           struct name *out)
 {
-    t4_status status;
+    t4_status status =
+        keyring_await(s->keyring, call); /* all calls but listings begin here */
 
     out->plain = out->stored = plain;
-    if (!has_hash(plain, HASH_BYTES))
-        return T4_OK;
+    if (status != T4_OK || !has_hash(plain, HASH_BYTES))
+        return status;
     status = need_key(s, call, for_put);
     return status == T4_OK ? translate(s, call, out, true) : status;
 }

@@ -22,7 +22,8 @@ seal_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
     struct name name;
     t4_status status = name_hide(s, call, put->key, true, &name);
 
-    if (put->body.len == 0 && starts_with(put->key, TEXT(NAMES_OBJECT)))
+    if (status == T4_OK && put->body.len == 0 &&
+        starts_with(put->key, TEXT(NAMES_OBJECT)))
         return name_key_put_back(s, call, info);
     return status == T4_OK ? chunks_put(s, call, &name, put, info) : status;
 }
@@ -139,7 +140,7 @@ static const struct t4_object_ops ops = {
 
 /* --- the plugin --------------------------------------------------------------------- */
 
-enum { SET_REFRESH = KEY_SOURCES, OPTIONS };
+enum { SET_REFRESH = KEY_SOURCES, SET_BACKGROUND, OPTIONS };
 
 static const struct t4_option options[OPTIONS] = {
     [KEYS_IN_FILE] = {"key_file", T4_OPTION_STRING, 0, NULL, NULL, NULL,
@@ -150,6 +151,9 @@ static const struct t4_option options[OPTIONS] = {
                            NULL, "shell command that prints the keys"},
     [SET_REFRESH] = {"refresh", T4_OPTION_DURATION, 0, "1min", "100ms", "365d",
                      "how often to reread the file or rerun the command"},
+    [SET_BACKGROUND] =
+        {"background", T4_OPTION_BOOL, 0, "false", NULL, NULL,
+         "do not wait for the key command; the store is unavailable until it succeeds"},
 };
 
 static t4_status
@@ -215,6 +219,8 @@ load(const struct t4_host *host, struct t4_call *call, const struct t4_values *v
     *r =
         (struct keyring){host, .refresh_ns = (uint64_t)values->value[SET_REFRESH].number};
     status = choose_source(r, call, values->value);
+    r->starts_late =
+        r->source == KEYS_FROM_COMMAND && values->value[SET_BACKGROUND].number != 0;
     if (status == T4_OK)
         status = keyring_start(r, call);
     if (status == T4_OK)

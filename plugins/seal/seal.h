@@ -35,6 +35,8 @@ struct keyring {
     enum key_source source;
     char where[4096]; /* the path, the variable's name or the command */
     uint64_t refresh_ns;
+    bool
+        starts_late; /* the thread runs the command first; until it succeeds, calls fail */
     pthread_t thread;
 
     pthread_mutex_t reloading; /* taken before `lock` */
@@ -42,7 +44,8 @@ struct keyring {
 
     pthread_mutex_t lock;
     pthread_cond_t stop;
-    bool stopping;        /* [lock] */
+    _Atomic bool stopping; /* set under the lock */
+    _Atomic bool has_keys, has_tried;
     struct key_list list; /* [lock] */
 };
 
@@ -72,6 +75,8 @@ bool hex_decode(const char *text, uint8_t *out, size_t n_bytes);
 /* keyring.c */
 t4_status keyring_start(struct keyring *r, struct t4_call *call);
 void keyring_stop(struct keyring *r);
+/* UNAVAILABLE: there are no keys yet.  The next two need them. */
+t4_status keyring_await(struct keyring *r, struct t4_call *call);
 void keyring_current(struct keyring *r, struct key *out);
 bool keyring_find(struct keyring *r, const char *id, struct key *out);
 

@@ -32,9 +32,11 @@ refuse(const struct keyring *r, struct t4_call *call, const char *why, const cha
 {
     char text[300];
 
-    if (call == NULL) {
-        snprintf(text, sizeof text,
-                 "cannot reload the keys, so they stay as they are: %s", why);
+    if (call == NULL && !r->stopping && (r->has_keys || !r->has_tried)) {
+        snprintf(text, sizeof text, "%s: %s",
+                 r->has_keys ? "cannot reload the keys, so they stay as they are"
+                             : "cannot read the keys yet, and will keep trying",
+                 why);
         r->host->log(r->host, T4_LOG_WARN, text);
     }
     return r->host->fail(call, T4_E_INVALID, "cannot read the keys", why, hint);
@@ -155,14 +157,15 @@ start_shell(const char *command, int output, pid_t *pid)
 
 /* Reads the output and reaps the child.  Returns what went wrong, or NULL. */
 static const char *
-await_shell(const struct t4_host *host, pid_t pid, int output, char text[OUTPUT_BYTES])
+await_shell(const struct keyring *r, pid_t pid, int output, char text[OUTPUT_BYTES])
 {
+    const struct t4_host *host = r->host;
     uint64_t deadline = host->now_ns() + COMMAND_NS;
     struct pollfd input = {.fd = output, .events = POLLIN};
     size_t used = 0;
     int status = 0;
 
-    while (host->now_ns() < deadline && used < OUTPUT_BYTES - 1) {
+    while (!r->stopping && host->now_ns() < deadline && used < OUTPUT_BYTES - 1) {
         if (input.fd < 0 && waitpid(pid, &status, WNOHANG) != 0)
             return status == 0 ? NULL : "the key command failed";
         if (poll(&input, 1, 10) > 0) {
@@ -194,7 +197,7 @@ read_command(const struct keyring *r, struct t4_call *call, struct key_list *out
 
         close(ends[1]);
         if (started)
-            wrong = await_shell(r->host, pid, ends[0], text);
+            wrong = await_shell(r, pid, ends[0], text);
         close(ends[0]);
     }
     status = wrong != NULL ? refuse(r, call, wrong, "run the command by hand to see why")
