@@ -92,6 +92,20 @@ groups:
         annotations:
           summary: "The object store does not respond normally to {{ $labels.instance }}."
 
+      - alert: T4OutageFillsDisk
+        expr: t4_outage_disk_left_seconds{job=~".*t4.*"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Without the object store, the disk of {{ $labels.instance }} lasts about {{ $value | humanizeDuration }}."
+
+      - alert: T4OutageDiskNearlyFull
+        expr: 0 < t4_outage_disk_left_seconds{job=~".*t4.*"} < 4 * 3600
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Unless the object store returns, {{ $labels.instance }} refuses writes in about {{ $value | humanizeDuration }}."
+
       - alert: T4StoreLost
         expr: t4_store_lost{job=~".*t4.*"} == 1 or increase(t4_store_losses_total{job=~".*t4.*"}[15m]) > 0
         labels: {severity: critical}

@@ -14,6 +14,8 @@
  *                            the kernel has lost the data of the first
  *   hang                     a sync on a thread that reads a socket creates CONTROL.hung, and waits
  *   engine                   so does a sync on the engine thread
+ *   copy                     so does a sync on the thread that copies a peer's data
+ *   rename TEXT              SIGKILL follows a rename to a path that ends in TEXT
  *   zeros                    so does the write of a page of zeros, on any thread
  *   kill                     a write of several pages ends after the first, with SIGKILL
  *   write                    writes fail with EIO
@@ -44,6 +46,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static int64_t used;          /* since the control file last changed */
 static unsigned failed;       /* syncs that failed since then */
 static struct timespec since; /* the control file's mtime */
+static char renamed[64];      /* TEXT of "rename TEXT" */
 static long long volume;      /* N of "size N"; 0: another fault */
 
 #define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
@@ -55,6 +58,8 @@ enum fault {
     FAULT_ONCE,
     FAULT_HANG,
     FAULT_ENGINE,
+    FAULT_COPY,
+    FAULT_RENAME,
     FAULT_ZEROS,
     FAULT_KILL,
     FAULT_WRITE,
@@ -64,11 +69,11 @@ enum fault {
 static const struct {
     const char *word;
     enum fault fault;
-} words[] = {{"eio", FAULT_EIO},           {"once", FAULT_ONCE},
-             {"hang", FAULT_HANG},         {"write", FAULT_WRITE},
-             {"readonly", FAULT_READONLY}, /* before its prefix, "read" */
-             {"read", FAULT_READ},         {"zeros", FAULT_ZEROS},
-             {"engine", FAULT_ENGINE},     {"kill", FAULT_KILL}};
+} words[] = {
+    {"eio", FAULT_EIO},     {"once", FAULT_ONCE},         {"hang", FAULT_HANG},
+    {"write", FAULT_WRITE}, {"readonly", FAULT_READONLY}, /* before its prefix, "read" */
+    {"read", FAULT_READ},   {"zeros", FAULT_ZEROS},       {"engine", FAULT_ENGINE},
+    {"kill", FAULT_KILL},   {"copy", FAULT_COPY}};
 
 static int
 add_file(const char *path, const struct stat *st, int kind)
@@ -105,6 +110,8 @@ fault(int64_t *left)
     for (size_t i = 0; i < sizeof words / sizeof words[0]; i++)
         if (strncmp(text, words[i].word, strlen(words[i].word)) == 0)
             return words[i].fault;
+    if (sscanf(text, "rename %63s", renamed) == 1)
+        return FAULT_RENAME;
     if (sscanf(text, "size %lld", &volume) == 1) {
         used = 0;
         ftw(getenv("T4_FAULT_DIR"), add_file, 8);
@@ -294,6 +301,8 @@ hang_if_polling(void)
         hang_during(FAULT_HANG);
     else if (strcmp(name, "t4-engine") == 0)
         hang_during(FAULT_ENGINE);
+    else if (strcmp(name, "t4-copy") == 0)
+        hang_during(FAULT_COPY);
 }
 
 static int
@@ -411,7 +420,12 @@ mkdir(const char *path, mode_t mode)
 int
 rename(const char *from, const char *to)
 {
-    return is_readonly(to) ? -1 : REAL(rename)(from, to);
+    int result = is_readonly(to) ? -1 : REAL(rename)(from, to);
+
+    if (result == 0 && fault_is(FAULT_RENAME) && strlen(to) >= strlen(renamed) &&
+        strcmp(to + strlen(to) - strlen(renamed), renamed) == 0)
+        raise(SIGKILL);
+    return result;
 }
 
 int

@@ -100,6 +100,8 @@ inherit(struct fleet_database *d)
     o->fatal = on_fatal;
     o->deposed = on_deposed;
     o->leading = NULL;
+    o->new_cluster_id = 0;
+    o->wants_majority = false;
     o->vacant = o->clustered ? on_vacant : NULL;
     o->hand_over = on_hand_over;
     o->may_take_lock = d->fleet->catalog != NULL ? tenant_confirm : NULL;

@@ -62,6 +62,9 @@ struct core {
     bool (*confirm)(struct member *m, struct leadership_wait *w);
     struct watch_hub *hub; /* NULL: nothing is served yet */
 
+    /* [const] It has no state to start from, so it only copies a peer's, and then reopens. */
+    bool awaits_copy;
+
     _Atomic uint64_t term;
     _Atomic bool leading;  /* writes may be evaluated; core_set_leading() */
     _Atomic bool stopping; /* node_stop() has begun */
@@ -179,7 +182,12 @@ void identity_warn_of_foreign_data(const struct core *c);
 void identity_close(struct core *c);
 
 /* engine.c */
+/* These take a name in the data directory; the last also NULL, for that directory. */
+bool core_has_file(const struct core *c, const char *name);
+void core_remove_file(const struct core *c, const char *name); /* or a whole folder */
+t4_status core_sync_folder(const struct core *c, const char *name, struct error *error);
 #define ENGINE_ASIDE "engine/set-aside"
+#define ENGINE_INCOMING "engine/incoming"
 enum old_engine {
     OLD_ENGINE_KEEP,      /* unless it is damaged: then it is set aside */
     OLD_ENGINE_SET_ASIDE, /* it is damaged, or does not match the log */
@@ -187,6 +195,11 @@ enum old_engine {
 };
 t4_status core_open_engine(struct core *c, enum old_engine old, struct error *error);
 void core_delete_engine_aside(struct core *c);
+/* For catchup_int.h.  The last two replace the closed engine with the incoming one. */
+t4_status core_open_incoming_engine(struct core *c, struct engine **out,
+                                    struct error *error);
+t4_status core_delete_engine(struct core *c, struct error *error);
+t4_status core_adopt_engine(struct core *c, struct error *error);
 /* Adds what the operator should know of such an engine to the failure of a start. */
 void core_explain_engine_aside(const struct core *c, struct error *error);
 /* Returns mvcc_options.hash_epoch. */

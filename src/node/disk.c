@@ -26,16 +26,32 @@ volume_bytes(const struct core *c)
     return env->stat(env->state, c->data_dir, &st, NULL) == T4_OK ? st.volume_bytes : 0;
 }
 
-uint64_t
-disk_free_bytes(const struct core *c)
+static uint64_t
+free_bytes_at(const struct core *c, const char *path)
 {
     struct env *env = c->options.env;
     uint64_t bytes;
 
     /* Some FUSE file systems report zero for both their size and their free space. */
-    if (env->free_space(env->state, c->data_dir, &bytes, NULL) != T4_OK ||
+    if (env->free_space(env->state, path, &bytes, NULL) != T4_OK ||
         (bytes == 0 && volume_bytes(c) == 0))
         return UINT64_MAX;
+    return bytes;
+}
+
+uint64_t
+disk_free_bytes(const struct core *c)
+{
+    return free_bytes_at(c, c->data_dir);
+}
+
+uint64_t
+disk_engine_room(const struct core *c)
+{
+    char *path = env_path(c->data_dir, "engine");
+    uint64_t bytes = free_bytes_at(c, path);
+
+    mem_free(path);
     return bytes;
 }
 
@@ -130,8 +146,8 @@ add_entry(void *arg, const char *name)
     mem_free(path);
 }
 
-static uint64_t
-folder_bytes(const struct core *c, const char *name)
+uint64_t
+disk_folder_bytes(const struct core *c, const char *name)
 {
     struct folder data = {c->options.env, c->data_dir, 0, 0};
 
@@ -147,8 +163,8 @@ disk_check_replacement(const struct core *c, struct error *error)
     if (!wal_nospace(c->wal)) /* the reserve is enough */
         return T4_OK;
     free_bytes = disk_free_bytes(c);
-    if (free_bytes >= needed ||
-        free_bytes + folder_bytes(c, "engine") >= needed + folder_bytes(c, ENGINE_ASIDE))
+    if (free_bytes >= needed || free_bytes + disk_folder_bytes(c, "engine") >=
+                                    needed + disk_folder_bytes(c, ENGINE_ASIDE))
         return T4_OK;
     error_set(error, T4_E_NOSPACE,
               "the disk of %s has %.1f MiB free, and loading a checkpoint needs %.1f MiB",
@@ -163,8 +179,8 @@ disk_log_full(const struct core *c, uint64_t store_needs)
     char space[96] = "unknown", used[160] = "unknown";
 
     if (volume > 0 && free_bytes <= volume) {
-        uint64_t engine = folder_bytes(c, "engine"), wal = folder_bytes(c, "wal"),
-                 store = folder_bytes(c, "store"),
+        uint64_t engine = disk_folder_bytes(c, "engine"),
+                 wal = disk_folder_bytes(c, "wal"), store = disk_folder_bytes(c, "store"),
                  known = engine + wal + store + free_bytes;
 
         snprintf(space, sizeof space, "%.1f MiB free, %.1f MiB needed", mib(free_bytes),

@@ -16,6 +16,9 @@ void disk_fit(struct core *c);
 uint32_t disk_flush_slice(const struct core *c);
 /* Returns UINT64_MAX if the system cannot tell. */
 uint64_t disk_free_bytes(const struct core *c);
+/* The same for the engine's folder, which may be a link to another disk. */
+uint64_t disk_engine_room(const struct core *c);
+uint64_t disk_folder_bytes(const struct core *c, const char *name);
 /* Returns NOSPACE if a new log would raise the full-disk alarm immediately. */
 t4_status disk_check_new_log(const struct core *c, struct error *error);
 /*

@@ -21,6 +21,7 @@
 #include "node/core_int.h"
 
 #define ASIDE_NAME "set-aside"
+#define INCOMING_NAME "incoming"
 #define UNFINISHED_ASIDE ENGINE_ASIDE ".new"
 #define DELETED_ASIDE ENGINE_ASIDE ".deleted"
 
@@ -76,8 +77,8 @@ core_engine_damaged(void *arg)
 
 /* --- emptying the folder ------------------------------------------------------------ */
 
-static bool
-exists(const struct core *c, const char *name)
+bool
+core_has_file(const struct core *c, const char *name)
 {
     char *path = env_path(c->data_dir, name);
     struct env *env = c->options.env;
@@ -88,13 +89,23 @@ exists(const struct core *c, const char *name)
     return is_there;
 }
 
-static void
-remove_name(const struct core *c, const char *name)
+void
+core_remove_file(const struct core *c, const char *name)
 {
     char *path = env_path(c->data_dir, name);
 
     temporary_remove(c->options.env, path);
     mem_free(path);
+}
+
+t4_status
+core_sync_folder(const struct core *c, const char *name, struct error *error)
+{
+    char *path = name != NULL ? env_path(c->data_dir, name) : mem_strdup(c->data_dir);
+    t4_status status = c->options.env->sync_dir(c->options.env->state, path, error);
+
+    mem_free(path);
+    return status;
 }
 
 static void
@@ -114,7 +125,7 @@ make_room(struct core *c)
     if (c->wal == NULL &&
         env->free_space(env->state, c->data_dir, &bytes, NULL) == T4_OK &&
         bytes < c->options.wal.reserve_bytes)
-        remove_name(c, "wal/reserve");
+        core_remove_file(c, "wal/reserve");
 }
 
 struct emptying {
@@ -131,7 +142,7 @@ take_out(void *arg, const char *name)
     char *from, *to;
 
     if (e->status != T4_OK || slice_has_prefix(slice_str(name), slice_str(ASIDE_NAME)) ||
-        strcmp(name, "lost+found") == 0)
+        strcmp(name, INCOMING_NAME) == 0 || strcmp(name, "lost+found") == 0)
         return;
     from = env_path(e->dir, name);
     if (e->to == NULL) {
@@ -181,7 +192,7 @@ empty_folder(struct core *c, const char *dir, bool keeps, struct error *error)
         status = T4_OK;
     } else if (status == T4_OK) {
         status = e.status;
-        if (status == T4_OK && e.to != NULL && exists(c, UNFINISHED_ASIDE))
+        if (status == T4_OK && e.to != NULL && core_has_file(c, UNFINISHED_ASIDE))
             status = finish_aside(c, unfinished, error);
         /* Keep the marker until this is durable, or a crash could undo it. */
         if (status == T4_OK)
@@ -192,8 +203,8 @@ empty_folder(struct core *c, const char *dir, bool keeps, struct error *error)
         error_wrap(error, "cannot set the old storage engine aside");
         return error_hint(error, "make room on the disk, or move %s away", dir);
     }
-    remove_name(c, UNFINISHED_ASIDE);
-    remove_name(c, NODE_ENGINE_DOOMED);
+    core_remove_file(c, UNFINISHED_ASIDE);
+    core_remove_file(c, NODE_ENGINE_DOOMED);
     return T4_OK;
 }
 
@@ -263,15 +274,15 @@ core_hash_epoch(struct core *c)
 }
 
 static t4_status
-open_engine(struct core *c, const char *dir, struct error *error)
+open_engine(struct core *c, const char *dir, struct engine **out, struct error *error)
 {
     const struct t4_engine_ops *ops = c->options.engine_ops;
     t4_status status =
         engine_open(ops != NULL ? ops : engine_memory_ops(), c->options.engine_plugin,
-                    c->engine_name, dir, &c->engine, error);
+                    c->engine_name, dir, out, error);
 
     if (status == T4_OK)
-        engine_keep_format(c->engine, c->identity.format);
+        engine_keep_format(*out, c->identity.format);
     return status;
 }
 
@@ -279,14 +290,15 @@ t4_status
 core_open_engine(struct core *c, enum old_engine old, struct error *error)
 {
     char *dir = env_path(c->data_dir, "engine");
-    bool doomed = exists(c, NODE_ENGINE_DOOMED) || exists(c, UNFINISHED_ASIDE);
+    bool doomed =
+        core_has_file(c, NODE_ENGINE_DOOMED) || core_has_file(c, UNFINISHED_ASIDE);
     t4_status status = T4_OK;
 
     if (c->engine != NULL)
         engine_close(c->engine);
     c->engine = NULL;
-    remove_name(c, DELETED_ASIDE);
-    note_aside(c, exists(c, ENGINE_ASIDE));
+    core_remove_file(c, DELETED_ASIDE);
+    note_aside(c, core_has_file(c, ENGINE_ASIDE));
     if (doomed)
         LOG_WARN("the storage engine was found damaged or incomplete; rebuilding it from "
                  "the log and the object store",
@@ -297,14 +309,14 @@ core_open_engine(struct core *c, enum old_engine old, struct error *error)
     if (old != OLD_ENGINE_KEEP || doomed)
         status = empty_folder(c, dir, old != OLD_ENGINE_DELETE || doomed, error);
     if (status == T4_OK)
-        status = open_engine(c, dir, error);
+        status = open_engine(c, dir, &c->engine, error);
     if (status == T4_E_CORRUPT) {
         LOG_ERROR("the storage engine is damaged; rebuilding it from the log and the "
                   "object store",
                   "reason", error->message, NULL);
         status = empty_folder(c, dir, true, error);
         if (status == T4_OK)
-            status = open_engine(c, dir, error);
+            status = open_engine(c, dir, &c->engine, error);
     }
     if (status == T4_OK && engine_max_key(c->engine) < 2 * (KEY_BYTES_MAX + 1) + 10) {
         status = error_set(error, T4_E_INVALID,
@@ -327,5 +339,45 @@ core_engine_stats(struct core *c, struct t4_engine_stats *stats)
         status = engine_stats(c->engine, stats);
         mvcc_unpin(c->mvcc);
     }
+    return status;
+}
+
+/* --- the copy of a peer's engine ---------------------------------------------------- */
+
+t4_status
+core_open_incoming_engine(struct core *c, struct engine **out, struct error *error)
+{
+    char *dir = env_path(c->data_dir, ENGINE_INCOMING);
+    t4_status status = open_engine(c, dir, out, error);
+
+    mem_free(dir);
+    return status;
+}
+
+t4_status
+core_delete_engine(struct core *c, struct error *error)
+{
+    char *dir = env_path(c->data_dir, "engine");
+    t4_status status = empty_folder(c, dir, false, error);
+
+    mem_free(dir);
+    return status;
+}
+
+t4_status
+core_adopt_engine(struct core *c, struct error *error)
+{
+    struct env *env = c->options.env;
+    char *from = env_path(c->data_dir, ENGINE_INCOMING),
+         *to = env_path(c->data_dir, "engine");
+    struct emptying e = {env, from, to, T4_OK, error};
+    t4_status status = env->list(env->state, from, take_out, &e, error);
+
+    if (status == T4_OK || status == T4_E_NOTFOUND) /* the operator may have deleted it */
+        status = e.status;
+    if (status == T4_OK && core_has_file(c, "engine"))
+        status = env->sync_dir(env->state, to, error);
+    mem_free(from);
+    mem_free(to);
     return status;
 }

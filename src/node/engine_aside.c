@@ -80,6 +80,8 @@ may_go(struct engine_aside *a)
     struct core *c = a->filling->core;
     bool has_leader = atomic_load(&c->leading), has_caught_up = has_leader;
 
+    if (c->member != NULL && c->member->catchup.needs_room)
+        return true;
     if (c->member != NULL) {
         mutex_lock(&c->member->lock);
         has_leader = atomic_load(&c->member->leader) != 0;

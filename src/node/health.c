@@ -163,6 +163,9 @@ node_health(struct node *n, struct node_health *out)
     out->holds_writes |= out->leads && out->why[0] != '\0';
     if (out->leads && out->why[0] == '\0' && node_is_clustered(n))
         look_at_uploads(n, out);
+    if (out->is_ready && out->why[0] == '\0' && n->core.options.wants_majority &&
+        n->core.loss.level == LOSS_NONE && outage_is_known(&n->core))
+        explain(out, "object store: ", "the leader cannot upload");
     if (out->leads && out->why[0] == '\0' && n->core.loss.level == LOSS_NONE)
         look_at_checkpoints(n, out);
     if (out->is_ready && out->why[0] == '\0')

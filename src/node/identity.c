@@ -433,7 +433,8 @@ identity_open(struct core *c, struct error *error)
         uint32_t wanted = (uint32_t)c->options.database.data_format;
 
         c->identity = (struct identity){
-            .cluster_id = random_id(env),
+            .cluster_id = c->options.new_cluster_id != 0 ? c->options.new_cluster_id
+                                                         : random_id(env),
             .lineage = random_id(env),
             .generation = 1,
             .incarnation = random_id(env),

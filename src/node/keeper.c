@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "node/member_int.h"
 #include "node/request_int.h"
 #include "node/upkeep_int.h"
 
@@ -56,6 +57,12 @@ notice_outage(struct keeper *k, uint64_t now)
         core_tell_lead_change(k->core);
     k->has_worked = works;
     return store.degraded ? LOOK_NS : REST_NS;
+}
+
+static uint64_t
+forecast_disk(struct keeper *k, uint64_t now)
+{
+    return outage_look(&k->outage, k->core, now) ? FEW_NS : REST_NS;
 }
 
 static uint64_t
@@ -186,7 +193,8 @@ prepare_segment(struct keeper *k, uint64_t now)
 
 /*
  * Deletes old log segments that recovery no longer needs, keeping keep_bytes for watches.
- * The memory engine needs the whole log at every start.
+ * The memory engine needs the whole log at every start.  What a voter lacks stays longer, until
+ * a copy of the engine would be cheaper for it.
  */
 static uint64_t
 drop_segments(struct keeper *k, uint64_t now)
@@ -194,16 +202,26 @@ drop_segments(struct keeper *k, uint64_t now)
     uint64_t covered = atomic_load(&k->publication->covered),
              flushed = mvcc_flushed_index(k->core->mvcc);
     const struct node_options *o = &k->core->options;
+    uint64_t unneeded = covered < flushed ? covered : flushed, everywhere = UINT64_MAX;
+    bool is_low = atomic_load(&k->limits->disk_low);
+    t4_status status = T4_OK;
     struct error error;
 
     (void)now;
     if (o->engine_ops == NULL || covered == 0 ||
-        k->core->loss.level == LOSS_OF_RECOVERY ||
-        divergence_holds_logs(k->core, atomic_load(&k->limits->disk_low)))
+        k->core->loss.level == LOSS_OF_RECOVERY || divergence_holds_logs(k->core, is_low))
         return REST_NS;
-    if (wal_drop_below(k->core->wal, covered < flushed ? covered : flushed,
-                       atomic_load(&k->limits->disk_low) ? 0 : o->wal.keep_bytes,
-                       &error) != T4_OK)
+    if (k->core->member != NULL && !is_low)
+        everywhere = k->core->member->on_all_voters;
+    if (everywhere <= unneeded) {
+        status = wal_drop_below(k->core->wal, unneeded,
+                                o->wal.keep_bytes + limits_used(k->limits), &error);
+        unneeded = everywhere - (everywhere > 0); /* the leader needs that entry's term */
+    }
+    if (status == T4_OK)
+        status = wal_drop_below(k->core->wal, unneeded, is_low ? 0 : o->wal.keep_bytes,
+                                &error);
+    if (status != T4_OK)
         LOG_WARN("cannot delete an old segment of the log", "reason", error.message,
                  NULL);
     return REST_NS;
@@ -322,7 +340,7 @@ static const struct chore {
     {look_at_space, WITH_LOG},   {expire_leases, LEADING},
     {log_remainders, LEADING},   {notice_outage, ALWAYS},
     {count_prefixes, LEADING},   {flush_checkpointed, WITH_LOG},
-    {follow_loss, ALWAYS},
+    {follow_loss, ALWAYS},       {forecast_disk, WITH_LOG},
 };
 
 /* It decides before the chores run, so they see whatever did not wake us. */
@@ -348,7 +366,8 @@ keep(void *arg)
         uint64_t ns = sleep_ns;
 
         if (chores[i].when == ALWAYS ||
-            (chores[i].when == WITH_LOG && k->core->member != NULL) ||
+            (chores[i].when == WITH_LOG && k->core->member != NULL &&
+             !k->core->awaits_copy) ||
             atomic_load(&k->core->leading))
             ns = chores[i].look(k, now);
         if (ns < sleep_ns)

@@ -674,6 +674,7 @@ lead_identify(struct lead *l, struct error *error)
         .returns = o->returns,
         .yields = o->yields,
         .built_in = o->store_is_built_in,
+        .wants_majority = o->wants_majority,
         .is_probed = o->store_is_probed,
         .metrics = &l->core->metrics,
         .arg = l,
@@ -707,7 +708,11 @@ lead_identify(struct lead *l, struct error *error)
         scrubbing_start(&l->scrubbing);
         store_loss_load(l->core);
     }
-    if (id->fresh) {
+    /* A hosted database has its server's peers. The copy then brings the ids. */
+    l->core->awaits_copy =
+        id->fresh && o->wants_majority &&
+        (o->guest != NULL ? !leadership_store_answers(o->store) : o->new_cluster_id != 0);
+    if (id->fresh && !l->core->awaits_copy) {
         struct leadership_ids there;
 
         status = leadership_identify(l->core->leadership, &there, error);
@@ -812,8 +817,8 @@ lead_close(struct lead *l)
 /* --- in a cluster ------------------------------------------------------------------- */
 
 t4_status
-lead_prepare(struct lead *l, const struct recovered *r, struct leadership_acquired *out,
-             struct error *error)
+lead_prepare(struct lead *l, const struct recovered *r, bool is_voter,
+             struct leadership_acquired *out, struct error *error)
 {
     struct core *c = l->core;
     const struct identity *id = &c->identity;
@@ -829,7 +834,8 @@ lead_prepare(struct lead *l, const struct recovered *r, struct leadership_acquir
         ids.data_format = (uint32_t)c->options.database.data_format;
     leadership_set_ids(c->leadership, &ids, id->incarnation);
     if (status == T4_OK)
-        status = leadership_prepare(c->leadership, id->format, out, error);
+        status = leadership_prepare(c->leadership, id->format, is_voter, out, error);
+    c->awaits_copy = status == T4_E_UNAVAILABLE && c->options.wants_majority;
     if (status != T4_OK)
         return status;
     atomic_store(&l->reports, true);

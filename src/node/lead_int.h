@@ -53,7 +53,7 @@ t4_status lead_read_engine(void *lead, engine_state_fn *fn, void *arg,
 void lead_advance(void *lead, uint64_t index);
 
 /* A clustered node uses these instead of lead_start(). See leadership_prepare() and _fetch(). */
-t4_status lead_prepare(struct lead *l, const struct recovered *r,
+t4_status lead_prepare(struct lead *l, const struct recovered *r, bool is_voter,
                        struct leadership_acquired *out, struct error *error);
 t4_status lead_fetch(struct lead *l, uint64_t term, bool leads,
                      struct leadership_acquired *out, struct error *error);

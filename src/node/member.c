@@ -138,6 +138,8 @@ look(struct member *m, struct node_cluster_view *out)
         if (out->by_majority && c->voters.set.inc[i] != 0)
             out->voter[out->n_voters++] = m->peer[i].id;
     explain(m, out->why, sizeof out->why);
+    if (!m->is_ready)
+        catchup_explain(&m->catchup, out->why, sizeof out->why);
     divergence_show(m->core, out);
     mutex_unlock(&m->lock);
 }
@@ -318,6 +320,22 @@ update_wishes(struct member *m)
     m->machine.o.needs_lock = m->lock_holds > 0;
 }
 
+/* [lock] Which old entries a leader by votes can send, and which the keeper must leave it. */
+static void
+look_at_old_log(struct member *m)
+{
+    struct cluster *c = &m->machine;
+    uint64_t first = wal_first_index(m->core->wal), everywhere = UINT64_MAX;
+
+    if (first <= m->unreadable)
+        first = m->unreadable + 1;
+    c->oldest = first == 1 ? 1 : first + 1; /* an append names the term before it */
+    for (uint32_t i = SELF + 1; i < c->o.nodes && member_leads(m) && c->by_votes; i++)
+        if (c->o.may_vote[i] && c->peer[i].match < everywhere)
+            everywhere = c->peer[i].match;
+    m->on_all_voters = everywhere;
+}
+
 /* [lock] */
 static void
 tick(struct member *m)
@@ -336,6 +354,8 @@ tick(struct member *m)
         m->own.lost = slice_str(m->loss.what);
     }
     m->own.is_filling = filling_advances(m->lead->filling);
+    m->own.lacks_store = member_leads(m) && outage_is_known(m->core);
+    look_at_old_log(m);
     update_wishes(m);
     attach_to_store(m);
     member_step(m,
@@ -483,6 +503,10 @@ hear_leader(struct member *m, struct peer_message *p)
         m->heard_at = m->machine.now;
     if (is_newest) {
         m->heard.accepts = p->news.accepts;
+        m->last_leader = m->peer[msg->from].id;
+        if (atomic_exchange(&m->leader_lacks_store, p->news.lacks_store) !=
+            p->news.lacks_store)
+            core_stir(m->core);
         m->leader_has_votes = msg->by_votes;
     }
     if (is_newest &&
@@ -513,7 +537,8 @@ node_peer_message(struct node *n, uint64_t peer, struct t4_slice message)
 
     if (status != T4_OK)
         return status == T4_E_UNSUPPORTED &&
-               checking_receive(&n->checking, peer, message);
+               (catchup_deliver(&m->catchup, peer, message) ||
+                checking_receive(&n->checking, peer, message));
     mutex_lock(&m->lock);
     p.msg.from = member_find(m, peer);
     if (p.msg.from != SELF && p.msg.from < CLUSTER_MAX &&
@@ -660,6 +685,8 @@ node_cluster_leave(struct node *n, uint64_t timeout_ns)
     bool has_left;
 
     mutex_lock(&m->lock);
+    if (m->core->awaits_copy) /* it takes no part in the protocol, but keeps its log */
+        m->has_left = m->is_needed = true;
     member_step(m, (struct cluster_event){.kind = EV_LEAVE}, NULL);
     while (m->is_running && !m->has_left && (now = core_now(m->core)) < until)
         condition_wait_for(&m->left, &m->lock, until - now);
@@ -699,6 +726,7 @@ member_new(struct node *n)
     m->confirmed.tail = &m->confirmed.head;
     mutex_init(&m->lock);
     each_condition(m, condition_init);
+    catchup_init(&m->catchup, m->core);
     timer_init(&m->timer, on_timer);
     lazy_init(&m->reader.thread);
     lazy_init(&m->swapper.thread);
@@ -748,6 +776,7 @@ node_cluster_start(struct node *n, const struct node_cluster_options *o)
     mutex_unlock(&m->lock);
     thread_start(&m->log_thread, "t4-apply", member_log_main, m);
     timer_set(&m->timer, 0);
+    catchup_start(&m->catchup);
     checking_start(&n->checking, n->whole_state.temporary_dir, o->check_ns);
 }
 
@@ -761,6 +790,7 @@ member_stop(struct member *m)
     leadership_abandon(m->core->leadership, true);
     lead_stop(m->lead);
     object_cancel(m->core->options.store);
+    catchup_stop(&m->catchup);
     timer_stop(&m->timer);
     lazy_stop(&m->reader.thread);
     lazy_stop(&m->swapper.thread);
@@ -784,6 +814,7 @@ member_free(struct member *m)
     buffer_free(&m->newest);
     buffer_free(&m->marks);
     buffer_free(&m->lists);
+    catchup_free(&m->catchup);
     timer_destroy(&m->timer);
     lazy_destroy(&m->reader.thread);
     lazy_destroy(&m->swapper.thread);

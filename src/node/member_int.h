@@ -28,6 +28,7 @@
 
 #include "base/env/defer.h"
 #include "format/voters.h"
+#include "node/catchup_int.h"
 #include "node/cluster.h"
 #include "node/core_int.h"
 #include "node/log_buffer_int.h"
@@ -42,6 +43,7 @@ struct member_peer {
     size_t sent_bytes;         /* since it was last paused or idle */
     struct wal_reader *reader; /* while it catches up */
     uint64_t reader_next;
+    uint64_t old_index, old_term; /* the last entry that was read for it */
 };
 
 /* An action for the log thread. */
@@ -102,9 +104,12 @@ struct member {
     struct logged said;    /* [timer] */
     uint64_t ticked_index; /* [timer] what was applied at the last tick */
     bool has_threads;
-    struct deferred nudge;   /* runs member_log_nudge() */
-    struct deferred ask;     /* runs member_ask() */
-    _Atomic uint64_t leader; /* as in the view */
+    struct deferred nudge;          /* runs member_log_nudge() */
+    struct deferred ask;            /* runs member_ask() */
+    _Atomic uint64_t leader;        /* as in the view */
+    _Atomic uint64_t on_all_voters; /* as their leader knows it; else UINT64_MAX */
+    _Atomic bool leader_lacks_store;
+    struct catchup catchup;
 
     struct mutex lock; /* protects all of the following, up to the log thread's part */
     struct condition log_wake, left;
@@ -116,9 +121,10 @@ struct member {
     struct cluster_actions actions;
     struct member_peer peer[CLUSTER_MAX];
     struct buffer message;
-    struct store_loss loss;        /* [lock] has the text of `own` */
-    struct peer_news own, heard;   /* ours; the leader's */
-    uint64_t leader_covered;       /* the newest `covered`, even if `heard` is older */
+    struct store_loss loss;      /* [lock] has the text of `own` */
+    struct peer_news own, heard; /* ours; the leader's */
+    uint64_t leader_covered;     /* the newest `covered`, even if `heard` is older */
+    uint64_t last_leader;
     uint64_t heard_term, heard_at; /* of its last message */
     struct log_task *tasks, *last_task;
 
@@ -132,6 +138,7 @@ struct member {
     struct buffer newest; /* the last group's entries, which the log may still lack */
     uint64_t newest_first;
     struct buffer marks; /* a struct published for each unpublished group */
+    uint64_t unreadable; /* the newest entry that we could not read for a peer */
     bool must_trim;      /* a peer needs entries that our log has dropped */
 
     /* Votes */

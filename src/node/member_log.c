@@ -607,6 +607,27 @@ fetch(struct member *m, const struct log_task *t, uint64_t commit, struct error 
     return return_log(m, event, error);
 }
 
+/* The leader lacks what we need. While the store does not answer, catchup.c asks a peer. */
+static t4_status
+install(struct member *m, const struct log_task *t, uint64_t commit, struct error *error)
+{
+    uint64_t last = wal_last_index(m->core->wal);
+    struct cluster_log log;
+    t4_status status;
+
+    if (catchup_begin_fetch(&m->catchup)) {
+        status = fetch(m, t, commit, error);
+        catchup_end_fetch(&m->catchup, wal_last_index(m->core->wal) != last);
+        return status;
+    }
+    mutex_lock(&m->lock);
+    log = m->machine.log;
+    return return_log(m,
+                      (struct cluster_event){
+                          .kind = EV_INSTALLED, .status = STORE_UNKNOWN, .log = &log},
+                      error);
+}
+
 /* A winner by votes has every committed entry. The tick connects it to the store later. */
 static t4_status
 begin_voted(struct member *m, const struct log_task *t, uint64_t commit,
@@ -645,12 +666,36 @@ begin_voted(struct member *m, const struct log_task *t, uint64_t commit,
 
 /* --- starting ----------------------------------------------------------------------- */
 
+/* Even the last entry may be the one that began the votes. */
+static bool
+has_open_log(struct member *m, const struct recovered *r)
+{
+    struct voters_record last;
+    struct cluster_log log;
+
+    log_begin(&log, wal_last_index(m->core->wal), 0);
+    if (!m->core->options.wants_majority || r->needs_base ||
+        member_load_voters(m, &log, &(struct error){0}) != T4_OK || m->lists.len == 0)
+        return false;
+    memcpy(&last, m->lists.data + m->lists.len - sizeof last, sizeof last);
+    return last.is_open;
+}
+
 t4_status
 member_open(struct member *m, const struct recovered *r, struct error *error)
 {
     struct cluster_log *log = &m->machine.log;
-    struct leadership_acquired a;
-    t4_status status = lead_prepare(m->lead, r, &a, error);
+    struct leadership_acquired a = {0};
+    t4_status status = m->core->awaits_copy
+                           ? T4_OK
+                           : lead_prepare(m->lead, r, has_open_log(m, r), &a, error);
+
+    if (m->core->awaits_copy) {
+        log_begin(log, 0, 0);
+        m->own.generation = m->core->identity.generation;
+        m->is_marked = true; /* nothing may write to the log */
+        return T4_OK;
+    }
 
     if (status == T4_OK)
         status = write_start(m, a.term, error);
@@ -659,8 +704,10 @@ member_open(struct member *m, const struct recovered *r, struct error *error)
     m->applied = publication_now(m->publication).index;
     m->own.generation = a.generation;
     m->own.data_format = m->core->identity.format;
-    m->may_serve = !m->lead->was_fresh && !r->needs_base && !r->accounts_in_doubt &&
-                   a.object_frontier <= m->applied;
+    m->may_serve =
+        !m->lead->was_fresh && !r->needs_base && !r->accounts_in_doubt &&
+        a.object_frontier <= m->applied &&
+        !(m->core->options.wants_majority && identity_has_lost_entries(m->core));
     begin_terms(m, log, m->applied);
     return read_terms(m, log, error);
 }
@@ -774,11 +821,11 @@ follow(struct member *m, const struct turn *turn, struct error *error)
     for (struct log_task *t = turn->tasks; t != NULL && status == T4_OK; t = t->next) {
         limit +=
             t->entries.entries; /* or a busy follower would fall ever further behind */
-        status =
-            t->kind == ACT_INSTALL || t->kind == ACT_CHAIN_TAKE || t->kind == ACT_BEGIN
-                ? fetch(m, t, turn->commit, error)
-            : t->kind == ACT_BEGIN_VOTED ? begin_voted(m, t, turn->commit, error)
-                                         : write_task(m, t, error);
+        status = t->kind == ACT_INSTALL ? install(m, t, turn->commit, error)
+                 : t->kind == ACT_CHAIN_TAKE || t->kind == ACT_BEGIN
+                     ? fetch(m, t, turn->commit, error)
+                 : t->kind == ACT_BEGIN_VOTED ? begin_voted(m, t, turn->commit, error)
+                                              : write_task(m, t, error);
     }
     if (status != T4_OK || m->led_term != 0 ||
         leadership_is_latecomer(m->core->leadership))

@@ -41,6 +41,39 @@ has_room(const struct member *m, const struct member_peer *p)
     return p->sent_bytes + m->message.len < FLIGHT_BYTES;
 }
 
+static t4_status
+note_old_term(void *peer, uint64_t index, struct t4_slice bytes, struct error *error)
+{
+    struct byte_reader r = reader_of(bytes);
+    struct member_peer *p = peer;
+    struct entry e;
+
+    (void)error;
+    p->old_index = index;
+    p->old_term = entry_decode_head(&r, &e) ? e.term : 0;
+    return T4_OK;
+}
+
+static void
+note_unreadable(struct member *m, uint64_t index)
+{
+    m->must_trim = true;
+    if (index > m->unreadable)
+        m->unreadable = index;
+    m->machine.oldest = m->unreadable + 2;
+}
+
+/* The state machine knows no terms below log.start. */
+static uint64_t
+read_old_term(struct member *m, struct member_peer *p, uint64_t index)
+{
+    if (index > 0 && index != p->old_index &&
+        wal_replay(m->core->wal, index - 1, index, note_old_term, p,
+                   &(struct error){0}) != T4_OK)
+        note_unreadable(m, index);
+    return index == p->old_index ? p->old_term : 0;
+}
+
 /* These two add the entries after `sent` to the message, and return the last one added. */
 static uint64_t
 add_from_log(struct member *m, struct member_peer *p, uint64_t sent, uint64_t last)
@@ -52,15 +85,21 @@ add_from_log(struct member *m, struct member_peer *p, uint64_t sent, uint64_t la
         member_close_reader(p);
     if (p->reader == NULL)
         status = wal_reader_open_at(m->core->wal, sent + 1, &p->reader, &error);
-    while (status == T4_OK && sent < last && has_room(m, p)) {
+    for (uint32_t terms = 1;
+         status == T4_OK && sent < last && has_room(m, p) && terms < CLUSTER_MSG_RUNS;) {
+        uint64_t term = p->old_term;
         struct t4_slice entry;
 
         status = wal_reader_next(p->reader, last, &sent, &entry, &error);
         if (status == T4_OK)
             segment_entry_append(&m->message, entry);
+        if (status == T4_OK && sent <= m->machine.log.start)
+            note_old_term(p, sent, entry, NULL);
+        terms += p->old_term != term;
     }
     p->reader_next = sent + 1;
-    m->must_trim |= status != T4_OK;
+    if (status != T4_OK)
+        note_unreadable(m, sent + 1);
     return sent;
 }
 
@@ -84,14 +123,17 @@ static void
 add_entries(struct member *m, const struct cluster_msg *msg)
 {
     struct member_peer *p = &m->peer[msg->to];
-    uint64_t sent = msg->prev;
+    uint64_t sent = msg->prev, start = m->machine.log.start;
 
     if (m->machine.peer[msg->to].match >= sent)
         p->sent_bytes = 0;
-    if (sent + 1 < m->newest_first)
+    if (sent <
+        start) /* their terms would add to those that the state machine has counted */
+        sent = add_from_log(m, p, sent, msg->last < start ? msg->last : start);
+    else if (sent + 1 < m->newest_first)
         sent = add_from_log(
             m, p, sent, msg->last < m->newest_first ? msg->last : m->newest_first - 1);
-    if (sent < msg->last && sent + 1 >= m->newest_first)
+    if (msg->prev >= start && sent < msg->last && sent + 1 >= m->newest_first)
         sent = add_from_memory(m, p, sent, msg->last);
     if (sent < msg->last || !has_room(m, p))
         cluster_pause_peer(&m->machine, msg->to, sent);
@@ -126,8 +168,17 @@ add_pulled_entries(struct member *m, const struct cluster_msg *msg)
 static void
 send_message(struct member *m, const struct cluster_msg *msg)
 {
+    struct cluster_msg old;
+
     if (!m->peer[msg->to].is_up)
         return;
+    if (msg->kind == MSG_APPEND && msg->prev > 0 && msg->prev < m->machine.log.start) {
+        old = *msg;
+        old.prev_term = read_old_term(m, &m->peer[msg->to], msg->prev);
+        if (old.prev_term == 0)
+            return;
+        msg = &old;
+    }
     peer_message_begin(&m->message, msg, &m->own);
     if (msg->kind == MSG_ENTRIES)
         add_pulled_entries(m, msg);
@@ -490,7 +541,7 @@ void
 member_step(struct member *m, struct cluster_event event, const struct peer_message *from)
 {
     ASSERT(mutex_is_held(&m->lock));
-    if (!m->is_running)
+    if (!m->is_running || m->core->awaits_copy)
         return;
     if (from != NULL && from->news.data_format > m->own.data_format)
         m->own.data_format = from->news.data_format;

@@ -212,12 +212,15 @@ open_state(struct node *n, struct recovered *recovered, struct error *error)
     t4_status status = identity_open(&n->core, error);
     bool is_wrong = false, is_suspect;
 
+    if (status == T4_OK) {
+        disk_fit(&n->core);
+        status = catchup_switch(&n->core, error);
+    }
     if (status == T4_OK)
         status = divergence_open(&n->core, &is_wrong, error);
     if (status != T4_OK)
         return status;
     identity_warn_of_foreign_data(&n->core);
-    disk_fit(&n->core);
     fit_pool(&n->core);
     /* A server that could not accept writes must not depose one that does. */
     if (n->core.identity.fresh && o->store != NULL && !o->store_is_built_in)

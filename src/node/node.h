@@ -94,8 +94,10 @@ struct node_options {
     bool yields;  /* with `returns`: REFUSED instead of waiting for such a server */
     /* One of several servers (cluster.h). `vacant` then asks for a plain reopening. */
     bool clustered;
-    uint64_t new_member_id;      /* for a new data directory; 0: a random one */
-    struct usage *usage;         /* outlives the node; NULL: the node makes its own */
+    uint64_t new_member_id;  /* for a new data directory; 0: a random one */
+    uint64_t new_cluster_id; /* likewise; a peer has told it, because the store is down */
+    bool wants_majority;     /* so it starts and catches up without the store */
+    struct usage *usage;     /* outlives the node; NULL: the node makes its own */
     struct usage_account *guest; /* a hosted database's account in `usage`; or NULL */
     struct shared_quota *shared_quota; /* outlives the node; may be NULL */
     struct scrub_settings scrub;
@@ -490,6 +492,7 @@ struct node_status {
     bool has_store, store_is_built_in;
     struct store_loss loss;
     uint32_t n_damaged_guests;         /* 0 for a guest */
+    uint64_t disk_lasts_s;             /* during an outage of the store; else 0 */
     struct leadership_view leadership; /* with a store */
     bool began_from_checkpoint;        /* this run started or resumed hydration */
     struct hydration_view hydration;

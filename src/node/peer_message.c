@@ -29,7 +29,7 @@ static const size_t flags[] = {
     AT(news.accepts),       AT(news.is_filling),     AT(msg.is_notice),
     AT(msg.compares),       AT(msg.is_fetching),     AT(msg.lost_entries),
     AT(news.lacks_history), AT(news.lacks_recovery), AT(msg.by_votes),
-    AT(msg.wants_votes),    AT(msg.needs_lock)};
+    AT(msg.wants_votes),    AT(msg.needs_lock),      AT(news.lacks_store)};
 static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.term),
                                  AT(msg.seq),

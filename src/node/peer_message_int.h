@@ -19,6 +19,7 @@ struct peer_news {
     uint32_t data_format;     /* of the database, as far as it knows */
     bool accepts;             /* it leads and takes requests */
     bool is_filling;          /* it still needs the checkpoint that it started from */
+    bool lacks_store;         /* it leads, and cannot upload */
     uint64_t covered;         /* a checkpoint holds the log up to here */
     struct chain_floor place; /* the end of the chain */
     /* What the store has lost. The text belongs to the sender, or to the message. */

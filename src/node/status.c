@@ -172,6 +172,7 @@ node_status(struct node *n, struct node_status *out)
     };
     store_loss_look(&n->core, &out->loss);
     out->n_damaged_guests = n->core.loss.own_watch.n_damaged;
+    out->disk_lasts_s = (uint64_t)metric_get(&n->core.metrics, METRIC_OUTAGE_DISK_LEFT);
     out->n_alarms = limits_look(&n->limits, now.index, out->alarm);
     if (n->core.leadership != NULL)
         leadership_look(n->core.leadership, &out->leadership);

@@ -18,6 +18,7 @@
 #include "node/engine_aside_int.h"
 #include "node/engine_sweep_int.h"
 #include "node/intake_int.h"
+#include "node/outage_int.h"
 
 struct engine_thread {
     struct core *core;
@@ -57,6 +58,7 @@ struct keeper {
     uint64_t ticked_ns;           /* [timer] when keeper_tick() last acted */
     /* [keeper thread] */
     struct compactor compactor;
+    struct outage outage;
     uint64_t last_remainders_ns, last_trim_ns, last_count_ns;
     uint64_t defragment_after_ns;
     uint64_t stirred_ns;

@@ -53,7 +53,7 @@ head(struct object_store *store, const char *key, uint64_t timeout_ns,
 
 /* Only a first start looks, so a server still restarts while the bucket is down. */
 t4_status
-fleet_check_prefix(const struct run_options *o, struct error *error)
+fleet_check_prefix(const struct run_options *o, bool may_be_down, struct error *error)
 {
     struct object_options options = backends_object_options(&o->backends);
     const char *url = o->set.place.object_store;
@@ -67,7 +67,9 @@ fleet_check_prefix(const struct run_options *o, struct error *error)
         url += 5;
     if ((status = object_open(url, &options, &store, error)) != T4_OK)
         return status;
-    status = head(store, LOCK_KEY, o->set.lead.timeout_ns, error);
+    status = may_be_down && !leadership_store_answers(store)
+                 ? T4_E_NOTFOUND
+                 : head(store, LOCK_KEY, o->set.lead.timeout_ns, error);
     if (status == T4_OK) {
         error_set(error, T4_E_INVALID, "the store %s holds a single database",
                   object_url(store));

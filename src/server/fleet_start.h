@@ -12,7 +12,8 @@
 /* INVALID: the data directory is of the other kind.  A fleet's is created. */
 t4_status fleet_check_directory(const struct run_options *o, struct error *error);
 /* INVALID: --fleet names the prefix of a single database. */
-t4_status fleet_check_prefix(const struct run_options *o, struct error *error);
+t4_status fleet_check_prefix(const struct run_options *o, bool may_be_down,
+                             struct error *error);
 /* Is this the prefix of a whole fleet?  False if the store does not answer. */
 bool fleet_has_prefix(struct object_store *store);
 /* After a start has failed with CORRUPT: says so if the store is a fleet's. */

@@ -15,6 +15,7 @@
 #include "base/units.h"
 #include "fleet/cluster.h"
 #include "node/cluster.h"
+#include "server/empty_disk.h"
 #include "server/own_address.h"
 #include "service/forward.h"
 
@@ -346,17 +347,20 @@ open_roster(struct peers *p, struct error *error)
     if (!mutual_has_ca(p->tls))
         st = mutual_use_own_key(p->tls, p->options->own_dir, p->self.fingerprint, error);
     if (st == T4_OK)
-        st = roster_open(&(struct roster_options){.env = env_posix(),
-                                                  .store = p->parts.store,
-                                                  .data_dir = p->options->own_dir,
-                                                  .timeout_ns = set->lead.timeout_ns,
-                                                  .self = p->self,
-                                                  .changed = on_roster_changed,
-                                                  .may_skip_read = leads_followers,
-                                                  .has_leader = has_leader,
-                                                  .is_own_address = is_own_address,
-                                                  .arg = p},
-                         &p->roster, error);
+        st = roster_open(
+            &(struct roster_options){.env = env_posix(),
+                                     .store = p->parts.store,
+                                     .data_dir = p->options->own_dir,
+                                     .timeout_ns = set->lead.timeout_ns,
+                                     .self = p->self,
+                                     .starts_from_copy =
+                                         set->peers.elections == NODE_ELECTIONS_MAJORITY,
+                                     .changed = on_roster_changed,
+                                     .may_skip_read = leads_followers,
+                                     .has_leader = has_leader,
+                                     .is_own_address = is_own_address,
+                                     .arg = p},
+            &p->roster, error);
     return st;
 }
 
@@ -383,9 +387,27 @@ new_network(struct peers *p)
         .term = term_with_leader,
         .outranked = on_outranked,
         .refused = on_refused,
+        .welcomes = p->options->set.peers.elections == NODE_ELECTIONS_MAJORITY,
         .cluster_id = header.cluster_id,
         .arg = p,
     });
+}
+
+/* Removing either of the two servers would not lock its key out. */
+static void
+warn_of_shared_key(struct peers *p)
+{
+    struct server_list list;
+
+    roster_list(p->roster, &list);
+    for (const struct listed_server *s = list.server; s < list.server + list.n; s++)
+        if (!mutual_has_ca(p->tls) && s->id != p->self.id &&
+            memcmp(s->fingerprint, p->self.fingerprint, FINGERPRINT_BYTES) == 0)
+            LOG_WARN("this server shares its peer key with another", "name", s->name,
+                     "remedy",
+                     "while the object store answers, stop this server, delete its "
+                     "peer.key, and start it again",
+                     NULL);
 }
 
 /* A copy must find its original before it takes over the original's entry. */
@@ -402,6 +424,7 @@ register_self(struct peers *p, struct error *error)
         st = roster_register(p->roster, error);
     if (st != T4_OK)
         return error_wrap(error, "cannot join the cluster");
+    warn_of_shared_key(p);
     roster_find(p->roster, p->self.id, &p->self); /* it may have been promoted */
     LOG_INFO("joining the cluster", "peer_host", p->self.host, "peer_port", p->self.port,
              NULL);
@@ -411,14 +434,25 @@ register_self(struct peers *p, struct error *error)
 /* --- start and stop ----------------------------------------------------------------- */
 
 /* Peers have their own listener, so clients cannot use up their connections. */
-t4_status
-peers_open(const struct run_options *o, struct peers **out, struct error *error)
+static t4_status
+open_peer_listener(struct peers *p, struct error *error)
 {
+    const struct run_options *o = p->options;
     const struct listen_options limits = {.max_connections = NETWORK_CONNECTIONS_MAX,
                                           .greeting_ns = GREETING_NS,
                                           .silence_ns = GREETING_NS};
     const struct listen_address address = {o->peer_listen.host, o->peer_listen.port,
                                            .fd = -1, .tls = true, .tls_only = true};
+    t4_status st = listen_start(&limits, &p->listen, error);
+
+    return st == T4_OK ? listen_open(p->listen, LISTEN_FOR_CLIENTS, &address,
+                                     "peer-listen", error)
+                       : st;
+}
+
+t4_status
+peers_open(const struct run_options *o, struct peers **out, struct error *error)
+{
     struct peers *p = *out = mem_zalloc(sizeof *p);
     t4_status st = describe_self(o, &p->self, error);
 
@@ -426,25 +460,33 @@ peers_open(const struct run_options *o, struct peers **out, struct error *error)
     p->lookups_ns = LOOKUPS_NS;
     if (st == T4_OK)
         st = mutual_open(&o->set.peers, &p->tls, error);
-    if (st == T4_OK)
-        st = listen_start(&limits, &p->listen, error);
-    if (st == T4_OK)
-        st = listen_open(p->listen, LISTEN_FOR_CLIENTS, &address, "peer-listen", error);
-    return st;
+    return st == T4_OK ? open_peer_listener(p, error) : st;
 }
 
-uint64_t
-peers_announced_id(struct peers *p, struct object_store *store, uint64_t earlier)
+t4_status
+peers_identify(struct peers *p, struct node_options *node, struct error *error)
 {
-    const struct settings *set = &p->options->set;
+    const struct run_options *o = p->options;
+    struct empty_disk d = {o->own_dir, node->store, p->listen, p->tls, .self = p->self};
     struct node_directory_view directory;
-    struct error error = {0};
+    t4_status st = T4_OK;
 
-    if (node_directory_look(env_posix(), p->options->own_dir, &directory, &error) !=
+    if (node_directory_look(env_posix(), o->own_dir, &directory, &(struct error){0}) !=
         T4_E_NOTFOUND)
-        return 0;
-    return roster_announced_id(store, set->lead.timeout_ns, earlier, &p->self,
-                               is_own_address, p);
+        return T4_OK;
+    if (node->wants_majority && !leadership_store_answers(node->store)) {
+        p->listen = NULL;
+        st = empty_disk_ask_peers(&d, error);
+        if (st == T4_OK)
+            st = open_peer_listener(p, error);
+    }
+    node->new_cluster_id = d.cluster_id;
+    node->new_member_id =
+        d.member_id != 0 || st != T4_OK
+            ? d.member_id
+            : roster_announced_id(node->store, o->set.lead.timeout_ns,
+                                  node->new_member_id, &p->self, is_own_address, p);
+    return st;
 }
 
 t4_status

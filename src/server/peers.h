@@ -41,9 +41,11 @@ struct peers_parts {
     struct fleet *fleet;
 };
 
-/* For a new data directory: its member id by roster_announced_id(), or 0. */
-uint64_t peers_announced_id(struct peers *p, struct object_store *store,
-                            uint64_t earlier);
+/*
+ * Sets the ids for a new data directory: by roster_announced_id(), or to those that a
+ * peer tells it while the store is down.
+ */
+t4_status peers_identify(struct peers *p, struct node_options *node, struct error *error);
 /*
  * Registers this server, connects to the others, and starts the protocol. It fails before
  * all that if another process runs as this server.

@@ -692,6 +692,12 @@ prepare_data(struct server *s, struct error *error)
     return st;
 }
 
+static bool
+wants_majority(const struct server *s)
+{
+    return s->peers != NULL && s->options.set.peers.elections == NODE_ELECTIONS_MAJORITY;
+}
+
 static t4_status
 open_node(struct server *s, struct error *error)
 {
@@ -724,9 +730,13 @@ open_node(struct server *s, struct error *error)
     options.vacant = vacant;
     options.clustered = s->peers != NULL;
     options.new_member_id = fleet_earlier_member_id(&s->options);
-    if (options.clustered)
-        options.new_member_id =
-            peers_announced_id(s->peers, options.store, options.new_member_id);
+    options.wants_majority = wants_majority(s);
+    st = options.clustered ? peers_identify(s->peers, &options, error) : T4_OK;
+    /* The first check may have found the store down, and no peer has vouched for the prefix. */
+    if (st == T4_OK && options.wants_majority && options.new_cluster_id == 0)
+        st = fleet_check_prefix(&s->options, false, error);
+    if (st != T4_OK)
+        return st;
     if (s->returns) { /* these flags applied to the first start only */
         options.returns = !options.clustered;
         options.database.moved = options.lead.take_over_now =
@@ -1040,7 +1050,7 @@ start_serving(struct server *s, struct error *error)
     if (st == T4_OK)
         st = fleet_check_directory(o, error);
     if (st == T4_OK)
-        st = fleet_check_prefix(o, error);
+        st = fleet_check_prefix(o, wants_majority(s), error);
     if (st == T4_OK)
         st = open_backends(s, error);
     if (st == T4_OK && !s->returns)

@@ -86,6 +86,8 @@ store(struct report *r, const struct node_status *s, const char *rule)
         report_text(r, "store_loss", "lost in the store", s->loss.what);
     if (s->n_damaged_guests > 0)
         report_u64(r, "damaged_databases", "damaged databases", s->n_damaged_guests);
+    if (s->disk_lasts_s > 0)
+        report_u64(r, "disk_left_seconds", "disk full in, seconds", s->disk_lasts_s);
     if (rule == NULL) /* only the leader knows how far the store is */
         return;
     report_text(r, "commit_rule", "commit rule", rule);

@@ -53,6 +53,7 @@ struct network_options {
     /* Optional. The other side speaks TLS, but one of us did not accept the other's hello. */
     void (*refused)(void *arg);
     uint64_t cluster_id;
+    bool welcomes; /* a listed server may return with an empty disk without the store */
     void *arg;
 };
 
@@ -62,6 +63,17 @@ struct network *network_new(const struct network_options *o);
  * INVALID: it is. Call this before network_start(). It runs no callback.
  */
 t4_status network_look_for_twin(struct network *n, struct error *error);
+
+struct welcome {
+    uint64_t cluster_id, member_id;
+    struct server_list servers;
+};
+
+/*
+ * For a server with an empty disk, whose network has only `self`, `tls` and `metrics`.  Asks
+ * the peer that has dialed it, and closes the connection.  Blocks for a handshake at most.
+ */
+bool network_ask_for_welcome(struct network *n, int fd, struct welcome *out);
 /* Starts to dial the listed servers. */
 void network_start(struct network *n);
 /* Takes over an incoming connection. */

@@ -200,6 +200,11 @@ bool peer_connection_has_frame(const struct peer_connection *c);
 void counts_collect(struct peer_connection *c);
 void counts_sample_round_trip(const struct peer_connection *c);
 
+/* --- welcome.c ---------------------------------------------------------------------- */
+
+/* Answers FRAME_LOST.  The connection ends either way, so this always returns an error. */
+t4_status welcome_send(struct peer_connection *c, struct error *error);
+
 /* --- hello.c ------------------------------------------------------------------------ */
 
 /*

@@ -26,7 +26,9 @@ enum frame_kind {
     FRAME_REPORT,
     FRAME_TAKES_NOTICES,
     FRAME_NOTICE,
-    FRAME_PIECE
+    FRAME_PIECE,
+    FRAME_LOST,
+    FRAME_WELCOME
 };
 
 /* A buffer that is consumed from the front. */

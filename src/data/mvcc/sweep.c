@@ -10,6 +10,7 @@
 #include "data/mvcc/sweep.h"
 
 #include "base/env/pages.h"
+#include "base/memory.h"
 #include "data/mvcc/mvcc_int.h"
 
 #define SLICE_RECORDS 1024u
@@ -21,7 +22,8 @@ struct scan {
     struct mvcc_reader *reader;
     struct engine_hash found; /* in `swept`, `newest` and `position` */
     const char *damage;
-    struct buffer keys; /* of the batch */
+    struct buffer *copy; /* gets the checked records; or NULL */
+    struct buffer keys;  /* of the batch */
     struct t4_slice value[BATCH_RECORDS];
     size_t n;
 };
@@ -61,6 +63,10 @@ check_record(struct scan *s, struct t4_slice key, struct t4_slice value)
         return damaged(s, "its index does not lead to one of its records");
     if (!slice_equal(key, HASH_KEY))
         record_sums_add(&s->found.swept, key, digest_record(key, value), 1);
+    if (s->copy != NULL && !slice_equal(key, HASH_KEY)) {
+        buffer_append_counted(s->copy, key);
+        buffer_append_counted(s->copy, value);
+    }
     engine_hash_note_stamp(&s->found, key);
     return status;
 }
@@ -190,20 +196,29 @@ compare(struct scan *s, const struct engine_hash *h)
     return T4_OK;
 }
 
+/* After the last slice of one snapshot, or a slice that has failed. */
+static t4_status
+finish_snapshot(struct scan *s, t4_status status, struct error *error)
+{
+    struct engine_hash h = {0};
+
+    if (status == T4_OK)
+        status = engine_hash_read(s->reader, &h);
+    buffer_free(&h.position);
+    if (status == T4_OK && h.is_known) /* the engine's own count is not the snapshot's */
+        status = compare(s, &h);
+    return scan_end(s, mvcc_note_damage(s->reader->mvcc, status), error);
+}
+
 t4_status
 mvcc_check_all(struct mvcc_reader *r, struct error *error)
 {
     struct scan s = {.reader = r};
-    struct engine_hash h;
-    t4_status status = engine_hash_read(r, &h);
+    t4_status status;
 
-    buffer_free(&h.position);
-    while (status == T4_OK && (status = check_slice(&s)) == T4_OK &&
-           s.found.position.len > 0)
+    while ((status = check_slice(&s)) == T4_OK && s.found.position.len > 0)
         continue;
-    if (status == T4_OK && h.is_known) /* the engine's own count is not the snapshot's */
-        status = compare(&s, &h);
-    return scan_end(&s, mvcc_note_damage(r->mvcc, status), error);
+    return finish_snapshot(&s, status, error);
 }
 
 static void
@@ -264,4 +279,73 @@ mvcc_sweep_save(struct mvcc *m, struct error *error)
         return T4_OK;
     mvcc_slice_clear(&m->job);
     return mvcc_slice_write(m, mvcc_flushed_index(m), error);
+}
+
+/* --- a checked copy for another engine ---------------------------------------------- */
+
+struct mvcc_export {
+    struct mvcc_reader reader;
+    struct scan scan;
+};
+
+t4_status
+mvcc_export_open(struct mvcc *m, struct mvcc_export **out, uint64_t *flushed,
+                 struct error *error)
+{
+    struct mvcc_export *e = *out = mem_zalloc(sizeof *e);
+    struct mvcc_state state;
+    t4_status status;
+
+    e->scan.reader = &e->reader;
+    if (mvcc_read_begin(m, &e->reader) != T4_OK || !e->reader.complete)
+        return error_set(error, T4_E_UNAVAILABLE,
+                         "the storage engine has not loaded all data yet");
+    status = mvcc_reader_state(&e->reader, &state, error);
+    *flushed = state.flushed;
+    return status;
+}
+
+t4_status
+mvcc_export_next(struct mvcc_export *e, struct buffer *out, uint64_t *hash,
+                 struct error *error)
+{
+    t4_status status;
+
+    e->scan.copy = out;
+    status = check_slice(&e->scan);
+    *hash = e->scan.found.swept.all;
+    if (status == T4_OK && e->scan.found.position.len > 0)
+        return T4_OK;
+    status = finish_snapshot(&e->scan, status, error);
+    return status == T4_OK ? T4_E_NOTFOUND : status;
+}
+
+void
+mvcc_export_close(struct mvcc_export *e)
+{
+    if (e == NULL)
+        return;
+    scan_end(&e->scan, T4_OK, NULL);
+    mvcc_read_end(&e->reader);
+    mem_free(e);
+}
+
+t4_status
+mvcc_import(struct mvcc *m, struct t4_slice records, uint64_t flushed, uint64_t *hash,
+            struct error *error)
+{
+    struct byte_reader r = reader_of(records);
+    t4_status status;
+
+    mvcc_slice_clear(&m->job);
+    while (reader_left(&r) > 0) {
+        struct t4_slice key = reader_counted(&r), value = reader_counted(&r);
+
+        if (r.bad || key.len == 0 || !mvcc_record_is_intact(key, value))
+            return error_set(error, T4_E_CORRUPT, "a copied record fails its checksum");
+        mvcc_slice_put(&m->job, key, value);
+    }
+    status = mvcc_slice_write(m, flushed, error);
+    *hash = m->hashing.hash.total.all;
+    return status;
 }

@@ -32,4 +32,19 @@ bool mvcc_sweep_is_unsaved(const struct mvcc *m);
 /* Stores the hash and the sweep's position, as every other write does.  [engine thread] */
 t4_status mvcc_sweep_save(struct mvcc *m, struct error *error);
 
+/*
+ * Checks one snapshot of the engine, and copies its records for mvcc_import().  One thread at a
+ * time.  Close it even if it failed to open.  UNAVAILABLE: the engine is incomplete.
+ */
+struct mvcc_export;
+t4_status mvcc_export_open(struct mvcc *m, struct mvcc_export **out, uint64_t *flushed,
+                           struct error *error);
+/* Appends counted keys and values.  NOTFOUND: those were the last, and *hash is that of all. */
+t4_status mvcc_export_next(struct mvcc_export *e, struct buffer *out, uint64_t *hash,
+                           struct error *error);
+void mvcc_export_close(struct mvcc_export *e); /* NULL is allowed */
+/* Writes such records into a new engine that nothing else uses, and returns its hash so far. */
+t4_status mvcc_import(struct mvcc *m, struct t4_slice records, uint64_t flushed,
+                      uint64_t *hash, struct error *error);
+
 #endif

@@ -14,6 +14,7 @@
 
 #define SETUP_LOOKS 50u /* at a store that another server is setting up */
 #define SETUP_LOOK_NS (100 * MILLISECOND)
+#define SILENT_NS (5 * SECOND) /* after this long, a peer is the better source */
 #define GLANCE_NS (2 * SECOND) /* how long a silent store delays a member's start */
 
 /* --- before the protocol starts ----------------------------------------------------- */
@@ -160,12 +161,45 @@ glance_at_lock(struct leadership *l, struct error *error)
     return probing_result(l, error);
 }
 
+bool
+leadership_store_answers(struct object_store *store)
+{
+    struct t4_object_info info = {.size = sizeof info};
+
+    return !acquire_is_passing(
+        object_head(store, slice_str(LOCK_KEY), SILENT_NS, &info, &(struct error){0}));
+}
+
+/* A leader can supply what the log has lost, and a peer what the engine has not loaded yet. */
+static bool
+can_follow_without_store(const struct leadership *l)
+{
+    return l->memory.rule == RULE_OBJECT && l->log_begins == 0 &&
+           strcmp(l->memory.url, object_url(l->options.store)) == 0;
+}
+
+/* A single server's log must reach the store first, and the operator's flags need it too. */
+static bool
+may_start_without_store(const struct leadership *l, uint32_t data_format)
+{
+    const struct lead_settings *set = &l->options.set;
+
+    return l->options.wants_majority && data_format >= DATA_FORMAT_VOTES &&
+           !set->take_over_now && !set->discard_divergent_tail && !set->accept_loss &&
+           (can_follow_without_store(l) || l->local_end == 0 ||
+            (l->memory.rule == RULE_OBJECT && l->log_begins != 0));
+}
+
 t4_status
-leadership_prepare(struct leadership *l, uint32_t data_format,
+leadership_prepare(struct leadership *l, uint32_t data_format, bool is_voter,
                    struct leadership_acquired *out, struct error *error)
 {
     *out = (struct leadership_acquired){.term = l->recovered_term,
                                         .generation = l->ids.generation};
+    l->is_clustered = is_voter && l->log_is_whole && can_follow_without_store(l) &&
+                      may_start_without_store(l, data_format);
+    if (l->is_clustered)
+        return T4_OK;
     /* A member can restart while the store is down. */
     l->is_clustered = l->memory.rule == RULE_OBJECT && l->log_is_whole &&
                       l->log_begins == 0 && l->base_index == 0 &&
@@ -179,7 +213,18 @@ leadership_prepare(struct leadership *l, uint32_t data_format,
             return status;
     }
     for (;;) {
-        t4_status status = loss_pass_damage(l, prepare_once(l, out, error), false);
+        t4_status status;
+
+        if (may_start_without_store(l, data_format) &&
+            !leadership_store_answers(l->options.store)) {
+            /* An attempt that broke off may have begun to replace the engine. */
+            l->is_clustered = can_follow_without_store(l) && l->begun.last_index == 0;
+            out->generation = l->ids.generation;
+            return l->is_clustered ? T4_OK
+                                   : error_set(error, T4_E_UNAVAILABLE,
+                                               "the object store does not answer");
+        }
+        status = loss_pass_damage(l, prepare_once(l, out, error), false);
 
         if (l->is_latecomer) { /* the first fetch finds that again, and can reopen the node */
             out->generation = l->ids.generation;

@@ -76,7 +76,8 @@ struct leadership_options {
      * nothing waits for the store. Requires the rule LOCAL.
      */
     bool built_in;
-    bool is_probed; /* this process has already checked the store's conditions */
+    bool wants_majority; /* see leadership_prepare() */
+    bool is_probed;      /* this process has already checked the store's conditions */
     struct metrics *metrics;
 
     /* All are called on the store thread, with no lock held. */
@@ -295,6 +296,13 @@ struct leadership_recollection {
 /* CORRUPT: the memory is damaged. */
 t4_status leadership_recall(struct env *env, const char *data_dir,
                             struct leadership_recollection *out, struct error *error);
+/* Replaces the memory of a directory that is not open, and now has a copy of a peer's log. */
+t4_status leadership_adopt_memory(struct env *env, const char *data_dir,
+                                  const struct leadership_ids *ids,
+                                  const struct leadership_recollection *from,
+                                  struct error *error);
+/* Makes one request.  It waits for five seconds at most. */
+bool leadership_store_answers(struct object_store *store);
 
 /* --- one of several servers (clustered.c) --------------------------------------------- */
 
@@ -305,8 +313,10 @@ t4_status leadership_create(struct leadership *l, struct error *error);
 /*
  * Makes the store and a directory of this data format fit for a cluster, waiting for the
  * store if it must. out->term is the term to promise.
+ * A voter with an intact directory asks no store. With `wants_majority`, UNAVAILABLE means
+ * that the store is down, and only a peer can supply a state.
  */
-t4_status leadership_prepare(struct leadership *l, uint32_t data_format,
+t4_status leadership_prepare(struct leadership *l, uint32_t data_format, bool is_voter,
                              struct leadership_acquired *out, struct error *error);
 /*
  * Makes the local log contain the chain. A server that `leads` this term fences it first.

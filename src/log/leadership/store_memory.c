@@ -144,3 +144,21 @@ store_memory_write(struct leadership *l, struct error *error)
     l->stored_ns = env->boot_ns(env->state);
     return status;
 }
+
+t4_status
+leadership_adopt_memory(struct env *env, const char *data_dir,
+                        const struct leadership_ids *ids,
+                        const struct leadership_recollection *from, struct error *error)
+{
+    struct store_memory old = {0}, m = {.cluster_id = ids->cluster_id,
+                                        .lineage = ids->lineage,
+                                        .lock_counter = from->lock_counter,
+                                        .manifest_counter = from->manifest_counter,
+                                        .rule = RULE_OBJECT,
+                                        .place = from->place};
+
+    memcpy(m.url, from->url, sizeof from->url);
+    m.probed = read_file(env, data_dir, &old, &(struct error){0}) == T4_OK &&
+               old.probed && strcmp(old.url, m.url) == 0;
+    return env_replace_file(env, data_dir, NAME, memory_text, &m, error);
+}

@@ -72,14 +72,22 @@ reached_by_voters(const struct cluster *c, bool of_messages)
 
 /* --- replication -------------------------------------------------------------------- */
 
+/* The entry before the first that we can send. */
+static uint64_t
+sendable_after(const struct cluster *c)
+{
+    return c->by_votes && c->oldest != 0 ? lower(c->oldest - 1, c->log.start)
+                                         : c->log.start;
+}
+
 static bool
 can_send_entries(const struct cluster *c, uint32_t to)
 {
     const struct cluster_peer *p = &c->peer[to];
 
-    return c->role == CLUSTER_LEADER && leader_hears(c, to) && p->sent >= c->log.start &&
-           p->sent < c->log.last && p->sent - p->match < c->o.window &&
-           p->match >= p->paused_at;
+    return c->role == CLUSTER_LEADER && leader_hears(c, to) &&
+           p->sent >= sendable_after(c) && p->sent < c->log.last &&
+           p->sent - p->match < c->o.window && p->match >= p->paused_at;
 }
 
 static void
@@ -126,8 +134,8 @@ send_append(struct cluster *c, uint32_t to)
     m->reset = p->reset ? p->inc : 0;
     m->take_over = c->successor == to;
     m->abstains = c->leaving || c->full;
-    m->install = p->sent < c->log.start;
-    m->last = m->prev = higher(p->sent, c->log.start);
+    m->install = p->sent < sendable_after(c);
+    m->last = m->prev = higher(p->sent, sendable_after(c));
     m->prev_term = log_term(&c->log, m->prev);
     if (can_send_entries(c, to)) {
         add_entries(c, m);

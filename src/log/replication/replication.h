@@ -337,6 +337,11 @@ struct cluster {
 
     /* The local log, as written, and how much of it is durable. */
     uint64_t promise;
+    /*
+     * The caller can also send the entries from this one up to log.start, and fills in their
+     * terms. 0: none. Only a leader by votes uses them; others leave that to the store.
+     */
+    uint64_t oldest;
     struct cluster_log log;
     uint64_t synced, disk_seq, cut_seq;
     uint64_t promise_seq, promised_at; /* of a promise that is not durable yet, or 0 */

@@ -289,22 +289,59 @@ fill_copy(void *list, const struct env_stat *st, struct buffer *text)
 }
 
 static void
+fill_addresses(void *list, const struct env_stat *st, struct buffer *text)
+{
+    (void)st;
+    addresses_encode(text, list);
+}
+
+t4_status
+roster_save_copy(struct env *env, const char *data_dir, struct server_list *list,
+                 struct error *error)
+{
+    return env_replace_file(env, data_dir, SERVERS_KEY, fill_copy, list, error);
+}
+
+static void
+read_copy(struct roster *r, const char *name,
+          t4_status (*decode)(struct t4_slice, struct server_list *),
+          struct server_list *out)
+{
+    struct buffer text = {0};
+
+    if (env_read_file(r->options.env, r->options.data_dir, name, SERVERS_TEXT_MAX, &text,
+                      &(struct error){0}) != T4_OK ||
+        decode(buffer_slice(&text), out) != T4_OK)
+        memset(out, 0, sizeof *out);
+    buffer_free(&text);
+}
+
+static void
+add_numeric_addresses(struct roster *r, struct server_list *list)
+{
+    for (struct listed_server *s = list->server; s < list->server + list->n; s++) {
+        const struct listed_server *found = servers_find(&r->addresses, s->id);
+
+        if (found != NULL)
+            s->numeric = found->numeric;
+    }
+}
+
+/* Returns true if the start needs nothing else.  Name servers may be down with the store. */
+static bool
 load_copy(struct roster *r)
 {
-    struct env *env = r->options.env;
-    char *path = env_path(r->options.data_dir, SERVERS_KEY);
-    uint8_t *text = mem_alloc(SERVERS_TEXT_MAX);
-    struct env_file *file;
-    size_t n;
+    const struct listed_server *self = &r->options.self, *listed;
 
-    if (env->open(env->state, path, ENV_READONLY, &file, NULL) == T4_OK) {
-        if (env->pread(env->state, file, text, SERVERS_TEXT_MAX, 0, &n, NULL) != T4_OK ||
-            servers_decode(slice_of(text, n), &r->list) != T4_OK)
-            memset(&r->list, 0, sizeof r->list);
-        env->close(env->state, file);
-    }
-    mem_free(text);
-    mem_free(path);
+    read_copy(r, SERVERS_KEY, servers_decode, &r->list);
+    if (!r->options.starts_from_copy)
+        return false;
+    read_copy(r, ADDRESSES_KEY, addresses_decode, &r->addresses);
+    add_numeric_addresses(r, &r->list);
+    listed = servers_find(&r->list, self->id);
+    return listed != NULL && servers_advertise_alike(listed, self) &&
+           !listed->is_replica && (!self->is_replica || listed->was_promoted) &&
+           memcmp(listed->fingerprint, self->fingerprint, FINGERPRINT_BYTES) == 0;
 }
 
 static void
@@ -322,8 +359,10 @@ publish(struct roster *r, struct server_list *list)
                              "give each server its own address with --advertise-peer");
         r->options.changed(r->options.arg);
     }
-    if (env_replace_file(r->options.env, r->options.data_dir, SERVERS_KEY, fill_copy,
-                         list, &error) != T4_OK)
+    if (roster_save_copy(r->options.env, r->options.data_dir, list, &error) != T4_OK ||
+        (r->options.starts_from_copy &&
+         env_replace_file(r->options.env, r->options.data_dir, ADDRESSES_KEY,
+                          fill_addresses, list, &error) != T4_OK))
         LOG_WARN("cannot save a copy of the list of servers", "reason", error.message,
                  NULL);
 }
@@ -366,12 +405,7 @@ fetch_addresses(struct roster *r, struct server_list *list, struct error *error)
         r->has_addresses = st == T4_OK || st == T4_E_NOTFOUND;
         buffer_free(&text);
     }
-    for (struct listed_server *s = list->server; s < list->server + list->n; s++) {
-        const struct listed_server *found = servers_find(&r->addresses, s->id);
-
-        if (found != NULL)
-            s->numeric = found->numeric;
-    }
+    add_numeric_addresses(r, list);
     return r->has_addresses ? T4_OK : st;
 }
 
@@ -597,8 +631,7 @@ roster_open(const struct roster_options *o, struct roster **out, struct error *e
     r->last_change = &r->changes;
     mutex_init(&r->lock);
     condition_init(&r->changed);
-    load_copy(r);
-    st = fetch(r, &stored, &info, error);
+    st = load_copy(r) ? T4_E_UNAVAILABLE : fetch(r, &stored, &info, error);
     r->is_offline = st != T4_OK && st != T4_E_BUSY;
     if (r->is_offline && servers_find(&r->list, o->self.id) == NULL &&
         !was_removed(&r->list, o->self.id)) {

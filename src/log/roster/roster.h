@@ -19,6 +19,7 @@ struct roster_options {
     const char *data_dir;
     uint64_t timeout_ns; /* of one store request */
     struct listed_server self;
+    bool starts_from_copy; /* if that lists `self` as it is, the start asks no store */
     /* The list changed. This server is missing from it only if it was removed. */
     void (*changed)(void *arg);
     bool (*may_skip_read)(void *arg);    /* asked before each periodic read */
@@ -34,6 +35,10 @@ struct roster_options {
 uint64_t roster_announced_id(struct object_store *store, uint64_t timeout_ns,
                              uint64_t earlier, const struct listed_server *self,
                              roster_address_test *is_own_address, void *arg);
+
+/* Gives a new data directory the list that a peer has sent. */
+t4_status roster_save_copy(struct env *env, const char *data_dir,
+                           struct server_list *list, struct error *error);
 
 /* Reads the list. If the store is down, the copy in the data directory will do. */
 t4_status roster_open(const struct roster_options *o, struct roster **out,

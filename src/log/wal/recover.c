@@ -516,6 +516,32 @@ wal_has(struct wal *w, uint64_t index)
     return found;
 }
 
+uint64_t
+wal_first_index(struct wal *w)
+{
+    uint64_t first = 0;
+
+    mutex_lock(&w->lock);
+    for (size_t i = w->region; i < w->count && first == 0; i++)
+        if (w->segments[i]->live)
+            first = w->segments[i]->first_index;
+    mutex_unlock(&w->lock);
+    return first > 0 ? first : 1;
+}
+
+uint64_t
+wal_bytes_from(struct wal *w, uint64_t index)
+{
+    uint64_t bytes = 0;
+
+    mutex_lock(&w->lock);
+    for (size_t i = w->region; i < w->count; i++)
+        if (w->segments[i]->live && w->segments[i]->last_index >= index)
+            bytes += w->segments[i]->bytes;
+    mutex_unlock(&w->lock);
+    return bytes;
+}
+
 /* --- cutting ------------------------------------------------------------------------ */
 
 static t4_status

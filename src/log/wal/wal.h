@@ -175,6 +175,10 @@ t4_status wal_replay(struct wal *w, uint64_t after, uint64_t last, wal_replay_fn
 uint64_t wal_last_index(struct wal *w);
 /* False if the entry was dropped, skipped or never written.  Any thread. */
 bool wal_has(struct wal *w, uint64_t index);
+/* The oldest entry at which a reader can begin; it may not be written yet.  Any thread. */
+uint64_t wal_first_index(struct wal *w);
+/* The size of the segments from this entry on.  Any thread. */
+uint64_t wal_bytes_from(struct wal *w, uint64_t index);
 /*
  * From now on, frames say that the object store holds the log up to `index`.  Any thread.
  */

@@ -137,6 +137,9 @@ add_services(struct backends_options *o, const struct settings *s)
         {"seal.key_file", s->seal.key_file},
         {"seal.key_env", s->seal.key_env},
         {"seal.key_command", s->seal.key_command},
+        /* With --elections=majority, the command may need the cluster that is starting. */
+        {"seal.background",
+         s->peers.listen != NULL && s->peers.elections != 0 ? "true" : NULL},
         {"rbac.bcrypt_cost", s->auth.bcrypt_cost},
     };
 

@@ -1,0 +1,54 @@
+"""outagetest.py - clusters that elect by majority, for tests without the bucket.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import shutil
+from pathlib import Path
+
+from clustertest import retry, wait_for
+from etcdclient import api
+from storetest import metric
+
+MAJORITY = ["--elections=majority", "--shutdown-grace=0", "--upload-max-age=50ms"]
+SWITCHED = "switched to the copy of a peer's data"
+
+
+def voters(cluster):
+    """Starts the servers that are not running. Returns all three, the leader first, once they vote."""
+    while len(cluster.servers) < 3:
+        cluster.add()
+    for server in cluster.servers:
+        if server.process is None:
+            server.start(wait=False)
+    wait_for("votes", lambda: all("a majority of the voters elects" in server.log() for server in cluster.servers))
+    return cluster.settle()
+
+
+def leader(cluster):
+    return wait_for("a leader", lambda: next((server for server in cluster.running() if server.leads()), None))
+
+
+def put(server, key, value=b""):
+    return retry(server.client.put, key, value).header.revision
+
+
+def checkpoint(cluster, revision):
+    wait_for("a checkpoint", lambda: metric(leader(cluster), "t4_checkpoint_revision") >= revision)
+
+
+def empty_disk(server, key_of=None):
+    server.kill()
+    shutil.rmtree(server.data_dir)
+    if key_of:
+        Path(server.data_dir).mkdir()
+        shutil.copy(Path(key_of.data_dir, "peer.key"), server.data_dir)
+
+
+def agree(*servers):
+    """Whether they hold the same keys and history."""
+    revision = put(servers[0], b"compared")
+    for server in servers:
+        retry(server.client.range, b"compared")
+    request = api.HashKVRequest(revision=revision)
+    return len({retry(server.client.call, "Maintenance/HashKV", request, 1800).hash for server in servers}) == 1
