@@ -28,6 +28,7 @@
 #include "format/segment.h"
 #include "format/servers.h"
 #include "format/text.h"
+#include "format/voters.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
@@ -123,8 +124,11 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct store_loss loss;
     struct merge_record merges;
     struct segment segment;
+    struct voters_record voters;
     t4_status status;
 
+    if (voters_decode(object, &voters) && voters.n > VOTERS_MAX)
+        stop_at("too many voters were accepted");
     if ((status = segment_decode(object, &segment)) == T4_OK) {
         segment_encode(&again, &segment);
         same_again(object, &again, "a segment that is accepted has another encoding");
@@ -380,6 +384,17 @@ make_merges(struct buffer *out)
 }
 
 static void
+make_voters(struct buffer *out)
+{
+    struct voters_record v = {.epoch = chance(99), .n = (uint32_t)chance(VOTERS_MAX + 1)};
+
+    for (uint32_t i = 0; i < v.n; i++)
+        v.voter[i] = (struct voter){i, 1 + chance(999), chance(999)};
+    buffer_clear(out);
+    voters_encode(out, &v);
+}
+
+static void
 make_object(struct buffer *out)
 {
     struct lock_object lock = {.cluster_id = 1,
@@ -423,7 +438,8 @@ make_object(struct buffer *out)
     if (lock.move != MOVE_NONE)
         snprintf(lock.moved, sizeof lock.moved, "s3://elsewhere/prefix");
     buffer_clear(out);
-    switch (chance(16)) {
+    switch (chance(17)) {
+    case 16: make_voters(out); break;
     case 15: make_limits(out); break;
     case 14: make_notes(out); break;
     case 13: make_endpoints(out); break;

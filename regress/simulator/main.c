@@ -173,6 +173,8 @@ random_run(uint64_t seed)
     S.pace = 30 * MS + random_below(300 * MS);
     end = S.now + 10 * SEC + random_below(40 * SEC);
     sim_run(random_below(8 * SEC));
+    if (S.uses_votes && seed / 8 % 2 == 1)
+        shake_voters();
     while (S.now < end) {
         if (S.uses_votes && chance(100)) /* or there would rarely be a majority */
             heal();
@@ -184,6 +186,8 @@ random_run(uint64_t seed)
     if (S.uses_votes && chance(700))
         must_commit_without_store();
     heal();
+    for (int i = 0; i < S.nodes; i++) /* the lock may name only replicas */
+        S.n[i].is_unlisted = false;
     /* Restarted voters would wait for a lost disk for ever, so the operator steps in. */
     for (int i = 0; i < S.nodes && S.uses_votes; i++)
         for (int k = 0; k < S.nodes && S.n[i].directories > 1; k++)

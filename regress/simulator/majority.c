@@ -89,6 +89,62 @@ must_commit_without_store(void)
         sim_fail("a connected majority with intact disks does not commit");
 }
 
+static void
+split_network(int writer)
+{
+    uint64_t side = random_below(1 << NODES_MAX);
+
+    if (chance(400))
+        return;
+    if (chance(500))
+        side = (side & random_below(1 << NODES_MAX)) | 1u << writer;
+    for (int i = 0; i < NODES_MAX; i++)
+        for (int k = 0; k < NODES_MAX; k++)
+            S.cut[i][k] = (side >> i & 1) != (side >> k & 1);
+    S.calm_since = S.now;
+}
+
+void
+shake_voters(void)
+{
+    bool restarts = chance(600);
+
+    S.on_list = split_network;
+    S.store_down = chance(700);
+    for (uint64_t n = 5 + random_below(60); n > 0; n--) {
+        int i = (int)random_below((uint64_t)S.nodes);
+
+        S.faults++;
+        S.calm_since = S.now;
+        switch (random_below(restarts ? 10 : 6)) {
+        case 0:
+        case 1:
+            for (int k = 0; k < S.nodes; k++)
+                S.n[k].is_unlisted = chance(S.nodes > 3 ? 300 : 50);
+            break;
+        case 2:
+        case 3: memset(S.cut, 0, sizeof S.cut); break;
+        case 4:
+        case 5: split_network(i); break;
+        case 6:
+        case 7:
+            node_power_cut(i);
+            node_snapshot(i);
+            break;
+        case 8:
+            if (may_lose_disk(i))
+                node_lose_disk(i);
+            break;
+        default:
+            if (may_spoil_disk(i))
+                node_set_back(i);
+        }
+        node_start(i);
+        sim_run(random_below(2500 * MS));
+    }
+    S.on_list = NULL;
+}
+
 /* ---- without the store ---- */
 
 static void
@@ -108,10 +164,20 @@ failover(uint64_t seed)
 static void
 split_vote(uint64_t seed)
 {
+    int a, b;
+
     voters_of(seed, 5);
     for (int i = 0; i < 5; i++)
         for (int k = 0; k < 5; k++)
             S.slow[i][k] = 20 * MS + random_below(60 * MS);
+    a = (leader() + 1) % 5;
+    b = (leader() + 2) % 5;
+    S.cut[a][b] = S.cut[b][a] = true;
+    for (int i = 0; i < 5; i++)
+        S.n[i].c.o.wait *= i == a || i == b ? 1 : 3;
+    S.quiet = true;
+    sim_run(SEC);
+    S.quiet = false;
     node_kill(leader());
     expect_write_within(8 * SEC);
     finish();
@@ -184,6 +250,40 @@ alone_with_store(uint64_t seed)
     finish();
 }
 
+static void
+isolate_only_writer(int writer)
+{
+    memset(S.cut, 0, sizeof S.cut);
+    node_isolate(writer, true);
+    S.on_list = NULL;
+}
+
+static bool
+watched_commits(void)
+{
+    return S.n[watched].c.commit > since;
+}
+
+/* Figure 8 of the Raft paper: A spreads its old tail, while another server has a later term. */
+static void
+old_tail_spreads(uint64_t seed)
+{
+    voters_of(seed, 3);
+    watched = leader();
+    node_isolate(watched, true);
+    S.on_list = isolate_only_writer;
+    sim_run(100 * MS);
+    since = S.n[watched].c.log.last;
+    S.n[watched].c.o.batch = S.n[watched].c.o.window = 1;
+    for (int i = 0; i < 3; i++)
+        S.slow[watched][i] = 20 * MS;
+    sim_until(watched_commits, 10 * SEC);
+    node_kill(watched);
+    memset(S.cut, 0, sizeof S.cut);
+    expect_write_within(5 * SEC);
+    finish();
+}
+
 /* ---- bad disks ---- */
 
 /* Only A and B have the newest entries. B forgets them, and A falls silent. */
@@ -208,10 +308,80 @@ voter_set_back(uint64_t seed)
     expect_jumps(0);
 }
 
-/* {A, a clone of B} and {B, C} */
+/* The same, but B notices its loss. Then even the end of the wait must not make it count. */
+static void
+voter_damaged(uint64_t seed)
+{
+    int b;
+
+    voters_of(seed, 3);
+    b = other(leader());
+    node_kill(leader());
+    node_damage(b, 20);
+    S.n[b].sees_damage = true;
+    S.n[b].state = DISK_GOOD; /* so that a jump does not end the run */
+    node_start(b);
+    expect_no_writes(20 * SEC);
+    finish();
+}
+
+/* B votes for A, forgets that, and votes for C. */
+static void
+voter_forgets_vote(uint64_t seed)
+{
+    S.member_wait = SEC;
+    voters_of(seed, 3);
+    S.quiet = S.store_down = true;
+    sim_run(SEC);
+    for (int i = 0; i < 3; i++)
+        node_kill(i);
+    node_snapshot(1);
+    for (int i = 0; i < 3; i += 2) {
+        uint64_t committed = S.last_committed;
+
+        node_start(1);
+        node_start(i);
+        sim_run(5 * SEC);
+        node_kill(i);
+        node_set_back(1);
+        S.n[1].state = DISK_GOOD; /* the checker must only see that the terms differ */
+        S.last_committed = committed;
+    }
+}
+
+static bool
+has_jumped(void)
+{
+    return S.voted_jumps > 0;
+}
+
+/* Two voters return just as three others have given up on them, and those three hang. */
+static void
+voters_return_late(uint64_t seed)
+{
+    S.member_wait = SEC;
+    voters_of(seed, 5);
+    for (int i = 0; i < 5; i++) {
+        node_kill(i);
+        node_start(i);
+        S.n[i].sync_cost = 500 * MS;
+    }
+    node_isolate(3, true);
+    node_isolate(4, true);
+    sim_until(has_jumped, 20 * SEC);
+    memset(S.cut, 0, sizeof S.cut);
+    S.n[0].hangs = S.n[1].hangs = S.n[2].hangs = true;
+    sim_run(500 * MS);
+    if (S.n[3].c.voters.term > committed_voters()->term)
+        sim_fail("a late voter's log has changed before the jump was committed");
+    finish();
+}
+
+/* {A, a clone of B} and {B, C}. The clone may also be another directory. */
 static void
 voter_cloned(uint64_t seed)
 {
+    uint64_t directory;
     int a, b;
 
     S.member_wait = CLUSTER_FOREVER;
@@ -219,7 +389,10 @@ voter_cloned(uint64_t seed)
     a = leader();
     b = other(a);
     node_snapshot(b);
+    directory = S.n[b].directory;
+    S.n[b].directory += chance(500) ? 0 : UINT64_C(500) << 32;
     node_clone(b);
+    S.n[b].directory = directory;
     node_isolate(a, true);
     S.cut[a][3] = S.cut[3][a] = false;
     S.n[a].meets_clone = true;
@@ -238,6 +411,36 @@ voter_emptied(uint64_t seed)
     }
     finish();
     expect_jumps(0);
+}
+
+static void
+isolate_at_pair(int writer)
+{
+    if (cluster_set_count(&S.n[writer].c.voters.set) == 2)
+        node_isolate(watched, true);
+}
+
+/* B still has the list without C's new directory, while A commits with that. A then forgets. */
+static void
+pair_set_back(uint64_t seed)
+{
+    int a, c;
+
+    S.member_wait = CLUSTER_FOREVER;
+    voters_of(seed, 3);
+    a = leader();
+    watched = other(a);
+    c = 3 - a - watched;
+    S.on_list = isolate_at_pair;
+    node_lose_disk(c);
+    expect_voters();
+    S.on_list = NULL;
+    node_set_back(a);
+    node_start(a);
+    node_isolate(watched, false);
+    node_isolate(c, true);
+    expect_no_writes(10 * SEC);
+    finish();
 }
 
 /* ---- changes ---- */
@@ -286,6 +489,61 @@ change_and_split(uint64_t seed)
         S.n[a].c.peer[(a + k) % 5].abstains = true;
     }
     sim_run(5 * SEC);
+    finish();
+}
+
+static void
+reach_only_watched(int writer)
+{
+    node_isolate(writer, true);
+    S.cut[writer][watched] = false;
+    S.on_list = NULL;
+}
+
+/* Only the removed voter gets its removal. The two others need its vote, and lack that entry. */
+static void
+removed_voter_leads(uint64_t seed)
+{
+    int a;
+
+    voters_of(seed, 4);
+    a = leader();
+    watched = other(a);
+    S.on_list = reach_only_watched;
+    S.n[watched].is_unlisted = true;
+    sim_run(400 * MS);
+    node_kill(a);
+    expect_write_within(6 * SEC);
+    finish();
+}
+
+static void
+delay_uploads(int writer)
+{
+    (void)writer;
+    S.slow_chain = 60 * SEC;
+}
+
+/* Two of three former voters miss that the votes begin again, with other servers. */
+static void
+former_voters_apart(uint64_t seed)
+{
+    voters_of(seed, 5);
+    S.n[3].is_unlisted = S.n[4].is_unlisted = true;
+    expect_voters();
+    set_flags(false);
+    sim_until(lock_decides, 10 * SEC);
+    node_move_leader(leader(), 2);
+    sim_run(3 * SEC);
+    for (int i = 0; i < 5; i++) {
+        S.n[i].is_unlisted = i < 2;
+        for (int k = 0; k < 5; k++)
+            S.cut[i][k] = (i < 2) != (k < 2);
+    }
+    S.on_list = delay_uploads;
+    set_flags(true);
+    sim_run(10 * SEC);
+    S.on_list = NULL;
     finish();
 }
 
@@ -358,11 +616,18 @@ const struct scenario MAJORITY_SCENARIOS[] = {
     {"votes-frozen-follower", frozen_follower},
     {"votes-cold-start", cold_start},
     {"votes-alone-with-store", alone_with_store},
+    {"votes-old-tail", old_tail_spreads},
     {"voter-set-back", voter_set_back},
+    {"voter-damaged", voter_damaged},
+    {"voter-forgets-vote", voter_forgets_vote},
+    {"voters-return-late", voters_return_late},
     {"voter-cloned", voter_cloned},
     {"voter-emptied", voter_emptied},
+    {"voter-pair-set-back", pair_set_back},
     {"voters-shrink-and-grow", shrink_and_grow},
     {"voters-change-and-split", change_and_split},
+    {"removed-voter-leads", removed_voter_leads},
+    {"former-voters-apart", former_voters_apart},
     {"switch-and-split", switch_and_split},
     {"switch-with-newcomers", switch_with_newcomers},
     {NULL, NULL},

@@ -100,6 +100,26 @@ MUTANTS = {
     "vote-for-the-longer-log": ("votes.c", "m->prev_term != last_term(c) ?", "false ?"),
     "vote-twice": ("votes.c", "m->term <= c->promise", "m->term < c->promise"),
     "changes-overlap": ("voters.c", "voters_are_settled(c) && c->o.may_vote", "c->o.may_vote"),  # OVERLAP
+    "commit-an-earlier-term": ("leader.c", "index >= c->base &&", "(c->by_votes || index >= c->base) &&"),  # OLDTERM
+    "change-two-voters": ("voters.c", "list.since[voter] = 0;",  # TWO
+                          "list.since[voter] = 0; for (int i = 0; i < 5; i++) "
+                          "if (!is_wanted(c, i) && cluster_set_count(&list.set) > 3) list.set.inc[i] = 0;"),
+    "an-outsider-counts-itself": ("votes.c", "if (v->set.inc[i] == 0) continue;",  # SELF
+                                  "if (v->set.inc[i] == 0) { if (i == c->o.node) { memmove(sorted + 1, sorted, 8 * named++); "
+                                  "sorted[0] = UINT64_MAX; } continue; }"),
+    "swap-a-directory": ("voters.c", "try_change(c, i, 0)", "try_change(c, i, is_replaced ? c->peer[i].inc : 0)"),  # SWAPDIR
+    "count-a-named-process-at-once": ("voters.c", "list->since[i] = CLUSTER_THIS_ENTRY;", ""),  # AGAIN
+    "trust-disks-in-the-next-term": ("votes.c", "if (trusts_disks) term", "if (false) term"),  # SAMETERM
+    "trust-a-damaged-disk": ("votes.c", "whole += !poll->vote[i].lost_entries;", "whole++;"),  # DAMAGED
+    "only-the-listed-vote": ("votes.c", "if (has_better_log(c, m))",  # LISTED
+                             "if (has_better_log(c, m) || (c->voters.is_open && c->voters.set.inc[c->o.node] == 0))"),
+    "only-the-listed-campaign": ("votes.c", "c->now < c->needed_until", "false"),  # QUITS
+    "count-by-an-old-epoch": ("votes.c", "c->voters.epoch == c->lock.epoch) c->electors = c->voters;",  # OLDLIST
+                              "c->voters.index != 0) c->electors = c->voters, c->electors.epoch = log_is_open(c) ? "
+                              "c->voters.epoch : c->lock.epoch;"),
+    "two-disks-are-a-quorum": ("votes.c", "n < VOTERS_MIN ||", ""),  # PAIR
+    "trust-two-disks-at-once": ("votes.c", "disks == n && n >= VOTERS_MIN", "disks == n"),
+    "send-to-late-voters": ("leader.c", "m->inc != c->trusted.inc[m->from]", "false"),
     "trust-disks-at-once": ("votes.c", "&& has_waited(c)", ""),
     "never-trust-disks": ("votes.c", "&& has_waited(c)", "&& false"),  # NOWAIT
     "trust-disks-without-a-jump": ("leader.c", "if (c->electors.is_open) leader_begin(c, c->trusts_disks);",  # NOJUMP

@@ -19,6 +19,8 @@ extern const struct scenario BAD_DISK_SCENARIOS[], MAJORITY_SCENARIOS[];
 
 /* Ends the faults but for the store and some servers. A majority of voters must commit. */
 void must_commit_without_store(void);
+/* Changes, restarts and replaces voters, and splits the network as their lists are written. */
+void shake_voters(void);
 
 /* Returns the first scenario for NULL, and NULL after the last one. */
 const struct scenario *scenario_after(const struct scenario *s);

@@ -82,6 +82,15 @@ sim_fail(const char *format, ...)
     va_start(ap, format);
     vsnprintf(S.why, sizeof(S.why), format, ap);
     va_end(ap);
+    for (int i = 0; i < S.nodes && S.trace; i++) {
+        const struct cluster *c = &S.n[i].c;
+
+        printf("server %d: process %lu.%u%s, disk %d, promise %lu, log %lu of term %lu, "
+               "list %lu\n",
+               i, c->inc >> 32, (uint32_t)c->inc, S.n[i].is_unlisted ? ", unlisted" : "",
+               (int)S.n[i].state, c->promise, c->log.last, log_term(&c->log, c->log.last),
+               c->voters.index);
+    }
     longjmp(S.fail, 1);
 }
 
@@ -441,6 +450,8 @@ prepare_list(int i)
                v.is_open ? "open" : "closed", v.index, n->must_jump ? " and jumps" : "");
         print_set(&v.set, "");
     }
+    if (S.on_list != NULL)
+        S.on_list(i);
     n->writes_list = S.lists;
     S.list[S.lists].voters = v;
     S.list[S.lists].generation = n->file.generation;
@@ -1359,6 +1370,8 @@ at_server(struct event *e)
         n->c.o.majority = majority_seen_by(i);
         n->c.o.wants_votes = n->wants_votes;
         n->c.o.needs_lock = n->needs_lock;
+        if (S.uses_votes)
+            n->c.o.replica = n->is_unlisted;
         for (int k = 0; k < S.nodes; k++)
             n->c.o.may_vote[k] = !S.n[k].is_unlisted;
         note_named(n);
@@ -1526,6 +1539,7 @@ sim_begin(uint64_t seed, int nodes)
     S.chain.promise = S.chain.start = S.chain.last = S.chain.generation = 0;
     S.lost = S.stale = S.voted_jumps = S.led_term = S.lists = 0;
     S.expects_conflict = false;
+    S.on_list = NULL;
     S.chain.e[0] = S.committed[0] = (struct entry){0};
     S.committed_by[0] = 0;
     S.last_committed = S.floor = S.fence = S.checkpoint = S.checkpoint_by = 0;

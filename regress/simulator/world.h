@@ -121,7 +121,8 @@ struct sim {
     } list[LISTS_MAX]; /* all that were ever written; the first stands for none */
     uint32_t lists;
     uint64_t voted_jumps;
-    uint64_t led_term; /* of the last server that began to lead */
+    void (*on_list)(int server); /* optional: it is about to write and send one */
+    uint64_t led_term;           /* of the last server that began to lead */
 
     /* the checker */
     struct entry committed[LOG_MAX];

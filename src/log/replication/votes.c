@@ -65,9 +65,10 @@ support_of(const struct cluster *c, const struct cluster_poll *poll)
             disks++;
             whole += !poll->vote[i].lost_entries;
         }
-    return disks == n      ? SUPPORT_ALL_DISKS
-           : 2 * whole > n ? SUPPORT_MOST_DISKS
-                           : SUPPORT_NONE;
+    /* A list of two soon gets a third voter, which can commit with just one of them. */
+    if (disks == n && n >= VOTERS_MIN)
+        return SUPPORT_ALL_DISKS;
+    return disks == n || 2 * whole > n ? SUPPORT_MOST_DISKS : SUPPORT_NONE;
 }
 
 /* --- the rule in force -------------------------------------------------------------- */
