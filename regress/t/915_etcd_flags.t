@@ -34,7 +34,7 @@ discovery: ~
 proxy: 'off'
 force-new-cluster: false
 log-outputs: [stderr]
-watch-progress-notify-interval: 5000000000
+watch-progress-notify-interval: 5.0e+9
 grpc-keepalive-timeout: 0
 listen-client-urls: https://10.0.0.1:2379
 listen-peer-urls: https://127.0.0.1:2380,https://10.0.0.1:2380

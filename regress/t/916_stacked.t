@@ -98,6 +98,14 @@ def cold_start(cluster):
         "etcdctl move-leader finds the leader")
 
 
+def runbook(a):
+    tap.equal(client(a, "endpoint", "health", "--cluster").count("is healthy"), 3, "etcdctl endpoint health")
+    tap.equal(client(a, "member", "list"), a.etcdctl("member", "list"), "etcdctl member list has the real one's columns")
+    deleted = retry(a.client.delete, b"/a").header.revision
+    client(a, "restore", "--undo=%d" % deleted, program=a.binary)
+    tap.equal(keys(a), ["/a"], "a delete is undone with kubeadm's certificates")
+
+
 def lose_one(cluster, a, c):
     c.reset().pki = certificates("other")
     refuses(c, "TLS handshake", "kubeadm init with a new CA does not join the old cluster")
@@ -145,14 +153,16 @@ def life_of_a_cluster(cluster):
     init(a)
     join(cluster, a, b, c)
     cold_start(cluster)
+    runbook(a)
     lose_one(cluster, a, c)
     lose_all(cluster, a, b, c)
 
 
 def unreachable_leader(cluster):
-    a, b = cluster.add("--advertise-peer=" + t4test.CLOSED_PORT).start(), cluster.add("--adopt-store", kind=Machine)
+    a = cluster.add("--advertise-peer=" + t4test.CLOSED_PORT).start()
+    b = cluster.add("--adopt-store", kind=Machine)
     b.start(wait=False)
-    wait_for("the refusal", lambda: keys(a) or not b.running())
+    wait_for("the refusal", lambda: not b.running() or b.is_ready())
     tap.ok("holds the lock" in b.log() and upload(a, b"/a") == 2, "a leader that only the bucket can reach keeps its store", b.log_tail())
 
 
@@ -176,6 +186,9 @@ def without_bucket(cluster):
     tap.equal(list(retry(a.members)), [a.peer_url], "one machine works, with kubeadm's peer URL")
     tap.ok("--object-store=" in outcome(a.client, "Cluster/MemberAdd", peerURLs=[b.peer_url]), "MemberAdd says how to get a bucket")
     client(a, "snapshot", "save", "snapshot")
+    for form in ("simple", "table", "json", "fields"):
+        tap.equal(*(pki.run(program, "--write-out=" + form, "snapshot", "status", "snapshot").stdout
+                    for program in (ETCDUTL, os.path.join(t4test.ETCD_DIR, "etcdutl"))), "etcdutl snapshot status, as " + form)
     socket = re.search("unix://(\\S+)", client(a, "branch", "fork", "trial", program=a.binary))[1]
     tap.ok(pathlib.Path(socket).is_socket() and not any(path.is_socket() for path in pathlib.Path(a.data_dir).rglob("*")),
            "a branch's socket is outside the directory that an upgrade copies")
@@ -202,13 +215,24 @@ def without_bucket(cluster):
     a.stop()
     a.has_bucket = False
     refuses(a, cluster.store.path, "if the flag is lost again, the stale built-in store is not served")
-    pki.must(pki.run(ETCDUTL, "snapshot", "restore", "snapshot", "--data-dir", b.reset().data_dir))
-    refuses(b, "cannot move", "a directory from etcdutl snapshot restore is not dropped for the bucket's database")
+    pki.must(pki.run(ETCDUTL, "--data-dir", b.reset().data_dir, "snapshot", "restore", "snapshot"))
+    refuses(b, "is already a store", "a directory from etcdutl snapshot restore is not dropped for the bucket's database")
     b.store.plain_url += "2"
     tap.equal(keys(b.start()), ["/a"], "and moves to a new prefix")
 
 
-for part in (life_of_a_cluster, unreachable_leader, static_cluster, without_bucket):
+def young_database(cluster):
+    for written in ([], ["/a"]):
+        a = cluster.add(kind=Machine)
+        a.has_bucket, a.store.plain_url = False, cluster.store.plain_url + a.name
+        a.start()
+        for key in written:
+            retry(a.client.put, key.encode())
+        a.has_bucket = True
+        tap.equal(keys(a.restart()), written, "a database with %d writes moves before its built-in store has any" % len(written))
+
+
+for part in (life_of_a_cluster, unreachable_leader, static_cluster, without_bucket, young_database):
     if part.__name__ in (sys.argv[1:] or [part.__name__]):
         with Cluster() as machines:
             part(machines)

@@ -7,6 +7,7 @@
  */
 #include "cli/answer_table.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -76,4 +77,23 @@ cells_print_table(struct cells *c, const char *const *heading)
         printf("│ %*s %s", width[i % columns], p, (i + 1) % columns == 0 ? "│\n" : "");
     print_rule(width, columns, "└", "┴", "┘");
     buffer_free(&c->text);
+}
+
+void
+cells_add_size(struct cells *c, uint64_t bytes)
+{
+    static const char *const units[] = {"B", "kB", "MB", "GB", "TB", "PB", "EB"};
+    double value = (double)bytes;
+    int unit = 0;
+
+    if (bytes < 10) {
+        cells_add(c, "%" PRIu64 " B", bytes);
+        return;
+    }
+    for (uint64_t rest = bytes; rest >= 1000; rest /= 1000) {
+        value /= 1000;
+        unit++;
+    }
+    value = (double)(uint64_t)(value * 10 + 0.5) / 10;
+    cells_add(c, value < 10 ? "%.1f %s" : "%.0f %s", value, units[unit]);
 }

@@ -16,6 +16,8 @@ struct cells {
 };
 void cells_add(struct cells *c, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* Formats a size like Go's humanize: powers of 1,000, with one decimal below 10. */
+void cells_add_size(struct cells *c, uint64_t bytes);
 /* Prints the cells on one line, separated by commas, and frees them. */
 void cells_print_line(struct cells *c);
 /* Prints the cells as a table and frees them.  `heading` ends with NULL. */

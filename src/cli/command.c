@@ -86,6 +86,17 @@ find_below(const struct command *c, const char *name)
     return NULL;
 }
 
+/* Kubernetes' manual writes "etcdutl --data-dir DIR snapshot restore". */
+static const struct flag *
+find_leading_flag(const struct invocation *v, const char *word)
+{
+    static const struct flag data_dir = {.name = "data-dir", .type = FLAG_PATH};
+
+    if (v->is_etcdctl && name_matches("--data-dir --data-dir=*", word))
+        return &data_dir;
+    return word[0] == '-' ? flag_find(client_flags, word) : NULL;
+}
+
 int
 command_find(struct invocation *v, const struct command *program, int argc,
              char *const *argv, char **before, int *n_before)
@@ -94,8 +105,7 @@ command_find(struct invocation *v, const struct command *program, int argc,
 
     v->command = program;
     while (v->command->subcommand != NULL && i < argc) {
-        const struct flag *f =
-            argv[i][0] == '-' ? flag_find(client_flags, argv[i]) : NULL;
+        const struct flag *f = find_leading_flag(v, argv[i]);
         const struct command *next = f == NULL ? find_below(v->command, argv[i]) : NULL;
         size_t used = strlen(v->name);
 
@@ -146,7 +156,9 @@ command_run(const struct command *program, int argc, char *const *argv,
             char *const *environment)
 {
     struct pool pool = {0};
-    struct invocation v = {.environment = environment, .pool = &pool};
+    struct invocation v = {.environment = environment,
+                           .pool = &pool,
+                           .is_etcdctl = program_is_named("etcdctl etcdutl")};
     char **words = pool_alloc(&pool, ((size_t)argc + 1) * sizeof *words);
     int n = 0, i = command_find(&v, program, argc, argv, words, &n), status;
 

@@ -171,6 +171,7 @@ struct invocation {
     int n;
     struct given_setting *setting; /* of t4 run: for run_options_make() */
     size_t n_settings;
+    bool is_etcdctl; /* by the program's name, or etcdutl: all take the client flags */
     bool branch_is_argument; /* see named_branch.h */
     char *const *environment;
     struct pool *pool;

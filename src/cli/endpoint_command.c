@@ -116,26 +116,6 @@ ask(struct round *r, struct client *c, const char *method, const void *request,
 
 /* --- status -------------------------------------------------------------------------------- */
 
-/* Formats a size like Go's humanize: powers of 1,000, with one decimal below 10. */
-static void
-add_size(struct cells *c, uint64_t bytes)
-{
-    static const char *const units[] = {"B", "kB", "MB", "GB", "TB", "PB", "EB"};
-    double value = (double)bytes;
-    int unit = 0;
-
-    if (bytes < 10) {
-        cells_add(c, "%" PRIu64 " B", bytes);
-        return;
-    }
-    for (uint64_t rest = bytes; rest >= 1000; rest /= 1000) {
-        value /= 1000;
-        unit++;
-    }
-    value = (double)(uint64_t)(value * 10 + 0.5) / 10;
-    cells_add(c, value < 10 ? "%.1f %s" : "%.0f %s", value, units[unit]);
-}
-
 static const char *
 boolean(bool b)
 {
@@ -171,11 +151,11 @@ add_status(struct cells *c, const char *endpoint, const Etcdserverpb__StatusResp
     cells_add(c, "%" PRIx64, member);
     cells_add(c, "%s", a->version);
     cells_add(c, "%s", a->storageversion);
-    add_size(c, (uint64_t)a->dbsize);
-    add_size(c, (uint64_t)a->dbsizeinuse);
+    cells_add_size(c, (uint64_t)a->dbsize);
+    cells_add_size(c, (uint64_t)a->dbsizeinuse);
     cells_add(c, "%d%%",
               a->dbsize == 0 ? 0 : (int)(100 - a->dbsizeinuse * 100 / a->dbsize));
-    add_size(c, (uint64_t)a->dbsizequota);
+    cells_add_size(c, (uint64_t)a->dbsizequota);
     cells_add(c, "%s", boolean(a->leader == member));
     cells_add(c, "%s", boolean(a->islearner));
     cells_add(c, "%" PRIu64, a->raftterm);

@@ -6,11 +6,32 @@
 #include "cli/kubeadm.h"
 
 #include <errno.h>
+#include <netinet/in.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "cli/endpoints.h"
 #include "cli/words.h"
+
+/* In an IPv6 cluster the member listens only there, and localhost may not resolve to it. */
+static bool
+listens_on_ipv6(void)
+{
+    const struct sockaddr_in6 to = {.sin6_family = AF_INET6,
+                                    .sin6_port = htons(2379),
+                                    .sin6_addr = IN6ADDR_LOOPBACK_INIT};
+    const struct timeval patience = {.tv_sec = 1};
+    int fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    bool listens;
+
+    if (fd < 0)
+        return false;
+    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
+    listens = connect(fd, (const struct sockaddr *)&to, sizeof to) == 0;
+    close(fd);
+    return listens;
+}
 
 /* Some commands have their own flag for the endpoints, and all read this variable. */
 static void
@@ -19,8 +40,6 @@ default_endpoint(struct invocation *v, const char *entry)
     const char **longer;
     size_t n = 0;
 
-    if (flag_given(v, "endpoints") || endpoints_are_named(v->environment))
-        return;
     while (v->environment[n] != NULL)
         n++;
     longer = pool_alloc(v->pool, (n + 2) * sizeof *longer);
@@ -70,14 +89,18 @@ use_certificates(struct invocation *v, struct error *error)
 t4_status
 kubeadm_fill_flags(struct invocation *v, struct error *error)
 {
+    bool is_wanted;
+
     if ((v->command->takes & TAKES_CLIENT_FLAGS) == 0)
         return T4_OK;
-    if (flag_given(v, "kubeadm") ? v->client.kubeadm : flag_given(v, "kubeadm-dir")) {
-        /* The server listens on 127.0.0.1 or ::1, and its certificate has this name. */
-        default_endpoint(v, "ETCDCTL_ENDPOINTS=localhost:2379");
-        return use_certificates(v, error);
-    }
-    if (program_is_named("etcdctl"))
-        default_endpoint(v, "ETCDCTL_ENDPOINTS=127.0.0.1:2379");
+    is_wanted =
+        flag_given(v, "kubeadm") ? v->client.kubeadm : flag_given(v, "kubeadm-dir");
+    if (is_wanted && use_certificates(v, error) != T4_OK)
+        return error->status;
+    if ((is_wanted || v->is_etcdctl) && !flag_given(v, "endpoints") &&
+        !endpoints_are_named(v->environment))
+        default_endpoint(v, is_wanted && listens_on_ipv6()
+                                ? "ETCDCTL_ENDPOINTS=[::1]:2379"
+                                : "ETCDCTL_ENDPOINTS=127.0.0.1:2379");
     return T4_OK;
 }

@@ -60,7 +60,7 @@ version(struct invocation *v)
         puts(T4_VERSION);
         return EXIT_OK;
     }
-    if (program_is_named("etcdctl etcdutl")) /* scripts read these two lines */
+    if (v->is_etcdctl) /* scripts read these two lines */
         printf("%s version: %s\nAPI version: %.3s\n", program_invocation_short_name,
                NODE_ETCD_VERSION, NODE_ETCD_VERSION);
     printf("t4 %s\n", T4_VERSION);

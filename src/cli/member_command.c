@@ -222,7 +222,7 @@ list(struct client_session *s)
                                 &etcdserverpb__member_list_response__descriptor);
     if (answer == NULL)
         return s->status;
-    if (!program_is_named("etcdctl"))
+    if (!s->v->is_etcdctl)
         code = client_describe(s->client, (uint64_t)s->v->client.command_timeout_ns,
                                &health, &error);
     if (s->style.form == ANSWER_JSON)

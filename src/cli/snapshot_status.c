@@ -10,6 +10,8 @@
 
 #include "base/env/env.h"
 #include "base/report.h"
+#include "cli/answer_print.h"
+#include "cli/answer_table.h"
 #include "cli/commands.h"
 #include "data/snapshot/restore.h"
 #include "server/progress.h"
@@ -20,6 +22,52 @@ struct snapshot_status_flags {
     bool json, skip_hash_check;
 };
 
+static void
+print_summary(const struct snapshot_status *sum, bool json)
+{
+    struct report r = {0};
+
+    if (!json) { /* hexadecimal, like etcdutl */
+        char hash[16];
+
+        snprintf(hash, sizeof hash, "%08" PRIx32, sum->hash);
+        report_text(&r, "hash", "hash", hash);
+    } else {
+        report_u64(&r, "hash", NULL, sum->hash);
+    }
+    report_i64(&r, "revision", "revision", sum->revision);
+    report_u64(&r, "totalKey", "keys", sum->keys);
+    report_u64(&r, "totalSize", "bytes", sum->bytes);
+    report_text(&r, "version", "storage version", sum->version);
+    report_end(&r);
+    fwrite(json ? r.json.data : r.lines.data, 1, json ? r.json.len : r.lines.len, stdout);
+    report_free(&r);
+}
+
+static void
+print_as_etcdutl(const struct snapshot_status *sum, int64_t form)
+{
+    static const char *const heading[] = {"HASH",       "REVISION", "TOTAL KEYS",
+                                          "TOTAL SIZE", "VERSION",  NULL};
+    struct cells cells = {0};
+
+    if (form == ANSWER_FIELDS) {
+        printf("\"Hash\" : %" PRIu32 "\n\"Revision\" : %" PRId64 "\n\"Keys\" : %" PRIu64
+               "\n\"Size\" : %" PRIu64 "\n\"Version\" : %s\n",
+               sum->hash, sum->revision, sum->keys, sum->bytes, sum->version);
+        return;
+    }
+    cells_add(&cells, "%" PRIx32, sum->hash);
+    cells_add(&cells, "%" PRId64, sum->revision);
+    cells_add(&cells, "%" PRIu64, sum->keys);
+    cells_add_size(&cells, sum->bytes);
+    cells_add(&cells, "%s", sum->version);
+    if (form == ANSWER_TABLE)
+        cells_print_table(&cells, heading);
+    else
+        cells_print_line(&cells);
+}
+
 static int
 status(struct invocation *v)
 {
@@ -27,7 +75,6 @@ status(struct invocation *v)
     const char *file = v->word[0];
     struct snapshot_status sum = {0};
     struct snapshot_file *f;
-    struct report r = {0};
     struct error error = {0}, refusal = {0};
     bool usable = false;
     t4_status st;
@@ -45,22 +92,10 @@ status(struct invocation *v)
         error_wrap(&error, "%s", file);
         return complain(v, &error, EXIT_FAILED);
     }
-    if (!w->json) { /* hexadecimal, like etcdutl */
-        char hash[16];
-
-        snprintf(hash, sizeof hash, "%08" PRIx32, sum.hash);
-        report_text(&r, "hash", "hash", hash);
-    } else {
-        report_u64(&r, "hash", NULL, sum.hash);
-    }
-    report_i64(&r, "revision", "revision", sum.revision);
-    report_u64(&r, "totalKey", "keys", sum.keys);
-    report_u64(&r, "totalSize", "bytes", sum.bytes);
-    report_text(&r, "version", "storage version", sum.version);
-    report_end(&r);
-    fwrite(w->json ? r.json.data : r.lines.data, 1, w->json ? r.json.len : r.lines.len,
-           stdout);
-    report_free(&r);
+    if (v->is_etcdctl && !wants_json(v))
+        print_as_etcdutl(&sum, v->client.write_out);
+    else
+        print_summary(&sum, wants_json(v));
     if (usable)
         return EXIT_OK;
     error_wrap(&refusal, "t4 run --from-snapshot would refuse %s", file);

@@ -550,7 +550,7 @@ words_parse(struct invocation *v, int argc, char *const *argv, bool *help,
     r.own = (struct set){.table = c->flags,
                          .values = pool_alloc(v->pool, c->flags_bytes + 1)};
     v->flags = r.own.values;
-    if ((c->takes & TAKES_CLIENT_FLAGS) != 0)
+    if ((c->takes & TAKES_CLIENT_FLAGS) != 0 || v->is_etcdctl)
         r.client = (struct set){.table = client_flags, .values = (char *)&v->client};
     v->word = pool_alloc(v->pool, ((size_t)argc + 1) * sizeof *v->word);
     v->setting = pool_alloc(v->pool, ((size_t)argc + 1) * sizeof *v->setting);

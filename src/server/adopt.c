@@ -177,6 +177,14 @@ adopt_store(const struct first_start *f, struct error *error)
         st = recovery_run(&options, &r, error);
     if (st != T4_OK)
         return st;
+    /* Such a server shows no sign of life, and may have writes that the store lacks. */
+    if (!r.is_needed && r.lock.rule == RULE_LOCAL && !r.lock.released) {
+        error_set(error, T4_E_INVALID,
+                  "%.200s uploads to this store asynchronously, and has not released it",
+                  r.lock.address);
+        return error_hint(error, "stop it; if it is lost, start and stop t4 run "
+                                 "--take-over-now on the store first");
+    }
     if (r.is_needed)
         log_loss("adopting the store will lose any writes after this revision; if an old "
                  "member still has its data directory, stop this server now",

@@ -71,6 +71,17 @@ scalar_text(const yaml_node_t *node)
     return strlen(text) == node->data.scalar.length ? text : NULL;
 }
 
+/* Templates print large numbers as 8.589934592e+09 or 5000000000.0, and etcd takes those. */
+static bool
+is_whole_float(const char *text)
+{
+    char *end;
+    double number = strtod(text, &end);
+
+    return *end == '\0' && strpbrk(text, ".+") != NULL && number >= 0 && number < 1e18 &&
+           (double)(uint64_t)number >= number;
+}
+
 static bool
 join_item(struct buffer *out, const yaml_node_t *node)
 {
@@ -78,7 +89,12 @@ join_item(struct buffer *out, const yaml_node_t *node)
 
     if (text == NULL)
         return false;
-    buffer_printf(out, "%s%s", out->len > 0 ? "," : "", text);
+    if (out->len > 0)
+        buffer_append_u8(out, ',');
+    if (node->data.scalar.style == YAML_PLAIN_SCALAR_STYLE && is_whole_float(text))
+        buffer_printf(out, "%.0f", strtod(text, NULL));
+    else
+        buffer_append_text(out, text);
     while (out->len > 0 && out->data[out->len - 1] == '\n') /* of a block scalar */
         out->len--;
     return out->len <= ETCD_CONFIG_MAX;

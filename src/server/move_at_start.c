@@ -25,8 +25,8 @@ move_at_start_is_due(const struct run_options *o)
     struct leadership_recollection memory = memory_of(o);
 
     return o->set.place.object_store != NULL &&
-           directory_has(o->own_dir, "store/" CLUSTER_KEY) &&
-           (memory.built_in || memory.url[0] == '\0');
+           (memory.built_in ||
+            (memory.url[0] == '\0' && directory_has(o->own_dir, "store/" CLUSTER_KEY)));
 }
 
 static t4_status
@@ -80,6 +80,8 @@ move_at_start(const struct run_options *o, const struct backends *b,
     struct move_result result;
     t4_status st = memory_of(o).all_in_store ? T4_OK : start_and_stop(o, b, fatal, error);
 
+    if (st == T4_OK && !directory_has(o->own_dir, "store/" CLUSTER_KEY))
+        return T4_OK; /* nothing was ever written, or it was moved by hand */
     if (st == T4_OK)
         st = node_directory_hold(env_posix(), o->own_dir, &directory, error);
     if (st == T4_OK)

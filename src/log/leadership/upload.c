@@ -704,8 +704,12 @@ upload_finish(struct leadership *l, struct error *error)
 
     if (l->options.built_in && l->uploaded == synced_now(l)) {
         l->memory.led_term = 0; /* the store holds everything: see built_in.c */
-        /* Nothing was written here, but a server that was killed has left its lock. */
-        if (l->found == OBJECTLOG_COMPLETE && !objectlog_lock(l->chain)->released)
+        /*
+         * Nothing was written here, but a server that was killed has left its lock.  Or the
+         * store was restored, and a move needs a counter as proof of this clean stop.
+         */
+        if (l->found == OBJECTLOG_COMPLETE &&
+            (!objectlog_lock(l->chain)->released || l->memory.lock_counter == 0))
             status = built_in_take(l, error);
     }
     if (l->options.built_in && !l->taken) /* no writes, or its disk is failing */
