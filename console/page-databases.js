@@ -15,6 +15,9 @@ const PIECE_BYTES = 512 * 1024; // fits with the smallest --max-request-bytes
 const pathOf = d => `/databases/${encodeURIComponent(d.name)}`;
 const dollars = cents => `$${((cents ?? 0) / 100).toFixed(2)}`;
 const stateOf = d => (d.state === "ready" ? d.run_state : d.state);
+const quotaShare = d => d.effective_quota_bytes > 0 && `${d.quota_used_percent ?? 0} %`;
+const troubleOf = d =>
+  [d.missing_data && "missing data", d.last_failure && "has failed", ...(d.alarms ?? [])].filter(Boolean).join(", ");
 const labelText = (labels, separator) =>
   Object.entries(labels ?? {})
     .map(pair => pair.join("="))
@@ -183,7 +186,12 @@ function tools(d, reload) {
   const send = (action, more) => request("POST", `${pathOf(d)}:${action}`, { query: { ...guard, ...more } });
   async function act(action, done) {
     const { warning } = await send(action);
-    toast(`${d.name} ${done}. ${plain(warning ?? "")}`);
+    toast(action === "sleep" && warning ? `${plain(warning)}.` : `${d.name} ${done}. ${plain(warning ?? "")}`);
+    await reload();
+  }
+  async function disarm() {
+    await request("PATCH", pathOf(d), { query: guard, body: { disarm: true } });
+    toast(`Ended the alarms of ${d.name}.`);
     await reload();
   }
   const undrop = () => act("undrop", "is back");
@@ -218,8 +226,8 @@ function tools(d, reload) {
       fields: settingFields(d),
       action: "Save",
       async submit(typed) {
-        await request("PATCH", pathOf(d), { query: guard, body: changes(d, typed) });
-        toast(`Saved the settings of ${d.name}.`);
+        const { warning } = await request("PATCH", pathOf(d), { query: guard, body: changes(d, typed) });
+        toast(`Saved the settings of ${d.name}. ${plain(warning ?? "")}`);
         await reload();
       },
     });
@@ -261,6 +269,7 @@ function tools(d, reload) {
   return [
     openButton(d, "primary"),
     button("Settings", edit),
+    d.alarms?.length > 0 && button("Disarm", disarm),
     button("Root password", resetRoot),
     d.run_state === "awake"
       ? button("Sleep", () => act("sleep", "is asleep"))
@@ -280,12 +289,17 @@ function describe({ name, choices }, value) {
 const detail = (d, reload) => [
   title("h2", d.name, link("All databases", "databases"), tools(d, reload)),
   d.problem && h("p.bad", {}, plain(d.problem)),
+  d.last_failure && h("p.bad", {}, `When it last failed: ${plain(d.last_failure)}`),
   facts(
     ["State", stateOf(d)],
+    troubleOf(d) && ["Problem", h("b.bad", {}, plain(troubleOf(d)))],
     ["Endpoints", (d.endpoints ?? []).map(url => h("div", {}, code(url)))],
     ["Stored at", code(d.url)],
     ["Created", timeTag(d.created)],
     d.size_bytes > 0 && ["Size", bytes(d.size_bytes)],
+    quotaShare(d) && ["Quota used", `${quotaShare(d)} of ${bytes(d.effective_quota_bytes)}`],
+    d.branches > 0 && ["Branches", `${d.branches}, adding ${bytes(d.branch_bytes ?? 0)}`],
+    d.uncounted_branches > 0 && ["Older branches", `${d.uncounted_branches}, not counted against the quota`],
     d.run_state === "awake" && ["Rate", `${count(d.requests_per_minute ?? 0, "request")} a minute`],
     d.run_state === "awake" && ["Bucket requests", `${dollars(d.cost_cents_per_month)} a month at this rate`],
     d.leader && ["Leader", plain(d.leader)],
@@ -296,8 +310,12 @@ const detail = (d, reload) => [
 function listing(fleet, { items, next }, q, reload) {
   const live = d => [
     link(d.name, "databases", { d: d.name }),
-    h(d.run_state === "failed" ? "b.bad" : "span", {}, stateOf(d)),
+    troubleOf(d)
+      ? h("b.bad", {}, `${stateOf(d)}, ${plain(troubleOf(d))}`)
+      : h(d.run_state === "failed" ? "b.bad" : "span", {}, stateOf(d)),
     d.size_bytes > 0 && bytes(d.size_bytes),
+    quotaShare(d),
+    d.branches > 0 && String(d.branches),
     d.run_state === "awake" && String(d.requests_per_minute ?? 0),
     d.run_state === "awake" && dollars(d.cost_cents_per_month),
     plain(labelText(d.labels, ", ")),
@@ -311,10 +329,22 @@ function listing(fleet, { items, next }, q, reload) {
       `${count(fleet.databases, "database")}: ${fleet.awake} awake, ${fleet.failed} failed. `,
       `Their bucket requests cost ${dollars(fleet.cost_cents_per_month)} a month at S3's list prices.`,
     ),
+    fleet.troubled?.length > 0 &&
+      h("p.bad", {}, "These need help:", ...fleet.troubled.flatMap(d => [" ", link(d, "databases", { d })])),
     q.dropped
       ? table(["Database", "Deleted after", "Action"], items.map(dropped), "None was dropped.")
       : table(
-          ["Database", "State", ">Size", ">Requests a minute", ">Cost a month", "Labels", "Console"],
+          [
+            "Database",
+            "State",
+            ">Size",
+            ">Quota",
+            ">Branches",
+            ">Requests a minute",
+            ">Cost a month",
+            "Labels",
+            "Console",
+          ],
           items.map(live),
           "No databases found.",
         ),

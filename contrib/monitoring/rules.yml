@@ -328,8 +328,15 @@ groups:
         annotations:
           summary: "{{ $value }} databases on {{ $labels.instance }} have the NOSPACE alarm."
 
+      - alert: T4TenantNeedsHelp
+        expr: t4_tenant_problem{job=~".*t4.*"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.database }} has the problem {{ $labels.problem }}."
+
       - alert: T4DatabaseQuotaNearlyFull
-        expr: t4_database_size_bytes{job=~".*t4.*"} / (t4_database_quota_bytes{job=~".*t4.*"} > 0) > 0.8
+        expr: t4_tenant_quota_used_ratio{job=~".*t4.*"} > 0.8 or t4_database_size_bytes{job=~".*t4.*"} / (t4_database_quota_bytes{job=~".*t4.*"} > 0) > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:

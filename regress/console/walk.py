@@ -647,6 +647,18 @@ def databases(ui, catalog):
         ui.shows("set=meanwhile", ".facts")
         blue = catalog.get("/databases/blue")
         assert (blue["quota_bytes"], blue["limits"]["watchers"]) == (5000000, 7), blue
+    with ui.test("the administrator sees a tenant's alarm, and ends it"):
+        checked(catalog.post("/databases", {"name": "full", "no_auth": True, "quota_bytes": 500000}))
+        assert Rest(catalog.server, database="full").put("/keys/a", bytes(600000)).status >= 400
+        ui.open("databases")
+        ui.shows("These need help: full")
+        ui.shows("awake, NOSPACE")
+        ui.open("databases", d="full")
+        ui.shows("Quota used", ".facts")
+        ui.click("Disarm")
+        ui.shows("Ended the alarms", "#toast")
+        assert not catalog.get("/databases/full").get("alarms")
+        checked(catalog.post("/databases/full:detach"))
     with ui.test("a database sleeps and wakes"):
         checked(catalog.post("/databases/blue:wake"))
         ui.open("databases", d="blue")

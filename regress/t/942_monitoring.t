@@ -21,6 +21,7 @@ import storetest
 import t4test
 from clustertest import Cluster
 from etcdclient import Client
+from fleettest import Fleet
 from resttest import Rest
 
 tap = t4test.Tap()
@@ -96,6 +97,8 @@ CASES = [
     *((alert, ("t4_fleet_troubled_databases problem=" + problem, ON, BLIP), ("t4_fleet_troubled_databases problem=other", OFF, ON))
       for alert, problem in (("DatabasesWithoutLeader", "no_leader"), ("DatabasesCommitThroughBucket", "bucket_commits"),
                              ("DatabaseUploadsFailing", "store"), ("DatabasesFull", "no_space"))),
+    ("TenantNeedsHelp", ("t4_tenant_problem database=a problem=no_space", ON, BLIP)),
+    ("DatabaseQuotaNearlyFull", ("t4_tenant_quota_used_ratio database=a", "0.81x30", "0.79x30")),
     ("DatabaseQuotaNearlyFull", ("t4_database_size_bytes database=a", "81x30", "79x30"),
      ("t4_database_quota_bytes database=a", "100x30", "100x30")),
 ]
@@ -172,8 +175,12 @@ def running_server():
                        [("cert", "server.pem"), ("key", "server.key"), ("ca", "ca.pem")])) as cluster:
             samples += [sample for sample in metrictest.samples(metrictest.page(cluster.start(1)[0]))
                         if sample[0].startswith("t4_peer_tls_")]
+    with Fleet() as fleet:
+        fleet.create("full", no_auth=True, quota_bytes=1)
+        fleet.rest("full").put("/keys/key", b"")
+        trouble = [sample for sample in metrictest.samples(metrictest.page(fleet)) if sample[0].startswith("t4_tenant_")]
     queries = [(query, "") for query in ALERTS.values()] + [(t["expr"], t.get("legendFormat", "")) for t in TARGETS]
-    tap.equal([name for query in queries for name in unknown_names(*query, samples)], [],
+    tap.equal([name for query in queries for name in unknown_names(*query, samples + trouble)], [],
               "a running server has every metric, label and value of the rules and the dashboard")
     used = set(re.findall(r"\w+", str(queries)))
     samples = [sample for sample in samples if sample[0] in used and sample[1].get("grpc_method", "Range") == "Range"]

@@ -10,6 +10,7 @@
 
 #include <cmocka.h>
 
+#include "base/memory.h"
 #include "base/units.h"
 #include "node/compactor.h"
 
@@ -166,6 +167,35 @@ test_off(void **state)
     compactor_free(&c);
 }
 
+/* It is awake for one second in every ten, which is less than the time between two samples. */
+static void
+test_sleep(void **state)
+{
+    struct age_list ages = {0};
+    int64_t compacted = 0;
+    struct compactor c;
+    uint64_t now;
+
+    (void)state;
+    for (now = START; now < START + 30 * HOUR; now += 10 * SECOND) {
+        int64_t to;
+
+        compactor_init(&c, COMPACTOR_PERIODIC, 24 * HOUR, now, revision_at(now));
+        to = compactor_resume(&c, ages, now, revision_at(now), compacted);
+        assert_int_equal(compactor_tick(&c, now, revision_at(now), false), 0);
+        assert_int_equal(compactor_tick(&c, now, revision_at(now), true), to);
+        if (to != 0) {
+            assert_true(now >= START + 24 * HOUR && to <= revision_at(now - 24 * HOUR));
+            compacted = to;
+        }
+        ages = compactor_ages(&c, now + SECOND, revision_at(now + SECOND), compacted);
+        assert_true(ages.n <= 1030);
+        compactor_free(&c);
+    }
+    assert_true(compacted >= revision_at(now - 24 * HOUR - 5 * MINUTE));
+    mem_free(ages.at);
+}
+
 int
 main(void)
 {
@@ -173,7 +203,7 @@ main(void)
         cmocka_unit_test(test_short_period), cmocka_unit_test(test_long_period),
         cmocka_unit_test(test_failure),      cmocka_unit_test(test_not_leading),
         cmocka_unit_test(test_idle),         cmocka_unit_test(test_revisions),
-        cmocka_unit_test(test_off),
+        cmocka_unit_test(test_off),          cmocka_unit_test(test_sleep),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -6,6 +6,9 @@
  * valid signature get in.  When the cache is full, the user with the most tokens loses the
  * least recently used one, so that nobody can end the sessions of others.
  *
+ * A guest that closes leaves its sessions in a second cache of its host, so that they outlast
+ * its sleep.  That cache only supplies the expiry of a token that the guest has verified again.
+ *
  * Lock: tokens.lock is a leaf.  Signatures are checked without it.
  *
  * SPDX-License-Identifier: Apache-2.0
@@ -48,7 +51,8 @@ struct tokens {
     const struct token_format *format;
     struct verifiers *verifiers; /* NULL: no foreign tokens */
     char *database;
-    const char *guest; /* its name, if the database is one */
+    const char *guest;     /* its name, if the database is one */
+    struct tokens *parked; /* [lock to set] the host owns it; its "users" are guests */
     size_t max_bytes;
     uint32_t n_buckets; /* a power of two */
     token_clock *now_ms;
@@ -188,6 +192,29 @@ predates_revocation(const struct tokens *t, const struct accounts *a,
     return revoked_ms != 0 && v->issued_ms <= revoked_ms;
 }
 
+static void
+park_session(const struct tokens *t, const struct verified *v)
+{
+    struct token_claims claims = {0};
+
+    buffer_append(&claims.user, t->guest, strcspn(t->guest, "/"));
+    mutex_lock(&t->parked->lock);
+    find_or_add(t->parked, v->token, &claims, NULL)->expires_ms = v->expires_ms;
+    mutex_unlock(&t->parked->lock);
+    buffer_free(&claims.user);
+}
+
+static void
+resume_session(struct tokens *parked, struct t4_slice token, struct token_claims *claims)
+{
+    const struct verified *v;
+
+    mutex_lock(&parked->lock);
+    if (parked->bytes > 0 && (v = find(parked, token)) != NULL)
+        claims->expires_ms = v->expires_ms;
+    mutex_unlock(&parked->lock);
+}
+
 /* Returns NULL if the token is not valid.  May release the lock for a while. */
 static struct verified *
 verify(struct tokens *t, const struct token_scope *scope, struct t4_slice token)
@@ -209,6 +236,8 @@ verify(struct tokens *t, const struct token_scope *scope, struct t4_slice token)
 
         mutex_unlock(&t->lock);
         good = t->format->read(t->format, scope, token, &claims);
+        if (good && t->guest != NULL)
+            resume_session(t->parked, token, &claims);
         if (!good && t->verifiers != NULL)
             foreign = verifiers_ask(t->verifiers, token, t->guest);
         if (foreign != NULL) {
@@ -275,8 +304,13 @@ tokens_accept_foreign(struct tokens *t, const struct auth_layer *stack, size_t n
 
 /* Only one thread may ask a plugin whether its keys have changed, so guests share it. */
 void
-tokens_make_guest(struct tokens *t, const struct tokens *host, const char *name)
+tokens_make_guest(struct tokens *t, struct tokens *host, const char *name)
 {
+    mutex_lock(&host->lock);
+    if (host->parked == NULL)
+        host->parked = tokens_new(host->format, "", host->now_ms);
+    t->parked = host->parked;
+    mutex_unlock(&host->lock);
     t->verifiers = host->verifiers;
     t->guest = name;
     t->max_bytes = CACHE_BYTES / GUEST_PART;
@@ -288,10 +322,15 @@ tokens_free(struct tokens *t)
 {
     if (t->guest == NULL)
         verifiers_free(t->verifiers);
+    if (t->guest == NULL && t->parked != NULL)
+        tokens_free(t->parked);
     for (uint32_t i = 0; i < TALLY_OWNERS; i++)
         for (struct verified *v = TAILQ_FIRST(&t->by_use[i]), *next; v != NULL;
              v = next) {
             next = TAILQ_NEXT(v, by_use);
+            if (t->guest != NULL && t->format->is_session && v->foreign == NULL &&
+                v->expires_ms > t->now_ms())
+                park_session(t, v);
             evict(t, v);
         }
     mutex_destroy(&t->lock);

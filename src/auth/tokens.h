@@ -25,7 +25,7 @@ void tokens_accept_foreign(struct tokens *t, const struct auth_layer *stack, siz
  * Instead of that, for a hosted database: asks the host's plugins, and accepts only tokens that
  * name it.  The host and the name must outlive it.
  */
-void tokens_make_guest(struct tokens *t, const struct tokens *host, const char *name);
+void tokens_make_guest(struct tokens *t, struct tokens *host, const char *name);
 void tokens_free(struct tokens *t);
 
 /* Appends a token for a user of these accounts. */

@@ -34,6 +34,10 @@ struct listed {
     uint64_t unit_due_ns; /* of the next attempt to add it */
     uint64_t id, creator, size_bytes;
     uint64_t seen_ns; /* when its record was last written */
+    int64_t quota_bytes, woken_for_quota, recorded_bytes;
+    json_t *alarms, *new_alarms; /* in its record, and on their way there; may be NULL */
+    uint64_t alarms_due_ns;      /* when those may be written */
+    bool has_loss, must_check_loss; /* its record says so; the scrub has yet to be told */
 };
 
 /* An open store of a database. */
@@ -59,7 +63,7 @@ struct chore {
     uint64_t due_ns; /* [lock] */
     bool is_running; /* [lock] */
 };
-#define N_CHORES 7
+#define N_CHORES 8
 
 struct catalog {
     struct catalog_options options; /* [const] and so are the next ones */
@@ -72,7 +76,7 @@ struct catalog {
     struct fleet_catalog for_fleet;
     struct workers *readers, *changers, *chore_workers;
     struct thread follower;
-    bool is_started;
+    bool is_started, began_empty;
 
     struct mutex lock;
     struct condition changed;
@@ -87,6 +91,7 @@ struct catalog {
     struct chore chores[N_CHORES];
     bool must_prune;    /* [lock] a database has gone */
     uint64_t prune_ns;  /* [its chore] when to prune again; 0: never */
+    bool has_searched;  /* [its chore] see losses_search() */
     uint64_t looked_ms; /* [its chore] */
 
     struct workers *purgers; /* [its chore] they start with the first deletion */
@@ -205,6 +210,11 @@ t4_status place_disclaim(struct place *p, struct error *error);
 t4_status follow_start(struct catalog *c, struct error *error);
 /* [lock] */
 struct listed *follow_find(const struct catalog *c, const char *name);
+/* [lock] The same for a name that may have a branch. */
+struct listed *follow_find_owner(const struct catalog *c, const char *name);
+void follow_free(struct listed *l);
+/* Waits a moment.  False: it is `end_ns`, or the catalog is stopping. */
+bool follow_pause(struct catalog *c, uint64_t end_ns);
 /* Waits briefly until the list, the endpoints and the open databases have that revision. */
 bool follow_await(struct catalog *c, int64_t revision);
 
@@ -267,6 +277,7 @@ t4_status show_database(struct work *w);
 t4_status show_list(struct work *w);
 t4_status show_summary(struct work *w);
 uint64_t show_size(struct service *s);
+void show_health(void *catalog, tenant_health_fn *fn, void *arg);
 
 /* upload.c */
 t4_status upload_piece(struct work *w);
@@ -312,9 +323,33 @@ t4_status attach_check_unique(struct work *w, const struct record *r, int64_t *r
 t4_status attach_database(struct work *w);
 t4_status attach_undo(struct work *w);
 
+/* --- alarms.c and losses.c: the tenants' trouble ------------------------------------ */
+
+/* Records store these bits.  WAS_FULL: it has had NOSPACE with over half of its quota in use. */
+enum { HAS_NOSPACE = 1, HAS_CORRUPT = 2, WAS_FULL = 4 };
+
+/* Maps the names of the database and its branches to their bits, unless those are 0. */
+json_t *alarms_find(struct catalog *c, const char *database, json_t *recorded);
+/* Wakes those in such a map, and ends NOSPACE if there is room.  `ends_all`: the others too. */
+t4_status alarms_end(struct work *w, const struct record *r, json_t *alarms,
+                     bool ends_all);
+void alarms_note_closing(struct catalog *c, const char *name, struct service *service);
+/* Maps each database with a loss to the name of a branch that has it, or to its own. */
+json_t *losses_find(struct catalog *c);
+/* These are chores. */
+void alarms_watch(struct catalog *c);
+void alarms_save(struct catalog *c);
+void losses_search(struct catalog *c);
+void losses_save(struct catalog *c);
+
 /* --- chores.c ----------------------------------------------------------------------- */
 
 /* [lock] Starts those that are due. */
 void chores_tick(struct catalog *c);
+/* Runs `step` for each database that passes the test, which runs under the lock. */
+typedef bool listed_test(struct catalog *c, struct listed *l, void *arg);
+void chores_for_each(struct catalog *c, const char *what, listed_test *test, void *arg,
+                     t4_status (*step)(struct work *w, const char *name));
+t4_status chores_wake(struct work *w, const char *name);
 
 #endif

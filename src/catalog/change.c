@@ -9,6 +9,7 @@
 #include "catalog/message.h"
 #include "fleet/crashes.h"
 #include "format/wire/fields.h"
+#include "node/settle.h"
 
 /* `field` is a setting, or a part such as labels.team. */
 static t4_status
@@ -132,6 +133,38 @@ check_change(struct work *w, const struct record *old, struct record *next)
                : T4_OK;
 }
 
+/* Look before a new quota closes the database.  NULL: the request ends no alarm. */
+static json_t *
+alarms_to_end(struct work *w, const struct record *r)
+{
+    const T4__V1__DatabaseSetRequest *q = w->in.set;
+    bool is_asked = q->disarm;
+    json_t *alarms;
+
+    for (size_t i = 0; i < q->n_fields; i++)
+        is_asked |= strcmp(q->fields[i], "quota_bytes") == 0;
+    if (!is_asked)
+        return NULL;
+    alarms = alarms_find(w->catalog, r->name, json_object_get(r->json, "alarms"));
+    if (q->disarm) /* it may have fallen asleep under a release that recorded none */
+        member_set_int(alarms, r->name, HAS_NOSPACE);
+    return alarms;
+}
+
+/* A new quota is set even if an alarm stays. */
+static t4_status
+end_alarms(struct work *w, const struct record *r, json_t *alarms)
+{
+    t4_status status = alarms_end(w, r, alarms, w->in.set->disarm);
+
+    if (status == T4_OK || w->in.set->disarm)
+        return status;
+    if (status != T4_E_PRECONDITION)
+        error_wrap(&w->error, "repeat the command to end the NOSPACE alarm");
+    member_set(w->out, "warning", json_string(w->error.message));
+    return T4_OK;
+}
+
 t4_status
 change_settings(struct work *w)
 {
@@ -140,7 +173,7 @@ change_settings(struct work *w)
     struct record old = {0}, next = {0};
     int64_t revision = 0;
     t4_status status;
-    json_t *asked;
+    json_t *asked, *alarms = NULL;
     bool is_same;
 
     if (q->database == NULL)
@@ -162,10 +195,16 @@ change_settings(struct work *w)
     /* First, because new settings may reopen the database. */
     if (status == T4_OK && password[0] != '\0')
         status = set_password(w, &old, password);
+    if (status == T4_OK)
+        alarms = alarms_to_end(w, &old);
     if (status == T4_OK && !is_same)
         status = keys_replace(w, &old, &next, revision);
     if (status == T4_OK)
-        show_answer(w, &next, is_same && password[0] == '\0');
+        status = end_alarms(w, &next, alarms);
+    if (status == T4_OK)
+        show_answer(w, &next,
+                    is_same && password[0] == '\0' && json_object_size(alarms) == 0);
+    json_decref(alarms);
     record_free(&old);
     record_free(&next);
     return status;
@@ -174,6 +213,7 @@ change_settings(struct work *w)
 struct relatives {
     const char *database;
     struct buffer names; /* each with a NUL */
+    json_t *warning;
 };
 
 static void
@@ -181,7 +221,15 @@ note_open(void *relatives, const struct fleet_view *view)
 {
     struct relatives *r = relatives;
 
-    if (tenant_owns(r->database, view->name))
+    if (!tenant_owns(r->database, view->name))
+        return;
+    if (view->service != NULL && node_has_running_lease(service_node(view->service))) {
+        json_decref(r->warning);
+        r->warning =
+            json_sprintf("%s stays awake until its leases have ended, because they "
+                         "cannot expire while it sleeps",
+                         view->name);
+    } else
         buffer_append(&r->names, view->name, strlen(view->name) + 1);
 }
 
@@ -190,7 +238,7 @@ change_sleep(struct work *w)
 {
     struct fleet *f = w->catalog->fleet;
     struct record r = {0};
-    struct relatives open = {r.name, {0}};
+    struct relatives open = {.database = r.name};
     t4_status status = keys_get_named(w, w->in.named->name, w->in.named->id, &r);
 
     if (status == T4_OK && r.tenant.never_sleeps) {
@@ -207,7 +255,8 @@ change_sleep(struct work *w)
         at += strlen(name) + 1;
     }
     if (status == T4_OK)
-        show_answer(w, &r, open.names.len == 0);
+        show_answer(w, &r, open.names.len == 0 && open.warning == NULL);
+    member_set(w->out, "warning", open.warning);
     buffer_free(&open.names);
     record_free(&r);
     return status;

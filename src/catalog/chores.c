@@ -10,9 +10,8 @@
 
 #define ALIVE_NS (3 * SECOND)      /* a long creation rewrites its record this often */
 #define ABANDONED_NS (10 * SECOND) /* and the leader takes over one that does not */
-#define SIZE_PART 8u               /* a smaller change of size is not worth a write */
-
-typedef bool listed_test(struct catalog *c, struct listed *l, void *arg);
+#define SIZE_PART 8u               /* a smaller change of size is not worth a write, */
+#define QUOTA_PART 100u            /* unless it is this much of the quota */
 
 /* Returns the names that pass the test, each in TENANT_NAME_BYTES.  It runs under the lock. */
 static struct buffer
@@ -28,9 +27,9 @@ names_that(struct catalog *c, listed_test *test, void *arg)
     return names;
 }
 
-static void
-for_each(struct catalog *c, const char *what, listed_test *test, void *arg,
-         t4_status (*step)(struct work *w, const char *name))
+void
+chores_for_each(struct catalog *c, const char *what, listed_test *test, void *arg,
+                t4_status (*step)(struct work *w, const char *name))
 {
     struct buffer names = names_that(c, test, arg);
 
@@ -106,9 +105,10 @@ finish_creations(struct catalog *c)
 {
     if (!service_is_ready(c->service))
         return;
-    for_each(c, "cannot record the unit of a database's retention", lacks_unit, NULL,
-             add_unit);
-    for_each(c, "cannot finish creating a database", is_interrupted, NULL, create_resume);
+    chores_for_each(c, "cannot record the unit of a database's retention", lacks_unit,
+                    NULL, add_unit);
+    chores_for_each(c, "cannot finish creating a database", is_interrupted, NULL,
+                    create_resume);
 }
 
 static bool
@@ -138,8 +138,8 @@ rewrite(struct work *w, const char *name)
 static void
 show_life(struct catalog *c)
 {
-    for_each(c, "cannot report the progress of a creation", needs_sign_of_life, NULL,
-             rewrite);
+    chores_for_each(c, "cannot report the progress of a creation", needs_sign_of_life,
+                    NULL, rewrite);
 }
 
 /* --- dropped and detached databases ------------------------------------------------- */
@@ -309,7 +309,7 @@ look_at_sleepers(struct catalog *c)
 
     c->looked_ms = p.to_ms;
     if (p.from_ms != 0 && p.from_ms < p.to_ms && leads(c))
-        for_each(c, "cannot check a sleeping database", has_its_turn, &p, look_at);
+        chores_for_each(c, "cannot check a sleeping database", has_its_turn, &p, look_at);
 }
 
 static bool
@@ -320,8 +320,8 @@ never_sleeps(struct catalog *c, struct listed *l, void *arg)
     return l->never_sleeps;
 }
 
-static t4_status
-wake(struct work *w, const char *name)
+t4_status
+chores_wake(struct work *w, const char *name)
 {
     bool is_asleep;
 
@@ -334,7 +334,7 @@ wake(struct work *w, const char *name)
 static void
 keep_awake(struct catalog *c)
 {
-    for_each(c, "cannot wake a database", never_sleeps, NULL, wake);
+    chores_for_each(c, "cannot wake a database", never_sleeps, NULL, chores_wake);
 }
 
 static bool
@@ -352,7 +352,7 @@ save_size(struct work *w, const char *name)
 {
     struct catalog *c = w->catalog;
     struct record r = {0}, next = {0};
-    const struct listed *l;
+    struct listed *l;
     int64_t size, saved;
     t4_status status = keys_get(c, LIVE_PREFIX, name, &r, &w->error);
 
@@ -362,20 +362,36 @@ save_size(struct work *w, const char *name)
     size = l != NULL && l->id == r.tenant.id ? (int64_t)l->size_bytes : saved;
     mutex_unlock(&c->lock);
     if (status == T4_OK && r.state == RECORD_READY &&
-        llabs(size - saved) > saved / SIZE_PART) {
+        (llabs(size - saved) > saved / SIZE_PART ||
+         (r.tenant.quota_bytes > 0 &&
+          llabs(size - saved) > r.tenant.quota_bytes / QUOTA_PART))) {
         record_copy(&next, &r);
         member_set_int(next.json, "size_bytes", size);
         status = keys_replace(w, &r, &next, 0);
     }
+    mutex_lock(&c->lock);
+    if (w->has_lost_race && (l = follow_find(c, name)) != NULL)
+        l->has_new_size = true;
+    mutex_unlock(&c->lock);
     record_free(&r);
     record_free(&next);
     return status;
 }
 
 static void
-save_sizes(struct catalog *c)
+update_records(struct catalog *c)
 {
-    for_each(c, "cannot record the size of a database", has_new_size, NULL, save_size);
+    chores_for_each(c, "cannot record the size of a database", has_new_size, NULL,
+                    save_size);
+    alarms_save(c);
+    losses_save(c);
+}
+
+static void
+watch_tenants(struct catalog *c)
+{
+    alarms_watch(c);
+    losses_search(c);
 }
 
 /* --- the disk ----------------------------------------------------------------------- */
@@ -430,7 +446,7 @@ tidy_disk(struct catalog *c)
 
 static void (*const rounds[N_CHORES])(struct catalog *c) = {
     purge,      look_at_sleepers, finish_creations, show_life,
-    keep_awake, save_sizes,       tidy_disk};
+    keep_awake, update_records,   watch_tenants,    tidy_disk};
 
 static uint64_t
 pause_of(const struct catalog *c, void (*round)(struct catalog *c))

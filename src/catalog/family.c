@@ -9,6 +9,9 @@
 #include "format/codec/codec.h"
 #include "format/wire/decode.h"
 #include "format/wire/fields.h"
+#include "node/cluster.h"
+
+#define TAKEOVER_NS (30 * SECOND)
 
 static void
 add(struct family *f, const char *parent, const char *word, struct branch_folder folder)
@@ -155,6 +158,27 @@ family_check_idle(const struct family *f, struct error *error)
     return T4_OK;
 }
 
+static void
+note_seeking(void *is_seeking, const struct fleet_view *view)
+{
+    struct node *n = view->service != NULL ? service_node(view->service) : NULL;
+
+    *(bool *)is_seeking = n != NULL && !node_is_clustered(n) && !node_leads(n);
+}
+
+/* It may be awake before a dead holder's lease has run out, and closing would restart that wait. */
+static void
+wait_until_led(struct catalog *c, const char *name)
+{
+    uint64_t end = env_now_ns(c->env) + TAKEOVER_NS;
+    bool is_seeking;
+
+    wait_until_awake(c->fleet, name);
+    do
+        fleet_look(c->fleet, name, note_seeking, &is_seeking);
+    while (is_seeking && follow_pause(c, end));
+}
+
 t4_status
 family_retire(struct catalog *c, const struct record *r, struct family *out,
               struct error *error)
@@ -169,7 +193,7 @@ family_retire(struct catalog *c, const struct record *r, struct family *out,
             buffer_append(&names, out->at[i].name, strlen(out->at[i].name) + 1);
     family_close(out);
     for (size_t at = 0; at < names.len; at += strlen((char *)names.data + at) + 1)
-        wait_until_awake(c->fleet, (char *)names.data + at);
+        wait_until_led(c, (char *)names.data + at);
     buffer_free(&names);
     status = family_open(c, r, true, out, error);
     return status == T4_OK ? family_check_idle(out, error) : status;

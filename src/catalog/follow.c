@@ -15,6 +15,7 @@
 #include "format/wire/fields.h"
 
 #define TICK_NS SECOND
+#define PAUSE_NS (50 * MILLISECOND)
 #define AWAIT_NS (5 * SECOND)
 
 /* --- the list ----------------------------------------------------------------------- */
@@ -42,6 +43,25 @@ follow_find(const struct catalog *c, const char *name)
 
     ASSERT(mutex_is_held(&c->lock));
     return i < c->n_listed && strcmp(c->listed[i]->name, name) == 0 ? c->listed[i] : NULL;
+}
+
+struct listed *
+follow_find_owner(const struct catalog *c, const char *name)
+{
+    char database[FLEET_NAME_BYTES];
+
+    snprintf(database, sizeof database, "%.*s", (int)strcspn(name, "/"), name);
+    return follow_find(c, database);
+}
+
+void
+follow_free(struct listed *l)
+{
+    if (l == NULL)
+        return;
+    json_decref(l->alarms);
+    json_decref(l->new_alarms);
+    mem_free(l);
 }
 
 static struct listed *
@@ -76,13 +96,15 @@ forget(struct catalog *c, const char *name)
         crashes_clear(c->fleet, name);
     }
     fleet_retune(c->fleet, name, NULL);
-    mem_free(l);
+    follow_free(l);
 }
 
 static void
 remember(struct catalog *c, const struct record *r)
 {
     bool is_ready = r->state == RECORD_READY, is_replaced;
+    bool has_loss = json_object_get(r->json, "lost") != NULL;
+    int64_t size = member_int(r->json, "size_bytes");
     struct listed *l;
 
     mutex_lock(&c->lock);
@@ -101,8 +123,14 @@ remember(struct catalog *c, const struct record *r)
     l->never_sleeps = is_ready && r->tenant.never_sleeps;
     l->creator = strtoull(member_text(r->json, "creator"), NULL, 16);
     l->seen_ns = env_now_ns(c->env);
-    if (l->size_bytes == 0)
-        l->size_bytes = (uint64_t)member_int(r->json, "size_bytes");
+    if (l->recorded_bytes != size && !l->has_new_size)
+        l->size_bytes = (uint64_t)size;
+    l->recorded_bytes = size;
+    l->quota_bytes = r->tenant.quota_bytes;
+    json_decref(l->alarms);
+    l->alarms = json_deep_copy(json_object_get(r->json, "alarms"));
+    l->must_check_loss = has_loss && (l->must_check_loss || !l->has_loss);
+    l->has_loss = has_loss;
     mutex_unlock(&c->lock);
     if (!is_ready)
         return;
@@ -152,6 +180,15 @@ follow_await(struct catalog *c, int64_t revision)
     has_reached = c->applied >= revision;
     mutex_unlock(&c->lock);
     return has_reached;
+}
+
+bool
+follow_pause(struct catalog *c, uint64_t end_ns)
+{
+    mutex_lock(&c->lock);
+    condition_wait_for(&c->changed, &c->lock, PAUSE_NS);
+    mutex_unlock(&c->lock);
+    return !c->is_stopping && env_now_ns(c->env) < end_ns;
 }
 
 /* --- the watch ---------------------------------------------------------------------- */
@@ -310,6 +347,7 @@ follow_start(struct catalog *c, struct error *error)
 {
     t4_status status = read_all(c, error);
 
+    c->began_empty = c->n_listed == 0;
     if (status == T4_OK)
         thread_start(&c->follower, "t4-catalog", follow, c);
     return status;

@@ -57,6 +57,8 @@ static const struct member {
     {"lineage", LINE, false, NULL},
     {"created", NUMBER, false, NULL},
     {"size_bytes", NUMBER, false, NULL},
+    {"alarms", LIMITS, false, NULL},
+    {"lost", LINE, false, NULL},
     {"root_hash", LINE, false, NULL},
     {"keep_users", FLAG, false, NULL},
     {"template", LINE, false, NULL},

@@ -209,6 +209,7 @@ closing(void *catalog, const char *name, struct service *service)
         l->size_bytes = size;
     }
     mutex_unlock(&c->lock);
+    alarms_note_closing(c, name, service);
 }
 
 /* --- start and stop ----------------------------------------------------------------- */
@@ -236,7 +237,8 @@ catalog_open(const struct catalog_options *o)
     mutex_init(&c->lock);
     condition_init(&c->changed);
     c->for_service = (struct service_catalog){submit, c};
-    c->for_fleet = (struct fleet_catalog){c, find, closing, place_judge_claim};
+    c->for_fleet =
+        (struct fleet_catalog){c, find, closing, place_judge_claim, show_health};
     service_attach_catalog(c->service, &c->for_service);
     fleet_set_catalog(c->fleet, &c->for_fleet);
     return c;
@@ -289,7 +291,7 @@ catalog_close(struct catalog *c)
     if (c->purgers != NULL)
         workers_free(c->purgers);
     for (size_t i = 0; i < c->n_listed; i++)
-        mem_free(c->listed[i]);
+        follow_free(c->listed[i]);
     mem_free(c->listed);
     condition_destroy(&c->changed);
     mutex_destroy(&c->lock);

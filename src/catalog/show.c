@@ -7,11 +7,13 @@
 
 #include "base/encode.h"
 #include "catalog/catalog_int.h"
+#include "fleet/quota.h"
 #include "fleet/sleepers.h"
 #include "node/cluster.h"
 #include "plugin/object/guest.h"
 #include "service/traffic.h"
 
+#define TROUBLED_MAX 100u
 #define PAGE_MAX 1000
 #define PAGE_BYTES (2u << 20) /* of records; gRPC clients accept 4 MiB */
 
@@ -53,6 +55,8 @@ add_view(void *o, const struct fleet_view *v)
     member_set_text(o, "run_state", fleet_state_name(v->state));
     if (v->failure != NULL && utf8_valid(slice_str(v->failure->message)))
         member_set_text(o, "problem", v->failure->message);
+    else if (v->last_failure != NULL)
+        member_set(o, "last_failure", json_string(v->last_failure));
     if (v->service == NULL)
         return;
     n = service_node(v->service);
@@ -77,11 +81,58 @@ add_loss(void *databases, const char *name, const struct store_loss *loss)
     for (size_t i = 0; i < json_array_size(databases); i++) {
         json_t *o = json_array_get(databases, i);
 
-        if (tenant_owns(member_text(o, "name"), name) && utf8_valid(slice_str(text)) &&
-            json_object_get(o, "run_state") != NULL &&
-            json_object_get(o, "problem") == NULL)
+        if (!tenant_owns(member_text(o, "name"), name) ||
+            json_object_get(o, "run_state") == NULL)
+            continue;
+        member_set(o, "missing_data", json_true());
+        if (utf8_valid(slice_str(text)) && json_object_get(o, "problem") == NULL)
             member_set_text(o, "problem", text);
     }
+}
+
+static double
+share_of(int64_t quota, uint64_t bytes)
+{
+    return quota > 0 ? (double)bytes / (double)quota : 0;
+}
+
+static void
+add_quota(struct catalog *c, const struct record *r, json_t *o)
+{
+    struct branch_totals branches;
+    uint64_t used;
+
+    fleet_branch_totals(c->fleet, r->name, &branches);
+    used = (uint64_t)member_int(o, "size_bytes") + branches.bytes;
+    member_set_int(o, "branches", branches.n);
+    member_set_int(o, "uncounted_branches", branches.n_older);
+    member_set_int(o, "branch_bytes", (int64_t)branches.bytes);
+    member_set_int(o, "effective_quota_bytes", r->tenant.quota_bytes);
+    member_set_int(o, "quota_used_percent",
+                   (int64_t)(100 * share_of(r->tenant.quota_bytes, used)));
+}
+
+static void
+add_alarms(struct catalog *c, const struct record *r, json_t *o)
+{
+    json_t *alarms = alarms_find(c, r->name, json_object_get(r->json, "alarms"));
+    json_t *list = json_array();
+
+    for (void *i = json_object_iter(alarms); i != NULL;
+         i = json_object_iter_next(alarms, i)) {
+        const char *name = json_object_iter_key(i), *slash = strchr(name, '/');
+
+        for (int bit = HAS_NOSPACE; bit <= HAS_CORRUPT; bit *= 2)
+            if ((member_int(alarms, name) & bit) != 0 &&
+                json_array_size(list) < RECORD_LIST_MAX)
+                json_array_append_new(
+                    list,
+                    json_sprintf("%s%s%s", bit == HAS_NOSPACE ? "NOSPACE" : "CORRUPT",
+                                 slash != NULL ? " in " : "",
+                                 slash != NULL ? slash + 1 : ""));
+    }
+    member_set(o, "alarms", list);
+    json_decref(alarms);
 }
 
 static json_t *
@@ -114,6 +165,9 @@ describe(struct catalog *c, const struct record *r)
     mutex_unlock(&c->lock);
     member_set(o, "endpoints", reach_urls(c, r->name));
     fleet_look(c->fleet, r->name, add_view, o);
+    add_quota(c, r, o);
+    add_alarms(c, r, o);
+    member_set(o, "missing_data", json_boolean(json_object_get(r->json, "lost") != NULL));
     return o;
 }
 
@@ -138,6 +192,11 @@ show_database(struct work *w)
         status = T4_OK;
     if (status == T4_OK)
         show_answer(w, &r, false);
+    if (member_int(json_object_get(w->out, "database"), "uncounted_branches") > 0 &&
+        json_object_get(w->out, "warning") == NULL)
+        member_set_text(w->out, "warning",
+                        "it has branches from t4 0.4.0 or older, which do not count "
+                        "against its quota");
     record_free(&r);
     return status;
 }
@@ -185,7 +244,8 @@ add_item(void *page, struct t4_slice key, struct record *r, const struct error *
         member_set_text(item, "state", "invalid");
         set_ascii(item, "problem", slice_str(why->message));
     }
-    p->bytes += r->stored.len;
+    p->bytes += r->stored.len +
+                json_array_size(json_object_get(item, "alarms")) * FLEET_NAME_BYTES;
     CHECK(json_array_append_new(p->items, item) == 0);
     return true;
 }
@@ -219,6 +279,72 @@ show_list(struct work *w)
 }
 
 /* --- the summary -------------------------------------------------------------------- */
+
+static void
+note_size(void *size, const struct fleet_view *v)
+{
+    if (v->service != NULL)
+        *(uint64_t *)size = show_size(v->service);
+}
+
+static struct tenant_health
+health_of(struct catalog *c, const struct listed *l, const json_t *losses)
+{
+    json_t *alarms = alarms_find(c, l->name, l->alarms);
+    struct tenant_health h = {0};
+    struct branch_totals branches;
+    uint64_t size = l->size_bytes;
+
+    fleet_look(c->fleet, l->name, note_size, &size);
+    fleet_branch_totals(c->fleet, l->name, &branches);
+    h.quota_share = share_of(l->quota_bytes, size + branches.bytes);
+    h.has[TENANT_NO_SPACE] = h.quota_share >= 1;
+    h.has[TENANT_MISSING_DATA] = l->has_loss || json_object_get(losses, l->name) != NULL;
+    for (void *i = json_object_iter(alarms); i != NULL;
+         i = json_object_iter_next(alarms, i)) {
+        int64_t bits = json_integer_value(json_object_iter_value(i));
+
+        h.has[TENANT_NO_SPACE] |= (bits & HAS_NOSPACE) != 0;
+        h.has[TENANT_CORRUPT] |= (bits & HAS_CORRUPT) != 0;
+    }
+    json_decref(alarms);
+    return h;
+}
+
+void
+show_health(void *catalog, tenant_health_fn *fn, void *arg)
+{
+    struct catalog *c = catalog;
+    json_t *losses = losses_find(c);
+    struct listed *copies;
+    size_t n = 0;
+
+    mutex_lock(&c->lock);
+    copies = mem_alloc((c->n_listed + 1) * sizeof *copies);
+    for (size_t i = 0; i < c->n_listed; i++)
+        if (c->listed[i]->is_ready) {
+            copies[n] = *c->listed[i];
+            copies[n++].alarms = json_deep_copy(c->listed[i]->alarms);
+        }
+    mutex_unlock(&c->lock);
+    for (size_t i = 0; i < n; i++) {
+        struct tenant_health h = health_of(c, &copies[i], losses);
+
+        fn(arg, copies[i].name, &h);
+        json_decref(copies[i].alarms);
+    }
+    mem_free(copies);
+    json_decref(losses);
+}
+
+static void
+add_troubled(void *names, const char *database, const struct tenant_health *h)
+{
+    if ((h->has[TENANT_NO_SPACE] || h->has[TENANT_CORRUPT] ||
+         h->has[TENANT_MISSING_DATA]) &&
+        json_array_size(names) < TROUBLED_MAX)
+        CHECK(json_array_append_new(names, json_string(database)) == 0);
+}
 
 static void
 count_open(void *work, const struct fleet_view *v)
@@ -262,6 +388,8 @@ show_summary(struct work *w)
     mutex_unlock(&c->lock);
     member_set_int(w->out, "size_bytes", (int64_t)(size & (INT64_MAX >> 1)));
     fleet_list(c->fleet, count_open, w);
+    member_set(w->out, "troubled", json_array());
+    show_health(c, add_troubled, json_object_get(w->out, "troubled"));
     return keys_scan(c, DROPPED_PREFIX, slice_str(""), count_dropped, w->out, NULL,
                      &w->error);
 }

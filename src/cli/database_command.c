@@ -32,7 +32,7 @@ struct database_flags {
         *seal_key;
     const char *connections, *watchers, *requests, *bytes_in_flight;
     const char *password_file, *template, *at, *snapshot, *id, *new_name;
-    bool lua, no_auth, keep_users, force, dry_run, dropped, urls, json;
+    bool disarm, lua, no_auth, keep_users, force, dry_run, dropped, urls, json;
 };
 
 /* --- requests ----------------------------------------------------------------------- */
@@ -82,6 +82,7 @@ request_of(const struct invocation *v)
     set_text(o, "new_name", f->new_name);
     set_text(o, "template", f->template);
     member_set(o, "keep_users", json_boolean(f->keep_users));
+    member_set(o, "disarm", json_boolean(f->disarm));
     member_set(o, "force", json_boolean(f->force));
     member_set(o, "dry_run", json_boolean(f->dry_run));
     return o;
@@ -263,6 +264,10 @@ finish(struct client_session *s, const char *action, json_t *request, int status
         database_print_json(o);
     } else if (done == NULL) {
         database_print(o);
+    } else if (strcmp(action, "Sleep") == 0 &&
+               json_object_get(response, "warning") != NULL &&
+               strcmp(member_text(o, "run_state"), "awake") == 0) {
+        printf("Database %s stays awake\n", member_text(o, "name"));
     } else {
         printf("Database %s %s%s\n", member_text(o, "name"),
                member_bool(response, "repeated") ? "was already " : "", done);
@@ -374,12 +379,14 @@ static int
 set(struct client_session *s)
 {
     const struct database_flags *f = s->v->flags;
-    json_t *request = f->password_file != NULL ? begin_change(s) : request_of(s->v);
+    json_t *request = f->password_file != NULL || f->quota != NULL || f->disarm
+                          ? begin_change(s)
+                          : request_of(s->v);
     int status = read_settings(s->v, request);
 
     if (status == EXIT_OK && f->password_file != NULL)
         status = read_password(s->v, f->password_file, request);
-    else if (status == EXIT_OK &&
+    else if (status == EXIT_OK && !f->disarm &&
              json_array_size(json_object_get(request, "fields")) == 0)
         status = misused(s->v, "add one, such as --quota=8GiB", "no setting is given");
     return finish(s, "Set", request, status, "set");
@@ -479,6 +486,7 @@ static const struct flag create_flags[] = {
 static const struct flag set_flags[] = {
     FLAG(database_flags, password_file, "root-password-file", PATH, "FILE",
          "give its root the password in this file, or - for standard input"),
+    SWITCH(database_flags, disarm, "disarm", "end its alarms, and those of its branches"),
     SETTINGS, ID, JSON, FLAGS_END};
 static const struct flag attach_flags[] = {
     SWITCH(database_flags, force, "force", "even if its last server was killed, or its fleet is gone"),

@@ -73,6 +73,22 @@ database_print(json_t *database)
                 print_member(json_object_iter_key(i), json_object_iter_value(i));
 }
 
+/* The worst one; t4 database show has them all. */
+static const char *
+problem_of(const json_t *o)
+{
+    const json_t *alarm = json_array_get(json_object_get(o, "alarms"), 0);
+
+    if (member_bool(o, "missing_data"))
+        return "missing data";
+    if (json_object_get(o, "problem") != NULL ||
+        json_object_get(o, "last_failure") != NULL)
+        return "error";
+    if (alarm != NULL)
+        return json_string_value(alarm);
+    return member_int(o, "quota_used_percent") >= 100 ? "quota full" : "";
+}
+
 void
 database_add_row(struct cells *c, const json_t *o)
 {
@@ -85,13 +101,20 @@ database_add_row(struct cells *c, const json_t *o)
     cells_add(c, "%.1f MiB", (double)member_int(o, "size_bytes") / (1 << 20));
     cells_add(c, "%" PRId64, member_int(o, "requests_per_minute"));
     cells_add(c, "$%" PRId64 ".%02" PRId64, cents / 100, cents % 100);
+    if (member_int(o, "effective_quota_bytes") > 0)
+        cells_add(c, "%" PRId64 "%%", member_int(o, "quota_used_percent"));
+    else
+        cells_add(c, "-");
+    cells_add(c, "%" PRId64, member_int(o, "branches"));
+    cells_add(c, "%s", problem_of(o));
 }
 
 void
 database_print_table(struct cells *c)
 {
-    static const char *const heading[] = {"NAME",         "ID",           "STATE", "SIZE",
-                                          "REQUESTS/MIN", "BUCKET/MONTH", NULL};
+    static const char *const heading[] = {
+        "NAME",         "ID",    "STATE",    "SIZE",    "REQUESTS/MIN",
+        "BUCKET/MONTH", "QUOTA", "BRANCHES", "PROBLEM", NULL};
 
     if (c->text.len > 0)
         cells_print_table(c, heading);

@@ -18,6 +18,7 @@
 #include "fleet/crashes.h"
 #include "fleet/endpoints.h"
 #include "fleet/fleet_int.h"
+#include "fleet/quota.h"
 #include "format/branch_limits.h"
 #include "service/host.h"
 
@@ -118,6 +119,29 @@ find_name(const struct branches *b, const char *name)
         if (strcmp(b->known[i].branch.name, name) == 0)
             return &b->known[i];
     return NULL;
+}
+
+struct buffer
+fleet_family_names(struct fleet *f, const char *database)
+{
+    struct branches *b = f->branches;
+    char name[FLEET_NAME_BYTES] = "";
+    struct branch_totals totals;
+    struct buffer names = {0};
+
+    snprintf(name, sizeof name, "%s", database);
+    buffer_append(&names, name, sizeof name);
+    fleet_branch_totals(f, database, &totals);
+    if (totals.n == 0) /* most have none, and need no search */
+        return names;
+    mutex_lock(&b->lock);
+    for (size_t i = 0; i < b->n; i++)
+        if (tenant_owns(database, b->known[i].branch.name)) {
+            snprintf(name, sizeof name, "%s", b->known[i].branch.name);
+            buffer_append(&names, name, sizeof name);
+        }
+    mutex_unlock(&b->lock);
+    return names;
 }
 
 static void

@@ -69,6 +69,12 @@ has_less_room_than(const struct fleet *f, uint64_t part, uint64_t most)
 }
 
 bool
+cache_is_full(const struct fleet *f)
+{
+    return has_less_room_than(f, FULL_PART, FULL_BYTES);
+}
+
+bool
 cache_has(struct fleet *f, uint64_t id)
 {
     char path[PATH_BYTES];
@@ -189,6 +195,8 @@ make_room_except_for(struct fleet *f, uint64_t kept)
         if (id == kept)
             continue;
         read_note(f, id, NOTE, name);
+        if (mark_is_set(f, name)) /* it is about to open, and a new log may not fit */
+            continue;
         status = name[0] != '\0' ? sleepers_check(f->sleepers, name) : T4_OK;
         if (status == T4_OK) {
             evict(f, id, NOTE);
@@ -264,19 +272,21 @@ fleet_prune(struct fleet *f, tenant_fate_fn *fate_of, void *arg)
 }
 
 /* A note that a crash loses only keeps the directory. */
-static void
+static bool
 write_note(const struct instance *i, const char *suffix)
 {
     char path[PATH_BYTES], text[ID_DIGITS + FLEET_NAME_BYTES + 2];
     struct env *env = i->options.env;
     struct env_file *note;
+    t4_status status;
 
     snprintf(path, sizeof path, "%s%s", i->directory, suffix);
     snprintf(text, sizeof text, "%016" PRIx64 " %s\n", i->tenant.id, i->sink.database);
     if (env->open(env->state, path, ENV_CREATE, &note, NULL) != T4_OK)
-        return;
-    env->pwrite(env->state, note, text, strlen(text), 0, NULL);
+        return false;
+    status = env->pwrite(env->state, note, text, strlen(text), 0, NULL);
     env->close(env->state, note);
+    return status == T4_OK;
 }
 
 t4_status
@@ -289,7 +299,7 @@ cache_open(struct fleet_database *d, struct error *error)
 
     make_room_except_for(f, d->instance->id);
     /* One that was awake may have writes to upload. */
-    if (has_less_room_than(f, FULL_PART, FULL_BYTES) && !mark_is_set(f, d->name)) {
+    if (cache_is_full(f) && !mark_is_set(f, d->name)) {
         error_set(error, T4_E_NOSPACE, "the server's disk is nearly full");
         return error_hint(error, "free some space, or let other databases sleep");
     }
@@ -311,9 +321,10 @@ void
 cache_close(const struct instance *i)
 {
     char path[PATH_BYTES];
+    /* A full disk leaves the note without the name that leads to its mark. */
+    bool may_go = write_note(i, NOTE) || !i->keeps_mark;
 
-    write_note(i, NOTE);
-    snprintf(path, sizeof path, "%s" OPEN_NOTE, i->directory);
+    snprintf(path, sizeof path, "%s%s", i->directory, may_go ? OPEN_NOTE : NOTE);
     i->options.env->unlink(i->options.env->state, path, NULL);
 }
 

@@ -39,6 +39,7 @@ struct instance {
     _Atomic bool is_handing_over;
     _Atomic bool parent_has_auth; /* for a branch of a fleet's database */
     bool is_stored;  /* it has stopped, and the store has all of its writes */
+    bool keeps_mark; /* it has stopped, but will open again without a request */
     bool was_stored; /* the same before it opened */
 
     /* Only in a fleet. */
@@ -69,6 +70,7 @@ struct fleet_database {
     bool is_known;      /* [lock] it has been found, so the entry is worth keeping */
     bool slept_idle;    /* [lock] it last closed because it was idle */
     bool is_unfinished; /* [lock] it is closed, but still has its mark */
+    bool has_leases;    /* [lock] a hold has closed it while they were running */
     uint32_t n_holds;   /* [lock] */
     uint32_t n_pins;    /* [lock] keep the entry, but not the instance */
 
@@ -79,6 +81,7 @@ struct fleet_database {
     uint64_t patience_ns;                     /* [lock] idle time before it sleeps */
 
     struct error *failure;     /* [lock] why it failed, or is closing in order to fail */
+    char *last_failure;        /* [lock] its message, until it is awake again */
     _Atomic bool has_bad_file; /* it failed for that, and still has that directory */
     uint32_t n_failures;       /* [lock] in a row */
     uint64_t retry_ns;         /* [lock] */
@@ -263,6 +266,8 @@ bool tenant_stays_awake(struct fleet_database *d);
 /* Makes room, and protects the instance's directory until cache_close(). */
 t4_status cache_open(struct fleet_database *d, struct error *error);
 void cache_close(const struct instance *i);
+/* True if only marked databases may open. */
+bool cache_is_full(const struct fleet *f);
 bool cache_has(struct fleet *f, uint64_t id);
 /* True if that database has a directory here, and did not close with its writes stored. */
 bool cache_is_unfinished(struct fleet *f, uint64_t id);

@@ -278,6 +278,7 @@ instance_open(struct fleet_database *d, struct error *error)
         branches_doubt(d->fleet, d->name); /* it may have been removed or replaced */
     if (status != T4_OK)
         return status;
+    node_resume_compaction(i->node);
     i->service_options.node = i->node;
     i->service = service_new(&i->service_options);
     family_host_init(&i->host, d->fleet, d->name);
@@ -353,11 +354,17 @@ bool
 instance_stop(struct fleet_database *d)
 {
     struct instance *i = d->instance;
-    bool has_left = i->link != NULL && link_withdraw(i->link);
     struct store_loss loss;
+    bool has_failed, has_left;
 
+    mutex_lock(&d->fleet->lock);
+    has_failed = d->failure != NULL;
+    mutex_unlock(&d->fleet->lock);
+    if (!has_failed) /* a failed node must write nothing more (I2) */
+        node_suspend_compaction(i->node);
     if (d->fleet->catalog != NULL)
         d->fleet->catalog->closing(d->fleet->catalog->arg, d->name, i->service);
+    has_left = i->link != NULL && link_withdraw(i->link);
     node_on_lead_change(i->node, NULL, NULL);
     service_stop(i->service);
     node_stop(i->node);

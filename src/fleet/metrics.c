@@ -18,6 +18,7 @@
 #include "plugin/object/guest.h"
 
 #define NAMED_MAX 1000u /* databases with series of their own; and as many failed ones */
+#define SHOWN_SHARE 0.7 /* of a quota; most sleepers need no series */
 
 struct meter {
     const char *name;
@@ -268,12 +269,59 @@ render_open(const struct meters *all, bool with_names, struct buffer *out)
     histogram_fine_render(&all->wakes, "t4_fleet_wake_seconds", "", out);
 }
 
+static const char *const problems[TENANT_PROBLEMS] = {"no_space", "corrupt",
+                                                      "missing_data"};
+
+struct tenant_series {
+    uint32_t most; /* of each kind */
+    uint32_t n_with[TENANT_PROBLEMS], n_shares;
+    struct buffer problems, shares;
+};
+
+static void
+add_tenant(void *series, const char *name, const struct tenant_health *h)
+{
+    struct tenant_series *s = series;
+
+    for (int k = 0; k < TENANT_PROBLEMS; k++)
+        if (h->has[k] && s->n_with[k]++ < s->most)
+            buffer_printf(&s->problems,
+                          "t4_tenant_problem{database=\"%s\",problem=\"%s\"} 1\n", name,
+                          problems[k]);
+    if (h->quota_share > SHOWN_SHARE && s->n_shares++ < s->most)
+        buffer_printf(&s->shares, "t4_tenant_quota_used_ratio{database=\"%s\"} %.3f\n",
+                      name, h->quota_share);
+}
+
+static void
+render_tenants(const struct fleet *f, bool with_names, struct buffer *out)
+{
+    struct tenant_series s = {.most = with_names ? NAMED_MAX : 0};
+
+    if (f->catalog != NULL)
+        f->catalog->list_health(f->catalog->arg, add_tenant, &s);
+    metrics_head(out, "t4_tenant_problem", "gauge",
+                 "1 while the tenant or one of its branches has this problem");
+    buffer_append_slice(out, buffer_slice(&s.problems));
+    metrics_head(out, "t4_tenant_quota_used_ratio", "gauge",
+                 "The share of its quota that it uses with its branches, if above 0.7");
+    buffer_append_slice(out, buffer_slice(&s.shares));
+    metrics_head(out, "t4_fleet_troubled_tenants", "gauge",
+                 "Tenants that have this problem, asleep or awake");
+    for (int k = 0; k < TENANT_PROBLEMS; k++)
+        buffer_printf(out, "t4_fleet_troubled_tenants{problem=\"%s\"} %" PRIu32 "\n",
+                      problems[k], s.n_with[k]);
+    buffer_free(&s.problems);
+    buffer_free(&s.shares);
+}
+
 void
 fleet_render_metrics(struct fleet *f, bool with_names, struct buffer *out)
 {
     struct meters *all = f->meters;
 
     render_states(f, with_names, out);
+    render_tenants(f, with_names, out);
     mutex_lock(&all->lock);
     render_open(all, with_names, out);
     render_sums(all, node_metrics(service_node(f->options.own)), out);

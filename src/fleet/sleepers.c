@@ -16,6 +16,7 @@
 #include "fleet/endpoints.h"
 #include "fleet/fleet_int.h"
 #include "format/servers.h"
+#include "plugin/object/guest.h"
 #include "plugin/object/place.h"
 
 #define ROUND_NS (24 * HOUR)
@@ -33,8 +34,9 @@ struct visit {
     char name[FLEET_NAME_BYTES];
     struct object_store *family, *store; /* [lock to set] */
     uint64_t id;
-    bool is_removed;  /* only its branches are left */
-    bool is_orphaned; /* an ancestor is, so no other scrub reads that one's files */
+    bool lacks_folder; /* so its store cannot even be opened */
+    bool is_removed;   /* only its branches are left */
+    bool is_orphaned;  /* an ancestor is, so no other scrub reads that one's files */
     struct scrub *scrub;
     uint64_t due_ns;
     unsigned failures;
@@ -120,6 +122,27 @@ sleepers_suspect(struct sleepers *s, const char *name, const struct store_loss *
 {
     note(s, name, loss);
     lazy_wake(&s->thread);
+}
+
+void
+fleet_suspect(struct fleet *f, const char *name)
+{
+    sleepers_suspect(f->sleepers, name, NULL);
+}
+
+void
+sleepers_hurry(struct sleepers *s, const char *name)
+{
+    struct suspect *k;
+
+    mutex_lock(&s->lock);
+    if ((k = find_suspect(s, name)) != NULL) {
+        k->due_ns = 0;
+        k->pause_ns = SECOND;
+    }
+    mutex_unlock(&s->lock);
+    if (k != NULL)
+        lazy_wake(&s->thread);
 }
 
 void
@@ -250,12 +273,13 @@ arrive(struct sleepers *s, struct visit *v)
     const char *branch = name_branch(s->fleet, v->name);
     char database[FLEET_NAME_BYTES];
     struct tenant t = {0};
+    struct error error = {0};
     t4_status status = T4_OK;
 
     if (catalog != NULL) {
         snprintf(database, sizeof database, "%.*s", (int)strcspn(v->name, "/"), v->name);
-        status =
-            catalog->find(catalog->arg, database, &t, &v->family, &(struct error){0});
+        status = catalog->find(catalog->arg, database, &t, &v->family, &error);
+        v->lacks_folder = status != T4_OK && object_lacks_folder(&error);
         base = v->family;
     }
     if (status != T4_OK)
@@ -351,6 +375,20 @@ state_of(struct sleepers *s, const char *name)
     return state;
 }
 
+/* While it opens or closes, the loss is on its way between its node and the suspects. */
+bool
+fleet_suspects(struct fleet *f, const char *name)
+{
+    struct sleepers *s = f->sleepers;
+    enum fleet_state state = state_of(s, name);
+    bool is_suspect;
+
+    mutex_lock(&s->lock);
+    is_suspect = find_suspect(s, name) != NULL;
+    mutex_unlock(&s->lock);
+    return is_suspect || state == FLEET_WAKING || state == FLEET_CLOSING;
+}
+
 /* A drop or an unfork removes the name before it deletes any object. */
 static t4_status
 confirm_name(struct sleepers *s, const struct visit *v)
@@ -362,6 +400,8 @@ confirm_name(struct sleepers *s, const struct visit *v)
     status = arrive(s, &again);
     if (status == T4_OK && (again.is_removed || again.id != v->id))
         status = T4_E_NOTFOUND;
+    if (v->lacks_folder && again.lacks_folder)
+        status = T4_OK;
     leave(s, &again);
     return status;
 }
@@ -414,7 +454,11 @@ begin(struct sleepers *s, struct visit *v)
         v->scrub = new_scrub(s, v, false);
         return;
     }
-    if (status == T4_OK || status == T4_E_NOTFOUND)
+    if (v->lacks_folder)
+        conclude(
+            s, v,
+            &(struct scrub_view){.loss = {LOSS_OF_RECOVERY, "its folder is missing"}});
+    else if (status == T4_OK || status == T4_E_NOTFOUND)
         acquit(s, v->name);
     else if (status != T4_E_CANCELLED)
         metric_add(node_metrics(s->own), METRIC_SCRUB_FAILURES, 1);
@@ -543,11 +587,16 @@ sleepers_new(struct fleet *f)
 void
 sleepers_start(struct sleepers *s)
 {
+    bool has_suspects;
+
     if (s->fleet->options.node.store == NULL)
         return;
     s->round_ns = env_now_ns(s->fleet->env) + period(s, SCRUB_DELAY_NS);
     lazy_start(&s->thread, "t4-scrub", turn, s);
-    timer_set(&s->delay, period(s, SCRUB_DELAY_NS));
+    mutex_lock(&s->lock);
+    has_suspects = s->n > 0;
+    mutex_unlock(&s->lock);
+    timer_set(&s->delay, has_suspects ? MILLISECOND : period(s, SCRUB_DELAY_NS));
 }
 
 void

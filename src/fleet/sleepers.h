@@ -19,6 +19,8 @@ void sleepers_free(struct sleepers *s);
 /* Has it checked soon, and again until its store is complete.  `loss` may be NULL. */
 void sleepers_suspect(struct sleepers *s, const char *name,
                       const struct store_loss *loss);
+/* If it is a suspect, checks it now: something may have repaired or removed it. */
+void sleepers_hurry(struct sleepers *s, const char *name);
 /* It opens, so its node takes the loss over. */
 void sleepers_take(struct sleepers *s, const char *name, struct store_loss *out);
 /*
@@ -30,5 +32,8 @@ t4_status sleepers_check(struct sleepers *s, const char *name);
 /* Calls fn for each database that has lost objects, asleep or awake, without a lock. */
 typedef void fleet_loss_fn(void *arg, const char *name, const struct store_loss *loss);
 void fleet_list_losses(struct fleet *f, fleet_loss_fn *fn, void *arg);
+void fleet_suspect(struct fleet *f, const char *name);
+/* True while it has a loss, or may have one that no check has confirmed yet. */
+bool fleet_suspects(struct fleet *f, const char *name);
 
 #endif

@@ -18,6 +18,7 @@
 #include "fleet/fleet_int.h"
 #include "fleet/metrics.h"
 #include "fleet/select.h"
+#include "node/settle.h"
 #include "plugin/object/object.h"
 #include "service/conceal.h"
 
@@ -109,6 +110,7 @@ forget(struct fleet_database *d)
         link = &(*link)->same_hash;
     *link = d->same_hash;
     d->fleet->n_entries--;
+    mem_free(d->last_failure);
     mem_free(d->failure);
     mem_free(d);
 }
@@ -254,6 +256,14 @@ clear_failure(struct fleet_database *d)
     d->failure = NULL;
 }
 
+/* The state `failed` ends after a delay, but the administrator still needs the reason. */
+static void
+set_last_failure(struct fleet_database *d, const struct error *error)
+{
+    mem_free(d->last_failure);
+    d->last_failure = error != NULL ? mem_strdup(error->message) : NULL;
+}
+
 /* Ends the entry's job, after its instance has gone.  Releases the lock. */
 static void
 become_closed(struct fleet_database *d, bool is_marked)
@@ -281,8 +291,11 @@ become_closed(struct fleet_database *d, bool is_marked)
         if (d->failure->status == T4_E_NOTFOUND) { /* it may be created at any moment */
             d->is_known = d->must_wake = d->is_unfinished = false;
             clear_failure(d);
+            set_last_failure(d, NULL);
         } else {
             d->n_failures++;
+            if (d->is_known) /* anybody can send other names */
+                set_last_failure(d, d->failure);
             meters_count(f->meters, FLEET_FAILURE);
             d->retry_ns = now + (delay < RETRY_MAX_NS ? delay : RETRY_MAX_NS);
         }
@@ -321,6 +334,7 @@ finish_waking(struct fleet_database *d)
 
     if (d->state == FLEET_WAKING && !d->has_job && (d->is_ready || f->cluster == NULL)) {
         fleet_set_state(d, FLEET_AWAKE);
+        set_last_failure(d, NULL);
         d->used_ns = env_now_ns(f->env);
         if (!d->must_close)
             admitted = take_waiting(d, UINT64_MAX);
@@ -456,7 +470,7 @@ run_close(struct job *job)
 {
     struct fleet_database *d = container_of(job, struct fleet_database, job);
     struct fleet *f = d->fleet;
-    bool is_stored, is_marked;
+    bool is_stored, is_marked, has_leases, is_disk_full;
 
     log_set_sink(&d->instance->sink);
     if (!begin_closing(d)) {
@@ -465,11 +479,18 @@ run_close(struct job *job)
     }
     instance_tell_health(d);
     end_uses(d, false, env_now_ns(f->env) + GRACE_NS);
+    has_leases =
+        node_has_running_lease(d->instance->node) && !d->instance->is_handing_over;
     is_stored = d->instance->is_stored = instance_stop(d);
     end_uses(d, true, UINT64_MAX);
+    is_disk_full = cache_is_full(f);
     mutex_lock(&f->lock);
     /* The next start of the server wakes what was in use when it stopped. */
     is_marked = !is_stored || (f->is_stopping && !d->slept_idle);
+    /* New settings reopen it, which a full disk allows only with the mark. */
+    is_marked |= is_disk_full && d->must_wake && d->n_holds == 0;
+    d->instance->keeps_mark = is_marked;
+    d->has_leases = has_leases && d->n_holds > 0 && !d->slept_idle;
     if (d->failure == NULL)
         d->n_failures = 0;
     mutex_unlock(&f->lock);
@@ -546,7 +567,7 @@ advance(struct fleet_database *d)
     if (d->state == FLEET_ASLEEP && is_wanted && d->n_holds == 0 && f->is_started &&
         !f->is_stopping && !f->is_deposed && !is_full(f)) {
         adapt_patience(d);
-        d->must_wake = d->is_unfinished = false;
+        d->must_wake = d->is_unfinished = d->has_leases = false;
         d->instance = instance_new(d);
         f->n_open++;
         start_job(d, f->wakers, run_wake);
@@ -990,10 +1011,13 @@ table_release(struct fleet *f, const char *name)
         clear_failure(d);
         fleet_set_state(d, FLEET_ASLEEP);
     }
+    set_last_failure(d, NULL);
     d->n_holds--;
-    d->must_wake |= (is_marked || d->is_unfinished) && d->state == FLEET_ASLEEP;
+    d->must_wake |=
+        (is_marked || d->is_unfinished || d->has_leases) && d->state == FLEET_ASLEEP;
     advance(d);
     mutex_unlock(&f->lock);
+    sleepers_hurry(f->sleepers, name);
 }
 
 /* --- for operators ------------------------------------------------------------------ */
@@ -1008,6 +1032,10 @@ show(struct fleet_database *d, fleet_view_fn *fn, void *arg)
     if (d->state == FLEET_FAILED) {
         failure = *d->failure;
         view.failure = &failure;
+    }
+    if (d->last_failure != NULL) {
+        snprintf(failure.message, sizeof failure.message, "%s", d->last_failure);
+        view.last_failure = failure.message;
     }
     if (d->state == FLEET_AWAKE) {
         view.service = d->instance->service;

@@ -11,7 +11,7 @@
 #include "fleet/fleet_int.h"
 #include "format/objects.h"
 #include "format/servers.h"
-#include "plugin/object/object.h"
+#include "plugin/object/guest.h"
 
 #define CLAIM_WAIT_NS (3 * SECOND)
 #define CLAIM_PAUSE_NS                                                                   \
@@ -63,13 +63,23 @@ apply(const struct tenant *t, struct node_options *o)
     o->lead.upload_age_ns = t->upload_age_ns;
 }
 
+static t4_status
+refuse_missing_data(struct fleet_database *d, const char *name, struct error *error)
+{
+    sleepers_suspect(d->fleet->sleepers, name, NULL);
+    error_set(error, T4_E_CORRUPT, "its data is missing from the object store");
+    return error_hint(error,
+                      "the fleet's administrator must restore it, such as with t4 backup "
+                      "restore --only, or run t4 database drop --force");
+}
+
 t4_status
 tenant_find(struct fleet_database *d, struct error *error)
 {
     struct fleet *f = d->fleet;
     struct instance *i = d->instance;
     char database[FLEET_NAME_BYTES];
-    struct tenant t;
+    struct tenant t = {0};
 
     snprintf(database, sizeof database, "%.*s", (int)strcspn(d->name, "/"), d->name);
     for (bool is_outdated = true; is_outdated;) {
@@ -78,6 +88,11 @@ tenant_find(struct fleet_database *d, struct error *error)
         object_close(i->tenant_store);
         i->tenant_store = NULL;
         status = f->catalog->find(f->catalog->arg, database, &t, &i->tenant_store, error);
+        mutex_lock(&f->lock);
+        d->is_known |= t.id != 0 && strchr(d->name, '/') == NULL;
+        mutex_unlock(&f->lock);
+        if (status != T4_OK && object_lacks_folder(error))
+            return refuse_missing_data(d, database, error);
         if (status != T4_OK)
             return status;
         share_limit(d, &t);
@@ -132,10 +147,7 @@ tenant_check_store(struct fleet_database *d, struct error *error)
     if (status != T4_OK)
         status = object_head(i->store, slice_str(CLUSTER_KEY), i->options.lead.timeout_ns,
                              &info, error);
-    if (status != T4_E_NOTFOUND)
-        return status;
-    error_set(error, T4_E_CORRUPT, "its data is missing from the object store");
-    return error_hint(error, "restore its prefix, or run t4 database drop --force");
+    return status == T4_E_NOTFOUND ? refuse_missing_data(d, d->name, error) : status;
 }
 
 /* A restored catalog may list a database that has left this fleet. */

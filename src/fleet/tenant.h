@@ -21,12 +21,27 @@ struct tenant {
     struct usage_guest_limits limits; /* on each server; 0: only the server's apply */
 };
 
+enum tenant_problem {
+    TENANT_NO_SPACE,
+    TENANT_CORRUPT,
+    TENANT_MISSING_DATA,
+    TENANT_PROBLEMS
+};
+
+/* Of a database together with its branches, asleep or awake. */
+struct tenant_health {
+    bool has[TENANT_PROBLEMS];
+    double quota_share; /* 0 without a quota */
+};
+typedef void tenant_health_fn(void *arg, const char *database,
+                              const struct tenant_health *h);
+
 struct fleet_catalog {
     void *arg;
     /* Reads the record linearizably, and opens the store.  It blocks.  NOTFOUND: no record. */
     t4_status (*find)(void *arg, const char *database, struct tenant *out,
                       struct object_store **store, struct error *error);
-    /* A database or a branch is about to close. */
+    /* A database or a branch is about to close.  It may block briefly. */
     void (*closing)(void *arg, const char *name, struct service *service);
     /*
      * Compares the object `fleet` of a database's store with this fleet's name.  `text` is
@@ -34,6 +49,8 @@ struct fleet_catalog {
      */
     t4_status (*check_claim)(void *arg, struct object_store *store, struct t4_slice text,
                              struct error *error);
+    /* Calls fn for each database, without a lock. */
+    void (*list_health)(void *arg, tenant_health_fn *fn, void *fn_arg);
 };
 
 /* Before fleet_start().  `c` must work until fleet_stop() has returned. */
@@ -55,6 +72,8 @@ struct lock_object;
 bool fleet_has_log(struct fleet *f, uint64_t id, const struct lock_object *lock);
 /* False if another server of the cluster is silent. */
 bool fleet_hears_all(struct fleet *f);
+/* The database and then its known branches, each in FLEET_NAME_BYTES.  Free the buffer. */
+struct buffer fleet_family_names(struct fleet *f, const char *database);
 /* True if `name` is that database, or one of its branches. */
 bool tenant_owns(const char *database, const char *name);
 

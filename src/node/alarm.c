@@ -97,12 +97,15 @@ raise_over_quota(struct evaluation *e, struct node_request *r)
     log_change(e, e->core->identity.member_id, ALARM_NOSPACE, true);
     snprintf(quota, sizeof quota, "%" PRId64, e->core->options.database.quota_bytes);
     snprintf(used, sizeof used, "%" PRIu64, limits_used(e->limits));
-    LOG_ERROR("the quota is used up: alarm NOSPACE raised, puts and grants are refused; "
-              "reads, watches, deletes and compaction go on",
-              "quota_bytes", quota, "used_bytes", used, "hint",
-              "delete keys and compact, or restart with a larger --quota-backend-bytes; "
+    LOG_ERROR(
+        "the quota is used up: alarm NOSPACE raised, puts and grants are refused; "
+        "reads, watches, deletes and compaction go on",
+        "quota_bytes", quota, "used_bytes", used, "hint",
+        e->core->options.shared_quota != NULL
+            ? "delete keys and compact, or raise the quota with t4 database set --quota"
+            : "delete keys and compact, or restart with a larger --quota-backend-bytes; "
               "then run etcdctl alarm disarm",
-              NULL);
+        NULL);
     /* The refusal waits for the alarm to commit, so the client can then list it. */
     apply_answer(e, r, ETCD_NO_SPACE);
 }

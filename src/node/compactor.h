@@ -7,6 +7,7 @@
  *    revision ten times per interval. After one full period, and then once per interval,
  *    we compact to the oldest sample. That is one period old, plus at most one sample.
  *  - By revision: every five minutes we compact all but the newest N revisions.
+ *  - After a sleep: we compact at once, and also use the samples from before it.
  *
  * Times are boot clock nanoseconds. Threads: one at a time.
  *
@@ -17,6 +18,8 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+
+#include "format/ages.h"
 
 enum compactor_mode { COMPACTOR_OFF, COMPACTOR_PERIODIC, COMPACTOR_REVISION };
 
@@ -30,6 +33,8 @@ struct compactor {
     int64_t done_to; /* newest revision compacted to */
     int64_t *sample; /* PERIODIC: a ring, the oldest at `first` */
     uint32_t samples, capacity, first;
+    struct age_list earlier; /* PERIODIC: revisions from before the ring */
+    bool is_overdue;         /* it has resumed, and has not led since */
 };
 
 /* Begins at now_ns with the newest revision.  `retention`: nanoseconds or revisions; 0: off. */
@@ -46,5 +51,14 @@ int64_t compactor_tick(struct compactor *c, uint64_t now_ns, int64_t revision,
  * Reports that history is compacted to `revision`. Without this, the next check retries.
  */
 void compactor_done(struct compactor *c, uint64_t now_ns, int64_t revision);
+/*
+ * The revisions above `compacted` with their least ages, for a later compactor_resume().  Of
+ * `as_of`, both use only the boot clock.
+ */
+struct age_list compactor_ages(const struct compactor *c, uint64_t now_ns,
+                               int64_t revision, int64_t compacted);
+/* Takes the list over.  Returns the revision that the next tick will compact to, or 0. */
+int64_t compactor_resume(struct compactor *c, struct age_list ages, uint64_t now_ns,
+                         int64_t revision, int64_t compacted);
 
 #endif

@@ -150,22 +150,29 @@ compact_done(struct node_request *r)
 static uint64_t
 compact(struct keeper *k, uint64_t now)
 {
-    int64_t done = atomic_exchange(&k->compacted_to, 0), to;
+    const struct database_settings *set = &k->core->options.database;
+    int64_t done, revision, to;
+    uint64_t due_ns;
     char text[24];
 
-    if (k->compactor.mode == COMPACTOR_OFF)
+    if (set->compaction_retention == 0)
         return REST_NS;
-    if (done > 0)
-        compactor_done(&k->compactor, now, done);
     if (own_request_is_under_way(&k->compact))
         return LOOK_NS;
-    to = compactor_tick(&k->compactor, now, publication_now(k->publication).revision,
+    done = atomic_exchange(&k->compacted_to, 0);
+    revision = publication_now(k->publication).revision;
+    mutex_lock(&k->lock);
+    if (done > 0)
+        compactor_done(&k->compactor, now, done);
+    to = compactor_tick(&k->compactor, now, revision,
                         atomic_load(&k->core->leading) && !k->core->is_mirror);
+    due_ns = k->compactor.due_ns;
+    mutex_unlock(&k->lock);
     if (to == 0)
-        return k->compactor.due_ns - now > LOOK_NS ? k->compactor.due_ns - now : LOOK_NS;
+        return due_ns > now + LOOK_NS ? due_ns - now : LOOK_NS;
     snprintf(text, sizeof text, "%" PRId64, to);
     LOG_INFO("compacting automatically", "revision", text, "mode",
-             k->compactor.mode == COMPACTOR_PERIODIC ? "periodic" : "revision", NULL);
+             set->compaction_mode == COMPACTION_REVISION ? "revision" : "periodic", NULL);
     k->compact.request.compact.revision = to;
     k->compact.request.compact.physical = false;
     intake_submit_own(k->intake, &k->compact, NODE_COMPACT, compact_done);
@@ -410,6 +417,7 @@ keeper_init(struct keeper *k)
 void
 keeper_free(struct keeper *k)
 {
+    compactor_free(&k->compactor);
     mutex_destroy(&k->lock);
 }
 
@@ -418,11 +426,20 @@ keeper_start(struct keeper *k)
 {
     const struct database_settings *o = &k->core->options.database;
     bool by_revision = o->compaction_mode == COMPACTION_REVISION;
+    struct published at = publication_now(k->publication);
+    uint64_t now = k->last_remainders_ns = core_now(k->core);
+    struct compactor before;
 
-    k->last_remainders_ns = core_now(k->core);
+    mutex_lock(&k->lock);
+    before = k->compactor;
     compactor_init(&k->compactor, by_revision ? COMPACTOR_REVISION : COMPACTOR_PERIODIC,
-                   o->compaction_retention, k->last_remainders_ns,
-                   publication_now(k->publication).revision);
+                   o->compaction_retention, now, at.revision);
+    if (k->keeps_ages)
+        compactor_resume(&k->compactor,
+                         compactor_ages(&before, now, at.revision, at.compacted), now,
+                         at.revision, at.compacted);
+    mutex_unlock(&k->lock);
+    compactor_free(&before);
     atomic_store(&k->core->keeper_mode, KEEPER_STIRRED);
     lazy_start(&k->core->keeper, "t4-keeper", keep, k);
     lazy_wake(&k->core->keeper);
@@ -432,5 +449,4 @@ void
 keeper_stop(struct keeper *k)
 {
     lazy_stop(&k->core->keeper);
-    compactor_free(&k->compactor);
 }

@@ -8,8 +8,21 @@
  */
 #include "node/settle.h"
 
+#include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
+#include "log/objectlog/ages.h"
 #include "node/node_int.h"
+
+#define BRIEF_NS SECOND
+
+static void
+pause_briefly(struct node *n)
+{
+    mutex_lock(&n->restoring.lock);
+    condition_wait_for(&n->restoring.ended, &n->restoring.lock, 10 * MILLISECOND);
+    mutex_unlock(&n->restoring.lock);
+}
 
 static void
 logged(struct node_request *r)
@@ -32,11 +45,8 @@ log_empty_entry(struct node *n, struct checkpointer *c, uint64_t timeout_ns)
     node_submit(n, r);
     for (checkpointer_look(c, &view);
          view.pending_bytes == 0 && view.index < index && core_now(&n->core) < until;
-         checkpointer_look(c, &view)) {
-        mutex_lock(&n->restoring.lock);
-        condition_wait_for(&n->restoring.ended, &n->restoring.lock, 10 * MILLISECOND);
-        mutex_unlock(&n->restoring.lock);
-    }
+         checkpointer_look(c, &view))
+        pause_briefly(n);
 }
 
 void
@@ -60,4 +70,71 @@ bool
 node_has_running_lease(struct node *n)
 {
     return atomic_load(&n->evaluation.next_expiry_ns) != 0;
+}
+
+static struct objectlog_options
+briefly(const struct node *n)
+{
+    return (struct objectlog_options){.env = n->core.options.env,
+                                      .store = n->core.options.store,
+                                      .timeout_ns = BRIEF_NS};
+}
+
+static void
+await_compaction(struct node *n, int64_t due)
+{
+    uint64_t until = core_now(&n->core) + BRIEF_NS;
+
+    lazy_wake(&n->core.keeper);
+    while (due > 0 && node_leads(n) && publication_now(&n->publication).compacted < due &&
+           core_now(&n->core) < until)
+        pause_briefly(n);
+}
+
+void
+node_suspend_compaction(struct node *n)
+{
+    struct published at = publication_now(&n->publication);
+    struct objectlog_options o = briefly(n);
+    struct error error = {0};
+    struct compactor *c = &n->keeper.compactor;
+    struct age_list ages;
+    int64_t due;
+
+    if (!node_leads(n) || n->core.options.database.compaction_retention == 0)
+        return;
+    mutex_lock(&n->keeper.lock);
+    ages = compactor_ages(c, core_now(&n->core), at.revision, at.compacted);
+    mutex_unlock(&n->keeper.lock);
+    if (ages.n > 0 && ages_store(&o, AGES_OF_REVISIONS, &ages, &error) != T4_OK)
+        LOG_WARN("cannot record the ages of revisions; they may be compacted later",
+                 "reason", error.message, NULL);
+    /* However briefly it has led, it sleeps with nothing due. */
+    mutex_lock(&n->keeper.lock);
+    due = compactor_resume(c, ages, core_now(&n->core), at.revision, at.compacted);
+    mutex_unlock(&n->keeper.lock);
+    await_compaction(n, due);
+}
+
+void
+node_resume_compaction(struct node *n)
+{
+    const struct database_settings *set = &n->core.options.database;
+    struct objectlog_options o = briefly(n);
+    struct age_list ages = {0};
+    struct published at;
+    uint64_t now;
+    int64_t due;
+
+    if (set->compaction_retention == 0)
+        return;
+    if (set->compaction_mode != COMPACTION_REVISION)
+        ages = ages_recall(&o, AGES_OF_REVISIONS);
+    at = publication_now(&n->publication);
+    now = core_now(&n->core);
+    mutex_lock(&n->keeper.lock);
+    n->keeper.keeps_ages = true;
+    due = compactor_resume(&n->keeper.compactor, ages, now, at.revision, at.compacted);
+    mutex_unlock(&n->keeper.lock);
+    await_compaction(n, due); /* the first write may need the room */
 }

@@ -6,7 +6,7 @@
  *
  * Both submit ordinary requests for work that needs the commit role.
  *
- * Lock: keeper.lock guards only the call of followers_heard().
+ * Lock: keeper.lock guards the call of followers_heard(), and the compactor.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -56,8 +56,9 @@ struct keeper {
     _Atomic bool count_failed;    /* the same, or a prefix is still in the checkpoint */
     _Atomic int64_t compacted_to; /* an automatic compaction that is done */
     uint64_t ticked_ns;           /* [timer] when keeper_tick() last acted */
+    struct compactor compactor;   /* [lock] */
+    bool keeps_ages; /* [lock] it has slept, so its samples outlast a keeper_stop() */
     /* [keeper thread] */
-    struct compactor compactor;
     struct outage outage;
     uint64_t last_remainders_ns, last_trim_ns, last_count_ns;
     uint64_t defragment_after_ns;

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "plugin/object/object.h"
+#include "service/service_int.h"
 
 #define MASK "***"
 
@@ -34,18 +35,35 @@ has_port(const char *word, const char *end)
     return false;
 }
 
+/* A fleet's own database lies one folder below --data-dir, beside those of the tenants. */
+static struct t4_slice
+top_directory(const struct service *own)
+{
+    struct t4_slice dir = slice_str(node_options_of(service_node(own))->data_dir);
+
+    while (own->catalog != NULL && dir.len > 1 && dir.data[dir.len - 1] != '/')
+        dir.len--;
+    while (dir.len > 1 && dir.data[dir.len - 1] == '/')
+        dir.len--;
+    return dir;
+}
+
 /* Returns where the word ends if it must be hidden, or NULL.  A directory may contain spaces. */
 static const char *
-end_of_secret(const char *word, const char *data_dir, bool hides_all_paths)
+end_of_secret(const char *word, struct t4_slice dir, bool hides_all_paths)
 {
     const char *end = word + strcspn(word, " ");
-    size_t n = strlen(data_dir);
+    size_t n = dir.len;
+    bool has_slash =
+        n > 1 && memchr(dir.data, '/', n) != NULL; /* else it may be a word */
 
     for (const char *p = word; p < end; p++) {
-        if (strncmp(p, data_dir, n) == 0 && (p[n] == '/' || data_dir[0] == '/'))
+        bool may_begin = p == word || strchr("\"'(=:", p[-1]) != NULL;
+
+        if (strncmp(p, (const char *)dir.data, n) == 0 &&
+            (has_slash || (p[n] == '/' && (may_begin || p[-1] == '/'))))
             return p + n + strcspn(p + n, " ");
-        if (strncmp(p, "://", 3) == 0 || (hides_all_paths && *p == '/' &&
-                                          (p == word || strchr("\"'(=:", p[-1]) != NULL)))
+        if (strncmp(p, "://", 3) == 0 || (hides_all_paths && *p == '/' && may_begin))
             return end;
     }
     return has_port(word, end) ? end : NULL;
@@ -62,7 +80,8 @@ mask_rest(char *text)
 static void
 conceal(const struct service *own, char *text, bool hides_all_paths)
 {
-    const char *data_dir = node_options_of(service_node(own))->data_dir, *in = text;
+    struct t4_slice data_dir = top_directory(own);
+    const char *in = text;
     char *store = strstr(text, OBJECT_ERROR_MARK "\""), *out = text;
 
     if (store != NULL)

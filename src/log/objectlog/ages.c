@@ -24,7 +24,7 @@
 
 /* One attempt to update an object. */
 struct update {
-    struct objectlog *log;
+    const struct objectlog_options *options;
     const char *key;
     struct age_list list;
     struct t4_put put;
@@ -36,7 +36,7 @@ struct update {
 static t4_status
 ask_store(const struct update *u, uint64_t *ms, struct error *error)
 {
-    const struct objectlog_options *o = &u->log->options;
+    const struct objectlog_options *o = u->options;
     struct t4_object_info info = {0};
     t4_status status =
         object_has_clock(o->store)
@@ -54,7 +54,7 @@ ask_store(const struct update *u, uint64_t *ms, struct error *error)
 static t4_status
 advance(struct update *u, struct error *error)
 {
-    const struct objectlog_options *o = &u->log->options;
+    const struct objectlog_options *o = u->options;
     const struct clock_reading then = u->list.as_of;
     struct clock_reading now = {.boot_id = env_boot_id(o->env)};
     bool is_same_boot =
@@ -127,10 +127,10 @@ merge(struct update *u, struct age *things, size_t n)
 
 /* One that is damaged, or sealed with a key that is gone, starts again from zero. */
 static t4_status
-load(struct update *u, struct buffer *text, struct error *error)
+load(struct objectlog *log, struct update *u, struct buffer *text, struct error *error)
 {
     t4_status status =
-        objectlog_get(u->log, u->key, AGES_OBJECT_MAX, text, &u->tag, TRY, error);
+        objectlog_get(log, u->key, AGES_OBJECT_MAX, text, &u->tag, TRY, error);
 
     switch (status) {
     case T4_OK:
@@ -149,7 +149,7 @@ load(struct update *u, struct buffer *text, struct error *error)
 static t4_status
 save(struct update *u, struct buffer *text, struct error *error)
 {
-    const struct objectlog_options *o = &u->log->options;
+    const struct objectlog_options *o = u->options;
 
     buffer_clear(text);
     age_list_encode(text, &u->list);
@@ -169,9 +169,9 @@ ages_measure(struct objectlog *log, const char *key, struct age *things, size_t 
     for (size_t i = 0; i < n; i++)
         things[i].ms = 0;
     for (unsigned tries = 1; n > 0; tries++) {
-        struct update u = {.log = log, .key = key};
+        struct update u = {.options = &log->options, .key = key};
 
-        if ((status = load(&u, &text, error)) != T4_OK)
+        if ((status = load(log, &u, &text, error)) != T4_OK)
             break;
         status = advance(&u, error);
         merge(&u, things, n);
@@ -185,4 +185,36 @@ ages_measure(struct objectlog *log, const char *key, struct age *things, size_t 
     buffer_free(&text);
     /* Others keep writing it, so the ages do advance. */
     return status == T4_E_PRECONDITION ? T4_OK : status;
+}
+
+t4_status
+ages_store(const struct objectlog_options *o, const char *key,
+           const struct age_list *present, struct error *error)
+{
+    struct update u = {
+        .options = o, .key = key, .list = *present, .put.condition = T4_PUT_ANY};
+    struct buffer text = {0};
+    t4_status status;
+
+    u.list.as_of =
+        (struct clock_reading){env_boot_id(o->env), env_now_ns(o->env) / MILLISECOND,
+                               o->env->wall_ns(o->env->state) / MILLISECOND};
+    status = save(&u, &text, error);
+    buffer_free(&text);
+    return status;
+}
+
+struct age_list
+ages_recall(const struct objectlog_options *o, const char *key)
+{
+    struct update u = {.options = o, .key = key};
+    struct buffer text = {0};
+    struct error error = {0};
+
+    if (object_get(o->store, slice_str(key), 0, T4_TO_THE_END, AGES_OBJECT_MAX,
+                   o->timeout_ns, &text, NULL, &error) == T4_OK &&
+        age_list_decode(buffer_slice(&text), &u.list) == T4_OK)
+        advance(&u, &error);
+    buffer_free(&text);
+    return u.list;
 }

@@ -20,6 +20,7 @@
 #define AGES_OF_BRANCHES AGES_PREFIX "branches"
 #define AGES_OF_CLAIMS AGES_PREFIX "claims"
 #define AGES_OF_DROPS AGES_PREFIX "drops"
+#define AGES_OF_REVISIONS AGES_PREFIX "revisions"
 
 /*
  * Sets the age of each of n things, given their ids.  They must exist already, and be all
@@ -28,5 +29,11 @@
  */
 t4_status ages_measure(struct objectlog *log, const char *key, struct age *things,
                        size_t n, struct error *error);
+
+/* For a caller that counts by itself while it runs.  Neither repeats a request. */
+t4_status ages_store(const struct objectlog_options *o, const char *key,
+                     const struct age_list *present, struct error *error);
+/* The stored ages, brought up to the present.  After a failure they are lower, or missing. */
+struct age_list ages_recall(const struct objectlog_options *o, const char *key);
 
 #endif

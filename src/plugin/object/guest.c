@@ -12,6 +12,7 @@
  */
 #include "plugin/object/guest.h"
 
+#include <errno.h>
 #include <stdatomic.h>
 #include <stdio.h>
 
@@ -392,8 +393,9 @@ object_open_guest(struct object_host *h, const char *url, const char *key_file,
         st = sealing != NULL
                  ? open_plugin(sealing, &options, false, error)
                  : error_set(error, T4_E_INVALID, "the store has too many wrappers");
-    if (st == T4_OK)
-        st = open_layers(h, s, location, error);
+    if (st == T4_OK && (st = open_layers(h, s, location, error)) == T4_E_NOTFOUND &&
+        error != NULL)
+        error->number = ENOENT;
     if (st != T4_OK) {
         object_close(s);
         /* NOTFOUND would say that the database does not exist. */
@@ -408,10 +410,18 @@ object_open_guest(struct object_host *h, const char *url, const char *key_file,
     return T4_OK;
 }
 
+bool
+object_lacks_folder(const struct error *error)
+{
+    return error->status == T4_E_INVALID && error->cause == CAUSE_STORE &&
+           error->number == ENOENT;
+}
+
 void
 object_make_guest(struct object_host *h, struct object_store *view)
 {
     object_cancel_alone(view);
+    view->shares_disk = h->own->shares_disk;
     view->host = h;
     view->database = &view->own_database;
 }
