@@ -40,7 +40,9 @@ def refuses(server, words, name):
 
 
 def wait_for_votes(cluster):
-    wait_for("elections by majority", lambda: b" votes\n" in pathlib.Path(cluster.store.path, "leader-lock").read_bytes())
+    words = [b" votes\n", *(b"%x" % server.id() for server in cluster.running())]
+    wait_for("the voters", lambda: all(word in pathlib.Path(cluster.store.path, "leader-lock").read_bytes() for word in words))
+    cluster.settle()
     for server in cluster.running():
         upload(server, b"/a")
 
@@ -56,13 +58,13 @@ def init(a):
     tap.equal(os.listdir(a.data_dir), ["member"], "and left as it was")
     a.reset().store.control("outage")
     a.start(wait=False)
-    wait_for("the warning", lambda: "has to wait" in a.log())
+    wait_for("the warning", lambda: "does not answer" in a.log())
     a.store.control("hold-answer put cluster")
     wait_for("the new database", lambda: os.path.exists(a.store.plain_url.removeprefix("file://") + "/cluster"))
     a.kill()
     a.store.control()
     tap.ok(upload(a.start(), b"/a"), "empty directory, new, empty prefix: creates the database, despite an outage and a crash")
-    tap.equal(re.findall("WARN(?!.*(?:wait|store)).*", a.log()), [], "kubeadm's flags cause no warning")
+    tap.equal(re.findall("WARN.*(?:no effect|not known|more than once).*", a.log()), [], "kubeadm's flags cause no warning")
 
 
 def join(cluster, a, b, c):
@@ -92,13 +94,17 @@ def cold_start(cluster):
             wait_for("the startup probe", server.is_ready)
             tap.ok(retry(server.client.put, b"/a") and not retry(server.client.status).errors,
                    "t4's directory: %s starts and is healthy, without the bucket" % server.name)
+
+
+def move_leader(cluster):
     leader, other, _ = cluster.settle()
-    tap.ok("transferred from %x to %x" % (leader.id(), other.id()) in pki.run(
-        ETCDCTL, "move-leader", "%x" % other.id(), "--command-timeout=60s", "--endpoints=%s,%s" % (other.address, leader.address)).stdout,
-        "etcdctl move-leader finds the leader")
+    return "transferred from %x to %x" % (leader.id(), other.id()) in pki.run(
+        ETCDCTL, "move-leader", "%x" % other.id(), "--endpoints=%s,%s" % (other.address, leader.address)).stdout
 
 
-def runbook(a):
+def runbook(cluster, a):
+    tap.ok(wait_for("a handover", lambda: move_leader(cluster)), "etcdctl move-leader finds the leader")
+    cluster.settle()
     tap.equal(client(a, "endpoint", "health", "--cluster").count("is healthy"), 3, "etcdctl endpoint health")
     tap.equal(client(a, "member", "list"), a.etcdctl("member", "list"), "etcdctl member list has the real one's columns")
     deleted = retry(a.client.delete, b"/a").header.revision
@@ -112,7 +118,10 @@ def lose_one(cluster, a, c):
     c.pki = a.pki
     c.options += ADOPT
     tap.ok(keys(c.start()) == ["/a"] and "adopted" not in c.log(), "empty directory, new, a database: a listed server joins the others")
-    cluster.settle()
+    wait_for_votes(cluster)
+    with cluster.store_outage():
+        tap.equal(keys(c.reset().start()), ["/a"], "also while the bucket is down")
+    wait_for_votes(cluster)
     for server in cluster.servers:
         server.store.control("latency 300", "fail put servers 1 after")
     a.remove(c)
@@ -130,7 +139,12 @@ def lose_all(cluster, a, b, c):
         last = retry(a.client.put, b"/lost").header.revision
         for server in cluster.servers:
             server.kill()
-    refuses(a.reset(), "add --adopt-store", "empty directory, new, a database, no server answers: refused")
+    c.reset().joins = True
+    tap.ok(c.start(wait=False).waits_for("another member"), "a listed joiner that has lost its disk does not continue alone")
+    with cluster.store_outage([c]):
+        wait_for("it to listen for peers", lambda: "waiting for a peer" in c.log())
+        refuses(a.reset(), "add --adopt-store", "empty directory, new, a database, only another empty server answers: refused")
+        c.kill()
     a.options += ADOPT
     tap.equal(keys(a.start()), ["/a", "/b"], "--adopt-store continues with what the bucket has")
     tap.ok(re.search("WARN.*writes after this revision are lost.*revision=\\d", a.log()), "and says what is lost", a.log_tail())
@@ -140,6 +154,7 @@ def lose_all(cluster, a, b, c):
     a.admit(c.reset())
     revision = upload(a.restart(crash=False), b"/d")
     tap.ok(keys(c) == ["/a", "/b", "/c", "/d"] and (a.log() + c.log()).count("adopted the store") == 1, "the flag is harmless at joins and restarts")
+    cluster.settle()
     c.stop()
     a.stop()
     refuses(c.reset(), "already used", "and for a member that loses its disk while the others are down")
@@ -153,7 +168,7 @@ def life_of_a_cluster(cluster):
     init(a)
     join(cluster, a, b, c)
     cold_start(cluster)
-    runbook(a)
+    runbook(cluster, a)
     lose_one(cluster, a, c)
     lose_all(cluster, a, b, c)
 

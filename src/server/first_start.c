@@ -197,13 +197,14 @@ admit_to_database(const struct first_start *f, struct server_list *list,
                   struct error *error)
 {
     const struct etcd_flags *e = f->options->etcd;
-    bool is_expected = peers_expect_self(f->peers, list);
+    bool is_announced = peers_self_is_announced(f->peers, list);
+    bool is_expected = is_announced || peers_self_is_listed(f->peers, list);
     struct sighting seen;
     t4_status st;
 
-    if (e->is_joining && is_expected)
+    if (e->is_joining && is_announced)
         return T4_OK;
-    if (e->is_joining)
+    if (e->is_joining && !is_expected)
         return error_set(error, T4_E_BUSY,
                          "%s is not a member of the cluster; waiting for kubeadm join or "
                          "etcdctl member add",
@@ -213,18 +214,18 @@ admit_to_database(const struct first_start *f, struct server_list *list,
         return T4_OK;
     if (seen.listener != NULL)
         return refuse_running(f, &seen, error);
-    if (e->adopt_word != NULL) {
+    if (e->adopt_word != NULL && !e->is_joining) {
         st = adopt_store(f, error);
         if (st == T4_OK)
             st = note_store(f, error);
         return st == T4_OK ? adopt_use_up_word(f, error) : st;
     }
-    /* They may all be starting for the first time. */
-    if (etcd_flags_list_others(e, f->options->set.clients.node_id))
+    /* The members of a static list may all be starting for the first time. */
+    if (e->is_joining || etcd_flags_list_others(e, f->options->set.clients.node_id))
         return error_set(
             error, T4_E_BUSY,
-            "%s holds a database; waiting for another member of --initial-cluster. If "
-            "all their data directories are lost, start one with --adopt-store",
+            "%s holds a database; waiting for another member. If all data directories "
+            "are lost, start one with --initial-cluster-state=new and --adopt-store",
             object_url(f->store));
     error_set(error, T4_E_INVALID,
               "the data directory is empty, but %s holds a database, and none of its "
@@ -240,10 +241,17 @@ admit_member(const struct first_start *f, struct error *error)
 {
     struct t4_object_info info;
     struct server_list list;
-    t4_status st;
+    bool is_welcome = false;
+    t4_status st = T4_OK;
 
     if (is_store_noted(f))
         return f->options->etcd->adopt_word != NULL ? adopt_use_up_word(f, error) : T4_OK;
+    /* Without one of these, no peer would trust this server. */
+    if (f->options->set.peers.ca_file != NULL ||
+        directory_has(f->options->own_dir, "peer.key"))
+        st = peers_ask_for_welcome(f->peers, f->store, &is_welcome, error);
+    if (st != T4_OK || is_welcome)
+        return st;
     st = find_database(f, error);
     if (st == T4_E_NOTFOUND)
         return admit_to_empty_store(f, error);

@@ -6,7 +6,7 @@
 #include "server/move_at_start.h"
 
 #include "base/log.h"
-#include "node/node.h"
+#include "node/blocking.h"
 #include "tools/move/move.h"
 
 /* All zero for a directory that no server has used. */
@@ -24,9 +24,12 @@ move_at_start_is_due(const struct run_options *o)
 {
     struct leadership_recollection memory = memory_of(o);
 
-    return o->set.place.object_store != NULL &&
-           (memory.built_in ||
-            (memory.url[0] == '\0' && directory_has(o->own_dir, "store/" CLUSTER_KEY)));
+    if (o->set.place.object_store == NULL)
+        return false;
+    if (memory.url[0] != '\0')
+        return memory.built_in;
+    /* Nothing has been uploaded yet, or a restore has made the directory. */
+    return memory.rule == RULE_LOCAL || directory_has(o->own_dir, "store/" CLUSTER_KEY);
 }
 
 static t4_status
@@ -64,6 +67,11 @@ start_and_stop(const struct run_options *o, const struct backends *b,
     if (st == T4_OK)
         st = node_open(&options, &node, error);
     if (st == T4_OK) {
+        struct blocking_request lease = {.request = {.op = NODE_LEASE_GRANT}};
+
+        /* Only a write creates the store.  This one takes no revision, and expires. */
+        if (!directory_has(o->own_dir, "store/" CLUSTER_KEY))
+            node_submit_and_wait(node, &lease);
         node_stop(node);
         node_close(node);
     }
@@ -81,7 +89,7 @@ move_at_start(const struct run_options *o, const struct backends *b,
     t4_status st = memory_of(o).all_in_store ? T4_OK : start_and_stop(o, b, fatal, error);
 
     if (st == T4_OK && !directory_has(o->own_dir, "store/" CLUSTER_KEY))
-        return T4_OK; /* nothing was ever written, or it was moved by hand */
+        return T4_OK; /* it was moved by hand */
     if (st == T4_OK)
         st = node_directory_hold(env_posix(), o->own_dir, &directory, error);
     if (st == T4_OK)

@@ -39,6 +39,7 @@ struct peers {
     struct mutual_tls *tls;
     struct roster *roster;
     struct network *network;
+    uint64_t welcomed_cluster, welcomed_member; /* the ids that a peer has sent, or 0 */
     bool has_joined; /* the protocol and the threads have started */
     _Atomic bool leads, leaving;
 };
@@ -464,26 +465,43 @@ peers_open(const struct run_options *o, struct peers **out, struct error *error)
 }
 
 t4_status
-peers_identify(struct peers *p, struct node_options *node, struct error *error)
+peers_ask_for_welcome(struct peers *p, struct object_store *store, bool *is_welcome,
+                      struct error *error)
 {
-    const struct run_options *o = p->options;
-    struct empty_disk d = {o->own_dir, node->store, p->listen, p->tls, .self = p->self};
-    struct node_directory_view directory;
+    struct empty_disk d = {p->options->own_dir, store, p->listen, p->tls,
+                           .self = p->self};
     t4_status st = T4_OK;
 
-    if (node_directory_look(env_posix(), o->own_dir, &directory, &(struct error){0}) !=
-        T4_E_NOTFOUND)
-        return T4_OK;
-    if (node->wants_majority && !leadership_store_answers(node->store)) {
+    if (p->welcomed_member == 0 &&
+        p->options->set.peers.elections == NODE_ELECTIONS_MAJORITY &&
+        !leadership_store_answers(store)) {
         p->listen = NULL;
         st = empty_disk_ask_peers(&d, error);
         if (st == T4_OK)
             st = open_peer_listener(p, error);
+        p->welcomed_cluster = d.cluster_id;
+        p->welcomed_member = d.member_id;
     }
-    node->new_cluster_id = d.cluster_id;
+    *is_welcome = p->welcomed_member != 0;
+    return st;
+}
+
+t4_status
+peers_identify(struct peers *p, struct node_options *node, struct error *error)
+{
+    const struct run_options *o = p->options;
+    struct node_directory_view directory;
+    bool is_welcome;
+    t4_status st;
+
+    if (node_directory_look(env_posix(), o->own_dir, &directory, &(struct error){0}) !=
+        T4_E_NOTFOUND)
+        return T4_OK;
+    st = peers_ask_for_welcome(p, node->store, &is_welcome, error);
+    node->new_cluster_id = p->welcomed_cluster;
     node->new_member_id =
-        d.member_id != 0 || st != T4_OK
-            ? d.member_id
+        is_welcome || st != T4_OK
+            ? p->welcomed_member
             : roster_announced_id(node->store, o->set.lead.timeout_ns,
                                   node->new_member_id, &p->self, is_own_address, p);
     return st;
@@ -543,11 +561,17 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
 }
 
 bool
-peers_expect_self(struct peers *p, struct server_list *list)
+peers_self_is_listed(const struct peers *p, const struct server_list *list)
 {
     for (uint32_t i = 0; i < list->n; i++)
         if (servers_advertise_alike(&list->server[i], &p->self))
             return true;
+    return false;
+}
+
+bool
+peers_self_is_announced(struct peers *p, struct server_list *list)
+{
     p->lookups_ns = LOOKUPS_NS;
     return roster_announcement_of(list, &p->self, is_own_address, p) != NULL;
 }

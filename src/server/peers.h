@@ -24,8 +24,12 @@ struct peers;
 t4_status peers_open(const struct run_options *o, struct peers **out,
                      struct error *error);
 
-/* Is this server's address listed or announced? */
-bool peers_expect_self(struct peers *p, struct server_list *list);
+/* For a new data directory: if the store is down, waits a while for a peer to vouch for it. */
+t4_status peers_ask_for_welcome(struct peers *p, struct object_store *store,
+                                bool *is_welcome, struct error *error);
+/* Is this server's address that of a started member?  Of one that MemberAdd has announced? */
+bool peers_self_is_listed(const struct peers *p, const struct server_list *list);
+bool peers_self_is_announced(struct peers *p, struct server_list *list);
 /* As network_probe().  This server's own address counts as silent. */
 t4_status peers_probe(struct peers *p, const struct listed_server *server);
 

@@ -822,12 +822,25 @@ network_free(struct network *n)
     mem_free(n);
 }
 
+/* A member hangs up on an empty hello.  A server with an empty disk answers it (welcome.c). */
+static t4_status
+probe_listener(struct peer_connection *c)
+{
+    struct frame f;
+
+    if (peer_connection_secure(c, &(struct error){0}) != T4_OK)
+        return T4_E_DENIED;
+    peer_connection_send(c, FRAME_HELLO, slice_str(""));
+    return peer_connection_receive(c, &f) && f.kind == FRAME_LOST ? T4_E_UNAVAILABLE
+                                                                  : T4_OK;
+}
+
 t4_status
 network_probe(struct mutual_tls *tls, const struct listed_server *server)
 {
     struct metrics *unused = mem_zalloc(sizeof *unused);
-    struct network *n =
-        network_new(&(struct network_options){.tls = tls, .metrics = unused});
+    struct network *n = network_new(&(struct network_options){
+        .tls = tls, .metrics = unused, .queue_bytes = SERVERS_TEXT_MAX});
     struct peer_connection *c = peer_connection_new(n, -1);
     struct error ignored = {0};
     t4_status st = T4_E_NOMEM;
@@ -835,9 +848,8 @@ network_probe(struct mutual_tls *tls, const struct listed_server *server)
     if (c != NULL) {
         c->to = *server;
         st = peer_connection_dial(c, &ignored);
-        if (st == T4_OK && mutual_has_ca(tls) &&
-            peer_connection_secure(c, &ignored) != T4_OK)
-            st = T4_E_DENIED;
+        if (st == T4_OK && mutual_has_ca(tls))
+            st = probe_listener(c);
         peer_connection_free(c);
     }
     network_free(n);

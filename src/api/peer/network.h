@@ -126,8 +126,9 @@ void network_stop(struct network *n);
 void network_free(struct network *n);
 
 /*
- * Does this server run?  UNAVAILABLE: nothing listens at its address.  DENIED: something does,
- * but has not shown a certificate from our CA.  Without a CA, listening is enough.
+ * Does this server run?  UNAVAILABLE: nothing listens at its address, or only an empty disk.
+ * DENIED: something listens, but has not shown a certificate from our CA.  Without a CA,
+ * listening is enough.
  */
 t4_status network_probe(struct mutual_tls *tls, const struct listed_server *server);
 
