@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """catch_up.t - a long outage of the bucket at full size.  Run make check-catch-up, or add MB=1000.
 
-An empty disk copies 10 GB from a peer, the log grows by a tenth of that, and the bucket returns.
+First, small disks fill up. Then an empty disk copies 10 GB from a peer, the log grows by a tenth
+of that, and the bucket returns.
 One client writes throughout. The values compress well, so that the bucket takes little disk.
 
 SPDX-License-Identifier: Apache-2.0
@@ -18,14 +19,18 @@ from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import grpc
+
 import t4test
 from clustertest import Cluster, retry, wait_for
-from outagetest import SWITCHED, empty_disk, leader, put, voters
+from diskfault import Disk, error_of
+from outagetest import MAJORITY, SWITCHED, empty_disk, leader, put, voters
 from storetest import metric
 
 TAP = t4test.Tap()
 KEYS = int(os.environ.get("T4_CATCH_UP_MB") or "10000")
 MEMORY_MIB = 512
+DISK_MB = 200
 HOUR = 3600
 
 
@@ -63,7 +68,26 @@ def measured(what, cluster, server):
     TAP.ok(max(peak.values()) < MEMORY_MIB, "peak memory: " + ", ".join("%s %d MiB" % (s.name, n) for s, n in peak.items()))
 
 
-def main():
+def full_disks():
+    with Cluster(*MAJORITY, "--election-timeout=3000") as cluster:
+        for _ in range(3):
+            Disk(cluster.add()).says("size %d" % (DISK_MB * 1_000_000))
+        a = voters(cluster)[0]
+        forecasts = []
+        with cluster.store_outage(), contextlib.suppress(grpc.RpcError):
+            while True:
+                revision = a.client.put(b"hot", bytes(250_000)).header.revision
+                a.client.compact(revision)
+                forecasts.append((time.monotonic(), metric(a, "t4_outage_disk_left_seconds")))
+        TAP.ok(len(forecasts) / 4 > DISK_MB * 0.7, "disks of %d MB take %d MB without the bucket" % (DISK_MB, len(forecasts) / 4))
+        at, expected = forecasts[len(forecasts) // 2]
+        took = forecasts[-1][0] - at
+        TAP.ok(took / 3 < expected < took * 3, "halfway, the forecast was %d s, and the rest took %d s" % (expected, took))
+        TAP.ok(wait_for("room", lambda: not error_of(lambda: a.client.put(b"hot", bytes(250_000)))),
+               "writes resume when the bucket is back")
+
+
+def large_copy():
     with Cluster("--elections=majority", "--quota-backend-bytes=-1", "--wal-keep-bytes=0", "--election-timeout=3000") as cluster:
         for _ in range(3):
             cluster.add().options.remove("--segment-size=1MiB")
@@ -83,7 +107,8 @@ def main():
         with measured("%s uploads the backlog and checkpoints it" % c.name, cluster, c):
             wait_for("the backlog", lambda: c.status().get("durable_revision", 0) >= last and
                      metric(c, "t4_checkpoint_lag_bytes") < 64 << 20, HOUR)
-    TAP.done()
 
 
-main()
+full_disks()
+large_copy()
+TAP.done()

@@ -61,6 +61,7 @@ def behind():
         outgrow_logs(cluster)
         with cluster.store_outage():
             put(a, b"not uploaded")
+            retry(a.client.compact, put(a, b"but in the engine"), True)
             disks[c].says("copy")
             c.start(wait=False)
             wait_for("a copy", Path(disks[c].path + ".hung").exists)

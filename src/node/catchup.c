@@ -87,8 +87,8 @@ copy_from_peers(struct catchup *k, bool is_behind)
 
     if (is_behind)
         least = publication_now(c->member->publication).index + 1;
-    else
-        least = wal_first_index(c->wal); /* our log must continue the copy */
+    else if ((least = wal_first_index(c->wal)) > wal_last_index(c->wal))
+        least--; /* our log must continue the copy, but it is empty */
     for (uint32_t i = 0; i < n && status == T4_E_NOTFOUND && !c->stopping; i++) {
         status = catchup_receive(k, source[i], least, &lacking, &error);
         if (status != T4_E_NOTFOUND)

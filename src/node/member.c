@@ -726,6 +726,7 @@ member_new(struct node *n)
     m->confirmed.tail = &m->confirmed.head;
     mutex_init(&m->lock);
     each_condition(m, condition_init);
+    m->on_all_voters = UINT64_MAX;
     catchup_init(&m->catchup, m->core);
     timer_init(&m->timer, on_timer);
     lazy_init(&m->reader.thread);
