@@ -90,6 +90,7 @@ def alarms():
         must(fleet, "database set blue --quota=1500KiB")
         assert put(blue) and not has_problem(fleet, "blue", "no_space")
         fill(blue)
+        sleep(fleet, "blue")  # the fleet has then seen it full
         must(fleet, "compact %s --physical --database=blue --user=root:pw" % blue.delete("/keys/big")["revision"])
         wait_for("the end of the alarm after a compaction", lambda: put(blue))
 
