@@ -42,7 +42,7 @@ MUTANTS = {
     "ignore-the-promise": ("follower.c", "m->term < c->promise", "false"),
     "ignore-the-directory": ("lock.c", "cluster_same_directory(listed, c->inc)",
                              "l->set.inc[c->o.node] != 0"),
-    "an-outsider-campaigns": ("lock.c", "(!object && !was_member)", "false"),
+    "an-outsider-campaigns": ("lock.c", "!object && !was_member", "false"),
     "resume-the-old-term": ("lock.c", "if (c->invited == l->term)",
                             "if (own) leader_won(c); else if (c->invited == l->term)"),
     "ignore-a-claim": ("lock.c", "!c->swap.open && c->lock.claimed", "false"),

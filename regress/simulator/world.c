@@ -1013,6 +1013,15 @@ print_lock(const struct cluster_lock *l)
     print_set(&l->set, l->epoch ? " votes" : l->lease ? "" : " released");
 }
 
+static bool
+may_take_lock(uint64_t directory)
+{
+    for (int i = 0; i < S.nodes; i++)
+        if (cluster_same_directory(S.lock.set.inc[i], directory))
+            return true;
+    return cluster_set_is_empty(&S.lock.set);
+}
+
 static void
 swap_lock(const struct event *e)
 {
@@ -1028,6 +1037,8 @@ swap_lock(const struct event *e)
         if (S.trace && (l->term != S.lock.term || l->epoch != S.lock.epoch ||
                         memcmp(&l->set, &S.lock.set, sizeof(l->set)) != 0 || !l->lease))
             print_lock(l);
+        if (l->term != S.lock.term && S.lock.epoch == 0 && !may_take_lock(l->holder))
+            sim_fail("server %d takes the lock from its members", e->node);
         S.lock = *l;
         S.etag = etag_of(l);
         for (int i = 0; i < S.nodes && l->epoch == 0; i++)
@@ -1405,6 +1416,9 @@ at_server(struct event *e)
             i,
             (struct cluster_event){.kind = EV_SYNCED, .seq = last.seq, .index = last.end},
             NULL);
+        if (n->c.synced > n->disk.last ||
+            n->disk.e[n->c.synced].hash != n->file.e[n->c.synced].hash)
+            sim_fail("server %d takes entry %lu for durable", i, n->c.synced);
         break;
     }
     case E_LIST:
