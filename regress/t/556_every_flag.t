@@ -65,6 +65,7 @@ ARGUMENTS = {
     "store keys": STOPPED, "store repair": STOPPED + " --dry-run", "store move": STOPPED + " --to=file://{files}/to --dry-run",
     "database set": "a --quota=1GiB", "database attach": "a file:///missing",
     **{"database " + word: "a" for word in ("create", "show", "drop", "undrop", "sleep", "wake", "detach")},
+    **{"backup " + word: "file:///dev/null/missing" for word in ("save", "list", "verify", "restore")},
     "export": "out", "import": "{files}/export --data-dir=new",
     "plugin check": "{files}/missing.so", "completion": "bash"}
 
@@ -82,6 +83,10 @@ ELSEWHERE = {
     "restore --decode": "644_restore_objects.t",
     **{"database %s --json" % word: "980_fleet.t"  # this server is not a fleet
        for word in ("create", "list", "show", "set", "drop", "undrop", "sleep", "wake", "attach", "detach")},
+    **{"backup " + words: "988_fleet_backup.t" for words in (
+        "save --full", "save --database-key-dir", "list --number", "verify --number", "verify --database-key-dir",
+        "restore --number", "restore --above-revision", "restore --accept-loss", "restore --database-key-dir")},
+    "backup save --tmp": None, "backup restore --tmp": None,  # only for a huge catalog
     "database list --urls": "../fleet/stores.t",
     "cert --days": "560_tls.t", "export --resume": "911_export.t",
     "mirror back --finish": "900_mirror.t", "mirror back --unfence": "900_mirror.t",

@@ -116,7 +116,7 @@ RULES = [
     *plain("root", "Quota/Set", "Quota/Remove", "Quota/List"),
     *plain("root", "Mirror/Status", "Mirror/Promote", "Usage/List", "Store/Reseed"),
     *plain("root", *("Database/" + name for name in ("Create", "List", "Show", "Set", "Drop", "Undrop", "Sleep",
-                                                     "Wake", "Attach", "Detach", "Upload", "Summary"))),
+                                                     "Wake", "Attach", "Detach", "Upload", "Summary", "Flush"))),
     *plain("root", "Usage/Disconnect", "Usage/RevokeTokens", user="unknown"),
     *plain("root", "Script/Load", sources=[b"x"]),
     *plain("root", "Script/Explain", key=b"d"),

@@ -54,7 +54,7 @@ def methods(**services):
 
 PUBLIC_METHODS = methods(Health="Check List Watch", Auth="Authenticate")
 SERVER_METHODS = methods(Cluster="MemberAdd MemberRemove MemberUpdate MemberPromote", Maintenance="MoveLeader Downgrade",
-                         Database="Create List Show Set Drop Undrop Sleep Wake Attach Detach Upload Summary", Store="Reseed")
+                         Database="Create List Show Set Drop Undrop Sleep Wake Attach Detach Upload Summary Flush", Store="Reseed")
 OWN_METHODS = methods(
     KV="Range RangeStream Put DeleteRange Txn Compact", Watch="Watch", Cluster="MemberList", Lock="Lock Unlock",
     Lease="LeaseGrant LeaseRevoke LeaseKeepAlive LeaseTimeToLive LeaseLeases", Election="Campaign Proclaim Leader Observe Resign",

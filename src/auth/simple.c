@@ -37,6 +37,8 @@ compute_mac(const struct token_scope *scope, const struct token_claims *claims,
     buffer_append_u64(&text, user->name.len);
     buffer_append_slice(&text, user->name);
     buffer_append_slice(&text, user->password_hash);
+    if (scope->salt != 0)
+        buffer_append_u64(&text, scope->salt);
     good = HMAC(EVP_sha256(), accounts_state(a)->token_key, TOKEN_KEY_BYTES, text.data,
                 text.len, mac, NULL) != NULL;
     buffer_free(&text);

@@ -25,6 +25,8 @@ struct token_scope {
     const struct accounts *accounts;
     uint64_t now_ms;
     bool is_guest; /* it shares the server's keys, so a token must name it */
+    uint64_t
+        salt; /* not 0: part of the signature, where the key is stored with the data */
 };
 
 struct token_format {

@@ -53,6 +53,8 @@ struct tokens {
     char *database;
     const char *guest;     /* its name, if the database is one */
     struct tokens *parked; /* [lock to set] the host owns it; its "users" are guests */
+    const struct tokens *host; /* or itself */
+    _Atomic uint64_t salt;
     size_t max_bytes;
     uint32_t n_buckets; /* a power of two */
     token_clock *now_ms;
@@ -284,6 +286,7 @@ tokens_new(const struct token_format *format, const char *database, token_clock 
     struct env *env = env_posix();
     struct tokens *t = pages_zalloc(sizeof *t);
 
+    t->host = t;
     t->format = format;
     t->database = mem_strdup(database);
     t->now_ms = now_ms;
@@ -312,9 +315,16 @@ tokens_make_guest(struct tokens *t, struct tokens *host, const char *name)
     t->parked = host->parked;
     mutex_unlock(&host->lock);
     t->verifiers = host->verifiers;
+    t->host = host;
     t->guest = name;
     t->max_bytes = CACHE_BYTES / GUEST_PART;
     t->n_buckets = BUCKETS / GUEST_PART;
+}
+
+void
+tokens_set_salt(struct tokens *t, uint64_t salt)
+{
+    t->salt = salt;
 }
 
 void
@@ -342,7 +352,8 @@ tokens_free(struct tokens *t)
 static struct token_scope
 scope_of(const struct tokens *t, const struct accounts *a)
 {
-    return (struct token_scope){t->database, a, t->now_ms(), t->guest != NULL};
+    return (struct token_scope){t->database, a, t->now_ms(), t->guest != NULL,
+                                t->host->salt};
 }
 
 enum etcd_error

@@ -26,6 +26,8 @@ void tokens_accept_foreign(struct tokens *t, const struct auth_layer *stack, siz
  * name it.  The host and the name must outlive it.
  */
 void tokens_make_guest(struct tokens *t, struct tokens *host, const char *name);
+/* Also for its guests; see struct token_scope. */
+void tokens_set_salt(struct tokens *t, uint64_t salt);
 void tokens_free(struct tokens *t);
 
 /* Appends a token for a user of these accounts. */

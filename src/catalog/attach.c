@@ -8,6 +8,7 @@
 #include "base/hash.h"
 #include "catalog/catalog_int.h"
 #include "fleet/crashes.h"
+#include "format/entry.h"
 #include "node/cluster.h"
 
 #define REMEMBERED_MS (7 * 24 * INT64_C(3600000)) /* a detach can be repeated so long */
@@ -42,7 +43,7 @@ compare(void *neighbours, struct t4_slice key, struct record *r, const struct er
 }
 
 struct original {
-    const char *lineage;
+    const char *lineage, *own_name;
     char name[TENANT_NAME_BYTES];
 };
 
@@ -53,7 +54,7 @@ find_original(void *original, struct t4_slice key, struct record *r,
     struct original *o = original;
 
     (void)key;
-    if (why == NULL && o->lineage[0] != '\0' &&
+    if (why == NULL && o->lineage[0] != '\0' && strcmp(r->name, o->own_name) != 0 &&
         strcmp(o->lineage, member_text(r->json, "lineage")) == 0)
         memcpy(o->name, r->name, sizeof o->name);
     return o->name[0] == '\0';
@@ -63,7 +64,7 @@ find_original(void *original, struct t4_slice key, struct record *r,
 t4_status
 attach_check_unique(struct work *w, const struct record *r, int64_t *revision)
 {
-    struct original o = {member_text(r->json, "lineage"), ""};
+    struct original o = {member_text(r->json, "lineage"), r->name, ""};
     char own[NODE_DATABASE_ID_BYTES];
     t4_status status = keys_scan(w->catalog, LIVE_PREFIX, slice_str(""), find_original,
                                  &o, revision, &w->error);
@@ -223,7 +224,38 @@ take(struct work *w, const struct record *old, struct record *r, struct family *
 }
 
 static t4_status
-adopt(struct work *w, struct record *r, const char *url)
+check_revision(struct work *w, struct record *r, const struct lock_object *lock)
+{
+    int64_t last;
+    t4_status status = backup_last_revision(w, r->name, &last);
+
+    member_set_id(r->json, "first_revision", (uint64_t)lock->released_revision);
+    if (status != T4_OK || lock->released_revision - REVISION_GAP > last)
+        return status;
+    error_set(&w->error, T4_E_PRECONDITION,
+              "its revisions are not above those that clients of %s have seen", r->name);
+    return error_hint(&w->error, "t4 backup restore --only raises them");
+}
+
+/* Here the claim comes first, so that a failure leaves the old database in service. */
+static t4_status
+succeed(struct work *w, const struct record *old, struct record *r, struct family *f,
+        int64_t revision)
+{
+    t4_status status = family_touch(f, &w->error);
+
+    if (status == T4_OK)
+        status = place_claim(&f->place, false, &w->error);
+    if (status == T4_OK)
+        status = drop_record(w, old, r, revision);
+    if (status == T4_OK)
+        fleet_find_branches(w->catalog->fleet, r->name);
+    return status;
+}
+
+/* `old` is the database that it replaces, or NULL. */
+static t4_status
+adopt(struct work *w, const struct record *old, struct record *r, const char *url)
 {
     struct catalog *c = w->catalog;
     struct neighbours n = {w, place_path(url), id_in(url), false, T4_OK};
@@ -259,8 +291,11 @@ adopt(struct work *w, struct record *r, const char *url)
         status = check_lock(w, r, &f, claim);
     if (status == T4_OK)
         status = attach_check_unique(w, r, &unused);
+    if (status == T4_OK && w->in.attach->replace)
+        status = check_revision(w, r, objectlog_lock(f.at[0].log));
     if (status == T4_OK && !w->in.attach->dry_run)
-        status = take(w, NULL, r, &f, revision);
+        status = old != NULL ? succeed(w, old, r, &f, revision)
+                             : take(w, NULL, r, &f, revision);
     if (status == T4_OK)
         show_answer(w, r, false);
     family_close(&f);
@@ -310,15 +345,20 @@ attach_database(struct work *w)
     if (status == T4_OK &&
         (status = keys_get(c, LIVE_PREFIX, r.name, &there, &w->error)) == T4_E_NOTFOUND) {
         place_set_url(c, &r, url);
-        status = adopt(w, &r, url);
+        status = adopt(w, NULL, &r, url);
     } else if (status == T4_OK) {
         char *its = place_url(c, &there);
 
-        if (strcmp(its, url) == 0 && there.state == RECORD_READY)
+        if (strcmp(its, url) == 0 && there.state == RECORD_READY) {
             status = adopt_again(w, &there);
-        else
+        } else if (w->in.attach->replace && there.state == RECORD_READY) {
+            create_inherit(&r, &there);
+            place_set_url(c, &r, url);
+            status = adopt(w, &there, &r, url);
+        } else {
             status = error_set(&w->error, T4_E_EXISTS,
                                "database %s already exists, with another URL", r.name);
+        }
         mem_free(its);
     }
     record_free(&r);

@@ -22,6 +22,7 @@
 #define DROPPED_PREFIX "dropped/"   /* NAME.ID */
 #define DETACHED_PREFIX "detached/" /* NAME */
 #define DELETED_PREFIX "deleted/"   /* ID */
+#define HOME_KEY "home"
 #define CATALOG_KEY_BYTES 80
 #define UPLOADS_MAX 8u
 #define LOCK_ADDRESS "t4 database" /* in the locks that this folder writes */
@@ -77,6 +78,7 @@ struct catalog {
     struct workers *readers, *changers, *chore_workers;
     struct thread follower;
     bool is_started, began_empty;
+    _Atomic uint64_t home; /* the value of HOME_KEY; 0: not known yet */
 
     struct mutex lock;
     struct condition changed;
@@ -166,6 +168,13 @@ t4_status keys_get_owner(struct work *w, const char *name, const char *id,
  */
 t4_status keys_replace(struct work *w, const struct record *old, struct record *next,
                        int64_t unchanged_since);
+/* The same, and `heir` takes the key that `old` leaves. */
+t4_status keys_succeed(struct work *w, const struct record *old, struct record *next,
+                       struct record *heir, int64_t unchanged_since);
+/* For a key that is not a record.  A missing one reads as empty. */
+t4_status keys_get_plain(struct catalog *c, const char *key, struct buffer *out,
+                         struct error *error);
+t4_status keys_create_plain(struct work *w, const char *key, struct t4_slice value);
 
 /* --- place.c: where a database lies in the bucket ----------------------------------- */
 
@@ -279,6 +288,15 @@ t4_status show_summary(struct work *w);
 uint64_t show_size(struct service *s);
 void show_health(void *catalog, tenant_health_fn *fn, void *arg);
 
+/* home.c */
+void home_check(struct catalog *c, bool may_write);
+void home_watch(struct catalog *c);
+
+/* backup.c */
+t4_status backup_flush(struct work *w);
+/* The highest revision that is known of any database that has had the name. */
+t4_status backup_last_revision(struct work *w, const char *name, int64_t *revision);
+
 /* upload.c */
 t4_status upload_piece(struct work *w);
 /* Keeps the file until upload_release().  Free the path. */
@@ -299,6 +317,8 @@ t4_status create_hash(struct work *w, struct t4_slice password, json_t *o);
 /* A ready record with the request's name and settings. */
 t4_status create_record(struct work *w, const T4__V1__DatabaseInfo *asked, uint64_t id,
                         struct record *out);
+/* Gives a record the settings of the one that it replaces. */
+void create_inherit(struct record *r, const struct record *old);
 t4_status create_database(struct work *w);
 /* Finishes an interrupted one, unless this server is working on it. */
 t4_status create_resume(struct work *w, const char *name);
@@ -310,6 +330,9 @@ t4_status change_wake(struct work *w);
 
 /* drop.c */
 t4_status drop_database(struct work *w);
+/* Unless `heir` is NULL, it takes the name in the same transaction, and damage is no obstacle. */
+t4_status drop_record(struct work *w, const struct record *old, struct record *heir,
+                      int64_t unchanged_since);
 t4_status drop_undo(struct work *w);
 /* Deletes the data and the record, or notes in the record why it may not. */
 t4_status drop_purge(struct work *w, const struct record *r);

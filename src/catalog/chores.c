@@ -381,6 +381,7 @@ save_size(struct work *w, const char *name)
 static void
 update_records(struct catalog *c)
 {
+    home_watch(c);
     chores_for_each(c, "cannot record the size of a database", has_new_size, NULL,
                     save_size);
     alarms_save(c);

@@ -213,6 +213,11 @@ describe_request(struct work *w, struct record *r)
         why = "keep_users needs a template or a snapshot";
     else if (q->root_password[0] != '\0' && (q->keep_users || r->tenant.no_auth))
         why = "a root password cannot be combined with keep_users or no_auth";
+    else if ((q->replace || q->keep_revisions) &&
+             (!has_snapshot || q->replace == q->keep_revisions))
+        why = "replace and keep_revisions each need a snapshot, and exclude each other";
+    else if (q->replace && !record_has_same_settings(r->json, NULL))
+        why = "replace keeps the settings, so give none";
     else if (strlen(template) >= FLEET_NAME_BYTES)
         why = "the template's name is too long";
     if (why != NULL)
@@ -423,6 +428,53 @@ create_new(struct work *w, struct record *r, struct snapshot_file *snapshot)
     return T4_OK;
 }
 
+void
+create_inherit(struct record *r, const struct record *old)
+{
+    uint64_t id = r->tenant.id;
+
+    record_copy_settings(r->json, old->json);
+    member_set(r->json, "auto_compaction_unit", NULL);
+    record_set_unit(r->json, old->tenant.compaction_mode);
+    r->tenant = old->tenant;
+    r->tenant.id = id;
+}
+
+/* The old database is served until the new prefix is complete. */
+static t4_status
+create_instead(struct work *w, struct record *r, const struct record *old,
+               struct snapshot_file *snapshot)
+{
+    struct place p = {0};
+    t4_status status;
+
+    if (old->state != RECORD_READY)
+        return wait_for_other(w, old->name);
+    if (snapshot == NULL) { /* it came from this very upload */
+        show_answer(w, old, true);
+        return T4_OK;
+    }
+    create_inherit(r, old);
+    member_set_text(r->json, "state", "ready");
+    member_set(r->json, "creator", NULL);
+    make_parent_folder(w->catalog);
+    if ((status = choose_password(w, r)) == T4_OK)
+        status = place_open(w->catalog, r, &p, &w->error);
+    if (status == T4_OK)
+        status = seed_database(w, r, &p, snapshot);
+    if (status == T4_OK)
+        status = place_claim(&p, false, &w->error);
+    if (status == T4_OK)
+        status = place_read_lineage(&p, r->json, &w->error);
+    if (status == T4_OK)
+        status = drop_record(w, old, r, 0);
+    /* Once its record was sent, only a lost race proves that nothing names the prefix. */
+    if (status != T4_OK && p.store != NULL && (r->stored.len == 0 || w->has_lost_race))
+        place_erase(&p, false, &(struct error){0});
+    place_close(&p);
+    return status;
+}
+
 static t4_status
 open_snapshot(struct work *w, const char *path, struct record *r,
               struct snapshot_file **out)
@@ -454,13 +506,15 @@ create_database(struct work *w)
     if (status == T4_OK) {
         status = keys_get(w->catalog, LIVE_PREFIX, asked.name, &there, &w->error);
         exists = status == T4_OK;
-        status = status == T4_E_NOTFOUND ? T4_OK : status;
+        status = status == T4_E_NOTFOUND && !w->in.create->replace ? T4_OK : status;
     }
     if (status == T4_OK && upload[0] != '\0' &&
         strcmp(upload, member_text(there.json, "snapshot")) != 0 &&
         (status = upload_take(w, upload, &path)) == T4_OK)
         status = open_snapshot(w, path, &asked, &snapshot);
-    if (status == T4_OK)
+    if (status == T4_OK && w->in.create->replace)
+        status = create_instead(w, &asked, &there, snapshot);
+    else if (status == T4_OK)
         status = exists ? repeat(w, &asked, &there) : create_new(w, &asked, snapshot);
     snapshot_close(snapshot);
     if (path != NULL)

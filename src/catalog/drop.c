@@ -83,13 +83,13 @@ find_dropped(struct work *w, struct record *out)
  * reading the locks: a fleet that attaches it later changes them.
  */
 static t4_status
-check_owner(struct work *w, struct family *f)
+check_owner(struct work *w, struct family *f, bool force)
 {
     struct error why = {0};
     t4_status status = place_check_claim(&f->place, &why);
     bool is_unclaimed = status == T4_E_NOTFOUND || status == T4_E_CORRUPT;
 
-    if (status == T4_OK || (is_unclaimed && w->in.named->force))
+    if (status == T4_OK || (is_unclaimed && force))
         return T4_OK;
     w->error = why;
     if (is_unclaimed) {
@@ -104,53 +104,61 @@ check_owner(struct work *w, struct family *f)
 }
 
 t4_status
-drop_database(struct work *w)
+drop_record(struct work *w, const struct record *old, struct record *heir,
+            int64_t unchanged_since)
 {
     struct catalog *c = w->catalog;
-    struct record old = {0}, next = {0};
+    struct record next = {0};
     struct family family = {0};
-    bool is_forced = false;
-    t4_status status = keys_get_named(w, w->in.named->name, w->in.named->id, &old);
+    bool force = heir != NULL || w->in.named->force, is_forced = false;
+    t4_status status;
 
-    if (status == T4_E_NOTFOUND && (status = find_dropped(w, &old)) == T4_OK)
-        show_answer(w, &old, true);
-    if (status != T4_OK || old.state == RECORD_DROPPED) {
-        record_free(&old);
-        return status;
-    }
-    status = family_retire(c, &old, &family, &w->error);
+    status = family_retire(c, old, &family, &w->error);
     if (status == T4_E_PRECONDITION || status == T4_E_CORRUPT) {
-        is_forced = w->in.named->force;
+        is_forced = force;
         error_hint(&w->error, "add --force to drop it anyway");
     }
     if (status != T4_OK && family.place.store == NULL)
         error_hint(&w->error,
                    "t4 database detach --force removes its record, but not its data");
     if (status == T4_OK || is_forced)
-        status = family.place.store != NULL ? check_owner(w, &family) : T4_OK;
+        status = family.place.store != NULL ? check_owner(w, &family, force) : T4_OK;
     else if (status == T4_E_PRECONDITION && family.place.store != NULL)
-        check_owner(w, &family); /* its reason is the better one */
+        check_owner(w, &family, force); /* its reason is the better one */
     if (status == T4_OK && !is_forced)
         status = family_shut_out(w, &family);
     if (status == T4_OK) {
         int64_t retention_ms = (int64_t)(c->set->fleet.drop_retention_ns / MILLISECOND);
 
-        record_copy(&next, &old);
+        record_copy(&next, old);
         member_set_text(next.json, "state", "dropped");
         member_set_text(next.json, "locks", family.digest);
         member_set(next.json, "forced", is_forced ? json_true() : NULL);
         member_set(next.json, "retention_ms", json_integer(retention_ms));
         member_set_int(next.json, "delete_after",
                        (int64_t)catalog_now_ms(c) + retention_ms);
-        status = keys_replace(w, &old, &next, 0);
+        status = keys_succeed(w, old, &next, heir, unchanged_since);
     }
     family_close(&family);
     if (status == T4_OK) {
-        LOG_INFO("dropped a database", "name", old.name, NULL);
-        show_answer(w, &next, false);
+        LOG_INFO("dropped a database", "name", old->name, NULL);
+        show_answer(w, heir != NULL ? heir : &next, false);
     }
-    record_free(&old);
     record_free(&next);
+    return status;
+}
+
+t4_status
+drop_database(struct work *w)
+{
+    struct record old = {0};
+    t4_status status = keys_get_named(w, w->in.named->name, w->in.named->id, &old);
+
+    if (status == T4_OK)
+        status = drop_record(w, &old, NULL, 0);
+    else if (status == T4_E_NOTFOUND && (status = find_dropped(w, &old)) == T4_OK)
+        show_answer(w, &old, true);
+    record_free(&old);
     return status;
 }
 
@@ -350,6 +358,7 @@ bury(struct work *w, const struct record *r)
     member_set_text(last.json, "name", r->name);
     member_set_id(last.json, "id", r->tenant.id);
     member_set_text(last.json, "state", "deleted");
+    member_set_text(last.json, "first_revision", member_text(r->json, "first_revision"));
     member_set_int(last.json, "delete_after",
                    (int64_t)catalog_now_ms(w->catalog) + REMEMBERED_MS);
     status = keys_replace(w, r, &last, 0);

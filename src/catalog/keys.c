@@ -323,33 +323,83 @@ keys_await_store(struct work *w)
 }
 
 t4_status
+keys_get_plain(struct catalog *c, const char *key, struct buffer *out,
+               struct error *error)
+{
+    struct service_request r = {.op = SERVICE_RANGE,
+                                .range = {.key = slice_str(key), .serializable = true}};
+    struct buffer response = {0};
+    t4_status status = ask(c, &r, &response, error);
+    struct key_value kv;
+    struct wire_field f;
+
+    for (struct byte_reader in = reader_of(buffer_slice(&response));
+         wire_next_field(&in, &f);)
+        if (f.number == PB_RANGE_RESPONSE_KVS && wire_read_key_value(f.bytes, &kv))
+            buffer_append_slice(out, kv.value);
+    buffer_free(&response);
+    return status;
+}
+
+t4_status
+keys_create_plain(struct work *w, const char *key, struct t4_slice value)
+{
+    struct compare is_absent = {.key = slice_str(key)};
+    struct operation put = {.kind = OPERATION_PUT,
+                            .put = {.key = is_absent.key, .value = value}};
+
+    return commit(
+        w,
+        (struct txn_request){
+            .compare = &is_absent, .n_compare = 1, .success = &put, .n_success = 1},
+        false);
+}
+
+static t4_status
+make_put(struct work *w, struct record *next, char key[CATALOG_KEY_BYTES],
+         struct operation *out)
+{
+    if (record_check(next, w->catalog->set, &w->error) != T4_OK)
+        return w->error.status;
+    buffer_clear(&next->stored);
+    record_encode(&next->stored, next);
+    if (next->stored.len > RECORD_BYTES_MAX - 4096) /* a drop adds some members */
+        return error_set(&w->error, T4_E_INVALID, "the settings are too large");
+    out->kind = OPERATION_PUT;
+    out->put.key = key_of(next, key);
+    out->put.value = buffer_slice(&next->stored);
+    return T4_OK;
+}
+
+t4_status
 keys_replace(struct work *w, const struct record *old, struct record *next,
              int64_t unchanged_since)
 {
+    return keys_succeed(w, old, next, NULL, unchanged_since);
+}
+
+t4_status
+keys_succeed(struct work *w, const struct record *old, struct record *next,
+             struct record *heir, int64_t unchanged_since)
+{
     char old_key[CATALOG_KEY_BYTES] = "", next_key[CATALOG_KEY_BYTES] = "";
+    char heir_key[CATALOG_KEY_BYTES] = "";
     uint8_t room[sizeof LIVE_PREFIX];
     struct compare compare[3] = {0};
     struct operation then[2] = {0};
     struct txn_request txn = {.compare = compare, .success = then};
     struct t4_slice live = slice_str(LIVE_PREFIX);
 
-    if (next != NULL) {
-        if (record_check(next, w->catalog->set, &w->error) != T4_OK)
-            return w->error.status;
-        buffer_clear(&next->stored);
-        record_encode(&next->stored, next);
-        if (next->stored.len > RECORD_BYTES_MAX - 4096) /* a drop adds some members */
-            return error_set(&w->error, T4_E_INVALID, "the settings are too large");
-        then[txn.n_success].kind = OPERATION_PUT;
-        then[txn.n_success].put.key = key_of(next, next_key);
-        then[txn.n_success++].put.value = buffer_slice(&next->stored);
-    }
+    if ((next != NULL && make_put(w, next, next_key, &then[txn.n_success++]) != T4_OK) ||
+        (heir != NULL && make_put(w, heir, heir_key, &then[txn.n_success++]) != T4_OK))
+        return w->error.status;
     if (old != NULL) {
         compare[txn.n_compare].target = COMPARE_VALUE;
         compare[txn.n_compare].key = key_of(old, old_key);
         compare[txn.n_compare++].value = buffer_slice(&old->stored);
     }
-    if (old != NULL && strcmp(old_key, next_key) != 0) {
+    CHECK(heir == NULL || strcmp(heir_key, old_key) == 0);
+    if (old != NULL && heir == NULL && strcmp(old_key, next_key) != 0) {
         then[txn.n_success].kind = OPERATION_DELETE_RANGE;
         then[txn.n_success++].delete_range.key = slice_str(old_key);
     }

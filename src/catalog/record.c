@@ -67,6 +67,7 @@ static const struct member {
     {"template_time", NUMBER, false, NULL},
     {"snapshot", LINE, false, NULL},
     {"snapshot_sha256", LINE, false, NULL},
+    {"first_revision", LINE, false, NULL},
     {"creator", LINE, false, NULL},
     {"delete_after", NUMBER, false, NULL},
     {"retention_ms", NUMBER, false, NULL},

@@ -33,6 +33,7 @@ static const struct action {
     {"Wake", change_wake, ANSWERS(), false},
     {"Attach", attach_database, ANSWERS(), true},
     {"Detach", attach_undo, ANSWERS(), true},
+    {"Flush", backup_flush, ANSWERS(flush_), false},
     {"Upload", upload_piece, ANSWERS(upload_), false},
     {"Summary", show_summary, ANSWERS(summary_), false},
 };
@@ -86,6 +87,7 @@ attempt(struct work *w, const struct action *a, struct accounts **held)
     *held = NULL;
     if ((refusal = service_catalog_admit(w->request, held)) != ETCD_OK)
         return refusal;
+    home_check(w->catalog, a->changes_records);
     status = a->run(w);
     if (status == T4_OK && a->changes_records &&
         (w->in.attach == NULL || !w->in.attach->dry_run))
@@ -181,6 +183,7 @@ find(void *catalog, const char *database, struct tenant *out, struct object_stor
     struct record r = {0};
     t4_status status = keys_catch_up(c, error);
 
+    home_check(c, false);
     if (status == T4_OK)
         status = keys_get(c, LIVE_PREFIX, database, &r, error);
     if (status == T4_E_NOTFOUND || status == T4_E_INVALID ||
@@ -255,6 +258,7 @@ catalog_start(struct catalog *c, struct error *error)
     if (status == T4_OK)
         status = follow_start(c, error);
     c->is_started = status == T4_OK;
+    home_check(c, false);
     if (c->is_started && !node_auth_is_enabled(service_node(c->service)))
         LOG_WARN("the catalog has authentication off, so every client that reaches this "
                  "server can create, take over and drop every database",

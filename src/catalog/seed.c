@@ -9,6 +9,7 @@
 
 #include "base/encode.h"
 #include "catalog/catalog_int.h"
+#include "catalog/stored.h"
 #include "data/accounts/record.h"
 #include "data/branch/branch.h"
 #include "data/branch/users.h"
@@ -237,6 +238,20 @@ note_nothing(void *arg, struct error *error)
     return T4_OK;
 }
 
+/* Clients of this name, or of the snapshot's source, may have seen later revisions (I10). */
+static t4_status
+raise_revisions(struct seeding *s, struct snapshot_file *snapshot)
+{
+    int64_t least = 0;
+    t4_status status = backup_last_revision(s->work, s->record->name, &least);
+
+    if (status == T4_OK)
+        status = stored_pass_revision(first_time_ms(s->work->catalog), &least,
+                                      &s->work->error);
+    snapshot_bump_to(snapshot, least);
+    return status;
+}
+
 static t4_status
 seed_snapshot(struct seeding *s, struct snapshot_file *snapshot)
 {
@@ -251,12 +266,18 @@ seed_snapshot(struct seeding *s, struct snapshot_file *snapshot)
                                          .timeout_ns = c->set->lead.timeout_ns,
                                          .stored = note_nothing};
     struct snapshot_restored result;
+    t4_status status =
+        s->work->in.create->keep_revisions ? T4_OK : raise_revisions(s, snapshot);
 
     o.data_format = new_format(c);
     o.now_ms = first_time_ms(c);
     o.drops_users = !member_bool(s->record->json, "keep_users");
     o.root_hash = o.drops_users && s->has_root ? &hash : NULL;
-    return snapshot_restore(snapshot, &o, &result, &s->work->error);
+    if (status == T4_OK)
+        status = snapshot_restore(snapshot, &o, &result, &s->work->error);
+    if (status == T4_OK)
+        member_set_id(s->record->json, "first_revision", (uint64_t)result.revision);
+    return status;
 }
 
 t4_status

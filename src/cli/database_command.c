@@ -33,6 +33,7 @@ struct database_flags {
     const char *connections, *watchers, *requests, *bytes_in_flight;
     const char *password_file, *template, *at, *snapshot, *id, *new_name;
     bool disarm, lua, no_auth, keep_users, force, dry_run, dropped, urls, json;
+    bool replace, keep_revisions;
 };
 
 /* --- requests ----------------------------------------------------------------------- */
@@ -83,6 +84,8 @@ request_of(const struct invocation *v)
     set_text(o, "template", f->template);
     member_set(o, "keep_users", json_boolean(f->keep_users));
     member_set(o, "disarm", json_boolean(f->disarm));
+    member_set(o, "replace", json_boolean(f->replace));
+    member_set(o, "keep_revisions", json_boolean(f->keep_revisions));
     member_set(o, "force", json_boolean(f->force));
     member_set(o, "dry_run", json_boolean(f->dry_run));
     return o;
@@ -372,7 +375,7 @@ create(struct client_session *s)
         status = read_password(s->v, f->password_file, request);
     if (status == EXIT_OK && f->snapshot != NULL)
         status = upload(s, f->snapshot, request);
-    return finish(s, "Create", request, status, "created");
+    return finish(s, "Create", request, status, f->replace ? "replaced" : "created");
 }
 
 static int
@@ -482,6 +485,8 @@ static const struct flag create_flags[] = {
     FLAG(database_flags, at, "at", NAME, "MOMENT", "copy the template as it was at this revision or time"),
     FLAG(database_flags, snapshot, "from-snapshot", PATH, "FILE", "start from this snapshot of t4 or etcd"),
     SWITCH(database_flags, keep_users, "keep-users", "keep the users and roles of the template or snapshot"),
+    SWITCH(database_flags, replace, "replace", "put the snapshot in place of an existing database's data, and keep its settings"),
+    SWITCH(database_flags, keep_revisions, "keep-revisions", "continue at the snapshot's revision, with its history; only if no client has seen a later one"),
     SEAL_KEY, SETTINGS, JSON, FLAGS_END};
 static const struct flag set_flags[] = {
     FLAG(database_flags, password_file, "root-password-file", PATH, "FILE",

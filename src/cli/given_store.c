@@ -187,3 +187,79 @@ use_given_store(const struct invocation *v, bool only_reads, use_store_fn *use)
     buffer_free(&found);
     return result;
 }
+
+/* Errors never quote a value, which may be a secret (I14). */
+t4_status
+given_second_store(const struct invocation *v, const struct run_options *o,
+                   const char *flag, const struct text_list *own, const char *url,
+                   struct object_options *out, struct error *error)
+{
+    const struct backends_options *first = &o->backends;
+    struct plugin_setting *all =
+        pool_alloc(v->pool, (own->n + first->n_store_settings + 1) * sizeof *all);
+
+    *out = backends_object_options(first);
+    out->settings = all;
+    out->n_settings = own->n;
+    for (size_t i = 0; i < own->n; i++) {
+        const char *text = own->text[i];
+        size_t n = strlen(text) + 1, dot = strcspn(text, ".="),
+               equals = strcspn(text, "=");
+        char *copy = memcpy(pool_alloc(v->pool, n), text, n);
+
+        if (text[equals] == '\0' || text[dot] != '.') {
+            error_set(error, T4_E_INVALID, "--%s: not of the form PLUGIN.NAME=VALUE",
+                      flag);
+            return error_hint(error, "for example: --%s=s3.region=eu-west-1", flag);
+        }
+        if (!object_url_names(url, text, dot)) {
+            error_set(error, T4_E_INVALID, "--%s: %.*s does not use plugin %.*s", flag,
+                      (int)strcspn(url, "?"), url, (int)(dot < 64 ? dot : 64), text);
+            return error_hint(error, "use --plugin-option for the %s's settings",
+                              name_matches("backup*", flag) ? "fleet" : "source");
+        }
+        copy[equals] = '\0';
+        all[i] = (struct plugin_setting){copy, copy + equals + 1};
+    }
+    for (size_t i = 0; i < first->n_store_settings; i++) {
+        const char *name = first->store_settings[i].name;
+        bool is_replaced = false;
+
+        for (size_t k = 0; k < own->n; k++)
+            is_replaced |= strncmp(all[k].name, name, strcspn(name, ".") + 1) == 0;
+        if (!is_replaced)
+            all[out->n_settings++] = first->store_settings[i];
+    }
+    return T4_OK;
+}
+
+/* Strips wrappers such as "fault+" from a URL. */
+static const char *
+inner(const char *url)
+{
+    const char *end = strstr(url, "://"), *p = url;
+
+    while (end != NULL && (p = memchr(url, '+', (size_t)(end - url))) != NULL)
+        url = p + 1;
+    return url;
+}
+
+bool
+stores_overlap(const char *a, const char *b)
+{
+    const char *x = inner(a), *y = inner(b), *longer = strlen(x) > strlen(y) ? x : y;
+    size_t n = strlen(longer == x ? y : x);
+
+    return n > 0 && strncmp(x, y, n) == 0 &&
+           (longer[n] == '\0' || longer[n] == '/' || longer[n - 1] == '/');
+}
+
+void
+warn_of_catalog_copy(const struct invocation *v, const char *source)
+{
+    if (source != NULL &&
+        name_matches("*/" FLEET_CATALOG " */" FLEET_CATALOG "/", source))
+        command_warn(
+            v, "a copy of a fleet's catalog has the names and settings of its databases, "
+               "but none of their data; t4 backup save copies the whole fleet");
+}

@@ -40,6 +40,16 @@ t4_status given_store_open(const struct invocation *v, const char *url,
 t4_status given_store_flags(const struct invocation *v, const char **url,
                             struct error *error);
 
+/* For a second store.  A plugin with options in `own`, the values of `flag`, gets only those. */
+t4_status given_second_store(const struct invocation *v, const struct run_options *o,
+                             const char *flag, const struct text_list *own,
+                             const char *url, struct object_options *out,
+                             struct error *error);
+/* True if the two URLs name the same place, or one is inside the other. */
+bool stores_overlap(const char *a, const char *b);
+/* Warns if a copy of this database could be taken for a copy of its fleet. */
+void warn_of_catalog_copy(const struct invocation *v, const char *source);
+
 /* Does the directory hold a database with a built-in store? */
 bool directory_has_own_store(const char *data_dir);
 /* Warns if a sealed store is copied to a store that is not, or to files (`target` is NULL). */

@@ -163,7 +163,7 @@ finish(struct saving *v, struct error *error)
 }
 
 static void
-warn_if_sealed(const struct client_session *s)
+warn_about_source(const struct client_session *s)
 {
     T4__V1__DescribeResponse *about = NULL;
 
@@ -172,6 +172,7 @@ warn_if_sealed(const struct client_session *s)
         return;
     progress_hold(true);
     warn_of_clear_copy(s->v, about->object_store, NULL);
+    warn_of_catalog_copy(s->v, about->object_store);
     progress_hold(false);
     client_free_answer(about);
 }
@@ -193,7 +194,7 @@ download(struct saving *v, struct error *error)
     if (status != T4_OK)
         unlink(v->part);
     else
-        warn_if_sealed(v->s);
+        warn_about_source(v->s);
     return status;
 }
 

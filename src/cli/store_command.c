@@ -37,80 +37,15 @@ struct move {
     struct invocation *v;
     const struct move_flags *flags;
     struct run_options options;
-    char *to;                        /* without trailing slashes */
-    struct plugin_setting *settings; /* of the target's plugins */
-    size_t n_settings;
+    char *to; /* without trailing slashes */
+    struct object_options target;
     struct buffer from; /* URL of the source */
     struct node_directory directory;
     bool is_terminal;
     uint64_t began_ns, told_ns;
 };
 
-/* --- the target's settings --------------------------------------------------------------- */
-
-/* Parses "s3.region=x". Errors never quote the value, which may be a secret (I14). */
-static t4_status
-add_to_option(struct move *m, const char *text, struct error *error)
-{
-    size_t n = strlen(text) + 1, dot = strcspn(text, ".="), equals = strcspn(text, "=");
-    char *copy = memcpy(pool_alloc(m->v->pool, n), text, n);
-
-    if (text[equals] == '\0' || text[dot] != '.') {
-        error_set(error, T4_E_INVALID,
-                  "--to-plugin-option: not of the form PLUGIN.NAME=VALUE");
-        return error_hint(error, "for example: --to-plugin-option=s3.region=eu-west-1");
-    }
-    if (!object_url_names(m->to, text, dot)) {
-        error_set(error, T4_E_INVALID, "--to-plugin-option: %s does not use plugin %.*s",
-                  m->to, (int)(dot < 64 ? dot : 64), text);
-        return error_hint(error, "use --plugin-option for the source's settings");
-    }
-    copy[equals] = '\0';
-    m->settings[m->n_settings++] = (struct plugin_setting){copy, copy + equals + 1};
-    return T4_OK;
-}
-
-/* True if the target has its own settings for this setting's plugin. */
-static bool
-is_replaced(const struct move *m, const char *name)
-{
-    size_t n = strcspn(name, ".") + 1;
-
-    for (size_t i = 0; i < m->flags->to_option.n; i++)
-        if (strncmp(m->settings[i].name, name, n) == 0)
-            return true;
-    return false;
-}
-
-static t4_status
-make_target_settings(struct move *m, struct error *error)
-{
-    const struct text_list *own = &m->flags->to_option;
-    const struct backends_options *o = &m->options.backends;
-    t4_status status = T4_OK;
-
-    m->settings =
-        pool_alloc(m->v->pool, (own->n + o->n_store_settings + 1) * sizeof *m->settings);
-    for (size_t i = 0; status == T4_OK && i < own->n; i++)
-        status = add_to_option(m, own->text[i], error);
-    for (size_t i = 0; status == T4_OK && i < o->n_store_settings; i++)
-        if (!is_replaced(m, o->store_settings[i].name))
-            m->settings[m->n_settings++] = o->store_settings[i];
-    return status;
-}
-
 /* --- source and target ------------------------------------------------------------------- */
-
-/* Strips wrappers such as "fault+" from a URL. */
-static const char *
-inner(const char *url)
-{
-    const char *end = strstr(url, "://"), *p = url;
-
-    while (end != NULL && (p = memchr(url, '+', (size_t)(end - url))) != NULL)
-        url = p + 1;
-    return url;
-}
 
 /*
  * Refuses nested locations, which would copy a store into itself. A target with its own
@@ -119,12 +54,7 @@ inner(const char *url)
 static t4_status
 check_places(const struct move *m, struct error *error)
 {
-    const char *a = inner((const char *)m->from.data), *b = inner(m->to);
-    size_t n = strlen(a) < strlen(b) ? strlen(a) : strlen(b);
-    const char *longer = strlen(a) > strlen(b) ? a : b;
-
-    if (m->flags->to_option.n > 0 || strncmp(a, b, n) != 0 ||
-        (longer[n] != '\0' && longer[n] != '/'))
+    if (m->flags->to_option.n > 0 || !stores_overlap((const char *)m->from.data, m->to))
         return T4_OK;
     error_set(error, T4_E_INVALID, "--to: %s is the source, or one is inside the other",
               m->to);
@@ -316,7 +246,9 @@ move_with_options(struct move *m)
     const struct backends_options *o = &m->options.backends;
     struct object_store *source = NULL, *target = NULL;
     struct error error = {0};
-    t4_status status = make_target_settings(m, &error);
+    t4_status status =
+        given_second_store(m->v, &m->options, "to-plugin-option", &m->flags->to_option,
+                           m->to, &m->target, &error);
 
     if (status == T4_OK)
         status = find_source(m, &error);
@@ -331,7 +263,8 @@ move_with_options(struct move *m)
     if (status == T4_OK)
         status = given_store_refuse_fleet(source, &error);
     if (status == T4_OK)
-        status = open_store(m, m->to, m->settings, m->n_settings, &target, &error);
+        status = open_store(m, m->to, m->target.settings, m->target.n_settings, &target,
+                            &error);
     if (status == T4_OK)
         status = move_between(m, source, target, &error);
     object_close(target);

@@ -96,3 +96,9 @@ service_catalog_is_hash_of(const struct service *s, struct t4_slice hash,
            s->options.auth_ops->authenticate(s->options.auth_plugin, &call,
                                              slice_str("root"), password, hash) == T4_OK;
 }
+
+void
+service_catalog_salt_tokens(struct service *s, uint64_t salt)
+{
+    tokens_set_salt(s->tokens, salt);
+}

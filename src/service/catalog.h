@@ -27,6 +27,9 @@ enum etcd_error service_catalog_admit(struct service_request *r, struct accounts
 void service_catalog_answer(struct service_request *r, enum etcd_error error,
                             struct t4_slice fields);
 
+/* Makes the tokens of all databases of this server depend on `salt`, unless it is 0. */
+void service_catalog_salt_tokens(struct service *s, uint64_t salt);
+
 /* These two block.  `hash` must be empty. */
 enum etcd_error service_catalog_hash(const struct service *s, struct t4_slice password,
                                      struct buffer *hash);

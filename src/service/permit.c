@@ -537,12 +537,14 @@ need_for_request(struct inquiry *q, const struct service_request *r)
     case SERVICE_HASH:
     case SERVICE_HASH_KV:
     case SERVICE_SNAPSHOT: return need_role(q, ROLE_BACKUP);
+    case SERVICE_DATABASE:
+        return strcmp(r->database.action, "Flush") == 0 ? need_role(q, ROLE_BACKUP)
+                                                        : need_admin(q);
 
     case SERVICE_COMPACT:
     case SERVICE_DEFRAGMENT:
     case SERVICE_DISCONNECT:
     case SERVICE_RESEED:
-    case SERVICE_DATABASE:
     case SERVICE_MEMBER_ADD:
     case SERVICE_MEMBER_REMOVE:
     case SERVICE_MEMBER_UPDATE:

@@ -175,6 +175,7 @@ const struct method methods[] = {
     AUTH("/t4.v1.Database/Wake", t4__v1__database_request, flat, database_call, 0),
     AUTH("/t4.v1.Database/Attach", t4__v1__database_attach_request, database, database_call, 0),
     AUTH("/t4.v1.Database/Detach", t4__v1__database_request, flat, database_call, 0),
+    AUTH("/t4.v1.Database/Flush", t4__v1__database_flush_request, flat, database_call, 0),
     AUTH("/t4.v1.Database/Upload", t4__v1__database_upload_request, flat, database_call, 0),
     AUTH("/t4.v1.Database/Summary", t4__v1__database_summary_request, flat, database_call, 0),
     SCRIPT("/t4.v1.Script/Call", 64, CALL, call),

@@ -137,6 +137,14 @@ snapshot_bump(struct snapshot_file *f, int64_t by)
     f->bump = by;
 }
 
+void
+snapshot_bump_to(struct snapshot_file *f, int64_t least)
+{
+    snapshot_bump(f, least); /* for the hash */
+    f->bump = REVISION_GAP;
+    f->least_revision = least;
+}
+
 const uint8_t *
 snapshot_sha256(const struct snapshot_file *f)
 {

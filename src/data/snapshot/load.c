@@ -320,6 +320,8 @@ bump(struct load *l, struct error *error)
                          ": revisions end at %" PRId64,
                          l->revision, l->f->bump, REVISION_HIGHEST);
     l->revision += l->f->bump;
+    if (l->revision < l->f->least_revision)
+        l->revision = l->f->least_revision;
     l->compacted = l->revision;
     return T4_OK;
 }

@@ -18,7 +18,7 @@ struct snapshot_file {
     bool has_hash;
     uint64_t bytes; /* of the database */
     uint8_t sha256[SHA256_BYTES];
-    int64_t bump;
+    int64_t bump, least_revision;
     struct bolt_reader *reader;
     struct load *content; /* from snapshot_read(); or NULL */
 };

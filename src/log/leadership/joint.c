@@ -388,9 +388,12 @@ on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment 
     /* Its writer may have crashed, or never have learned that the store accepted it. */
     if (e.kind == ENTRY_RESET && index > l->local_end) {
         j->may_be_late = true;
-        report_jump("the store's log has a jump of revisions: a leader could not prove "
-                    "that it had every acknowledged write",
-                    &e);
+        report_jump(
+            slice_equal(e.origin.name, slice_str(BACKUP_TASK))
+                ? "the database was restored from a backup, so its revisions jump"
+                : "the store's log has a jump of revisions: a leader could not prove "
+                  "that it had every acknowledged write",
+            &e);
     }
     if (e.kind == ENTRY_RESET && e.reset.generation > j->generation)
         j->generation = e.reset.generation;

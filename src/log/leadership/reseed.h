@@ -13,6 +13,7 @@
 
 /* The origin of a reset entry after which a member gives up its tail without being asked. */
 #define ALONE_TASK "member-wait"
+#define BACKUP_TASK "backup" /* of the one that ends a restored backup */
 
 struct paused_leader {
     struct lock_object lock; /* in a cluster, as of the election */

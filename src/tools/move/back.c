@@ -68,8 +68,8 @@ is_ours(struct move *m, bool *ours, struct error *error)
     struct moving_object moving;
     struct lock_object lock;
     struct buffer text = {0};
-    t4_status status = move_get(m, m->options.target, slice_str(CLUSTER_KEY),
-                                OBJECT_TEXT_MAX, &text, error);
+    t4_status status = copier_get(m->copier, m->options.target, slice_str(CLUSTER_KEY),
+                                  OBJECT_TEXT_MAX, &text, error);
     bool is_store = status == T4_OK;
 
     *ours = false;
@@ -84,8 +84,8 @@ is_ours(struct move *m, bool *ours, struct error *error)
         /*
          * If there is a lock, it may belong to a server that creates its own store there.
          */
-        status = move_get(m, m->options.target, slice_str(LOCK_KEY), OBJECT_TEXT_MAX,
-                          &text, error);
+        status = copier_get(m->copier, m->options.target, slice_str(LOCK_KEY),
+                            OBJECT_TEXT_MAX, &text, error);
         if (status == T4_OK)
             *ours = *ours && lock_decode(buffer_slice(&text), &lock) == T4_OK &&
                     memcmp(lock.put_id, moving.put_id, PUT_ID_BYTES) == 0;
@@ -132,7 +132,7 @@ remove_batch(struct cleaning *c, struct error *error)
         offset += c->length[i];
     }
     if (c->n > 0)
-        status = move_remove(c->m, key, c->n, error);
+        status = copier_remove(c->m->copier, key, c->n, error);
     if (status == T4_OK)
         c->m->result->removed += c->n;
     c->n = 0;
@@ -171,7 +171,7 @@ clean_target(struct move *m, struct error *error)
     if (status == T4_OK)
         status = remove_batch(&c, error);
     if (status == T4_OK && c.ours && m->result->left == 0) {
-        status = move_remove(m, &moving, 1, error);
+        status = copier_remove(m->copier, &moving, 1, error);
         m->result->removed += status == T4_OK;
     }
     buffer_free(&c.keys);

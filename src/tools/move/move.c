@@ -52,16 +52,14 @@ move_init(struct move *m, const struct move_options *options, struct move_result
     *result = (struct move_result){0};
     *m = (struct move){
         .options = *options, .result = result, .location = object_url(options->target)};
-    mutex_init(&m->lock);
-    condition_init(&m->wake);
+    m->copier = move_new_copier(m);
 }
 
 void
 move_destroy(struct move *m)
 {
     objectlog_close(m->chain);
-    condition_destroy(&m->wake);
-    mutex_destroy(&m->lock);
+    copier_free(m->copier);
 }
 
 t4_status
@@ -193,13 +191,32 @@ read_cluster(struct move *m, struct object_store *s, struct buffer *text,
              struct cluster_object *out, struct error *error)
 {
     t4_status status =
-        move_get(m, s, slice_str(CLUSTER_KEY), OBJECT_TEXT_MAX, text, error);
+        copier_get(m->copier, s, slice_str(CLUSTER_KEY), OBJECT_TEXT_MAX, text, error);
 
     if (status == T4_OK && cluster_decode(buffer_slice(text), out) != T4_OK) {
         error_set(error, T4_E_CORRUPT, "the object %s of %s is damaged", CLUSTER_KEY,
                   object_url(s));
         return error_hint(error, "run t4 store repair");
     }
+    return status;
+}
+
+t4_status
+move_get_moving(struct move *m, struct moving_object *out, struct error *error)
+{
+    struct buffer text = {0};
+    t4_status status = copier_get(m->copier, m->options.target, slice_str(MOVING_KEY),
+                                  OBJECT_TEXT_MAX, &text, error);
+
+    if (status == T4_OK) {
+        status = moving_decode(buffer_slice(&text), out);
+        if (status != T4_OK) {
+            error_set(error, status, "the object %s of %s is damaged, or from a newer t4",
+                      MOVING_KEY, object_url(m->options.target));
+            error_hint(error, "move to an empty prefix");
+        }
+    }
+    buffer_free(&text);
     return status;
 }
 
@@ -285,7 +302,7 @@ count(void *arg, const struct pair *p, struct error *error)
     }
     if (!p->at_source || move_is_special(p->key))
         return T4_OK;
-    if (p->source_bytes > MOVE_OBJECT_MAX) {
+    if (p->source_bytes > COPIER_OBJECT_MAX) {
         error_set(error, T4_E_INVALID,
                   "the object %.*s of %s has %" PRIu64
                   " bytes: no object of t4 is that large",
@@ -322,8 +339,8 @@ static t4_status
 check_target_lock(struct move *m, struct error *error)
 {
     struct buffer wanted = {0}, text = {0};
-    t4_status status = move_get(m, m->options.target, slice_str(LOCK_KEY),
-                                OBJECT_TEXT_MAX, &text, error);
+    t4_status status = copier_get(m->copier, m->options.target, slice_str(LOCK_KEY),
+                                  OBJECT_TEXT_MAX, &text, error);
 
     encode_target_lock(m, &wanted);
     if (status == T4_E_NOTFOUND) {
@@ -432,16 +449,14 @@ put_moving(struct move *m, struct error *error)
 {
     struct moving_object moving = {.cluster_id = lock_of(m)->cluster_id,
                                    .lineage = lock_of(m)->lineage};
-    struct buffer text = {0}, other = {0};
+    struct buffer text = {0};
     t4_status status;
 
     memcpy(moving.put_id, lock_of(m)->put_id, PUT_ID_BYTES);
     snprintf(moving.source, sizeof moving.source, "%s", source_url(m));
     moving_encode(&text, &moving);
-    status =
-        move_create(m, slice_str(MOVING_KEY), buffer_slice(&text), false, &other, error);
+    status = move_create(m, MOVING_KEY, &text, error);
     buffer_free(&text);
-    buffer_free(&other);
     return status;
 }
 
@@ -450,7 +465,7 @@ remove_moving(struct move *m, struct error *error)
 {
     struct t4_slice key = slice_str(MOVING_KEY);
 
-    return move_remove(m, &key, 1, error);
+    return copier_remove(m->copier, &key, 1, error);
 }
 
 /*
@@ -489,29 +504,25 @@ give_way(struct move *m, t4_status why)
 static t4_status
 copy_special(struct move *m, const char *key, struct error *error)
 {
-    struct buffer text = {0}, other = {0};
-    t4_status status =
-        move_get(m, m->options.source, slice_str(key), OBJECT_TEXT_MAX, &text, error);
+    struct buffer text = {0};
+    t4_status status = copier_get(m->copier, m->options.source, slice_str(key),
+                                  OBJECT_TEXT_MAX, &text, error);
 
     if (status == T4_OK)
-        status =
-            move_create(m, slice_str(key), buffer_slice(&text), false, &other, error);
+        status = move_create(m, key, &text, error);
     buffer_free(&text);
-    buffer_free(&other);
     return status;
 }
 
 static t4_status
 put_lock(struct move *m, struct error *error)
 {
-    struct buffer text = {0}, other = {0};
+    struct buffer text = {0};
     t4_status status;
 
     encode_target_lock(m, &text);
-    status =
-        move_create(m, slice_str(LOCK_KEY), buffer_slice(&text), false, &other, error);
+    status = move_create(m, LOCK_KEY, &text, error);
     buffer_free(&text);
-    buffer_free(&other);
     return status;
 }
 

@@ -3,9 +3,8 @@
  *
  * move.c      the steps, their order, and where an interrupted move continues
  * back.c      undoes a move
- * copy.c      copies objects on several threads
+ * copy.c      passes the objects to the copier
  * walk.c      merges both listings
- * request.c   single requests, repeated while the store does not answer
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -14,14 +13,10 @@
 
 #include "base/env/thread.h"
 #include "base/slice.h"
+#include "data/copier/copier.h"
 #include "format/objects.h"
 #include "log/objectlog/objectlog.h"
 #include "tools/move/move.h"
-
-/*
- * More than any object of a store has: the largest segment is about a quarter as large.
- */
-#define MOVE_OBJECT_MAX ((uint64_t)256 << 20)
 
 struct move {
     struct move_options options;
@@ -30,10 +25,9 @@ struct move {
     const char *location;    /* of the target, as the lock names it */
     /* From the source's lock when it was marked: identifies the move. */
     uint8_t put_id[PUT_ID_BYTES];
-    struct mutex lock;
-    struct condition wake;
+    struct copier *copier;
+    _Atomic uint64_t objects, bytes; /* that step 3 has done */
     bool degraded; /* the source's store; only its callback touches it */
-    bool stop;     /* [lock] do not wait for another try: another object has failed */
 };
 
 void move_init(struct move *m, const struct move_options *options,
@@ -44,34 +38,6 @@ t4_status move_open_source(struct move *m, struct error *error);
 /* INVALID: the lock's mark names another place than ours. */
 t4_status move_check_mark(const struct move *m, struct error *error);
 
-/*
- * --- request.c: any thread.  Requests without an answer are repeated for about ten
- * seconds.
- */
-
-t4_status move_get(struct move *m, struct object_store *s, struct t4_slice key,
-                   uint64_t limit, struct buffer *out, struct error *error);
-/*
- * Makes sure that the target has `key` with this body.  Creates the object, or, if it is
- * `there` already, compares the bytes.  PRECONDITION: they differ.
- */
-t4_status move_create(struct move *m, struct t4_slice key, struct t4_slice body,
-                      bool there, struct buffer *scratch, struct error *error);
-/* Removes objects from the target. */
-t4_status move_remove(struct move *m, const struct t4_slice *keys, size_t n,
-                      struct error *error);
-/* A page of a listing. */
-#define MOVE_PAGE 1000u
-struct page {
-    struct buffer keys; /* one after the other */
-    struct {
-        size_t offset, length; /* of the key */
-        uint64_t bytes;        /* of the object */
-    } item[MOVE_PAGE];
-    size_t n; /* fewer than MOVE_PAGE: the last one */
-};
-t4_status move_list(struct move *m, struct object_store *s, struct t4_slice after,
-                    struct page *out, struct error *error);
 /* Reads `moving` at the target; NOTFOUND: there is none. */
 t4_status move_get_moving(struct move *m, struct moving_object *out, struct error *error);
 
@@ -95,6 +61,10 @@ bool move_is_special(struct t4_slice key);
 
 /* --- copy.c ------------------------------------------------------------------------- */
 
+struct copier *move_new_copier(struct move *m);
+/* As copier_create(), with a hint. */
+t4_status move_create(struct move *m, const char *key, const struct buffer *body,
+                      struct error *error);
 /* Step 3.  m->result has the totals. */
 t4_status move_copy(struct move *m, struct error *error);
 

@@ -14,27 +14,6 @@
 #include "format/servers.h"
 #include "tools/move/move_int.h"
 
-/* A place in one listing, which is read page by page. */
-struct cursor {
-    struct object_store *store;
-    struct page page;
-    size_t at; /* in the page */
-    bool begun;
-    struct buffer after;
-};
-
-static struct t4_slice
-key_at(const struct cursor *c, size_t i)
-{
-    return slice_of(c->page.keys.data + c->page.item[i].offset, c->page.item[i].length);
-}
-
-static bool
-at_end(const struct cursor *c)
-{
-    return c->at == c->page.n;
-}
-
 /*
  * Some stores end a listing early (I8).  The log's slots come last, so we ask for those that
  * would follow: the first fence, the first slot that no archive has, and the next one.
@@ -52,8 +31,8 @@ check_end(struct move *m, struct t4_slice last, struct error *error)
     for (size_t i = 0; i < sizeof slot / sizeof *slot && status == T4_E_NOTFOUND; i++) {
         slot_key(key, slot[i]);
         if (slice_compare(slice_str(key), last) > 0)
-            status = move_get(m, m->options.source, slice_str(key), MOVE_OBJECT_MAX,
-                              &body, error);
+            status = copier_get(m->copier, m->options.source, slice_str(key),
+                                COPIER_OBJECT_MAX, &body, error);
     }
     buffer_free(&body);
     if (status == T4_OK)
@@ -61,69 +40,40 @@ check_end(struct move *m, struct t4_slice last, struct error *error)
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
-/* Moves on to the next object if there is one, and fetches a page when needed. */
-static t4_status
-fill(struct move *m, struct cursor *c, struct error *error)
-{
-    if (!at_end(c) || (c->begun && c->page.n < MOVE_PAGE))
-        return T4_OK;
-    buffer_clear(&c->after);
-    if (c->begun)
-        buffer_append_slice(&c->after, key_at(c, c->page.n - 1));
-    c->begun = true;
-    c->at = 0;
-    return move_list(m, c->store, buffer_slice(&c->after), &c->page, error);
-}
-
-static t4_status
-walk(struct move *m, struct cursor *source, struct cursor *target, move_pair_fn *fn,
-     void *arg, struct error *error)
-{
-    for (;;) {
-        struct pair p = {0};
-        t4_status status = fill(m, source, error);
-        int order;
-
-        if (status == T4_OK)
-            status = fill(m, target, error);
-        if (status != T4_OK || (at_end(source) && at_end(target)))
-            return status;
-        order = at_end(source)   ? 1
-                : at_end(target) ? -1
-                                 : slice_compare(key_at(source, source->at),
-                                                 key_at(target, target->at));
-        p.key = order <= 0 ? key_at(source, source->at) : key_at(target, target->at);
-        p.at_source = order <= 0;
-        p.at_target = order >= 0;
-        if (p.at_source)
-            p.source_bytes = source->page.item[source->at++].bytes;
-        if (p.at_target)
-            p.target_bytes = target->page.item[target->at++].bytes;
-        if (!slice_has_prefix(p.key, slice_str(PROBE_PREFIX)))
-            status = fn(arg, &p, error);
-        if (status != T4_OK)
-            return status;
-    }
-}
-
 t4_status
 move_walk(struct move *m, move_pair_fn *fn, void *arg, struct error *error)
 {
-    struct cursor *c = mem_zalloc(2 * sizeof *c);
-    t4_status status;
+    struct copier_listing source = {.store = m->options.source},
+                          target = {.store = m->options.target};
+    struct pair p = {.at_source = true, .at_target = true};
+    t4_status status = T4_OK;
 
-    c[0].store = m->options.source;
-    c[1].store = m->options.target;
-    status = walk(m, &c[0], &c[1], fn, arg, error);
+    while (status == T4_OK) {
+        int order;
+
+        if (p.at_source)
+            status = copier_list_next(m->copier, &source, error);
+        if (status == T4_OK && p.at_target)
+            status = copier_list_next(m->copier, &target, error);
+        if (status != T4_OK || (source.has_ended && target.has_ended))
+            break;
+        order = source.has_ended ? 1
+                : target.has_ended
+                    ? -1
+                    : slice_compare(buffer_slice(&source.key), buffer_slice(&target.key));
+        p.key = buffer_slice(order <= 0 ? &source.key : &target.key);
+        p.at_source = order <= 0;
+        p.at_target = order >= 0;
+        p.source_bytes = p.at_source ? source.bytes : 0;
+        p.target_bytes = p.at_target ? target.bytes : 0;
+        if (!slice_has_prefix(p.key, slice_str(PROBE_PREFIX)))
+            status = fn(arg, &p, error);
+    }
     /* Before the mark, a server may still add slots. */
     if (status == T4_OK && objectlog_lock(m->chain)->move == MOVE_BEGUN)
-        status = check_end(
-            m, c->page.n > 0 ? key_at(c, c->page.n - 1) : buffer_slice(&c->after), error);
-    for (int i = 0; i < 2; i++) {
-        buffer_free(&c[i].page.keys);
-        buffer_free(&c[i].after);
-    }
-    mem_free(c);
+        status = check_end(m, buffer_slice(&source.key), error);
+    copier_list_free(&source);
+    copier_list_free(&target);
     return status;
 }
 
@@ -132,8 +82,8 @@ static t4_status
 check_unclaimed(struct move *m, struct error *error)
 {
     struct buffer text = {0};
-    t4_status status = move_get(m, m->options.source, slice_str(FLEET_KEY),
-                                OBJECT_TEXT_MAX, &text, error);
+    t4_status status = copier_get(m->copier, m->options.source, slice_str(FLEET_KEY),
+                                  OBJECT_TEXT_MAX, &text, error);
     bool is_empty = text.len == 0;
 
     buffer_free(&text);

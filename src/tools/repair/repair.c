@@ -253,38 +253,6 @@ repair_tenant(const struct family *catalog, const struct record *record,
     return status;
 }
 
-/* Appends the current records, each after its length. */
-static t4_status
-read_catalog(struct repair *r, struct buffer *out, struct error *error)
-{
-    struct objectlog_options options = *objectlog_options(r->log);
-    struct history_options source = {.env = r->options->env, .tmp = r->options->tmp};
-    struct history *h = NULL;
-    enum objectlog_found found;
-    t4_status status;
-
-    options.needs_no_lock = true;
-    status = objectlog_open(&options, &source.log, &found, error);
-    if (status == T4_OK)
-        status = history_open(&source, &(struct history_moment){0}, &h, error);
-    if (status == T4_OK) {
-        struct sst_source all = history_records(h, history_point(h)->revision);
-        struct t4_slice key, value;
-        struct version v;
-
-        while ((status = all.next(all.state, &key, &value, error)) == T4_OK)
-            if (key.data[0] == SPACE_KEYS &&
-                slice_has_prefix(slice_of(key.data + 1, key.len - 1),
-                                 slice_str(LIVE_PREFIX)) &&
-                record_value_decode(value, &v) && (v.flags & VERSION_TOMBSTONE) == 0)
-                buffer_append_counted(out, v.value);
-        status = status == T4_E_NOTFOUND ? T4_OK : status;
-    }
-    history_close(h);
-    objectlog_close(source.log);
-    return status;
-}
-
 static void
 repair_fleet(struct family *catalog)
 {
@@ -293,25 +261,28 @@ repair_fleet(struct family *catalog)
     struct error error = {0};
 
     repair_family(catalog);
-    if (!run->only_releases && read_catalog(r, &run->records, &error) != T4_OK)
+    if (!run->only_releases &&
+        stored_records_read(run->options->set, r->store, run->options->tmp, 0,
+                            &run->records, &error) != T4_OK)
         repair_tell(
             r,
             run->options->dry_run && run->result->changes > 0 ? REPAIR_NOTE : REPAIR_LOSS,
             "the databases were not checked, because the catalog cannot be read: %s",
             error.message);
-    for (struct byte_reader all = reader_of(buffer_slice(&run->records));
-         reader_left(&all) > 0;) {
-        struct record record = {0};
-        t4_status status =
-            record_decode(reader_counted(&all), run->options->set, &record, &error);
+    for (size_t i = 0; i < run->records.n; i++) {
+        const struct stored_record *stored = &run->records.at[i];
+        t4_status status = T4_OK;
 
-        if (status == T4_OK && record.state == RECORD_READY)
-            status = repair_tenant(catalog, &record, &error);
+        if (!stored->is_valid)
+            status = error_set(&error, T4_E_INVALID, "the record %.*s is invalid",
+                               SLICE_ARGS(stored->key));
+        else if (stored->record.state == RECORD_READY)
+            status = repair_tenant(catalog, &stored->record, &error);
         if (status != T4_OK && !run->only_releases) {
-            error_wrap(&error, "the database %s", record.name);
+            if (stored->is_valid)
+                error_wrap(&error, "the database %s", stored->record.name);
             repair_tell_error(r, &error);
         }
-        record_free(&record);
     }
     repair_free(r);
 }
@@ -448,6 +419,6 @@ repair_store(const struct repair_options *o, struct object_store *store,
         status = repair_all(&run, store, error);
     }
     buffer_free(&run.unreleased);
-    buffer_free(&run.records);
+    stored_records_free(&run.records);
     return status;
 }

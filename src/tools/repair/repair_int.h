@@ -12,6 +12,7 @@
 #include <stdio.h>
 
 #include "base/memory.h"
+#include "catalog/stored.h"
 #include "format/servers.h"
 #include "log/objectlog/objectlog.h"
 #include "tools/repair/repair.h"
@@ -34,7 +35,7 @@ struct lock_seen {
 struct repair_run {
     const struct repair_options *options;
     struct repair_result *result;
-    struct buffer records;    /* of a catalog */
+    struct stored_records records; /* of a catalog */
     struct buffer unreleased; /* struct lock_seen: locks that wait for a lease to end */
     bool only_releases;       /* that wait is over */
 };

@@ -1,0 +1,158 @@
+/*
+ * copier_test.c - t4 verify accepts the target of a round before each of its writes.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <stdio.h>
+
+#include "data/copier/copier.h"
+#include "verify_bed.h"
+
+struct scene {
+    struct stock *source, *target;
+    unsigned puts, problems, fail_at;
+};
+
+static void
+note_problem(void *scene, const char *object, const char *what)
+{
+    struct scene *s = scene;
+
+    printf("# after %u puts: %s %s\n", s->puts, object, what);
+    s->problems++;
+}
+
+static void
+ignore_note(void *scene, const char *what)
+{
+    (void)scene, (void)what;
+}
+
+static uint64_t
+verify_target(struct scene *s, bool deep)
+{
+    struct verify_options o = {.env = env_posix(),
+                               .store = s->target->store,
+                               .parallel = 1,
+                               .deep = deep,
+                               .tmp = s->target->folder,
+                               .arg = s,
+                               .bad = note_problem,
+                               .note = ignore_note};
+    struct verify_result result;
+
+    if (verify_store(&o, &result, &(struct error){0}) != T4_OK)
+        s->problems++;
+    return result.last_index;
+}
+
+static t4_status
+before_put(void *scene, struct error *error)
+{
+    struct scene *s = scene;
+
+    verify_target(s, false);
+    return ++s->puts == s->fail_at ? error_set(error, T4_E_DENIED, "interrupted") : T4_OK;
+}
+
+/* With one byte of memory, it copies one object at a time. */
+static t4_status
+run_round(struct scene *s, const struct store_image *previous, struct store_image *out)
+{
+    struct copier *c = copier_new(&(struct copier_options){
+        .source = s->source->store, .target = s->target->store, .memory_bytes = 1});
+    t4_status status = copier_round(c, previous, out, &(struct error){0});
+
+    copier_free(c);
+    return status;
+}
+
+/* The target is the same database after its first three slots. */
+static struct scene
+scene_new(void)
+{
+    struct scene s = {.source = stock_new(NO_LIE), .target = stock_new(NO_LIE)};
+    struct stock *t = s.target;
+    struct buffer keys = {0};
+    char key[SLOT_KEY_BYTES];
+
+    stock_keys(t, &keys);
+    for (const char *k = (char *)keys.data; k < (char *)keys.data + keys.len;
+         k += strlen(k) + 1)
+        if (strcmp(k, CLUSTER_KEY) != 0)
+            stock_remove(t, k);
+    for (size_t i = 0; i < 3; i++) {
+        slot_key(key, i);
+        stock_put(t, key, buffer_slice(&t->slot[i].object));
+    }
+    t->manifest.n_checkpoints = 0;
+    t->manifest.floor = t->manifest.archive = (struct chain_floor){0};
+    stock_put_manifest(t);
+    t->leader.released = false;
+    t->leader.released_index = 0;
+    t->leader.released_revision = 0;
+    lock_encode(&keys, &t->leader);
+    stock_put(t, LOCK_KEY, buffer_slice(&keys));
+    buffer_free(&keys);
+    return s;
+}
+
+static void
+test_valid_after_every_request(void **state)
+{
+    struct store_image first = {0}, second = {0};
+    struct scene s = scene_new();
+
+    (void)state;
+    object_guard_puts(s.target->store, before_put, &s);
+    do
+        s.fail_at += 7;
+    while (run_round(&s, NULL, &first) == T4_E_DENIED);
+    assert_int_equal(verify_target(&s, true), s.source->n_entries);
+    assert_int_equal(s.problems, 0);
+    s.puts = 0;
+    assert_int_equal(run_round(&s, &first, &second), T4_OK);
+    assert_int_equal(s.puts, 0);
+    first.at[0]->last_slot[0] ^= 1; /* another history */
+    assert_int_equal(run_round(&s, &first, &second), T4_E_PRECONDITION);
+    image_free(&first);
+    image_free(&second);
+    stock_free(s.source);
+    stock_free(s.target);
+}
+
+static void
+test_broken_chain(void **state)
+{
+    struct store_image image = {0};
+    struct scene s = scene_new();
+    size_t slot = s.source->n_slots - 1;
+    char key[SLOT_KEY_BYTES];
+
+    (void)state;
+    while (s.source->slot[slot].skipped || s.source->slot[slot - 1].skipped)
+        slot--;
+    slot_key(key, slot - 1);
+    stock_put(s.source, key, buffer_slice(&s.source->slot[slot].object));
+    assert_int_equal(run_round(&s, NULL, &image), T4_E_CORRUPT);
+    verify_target(&s, true);
+    assert_int_equal(s.problems, 0);
+    image_free(&image);
+    stock_free(s.source);
+    stock_free(s.target);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_valid_after_every_request),
+                                       cmocka_unit_test(test_broken_chain)};
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

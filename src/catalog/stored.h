@@ -1,0 +1,51 @@
+/*
+ * stored.h - reads a catalog and its databases from the store, without a server.
+ *
+ * Any thread.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef CATALOG_STORED_H
+#define CATALOG_STORED_H
+
+#include "catalog/record.h"
+#include "plugin/object/object.h"
+
+struct stored_record {
+    struct t4_slice key;
+    int64_t create_revision, version;
+    struct record record; /* its tenant has only the id */
+    bool is_valid;
+    bool is_changed; /* for the caller */
+};
+
+/* Start with zeros, and free it even after a failure. */
+struct stored_records {
+    struct buffer bytes; /* all of them, as a backup keeps them */
+    struct stored_record *at;
+    size_t n;
+    int64_t revision; /* of the catalog; only after a read */
+};
+
+/* The records after the log entry `index`, or with 0 the newest. */
+t4_status stored_records_read(const struct settings *set, struct object_store *catalog,
+                              const char *tmp, uint64_t index, struct stored_records *out,
+                              struct error *error);
+void stored_records_parse(struct stored_records *s, const struct settings *set);
+void stored_records_free(struct stored_records *s);
+/* It is ready, or dropped and still kept. */
+bool stored_has_data(const struct stored_record *r);
+/* The first such record with this id, or NULL. */
+const struct record *stored_records_find(const struct stored_records *s, uint64_t id);
+/* Whoever may write the catalog's keys must not send our credentials elsewhere. */
+t4_status stored_check_place(const char *fleet_url, const struct record *r,
+                             struct error *error);
+
+/* Raises *revision to what is known of a database and its branches.  `store` may be NULL. */
+t4_status stored_note_revision(const struct settings *set, const struct record *r,
+                               struct object_store *store, int64_t *revision,
+                               struct error *error);
+/* Turns the highest known revision into one that no client of the name can have seen (I10). */
+t4_status stored_pass_revision(uint64_t now_ms, int64_t *revision, struct error *error);
+
+#endif

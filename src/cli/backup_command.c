@@ -1,0 +1,405 @@
+/*
+ * backup_command.c - t4 backup.  tools/backup does the work.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/env/when.h"
+#include "base/memory.h"
+#include "base/units.h"
+#include "catalog/catalog.h"
+#include "catalog/message.h"
+#include "cli/client_command.h"
+#include "cli/commands.h"
+#include "cli/endpoints.h"
+#include "cli/given_store.h"
+#include "cli/words.h"
+#include "pb/t4pb/database.pb-c.h"
+#include "server/progress.h"
+#include "server/run.h"
+#include "tools/backup/backup.h"
+
+#define CALL_NS (10 * MINUTE)
+#define LINE_EVERY_NS (10 * SECOND)
+
+struct backup_flags {
+    const char *only, *tmp;
+    int64_t number, above_revision;
+    bool full;
+    struct text_list options;
+};
+
+enum backup_action { SAVE, LIST, VERIFY, RESTORE };
+
+struct backup_job {
+    struct invocation *v;
+    const struct backup_flags *flags;
+    struct client_session *session;
+    struct run_options settings;
+    struct backup_options options;
+    const char *served_url; /* the fleet's, as its servers write it */
+    uint64_t told_ns;
+    bool has_heading;
+};
+
+static const char *
+joined(const struct backup_job *j, const char *a, const char *b)
+{
+    size_t n = strlen(a) + strlen(b) + 1;
+    char *text = pool_alloc(j->v->pool, n);
+
+    snprintf(text, n, "%s%s", a, b);
+    return text;
+}
+
+/* --- output ------------------------------------------------------------------------- */
+
+static void
+show_counts(void *job, const struct backup_progress *p)
+{
+    struct backup_job *j = job;
+    char text[128];
+
+    snprintf(text, sizeof text,
+             "%" PRIu64 " of %" PRIu64 " databases, %" PRIu64 " objects, %.1f MB",
+             p->done, p->all, p->objects, (double)p->bytes / 1e6);
+    progress_show("%s", text);
+    if (posix_now_ns() < j->told_ns + LINE_EVERY_NS)
+        return;
+    j->told_ns = posix_now_ns();
+    if (!isatty(STDERR_FILENO))
+        fprintf(stderr, "t4 %s: %s\n", j->v->name, text);
+}
+
+static void
+tell_problem(void *job, const char *database, const struct error *what)
+{
+    const struct backup_job *j = job;
+    struct error e = *what;
+
+    if (database != NULL)
+        error_wrap(&e, "%s", database);
+    progress_hold(true);
+    if (what->status == T4_OK)
+        command_warn(j->v, "%s", e.message);
+    else
+        complain(j->v, &e, EXIT_FAILED);
+    progress_hold(false);
+}
+
+static void
+print_databases(void *job, const struct backup_index *x)
+{
+    (void)job;
+    printf("%-16s  %16s  %8s  %8s  NAME\n", "ID", "REVISION", "BRANCHES", "SAVED IN");
+    for (const struct backup_entry *e = x->at + 1; e < x->at + x->n; e++)
+        printf("%016" PRIx64 "  %16" PRId64 "  %8" PRIu64 "  %8" PRIu64 "  %s%s\n", e->id,
+               e->revision, e->branches, e->saved_in, e->name,
+               e->is_dropped ? " (dropped)" : "");
+}
+
+static void
+print_backup(void *job, const struct backup_index *x)
+{
+    struct backup_job *j = job;
+    char time[WHEN_BYTES];
+    size_t failed = 0;
+
+    if (!j->has_heading)
+        puts("NUMBER  DATABASES  FAILED  BEGAN");
+    j->has_heading = true;
+    for (size_t i = 0; i < x->n; i++)
+        failed += x->at[i].saved_in != x->number && !x->at[i].is_dropped;
+    printf("%6" PRIu64 "  %9zu  %6zu  %s\n", x->number, x->n - 1, failed,
+           when_format(x->time_ms, time));
+}
+
+static int
+print_outcome(const struct backup_job *j, enum backup_action action,
+              const struct backup_result *r)
+{
+    const struct backup_progress *n = &r->counts;
+    const char *const done[] = {[SAVE] = n->failed > 0 ? "saved only in part" : "saved",
+                                [VERIFY] = n->failed > 0 ? "is not intact" : "is intact",
+                                [RESTORE] =
+                                    n->failed > 0 ? "restored in part" : "restored"};
+    char time[WHEN_BYTES];
+
+    if (action != LIST) {
+        printf("Backup %" PRIu64 " of %s %s\ndatabases: %" PRIu64, r->number,
+               when_format(r->time_ms, time), done[action], n->all);
+        if (action == SAVE)
+            printf(", unchanged: %" PRIu64, n->unchanged);
+        printf(", failed: %" PRIu64 ", objects: %" PRIu64 ", bytes: %" PRIu64
+               ", store requests: %" PRIu64 "\n",
+               n->failed, n->objects, n->bytes, r->requests);
+    }
+    if (action == VERIFY && n->failed > 0)
+        puts("Later backups share its objects; t4 backup save --full makes one that does "
+             "not");
+    if (action == RESTORE)
+        printf("Revisions continue above %" PRId64 "\n%s", r->revision,
+               j->flags->only == NULL ? "Start the servers with this --object-store and "
+                                        "empty data directories\n"
+                                      : "");
+    return n->failed > 0 && action != RESTORE ? EXIT_FAILED : EXIT_OK;
+}
+
+/* --- the servers -------------------------------------------------------------------- */
+
+static t4_status
+ask_fleet(struct backup_job *j, const char *method, const void *request,
+          const ProtobufCMessageDescriptor *type, void *response, struct error *error)
+{
+    struct client_session *s = j->session;
+
+    if (s->client == NULL &&
+        endpoints_connect(s->v, s->queue, &s->client, error) != T4_OK)
+        return error->status;
+    if (!flag_given(s->v, "command-timeout"))
+        s->v->client.command_timeout_ns = (int64_t)CALL_NS;
+    return client_session_call(s, s->client, method, request, type, response, error) == 0
+               ? T4_OK
+               : error->status;
+}
+
+static t4_status
+flush_fleet(struct backup_job *j, struct error *error)
+{
+    T4__V1__DatabaseFlushRequest request = T4__V1__DATABASE_FLUSH_REQUEST__INIT;
+    T4__V1__DatabaseFlushResponse *r;
+
+    if (ask_fleet(j, "/t4.v1.Database/Flush", &request,
+                  &t4__v1__database_flush_response__descriptor, &r, error) != T4_OK)
+        return error_wrap(error, "cannot have the servers upload their writes");
+    if (r->warning[0] != '\0')
+        command_warn(j->v, "%s", r->warning);
+    j->served_url = joined(j, r->url, "");
+    client_free_answer(r);
+    return T4_OK;
+}
+
+/* This needs root, as the last step does. */
+static t4_status
+find_fleet(struct backup_job *j, struct error *error)
+{
+    T4__V1__DatabaseSummaryRequest request = T4__V1__DATABASE_SUMMARY_REQUEST__INIT;
+    T4__V1__DatabaseSummaryResponse *r;
+
+    if (ask_fleet(j, "/t4.v1.Database/Summary", &request,
+                  &t4__v1__database_summary_response__descriptor, &r, error) != T4_OK)
+        return error->status;
+    j->served_url = joined(j, r->url, "");
+    client_free_answer(r);
+    return T4_OK;
+}
+
+static t4_status
+attach_restored(void *job, const struct record *r, struct error *error)
+{
+    struct backup_job *j = job;
+    T4__V1__DatabaseAttachRequest request = T4__V1__DATABASE_ATTACH_REQUEST__INIT;
+    struct owned *memory;
+    void *root = owned_new(1, &memory), *response;
+    t4_status status;
+
+    request.database =
+        message_from_json(&t4__v1__database_info__descriptor, r->json, memory);
+    request.url = catalog_url_of(j->served_url, r);
+    request.replace = true;
+    status = ask_fleet(j, "/t4.v1.Database/Attach", &request,
+                       &t4__v1__database_response__descriptor, &response, error);
+    if (status == T4_OK)
+        client_free_answer(response);
+    mem_free(request.url);
+    owned_free(root);
+    return status;
+}
+
+/* --- the stores --------------------------------------------------------------------- */
+
+/* Keys seal both stores, so that a backup is never left unencrypted by mistake. */
+static const char *
+with_seal(const struct backup_job *j, const char *url)
+{
+    const struct backends_options *o = &j->settings.backends;
+
+    for (size_t i = 0; i < o->n_store_settings && !object_url_names(url, "seal", 4); i++)
+        if (name_matches("seal.key*", o->store_settings[i].name))
+            return joined(j, "seal+", url);
+    return url;
+}
+
+static t4_status
+read_store_flags(struct backup_job *j, struct error *error)
+{
+    const char *url = j->v->word[0];
+    t4_status status;
+
+    if (!backends_is_url(url)) {
+        error_set(error, T4_E_INVALID, "the backup's place is not a URL");
+        return error_hint(error, "write it as s3://bucket/prefix or file:///path");
+    }
+    /* Only a server may know which of these plugins its fleet uses. */
+    status =
+        given_settings(j->v, joined(j, "seal+s3+gs+az+file+", url), &j->settings, error);
+    j->options = (struct backup_options){
+        .set = &j->settings.set,
+        .url = with_seal(j, url),
+        .fleet_objects = backends_object_options(&j->settings.backends),
+        .tmp = j->flags->tmp,
+        .number = (uint64_t)j->flags->number,
+        .is_full = j->flags->full,
+        .above_revision = j->flags->above_revision,
+        .progress = show_counts,
+        .tell = tell_problem,
+        .arg = j};
+    return status != T4_OK
+               ? status
+               : given_second_store(j->v, &j->settings, "backup-plugin-option",
+                                    &j->flags->options, j->options.url,
+                                    &j->options.objects, error);
+}
+
+static t4_status
+choose_fleet(struct backup_job *j, enum backup_action action, struct error *error)
+{
+    const char *url = j->settings.backends.place.object_store;
+    bool names_servers =
+        client_flag_typed(j->v, "endpoints") || endpoints_are_named(j->v->environment);
+
+    if (action == SAVE && (url == NULL || names_servers) &&
+        flush_fleet(j, error) != T4_OK) {
+        if (url == NULL)
+            return error->status;
+        command_warn(j->v, "%s; saving what the bucket has", error->message);
+    }
+    if (j->flags->only != NULL && find_fleet(j, error) != T4_OK)
+        return error->status;
+    if (url == NULL && (url = j->served_url) == NULL) {
+        error_set(error, T4_E_INVALID, "the target is missing");
+        return error_hint(
+            error,
+            "give --object-store an empty prefix, or restore one database with --only");
+    }
+    j->options.fleet_url = with_seal(j, url);
+    if (j->flags->options.n > 0 || !stores_overlap(url, j->options.url))
+        return T4_OK;
+    error_set(
+        error, T4_E_INVALID,
+        "the backup and the fleet are in the same place, or one is inside the other");
+    return error_hint(error, "keep backups in another bucket");
+}
+
+static t4_status
+perform(struct backup_job *j, struct backup *b, enum backup_action action,
+        struct error *error)
+{
+    const char *only = j->flags->only;
+    t4_status status;
+
+    if (action == LIST)
+        return backup_list(b, j->flags->number > 0 ? print_databases : print_backup,
+                           error);
+    progress_begin(j->v->name,
+                   action == VERIFY ? "nothing was changed"
+                                    : "run the same command again to continue",
+                   NULL);
+    status = action == SAVE     ? backup_save(b, error)
+             : action == VERIFY ? backup_verify(b, error)
+             : only != NULL     ? backup_restore_one(b, only, attach_restored, error)
+                                : backup_restore(b, error);
+    progress_end();
+    return status;
+}
+
+static int
+run_action(struct invocation *v, struct client_session *s, enum backup_action action)
+{
+    struct backup_job j = {
+        .v = v, .flags = v->flags, .session = s, .told_ns = posix_now_ns()};
+    struct backup_result result = {0};
+    struct error error = {0};
+    struct backup *b;
+    t4_status status = read_store_flags(&j, &error);
+    int failure = status == T4_OK ? EXIT_FAILED : EXIT_USAGE;
+
+    umask(077);
+    if (status == T4_OK && s != NULL)
+        status = choose_fleet(&j, action, &error);
+    if (status == T4_OK) {
+        if ((status = backup_open(&j.options, &b, &error)) == T4_OK)
+            status = perform(&j, b, action, &error);
+        backup_close(b, &result);
+    }
+    run_options_free(&j.settings);
+    return status == T4_OK ? print_outcome(&j, action, &result)
+                           : complain(v, &error, failure);
+}
+
+static int
+save(struct client_session *s)
+{
+    return run_action(s->v, s, SAVE);
+}
+
+static int
+list(struct invocation *v)
+{
+    return run_action(v, NULL, LIST);
+}
+
+static int
+verify(struct invocation *v)
+{
+    return run_action(v, NULL, VERIFY);
+}
+
+static int
+restore(struct client_session *s)
+{
+    return run_action(s->v, s, RESTORE);
+}
+
+/* clang-format off */
+#define WHICH(help) FLAG(backup_flags, number, "number", NUMBER, "N", help, .valid = "1 to 9999999999")
+#define OPTIONS FLAG(backup_flags, options, "backup-plugin-option", LIST, "PLUGIN.NAME=VALUE", \
+                     "a setting for the backup's store; that plugin then gets none of the fleet's")
+#define KEYS SHOWN_SETTING("database-key-dir", "DIR", "the seal keys of the fleet's databases")
+#define TMP FLAG(backup_flags, tmp, "tmp", PATH, "DIR", "directory for temporary files", .default_text = "/tmp", .variable = "TMPDIR")
+
+static const struct flag save_flags[] = {
+    SHOWN_SETTING("object-store", "URL", "the fleet's store; default: ask its servers"),
+    SWITCH(backup_flags, full, "full", "copy everything again, and share nothing with earlier backups"),
+    KEYS, OPTIONS, TMP, FLAGS_END};
+static const struct flag list_flags[] = {WHICH("list the databases of this backup"), OPTIONS, FLAGS_END};
+static const struct flag verify_flags[] = {WHICH("this backup; default: the newest"), KEYS, OPTIONS, FLAGS_END};
+static const struct flag restore_flags[] = {
+    SHOWN_SETTING("object-store", "URL", "an empty prefix for the fleet"),
+    FLAG(backup_flags, only, "only", NAME, "NAME", "restore this database into the running fleet"),
+    WHICH("this backup; default: the newest"),
+    FLAG(backup_flags, above_revision, "above-revision", NUMBER, "REVISION",
+         "continue above this revision too; the backup may then be read-only", .valid = "1 to 1000000000000000000"),
+    SHOWN_SETTING("accept-loss", NULL, "go on without the databases that cannot be restored"),
+    KEYS, OPTIONS, TMP, FLAGS_END};
+
+#define SUBCOMMAND(word, what_, ...) \
+    &(const struct command){.name = #word, .what = what_, .usage = "[--FLAG=VALUE]... URL", .least = 1, .most = 1, \
+                            .flags = word##_flags, .flags_bytes = sizeof(struct backup_flags), __VA_ARGS__}
+#define WITH_SERVERS .takes = TAKES_CLIENT_FLAGS | TAKES_SETTINGS, .unused = "database branch* write-out data-dir"
+#define ALONE .takes = TAKES_SETTINGS, .unused = "object-store branch* data-dir"
+
+const struct command backup_command = {
+    .name = "backup",
+    .what = "back up a whole fleet, and restore it or one of its databases",
+    .subcommand = (const struct command *const[]){
+        SUBCOMMAND(save, "copy what is new in the catalog and in every database", WITH_SERVERS, .ask = save),
+        SUBCOMMAND(list, "list the backups, or the databases of one", ALONE, .run = list),
+        SUBCOMMAND(verify, "read and check everything that a restore needs", ALONE, .run = verify),
+        SUBCOMMAND(restore, "bring the fleet back, or one database", WITH_SERVERS, .ask = restore),
+        NULL},
+};
+/* clang-format on */

@@ -1,0 +1,363 @@
+/*
+ * chain.c - copies archives and slots, and checks that each continues the one before.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "data/copier/copier_int.h"
+#include "format/entry.h"
+
+#define READ_AHEAD 8u
+#define UNLISTED_SLOTS                                                                   \
+    64u /* a round ends this far after its listing, even if the leader goes on */
+
+static const uint8_t no_hash[HASH_BYTES];
+
+static bool
+is_same_hash(const uint8_t *a, const uint8_t *b)
+{
+    return memcmp(a, b, HASH_BYTES) == 0;
+}
+
+/* --- archives ----------------------------------------------------------------------- */
+
+static struct t4_slice
+own_part(const struct round *r, const struct buffer *key)
+{
+    size_t n = r->image->folder.id != 0 ? BRANCH_FOLDER_BYTES - 1 : 0;
+
+    return slice_of(key->data + n, key->len - n);
+}
+
+static t4_status
+list_archives(struct round *r)
+{
+    struct database_image *d = r->image;
+    uint64_t next = d->manifest.archive.next_slot, floor = d->manifest.floor.next_slot,
+             first, last;
+    char room[IMAGE_KEY_BYTES];
+    struct copier_listing l = {.store = r->copier->options.source,
+                               .prefix = image_key(room, d->folder, "log/")};
+    t4_status status = T4_OK;
+
+    while (next < floor &&
+           (status = copier_list_next(r->copier, &l, r->error)) == T4_OK && !l.has_ended)
+        if (archive_key_parse(own_part(r, &l.key), &first, &last) && first <= next &&
+            last >= next) {
+            buffer_append_u64(&d->archives, first);
+            buffer_append_u64(&d->archives, last);
+            next = last + 1;
+        }
+    copier_list_free(&l);
+    if (status != T4_OK || next >= floor)
+        return status;
+    return error_set(r->error, T4_E_NOTFOUND, "no archive below %s of %s holds slot %llu",
+                     room, object_url(l.store), (unsigned long long)next);
+}
+
+/* False: none of the image's archives has that slot. */
+static bool
+find_archive(const struct database_image *d, uint64_t slot, char key[ARCHIVE_KEY_BYTES])
+{
+    for (struct byte_reader all = reader_of(buffer_slice(&d->archives));
+         reader_left(&all) > 0;) {
+        uint64_t first = reader_u64(&all), last = reader_u64(&all);
+
+        if (first <= slot && slot <= last) {
+            archive_key(key, first, last);
+            return true;
+        }
+    }
+    return false;
+}
+
+static t4_status
+get_archive(struct round *r, const char *key, struct archive *a)
+{
+    t4_status status = round_get(r, r->image->folder, key);
+    char name[ARCHIVE_KEY_BYTES];
+
+    if (status != T4_OK)
+        return status;
+    CHECK(archive_decode(buffer_slice(&r->body), a) == T4_OK);
+    archive_key(name, a->begin.next_slot, a->end.next_slot - 1);
+    return strcmp(name, key) == 0 ? T4_OK : round_damaged(r, key);
+}
+
+static bool
+contradicts(const struct chain_floor *a, const struct chain_floor *b)
+{
+    return a->next_slot == b->next_slot && !is_same_hash(a->hash, b->hash);
+}
+
+/* Its fences stay in their slots (I6).  It counts as checked only with them. */
+static t4_status
+copy_archive(struct round *r, const char *key, struct chain_floor *at)
+{
+    struct round fences = *r;
+    struct archive a = {0};
+    t4_status status = get_archive(r, key, &a);
+
+    fences.body = (struct buffer){0};
+    if (status == T4_OK &&
+        (contradicts(at, &a.begin) || contradicts(&a.end, &r->image->manifest.floor)))
+        status = round_damaged(r, key);
+    for (size_t i = 0; status == T4_OK && i < a.n; i++) {
+        char slot[SLOT_KEY_BYTES];
+
+        slot_key(slot, a.slot[i].slot);
+        if (a.slot[i].skipped && round_presence(r, slot) == OBJECT_ABSENT)
+            status = copier_wait(r->copier, round_copy(&fences, slot), r->error);
+    }
+    *at = a.end;
+    archive_free(&a);
+    buffer_free(&fences.body);
+    return status == T4_OK ? round_put(r, r->image->folder, key) : status;
+}
+
+t4_status
+round_copy_archives(struct round *r)
+{
+    struct byte_reader all = reader_of(buffer_slice(&r->image->archives));
+    struct chain_floor at = r->image->manifest.archive;
+    t4_status status = T4_OK;
+
+    while (status == T4_OK && reader_left(&all) > 0) {
+        uint64_t first = reader_u64(&all), last = reader_u64(&all);
+        char key[ARCHIVE_KEY_BYTES], before[ARCHIVE_KEY_BYTES];
+        bool was_copied;
+
+        archive_key(key, first, last);
+        was_copied = r->previous != NULL && find_archive(r->previous, last, before) &&
+                     strcmp(key, before) == 0;
+        if (round_presence(r, key) < (was_copied ? OBJECT_LISTED : OBJECT_CHECKED))
+            status = copy_archive(r, key, &at);
+    }
+    return status;
+}
+
+/* --- where a round begins ----------------------------------------------------------- */
+
+/* A source that was restored or set back has the same ids, but something else in that slot. */
+static t4_status
+check_last_slot(struct round *r)
+{
+    uint64_t slot = r->previous->end.next_slot - 1;
+    const uint8_t *hash = r->previous->last_slot;
+    char key[ARCHIVE_KEY_BYTES];
+    t4_status status = T4_OK;
+    bool is_same = true;
+
+    if (slot >= r->image->manifest.floor.next_slot) {
+        slot_key(key, slot);
+        status = round_get(r, r->image->folder, key);
+        is_same = status == T4_OK && sha256_is(buffer_slice(&r->body), hash);
+        if (status == T4_E_NOTFOUND && r->is_last_attempt)
+            status = T4_OK;
+    } else if (find_archive(r->image, slot, key)) {
+        struct archive a = {0};
+
+        status = get_archive(r, key, &a);
+        for (size_t i = 0; i < a.n; i++)
+            is_same &= a.slot[i].slot != slot || is_same_hash(a.slot[i].hash, hash) ||
+                       (is_same_hash(hash, no_hash) &&
+                        is_same_hash(a.slot[i].hash, r->previous->end.hash));
+        archive_free(&a);
+    }
+    return status != T4_OK || is_same ? status : round_diverged(r);
+}
+
+static void
+raise_facts(struct database_image *d, int64_t revision, uint64_t time_ms,
+            uint64_t generation)
+{
+    d->revision = revision > d->revision ? revision : d->revision;
+    d->time_ms = time_ms > d->time_ms ? time_ms : d->time_ms;
+    d->generation = generation > d->generation ? generation : d->generation;
+}
+
+t4_status
+round_plan_chain(struct round *r)
+{
+    const struct database_image *p = r->previous;
+    struct database_image *d = r->image;
+    t4_status status = T4_OK;
+
+    d->end = d->manifest.floor;
+    d->revision = 1;
+    raise_facts(d, d->manifest.newest.revision, d->manifest.newest.time_ms,
+                d->manifest.generation);
+    if (r->wanted != NULL)
+        buffer_append_slice(&d->archives, buffer_slice(&r->wanted->archives));
+    else
+        status = list_archives(r);
+    if (status != T4_OK || p == NULL || p->end.next_slot == 0)
+        return status;
+    if (p->end.next_slot > d->end.next_slot &&
+        p->manifest.floor.next_slot <= d->end.next_slot) {
+        d->end = p->end;
+        memcpy(d->last_slot, p->last_slot, HASH_BYTES);
+        raise_facts(d, p->revision, p->time_ms, p->generation);
+    }
+    return check_last_slot(r);
+}
+
+/* --- slots -------------------------------------------------------------------------- */
+
+static t4_status
+moved_on(const struct round *r)
+{
+    return error_set(r->error, T4_E_NOTFOUND, "the log of %s does not match its manifest",
+                     object_url(r->copier->options.source));
+}
+
+static bool
+read_entries(struct database_image *d, const struct segment *s)
+{
+    struct buffer raw = {0};
+    bool good = decompress_append(&raw, s->payload, s->raw_bytes);
+    struct byte_reader all = reader_of(buffer_slice(&raw));
+    uint64_t index = s->first_index;
+
+    for (struct t4_slice bytes; good && segment_entry_next(&all, &bytes); index++) {
+        struct byte_reader head = reader_of(bytes);
+        struct entry e = {0};
+
+        good = entry_decode_head(&head, &e) && e.index == index;
+        raise_facts(d, e.revision, e.time_ms, e.reset.generation);
+    }
+    buffer_free(&raw);
+    return good && !all.bad && index == s->last_index + 1;
+}
+
+/* Applies the readers' rules to the slot that was read, and copies it. */
+static t4_status
+take_slot(struct round *r, const char *key)
+{
+    struct database_image *d = r->image;
+    struct segment s;
+    t4_status status;
+
+    CHECK(segment_decode(buffer_slice(&r->body), &s) == T4_OK);
+    sha256(buffer_slice(&r->body), d->last_slot);
+    if (s.term >= d->end.term && !s.fence) {
+        if (!is_same_hash(s.previous, d->end.hash) ||
+            !segment_follows(&s, d->end.last_index) || !read_entries(d, &s))
+            return round_damaged(r, key);
+        if (s.first_index > d->end.last_index + 1 &&
+            s.first_index > d->manifest.newest.index + 1)
+            return moved_on(r); /* a restore that our manifest lacks */
+        memcpy(d->end.hash, d->last_slot, HASH_BYTES);
+        d->end.last_index = s.last_index;
+    }
+    d->end.term = s.term > d->end.term ? s.term : d->end.term;
+    d->end.next_slot++;
+    if (contradicts(&d->end, &d->manifest.newest.place))
+        return round_damaged(r, key);
+    status = round_put(r, d->folder, key);
+    return r->copier->options.is_unread ? status
+                                        : copier_wait(r->copier, status, r->error);
+}
+
+/* Reads ahead below `listed`.  NOTFOUND with *is_free: the next slot is missing. */
+static t4_status
+copy_until(struct round *r, uint64_t end, uint64_t listed, bool *is_free)
+{
+    const struct database_image *d = r->image;
+    struct object_store *source = r->copier->options.source;
+    char key[SLOT_KEY_BYTES], room[IMAGE_KEY_BYTES];
+    uint64_t ahead =
+        d->end.next_slot + READ_AHEAD; /* a few slots are not worth threads */
+    t4_status status = T4_OK;
+
+    while (status == T4_OK && d->end.next_slot < end) {
+        if (ahead < listed) {
+            slot_key(key, ahead++);
+            object_ahead(source, image_key(room, d->folder, key), SEGMENT_OBJECT_MAX);
+        }
+        slot_key(key, d->end.next_slot);
+        status = round_get(r, d->folder, key);
+        *is_free = status == T4_E_NOTFOUND;
+        if (status == T4_OK)
+            status = take_slot(r, key);
+    }
+    object_ahead_end(source);
+    return status;
+}
+
+t4_status
+round_copy_slots(struct round *r, uint64_t end)
+{
+    return copier_wait(r->copier, copy_until(r, end, end, &(bool){false}), r->error);
+}
+
+static t4_status
+list_slots(struct round *r, uint64_t *end)
+{
+    char prefix[IMAGE_KEY_BYTES], room[IMAGE_KEY_BYTES], key[SLOT_KEY_BYTES];
+    struct copier_listing l = {.store = r->copier->options.source,
+                               .prefix = image_key(prefix, r->image->folder, "wal/")};
+    uint64_t slot;
+    t4_status status;
+
+    slot_key(key, *end = r->image->end.next_slot);
+    buffer_append_slice(&l.key, image_key(room, r->image->folder, key));
+    while ((status = copier_list_next(r->copier, &l, r->error)) == T4_OK && !l.has_ended)
+        if (slot_key_parse(own_part(r, &l.key), &slot))
+            *end = slot + 1;
+    copier_list_free(&l);
+    return status;
+}
+
+/* A free slot is the end, unless the lock, a later segment or a new manifest says otherwise. */
+static t4_status
+check_free_slot(struct round *r, uint64_t listed)
+{
+    const struct database_image *d = r->image;
+    const struct error missing = *r->error;
+    bool is_lost = d->lock.released && d->lock.released_index > d->end.last_index;
+    struct manifest_object now;
+    t4_status status;
+
+    for (uint64_t slot = d->end.next_slot + 1; !is_lost && slot < listed; slot++) {
+        char key[SLOT_KEY_BYTES];
+        struct segment s;
+
+        if (slot > d->end.next_slot + UNLISTED_SLOTS)
+            slot = listed - 1;
+        slot_key(key, slot);
+        if ((status = round_get(r, d->folder, key)) != T4_OK && status != T4_E_NOTFOUND)
+            return status;
+        is_lost = status == T4_OK &&
+                  segment_decode(buffer_slice(&r->body), &s) == T4_OK && !s.fence &&
+                  s.term >= d->end.term &&
+                  (s.term > d->end.term || segment_was_sent_after(&s, d->end.last_index));
+    }
+    if (is_lost)
+        return (*r->error = missing).status;
+    if ((status = round_get(r, d->folder, MANIFEST_KEY)) != T4_OK)
+        return status;
+    if (manifest_decode(buffer_slice(&r->body), &now) != T4_OK)
+        return round_damaged(r, MANIFEST_KEY);
+    return now.floor.next_slot <= d->end.next_slot ? T4_OK : moved_on(r);
+}
+
+t4_status
+round_copy_tail(struct round *r)
+{
+    struct database_image *d = r->image;
+    bool is_free = false;
+    uint64_t listed;
+    t4_status status;
+
+    if (d->end.last_index < d->manifest.newest.index) /* a restore has no entry */
+        d->end.last_index = d->manifest.newest.index;
+    if (r->wanted != NULL) {
+        status = round_copy_slots(r, r->wanted->end.next_slot);
+        return status == T4_OK && contradicts(&d->end, &r->wanted->end) ? moved_on(r)
+                                                                        : status;
+    }
+    if ((status = list_slots(r, &listed)) == T4_OK)
+        status = copy_until(r, listed + UNLISTED_SLOTS, listed, &is_free);
+    return copier_wait(r->copier, is_free ? check_free_slot(r, listed) : status,
+                       r->error);
+}

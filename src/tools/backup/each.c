@@ -1,0 +1,81 @@
+/*
+ * each.c - works on many databases at once, and checks a backup that way.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "tools/backup/backup_int.h"
+
+#define THREADS 16
+
+struct team {
+    struct backup *backup;
+    backup_entry_fn *fn;
+    void *arg;
+    _Atomic size_t next;
+};
+
+void
+backup_tell(struct backup *b, const char *database, const struct error *what)
+{
+    mutex_lock(&b->lock);
+    b->result.counts.failed += what->status != T4_OK;
+    b->options.tell(b->options.arg, database, what);
+    mutex_unlock(&b->lock);
+}
+
+static void *
+take_entries(void *team)
+{
+    struct team *t = team;
+    struct backup *b = t->backup;
+
+    for (size_t i; (i = t->next++) < b->index.n;) {
+        struct error error = {0};
+
+        error.status = t->fn(t->arg, &b->index.at[i], &error);
+        if (error.status != T4_OK)
+            backup_tell(b, b->index.at[i].name, &error);
+        mutex_lock(&b->lock);
+        b->result.counts.done++;
+        b->options.progress(b->options.arg, &b->result.counts);
+        mutex_unlock(&b->lock);
+    }
+    return NULL;
+}
+
+void
+backup_each(struct backup *b, backup_entry_fn *fn, void *arg)
+{
+    struct team t = {b, fn, arg, 1};
+    struct thread thread[THREADS];
+
+    b->result.counts.all = b->index.n - 1;
+    for (size_t i = 0; i < THREADS; i++)
+        thread_start_or_run(&thread[i], "t4-backup", take_entries, &t);
+    for (size_t i = 0; i < THREADS; i++)
+        thread_join(&thread[i]);
+}
+
+static t4_status
+verify_entry(void *backup, struct backup_entry *e, struct error *error)
+{
+    struct backup_pair p = {.backup = backup};
+    t4_status status =
+        e->is_dropped && e->saved_in == 0 ? T4_OK : pair_replay(&p, e, error);
+
+    pair_close(&p);
+    return status;
+}
+
+t4_status
+backup_verify(struct backup *b, struct error *error)
+{
+    t4_status status = backup_load(b, error);
+
+    if (status != T4_OK)
+        return status;
+    if (verify_entry(b, b->index.at, error) != T4_OK)
+        backup_tell(b, FLEET_CATALOG, error);
+    backup_each(b, verify_entry, b);
+    return T4_OK;
+}

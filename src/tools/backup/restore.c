@@ -1,0 +1,377 @@
+/*
+ * restore.c - brings a fleet back, or one of its databases.
+ *
+ * The object `restoring` keeps servers out of the catalog, or the one database, until all is done.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <stdlib.h>
+
+#include "base/hash.h"
+#include "format/servers.h"
+#include "tools/backup/backup_int.h"
+
+#define RESTORES_PREFIX "restores/" /* REVISION, or REVISION.NAME */
+
+struct restoration {
+    struct backup *backup;
+    const char *name; /* NULL: the whole fleet */
+    int64_t served;   /* the highest revision that is known to have been used */
+    struct restoring_object mark;
+};
+
+/* --- the first revision ------------------------------------------------------------- */
+
+static void
+note_served(struct restoration *z, const char *name, int64_t revision)
+{
+    if ((z->name == NULL || name == NULL || strcmp(name, z->name) == 0) &&
+        revision > z->served)
+        z->served = revision;
+}
+
+static void
+note_index(struct restoration *z, const struct backup_index *x)
+{
+    for (size_t i = 0; i < x->n; i++)
+        note_served(z, x->at[i].name, x->at[i].highest_revision);
+}
+
+static t4_status
+note_restores(struct restoration *z, struct error *error)
+{
+    struct copier_listing l = {.store = z->backup->indexes,
+                               .prefix = slice_str(RESTORES_PREFIX)};
+    char key[128], *rest;
+    t4_status status;
+
+    while ((status = copier_list_next(z->backup->requests, &l, error)) == T4_OK &&
+           !l.has_ended) {
+        int64_t revision;
+
+        snprintf(key, sizeof key, "%.*s", (int)l.key.len, (const char *)l.key.data);
+        revision = strtoll(key + strlen(RESTORES_PREFIX), &rest, 10);
+        note_served(z, *rest == '.' ? rest + 1 : NULL, revision);
+    }
+    copier_list_free(&l);
+    return status;
+}
+
+/* The restored fleet may be lost in turn.  Then only the backup can tell which revisions it had. */
+static t4_status
+reserve_revisions(struct restoration *z, struct error *error)
+{
+    struct backup *b = z->backup;
+    struct backup_index newest = {0};
+    t4_status status = backup_read_newest(b, &newest, &(uint64_t){0}, error);
+    char key[128];
+
+    note_served(z, NULL, b->options.above_revision);
+    note_index(z, &b->index);
+    note_index(z, &newest);
+    backup_index_free(&newest);
+    if (status != T4_OK || (status = note_restores(z, error)) != T4_OK ||
+        (status = stored_pass_revision(z->mark.time_ms, &z->served, error)) != T4_OK)
+        return status;
+    z->mark.holder = (uint64_t)z->served;
+    snprintf(key, sizeof key, RESTORES_PREFIX "%020" PRId64 "%s%s", z->served,
+             z->name != NULL ? "." : "", z->name != NULL ? z->name : "");
+    if (copier_create(b->requests, slice_str(key), slice_str("\n"), false, error) ==
+            T4_OK ||
+        b->options.above_revision > 0)
+        return T4_OK;
+    error_wrap(error, "cannot note this restore in the backup");
+    return error_hint(error, "allow writes below index/" RESTORES_PREFIX
+                             ", or give --above-revision "
+                             "the highest revision that clients may have seen");
+}
+
+/* --- the target --------------------------------------------------------------------- */
+
+static t4_status
+refuse_used(const struct backup_pair *p, struct error *error)
+{
+    error_set(error, T4_E_EXISTS, "%s is not empty", object_url(p->live));
+    return error_hint(error, "restore into an empty prefix; --only=NAME restores one "
+                             "database of a running fleet");
+}
+
+/* EXISTS: it has a lock that no restore has written, or that a server has taken since. */
+static t4_status
+read_restored_lock(struct backup_pair *p, struct lock_object *out, struct error *error)
+{
+    struct buffer text = {0};
+    t4_status status = copier_get(p->backup->requests, p->live, slice_str(LOCK_KEY),
+                                  OBJECT_TEXT_MAX, &text, error);
+
+    if (status == T4_OK && (lock_decode(buffer_slice(&text), out) != T4_OK ||
+                            strcmp(out->address, RESTORE_ADDRESS) != 0))
+        status = refuse_used(p, error);
+    buffer_free(&text);
+    return status;
+}
+
+static t4_status
+check_empty(struct backup_pair *p, struct error *error)
+{
+    struct copier_listing l = {.store = p->live};
+    t4_status status;
+
+    while ((status = copier_list_next(p->copier, &l, error)) == T4_OK && !l.has_ended &&
+           slice_has_prefix(buffer_slice(&l.key), slice_str(PROBE_PREFIX)))
+        continue;
+    copier_list_free(&l);
+    return l.has_ended ? status : refuse_used(p, error);
+}
+
+/* Creates the mark, or takes over that of an interrupted run.  EXISTS: the prefix is in use. */
+static t4_status
+reserve_prefix(struct restoration *z, struct backup_pair *p, struct error *error)
+{
+    struct backup *b = z->backup;
+    struct t4_slice key = slice_str(RESTORING_KEY);
+    struct buffer text = {0};
+    uint8_t hash[HASH_BYTES];
+    t4_status status;
+
+    backup_index_encode(&text, &b->index);
+    sha256(buffer_slice(&text), hash);
+    pair_set_direction(p, NULL, p->live);
+    status = copier_get(p->copier, p->live, key, OBJECT_TEXT_MAX, &text, error);
+    if (status == T4_OK && (restoring_decode(buffer_slice(&text), &z->mark) != T4_OK ||
+                            memcmp(z->mark.sha256, hash, HASH_BYTES) != 0 ||
+                            (int64_t)z->mark.holder <= z->served)) {
+        error_set(error, T4_E_EXISTS, "%s holds an unfinished restore of %.200s",
+                  object_url(p->live), z->mark.source);
+        status = error_hint(
+            error, "repeat that one, or delete all objects below the fleet's prefix");
+    } else if (status == T4_E_NOTFOUND && (status = check_empty(p, error)) == T4_OK) {
+        z->mark = (struct restoring_object){.lineage = b->index.lineage,
+                                            .time_ms = b->env->wall_ns(b->env->state) /
+                                                       MILLISECOND};
+        memcpy(z->mark.sha256, hash, HASH_BYTES);
+        snprintf(z->mark.source, sizeof z->mark.source,
+                 "a backup (t4 backup restore --number=%" PRIu64 ")", b->index.number);
+        status = reserve_revisions(z, error);
+        restoring_encode(&text, &z->mark);
+        if (status == T4_OK)
+            status = copier_create(p->copier, key, buffer_slice(&text), false, error);
+    }
+    buffer_free(&text);
+    return status;
+}
+
+static t4_status
+fill_prefix(struct restoration *z, struct backup_pair *p, const struct backup_entry *e,
+            struct error *error)
+{
+    struct backup *b = z->backup;
+    struct lock_object lock;
+    t4_status status = read_restored_lock(p, &lock, error);
+
+    if (status != T4_E_NOTFOUND)
+        return status == T4_OK && lock.holder != z->mark.holder ? refuse_used(p, error)
+                                                                : status;
+    status = pair_replay(p, e, error);
+    if (status == T4_OK && e->id != 0 && z->name == NULL)
+        status =
+            copier_create(p->copier, slice_str(FLEET_KEY),
+                          catalog_claim(b->options.fleet_url, p->live), false, error);
+    return status == T4_OK
+               ? backup_revive(p, &z->mark, e->id == 0 ? &b->records : NULL, error)
+               : status;
+}
+
+/* Once the prefix has its lock, a mark that stays does no harm. */
+static void
+release_prefix(struct restoration *z, struct backup_pair *p)
+{
+    struct t4_slice key = slice_str(RESTORING_KEY);
+
+    z->backup->result.revision = (int64_t)z->mark.holder;
+    copier_remove(p->copier, &key, 1, &(struct error){0});
+}
+
+/* --- a fleet ------------------------------------------------------------------------ */
+
+/* Attached databases come to lie where a creation puts them.  A deletion that had begun finds no lock. */
+static bool
+forget_place(struct record *r)
+{
+    size_t before = json_object_size(r->json);
+
+    member_set(r->json, "url", NULL);
+    member_set(r->json, "path", NULL);
+    member_set(r->json, "lost", NULL);
+    member_set(r->json, "counter", NULL);
+    return json_object_size(r->json) != before;
+}
+
+static t4_status
+restore_entry(void *restoration, struct backup_entry *e, struct error *error)
+{
+    struct restoration *z = restoration;
+    const struct record *r = stored_records_find(&z->backup->records, e->id);
+    struct backup_pair p = {.backup = z->backup};
+    t4_status status;
+
+    if (r == NULL)
+        return error_set(error, T4_E_UNSUPPORTED,
+                         "this version of t4 cannot read its record");
+    if (e->is_dropped && e->saved_in == 0)
+        return T4_OK;
+    if ((status = pair_open_live(&p, r, error)) == T4_OK)
+        status = fill_prefix(z, &p, e, error);
+    pair_close(&p);
+    return status;
+}
+
+t4_status
+backup_restore(struct backup *b, struct error *error)
+{
+    struct restoration z = {.backup = b, .served = b->options.above_revision};
+    struct backup_pair catalog = {.backup = b, .live = b->catalog};
+    t4_status status = backup_load(b, error);
+
+    for (size_t i = 0; i < b->records.n; i++)
+        b->records.at[i].is_changed =
+            b->records.at[i].is_valid && forget_place(&b->records.at[i].record);
+    if (status == T4_OK)
+        status = reserve_prefix(&z, &catalog, error);
+    if (status == T4_OK)
+        backup_each(b, restore_entry, &z);
+    if (status == T4_OK && b->result.counts.failed > 0 &&
+        !b->options.set->lead.accept_loss) {
+        error_set(error, T4_E_CORRUPT,
+                  "%" PRIu64 " of %" PRIu64
+                  " databases were not restored, so no server starts there yet",
+                  b->result.counts.failed, b->result.counts.all);
+        status = error_hint(
+            error,
+            "run the command again to continue; --accept-loss goes on without them");
+    }
+    if (status == T4_OK)
+        status = fill_prefix(&z, &catalog, b->index.at, error);
+    if (status == T4_OK)
+        release_prefix(&z, &catalog);
+    pair_close(&catalog);
+    return status;
+}
+
+/* --- one database ------------------------------------------------------------------- */
+
+/* The live one of that name, or else the last to be created. */
+static const struct backup_entry *
+choose_entry(const struct backup *b, const char *name, struct record *out)
+{
+    const struct backup_entry *best = NULL;
+
+    for (const struct backup_entry *e = b->index.at + 1; e < b->index.at + b->index.n;
+         e++) {
+        const struct record *r =
+            strcmp(e->name, name) == 0 ? stored_records_find(&b->records, e->id) : NULL;
+
+        if (r != NULL && (best == NULL || !e->is_dropped ||
+                          (best->is_dropped && member_int(r->json, "created") >
+                                                   member_int(out->json, "created")))) {
+            best = e;
+            record_copy(out, r);
+        }
+    }
+    return best;
+}
+
+/* Looks at all that have had the name.  The one that has it now keeps its seal key. */
+static t4_status
+note_namesakes(struct restoration *z, const struct stored_records *now,
+               struct record *next, struct error *error)
+{
+    t4_status status = T4_OK;
+
+    note_served(z, NULL, now->revision);
+    for (size_t i = 0; status == T4_OK && i < now->n; i++) {
+        const struct record *r = &now->at[i].record;
+        const char *key = member_text(r->json, "seal_key");
+        struct backup_pair p = {.backup = z->backup};
+
+        if (!now->at[i].is_valid || strcmp(r->name, z->name) != 0)
+            continue;
+        if (r->state == RECORD_READY && key[0] == '\0' &&
+            json_object_get(next->json, "seal_key") != NULL) {
+            error_set(error, T4_E_INVALID,
+                      "%s has a seal key in the backup, but not in the fleet", r->name);
+            return error_hint(error,
+                              "drop it first, so that it gets the backup's settings");
+        }
+        if (r->state == RECORD_READY)
+            member_set_text(next->json, "seal_key", key);
+        if (stored_has_data(&now->at[i]))
+            pair_open_live(&p, r, error);
+        status =
+            stored_note_revision(z->backup->options.set, r, p.live, &z->served, error);
+        pair_close(&p);
+    }
+    return status;
+}
+
+/* A new id keeps the servers' old directories out.  A second run arrives at the same one. */
+static t4_status
+reserve_new_prefix(struct restoration *z, struct backup_pair *p,
+                   const struct stored_records *now, struct record *r,
+                   struct error *error)
+{
+    const struct backup_index *x = &z->backup->index;
+    t4_status status = T4_E_EXISTS;
+
+    forget_place(r);
+    while (status == T4_E_EXISTS) {
+        bool is_taken = false;
+
+        r->tenant.id = hash_bytes(r->tenant.id, &x->time_ms, sizeof x->time_ms) | 1;
+        for (size_t i = 0; i < now->n; i++)
+            is_taken |= now->at[i].record.tenant.id == r->tenant.id;
+        pair_close(p);
+        if (!is_taken && (status = pair_open_live(p, r, error)) == T4_OK)
+            status = reserve_prefix(z, p, error);
+    }
+    return status;
+}
+
+t4_status
+backup_restore_one(struct backup *b, const char *name, backup_attach_fn *attach,
+                   struct error *error)
+{
+    struct restoration z = {
+        .backup = b, .name = name, .served = b->options.above_revision};
+    struct backup_pair p = {.backup = b};
+    const struct backup_entry *e;
+    struct stored_records now = {0};
+    struct record r = {0};
+    t4_status status = backup_load(b, error);
+
+    if (status != T4_OK)
+        return status;
+    if ((e = choose_entry(b, name, &r)) == NULL) {
+        error_set(error, T4_E_NOTFOUND, "backup %" PRIu64 " has no database %.64s",
+                  b->index.number, name);
+        return error_hint(error,
+                          "t4 backup list --number=N shows the databases of a backup");
+    }
+    b->result.counts.all = 1;
+    status =
+        stored_records_read(b->options.set, b->catalog, b->options.tmp, 0, &now, error);
+    if (status == T4_OK)
+        status = note_namesakes(&z, &now, &r, error);
+    if (status == T4_OK)
+        status = reserve_new_prefix(&z, &p, &now, &r, error);
+    if (status == T4_OK)
+        status = fill_prefix(&z, &p, e, error);
+    if (status == T4_OK)
+        status = attach(b->options.arg, &r, error);
+    if (status == T4_OK) /* until now, it has let a second run find the finished copy */
+        release_prefix(&z, &p);
+    stored_records_free(&now);
+    record_free(&r);
+    pair_close(&p);
+    return status;
+}

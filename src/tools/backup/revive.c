@@ -1,0 +1,170 @@
+/*
+ * revive.c - turns copied objects into databases that servers accept.
+ *
+ * Each log ends with a jump of its revisions (I10), and each database gets a released lock,
+ * main last.  The bytes depend only on the image and the mark, so a second run writes the same.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "format/entry.h"
+#include "log/leadership/reseed.h"
+#include "log/objectlog/objectlog.h"
+#include "tools/backup/backup_int.h"
+
+#define SKIPPED_TERMS 10000000u /* above those that a surviving server may remember */
+
+struct revival {
+    struct copier *copier;
+    struct database_image *image; /* it follows what is appended */
+    struct buffer text, entry;
+    struct error *error;
+};
+
+static t4_status
+create_object(struct revival *v, const char *key)
+{
+    char room[IMAGE_KEY_BYTES];
+
+    return copier_create(v->copier, image_key(room, v->image->folder, key),
+                         buffer_slice(&v->text), false, v->error);
+}
+
+/* Appends v->entry, or a fence if that is empty. */
+static t4_status
+append_slot(struct revival *v)
+{
+    struct database_image *d = v->image;
+    struct segment s = {.cluster_id = d->lock.cluster_id,
+                        .lineage = d->lock.lineage,
+                        .generation = d->manifest.generation,
+                        .term = d->manifest.term,
+                        .rule = RULE_OBJECT,
+                        .fence = v->entry.len == 0};
+    struct buffer raw = {0}, payload = {0};
+    char key[SLOT_KEY_BYTES];
+
+    if (!s.fence) {
+        segment_entry_append(&raw, buffer_slice(&v->entry));
+        compress_append(&payload, buffer_slice(&raw));
+        s.raw_bytes = (uint32_t)raw.len;
+        s.payload = buffer_slice(&payload);
+        s.committed = d->end.last_index++;
+        s.first_index = s.last_index = d->end.last_index;
+        memcpy(s.previous, d->end.hash, HASH_BYTES);
+    }
+    objectlog_encode_segment(&v->text, &s);
+    if (!s.fence)
+        sha256(buffer_slice(&v->text), d->end.hash);
+    buffer_free(&raw);
+    buffer_free(&payload);
+    buffer_clear(&v->entry);
+    slot_key(key, d->end.next_slot++);
+    return create_object(v, key);
+}
+
+static struct entry
+next_head(const struct database_image *d)
+{
+    struct entry e = {.index = d->end.last_index + 1,
+                      .term = d->manifest.term,
+                      .time_ms = d->time_ms,
+                      .revision = d->revision + 1,
+                      .kind = ENTRY_NORMAL,
+                      .mutations = 1};
+
+    if (d->lock.data_format >= DATA_FORMAT_ORIGINS)
+        e.origin = origin_of_task(BACKUP_TASK);
+    return e;
+}
+
+static t4_status
+append_record(struct revival *v, const struct stored_record *r)
+{
+    struct entry e = next_head(v->image);
+
+    buffer_clear(&v->text);
+    record_encode(&v->text, &r->record);
+    entry_encode_head(&v->entry, &e);
+    entry_add(&v->entry, &(struct mutation){.space = SPACE_KEYS,
+                                            .key = r->key,
+                                            .value = buffer_slice(&v->text),
+                                            .create_revision = r->create_revision,
+                                            .version = r->version + 1});
+    v->image->revision = e.revision;
+    return append_slot(v);
+}
+
+static t4_status
+extend_log(struct revival *v, const struct restoring_object *mark,
+           const struct stored_records *changed)
+{
+    struct database_image *d = v->image;
+    char room[IMAGE_KEY_BYTES];
+    struct entry e;
+    t4_status status;
+
+    d->lock.term = d->manifest.term = d->lock.term + SKIPPED_TERMS;
+    manifest_encode(&v->text, &d->manifest);
+    status = copier_replace(v->copier, image_key(room, d->folder, MANIFEST_KEY),
+                            buffer_slice(&v->text), v->error);
+    if (status == T4_OK)
+        status = append_slot(v);
+    for (size_t i = 0; status == T4_OK && changed != NULL && i < changed->n; i++)
+        if (changed->at[i].is_changed)
+            status = append_record(v, &changed->at[i]);
+    e = next_head(d);
+    e.reset = (struct entry_reset){d->generation + 1, d->end.last_index, d->revision};
+    join_encode_reset(d->time_ms + 1, &e, (int64_t)mark->holder, &v->entry);
+    d->revision = e.revision;
+    return status == T4_OK ? append_slot(v) : status;
+}
+
+/* The counter stays, or the fleet would never delete a database that was dropped. */
+static t4_status
+create_lock(struct revival *v, const struct restoring_object *mark)
+{
+    const struct database_image *d = v->image;
+    struct lock_object lock = {.data_format = d->lock.data_format,
+                               .cluster_id = d->lock.cluster_id,
+                               .lineage = d->lock.lineage,
+                               .counter = d->lock.counter,
+                               .term = d->lock.term,
+                               .holder = mark->holder,
+                               .address = RESTORE_ADDRESS,
+                               .rule = RULE_OBJECT,
+                               .released = true,
+                               .released_index = d->end.last_index,
+                               .released_revision = d->revision};
+
+    if (d->lock.move > MOVE_DONE) { /* a move concerns only the old place */
+        lock.move = d->lock.move;
+        memcpy(lock.moved, d->lock.moved, sizeof lock.moved);
+    }
+    lock_encode(&v->text, &lock);
+    return create_object(v, LOCK_KEY);
+}
+
+t4_status
+backup_revive(struct backup_pair *p, const struct restoring_object *mark,
+              const struct stored_records *changed, struct error *error)
+{
+    struct byte_reader extras = reader_of(buffer_slice(&p->image.extras));
+    struct revival v = {.copier = p->copier, .error = error};
+    t4_status status = T4_OK;
+
+    while (status == T4_OK && reader_left(&extras) > 0) {
+        struct t4_slice key = reader_counted(&extras);
+
+        status = copier_create(p->copier, key, reader_counted(&extras), false, error);
+    }
+    for (size_t i = p->image.n; status == T4_OK && i-- > 0;) {
+        v.image = p->image.at[i];
+        if (v.image->lock.move != MOVE_REMOVED)
+            status = extend_log(&v, mark, i == 0 ? changed : NULL);
+        if (status == T4_OK)
+            status = create_lock(&v, mark);
+    }
+    buffer_free(&v.text);
+    buffer_free(&v.entry);
+    return status;
+}

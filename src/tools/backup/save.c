@@ -1,0 +1,285 @@
+/*
+ * save.c - copies the catalog, then the databases that it lists, and writes the index last.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "tools/backup/backup_int.h"
+
+#define COPIES_TRIED 4
+#define NOTE_EVERY_NS (10 * SECOND)
+
+struct saving {
+    struct backup *backup;
+    struct backup_index last, unfinished;
+    uint64_t noted_ns; /* [backup.lock] */
+};
+
+static const uint8_t no_stamp[HASH_BYTES];
+
+static bool
+ends_with(const struct buffer *key, const char *end)
+{
+    size_t n = strlen(end);
+
+    return key->len >= n && memcmp(key->data + key->len - n, end, n) == 0;
+}
+
+/*
+ * Hashes the tags of all locks and registries, which takes one request.  A write needs a lock,
+ * a fork changes a registry, and both have counters.  So while the locks are released, an equal
+ * stamp proves that nothing has changed.  *n_locks shows whether the listing had them all.
+ */
+static t4_status
+take_stamp(struct backup_pair *p, uint8_t stamp[HASH_BYTES], size_t *n_locks,
+           struct error *error)
+{
+    struct copier_listing l = {.store = p->live};
+    struct buffer tags = {0};
+    t4_status status;
+
+    while ((status = copier_list_next(p->backup->requests, &l, error)) == T4_OK &&
+           !l.has_ended &&
+           slice_compare(buffer_slice(&l.key), slice_str(LOCK_KEY)) <= 0) {
+        if (!ends_with(&l.key, LOCK_KEY) && !ends_with(&l.key, REGISTRY_KEY))
+            continue;
+        *n_locks += ends_with(&l.key, LOCK_KEY) && l.tag.len > 0;
+        buffer_append_counted(&tags, buffer_slice(&l.key));
+        buffer_append_counted(&tags, l.tag);
+    }
+    sha256(buffer_slice(&tags), stamp);
+    buffer_free(&tags);
+    copier_list_free(&l);
+    return status == T4_E_CORRUPT ? T4_OK : status; /* the round tells if that matters */
+}
+
+static void
+describe(struct backup_entry *e, const struct store_image *image, size_t n_locks)
+{
+    bool is_at_rest = n_locks == image->n;
+
+    e->revision = image->at[0]->revision;
+    e->branches = image->n - 1;
+    for (size_t i = 0; i < image->n; i++) {
+        const struct database_image *d = image->at[i];
+
+        is_at_rest &= d->lock.released || d->lock.move == MOVE_REMOVED;
+        if (d->revision > e->highest_revision)
+            e->highest_revision = d->revision;
+    }
+    if (!is_at_rest)
+        memcpy(e->stamp, no_stamp, HASH_BYTES);
+}
+
+/* PRECONDITION: that copy cannot be continued. */
+static t4_status
+extend_copy(struct backup_pair *p, struct backup_entry *e, bool has_previous,
+            struct error *error)
+{
+    struct store_image next = {0};
+    struct buffer bytes = {0};
+    t4_status status = pair_open_copy(p, e, error);
+
+    if (status == T4_OK && has_previous &&
+        (status = pair_read_image(p, e, error)) == T4_E_CORRUPT)
+        status = T4_E_PRECONDITION;
+    pair_set_direction(p, p->live, p->copy);
+    if (status == T4_OK)
+        status = copier_round(p->copier, has_previous ? &p->image : NULL, &next, error);
+    if (status == T4_OK) {
+        image_encode(&bytes, &next);
+        status = backup_put_state(p->copier, buffer_slice(&bytes), e->image, error);
+    }
+    image_free(&p->image);
+    p->image = next;
+    buffer_free(&bytes);
+    return status;
+}
+
+/* *e has what the last backup, or an interrupted run of this one, knew. */
+static t4_status
+save_pair(struct backup_pair *p, struct backup_entry *e, struct error *error)
+{
+    struct backup *b = p->backup;
+    uint64_t number = b->index.number;
+    bool continues = e->saved_in == number || (e->saved_in > 0 && !b->options.is_full);
+    uint8_t stamp[HASH_BYTES];
+    size_t n_locks = 0;
+    t4_status status = take_stamp(p, stamp, &n_locks, error);
+
+    if (status != T4_OK)
+        return status;
+    e->saved_in = number;
+    if (continues && e->id != 0 && memcmp(stamp, e->stamp, HASH_BYTES) == 0) {
+        mutex_lock(&b->lock);
+        b->result.counts.unchanged++;
+        mutex_unlock(&b->lock);
+        return T4_OK;
+    }
+    memcpy(e->stamp, stamp, HASH_BYTES);
+    for (int tries = 1;; tries++, continues = false) {
+        if (!continues)
+            e->copy = e->copy < number ? number : e->copy + 1;
+        status = extend_copy(p, e, continues, error);
+        if (status != T4_E_PRECONDITION || tries == COPIES_TRIED)
+            break;
+        error_wrap(error, "copying all of it again");
+        error->status = T4_OK;
+        backup_tell(b, e->name, error);
+    }
+    if (status == T4_OK)
+        describe(e, &p->image, n_locks);
+    if (status == T4_E_CORRUPT && error->hint[0] == '\0')
+        error_hint(error,
+                   "try again; if it stays so, run t4 store repair, or restore it");
+    return status;
+}
+
+static t4_status
+save_entry(void *saving, struct backup_entry *entry, struct error *error)
+{
+    struct saving *s = saving;
+    struct backup *b = s->backup;
+    const struct record *r = stored_records_find(&b->records, entry->id);
+    struct backup_pair p = {.backup = b};
+    struct backup_entry e = *entry;
+    t4_status status = pair_open_live(&p, r, error);
+    bool is_due;
+
+    if (status == T4_OK)
+        status = save_pair(&p, &e, error);
+    pair_close(&p);
+    if (status == T4_E_CORRUPT && member_bool(r->json, "forced"))
+        return T4_OK; /* it was dropped because of that damage */
+    if (status != T4_OK)
+        return status;
+    mutex_lock(&b->lock);
+    *entry = e;
+    is_due = env_now_ns(b->env) >= s->noted_ns + NOTE_EVERY_NS;
+    if (is_due)
+        s->noted_ns = env_now_ns(b->env);
+    mutex_unlock(&b->lock);
+    if (is_due) /* it only saves the next run some reads */
+        backup_write_index(b, 0, error);
+    return T4_OK;
+}
+
+static struct backup_entry
+known_entry(const struct saving *s, uint64_t id, const char *name)
+{
+    const struct backup_entry *known = backup_index_find(&s->unfinished, id);
+    struct backup_entry e = {.id = id};
+
+    if (known != NULL || (known = backup_index_find(&s->last, id)) != NULL)
+        e = *known;
+    snprintf(e.name, sizeof e.name, "%s", name);
+    return e;
+}
+
+static void
+list_databases(struct saving *s, const struct backup_entry *catalog)
+{
+    struct backup *b = s->backup;
+    struct backup_index *x = &b->index;
+
+    x->at = mem_alloc((b->records.n + 1) * sizeof *x->at);
+    x->at[x->n++] = *catalog;
+    for (size_t i = 0; i < b->records.n; i++) {
+        const struct stored_record *stored = &b->records.at[i];
+        const struct record *r = &stored->record;
+        struct backup_entry *e = &x->at[x->n];
+        struct error why = {0};
+
+        if (!stored->is_valid || (stored_has_data(stored) &&
+                                  stored_records_find(&b->records, r->tenant.id) != r)) {
+            error_set(&why, T4_E_INVALID, "its record %.*s is invalid",
+                      (int)stored->key.len, (const char *)stored->key.data);
+            error_hint(&why, "t4 database list says why");
+            backup_tell(b, FLEET_CATALOG, &why);
+        } else if (stored_has_data(stored)) {
+            *e = known_entry(s, r->tenant.id, r->name);
+            e->is_dropped = r->state == RECORD_DROPPED;
+            snprintf(e->seal_key, sizeof e->seal_key, "%s",
+                     member_text(r->json, "seal_key"));
+            x->n++;
+        }
+    }
+    backup_index_sort(x);
+}
+
+/* Servers that start on an emptied bucket make a new fleet, which must not become the newest backup. */
+static t4_status
+check_fleet(struct saving *s, struct error *error)
+{
+    struct backup *b = s->backup;
+    struct cluster_object cluster = {0};
+    struct buffer text = {0};
+    t4_status status = copier_get(b->requests, b->catalog, slice_str(CLUSTER_KEY),
+                                  OBJECT_TEXT_MAX, &text, error);
+
+    if (status == T4_E_NOTFOUND ||
+        (status == T4_OK && cluster_decode(buffer_slice(&text), &cluster) != T4_OK)) {
+        error_set(error, T4_E_INVALID, "%s does not hold the catalog of a fleet",
+                  object_url(b->catalog));
+        status = error_hint(
+            error, "check --object-store; t4 snapshot save backs up a single database");
+    } else if (status == T4_OK && s->last.n > 0 && cluster.lineage != s->last.lineage) {
+        error_set(error, T4_E_INVALID, "the earlier backups there are of another fleet");
+        status = error_hint(error,
+                            "restore that fleet, or save this one under another prefix");
+    }
+    b->index.lineage = cluster.lineage;
+    buffer_free(&text);
+    return status;
+}
+
+/* The records come from the copy, so that they are exactly those that a restore brings back. */
+static t4_status
+save_catalog(struct saving *s, struct error *error)
+{
+    struct backup *b = s->backup;
+    struct backup_entry e = known_entry(s, 0, FLEET_CATALOG);
+    struct backup_pair p = {.backup = b, .live = b->catalog};
+    t4_status status = save_pair(&p, &e, error);
+
+    if (status == T4_OK)
+        status = stored_records_read(b->options.set, p.copy, b->options.tmp,
+                                     p.image.at[0]->end.last_index, &b->records, error);
+    if (status == T4_OK &&
+        (status = backup_put_state(p.copier, buffer_slice(&b->records.bytes),
+                                   b->index.records, error)) == T4_E_PRECONDITION)
+        error_hint(error, "add --full");
+    if (status == T4_OK)
+        list_databases(s, &e);
+    pair_close(&p);
+    return status == T4_OK ? T4_OK : error_wrap(error, "cannot save the catalog");
+}
+
+t4_status
+backup_save(struct backup *b, struct error *error)
+{
+    struct saving s = {.backup = b, .noted_ns = env_now_ns(b->env)};
+    struct backup_index *x = &b->index;
+    t4_status status = backup_read_newest(b, &s.last, &x->number, error);
+
+    x->number++;
+    x->time_ms = b->env->wall_ns(b->env->state) / MILLISECOND;
+    x->is_full = b->options.is_full;
+    if (status == T4_OK)
+        status = check_fleet(&s, error);
+    if (status == T4_OK &&
+        s.last.n == 0) /* only conditions keep it from overwriting (I9) */
+        status = object_probe(b->indexes, slice_str(PROBE_PREFIX), error);
+    if (status == T4_OK && backup_read_index(b, 0, &s.unfinished, error) == T4_OK &&
+        (s.unfinished.number != x->number || s.unfinished.lineage != x->lineage ||
+         s.unfinished.is_full != x->is_full))
+        backup_index_free(&s.unfinished);
+    if (status == T4_OK)
+        status = save_catalog(&s, error);
+    if (status == T4_OK) {
+        backup_each(b, save_entry, &s);
+        status = backup_write_index(b, x->number, error);
+    }
+    backup_index_free(&s.last);
+    backup_index_free(&s.unfinished);
+    return status;
+}
