@@ -95,4 +95,6 @@ with (FleetCluster("--sleep-after=1s") as CLUSTER, storetest.DirStore() as BACKU
     TAP.equal([name for name, good in zip(NAMES, POOL.map(is_restored, NAMES), strict=True) if not good], [],
               "each has its state at the backup's revision, at its old endpoint, and a higher revision")
     list(POOL.map(write, BUSY))
+    backup("restore", "--only=" + BUSY[0], "--endpoints=" + SERVERS[0].address)
+    TAP.ok(is_restored(BUSY[0]), "one that is awake on all servers is restored again, above its new revisions")
 TAP.done()

@@ -65,7 +65,8 @@ ARGUMENTS = {
     "store keys": STOPPED, "store repair": STOPPED + " --dry-run", "store move": STOPPED + " --to=file://{files}/to --dry-run",
     "database set": "a --quota=1GiB", "database attach": "a file:///missing",
     **{"database " + word: "a" for word in ("create", "show", "drop", "undrop", "sleep", "wake", "detach")},
-    **{"backup " + word: "file:///dev/null/missing" for word in ("save", "list", "verify", "restore")},
+    **{"backup " + word: "file:///dev/null/missing" for word in ("save", "list", "verify")},
+    "backup restore": "file:///dev/null/missing --object-store=file:///dev/null/fleet",
     "export": "out", "import": "{files}/export --data-dir=new",
     "plugin check": "{files}/missing.so", "completion": "bash"}
 
