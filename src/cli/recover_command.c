@@ -16,6 +16,10 @@
 #include "server/progress.h"
 #include "server/run.h"
 
+struct recover_flags {
+    bool alone;
+};
+
 static void
 wait_second(unsigned seconds_left)
 {
@@ -24,7 +28,7 @@ wait_second(unsigned seconds_left)
 }
 
 static void
-print_loss(const struct target *t, const struct recovery *r, bool is_accepted)
+print_store(const struct target *t, const struct recovery *r)
 {
     char time[WHEN_BYTES], when[WHEN_BYTES + 3] = "";
 
@@ -35,6 +39,24 @@ print_loss(const struct target *t, const struct recovery *r, bool is_accepted)
         printf(" %" PRIx64, r->lock.member[i].id);
     printf("\nlast leader: %s\n", r->lock.address);
     printf("kept: everything up to revision %" PRId64 "%s\n", r->revision, when);
+}
+
+static void
+print_alone(const struct target *t, const struct recovery *r)
+{
+    print_store(t, r);
+    puts("also kept: every later write that a surviving member has\n"
+         "may be lost: acknowledged writes that only the other members have\n"
+         "the survivors continue after --member-wait, and revisions jump; start all of "
+         "them now\n"
+         "keep the others stopped: without the store, they could still elect a leader\n"
+         "if no data directory survives, run t4 recover --accept-loss");
+}
+
+static void
+print_loss(const struct target *t, const struct recovery *r, bool is_accepted)
+{
+    print_store(t, r);
     printf("%s: all later writes, if there were any\n",
            is_accepted ? "lost" : "would be lost");
     if (is_accepted)
@@ -42,6 +64,12 @@ print_loss(const struct target *t, const struct recovery *r, bool is_accepted)
                "; start the servers with empty data directories\n"
                "this cannot be undone\n",
                r->new_revision);
+    else if (lock_has_votes(&r->lock))
+        puts("nothing was changed; start most members to keep all writes, add --alone to "
+             "keep those that the survivors have, or add --accept-loss if none survives");
+    else if (lock_has_former_voters(&r->lock))
+        puts("nothing was changed; start the surviving members to keep their writes, or "
+             "add --accept-loss");
     else
         puts("nothing was changed; start any member to keep all writes, or add "
              "--accept-loss");
@@ -52,9 +80,11 @@ recover_store(const struct invocation *v, const struct run_options *o,
               struct object_store *store)
 {
     const struct lead_settings *set = &o->set.lead;
+    const struct recover_flags *flags = v->flags;
     struct recovery_options options = {.env = env_posix(),
                                        .store = store,
                                        .timeout_ns = set->timeout_ns,
+                                       .is_alone = flags->alone,
                                        .accept_loss = set->accept_loss,
                                        .wait_second =
                                            set->take_over_now ? NULL : wait_second};
@@ -63,6 +93,10 @@ recover_store(const struct invocation *v, const struct run_options *o,
     struct recovery r;
     t4_status status;
 
+    if (flags->alone && set->accept_loss)
+        return misused(
+            v, "use --alone if a data directory survives, and --accept-loss if none does",
+            "--alone and --accept-loss exclude each other");
     progress_begin("recover", "run the same command again", NULL);
     progress_show("reading the log in the store");
     status = recovery_run(&options, &r, &error);
@@ -70,7 +104,9 @@ recover_store(const struct invocation *v, const struct run_options *o,
     if (status != T4_OK)
         return complain(v, &error, EXIT_FAILED);
     target = target_of_store(v, store, NULL);
-    if (r.is_needed)
+    if (flags->alone && (lock_has_votes(&r.lock) || lock_has_former_voters(&r.lock)))
+        print_alone(&target, &r);
+    else if (r.is_needed)
         print_loss(&target, &r, set->accept_loss);
     else if (r.lock.rule == RULE_LOCAL && !r.lock.released)
         puts("the lock has no members; if its holder is lost, start one server with "
@@ -88,6 +124,8 @@ run(struct invocation *v)
 
 static const struct flag recover_flags[] = {
     SHOWN_SETTING("object-store", "URL", "the store"),
+    SWITCH(recover_flags, alone, "alone",
+           "let the surviving voters continue without a majority"),
     SHOWN_SETTING("accept-loss", NULL, "give up the writes that the store lacks"),
     SHOWN_SETTING("take-over-now", NULL,
                   "skip the 75-second check that no leader is alive"),
@@ -96,10 +134,11 @@ static const struct flag recover_flags[] = {
 
 const struct command recover_command = {
     .name = "recover",
-    .what = "continue after a cluster has lost all its members",
-    .usage = "--object-store=URL [--accept-loss] [--FLAG=VALUE]...",
-    .text = "Without --accept-loss, it only prints what would be lost.\n",
+    .what = "continue after a cluster has lost its members or its majority",
+    .usage = "--object-store=URL [--alone | --accept-loss] [--FLAG=VALUE]...",
+    .text = "Without --alone or --accept-loss, it only prints what would be lost.\n",
     .flags = recover_flags,
+    .flags_bytes = sizeof(struct recover_flags),
     .takes = TAKES_SETTINGS,
     .run = run,
 };

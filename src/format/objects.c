@@ -129,6 +129,12 @@ lock_suits_cluster(const struct lock_object *l)
 }
 
 bool
+lock_has_former_voters(const struct lock_object *l)
+{
+    return l->n_members > 0 && l->member[0].incarnation == FORMER_VOTER;
+}
+
+bool
 lock_has_votes(const struct lock_object *l)
 {
     return l->n_members > 0 && l->epoch != 0;

@@ -95,6 +95,13 @@ struct lock_object {
 bool lock_is_repaired(const struct lock_object *l);
 bool term_is_repair_of(uint64_t term, uint64_t earlier);
 
+/*
+ * `t4 recover --alone` turns voters into members with this incarnation.  Any of them may lead,
+ * but no log counts as complete, so revisions jump.
+ */
+#define FORMER_VOTER UINT64_MAX
+bool lock_has_former_voters(const struct lock_object *l);
+
 bool lock_has_votes(const struct lock_object *l);
 const char *lock_rule_name(const struct lock_object *l);
 

@@ -528,6 +528,28 @@ hear_leader(struct member *m, struct peer_message *p)
     }
 }
 
+/*
+ * [lock] Voters that a recovery has given up can still elect each other, in any term. Nobody
+ * follows their leader, and they stop once they hear of the new generation.
+ */
+static bool
+admit_generation(struct member *m, const struct peer_message *p)
+{
+    uint64_t theirs = p->news.generation;
+
+    if (p->msg.kind == MSG_APPEND && theirs > m->own.generation &&
+        theirs > m->newest_generation) {
+        m->newest_generation = theirs;
+        if (m->machine.by_votes)
+            member_step(m, (struct cluster_event){.kind = EV_RESIGN}, NULL);
+        if (m->machine.role == CLUSTER_FOLLOWER)
+            member_show_voters(m);
+    }
+    if (p->msg.by_votes && (theirs < m->own.generation || theirs < m->newest_generation))
+        return false;
+    return p->msg.kind < MSG_READ_OK || theirs == m->own.generation;
+}
+
 bool
 node_peer_message(struct node *n, uint64_t peer, struct t4_slice message)
 {
@@ -541,8 +563,7 @@ node_peer_message(struct node *n, uint64_t peer, struct t4_slice message)
                 checking_receive(&n->checking, peer, message));
     mutex_lock(&m->lock);
     p.msg.from = member_find(m, peer);
-    if (p.msg.from != SELF && p.msg.from < CLUSTER_MAX &&
-        (p.msg.kind < MSG_READ_OK || p.news.generation == m->own.generation)) {
+    if (p.msg.from != SELF && p.msg.from < CLUSTER_MAX && admit_generation(m, &p)) {
         m->peer[p.msg.from].is_filling = p.news.is_filling;
         if (p.msg.kind == MSG_APPEND)
             hear_leader(m, &p);

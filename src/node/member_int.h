@@ -142,10 +142,11 @@ struct member {
     bool must_trim;      /* a peer needs entries that our log has dropped */
 
     /* Votes */
-    struct buffer lists;       /* of struct voters_record, see member_voters.c */
-    bool must_list, must_jump; /* after ACT_VOTERS */
-    bool must_attach;          /* this term has not started the store thread yet */
-    bool leader_has_votes;     /* as last heard */
+    struct buffer lists;        /* of struct voters_record, see member_voters.c */
+    bool must_list, must_jump;  /* after ACT_VOTERS */
+    bool must_attach;           /* this term has not started the store thread yet */
+    uint64_t newest_generation; /* that a leader has shown us */
+    bool leader_has_votes;      /* as last heard */
     uint64_t offered, unoffered_bytes; /* to the store thread: the last entry; the rest */
     uint32_t lock_holds;               /* see node_cluster_hold_lock() */
 

@@ -74,7 +74,8 @@ member_show_voters(struct member *m)
         list.index = r->index;
         list.term = r->term;
         list.epoch = r->epoch;
-        list.is_open = r->is_open && r->generation >= m->own.generation;
+        list.is_open = r->is_open && r->generation >= m->own.generation &&
+                       r->generation >= m->newest_generation;
         for (uint32_t k = 0; k < r->n; k++) {
             uint32_t i = member_add(m, r->voter[k].id, &list.set);
 

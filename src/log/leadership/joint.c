@@ -485,6 +485,7 @@ append_reset(struct join *j, uint64_t tail_end, struct error *error)
     struct newest base = {l->revision, l->time_ms, 0}; /* of the chain's end ... */
     struct buffer entry = {0};
     struct entry e = {.term = j->term};
+    int64_t known = l->loss.revision;
     t4_status status = T4_OK;
 
     if (l->local_end > tail_end) /* ... or of our own tail above it */
@@ -497,7 +498,9 @@ append_reset(struct join *j, uint64_t tail_end, struct error *error)
     e.reset.base_revision = base.revision;
     if (l->ids.data_format >= DATA_FORMAT_ORIGINS)
         e.origin = origin_of_task(j->is_alone ? ALONE_TASK : "reset");
-    join_encode_reset(l->options.now_ms(l->options.arg), &e, l->loss.revision, &entry);
+    if (lock_has_former_voters(objectlog_lock(l->chain)))
+        known = (known > base.revision ? known : base.revision) + VOTERS_REVISION_GAP;
+    join_encode_reset(l->options.now_ms(l->options.arg), &e, known, &entry);
     /*
      * In a member's log alone, the entry would make that log the best one after a crash. The
      * others would then give up their tails without a word.

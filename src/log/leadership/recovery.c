@@ -1,8 +1,11 @@
 /*
- * recovery.c - frees a store whose members have all lost their disks.
+ * recovery.c - frees a store that has lost all its members, or most of its voters.
  *
- * We take the lock under the rule LOCAL, which says that writes may be missing. If we are
- * interrupted, the next run goes on.  So does --take-over-now, which appends the reset entry too.
+ * Surviving voters only need a lock that names them as members.  They then compare their logs
+ * and jump the revisions, as after a crash of all servers.
+ *
+ * Without survivors, we take the lock under the rule LOCAL, which says that writes may be missing.
+ * If we are interrupted, the next run goes on.  So does --take-over-now, which also jumps.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -73,6 +76,14 @@ check_is_dead(const struct recovery_options *o, struct objectlog *chain,
                       "it needs no recovery; check the network between its servers");
 }
 
+/* An interrupted run has erased the members, whatever they were. */
+static bool
+may_have_had_votes(const struct lock_object *l)
+{
+    return lock_has_votes(l) || lock_has_former_voters(l) ||
+           (l->n_members == 0 && l->data_format >= DATA_FORMAT_VOTES);
+}
+
 static t4_status
 append_reset(const struct recovery_options *o, struct objectlog *chain, uint64_t term,
              struct recovery *r, struct error *error)
@@ -84,7 +95,9 @@ append_reset(const struct recovery_options *o, struct objectlog *chain, uint64_t
     struct buffer entry = {0}, raw = {0};
     t4_status status;
 
-    join_encode_reset(object_checked_time_ms(o->store), &e, 0, &entry);
+    join_encode_reset(
+        object_checked_time_ms(o->store), &e,
+        may_have_had_votes(&r->lock) ? r->revision + VOTERS_REVISION_GAP : 0, &entry);
     segment_entry_append(&raw, buffer_slice(&entry));
     status =
         objectlog_append(chain, e.index, e.index, r->index, buffer_slice(&raw), error);
@@ -114,6 +127,15 @@ accept_loss(const struct recovery_options *o, struct objectlog *chain, struct re
                : status;
 }
 
+static t4_status
+end_votes(const struct recovery_options *o, struct objectlog *chain, struct error *error)
+{
+    t4_status status = o->wait_second != NULL ? check_is_dead(o, chain, error) : T4_OK;
+
+    CHECK(!o->accept_loss);
+    return status == T4_OK ? objectlog_end_votes(chain, error) : status;
+}
+
 t4_status
 recovery_run(const struct recovery_options *o, struct recovery *out, struct error *error)
 {
@@ -138,7 +160,10 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
                            object_url(o->store));
     else if (out->is_needed)
         status = find_end(chain, out, error);
-    if (status == T4_OK && out->is_needed && out->revision < out->lock.released_revision)
+    if (status == T4_OK && o->is_alone && lock_has_votes(&out->lock))
+        status = end_votes(o, chain, error);
+    if (status == T4_OK && out->is_needed && !o->is_alone &&
+        out->revision < out->lock.released_revision)
         status = error_set(error, T4_E_CORRUPT,
                            "the store %s has lost a part of the log; restore the missing "
                            "objects below wal/ first",

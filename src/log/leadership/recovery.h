@@ -1,5 +1,5 @@
 /*
- * recovery.h - frees a store whose members have all lost their disks.
+ * recovery.h - frees a store that has lost all its members, or most of its voters.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -14,6 +14,7 @@ struct recovery_options {
     struct env *env;
     struct object_store *store;
     uint64_t timeout_ns;
+    bool is_alone;          /* let the surviving voters continue; not with accept_loss */
     bool accept_loss;       /* false: only report */
     bool checks_any_holder; /* wait for a sign of life even if nothing can be lost */
     /* Sleeps a second while we wait for a sign of life. NULL: do not wait. */

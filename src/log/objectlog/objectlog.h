@@ -182,6 +182,9 @@ t4_status objectlog_refuse_members(struct objectlog *c, struct error *error);
 t4_status objectlog_take_from_members(struct objectlog *c, uint64_t *term,
                                       struct error *error);
 
+/* Lets any voter take the lock alone.  PRECONDITION: the lock has changed. */
+t4_status objectlog_end_votes(struct objectlog *c, struct error *error);
+
 /*
  * Gets the entries of the chain in order of their index, from the place's last index + 1
  * on.

@@ -37,6 +37,15 @@ objectlog_refuse_members(struct objectlog *c, struct error *error)
 {
     if (c->leader.n_members == 0)
         return T4_OK;
+    if (lock_has_votes(&c->leader)) {
+        error_set(
+            error, T4_E_INVALID,
+            "the store %s belongs to a cluster with --elections=majority (last "
+            "leader: %s): its voters may have newer writes, even after a clean stop",
+            object_url(c->options.store), c->leader.address);
+        return error_hint(error, "restart its servers with --elections=lock, then stop "
+                                 "them; if most are lost, run t4 recover");
+    }
     error_set(error, T4_E_INVALID,
               "the store %s belongs to a cluster of %u servers (last leader: %s): its "
               "newest writes may be on their disks only",
@@ -120,6 +129,7 @@ swap_manifest(struct objectlog *c, const struct manifest_object *next,
 #define BARRIER_AFTER 3u /* put a barrier after this many filled slots */
 #define BARRIER_AHEAD 8u /* put it this many slots ahead */
 #define SKIPPED_TERMS 1000u
+#define VOTERS_TERMS 10000000u /* voters take terms that the lock never learns of */
 
 /* --- the steps ---------------------------------------------------------------------- */
 
@@ -438,9 +448,25 @@ objectlog_take_over(struct objectlog *c, uint64_t *term, struct error *error)
 t4_status
 objectlog_take_from_members(struct objectlog *c, uint64_t *term, struct error *error)
 {
+    if (lock_has_votes(&c->leader) && *term < c->leader.term + VOTERS_TERMS)
+        *term = c->leader.term + VOTERS_TERMS;
     c->leader.n_members = 0;
     c->leader.rule = RULE_LOCAL;
     return objectlog_take_over(c, term, error);
+}
+
+t4_status
+objectlog_end_votes(struct objectlog *c, struct error *error)
+{
+    struct lock_object next = c->leader;
+
+    CHECK(lock_has_votes(&next));
+    next.term += VOTERS_TERMS;
+    next.epoch = next.claimant = 0;
+    for (uint32_t i = 0; i < next.n_members; i++)
+        next.member[i].incarnation = FORMER_VOTER;
+    c->leader.n_members = 0; /* the operator has answered for them */
+    return objectlog_swap_lock(c, &next, TRY, error);
 }
 
 /* --- the leader's manifests --------------------------------------------------------- */
