@@ -10,6 +10,10 @@ import { code, keyRange, load, poll, table, title } from "./ui.js";
 
 const STATE_TAGS = { healthy: "span.good", unknown: "span.minor", unstarted: "span.minor" };
 const unknown = m => m.started && h("span.minor", {}, "unknown");
+const ELECTIONS = {
+  lock: "The lock in the bucket elects the leader. One server can go on alone.",
+  majority: "A majority of the voters elects the leader, even while the bucket is down.",
+};
 
 const SECTIONS = [
   {
@@ -24,7 +28,7 @@ const SECTIONS = [
         m.self && h("span.minor", {}, " (this server)"),
       ],
       [h(STATE_TAGS[m.state] ?? "b.bad", {}, m.state), m.reason && h("p.minor", {}, plain(m.reason))],
-      m.role,
+      m.voter ? `${m.role}, voter` : m.role,
       m.in_sync_set === undefined ? unknown(m) : m.in_sync_set ? "yes" : "no",
       m.lag === undefined ? unknown(m) : count(m.lag, "entry", "entries"),
       code(m.started ? m.address : m.peer_urls[0]),
@@ -73,8 +77,9 @@ const SECTIONS = [
 export default function start(main, _q, signal) {
   function section({ name, note, path, isLive, heads, row }) {
     const body = h("div");
-    const show = ({ items, next, total, summary }) => [
+    const show = ({ items, next, total, summary, elections }) => [
       summary && h("p.big", {}, `${plain(summary)}.`),
+      elections && h("p", {}, ELECTIONS[elections]),
       table(heads, items.map(row), "None."),
       (next || total > items.length) &&
         h("p.none", {}, `These are the first ${items.length}${total ? ` of ${num(total)}` : ""}.`),

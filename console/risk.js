@@ -22,6 +22,8 @@ export function diskLoss(d) {
     ];
   if (d.mode === "synchronous" || d.sync_members === 0 || d.lag?.entries === 0)
     return [nothing, " Every acknowledged write is in the bucket."];
+  if (d.voters)
+    return [nothing, ` Every acknowledged write is on at least ${Math.floor(d.voters / 2) + 1} of ${d.voters} disks.`];
   if (!d.lag) return [h("b", {}, "Ask the leader."), " Only the leader knows where each write is."];
   if (d.sync_members > 1) return [nothing, ` Every acknowledged write is on ${d.sync_members} disks or in the bucket.`];
   return [

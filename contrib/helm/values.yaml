@@ -25,6 +25,7 @@ config:
   logLevel: info
   walSyncUpload: true # one server: acknowledge a write once it is in the bucket
   followerWaitMode: quorum # a cluster: none, quorum or all
+  elections: lock # majority: three or more servers fail over without the bucket, but most must run
 
 # Choose s3, gcs, azure or objectStoreSecret. Without them, the data is only on the volume.
 s3:

@@ -85,6 +85,13 @@ groups:
         annotations:
           summary: "A running follower of {{ $labels.job }} does not keep up."
 
+      - alert: T4NoMajorityElections
+        expr: t4_cluster_wants_majority{job=~".*t4.*"} == 1 and t4_cluster_voters{job=~".*t4.*"} < 3
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has --elections=majority, but its cluster could not fail over without the bucket."
+
       - alert: T4StoreDegraded
         expr: t4_store_degraded{job=~".*t4.*"} == 1
         for: 2m

@@ -21,6 +21,7 @@ from etcdclient import Client, Closed
 
 NO_LEADER = "etcdserver: no leader"
 LEADER_LOST = "etcdserver: request timed out, possibly due to previous leader failure"
+ALL_VOTE = os.environ.get("T4_TEST_ELECTIONS") == "majority"  # make check-majority
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -56,7 +57,12 @@ class Member(t4test.T4):
         self.peer = "127.0.0.1:%d" % t4test.free_port()  # None: a single server
 
     def argv(self):
-        return super().argv() + (["--peer-listen=" + self.peer] if self.peer else [])
+        return (super().argv() + (["--peer-listen=" + self.peer] if self.peer else []) +
+                (["--elections=majority"] if self.is_made_to_vote() else []))
+
+    def is_made_to_vote(self):
+        return ALL_VOTE and self.peer and not any(
+            str(word).startswith(("--elections", "--follower-wait-mode", "--data-format")) for word in self.options)
 
     @functools.cached_property
     def client(self):
@@ -141,10 +147,15 @@ class Cluster:
         if syncing is None:
             syncing = len(servers) if len(servers) > 1 else 0
 
+        def has_members(status):
+            if all(server.is_made_to_vote() for server in servers) and (syncing >= 3 or "voters" in status):
+                return status.get("voters", 0) >= syncing  # a stopped voter stays one
+            return status.get("sync_members") == syncing
+
         def leader():
             assert all(server.running() for server in servers), "a server has exited"
             leaders = [server for server in servers if server.leads()]
-            return (len(leaders) == 1 and leaders[0].status().get("sync_members") == syncing and
+            return (len(leaders) == 1 and has_members(leaders[0].status()) and
                     all(server.is_ready() for server in servers) and leaders[0])
 
         first = wait_for("the cluster to settle", leader)

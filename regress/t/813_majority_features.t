@@ -17,9 +17,12 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import t4test
 from clustertest import Cluster, retry, wait_for
 from etcdclient import api
-from reseedtest import t4
+from fleettest import FleetMember
+from reseedtest import directories, endpoints, reseed, t4, wipe
+from resttest import Rest
+from storetest import metric
 
-JUMP = 1 << 36
+JUMP, PATIENT = 1 << 36, "--command-timeout=60s"
 
 
 def put(server, key):
@@ -92,7 +95,7 @@ def lone_survivor(cluster):
         server.store.control()
     for server in settle(cluster):
         assert keys(server) == {b"stored", b"survivor's", b"alone", b"later"}
-    assert list(pathlib.Path(a.data_dir).glob("divergent-*"))
+    assert " saved=" in a.log()
 
 
 def no_survivor(cluster):
@@ -107,6 +110,108 @@ def no_survivor(cluster):
     assert put(new, b"new") > 2 * JUMP and keys(new) == {b"stored", b"new"}
 
 
+def shows_voters(cluster, follower):
+    status, members = follower.status(), Rest(follower).get("/members")
+    assert (status["elections"], status["voters"], metric(follower, "t4_cluster_voters")) == ("majority", 3, 3)
+    assert members["elections"] == "majority" and Rest(follower).get("/durability")["voters"] == 3
+    wait_for("the voters", lambda: all(m["voter"] for m in Rest(follower).get("/members")["items"]))
+    assert t4("member", "list", endpoints([follower]), PATIENT).count(", voter,") == 3
+    assert "majority" in on_store(cluster, "status")
+
+
+def restore_and_move(cluster):
+    """a restore and a move suspend the votes, which return by themselves"""
+    servers = start(cluster)
+    shows_voters(cluster, servers[1])
+    revision = put(servers[0], b"kept")
+    put(servers[0], b"mistake")
+    t4("restore", "--in-place", "--to=%d" % revision, endpoints(servers), PATIENT)
+    assert all(keys(server) == {b"stored", b"kept"} for server in settle(cluster))
+
+    kill(servers)
+    move = ("store", "move", "--object-store=" + cluster.store.plain_url, "--to=%s-new" % cluster.store.plain_url)
+    assert "suspend that mode" in t4(*move, status=1)
+    restart(servers)
+    wait_for("the lock", lambda: not has_votes(cluster.store.path))
+    for server in reversed(cluster.settle()):
+        server.stop()
+    t4(*move)
+    restart(servers, "--object-store=fault+%s-new" % cluster.store.plain_url)
+    wait_for("the votes", lambda: has_votes(cluster.store.path + "-new"))
+    assert keys(servers[0]) == {b"stored", b"kept"}
+
+
+def lost_objects(cluster):
+    """a repair keeps the votes; any leader, or the stopped voters, can re-seed the store"""
+    a, b, c = start(cluster)
+    os.unlink(cluster.store.path + "/leader-lock")
+    assert "3 voters still elects" in on_store(cluster, "store", "repair")
+    a, b, c = settle(cluster)
+
+    wipe(cluster.store.path)
+    assert "with all its writes" in reseed(endpoints([a, b, c]))
+    a, b, c = settle(cluster)
+
+    wipe(cluster.store.path)
+    a.kill()
+    put(b, b"without a store")
+    wait_for("the alarm", lambda: b.status().get("store_lost"))
+    assert "with all its writes" in reseed(endpoints([b, c])) and has_votes(cluster.store.path)
+    restart([a])
+    settle(cluster)
+    wait_for("the alarm to end", lambda: not b.status().get("store_lost"))
+
+    kill([a, b, c])
+    wipe(cluster.store.path)
+    assert "with all its writes" in reseed(*directories([a, b, c]), "--to=" + cluster.store.plain_url)
+    assert "start any member" in on_store(cluster, "recover")
+    restart([a, b, c])
+    assert put(settle(cluster)[0], b"stored") < JUMP and keys(a) == {b"stored", b"without a store"}
+    on_store(cluster, "verify", "--deep")
+
+
+def fleet(cluster):
+    """the catalog and a database that never sleeps fail over and start without the store; a drop releases the lock"""
+    def write(server, key):
+        wait_for("a write", lambda: server.t4("put", key, "x", "--database=vital")[0] == 0)
+
+    def elections(server):
+        return server.rest("vital").get("/members").get("elections")
+
+    def await_votes():
+        wait_for("the votes", lambda: all(elections(s) == s.status()["elections"] == "majority" for s in servers))
+        write(servers[0], "first")
+
+    for _ in range(3):
+        cluster.add("--fleet", kind=FleetMember).start(wait=False)
+    servers = cluster.settle()
+    servers[0].create("vital", no_auth=True)
+    write(servers[0], "first")
+    assert elections(servers[0]) == "lock"
+    t4("database", "set", "vital", "--sleep=never", endpoints(servers), PATIENT)
+    await_votes()
+    for server in servers:
+        server.store.control("hold any *")
+    name = wait_for("its leader", lambda: [m["name"] for m in servers[0].rest("vital").get("/members")["items"]
+                                           if m["role"] == "leader"])
+    a, b, c = sorted(servers, key=lambda server: server.name not in name)
+    a.kill()
+    write(b, "failover")
+    kill([b, c])
+    restart(servers)
+    write(a, "start")
+    for server in servers:
+        server.store.control()
+    assert t4("get", "", "--prefix", "--keys-only", "--database=vital", endpoints([c]), PATIENT).split() == [
+        "failover", "first", "start"]
+
+    folder, = pathlib.Path(cluster.store.path).glob("db/vital*")
+    wait_for("the drop", lambda: a.t4("database", "drop", "vital", PATIENT)[0] == 0)
+    assert "released the lock" in t4("status", "--object-store=file://%s" % folder)
+    t4("database", "undrop", "vital", endpoints(servers), PATIENT)
+    await_votes()
+
+
 def run(case):
     try:
         with Cluster("--elections=majority", "--member-wait=forever") as cluster:
@@ -116,7 +221,7 @@ def run(case):
     return ""
 
 
-CASES = [lone_survivor, no_survivor]
+CASES = [fleet, lost_objects, lone_survivor, restore_and_move, no_survivor]
 CASES = [case for case in CASES if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 with concurrent.futures.ThreadPoolExecutor(3) as pool:

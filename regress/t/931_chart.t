@@ -41,6 +41,9 @@ def manifests():
 def refusals():
     for values, reason in (("replicas=3", "replicas"),
                            ("replicaCount=3", "needs a bucket"),
+                           ("replicaCount=2,s3.bucket=b,config.elections=majority", "at least 3"),
+                           ("replicaCount=4,s3.bucket=b,config.elections=majority,podDisruptionBudget.maxUnavailable=2",
+                            "needs most servers"),
                            ("fleet.enabled=true", "a fleet needs a bucket"),
                            ("fleet.operator=true", "set fleet.enabled"),
                            ("fleet.enabled=true,fleet.operator=true,s3.bucket=b", "needs tls.enabled"),
@@ -48,6 +51,8 @@ def refusals():
                            ("replicaCount=3,s3.bucket=b,persistence.enabled=false", "without persistence")):
         done = template({}, "--set=" + values)
         TAP.ok(done.returncode != 0 and reason in done.stderr, "refused: " + values, done.stderr)
+    TAP.ok("--elections=majority" in template({}, "--set=replicaCount=3,s3.bucket=b,config.elections=majority").stdout,
+           "three servers can elect by majority")
 
 
 def one_server(what, objects, evidence, **platform):

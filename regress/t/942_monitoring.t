@@ -55,6 +55,7 @@ CASES = [
      *(("etcd_server_is_learner instance=" + name, OFF, OFF) for name in "abcd")),
     ("SyncSetSmall", LEADER, ("t4_cluster_sync_members", OFF, OFF), ("etcd_server_is_learner", OFF, OFF),
      ("etcd_server_is_learner instance=b", OFF, ON)),
+    ("NoMajorityElections", ("t4_cluster_wants_majority", "1x30", "1x30"), ("t4_cluster_voters", "0x30", "3x20 0x9")),
     ("StoreDegraded", ("t4_store_degraded", ON, BLIP)),
     ("OutageFillsDisk", ("t4_outage_disk_left_seconds", "900000x30", "0x25 900000x4")),
     ("OutageDiskNearlyFull", ("t4_outage_disk_left_seconds", "0x25 3600x4", "900000x30")),

@@ -159,7 +159,8 @@ check_lock(struct work *w, const struct record *r, const struct family *f,
               "its newest writes may be only on the disks of its last servers (%s)",
               lock->address);
     return error_hint(
-        &w->error, "start them, and stop them cleanly; if their disks are lost, %s",
+        &w->error, "start them%s, and stop them cleanly; if their disks are lost, %s",
+        lock_has_votes(lock) ? " with --elections=lock" : "",
         lock->n_members > 0 ? "run t4 recover"
                             : "start t4 run --take-over-now once, and stop it");
 }

@@ -150,7 +150,17 @@ t4_status
 family_check_idle(const struct family *f, struct error *error)
 {
     for (const struct relative *r = f->at; r < f->at + f->n; r++)
-        if (!is_idle(r)) {
+        if (lock_has_votes(objectlog_lock(r->log))) {
+            error_set(error, T4_E_PRECONDITION,
+                      "%s is in use by servers with --elections=majority (%s)", r->name,
+                      objectlog_lock(r->log)->address);
+            return error_hint(
+                error, "%s",
+                lock_is_hosted(objectlog_lock(r->log))
+                    ? "most servers of its fleet must run and reach the store, to drop "
+                      "or detach it there"
+                    : "restart them with --elections=lock, stop them, and try again");
+        } else if (!is_idle(r)) {
             error_set(error, T4_E_PRECONDITION, "%s is in use (%s)", r->name,
                       objectlog_lock(r->log)->address);
             return error_hint(error, "stop that server cleanly, and try again");

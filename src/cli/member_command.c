@@ -94,6 +94,8 @@ json_member(struct buffer *b, const struct answer_style *style, const char *name
             jw_text(b, "reason", h->reason);
         if (r->health->knows_sync_set)
             jw_bool(b, "in_sync_set", h->in_sync_set);
+        if (r->health->by_majority)
+            jw_bool(b, "voter", h->in_sync_set);
         if (h->lag >= 0)
             jw_number(b, "lag", h->lag);
         if (h->revision > 0)
@@ -159,6 +161,8 @@ add_row(struct cells *c, const struct roll *r, const Etcdserverpb__Member *m,
     cells_add(c, "%s", h != NULL ? h->state : "");
     if (h == NULL || !r->health->knows_sync_set)
         cells_add(c, "%s", is_line ? "sync set unknown" : "");
+    else if (is_line && r->health->by_majority)
+        cells_add(c, "%s", h->in_sync_set ? "voter" : "not a voter");
     else if (is_line)
         cells_add(c, "%sin the sync set", h->in_sync_set ? "" : "not ");
     else
@@ -198,6 +202,8 @@ print_list(const struct answer_style *style, const struct roll *r)
 
     if (r->health == NULL)
         heading[6] = NULL;
+    else if (r->health->by_majority)
+        heading[8] = "VOTER";
     for (size_t i = 0; i < r->n; i++) {
         add_row(&cells, r, r->members[i], style->form == ANSWER_SIMPLE);
         if (style->form == ANSWER_SIMPLE)

@@ -255,10 +255,11 @@ report_lock(struct report *r, const struct lock_object *l)
     report_u64(r, "term", "term", l->term);
     report_hex(r, "holder", "holder", l->holder);
     report_text(r, "holder_address", "holder's address", l->address);
-    report_text(r, "commit_rule", "commit rule",
-                l->n_members > 0        ? "members"
-                : l->rule == RULE_LOCAL ? "local"
-                                        : "object");
+    report_text(r, "commit_rule", "commit rule", lock_rule_name(l));
+    if (lock_has_votes(l)) {
+        report_text(r, "elections", "elections", "majority");
+        report_u64(r, "voters", "voters", l->n_members);
+    }
     report_u64(r, "lease_ms", "leadership lease, ms", l->lease_ms);
     report_bool(r, "released", "released", l->released);
     if (l->released) {

@@ -393,6 +393,7 @@ start_protocol(struct fleet_link *l)
                                         .leaderless = on_leaderless};
     const struct node_cluster_options protocol = {
         .wait_mode = (enum node_wait_mode)set->wait_mode,
+        .wants_majority = l->instance->options.wants_majority,
         .is_replica = is_replica(c),
         .lets_others_campaign = cluster_preferred(c, l->name) != c->network.self,
         .member_wait_ns = set->member_wait_ns,

@@ -14,6 +14,7 @@
 
 #define DISMISS_NS (5 * SECOND)
 #define CLOSE_TOGETHER_NS (3 * SECOND)
+#define SUSPEND_NS (5 * SECOND)
 #define GLANCE_NS (2 * SECOND)
 #define LOOK_NS (50 * MILLISECOND)
 #define RETURN_AFTER_NS (3 * SECOND) /* a server has been up this long before it leads */
@@ -48,6 +49,15 @@ link_leads(const struct fleet_link *l)
 }
 
 /* --- falling asleep ----------------------------------------------------------------- */
+
+static bool
+has_voters(const struct fleet_link *l)
+{
+    struct node_cluster_view view;
+
+    node_cluster_look(l->instance->node, &view);
+    return view.by_majority;
+}
 
 /* Waits a little.  True: no follower that we hear has it open any more. */
 static bool
@@ -86,7 +96,8 @@ link_dismiss_followers(struct fleet_link *l)
     struct peer_ids peers;
     uint64_t until;
 
-    if (!link_leads(l) || !store_answers(l) || !table_is_idle(l->database))
+    if (!link_leads(l) || has_voters(l) || !store_answers(l) ||
+        !table_is_idle(l->database))
         return false;
     link_peers(l, &peers);
     for (uint32_t i = 0; i < peers.n; i++)
@@ -109,15 +120,20 @@ link_on_sleep(struct fleet_link *l, uint64_t leader)
 bool
 link_withdraw(struct fleet_link *l)
 {
-    uint64_t until = cluster_now(l->cluster) + CLOSE_TOGETHER_NS;
+    uint64_t until;
 
     if (activity_of(l).has_failed)
         return false;
+    /* Voters never release the lock.  This hold ends with the node. */
+    if (l->closes_everywhere && (l->instance->options.wants_majority || has_voters(l)))
+        node_cluster_hold_lock(l->instance->node, SUSPEND_NS, &(struct error){0});
+    until = cluster_now(l->cluster) + CLOSE_TOGETHER_NS;
     /* Otherwise it would hand the lead to a server that is closing too. */
     while (l->closes_everywhere && link_leads(l) && !followers_have_gone(l) &&
            cluster_now(l->cluster) < until)
         continue;
-    return link_leave(l);
+    return link_leave(l) &&
+           !has_voters(l); /* a voter's directory is never just a cache */
 }
 
 /* --- the tick ----------------------------------------------------------------------- */

@@ -248,7 +248,7 @@ instance_open(struct fleet_database *d, struct error *error)
         status = cache_open(d, error);
     if (status == T4_OK && d->fleet->catalog != NULL)
         status = tenant_check_store(d, error);
-    if (status == T4_OK && d->fleet->catalog != NULL)
+    if (status == T4_OK && d->fleet->catalog != NULL && !i->options.wants_majority)
         status = stores_check_key(i->store, error);
     if (status == T4_OK)
         status = look_at_parent(d, error);

@@ -105,6 +105,7 @@ tenant_find(struct fleet_database *d, struct error *error)
         mutex_unlock(&f->lock);
     }
     apply(&t, &i->options);
+    i->options.wants_majority = f->options.node.wants_majority && tenant_stays_awake(d);
     return T4_OK;
 }
 
@@ -144,6 +145,9 @@ tenant_check_store(struct fleet_database *d, struct error *error)
     t4_status status = env->stat(env->state, identity, &st, error);
 
     mem_free(identity);
+    if (status != T4_OK && i->options.wants_majority &&
+        !leadership_store_answers(i->store))
+        return T4_OK; /* it copies a peer's data */
     if (status != T4_OK)
         status = object_head(i->store, slice_str(CLUSTER_KEY), i->options.lead.timeout_ns,
                              &info, error);
@@ -204,7 +208,8 @@ tenant_check_claim(struct fleet_database *d, t4_status status, struct error *err
     struct instance *i = d->instance;
     struct fleet *f = d->fleet;
     uint64_t now = env_now_ns(f->env);
-    bool skips = i->options.clustered && now < f->skips_claims_until_ns;
+    bool skips = i->options.wants_majority ||
+                 (i->options.clustered && now < f->skips_claims_until_ns);
 
     if (((status == T4_OK && !skips) || status == T4_E_REFUSED ||
          status == T4_E_INVALID) &&
@@ -265,6 +270,8 @@ fleet_retune(struct fleet *f, const char *database, const struct tenant *t)
         if (i->tenant.id == 0) {
             i->must_find_again = true;
         } else if (t == NULL || needs_new_node(&i->tenant, t) ||
+                   (f->options.node.wants_majority &&
+                    i->tenant.never_sleeps != t->never_sleeps) ||
                    (i->tenant.no_auth && !t->no_auth)) { /* anonymous streams must end */
             buffer_append(&names, d->name, strlen(d->name) + 1);
         } else {

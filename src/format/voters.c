@@ -50,6 +50,12 @@ voters_decode(struct t4_slice value, struct voters_record *out)
 }
 
 bool
+voters_are_open(const struct voters_record *v, uint64_t lineage, uint64_t generation)
+{
+    return v->is_open && v->lineage == lineage && v->generation >= generation;
+}
+
+bool
 voters_of_entry(struct byte_reader mutations, struct voters_record *out)
 {
     struct mutation m;

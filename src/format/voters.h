@@ -31,6 +31,8 @@ struct voters_record {
 
 void voters_encode(struct buffer *out, const struct voters_record *v);
 bool voters_decode(struct t4_slice value, struct voters_record *out);
+bool voters_are_open(const struct voters_record *v, uint64_t lineage,
+                     uint64_t generation);
 /* `mutations` is the reader after entry_decode_head(). False if the entry has no such record. */
 bool voters_of_entry(struct byte_reader mutations, struct voters_record *out);
 

@@ -120,9 +120,6 @@ void node_cluster_count(struct node *n, uint32_t voters, uint32_t unreachable,
 /* Names the listed servers that are not replicas. The leader makes them the voters. */
 void node_cluster_set_servers(struct node *n, const uint64_t *id, uint32_t count);
 
-/* Changes node_cluster_options.wants_majority. */
-void node_cluster_want_majority(struct node *n, bool wants);
-
 /*
  * Makes the cluster elect through the lock until the second call, and waits until it does.
  * Holds nest. One on a follower lasts only while the leader hears that server. After

@@ -46,7 +46,8 @@ explain_no_leader(const struct member *m, char *out, size_t size)
                  "that no other server runs on a copy of this data directory",
                  l->address);
     else if (l->n_members > 0 &&
-             !(lock_is_repaired(l) && m->machine.lock.set.inc[SELF] != 0) &&
+             !((lock_is_repaired(l) || lock_has_former_voters(l)) &&
+               m->machine.lock.set.inc[SELF] != 0) &&
              !cluster_same_directory(m->machine.lock.set.inc[SELF], m->machine.inc))
         snprintf(
             out, size,
@@ -161,7 +162,7 @@ node_cluster_progress(struct node *n, struct node_progress *out)
 {
     struct member *m = n->core.member;
     const struct cluster *c = &m->machine;
-    bool leads, has_read_lock;
+    bool leads, has_read_lock, has_voters;
 
     _Static_assert(CLUSTER_MAX <= NODE_PROGRESS_MAX, "every peer has a row");
     mutex_lock(&m->lock);
@@ -169,12 +170,16 @@ node_cluster_progress(struct node *n, struct node_progress *out)
     has_read_lock = atomic_load(&m->leader) == 0 && m->store_error.status == T4_OK &&
                     c->lock.term != 0 && c->lock.term >= c->promise;
     out->is_leaderless = cluster_is_leaderless(c);
-    out->n = leads || has_read_lock ? c->o.nodes : 0;
+    has_voters = cluster_has_votes(c);
+    out->n = leads || has_read_lock || has_voters ? c->o.nodes : 0;
     for (uint32_t i = 0; i < out->n; i++) {
         uint64_t match = i == SELF ? c->commit : c->peer[i].match;
 
         out->server[i].id = m->peer[i].id;
-        out->server[i].is_syncing = (leads ? &c->set : &c->lock.set)->inc[i] != 0;
+        out->server[i].is_syncing = (leads        ? &c->set
+                                     : has_voters ? &c->voters.set
+                                                  : &c->lock.set)
+                                        ->inc[i] != 0;
         out->server[i].lag = !leads || match == 0 ? -1
                              : match < c->commit  ? (int64_t)(c->commit - match)
                                                   : 0;
@@ -247,7 +252,7 @@ log_elections(struct member *m, const struct node_cluster_view *v, uint64_t now)
                  NULL);
     said->by_majority = v->by_majority;
     mutex_lock(&m->lock);
-    is_as_wanted = v->by_majority == m->options.wants_majority || m->lock_holds > 0;
+    is_as_wanted = v->by_majority == m->options.wants_majority || m->machine.o.needs_lock;
     mutex_unlock(&m->lock);
     if (is_as_wanted || !v->is_ready || v->is_replica || said->unmet_ns == 0)
         said->unmet_ns = now + UNMET_NS;
@@ -317,7 +322,7 @@ update_wishes(struct member *m)
 {
     m->machine.o.wants_votes =
         m->options.wants_majority && m->core->identity.format >= DATA_FORMAT_VOTES;
-    m->machine.o.needs_lock = m->lock_holds > 0;
+    m->machine.o.needs_lock = m->lock_holds > 0 || m->machine.now < m->suspended_until;
 }
 
 /* [lock] Which old entries a leader by votes can send, and which the keeper must leave it. */
@@ -499,6 +504,8 @@ hear_leader(struct member *m, struct peer_message *p)
     if (msg->term < m->machine.promise)
         return;
     m->heard_term = msg->term;
+    if (msg->needs_lock)
+        member_suspend_votes(m);
     if (msg->able)
         m->heard_at = m->machine.now;
     if (is_newest) {
@@ -639,16 +646,6 @@ node_cluster_promote(struct node *n)
 
     mutex_lock(&m->lock);
     m->machine.o.replica = false;
-    mutex_unlock(&m->lock);
-}
-
-void
-node_cluster_want_majority(struct node *n, bool wants)
-{
-    struct member *m = n->core.member;
-
-    mutex_lock(&m->lock);
-    m->options.wants_majority = wants;
     mutex_unlock(&m->lock);
 }
 

@@ -72,6 +72,7 @@ struct lock_worker {
     bool is_due;         /* [lock] */
     uint64_t refused_ns; /* [lock] see node_peer_refused() */
     bool must_mark;      /* [lock] see mark_prefix() */
+    uint32_t n_misses;   /* [thread] reads in a row that found no usable lock */
     uint64_t mark_at_ns; /* [thread] a missing lock asks for that again */
 };
 
@@ -148,7 +149,8 @@ struct member {
     uint64_t newest_generation; /* that a leader has shown us */
     bool leader_has_votes;      /* as last heard */
     uint64_t offered, unoffered_bytes; /* to the store thread: the last entry; the rest */
-    uint32_t lock_holds;               /* see node_cluster_hold_lock() */
+    uint64_t suspended_until; /* on the machine's clock; see member_suspend_votes() */
+    uint32_t lock_holds;      /* see node_cluster_hold_lock() */
 
     /* The lock */
     struct lock_version known, swap;
@@ -190,6 +192,8 @@ void member_show_voters(struct member *m);
 /* The log gets an entry, whose head has been read; or it now ends at `last`. */
 void member_note_voters(struct member *m, struct byte_reader mutations);
 void member_cut_voters(struct member *m, uint64_t last);
+/* A command has asked for elections through the lock, so that a stop releases it. */
+void member_suspend_votes(struct member *m);
 /* The record that ACT_VOTERS asks for, as entry `index`. */
 void member_next_voters(const struct member *m, uint64_t index,
                         struct voters_record *out);
@@ -213,6 +217,8 @@ bool member_has_drained(const struct member *m);
 bool member_log_has_work(const struct member *m);
 /* True if the waiting reads should get their round now. */
 bool member_round_is_due(const struct member *m, uint64_t now_ns);
+/* The lock that this leader by votes would write. */
+void member_describe_lock(const struct member *m, struct lock_object *out);
 void wait_list_move(struct wait_list *to, struct wait_list *from);
 
 /*

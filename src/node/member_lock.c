@@ -12,6 +12,7 @@
 
 /* A hanging request delays a failover, so start low and double after each failure. */
 #define FIRST_TIMEOUT_NS UINT64_C(2000000000)
+#define MISSES_FOR_LOSS 6u
 #define MARK_AGAIN_NS UINT64_C(5000000000)
 
 _Static_assert(LOCK_MEMBERS_MAX >= CLUSTER_MAX, "the lock must hold any set");
@@ -112,6 +113,8 @@ report(struct member *m, struct cluster_event event, t4_status status,
         m->arriving = v;
         if (v->body.claimant == HANDOVER_CLAIMANT && m->core->options.hand_over != NULL)
             m->core->options.hand_over(m->core->options.deposed_arg);
+        else if (v->body.claimant == HANDOVER_CLAIMANT && lock_has_votes(&v->body))
+            member_suspend_votes(m);
     }
     member_step(m, event, NULL);
     m->arriving = NULL;
@@ -199,6 +202,9 @@ member_lock_turn(void *worker)
     mutex_unlock(&m->lock);
     if (is_unattached && error.status != T4_OK) /* no store thread would notice */
         leadership_note_degraded(m->core->leadership, &error);
+    w->n_misses = status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? w->n_misses + 1 : 0;
+    if (is_unattached && w->n_misses >= MISSES_FOR_LOSS)
+        leadership_lacks_lock(m->core->leadership, &error);
     if ((status == T4_E_NOTFOUND || status == T4_E_INVALID) &&
         core_now(m->core) >= w->mark_at_ns)
         mark_prefix(w);

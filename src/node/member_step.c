@@ -8,6 +8,7 @@
 
 #include "base/memory.h"
 #include "format/entry.h"
+#include "format/epoch.h"
 #include "format/segment.h"
 #include "node/member_int.h"
 
@@ -168,18 +169,17 @@ add_pulled_entries(struct member *m, const struct cluster_msg *msg)
 static void
 send_message(struct member *m, const struct cluster_msg *msg)
 {
-    struct cluster_msg old;
+    struct cluster_msg head = *msg;
 
     if (!m->peer[msg->to].is_up)
         return;
     if (msg->kind == MSG_APPEND && msg->prev > 0 && msg->prev < m->machine.log.start) {
-        old = *msg;
-        old.prev_term = read_old_term(m, &m->peer[msg->to], msg->prev);
-        if (old.prev_term == 0)
+        head.prev_term = read_old_term(m, &m->peer[msg->to], msg->prev);
+        if (head.prev_term == 0)
             return;
-        msg = &old;
     }
-    peer_message_begin(&m->message, msg, &m->own);
+    head.needs_lock |= m->machine.now < m->suspended_until;
+    peer_message_begin(&m->message, &head, &m->own);
     if (msg->kind == MSG_ENTRIES)
         add_pulled_entries(m, msg);
     else if (msg->last > msg->prev)
@@ -259,6 +259,28 @@ describe_holder(const struct member *m, const struct cluster_lock *want,
         l->released_index = stored.object_index;
         l->released_revision = stored.object_revision;
     }
+}
+
+void
+member_describe_lock(const struct member *m, struct lock_object *out)
+{
+    const struct cluster *c = &m->machine;
+    const struct cluster_lock want = {.term = c->term,
+                                      .holder = c->o.directory,
+                                      .lease = c->o.lock_lease,
+                                      .epoch = c->electors.epoch,
+                                      .set = c->set};
+
+    *out = (struct lock_object){.data_format = m->own.data_format,
+                                .cluster_id = m->core->identity.cluster_id,
+                                .lineage = m->core->identity.lineage,
+                                .counter = c->lock.version > want.epoch ? c->lock.version
+                                                                        : want.epoch};
+    /* A follower does not read the lock, so it may have missed an earlier re-seeding. */
+    if (out->counter < m->own.place.next_slot)
+        out->counter = m->own.place.next_slot;
+    out->counter += epoch_start(1);
+    describe_holder(m, &want, out);
 }
 
 /* A server raises the data format with the swap that takes a term, like a single server. */

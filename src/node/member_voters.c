@@ -10,6 +10,9 @@
 #include "node/evaluation_int.h"
 #include "node/member_int.h"
 
+/* For the leader. Its followers, who may succeed it, wait as long again. */
+#define SUSPENSION_US UINT64_C(300000000)
+
 _Static_assert(VOTERS_MAX >= CLUSTER_MAX, "the record must hold any list");
 
 /* --- numbers ------------------------------------------------------------------------ */
@@ -152,6 +155,12 @@ member_load_voters(struct member *m, struct cluster_log *log, struct error *erro
         member_show_voters(m);
     mutex_unlock(&m->lock);
     return status;
+}
+
+void
+member_suspend_votes(struct member *m)
+{
+    m->suspended_until = m->machine.now + SUSPENSION_US;
 }
 
 void

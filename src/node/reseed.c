@@ -33,10 +33,29 @@ node_read_copy(struct node *n, struct mvcc_reader *reader, struct node_copy *out
                            status_text(status));
 }
 
+/* Voters elect a leader even after the store was lost. It has no uploads to pause. */
+static bool
+leads_by_votes(struct node *n, struct lock_object *lock)
+{
+    struct member *m = n->core.member;
+    bool leads;
+
+    if (m == NULL)
+        return false;
+    mutex_lock(&m->lock);
+    leads = member_leads(m) && m->machine.by_votes && m->machine.voters.is_open &&
+            m->applied >= m->machine.base;
+    if (leads && lock != NULL)
+        member_describe_lock(m, lock);
+    mutex_unlock(&m->lock);
+    return leads;
+}
+
 bool
 node_holds_term(struct node *n)
 {
-    return leadership_state(n->core.leadership) == LEADERSHIP_LEADING;
+    return leadership_state(n->core.leadership) == LEADERSHIP_LEADING ||
+           leads_by_votes(n, NULL);
 }
 
 static bool
@@ -56,6 +75,8 @@ node_pause_uploads(struct node *n, struct paused_leader *out, struct error *erro
     uint64_t since_ns = core_now(&n->core);
     struct member *m = n->core.member;
 
+    if (!leads && leads_by_votes(n, &out->lock))
+        return T4_OK;
     while (leads && publication_now(&n->publication).index < out->place.last_index)
         leads = may_wait(n, since_ns);
     /* While a swap is undecided, commits satisfy the old members as well as the new. */
@@ -79,7 +100,8 @@ node_resume_uploads(struct node *n, struct error *error)
     leadership_check_now(n->core.leadership);
     do {
         leadership_look(n->core.leadership, &view);
-        if (!view.is_lost && view.object_index >= wanted)
+        if (view.state == LEADERSHIP_LEADING && !view.is_lost &&
+            view.object_index >= wanted)
             return T4_OK;
         leadership_hurry(n->core.leadership, wanted);
         if (view.object_index != stored)

@@ -51,6 +51,7 @@ struct restore {
     struct checkpoint_restore facts;
     uint8_t sha[HASH_BYTES];
     bool may_have_happened; /* the swap was sent */
+    bool holds_lock;        /* see suspend_votes() */
 
     struct object_store *store; /* a view that can be cancelled alone */
     struct thread supervisor;
@@ -355,6 +356,19 @@ write_runs(struct restore *r, struct error *error)
     r->node->restoring.view.revision = r->moment.point.revision;
     mutex_unlock(&r->node->restoring.lock);
     return moment_write_runs(&r->moment, r->log, r->term, index, error);
+}
+
+/* Voters could elect a leader that has not read the manifest, and continue the old state. */
+static t4_status
+suspend_votes(struct restore *r, struct error *error)
+{
+    t4_status status;
+
+    if (r->node->core.member == NULL)
+        return T4_OK;
+    status = node_cluster_hold_lock(r->node, STEP_NS, error);
+    r->holds_lock = status == T4_OK;
+    return status;
 }
 
 /* --- while writes wait -------------------------------------------------------------- */
@@ -740,18 +754,22 @@ node_restore(struct node *n, const struct node_restore_request *request,
         thread_release();
         return error_set(error, T4_E_BUSY, "another restore is running");
     }
-    lead_hold_checkpoints(&n->lead);
     status = announce(&r, error);
+    lead_hold_checkpoints(&n->lead); /* a leader by votes starts them before it uploads */
     if (status == T4_OK)
         status = open_manifest(&r, error);
     if (status == T4_OK && !is_present(request))
         status = write_runs(&r, error);
     closing = keep_old_files(&n->core);
     if (status == T4_OK)
+        status = suspend_votes(&r, error);
+    if (status == T4_OK)
         status = commit(&r, error);
     status = conclude(&r, status, error);
     if (status == T4_OK && n->core.member != NULL)
         status = wait_for_next_term(&r, error);
+    if (r.holds_lock)
+        node_cluster_release_lock(n);
     if (status == T4_OK)
         report(&r, out);
     if (r.paused != NULL && (status != T4_E_UNKNOWN || node_leads(n)))

@@ -274,6 +274,8 @@ refresh_role_metrics(struct node *n)
     metric_set(m, METRIC_STORE_LEADING, health.leads && n->core.leadership != NULL);
     metric_set(m, METRIC_LEARNER, view.is_replica);
     metric_set(m, METRIC_SYNC_MEMBERS, view.n_members);
+    metric_set(m, METRIC_VOTERS, view.n_voters);
+    metric_set(m, METRIC_WANTS_MAJORITY, n->core.options.wants_majority);
 }
 
 void

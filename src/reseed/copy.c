@@ -34,6 +34,7 @@ note_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
 {
     struct byte_reader r = reader_of(bytes);
     struct copy *c = arg;
+    struct voters_record list;
     struct entry e;
 
     (void)error;
@@ -47,6 +48,8 @@ note_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
         c->last_compaction = index;
     if (e.kind == ENTRY_RESET && e.reset.generation > c->generation)
         c->generation = e.reset.generation;
+    if (voters_of_entry(r, &list))
+        c->voters = list;
     c->last_index = index;
     c->last_term = e.term;
     c->last_revision = e.revision;
@@ -59,8 +62,14 @@ scan_log(const struct subject *s, struct copy *c, struct error *error)
 {
     struct env *env = s->donor->env;
     struct wal_inspection found = {0};
+    struct version list;
     t4_status status;
 
+    /* A damaged engine is found later. An incomplete one would ask the lost store. */
+    if (c->reader->complete &&
+        mvcc_get(c->reader, slice_str("s" VOTERS_KEY), STAMP_NEWEST, &list) == T4_OK &&
+        !voters_decode(list.value, &c->voters))
+        c->voters = (struct voters_record){0};
     c->last_index = c->base.index;
     c->last_revision = c->base.revision;
     c->generation = s->identity.generation;

@@ -8,6 +8,7 @@
 
 #include "catalog/catalog.h"
 #include "fleet/reseed.h"
+#include "format/voters.h"
 #include "log/objectlog/objectlog.h"
 #include "node/reseed.h"
 #include "reseed/reseed.h"
@@ -97,6 +98,7 @@ struct copy {
     uint64_t time_ms, term, generation; /* the base's; the newest that the log has seen */
     uint64_t last_index, last_term, last_time_ms, last_compaction;
     int64_t last_revision;
+    struct voters_record voters; /* the newest list, if there is one */
     bool leads, is_damaged;
 };
 /* With `applies_log`, the reader of a closed database also shows the whole log.  Always close. */

@@ -17,6 +17,7 @@
 #include "format/codec/codec.h"
 #include "format/entry.h"
 #include "format/epoch.h"
+#include "log/replication/replication.h"
 #include "node/cluster.h"
 #include "plugin/object/clock.h"
 #include "reseed/donor_int.h"
@@ -175,6 +176,12 @@ take_entry(void *arg, uint64_t index, struct t4_slice entry, struct error *error
                : T4_OK;
 }
 
+static bool
+has_voters(const struct seed *z)
+{
+    return voters_are_open(&z->copy.voters, z->checkpoint.lineage, z->copy.generation);
+}
+
 /* I10.  A member that returns with more entries then saves and reports them. */
 static t4_status
 add_reset(struct seed *z, struct error *error)
@@ -189,7 +196,8 @@ add_reset(struct seed *z, struct error *error)
     if (z->subject->identity.data_format >= DATA_FORMAT_ORIGINS)
         e.origin = origin_of_task(ALONE_TASK);
     join_encode_reset(object_checked_time_ms(z->subject->store), &e,
-                      z->request->jump_above, &entry);
+                      z->request->jump_above + (has_voters(z) ? VOTERS_REVISION_GAP : 0),
+                      &entry);
     z->revision = e.revision;
     status = add_entry(z, buffer_slice(&entry), error);
     buffer_free(&entry);
@@ -267,6 +275,26 @@ write_manifest(struct seed *z, struct error *error)
                : create(z, MANIFEST_KEY, error);
 }
 
+/*
+ * Voters may go on before they read the new lock, so it cannot count as released.  As after a
+ * repair, its winner first compares their logs.
+ */
+static void
+name_voters(const struct seed *z, struct lock_object *lock)
+{
+    const struct subject *s = z->subject;
+
+    lock->released = false;
+    lock->is_watched = true;
+    lock->holder = s->identity.incarnation;
+    snprintf(lock->address, sizeof lock->address, REPAIR_ADDRESS "%s",
+             z->request->name[0] != '\0' ? HOSTED_SUFFIX : "");
+    lock->n_members = z->copy.voters.n;
+    for (uint32_t i = 0; i < lock->n_members; i++)
+        lock->member[i] = (struct lock_member){z->copy.voters.voter[i].id,
+                                               cluster_stand_in(lock->holder)};
+}
+
 static t4_status
 publish(struct seed *z, enum move_state mark, struct error *error)
 {
@@ -278,6 +306,8 @@ publish(struct seed *z, enum move_state mark, struct error *error)
             z->leader.lock.data_format = lock->data_format;
         *lock = z->leader.lock;
         lock->claimant = 0;
+    } else if (has_voters(z) && z->request->jump_above == 0) {
+        name_voters(z, lock);
     }
     lock->term = z->term;
     lock->counter = z->start;
@@ -347,6 +377,8 @@ write_data(struct seed *z, struct error *error)
     if (copy->term > z->request->term ||
         (!z->request->keeps_leading && copy->last_index != z->request->last_index))
         return has_changed(error);
+    if (z->start <= copy->voters.epoch) /* voters would take the lock for an old one */
+        z->start = epoch_start(epoch_of(copy->voters.epoch) + 1);
     c->generation = copy->generation;
     /* Every log with an entry of this term contains the base. */
     c->term = copy->last_term != 0 ? copy->last_term : copy->term;

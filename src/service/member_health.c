@@ -239,6 +239,10 @@ service_cluster_health(const struct service *s, struct cluster_health *out)
         out->member->role = h.leads ? "leader" : "follower";
         progress.n = 1; /* its sync set is empty */
     } else {
+        struct node_cluster_view view;
+
+        node_cluster_look(s->node, &view);
+        out->by_majority = view.by_majority;
         roster_list(t->peers.roster, &list);
         node_cluster_progress(s->node, &progress);
         is_leaderless = progress.is_leaderless;

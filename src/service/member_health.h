@@ -47,6 +47,7 @@ struct cluster_health {
     struct member_health member[SERVERS_MAX]; /* those that have started */
     uint32_t n, n_reachable;
     bool knows_sync_set;
+    bool by_majority;   /* the sync set consists of the voters */
     char summary[1024]; /* "2 of 3 members are reachable; c is unreachable" */
     /* The first other member that is unreachable, not ready or degraded; or NULL. */
     const struct member_health *trouble;

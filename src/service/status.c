@@ -175,6 +175,7 @@ service_describe(struct service_request *r)
         write_health(out, &cluster.member[i]);
     wire_bytes_field(out, PB_DESCRIBE_RESPONSE_SUMMARY, slice_str(cluster.summary));
     wire_varint_field(out, PB_DESCRIBE_RESPONSE_KNOWS_SYNC_SET, cluster.knows_sync_set);
+    wire_varint_field(out, PB_DESCRIBE_RESPONSE_BY_MAJORITY, cluster.by_majority);
     write_tasks(out, r->service->node);
     wire_bytes_field(out, PB_DESCRIBE_RESPONSE_DATABASE, r->service->options.tenant);
     service_answer(r, ETCD_OK);

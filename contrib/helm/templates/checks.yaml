@@ -37,6 +37,16 @@
   {{- fail "without persistence, writes must wait for a bucket: set one, with config.walSyncUpload=true for one server or config.followerWaitMode=none for a cluster" }}
 {{- end }}
 
+{{- if eq (toString .config.elections) "majority" }}
+  {{- if lt (int .replicaCount) 3 }}
+    {{- fail "config.elections=majority needs a replicaCount of at least 3" }}
+  {{- else if ne (.config.followerWaitMode | default "quorum") "quorum" }}
+    {{- fail "config.elections=majority needs config.followerWaitMode=quorum" }}
+  {{- else if and .podDisruptionBudget.enabled (ge (mul 2 .podDisruptionBudget.maxUnavailable) (int64 .replicaCount)) }}
+    {{- fail "config.elections=majority needs most servers: lower podDisruptionBudget.maxUnavailable" }}
+  {{- end }}
+{{- end }}
+
 {{- range $path, $tls := dict "tls" .tls "tls.peer" .tls.peer }}
   {{- $sources := list $tls.secretName $tls.certManager.enabled | compact }}
   {{- if and $tls.enabled (ne (len $sources) 1) }}
@@ -80,6 +90,15 @@
     {{- fail "going between one server and several takes two upgrades: first use replicaCount=1 with clustered=true and --wait" }}
   {{- else if ne .Values.tls.peer.enabled (contains "/etc/t4/peer/ca.crt" $old) }}
     {{- fail "tls.peer.enabled can change only while there is one server: first use replicaCount=1 with clustered=true" }}
+  {{- end }}
+{{- end }}
+
+{{- /* A deleted pod still counts as a voter, and a rolling update stops one more. */}}
+{{- if and $running (contains "--elections=majority" (toJson $running.spec.template.spec.containers)) }}
+  {{- if lt (int .Values.replicaCount) 3 }}
+    {{- fail "going below three voters takes two upgrades: first use config.elections=lock with --wait" }}
+  {{- else if gt (sub $running.spec.replicas .Values.replicaCount) 1 }}
+    {{- fail "voters leave one at a time: lower replicaCount by one, run t4 member remove, and repeat" }}
   {{- end }}
 {{- end }}
 

@@ -89,6 +89,10 @@ spec:
             {{- if not (include "t4.hasBucket" $) }}
             {{- $config = omit $config "walSyncUpload" }}
             {{- end }}
+            {{- /* The default needs no flag, which would stop an older image. */}}
+            {{- if eq (toString .config.elections) "lock" }}
+            {{- $config = omit $config "elections" }}
+            {{- end }}
             {{- range $key, $value := $config }}
             {{- /* toJson, because Helm prints large numbers with an exponent. */}}
             - {{ printf "--%s=%s" (kebabcase $key) (kindIs "string" $value | ternary $value (toJson $value)) | quote }}

@@ -219,6 +219,9 @@ cluster(struct report *r, const struct service *service, const struct node_healt
                                  : "no leader");
     report_hex(r, "leader_id", "leader", h->leader);
     report_bool(r, "replica", "replica", v.is_replica);
+    report_text(r, "elections", "elections", v.by_majority ? "majority" : "lock");
+    if (v.by_majority)
+        report_u64(r, "voters", "voters", v.n_voters);
     if (h->leads)
         report_u64(r, "sync_members", "servers that sync", v.n_members);
     if (v.why[0] != '\0')
@@ -230,7 +233,7 @@ cluster(struct report *r, const struct service *service, const struct node_healt
 
 static void
 member(struct report *r, struct buffer *list, const struct member_health *m,
-       bool knows_sync_set)
+       const struct cluster_health *c)
 {
     struct buffer line = {0};
 
@@ -245,10 +248,13 @@ member(struct report *r, struct buffer *list, const struct member_health *m,
         buffer_printf(&line, " (%s)", m->reason);
         jw_text(list, "reason", m->reason);
     }
-    if (knows_sync_set) {
-        buffer_printf(&line, ", %sin the sync set", m->is_syncing ? "" : "not ");
+    if (c->knows_sync_set) {
+        buffer_printf(&line, ", %s%s", m->is_syncing ? "" : "not ",
+                      c->by_majority ? "a voter" : "in the sync set");
         jw_bool(list, "in_sync_set", m->is_syncing);
     }
+    if (c->by_majority)
+        jw_bool(list, "voter", m->is_syncing);
     if (m->lag >= 0) {
         buffer_printf(&line, ", lag %" PRId64, m->lag);
         jw_number(list, "lag", m->lag);
@@ -273,7 +279,7 @@ members(struct report *r, const struct service *service)
     report_u64(r, "members_reachable", NULL, c.n_reachable);
     jw_array(&list, NULL);
     for (uint32_t i = 0; i < c.n; i++)
-        member(r, &list, &c.member[i], c.knows_sync_set);
+        member(r, &list, &c.member[i], &c);
     jw_array_end(&list);
     report_json(r, "members", buffer_slice(&list));
     buffer_free(&list);

@@ -221,6 +221,8 @@ get_durability(struct rest_call *c)
         rest_set_text(c->out, "store_loss", s->loss.what);
     if (s->loss.level == LOSS_OF_RECOVERY)
         rest_set_bool(c->out, "store_lost", true);
+    if (h.cluster.by_majority)
+        rest_set_int(c->out, "voters", h.cluster.n_voters);
     if (!h.uploads || !s->has_store)
         return;
     if (h.clustered)
@@ -305,6 +307,8 @@ static const struct rest_field durability_fields[] = {
     OPTIONAL(
         "sync_members", INT,
         "The servers that sync writes in a cluster. With 0, the store commits them."),
+    OPTIONAL("voters", INT,
+             "Present while a majority elects. Each write is on more than half of them."),
     OPTIONAL("store_revision", INT64, "The newest revision in the store."),
     OPTIONAL("store_error", TEXT, "Why uploads are failing now."),
     OPTIONAL(

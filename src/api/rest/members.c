@@ -10,13 +10,15 @@
 #include "service/member_health.h"
 
 static void
-set_health(json_t *o, const struct member_health *h, bool knows_sync_set)
+set_health(json_t *o, const struct member_health *h, const struct cluster_health *cluster)
 {
     rest_set_text(o, "role", h->role);
     rest_set_bool(o, "reachable", h->state != MEMBER_UNREACHABLE);
     rest_set_text(o, "state", member_state_name(h->state));
     rest_set_text(o, "reason", h->reason[0] != '\0' ? h->reason : NULL);
-    if (knows_sync_set)
+    if (cluster->by_majority)
+        rest_set_bool(o, "voter", h->is_syncing);
+    if (cluster->knows_sync_set)
         rest_set_bool(o, "in_sync_set", h->is_syncing);
     if (h->lag >= 0)
         rest_set_int(o, "lag", h->lag);
@@ -36,7 +38,7 @@ add_member(struct rest_call *c, const Etcdserverpb__Member *m, uint64_t self,
     rest_set_text(o, "state", "unstarted");
     for (uint32_t i = 0; i < cluster->n; i++)
         if (cluster->member[i].id == m->id)
-            set_health(o, &cluster->member[i], cluster->knows_sync_set);
+            set_health(o, &cluster->member[i], cluster);
     rest_set_bool(o, "self", m->id == self);
     rest_set_bool(o, "started", m->n_clienturls > 0);
     rest_set_text(o, "address", m->n_clienturls > 0 ? m->clienturls[0] : "");
@@ -59,6 +61,8 @@ list_members(struct rest_call *c)
         return;
     service_cluster_health(c->service, &cluster);
     rest_set_text(c->out, "summary", cluster.summary);
+    if (node_is_clustered(service_node(c->service)))
+        rest_set_text(c->out, "elections", cluster.by_majority ? "majority" : "lock");
     for (size_t i = 0; i < r->n_members; i++)
         add_member(c, r->members[i], r->header->member_id, &cluster);
 }
@@ -169,6 +173,7 @@ const struct rest_route rest_member_routes[] = {
           .access = REST_USER, .scope = REST_SERVER_TOO,
           .response = FIELDS(
             REQUIRED("summary", TEXT, "For people: `2 of 3 members are reachable; c is unreachable`."),
+            OPTIONAL("elections", TEXT, "What elects a cluster's leader now.", .choices = "lock|majority"),
             REQUIRED("items", OBJECT, "The servers.", .list = true, .of = FIELDS(
               INCLUDE(id_fields),
               REQUIRED("name", TEXT, "Its `--node-id`."),
@@ -179,6 +184,7 @@ const struct rest_route rest_member_routes[] = {
                        .choices = MEMBER_STATES "|unstarted"),
               OPTIONAL("reason", TEXT, "Why it is not healthy."),
               OPTIONAL("in_sync_set", BOOL, "Writes wait for its disk. Missing if this server cannot tell."),
+              OPTIONAL("voter", BOOL, "Present while a majority elects. Writes then wait only for most voters."),
               OPTIONAL("lag", INT, "The committed log entries that it lacks, if that is known."),
               OPTIONAL("revision", INT64, "Its newest revision, if it is reachable."),
               REQUIRED("self", BOOL, "It is the server that answered."),

@@ -10,6 +10,7 @@
 #include "data/branch/branch_int.h"
 #include "data/script/record.h"
 #include "format/entry.h"
+#include "log/objectlog/hosted.h"
 
 struct promotion {
     const struct branch_promote *request;
@@ -180,6 +181,8 @@ promote(struct promotion *p, struct error *error)
         status = database_check_detached(&p->parent, error);
     if (status == T4_OK)
         status = check_expiry(p, error);
+    if (status == T4_OK && lock_has_votes(objectlog_lock(p->parent.log)))
+        status = objectlog_ask_voters(p->parent.log, error);
     if (status == T4_OK && !p->request->force)
         status = database_check_idle(&p->parent, error);
     if (status == T4_OK)

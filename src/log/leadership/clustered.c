@@ -273,6 +273,11 @@ attach_once(struct leadership *l, struct leadership_acquired *out, struct error 
 {
     t4_status status = open_chain(l, true, error);
 
+    mutex_lock(&l->lock); /* a re-seeded store may have all that is committed by now */
+    l->local_end = l->applied = l->synced;
+    mutex_unlock(&l->lock);
+    if (status == T4_E_CORRUPT && !leadership_store_is_lost(l))
+        store_check_report(l, error->message);
     if (status == T4_OK)
         status = fence(l, l->voted_term, error);
     if (status == T4_OK)

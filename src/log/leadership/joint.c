@@ -1266,7 +1266,8 @@ join_voted(struct leadership *l, uint64_t term, struct leadership_acquired *out,
     objectlog_begin_at(l->chain, &place);
     status = objectlog_read(l->chain, expect_entry, &j, &tail, error);
     wal_reader_close(j.local);
-    if (status == T4_OK && !wal_has(l->wal, tail.last_index + 1))
+    if (status == T4_OK && tail.last_index < l->local_end &&
+        !wal_has(l->wal, tail.last_index + 1))
         status =
             error_set(error, T4_E_UNAVAILABLE,
                       "the store's log ends at entry %" PRIu64

@@ -353,6 +353,8 @@ bool leadership_is_abandoned(struct leadership *l);
 void leadership_note_degraded(struct leadership *l, const struct error *why);
 /* Reports a lock that was just read or written, or with NULL an unusable one. Any thread. */
 void leadership_saw_lock(struct leadership *l, const struct lock_object *lock);
+/* Reports a loss for a leader by votes that cannot attach. It may ask the store first. */
+void leadership_lacks_lock(struct leadership *l, const struct error *why);
 /* Keeps new databases out of the prefix, if it was emptied. Any thread; it blocks. */
 void leadership_mark_prefix(struct leadership *l);
 /* With `delay`, segments wait until they are full or old. Any thread. */

@@ -93,12 +93,11 @@ find_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
 
 /* A store may miss an object for minutes, so a listing must agree (I8). */
 static void
-confirm_absence(struct leadership *l, struct finding *f)
+confirm_absence(struct leadership *l, struct finding *f, uint64_t timeout_ns)
 {
     f->verdict = MISSING;
     if (object_list(l->options.store, slice_str(f->key), slice_of(NULL, 0),
-                    OBJECTLOG_PAGE, l->check.timeout_ns, find_listed, f,
-                    &f->why) != T4_OK)
+                    OBJECTLOG_PAGE, timeout_ns, find_listed, f, &f->why) != T4_OK)
         f->verdict = UNDECIDED;
     error_set(&f->why, T4_E_NOTFOUND, "%s is missing", f->key);
 }
@@ -139,7 +138,7 @@ examine(struct leadership *l, struct finding *f, version_decoder *decode,
     status = read == T4_OK ? decode(buffer_slice(&text), &found) : read;
     buffer_free(&text);
     if (status == T4_E_NOTFOUND) {
-        confirm_absence(l, f);
+        confirm_absence(l, f, l->check.timeout_ns);
     } else if (status == T4_E_CORRUPT) {
         f->verdict = read == T4_OK ? REPLACEABLE : UNUSABLE;
         error_set(&f->why, status, "%s is damaged", f->key);
@@ -234,6 +233,19 @@ store_check_report(struct leadership *l, const char *what)
                   "store", object_url(l->options.store), "reason", k->why, NULL);
     if (l->options.changed != NULL)
         l->options.changed(l->options.arg);
+}
+
+void
+leadership_lacks_lock(struct leadership *l, const struct error *why)
+{
+    struct finding f = {.key = LOCK_KEY, .verdict = REPLACEABLE, .why = *why};
+
+    if (leadership_store_is_lost(l))
+        return;
+    if (why->status == T4_E_NOTFOUND)
+        confirm_absence(l, &f, l->options.set.timeout_ns);
+    if (f.verdict != UNDECIDED)
+        store_check_report(l, f.why.message);
 }
 
 static void

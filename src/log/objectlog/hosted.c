@@ -62,6 +62,26 @@ objectlog_await_handover(struct objectlog *c, uint64_t *silent_ns, struct error 
     return status;
 }
 
+t4_status
+objectlog_ask_voters(struct objectlog *c, struct error *error)
+{
+    struct lock_object next = c->leader;
+    t4_status status;
+
+    next.claimant = HANDOVER_CLAIMANT;
+    status = objectlog_swap_lock(c, &next, TRY, error);
+    if (status != T4_OK)
+        return status;
+    error_set(error, T4_E_PRECONDITION,
+              "the store %s is in use by a cluster with --elections=majority, which has "
+              "now been asked to suspend that mode for ten minutes",
+              object_url(c->options.store));
+    return error_hint(
+        error,
+        "run its servers until t4 status shows elections by lock (up to a minute), "
+        "stop them, and repeat this command");
+}
+
 static t4_status
 edit_once(struct objectlog *c, hosted_edit_fn *edit, void *arg, struct hosted_list *l,
           struct error *error)

@@ -17,6 +17,11 @@
  */
 t4_status objectlog_await_handover(struct objectlog *c, uint64_t *silent_ns,
                                    struct error *error);
+/*
+ * For a command that needs a released lock, but has found voters.  Asks them to elect through the
+ * lock for some minutes, so that a stop releases it.  Always fails, and says what to do next.
+ */
+t4_status objectlog_ask_voters(struct objectlog *c, struct error *error);
 /* Like objectlog_keep(), and tells whether the lock had such a request. */
 t4_status objectlog_keep_hosted(struct objectlog *c, bool *is_asked, struct error *error);
 

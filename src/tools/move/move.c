@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "format/entry.h"
+#include "log/objectlog/hosted.h"
 #include "tools/move/move_int.h"
 
 #define MARK_TRIES 5 /* another process may write the lock at the same moment */
@@ -152,6 +153,8 @@ check_at_rest(const struct move *m, struct error *error)
         return check_counters(m, error);
     if (lock->released)
         return T4_OK;
+    if (lock_has_votes(lock))
+        return objectlog_refuse_members(m->chain, error);
     error_set(error, T4_E_INVALID,
               "the store %s is in use: its leader %.200s (term %" PRIu64
               ") has not released it",
@@ -633,7 +636,9 @@ prepare(struct move *m, bool *again, struct error *error)
 
     *again = false;
     if (status == T4_OK && !was_marked)
-        status = check_at_rest(m, error);
+        status = lock_has_votes(lock_of(m)) && !lock_is_hosted(lock_of(m))
+                     ? objectlog_ask_voters(m->chain, error)
+                     : check_at_rest(m, error);
     if (status == T4_OK)
         status = look_at_target(m, &ours, error);
     if (status == T4_OK)

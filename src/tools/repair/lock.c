@@ -7,7 +7,9 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/units.h"
+#include "data/checkpoint/moment.h"
 #include "data/history/history.h"
+#include "format/voters.h"
 #include "log/leadership/recovery.h"
 #include "log/replication/replication.h"
 #include "tools/repair/repair_int.h"
@@ -192,7 +194,12 @@ explain_lock(struct repair *r, const struct lock_object *l)
 {
     if (l->move != MOVE_NONE)
         return;
-    if (l->n_members > 0)
+    if (lock_has_votes(l))
+        repair_tell(r, REPAIR_NOTE,
+                    "a majority of the %u voters still elects the leader; if most are "
+                    "lost, run t4 recover",
+                    l->n_members);
+    else if (l->n_members > 0)
         repair_tell(
             r, REPAIR_NOTE,
             "the %u servers will compare their logs, and revisions jump unless all "
@@ -252,9 +259,46 @@ commit_lock(struct repair *r, struct lock_object l, bool is_trusted, struct erro
 
 /* --- a new term --------------------------------------------------------------------- */
 
+/*
+ * Voters may be running without the store, so no server may take the new lock alone.  A closing
+ * entry is uploaded before votes end.  If the log cannot be read, the servers compare theirs.
+ */
+static t4_status
+keep_votes(struct repair *r, struct objectlog *log, struct lock_object *l,
+           struct error *error)
+{
+    struct history_options source = {
+        .env = r->options->env, .tmp = r->options->tmp, .log = log};
+    struct moment present = {0};
+    struct voters_record list;
+    t4_status status = moment_open(&present, &source, &(struct history_moment){0}, error);
+    const struct t4_slice *value =
+        status == T4_OK ? system_records_get(&present.system, slice_str(VOTERS_KEY))
+                        : NULL;
+
+    /* Each term of voters begins with a list.  A recovery's term does not. */
+    if (value != NULL && voters_decode(*value, &list) &&
+        list.term == present.point.term &&
+        voters_are_open(&list, l->lineage, objectlog_manifest(log)->generation)) {
+        l->rule = RULE_OBJECT;
+        l->is_watched = true;
+        l->epoch = list.epoch;
+        l->n_members = list.n;
+        for (uint32_t i = 0; i < list.n; i++)
+            l->member[i] =
+                (struct lock_member){list.voter[i].id, list.voter[i].incarnation};
+        if (l->data_format < DATA_FORMAT_VOTES)
+            l->data_format = DATA_FORMAT_VOTES;
+    }
+    moment_close(&present);
+    return status == T4_E_CORRUPT || status == T4_E_NOTFOUND || status == T4_E_INVALID
+               ? T4_OK
+               : status;
+}
+
 /* The fence is in the holder's name, or that server would have to give up its tail. */
 static t4_status
-fence(struct repair *r, const struct lock_object *l, struct error *error)
+fence(struct repair *r, struct lock_object *l, bool is_trusted, struct error *error)
 {
     struct objectlog_options options = *objectlog_options(r->log);
     enum objectlog_found found;
@@ -266,6 +310,8 @@ fence(struct repair *r, const struct lock_object *l, struct error *error)
     status = objectlog_open(&options, &log, &found, error);
     if (status == T4_OK)
         status = objectlog_fence(log, l->term, error);
+    if (status == T4_OK && !is_trusted)
+        status = keep_votes(r, log, l, error);
     objectlog_close(log);
     return status;
 }
@@ -319,7 +365,7 @@ repair_take_term(struct repair *r, const struct survey *s, struct manifest_objec
                     "the log breaks off at slot %" PRIu64 ", after revision %" PRId64,
                     s->end.next_slot, s->revision);
     else if (status == T4_OK && !r->options->dry_run && l.move == MOVE_NONE)
-        status = fence(r, &l, error);
+        status = fence(r, &l, is_trusted, error);
     return status == T4_OK ? commit_lock(r, l, is_trusted, error) : status;
 }
 
