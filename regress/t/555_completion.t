@@ -41,7 +41,7 @@ def offered(*words):
 
 
 def tables():
-    commands = re.findall(r"^  (\w+) ", said("help"), re.M)
+    commands = re.findall(r"^  ([a-z][a-z-]*) ", said("help"), re.M)
     TAP.equal(offered(""), commands, "all commands are offered")
     TAP.equal(offered("lease", ""), re.findall(r"^  ([a-z-]+) ", said("help", "lease"), re.M),
               "and subcommands")

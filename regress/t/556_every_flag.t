@@ -84,7 +84,7 @@ ELSEWHERE = {
     "restore --decode": "644_restore_objects.t",
     **{"database %s --json" % word: "980_fleet.t"  # this server is not a fleet
        for word in ("create", "list", "show", "set", "drop", "undrop", "sleep", "wake", "attach", "detach")},
-    **{"backup " + words: "988_fleet_backup.t" for words in (
+    **{"backup " + words: "989_fleet_backup.t" for words in (
         "save --full", "save --database-key-dir", "list --number", "verify --number", "verify --database-key-dir",
         "restore --number", "restore --above-revision", "restore --accept-loss", "restore --database-key-dir")},
     "backup save --tmp": None, "backup restore --tmp": None,  # only for a huge catalog

@@ -395,6 +395,7 @@ static const struct flag restore_flags[] = {
 const struct command backup_command = {
     .name = "backup",
     .what = "back up a whole fleet, and restore it or one of its databases",
+    .text = "For a single database, use t4 snapshot save.\n",
     .subcommand = (const struct command *const[]){
         SUBCOMMAND(save, "copy what is new in the catalog and in every database", WITH_SERVERS, .ask = save),
         SUBCOMMAND(list, "list the backups, or the databases of one", ALONE, .run = list),

@@ -144,6 +144,8 @@ print_group(FILE *out, const struct invocation *v)
     }
     fputc('\n', out);
     print_list(out, c);
+    if (v->command->text != NULL)
+        fprintf(out, "\n%s", v->command->text);
     fprintf(out,
             "\n"
             "For a subcommand's flags, try t4 help %s %s.\n",

@@ -19,7 +19,7 @@ static const struct {
     {"", "set write", "t4 put stores a value"},
     {"", "ls list keys scan read cat", "t4 get --prefix PREFIX reads keys"},
     {"", "rm delete remove", "t4 help del shows how to delete keys"},
-    {"", "backup dump save",
+    {"", "dump save",
      "t4 snapshot save FILE writes a backup, and t4 export FILE a readable one"},
     {"", "undo undelete revert rollback",
      "t4 log shows the changes, and t4 help restore shows how to undo one"},

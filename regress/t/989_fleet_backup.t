@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""988_fleet_backup.t - t4 backup, and snapshots and copies in a fleet. regress/backup has the long runs.
+"""989_fleet_backup.t - t4 backup, and snapshots and copies in a fleet. regress/backup has the long runs.
 
 SPDX-License-Identifier: Apache-2.0
 """
