@@ -12,8 +12,6 @@ import sys
 
 if sys.argv[1:] != ["inside"]:
     os.execvp("unshare", ["unshare", "--map-root-user", "--net", sys.argv[0], "inside"])
-subprocess.run(["ip", "-batch", "-"], text=True, check=True,
-               input="link set lo up\naddress add 192.0.2.1/32 dev lo\naddress add 2001:db8::1/128 dev lo nodad\n")
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import pki
@@ -21,6 +19,8 @@ import t4test
 from clustertest import wait_for
 from stackedtest import COMMANDS, ETCD, certificates
 
+subprocess.run(["ip", "-batch", "-"], text=True, check=True,
+               input="link set lo up\naddress add 192.0.2.1/32 dev lo\naddress add 2001:db8::1/128 dev lo nodad\n")
 tap = t4test.Tap()
 PKI = certificates()
 FLAGS = "--cacert {0}/ca.crt --cert {0}/server.crt --key {0}/server.key".format(PKI + "/etcd")

@@ -20,11 +20,11 @@ HERE = pathlib.Path(__file__).parent
 ETCD_VERSIONS = ("3.5.37", "3.6.18", "3.7.4")
 
 
-def output(*argv, **variables):
+def output(*argv: str, **variables: str) -> str:
     return subprocess.check_output(argv, text=True, cwd="/", env={**os.environ, **variables})
 
 
-def etcd_flags(version):
+def etcd_flags(version: str) -> dict[str, str]:
     """Each flag with its Go type. The help omits some flags, so we read their definitions too."""
     module = json.loads(output("go", "mod", "download", "-json", "go.etcd.io/etcd/server/v3@v" + version))
     usage, *code = (pathlib.Path(module["Dir"], name).read_text()
@@ -34,14 +34,14 @@ def etcd_flags(version):
             **{name: kind or "String" for kind, name in defined}}
 
 
-def etcd_command(kubeadm, kubernetes):
+def etcd_command(kubeadm: str, kubernetes: str) -> list[str]:
     with tempfile.TemporaryDirectory() as folder:
         config = pathlib.Path(folder, "config")
         config.write_text(yaml.dump_all({"apiVersion": "kubeadm.k8s.io/v1beta4", **part} for part in (
             {"kind": "InitConfiguration", "localAPIEndpoint": {"advertiseAddress": "192.0.2.1"},
              "nodeRegistration": {"name": "machine", "criSocket": "unix://%s/none" % folder}},
             {"kind": "ClusterConfiguration", "kubernetesVersion": kubernetes})))
-        output(kubeadm, "init", "phase", "etcd", "local", "--dry-run", "--config", config, KUBEADM_INIT_DRYRUN_DIR=folder)
+        output(kubeadm, "init", "phase", "etcd", "local", "--dry-run", "--config", str(config), KUBEADM_INIT_DRYRUN_DIR=folder)
         return yaml.safe_load(next(pathlib.Path(folder).rglob("etcd.yaml")).read_text())["spec"]["containers"][0]["command"]
 
 
