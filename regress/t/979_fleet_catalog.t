@@ -93,6 +93,14 @@ def namesakes(fleet):
     reply = fleet.act("twice", "undrop")
     TAP.ok(reply["id"] == ids[1] and "2 dropped databases" in reply.get("warning", ""), "undrop takes the last drop, and says so", reply)
 
+    catalog, key = fleet.rest("catalog"), "/keys/dropped/twice." + ids[1]
+    fleet.admin.delete("/databases/twice")
+    dropped = json.loads(catalog.get(key)["value"])
+    counter = int(re.search(rb"counter\W+(\d+)", pathlib.Path(reply["url"].split("://")[1], "leader-lock").read_bytes())[1])
+    for seen, status, what in ((counter, 404, "can still"), (counter - 1, 200, "can no longer")):
+        catalog.put(key, json.dumps(dropped | {"deleting": True, "counter": seen}).encode())
+        TAP.equal(fleet.act("twice", "undrop").status, status, "undrop meets a deletion that %s mark the lock" % what)
+
 
 def deletions(fleet):
     def said(text, name):

@@ -172,6 +172,31 @@ is_marked(const struct family *f)
 
 /* --- undrop ------------------------------------------------------------------------- */
 
+/*
+ * An undrop may change the lock just before a deletion changes the record.  That deletion can
+ * never mark the lock, so it has deleted nothing, and the undrop need not fail as well.
+ */
+static t4_status
+check_not_deleting(struct work *w, const struct record *r)
+{
+    uint64_t counter = (uint64_t)member_int(r->json, "counter");
+    struct family f = {0};
+    bool has_lost = false;
+
+    if (!member_bool(r->json, "deleting"))
+        return T4_OK;
+    if (counter > 0 &&
+        family_open(w->catalog, r, false, &f, &(struct error){0}) == T4_OK) {
+        const struct lock_object *lock = objectlog_lock(f.at[0].log);
+
+        has_lost = lock->counter > counter && lock->released && !is_marked(&f);
+    }
+    family_close(&f);
+    return has_lost ? T4_OK
+                    : error_set(&w->error, T4_E_NOTFOUND,
+                                "the data of %s is being deleted", r->name);
+}
+
 static t4_status
 revive(struct work *w, const struct record *old, struct record *next)
 {
@@ -182,9 +207,8 @@ revive(struct work *w, const struct record *old, struct record *next)
     t4_status status = keys_get(c, LIVE_PREFIX, next->name, &other, &w->error);
 
     record_free(&other);
-    if (member_bool(old->json, "deleting"))
-        return error_set(&w->error, T4_E_NOTFOUND, "the data of %s is being deleted",
-                         old->name);
+    if (check_not_deleting(w, old) != T4_OK)
+        return w->error.status;
     if (status == T4_OK) {
         error_set(&w->error, T4_E_EXISTS, "the name %s is in use again", next->name);
         return error_hint(&w->error, "choose another one with --as");
@@ -239,7 +263,8 @@ t4_status
 drop_undo(struct work *w)
 {
     static const char *const of_drop[] = {"delete_after", "retention_ms", "locks",
-                                          "forced", "problem"};
+                                          "forced",       "problem",      "deleting",
+                                          "counter"};
     const char *name =
         w->in.named->new_name[0] != '\0' ? w->in.named->new_name : w->in.named->name;
     struct record old = {0}, next = {0};
@@ -309,13 +334,14 @@ keep(struct work *w, const struct record *r)
     struct record next = {0};
     t4_status status;
 
-    LOG_WARN("keeping the data of a dropped database", "name", r->name, "reason", why,
-             NULL);
     record_copy(&next, r);
     member_set_text(next.json, "problem", why);
     member_set(next.json, "deleting", NULL);
     member_set(next.json, "counter", NULL);
     status = keys_replace(w, r, &next, 0);
+    if (status == T4_OK)
+        LOG_WARN("keeping the data of a dropped database", "name", r->name, "reason", why,
+                 NULL);
     record_free(&next);
     return status;
 }

@@ -340,7 +340,7 @@ choose_source(struct guest *g, struct guest *template, T4__V1__DatabaseCreateReq
         (world.waits_forever || world.commits_by_upload) && !may_have_lost(0) &&
         sim_percent(60)) {
         q->template_revision = template->revision;
-        nap(0, 2000);
+        guests_are_served_by(server_any()); /* adds a write that the copy must lack */
         sim_count("creations from the past");
     }
 }
