@@ -13,7 +13,8 @@
 #include "clients/clients.h"
 
 #define JUMP (INT64_C(1) << 36)
-#define ERAS 256
+#define ERAS 16384
+#define VOTERS_ERAS 64 /* that a recovery skips as well, for the jumps of lost voters */
 /* The store may fail for this long between the wait for a member and the jump. */
 #define JUMP_DELAY (10 * SECOND)
 /* A server needs this long to start, or to connect again. */
@@ -141,11 +142,12 @@ static void
 check_jump(int64_t previous, int64_t base)
 {
     struct era *e = &eras[previous / JUMP];
+    int64_t n_eras = base / JUMP - previous / JUMP;
     struct span all = span_of_prefix("/");
     const char *key;
 
     eras[base / JUMP].first_base = base;
-    e->kept = base - (base / JUMP - previous / JUMP) * (JUMP + 2);
+    e->kept = base - n_eras * JUMP - n_eras % VOTERS_ERAS * 2;
     check_loss(e);
     if (e->highest > e->kept)
         sim_count("jumps that lost writes");
