@@ -19,7 +19,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import grpc
 
 import t4test
-from clustertest import Cluster, retry, wait_for
+from clustertest import ALL_VOTE, Cluster, retry, wait_for
 from etcdclient import api
 from hostedtest import Hosted, t4
 from storetest import Load
@@ -112,7 +112,7 @@ def stopping():
     for server in cluster.running():
         server.process.send_signal(signal.SIGTERM)
     tap.equal([server.wait() for server in cluster.running()], [0, 0], "the others stop together")
-    tap.equal(locks(), [True, True, True], "and release every lock")
+    tap.equal(locks(), [not ALL_VOTE, True, True], "and release every lock without voters")
     for name in set(os.listdir(other.data_dir)) - {"db", "awake"}:
         path = os.path.join(other.data_dir, name)
         (shutil.rmtree if os.path.isdir(path) else os.unlink)(path)
