@@ -15,6 +15,7 @@
 #include "os/store.h"
 
 #define CATALOG_FILE "/tmp/catalog.db"
+#define RECORDS_MOST (4 * GUESTS_MOST) /* repeated replacements leave more drops */
 
 /* The same index as in `guests`. */
 static struct {
@@ -23,6 +24,13 @@ static struct {
 } before[GUESTS_MOST];
 
 static struct buffer saved;
+static uint64_t outdated_until;
+
+bool
+catalog_may_list_deleted(void)
+{
+    return sim_now() < outdated_until;
+}
 
 static bool
 has_data(const struct guest *g)
@@ -38,6 +46,7 @@ catalog_begin_restore(void)
         return false;
     if (!tenants_pause())
         return false;
+    outdated_until = SIM_NEVER;
     EACH_GUEST (g) {
         if (g->root != g)
             continue;
@@ -58,7 +67,7 @@ struct listed_record {
 
 /* Waits until the fleet has finished all creations.  Returns the number of records. */
 static size_t
-read_records(bool of_dropped, struct listed_record out[GUESTS_MOST])
+read_records(bool of_dropped, struct listed_record out[RECORDS_MOST])
 {
     for (uint64_t began = sim_now();;) {
         struct call c = {.server = server_any()};
@@ -67,7 +76,7 @@ read_records(bool of_dropped, struct listed_record out[GUESTS_MOST])
 
         for (; a != NULL && n < a->n_items && strcmp(a->items[n]->state, "creating") != 0;
              n++) {
-            CHECK(n < GUESTS_MOST);
+            CHECK(n < RECORDS_MOST);
             snprintf(out[n].name, NAME_BYTES, "%s", a->items[n]->name);
             snprintf(out[n].id, ID_BYTES, "%s", a->items[n]->id);
         }
@@ -142,7 +151,7 @@ correct_dropped(struct guest *g, struct listed_record *r)
 void
 catalog_end_restore(void)
 {
-    struct listed_record records[GUESTS_MOST];
+    struct listed_record records[RECORDS_MOST];
     bool is_listed[GUESTS_MOST] = {false};
 
     for (int of_dropped = 0; of_dropped < 2; of_dropped++)
@@ -162,6 +171,8 @@ catalog_end_restore(void)
         g->has_given_up_name = before[g - guests].has_given_up_name;
         guest_set_standing(g, before[g - guests].standing);
     }
+    if (!restore_is_open())
+        outdated_until = sim_now() + 10 * SECOND; /* a check may be under way */
     tenants_resume();
 }
 

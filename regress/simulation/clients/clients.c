@@ -71,6 +71,8 @@ client_server(void)
 static bool
 is_false_alarm(const struct server *s, const char *line)
 {
+    if (strstr(line, "lost data of a sleeping") != NULL && catalog_may_list_deleted())
+        return false;
     if (strstr(line, "from the storage engine") != NULL ||
         strstr(line, "store has lost data") != NULL ||
         strstr(line, "a checkpoint without it") != NULL)

@@ -102,6 +102,8 @@ void tenants_check_end(void);
 /* These enclose a restore of a fleet's catalog.  False: it must not happen now. */
 bool catalog_begin_restore(void);
 void catalog_end_restore(void);
+/* Then servers rightly report that a sleeper has lost its data. */
+bool catalog_may_list_deleted(void);
 bool catalog_save(void);
 /* Starts the stopped servers, crashes them, and restores that snapshot.  False: there is none. */
 bool catalog_restore_saved(void);

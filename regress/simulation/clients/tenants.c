@@ -24,6 +24,7 @@
 static struct tenant {
     char id[ID_BYTES];
     bool is_busy;
+    bool is_replacing;      /* each repetition gives it another id */
     int64_t quota_bytes;    /* -1: not known */
     struct buffer snapshot; /* while it is being created from one */
     uint64_t drop_began;
@@ -34,7 +35,7 @@ static struct tenant {
 static unsigned n_names;
 static unsigned n_steps; /* of the administrator, that are under way */
 static bool is_paused;
-static bool has_restored; /* the catalog may have drops that the model lacks */
+static bool has_unknown_drops; /* after a restore, or a repeated replacement */
 
 static struct tenant *
 tenant_of(const struct guest *g)
@@ -131,7 +132,7 @@ tenants_resume(void)
     EACH_GUEST (g)
         tenant_of(g)->quota_bytes = -1;
     is_paused = false;
-    has_restored = true;
+    has_unknown_drops = true;
 }
 
 void
@@ -166,7 +167,7 @@ take_answer(struct guest *g, struct call *c, struct outcome *o)
             call_says(c, "does not have that snapshot") ? CODE_UNAVAILABLE : c->code;
         memcpy(o->message, c->message, sizeof o->message);
     }
-    if (a == NULL || g->standing == FORSAKEN)
+    if (a == NULL || g->standing == FORSAKEN || t->is_replacing)
         return;
     if (t->id[0] != '\0' && strcmp(t->id, a->database->id) != 0)
         sim_fail("wrong-database", "%s gives %s the id %s after %s", c->name, g->name,
@@ -428,7 +429,9 @@ set_password(struct guest *g)
 {
     T4__V1__DatabaseSetRequest q = T4__V1__DATABASE_SET_REQUEST__INIT;
     T4__V1__DatabaseInfo info = T4__V1__DATABASE_INFO__INIT;
+    Etcdserverpb__RangeRequest read = range_request(&(struct reading){.span.key = "/"});
     char old[NAME_BYTES], token[TOKEN_BYTES];
+    struct call c = {server_any(), .token = token, .guest = g->name};
 
     EACH_GUEST (other)
         if (other != g && other->root == g) /* the model has one password for both */
@@ -440,8 +443,10 @@ set_password(struct guest *g)
     info.name = g->name;
     q.database = &info;
     q.root_password = g->password;
+    /* A login is local, so a server that is behind may still issue a useless token. */
     if (tenant_insist(g, "Database/Set", &q, false) &&
-        log_in_to(server_any(), g->name, "root", old, token))
+        log_in_to(c.server, g->name, "root", old, token) &&
+        ask(&c, "KV/Range", &read) != NULL)
         sim_fail("wrongly-allowed", "the old password of %s still works", g->name);
     sim_count("new passwords");
 }
@@ -541,7 +546,7 @@ undrop(struct guest *g)
 
     EACH_GUEST (other)
         n_namesakes += strcmp(other->name, g->name) == 0;
-    if (n_namesakes == 1 && !has_restored && sim_percent(50))
+    if (n_namesakes == 1 && !has_unknown_drops && sim_percent(50))
         q.id = field_of("");
     q.name = strcpy(old_name, g->name);
     rename_if_needed(g);
@@ -551,6 +556,49 @@ undrop(struct guest *g)
         guest_set_standing(g, SERVED);
     else
         note_deletion(g);
+}
+
+/* Its own snapshot replaces it.  The name keeps its settings, and its revisions must rise. */
+static void
+replace(struct guest *old)
+{
+    T4__V1__DatabaseCreateRequest q = T4__V1__DATABASE_CREATE_REQUEST__INIT;
+    T4__V1__DatabaseInfo info = T4__V1__DATABASE_INFO__INIT;
+    T4__V1__DatabaseRequest wake;
+    uint64_t began = sim_now();
+    struct buffer file = {0};
+    struct guest *g;
+
+    if (sim_percent(50) || !guest_snapshot(old, &file) || old->standing != SERVED ||
+        (g = guest_new(NULL)) == NULL) {
+        buffer_free(&file);
+        return;
+    }
+    *tenant_of(g) = (struct tenant){.is_busy = true,
+                                    .is_replacing = true,
+                                    .snapshot = file,
+                                    .quota_bytes = tenant_of(old)->quota_bytes};
+    guest_inherit(g, old, began);
+    info.name = strcpy(g->name, old->name);
+    if (old->password[0] != '\0')
+        snprintf(g->password, sizeof g->password, "secret%u", n_guests);
+    q.database = &info;
+    q.root_password = g->password;
+    q.replace = has_unknown_drops = true;
+    guest_give_up_name(old);
+    guest_set_standing(old, CHANGING);
+    tenant_of(old)->drop_began = sim_now();
+    tenant_insist(g, "Database/Create", &q, false);
+    buffer_free(&tenant_of(g)->snapshot);
+    tenant_of(g)->is_busy = tenant_of(g)->is_replacing = false; /* it is still unborn */
+    tenant_await_requests(g);
+    wake = tenant_request(g);
+    tenant_insist(g, "Database/Wake", &wake, false);
+    g->revision = old->revision + 1;
+    g->revision_seen_at = old->revision_seen_at;
+    guest_set_standing(old, DROPPED);
+    guest_set_standing(g, SERVED);
+    sim_count("replaced tenants");
 }
 
 /* --- detach and attach --------------------------------------------------------------- */
@@ -679,10 +727,10 @@ administrator_step(struct server *home)
     static const struct {
         enum standing from;
         void (*run)(struct guest *g);
-    } changes[] = {{SERVED, set},         {SERVED, show},    {SERVED, set_password},
-                   {SERVED, fork_tenant}, {SERVED, drop},    {SERVED, drop},
-                   {SERVED, detach},      {DROPPED, undrop}, {DROPPED, undrop},
-                   {DETACHED, attach},    {DETACHED, attach}};
+    } changes[] = {{SERVED, set},     {SERVED, show},        {SERVED, set_password},
+                   {SERVED, replace}, {SERVED, fork_tenant}, {SERVED, drop},
+                   {SERVED, drop},    {SERVED, detach},      {DROPPED, undrop},
+                   {DROPPED, undrop}, {DETACHED, attach},    {DETACHED, attach}};
     size_t i = sim_below(sizeof changes / sizeof *changes);
     struct guest *g;
 
