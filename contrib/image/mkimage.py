@@ -2,6 +2,7 @@
 """Builds the container image from Debian's packages, without a daemon and without root.
 
 Writes t4-image-VERSION-ARCH.tar to the current folder, and works in ./packaging/image-ARCH.
+With --etcd, it also writes t4-etcd-image-VERSION-ARCH.tar: the same files, with etcd's program names and settings.
 With --operator, it writes t4-operator-image-VERSION-ARCH.tar, and needs only Go, or the program in $GO.
 
 SPDX-License-Identifier: Apache-2.0
@@ -25,7 +26,8 @@ from sysroot import TRIPLETS, Sysroot, output  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 TOP = HERE.parents[1]
-CONFIG = oci.read_dockerfile(HERE / "Dockerfile")
+CONFIG = oci.read_dockerfile(HERE / "Dockerfile", "t4")
+ETCD_CONFIG = oci.read_dockerfile(HERE / "Dockerfile", "etcd")
 UID = int(CONFIG["User"].split(":")[0])
 DATA = "var/lib/t4"
 GO = os.environ.get("GO", "go")
@@ -114,6 +116,18 @@ def make_root(arch: str, root: Path | None = None, program: Path | None = None) 
     return root
 
 
+def add_etcd_names(root: Path) -> None:
+    (root / "usr/local/bin").mkdir(parents=True)
+    for name in ("etcd", "etcdctl", "etcdutl"):
+        (root / "usr/local/bin" / name).symlink_to("../../bin/t4")
+
+
+def etcd_tag(version: str) -> str:
+    """kubeadm needs the name etcd, and compares tags as semantic versions of etcd."""
+    parts = re.findall(r'#define NODE_ETCD_(?:MINOR|VERSION) .*"(.+)"', (TOP / "src/node/node.h").read_text())
+    return f"localhost/t4/etcd:{''.join(parts)}-t4.{version}"
+
+
 def operator_layer(arch: str) -> bytes:
     """The program is static, and trusts only the CAs that Kubernetes gives it. So the rest is licenses."""
     def go(*words: str | Path) -> str:
@@ -132,16 +146,18 @@ def operator_layer(arch: str) -> bytes:
         return oci.layer(Path(root), {})
 
 
-def write_archive(name: str, layer: bytes, config: dict[str, Any], arch: str, program: Path = TOP / "configure") -> None:
-    version = re.findall(r"\d+\.\d+\.\S+", output(program, "--version"))[0]
+def write_archive(name: str, layer: bytes, config: dict[str, Any], arch: str, program: Path | None = None) -> None:
+    version = re.findall(r"\d+\.\d+\.\S+", output(program or TOP / "configure", "--version"))[0]
     archive = Path(f"{name}-image-{version}-{arch}.tar")
-    oci.write(archive, layer, config, arch, f"{name}:{version}")
+    oci.write(archive, layer, config, arch, etcd_tag(version) if config is ETCD_CONFIG else f"{name}:{version}")
     print(f"wrote {archive} ({archive.stat().st_size / 1e6:.0f} MB)")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("arch", nargs="*", help="amd64 or arm64; default: this machine's")
+    parser.add_argument("--etcd", action="store_true",
+                        help="also build the image that stands in for etcd's; with --root, write its links to ROOT-etcd")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--root", type=Path, help="write the files to this new folder instead; needs root")
     mode.add_argument("--operator", action="store_true", help="build the Kubernetes operator's image instead")
@@ -163,13 +179,17 @@ def main() -> None:
     for arch in architectures:
         if args.operator:
             write_archive("t4-operator", operator_layer(arch), OPERATOR_CONFIG, arch)
-        elif args.program:
-            program = args.program.resolve()
-            write_archive("t4", oci.layer(make_root(arch, program=program), {DATA: UID}), CONFIG, arch, program)
         elif args.root:
             os.chown(make_root(arch, args.root.resolve()) / DATA, UID, UID)
+            if args.etcd:
+                add_etcd_names(Path(f"{args.root}-etcd"))
         else:
-            write_archive("t4", oci.layer(make_root(arch), {DATA: UID}), CONFIG, arch)
+            program = args.program and args.program.resolve()
+            root = make_root(arch, program=program)
+            write_archive("t4", oci.layer(root, {DATA: UID}), CONFIG, arch, program)
+            if args.etcd:
+                add_etcd_names(root)
+                write_archive("t4-etcd", oci.layer(root, {DATA: UID}), ETCD_CONFIG, arch, program)
 
 
 if __name__ == "__main__":

@@ -17,15 +17,15 @@ MEDIA = "application/vnd.oci.image."
 EPOCH = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
 
 
-def read_dockerfile(path: Path) -> dict[str, Any]:
-    """Returns the settings of the last stage as an OCI configuration."""
-    stage = path.read_text().split("\nFROM ")[-1]
+def read_dockerfile(path: Path, name: str) -> dict[str, Any]:
+    """Returns the settings of a stage as an OCI configuration."""
+    stage = path.read_text().split(f" AS {name}\n")[1].split("\nFROM ")[0]
     given = dict(line.split(" ", 1) for line in stage.splitlines() if " " in line)
     return {"User": given["USER"], "Env": given["ENV"].split(),
             "ExposedPorts": {port: {} for port in given["EXPOSE"].split()},
-            "Volumes": {given["VOLUME"]: {}},
+            "Volumes": {volume: {} for volume in given.get("VOLUME", "").split()},
             "Labels": dict(label.split("=") for label in given["LABEL"].split()),
-            "Entrypoint": json.loads(given["ENTRYPOINT"]), "Cmd": json.loads(given["CMD"])}
+            "Entrypoint": json.loads(given.get("ENTRYPOINT", "[]")), "Cmd": json.loads(given["CMD"])}
 
 
 def layer(root: Path, owners: dict[str, int]) -> bytes:
@@ -72,7 +72,7 @@ def write(path: Path, contents: bytes, settings: dict[str, Any], arch: str, tag:
     manifest = blob("manifest.v1+json", encode({
         "schemaVersion": 2, "mediaType": MEDIA + "manifest.v1+json", "config": config, "layers": [packed]}))
     # containerd expands a short name in this way when it looks for a local image.
-    names = {"io.containerd.image.name": "docker.io/library/" + tag,
+    names = {"io.containerd.image.name": tag if "/" in tag else "docker.io/library/" + tag,
              "org.opencontainers.image.ref.name": tag}
     files["index.json"] = encode({"schemaVersion": 2, "mediaType": MEDIA + "index.v1+json",
                                   "manifests": [{**manifest, "platform": platform, "annotations": names}]})
