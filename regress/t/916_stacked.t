@@ -247,7 +247,19 @@ def young_database(cluster):
         tap.equal(keys(a.restart()), written, "a database with %d writes moves before its built-in store has any" % len(written))
 
 
-for part in (life_of_a_cluster, unreachable_leader, static_cluster, without_bucket, young_database):
+def reset_while_running(cluster):
+    for has_bucket in (True, False):
+        a = cluster.add(kind=Machine)
+        a.has_bucket = has_bucket
+        retry(a.start().client.put, b"/a")
+        wait_for("the deletion", lambda a=a: pki.run("find", a.data_dir, "-mindepth", "1", "-delete").returncode == 0)
+        outcome(a.client, "KV/Put", key=b"/b")
+        a.process.terminate()
+        a.wait()
+        tap.equal(list(pathlib.Path(a.data_dir).rglob("*")), [], "a directory that kubeadm reset has emptied stays empty; bucket: %s" % has_bucket)
+
+
+for part in (life_of_a_cluster, unreachable_leader, static_cluster, without_bucket, young_database, reset_while_running):
     if part.__name__ in (sys.argv[1:] or [part.__name__]):
         with Cluster() as machines:
             part(machines)

@@ -64,6 +64,7 @@
 #include "reseed/reseed.h"
 #include "server/addresses.h"
 #include "server/descriptors.h"
+#include "server/emptied.h"
 #include "server/etcd_flags.h"
 #include "server/first_start.h"
 #include "server/fleet_start.h"
@@ -318,6 +319,7 @@ fatal(void *arg, const struct error *error)
     (void)arg;
     report(error);
     log_writer_flush();
+    emptied_clean_up();
     _exit(EXIT_FAILED);
 }
 
@@ -750,6 +752,8 @@ open_node(struct server *s, struct error *error)
     st = node_open(&options, &s->node, error);
     if (s->options.etcd != NULL)
         first_start_finish(&s->options);
+    if (s->options.etcd != NULL && st == T4_OK)
+        emptied_watch(s->options.own_dir);
     if (st == T4_E_CORRUPT && !set->fleet.enabled && options.store != NULL)
         fleet_explain_failure(options.store, error);
     s->has_failed_for_good = st == T4_E_CORRUPT || st == T4_E_UNSUPPORTED;
@@ -1199,6 +1203,7 @@ server_run(const struct given_settings *given, char *const *environment,
         etcd_flags_log(o->etcd);
     s.apply_users = apply_users;
     status = serve(&s);
+    emptied_clean_up();
     log_writer_flush();
     run_options_free(o);
     return status;
