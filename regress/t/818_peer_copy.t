@@ -185,13 +185,18 @@ def catalog():
                       "--peer-tls-key=" + pki.path("server.key"),
                       "--object-store-encryption-key-command=cat " + pki.path("keys")) as cluster:
         a, _, c = voters(cluster)
-        a.create("blue")
+        a.create("blue", no_auth=True)
+        wait_for("the setting", lambda: a.t4("database", "set", "blue", "--sleep=never")[0] == 0)
+        wait_for("its votes", lambda: all(s.rest("blue").get("/members").get("elections") == "majority" for s in cluster.servers))
+        wait_for("a write", lambda: a.t4("put", "k", "kept", "--database=blue")[0] == 0)
         with cluster.store_outage():
             os.unlink(pki.path("keys"))
             empty_disk(c)
             c.start()
             yield (wait_for("the record", lambda: c.show("blue").status == 200),
                    "with a CA, an empty disk gets a sealed fleet's catalog by itself, even without the seal's keys")
+            wait_for("the key", lambda: "kept" in c.t4("get", "k", "--database=blue")[1])
+            yield c.log().count(SWITCHED) >= 2, "and a database that never sleeps"
 
 
 def main():
