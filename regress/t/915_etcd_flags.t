@@ -111,8 +111,8 @@ def rules():
     tap.equal([found[name] for name in ("node-id", "data-dir", "elections", "peer-listen")], ["flag", "etcd", "lock", "http://localhost:2380"],
               "a flag beats ETCD_*, which beats T4_*, which beats the default")
     found = settings(STORE, "--mirror=https://etcd:2379", "--cert-file=c", "--key-file=k", "--trusted-ca-file=ca")
-    tap.equal([found.get(name) for name in ("mirror-cert", "mirror-key", "mirror-cacert", "peer-listen")], ["c", "k", "ca", None],
-              "a mirror is a single server, and shows etcd its own certificate")
+    tap.equal([found.get(name) for name in ("mirror-cert", "mirror-key", "mirror-cacert")], ["c", "k", "ca"],
+              "a mirror shows etcd its own certificate")
     text = pki.must(dry_run("--feature-gates=LeaseCheckpoint=true,Odd=true", ETCD_S3_BUCKET="b", ETCD_SERVICE_HOST="h", ETCD_PORT="tcp://h:1"))
     tap.equal(re.findall(r"WARN.*(?:variable|gate) (\w+)", text), ["ETCD_S3_BUCKET", "Odd"], "unknown variables and gates get a warning")
     for word, said in (("--objekt-store=hush", "did you mean --object-store"), ("--s3-secret-access-key=hush", "T4_S3_SECRET"),

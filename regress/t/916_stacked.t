@@ -259,7 +259,21 @@ def reset_while_running(cluster):
         tap.equal(list(pathlib.Path(a.data_dir).rglob("*")), [], "a directory that kubeadm reset has emptied stays empty; bucket: %s" % has_bucket)
 
 
-for part in (life_of_a_cluster, unreachable_leader, static_cluster, without_bucket, young_database, reset_while_running):
+def promoted_mirror(cluster):
+    a, b = cluster.add(kind=Machine), cluster.add(kind=Machine)
+    with t4test.Etcd() as etcd:
+        a.options.append("--mirror=http://" + etcd.start().address)
+        retry(a.start().client.put, b"/a")
+        tap.ok("members" not in a.restart().status(), "a mirror is a single server")
+        client(a, "mirror", "promote", program=a.binary)
+    a.admit(b)
+    tap.equal(keys(b), ["/a"], "once promoted, it takes members without a restart")
+    upload(a.restart(), b"/b")
+    tap.equal((keys(b), len(retry(a.members))), (["/a", "/b"], 2), "it stays a member if --mirror stays")
+    refuses(a.reset(), "remove --mirror", "with that flag and an empty directory, it leaves the cluster's store alone")
+
+
+for part in (life_of_a_cluster, unreachable_leader, static_cluster, without_bucket, young_database, reset_while_running, promoted_mirror):
     if part.__name__ in (sys.argv[1:] or [part.__name__]):
         with Cluster() as machines:
             part(machines)

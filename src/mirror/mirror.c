@@ -83,18 +83,22 @@ submit(void *arg, struct service_request *r, enum mirror_way way)
 /* --- start and stop ----------------------------------------------------------------- */
 
 struct mirror *
-mirror_open(struct node *node, const struct mirror_settings *set)
+mirror_open(struct node *node, const struct mirror_settings *set,
+            void (*promoted)(void *))
 {
     enum mirror_phase phase = node_mirror_record(node).phase;
     struct mirror *m;
 
     if (phase >= MIRROR_PROMOTED && set->endpoints != NULL)
         LOG_WARN("--mirror is ignored: this database has been promoted", NULL);
+    if (phase >= MIRROR_PROMOTED && promoted != NULL)
+        promoted(NULL);
     if (phase >= MIRROR_PROMOTED || (phase == MIRROR_NONE && set->endpoints == NULL))
         return NULL;
     m = mem_zalloc(sizeof *m);
     m->node = node;
     m->set = set;
+    m->promoted = promoted;
     m->hook.submit = submit;
     m->hook.arg = m;
     mutex_init(&m->lock);

@@ -12,8 +12,12 @@
 
 struct mirror;
 
-/* Returns NULL if the database needs none.  `set` must outlive the mirror. */
-struct mirror *mirror_open(struct node *node, const struct mirror_settings *set);
+/*
+ * Returns NULL if the database needs none.  `set` must outlive the mirror.  The optional
+ * promoted(NULL) is called on any thread after the promotion, or at once if that is past.
+ */
+struct mirror *mirror_open(struct node *node, const struct mirror_settings *set,
+                           void (*promoted)(void *));
 /*
  * Waits briefly for the first copy.  BUSY: it is not complete, and error->message shows the
  * progress.  After any other error the server must not serve.

@@ -33,6 +33,7 @@ struct line {
 struct mirror {
     struct node *node;
     const struct mirror_settings *set;
+    void (*promoted)(void *);
     struct service_mirror hook;
     uint64_t self;               /* our cluster id, which names the fence */
     uint64_t etcd;               /* its cluster id; constant once has_begun */

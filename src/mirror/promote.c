@@ -301,5 +301,7 @@ upkeep_main(void *arg)
             poll_etcd(m);
     }
     line_close(&m->upkeep_line);
+    if (m->hook.is_promoted && m->promoted != NULL)
+        m->promoted(NULL);
     return NULL;
 }

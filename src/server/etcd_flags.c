@@ -419,7 +419,7 @@ choose_peer_url(struct translation *t, const char *name, const char *preferred)
     return best;
 }
 
-/* A cluster needs an object store, and a mirror is a single server. */
+/* A cluster needs an object store. */
 static void
 settle_peers(struct translation *t)
 {
@@ -434,7 +434,7 @@ settle_peers(struct translation *t)
     t->out->peer_url = advertised != NULL  ? advertised
                        : listening != NULL ? listening
                                            : DEFAULT_PEER_URL;
-    if (!has_store || setting_text(t, "mirror") != NULL) {
+    if (!has_store) {
         drop_settings(t->out, "peer-listen advertise-peer peer-tls-* election-timeout");
         return;
     }

@@ -49,6 +49,16 @@ first_start_refuse_etcd(const struct run_options *o, struct error *error)
                              "running etcd or with --from-snapshot for its snapshot");
 }
 
+void
+first_start_drop_mirror(struct run_options *o)
+{
+    if (o->set.mirror.endpoints == NULL || o->set.peers.listen == NULL ||
+        !directory_has(o->own_dir, SERVERS_KEY))
+        return;
+    LOG_WARN("--mirror is ignored, because this server is a member of a cluster", NULL);
+    o->set.mirror.endpoints = NULL;
+}
+
 static void
 fill_note(void *store, const struct env_stat *st, struct buffer *text)
 {
@@ -280,6 +290,23 @@ wait_for_admission(const struct first_start *f, struct error *error)
     }
 }
 
+/* A mirror is a single server, so it would take the store away from a cluster. */
+static t4_status
+admit_mirror(const struct first_start *f, struct error *error)
+{
+    struct t4_object_info info;
+    struct server_list list;
+    t4_status st = adopt_read_servers(f, &list, &info, error);
+
+    if (st != T4_OK || list.n == 0)
+        return st;
+    error_set(error, T4_E_INVALID, "--mirror is set, but %s already belongs to a cluster",
+              object_url(f->store));
+    return error_hint(
+        error,
+        "to join that cluster, remove --mirror; for a new mirror, use another prefix");
+}
+
 /* kubeadm gives all members the same extra flags, at every start. */
 t4_status
 first_start_admit(const struct first_start *f, struct error *error)
@@ -296,11 +323,14 @@ first_start_admit(const struct first_start *f, struct error *error)
                  NULL);
         set->begin.from_snapshot = NULL;
     }
-    /* A restore and a mirror make their own checks. */
+    /* A restore makes its own checks. */
     if (!has_t4_data(o) && set->begin.from_snapshot == NULL &&
         set->mirror.endpoints == NULL)
         st = f->peers != NULL ? wait_for_admission(f, error)
                               : admit_without_store(o, error);
+    else if (!has_t4_data(o) && set->mirror.endpoints != NULL &&
+             set->peers.listen != NULL)
+        st = admit_mirror(f, error);
     if (o->etcd->adopt_word != NULL)
         set->lead.take_over_now = false;
     return st;

@@ -17,6 +17,9 @@
 /* For every server.  INVALID: the directory has etcd's data, and none of t4's. */
 t4_status first_start_refuse_etcd(const struct run_options *o, struct error *error);
 
+/* Ignores --mirror if the directory already belongs to a member of a cluster. */
+void first_start_drop_mirror(struct run_options *o);
+
 struct first_start {
     struct run_options *options; /* loses the flags that were meant for another start */
     struct object_store *store;

@@ -337,7 +337,7 @@ check_mirror(struct options_reader *r)
 
     if (s->mirror.endpoints == NULL)
         return T4_OK;
-    if (s->peers.listen != NULL)
+    if (s->peers.listen != NULL && r->out->etcd == NULL)
         return options_refuse(
             r, "peer-listen",
             "cannot be combined with --mirror; form the cluster after the promotion");

@@ -124,6 +124,17 @@ struct server {
     users_applier *apply_users;
 };
 
+/*
+ * A mirror of `t4 etcd` becomes a member within its process.  A kubelet needs over half a minute
+ * to replace the pod that its API server depends on.
+ */
+static bool
+is_promoted_to_member(const struct server *s)
+{
+    return s->peers == NULL && s->options.set.peers.listen != NULL &&
+           node_mirror_record(s->node).phase >= MIRROR_PROMOTED;
+}
+
 static void
 report(const struct error *e)
 {
@@ -300,7 +311,8 @@ wait_for_stop(struct server *s)
                      NULL);
             continue;
         }
-        if (number == SIGNAL_VACANT && s->peers == NULL && node_leads(s->node))
+        if (number == SIGNAL_VACANT && s->peers == NULL && node_leads(s->node) &&
+            !is_promoted_to_member(s))
             continue; /* we did not send it */
         if (number == SIGNAL_VACANT)
             return true;
@@ -911,7 +923,8 @@ open_mirror(struct server *s, struct error *error)
 {
     t4_status st = T4_OK;
 
-    s->mirror = mirror_open(s->node, &s->options.set.mirror);
+    s->mirror = mirror_open(s->node, &s->options.set.mirror,
+                            s->options.set.peers.listen != NULL ? vacant : NULL);
     while (s->mirror != NULL && (st = mirror_wait(s->mirror, error)) == T4_E_BUSY &&
            !stop_is_pending())
         set_state(s, HTTP_STARTING, error->message);
@@ -1043,7 +1056,8 @@ start_serving(struct server *s, struct error *error)
     t4_status st =
         open_addresses(s, LISTEN_FOR_CLIENTS, o->listen, o->n_listen, "listen", error);
 
-    if (st == T4_OK && o->set.peers.listen != NULL)
+    first_start_drop_mirror(&s->options);
+    if (st == T4_OK && o->set.peers.listen != NULL && o->set.mirror.endpoints == NULL)
         st = peers_open(o, &s->peers, error);
     if (st != T4_OK)
         return st;
@@ -1115,12 +1129,18 @@ start_serving(struct server *s, struct error *error)
 static t4_status
 start_again(struct server *s, struct error *error)
 {
-    LOG_INFO(s->peers != NULL ? "reopening the database to rejoin the cluster"
-                              : "there is no leader; restarting to take over",
+    bool is_promoted = is_promoted_to_member(s);
+
+    LOG_INFO(is_promoted
+                 ? "reopening the promoted database as the first member of a cluster"
+             : s->peers != NULL ? "reopening the database to rejoin the cluster"
+                                : "there is no leader; restarting to take over",
              NULL);
     set_state(s, HTTP_STARTING,
               s->peers != NULL ? "rejoining the cluster" : "taking the lead again");
     stop_serving(s);
+    if (is_promoted)
+        s->options.set.mirror.endpoints = NULL;
     s->returns = true;
     shortage_insist(true);
     atomic_store(&s->serves, false);
