@@ -15,7 +15,7 @@ import t4test
 from guidetest import ADDRESSES, Guide, eventually
 
 TAP = t4test.Tap()
-
+EXTERNAL = "An external t4"
 
 # Keeps kubeadm from looking for a release, an image or a container runtime.
 MACHINE = """kubernetesVersion: %s
@@ -53,12 +53,12 @@ def has_pods(number):
     return eventually(lambda: kubectl("get pods -o name").count("pod/") == number)
 
 
-with Guide(TAP, "kubernetes", "kubeadm", "kubectl", "kube-apiserver", "kube-controller-manager") as guide:
+with Guide(TAP, "kubernetes", "kubeadm", "kubectl", "kube-apiserver", "kube-controller-manager", section=EXTERNAL) as guide:
     version = guide.run("kubeadm version -o short").strip()
     TAP.diag(version)
-    (guide.root / "kubeadm.yaml").write_text(guide.block("kubeadm") + MACHINE % version)
+    (guide.root / "kubeadm.yaml").write_text(guide.block(EXTERNAL, 2) + MACHINE % version)
     (guide.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
-    guide.run(guide.block("Start t4"))
+    guide.run(guide.block(EXTERNAL))
     TAP.ok("ExternalEtcdVersion" in preflight(), "the preflight check complains without t4")
     guide.start_t4(ADDRESSES)
     output = preflight()

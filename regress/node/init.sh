@@ -11,6 +11,11 @@ trap 'die "${BASH_SOURCE##*/}:$LINENO failed: $BASH_COMMAND"' ERR
 here=$(dirname "$0") D=$NODE_DIR mode=$1 archives=()
 while shift && [ "$1" != -- ]; do archives+=("$1"); done
 shift
+case $mode in
+network) host=network addresses=(10.0.0.100) ;;
+machine) host=${D##*/} addresses=("10.0.0.${D##*-}") ;;
+*) host=node addresses=(10.0.0.{1,2,3}) ;;
+esac
 
 declare -A started
 start() { # LOG COMMAND...
@@ -44,9 +49,11 @@ for folder in /etc /usr/libexec; do
     mkdir -p "$D/upper$folder" "$D/work$folder"
     mount -t overlay -o "lowerdir=$folder,upperdir=$D/upper$folder,workdir=$D/work$folder" overlay $folder
 done
-hostname node
+[ -s "$D/upper/etc/machine-id" ] || rm -rf /etc/kubernetes /etc/cni/net.d # only at a disk's first start
+PATH=/run/bin:$PATH
+hostname "$host"
 rm -f /etc/hosts /etc/resolv.conf /etc/machine-id
-printf '127.0.0.1 localhost\n10.0.0.1 node\n' >/etc/hosts
+printf '127.0.0.1 localhost\n%s %s\n' "${addresses[0]}" "$host" >/etc/hosts
 echo 'nameserver 10.0.0.1' >/etc/resolv.conf
 tr -d - </proc/sys/kernel/random/uuid >/etc/machine-id
 
@@ -72,12 +79,12 @@ for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/p
 done
 mount --make-rshared /
 
-# The default route ends at a bridge without ports.
+# The default route ends at a bridge. Only the machines of a network are plugged into it.
 ip link set lo up
 ip link add eth0 type bridge
-for i in 1 2 3; do ip address add 10.0.0.$i/24 dev eth0; done
+for address in "${addresses[@]}"; do ip address add "$address/24" dev eth0; done
 ip link set eth0 up
-ip route add default dev eth0
+if [ "$mode" = machine ]; then ip route add default via 10.0.0.100; else ip route add default dev eth0; fi
 echo 1 >/proc/sys/net/ipv4/ip_forward
 
 export CONTAINERD_ADDRESS=/run/containerd/containerd.sock CONTAINERD_NAMESPACE=k8s.io
@@ -100,14 +107,14 @@ if [ "$mode" = docker ]; then
     ln -s "$(command -v docker-compose)" "$HOME/.docker/cli-plugins"
     start dockerd dockerd --containerd=$CONTAINERD_ADDRESS --exec-opt=native.cgroupdriver=cgroupfs
     await dockerd docker version
-else
-    start s3 env ROOT_ACCESS_KEY=local ROOT_SECRET_KEY=local-secret versitygw --port=10.0.0.1:7070 --region=eu-central-1 \
+elif [ "$mode" != machine ]; then
+    start s3 env ROOT_ACCESS_KEY=local ROOT_SECRET_KEY=local-secret versitygw --port="${addresses[0]}:7070" --region=eu-central-1 \
         --health=/health --quiet posix "$D/s3"
-    await s3 busybox wget -qO- http://10.0.0.1:7070/health
+    await s3 busybox wget -qO- "http://${addresses[0]}:7070/health"
 fi
 for archive in "${archives[@]}"; do load "$archive"; done
 # Stands in for the image that the Compose files name.
-[ "$mode" = containerd ] || image "$(sed -n 's/^ *image: //p' "$here/../../contrib/compose/services.yaml")" versitygw busybox
+[[ $mode != @(docker|kubernetes) ]] || image "$(sed -n 's/^ *image: //p' "$here/../../contrib/compose/services.yaml")" versitygw busybox
 # shellcheck source=/dev/null
 [ "$mode" != kubernetes ] || . "$here/kubernetes.sh"
 trap - ERR

@@ -5,30 +5,18 @@
 # SPDX-License-Identifier: Apache-2.0
 [[ $$ = 1 && -d ${NODE_DIR:-} ]] || exit 2
 
+here=$(dirname "$0")
 version=$(kubeadm version -o short)
 version=${version%%[-+]*}
 
 guide() { # FIRST-WORDS: prints that block of the guide
-    sed -n "/^$1/,/^\`/{/^\`/q;p}" "$(dirname "$0")/../../sql-like-docs/guide/kubernetes.md"
+    sed '1,/^## An external t4/d' "$here/../../sql-like-docs/guide/kubernetes.md" | sed -n "/^$1/,/^\`/{/^\`/q;p}"
 }
 
 load_images() {
-    gcc -static -Os -x c -o "$D/pause" - <<'C'
-#include <signal.h>
-#include <unistd.h>
-static void quit(int signal) { _exit(0); }
-int main(void) { signal(SIGTERM, quit); signal(SIGINT, quit); signal(SIGCHLD, SIG_IGN); for (;;) pause(); }
-C
-    image localhost/pause:1 "$D/pause"
-    for name in $(kubeadm config images list --kubernetes-version="$version" 2>/dev/null); do
-        program=$(basename "${name%:*}")
-        case $program in
-        etcd) ;;
-        pause) image "$name" "$D/pause" ;;
-        kube-proxy) image "$name" kube-proxy nft ;;
-        *) image "$name" "$program" ;;
-        esac
-    done
+    run images "$here/kubernetes-images" "$D/images" kube-{apiserver,controller-manager,scheduler,proxy} coredns
+    for archive in "$D"/images/*.tar; do load "$archive"; done
+    rm -r "$D/images"
 }
 
 start_datastore() {
@@ -41,19 +29,7 @@ start_datastore() {
     for ip in 10.0.0.{1,2,3}; do await "t4-$ip" busybox wget -qO- "http://$ip:3381/readyz"; done
 }
 
-# In place of systemd's unit.
-keep_kubelet() {
-    until [ -s /var/lib/kubelet/config.yaml ] && [ -s /etc/kubernetes/kubelet.conf ]; do sleep 0.5; done
-    while sleep 1; do
-        kubelet --config=/var/lib/kubelet/config.yaml --kubeconfig=/etc/kubernetes/kubelet.conf --node-ip=10.0.0.1 || true
-    done
-}
-
 start_control_plane() {
-    rm -rf /etc/kubernetes /etc/cni/net.d/*
-    cp /etc/resolv.conf /etc/resolv.pods.conf
-    echo '{"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "bridge", "bridge": "cni0", "isDefaultGateway": true, "hairpinMode": true,
-        "ipam": {"type": "host-local", "subnet": "10.244.0.0/24"}}]}' >/etc/cni/net.d/pods.conflist
     cat >"$D/kubeadm.yaml" <<YAML
 $(guide 'apiVersion: kubeadm')
 kubernetesVersion: $version
@@ -66,18 +42,8 @@ kind: InitConfiguration
 localAPIEndpoint: {advertiseAddress: 10.0.0.1}
 nodeRegistration: {criSocket: "unix://$CONTAINERD_ADDRESS", imagePullPolicy: Never, taints: []}
 ---
-apiVersion: kubelet.config.k8s.io/v1beta1
-kind: KubeletConfiguration
-cgroupDriver: cgroupfs
-failCgroupV1: false
-failSwapOn: false
-protectKernelDefaults: true
-resolvConf: /etc/resolv.pods.conf
-syncFrequency: 20s # how soon a pod sees a changed Secret
-oomScoreAdj: 0
+$(cat "$here/kubelet.yaml")
 maxOpenFiles: $(ulimit -Hn)
-imageGCHighThresholdPercent: 100
-evictionHard: {memory.available: 100Mi, nodefs.available: 200Mi, imagefs.available: 200Mi}
 ---
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
@@ -85,7 +51,8 @@ mode: nftables
 oomScoreAdj: 0
 conntrack: {maxPerCore: 0} # any other value changes the whole machine
 YAML
-    start kubelet keep_kubelet
+    start kubelet "$here/kubelet-service" 10.0.0.1
+    await kubelet test -x /run/bin/systemctl
     run kubeadm kubeadm init --config="$D/kubeadm.yaml" --ignore-preflight-errors=SystemVerification,NumCPU
     export KUBECONFIG=/etc/kubernetes/admin.conf
 }
