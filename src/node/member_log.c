@@ -316,7 +316,7 @@ log_own_entry(struct member *m, struct evaluation *e, const char *task)
 {
     struct voters_record list;
     bool has_list, jumps;
-    char kept[24];
+    char kept[24], next[24];
 
     mutex_lock(&m->lock);
     has_list = m->must_list;
@@ -326,12 +326,13 @@ log_own_entry(struct member *m, struct evaluation *e, const char *task)
     mutex_unlock(&m->lock);
     e->origin = origin_of_task(jumps ? ALONE_TASK : task);
     snprintf(kept, sizeof kept, "%" PRId64, e->now.revision);
+    snprintf(next, sizeof next, "%" PRId64, e->now.revision + REVISION_GAP + 2);
     if (jumps)
         LOG_WARN(
             "going on without a quorum of voters that kept running: nothing is lost "
             "unless a disk was damaged or set back; revisions continue above all that "
             "may have been issued",
-            "newest_kept", kept, NULL);
+            "newest_kept", kept, "revision", next, NULL);
     return (has_list ? apply_voters(e, &list, jumps)
                      : apply_effects(e, &(struct effects){.urgent = true})) == ETCD_OK;
 }
