@@ -27,7 +27,7 @@ static const char usage[] =
     "       simulation [--first=N] [--count=N] [--seconds=N] [--hours=N] [--jobs=N]\n"
     "                  [--keep-going] [--list] [--messages=FILE] [WISHES]\n"
     "WISHES: [--servers=N] [--rate=N] [--guests=1] [--fleet=1] [--losses=PERCENT]\n"
-    "        [--only=NAME,NAME...]\n";
+    "        [--majority=1] [--only=NAME,NAME...]\n";
 
 static struct {
     uint64_t first, count, seconds, hours, jobs;
@@ -60,6 +60,7 @@ operate(void *arg)
     clients_begin();
     faults_run();
     faults_cripple_minority();
+    faults_outlast_bucket();
     sim_note("the faults and operations are over");
     world.is_calm = true;
     clients_end();
@@ -231,15 +232,15 @@ static void
 parse(int argc, char **argv)
 {
     static const struct option known[] = {
-        {"seed", 1, NULL, 's'},    {"verbose", 0, NULL, 'v'},
-        {"first", 1, NULL, 'f'},   {"count", 1, NULL, 'c'},
-        {"seconds", 1, NULL, 't'}, {"hours", 1, NULL, 'h'},
-        {"jobs", 1, NULL, 'j'},    {"keep-going", 0, NULL, 'k'},
-        {"list", 0, NULL, 'l'},    {"servers", 1, NULL, 'N'},
-        {"rate", 1, NULL, 'R'},    {"only", 1, NULL, 'O'},
-        {"guests", 1, NULL, 'G'},  {"fleet", 1, NULL, 'F'},
-        {"losses", 1, NULL, 'L'},  {"messages", 1, NULL, 'm'},
-        {NULL, 0, NULL, 0}};
+        {"seed", 1, NULL, 's'},     {"verbose", 0, NULL, 'v'},
+        {"first", 1, NULL, 'f'},    {"count", 1, NULL, 'c'},
+        {"seconds", 1, NULL, 't'},  {"hours", 1, NULL, 'h'},
+        {"jobs", 1, NULL, 'j'},     {"keep-going", 0, NULL, 'k'},
+        {"list", 0, NULL, 'l'},     {"servers", 1, NULL, 'N'},
+        {"rate", 1, NULL, 'R'},     {"only", 1, NULL, 'O'},
+        {"guests", 1, NULL, 'G'},   {"fleet", 1, NULL, 'F'},
+        {"losses", 1, NULL, 'L'},   {"messages", 1, NULL, 'm'},
+        {"majority", 1, NULL, 'M'}, {NULL, 0, NULL, 0}};
 
     opterr = 0;
     for (int c, i; (c = getopt_long(argc, argv, "", known, &i)) != -1;) {
@@ -267,6 +268,7 @@ parse(int argc, char **argv)
         case 'R': wishes.rate = (unsigned)number(1, 100000); break;
         case 'G': wishes.guests = number(1, 1); break;
         case 'F': wishes.fleet = number(1, 1); break;
+        case 'M': wishes.majority = number(1, 1); break;
         case 'L': wishes.losses = (unsigned)number(0, 100); break;
         case 'O': wishes.only = names(); break;
         default: refuse(argv[optind - 1]);

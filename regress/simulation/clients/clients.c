@@ -115,6 +115,8 @@ clients_see_log(const struct server *s, const char *line)
         check_term(s, line);
     if (strstr(line, " INFO sleeping database=") != NULL)
         sim_count("sleeps");
+    if (strstr(line, " INFO switched to the copy") != NULL)
+        sim_count("copies from peers");
     if (s->own_flags == NULL && strstr(line, " database=") == NULL)
         rewinds_see_log(s, line);
 }
@@ -284,6 +286,8 @@ clients_end(void)
     if (world.has_guests)
         guests_check_end();
     compare_servers();
+    if (world.may_have_votes) /* voters never release the lock */
+        elections_expect(false);
     stop_servers();
     collect_garbage();
     verify_deeply(NULL);

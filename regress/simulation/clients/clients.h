@@ -48,6 +48,8 @@ const char *token_of_root(struct server *s);
 bool some_server_is_damaged(void);
 /* The value of a metric on a server's page, or -1. */
 int64_t metric_in(const struct buffer *page, const char *name);
+/* The same, but it gets the page. */
+int64_t metric_of(struct server *s, const char *name);
 
 /* --- keys.c: requests that are checked against the history --------------------------- */
 
@@ -124,6 +126,13 @@ uint64_t usual_latency(void);
 /* A task that checks one server while it takes no writes. */
 void service_monitor(void *server);
 
+/* --- voters.c ------------------------------------------------------------------------ */
+
+/* That server has just taken a write. */
+void voters_see_write(const struct call *c);
+/* How long a majority around that server may wait before it elects.  SIM_NEVER: there is none. */
+uint64_t voters_wait_ns(const struct server *s);
+
 /* --- times.c ------------------------------------------------------------------------- */
 
 /* By how much two clocks may have drifted apart. */
@@ -162,6 +171,8 @@ bool promote_branch(void);
 bool move_store_away(void);
 bool recover_cluster(void);
 bool raise_format(void);
+bool switch_elections(void);
+bool recover_alone(void);
 bool work_in_background(void);
 
 /* After a failure, `file` is empty. */

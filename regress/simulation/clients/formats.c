@@ -17,6 +17,7 @@
 
 static unsigned raised; /* the last raise that was seen to finish */
 static unsigned locked; /* 0: the lock is sealed, or in a built-in store */
+static bool has_votes;
 
 static void
 see_object(const char *key, struct t4_slice body)
@@ -35,6 +36,9 @@ see_object(const char *key, struct t4_slice body)
                      "the lock goes from format %u to %u, and %u was asked for", locked,
                      lock.data_format, world.data_format);
         locked = lock.data_format;
+        if (lock_has_votes(&lock) != has_votes)
+            faults_see_switch();
+        has_votes = lock_has_votes(&lock);
     }
     if (strncmp(key, "sst/", 4) == 0 && locked != 0 &&
         locked < DATA_FORMAT_INDEX_HASHES &&

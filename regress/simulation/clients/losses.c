@@ -37,16 +37,6 @@ struct loss {
 
 /* --- the keeper ---------------------------------------------------------------------- */
 
-static int64_t
-metric_of(struct server *s, const char *name)
-{
-    struct buffer page = {0};
-    int64_t n = server_page(s, "/metrics", &page) == 200 ? metric_in(&page, name) : -1;
-
-    buffer_free(&page);
-    return n;
-}
-
 static bool
 serves_all(struct server *s)
 {

@@ -250,6 +250,8 @@ const struct action operations[] = {
     {"promote", 2, promote_branch},
     {"move-store", 1, move_store_away},
     {"recover", 1, recover_cluster},
+    {"recover-alone", 1, recover_alone},
+    {"switch", 4, switch_elections},
     {"raise-format", 3, raise_format},
     {"background", 2, work_in_background},
     {NULL, 0, NULL},

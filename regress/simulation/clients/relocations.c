@@ -52,6 +52,23 @@ move_to(const char *place)
     return false;
 }
 
+/* The first run of the command fails, and asks the voters to use the lock for a while. */
+static void
+suspend_votes(const char *place)
+{
+    struct server *s = server_any();
+
+    if (!world.wants_majority || metric_of(s, "t4_cluster_voters") <= 0 ||
+        !clients_are_served_by(s))
+        return;
+    command_run_on(
+        world.operator, COMMAND_NS,
+        WORDS("store", "move", world.store_flag, text_of("--to=%s" OWN_PATH, place)));
+    for (int i = 0; i < 40 && metric_of(s, "t4_cluster_voters") != 0; i++)
+        nap(2000, 2000);
+    world.suspended_until = sim_now() + 11 * MINUTE;
+}
+
 bool
 move_store_away(void)
 {
@@ -60,6 +77,7 @@ move_store_away(void)
 
     if (world.has_guests || !servers_take_with_disks())
         return false;
+    suspend_votes(place);
     trouble_begin(TROUBLE_BUCKET);
     for (unsigned i = 0; i < world.n_servers; i++)
         server_end(world.servers[i], SIGTERM);
@@ -89,7 +107,7 @@ recover(const char *store_flag)
 
 /* Each branch and each tenant has a lock of its own. */
 static void
-recover_all(void)
+for_each_lock(void (*run)(const char *store_flag))
 {
     struct buffer flags = {0};
     const char *key, *end;
@@ -100,7 +118,7 @@ recover_all(void)
             buffer_printf(&flags, "--object-store=%s/%.*s%c", world.fleet_url,
                           (int)(end - key), key, '\0');
     for (size_t i = 0; i < flags.len; i += strlen((char *)flags.data + i) + 1)
-        recover((char *)flags.data + i);
+        run((char *)flags.data + i);
     buffer_free(&flags);
 }
 
@@ -119,13 +137,45 @@ recover_cluster(void)
         server_lose_power(world.servers[i]);
         bad_disk_wipe(world.servers[i]);
     }
-    recover_all();
+    for_each_lock(recover);
     /* A late write may give members to a lock that had none. */
     for (unsigned i = 0; i < world.n_servers; i++)
         store_await_late_writes(world.servers[i]->machine);
-    recover_all();
+    for_each_lock(recover);
     if (world.is_fleet)
         tenants_doubt();
+    servers_release();
+    bad_disk_release(server_any());
+    trouble_end(TROUBLE_LOSS);
+    trouble_end(TROUBLE_JUMP);
+    return true;
+}
+
+static void
+end_votes(const char *store_flag)
+{
+    command_finish(workstation(),
+                   WORDS("recover", store_flag, "--alone", "--take-over-now"));
+}
+
+/* The others are given up, but return later with their disks. */
+bool
+recover_alone(void)
+{
+    struct server *s = server_any();
+
+    if (!world.may_have_votes || world.waits_forever || s->is_replica ||
+        metric_of(s, "t4_cluster_voters") <= 0 || !servers_take_with_disks())
+        return false;
+    sim_note("only %s survives", s->name);
+    trouble_begin(TROUBLE_JUMP);
+    trouble_begin(TROUBLE_LOSS);
+    for (unsigned i = 0; i < world.n_servers; i++)
+        if (world.servers[i] != s)
+            server_lose_power(world.servers[i]);
+    for_each_lock(end_votes);
+    for (uint64_t end = sim_now() + MINUTE; sim_now() < end && !clients_are_served_by(s);)
+        nap(200, 1000);
     servers_release();
     bad_disk_release(server_any());
     trouble_end(TROUBLE_LOSS);

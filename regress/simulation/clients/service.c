@@ -65,6 +65,7 @@ void
 service_saw(const struct call *c, uint64_t term, bool has_written)
 {
     if (has_written) {
+        voters_see_write(c);
         written[c->server->machine->index].at = written_at = sim_now();
         /* A response may arrive after its server has restarted. */
         written[c->server->machine->index].process = c->process;
@@ -106,6 +107,7 @@ struct stall {
     const struct sim_process *process;
     uint64_t ready_since; /* it has said "ok" */
     uint64_t able_since;  /* it could have taken over, and no fault has begun or ended */
+    uint64_t wait_ns;     /* that it may add to a failover */
     uint32_t faults;
     unsigned n_not_ready;
 };
@@ -164,16 +166,24 @@ check_takeover(struct stall *t)
 {
     uint64_t most = SECOND + failover_ns();
     uint32_t before = t->faults;
+    uint64_t wait_ns = sim_now() < written_at + LOOK_NS ? SIM_NEVER
+                       : world.may_have_votes           ? voters_wait_ns(t->server)
+                       : can_take_over(t->server)       ? 0
+                                                        : SIM_NEVER;
 
-    if (sim_now() < written_at + LOOK_NS || !can_take_over(t->server) ||
-        (t->faults = faults_now()) != before)
+    if (wait_ns == SIM_NEVER || (t->faults = faults_now()) != before ||
+        wait_ns != t->wait_ns)
         t->able_since = sim_now();
+    else
+        most += wait_ns;
+    t->wait_ns = wait_ns;
     if (sim_now() > t->able_since + most + (restore_is_open() ? RESTORE_STALL_NS : 0) &&
         t->able_since > written_at)
         sim_fail("no-failover",
                  "no server has taken a write for %" PRIu64
-                 " ms, although %s is healthy and in the sync set",
-                 (sim_now() - written_at) / MILLISECOND, t->server->name);
+                 " ms, although %s is healthy and in %s",
+                 (sim_now() - written_at) / MILLISECOND, t->server->name,
+                 world.may_have_votes ? "a connected majority" : "the sync set");
 }
 
 /* A server that is stopping turns new clients away, but still serves the old ones. */

@@ -147,3 +147,13 @@ metric_in(const struct buffer *page, const char *name)
              (const char *)at + n);
     return strtoll(digits, NULL, 10);
 }
+
+int64_t
+metric_of(struct server *s, const char *name)
+{
+    struct buffer page = {0};
+    int64_t n = server_page(s, "/metrics", &page) == 200 ? metric_in(&page, name) : -1;
+
+    buffer_free(&page);
+    return n;
+}

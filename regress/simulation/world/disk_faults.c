@@ -15,6 +15,7 @@
 #include "os/disk.h"
 #include "os/sockets.h"
 #include "world/storage.h"
+#include "world/world_int.h"
 
 #define HEALING_NS (2 * MINUTE)
 #define TWINS_MOST_NS (30 * SECOND)
@@ -326,7 +327,9 @@ has_caught_up(struct server *s)
 {
     uint64_t deadline = sim_now() + HEALING_NS;
 
-    while (!clients_are_served_by(s) || !guests_are_served_by(s)) {
+    while (!voters_are_complete(s) || !clients_are_served_by(s) ||
+           (!world.is_bucket_down && !guests_are_served_by(s)) ||
+           !voters_are_complete(s)) {
         if (sim_now() > deadline || s->is_crippled)
             return false;
         sim_sleep(POLL_NS);
@@ -583,6 +586,39 @@ old_disk(void)
     return release_victim(s);
 }
 
+/* A voter forgets its votes and writes, and then meets only servers that have missed them. */
+static bool
+forgetful_voter(void)
+{
+    struct server *s = world.may_have_votes ? take_victim() : NULL;
+    unsigned own = 0, behind = 0;
+    struct disk *image;
+
+    if (s == NULL)
+        return false;
+    while (world.servers[own] != s)
+        own++;
+    while (2 * (unsigned)__builtin_popcount(behind) + 2 < servers_that_may_vote())
+        behind |= 1u << sim_below(servers_that_may_vote()) & ~(1u << own);
+    image = take_image(s);
+    sim_note("servers 0x%x are cut off, and %s will join them", behind, s->name);
+    trouble_begin(TROUBLE_SILENCE);
+    network_split(behind, 1);
+    sim_sleep(sim_between(world.election_ns, 3 * world.election_ns / 2));
+    clients_are_served_by(s);
+    server_end(s, SIGKILL);
+    begin_spoiling();
+    go_back(s, image);
+    network_split(behind | 1u << own, 1);
+    network_split(behind, -1);
+    server_start(s);
+    nap(2000, SIM_PICK(uint64_t, 4000, 20000));
+    sim_note("%s and its group reach the others again", s->name);
+    network_split(behind | 1u << own, -1);
+    trouble_end(TROUBLE_SILENCE);
+    return release_victim(s);
+}
+
 /* The log may have a volume of its own.  Without an image, it is lost. */
 static void
 replace_log(struct server *s, void *image)
@@ -724,6 +760,46 @@ bad_disk_wipe(struct server *s)
     disk_remove(disk_of(s), world.is_fleet ? FLEET_DIR : DATA_DIR);
 }
 
+/* Without the bucket, only the key of a voter lets an empty disk in. */
+static void
+borrow_key(const struct server *s)
+{
+    const struct server *lender;
+    struct buffer key = {0};
+
+    do
+        lender = server_any();
+    while (lender == s || lender->is_replica);
+    sim_note("%s borrows the key of %s", s->name, lender->name);
+    if (disk_get_file(disk_of(lender), DATA_DIR "/peer.key", &key))
+        disk_put_file(disk_of(s), DATA_DIR "/peer.key", key.data, key.len, 0600);
+    buffer_free(&key);
+}
+
+void
+bad_disk_lose_in_outage(struct server *s)
+{
+    if (!bad_disk_take())
+        return;
+    server_end(s, SIGKILL);
+    if (sim_percent(40)) {
+        remove_engine(s);
+    } else {
+        bad_disk_wipe(s);
+        borrow_key(s);
+    }
+    server_start(s);
+    while (sim_percent(50)) { /* during the copy, or the switch to it */
+        s->may_exit = true;
+        sim_signal_at_step(s->process, sim_between(1, 20000), SIGKILL);
+        sim_wait_for_end(s->process, sim_now() + 20 * SECOND);
+        crash(s);
+        server_start(s);
+    }
+    clients_expect_service("the loss of a disk or an engine, without the bucket");
+    bad_disk_release(s);
+}
+
 static bool
 wiped_disk(void)
 {
@@ -735,6 +811,8 @@ wiped_disk(void)
     trouble_begin(TROUBLE_SILENCE);
     server_end(s, SIGKILL);
     bad_disk_wipe(s);
+    if (world.wants_majority && sim_percent(50))
+        borrow_key(s);
     stay_down();
     server_start(s);
     store_disturb_recovery(s);
@@ -783,6 +861,7 @@ const struct action disk_faults[] = {
     {"rotting-log", 2, rotting_log},
     {"image", 2, image_for_later},
     {"old-disk", 4, old_disk},
+    {"forgetful-voter", 3, forgetful_voter},
     {"old-log", 3, old_log},
     {"cloned-disk", 3, cloned_disk},
     {"moved-disk", 2, moved_disk},

@@ -12,8 +12,9 @@
 
 #include "base/assert.h"
 #include "base/memory.h"
+#include "format/data_format.h"
 #include "os/disk.h"
-#include "os/store.h"
+#include "world/storage.h"
 #include "world/world_int.h"
 
 #define CHOICES_MOST 256
@@ -108,7 +109,8 @@ faults_know(const char *name)
 {
     return lists_have(fault_lists, name) || lists_have(operation_lists, name) ||
            lists_have(loss_lists, name) || strcmp(name, "lasting") == 0 ||
-           strcmp(name, "first-clock") == 0 || strcmp(name, "none") == 0;
+           strcmp(name, "lasting-outage") == 0 || strcmp(name, "first-clock") == 0 ||
+           strcmp(name, "none") == 0;
 }
 
 bool
@@ -251,6 +253,17 @@ set_crippled(struct server *s, enum lasting how, bool on)
         disk_resume(s->machine->disk);
 }
 
+static void
+start_cold(void)
+{
+    for (unsigned i = 0; i < world.n_servers; i++)
+        if (!world.servers[i]->is_crippled)
+            server_lose_power(world.servers[i]);
+    for (unsigned i = 0; i < world.n_servers; i++, nap(0, 1000))
+        if (!world.servers[i]->is_crippled)
+            server_start(world.servers[i]);
+}
+
 /* A rolling update does not wait for repairs. */
 static void
 restart_gently(struct server *s)
@@ -262,21 +275,30 @@ restart_gently(struct server *s)
     s->is_busy = false;
 }
 
-void
-faults_cripple_minority(void)
+/* Restarted voters wait for the silent ones. */
+static void
+restart_some(void)
+{
+    if (world.may_have_votes && world.waits_forever)
+        return;
+    if (world.is_bucket_down && sim_percent(50))
+        start_cold();
+    else
+        restart_gently(server_victim());
+}
+
+static void
+cripple_minority(void)
 {
     static const char *const names[LASTING_KINDS] = {
         "is down",       "has no power",         "is frozen",
         "hears no peer", "reaches no peer",      "is cut off from peers",
         "has no store",  "has a disk that hangs"};
-    unsigned voters = world.n_servers - world.servers[world.n_servers - 1]->is_replica;
+    unsigned voters = servers_that_may_vote();
     struct server *victims[SERVERS_MOST];
     enum lasting kinds[SERVERS_MOST];
     unsigned n = 0;
 
-    if (voters < 3 || !is_chosen("lasting", 50))
-        return;
-    clients_expect_service("the faults");
     trouble_begin(TROUBLE_ANY);
     trouble_begin(TROUBLE_SILENCE);
     for (unsigned i = 0; i < (voters - 1) / 2; i++) {
@@ -292,7 +314,7 @@ faults_cripple_minority(void)
     for (int i = 0; i < 3; i++) {
         sim_sleep(sim_between(SECOND, 10 * SECOND));
         if (i > 0 && sim_percent(50))
-            restart_gently(server_victim());
+            restart_some();
         clients_expect_service("a lasting fault of a minority");
     }
     sim_note("the lasting faults end");
@@ -300,5 +322,45 @@ faults_cripple_minority(void)
         set_crippled(victims[n], kinds[n], false);
     trouble_end(TROUBLE_SILENCE);
     trouble_end(TROUBLE_ANY);
+}
+
+void
+faults_cripple_minority(void)
+{
+    if (servers_that_may_vote() < 3 || !is_chosen("lasting", 50))
+        return;
+    clients_expect_service("the faults");
+    if (world.may_have_votes)
+        elections_expect(world.wants_majority && world.data_format >= DATA_FORMAT_VOTES);
+    cripple_minority();
     sim_count("lasting");
+}
+
+void
+faults_outlast_bucket(void)
+{
+    struct store_fault f = {.hangs = sim_percent(50), .failed = 100};
+
+    if (!world.has_both_modes || world.data_format < DATA_FORMAT_VOTES ||
+        !is_chosen("lasting-outage", 70))
+        return;
+    clients_expect_service("the faults");
+    elections_expect(true);
+    sim_note("from now on, the bucket %s", f.hangs ? "hangs" : "fails");
+    trouble_begin(TROUBLE_ANY);
+    store_add_fault(&f);
+    world.is_bucket_down = true;
+    for (int i = 0; i < 3; i++) {
+        switch (sim_below(3)) {
+        case 0: cripple_minority(); break;
+        case 1: start_cold(); break;
+        default: bad_disk_lose_in_outage(server_victim());
+        }
+        clients_expect_service("a fault without the bucket");
+    }
+    world.is_bucket_down = false;
+    store_remove_fault(&f);
+    sim_note("the bucket is back");
+    trouble_end(TROUBLE_ANY);
+    sim_count("lasting-outage");
 }

@@ -7,6 +7,7 @@
  */
 #include <inttypes.h>
 
+#include "format/objects.h"
 #include "os/sockets.h"
 #include "os/store.h"
 #include "world/world_int.h"
@@ -64,8 +65,8 @@ partition(void)
     return true;
 }
 
-static void
-cut_group(unsigned group, int change)
+void
+network_split(unsigned group, int change)
 {
     for (unsigned i = 0; i < world.n_servers; i++)
         if (group >> i & 1)
@@ -80,10 +81,10 @@ split(void)
     if (world.n_servers < 4)
         return false;
     sim_note("servers 0x%x are cut off from the others", group);
-    cut_group(group, 1);
+    network_split(group, 1);
     let_it_last();
     sim_note("the split ends");
-    cut_group(group, -1);
+    network_split(group, -1);
     return true;
 }
 
@@ -121,8 +122,45 @@ reset(void)
     return true;
 }
 
-const struct action network_faults[] = {{"partition", 6, partition},
-                                        {"split", 2, split},
-                                        {"bad-link", 2, degrade},
-                                        {"reset", 2, reset},
-                                        {NULL, 0, NULL}};
+static struct waiters switching;
+
+void
+faults_see_switch(void)
+{
+    sim_wake_all(&switching);
+}
+
+/* The leader does not learn that its swap has changed the rule, but the others can read it. */
+static bool
+tear_switch(void)
+{
+    struct store_fault slow = {.part = LOCK_KEY, .latency_ns = 100 * MILLISECOND};
+    unsigned group = 1u << sim_below(world.n_servers);
+    unsigned storeless =
+        sim_percent(70) ? ~group : (unsigned)sim_below(1u << SERVERS_MOST);
+    bool has_switched;
+
+    if (!world.has_both_modes)
+        return false;
+    store_add_fault(&slow);
+    has_switched = sim_wait(&switching, sim_now() + 20 * SECOND);
+    store_remove_fault(&slow);
+    if (!has_switched)
+        return false;
+    sim_note("in a switch, servers 0x%x lose the others, and 0x%x the store", group,
+             storeless & 0x1f);
+    for (int change = 1; change >= -1; change -= 2) {
+        network_split(group, change);
+        for (unsigned i = 0; i < world.n_servers; i++)
+            if (storeless >> i & 1)
+                store_cut_off(world.servers[i]->machine, change > 0);
+        if (change > 0)
+            let_it_last();
+    }
+    sim_note("the links of that switch are back");
+    return true;
+}
+
+const struct action network_faults[] = {
+    {"torn-switch", 4, tear_switch}, {"partition", 6, partition}, {"split", 2, split},
+    {"bad-link", 2, degrade},        {"reset", 2, reset},         {NULL, 0, NULL}};

@@ -215,6 +215,12 @@ servers_release(void)
     }
 }
 
+unsigned
+servers_that_may_vote(void)
+{
+    return world.n_servers - world.servers[world.n_servers - 1]->is_replica;
+}
+
 struct server *
 server_any(void)
 {

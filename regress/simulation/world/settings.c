@@ -35,6 +35,7 @@ struct wishes wishes;
 
 static struct words common, clustered; /* flags of all servers; of world.servers */
 static struct machine *machines[SIM_MACHINES];
+static const char *wait_mode;
 static bool is_sealed;
 static unsigned current_key;
 static uint64_t link_ns;
@@ -124,8 +125,7 @@ choose_cluster(void)
     world.member_wait_ns = SIM_PICK(uint64_t, 4, 12, 12) * SECOND;
     world.waits_forever = sim_percent(60);
     add(&clustered, "--election-timeout=%" PRIu64, world.election_ns / MILLISECOND);
-    add(&clustered, "--follower-wait-mode=%s",
-        PICK_TEXT("quorum", "quorum", "quorum", "all", "none"));
+    wait_mode = PICK_TEXT("quorum", "quorum", "quorum", "all", "none");
     add(&clustered, "--peer-check-interval=%s", PICK_TEXT("5s", "1m"));
     if (world.waits_forever)
         add(&clustered, "--member-wait=forever");
@@ -208,6 +208,8 @@ settings_choose(void)
 {
     unsigned n = SIM_PICK(unsigned, 1, 1, 2, 3, 3, 3, 3, 3, 4, 5);
 
+    if (wishes.majority && n < 3)
+        n = 3;
     world.n_servers = wishes.servers != 0 ? wishes.servers : n;
     world.is_cluster = world.n_servers > 1 || sim_percent(20);
     world.is_fleet = (sim_percent(25) && !wishes.guests) || wishes.fleet;
@@ -255,7 +257,12 @@ settings_choose(void)
             disk_health(world.servers[i]->machine->disk)->volume_bytes = 160u << 20;
     }
     world.servers[world.n_servers - 1]->is_replica =
-        world.n_servers > 2 && sim_percent(20);
+        world.n_servers > 2u + wishes.majority && sim_percent(20);
+    world.has_both_modes =
+        servers_that_may_vote() >= 3 && (sim_percent(50) || wishes.majority);
+    world.may_have_votes = world.wants_majority = world.has_both_modes && sim_percent(85);
+    if (world.has_both_modes && sim_percent(70))
+        world.data_format = DATA_FORMAT_NEWEST;
     sim_note("seed %" PRIu64 ": %u servers, %u requests a second, %" PRIu64
              " s of faults, clocks drift by up to %" PRIu32
              " ppm, sizes are divided by %u",
@@ -287,6 +294,10 @@ settings_command(const struct server *s)
         add(w, "--wal-sync-upload=false");
     if (world.is_cluster)
         add(w, "--peer-listen=%s:%d", ip, PEER_PORT);
+    if (world.wants_majority)
+        add(w, "--elections=majority");
+    else if (world.is_cluster)
+        add(w, "--follower-wait-mode=%s", wait_mode);
     if (s->is_replica)
         add(w, "--replica");
     if (s->is_moved)

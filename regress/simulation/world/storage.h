@@ -34,6 +34,8 @@ void bad_disk_release(struct server *s);
 void bad_disk_wipe(struct server *s);
 /* With that right: a server loses its engine or its disk, and starts again. */
 void bad_disk_lose_copy(struct server *s);
+/* The same for a voter, which must then catch up from its peers.  It takes the right itself. */
+void bad_disk_lose_in_outage(struct server *s);
 
 /* --- damage.c ------------------------------------------------------------------------ */
 

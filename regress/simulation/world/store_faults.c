@@ -53,6 +53,22 @@ hung_store(void)
     return run_fault("hangs", (struct store_fault){.hangs = true});
 }
 
+/* Voters serve meanwhile, so the other faults meet a cluster that works without a bucket. */
+static bool
+long_outage(void)
+{
+    struct store_fault f = {.hangs = sim_percent(50), .failed = 100};
+
+    if (!world.may_have_votes)
+        return false;
+    sim_note("a long outage of the bucket begins");
+    store_add_fault(&f);
+    nap(10000, 45000);
+    store_remove_fault(&f);
+    sim_note("the long outage ends");
+    return true;
+}
+
 static bool
 slow_store(void)
 {
@@ -232,8 +248,13 @@ store_trap_fault(void)
 }
 
 const struct action store_faults[] = {
-    {"store-outage", 2, store_outage},   {"hung-store", 2, hung_store},
-    {"slow-store", 2, slow_store},       {"throttled-store", 1, throttled_store},
-    {"flaky-store", 4, flaky_store},     {"short-listings", 2, short_listings},
-    {"store-trap", 4, store_trap_fault}, {NULL, 0, NULL},
+    {"store-outage", 2, store_outage},
+    {"hung-store", 2, hung_store},
+    {"slow-store", 2, slow_store},
+    {"throttled-store", 1, throttled_store},
+    {"flaky-store", 4, flaky_store},
+    {"short-listings", 2, short_listings},
+    {"store-trap", 4, store_trap_fault},
+    {"long-outage", 4, long_outage},
+    {NULL, 0, NULL},
 };

@@ -51,6 +51,8 @@ struct world {
     /* Where the data is now.  The last is --object-store with the second. */
     const char *fleet_url, *store_url, *store_flag;
     unsigned data_format; /* that servers start with */
+    bool wants_majority;  /* likewise */
+    bool may_have_votes;  /* until the cluster is known to have switched off */
 
     /* What the seed has chosen. */
     bool is_cluster;        /* the servers have --peer-listen; otherwise there is one */
@@ -58,6 +60,7 @@ struct world {
     bool waits_forever;     /* --member-wait=forever */
     bool commits_by_upload; /* a write is in the bucket before it is acknowledged */
     bool has_losses;        /* the bucket loses objects */
+    bool has_both_modes;    /* of --elections */
     bool has_guests;        /* live branches, or a fleet's databases */
     bool is_fleet;          /* the usual clients then use its catalog */
     uint64_t election_ns, member_wait_ns, sleep_after_ns, drop_retention_ns,
@@ -69,8 +72,10 @@ struct world {
     uint64_t
         clock_ahead_until; /* a wall clock was minutes ahead until then, or still is */
     uint64_t
-        torn_at;  /* the last start after a power failure or a failed write; 0: none */
-    bool is_calm; /* the faults and operations are over */
+        torn_at; /* the last start after a power failure or a failed write; 0: none */
+    uint64_t suspended_until; /* a command may keep the votes off until then */
+    bool is_bucket_down;      /* until the voters have shown that they do without it */
+    bool is_calm;             /* the faults and operations are over */
     /* The largest share by which a clock runs fast or slow, in millionths. */
     uint32_t drift_ppm;
 };
@@ -105,6 +110,8 @@ bool server_take(struct server *s);
 bool servers_take(void);
 /* Starts those that are down, and gives all back. */
 void servers_release(void);
+/* How many of them are not replicas. */
+unsigned servers_that_may_vote(void);
 /* One of world.servers, at random. */
 struct server *server_any(void);
 /* The one that says that it leads, or NULL.  It asks them, so it takes time. */
@@ -157,6 +164,8 @@ void nap(uint64_t low_ms, uint64_t high_ms);
 void faults_pause(bool on);
 /* Does this seed run two operations at a time? */
 bool operations_overlap(void);
+/* The lock is about to get or lose the rule `votes`.  It must not wait. */
+void faults_see_switch(void);
 /* Sets the wall clocks of all servers right. */
 void clocks_correct(void);
 
@@ -195,6 +204,10 @@ void clients_begin(void);
 void clients_expect_service(const char *after_what);
 /* True if it is ready, and serves a linearizable read and a write now.  It takes time. */
 bool clients_are_served_by(struct server *s);
+/* False if it knows of voters, but these are not exactly the servers that may vote. */
+bool voters_are_complete(struct server *s);
+/* Fails the run unless all servers soon use that mode.  It restarts them if it must. */
+void elections_expect(bool by_majority);
 /* Gives that server's engine branch pages and packs, and then a journal. */
 void clients_fill_engine(struct server *s);
 /* Lists all keys there, and gets them one by one. */

@@ -11,7 +11,7 @@
 /* What the command line fixes.  The seed chooses whatever is 0 or NULL. */
 struct wishes {
     unsigned servers, rate;
-    bool guests, fleet;
+    bool guests, fleet, majority;
     unsigned losses;  /* the percentage of the seeds whose bucket loses objects */
     const char *only; /* names of faults and operations, between commas */
 };
@@ -45,6 +45,8 @@ void faults_before_start(void);
 void faults_run(void);
 /* Cripples a minority for as long as the others need to serve again. */
 void faults_cripple_minority(void);
+/* The same for voters whose bucket is down, with cold starts and lost disks. */
+void faults_outlast_bucket(void);
 /* Is that a fault or an operation? */
 bool faults_know(const char *name);
 
@@ -58,5 +60,7 @@ enum cut_way { CUT_IN = 1, CUT_OUT = 2, CUT_BOTH = 3 };
 
 /* Cuts a server off from the other servers whose bits are set in `others`; -1 undoes it. */
 void network_cut(const struct server *s, unsigned others, enum cut_way way, int change);
+/* The same between the servers whose bits are set in `group` and all others. */
+void network_split(unsigned group, int change);
 
 #endif

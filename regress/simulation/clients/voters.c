@@ -1,0 +1,224 @@
+/*
+ * voters.c - switches --elections, and knows when a majority must be able to commit.
+ *
+ * The exceptions are those under "Where etcd would still serve" in the guide to clusters.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <signal.h>
+#include <sys/param.h>
+
+#include "clients/clients.h"
+#include "os/sockets.h"
+#include "world/storage.h"
+
+/* A server waits this long for a silent bucket before it copies a peer's data. */
+#define COPY_NS (10 * SECOND)
+
+/* By machine: the newest process that has taken writes. */
+static struct writer {
+    const struct sim_process *process;
+    uint64_t first_at, last_at;
+    struct span address;
+} writers[SIM_MACHINES];
+
+void
+voters_see_write(const struct call *c)
+{
+    struct writer *w = &writers[c->server->machine->index];
+
+    if (c->process->has_ended)
+        return;
+    if (w->process != c->process)
+        *w = (struct writer){c->process, sim_now(), 0,
+                             span_of_key("%s", c->server->machine->ip)};
+    w->last_at = c->began;
+}
+
+/* --- liveness ------------------------------------------------------------------------ */
+
+static bool
+is_healthy(const struct server *s)
+{
+    const unsigned *refusals = s->process->refusals;
+
+    return server_runs(s) && !s->process->is_frozen && !s->may_exit && !s->is_damaged &&
+           !s->is_crippled && disk_is_well(s->machine) &&
+           refusals[SIM_THREAD] + refusals[SIM_DESCRIPTOR] + refusals[SIM_MEMORY] == 0 &&
+           strcmp(writers[s->machine->index].address.key, s->machine->ip) == 0;
+}
+
+/* For long enough that the voters have committed an entry that names it. */
+static bool
+has_kept_running(const struct server *s)
+{
+    const struct writer *w = &writers[s->machine->index];
+
+    return w->process == s->process && w->last_at > w->first_at + SECOND;
+}
+
+/* `group` has a bit for each of its servers. */
+static uint64_t
+wait_of_group(unsigned group)
+{
+    unsigned all = servers_that_may_vote(), n = 0, n_named = 0;
+
+    for (unsigned i = 0; i < all; i++) {
+        if (!(group >> i & 1))
+            continue;
+        if (!is_healthy(world.servers[i]))
+            return SIM_NEVER;
+        for (unsigned j = 0; j < all; j++) {
+            const struct link *l =
+                link_between(world.servers[i]->machine, world.servers[j]->machine);
+
+            if (group >> j & 1 && (l->cuts > 0 || l->loss_percent > 0))
+                return SIM_NEVER;
+        }
+        n++;
+        n_named += has_kept_running(world.servers[i]);
+    }
+    if (2 * n_named > all)
+        return 0;
+    if (n == all)
+        return COPY_NS;
+    return 2 * n > all && !world.waits_forever ? COPY_NS + world.member_wait_ns
+                                               : SIM_NEVER;
+}
+
+/* No log ends in a closing entry, or in another list.  A page of metrics is costly. */
+static bool
+mode_is_on(void)
+{
+static uint64_t known_until;
+static bool is_on;
+unsigned all = servers_that_may_vote();
+
+if (sim_now() < known_until)
+return is_on;
+known_until = sim_now() + 2 * SECOND;
+for (unsigned i = 0; i < all; i++) {
+struct server *s = world.servers[i];
+
+if (server_runs(s) && !s->process->is_frozen && metric_of(s, "t4_cluster_voters") != all)
+return is_on = false;
+}
+return is_on = true;
+}
+
+uint64_t
+voters_wait_ns(const struct server *s)
+{
+    unsigned all = servers_that_may_vote(), own = 0;
+    uint64_t least = SIM_NEVER;
+
+    if (trouble_since(TROUBLE_BAD_DISK, sim_now()) ||
+        trouble_since(TROUBLE_JUMP, sim_now()))
+        return SIM_NEVER;
+    while (world.servers[own] != s)
+        own++;
+    for (unsigned group = 0; group < 1u << all; group++)
+        if (group >> own & 1)
+            least = MIN(least, wait_of_group(group));
+    return least != SIM_NEVER && mode_is_on() ? least : SIM_NEVER;
+}
+
+bool
+voters_are_complete(struct server *s)
+{
+    T4__V1__DescribeRequest q = T4__V1__DESCRIBE_REQUEST__INIT;
+    const T4__V1__DescribeResponse *a;
+    unsigned n = 0;
+
+    if (!world.may_have_votes)
+        return true;
+    if ((a = ask(&(struct call){.server = s}, "Server/Describe", &q)) == NULL)
+        return false;
+    for (size_t i = 0; i < a->n_members; i++)
+        n += a->members[i]->in_sync_set;
+    return !a->by_majority ||
+           (n == servers_that_may_vote() && metric_of(s, "t4_cluster_voters") == n);
+}
+
+/* --- switches ------------------------------------------------------------------------ */
+
+static bool
+has_flag(struct server *s)
+{
+    return metric_of(s, "t4_cluster_wants_majority") == world.wants_majority;
+}
+
+static void
+want_majority(bool on)
+{
+    sim_note("servers now start with --elections=%s", on ? "majority" : "lock");
+    world.wants_majority = on;
+    world.may_have_votes |= on;
+}
+
+/* A write after a closing entry shows that the lock has been swapped too. */
+static bool
+has_switched(void)
+{
+    bool on = world.wants_majority;
+
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        struct server *s = world.servers[i];
+
+        if (!has_flag(s) || (metric_of(s, "t4_cluster_voters") > 0) != on ||
+            !voters_are_complete(s) || !clients_are_served_by(s) ||
+            metric_of(s, "t4_hydration_done_bytes") < metric_of(s, "t4_hydration_bytes"))
+            return false;
+    }
+    return true;
+}
+
+/* It skips servers that a fault has, so the flags may stay mixed. */
+bool
+switch_elections(void)
+{
+    static bool is_running;
+    unsigned first = (unsigned)sim_below(world.n_servers);
+
+    if (!world.has_both_modes || is_running)
+        return false;
+    is_running = true;
+    want_majority(!world.wants_majority);
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        struct server *s = world.servers[(first + i) % world.n_servers];
+
+        if (!server_take(s))
+            continue;
+        server_end(s, SIM_PICK(int, SIGTERM, SIGTERM, SIGKILL));
+        server_start(s);
+        s->is_busy = false;
+        nap(0, 4000);
+    }
+    if (!world.wants_majority && has_switched())
+        world.may_have_votes = false;
+    is_running = false;
+    return true;
+}
+
+void
+elections_expect(bool by_majority)
+{
+    uint64_t deadline;
+
+    want_majority(by_majority);
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        struct server *s = world.servers[i];
+
+        if (has_flag(s) && stored_format() == world.data_format)
+            continue;
+        server_end(s, SIGTERM);
+        server_start(s);
+        clients_expect_service("a restart with another flag");
+    }
+    deadline = MAX(sim_now(), world.suspended_until) + MINUTE;
+    for (; !has_switched(); nap(500, 2000))
+        if (sim_now() > deadline)
+            sim_fail("no-switch", "the cluster does not follow --elections=%s",
+                     by_majority ? "majority" : "lock");
+    world.may_have_votes = by_majority;
+}
