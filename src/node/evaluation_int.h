@@ -213,6 +213,8 @@ struct recovered {
     bool log_was_short;     /* the log is damaged, or ended before the engine */
     bool log_was_healed;    /* it may lack entries that only the join brings back */
     bool accounts_in_doubt; /* an entry that may be committed changes users or roles */
+    bool
+        history_in_doubt; /* one is a compaction, which the engine may have carried out */
 };
 /*
  * Rebuilds the evaluated and published state from the engine and the log. Without a store

@@ -756,8 +756,8 @@ lead_start(struct lead *l, const struct recovered *r, struct error *error)
     struct leadership *leadership = l->core->leadership;
     struct error why = {0};
     /* Reads of an older state are harmless, but not with an older set of permissions. */
-    bool needs_store =
-        l->was_fresh || r->needs_base || r->log_was_healed || r->accounts_in_doubt;
+    bool needs_store = l->was_fresh || r->needs_base || r->log_was_healed ||
+                       r->accounts_in_doubt || r->history_in_doubt;
     uint64_t wait_ns = needs_store ? UINT64_MAX / 4 : l->core->options.store_grace_ns;
 
     if (r->accounts_in_doubt)
@@ -765,6 +765,10 @@ lead_start(struct lead *l, const struct recovered *r, struct error *error)
             "users or roles changed just before the last stop; serving nothing until "
             "the object store confirms the change",
             NULL);
+    else if (r->history_in_doubt)
+        LOG_INFO("a compaction ran just before the last stop; serving nothing until the "
+                 "object store confirms it",
+                 NULL);
     give_log(l, r);
     if (l->core->options.store_is_built_in)
         object_limit_puts(l->core->options.store, room_for_store, l);

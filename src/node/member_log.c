@@ -707,7 +707,7 @@ member_open(struct member *m, const struct recovered *r, struct error *error)
     m->own.data_format = m->core->identity.format;
     m->may_serve =
         !m->lead->was_fresh && !r->needs_base && !r->accounts_in_doubt &&
-        a.object_frontier <= m->applied &&
+        !r->history_in_doubt && a.object_frontier <= m->applied &&
         !(m->core->options.wants_majority && identity_has_lost_entries(m->core));
     begin_terms(m, log, m->applied);
     return read_terms(m, log, error);

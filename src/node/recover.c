@@ -635,16 +635,22 @@ replay_alone(struct evaluation *e, const struct wal_recovered *log, struct error
 }
 
 static t4_status
-look_for_accounts(void *found, uint64_t index, struct t4_slice bytes, struct error *error)
+look_for_doubts(void *recovered, uint64_t index, struct t4_slice bytes,
+                struct error *error)
 {
+    struct recovered *found = recovered;
     struct byte_reader r = reader_of(bytes);
     struct entry head;
     struct mutation m;
 
     if (!entry_decode_head(&r, &head))
         return damaged(index, error);
-    for (uint32_t i = 0; i < head.mutations && entry_next(&r, &m); i++)
-        *(bool *)found |= m.space == SPACE_SYSTEM && accounts_is_key(m.key);
+    for (uint32_t i = 0; i < head.mutations && entry_next(&r, &m); i++) {
+        if (m.space != SPACE_SYSTEM)
+            continue;
+        found->accounts_in_doubt |= accounts_is_key(m.key);
+        found->history_in_doubt |= slice_equal(m.key, slice_str(COMPACTED_KEY));
+    }
     return T4_OK;
 }
 
@@ -664,8 +670,9 @@ replay_committed(struct evaluation *e, struct recovered *r, struct error *error)
         return T4_OK;
     }
     committed = committed_here(e, &r->log);
-    status = wal_replay(e->core->wal, committed, r->log.last_index, look_for_accounts,
-                        &r->accounts_in_doubt, error);
+    status =
+        wal_replay(e->core->wal, committed, r->log.last_index, look_for_doubts, r, error);
+    r->history_in_doubt &= e->now.index > 0; /* an empty engine has removed nothing */
     return status == T4_OK ? recover_more(e, committed, committed, error) : status;
 }
 
