@@ -377,6 +377,23 @@ voters_return_late(uint64_t seed)
     finish();
 }
 
+/* The hung voter still answers, but cannot commit the entry that names the restarted one. */
+static void
+restart_beside_hung_disk(uint64_t seed)
+{
+    int restarted;
+
+    S.member_wait = SEC;
+    voters_of(seed, 3);
+    restarted = (leader() + 1) % 3;
+    S.n[(leader() + 2) % 3].hangs = true;
+    node_kill(restarted);
+    node_start(restarted);
+    if (!sim_until(has_jumped, 15 * SEC))
+        sim_fail("two working voters wait for one whose disk hangs");
+    finish();
+}
+
 /* {A, a clone of B} and {B, C}. The clone may also be another directory. */
 static void
 voter_cloned(uint64_t seed)
@@ -621,6 +638,7 @@ const struct scenario MAJORITY_SCENARIOS[] = {
     {"voter-damaged", voter_damaged},
     {"voter-forgets-vote", voter_forgets_vote},
     {"voters-return-late", voters_return_late},
+    {"voter-restarts-beside-hung-disk", restart_beside_hung_disk},
     {"voter-cloned", voter_cloned},
     {"voter-emptied", voter_emptied},
     {"voter-pair-set-back", pair_set_back},

@@ -393,8 +393,10 @@ bool
 member_has_drained(const struct member *m)
 {
     const struct cluster *c = &m->machine;
-    /* The requests that wait for it would fail at our exit anyway. */
-    bool gives_up_upload = c->leaving && c->now - c->yield_at >= c->o.able;
+    /* Its requests would fail at our exit anyway.  Voters hand over without the store. */
+    bool gives_up_upload =
+        (c->leaving && c->now - c->yield_at >= c->o.able) ||
+        (c->by_votes && metric_get(&m->core->metrics, METRIC_STORE_DEGRADED) != 0);
 
     return member_leads(m) && !m->own.accepts && !c->drained &&
            c->log.last >= m->drain_to &&

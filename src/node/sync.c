@@ -9,6 +9,7 @@
 #include "base/env/pace.h"
 #include "base/memory.h"
 #include "node/member_int.h"
+#include "node/outage_int.h"
 #include "node/sync_int.h"
 
 static void
@@ -19,7 +20,9 @@ roll_old_segment(struct sync *s, uint64_t now)
     if (age == 0 || now - s->segment_began_ns < age)
         return;
     s->segment_began_ns = now;
-    wal_roll(s->core->wal);
+    /* Each segment takes its full size, and none can be deleted before it is uploaded. */
+    if (!s->core->options.wants_majority || !outage_is_known(s->core))
+        wal_roll(s->core->wal);
 }
 
 /*

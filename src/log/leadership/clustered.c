@@ -8,6 +8,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "log/leadership/leadership_int.h"
@@ -460,6 +461,7 @@ void
 leadership_follow(struct leadership *l, const struct chain_floor *place, bool save)
 {
     uint64_t now = l->options.env->boot_ns(l->options.env->state);
+    const char *url = object_url(l->options.store);
 
     if (!join_thread(l, false))
         return;
@@ -471,6 +473,13 @@ leadership_follow(struct leadership *l, const struct chain_floor *place, bool sa
     wal_set_object_frontier(l->wal, place->last_index);
     leadership_note_degraded(l, NULL);
     store_check_report(l, NULL);
+    /* After a re-seed to another place, a voter must still be able to start without the store. */
+    if (l->options.wants_majority &&
+        strncmp(l->stored.url, url, sizeof l->stored.url - 1) != 0) {
+        snprintf(l->memory.url, sizeof l->memory.url, "%s", url);
+        l->memory.probed = false;
+        store_memory_write(l, NULL);
+    }
     if (save || now - l->stored_ns > MEMORY_NS || l->stored.place.next_slot == 0)
         leadership_end(l);
 }

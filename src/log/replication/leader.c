@@ -557,6 +557,33 @@ is_held_up(const struct cluster *c)
            has_successor;
 }
 
+/*
+ * A voter whose disk hangs still answers.  If restarted voters cannot count without it, only an
+ * election can go on.
+ */
+static bool
+needs_stalled_voter(const struct cluster *c)
+{
+    struct cluster_vote vote[CLUSTER_MAX] = {0};
+    uint32_t working = 0;
+
+    if (c->role != CLUSTER_LEADER || c->commit == c->log.last ||
+        c->o.member_wait == CLUSTER_FOREVER)
+        return false;
+    for (uint32_t i = 0; i < c->o.nodes; i++) {
+        const struct cluster_peer *p = &c->peer[i];
+
+        if (i == c->o.node)
+            vote[i] = (struct cluster_vote){c->inc, 1, c->o.lost_entries};
+        else if (c->now - p->kept < c->o.able)
+            vote[i] = (struct cluster_vote){p->inc, 1, p->lost_entries};
+        working +=
+            !vote[i].lost_entries && cluster_same_directory(c->set.inc[i], vote[i].inc);
+    }
+    return 2 * working > cluster_set_count(&c->set) &&
+           votes_quorum(c, &c->electors, vote) == 0;
+}
+
 void
 leader_tick(struct cluster *c, bool is_busy)
 {
@@ -565,7 +592,7 @@ leader_tick(struct cluster *c, bool is_busy)
     if (c->role == CLUSTER_FOLLOWER)
         return;
     proof = !c->by_votes && is_held_up(c) ? c->lock_proof : confirmed(c);
-    if (proof > c->confirmed_id) {
+    if (proof > c->confirmed_id && !(c->by_votes && needs_stalled_voter(c))) {
         c->confirmed_id = proof;
         c->confirmed_at = c->now;
     }
