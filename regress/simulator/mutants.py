@@ -221,10 +221,32 @@ SERVER_MUTANTS = {
     "upload-counts-during-loss": [("src/node/publication.c", "if (waits_for_repair(p, r))", "if (false)")],
     "missed-segment-spoils-restore": [("src/data/history/find.c", "if ((slot >= known_end", "if (true || (true")],
     "missed-registry-denies-branch": [("src/fleet/branches.c", "if (folder.id == 0)", "if (true)")],
+    "restart-serves-compacted-history": [("src/node/member_log.c", "&& !r->history_in_doubt", "")],
+    "hung-voter-blocks-restarted-one": [(LEADER, "c->by_votes && needs_stalled_voter(c)", "false")],
+    "reseeded-voter-needs-store": [("src/log/leadership/clustered.c", "l->options.wants_majority && strncmp", "false && strncmp")],
+    "voter-hands-over-after-upload": [("src/node/member_step.c", "c->by_votes && metric_get", "false && metric_get")],
+    "old-segments-fill-disk": [("src/node/sync.c", "!outage_is_known(s->core)", "true")],
+    # These have the names of the variants in contrib/models.
+    "LONE": [MUTANTS["take-the-lock-from-voters"]],
+    "UNMARKED": [("votes.c", "c->voters.is_open && !votes_are_over(&c->lock, c->voters.epoch)", "c->voters.index != 0"),
+                 ("votes.c", "l->version > epoch && l->epoch != epoch", "false"), MUTANTS["a-closed-log-leads-at-once"]],
+    "UPLOAD": [MUTANTS["upload-uncommitted-entries"]],
+    "NOCLOSE": [MUTANTS["switch-off-without-closing"]],
+    "CLOSED": [MUTANTS["a-closed-log-leads-at-once"]],
+    "BELIEVE": [MUTANTS["believe-a-restarted-voter"]],
+    "EARLY": [MUTANTS["count-a-voter-early"]],
 }
 
 # These need a rare mix of faults, so their seeds are told which to use.
+VOTERS = "--majority=1 --servers=3 --rate=5 --only="
 WISHES = {
+    **dict.fromkeys(["LONE", "UPLOAD"], VOTERS + "partition"),
+    **dict.fromkeys(["UNMARKED", "NOCLOSE", "CLOSED"], VOTERS + "switch,restore,torn-switch"),
+    **dict.fromkeys(["BELIEVE", "EARLY"], VOTERS + "forgetful-voter"),
+    "restart-serves-compacted-history": "--servers=3 --rate=60 --only=compact,lost-engine,all",
+    **dict.fromkeys(["hung-voter-blocks-restarted-one", "voter-hands-over-after-upload", "old-segments-fill-disk"],
+                    VOTERS + "lasting-outage"),
+    "reseeded-voter-needs-store": VOTERS + "emptied-bucket,lasting-outage",
     **dict.fromkeys(["flipped-bit-hides-system-record", "flipped-key-loses-write", "damaged-index-page", "damaged-journal",
                      "damaged-counter-raises-nospace"], "--servers=1 --rate=5 --only=damaged-engine"),
     "damaged-log-stops-checkpoints": "--servers=1 --only=rotting-log",

@@ -115,8 +115,7 @@ clients_see_log(const struct server *s, const char *line)
         check_term(s, line);
     if (strstr(line, " INFO sleeping database=") != NULL)
         sim_count("sleeps");
-    if (strstr(line, " INFO switched to the copy") != NULL)
-        sim_count("copies from peers");
+    voters_see_log(s, line);
     if (s->own_flags == NULL && strstr(line, " database=") == NULL)
         rewinds_see_log(s, line);
 }

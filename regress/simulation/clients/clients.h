@@ -128,6 +128,9 @@ void service_monitor(void *server);
 
 /* --- voters.c ------------------------------------------------------------------------ */
 
+void voters_see_log(const struct server *s, const char *line);
+/* Voters have jumped while a disk was bad, so they may lack even uploaded writes (I4). */
+bool voters_may_have_lost(void);
 /* That server has just taken a write. */
 void voters_see_write(const struct call *c);
 /* How long a majority around that server may wait before it elects.  SIM_NEVER: there is none. */

@@ -46,6 +46,25 @@ move_leader(void)
     return c.code == CODE_OK;
 }
 
+void
+clients_expect_handover(void)
+{
+    struct call c = {server_leader(), .patience_ns = 5 * MINUTE, .wants_upload = true};
+    uint64_t deadline = sim_now() + 2 * MINUTE;
+    struct value v;
+
+    if (c.server == NULL)
+        return;
+    v = put_begin(&c, "/uploaded", 0, 0);
+    do {
+        nap(200, 1000);
+        if (sim_now() > deadline)
+            sim_fail("no-failover", "%s does not hand over without the bucket",
+                     c.server->name);
+    } while (!move_leader());
+    put_end(&c, "/uploaded", &v);
+}
+
 /* After an unknown outcome, it repeats the request until it knows. */
 static bool
 remove_member(struct server *s, uint64_t id)
@@ -115,6 +134,15 @@ end_wait_for(const struct server *gone)
     sim_count("ended waits for a removed member");
 }
 
+static bool
+may_still_vote(const struct server *gone)
+{
+    struct server *s = world.servers[world.servers[0] == gone];
+    int64_t n = metric_of(s, "t4_cluster_voters");
+
+    return n < 0 || n >= servers_that_may_vote() || !clients_are_served_by(s);
+}
+
 /* A removed server exits by itself.  A single SIGTERM must not cut that short. */
 static void
 see_off(struct server *s, uint64_t id)
@@ -129,6 +157,10 @@ see_off(struct server *s, uint64_t id)
     if (is_well && s->process->exit_status != 0)
         sim_fail("exit", "%s ended with status %d after its removal", s->name,
                  s->process->exit_status);
+    /* A cluster may serve and yet list it as a voter, in a fleet also for a tenant. */
+    if (world.may_have_votes && world.waits_forever &&
+        (world.is_fleet || may_still_vote(s)))
+        end_wait_for(s);
     /* Until a write succeeds without it, it may be in the sync set. */
     while (sim_now() < began + CHANGE_NS && !all_are_served()) {
         if (world.waits_forever && sim_now() > began + NOTICE_NS &&

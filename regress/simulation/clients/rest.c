@@ -147,6 +147,7 @@ static const json_t *
 operate(struct call *c, const char *path, const char *body, struct response *r)
 {
     struct span place = {.key = "/operations"};
+    size_t logged = c->server->process->output.len;
 
     c->code = CODE_UNKNOWN;
     c->patience_ns = 40 * SECOND;
@@ -162,6 +163,10 @@ operate(struct call *c, const char *path, const char *body, struct response *r)
         request(&poll, "GET", place.key, "", "", r);
         memcpy(c->message, poll.message, sizeof c->message);
         if (c->process->has_ended)
+            return NULL;
+        if (r->status == 404 && world.has_both_modes && logged < c->process->output.len &&
+            strstr((const char *)c->process->output.data + logged,
+                   "switched to the copy") != NULL)
             return NULL;
         if (r->status == 404 || sim_now() > c->began + OPERATION_NS)
             sim_fail("lost-operation", "%s of %s: %s", c->name, path, poll.message);

@@ -862,6 +862,8 @@ tenants_check_end(void)
         if (g->standing == DROPPED || g->standing == DELETED)
             expect_deletion(g);
     let_all_sleep();
+    if (world.has_both_modes) /* each server reopens a tenant that stops voting */
+        sim_sleep(10 * SECOND);
     check_summary();
     EACH_GUEST (g)
         if (g->root == g && g->standing == SERVED && sim_percent(50))

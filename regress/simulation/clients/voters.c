@@ -9,6 +9,7 @@
 #include <sys/param.h>
 
 #include "clients/clients.h"
+#include "os/kernel_int.h"
 #include "os/sockets.h"
 #include "world/storage.h"
 
@@ -90,20 +91,21 @@ wait_of_group(unsigned group)
 static bool
 mode_is_on(void)
 {
-static uint64_t known_until;
-static bool is_on;
-unsigned all = servers_that_may_vote();
+    static uint64_t known_until;
+    static bool is_on;
+    unsigned all = servers_that_may_vote();
 
-if (sim_now() < known_until)
-return is_on;
-known_until = sim_now() + 2 * SECOND;
-for (unsigned i = 0; i < all; i++) {
-struct server *s = world.servers[i];
+    if (sim_now() < known_until)
+        return is_on;
+    known_until = sim_now() + 2 * SECOND;
+    for (unsigned i = 0; i < all; i++) {
+        struct server *s = world.servers[i];
 
-if (server_runs(s) && !s->process->is_frozen && metric_of(s, "t4_cluster_voters") != all)
-return is_on = false;
-}
-return is_on = true;
+        if (server_runs(s) && !s->process->is_frozen &&
+            metric_of(s, "t4_cluster_voters") != all)
+            return is_on = false;
+    }
+    return is_on = true;
 }
 
 uint64_t
@@ -138,6 +140,34 @@ voters_are_complete(struct server *s)
         n += a->members[i]->in_sync_set;
     return !a->by_majority ||
            (n == servers_that_may_vote() && metric_of(s, "t4_cluster_voters") == n);
+}
+
+/* --- after a loss -------------------------------------------------------------------- */
+
+static bool has_trusted_bad_disk;
+
+bool
+voters_may_have_lost(void)
+{
+    return has_trusted_bad_disk;
+}
+
+void
+voters_see_log(const struct server *s, const char *line)
+{
+    if (strstr(line, " INFO switched to the copy") != NULL)
+        sim_count("copies from peers");
+    if (strstr(line, "going on without a quorum") != NULL) {
+        has_trusted_bad_disk |= may_have_lost(sim_now());
+        sim_count("jumps of voters");
+    }
+    if (!has_trusted_bad_disk || strstr(line, " ERROR DIVERGED: ") == NULL ||
+        strstr(line, "--discard-divergent-tail") == NULL)
+        return;
+    /* The operator must now choose between two histories, which the model cannot follow. */
+    sim_note("%s has reported the loss, so the run ends", s->name);
+    sim_count("runs that ended in a permitted divergence");
+    run_pass();
 }
 
 /* --- switches ------------------------------------------------------------------------ */

@@ -351,9 +351,10 @@ faults_outlast_bucket(void)
     store_add_fault(&f);
     world.is_bucket_down = true;
     for (int i = 0; i < 3; i++) {
-        switch (sim_below(3)) {
+        switch (sim_below(4)) {
         case 0: cripple_minority(); break;
         case 1: start_cold(); break;
+        case 2: clients_expect_handover(); break;
         default: bad_disk_lose_in_outage(server_victim());
         }
         clients_expect_service("a fault without the bucket");

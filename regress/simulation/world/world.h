@@ -204,6 +204,8 @@ void clients_begin(void);
 void clients_expect_service(const char *after_what);
 /* True if it is ready, and serves a linearizable read and a write now.  It takes time. */
 bool clients_are_served_by(struct server *s);
+/* The leader must hand over, although a write waits for its upload. */
+void clients_expect_handover(void);
 /* False if it knows of voters, but these are not exactly the servers that may vote. */
 bool voters_are_complete(struct server *s);
 /* Fails the run unless all servers soon use that mode.  It restarts them if it must. */
