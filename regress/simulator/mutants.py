@@ -124,6 +124,7 @@ MUTANTS = {
     "never-trust-disks": ("votes.c", "&& has_waited(c)", "&& false"),  # NOWAIT
     "trust-disks-without-a-jump": ("leader.c", "if (c->electors.is_open) leader_begin(c, c->trusts_disks);",  # NOJUMP
                                    "if (c->electors.is_open) leader_begin(c, c->trusts_disks = false);"),
+    "wait-for-a-hung-voter": ("leader.c", "c->by_votes && needs_stalled_voter(c)", "false"),
     "never-name-a-process": ("voters.c", "c->now >= c->name_at", "false"),
     "campaign-without-a-trial": ("votes.c", "ask_all(c, &c->trial, 0);", "campaign(c, false);"),
     "ignore-terms-of-votes": ("lock.c", "return c->voters.index != 0;", "return false;"),
@@ -222,7 +223,6 @@ SERVER_MUTANTS = {
     "missed-segment-spoils-restore": [("src/data/history/find.c", "if ((slot >= known_end", "if (true || (true")],
     "missed-registry-denies-branch": [("src/fleet/branches.c", "if (folder.id == 0)", "if (true)")],
     "restart-serves-compacted-history": [("src/node/member_log.c", "&& !r->history_in_doubt", "")],
-    "hung-voter-blocks-restarted-one": [(LEADER, "c->by_votes && needs_stalled_voter(c)", "false")],
     "reseeded-voter-needs-store": [("src/log/leadership/clustered.c", "l->options.wants_majority && strncmp", "false && strncmp")],
     "voter-hands-over-after-upload": [("src/node/member_step.c", "c->by_votes && metric_get", "false && metric_get")],
     "old-segments-fill-disk": [("src/node/sync.c", "!outage_is_known(s->core)", "true")],
@@ -244,7 +244,7 @@ WISHES = {
     **dict.fromkeys(["UNMARKED", "NOCLOSE", "CLOSED"], VOTERS + "switch,restore,torn-switch"),
     **dict.fromkeys(["BELIEVE", "EARLY"], VOTERS + "forgetful-voter"),
     "restart-serves-compacted-history": "--servers=3 --rate=60 --only=compact,lost-engine,all",
-    **dict.fromkeys(["hung-voter-blocks-restarted-one", "voter-hands-over-after-upload", "old-segments-fill-disk"],
+    **dict.fromkeys(["voter-hands-over-after-upload", "old-segments-fill-disk"],
                     VOTERS + "lasting-outage"),
     "reseeded-voter-needs-store": VOTERS + "emptied-bucket,lasting-outage",
     **dict.fromkeys(["flipped-bit-hides-system-record", "flipped-key-loses-write", "damaged-index-page", "damaged-journal",

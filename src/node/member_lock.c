@@ -98,6 +98,20 @@ translate(struct member *m, const struct lock_object *l, struct cluster_lock *ou
     return true;
 }
 
+/* [lock] Only a leader can release a lock that has members, so hosts elect one before they close. */
+static void
+answer_handover(struct member *m, const struct lock_object *l)
+{
+    const struct node_options *o = &m->core->options;
+    bool needs_leader = lock_is_hosted(l) && l->n_members > 0 &&
+                        m->machine.role != CLUSTER_LEADER && atomic_load(&m->leader) == 0;
+
+    if (o->hand_over == NULL && lock_has_votes(l))
+        member_suspend_votes(m);
+    else if (o->hand_over != NULL && !needs_leader)
+        o->hand_over(o->deposed_arg);
+}
+
 /* [lock] */
 static void
 report(struct member *m, struct cluster_event event, t4_status status,
@@ -111,10 +125,8 @@ report(struct member *m, struct cluster_event event, t4_status status,
         event.etag = v->body.counter;
         event.lock = &lock;
         m->arriving = v;
-        if (v->body.claimant == HANDOVER_CLAIMANT && m->core->options.hand_over != NULL)
-            m->core->options.hand_over(m->core->options.deposed_arg);
-        else if (v->body.claimant == HANDOVER_CLAIMANT && lock_has_votes(&v->body))
-            member_suspend_votes(m);
+        if (v->body.claimant == HANDOVER_CLAIMANT)
+            answer_handover(m, &v->body);
     }
     member_step(m, event, NULL);
     m->arriving = NULL;
