@@ -219,7 +219,7 @@ def upgrade():
     with writing(), keeping_pods(ALL):
         edit_configuration(imageTag=new.split(":")[1])
         FIRST.run(f"kubeadm upgrade apply {VERSION} --yes --ignore-preflight-errors=SystemVerification,CoreDNSUnsupportedPlugins,CoreDNSMigration,CreateJob")
-        SECOND.run("kubeadm upgrade node --certificate-renewal=false --ignore-preflight-errors=SystemVerification")
+        SECOND.run("kubeadm upgrade node --ignore-preflight-errors=SystemVerification")
         THIRD.run(block("Upgrade t4"))
     TAP.equal([pod["spec"]["containers"][0]["image"] for pod in FIRST.get("-n kube-system pods -l component=etcd")["items"]], [new] * 3,
               "all pods have the new image")

@@ -22,7 +22,7 @@ TOP = Path(os.environ["NODE_DIR"])
 VERSION = output("kubeadm", "version", "-o", "short").strip()
 TOKEN, CERTIFICATE_KEY = "abcdef.0123456789abcdef", "5a" * 32
 # Three control planes may share two busy cores.
-TIMEOUTS = {"controlPlaneComponentHealthCheck": "10m", "kubernetesAPICall": "5m"}
+TIMEOUTS = {"controlPlaneComponentHealthCheck": "10m", "kubernetesAPICall": "5m", "etcdAPICall": "5m", "tlsBootstrap": "10m"}
 ELECTIONS = {"leader-elect-lease-duration": "60s", "leader-elect-renew-deadline": "50s", "leader-elect-retry-period": "5s"}
 PREFLIGHT = ["SystemVerification", "NumCPU"]
 
