@@ -554,6 +554,11 @@ admit_generation(struct member *m, const struct peer_message *p)
     }
     if (p->msg.by_votes && (theirs < m->own.generation || theirs < m->newest_generation))
         return false;
+    /* A voter's disk may have been set back to before a restore.  Its vote may still be needed. */
+    if (p->msg.kind == MSG_CAMPAIGN)
+        return theirs >= m->own.generation;
+    if (p->msg.kind == MSG_VOTE)
+        return theirs <= m->own.generation;
     return p->msg.kind < MSG_READ_OK || theirs == m->own.generation;
 }
 
