@@ -177,6 +177,29 @@ def fencing(store):
 
 # ---- outages ------------------------------------------------------------------------------------------
 
+def compacted_before_outage(store):
+    """The engine removes versions before it stores the compaction, which a start cannot replay without the store."""
+    with server(store) as instance:
+        instance.start()
+        client = api().Client(instance.address)
+        old, new = (put(client, b"key", value).header.revision for value in (b"1", b"2"))
+        client.compact(old, physical=True)  # both versions reach the engine
+        client.compact(new)
+        client.close()
+        until(lambda: metric(instance, "t4_compacted_versions_total") > 0, 10)
+        instance.kill()
+        store.control("outage")
+        instance.start(wait=False)
+        if until(lambda: "a compaction ran" in instance.log(), 20):
+            store.control()
+            instance.wait_ready()
+        client = api().Client(instance.address)
+        TAP.equal(status_of(lambda: client.range(b"key", revision=old, serializable=True))[0], "OUT_OF_RANGE",
+                  "a restart in an outage serves no history that a compaction has removed")
+        client.close()
+        store.control()
+
+
 def outage_sync(store):
     with server(store, "--take-over-now", "--leadership-lease=1s") as instance:
         instance.start()
@@ -614,7 +637,7 @@ def main():
     only = os.environ.get("T4_DURABILITY_ONLY", "").split()
     for part in (outage_sync, outage_async, refusals_in_between, restart_in_outage,
                  uploads_for_a_reason, old_disk, failed_take_over, own_disk, copied_disk,
-                 other_stores, per_request):
+                 other_stores, per_request, compacted_before_outage):
         if only and part.__name__ not in only:
             continue
         with DirStore() as store:
