@@ -13,6 +13,7 @@
 #include "log/objectlog/objectlog_int.h"
 #include "plugin/object/clock.h"
 
+#define THROTTLED_TRIES 7u /* some stores take one write a second to an object */
 #define STORE_TICK_MS 1000 /* HTTP dates have whole seconds */
 /* A caller may not know yet of what another one has just added. */
 #define NEWCOMER_MS 60000u
@@ -179,7 +180,8 @@ ages_measure(struct objectlog *log, const char *key, struct age *things, size_t 
             status = save(&u, &text, error);
         mem_free(u.list.at);
         if (status == T4_OK || status == T4_E_NOSPACE || status == T4_E_CANCELLED ||
-            tries == TRIES || (status = objectlog_pause(log, tries, error)) != T4_OK)
+            tries >= (status == T4_E_BUSY ? THROTTLED_TRIES : TRIES) ||
+            (status = objectlog_pause(log, tries, error)) != T4_OK)
             break;
     }
     buffer_free(&text);
