@@ -26,7 +26,15 @@ TAP.equal([path for _, path, o in routes
            if set(re.findall(r"{(\w+)}", path)) != {p["name"] for p in o["parameters"] if p["in"] == "path"}],
           [], "and declares the parameters of its path")
 
-TAP.equal(list(changes.breaking(json.loads(changes.FROZEN.read_text()), document)), [], "nothing was removed or narrowed")
+# One correction: 0.4.0 took an empty id, CA or seal key for none, and so dropped or exposed a database.
+frozen = json.loads(changes.FROZEN.read_text())
+for _, path, operation in changes.operations(frozen):
+    if path.startswith("/t4/v1/databases"):
+        body = operation.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
+        guards = [schema for name, schema in body.get("properties", {}).items() if name in ("client_ca", "seal_key")]
+        for schema in guards + [p["schema"] for p in operation["parameters"] if (p["in"], p["name"]) == ("query", "id")]:
+            schema["minLength"] = 1
+TAP.equal(list(changes.breaking(frozen, document)), [], "nothing was removed or narrowed")
 for what, old, new in (("a removed path", '"/t4/v1/txn"', '"/t4/v1/transaction"'),
                        ("a removed parameter", '"name": "delimiter"', '"name": "separator"'),
                        ("a removed nested member", '"keep_lease": {', '"same_lease": {'),

@@ -51,11 +51,10 @@ def empty_values(fleet):
     TAP.equal([flag for flag in flags if fleet.t4("database", "set", "blue", flag)[0] != 2], [], "set refuses every empty flag")
     TAP.equal(fleet.t4("database", "create", "red", "--no-auth", "--client-ca=")[0], 2, "so does create")
     replies = [fleet.admin.post("/databases", {"name": "red", member: ""})
-               for member in ("client_ca", "seal_key", "template", "snapshot", "root_password")]
-    replies += [fleet.admin.call("PATCH", "/databases/blue", {"client_ca": ""}), fleet.act("blue", "undrop", new_name=""),
+               for member in ("client_ca", "seal_key")]
+    replies += [fleet.admin.call("PATCH", "/databases/blue", {"client_ca": ""}),
                 fleet.admin.delete("/databases/blue", id=""), fleet.admin.delete("/databases/blue", force=""),
-                fleet.act("blue", "detach", id=""), fleet.rest("catalog").delete("/keys", prefix="", all=""),
-                fleet.rest("catalog").post("/branches", {"name": "b", "from": ""})]
+                fleet.act("blue", "detach", id=""), fleet.rest("catalog").delete("/keys", prefix="", all="")]
     TAP.equal([reply.status for reply in replies], [400] * len(replies), "REST refuses empty guards")
     TAP.equal(record(fleet, "blue"), before, "and nothing has changed")
     TAP.ok("open to every client" in fleet.t4("database", "set", "blue", "--client-ca=default")[1], "a reset of the only guard warns")

@@ -193,7 +193,7 @@ const struct rest_route rest_branch_routes[] = {
           .status = 201, .may_take_long = true,
           .body = FIELDS(
               REQUIRED("name", TEXT, "The name below the parent.", .min = 1),
-              OPTIONAL("from", TEXT, "The parent.", .min = 1, .preset = MAIN),
+              OPTIONAL("from", TEXT, "The parent.", .preset = MAIN),
               INCLUDE(report_source_fields),
               OPTIONAL("ttl", INT, "Remove the branch after this many seconds.", .min = 1, .max = INT32_MAX),
               OPTIONAL("listen", TEXT, "Serve it at these addresses. Only the server's own root may choose them.",

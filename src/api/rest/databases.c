@@ -200,10 +200,10 @@ const struct rest_route rest_database_routes[] = {
           .body = FIELDS(
               NAME, INCLUDE(setting_fields),
               OPTIONAL("root_password", TEXT, "If it is missing, one is generated, except with `client_ca`, "
-                       "`no_auth` or `keep_users`.", .min = 1, .max = PASSWORD_BYTES_MAX),
-              OPTIONAL("template", TEXT, "Copy this database, or a branch such as `blue/preview`.", .min = 1),
+                       "`no_auth` or `keep_users`.", .max = PASSWORD_BYTES_MAX),
+              OPTIONAL("template", TEXT, "Copy this database, or a branch such as `blue/preview`."),
               OPTIONAL("template_at", MOMENT, "At this revision or time.", .min = 1),
-              OPTIONAL("snapshot", TEXT, "Or start from the snapshot that was uploaded under this id.", .min = 1),
+              OPTIONAL("snapshot", TEXT, "Or start from the snapshot that was uploaded under this id."),
               OPTIONAL("keep_users", BOOL, "Keep the source's users and roles. Otherwise root is the only user."),
               OPTIONAL("replace", BOOL, "The snapshot replaces the data of an existing database, which keeps its settings."),
               OPTIONAL("keep_revisions", BOOL, "Continue at the snapshot's revision instead of far above it.")),
@@ -232,7 +232,7 @@ const struct rest_route rest_database_routes[] = {
                            OPTIONAL("force", BOOL, "Even if it is damaged, or a lock is not released.")),
           .response = result_fields),
     ROUTE(POST, "/databases/{name}:undrop", undrop_database, "Bring a dropped database back", FLEET,
-          .params = FIELDS(INCLUDE(named), OPTIONAL("new_name", TEXT, "Under this name.", .min = 1, .max = 40)),
+          .params = FIELDS(INCLUDE(named), OPTIONAL("new_name", TEXT, "Under this name.", .max = 40)),
           .response = result_fields),
     ROUTE(POST, "/databases/{name}:sleep", sleep_database, "Close a database until its next request", FLEET,
           .doc = "One with running leases stays awake, and `warning` says so.",
