@@ -45,9 +45,9 @@ def empty_disk(server, key_of=None):
         shutil.copy(Path(key_of.data_dir, "peer.key"), server.data_dir)
 
 
-def agree(*servers):
+def agree(*servers, revision=None):
     """Whether they hold the same keys and history."""
-    revision = put(servers[0], b"compared")
+    revision = revision or put(servers[0], b"compared")
     for server in servers:
         retry(server.client.range, b"compared")
     request = api.HashKVRequest(revision=revision)

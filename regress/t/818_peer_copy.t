@@ -173,9 +173,14 @@ def small_disk():
         c.kill()
         outgrow_logs(cluster)
         with cluster.store_outage():
-            Disk(c).says("free 8000000")
+            revision = put(a, b"compared")
+            disk = Disk(c)
+            disk.says("free 8000000")
             c.start(wait=False)
-            yield agree(a, c) and "no room for two" in c.log(), "on a disk without room for two engines, the old one goes first"
+            wait_for("a copy", lambda: SWITCHED in c.log())
+            disk.says("free 8000000000")  # HashKV needs room for temporary files
+            same = agree(a, c, revision=revision)
+            yield same and "no room for two" in c.log(), "on a disk without room for two engines, the old one goes first"
 
 
 def catalog():
