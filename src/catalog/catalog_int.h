@@ -330,7 +330,7 @@ t4_status change_wake(struct work *w);
 
 /* drop.c */
 t4_status drop_database(struct work *w);
-/* Unless `heir` is NULL, it takes the name in the same transaction, and damage is no obstacle. */
+/* Unless `heir` is NULL, it takes the name in the same transaction, even if there is damage. */
 t4_status drop_record(struct work *w, const struct record *old, struct record *heir,
                       int64_t unchanged_since);
 t4_status drop_undo(struct work *w);
