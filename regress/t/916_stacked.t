@@ -135,6 +135,8 @@ def lose_one(cluster, a, c):
 
 def lose_all(cluster, a, b, c):
     upload(a, b"/b")
+    client(a, "branch", "fork", "awake", program=a.binary)
+    client(a, "put", "/on-branch", "1", "--branch=awake")
     with cluster.store_outage():
         last = retry(a.client.put, b"/lost").header.revision
         for server in cluster.servers:
@@ -149,6 +151,7 @@ def lose_all(cluster, a, b, c):
     tap.equal(keys(a.start()), ["/a", "/b"], "--adopt-store continues with what the bucket has")
     tap.ok(re.search("WARN.*writes after this revision are lost.*revision=\\d", a.log()), "and says what is lost", a.log_tail())
     tap.ok(upload(a, b"/c") > last + 1 and list(retry(a.members)) == [a.peer_url], "revisions jump, and the old members are gone")
+    tap.equal(client(a, "get", "/b", "--keys-only", "--branch=awake").split(), ["/b"], "a branch does not wait for them")
     b.start(wait=False).wait()
     tap.ok(list(retry(a.members)) == [a.peer_url], "an old member cannot return with its disk", b.log_tail())
     a.admit(c.reset())
@@ -186,6 +189,12 @@ def static_cluster(cluster):
     for server in cluster.servers:
         server.others = [other for other in cluster.servers if other is not server]
     upload(a.start(), b"/a")
+    c.store.plain_url += "-typo"
+    c.start(wait=False)
+    wait_for("its decision", lambda: "the same --object-store" in c.log() or c.is_ready())
+    tap.ok(not c.is_ready(), "a member with a wrong prefix starts no second cluster")
+    c.kill()
+    c.store.plain_url = a.store.plain_url
     a.stop()
     tap.ok(b.start(wait=False).waits_for("another member"), "a member of a static --initial-cluster waits for the others")
     a.start(wait=False)
@@ -213,6 +222,9 @@ def without_bucket(cluster):
         etcd.data_dir = a.data_dir
         tap.ok(etcd.start(wait=False).wait() != 0 and not os.path.exists(a.data_dir + "/member"),
                "etcd does not start empty on t4's directory either", etcd.log_tail())
+    os.makedirs(a.data_dir + "/member/snap")
+    refuses(a, "either may be stale", "a restore by etcd's own tools into t4's directory is not ignored")
+    shutil.rmtree(a.data_dir + "/member")
     shutil.move(shutil.copytree(a.data_dir, a.directory + "/etcd"), a.data_dir)  # as kubeadm 1.34 after a failed upgrade
     a.options.remove("--data-format=4")
     last = retry(a.start().client.put, b"/b").header.revision

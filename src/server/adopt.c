@@ -10,6 +10,7 @@
 
 #include "base/env/when.h"
 #include "base/log.h"
+#include "data/branch/branch.h"
 #include "log/leadership/recovery.h"
 #include "log/roster/edit.h"
 #include "server/etcd_flags.h"
@@ -150,15 +151,83 @@ wait_for_leader(unsigned seconds_left)
 }
 
 static void
-log_loss(const char *message, const struct recovery *r)
+log_loss(const char *message, const char *branch, const struct recovery *r)
 {
     char revision[24], time[WHEN_BYTES];
 
     snprintf(revision, sizeof revision, "%" PRId64, r->revision);
     LOG_WARN(message, "revision", revision, "written",
              r->index > 0 ? when_format(r->time_ms, time) : "never", "last_leader",
-             r->lock.address, NULL);
+             r->lock.address, "branch", branch, NULL);
 }
+
+/* --- the branches ------------------------------------------------------------------- */
+
+struct adoption {
+    const struct first_start *start;
+    struct server_list lost;
+    t4_status status;
+    struct error *error;
+};
+
+/* A branch with servers of its own may still be running. */
+static bool
+has_only_lost_members(struct adoption *a, const struct lock_object *lock)
+{
+    for (uint32_t i = 0; i < lock->n_members; i++)
+        if (servers_find(&a->lost, lock->member[i].id) == NULL)
+            return false;
+    return true;
+}
+
+static void
+adopt_branch(void *arg, const struct branch_info *branch)
+{
+    struct adoption *a = arg;
+    struct recovery_options options = {
+        .env = env_posix(), .timeout_ns = a->start->options->set.lead.timeout_ns};
+    struct recovery r;
+    t4_status st;
+
+    if (a->status != T4_OK || branch->id == object_folder(a->start->store).id)
+        return;
+    options.store = object_view(a->start->store,
+                                (struct branch_folder){branch->parent_id, branch->id});
+    st = recovery_run(&options, &r, a->error);
+    options.accept_loss = st == T4_OK && r.is_needed && has_only_lost_members(a, &r.lock);
+    if (options.accept_loss && (st = recovery_run(&options, &r, a->error)) == T4_OK)
+        log_loss("adopted a branch; any writes after this revision are lost",
+                 branch->name, &r);
+    object_close(options.store);
+    if (first_start_retries(st))
+        a->status = st;
+    else if (st != T4_OK)
+        LOG_WARN("cannot adopt a branch; see t4 recover", "branch", branch->name,
+                 "reason", a->error->message, NULL);
+}
+
+/* Those that were awake would wait for the lost members.  Damage here must not stop main. */
+static t4_status
+adopt_branches(const struct first_start *f, struct error *error)
+{
+    const struct branch_options family = {.env = env_posix(),
+                                          .store = f->store,
+                                          .timeout_ns = f->options->set.lead.timeout_ns};
+    struct adoption a = {.start = f, .error = error};
+    struct t4_object_info info;
+    t4_status st = adopt_read_servers(f, &a.lost, &info, error);
+
+    if (st == T4_OK)
+        st = branch_list(&family, adopt_branch, &a, error);
+    if (first_start_retries(st))
+        return st;
+    if (st != T4_OK)
+        LOG_WARN("cannot list the branches to adopt them; see t4 recover", "reason",
+                 error->message, NULL);
+    return a.status;
+}
+
+/* --- the store ---------------------------------------------------------------------- */
 
 t4_status
 adopt_store(const struct first_start *f, struct error *error)
@@ -188,18 +257,20 @@ adopt_store(const struct first_start *f, struct error *error)
     if (r.is_needed)
         log_loss("adopting the store will lose any writes after this revision; if an old "
                  "member still has its data directory, stop this server now",
-                 &r);
+                 BRANCH_MAIN, &r);
     f->show_wait(f->arg, "checking that no leader is alive, before adopting the store");
     options.accept_loss = true;
     st = recovery_run(&options, &r, error);
     if (st == T4_E_BUSY) /* waiting would take the store at that cluster's next outage */
         return error->status = T4_E_INVALID;
     if (st == T4_OK)
+        st = adopt_branches(f, error);
+    if (st == T4_OK)
         st = remove_all_members(f, error);
     if (st == T4_OK && r.is_needed)
         log_loss("adopted the store and removed its old members; any writes after this "
                  "revision are lost, and revisions jump",
-                 &r);
+                 BRANCH_MAIN, &r);
     else if (st == T4_OK)
         LOG_WARN("adopted the store and removed its old members; no acknowledged write "
                  "is lost",

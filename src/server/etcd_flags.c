@@ -539,12 +539,27 @@ etcd_flags_free(struct etcd_flags *e)
     buffer_free(&e->warnings);
 }
 
+bool
+etcd_flags_next_member(const char **rest, struct t4_slice *name, struct t4_slice *url)
+{
+    const char *p = *rest;
+
+    if (p == NULL || *(p += strspn(p, ", ")) == '\0')
+        return false;
+    *name = slice_of(p, strcspn(p, "=,"));
+    p += name->len + (p[name->len] == '=');
+    *url = slice_of(p, strcspn(p, ", "));
+    *rest = strchr(p, ',');
+    return true;
+}
+
 static bool
 has_member(const char *members, const char *name, bool is_equal)
 {
-    for (const char *p = members; p != NULL && *(p += strspn(p, ", ")) != '\0';
-         p = strchr(p, ','))
-        if (slice_equal(slice_of(p, strcspn(p, "=,")), slice_str(name)) == is_equal)
+    struct t4_slice listed, url;
+
+    while (etcd_flags_next_member(&members, &listed, &url))
+        if (slice_equal(listed, slice_str(name)) == is_equal)
             return true;
     return false;
 }

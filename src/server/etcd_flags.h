@@ -35,6 +35,9 @@ t4_status etcd_flags_read(int argc, const char *const *argv, char *const *enviro
 void etcd_flags_log(const struct etcd_flags *e);
 void etcd_flags_free(struct etcd_flags *e);
 
+/* Takes the next NAME=URL from *rest, which starts as `initial_cluster`. */
+bool etcd_flags_next_member(const char **rest, struct t4_slice *name,
+                            struct t4_slice *url);
 /* Does --initial-cluster list a member with this name?  One with another name? */
 bool etcd_flags_list(const struct etcd_flags *e, const char *name);
 bool etcd_flags_list_others(const struct etcd_flags *e, const char *name);

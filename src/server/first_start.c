@@ -38,9 +38,18 @@ first_start_refuse_etcd(const struct run_options *o, struct error *error)
 {
     const char *dir = o->set.place.data_dir;
 
-    if (has_t4_data(o) ||
-        (!directory_has(dir, "member/snap") && !directory_has(dir, "member/wal")))
+    if (!directory_has(dir, "member/snap") && !directory_has(dir, "member/wal"))
         return T4_OK;
+    if (has_t4_data(o) && o->etcd == NULL) /* 0.4.0 has served such directories */
+        return T4_OK;
+    if (has_t4_data(o)) {
+        error_set(error, T4_E_INVALID,
+                  "the data directory %s holds both t4's and etcd's data, and either may "
+                  "be stale",
+                  dir);
+        return error_hint(error, "to keep t4's, move the folder member away; to restore "
+                                 "etcd's, use t4 snapshot restore and a new directory");
+    }
     error_set(error, T4_E_INVALID,
               "the data directory %s holds etcd's data, which t4 cannot serve in place",
               dir);
@@ -172,13 +181,41 @@ admit_without_store(const struct run_options *o, struct error *error)
     return error_hint(error, "give all members the same --object-store");
 }
 
+/* A running member would have created the database, so it must be using another store. */
+static t4_status
+check_initial_members(const struct first_start *f, struct error *error)
+{
+    const char *rest = f->options->etcd->initial_cluster;
+    struct t4_slice name, url;
+
+    while (etcd_flags_next_member(&rest, &name, &url)) {
+        struct listed_server other = {0};
+        char text[2 * ADDRESS_TEXT_BYTES];
+        struct address a;
+
+        snprintf(text, sizeof text, "%.*s", (int)url.len, (const char *)url.data);
+        if (slice_equal(name, slice_str(f->options->set.clients.node_id)) ||
+            address_parse(text, &a) != NULL || a.is_unix)
+            continue;
+        snprintf(other.host, sizeof other.host, "%.255s", a.host);
+        snprintf(other.port, sizeof other.port, "%s", a.port);
+        if (peers_probe(f->peers, &other) != T4_E_UNAVAILABLE)
+            return error_set(error, T4_E_BUSY,
+                             "the member at %.100s is running, but %s has no database; "
+                             "give all members the same --object-store",
+                             text, object_url(f->store));
+    }
+    return T4_OK;
+}
+
 static t4_status
 admit_to_empty_store(const struct first_start *f, struct error *error)
 {
     const struct etcd_flags *e = f->options->etcd;
 
     if (!e->is_joining && e->adopt_word == NULL)
-        return note_store(f, error);
+        return check_initial_members(f, error) == T4_OK ? note_store(f, error)
+                                                        : T4_E_BUSY;
     error_set(error, T4_E_INVALID, "there is no database in %s, but %s expects one",
               object_url(f->store),
               e->is_joining ? "--initial-cluster-state=existing" : "--adopt-store");
@@ -279,8 +316,7 @@ wait_for_admission(const struct first_start *f, struct error *error)
     for (uint64_t ns = 100 * MILLISECOND;; ns = ns < SECOND ? 2 * ns : 2 * SECOND) {
         t4_status st = admit_member(f, error);
 
-        if (st != T4_E_BUSY && st != T4_E_UNAVAILABLE && st != T4_E_TIMEOUT &&
-            st != T4_E_UNKNOWN && st != T4_E_PRECONDITION)
+        if (!first_start_retries(st))
             return st;
         if (st != shown)
             LOG_WARN("the first start has to wait", "reason", error->message, NULL);

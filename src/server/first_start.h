@@ -14,7 +14,7 @@
 
 #include "server/peers.h"
 
-/* For every server.  INVALID: the directory has etcd's data, and none of t4's. */
+/* For every server.  INVALID: serving would hide etcd's data in the directory. */
 t4_status first_start_refuse_etcd(const struct run_options *o, struct error *error);
 
 /* Ignores --mirror if the directory already belongs to a member of a cluster. */
@@ -27,6 +27,14 @@ struct first_start {
     void (*show_wait)(void *arg, const char *reason);
     void *arg;
 };
+
+/* After these errors, the first start waits and tries again. */
+static inline bool
+first_start_retries(t4_status st)
+{
+    return st == T4_E_BUSY || st == T4_E_UNAVAILABLE || st == T4_E_TIMEOUT ||
+           st == T4_E_UNKNOWN || st == T4_E_PRECONDITION;
+}
 
 /* For `t4 etcd`.  It may wait, and asks the store only if the directory is new. */
 t4_status first_start_admit(const struct first_start *f, struct error *error);
