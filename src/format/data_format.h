@@ -40,6 +40,7 @@
 #define DATA_FORMAT_INDEX_HASHES 4u /* sorted files of format 2 */
 #define DATA_FORMAT_LONG_FOLDS 4u   /* a removal spares the objects of unfinished folds */
 #define DATA_FORMAT_VOTES 5u
+#define DATA_FORMAT_STANDBY 5u
 #define DATA_FORMAT_ENGINE_HASH 5u /* no release writes to the engine without its hash */
 
 #endif

@@ -9,7 +9,7 @@
  *                  and `move` (begun, done) follows.  Both mean data format 2.  From 3 on,
  *                  the number is the store's data format, and `move`, `watched` and
  *                  `claimant` are always there.  Under the rule `members`, their lines follow.
- *                  So they do under `votes`, and then `epoch`.
+ *                  So they do under `votes`, and then `epoch`.  `promoted-index` is optional.
  *   t4-checkpoint  After `runs` come the lines of each run, newest first.
  *   t4-manifest    If there are checkpoints, the lines of the newest one follow
  *                  `checkpoints`, from `index` on, then the names of all, newest first.
@@ -32,8 +32,8 @@
 #define LOCK_MOVED 2u /* see above */
 
 static const char *const rule_name[] = {"", "object", "local"};
-static const char *const move_name[] = {"",          "begun",    "done",
-                                        "promoting", "promoted", "removed"};
+static const char *const move_name[] = {"",         "begun",   "done",    "promoting",
+                                        "promoted", "removed", "standby", "fenced"};
 
 /* Encodes and decodes records that consist of one table only. */
 static void
@@ -171,6 +171,8 @@ lock_encode(struct buffer *out, const struct lock_object *l)
         TEXT_LINES(out, member_lines, &l->member[i]);
     if (lock_has_votes(l))
         text_u64(out, "epoch", l->epoch);
+    if (l->promoted_index != 0)
+        text_u64(out, "promoted-index", l->promoted_index);
     text_end(out);
 }
 
@@ -193,7 +195,7 @@ read_move(struct text_reader *r, unsigned format, struct lock_object *l)
 
     if (format >= LOCK_MOVED) {
         text_read_string(r, "move", word, sizeof word);
-        for (enum move_state m = MOVE_BEGUN; m <= MOVE_REMOVED; m++)
+        for (enum move_state m = MOVE_BEGUN; m <= MOVE_FENCED; m++)
             if (strcmp(word, move_name[m]) == 0)
                 l->move = m;
         if (l->move == MOVE_NONE && (word[0] != '\0' || format == LOCK_MOVED))
@@ -237,6 +239,8 @@ lock_decode(struct t4_slice text, struct lock_object *l)
         read_members(&r, l);
     if (has_votes && (l->epoch = text_read_u64(&r, "epoch")) == 0)
         r.bad = true;
+    if (format >= DATA_FORMAT_STANDBY && !r.bad && r.next < r.end)
+        r.bad = (l->promoted_index = text_read_u64(&r, "promoted-index")) == 0 || r.bad;
     l->data_format = format > DATA_FORMAT_OLDEST ? format : DATA_FORMAT_OLDEST;
     return text_verdict(&r, format, DATA_FORMAT_NEWEST);
 }

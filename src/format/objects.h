@@ -39,7 +39,10 @@ enum move_state {
     /* Marks of data/branch, where `moved` names a branch.  Need DATA_FORMAT_BRANCHES. */
     MOVE_PROMOTING,
     MOVE_PROMOTED,
-    MOVE_REMOVED
+    MOVE_REMOVED,
+    /* Marks of format/site.h, where `moved` names the other site.  Need DATA_FORMAT_STANDBY. */
+    MOVE_STANDBY,
+    MOVE_FENCED
 };
 
 /* `cluster`: created last, so it marks the prefix as complete. */
@@ -83,7 +86,23 @@ struct lock_object {
     struct lock_member member[LOCK_MEMBERS_MAX];
     /* With members, not 0: they are voters, and have been since the lock had this counter. */
     uint64_t epoch;
+    /* The reset entry of the newest forced promotion; 0: none.  Needs DATA_FORMAT_STANDBY. */
+    uint64_t promoted_index;
 };
+
+/* No server leads it, but its store can be read. */
+static inline bool
+lock_is_read_only(const struct lock_object *l)
+{
+    return l->move == MOVE_STANDBY || l->move == MOVE_FENCED;
+}
+
+/* No server will ever lead this database again, on any site. */
+static inline bool
+lock_is_retired(const struct lock_object *l)
+{
+    return l->move == MOVE_PROMOTED || l->move == MOVE_REMOVED;
+}
 
 /*
  * `t4 store repair` gives the lock back to its last holder, under this address.  It adds a fixed

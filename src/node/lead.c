@@ -588,6 +588,17 @@ on_hand_over(void *arg)
     l->core->options.hand_over(l->core->options.deposed_arg);
 }
 
+static void
+on_lock_wanted(void *arg)
+{
+    const struct core *c = ((struct lead *)arg)->core;
+
+    if (c->member != NULL)
+        member_lock_wanted(c->member);
+    else
+        c->options.lock_wanted(c->options.deposed_arg);
+}
+
 /* During startup, node_open() returns the failure instead. */
 static void
 on_failed(void *arg, const struct error *error)
@@ -691,6 +702,7 @@ lead_identify(struct lead *l, struct error *error)
         .deposed = on_deposed,
         .vacant = o->vacant != NULL ? on_vacant : NULL,
         .hand_over = o->hand_over != NULL ? on_hand_over : NULL,
+        .lock_wanted = o->lock_wanted != NULL ? on_lock_wanted : NULL,
         .failed = on_failed,
         .unproven = on_unproven,
         .changed = on_changed,

@@ -194,6 +194,7 @@ void member_note_voters(struct member *m, struct byte_reader mutations);
 void member_cut_voters(struct member *m, uint64_t last);
 /* A command has asked for elections through the lock, so that a stop releases it. */
 void member_suspend_votes(struct member *m);
+void member_lock_wanted(struct member *m); /* the same, and it takes the lock */
 /* The record that ACT_VOTERS asks for, as entry `index`. */
 void member_next_voters(const struct member *m, uint64_t index,
                         struct voters_record *out);

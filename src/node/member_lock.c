@@ -205,7 +205,8 @@ member_lock_turn(void *worker)
     /* The database lives on elsewhere, so our state would grow stale for ever. */
     if (status == T4_OK &&
         objectlog_refuse_lock(&v.body, object_url(m->core->options.store), &error) !=
-            T4_OK)
+            T4_OK &&
+        (v.body.move != MOVE_STANDBY || m->core->options.lock_wanted == NULL))
         core_fatal(m->core, &error);
     mutex_lock(&m->lock);
     m->store_error = error;

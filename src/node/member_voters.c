@@ -160,7 +160,19 @@ member_load_voters(struct member *m, struct cluster_log *log, struct error *erro
 void
 member_suspend_votes(struct member *m)
 {
+    const struct node_options *o = &m->core->options;
+
     m->suspended_until = m->machine.now + SUSPENSION_US;
+    if (o->lock_wanted != NULL)
+        o->lock_wanted(o->deposed_arg);
+}
+
+void
+member_lock_wanted(struct member *m)
+{
+    mutex_lock(&m->lock);
+    member_suspend_votes(m);
+    mutex_unlock(&m->lock);
 }
 
 void

@@ -90,6 +90,11 @@ struct node_options {
      * takes a lock that is released, or held by a server that is not a host.  It may block.
      */
     t4_status (*may_take_lock)(void *arg, struct error *error);
+    /*
+     * Optional.  Called with the same argument, on every server, when a command has claimed the
+     * lock or another site has marked it.  It must not block.
+     */
+    void (*lock_wanted)(void *arg);
     bool returns; /* reopened after `vacant`: never depose a server that may be alive */
     bool yields;  /* with `returns`: REFUSED instead of waiting for such a server */
     /* One of several servers (cluster.h). `vacant` then asks for a plain reopening. */

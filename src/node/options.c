@@ -54,6 +54,7 @@ node_options_for_one_task(struct node_options *o, const char *holder)
     o->deposed = NULL;
     o->leading = o->vacant = o->hand_over = NULL;
     o->may_take_lock = NULL;
+    o->lock_wanted = NULL;
     o->clustered = false;
     o->usage = NULL; /* its leases are not the server's */
     o->guest = NULL;

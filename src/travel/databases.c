@@ -134,7 +134,8 @@ travel_open(const struct travel_context *c, const char *name, struct past_databa
         status = flush_hosted(c, name, d, error);
     /* A parent that a branch has replaced is still readable.  A moved store is stale. */
     if (status == T4_OK && objectlog_lock(d->log)->move != MOVE_PROMOTING &&
-        objectlog_lock(d->log)->move != MOVE_PROMOTED)
+        objectlog_lock(d->log)->move != MOVE_PROMOTED &&
+        !lock_is_read_only(objectlog_lock(d->log)))
         status = objectlog_refuse_marked(d->log, error);
     return status;
 }

@@ -373,6 +373,8 @@ state_of(const struct lock_object *lock)
     case MOVE_PROMOTING: return "promoting";
     case MOVE_PROMOTED: return "replaced";
     case MOVE_REMOVED: return "removed";
+    case MOVE_STANDBY: return "standby";
+    case MOVE_FENCED: return "fenced";
     default: return "moved";
     }
 }

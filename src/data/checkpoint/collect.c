@@ -637,7 +637,8 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
         status = error_hint(error, "check the bucket and the prefix");
     }
     /* A removed or replaced database still has garbage, but a move must find no change. */
-    if (status == T4_OK && objectlog_lock(g.log)->move <= MOVE_DONE)
+    if (status == T4_OK && (objectlog_lock(g.log)->move <= MOVE_DONE ||
+                            lock_is_read_only(objectlog_lock(g.log))))
         status = objectlog_refuse_marked(g.log, error);
     if (status == T4_OK) {
         const struct lock_object *lock = objectlog_lock(g.log);

@@ -74,8 +74,9 @@ check_served(struct objectlog *root, const char *folder, bool *served,
     snprintf(key, sizeof key, "%s" LOCK_KEY, folder);
     if (status == T4_OK)
         status = objectlog_fetch(root, key, OBJECT_TEXT_MAX, &text, error);
-    if (status == T4_OK && (lock_decode(buffer_slice(&text), &lock) != T4_OK ||
-                            (lock.counter > 1 && lock.move != MOVE_REMOVED)))
+    if (status == T4_OK &&
+        (lock_decode(buffer_slice(&text), &lock) != T4_OK ||
+         (lock.counter > 1 && lock.move != MOVE_REMOVED && lock.move != MOVE_STANDBY)))
         *served = true;
     buffer_free(&text);
     return status == T4_E_NOTFOUND ? T4_OK : status;

@@ -9,6 +9,7 @@
 #include "base/memory.h"
 #include "data/verify/verify_int.h"
 #include "format/servers.h"
+#include "format/site.h"
 
 #define TRIES 5
 #define FIRST_PAUSE_NS UINT64_C(100000000) /* doubled each time */
@@ -205,6 +206,7 @@ take_unknown(struct pages *p, struct t4_slice key)
         slice_equal(key, slice_str(INHERITS_KEY)) ||
         slice_equal(key, slice_str(ALIAS_KEY)) ||
         slice_equal(key, slice_str(ENDPOINTS_KEY)) ||
+        slice_equal(key, slice_str(SITE_KEY)) ||
         slice_equal(key, slice_str(REGISTRY_KEY)) ||
         slice_equal(key, slice_str(SERVERS_KEY)) ||
         slice_equal(key, slice_str(ADDRESSES_KEY)) ||

@@ -16,6 +16,7 @@
 
 #include "base/memory.h"
 #include "data/verify/verify_int.h"
+#include "format/site.h"
 
 void
 log_claim(struct log_walk *l, const struct chain_floor *place, const char *key,
@@ -507,6 +508,21 @@ name_raw(void *arg, struct fetched *f)
     f->limit = SEGMENT_OBJECT_MAX;
 }
 
+static bool
+may_have_overtaken(const struct log_walk *l, uint64_t slot, const struct segment *s)
+{
+    const struct verify *v = l->walk.v;
+
+    if (v->leader.move == MOVE_STANDBY)
+        return slot - l->hole < SITE_SLOTS_AHEAD;
+    /* A copier's request may arrive after a promotion. */
+    if (v->leader.promoted_index != 0 && s->term < l->walk.at.term &&
+        slot <= v->manifest.barrier)
+        return true;
+    return !v->leader.released && slot - l->hole < WINDOW_MAX &&
+           !segment_was_sent_after(s, l->walk.at.last_index);
+}
+
 static t4_status
 take_raw(void *arg, struct fetched *f, struct error *error)
 {
@@ -525,8 +541,7 @@ take_raw(void *arg, struct fetched *f, struct error *error)
     if (l->hole != UINT64_MAX) {
         /* Data may follow as well: segments that were in flight with the missing one. */
         if (segment_decode(buffer_slice(&f->object), &s) == T4_OK &&
-            (s.fence || (!w->v->leader.released && slot - l->hole < WINDOW_MAX &&
-                         !segment_was_sent_after(&s, w->at.last_index)))) {
+            (s.fence || may_have_overtaken(l, slot, &s))) {
             l->behind++;
             w->at.next_slot++;
             return T4_OK;

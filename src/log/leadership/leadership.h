@@ -125,6 +125,8 @@ struct leadership_options {
     void (*vacant)(void *arg);
     /* Only for a hosted database: another process has asked for the lock. */
     void (*hand_over)(void *arg);
+    /* Optional.  A command has claimed the lock, or another site has marked it.  Any thread. */
+    void (*lock_wanted)(void *arg);
     /* The store is damaged, refuses us for good, or the log failed. Any thread. */
     void (*failed)(void *arg, const struct error *error);
     /*

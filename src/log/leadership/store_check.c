@@ -59,6 +59,15 @@ store_check_at(const struct leadership *l)
     return k->last_ns + (rounds > 1 ? rounds : 1) * CHECK_NS;
 }
 
+static void
+tell_if_wanted(struct leadership *l, const struct lock_object *lock)
+{
+    if (l->options.lock_wanted != NULL && lock->data_format >= DATA_FORMAT_STANDBY &&
+        (lock_is_read_only(lock) ||
+         (lock->claimant == HANDOVER_CLAIMANT && !lock_is_hosted(lock))))
+        l->options.lock_wanted(l->options.arg);
+}
+
 void
 leadership_saw_lock(struct leadership *l, const struct lock_object *lock)
 {
@@ -76,6 +85,8 @@ leadership_saw_lock(struct leadership *l, const struct lock_object *lock)
     mutex_unlock(&l->lock);
     if (is_news)
         leadership_wake(l);
+    if (lock != NULL)
+        tell_if_wanted(l, lock);
 }
 
 /* --- reading ------------------------------------------------------------------------ */
@@ -102,24 +113,28 @@ confirm_absence(struct leadership *l, struct finding *f, uint64_t timeout_ns)
     error_set(&f->why, T4_E_NOTFOUND, "%s is missing", f->key);
 }
 
-typedef t4_status version_decoder(struct t4_slice text, struct object_version *out);
+typedef t4_status version_decoder(struct leadership *l, struct t4_slice text,
+                                  struct object_version *out);
 
 static t4_status
-lock_version(struct t4_slice text, struct object_version *out)
+lock_version(struct leadership *l, struct t4_slice text, struct object_version *out)
 {
     struct lock_object lock = {0};
     t4_status status = lock_decode(text, &lock);
 
     *out = VERSION_OF(&lock);
+    if (status == T4_OK)
+        tell_if_wanted(l, &lock);
     return status;
 }
 
 static t4_status
-manifest_version(struct t4_slice text, struct object_version *out)
+manifest_version(struct leadership *l, struct t4_slice text, struct object_version *out)
 {
     struct manifest_object manifest = {0};
     t4_status status = manifest_decode(text, &manifest);
 
+    (void)l;
     *out = VERSION_OF(&manifest);
     return status;
 }
@@ -135,7 +150,7 @@ examine(struct leadership *l, struct finding *f, version_decoder *decode,
     f->info.size = sizeof f->info;
     read = object_get(l->options.store, slice_str(f->key), 0, T4_TO_THE_END,
                       OBJECT_TEXT_MAX, l->check.timeout_ns, &text, &f->info, &f->why);
-    status = read == T4_OK ? decode(buffer_slice(&text), &found) : read;
+    status = read == T4_OK ? decode(l, buffer_slice(&text), &found) : read;
     buffer_free(&text);
     if (status == T4_E_NOTFOUND) {
         confirm_absence(l, f, l->check.timeout_ns);

@@ -668,6 +668,8 @@ look(struct leadership *l, struct error *error)
                  : objectlog_keep_hosted(l->chain, &is_asked, error);
     if (is_asked && l->options.hand_over != NULL)
         l->options.hand_over(l->options.arg);
+    if (is_asked && l->options.lock_wanted != NULL)
+        l->options.lock_wanted(l->options.arg);
     if (status == T4_OK)
         leadership_saw_lock(l, objectlog_lock(l->chain));
     else if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT ||

@@ -45,7 +45,7 @@ struct newest_manifest;
 struct objectlog_options {
     struct env *env;
     struct object_store *store; /* belongs to the caller */
-    uint64_t incarnation;       /* of this data directory */
+    uint64_t incarnation;       /* of this data directory; 0 may read a standby */
     const char *address;        /* where clients reach this server */
     /* Leadership lease to take the lock with, under OBJECT; 0: none. */
     uint64_t lease_ms;

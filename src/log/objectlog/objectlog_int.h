@@ -143,6 +143,11 @@ t4_status objectlog_adopt_lock(struct objectlog *c, const struct tag *tag,
 t4_status objectlog_adopt_manifest(struct objectlog *c, const struct tag *tag,
                                    struct object_version known, struct error *error);
 t4_status objectlog_read_lock(struct objectlog *c, struct error *error);
+t4_status objectlog_create_lock(struct objectlog *c, const struct lock_object *first,
+                                struct error *error);
+/* For a listing: adds all objects but a probe's to the uint32_t. */
+t4_status objectlog_count_objects(void *arg, struct t4_slice key,
+                                  const struct t4_object_info *info);
 t4_status objectlog_read_manifest(struct objectlog *c, struct error *error);
 /* Swaps the lock to `next`, which becomes the current one if that succeeds. */
 t4_status objectlog_swap_lock(struct objectlog *c, const struct lock_object *next,

@@ -99,8 +99,8 @@ read_cluster(struct objectlog *c, struct error *error)
     return status == T4_OK ? T4_OK : objectlog_damaged(CLUSTER_KEY, status, error);
 }
 
-static t4_status
-count_objects(void *arg, struct t4_slice key, const struct t4_object_info *info)
+t4_status
+objectlog_count_objects(void *arg, struct t4_slice key, const struct t4_object_info *info)
 {
     uint32_t *n = arg;
 
@@ -118,8 +118,9 @@ static t4_status
 check_is_empty(struct objectlog *c, struct error *error)
 {
     uint32_t n = 0;
-    t4_status status = object_list(c->options.store, slice_of(NULL, 0), slice_of(NULL, 0),
-                                   1000, c->options.timeout_ns, count_objects, &n, error);
+    t4_status status =
+        object_list(c->options.store, slice_of(NULL, 0), slice_of(NULL, 0), 1000,
+                    c->options.timeout_ns, objectlog_count_objects, &n, error);
 
     if (status != T4_OK || n == 0)
         return status;
@@ -141,6 +142,17 @@ objectlog_refuse_lock(const struct lock_object *lock, const char *url,
         return T4_OK;
     if (lock->move == MOVE_REMOVED)
         return objectlog_refuse_removed(url, error);
+    if (lock->move == MOVE_STANDBY) {
+        error_set(error, T4_E_INVALID, "the store %s is a standby of %s", url,
+                  lock->moved);
+        return error_hint(error, "use the primary, or run t4 standby switchover");
+    }
+    if (lock->move == MOVE_FENCED) {
+        error_set(error, T4_E_INVALID,
+                  "the store %s is fenced: its standby %s was promoted", url,
+                  lock->moved);
+        return error_hint(error, "keep the data directories, and run t4 standby rejoin");
+    }
     if (lock->move == MOVE_PROMOTED) {
         error_set(error, T4_E_INVALID, "the branch %s has replaced the database in %s",
                   lock->moved, url);
@@ -244,7 +256,8 @@ check_complete(struct objectlog *c, struct error *error)
                           : !c->has_manifest ? MANIFEST_KEY
                                              : NULL;
 
-    if (missing != NULL && c->leader.move == MOVE_DONE) /* re-seeded elsewhere */
+    if (missing != NULL && (c->leader.move == MOVE_DONE ||
+                            c->leader.move == MOVE_FENCED)) /* lives elsewhere */
         return objectlog_refuse_marked(c, error);
     if (missing != NULL) {
         error_set(error, T4_E_CORRUPT, "the store %s has %s but no %s",
@@ -259,6 +272,8 @@ check_complete(struct objectlog *c, struct error *error)
                          "%s, %s and %s in %s do not belong to one cluster and lineage",
                          CLUSTER_KEY, LOCK_KEY, MANIFEST_KEY,
                          object_url(c->options.store));
+    if (c->options.incarnation == 0 && lock_is_read_only(&c->leader))
+        return T4_OK;
     return c->options.accept_moved ? T4_OK : objectlog_refuse_marked(c, error);
 }
 
@@ -269,7 +284,7 @@ is_listed_as_empty(struct objectlog *c)
     uint32_t n = 0;
 
     return object_list(c->options.store, slice_of(NULL, 0), slice_of(NULL, 0), 1000,
-                       c->options.timeout_ns, count_objects, &n,
+                       c->options.timeout_ns, objectlog_count_objects, &n,
                        &(struct error){0}) == T4_OK &&
            n == 0;
 }
@@ -315,6 +330,8 @@ look(struct objectlog *c, enum objectlog_found *found, struct error *error)
     }
     if (object_folder(c->options.store).id != 0) /* only a fork creates a branch */
         return objectlog_refuse_removed(object_url(c->options.store), error);
+    if (c->has_leader && lock_is_read_only(&c->leader) && !c->options.accept_moved)
+        return objectlog_refuse_marked(c, error); /* its first copy is not complete */
     status = refuse_claimed(c, error);
     if (status == T4_OK && !c->has_leader && !c->options.restoring)
         status = check_is_empty(c, error);
@@ -419,15 +436,17 @@ objectlog_is_buffer(struct t4_slice object, void *buffer)
     return slice_equal(object, buffer_slice(buffer));
 }
 
-static t4_status
-create_lock(struct objectlog *c, const struct lock_object *first, struct error *error)
+t4_status
+objectlog_create_lock(struct objectlog *c, const struct lock_object *first,
+                      struct error *error)
 {
     struct lock_object l = *first;
     t4_status status;
 
     l.counter = 1;
     objectlog_new_put_id(c, l.put_id);
-    strncpy(l.address, c->options.address, sizeof l.address - 1);
+    if (c->options.address != NULL)
+        strncpy(l.address, c->options.address, sizeof l.address - 1);
     lock_encode(&c->scratch, &l);
     status =
         objectlog_put(c, LOCK_KEY, buffer_slice(&c->scratch), NULL, objectlog_is_my_lock,
@@ -532,7 +551,7 @@ objectlog_bootstrap_as(struct objectlog *c, const struct lock_object *lock,
     t4_status status = T4_OK;
 
     if (!c->has_leader) {
-        status = create_lock(c, lock, error);
+        status = objectlog_create_lock(c, lock, error);
         if (status == T4_OK)
             status = refuse_claimed(c, error);
     } else if (c->leader.holder != lock->holder) {

@@ -136,7 +136,8 @@ create_lock(struct revival *v, const struct restoring_object *mark)
                                .released_index = d->end.last_index,
                                .released_revision = d->revision};
 
-    if (d->lock.move > MOVE_DONE) { /* a move concerns only the old place */
+    /* The other marks concern only the old place. */
+    if (d->lock.move == MOVE_PROMOTING || lock_is_retired(&d->lock)) {
         lock.move = d->lock.move;
         memcpy(lock.moved, d->lock.moved, sizeof lock.moved);
     }

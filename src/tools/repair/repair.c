@@ -106,7 +106,8 @@ repair_once(struct family *f, struct repair *r, struct registry *children,
     struct stored servers;
     t4_status status = repair_read_roots(r, error);
 
-    if (status == T4_OK && (r->lock.move == MOVE_BEGUN || r->lock.move == MOVE_DONE))
+    if (status == T4_OK && (r->lock.move == MOVE_BEGUN || r->lock.move == MOVE_DONE ||
+                            lock_is_read_only(&r->lock)))
         return objectlog_refuse_lock(&r->lock, object_url(r->store), error);
     if (status == T4_OK && is_main && f->claim != NULL && r->ids.cluster_id != 0)
         status = check_claim(r, f->claim, error);
