@@ -18,10 +18,11 @@ static const char *const role_name[] = {"primary",  "standby", "asked", "taking"
 #define LINE(form, name, member) TEXT_LINE(name, TEXT_##form, struct site_object, member)
 
 static const struct text_line site_lines[] = {
-    LINE(SENTENCE, "other", other),   LINE(NUMBER, "parameters", has_parameters),
-    LINE(NUMBER, "counter", counter), LINE(DIGEST, "put-id", put_id),
-    LINE(ID, "change", change),       LINE(NUMBER, "patience-ms", patience_ms),
-    LINE(NUMBER, "jump", jump),       LINE(NUMBER, "must-fence", must_fence),
+    LINE(SENTENCE, "other", other),           LINE(NUMBER, "parameters", has_parameters),
+    LINE(SENTENCE, "replaced", replaced),     LINE(NUMBER, "counter", counter),
+    LINE(DIGEST, "put-id", put_id),           LINE(ID, "change", change),
+    LINE(NUMBER, "patience-ms", patience_ms), LINE(NUMBER, "jump", jump),
+    LINE(NUMBER, "must-fence", must_fence),
 };
 
 bool

@@ -32,7 +32,9 @@ struct site_object {
     enum site_role role;
     char other[LOCATION_BYTES]; /* the other site's store, without secrets */
     bool has_parameters; /* its URL has some, so `other` is not enough to open it */
-    uint64_t change;     /* the id of the newest switchover or promotion */
+    /* The site that this one has fenced before.  A --standby-of that names it is stale. */
+    char replaced[LOCATION_BYTES];
+    uint64_t change; /* the id of the newest switchover or promotion */
     uint64_t
         patience_ms; /* YIELDING: after this long, its servers abort the switchover */
     int64_t jump;    /* of the revisions, if that change is a promotion */

@@ -26,10 +26,10 @@ note_entry(void *arg, uint64_t index, struct t4_slice bytes,
     struct byte_reader reader = reader_of(bytes);
     struct entry e;
 
-    (void)segment;
     if (!entry_decode_head(&reader, &e))
         return error_set(error, T4_E_CORRUPT, "an entry in the store cannot be decoded");
     r->index = index;
+    r->writer = segment->writer;
     r->revision = e.revision;
     r->time_ms = e.time_ms;
     if (e.kind == ENTRY_RESET && e.reset.generation > r->generation)
@@ -37,8 +37,8 @@ note_entry(void *arg, uint64_t index, struct t4_slice bytes,
     return T4_OK;
 }
 
-static t4_status
-find_end(struct objectlog *chain, struct recovery *r, struct error *error)
+t4_status
+recovery_find_end(struct objectlog *chain, struct recovery *r, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(chain);
     struct objectlog_tail tail;
@@ -84,20 +84,19 @@ may_have_had_votes(const struct lock_object *l)
            (l->n_members == 0 && l->data_format >= DATA_FORMAT_VOTES);
 }
 
-static t4_status
-append_reset(const struct recovery_options *o, struct objectlog *chain, uint64_t term,
-             struct recovery *r, struct error *error)
+t4_status
+recovery_append_reset(struct objectlog *chain, const char *task, int64_t extra,
+                      struct recovery *r, struct error *error)
 {
-    struct entry e = {.term = term,
+    struct entry e = {.term = objectlog_lock(chain)->term,
                       .time_ms = r->time_ms,
-                      .origin = origin_of_task("recover"),
+                      .origin = origin_of_task(task),
                       .reset = {r->generation + 1, r->index, r->revision}};
     struct buffer entry = {0}, raw = {0};
     t4_status status;
 
-    join_encode_reset(
-        object_checked_time_ms(o->store), &e,
-        may_have_had_votes(&r->lock) ? r->revision + VOTERS_REVISION_GAP : 0, &entry);
+    join_encode_reset(object_checked_time_ms(objectlog_options(chain)->store), &e,
+                      r->revision + extra, &entry);
     segment_entry_append(&raw, buffer_slice(&entry));
     status =
         objectlog_append(chain, e.index, e.index, r->index, buffer_slice(&raw), error);
@@ -119,9 +118,11 @@ accept_loss(const struct recovery_options *o, struct objectlog *chain, struct re
     if (status == T4_OK)
         status = objectlog_take_from_members(chain, &term, error);
     if (status == T4_OK) /* a late upload may have arrived before the fence */
-        status = find_end(chain, r, error);
+        status = recovery_find_end(chain, r, error);
     if (status == T4_OK)
-        status = append_reset(o, chain, term, r, error);
+        status = recovery_append_reset(
+            chain, "recover", may_have_had_votes(&r->lock) ? VOTERS_REVISION_GAP : 0, r,
+            error);
     return status == T4_OK
                ? objectlog_release(chain, r->index + 1, r->new_revision, error)
                : status;
@@ -159,7 +160,7 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
         status = error_set(error, T4_E_NOTFOUND, "there is no complete store in %s",
                            object_url(o->store));
     else if (out->is_needed)
-        status = find_end(chain, out, error);
+        status = recovery_find_end(chain, out, error);
     if (status == T4_OK && o->is_alone && lock_has_votes(&out->lock))
         status = end_votes(o, chain, error);
     if (status == T4_OK && out->is_needed && !o->is_alone &&

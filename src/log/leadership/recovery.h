@@ -24,7 +24,7 @@ struct recovery_options {
 struct recovery {
     struct lock_object lock; /* as found */
     bool is_needed;          /* it has members, or an earlier run was interrupted */
-    uint64_t index, generation, time_ms; /* of the store's newest entry */
+    uint64_t index, generation, time_ms, writer; /* of the store's newest entry */
     int64_t revision;
     int64_t new_revision; /* with accept_loss */
 };
@@ -32,5 +32,15 @@ struct recovery {
 /* BUSY: the cluster is running. CORRUPT: the store itself has lost entries. */
 t4_status recovery_run(const struct recovery_options *o, struct recovery *out,
                        struct error *error);
+
+#define PROMOTION_TASK "standby promote" /* the origin of a promotion's reset entry */
+
+struct objectlog;
+/* Reads the chain, and describes its newest entry in *r, which starts as zeros. */
+t4_status recovery_find_end(struct objectlog *chain, struct recovery *r,
+                            struct error *error);
+/* Then the lock's holder jumps the revisions, by `extra` more than usual.  Sets new_revision. */
+t4_status recovery_append_reset(struct objectlog *chain, const char *task, int64_t extra,
+                                struct recovery *r, struct error *error);
 
 #endif

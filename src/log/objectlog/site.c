@@ -23,6 +23,8 @@ read_version(struct objectlog *root, struct site_object *out, struct tag *tag,
         status = T4_OK;
     else if (status == T4_OK && (status = site_decode(buffer_slice(&text), &s)) != T4_OK)
         objectlog_damaged(SITE_KEY, status, error);
+    if (status == T4_E_CORRUPT)
+        error_hint(error, "delete that object; the lock then tells the role");
     if (status == T4_OK)
         *out = s;
     buffer_free(&text);
@@ -80,6 +82,21 @@ site_create(struct objectlog *root, const char *source, struct site_object *out,
         return status;
     site_set_other(&first, source);
     status = site_swap(root, out, &first, error);
+    return status == T4_E_PRECONDITION ? T4_OK : status;
+}
+
+t4_status
+site_restore(struct objectlog *root, struct site_object *site, struct error *error)
+{
+    /* The lock does not tell whether the URL is complete. */
+    struct site_object again = {.role = SITE_STANDBY, .has_parameters = true};
+    t4_status status;
+
+    if (site->counter > 0 || objectlog_read_lock(root, &(struct error){0}) != T4_OK ||
+        root->leader.move != MOVE_STANDBY)
+        return T4_OK;
+    memcpy(again.other, root->leader.moved, sizeof again.other);
+    status = site_swap(root, site, &again, error);
     return status == T4_E_PRECONDITION ? T4_OK : status;
 }
 

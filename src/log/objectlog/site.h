@@ -29,6 +29,9 @@ t4_status site_swap(struct objectlog *root, struct site_object *site,
  */
 t4_status site_create(struct objectlog *root, const char *source, struct site_object *out,
                       struct error *error);
+/* If *site is missing but the lock is a standby's, creates it again.  Not for shared handles. */
+t4_status site_restore(struct objectlog *root, struct site_object *site,
+                       struct error *error);
 /* CANCELLED unless the store is still a standby. */
 t4_status site_check_follows(struct objectlog *root, struct error *error);
 
