@@ -407,7 +407,10 @@ acquire_attempt(struct leadership *l, struct leadership_acquired *out,
                                    .rule = lock->rule};
     l->memory.joining = true;
     j = l->memory.taken;
-    l->memory.term = lock->term + 1;
+    /* A new store continues the terms that this directory took in its built-in one. */
+    if (lock->term == 1 && l->recovered_term > 1)
+        term = l->recovered_term + 1;
+    l->memory.term = term != 0 ? term : lock->term + 1;
     objectlog_want_format(l->chain, l->ids.data_format);
     status = acquire_note_counters(l, error);
     if (status == T4_OK)

@@ -70,6 +70,9 @@ needs_conversion(const struct leadership *l)
 {
     const struct lock_object *lock = objectlog_lock(l->chain);
 
+    /* Terms in a built-in store leave a promise above a new lock, even without writes. */
+    if (turn_is_ours(l) && lock->term == 1 && l->recovered_term > 1)
+        return true;
     return !lock_suits_cluster(lock) ||
            (turn_is_ours(l) && !lock->released && lock->n_members == 0 &&
             l->memory.rule != RULE_OBJECT && l->local_end > 0);
