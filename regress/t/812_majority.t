@@ -73,8 +73,16 @@ def restart(server, change):
     write(server)
 
 
+def begin_unused(cluster):
+    first = cluster.add()
+    options, peer, first.options, first.peer = first.options, first.peer, [], None
+    first.start().restart().stop()
+    first.options, first.peer = options, peer
+    tap.ok(write(first.start(wait=False)), "a single server that has never written becomes the first member")
+
+
 def switch_on(cluster):
-    for server in cluster.start(3):
+    for server in cluster.start(2):
         early = voters(cluster)
         restart(server, lambda options: options.append(MAJORITY))
     tap.ok(not early and all(map(has_all, settle(cluster))), "a rolling restart switches on, with its last server")
@@ -92,14 +100,14 @@ def without_store(cluster):
         tap.ok(has_all(c), "two servers fail over")
         tap.equal(len(wait_for("the list", lambda: c.client.call(
             "Cluster/MemberList", api.MemberListRequest(linearizable=True))).members), 3, "the members can be listed")
-        lease = retry(b.client.call, "Lease/LeaseGrant", api.LeaseGrantRequest(TTL=1)).ID
-        outcome(b.client, "KV/Put", key=b"leased", lease=lease)
+        wait_for("a leased key", lambda: outcome(b.client, "KV/Put", key=b"leased", lease=b.client.lease_grant(1).ID) == OK)
         leader.start(wait=False)
         tap.ok(wait_for("the expiry", lambda: c.client.range(b"leased").count == 0), "leases expire")
         tap.ok(wait_for("a handover", lambda: outcome(cluster.settle()[0].client, "Maintenance/MoveLeader",
                                                       targetID=leader.id()) == OK), "the lead moves to a restarted server")
         tap.ok(wait_for("a warning", lambda: "object store" in cluster.settle()[0].page("/readyz")[1]),
                "a leader that has never reached the store says so")
+        tap.ok(wait_for("a refusal", lambda: "needs the object store" in remove(b, 1)), "so does a change of members")
         for server in cluster.servers:
             server.kill()
         for server in cluster.servers:
@@ -199,6 +207,7 @@ def switch_off(cluster):
 
 
 with Cluster("--member-wait=forever") as three:
+    begin_unused(three)
     switch_on(three)
     without_store(three)
     silent_voter(three)

@@ -140,6 +140,18 @@ list_voters(const struct service *s, uint64_t ids[SERVERS_MAX])
     return listed >= view.n_voters;
 }
 
+/* Voters elect during an outage too, and a silent store would hold a request too long. */
+static bool
+leads_without_store(const struct service *s)
+{
+    struct node_cluster_view view;
+    struct node_status status;
+
+    node_cluster_look(s->node, &view);
+    node_status(s->node, &status);
+    return view.by_majority && status.leadership.degraded;
+}
+
 static void
 change_member(struct service_request *r, enum roster_action action)
 {
@@ -154,6 +166,8 @@ change_member(struct service_request *r, enum roster_action action)
         list_serving(r->service, edit.serving);
     if (t->peers.borrows_roster)
         service_refuse(r, ETCD_PERMISSION_DENIED);
+    else if (leads_without_store(r->service))
+        service_refuse(r, ETCD_MEMBERS_NEED_STORE);
     else if (action == ROSTER_REMOVE && !list_voters(r->service, edit.voters))
         service_answer(r, ETCD_NO_LEADER); /* the router tries again */
     else
@@ -213,15 +227,11 @@ waits_for_list(struct service_request *r)
 {
     struct roster *roster = r->service->router->peers.roster;
     struct node_cluster_view view;
-    struct node_status status;
 
-    if (!r->linearizable || !roster_is_outdated(roster))
+    if (!r->linearizable || !roster_is_outdated(roster) ||
+        leads_without_store(r->service))
         return false;
-    /* Voters elect during an outage too, and a silent store would hold the request too long. */
     node_cluster_look(r->service->node, &view);
-    node_status(r->service->node, &status);
-    if (view.by_majority && status.leadership.degraded)
-        return false;
     if (view.by_majority) {
         service_answer(r, ETCD_NO_LEADER); /* the router tries again */
         return true;
