@@ -20,6 +20,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import outagetest
 import t4test
 from clustertest import Cluster
 from consoletest import TAP, TOOLS, Console, chromium, expect
@@ -472,6 +473,18 @@ def follower(ui, _shop):
             tab.page.screenshot(path=SHOTS / "branch-server.png")
 
 
+def voters(ui, _shop):
+    with Cluster(*outagetest.MAJORITY) as cluster:
+        _, server, _ = outagetest.voters(cluster)
+        cluster.add("--replica").start()
+        with another_tab(ui, server) as tab, tab.test("the list of servers shows the mode and the voters"):
+            tab.open("members")
+            tab.shows("A majority of the voters elects the leader")
+            tab.shows("replica", "td")
+            expect(tab.page.locator("td", has_text=", voter")).to_have_count(3)
+            tab.page.screenshot(path=SHOTS / "voters.png")
+
+
 def many_keys(ui, shop):
     for first in range(0, 100000, 5000):
         put_all(shop.root, {"/sessions/%06d" % i: "user %d" % i for i in range(first, first + 5000)})
@@ -736,7 +749,7 @@ def databases(ui, catalog):
 
 
 PARTS = [looks, keyboard, the_way_back, editing, hostile_data, branches, scripts, durability, limited_user, certificate,
-         new_server, follower, kubernetes, many_keys, fleet]
+         new_server, follower, voters, kubernetes, many_keys, fleet]
 
 
 def main():

@@ -22,6 +22,7 @@ import resttest  # noqa: E402
 import storetest  # noqa: E402
 import t4test  # noqa: E402
 from calltest import PATIENT, Scripts, failure  # noqa: E402
+from clustertest import Cluster, retry  # noqa: E402
 from fleettest import Fleet  # noqa: E402
 from pasttest import call, sides  # noqa: E402
 from upgrade import JWT, write_jwt_key  # noqa: E402
@@ -266,6 +267,21 @@ def crashed_fleet():
         raised_fleet(fleet)
 
 
+def crashed_voters():
+    with t4test.T4() as home, Cluster("--elections=majority", "--member-wait=forever") as cluster:
+        expected = unpack(os.path.join(HERE, "..", "upgrade", "voters5.tar.xz"), home)
+        shutil.copytree(home.directory + "/store", cluster.store.path, dirs_exist_ok=True)
+        # They list ports that other tests may be using.
+        for path in glob.glob(home.directory + "/*/servers") + [cluster.store.path + "/servers"]:
+            os.unlink(path)
+        for server in cluster.add(), cluster.add(), cluster.add():
+            shutil.move(os.path.join(home.directory, server.name), server.data_dir)
+            settle(server)
+            server.start(wait=False)
+        TAP.equal({(retry(s.client.range, b"on two disks").kvs[0].mod_revision, s.status()["voters"]) for s in cluster.settle()},
+                  {(expected["revision"], 3)}, "voters5: they elect a leader, and have what was never uploaded")
+
+
 def raised_fleet(fleet):
     def formats_of(*names):
         return {fleet.rest(name).get("/status").get("data_format") for name in names}
@@ -426,6 +442,7 @@ def main():
     quotas()
     promoted_mirror()
     crashed_fleet()
+    crashed_voters()
     first_role()
     bucket(4, "sorted")
     raised_bucket()

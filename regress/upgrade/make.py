@@ -16,6 +16,7 @@
   make.py T4 packs      makes packs3.tar.xz: a data directory with format 2 of LMDB's tables
   make.py T4 journal    makes journal4.tar.xz: a data directory whose engine has a journal
   make.py T4 sorted     makes sorted4.tar.xz: a store whose checkpoints have sorted files of format 2
+  make.py T4 voters     makes voters5.tar.xz: the store and the directories of three crashed voters
   make.py T4 fleet      makes fleet4.tar.xz: a crashed fleet with an awake, a sleeping and a dropped database, and a branch
 
 Run it once for each data directory format, with a t4 that writes that format, and keep the
@@ -41,6 +42,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import authtest  # noqa: E402
 import mirrortest  # noqa: E402
+import outagetest  # noqa: E402
 import resttest  # noqa: E402
 import t4test  # noqa: E402
 from branchtest import Family, ask, begin, end, must, start  # noqa: E402
@@ -51,7 +53,7 @@ from fleettest import Fleet  # noqa: E402
 from storetest import DirStore, metric, until  # noqa: E402
 from upgrade import JWT, SEAL_KEY, SEALED, everything, write_jwt_key  # noqa: E402
 
-LEFT_OUT = ("wal/reserve", "lock", "place", "engine/lock.mdb")  # every start recreates these
+LEFT_OUT = ("wal/reserve", "lock", "place", "engine/lock.mdb", "peer.key")  # every start recreates these
 
 
 def write(server, client):
@@ -294,12 +296,27 @@ def make_fleet(name):
         pack(name, {"data": fleet.data_dir, "store": fleet.store.path + "/fleet"}, expected)
 
 
+def make_voters(name):
+    """The checkpoint has a list of voters, and the logs have a later one with a jump of revisions."""
+    with Cluster(*outagetest.MAJORITY, "--checkpoint-interval=100ms", "--member-wait=1s") as cluster:
+        a, b, c = outagetest.voters(cluster)
+        outagetest.checkpoint(cluster, outagetest.put(a, b"stored"))
+        with cluster.store_outage():
+            c.kill()
+            b.kill()
+            b.start(wait=False)
+            revision = outagetest.put(a, b"on two disks")
+            a.kill()
+            b.kill()
+        pack(name, {"store": cluster.store.path} | {s.name: s.data_dir for s in (a, b, c)}, {"revision": revision})
+
+
 def main():
     t4test.T4.binary = os.path.abspath(sys.argv[1])
     makers = {"mirror3": make_mirror, "merges4": make_merges, "members4": make_members, "revoked4": make_revoked,
               "deployed4": make_deployed, "quotas4": make_quotas, "receipts4": make_receipts, "features3": make_features,
               "counts4": lambda name: make(name, fill=write_counted),
-              "sorted4": make_bucket, "fleet4": make_fleet,
+              "sorted4": make_bucket, "fleet4": make_fleet, "voters5": make_voters,
               "packs3": lambda name: make(name, fill=write_medium_values),
               "journal4": lambda name: make(name, fill=write_journal, options=["--plugin-option=lmdb.journal_above=0"])}
     for name, maker in makers.items():
