@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 import concurrent.futures
 import os
 import pathlib
+import subprocess
 import sys
 import traceback
 
@@ -119,6 +120,32 @@ def shows_voters(cluster, follower):
     assert "majority" in on_store(cluster, "status")
 
 
+def run_across_stop(cluster, *words):
+    """Does what the command says. Running servers would need a minute to notice it."""
+    kill(cluster.servers)
+    with subprocess.Popen([t4test.T4.binary, *words, "--object-store=" + cluster.store.plain_url], text=True,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as command:
+        try:
+            assert any("start them" in line for line in command.stdout)
+            restart(cluster.servers)
+            assert any("stop the servers" in line for line in command.stdout)
+            for server in reversed(cluster.settle()):
+                server.stop()
+            assert command.wait(120) == 0, command.stdout.read()
+        finally:
+            command.kill()
+
+
+def promotion(cluster):
+    """one command suspends the votes, and promotes a branch"""
+    a, _, _ = start(cluster)
+    on_store(cluster, "branch", "fork", "next")
+    revision = put(a, b"replaced")
+    run_across_stop(cluster, "branch", "promote", "next")
+    new = cluster.add("--branch=next").start()
+    assert put(new, b"new") > revision and keys(new) == {b"stored", b"new"}
+
+
 def restore_and_move(cluster):
     """a restore and a move suspend the votes, which return by themselves"""
     servers = start(cluster)
@@ -128,14 +155,7 @@ def restore_and_move(cluster):
     t4("restore", "--in-place", "--to=%d" % revision, endpoints(servers), PATIENT)
     assert all(keys(server) == {b"stored", b"kept"} for server in settle(cluster))
 
-    kill(servers)
-    move = ("store", "move", "--object-store=" + cluster.store.plain_url, "--to=%s-new" % cluster.store.plain_url)
-    assert "suspend that mode" in t4(*move, status=1)
-    restart(servers)
-    wait_for("the lock", lambda: not has_votes(cluster.store.path))
-    for server in reversed(cluster.settle()):
-        server.stop()
-    t4(*move)
+    run_across_stop(cluster, "store", "move", "--to=%s-new" % cluster.store.plain_url)
     restart(servers, "--object-store=fault+%s-new" % cluster.store.plain_url)
     wait_for("the votes", lambda: has_votes(cluster.store.path + "-new"))
     assert keys(servers[0]) == {b"stored", b"kept"}
@@ -221,7 +241,7 @@ def run(case):
     return ""
 
 
-CASES = [fleet, lost_objects, lone_survivor, restore_and_move, no_survivor]
+CASES = [fleet, lost_objects, lone_survivor, restore_and_move, promotion, no_survivor]
 CASES = [case for case in CASES if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 with concurrent.futures.ThreadPoolExecutor(3) as pool:

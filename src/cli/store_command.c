@@ -210,6 +210,7 @@ move_between(struct move *m, struct object_store *source, struct object_store *t
         .manifest_counter = memory->manifest_counter,
         .progress = tell,
         .arg = m,
+        .say = progress_say,
     };
     struct move_result result;
     t4_status status;

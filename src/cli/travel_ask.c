@@ -267,6 +267,7 @@ run_on_store(struct travel_link *l, const struct travel_request *q, t4_report **
         status =
             backends_hash_password(&l->options.backends, q->root_password, &hash, error);
     c.root_hash = buffer_slice(&hash);
+    c.say = progress_say;
     *out = travel_report_new();
     if (status == T4_OK)
         status = travel_run(&c, q, *out, error);

@@ -26,7 +26,8 @@ explain_no_leader(const struct member *m, char *out, size_t size)
     const struct lock_object *l = &m->known.body;
 
     if (cluster_awaits_voters(&m->machine))
-        snprintf(out, size, "most voters have restarted, and wait for the others; %s",
+        snprintf(out, size,
+                 "too few voters have kept running, so they wait for the silent ones; %s",
                  m->machine.o.member_wait == CLUSTER_FOREVER
                      ? "if those are lost, restart with --member-wait=1s"
                      : "they go on after --member-wait");

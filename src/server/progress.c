@@ -223,6 +223,14 @@ progress_hold(bool hold)
 }
 
 void
+progress_say(const char *text)
+{
+    progress_hold(true);
+    fprintf(stderr, "%s\n", text);
+    progress_hold(false);
+}
+
+void
 progress_end(void)
 {
     if (last_words[0] != '\0') {

@@ -36,6 +36,8 @@ void progress_show(const char *format, ...) __attribute__((format(printf, 1, 2))
 void progress_ask(void (*ask)(void *arg, char *text, size_t n), void *arg);
 /* Hides the progress line while the caller prints. */
 void progress_hold(bool hold);
+/* Prints a line that stays, terminal or not. */
+void progress_say(const char *text);
 /* Erases the line and restores the default signal handling. */
 void progress_end(void);
 

@@ -7,6 +7,7 @@
  */
 #include <stdio.h>
 
+#include "base/env/task.h"
 #include "base/memory.h"
 #include "data/branch/fork.h"
 #include "travel/travel_int.h"
@@ -315,6 +316,19 @@ raise_revision(void *arg, int64_t min_revision, branch_edit_fn *edit, void *edit
     return travel_restore_node(r->context, &r->leader, &request, r->report, error);
 }
 
+static bool
+keep_waiting(void *arg, const char *news)
+{
+    const struct travel_context *c = ((struct raising *)arg)->context;
+
+    if (news != NULL && c->say != NULL)
+        c->say(news);
+    else if (news != NULL)
+        task_step(task_current(), news, TASK_UNCOUNTED, 0);
+    return (c->cancelled == NULL || !*c->cancelled) &&
+           (c->is_abandoned == NULL || !c->is_abandoned(c->arg));
+}
+
 /* A hosted database cannot close while it serves the request that would retire it. */
 static t4_status
 check_parent(const struct travel_context *c, const char *parent, struct error *error)
@@ -364,6 +378,9 @@ travel_promote(const struct travel_context *c, const struct travel_request *q,
         mem_free(parent);
         return error->status;
     }
+    /* One of the parent's servers cannot wait for its own stop. */
+    if (c->node == NULL || object_folder(c->store).id != 0)
+        promote.waiting = keep_waiting;
     /* Lead the branch first: if that fails, the parent keeps running. */
     leading.takes_over = q->force;
     status = travel_lead_alone(&leading, q->branch, &r.leader, error);

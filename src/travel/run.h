@@ -31,6 +31,7 @@ struct travel_context {
     /* Only for commands; each may be NULL. */
     const char *data_dir; /* of this database or, with a built-in store, of main */
     const char *wal_dir;  /* its log, which may be ahead of the store's */
+    void (*say)(const char *text); /* what the operator must do */
 
     /* Only for the service. */
     struct node *node;              /* the open database */

@@ -52,7 +52,7 @@ move_to(const char *place)
     return false;
 }
 
-/* The first run of the command fails, and asks the voters to use the lock for a while. */
+/* The command asks the voters to use the lock for a while, and is killed while it waits. */
 static void
 suspend_votes(const char *place)
 {
@@ -62,7 +62,7 @@ suspend_votes(const char *place)
         !clients_are_served_by(s))
         return;
     command_run_on(
-        world.operator, COMMAND_NS,
+        world.operator, 20 * SECOND,
         WORDS("store", "move", world.store_flag, text_of("--to=%s" OWN_PATH, place)));
     for (int i = 0; i < 40 && metric_of(s, "t4_cluster_voters") != 0; i++)
         nap(2000, 2000);

@@ -141,6 +141,8 @@ struct branch_promote {
     /* Restores the branch in place to its own present.  The caller leads the branch. */
     t4_status (*raise)(void *arg, int64_t min_revision, branch_edit_fn *edit,
                        void *edit_arg, struct error *error);
+    /* As for objectlog_await_voters().  NULL: the parent's voters are left alone. */
+    bool (*waiting)(void *arg, const char *news);
     void *arg;
 };
 t4_status branch_promote(const struct branch_options *o,

@@ -168,6 +168,16 @@ check_expiry(struct promotion *p, struct error *error)
     return error_hint(error, "send the request to main, or use --object-store");
 }
 
+/* Another command may have been waiting for the same stop. */
+static t4_status
+await_parent(struct promotion *p, struct error *error)
+{
+    t4_status status = objectlog_await_voters(p->parent.log, p->request->waiting,
+                                              p->request->arg, error);
+
+    return status == T4_OK ? objectlog_refuse_marked(p->parent.log, error) : status;
+}
+
 static t4_status
 promote(struct promotion *p, struct error *error)
 {
@@ -181,8 +191,9 @@ promote(struct promotion *p, struct error *error)
         status = database_check_detached(&p->parent, error);
     if (status == T4_OK)
         status = check_expiry(p, error);
-    if (status == T4_OK && lock_has_votes(objectlog_lock(p->parent.log)))
-        status = objectlog_ask_voters(p->parent.log, error);
+    if (status == T4_OK && p->request->waiting != NULL &&
+        lock_has_votes(objectlog_lock(p->parent.log)))
+        status = await_parent(p, error);
     if (status == T4_OK && !p->request->force)
         status = database_check_idle(&p->parent, error);
     if (status == T4_OK)

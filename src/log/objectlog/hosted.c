@@ -12,7 +12,8 @@
 #define ASK_AGAIN_NS (3 * SECOND) /* more claims would only disturb the release */
 /* An idle leader with members reads the lock once a minute (cluster_defaults()). */
 #define MEMBERS_PATIENCE_NS (75 * SECOND)
-#define PAUSE_STEP 3u /* at most 200 ms */
+#define OPERATOR_NS (600 * SECOND) /* to start and stop the servers */
+#define PAUSE_STEP 3u              /* at most 200 ms */
 #define SWAPS_MAX 20u
 
 /* Without a lease and with every write in the store, a fence takes the lock safely. */
@@ -62,24 +63,47 @@ objectlog_await_handover(struct objectlog *c, uint64_t *silent_ns, struct error 
     return status;
 }
 
-t4_status
-objectlog_ask_voters(struct objectlog *c, struct error *error)
+/* Returns what the operator has to do next. */
+static const char *
+ask_voters(struct objectlog *c, uint64_t *ask_at)
 {
     struct lock_object next = c->leader;
-    t4_status status;
 
-    next.claimant = HANDOVER_CLAIMANT;
-    status = objectlog_swap_lock(c, &next, TRY, error);
-    if (status != T4_OK)
-        return status;
-    error_set(error, T4_E_PRECONDITION,
-              "the store %s is in use by a cluster with --elections=majority, which has "
-              "now been asked to suspend that mode for ten minutes",
-              object_url(c->options.store));
-    return error_hint(
-        error,
-        "run its servers until t4 status shows elections by lock (up to a minute), "
-        "stop them, and repeat this command");
+    if (!lock_has_votes(&next))
+        return "waiting for you to stop the servers, which now elect through the lock";
+    if (next.claimant != HANDOVER_CLAIMANT && env_now_ns(c->options.env) >= *ask_at) {
+        next.claimant = HANDOVER_CLAIMANT;
+        objectlog_swap_lock(c, &next, TRY, &(struct error){0});
+        *ask_at = env_now_ns(c->options.env) + ASK_AGAIN_NS;
+    }
+    return "waiting for the servers to suspend --elections=majority, which takes up to a "
+           "minute; start them if they are stopped";
+}
+
+t4_status
+objectlog_await_voters(struct objectlog *c, objectlog_waiting_fn *waiting, void *arg,
+                       struct error *error)
+{
+    uint64_t ask_at = 0, until = env_now_ns(c->options.env) + OPERATOR_NS;
+    const char *said = NULL;
+    t4_status status = T4_OK;
+
+    while (status == T4_OK && !c->leader.released && c->leader.move == MOVE_NONE) {
+        const char *step = ask_voters(c, &ask_at);
+
+        if (!waiting(arg, step != said ? step : NULL) ||
+            env_now_ns(c->options.env) >= until) {
+            error_set(error, T4_E_PRECONDITION, "gave up %s", step);
+            return error_hint(error,
+                              "repeat the command; otherwise the servers return to "
+                              "that mode by themselves");
+        }
+        said = step;
+        status = objectlog_pause(c, PAUSE_STEP + 2, error);
+        if (status == T4_OK)
+            status = objectlog_look_at_lock(c, error);
+    }
+    return status;
 }
 
 static t4_status

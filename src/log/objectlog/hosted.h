@@ -17,11 +17,14 @@
  */
 t4_status objectlog_await_handover(struct objectlog *c, uint64_t *silent_ns,
                                    struct error *error);
+/* `news` is for the operator, or NULL.  Returns false to give up. */
+typedef bool objectlog_waiting_fn(void *arg, const char *news);
 /*
  * For a command that needs a released lock, but has found voters.  Asks them to elect through the
- * lock for some minutes, so that a stop releases it.  Always fails, and says what to do next.
+ * lock for some minutes, and waits until they have stopped.
  */
-t4_status objectlog_ask_voters(struct objectlog *c, struct error *error);
+t4_status objectlog_await_voters(struct objectlog *c, objectlog_waiting_fn *waiting,
+                                 void *arg, struct error *error);
 /* Like objectlog_keep(), and tells whether the lock had such a request. */
 t4_status objectlog_keep_hosted(struct objectlog *c, bool *is_asked, struct error *error);
 

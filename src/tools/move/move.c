@@ -636,9 +636,7 @@ prepare(struct move *m, bool *again, struct error *error)
 
     *again = false;
     if (status == T4_OK && !was_marked)
-        status = lock_has_votes(lock_of(m)) && !lock_is_hosted(lock_of(m))
-                     ? objectlog_ask_voters(m->chain, error)
-                     : check_at_rest(m, error);
+        status = check_at_rest(m, error);
     if (status == T4_OK)
         status = look_at_target(m, &ours, error);
     if (status == T4_OK)
@@ -698,11 +696,37 @@ advance(struct move *m, struct error *error)
     return lock_of(m)->move == MOVE_DONE ? T4_OK : T4_E_INVALID;
 }
 
+static bool
+pass_on_news(void *move, const char *news)
+{
+    const struct move *m = move;
+
+    if (news != NULL && m->options.say != NULL)
+        m->options.say(news);
+    return true;
+}
+
+/* A move that would be refused must not cost the cluster its mode. */
+static t4_status
+await_voters(struct move *m, struct error *error)
+{
+    bool ours;
+    t4_status status = look_at_target(m, &ours, error);
+
+    if (status == T4_OK)
+        status = count_all(m, false, error);
+    if (status == T4_OK)
+        status = objectlog_await_voters(m->chain, pass_on_news, m, error);
+    return status == T4_OK ? move_open_source(m, error) : status;
+}
+
 static t4_status
 run(struct move *m, struct error *error)
 {
     t4_status status = move_open_source(m, error);
 
+    if (status == T4_OK && lock_has_votes(lock_of(m)))
+        status = await_voters(m, error);
     if (status == T4_OK)
         status = advance(m, error);
     if (status == T4_OK)

@@ -54,6 +54,7 @@ struct move_options {
      */
     void (*progress)(void *arg, const struct move_progress *p);
     void *arg;
+    void (*say)(const char *text); /* what the operator must do; may be NULL */
 };
 
 struct move_result {
