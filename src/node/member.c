@@ -105,6 +105,10 @@ explain(const struct member *m, char *out, size_t size)
             snprintf(out, size,
                      "this leader cannot reach its members or the object store, or its "
                      "disk is stalled");
+        else if (cluster_lacks_voters(c))
+            snprintf(out, size,
+                     "writes wait for a majority of the voters; start those that are "
+                     "down, and check the disks of the others");
         else if (!m->is_ready)
             snprintf(out, size, "waiting for the first commit of this term");
     } else if (c->role == CLUSTER_COMPARING) {

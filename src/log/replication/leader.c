@@ -557,31 +557,45 @@ is_held_up(const struct cluster *c)
            has_successor;
 }
 
-/*
- * A voter whose disk hangs still answers.  If restarted voters cannot count without it, only an
- * election can go on.
- */
+/* A voter whose disk hangs still answers, so only progress shows that it works. */
+static struct cluster_vote
+vote_by_progress(const struct cluster *c, uint32_t i)
+{
+    const struct cluster_peer *p = &c->peer[i];
+
+    if (i == c->o.node)
+        return (struct cluster_vote){c->inc, 1, c->o.lost_entries};
+    if (c->now - p->kept < c->o.able)
+        return (struct cluster_vote){p->inc, 1, p->lost_entries};
+    return (struct cluster_vote){0};
+}
+
+bool
+cluster_lacks_voters(const struct cluster *c)
+{
+    struct cluster_vote vote[CLUSTER_MAX] = {0};
+
+    if (c->role != CLUSTER_LEADER || !c->by_votes || c->commit == c->log.last)
+        return false;
+    for (uint32_t i = 0; i < c->o.nodes; i++)
+        vote[i] = vote_by_progress(c, i);
+    return votes_quorum(c, &c->electors, vote) == 0;
+}
+
+/* If restarted voters cannot count without a stalled one, only an election can go on. */
 static bool
 needs_stalled_voter(const struct cluster *c)
 {
-    struct cluster_vote vote[CLUSTER_MAX] = {0};
     uint32_t working = 0;
 
-    if (c->role != CLUSTER_LEADER || c->commit == c->log.last ||
-        c->o.member_wait == CLUSTER_FOREVER)
+    if (c->o.member_wait == CLUSTER_FOREVER || !cluster_lacks_voters(c))
         return false;
     for (uint32_t i = 0; i < c->o.nodes; i++) {
-        const struct cluster_peer *p = &c->peer[i];
+        struct cluster_vote v = vote_by_progress(c, i);
 
-        if (i == c->o.node)
-            vote[i] = (struct cluster_vote){c->inc, 1, c->o.lost_entries};
-        else if (c->now - p->kept < c->o.able)
-            vote[i] = (struct cluster_vote){p->inc, 1, p->lost_entries};
-        working +=
-            !vote[i].lost_entries && cluster_same_directory(c->set.inc[i], vote[i].inc);
+        working += !v.lost_entries && cluster_same_directory(c->set.inc[i], v.inc);
     }
-    return 2 * working > cluster_set_count(&c->set) &&
-           votes_quorum(c, &c->electors, vote) == 0;
+    return 2 * working > cluster_set_count(&c->set);
 }
 
 void

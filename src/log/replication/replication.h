@@ -466,6 +466,8 @@ bool cluster_has_votes(const struct cluster *c);
 bool cluster_awaits_naming(const struct cluster *c);
 /* Whether this candidate waits out `member_wait`. */
 bool cluster_awaits_voters(const struct cluster *c);
+/* Whether this leader cannot commit, because too few voters sync its entries. */
+bool cluster_lacks_voters(const struct cluster *c);
 /* Whether this leader has its term in the lock. By votes, it may then fence and upload. */
 bool cluster_holds_lock(const struct cluster *c);
 /* The newest entry that this leader may upload. */
