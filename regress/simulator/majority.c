@@ -259,6 +259,32 @@ isolate_only_writer(int writer)
 }
 
 static bool
+list_is_written(void)
+{
+    return S.on_list == NULL;
+}
+
+/* Returns the next server that logs a list. It is cut off before it can send that. */
+static int
+await_next_list(void)
+{
+    S.on_list = isolate_only_writer;
+    if (!sim_until(list_is_written, 10 * SEC))
+        sim_fail("no server logs a list of voters");
+    return leader();
+}
+
+/* These two reach only each other. All other links work. */
+static void
+keep_apart(int a, int b)
+{
+    memset(S.cut, 0, sizeof S.cut);
+    node_isolate(a, true);
+    node_isolate(b, true);
+    S.cut[a][b] = S.cut[b][a] = false;
+}
+
+static bool
 watched_commits(void)
 {
     return S.n[watched].c.commit > since;
@@ -394,6 +420,85 @@ restart_beside_hung_disk(uint64_t seed)
     finish();
 }
 
+/* The leader still answers reads, so it must report that it cannot commit. */
+static void
+crash_beside_hung_disk(uint64_t seed)
+{
+    int a;
+
+    voters_of(seed, 3);
+    a = leader();
+    S.store_down = S.n[(a + 1) % 3].hangs = true;
+    sim_run(3 * SEC);
+    if (cluster_lacks_voters(&S.n[a].c))
+        sim_fail("a leader with a working majority reports that it has none");
+    node_kill((a + 2) % 3);
+    sim_run(3 * SEC);
+    if (!cluster_lacks_voters(&S.n[a].c))
+        sim_fail("a leader does not report that it cannot commit");
+    finish();
+}
+
+static bool
+watched_asks_for_votes(void)
+{
+    return S.n[watched].c.ballot.id != 0;
+}
+
+/* A's choice of a term rests on what B knew in the trial. B's next process may know less. */
+static void
+voter_restarts_in_election(uint64_t seed)
+{
+    uint64_t term;
+
+    S.member_wait = SEC;
+    voters_of(seed, 3);
+    S.quiet = S.store_down = true;
+    sim_run(SEC);
+    for (int i = 0; i < 3; i++)
+        node_kill(i);
+    watched = 0;
+    node_start(0);
+    node_start(1);
+    S.n[1].c.o.member_wait = CLUSTER_FOREVER;
+    S.slow[0][1] = 50 * MS;
+    sim_until(watched_asks_for_votes, 10 * SEC);
+    term = S.n[0].c.promise;
+    node_kill(1);
+    node_start(1);
+    sim_run(200 * MS);
+    if (S.led_term == term)
+        sim_fail("a winner has trusted a process that started after its trial");
+    S.quiet = false;
+    finish();
+}
+
+/* All directories elect the restarted A, but B's is a clone. B and C are still a majority. */
+static void
+clone_completes_election(uint64_t seed)
+{
+    int a, b, c;
+
+    S.member_wait = CLUSTER_FOREVER;
+    voters_of(seed, 3);
+    S.quiet = S.store_down = true;
+    sim_run(SEC);
+    a = leader();
+    b = other(a);
+    c = 3 - a - b;
+    node_isolate(b, true);
+    node_snapshot(b);
+    node_clone(b);
+    S.n[a].meets_clone = S.n[c].meets_clone = S.n[c].full = true;
+    node_kill(a);
+    node_start(a);
+    await_next_list();
+    keep_apart(a, 3);
+    S.quiet = S.n[c].meets_clone = S.n[c].full = false;
+    sim_run(5 * SEC);
+    finish();
+}
+
 /* {A, a clone of B} and {B, C}. The clone may also be another directory. */
 static void
 voter_cloned(uint64_t seed)
@@ -498,9 +603,7 @@ change_and_split(uint64_t seed)
     voters_of(seed, 5);
     a = leader();
     b = (a + 1) % 5;
-    node_isolate(a, true);
-    node_isolate(b, true);
-    S.cut[a][b] = S.cut[b][a] = false;
+    keep_apart(a, b);
     for (int k = 2; k < 4; k++) {
         S.n[(a + k) % 5].is_unlisted = true;
         S.n[a].c.peer[(a + k) % 5].abstains = true;
@@ -531,6 +634,51 @@ removed_voter_leads(uint64_t seed)
     sim_run(400 * MS);
     node_kill(a);
     expect_write_within(6 * SEC);
+    finish();
+}
+
+/* Two leaders in a row remove different voters of four, and each keeps one follower. */
+static void
+changes_of_two_terms(uint64_t seed)
+{
+    int a, d, next;
+
+    voters_of(seed, 4);
+    S.quiet = S.store_down = true;
+    a = leader();
+    d = other(a);
+    S.n[d].is_unlisted = true;
+    await_next_list();
+    sim_run(100 * MS);
+    S.n[a].is_unlisted = true;
+    S.n[d].is_unlisted = false;
+    S.n[d].full = true; /* so that another server wins */
+    next = await_next_list();
+    keep_apart(next, d);
+    S.quiet = S.n[d].full = false;
+    sim_run(8 * SEC);
+    S.n[a].is_unlisted = false;
+    finish();
+}
+
+/* A has logged D's addition, and needs its vote. Only D has the next leader's entry, without it. */
+static void
+learner_leads(uint64_t seed)
+{
+    int next;
+
+    voters_of(seed, 4);
+    S.store_down = S.n[3].is_unlisted = true;
+    expect_voters();
+    sim_run(SEC);
+    S.n[3].is_unlisted = false;
+    await_next_list();
+    next = await_next_list();
+    keep_apart(next, 3);
+    sim_run(400 * MS);
+    node_kill(next);
+    memset(S.cut, 0, sizeof S.cut);
+    expect_write_within(8 * SEC);
     finish();
 }
 
@@ -596,6 +744,17 @@ switch_and_split(uint64_t seed)
     finish();
 }
 
+/* The leader dies before it has sent the opening entry, so only the lock has the voters. */
+static void
+switch_and_crash(uint64_t seed)
+{
+    cluster_of(seed, 3);
+    set_flags(true);
+    node_kill(await_next_list());
+    expect_write_within(5 * SEC);
+    finish();
+}
+
 static bool
 watched_prepares(void)
 {
@@ -639,14 +798,20 @@ const struct scenario MAJORITY_SCENARIOS[] = {
     {"voter-forgets-vote", voter_forgets_vote},
     {"voters-return-late", voters_return_late},
     {"voter-restarts-beside-hung-disk", restart_beside_hung_disk},
+    {"voter-crashes-beside-hung-disk", crash_beside_hung_disk},
+    {"voter-restarts-in-election", voter_restarts_in_election},
+    {"clone-completes-election", clone_completes_election},
     {"voter-cloned", voter_cloned},
     {"voter-emptied", voter_emptied},
     {"voter-pair-set-back", pair_set_back},
     {"voters-shrink-and-grow", shrink_and_grow},
     {"voters-change-and-split", change_and_split},
     {"removed-voter-leads", removed_voter_leads},
+    {"changes-of-two-terms", changes_of_two_terms},
+    {"learner-leads", learner_leads},
     {"former-voters-apart", former_voters_apart},
     {"switch-and-split", switch_and_split},
+    {"switch-and-crash", switch_and_crash},
     {"switch-with-newcomers", switch_with_newcomers},
     {NULL, NULL},
 };

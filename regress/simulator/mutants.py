@@ -46,7 +46,7 @@ MUTANTS = {
     "resume-the-old-term": ("lock.c", "if (c->invited == l->term)",
                             "if (own) leader_won(c); else if (c->invited == l->term)"),
     "ignore-a-claim": ("lock.c", "!c->swap.open && c->lock.claimed", "false"),
-    "no-fence": ("world.c", "S.fence > s->term", "false"),
+    "no-fence": ("store.c", "S.fence > s->term", "false"),
     "ignore-the-chain": ("follower.c", "c->log = *ev->log;", ""),
     "no-log-matching": ("follower.c", "&& log_term(&c->log, m->prev) == m->prev_term", ""),
     "commit-unmatched-entries": ("follower.c", "lower(index, c->matched)", "lower(index, c->log.last)"),
@@ -82,7 +82,7 @@ MUTANTS = {
     # The rule `votes`. The comments name the variants in contrib/models.
     "take-the-lock-from-voters": ("lock.c", "if (votes_decide(c))",  # LONE
                                   "if (votes_decide(c) && has_timed_out(c, true)) c->lock.epoch = 0; else if (votes_decide(c))"),
-    "the-lock-hides-the-votes": ("world.c", "S.lock = *l;", "S.lock = *l; S.lock.epoch = 0;"),  # UNMARKED
+    "the-lock-hides-the-votes": ("store.c", "S.lock = *l;", "S.lock = *l; S.lock.epoch = 0;"),  # UNMARKED
     "upload-uncommitted-entries": ("leader.c", "c->by_votes ? c->commit : c->synced", "c->synced"),  # UPLOAD
     "switch-on-unprepared": ("voters.c", "c->drained && all_is_stored(c)",  # NOPRE
                              "!c->by_votes && !c->swap.open && wants_switch(c)) { struct cluster_lock l = c->lock; "
@@ -100,6 +100,8 @@ MUTANTS = {
     "vote-for-the-longer-log": ("votes.c", "m->prev_term != last_term(c) ?", "false ?"),
     "vote-twice": ("votes.c", "m->term <= c->promise", "m->term < c->promise"),
     "changes-overlap": ("voters.c", "voters_are_settled(c) && c->o.may_vote", "c->o.may_vote"),  # OVERLAP
+    "change-before-a-commit": ("voters.c", "voters_are_settled(c) && c->o.may_vote",  # NOTERM
+                               "(voters_are_settled(c) || c->voters.index == c->base) && c->o.may_vote"),
     "commit-an-earlier-term": ("leader.c", "index >= c->base &&", "(c->by_votes || index >= c->base) &&"),  # OLDTERM
     "change-two-voters": ("voters.c", "list.since[voter] = 0;",  # TWO
                           "list.since[voter] = 0; for (int i = 0; i < 5; i++) "
@@ -114,6 +116,11 @@ MUTANTS = {
     "only-the-listed-vote": ("votes.c", "if (has_better_log(c, m))",  # LISTED
                              "if (has_better_log(c, m) || (c->voters.is_open && c->voters.set.inc[c->o.node] == 0))"),
     "only-the-listed-campaign": ("votes.c", "c->now < c->needed_until", "false"),  # QUITS
+    "only-the-removed-campaign": ("votes.c", "c->now < c->needed_until",  # OUTSIDER
+                                  "c->now < c->needed_until && !c->o.may_vote[c->o.node]"),
+    "ignore-the-list-in-the-lock": ("votes.c", ", .set = c->lock.set}", "}"),  # NOLIST
+    "trust-after-any-election": ("votes.c", "i < c->o.nodes && c->trusts_disks", "i < c->o.nodes"),  # TRUSTALL
+    "trust-a-newer-process": ("votes.c", "m->inc != c->trusted.inc[m->from]", "false"),  # NEWCOMER
     "count-by-an-old-epoch": ("votes.c", "c->voters.epoch == c->lock.epoch) c->electors = c->voters;",  # OLDLIST
                               "c->voters.index != 0) c->electors = c->voters, c->electors.epoch = log_is_open(c) ? "
                               "c->voters.epoch : c->lock.epoch;"),
@@ -229,6 +236,8 @@ SERVER_MUTANTS = {
     "UNMARKED": [("votes.c", "c->voters.is_open && !votes_are_over(&c->lock, c->voters.epoch)", "c->voters.index != 0"),
                  ("votes.c", "l->version > epoch && l->epoch != epoch", "false"), MUTANTS["a-closed-log-leads-at-once"]],
     "UPLOAD": [MUTANTS["upload-uncommitted-entries"]],
+    "NOPRE": [MUTANTS["switch-on-unprepared"]],
+    "READS": [MUTANTS["read-during-a-switch"]],
     "NOCLOSE": [MUTANTS["switch-off-without-closing"]],
     "CLOSED": [MUTANTS["a-closed-log-leads-at-once"]],
     "BELIEVE": [MUTANTS["believe-a-restarted-voter"]],
@@ -239,7 +248,8 @@ SERVER_MUTANTS = {
 VOTERS = "--majority=1 --servers=3 --rate=5 --only="
 WISHES = {
     **dict.fromkeys(["LONE", "UPLOAD"], VOTERS + "partition"),
-    **dict.fromkeys(["UNMARKED", "NOCLOSE", "CLOSED"], VOTERS + "switch,restore,torn-switch"),
+    **dict.fromkeys(["UNMARKED", "NOCLOSE", "CLOSED", "READS"], VOTERS + "switch,restore,torn-switch"),
+    "NOPRE": "--majority=1 --servers=5 --rate=2 --only=switch,lagging-switch",
     **dict.fromkeys(["BELIEVE", "EARLY"], VOTERS + "forgetful-voter"),
     "voter-hands-over-after-upload": VOTERS + "lasting-outage",
     "reseeded-voter-needs-store": VOTERS + "emptied-bucket,lasting-outage",

@@ -149,7 +149,6 @@ extern struct sim S;
 
 void image_copy(struct image *to, const struct image *from);
 
-/* world.c */
 void sim_begin(uint64_t seed, int nodes);
 void sim_run(uint64_t time);
 bool sim_until(bool (*done)(void), uint64_t limit);

@@ -329,6 +329,13 @@ clients_are_served_by(struct server *s)
 }
 
 void
+clients_read_briefly(struct server *s)
+{
+    get(&(struct call){s, .patience_ns = LOOK_NS / 2},
+        &(struct reading){.span = span_of_key(PROBE_KEY)}, false);
+}
+
+void
 clients_expect_service(const char *after_what)
 {
     uint64_t began = sim_now(), most = HEALING_NS + world.member_wait_ns;

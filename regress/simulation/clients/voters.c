@@ -9,9 +9,11 @@
 #include <sys/param.h>
 
 #include "clients/clients.h"
+#include "format/objects.h"
 #include "os/kernel_int.h"
 #include "os/sockets.h"
 #include "world/storage.h"
+#include "world/world_int.h"
 
 /* A server waits this long for a silent bucket before it copies a peer's data. */
 #define COPY_NS (10 * SECOND)
@@ -172,6 +174,8 @@ voters_see_log(const struct server *s, const char *line)
 
 /* --- switches ------------------------------------------------------------------------ */
 
+static bool is_switching;
+
 static bool
 has_flag(struct server *s)
 {
@@ -207,12 +211,11 @@ has_switched(void)
 bool
 switch_elections(void)
 {
-    static bool is_running;
     unsigned first = (unsigned)sim_below(world.n_servers);
 
-    if (!world.has_both_modes || is_running)
+    if (!world.has_both_modes || is_switching)
         return false;
-    is_running = true;
+    is_switching = true;
     want_majority(!world.wants_majority);
     for (unsigned i = 0; i < world.n_servers; i++) {
         struct server *s = world.servers[(first + i) % world.n_servers];
@@ -226,8 +229,70 @@ switch_elections(void)
     }
     if (!world.wants_majority && has_switched())
         world.may_have_votes = false;
-    is_running = false;
+    is_switching = false;
     return true;
+}
+
+static void
+await_ready(struct server *s)
+{
+    uint64_t deadline = sim_now() + 5 * SECOND;
+
+    while (server_page(s, "/readyz", NULL) != 200 && sim_now() < deadline)
+        nap(20, 60);
+}
+
+/* The leader is held up at the lock, and meanwhile commits a write without the newcomers. */
+static void
+outrun_newcomers(struct server *leader, unsigned n)
+{
+    struct store_fault lock = {leader->machine, LOCK_KEY, .hangs = true};
+    struct store_fault uploads = {leader->machine, "wal/", .failed = 100};
+
+    store_add_fault(&lock);
+    for (unsigned i = 0; i < n; i++)
+        server_start(world.servers[i]);
+    for (unsigned i = 0; i < n; i++)
+        await_ready(world.servers[i]);
+    nap(50, 300);
+    sim_note("the %u newcomers are cut off, and %s cannot upload", n, leader->name);
+    network_split((1u << n) - 1, 1);
+    store_add_fault(&uploads);
+    put(&(struct call){leader, .patience_ns = world.election_ns / 4}, "/ahead", 0, 0);
+    store_remove_fault(&lock);
+    sim_sleep(sim_between(world.election_ns, 5 * world.election_ns));
+    sim_note("the newcomers and the uploads are back");
+    store_remove_fault(&uploads);
+    network_split((1u << n) - 1, -1);
+}
+
+bool
+switch_with_newcomers(void)
+{
+    unsigned n = servers_that_may_vote() / 2 + 1;
+    struct server *leader;
+
+    if (!world.has_both_modes || world.may_have_votes || is_switching)
+        return false;
+    is_switching = true;
+    if (!servers_take())
+        return is_switching = false;
+    trouble_begin(TROUBLE_SILENCE);
+    want_majority(true);
+    for (unsigned i = 0; i < world.n_servers; i++) {
+        server_end(world.servers[i], SIGTERM);
+        if (i < n)
+            continue;
+        server_start(world.servers[i]);
+        await_ready(world.servers[i]);
+        nap(2000, 3000);
+    }
+    if ((leader = server_leader()) != NULL)
+        outrun_newcomers(leader, n);
+    servers_release();
+    trouble_end(TROUBLE_SILENCE);
+    is_switching = false;
+    return leader != NULL;
 }
 
 void

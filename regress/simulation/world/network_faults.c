@@ -130,6 +130,20 @@ faults_see_switch(void)
     sim_wake_all(&switching);
 }
 
+/* Both rules may have a leader for only a few seconds, and the usual readers are stuck by then. */
+static void
+read_meanwhile(void)
+{
+    uint64_t end = sim_now() + sim_between(SECOND, 10 * SECOND);
+
+    trouble_begin(TROUBLE_SILENCE);
+    for (; sim_now() < end; nap(50, 200))
+        clients_read_briefly(server_any());
+    trouble_end(TROUBLE_SILENCE);
+    if (sim_percent(50))
+        let_it_last();
+}
+
 /* The leader does not learn that its swap has changed the rule, but the others can read it. */
 static bool
 tear_switch(void)
@@ -155,12 +169,16 @@ tear_switch(void)
             if (storeless >> i & 1)
                 store_cut_off(world.servers[i]->machine, change > 0);
         if (change > 0)
-            let_it_last();
+            read_meanwhile();
     }
     sim_note("the links of that switch are back");
     return true;
 }
 
-const struct action network_faults[] = {
-    {"torn-switch", 4, tear_switch}, {"partition", 6, partition}, {"split", 2, split},
-    {"bad-link", 2, degrade},        {"reset", 2, reset},         {NULL, 0, NULL}};
+const struct action network_faults[] = {{"torn-switch", 4, tear_switch},
+                                        {"lagging-switch", 2, switch_with_newcomers},
+                                        {"partition", 6, partition},
+                                        {"split", 2, split},
+                                        {"bad-link", 2, degrade},
+                                        {"reset", 2, reset},
+                                        {NULL, 0, NULL}};

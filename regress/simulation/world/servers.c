@@ -75,6 +75,8 @@ had_to_stop(const struct life *life)
     const char *log = (const char *)life->process->output.data;
     const char *why = last_words(life->process);
     bool is_new = life->is_first || strstr(log, "as a new member") != NULL;
+    /* A failed request takes as long as any other, so it may outlast its fault. */
+    uint64_t asked_at = sim_now() - 2 * world.store_latency_ns;
 
     /* A start may refuse a bucket that lacks something. */
     if ((trouble_since(TROUBLE_BUCKET, life->began) ||
@@ -87,7 +89,8 @@ had_to_stop(const struct life *life)
            (s->twin != NULL && strstr(why, s->twin->machine->ip) != NULL) ||
            (!life->has_reserve && strstr(log, " INFO ready ") == NULL &&
             strstr(why, "store-memory.new: No space left") != NULL) ||
-           (is_new && !store_is_well(s->machine) && strstr(why, "object store") != NULL);
+           (is_new && !store_has_been_well(s->machine, asked_at) &&
+            strstr(why, "object store") != NULL);
 }
 
 static void

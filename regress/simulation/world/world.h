@@ -204,12 +204,16 @@ void clients_begin(void);
 void clients_expect_service(const char *after_what);
 /* True if it is ready, and serves a linearizable read and a write now.  It takes time. */
 bool clients_are_served_by(struct server *s);
+/* One linearizable read, which soon gives up. */
+void clients_read_briefly(struct server *s);
 /* The leader must hand over, although a write waits for its upload. */
 void clients_expect_handover(void);
 /* False if it knows of voters, but these are not exactly the servers that may vote. */
 bool voters_are_complete(struct server *s);
 /* Fails the run unless all servers soon use that mode.  It restarts them if it must. */
 void elections_expect(bool by_majority);
+/* A fault: the votes are to begin while most servers have only just joined, and lag. */
+bool switch_with_newcomers(void);
 /* Gives that server's engine branch pages and packs, and then a journal. */
 void clients_fill_engine(struct server *s);
 /* Lists all keys there, and gets them one by one. */
