@@ -3,6 +3,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdlib.h>
+
 #include "tree.h"
 
 #define ENCRYPTED_MAGIC "k8s:enc:"
@@ -117,9 +119,13 @@ kube_decode(const struct kubernetes *k, struct t4_slice key, struct t4_slice val
     bool is_object = kube_parse_key(k, key, &parts);
     struct reader r = {flags, is_object && kube_is_in(&parts, "secrets"), 0, 0, T4_OK,
                        NULL};
+    void *inflated;
 
     *out = NULL;
-    if (kube_is_encrypted(value))
+    if ((r.status = kube_inflate(&value, &inflated)) != T4_OK)
+        r.why = r.status == T4_E_NOMEM ? "out of memory"
+                                       : "its compression is damaged or unknown";
+    else if (kube_is_encrypted(value))
         *out = read_encrypted(&r, is_object ? &parts : NULL, value);
     else if (is_api_object(&parts, value))
         *out = read_any(&r, value, AT_TOP);
@@ -129,8 +135,9 @@ kube_decode(const struct kubernetes *k, struct t4_slice key, struct t4_slice val
     else if (r.is_secret && value.len > 0) /* the host would show the bytes instead */
         tree_fail(&r, "it is a Secret in an unknown encoding");
     else
-        return T4_E_NOTFOUND;
-    if (!json_is_object(*out)) {
+        r.status = T4_E_NOTFOUND;
+    free(inflated);
+    if (r.status == T4_OK && !json_is_object(*out)) {
         json_decref(*out);
         *out = tree_fail(&r, "it is not an object");
     }

@@ -3,6 +3,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdlib.h>
+
 #include "kubernetes.h"
 
 static const struct t4_option options[] = {
@@ -45,10 +47,10 @@ add_prefix(struct kubernetes *k, struct t4_slice prefix)
 }
 
 static t4_status
-load(const struct t4_host *host, struct t4_call *call, const struct t4_values *values,
-     void **plugin)
+new_plugin(const struct t4_host *host, struct t4_call *call, struct t4_slice rest,
+           void **plugin)
 {
-    struct t4_slice rest = values->value[0].text, word;
+    struct t4_slice word;
     struct kubernetes *k = host->alloc(host, sizeof *k + 3 * rest.len);
     const char *wrong = NULL;
     size_t used = 0;
@@ -76,10 +78,40 @@ load(const struct t4_host *host, struct t4_call *call, const struct t4_values *v
         return host->fail(call, T4_E_INVALID, wrong, NULL,
                           "list the --etcd-prefix of each API server, such as /registry");
     }
-    /* Otherwise the first decoding would open /dev/urandom, and it must not block. */
-    json_object_seed(0);
     *plugin = k;
     return T4_OK;
+}
+
+static t4_status
+load(const struct t4_host *host, struct t4_call *call, const struct t4_values *values,
+     void **plugin)
+{
+    /* Otherwise the first decoding would open /dev/urandom, and it must not block. */
+    json_object_seed(0);
+    return new_plugin(host, call, values->value[0].text, plugin);
+}
+
+static t4_status
+with_prefix(void *plugin, struct t4_call *call, struct t4_slice prefixes, void **out)
+{
+    return new_plugin(((const struct kubernetes *)plugin)->host, call, prefixes, out);
+}
+
+/* A value that cannot be unpacked is examined like any other damaged one. */
+static t4_status
+examine_inflated(void *plugin, const struct t4_change *change, uint32_t wanted,
+                 struct t4_write *out)
+{
+    struct t4_change plain = *change;
+    void *old, *new;
+    t4_status status;
+
+    kube_inflate(&plain.old.value, &old);
+    kube_inflate(&plain.value, &new);
+    status = kube_examine(plugin, &plain, wanted, out);
+    free(old);
+    free(new);
+    return status;
 }
 
 static void
@@ -95,7 +127,9 @@ static const struct t4_format_ops ops = {
     .min_minor = 4,
     .name = kube_name,
     .render = kube_render,
-    .examine = kube_examine,
+    .with_prefix = with_prefix,
+    .prefix_free = unload,
+    .examine = examine_inflated,
     .select = kube_select,
     .next = kube_next,
     .selection_free = kube_selection_free,

@@ -96,6 +96,12 @@ kube_is_in(const struct kube_key *key, const char *directory)
     return kube_is(key->directory, directory);
 }
 
+/* --- inflate.c ---------------------------------------------------------------------- */
+
+bool kube_is_compressed(struct t4_slice value);
+/* Unpacks a compressed value, and leaves any other alone.  Always free() *to_free. */
+t4_status kube_inflate(struct t4_slice *value, void **to_free);
+
 /* --- decode.c ----------------------------------------------------------------------- */
 
 /* Flags of kube_decode().  What they leave out is skipped without being decoded. */

@@ -41,6 +41,7 @@ static const struct member {
     {RETENTION, LINE, true, "auto-compaction-retention"},
     {"upload_max_age", LINE, true, "upload-max-age"},
     {"sleep", LINE, true, NULL},
+    {"etcd_prefix", LINE, true, NULL},
     {"lua", FLAG, true, NULL},
     {"no_auth", FLAG, true, NULL},
     {"listen", LINES, true, NULL},
@@ -365,6 +366,7 @@ tenant_of(const json_t *o, const struct settings *set)
     t.compaction_mode = node.database.compaction_mode;
     t.compaction_retention = node.database.compaction_retention;
     t.never_sleeps = strcmp(member_text(o, "sleep"), "never") == 0;
+    snprintf(t.etcd_prefix, sizeof t.etcd_prefix, "%s", member_text(o, "etcd_prefix"));
     t.lua = member_bool(o, "lua");
     t.no_auth = member_bool(o, "no_auth");
     t.limits.connections = (uint64_t)member_int(limits, "connections");
@@ -394,6 +396,8 @@ record_check(struct record *r, const struct settings *defaults, struct error *er
            strcmp(record_state_names[state], member_text(o, "state")) != 0)
         state++;
     r->tenant = tenant_of(o, &set);
+    if (strcmp(r->tenant.etcd_prefix, member_text(o, "etcd_prefix")) != 0)
+        return error_set(error, T4_E_INVALID, "etcd_prefix is longer than 255 bytes");
     if (state > RECORD_DELETED || strlen(id) != 16 ||
         !consists_of(id, "0123456789abcdef", 16) || r->tenant.id == 0 ||
         r->tenant.id == UINT64_MAX)

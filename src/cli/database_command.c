@@ -32,6 +32,7 @@ struct database_flags {
         *seal_key;
     const char *connections, *watchers, *requests, *bytes_in_flight;
     const char *password_file, *template, *at, *snapshot, *id, *new_name;
+    const char *etcd_prefix;
     bool disarm, lua, no_auth, keep_users, force, dry_run, dropped, urls, json;
     bool replace, keep_revisions;
 };
@@ -216,6 +217,7 @@ read_settings(const struct invocation *v, json_t *request)
 
     member_set(request, "database", r.database);
     member_set(request, "fields", r.fields);
+    change_text(&r, "etcd_prefix", f->etcd_prefix);
     change_text(&r, "history_retention", f->history_retention);
     change_text(&r, "auto_compaction_mode", f->compaction_mode);
     change_text(&r, "auto_compaction_retention", f->compaction_retention);
@@ -468,6 +470,7 @@ list(struct client_session *s)
     TEXT(compaction_retention, "auto-compaction-retention", "RETENTION", "how much history its clients can read"), \
     TEXT(upload_max_age, "upload-max-age", "DURATION", "how long a cluster may keep a write from the bucket"), \
     TEXT(sleep, "sleep", "WHEN", "auto, or never"), \
+    TEXT(etcd_prefix, "etcd-prefix", "PREFIX", "where its Kubernetes API server stores objects, if not in /registry"), \
     SWITCH(database_flags, lua, "lua", "let it run scripts and triggers"), \
     SWITCH(database_flags, no_auth, "no-auth", "serve it without authentication"), \
     TEXT(listen, "listen", "ADDRESS[,ADDRESS...]", "its own addresses"), \

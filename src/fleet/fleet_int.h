@@ -30,6 +30,7 @@ struct instance {
     char *directory;
     struct usage_account *account;
     bool is_admitted;
+    struct formats *formats; /* NULL: the server's */
     struct node_options options;
     struct service_options service_options;
     struct node *node;

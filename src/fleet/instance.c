@@ -14,6 +14,7 @@
 #include "fleet/network.h"
 #include "node/cluster.h"
 #include "node/settle.h"
+#include "plugin/formats/formats.h"
 #include "service/host.h"
 
 #define CHECKPOINT_WAIT_NS (10 * SECOND)
@@ -387,6 +388,7 @@ instance_free(struct instance *i)
         node_close(i->node);
     quota_leave(i->options.shared_quota);
     link_free(i->link);
+    formats_free(i->formats);
     object_close(i->claim_store);
     if (i->store != NULL)
         object_close(i->store);

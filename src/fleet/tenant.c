@@ -11,6 +11,7 @@
 #include "fleet/fleet_int.h"
 #include "format/objects.h"
 #include "format/servers.h"
+#include "plugin/formats/formats.h"
 #include "plugin/object/guest.h"
 
 #define CLAIM_WAIT_NS (3 * SECOND)
@@ -51,6 +52,20 @@ tenant_owns(const char *database, const char *name)
     size_t n = strlen(database);
 
     return strncmp(name, database, n) == 0 && (name[n] == '\0' || name[n] == '/');
+}
+
+/* The prefix only serves to name objects, so a wrong one must not stop the database. */
+static void
+use_prefix(struct instance *i)
+{
+    struct error error = {0};
+
+    ASSERT(i->formats == NULL);
+    if (formats_with_prefix(i->options.formats, slice_str(i->tenant.etcd_prefix),
+                            &i->formats, &error) != T4_OK)
+        LOG_WARN("ignoring the database's etcd_prefix", "reason", error.message, NULL);
+    if (i->formats != NULL)
+        i->options.formats = i->formats;
 }
 
 static void
@@ -104,6 +119,7 @@ tenant_find(struct fleet_database *d, struct error *error)
         i->requires_auth = !t.no_auth;
         mutex_unlock(&f->lock);
     }
+    use_prefix(i);
     apply(&t, &i->options);
     i->options.wants_majority = f->options.node.wants_majority && tenant_stays_awake(d);
     return T4_OK;
@@ -252,7 +268,8 @@ needs_new_node(const struct tenant *a, const struct tenant *b)
     return a->id != b->id || a->quota_bytes != b->quota_bytes ||
            a->retention_ns != b->retention_ns || a->upload_age_ns != b->upload_age_ns ||
            a->compaction_mode != b->compaction_mode ||
-           a->compaction_retention != b->compaction_retention || a->lua != b->lua;
+           a->compaction_retention != b->compaction_retention || a->lua != b->lua ||
+           strcmp(a->etcd_prefix, b->etcd_prefix) != 0;
 }
 
 void

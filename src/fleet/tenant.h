@@ -18,6 +18,7 @@ struct tenant {
     uint64_t retention_ns, upload_age_ns, compaction_retention;
     uint32_t compaction_mode;
     bool never_sleeps, lua, no_auth;
+    char etcd_prefix[256];
     struct usage_guest_limits limits; /* on each server; 0: only the server's apply */
 };
 

@@ -39,6 +39,7 @@
 #define DATA_FORMAT_COUNTS 4u
 #define DATA_FORMAT_INDEX_HASHES 4u /* sorted files of format 2 */
 #define DATA_FORMAT_LONG_FOLDS 4u   /* a removal spares the objects of unfinished folds */
+#define DATA_FORMAT_UNFINISHED 5u /* the record of a change that takes several entries */
 #define DATA_FORMAT_VOTES 5u
 #define DATA_FORMAT_STANDBY 5u
 #define DATA_FORMAT_ENGINE_HASH 5u /* no release writes to the engine without its hash */

@@ -771,6 +771,9 @@ typedef struct t4_contents {
 typedef struct t4_warning {
     struct t4_slice key;
     const char *text;
+    const char
+        *danger;     /* its name, if it stops a change that does not accept it; or "" */
+    int64_t missing; /* the object does not come back */
 } t4_warning;
 
 /* What a restore of the whole database does to a module or a trigger. */
@@ -820,6 +823,11 @@ typedef struct t4_report {
     const int64_t *routine_buckets, *deleted_buckets;
     size_t n_contents;
     const t4_contents **contents, *total;
+    size_t n_dangers;
+    const struct t4_slice *dangers; /* in a dry run: those that were not accepted */
+    int64_t missing;                /* objects that do not come back; warnings say why */
+    int64_t dependents;          /* objects beyond the selection that come back with it */
+    struct t4_slice etcd_prefix; /* if the request or the database has its own */
 } t4_report;
 
 #define T4_MERGE_FAIL 0   /* after a conflict, write nothing */
@@ -840,6 +848,8 @@ typedef struct t4_report {
 #define T4_WITH_CHANGES 4194304u  /* revisions: add the old and the new values */
 /* Required with `object` or `name_space`, so that an older library refuses the call. */
 #define T4_OBJECTS 8388608u
+#define T4_ONE_REVISION 16777216u /* restore, merge: even for several objects of a kind */
+#define T4_NO_DEPENDENTS 33554432u /* restore: only list what a deletion took with it */
 
 typedef struct t4_travel_options {
     size_t size;
@@ -853,6 +863,7 @@ typedef struct t4_travel_options {
     struct t4_slice root_password; /* fork: root becomes the only user */
     /* Within the range, only these objects, such as "deployment/web" in "shop". */
     struct t4_slice object, name_space;
+    const char *accept; /* restore, merge: names of dangers, separated by commas */
 } t4_travel_options;
 #define T4_TRAVEL_OPTIONS_INIT                                                           \
     {                                                                                    \

@@ -25,7 +25,8 @@
  *   1.4  t4_identity.issued_ms and .databases; the engine's keep_format() and
  *        copied_records; the value format role: t4_format_ops and the structs that it
  *        uses; t4_script_host.decode() and t4_scan.object
- *   1.5  the engine's verify_with()
+ *   1.5  the engine's verify_with(); t4_review.danger(), and a value format's functions
+ *        from match() on
  *
  * Types in the ABI are fixed-width integers, size_t and pointers.  Bytes are passed as
  * struct t4_slice; do not expect a NUL behind them.
@@ -795,11 +796,57 @@ struct t4_review {
     void (*warn)(void *arg, struct t4_slice key, const char *text);
     /* One for each row, zeroed; review() may raise them.  NULL: all are written at once. */
     struct t4_order *order;
+    /*
+     * Since 1.5.  A warning that stops the restore until the person accepts `name`, which
+     * consists of up to 32 small letters and hyphens.
+     */
+    void (*danger)(void *arg, struct t4_slice key, const char *name, const char *text);
+};
+
+/* Changes as a person selects them (since 1.5).  An empty member matches everything. */
+struct t4_filter {
+    uint32_t size;
+    uint32_t reserved;
+    struct t4_slice tools;  /* such as "helm,kubectl*" */
+    struct t4_slice labels; /* such as "app=web,tier!=db" */
+};
+#define T4_MATCH_NO 0u
+#define T4_MATCH_YES 1u
+#define T4_MATCH_UNKNOWN 2u /* the values do not tell */
+
+#define T4_REVERSE_OVERWRITE 1u /* flags: in a conflict, `before` wins instead of `now` */
+#define T4_REVERSE_INTERIM 2u /* the result is not stored, so advance no counter in it */
+/* A change from `before` to `after`, which is to be taken out of `now` (since 1.5). */
+struct t4_reversal {
+    uint32_t size;
+    uint32_t flags;                   /* T4_REVERSE_* */
+    struct t4_row before, after, now; /* each has the key, even with version 0 */
+    int64_t time_ms;                  /* the present */
+};
+#define T4_REVERSED_CONFLICT 1u /* outcome: a field of the change has changed again */
+#define T4_REVERSED_MISSING 2u  /* the key should not exist */
+
+/* How deletions spread between objects (since 1.5).  The host only compares the names. */
+#define T4_LINK_IS 1u        /* a name that no other object will ever have */
+#define T4_LINK_HOLDS 2u     /* a name that a successor has too, such as a namespace's */
+#define T4_LINK_NEEDS 3u     /* it is deleted after the object with this name */
+#define T4_LINK_LOST_WITH 4u /* the same, but its value alone does not bring it back */
+typedef void t4_link_fn(void *arg, uint32_t link, struct t4_slice name);
+
+#define T4_EXPORT_SECRETS 1u /* flags: the output may contain secrets */
+#define T4_EXPORT_COMMAND                                                                \
+    2u /* shell commands for the change, instead of `after` as JSON */
+/* A change that the application's own tools are to make (since 1.5). */
+struct t4_export {
+    uint32_t size;
+    uint32_t flags;              /* T4_EXPORT_* */
+    struct t4_row before, after; /* each has the key, even with version 0 */
+    struct t4_slice name_space;  /* not empty: create a copy there */
 };
 
 /*
  * Contract of a value format
- *  - A format explains values to people.  It never changes what is stored or served.
+ *  - A format explains values to people.  Only the result of reverse() is ever stored.
  *  - Keys and values are untrusted bytes.  Time, memory and output must stay in
  *    proportion to their length.  NOTFOUND means "not mine", and the host then asks the
  *    next format.
@@ -825,6 +872,17 @@ struct t4_review {
  *    until the next call.  One thread at a time uses a selection.
  *  - review() warns of what will not come back as it was.  It ignores rows that are not
  *    its own, and may block only in scan().  Its warnings contain no secret.
+ *  - match() sets *verdict to a T4_MATCH_*.  With a NULL change it only checks the filter.
+ *    INVALID: the filter is wrong.
+ *  - reverse() passes the sink `now` without the change, and sets *outcome.  It keeps all
+ *    other fields, also those that it does not know.  If nothing is left to reverse, the
+ *    result has the bytes of `now`.  After NOTFOUND, the host compares whole values.
+ *  - links() reports an object's own names, and those that it needs, closest first.  After
+ *    any error but NOTFOUND, it may need more than was reported.
+ *  - export_change() passes the sink nothing if the application makes the change by itself.
+ *    It never masks.  DENIED: the output would contain a secret.
+ *  - with_prefix() makes a `plugin` for the other functions, whose objects are stored below
+ *    other prefixes.  These are untrusted, and separated by spaces.  It needs prefix_free().
  */
 struct t4_format_ops {
     uint32_t size;
@@ -842,6 +900,17 @@ struct t4_format_ops {
     t4_status (*next)(struct t4_selection *, struct t4_slice key, struct t4_slice *after);
     void (*selection_free)(struct t4_selection *);
     t4_status (*review)(void *plugin, struct t4_call *, const struct t4_review *);
+    /* Since 1.5. */
+    t4_status (*match)(void *plugin, struct t4_call *, const struct t4_filter *,
+                       const struct t4_change *, uint32_t *verdict);
+    t4_status (*reverse)(void *plugin, struct t4_call *, const struct t4_reversal *,
+                         t4_sink_fn *, void *arg, uint32_t *outcome);
+    t4_status (*links)(void *plugin, const struct t4_row *, t4_link_fn *, void *arg);
+    t4_status (*export_change)(void *plugin, struct t4_call *, const struct t4_export *,
+                               t4_sink_fn *, void *arg);
+    t4_status (*with_prefix)(void *plugin, struct t4_call *, struct t4_slice prefixes,
+                             void **out);
+    void (*prefix_free)(void *plugin);
 };
 
 /* --- the descriptor ----------------------------------------------------------------- */

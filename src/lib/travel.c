@@ -92,6 +92,9 @@ ask(t4_db *db, struct travel_request q, const t4_travel_options *options,
     q.deleted_only = o.flags & T4_DELETED_ONLY;
     q.with_managers = o.flags & T4_WITH_MANAGERS;
     q.with_changes = o.flags & T4_WITH_CHANGES;
+    q.change.accept = o.accept;
+    q.change.one_revision = o.flags & T4_ONE_REVISION;
+    q.change.no_dependents = o.flags & T4_NO_DEPENDENTS;
     return lib_leave(&call, submit(db, &q, out, error));
 }
 
@@ -108,7 +111,8 @@ ONE_NAME(t4_revisions, TRAVEL_REVISIONS,
          T4_SKIP_ROUTINE | T4_DELETED_ONLY | T4_WITH_MANAGERS | T4_WITH_CHANGES)
 ONE_NAME(t4_restore_list, TRAVEL_WINDOW, 0)
 ONE_NAME(t4_restore, TRAVEL_RESTORE,
-         LIST_FLAGS | T4_DRY_RUN | T4_WITH_USERS | T4_KEEP_SCRIPTS | T4_DELETED_ONLY)
+         LIST_FLAGS | T4_DRY_RUN | T4_WITH_USERS | T4_KEEP_SCRIPTS | T4_DELETED_ONLY |
+             T4_ONE_REVISION | T4_NO_DEPENDENTS)
 ONE_NAME(t4_branch_list, TRAVEL_LIST, 0)
 ONE_NAME(t4_branch_fork, TRAVEL_FORK, 0)
 ONE_NAME(t4_branch_reset, TRAVEL_RESET, T4_WITH_USERS | T4_KEEP_SCRIPTS)
@@ -131,7 +135,7 @@ t4_branch_merge(t4_db *db, const char *branch, const char *into,
 {
     struct travel_request q = {.op = TRAVEL_MERGE, .branch = branch, .other = into};
 
-    return ask(db, q, options, LIST_FLAGS | T4_DRY_RUN, out, error);
+    return ask(db, q, options, LIST_FLAGS | T4_DRY_RUN | T4_ONE_REVISION, out, error);
 }
 
 t4_status

@@ -83,8 +83,11 @@ struct core {
     _Atomic enum clock_problem clock_problem; /* as last logged */
     struct {
         struct mutex lock;
-        void (*fn)(void *arg); /* [lock], also held during the call */
-        void *arg;             /* [lock] */
+        void (*fn)(void *arg);     /* [lock], also held during the call */
+        void *arg;                 /* [lock] */
+        void (*resume)(void *arg); /* [lock] see node_on_unfinished() */
+        void *resume_arg;          /* [lock] */
+        struct buffer unfinished;  /* [lock] the evaluated record, or nothing */
     } lead_change;
     struct mutex lease_lock;        /* a leaf below all other locks */
     struct lease_clock lease_clock; /* [lease_lock] */
@@ -99,6 +102,7 @@ void core_set_leading(struct core *c, bool leading);
 /* Only calls that function, because node_health() has changed. */
 void core_tell_lead_change(struct core *c);
 void core_on_lead_change(struct core *c, void (*fn)(void *arg), void *arg);
+void core_set_unfinished(struct core *c, const struct t4_slice *record);
 /* Ends all watch streams. Later calls do nothing. */
 void core_stop_hub(struct core *c, enum etcd_error why);
 /* As node_is_proven(). In a cluster, leading is enough: responses are confirmed later. */

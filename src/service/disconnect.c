@@ -91,9 +91,9 @@ service_check_disconnects(struct service *s, const struct service_request *r)
     struct caller *c = (struct caller *)(uintptr_t)r->caller;
     uint64_t now = s->disconnects, then = c->disconnects;
 
-    /* A promotion that has begun has retired the parent, so it must finish. */
     if (then != 0 && was_named_after(s, c, then) &&
-        !(r->op == SERVICE_TRAVEL && r->travel.request->op == TRAVEL_PROMOTE))
+        !(r->op == SERVICE_TRAVEL &&
+          travel_operations[r->travel.request->op].must_finish))
         return ETCD_DISCONNECTED;
     atomic_store_explicit(&c->disconnects, now, memory_order_relaxed);
     return ETCD_OK;

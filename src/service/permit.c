@@ -400,23 +400,23 @@ need_for_travel(struct inquiry *q, const struct service_travel *t,
 
     if (travel_has_name(r->branch) || travel_has_name(r->other))
         return need_admin(q);
-    if (r->op == TRAVEL_UNDO && !travel_names_keys(r))
-        return need_for_undo(q, t);
-    if (r->op == TRAVEL_UNDO || travel_restores_keys(r))
-        return need_for_restore(q, r);
-    if (r->op == TRAVEL_MARK || r->op == TRAVEL_UNMARK ||
-        (r->op == TRAVEL_WINDOW && !r->with_sizes))
+    switch (travel_operations[r->op].right) {
+    case OPEN_TO_ROOT: break;
+    case OPEN_TO_USERS:
+        if (r->with_sizes)
+            return need_role(q, ROLE_MONITOR | ROLE_BACKUP);
         return q->user != NULL ? ETCD_OK : need_admin(q);
-    if (r->op == TRAVEL_WINDOW)
-        return need_role(q, ROLE_MONITOR | ROLE_BACKUP);
-    if (r->op == TRAVEL_LIST)
-        return need_role(q, ROLE_MONITOR);
-    if (r->op == TRAVEL_CHECKPOINT || r->op == TRAVEL_VERIFY)
-        return need_role(q, ROLE_BACKUP);
-    if (!travel_op_reads_keys(r->op))
-        return need_admin(q);
-    return r->key.len > 0 ? need(q, T4_ACCESS_READ, r->key, r->range_end)
-                          : need(q, T4_ACCESS_READ, all, all);
+    case OPEN_TO_READERS:
+        return r->key.len > 0 ? need(q, T4_ACCESS_READ, r->key, r->range_end)
+                              : need(q, T4_ACCESS_READ, all, all);
+    case OPEN_TO_WRITERS:
+        if (travel_names_keys(r))
+            return need_for_restore(q, r);
+        return r->op == TRAVEL_UNDO ? need_for_undo(q, t) : need_admin(q);
+    case OPEN_TO_MONITORS: return need_role(q, ROLE_MONITOR);
+    case OPEN_TO_BACKUPS: return need_role(q, ROLE_BACKUP);
+    }
+    return need_admin(q);
 }
 
 /* Objects need the right for the range that holds them. */

@@ -158,6 +158,7 @@ struct service_travel {
     bool is_limited;              /* private: the caller is not root */
     const struct t4_slice *found; /* private: the keys that an undo will write */
     size_t n_found;
+    bool has_begun; /* private: a part is written, so the rest must follow */
 };
 
 /* A caller as the service sees it.  Release the accounts, even after a refusal. */

@@ -44,6 +44,8 @@ struct service {
         _Atomic bool stopping;
         struct workers *lane[3]; /* [lock] NULL until the first request */
         const struct travel_host *_Atomic host;
+        struct job finishing; /* of a change that a crash interrupted */
+        bool will_finish;     /* [lock] that job is queued */
     } travel;
     struct mutex describing;      /* a leaf; for the limits of an account */
     struct mutex disconnecting;   /* a leaf */
@@ -173,6 +175,7 @@ enum etcd_error service_check_caller(const struct service_request *r);
 
 bool service_read_is_linearizable(const struct service_request *r, bool is_first_piece);
 /* Waits for the workers of service_travel(). */
+void service_travel_init(struct service *s);
 void service_travel_free(struct service *s);
 enum etcd_error service_check_script(const struct service *s,
                                      const struct service_request *r);

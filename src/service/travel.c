@@ -17,24 +17,14 @@
 
 #define WAITING_MAX 64u /* in each lane */
 
-enum { READS, CHANGES, UPKEEP };
-
 /* Changes run one at a time, and so does upkeep. */
 static const struct workers_options lanes[] = {
-    [READS] = {"t4-travel", .threads = 2, .spare = 1, USAGE_HISTORY_READS,
-               USAGE_READ_TIME},
-    [CHANGES] = {"t4-travel", .threads = 1, .waiting = USAGE_HISTORY_CHANGES,
-                 USAGE_READ_TIME},
-    [UPKEEP] = {"t4-travel", .threads = 1, .waiting = USAGE_UPKEEP, USAGE_READ_TIME},
+    [LANE_READS] = {"t4-travel", .threads = 2, .spare = 1, USAGE_HISTORY_READS,
+                    USAGE_READ_TIME},
+    [LANE_CHANGES] = {"t4-travel", .threads = 1, .waiting = USAGE_HISTORY_CHANGES,
+                      USAGE_READ_TIME},
+    [LANE_UPKEEP] = {"t4-travel", .threads = 1, .waiting = USAGE_UPKEEP, USAGE_READ_TIME},
 };
-
-static int
-lane_of(enum travel_op op)
-{
-    if (op == TRAVEL_CHECKPOINT || op == TRAVEL_VERIFY || op == TRAVEL_COLLECT)
-        return UPKEEP;
-    return travel_op_writes(op) ? CHANGES : READS;
-}
 
 static enum etcd_error
 fail(struct service_request *r, const struct error *error)
@@ -44,13 +34,13 @@ fail(struct service_request *r, const struct error *error)
     return failure_from_error(r->node.failure, failure_code_of(error->status), error);
 }
 
-/* A promotion that has begun has retired the parent, so it must finish. */
 static bool
 is_abandoned(void *arg)
 {
     const struct service_request *r = arg;
 
-    return r->travel.request->op != TRAVEL_PROMOTE && service_is_abandoned(r);
+    return !travel_operations[r->travel.request->op].must_finish &&
+           service_is_abandoned(r);
 }
 
 static enum etcd_error
@@ -117,10 +107,10 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
     struct task task;
     t4_status status;
 
-    if (lane_of(op) != READS)
+    if (travel_operations[op].lane != LANE_READS)
         task_begin(&task, node_tasks(s->node), travel_op_name(op));
     status = travel_run(&c, r->travel.request, report, &error);
-    if (lane_of(op) != READS)
+    if (travel_operations[op].lane != LANE_READS)
         task_end(&task);
     service_conceal_error(s, &error);
     service_conceal_report(s, report);
@@ -187,7 +177,7 @@ void
 service_travel(struct service_request *r)
 {
     struct service *s = r->service;
-    int lane = lane_of(r->travel.request->op);
+    enum travel_lane lane = travel_operations[r->travel.request->op].lane;
     const struct usage_refusal *refusal = NULL;
     enum etcd_error error = ETCD_OK;
 

@@ -160,7 +160,8 @@ merge_once(struct merge *m, struct error *error)
         return status;
     m->plan.report->at = m->source.at;
     m->plan.report->bytes_read = (int64_t)m->past.bytes_read;
-    if (m->target.can_record)
+    /* The record has ranges, so a merge of some objects cannot move the base. */
+    if (m->target.can_record && q->selection == NULL)
         m->plan.write_record = merge_write_record;
     return plan_apply(&m->plan, q->other, target, error);
 }

@@ -25,7 +25,8 @@ look_for_merge(struct past_scan *scan, const struct entry *e,
 
     (void)mutations;
     s->found =
-        e->origin.via == VIA_NONE || slice_equal(e->origin.name, slice_str(MERGE_ORIGIN));
+        e->origin.via == VIA_NONE ||
+        slice_equal(e->origin.name, slice_str(travel_operations[TRAVEL_MERGE].origin));
     return !s->found;
 }
 

@@ -28,6 +28,7 @@
 
 struct item {
     t4_kv wanted, base;
+    t4_kv planned;    /* `wanted` before any revise() */
     int64_t strategy; /* this key's own; T4_MERGE_FAIL: the request's applies */
     int64_t seen; /* its mod_revision at if_revision; 0: it did not exist; -1: unknown */
     bool is_left_out; /* the triggers take care of it */
@@ -128,7 +129,7 @@ plan_add(void *plan, const t4_difference *d)
     p->base_bytes += has_base ? d->before->value.len : 0;
     if (p->bytes > p->max_bytes || p->base_bytes > p->max_base_bytes)
         return true; /* keep counting, so that the error has the whole size */
-    item.wanted = travel_copy_kv(p->memory, &item.wanted, false);
+    item.wanted = item.planned = travel_copy_kv(p->memory, &item.wanted, false);
     if (has_base)
         item.base = travel_copy_kv(p->memory, d->before, false);
     buffer_append(&p->items, &item, sizeof item);
@@ -421,6 +422,35 @@ resolve(struct travel_page *conflicts, const struct item *item, const t4_kv *now
     return strategy == T4_MERGE_THEIRS;
 }
 
+/* Lets the plan's maker adapt the value, and lists its conflict. */
+static t4_status
+revise(struct plan *p, struct travel_page *conflicts, struct item *item, const t4_kv *now,
+       struct error *error)
+{
+    const t4_kv *conflict = NULL;
+    t4_status status;
+
+    if (p->revise == NULL || p->lists_effects || item->is_held_back)
+        return T4_OK;
+    item->wanted = item->planned;
+    status = p->revise(p, now, &item->wanted, &conflict, error);
+    item->wanted.key = item->planned.key;
+    if (status != T4_OK || conflict == NULL)
+        return status;
+    p->report->conflicting++;
+    travel_list(conflicts,
+                &(t4_difference){.key = item->wanted.key,
+                                 .before = past_existing(now),
+                                 .after = past_existing(conflict),
+                                 .revision = now->mod_revision},
+                true);
+    if (p->request->strategy == T4_MERGE_FAIL) {
+        p->report->unresolved++;
+        item->wanted = travel_copy_kv(p->memory, now, false);
+    }
+    return T4_OK;
+}
+
 /* Fills the report and p->operations.  The node may ask for this more than once. */
 static t4_status
 settle(struct plan *p, struct target *t, struct error *error)
@@ -440,13 +470,18 @@ settle(struct plan *p, struct target *t, struct error *error)
     forget_changes(p);
     for (size_t i = 0; i < n; i++) {
         const t4_kv *wanted = &item[i].wanted;
-        t4_difference d = {.key = wanted->key, .after = past_existing(wanted)};
-        struct ended_lease *lease = own_lease(p, t, wanted->lease);
-        t4_kv now, written = *wanted;
+        t4_difference d = {.key = wanted->key};
+        struct ended_lease *lease;
+        t4_kv now, written;
         t4_status status = target_get(t, d.key, &now, error);
 
+        if (status == T4_OK)
+            status = revise(p, &conflicts, &item[i], &now, error);
         if (status != T4_OK)
             return status;
+        d.after = past_existing(wanted);
+        lease = own_lease(p, t, wanted->lease);
+        written = *wanted;
         item[i].is_written = item[i].has_successor = false;
         if (past_same(&now, wanted) || item[i].is_held_back)
             continue;
@@ -663,9 +698,7 @@ submit(struct plan *p, struct buffer *response, struct error *error)
                                .admit = admit};
     if (p->context->describe != NULL && p->node == p->context->node)
         r->guard = &guard;
-    r->origin.name = slice_str(q->op == TRAVEL_MERGE  ? MERGE_ORIGIN
-                               : q->op == TRAVEL_UNDO ? "undo"
-                                                      : "restore");
+    r->origin.name = slice_str(travel_operations[q->op].origin);
     status = travel_submit(p->context, p->node, &p->write, error);
     buffer_clear(response);
     chain_copy(&r->response, buffer_reserve(response, r->response.length + 1));

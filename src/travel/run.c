@@ -49,7 +49,8 @@ is_valid(t4_moment m, const char *mark)
 static const char *
 check_lists(const struct travel_request *q)
 {
-    if (q->n_keys + q->n_ours + q->n_theirs + q->n_revisions > TRAVEL_LIST_MAX)
+    if (q->n_keys + q->n_ours + q->n_theirs + q->n_revisions + q->n_ranges >
+        TRAVEL_LIST_MAX)
         return "the request names more than 10,000 keys or revisions";
     if (q->n_keys > 0 && q->key.len > 0)
         return "a restore takes either a range or a list of keys";
@@ -61,12 +62,39 @@ check_lists(const struct travel_request *q)
     return NULL;
 }
 
+static const char *
+check_options(const struct travel_request *q)
+{
+    const struct {
+        unsigned option;
+        bool is_given;
+        const char *refusal;
+    } options[] = {
+        {WITH_KEYS, q->key.len > 0, "this operation cannot be limited to some keys"},
+        {WITH_KEYS, travel_names_objects(q),
+         "this operation cannot be limited to some objects"},
+        {WITH_DRY_RUN, q->dry_run, "this operation has no dry run"},
+        {WITH_DELETED_ONLY, q->deleted_only,
+         "a restore of only the deleted keys needs a range or a list of keys"},
+        {WITH_IF_REVISION, q->if_revision > 0,
+         "only a merge or a restore of some keys can depend on a revision"},
+        {WITH_FILTERS, travel_filters_changes(q),
+         "this operation cannot select by manager or label"},
+    };
+    bool is_whole = q->op == TRAVEL_RESTORE && !travel_names_keys(q);
+    unsigned takes = is_whole ? WITH_DRY_RUN : travel_operations[q->op].takes;
+
+    for (size_t i = 0; i < sizeof options / sizeof options[0]; i++)
+        if (options[i].is_given && !(takes & options[i].option))
+            return options[i].refusal;
+    return check_lists(q);
+}
+
 /* Returns what is wrong with the request, or NULL. */
 static const char *
 check(const struct travel_request *q)
 {
-    bool restores = q->op == TRAVEL_RESTORE || q->op == TRAVEL_UNDO;
-    bool writes_keys = q->op == TRAVEL_MERGE || restores;
+    bool restores = travel_operations[q->op].right == OPEN_TO_WRITERS;
 
     if (!is_valid(q->at, q->at_mark) || !is_valid(q->before, q->before_mark))
         return "a moment is one positive revision, time or checkpoint, or one mark";
@@ -83,35 +111,23 @@ check(const struct travel_request *q)
     if (q->key.len > KEY_BYTES_MAX + !restores ||
         q->range_end.len > KEY_BYTES_MAX + !restores)
         return "the key is longer than 16 KiB";
-    if (q->key.len > 0 && !writes_keys && !travel_op_reads_keys(q->op))
-        return "this operation cannot be limited to some keys";
     if (q->object.len + q->name_space.len > KEY_BYTES_MAX)
         return "the name of the object is longer than 16 KiB";
-    /* A merge records its base for a whole range. */
-    if (travel_names_objects(q) && !restores && !travel_op_reads_keys(q->op))
-        return "this operation cannot be limited to some objects";
-    if (q->dry_run && !writes_keys && q->op != TRAVEL_COLLECT)
-        return "this operation has no dry run";
     if (q->op == TRAVEL_HISTORY && !travel_names_objects(q) &&
         (q->key.len == 0 || q->range_end.len > 0))
         return "a history needs exactly one key";
     if (q->op == TRAVEL_RESTORE && members_set(q->at, q->at_mark) == 0 &&
         !travel_names_objects(q))
         return "a restore needs a revision, a time, a checkpoint or a mark";
-    if (q->op == TRAVEL_UNDO && q->at.revision < 2)
+    if (q->op == TRAVEL_UNDO && q->at.revision < 2 && !travel_undoes_many(q))
         return "an undo needs the revision of a change, which is at least 2";
-    if (q->deleted_only && q->op != TRAVEL_UNDO && q->op != TRAVEL_REVISIONS &&
-        !travel_restores_keys(q))
-        return "a restore of only the deleted keys needs a range or a list of keys";
     if (q->root_password.len > PASSWORD_BYTES_MAX)
         return "the password is longer than 72 bytes";
     if (q->with_users && travel_restores_keys(q))
         return "users can only be restored with the whole database";
-    if (q->if_revision > 0 && q->op != TRAVEL_MERGE && !travel_restores_keys(q))
-        return "only a merge or a restore of some keys can depend on a revision";
     if (q->op == TRAVEL_REVISIONS && (q->at.checkpoint | q->before.checkpoint) != 0)
         return "a list of revisions is bounded by revisions or times";
-    return check_lists(q);
+    return check_options(q);
 }
 
 t4_status

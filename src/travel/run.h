@@ -14,6 +14,7 @@
 #include "plugin/formats/formats.h"
 
 struct travel_host;
+struct travel_progress;
 
 struct travel_context {
     struct env *env;
@@ -46,6 +47,8 @@ struct travel_context {
     bool (*may_read)(void *arg, struct t4_slice key, struct t4_slice range_end);
     /* True once nobody waits for the result.  Any thread.  May be NULL. */
     bool (*is_abandoned)(void *arg);
+    bool *
+        has_begun; /* set when a change must be finished without its caller; may be NULL */
     /* Tells triggers who the caller is.  May be NULL. */
     void (*describe)(void *arg, struct evaluation *e, struct t4_caller *out);
     void *arg;
@@ -54,6 +57,8 @@ struct travel_context {
     enum etcd_error *refusal; /* receives the error if `node` refuses something */
     const struct usage_refusal *
         *limit; /* receives the reason if the account has no memory */
+
+    struct travel_progress *progress; /* travel_run() sets this */
 };
 
 /*
@@ -66,6 +71,12 @@ t4_status travel_select(const struct formats *formats, struct travel_request *q,
 /* Fills *report, which comes from travel_report_new(). */
 t4_status travel_run(const struct travel_context *c, const struct travel_request *q,
                      t4_report *report, struct error *error);
+
+/*
+ * Finishes the change that a crash or a failover interrupted in c->node, if there is one, and
+ * logs the result.  The context has no caller.  False: it is worth trying again.
+ */
+bool travel_finish(const struct travel_context *c);
 
 /*
  * Restores the moment of a RESTORE request into an empty store.  A NULL target is a dry

@@ -221,14 +221,19 @@ t4_status travel_compare(const struct travel_context *c,
 
 /* --- plan.c ------------------------------------------------------------------------- */
 
-#define MERGE_ORIGIN "merge" /* the name in the origin of a merge's entry */
-
 /*
  * [commit role] Encodes the record of merges that follows `stored`, or nothing if it stays.
  * `revision` is the target's.  False: the plan was made for another record.
  */
 typedef bool plan_record_fn(struct plan *p, struct t4_slice stored, int64_t revision,
                             struct buffer *out);
+
+/*
+ * [commit role] Adapts the planned value to what the target has now.  It may set *conflict to
+ * the value that the report shows against that.  The results live in p->memory.
+ */
+typedef t4_status plan_revise_fn(struct plan *p, const t4_kv *now, t4_kv *wanted,
+                                 const t4_kv **conflict, struct error *error);
 
 /* A lease that the undone revision ended.  The plan grants it again if a key needs it. */
 struct ended_lease {
@@ -265,6 +270,7 @@ struct plan {
     bool needs_new_ids;
     bool has_granted;
     bool is_probing;              /* a dry run whose result the caller does not see */
+    plan_revise_fn *revise;       /* may be NULL */
     plan_record_fn *write_record; /* may be NULL */
     struct buffer record;
     struct mutation record_change;

@@ -122,6 +122,7 @@ static const struct rest_field setting_fields[] = {
     OPTIONAL("auto_compaction_retention", TEXT, "As `--auto-compaction-retention`. Empty: the server's."),
     OPTIONAL("upload_max_age", TEXT, "As `--upload-max-age`. Empty: the server's."),
     OPTIONAL("sleep", TEXT, "Whether it closes when it is idle.", .choices = "auto|never"),
+    OPTIONAL("etcd_prefix", TEXT, "The `--etcd-prefix` of its Kubernetes API servers, separated by spaces. Empty: the server's."),
     OPTIONAL("lua", BOOL, "It may run scripts and triggers."),
     OPTIONAL("no_auth", BOOL, "It is served even while its authentication is off."),
     OPTIONAL("listen", TEXT, "Its own addresses.", .list = true),

@@ -140,6 +140,7 @@ static const struct {
 static const enum rest_problem problem_of_cause[CAUSE_PUBLIC_COUNT] = {
     [CAUSE_PREFIX_FULL] = PROBLEM_NO_SPACE,
     [CAUSE_KEY_REUSED] = PROBLEM_KEY_REUSED,
+    [CAUSE_DANGER] = PROBLEM_UNCONFIRMED,
     [CAUSE_TOO_LARGE] = PROBLEM_TOO_LARGE};
 
 static const char *

@@ -80,7 +80,10 @@ MESSAGE(request,
     ARRAY(PB_MERGE_REQUEST_OURS, SLICES, ours),
     ARRAY(PB_MERGE_REQUEST_THEIRS, SLICES, theirs),
     ARRAY(PB_REVISIONS_REQUEST_REVISIONS, NUMBERS, revisions),
+    ARRAY(PB_UNDO_REQUEST_RANGES, NUMBERS, ranges),
     FIELD(PB_REVISIONS_REQUEST_USER, BYTES, user),
+    FIELD(PB_REVISIONS_REQUEST_MANAGER, BYTES, manager),
+    FIELD(PB_REVISIONS_REQUEST_LABELS, BYTES, labels),
     FIELD(PB_MARK_REQUEST_TEXT, TEXT, text),
     FIELD(PB_ACTIVITY_REQUEST_BUCKETS, NUMBER, buckets),
     FIELD(PB_REVISIONS_REQUEST_OLDEST_FIRST, FLAG, oldest_first),
@@ -96,6 +99,10 @@ MESSAGE(request,
     FIELD(PB_DIFF_REQUEST_SKIP_SAME, FLAG, skip_same),
     FIELD(PB_READ_REQUEST_OBJECT, BYTES, object),
     FIELD(PB_READ_REQUEST_NAMESPACE, BYTES, name_space),
+    FIELD(PB_READ_REQUEST_ETCD_PREFIX, BYTES, etcd_prefix),
+    FIELD(PB_RESTORE_REQUEST_ACCEPT, TEXT, change.accept),
+    FIELD(PB_RESTORE_REQUEST_ONE_REVISION, FLAG, change.one_revision),
+    FIELD(PB_RESTORE_REQUEST_NO_DEPENDENTS, FLAG, change.no_dependents),
     FIELD(PB_READ_REQUEST_WITH_MANAGERS, FLAG, with_managers),
     FIELD(PB_REVISIONS_REQUEST_WITH_CHANGES, FLAG, with_changes),
     FIELD(PB_CONTENTS_REQUEST_PERIOD_MS, NUMBER, period_ms),
@@ -210,7 +217,9 @@ MESSAGE(contents,
 #define STRUCT t4_warning
 MESSAGE(warning,
     FIELD(PB_WARNING_KEY, BYTES, key),
-    FIELD(PB_WARNING_TEXT, TEXT, text));
+    FIELD(PB_WARNING_TEXT, TEXT, text),
+    FIELD(PB_WARNING_DANGER, TEXT, danger),
+    FIELD(PB_WARNING_MISSING, NUMBER, missing));
 #undef STRUCT
 
 #define STRUCT t4_script_change
@@ -254,31 +263,16 @@ MESSAGE(report,
     REPEATED(PB_REPORT_TALLIES, tallies, tally),
     REPEATED(PB_REPORT_WARNINGS, warnings, warning),
     FIELD(PB_REPORT_WARNED, NUMBER, warned),
+    ARRAY(PB_REPORT_DANGERS, SLICES, dangers),
+    FIELD(PB_REPORT_MISSING, NUMBER, missing),
+    FIELD(PB_REPORT_DEPENDENTS, NUMBER, dependents),
+    FIELD(PB_REPORT_ETCD_PREFIX, BYTES, etcd_prefix),
     ARRAY(PB_REPORT_ROUTINE_BUCKETS, NUMBERS, routine_buckets),
     ARRAY(PB_REPORT_DELETED_BUCKETS, NUMBERS, deleted_buckets),
     REPEATED(PB_REPORT_CONTENTS, contents, contents),
     FIELD(PB_REPORT_TOTAL, POINTER, total, .type = &contents));
 #undef STRUCT
 /* clang-format on */
-
-const char *
-travel_op_name(enum travel_op op)
-{
-    static const char *const name[] = {
-        [TRAVEL_READ] = "Read",         [TRAVEL_HISTORY] = "History",
-        [TRAVEL_DIFF] = "Diff",         [TRAVEL_WINDOW] = "Window",
-        [TRAVEL_RESTORE] = "Restore",   [TRAVEL_LIST] = "List",
-        [TRAVEL_FORK] = "Fork",         [TRAVEL_MERGE] = "Merge",
-        [TRAVEL_RESET] = "Reset",       [TRAVEL_PROMOTE] = "Promote",
-        [TRAVEL_UNFORK] = "Unfork",     [TRAVEL_REVISIONS] = "Revisions",
-        [TRAVEL_ACTIVITY] = "Activity", [TRAVEL_CONTENTS] = "Contents",
-        [TRAVEL_MARK] = "Mark",         [TRAVEL_CHECKPOINT] = "Checkpoint",
-        [TRAVEL_VERIFY] = "Verify",     [TRAVEL_COLLECT] = "Collect",
-        [TRAVEL_UNDO] = "Undo",         [TRAVEL_UNMARK] = "Unmark",
-    };
-
-    return name[op];
-}
 
 /* --- building ----------------------------------------------------------------------- */
 
@@ -417,6 +411,12 @@ void
 travel_add_problem(t4_report *r, struct t4_slice text)
 {
     append_slice(owned_of(r), &r->problems, &r->n_problems, text);
+}
+
+void
+travel_add_danger(t4_report *r, struct t4_slice name)
+{
+    append_slice(owned_of(r), &r->dangers, &r->n_dangers, name);
 }
 
 const char *

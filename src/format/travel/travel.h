@@ -39,6 +39,39 @@ enum travel_op {
     TRAVEL_CONTENTS, /* what fills the database, and who writes it */
 };
 
+/* A server has a queue for each, so that none of them holds up another. */
+enum travel_lane { LANE_READS, LANE_CHANGES, LANE_UPKEEP };
+
+/* Who may ask for an operation on the server's own database, besides root. */
+enum travel_right {
+    OPEN_TO_ROOT,
+    OPEN_TO_USERS,
+    OPEN_TO_READERS, /* of its keys */
+    OPEN_TO_WRITERS, /* of its keys, who may also read them */
+    OPEN_TO_MONITORS,
+    OPEN_TO_BACKUPS
+};
+
+/* The optional parts of a request. */
+enum {
+    WITH_KEYS = 1 << 0, /* a range, or objects */
+    WITH_DRY_RUN = 1 << 1,
+    WITH_DELETED_ONLY = 1 << 2,
+    WITH_IF_REVISION = 1 << 3,
+    WITH_FILTERS = 1 << 4 /* manager and labels */
+};
+
+struct travel_operation {
+    const char *name; /* of the gRPC method, such as "Fork" */
+    enum travel_lane lane;
+    enum travel_right right;
+    unsigned takes; /* WITH_* */
+    bool writes;
+    bool must_finish;   /* even if its caller gives up */
+    const char *origin; /* if it writes keys: its name in the log, and in messages */
+};
+extern const struct travel_operation travel_operations[]; /* by enum travel_op */
+
 /* Everything is borrowed, and zero is the default.  A request never names a store. */
 struct travel_request {
     enum travel_op op;
@@ -51,18 +84,25 @@ struct travel_request {
     struct t4_slice key, range_end;    /* as in etcd; no key: all keys */
     /* Within that range, only these objects, such as "deployment/web" in "shop". */
     struct t4_slice object, name_space;
+    struct t4_slice etcd_prefix; /* where the objects are; empty: as the database says */
     /* travel_run() makes this from those two, and narrows the range to it.  May be NULL. */
     struct selection *selection;
-    int64_t limit, max_bytes;      /* for the lists of the report */
-    int64_t strategy;              /* T4_MERGE_* */
-    int64_t expires_ms;            /* FORK: from now */
-    struct t4_slice root_password; /* FORK: replaces all users with this root */
-    struct t4_slice source_proof;  /* MERGE: see travel_prove_access() */
+    struct t4_slice manager, labels; /* only such changes: see struct t4_filter */
+    int64_t limit, max_bytes;        /* for the lists of the report */
+    int64_t strategy;                /* T4_MERGE_* */
+    int64_t expires_ms;              /* FORK: from now */
+    struct t4_slice root_password;   /* FORK: replaces all users with this root */
+    struct t4_slice source_proof;    /* MERGE: see travel_prove_access() */
     bool keys_only, count_only, count_writes, skip_same;
     bool dry_run, with_users, keep_scripts;
     bool force, abort, keep_files;
     /* RESTORE, UNDO: write only keys that are missing now.  REVISIONS: only deletions. */
     bool deleted_only;
+    struct {
+        const char *accept; /* names of dangers, separated by commas */
+        bool one_revision;  /* even for several objects of a kind */
+        bool no_dependents; /* RESTORE: only list what a deletion took with it */
+    } change;               /* RESTORE, UNDO, MERGE */
 
     /* RESTORE, MERGE: write nothing if that would replace a change after this revision. */
     int64_t if_revision;
@@ -70,12 +110,14 @@ struct travel_request {
     const struct t4_slice *keys;          /* RESTORE, UNDO: instead of a range */
     const struct t4_slice *ours, *theirs; /* MERGE: conflicts with their own strategy */
     const int64_t *revisions;             /* REVISIONS: only these */
-    struct t4_slice user;                 /* REVISIONS: only this user's */
-    const char *text;                     /* MARK, UNMARK; CONTENTS: the grouping */
-    int64_t period_ms, depth;             /* CONTENTS */
-    int64_t buckets;                      /* ACTIVITY */
-    bool oldest_first, with_changes;      /* REVISIONS */
-    bool skip_routine;                    /* REVISIONS, DIFF */
+    size_t n_ranges;
+    const int64_t *ranges;           /* UNDO: pairs of a first and a last revision */
+    struct t4_slice user;            /* REVISIONS: only this user's */
+    const char *text;                /* MARK, UNMARK; CONTENTS: the grouping */
+    int64_t period_ms, depth;        /* CONTENTS */
+    int64_t buckets;                 /* ACTIVITY */
+    bool oldest_first, with_changes; /* REVISIONS */
+    bool skip_routine;               /* REVISIONS, DIFF */
     bool with_managers; /* of the transactions, in REVISIONS or with_origins */
     bool with_origins;  /* also report the transactions behind the listed keys */
     bool with_sizes, moment_only; /* WINDOW */
@@ -108,24 +150,37 @@ travel_has_name(const char *name)
     return name != NULL && name[0] != '\0';
 }
 
-static inline bool
-travel_op_reads_keys(enum travel_op op)
+static inline const char *
+travel_op_name(enum travel_op op)
 {
-    return op == TRAVEL_READ || op == TRAVEL_HISTORY || op == TRAVEL_DIFF ||
-           op == TRAVEL_REVISIONS || op == TRAVEL_ACTIVITY || op == TRAVEL_CONTENTS;
+    return travel_operations[op].name;
 }
 
 static inline bool
 travel_op_writes(enum travel_op op)
 {
-    return !travel_op_reads_keys(op) && op != TRAVEL_WINDOW && op != TRAVEL_LIST &&
-           op != TRAVEL_VERIFY;
+    return travel_operations[op].writes;
 }
 
 static inline bool
 travel_names_objects(const struct travel_request *q)
 {
     return q->object.len > 0 || q->name_space.len > 0;
+}
+
+static inline bool
+travel_filters_changes(const struct travel_request *q)
+{
+    return q->manager.len > 0 || q->labels.len > 0;
+}
+
+/* An undo of a period or a list of revisions, and not of the one revision `at`. */
+static inline bool
+travel_undoes_many(const struct travel_request *q)
+{
+    return q->op == TRAVEL_UNDO &&
+           (q->n_revisions > 0 || q->before.revision > 0 || q->before.time_ms > 0 ||
+            travel_has_name(q->before_mark));
 }
 
 static inline bool
@@ -146,15 +201,12 @@ travel_selects(const struct travel_request *q)
            (q->op == TRAVEL_DIFF && q->skip_routine);
 }
 
-/* True for a restore that is one transaction, and does not replace the whole database. */
+/* True for a restore that does not replace the whole database. */
 static inline bool
 travel_restores_keys(const struct travel_request *q)
 {
     return q->op == TRAVEL_RESTORE && travel_names_keys(q);
 }
-
-/* The name of the gRPC method, such as "Fork". */
-const char *travel_op_name(enum travel_op op);
 
 /* --- building a report -------------------------------------------------------------- */
 
@@ -172,6 +224,7 @@ t4_tally *travel_add_tally(t4_report *r);
 t4_warning *travel_add_warning(t4_report *r);
 t4_contents *travel_add_contents(t4_report *r);
 void travel_add_problem(t4_report *r, struct t4_slice text); /* copies it */
+void travel_add_danger(t4_report *r, struct t4_slice name);
 /* Returns a copy that belongs to the report. */
 const char *travel_text(t4_report *r, const char *text);
 

@@ -24,6 +24,7 @@ static const struct {
                               "is not a time, a revision or the label of a mark"},
     [CAUSE_UNKNOWN_FIELD] = {"unknown-field", "a field that this server does not know"},
     [CAUSE_OUTSIDE_RANGE] = {"outside-range", "outside the given range"},
+    [CAUSE_DANGER] = {"danger", NULL},
 };
 
 enum etcd_error

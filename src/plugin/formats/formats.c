@@ -7,6 +7,7 @@
 
 #include <string.h>
 
+#include "base/encode.h"
 #include "base/json_writer.h"
 #include "base/memory.h"
 
@@ -24,6 +25,7 @@ struct format {
 struct formats {
     size_t n;
     struct format at[FORMATS_MAX];
+    struct buffer prefix; /* not empty: the plugins are borrowed */
 };
 
 #define EACH_FORMAT(each, f)                                                             \
@@ -36,13 +38,14 @@ formats_role(const struct plugin *p, const char *role_name, struct t4_format_ops
 {
     t4_status st = plugin_role(p, T4_ROLE_FORMAT, role_name, ops, sizeof *ops, error);
 
-    if (st != T4_OK || (ops->name && ops->render &&
-                        (!ops->select || (ops->next && ops->selection_free))))
+    if (st != T4_OK ||
+        (ops->name && ops->render && (!ops->with_prefix || ops->prefix_free) &&
+         (!ops->select || (ops->next && ops->selection_free))))
         return st;
     error_set(error, T4_E_INVALID, "value format \"%s\": its table lacks a function",
               role_name);
     return error_hint(error, "set name and render; with select, also set next and "
-                             "selection_free");
+                             "selection_free; with with_prefix, also prefix_free");
 }
 
 /* Loads the first plugin that `list` names. */
@@ -100,9 +103,56 @@ formats_load(const char *dir, const char *names, const struct plugin_setting *se
 void
 formats_free(struct formats *f)
 {
-    while (f != NULL && f->n > 0)
-        plugin_unload(f->at[--f->n].plugin);
+    if (f == NULL)
+        return;
+    while (f->n > 0) {
+        struct format *format = &f->at[--f->n];
+
+        if (f->prefix.len == 0)
+            plugin_unload(format->plugin);
+        else if (format->ops.with_prefix != NULL)
+            format->ops.prefix_free(format->state);
+    }
+    buffer_free(&f->prefix);
     mem_free(f);
+}
+
+t4_status
+formats_with_prefix(const struct formats *f, struct t4_slice prefixes,
+                    struct formats **out, struct error *error)
+{
+    struct formats *copy;
+
+    *out = NULL;
+    if (prefixes.len == 0)
+        return T4_OK;
+    if (prefixes.len > FORMATS_PREFIX_MAX || !utf8_valid(prefixes))
+        return error_set(error, T4_E_INVALID,
+                         "etcd_prefix must be text of at most %d bytes",
+                         FORMATS_PREFIX_MAX);
+    copy = mem_zalloc(sizeof *copy);
+    buffer_append_slice(&copy->prefix, prefixes);
+    EACH_FORMAT (format, f) {
+        t4_status st = T4_OK;
+
+        copy->at[copy->n] = *format;
+        if (format->ops.with_prefix != NULL)
+            st = format->ops.with_prefix(format->state, &(struct t4_call){.error = error},
+                                         prefixes, &copy->at[copy->n].state);
+        if (st != T4_OK) {
+            formats_free(copy);
+            return st;
+        }
+        copy->n++;
+    }
+    *out = copy;
+    return T4_OK;
+}
+
+struct t4_slice
+formats_prefix(const struct formats *f)
+{
+    return f != NULL ? buffer_slice(&f->prefix) : slice_of("", 0);
 }
 
 /* --- names and values --------------------------------------------------------------- */
@@ -218,6 +268,43 @@ formats_examine(const struct formats *f, const struct t4_change *change, uint32_
     return false;
 }
 
+bool
+formats_links(const struct formats *f, const struct t4_row *row, t4_link_fn *fn,
+              void *arg)
+{
+    EACH_FORMAT (format, f) {
+        t4_status st = format->ops.links != NULL
+                           ? format->ops.links(format->state, row, fn, arg)
+                           : T4_E_NOTFOUND;
+
+        if (st != T4_E_NOTFOUND)
+            return st == T4_OK;
+    }
+    return true;
+}
+
+t4_status
+formats_export(const struct formats *f, const struct t4_export *change,
+               struct buffer *out, struct error *error)
+{
+    size_t length = change->before.value.len + change->after.value.len;
+
+    EACH_FORMAT (format, f) {
+        struct rendering r = {out, formats_render_bound(length), false};
+        t4_status st = T4_E_NOTFOUND;
+
+        buffer_clear(out);
+        if (format->ops.export_change != NULL)
+            st = format->ops.export_change(
+                format->state, &(struct t4_call){.error = error}, change, take_part, &r);
+        if (r.is_too_long)
+            return error_set(error, T4_E_NOSPACE, "it is too large");
+        if (st != T4_E_NOTFOUND)
+            return st;
+    }
+    return error_set(error, T4_E_NOTFOUND, "no value format knows it");
+}
+
 t4_status
 formats_review(const struct formats *f, const struct t4_review *review,
                struct error *error)
@@ -234,6 +321,52 @@ formats_review(const struct formats *f, const struct t4_review *review,
                              why.message[0] != '\0' ? why.message : status_text(st));
     }
     return T4_OK;
+}
+
+t4_status
+formats_match(const struct formats *f, const struct t4_filter *filter,
+              const struct t4_change *change, uint32_t *verdict, struct error *error)
+{
+    EACH_FORMAT (format, f) {
+        t4_status st = T4_E_NOTFOUND;
+
+        if (format->ops.match != NULL)
+            st = format->ops.match(format->state, &(struct t4_call){.error = error},
+                                   filter, change, verdict);
+        if (st != T4_E_NOTFOUND)
+            return st;
+    }
+    *verdict = T4_MATCH_NO;
+    if (change != NULL)
+        return T4_OK;
+    error_set(error, T4_E_INVALID, "no value format can select by manager or label");
+    return error_hint(error, "check the setting value-formats");
+}
+
+t4_status
+formats_reverse(const struct formats *f, const struct t4_reversal *reversal,
+                struct buffer *out, uint32_t *outcome, struct error *error)
+{
+    size_t length = reversal->before.value.len + reversal->now.value.len;
+
+    EACH_FORMAT (format, f) {
+        struct rendering r = {out, formats_render_bound(length), false};
+        struct error why = {0};
+        t4_status st = T4_E_NOTFOUND;
+
+        buffer_clear(out);
+        *outcome = 0;
+        if (format->ops.reverse != NULL)
+            st = format->ops.reverse(format->state, &(struct t4_call){.error = &why},
+                                     reversal, take_part, &r, outcome);
+        if (st == T4_E_NOTFOUND || r.is_too_long)
+            continue;
+        if (st == T4_OK)
+            return st;
+        return error_set(error, st, "%s cannot reverse a change: %s", format->name,
+                         why.message[0] != '\0' ? why.message : status_text(st));
+    }
+    return T4_E_NOTFOUND;
 }
 
 /* --- selections --------------------------------------------------------------------- */

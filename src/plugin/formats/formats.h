@@ -24,6 +24,15 @@ t4_status formats_load(const char *dir, const char *names,
                        const struct plugin_setting *settings, size_t n_settings,
                        struct formats **out, struct error *error);
 void formats_free(struct formats *f);
+/*
+ * The same formats for objects below other prefixes.  Free *out before the formats that were
+ * loaded.  It is NULL if `prefixes` is empty.  Does not block.
+ */
+#define FORMATS_PREFIX_MAX 16384
+t4_status formats_with_prefix(const struct formats *f, struct t4_slice prefixes,
+                              struct formats **out, struct error *error);
+/* Empty unless `f` comes from formats_with_prefix(). */
+struct t4_slice formats_prefix(const struct formats *f);
 /* Copies a role's table.  INVALID: a required function is missing. */
 t4_status formats_role(const struct plugin *p, const char *role_name,
                        struct t4_format_ops *ops, struct error *error);
@@ -51,9 +60,24 @@ size_t formats_render_bound(size_t length);
 bool formats_examine(const struct formats *f, const struct t4_change *change,
                      uint32_t wanted, struct t4_write *out);
 
+/* Reports an object's T4_LINK_*.  False: its value hides some of them. */
+bool formats_links(const struct formats *f, const struct t4_row *row, t4_link_fn *fn,
+                   void *arg);
+/* Replaces `out` with a manifest, with commands, or with nothing.  DENIED: it has a secret. */
+t4_status formats_export(const struct formats *f, const struct t4_export *change,
+                         struct buffer *out, struct error *error);
+
 /* Lets every format warn about a restore. */
 t4_status formats_review(const struct formats *f, const struct t4_review *review,
                          struct error *error);
+
+/* Sets a T4_MATCH_*.  A NULL change only checks the filter.  INVALID: it cannot be used. */
+t4_status formats_match(const struct formats *f, const struct t4_filter *filter,
+                        const struct t4_change *change, uint32_t *verdict,
+                        struct error *error);
+/* Replaces `out` with the reversed value.  NOTFOUND: no format can merge these values. */
+t4_status formats_reverse(const struct formats *f, const struct t4_reversal *reversal,
+                          struct buffer *out, uint32_t *outcome, struct error *error);
 
 /* --- selections: one thread at a time ----------------------------------------------- */
 

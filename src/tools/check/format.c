@@ -293,10 +293,17 @@ take_warning(void *arg, struct t4_slice key, const char *text)
 }
 
 static void
+take_danger(void *arg, struct t4_slice key, const char *name, const char *text)
+{
+    (void)name;
+    take_warning(arg, key, text);
+}
+
+static void
 try_review(struct bench *b, const struct trial *t)
 {
-    struct t4_review review = {sizeof review, 0,   t->row, t->n, b, deny_scan,
-                               take_warning,  NULL};
+    struct t4_review review = {sizeof review, 0,    t->row,     t->n, b, deny_scan,
+                               take_warning,  NULL, take_danger};
 
     bench_status(b, t->ops.review(bench_state(b), &(struct t4_call){0}, &review), T4_OK,
                  "review()");
