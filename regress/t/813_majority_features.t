@@ -17,6 +17,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import t4test
 from clustertest import Cluster, retry, wait_for
+from diskfault import Disk
 from etcdclient import api
 from fleettest import FleetMember
 from reseedtest import directories, endpoints, reseed, t4, wipe
@@ -80,6 +81,9 @@ def lone_survivor(cluster):
     put(c, b"survivor's")
     keys(c)
     kill([a, b, c])
+    disks = [Disk(a), Disk(b)]
+    for disk in disks:
+        disk.says("copy")  # so that they keep their own history
     restart([a, b], "--member-wait=1s")
     lost = put(a, b"lost")
     assert lost > JUMP
@@ -90,8 +94,15 @@ def lone_survivor(cluster):
         on_store(cluster, "recover", "--alone", "--accept-loss", status=2)
         assert "may be lost: acknowledged writes" in on_store(cluster, "recover", "--alone", "--take-over-now")
         assert put(c, b"alone") > lost + JUMP
+    wait_for("the new term", lambda: all(os.path.exists(disk.path + ".hung") for disk in disks))
+    with c.frozen():  # a restart makes them forget it, and they elect each other in a still higher term
+        kill([a, b])
+        restart([a, b])
+        put(a, b"lost")
     wait_for("the old voters", lambda: not a.leads() and not b.leads())
     put(c, b"later")
+    for disk in disks:
+        disk.good()
     for server in (a, b):
         server.store.control()
     for server in settle(cluster):
