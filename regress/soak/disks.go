@@ -40,13 +40,15 @@ func eventually(d time.Duration, ok func() bool) bool {
 // A diskFault returns whether it did something, and what is left to do once x has caught up.
 type diskFault func(r *round, g *rand.Rand, x *node) (done bool, after func())
 
-// caughtUp is true once x has served a linearizable read and a write, and so has all that was committed.
-func (r *round) caughtUp(x *node) bool {
+func (r *round) caughtUp(x *node) bool { return r.serves(x) && (!r.isFleet() || r.hasAwakeOnes(x)) }
+
+// serves is true once x has served a linearizable read and a write, and so has all that was committed.
+func (r *round) serves(x *node) bool {
 	if ready, _ := x.page("", "/readyz"); !ready {
 		return false
 	}
 	_, err := r.get(x, &pb.RangeRequest{Key: []byte("/probe")})
-	return err == nil && r.put(x, "/probe", 0, 0) == nil && (!r.isFleet() || r.hasAwakeOnes(x))
+	return err == nil && r.put(x, "/probe", 0, 0) == nil
 }
 
 // directories returns those of the server's databases, its own first.
@@ -70,14 +72,18 @@ func badDisk(fault diskFault) func(*round, *rand.Rand) bool {
 			if done && r.awaitHealing(x) && after != nil {
 				after()
 			}
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			for _, s := range r.badDisks {
-				s.close()
-			}
+			r.closeBadDisks()
 		}()
 		return done
 	})
+}
+
+func (r *round) closeBadDisks() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range r.badDisks {
+		s.close()
+	}
 }
 
 // awaitHealing gives up only when the faults have ended. The round then waits for all servers.
@@ -303,16 +309,18 @@ func (r *round) someImage(g *rand.Rand, x *node) string {
 	return x.images[len(x.images)-1]
 }
 
+func (x *node) goBack(image string) {
+	x.r.say("%s set back to %s", x.name, image)
+	must(os.RemoveAll(x.dir))
+	copyBlocks(image, x.dir)
+}
+
 func (r *round) setBack(g *rand.Rand, x *node) (bool, func()) {
 	image := r.someImage(g, x)
 	if image == "" {
 		return false, nil
 	}
-	r.crash(g, x, func() {
-		r.say("%s set back to %s", x.name, image)
-		must(os.RemoveAll(x.dir))
-		copyBlocks(image, x.dir)
-	})
+	r.crash(g, x, func() { x.goBack(image) })
 	return true, nil
 }
 
@@ -347,12 +355,7 @@ func (r *round) clone(g *rand.Rand, x *node) (bool, func()) {
 		steps = append(steps, func(g *rand.Rand) { r.burst(g, twin) })
 	}
 	for _, step := range steps {
-		own := rand.New(rand.NewSource(g.Int63()))
-		clients.Go(func() {
-			for !over.Load() {
-				step(own)
-			}
-		})
+		repeat(g, &clients, &over, step)
 	}
 	if !twin.wait(time.Duration(2000+g.Intn(5000))*time.Millisecond) && cut != nil {
 		twin.partition(nil, nil)

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -101,13 +100,26 @@ func (r *round) collectAndVerify(url string) {
 	}
 }
 
+func (r *round) stopAll() { together(r.nodes, func(x *node) { x.end(syscall.SIGTERM) }) }
+
+// A single server refuses the store of voters. So this copies what they left there, and switches them off.
+func (r *round) leaveVotes() {
+	if out, err := r.t4("check", nil, "restore", fmt.Sprint("--to-revision=", r.h.now()), "--from="+r.url, "--data-dir=voted.data"); err != nil {
+		r.fail("lost-write", "after a clean stop of the voters: %s", out)
+	} else {
+		r.keep(copyOf{"voted", r.h.now(), nil})
+	}
+	r.wantsVotes.Store(false)
+	together(r.nodes, (*node).start)
+	r.settle()
+	r.stopAll()
+}
+
 // All servers stop at once. The bucket must then have everything, for a server without a disk.
 func (r *round) offlineChecks() {
-	var wg sync.WaitGroup
-	for _, x := range r.nodes {
-		wg.Go(func() { x.end(syscall.SIGTERM) })
+	if r.stopAll(); r.wantsVotes.Load() {
+		r.leaveVotes()
 	}
-	wg.Wait()
 	if r.collectAndVerify(r.url); r.isFleet() {
 		r.checkTenantsOffline()
 	}

@@ -99,7 +99,11 @@ func (r *round) setUpFleet(g *rand.Rand) bool {
 	must(os.WriteFile(r.dir+"/password", []byte("pw"), 0o600))
 	r.stop.Store(true) // no faults yet, so commands must succeed soon
 	defer r.stop.Store(false)
-	r.url = r.create(g, r.database, "--no-auth", "--lua")
+	flags := []string{"--no-auth", "--lua"}
+	if r.mayVote() { // a database that may sleep keeps the lock
+		flags = append(flags, "--sleep=never")
+	}
+	r.url = r.create(g, r.database, flags...)
 	for i := 0; i < firstTenants && len(r.found) == 0; i++ {
 		r.createTenant(g, nil)
 	}

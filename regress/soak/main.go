@@ -6,6 +6,7 @@ package main
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand"
 	"net"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"sort"
 	"strings"
 	"sync"
@@ -22,21 +24,25 @@ import (
 )
 
 var (
-	t4Bin    = flag.String("t4", "t4", "the program")
-	oldBin   = flag.String("old-t4", "", "another version; each start then picks one of the two")
-	seed     = flag.Int64("seed", 1, "seed of the first round; the next rounds count up")
-	rounds   = flag.Int("rounds", 1, "rounds, each with a new cluster")
-	duration = flag.Duration("time", 60*time.Second, "time under faults in each round")
-	servers  = flag.Int("servers", 0, "0: 3, 2 or 5 by the seed")
-	workDir  = flag.String("dir", os.TempDir(), "for data and logs; failed rounds stay there")
-	faults   = flag.String("faults", "", "only these faults, separated by commas; -NAME leaves one out")
-	ops      = flag.String("ops", "", "the same for operations")
-	extra    = flag.String("flags", "", "more flags for the servers, separated by blanks")
-	ignore   = flag.String("ignore", "", "kinds of findings that are known, separated by commas: they are only counted")
-	wait     = flag.String("member-wait", "", "forever or 12s; default: by the seed")
-	fleet    = flag.String("fleet", "", "yes or no; default: by the seed")
-	keep     = flag.Bool("keep", false, "also keep the folders of rounds without a finding")
-	inside   = flag.String("inside", "", "internal: the namespace")
+	t4Bin     = flag.String("t4", "t4", "the program")
+	oldBin    = flag.String("old-t4", "", "another version; each start then picks one of the two")
+	seed      = flag.Int64("seed", 1, "seed of the first round; the next rounds count up")
+	rounds    = flag.Int("rounds", 1, "rounds, each with a new cluster")
+	duration  = flag.Duration("time", 60*time.Second, "time under faults in each round")
+	servers   = flag.Int("servers", 0, "0: 3, 2 or 5 by the seed")
+	workDir   = flag.String("dir", os.TempDir(), "for data and logs; failed rounds stay there")
+	faults    = flag.String("faults", "", "only these faults, separated by commas; -NAME leaves one out")
+	ops       = flag.String("ops", "", "the same for operations")
+	extra     = flag.String("flags", "", "more flags for the servers, separated by blanks")
+	ignore    = flag.String("ignore", "", "kinds of findings that are known, separated by commas: they are only counted")
+	wait      = flag.String("member-wait", "", "forever or 12s; default: by the seed")
+	fleet     = flag.String("fleet", "", "yes or no; default: by the seed")
+	elections = flag.String("elections", "", "lock, majority, or both with switches; default: by the seed")
+	story     = flag.String("story", "", "fixed steps instead of random faults; implies -plain")
+	plain     = flag.Bool("plain", false, "no seal, users, replica or fleet, and the default --member-wait")
+	first     = flag.Bool("first", false, "exit at the first finding")
+	keep      = flag.Bool("keep", false, "also keep the folders of rounds without a finding")
+	inside    = flag.String("inside", "", "internal: the namespace")
 )
 
 const (
@@ -119,6 +125,9 @@ type round struct {
 	url         string          // of the workloads' database
 	database    string          // its name in a fleet, or ""
 	tenants     []*tenant       // its neighbours
+	elections   string          // lock, majority or both
+	wantsVotes  atomic.Bool     // the flag of servers that start now
+	stage       sync.RWMutex    // a directed fault excludes all other faults and operations
 }
 
 func (r *round) isFleet() bool { return r.database != "" }
@@ -141,6 +150,9 @@ func (r *round) fail(kind, f string, a ...any) {
 	if n <= 2 {
 		fmt.Printf("%s seed %d FAULT %s: %.700s\n", stamp(), r.seed, kind, fmt.Sprintf(f, a...))
 	}
+	if *first {
+		os.Exit(1)
+	}
 }
 
 func pick[T any](g *rand.Rand, xs ...T) T { return xs[g.Intn(len(xs))] }
@@ -153,6 +165,57 @@ func tally(m map[string]int) string {
 	}
 	sort.Strings(s)
 	return strings.Join(s, " ")
+}
+
+// repeat calls fn in the background, with random numbers of its own.
+func repeat(g *rand.Rand, wg *sync.WaitGroup, until *atomic.Bool, fn func(*rand.Rand)) {
+	own := rand.New(rand.NewSource(g.Int63()))
+	wg.Go(func() {
+		for !until.Load() {
+			fn(own)
+		}
+	})
+}
+
+func (r *round) chooseSettings(g *rand.Rand) {
+	n := pick(g, 3, 3, 3, 2, 5)
+	if *servers != 0 {
+		n = *servers
+	}
+	if r.elections = *elections; r.elections == "" {
+		r.elections = "lock"
+		if n > 2 && *oldBin == "" {
+			r.elections = pick(g, "lock", "majority", "both", "both")
+		}
+	} else if r.mayVote() {
+		n = max(n, 3)
+	}
+	r.sealed, r.auth = g.Intn(3) == 0, g.Intn(2) == 0
+	r.flags = append([]string{
+		"--checkpoint-interval=" + pick(g, "100ms", "300ms", "1s", "3s"),
+		"--history-retention=" + pick(g, "0", "2s", "10s", "1h"),
+		"--upload-max-age=" + pick(g, "10ms", "200ms", "2s", "10s"),
+		"--wal-keep-bytes=" + pick(g, "0", "0", "1GiB"),
+		"--leadership-lease=" + pick(g, "1s", "2s"),
+		"--memory-limit=" + pick(g, "0", "64MiB", "128MiB"), // small memtables reach the engine
+	}, strings.Fields(*extra)...)
+	r.size, r.replica = n, n > 2 && g.Intn(4) == 0
+	if *plain {
+		r.sealed, r.auth, r.replica = false, false, false
+	}
+	if r.elections == "lock" {
+		r.flags = slices.Insert(r.flags, 0, "--follower-wait-mode="+pick(g, "quorum", "quorum", "quorum", "all", "none"))
+	} else {
+		r.replica = r.replica && n > 3
+		r.wantsVotes.Store(r.elections == "majority" || g.Intn(2) == 0)
+	}
+	if r.forever = r.seed%3 != 0 && !*plain; *wait != "" {
+		r.forever = *wait == "forever"
+	}
+	if *fleet == "yes" || (*fleet == "" && *oldBin == "" && !*plain && r.seed%4 == 0) {
+		r.database = "soak"
+		r.flags = append([]string{"--fleet", "--serve-branches", "--database-domain=" + domain, "--sleep-after=" + pick(g, "200ms", "500ms", "1s")}, r.flags...)
+	}
 }
 
 func runRound(seed int64) bool {
@@ -174,29 +237,9 @@ func runRound(seed int64) bool {
 	go srv.Serve(l)
 	defer srv.Close()
 
-	n := pick(g, 3, 3, 3, 2, 5)
-	if *servers != 0 {
-		n = *servers
-	}
-	r.sealed, r.auth = g.Intn(3) == 0, g.Intn(2) == 0
-	r.flags = append([]string{
-		"--checkpoint-interval=" + pick(g, "100ms", "300ms", "1s", "3s"),
-		"--history-retention=" + pick(g, "0", "2s", "10s", "1h"),
-		"--upload-max-age=" + pick(g, "10ms", "200ms", "2s", "10s"),
-		"--wal-keep-bytes=" + pick(g, "0", "0", "1GiB"),
-		"--follower-wait-mode=" + pick(g, "quorum", "quorum", "quorum", "all", "none"),
-		"--leadership-lease=" + pick(g, "1s", "2s"),
-		"--memory-limit=" + pick(g, "0", "64MiB", "128MiB"), // small memtables reach the engine
-	}, strings.Fields(*extra)...)
-	r.size, r.replica = n, n > 2 && g.Intn(4) == 0
-	if r.forever = seed%3 != 0; *wait != "" {
-		r.forever = *wait == "forever"
-	}
-	if *fleet == "yes" || (*fleet == "" && *oldBin == "" && seed%4 == 0) {
-		r.database = "soak"
-		r.flags = append([]string{"--fleet", "--serve-branches", "--database-domain=" + domain, "--sleep-after=" + pick(g, "200ms", "500ms", "1s")}, r.flags...)
-	}
-	about := fmt.Sprintf("seed %d: %d servers sealed=%v auth=%v replica=%v forever=%v %s", seed, n, r.sealed, r.auth, r.replica, r.forever, strings.Join(r.flags, " "))
+	r.chooseSettings(g)
+	n := r.size
+	about := fmt.Sprintf("seed %d: %d servers elections=%s sealed=%v auth=%v replica=%v forever=%v %s", seed, n, r.elections, r.sealed, r.auth, r.replica, r.forever, strings.Join(r.flags, " "))
 	r.say("%s", about)
 	fmt.Println(stamp(), about)
 	if r.sealed {
@@ -209,44 +252,32 @@ func runRound(seed int64) bool {
 		x.start()
 	}
 	if (!r.isFleet() || r.setUpFleet(g)) && r.waitReady(40*time.Second) && r.setUp() {
-		var clients, nemeses, watchers sync.WaitGroup
-		spawn := func(wg *sync.WaitGroup, until *atomic.Bool, fn func(*rand.Rand)) {
-			own := rand.New(rand.NewSource(g.Int63()))
-			wg.Go(func() {
-				for !until.Load() {
-					fn(own)
-				}
-			})
-		}
+		var clients, watchers sync.WaitGroup
 		for _, x := range r.nodes {
-			spawn(&watchers, &r.over, r.fullWatcher(x))
-			spawn(&clients, &r.done, r.readerAt(x))
+			repeat(g, &watchers, &r.over, r.fullWatcher(x))
+			repeat(g, &clients, &r.done, r.readerAt(x))
 			for range 6/n + 1 { // each stays with one server, so that a dead one does not stop the load
-				spawn(&clients, &r.done, func(g *rand.Rand) { r.writer(g, x) })
+				repeat(g, &clients, &r.done, func(g *rand.Rand) { r.writer(g, x) })
 			}
 		}
-		spawn(&watchers, &r.over, r.roamingWatcher)
+		repeat(g, &watchers, &r.over, r.roamingWatcher)
 		for _, w := range []func(*rand.Rand){r.versions, r.counter, r.counter, r.leaser, r.leaser, r.locker, r.locker, r.locker, r.users} {
-			spawn(&clients, &r.done, w)
+			repeat(g, &clients, &r.done, w)
 		}
-		spawn(&nemeses, &r.stop, r.chooser("fault", *faults, faultList, 200, 2500))
-		spawn(&nemeses, &r.stop, r.chooser("fault", *faults, faultList, 1000, 8000))
-		spawn(&nemeses, &r.stop, r.chooser("op", *ops, opList, 100, 1200))
-		spawn(&nemeses, &r.stop, r.chooser("op", *ops, opList, 100, 1200))
 		if r.isFleet() {
 			for _, x := range r.nodes {
-				spawn(&clients, &r.done, func(g *rand.Rand) { r.burst(g, x) })
+				repeat(g, &clients, &r.done, func(g *rand.Rand) { r.burst(g, x) })
 			}
-			spawn(&clients, &r.done, r.trespass)
-			spawn(&nemeses, &r.stop, r.chooser("op", *ops, fleetOpList, 100, 1500))
-			spawn(&nemeses, &r.stop, r.chooser("op", *ops, fleetOpList, 100, 1500))
+			repeat(g, &clients, &r.done, r.trespass)
 		}
-		time.Sleep(*duration)
-		r.stop.Store(true)
-		nemeses.Wait()
+		if *story != "" {
+			stories[*story](r, g)
+		} else {
+			r.randomFaults(g, *faults, *ops)
+		}
 		r.say("faults have ended")
 		r.diskMu.Lock() // the last bad disk may need another restart
-		healed := r.waitReady(75 * time.Second)
+		healed := r.waitReady(75*time.Second) && (!r.mayVote() || r.settle() != nil)
 		r.done.Store(true)
 		clients.Wait()
 		if healed {
@@ -271,6 +302,7 @@ func runRound(seed int64) bool {
 			r.counts["sleeps"] += strings.Count(x.log(), " INFO sleeping ")
 		}
 		x.partition(nil, nil)
+		r.counts["switches"] += strings.Count(x.log(), " elects the leader")
 	}
 	r.excuseLoss()
 	fmt.Printf("%s seed %d done: %s\n", stamp(), seed, tally(r.counts))
@@ -285,16 +317,24 @@ func runRound(seed int64) bool {
 	return false
 }
 
+func checkChoice(name string, choices ...string) {
+	if value := flag.Lookup(name).Value.String(); value != "" && !slices.Contains(choices, value) {
+		fmt.Printf("-%s must be one of: %s\n", name, strings.Join(choices, ", "))
+		os.Exit(2)
+	}
+}
+
 func main() {
 	flag.Parse()
-	if *wait != "" && *wait != "forever" && *wait != "12s" {
-		fmt.Println("-member-wait must be forever or 12s")
+	checkChoice("member-wait", "forever", "12s")
+	checkChoice("fleet", "yes", "no")
+	checkChoice("elections", "lock", "majority", "both")
+	checkChoice("story", slices.Sorted(maps.Keys(stories))...)
+	if _, err := findKubernetes(); *story != "" && err != nil {
+		fmt.Println("stories need kube-apiserver in PATH or in T4_KUBE_APISERVER:", err)
 		os.Exit(2)
 	}
-	if *fleet != "" && *fleet != "yes" && *fleet != "no" {
-		fmt.Println("-fleet must be yes or no")
-		os.Exit(2)
-	}
+	*plain = *plain || *story != ""
 	if *inside == "" {
 		os.Exit(outer())
 	}

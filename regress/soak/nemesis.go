@@ -21,7 +21,7 @@ type action struct {
 	fn     func(*round, *rand.Rand) bool
 }
 
-func (r *round) chooser(kind, only string, all []action, lo, hi int) func(*rand.Rand) {
+func (r *round) chooser(kind, only string, all []action, stage sync.Locker, lo, hi int) func(*rand.Rand) {
 	var list []action
 	names := strings.Split(only, ",")
 	for _, a := range all {
@@ -30,12 +30,38 @@ func (r *round) chooser(kind, only string, all []action, lo, hi int) func(*rand.
 		}
 	}
 	return func(g *rand.Rand) {
-		if nap(g, lo, hi); len(list) > 0 && !r.stop.Load() {
+		eventually(time.Duration(lo+g.Intn(hi-lo+1))*time.Millisecond, r.stop.Load)
+		if len(list) == 0 {
+			return
+		}
+		stage.Lock()
+		defer stage.Unlock()
+		if !r.stop.Load() {
 			if a := pick(g, list...); a.fn(r, rand.New(rand.NewSource(g.Int63()))) {
 				r.count(kind + ":" + a.name)
 			}
 		}
 	}
+}
+
+// randomFaults runs the chosen faults and operations, several at once, for the round's time.
+func (r *round) randomFaults(g *rand.Rand, faults, ops string) {
+	var nemeses sync.WaitGroup
+	shared := r.stage.RLocker()
+	repeat(g, &nemeses, &r.stop, r.chooser("fault", faults, faultList, shared, 200, 2500))
+	repeat(g, &nemeses, &r.stop, r.chooser("fault", faults, faultList, shared, 1000, 8000))
+	if ms := int(min(*duration, time.Minute).Milliseconds()); r.mayVote() {
+		repeat(g, &nemeses, &r.stop, r.chooser("fault", faults, directedList, &r.stage, ms/4, ms/2))
+	}
+	for range 2 {
+		repeat(g, &nemeses, &r.stop, r.chooser("op", ops, opList, shared, 100, 1200))
+		if r.isFleet() {
+			repeat(g, &nemeses, &r.stop, r.chooser("op", ops, fleetOpList, shared, 100, 1500))
+		}
+	}
+	time.Sleep(*duration)
+	r.stop.Store(true)
+	nemeses.Wait()
 }
 
 // victim is the leader half of the time.
@@ -176,7 +202,7 @@ var faultList = []action{
 			return false
 		}
 		defer x.netBusy.Unlock()
-		others := slices.DeleteFunc(slices.Clone(r.nodes), func(y *node) bool { return y == x })
+		others := without(r.nodes, x)
 		if g.Intn(2) == 0 {
 			others = []*node{pick(g, others...)}
 		}
@@ -210,6 +236,12 @@ var faultList = []action{
 	{"outage", 2, func(r *round, g *rand.Rand) bool {
 		return r.storeFault(g, pick(g, storeFault{outage: true}, storeFault{hang: true}))
 	}},
+	{"blackout", 2, func(r *round, g *rand.Rand) bool {
+		defer r.dropBucket(pick(g, r.nodes, without(r.nodes, r.victim(g))))()
+		nap(g, 500, 8000)
+		return true
+	}},
+	{"switch", 8, (*round).switchMode},
 	{"slow", 2, func(r *round, g *rand.Rand) bool {
 		return r.storeFault(g, storeFault{latency: pick[time.Duration](g, 30, 150, 600) * time.Millisecond})
 	}},

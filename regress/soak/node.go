@@ -46,6 +46,7 @@ type node struct {
 	damaged       atomic.Bool // it may stop at any time, when it meets a flipped bit
 	moved         atomic.Bool
 	twin          atomic.Pointer[node] // its clone or its original
+	flags         []string             // [busy] beside those of the round
 	born          time.Time            // of a clone
 }
 
@@ -129,6 +130,9 @@ func (x *node) start() {
 	args := append([]string{"netns", "exec", x.ns(), bin, "run", "--name=" + x.member, "--data-dir=" + x.dir, "--listen=" + x.addr(),
 		"--peer-listen=" + x.ip + ":3380", "--metrics-addr=" + x.ip + ":3381", "--object-store=" + storeURL, "--segment-size=1MiB", "--bcrypt-cost=4",
 		"--call-key-prefix=/_call/", "--watch-progress-notify-interval=100ms", "--object-store-timeout=4s", "--shutdown-grace=1s"}, r.flags...)
+	if args = append(args, x.flags...); r.wantsVotes.Load() {
+		args = append(args, "--elections=majority")
+	}
 	if r.sealed {
 		args = append(args, "--plugin-option=seal.refresh=1s")
 	}
@@ -251,8 +255,27 @@ func (x *node) partition(in, out []*node) {
 	for _, y := range out {
 		t += "ip daddr " + y.ip + " drop\n"
 	}
-	c := exec.Command("ip", "netns", "exec", x.ns(), "nft", "-f", "-")
-	c.Stdin = strings.NewReader(t + "}\n}\n")
+	nft(x.ns(), t+"}\n}\n")
+}
+
+// dropBucket drops all packets between these servers and the bucket. Calls may overlap.
+func (r *round) dropBucket(nodes []*node) (heal func()) {
+	table, in, out := fmt.Sprint("table ip bucket", r.uniq.Add(1)), "", ""
+	for _, x := range nodes {
+		in += "ip saddr " + x.ip + " tcp dport 9000 drop\n"
+		out += "ip daddr " + x.ip + " tcp sport 9000 drop\n"
+	}
+	nft(*inside, table+" { chain i { type filter hook input priority 0;\n"+in+"}\nchain o { type filter hook postrouting priority 0;\n"+out+"}\n}\n")
+	r.say("the bucket drops the packets of %v", names(nodes))
+	return func() {
+		nft(*inside, "delete "+table+"\n")
+		r.say("the bucket is back for %v", names(nodes))
+	}
+}
+
+func nft(namespace, rules string) {
+	c := exec.Command("ip", "netns", "exec", namespace, "nft", "-f", "-")
+	c.Stdin = strings.NewReader(rules)
 	if out, err := c.CombinedOutput(); err != nil {
 		panic(fmt.Sprintf("nft: %v: %s", err, out))
 	}
@@ -265,7 +288,12 @@ func (x *node) page(database, path string) (bool, string) {
 	if database != "" {
 		path = "/db/" + database + path
 	}
-	resp, err := web.Get("http://" + x.ip + ":3381" + path)
+	q, err := http.NewRequest("GET", "http://"+x.ip+":3381"+path, nil)
+	must(err)
+	if token := x.r.token.Load().(string); token != "" && database == x.r.database {
+		q.Header.Set("Authorization", token)
+	}
+	resp, err := web.Do(q)
 	if err != nil {
 		return false, err.Error()
 	}

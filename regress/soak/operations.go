@@ -81,6 +81,18 @@ func (r *round) hash(x *node, rev int64) bool {
 	return err == nil
 }
 
+func (r *round) moveLead(to *node) bool {
+	x := r.leader("")
+	if x == nil || x == to {
+		return false
+	}
+	ctx, cancel := r.asOwner()
+	defer cancel()
+	_, err := pb.NewMaintenanceClient(x.server).MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: r.memberID(to)})
+	r.say("move the lead from %s to %s: %v", x.name, to.name, err)
+	return err == nil
+}
+
 var opList = []action{
 	{"compact", 4, func(r *round, g *rand.Rand) bool {
 		x, rev := r.any(g), r.past(g)
@@ -252,16 +264,6 @@ var opList = []action{
 		_, err := r.t4("cli", nil, "store", "keys", "--reseal", "--object-store="+r.url)
 		return err == nil
 	}},
-	{"move", 3, func(r *round, g *rand.Rand) bool {
-		x, to := r.leader(""), r.any(g)
-		if x == nil || x == to {
-			return false
-		}
-		ctx, cancel := r.asOwner()
-		defer cancel()
-		_, err := pb.NewMaintenanceClient(x.server).MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: r.memberID(to)})
-		r.say("move the lead from %s to %s: %v", x.name, to.name, err)
-		return err == nil
-	}},
+	{"move", 3, func(r *round, g *rand.Rand) bool { return r.moveLead(r.any(g)) }},
 	{"remove", 1, badDisk((*round).remove)},
 }

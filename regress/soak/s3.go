@@ -19,6 +19,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -40,16 +41,18 @@ type storeFault struct {
 type trap struct {
 	method, key string
 	after       bool
+	content     func([]byte) bool // if set, the stored object must satisfy it
 	fn          func(who string)
 }
 
 type store struct {
-	mu     sync.Mutex
-	obj    map[string]*object
-	faults map[string]*storeFault // by caller; "*" is everybody but the checker
-	trap   *trap
-	rnd    *rand.Rand
-	log    io.Writer
+	mu       sync.Mutex
+	obj      map[string]*object
+	faults   map[string]*storeFault // by caller; "*" is everybody but the checker
+	trap     *trap
+	rnd      *rand.Rand
+	log      io.Writer
+	requests atomic.Int64
 }
 
 func (s *store) setFault(who string, f *storeFault) {
@@ -81,6 +84,9 @@ func (s *store) spring(who, method, key string, after bool) {
 	s.mu.Lock()
 	t := s.trap
 	hit := t != nil && who[0] == 'n' && t.method == method && t.after == after && strings.Contains(key, t.key)
+	if hit && t.content != nil {
+		hit = s.obj[key] != nil && t.content(s.obj[key].data)
+	}
 	if hit {
 		s.trap = nil
 	}
@@ -110,6 +116,7 @@ func failure(code int, name string) answer {
 }
 
 func (s *store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.requests.Add(1)
 	_, who, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
 	who, _, _ = strings.Cut(who+"?/", "/")
 	who = strings.TrimSuffix(who, "?")
