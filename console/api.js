@@ -10,7 +10,7 @@ const ROOT = "../t4/v1";
 const OPAQUE = ["args", "result", "details"];
 
 // session.js fills this in. login() resolves once there is a new token.
-export const auth = { token: null, login: null, database: null };
+export const auth = { token: null, login: null, database: null, isStandby: false };
 
 // An RFC 9457 problem. `detail` says what to do.
 export class Problem extends Error {
@@ -67,6 +67,7 @@ function connectionLost(method, cause) {
 }
 
 async function send(method, path, { query, body, headers, signal }) {
+  if (auth.isStandby && method === "GET" && path.startsWith("/keys")) query = { ...query, serializable: true };
   const url = ROOT + path + queryString(query).replace("?", path.includes("?") ? "&" : "?");
   const isRaw = body instanceof Blob;
   for (let tries = 1; ; tries++) {

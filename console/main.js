@@ -146,10 +146,12 @@ async function showStatus() {
     fill($("#cluster"), status.database ?? status.name);
     // In a fleet, only a few routes reach the catalog without its name.
     auth.database = isCatalog() ? status.database : null;
+    auth.isStandby = Boolean(status.standby);
     showBranch(status.branch);
     lines(
       status.alarms.length ? "bad" : "good",
       ...verdict(status).filter(Boolean),
+      ...(status.standby ? [`Standby, ${Math.ceil(status.standby.lag_ms / 1000)} s behind`] : []),
       `rev ${status.revision}`,
       hms(clock()),
     );

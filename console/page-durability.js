@@ -85,7 +85,7 @@ const present = (d, width) => [
   d.store_loss && h("p.bad", {}, `In the bucket, ${plain(d.store_loss)}.`),
   !d.store_lost && d.store_error && h("p.bad", {}, `Uploads are failing: ${plain(d.store_error)}`),
   d.lag && stages(d),
-  !d.mirror && !d.store_lost && [h("h2", {}, "What each failure would cost"), failures(d)],
+  !d.mirror && !d.standby && !d.store_lost && [h("h2", {}, "What each failure would cost"), failures(d)],
   d.lag_history.length > 0 && lagChart(d.lag_history, width),
 ];
 

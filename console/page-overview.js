@@ -14,7 +14,8 @@ import { readWrites, writeList } from "./writes.js";
 
 function health(s) {
   const alone = s.mirror ? "mirrors etcd" : "accepts writes";
-  const role = s.state === "following" ? "follows the leader" : s.clustered ? "leads the cluster" : alone;
+  const follows = s.standby ? "is a standby" : "follows the leader";
+  const role = s.state === "following" ? follows : s.clustered ? "leads the cluster" : alone;
   const { reachable, total } = s.members;
   const members = total > 1 ? ` ${reachable} of ${total} members are reachable.` : "";
   const verdict = s.alarms.length

@@ -11,6 +11,7 @@ groups:
         expr: |
           count by (job, namespace) (up{job=~".*t4.*"})
           unless count by (job, namespace) (etcd_server_is_leader{job=~".*t4.*"} == 1)
+          unless count by (job, namespace) (t4_standby{job=~".*t4.*"} == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -147,6 +148,31 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The object store is {{ $value | humanizeDuration }} behind {{ $labels.instance }}."
+
+      # The primary's own lag counts too, if this Prometheus scrapes it in the same namespace.
+      - alert: T4StandbyBehind
+        expr: |
+          t4_standby_lag_seconds{job=~".*t4.*"} > 60
+          or (t4_standby_lag_seconds{job=~".*t4.*"} > 0)
+            + on (namespace) group_left max by (namespace) (t4_store_lag_seconds{job=~".*t4.*"}) > 60
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Losing the primary of {{ $labels.instance }} would cost {{ $value | humanizeDuration }} of writes."
+
+      - alert: T4StandbyFailing
+        expr: t4_standby_failing{job=~".*t4.*"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot copy something from its primary."
+
+      - alert: T4OldPrimaryNotFenced
+        expr: t4_standby_unfenced{job=~".*t4.*"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The site that {{ $labels.instance }} has replaced may still accept writes."
 
       - alert: T4CheckpointsFailing
         expr: increase(t4_checkpoint_failures_total{job=~".*t4.*"}[15m]) > 0

@@ -27,6 +27,7 @@
 #include "format/scrub_record.h"
 #include "format/segment.h"
 #include "format/servers.h"
+#include "format/standby_report.h"
 #include "format/text.h"
 #include "format/voters.h"
 
@@ -120,6 +121,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct text_set names = {0};
     struct hosted_list hosted = {0};
     struct age_list ages = {0};
+    struct standby_report report;
     struct scrub_record scrub;
     struct store_loss loss;
     struct merge_record merges;
@@ -200,6 +202,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     text_set_free(&names);
     if (scrub_record_decode(object, &scrub) == T4_OK)
         scrub_record_encode(&again, &scrub);
+    if (standby_report_decode(object, &report) == T4_OK)
+        standby_report_encode(&again, &report);
     if (store_loss_decode(object, &loss) == T4_OK)
         store_loss_encode(&again, &loss);
     if (age_list_decode(object, &ages) == T4_OK) {

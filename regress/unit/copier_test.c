@@ -11,7 +11,10 @@
 #include <cmocka.h>
 #include <stdio.h>
 
+#include "base/env/thread.h"
 #include "data/copier/copier.h"
+#include "data/copier/follower.h"
+#include "log/objectlog/site.h"
 #include "verify_bed.h"
 
 struct scene {
@@ -148,11 +151,80 @@ test_broken_chain(void **state)
     stock_free(s.target);
 }
 
+static struct mutex one_check;
+
+static t4_status
+before_followers_put(void *scene, struct error *error)
+{
+    struct t4_object_info info = {.size = sizeof info};
+    struct scene *s = scene;
+    t4_status status = T4_OK;
+
+    mutex_lock(&one_check);
+    if (object_head(s->target->store, slice_str(MANIFEST_KEY), 0, &info, NULL) == T4_OK)
+        status = before_put(s, error);
+    mutex_unlock(&one_check);
+    return status;
+}
+
+/* Each interruption loses the follower, so the next one must find its place in the target. */
+static void
+follow_with_interruptions(struct scene *s)
+{
+    struct follower_options o = {env_posix(), s->source->store,
+                                 .target = s->target->store};
+    struct site_object none = {0},
+                       site = {.role = SITE_STANDBY, .other = "file:///primary"};
+    struct follower_progress progress;
+    struct buffer text = {0};
+    struct error error = {0};
+    t4_status status;
+
+    o.site = objectlog_new(&(struct objectlog_options){.env = o.env, .store = o.target});
+    assert_int_equal(site_swap(o.site, &none, &site, &error), T4_OK);
+    s->target->leader.data_format = DATA_FORMAT_STANDBY;
+    s->target->leader.move = MOVE_STANDBY;
+    strcpy(s->target->leader.moved, site.other);
+    lock_encode(&text, &s->target->leader);
+    stock_put(s->target, LOCK_KEY, buffer_slice(&text));
+    object_guard_puts(o.target, before_followers_put, s);
+    do {
+        struct follower *f = follower_new(&o);
+
+        s->fail_at = s->puts + 20;
+        status = follower_round(f, false, &progress, &error);
+        follower_free(f);
+    } while (status == T4_E_DENIED);
+    assert_string_equal(status == T4_OK ? "" : error.message, "");
+    assert_true(progress.is_settled && progress.fresh_ns != 0);
+    assert_int_equal(verify_target(s, true), s->source->n_entries);
+    assert_int_equal(s->problems, 0);
+    buffer_free(&text);
+    objectlog_close(o.site);
+    stock_free(s->source);
+    stock_free(s->target);
+}
+
+static void
+test_follower(void **state)
+{
+    struct scene behind = scene_new(), first = scene_new();
+
+    (void)state;
+    mutex_init(&one_check);
+    follow_with_interruptions(&behind);
+    stock_remove(first.target, MANIFEST_KEY);
+    stock_remove(first.target, CLUSTER_KEY);
+    follow_with_interruptions(&first);
+    mutex_destroy(&one_check);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_valid_after_every_request),
-                                       cmocka_unit_test(test_broken_chain)};
+                                       cmocka_unit_test(test_broken_chain),
+                                       cmocka_unit_test(test_follower)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -321,6 +321,11 @@ static const struct {
     {"skip-hash-check", "true", {"maybe"}},
     {"bump-revision", NULL, {"-1", "x"}}, /* needs other flags */
     {"mark-compacted", NULL, {"maybe"}},
+    {"standby-of", NULL, {"", "bucket", "s3://without/own-store"}},
+    {"standby-plugin-option", "s3.region=eu-west-1", {"", "region=x", "s3.region"}},
+    {"standby-interval", "5s", {"0", "2m"}},
+    {"standby-max-lag", "30s", {"0", "soon"}},
+    {"standby-keep-deleted", "0", {"-1s", "long"}},
     {"mirror", NULL, {""}},
     {"mirror-cacert", NULL, {""}},
     {"mirror-cert", NULL, {""}},
@@ -511,7 +516,7 @@ every_flag(void **state)
         for (size_t j = 0; j < 5 && flags[i].bad[j] != NULL; j++) {
             snprintf(flag, sizeof flag, "--%s=%s", flags[i].name, flags[i].bad[j]);
             if (row->type == SETTING_LIST) {
-                refuses(NULL, flag, "--plugin-option");
+                refuses(NULL, flag, flags[i].name);
                 continue;
             }
             snprintf(words, sizeof words, "--%s|\"%s\"|%s", flags[i].name,

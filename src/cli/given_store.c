@@ -198,9 +198,6 @@ given_second_store(const struct invocation *v, const struct run_options *o,
     struct plugin_setting *all =
         pool_alloc(v->pool, (own->n + first->n_store_settings + 1) * sizeof *all);
 
-    *out = backends_object_options(first);
-    out->settings = all;
-    out->n_settings = own->n;
     for (size_t i = 0; i < own->n; i++) {
         const char *text = own->text[i];
         size_t n = strlen(text) + 1, dot = strcspn(text, ".="),
@@ -221,15 +218,7 @@ given_second_store(const struct invocation *v, const struct run_options *o,
         copy[equals] = '\0';
         all[i] = (struct plugin_setting){copy, copy + equals + 1};
     }
-    for (size_t i = 0; i < first->n_store_settings; i++) {
-        const char *name = first->store_settings[i].name;
-        bool is_replaced = false;
-
-        for (size_t k = 0; k < own->n; k++)
-            is_replaced |= strncmp(all[k].name, name, strcspn(name, ".") + 1) == 0;
-        if (!is_replaced)
-            all[out->n_settings++] = first->store_settings[i];
-    }
+    *out = backends_second_options(first, all, own->n);
     return T4_OK;
 }
 

@@ -22,7 +22,7 @@
 
 struct repair_flags {
     bool dry_run, force;
-    const char *tmp;
+    const char *tmp, *copy;
 };
 
 static void
@@ -104,6 +104,8 @@ repair_at(const struct invocation *v, const struct run_options *o, const char *u
                                      .set = &o->set,
                                      .objects = &objects,
                                      .url = url,
+                                     .copy_url = f->copy,
+                                     .copy_objects = &o->other_site,
                                      .tmp = f->tmp,
                                      .dry_run = f->dry_run,
                                      .force = f->force,
@@ -141,7 +143,7 @@ repair(struct invocation *v)
     struct run_options o;
     struct buffer found = {0};
     struct error error = {0};
-    t4_status status = given_settings(v, NULL, &o, &error);
+    t4_status status = given_settings(v, f->copy, &o, &error);
     const char *url = o.backends.place.object_store;
     int result;
 
@@ -159,6 +161,10 @@ repair(struct invocation *v)
 static const struct flag repair_flags[] = {
     SHOWN_SETTING("object-store", "URL", "the store of a database or a fleet"),
     SHOWN_SETTING("data-dir", "DIR", "repair the built-in store of this data directory"),
+    FLAG(repair_flags, copy, "from-copy", TEXT, "URL",
+         "first take lost objects from this store's standby, or its primary"),
+    SHOWN_SETTING("standby-plugin-option", "PLUGIN.NAME=VALUE",
+                  "a setting for that store"),
     SWITCH(repair_flags, dry_run, "dry-run",
            "show what would be repaired, and write nothing"),
     SWITCH(repair_flags, force, "force",

@@ -20,6 +20,7 @@
 #include "fleet/fleet_int.h"
 #include "fleet/quota.h"
 #include "format/branch_limits.h"
+#include "node/standby.h"
 #include "service/host.h"
 
 #define COPY_FILE "endpoints"
@@ -32,6 +33,7 @@
 #define SYNC_WAIT_NS (2 * SECOND)
 #define RETRY_MIN_MS UINT64_C(1000)
 #define RETRY_MAX_MS UINT64_C(3600000)
+#define STANDBY_SYNC_ROUNDS 10u
 #define SYNC_RETRY_MAX_MS UINT64_C(60000)
 
 struct known {
@@ -467,6 +469,21 @@ read_mark(const struct branch_options *o, const char *name, struct branch_folder
     return branch_confirm_removal(o, name, folder.id, error);
 }
 
+/* A standby's registry drops or renames a removed branch, and leaves its lock alone. */
+static t4_status
+check_standbys_name(const struct branch_options *o, const char *name, uint64_t id,
+                    enum move_state *mark, struct error *error)
+{
+    struct object_store *store;
+    struct branch_line line;
+    t4_status status = branch_open_ready(o, name, &store, &line, error);
+
+    object_close(store);
+    if (status == T4_E_NOTFOUND || (status == T4_OK && line.id != id))
+        *mark = MOVE_REMOVED;
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
 /* A branch whose database was dropped or detached keeps its directory: it may come back. */
 static t4_status
 check_exists(struct branches *b, const struct hosted_branch *branch, bool *exists,
@@ -483,6 +500,9 @@ check_exists(struct branches *b, const struct hosted_branch *branch, bool *exist
     o = options_for(b->fleet, family.store);
     status =
         read_mark(&o, name_branch(b->fleet, branch->name), branch->folder, &mark, error);
+    if (status == T4_OK && mark == MOVE_STANDBY)
+        status = check_standbys_name(&o, name_branch(b->fleet, branch->name),
+                                     branch->folder.id, &mark, error);
     family_close(b, &family);
     if (status != T4_OK) /* without a registry we forget the branch, but delete nothing */
         return status == T4_E_NOTFOUND ? T4_OK : status;
@@ -705,6 +725,15 @@ branches_sync(struct fleet *f, struct error *error)
     }
     /* New entries may expire, so the keeper has to look at them in any case. */
     has_doubts = b->is_dirty || b->sync_pause_ms != 0;
+    /* Nobody announces what a copier brings. */
+    if (!has_doubts && f->options.node.standby != NULL &&
+        (b->n > 0 || f->options.set->tls.ca_file != NULL)) {
+        has_doubts = true;
+        b->sync_ms = now_ms(b) + STANDBY_SYNC_ROUNDS *
+                                     f->options.node.standby->interval_ns / MILLISECOND;
+        for (size_t i = 0; i < b->n; i++)
+            b->known[i].is_doubted = true;
+    }
     mark_dirty(b);
     b->is_dirty = has_doubts;
     b->is_syncing = false;
@@ -889,7 +918,8 @@ confirm_absence(struct branches *b, const struct branch_options *o, const char *
     if (folder.id == 0)
         return T4_E_NOTFOUND;
     status = read_mark(o, name_branch(b->fleet, name), folder, &mark, &(struct error){0});
-    if (status == T4_E_NOTFOUND || (status == T4_OK && mark != MOVE_NONE))
+    if (status == T4_E_NOTFOUND ||
+        (status == T4_OK && mark != MOVE_NONE && mark != MOVE_STANDBY))
         return T4_E_NOTFOUND;
     error_set(error, T4_E_UNAVAILABLE, "the store's list of branches lacks %s",
               name_branch(b->fleet, name));

@@ -103,7 +103,7 @@ inherit(struct fleet_database *d)
     o->leading = NULL;
     o->new_cluster_id = 0;
     o->wants_majority = false;
-    o->vacant = o->clustered ? on_vacant : NULL;
+    o->vacant = o->clustered || o->standby != NULL ? on_vacant : NULL;
     o->hand_over = on_hand_over;
     o->may_take_lock = d->fleet->catalog != NULL ? tenant_confirm : NULL;
     o->fatal_arg = o->deposed_arg = d;
@@ -310,6 +310,8 @@ instance_refusal(const struct fleet_database *d)
 bool
 instance_may_be_behind(const struct instance *i)
 {
+    if (i->options.standby != NULL)
+        return !service_is_ready(i->service);
     return i->options.clustered ? node_is_diverged(i->node) : !node_leads(i->node);
 }
 

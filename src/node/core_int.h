@@ -66,6 +66,7 @@ struct core {
     bool awaits_copy;
 
     _Atomic uint64_t term;
+    _Atomic bool follows;  /* a standby has joined its store, and started its log */
     _Atomic bool leading;  /* writes may be evaluated; core_set_leading() */
     _Atomic bool stopping; /* node_stop() has begun */
     _Atomic bool stopped;  /* it only waits for the workers, or has returned */

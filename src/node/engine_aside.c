@@ -78,7 +78,7 @@ static bool
 may_go(struct engine_aside *a)
 {
     struct core *c = a->filling->core;
-    bool has_leader = atomic_load(&c->leading), has_caught_up = has_leader;
+    bool has_leader = c->leading || c->follows, has_caught_up = has_leader;
 
     if (c->member != NULL && c->member->catchup.needs_room)
         return true;

@@ -161,7 +161,7 @@ admit_and_dispatch(struct evaluation *e, struct node_request *r)
      */
     if ((!atomic_load_explicit(&e->core->leading, memory_order_relaxed) ||
          atomic_load_explicit(&e->core->divergence.is_raised, memory_order_relaxed)) &&
-        !(e->core->member != NULL && request_is_local(r))) {
+        !((e->core->member != NULL || e->core->follows) && request_is_local(r))) {
         apply_answer(e, r, ETCD_NO_LEADER);
         return;
     }

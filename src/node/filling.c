@@ -51,7 +51,9 @@ rebuild(void *arg, const struct run_index *run, size_t which, struct buffer *obj
     struct filling *f = arg;
     struct rebuild_options options = {.env = f->core->options.env,
                                       .store = f->core->options.store,
-                                      .incarnation = f->core->identity.incarnation,
+                                      .incarnation = f->core->options.standby != NULL
+                                                         ? 0
+                                                         : f->core->identity.incarnation,
                                       .timeout_ns = f->core->options.lead.timeout_ns};
 
     return history_rebuild(&options, run, which, object, error);

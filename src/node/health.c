@@ -10,6 +10,7 @@
 #include "base/shortage.h"
 #include "node/cluster.h"
 #include "node/node_int.h"
+#include "node/standby.h"
 
 static void
 explain(struct node_health *h, const char *subject, const char *reason)
@@ -51,6 +52,40 @@ look_at_single_server(struct node *n, struct node_health *h)
                 "writes are refused; run t4 snapshot save before you stop this server");
     else if (store.degraded)
         explain(h, "object store: ", store.why);
+}
+
+bool
+node_standby_look(const struct node *n, struct standby_report *out)
+{
+    struct node_standby *s = n->core.options.standby;
+
+    if (s == NULL)
+        return false;
+    s->look(s, out);
+    if (n->core.options.guest != NULL &&
+        out->problem[0] != '\0') /* it may name other databases */
+        snprintf(out->problem, sizeof out->problem,
+                 "copying fails; the server's log says why");
+    return true;
+}
+
+/* It stays ready while the primary is down, because that is when it is needed. */
+static void
+look_at_standby(struct node *n, struct node_health *h)
+{
+    struct standby_report r = {0};
+    struct leadership_view store;
+
+    leadership_look(n->core.leadership, &store);
+    node_standby_look(n, &r);
+    h->is_ready = store.state == LEADERSHIP_FOLLOWING;
+    if (store.degraded || !h->is_ready)
+        explain(h,
+                "object store: ", store.why[0] != '\0' ? store.why : "reading the log");
+    else if (r.problem[0] != '\0' || r.lag_ms > n->core.options.standby->max_lag_ms)
+        snprintf(h->why, sizeof h->why, "the standby is %llu s behind its primary%s%s",
+                 (unsigned long long)(r.lag_ms / 1000), r.problem[0] != '\0' ? ": " : "",
+                 r.problem);
 }
 
 /* The members still commit writes, so this holds none. */
@@ -146,6 +181,8 @@ node_health(struct node *n, struct node_health *out)
     *out = (struct node_health){0};
     if (node_is_clustered(n))
         look_at_cluster(n, out);
+    else if (n->core.options.standby != NULL)
+        look_at_standby(n, out);
     else
         look_at_single_server(n, out);
     out->leads = out->leader == n->core.identity.member_id;
@@ -153,7 +190,7 @@ node_health(struct node *n, struct node_health *out)
         out->is_ready = false;
         explain(out, "writes wait for a restore, ", "which waits for the object store");
     }
-    ASSERT(!out->is_ready || out->leader != 0);
+    ASSERT(!out->is_ready || out->leader != 0 || n->core.options.standby != NULL);
     if (out->is_ready && out->why[0] == '\0')
         look_at_limits(n, out);
     if (out->is_ready && out->why[0] == '\0')

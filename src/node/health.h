@@ -17,7 +17,7 @@
 struct node_health {
     uint64_t leader;   /* the member that accepts writes, or 0 */
     bool leads;        /* that is this server */
-    bool is_ready;     /* it can answer or forward every request; implies a leader */
+    bool is_ready;     /* it can answer or forward every request, or is a standby */
     bool holds_writes; /* it leads, and `why` keeps it from taking some or all writes */
     bool lacks_keys;   /* `why` is that it cannot fetch a part of its checkpoint */
     bool blames_clock; /* `why` is about clocks, so any other problem matters more */

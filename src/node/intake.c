@@ -600,7 +600,7 @@ enqueue(struct intake *in, struct node_request *r)
     if (in->closed)
         error = ETCD_STOPPED;
     else if (!atomic_load_explicit(&in->core->leading, memory_order_relaxed) &&
-             !(in->core->member != NULL && request_is_local(r)))
+             !(request_local_is_taken(in->core) && request_is_local(r)))
         error = ETCD_NO_LEADER;
     else if (needs_room(r) && (memtables_are_full(in) ||
                                (r->account == NULL && own_backlog_is_full(in, r))))

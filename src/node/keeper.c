@@ -52,7 +52,7 @@ notice_outage(struct keeper *k, uint64_t now)
     leadership_look(k->core->leadership, &store);
     if (store.degraded)
         core_is_proven(k->core);
-    works = store.state == LEADERSHIP_LEADING;
+    works = store.state == LEADERSHIP_LEADING || store.state == LEADERSHIP_FOLLOWING;
     if (works != k->has_worked)
         core_tell_lead_change(k->core);
     k->has_worked = works;
@@ -373,8 +373,8 @@ keep(void *arg)
         uint64_t ns = sleep_ns;
 
         if (chores[i].when == ALWAYS ||
-            (chores[i].when == WITH_LOG && k->core->member != NULL &&
-             !k->core->awaits_copy) ||
+            (chores[i].when == WITH_LOG &&
+             (k->core->member != NULL || k->core->follows) && !k->core->awaits_copy) ||
             atomic_load(&k->core->leading))
             ns = chores[i].look(k, now);
         if (ns < sleep_ns)

@@ -18,9 +18,11 @@
 #include "data/branch/branch.h"
 #include "data/hydrate/engine_copy.h"
 #include "node/disk_int.h"
+#include "node/intake_int.h"
 #include "node/lead_int.h"
 #include "node/member_int.h"
 #include "node/replace_int.h"
+#include "node/standby.h"
 
 #define LOW_DISK_SEGMENTS                                                                \
     8u                     /* of the log; beyond them, any entry is worth a checkpoint */
@@ -102,6 +104,8 @@ on_rebase(void *arg, const struct checkpoint_object *c, struct error *error)
     struct evaluation *e = role_take(l->role);
     t4_status status;
 
+    wal_reader_close(l->unapplied);
+    l->unapplied = NULL;
     if (l->core->hub == NULL) {
         status = recover_from_checkpoint(e, c, error);
     } else if (c->index > wal_last_index(l->core->wal)) {
@@ -519,6 +523,64 @@ on_acquired(void *arg, const struct leadership_acquired *a, struct error *error)
     return T4_OK;
 }
 
+/* Tells the next join what we have applied, and which checkpoint we still need. */
+static void
+describe_engine(struct lead *l)
+{
+    leadership_set_applied(l->core->leadership, publication_now(l->publication).index);
+    leadership_set_base(l->core->leadership,
+                        filling_is_complete(l->filling)
+                            ? NULL
+                            : hydration_checkpoint(l->filling->hydration));
+}
+
+/* [role] */
+static t4_status
+apply_chain(struct lead *l, struct evaluation *e, const struct leadership_acquired *a,
+            struct error *error)
+{
+    struct core *c = l->core;
+    t4_status status = T4_OK;
+
+    set_generation(c, a->generation, error); /* the log has it too */
+    if (atomic_exchange(&c->term, a->term) != a->term && c->hub != NULL)
+        watch_hub_set_term(c->hub, a->term);
+    if (!c->follows) { /* it may have begun from a checkpoint */
+        publication_stage(l->publication, e->now.index, e->accounts);
+        publication_advance(l->publication, e->now);
+    }
+    if (e->now.index >= a->object_frontier)
+        return T4_OK;
+    if (l->unapplied == NULL)
+        status = wal_reader_open_at(c->wal, e->now.index + 1, &l->unapplied, error);
+    if (status == T4_OK)
+        status = recover_follow(e, l->unapplied, a->object_frontier, error);
+    leases_changed(e);
+    core_stir(c);
+    return status;
+}
+
+static t4_status
+on_followed(void *arg, const struct leadership_acquired *a, uint64_t covered,
+            struct error *error)
+{
+    struct lead *l = arg;
+    t4_status status = apply_chain(l, role_take(l->role), a, error);
+    bool serves = l->core->hub != NULL;
+
+    l->core->follows = true;
+    role_leave(l->role);
+    if (serves)
+        intake_wake(l->intake);
+    publication_stored(l->publication, a->object_frontier, a->object_revision);
+    if (covered > l->publication->covered && covered <= a->object_frontier) {
+        l->publication->covered = covered;
+        core_stir(l->core);
+    }
+    describe_engine(l);
+    return status;
+}
+
 static void
 on_attached(void *arg, const struct leadership_acquired *a)
 {
@@ -694,6 +756,8 @@ lead_identify(struct lead *l, struct error *error)
         .rebase = on_rebase,
         .make_room = on_make_room,
         .acquired = on_acquired,
+        .followed = on_followed,
+        .follow_ns = o->standby != NULL ? o->standby->interval_ns : 0,
         .uploaded = on_uploaded,
         .accepted = on_accepted,
         .attached = on_attached,
@@ -790,6 +854,7 @@ lead_start(struct lead *l, const struct recovered *r, struct error *error)
     /* Set this before checking again, so that we or on_failed() see every failure. */
     atomic_store(&l->reports, true);
     switch (leadership_wait(leadership, 0, &why)) {
+    case LEADERSHIP_FOLLOWING:
     case LEADERSHIP_LEADING: return T4_OK;
     case LEADERSHIP_SEEKING:
         LOG_WARN("serving what is known to be committed until this server leads: "
@@ -813,7 +878,8 @@ lead_stop(struct lead *l)
     stop_checkpoints(l);
     if (!l->is_started)
         return;
-    leadership_stop(l->core->leadership, STOP_NS); /* also cancels pending requests */
+    /* This also cancels pending requests.  A standby has nothing to upload. */
+    leadership_stop(l->core->leadership, l->core->options.standby != NULL ? 0 : STOP_NS);
     l->is_started = false;
     stop_checkpoints(l); /* the store thread may just have started them */
 }
@@ -824,6 +890,7 @@ lead_close(struct lead *l)
     scrubbing_stop(&l->scrubbing);
     free_checkpoints(l); /* first: its thread uses leadership and filling */
     leadership_free(l->core->leadership);
+    wal_reader_close(l->unapplied);
     scrubbing_free(&l->scrubbing);
     if (l->core->options.store != NULL)
         object_limit_puts(l->core->options.store, NULL, NULL);
@@ -885,10 +952,7 @@ lead_fetch(struct lead *l, uint64_t term, bool leads, struct leadership_acquired
 
     leadership_end(leadership);
     free_checkpoints(l);
-    leadership_set_applied(leadership, publication_now(l->publication).index);
-    leadership_set_base(leadership, filling_is_complete(l->filling)
-                                        ? NULL
-                                        : hydration_checkpoint(l->filling->hydration));
+    describe_engine(l);
     status = leadership_fetch(leadership, term, leads, out, error);
     return status == T4_OK ? follow_generation(l, out, error) : status;
 }

@@ -29,8 +29,9 @@ struct lead {
     _Atomic uint32_t checkpoint_users;
     struct retired_checkpointer *retired;
     struct scrubbing scrubbing;
-    uint64_t term;  /* that the store thread uploads for, in a cluster */
-    bool was_fresh; /* the data directory was empty */
+    struct wal_reader *unapplied; /* [store thread] of a standby; may be NULL */
+    uint64_t term;                /* that the store thread uploads for, in a cluster */
+    bool was_fresh;               /* the data directory was empty */
     bool is_started;
     bool has_gap;         /* this term began past a gap in the store's log */
     _Atomic bool reports; /* startup is over, so a failure is fatal */

@@ -155,7 +155,8 @@ has_newest(void *arg)
 {
     const struct node *n = container_of(arg, struct node, core);
 
-    return !n->core.is_mirror && node_cluster_leader(n) == n->core.identity.member_id;
+    return !n->core.is_mirror && n->core.options.standby == NULL &&
+           node_cluster_leader(n) == n->core.identity.member_id;
 }
 
 static void
@@ -352,6 +353,9 @@ node_stop(struct node *n)
     scrubbing_stop(&n->lead.scrubbing);
     if (n->core.member != NULL)
         member_stop(n->core.member);
+    if (n->core.options.standby !=
+        NULL) /* it applies entries, so it needs the engine thread */
+        lead_stop(&n->lead);
     checking_stop(&n->checking);
     has_threads = replace_close(&n->replacement);
     /* Refuse new requests, then stop the threads that submit internal ones. */

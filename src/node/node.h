@@ -99,7 +99,8 @@ struct node_options {
     bool yields;  /* with `returns`: REFUSED instead of waiting for such a server */
     /* One of several servers (cluster.h). `vacant` then asks for a plain reopening. */
     bool clustered;
-    uint64_t new_member_id;  /* for a new data directory; 0: a random one */
+    struct node_standby *standby; /* instead: see standby.h */
+    uint64_t new_member_id;       /* for a new data directory; 0: a random one */
     uint64_t new_cluster_id; /* likewise; a peer has told it, because the store is down */
     bool wants_majority;     /* so it starts and catches up without the store */
     struct usage *usage;     /* outlives the node; NULL: the node makes its own */

@@ -65,7 +65,7 @@ request_is_local(const struct node_request *r)
 bool
 request_local_is_taken(const struct core *c)
 {
-    return c->member != NULL || atomic_load(&c->leading);
+    return c->member != NULL || c->follows || atomic_load(&c->leading);
 }
 
 struct t4_slice

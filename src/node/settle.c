@@ -69,7 +69,8 @@ node_settle(struct node *n, uint64_t timeout_ns)
 bool
 node_has_running_lease(struct node *n)
 {
-    return atomic_load(&n->evaluation.next_expiry_ns) != 0;
+    return n->core.options.standby == NULL &&
+           atomic_load(&n->evaluation.next_expiry_ns) != 0;
 }
 
 static struct objectlog_options

@@ -11,6 +11,7 @@
 #include "node/health.h"
 #include "node/node_int.h"
 #include "node/shared_quota.h"
+#include "node/standby.h"
 
 /* Keys counted per scrape, which takes about 20 ms. */
 #define KEYS_COUNTED 100000u
@@ -266,9 +267,13 @@ refresh_role_metrics(struct node *n)
     struct metrics *m = &n->core.metrics;
     struct node_cluster_view view;
     struct node_health health;
+    struct standby_report standby = {0};
 
     node_cluster_look(n, &view);
     node_health(n, &health);
+    metric_set(m, METRIC_STANDBY, node_standby_look(n, &standby));
+    metric_set(m, METRIC_STANDBY_LAG, (int64_t)standby.lag_ms);
+    metric_set(m, METRIC_STANDBY_FAILING, standby.problem[0] != '\0');
     metric_set(m, METRIC_IS_LEADER, health.leads);
     metric_set(m, METRIC_HAS_LEADER, health.leader != 0);
     metric_set(m, METRIC_STORE_LEADING, health.leads && n->core.leadership != NULL);

@@ -28,7 +28,8 @@ struct run_options {
     struct settings set;                      /* including defaults found at run time */
     enum setting_source source[SETTINGS_MAX]; /* indexed like settings_table */
     struct backends_options backends;
-    const struct etcd_flags *etcd; /* NULL unless this is t4 etcd */
+    struct object_options other_site; /* for the store of --standby-of, or its standby */
+    const struct etcd_flags *etcd;    /* NULL unless this is t4 etcd */
 
     /* Derived from the settings. */
     bool data_dir_given;                             /* it is not the default */
@@ -46,7 +47,7 @@ struct run_options {
     size_t n_warnings;
     bool branch_is_empty; /* T4_BRANCH is set to nothing, and no branch is selected */
     char *changed; /* the settings that differ from the default, "--flag=value ..." */
-    char *texts[SETTING_LIST_MAX + 5]; /* owned strings that settings point into */
+    char *texts[2 * SETTING_LIST_MAX + 7]; /* owned strings that settings point into */
     size_t n_texts;
     char *followed[2]; /* the URLs of run_options_follow_store() */
 };

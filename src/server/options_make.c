@@ -348,6 +348,56 @@ check_mirror(struct options_reader *r)
     return T4_OK;
 }
 
+/* Errors never quote a value (I14). */
+static t4_status
+make_other_site(struct options_reader *r)
+{
+    struct run_options *o = r->out;
+    const struct setting_list *list = &o->set.standby.plugin_options;
+    struct plugin_setting *all =
+        mem_alloc((list->n + o->backends.n_store_settings + 1) * sizeof *all);
+
+    options_keep(o, (char *)all);
+    for (size_t i = 0; i < list->n; i++) {
+        char *name = options_keep(o, mem_strdup(list->text[i])),
+             *equals = strchr(name, '=');
+
+        if (equals == NULL || name[strcspn(name, ".=")] != '.') {
+            error_set(r->error, T4_E_INVALID,
+                      "--standby-plugin-option: not of the form PLUGIN.NAME=VALUE");
+            return error_hint(r->error,
+                              "for example: --standby-plugin-option=s3.region=eu-west-1");
+        }
+        *equals = '\0';
+        all[i] = (struct plugin_setting){name, equals + 1};
+    }
+    o->other_site = backends_second_options(&o->backends, all, list->n);
+    return T4_OK;
+}
+
+static t4_status
+make_standby(struct options_reader *r)
+{
+    static const char *const other_sources[] = {"from-snapshot", "mirror",
+                                                "branch-prefix"};
+    const char *source = r->out->set.standby.source,
+               *own = r->out->set.place.object_store;
+
+    if (source == NULL || r->out->backends.for_command)
+        return make_other_site(r);
+    if (!backends_is_url(source) || object_url_is_branch(source))
+        return options_refuse(r, "standby-of", "is not the URL of a whole store");
+    if (own == NULL)
+        return options_refuse(r, "standby-of", "needs --object-store as well");
+    if (strcmp(source, own) == 0)
+        return options_refuse(r, "standby-of", "is this server's own store");
+    for (size_t i = 0; i < sizeof other_sources / sizeof *other_sources; i++)
+        if (!options_is_default(r, other_sources[i]))
+            return options_refuse(r, other_sources[i],
+                                  "cannot be combined with --standby-of");
+    return make_other_site(r);
+}
+
 /* The server's own database is then the catalog, below the directory and the store. */
 static t4_status
 make_fleet(struct options_reader *r)
@@ -479,6 +529,8 @@ options_make(struct options_reader *r)
     st = make_names(r, host_name);
     if (st == T4_OK)
         st = make_backends(r);
+    if (st == T4_OK)
+        st = make_standby(r);
     if (st == T4_OK)
         st = make_fleet(r);
     if (st == T4_OK)

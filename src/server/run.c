@@ -56,6 +56,7 @@
 #include "base/shortage.h"
 #include "base/units.h"
 #include "fleet/fleet.h"
+#include "log/objectlog/site.h"
 #include "mirror/mirror.h"
 #include "node/cluster.h"
 #include "node/mirror.h"
@@ -78,6 +79,7 @@
 #include "server/scripts.h"
 #include "server/systemd.h"
 #include "service/service.h"
+#include "standby/standby.h"
 
 /* We close a connection that has not revealed its protocol by then. */
 #define GREETING_NS (10 * SECOND)
@@ -113,8 +115,9 @@ struct server {
     struct catalog *catalog;     /* NULL without --fleet */
     struct rest *rest;
     struct grpc_api *api;
-    struct peers *peers;   /* NULL without --peer-listen */
-    struct mirror *mirror; /* NULL unless the database mirrors etcd */
+    struct peers *peers;     /* NULL without --peer-listen */
+    struct mirror *mirror;   /* NULL unless the database mirrors etcd */
+    struct standby *standby; /* NULL on a primary */
     _Atomic bool leads, serves, said_ready;
     _Atomic bool has_service; /* the node's threads may use it */
     bool returns;             /* started again after it was deposed */
@@ -131,7 +134,8 @@ struct server {
 static bool
 is_promoted_to_member(const struct server *s)
 {
-    return s->peers == NULL && s->options.set.peers.listen != NULL &&
+    return s->peers == NULL && s->standby == NULL &&
+           s->options.set.peers.listen != NULL &&
            node_mirror_record(s->node).phase >= MIRROR_PROMOTED;
 }
 
@@ -359,7 +363,7 @@ log_serving(struct server *s)
 {
     const struct run_options *o = &s->options;
     struct buffer endpoints = {0}, metrics = {0};
-    bool leads = atomic_load(&s->leads);
+    bool leads = atomic_load(&s->leads) || s->standby != NULL;
     struct node_status status;
     char revision[24];
 
@@ -372,7 +376,8 @@ log_serving(struct server *s)
     LOG_INFO(leads ? "ready" : "serving reads only", "endpoints",
              (const char *)endpoints.data, "revision", revision, "data_dir",
              o->set.place.data_dir, "engine", status.engine_name, "metrics",
-             o->n_metrics > 0 ? (const char *)metrics.data : "off", NULL);
+             o->n_metrics > 0 ? (const char *)metrics.data : "off",
+             s->standby != NULL ? "role" : NULL, "standby", NULL);
     buffer_free(&endpoints);
     buffer_free(&metrics);
 }
@@ -706,6 +711,44 @@ prepare_data(struct server *s, struct error *error)
     return st;
 }
 
+static t4_status
+read_site(struct server *s, struct site_object *site, struct error *error)
+{
+    const struct run_options *o = &s->options;
+    struct object_options objects = backends_object_options(&o->backends);
+    struct objectlog_options root = {.env = objects.env,
+                                     .timeout_ns = o->set.lead.timeout_ns};
+    t4_status st =
+        object_open(o->backends.place.object_store, &objects, &root.store, error);
+
+    if (st == T4_OK) {
+        struct objectlog *log = objectlog_new(&root);
+
+        st = site_create(log, o->set.standby.source, site, error);
+        objectlog_close(log);
+        object_close(root.store);
+    }
+    return st;
+}
+
+static t4_status
+open_primary(void *server, const char *url, struct object_store **out,
+             struct error *error)
+{
+    return object_open(url, &((struct server *)server)->options.other_site, out, error);
+}
+
+static void
+start_standby(struct server *s, const char *primary)
+{
+    struct error why;
+
+    s->standby = standby_start(&(struct standby_options){
+        env_posix(), &s->options.set, s->backends.store, primary, open_primary, s});
+    while (standby_wait_for_copy(s->standby, &why) == T4_E_BUSY)
+        set_state(s, HTTP_STARTING, why.message);
+}
+
 static bool
 wants_majority(const struct server *s)
 {
@@ -743,6 +786,9 @@ open_node(struct server *s, struct error *error)
     options.deposed_arg = s;
     options.vacant = vacant;
     options.clustered = s->peers != NULL;
+    options.standby = standby_for_nodes(s->standby);
+    if (options.standby != NULL)
+        options.database.data_format = 0;
     options.new_member_id = fleet_earlier_member_id(&s->options);
     options.wants_majority = wants_majority(s);
     st = options.clustered ? peers_identify(s->peers, &options, error) : T4_OK;
@@ -890,7 +936,7 @@ apply_initial_users(struct server *s, struct error *error)
     const char *path = s->options.set.auth.initial_users;
     t4_status st = T4_OK;
 
-    while (path != NULL && !s->has_applied_users &&
+    while (path != NULL && s->standby == NULL && !s->has_applied_users &&
            (st = initial_users_step(s->service, s->apply_users, path, error)) ==
                T4_E_BUSY &&
            !stop_is_pending()) {
@@ -974,6 +1020,7 @@ stop_serving(struct server *s)
     if (s->tls != NULL)
         tls_serve_http2(s->tls, NULL, NULL);
     reseeder_stop(s->reseeder);
+    standby_stop(s->standby);
     if (s->api != NULL)
         stop_grpc(s);
     if (s->node != NULL && test_hold_enabled())
@@ -1013,6 +1060,8 @@ stop_serving(struct server *s)
     jwt_free(s->jwt);
     if (s->node != NULL)
         node_close(s->node);
+    standby_free(s->standby);
+    s->standby = NULL;
     backends_close(&s->backends);
     s->api = NULL;
     s->peers = NULL;
@@ -1053,11 +1102,15 @@ static t4_status
 start_serving(struct server *s, struct error *error)
 {
     const struct run_options *o = &s->options;
+    struct site_object site = {0};
     t4_status st =
         open_addresses(s, LISTEN_FOR_CLIENTS, o->listen, o->n_listen, "listen", error);
 
     first_start_drop_mirror(&s->options);
-    if (st == T4_OK && o->set.peers.listen != NULL && o->set.mirror.endpoints == NULL)
+    if (st == T4_OK && o->set.standby.source != NULL)
+        st = read_site(s, &site, error);
+    if (st == T4_OK && o->set.peers.listen != NULL && !site_follows(&site) &&
+        o->set.mirror.endpoints == NULL)
         st = peers_open(o, &s->peers, error);
     if (st != T4_OK)
         return st;
@@ -1071,13 +1124,16 @@ start_serving(struct server *s, struct error *error)
         st = fleet_check_prefix(o, wants_majority(s), error);
     if (st == T4_OK)
         st = open_backends(s, error);
-    if (st == T4_OK && !s->returns)
+    if (st == T4_OK && site_follows(&site))
+        start_standby(s, o->set.standby.source);
+    else if (st == T4_OK && !s->returns)
         st = prepare_data(s, error);
     if (st == T4_OK)
         st = open_node(s, error);
     /* Clients are about to be served, so from here a signal must stop us gracefully. */
     hold_signals();
-    if (st == T4_OK && s->peers == NULL && (st = open_mirror(s, error)) == T4_E_BUSY)
+    if (st == T4_OK && s->peers == NULL && s->standby == NULL &&
+        (st = open_mirror(s, error)) == T4_E_BUSY)
         return T4_OK;
     if (st == T4_OK)
         st = open_service(s, error);

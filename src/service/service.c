@@ -20,6 +20,7 @@
 #include "base/usage/usage.h"
 #include "format/wire/fields.h"
 #include "node/cluster.h"
+#include "node/standby.h"
 #include "service/operation_int.h"
 #include "service/service_int.h"
 #include "service/slow.h"
@@ -144,6 +145,31 @@ service_render_trial(struct service *s, struct buffer *out)
 
 /* --- answers ------------------------------------------------------------------------ */
 
+const char *
+service_standby_refusal(const struct service *s, char text[SERVICE_STANDBY_TEXT_BYTES])
+{
+    const char *store =
+        s->options.is_guest ? "" : node_options_of(s->node)->standby->primary;
+    struct standby_report r = {0};
+
+    node_standby_look(s->node, &r);
+    snprintf(text, SERVICE_STANDBY_TEXT_BYTES, "%.120s%s%.200s%s%.280s",
+             etcd_error_text(ETCD_IS_STANDBY), r.leader[0] != '\0' ? ", " : "", r.leader,
+             store[0] != '\0' ? ", whose store is " : "", store);
+    return text;
+}
+
+static __attribute__((noinline)) enum etcd_error
+name_primary(struct service_request *r)
+{
+    char text[SERVICE_STANDBY_TEXT_BYTES];
+
+    return r->node.failure == NULL
+               ? ETCD_IS_STANDBY
+               : failure_set(r->node.failure, CODE_UNAVAILABLE, "%s",
+                             service_standby_refusal(r->service, text));
+}
+
 /* The charge lasts while the transport copies the response.  It may free the request. */
 void
 service_finish(struct service_request *r)
@@ -154,6 +180,9 @@ service_finish(struct service_request *r)
 
     if (r->node.error == ETCD_OVER_LIMIT && r->node.refusal == NULL)
         r->node.refusal = b->refusal;
+    if (r->node.error == ETCD_NO_LEADER && r->caller != NULL &&
+        node_is_standby(r->service->node))
+        r->node.error = name_primary(r);
     b->charged = 0;
     slow_log_note(r);
     traffic_end(r);
@@ -582,6 +611,23 @@ describes_server(enum service_op op)
     return op == SERVICE_STATUS || op == SERVICE_DESCRIBE || op == SERVICE_REST;
 }
 
+/* These need a leader, but do not find that out in the log. */
+static bool
+changes_store(const struct service_request *r)
+{
+    switch (r->op) {
+    case SERVICE_TRAVEL:
+    case SERVICE_DATABASE:
+    case SERVICE_RESEED:
+    case SERVICE_MOVE_LEADER:
+    case SERVICE_MEMBER_ADD:
+    case SERVICE_MEMBER_REMOVE:
+    case SERVICE_MEMBER_UPDATE:
+    case SERVICE_MEMBER_PROMOTE: return !operation_is(r, OP_READ_ONLY);
+    default: return false;
+    }
+}
+
 static inline __attribute__((always_inline)) void
 submit(struct service *s, struct service_request *r)
 {
@@ -616,6 +662,8 @@ submit(struct service *s, struct service_request *r)
         service_refuse(r, ETCD_OVER_LIMIT);
         return;
     }
+    if (error == ETCD_OK && changes_store(r) && node_is_standby(s->node))
+        error = ETCD_NO_LEADER;
     if (s->mirror != NULL && service_mirror_takes(r, error))
         return;
     if (s->router != NULL)

@@ -88,6 +88,10 @@ struct node *service_node(const struct service *s);
 const struct service_options *service_limits(const struct service *s);
 /* node_health(), and what a mirror adds to it. */
 void service_health(const struct service *s, struct node_health *out);
+/* ETCD_IS_STANDBY, and where the primary is.  Returns `text`. */
+#define SERVICE_STANDBY_TEXT_BYTES 640
+const char *service_standby_refusal(const struct service *s,
+                                    char text[SERVICE_STANDBY_TEXT_BYTES]);
 /* Its is_ready. */
 bool service_is_ready(const struct service *s);
 /* True if requests need `encode` and `deadline_ns`: in a cluster, and on a mirror. */

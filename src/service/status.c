@@ -91,7 +91,7 @@ service_status(struct service_request *r)
     wire_varint_field(out, PB_STATUS_RESPONSE_RAFT_TERM, status.term);
     wire_varint_field(out, PB_STATUS_RESPONSE_RAFT_APPLIED_INDEX,
                       status.applied_index > 0 ? status.applied_index : 1);
-    if (health.leader == 0)
+    if (health.leader == 0 && !health.is_ready)
         wire_bytes_field(out, PB_STATUS_RESPONSE_ERRORS,
                          slice_str(etcd_error_text(ETCD_NO_LEADER)));
     if (!health.is_ready) {

@@ -219,7 +219,7 @@ logged(struct node_request *node)
     struct service_request *r = container_of(node, struct service_request, node);
 
     buffer_free(&r->auth.hash);
-    r->done(r);
+    service_finish(r);
 }
 
 static void

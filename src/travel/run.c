@@ -147,7 +147,7 @@ must_wait_for_store(const struct travel_context *c, const struct travel_request 
 {
     struct node_restore_view restore;
 
-    if (c->node == NULL)
+    if (c->node == NULL || c->node_options->standby != NULL)
         return false;
     node_restore_look(c->node, &restore);
     return q->op != TRAVEL_WINDOW || q->moment_only || !restore.is_running;

@@ -28,11 +28,12 @@ struct beat {
 struct keepalive {
     struct stream stream;
     struct mutex lock;
-    struct beat *head, **tail; /* [lock] in the order of the requests */
-    uint32_t n;                /* [lock] on the list */
-    bool sending;              /* [lock] */
-    bool paused;               /* [lock] not reading */
-    bool half_closed;          /* [lock] */
+    struct beat *head, **tail;                /* [lock] in the order of the requests */
+    uint32_t n;                               /* [lock] on the list */
+    bool sending;                             /* [lock] */
+    bool paused;                              /* [lock] not reading */
+    bool half_closed;                         /* [lock] */
+    char refusal[SERVICE_STANDBY_TEXT_BYTES]; /* must last as long as the stream */
 };
 
 static struct keepalive *
@@ -75,6 +76,8 @@ pump(struct keepalive *k)
     if (b != NULL) {
         if (b->request.node.error == ETCD_OK)
             stream_send(&k->stream, &b->request.node.response, more);
+        else if (b->request.node.error == ETCD_IS_STANDBY)
+            stream_finish(&k->stream, GRPC_STATUS_UNAVAILABLE, k->refusal);
         else
             stream_fail(&k->stream, b->request.node.error);
         beat_free(b);
@@ -93,6 +96,8 @@ on_done(struct service_request *r)
 
     mutex_lock(&k->lock);
     b->done = true;
+    if (r->node.error == ETCD_IS_STANDBY && k->refusal[0] == '\0')
+        service_standby_refusal(r->service, k->refusal);
     mutex_unlock(&k->lock);
     pump(k);
     stream_unref(&k->stream);

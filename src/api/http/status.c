@@ -14,6 +14,7 @@
 #include "base/report.h"
 #include "node/cluster.h"
 #include "node/restore.h"
+#include "node/standby.h"
 #include "plugin/object/place.h"
 #include "service/conceal.h"
 #include "service/member_health.h"
@@ -28,6 +29,7 @@ state_of(const struct node_status *s, const struct node_health *h)
         return "leading (no object store)";
     switch (s->leadership.state) {
     case LEADERSHIP_LEADING: return h->leads ? "leading" : "no leader";
+    case LEADERSHIP_FOLLOWING: return "standby";
     case LEADERSHIP_DEPOSED: return "deposed";
     case LEADERSHIP_SEEKING: return "not leading yet";
     default: return "stopped";
@@ -119,6 +121,38 @@ store(struct report *r, const struct node_status *s, const char *rule)
     report_bool(r, "degraded", "degraded", v->degraded);
     if (v->why[0] != '\0')
         report_text(r, "reason", "reason", v->why);
+}
+
+/* On a standby, it also replaces the sentence about this disk. */
+static void
+other_site(struct report *r, struct service *service, char *sentence, size_t n)
+{
+    struct node *node = service_node(service);
+    struct standby_report v;
+    char seconds[24];
+
+    if (metric_get(node_metrics(node), METRIC_STANDBY_UNFENCED) != 0)
+        report_bool(r, "old_primary_not_fenced", "old primary not fenced", true);
+    if (!node_standby_look(node, &v))
+        return;
+    snprintf(seconds, sizeof seconds, "%.1f", (double)v.lag_ms / 1e3);
+    if (!service_limits(service)->is_guest)
+        report_text(r, "standby_of", "standby of",
+                    node_options_of(node)->standby->primary);
+    if (v.leader[0] != '\0')
+        report_text(r, "primary_leader", "primary's leader", v.leader);
+    report_text(r, "copier", "copier", v.name);
+    report_u64(r, "standby_lag_milliseconds", NULL, v.lag_ms);
+    report_text(r, "standby_lag_seconds", "standby lag, seconds", seconds);
+    if (v.problem[0] != '\0')
+        report_text(r, "standby_reason", NULL, v.problem);
+    if (v.is_complete)
+        snprintf(sentence, n,
+                 "a primary lost now would cost the writes of the last %s s%s", seconds,
+                 v.uploads_later ? ", and those that it has not uploaded yet" : "");
+    else
+        snprintf(sentence, n,
+                 "a primary lost now would cost data: the first copy is not complete");
 }
 
 static void
@@ -326,8 +360,9 @@ status_render(struct service *service, const char *database, bool text,
         members(&r, service);
     if (s.has_store) {
         report_bool(&r, "same_disk", NULL, place.shares_disk || s.store_is_built_in);
-        store(&r, &s, rule);
+        store(&r, &s, node_is_standby(node) ? NULL : rule);
     }
+    other_site(&r, service, sentence, sizeof sentence);
     if (s.began_from_checkpoint)
         hydration(&r, &s.hydration);
     restore(&r, node);

@@ -9,6 +9,7 @@
 #include "base/units.h"
 #include "log/leadership/lag.h"
 #include "node/cluster.h"
+#include "node/standby.h"
 #include "plugin/object/place.h"
 #include "service/conceal.h"
 #include "service/member_health.h"
@@ -100,7 +101,7 @@ add_alarms(struct rest_call *c, const struct health *h)
                   "Keep the servers' disks. If this lasts, run t4 store repair, or t4 "
                   "store reseed if the prefix is empty.",
                   s->loss.what);
-    else if (h->uploads && s->leadership.degraded)
+    else if ((h->uploads || node_is_standby(h->node)) && s->leadership.degraded)
         add_alarm(c->out, "STORE", "The object store is failing or slow.",
                   "Check the store and its credentials. The server keeps retrying.",
                   s->leadership.why);
@@ -115,6 +116,32 @@ add_alarms(struct rest_call *c, const struct health *h)
     if (audit != NULL && audit_file_is_failing(audit))
         add_alarm(c->out, "AUDIT", "The server cannot write its audit log.",
                   "Check the file of --audit-log and its disk.", "");
+}
+
+static void
+add_standby(struct rest_call *c, const struct health *h, bool with_alarms)
+{
+    const struct node_standby *standby = node_options_of(h->node)->standby;
+    struct standby_report v;
+    json_t *o;
+
+    if (with_alarms && metric_get(node_metrics(h->node), METRIC_STANDBY_UNFENCED) != 0)
+        add_alarm(c->out, "STANDBY",
+                  "The old primary is not fenced, and may still accept writes.",
+                  "Stop its servers, or let this site reach its store.", "");
+    if (!node_standby_look(h->node, &v))
+        return;
+    if (with_alarms && (v.problem[0] != '\0' || v.lag_ms > standby->max_lag_ms))
+        add_alarm(
+            c->out, "STANDBY", "This standby is not keeping up with its primary.",
+            "Check both object stores. If the primary is lost, run t4 standby promote.",
+            v.problem);
+    o = rest_object(c->out, "standby");
+    rest_set_text(o, "primary", c->use.database == NULL ? standby->primary : "");
+    rest_set_text(o, "copier", v.name);
+    rest_set_int(o, "lag_ms", (int64_t)v.lag_ms);
+    rest_set_bool(o, "complete", v.is_complete);
+    rest_set_bool(o, "uploads_later", v.uploads_later);
 }
 
 static void
@@ -154,9 +181,9 @@ get_status(struct rest_call *c)
     rest_set_text(c->out, "version", T4_VERSION);
     rest_set_int(c->out, "time", h.now_ms);
     rest_set_text(c->out, "state",
-                  h.health.leads         ? "leading"
-                  : h.health.leader != 0 ? "following"
-                                         : "waiting");
+                  h.health.leads                              ? "leading"
+                  : h.health.leader != 0 || h.health.is_ready ? "following"
+                                                              : "waiting");
     rest_set_bool(c->out, "clustered", h.clustered);
     rest_set_bool(c->out, "mirror", service_is_mirror(c->service));
     rest_set_int(c->out, "cluster_id", (int64_t)s->cluster_id);
@@ -174,6 +201,7 @@ get_status(struct rest_call *c)
         rest_set_int(c->out, "quota_bytes", s->quota_bytes);
     rest_set_bool(c->out, "hydrated", !s->began_from_checkpoint || s->hydration.complete);
     add_alarms(c, &h);
+    add_standby(c, &h, true);
     add_members(c);
 }
 
@@ -214,6 +242,7 @@ get_durability(struct rest_call *c)
     look(c, &h);
     rest_set_text(c->out, "mode", mode_of(&h));
     rest_set_bool(c->out, "mirror", service_is_mirror(c->service));
+    add_standby(c, &h, false);
     rest_set_text(c->out, "store", v->url);
     rest_set_bool(c->out, "same_disk", h.place.shares_disk || s->store_is_built_in);
     rest_set_int(c->out, "revision", s->revision);
@@ -253,11 +282,22 @@ get_durability(struct rest_call *c)
 
 static const struct rest_field alarm_fields[] = {
     REQUIRED("name", TEXT,
-             "NOT_READY, DIVERGED, CORRUPT, NOSPACE, STORE, CHECKPOINT, CLOCK, AUDIT or "
-             "MEMBERS."),
+             "NOT_READY, DIVERGED, CORRUPT, NOSPACE, STORE, CHECKPOINT, CLOCK, AUDIT, "
+             "STANDBY or MEMBERS."),
     REQUIRED("text", TEXT, "What is wrong."),
     REQUIRED("advice", TEXT, "What to do."),
     OPTIONAL("reason", TEXT, "The error behind it."),
+    {0}};
+
+static const struct rest_field standby_fields[] = {
+    REQUIRED("primary", TEXT,
+             "The URL of the primary's store. Empty for a tenant or a live branch."),
+    REQUIRED("copier", TEXT, "The server that copies it."),
+    REQUIRED("lag_ms", INT,
+             "The copy has every write that was in that store this long ago."),
+    REQUIRED("complete", BOOL, "False until the first copy is complete."),
+    REQUIRED("uploads_later", BOOL,
+             "The primary acknowledges writes before its store has them."),
     {0}};
 
 static const struct rest_field status_fields[] = {
@@ -274,6 +314,7 @@ static const struct rest_field status_fields[] = {
              .choices = "leading|following|waiting"),
     REQUIRED("clustered", BOOL, "The server runs with `--peer-listen`."),
     REQUIRED("mirror", BOOL, "The server mirrors an etcd, which commits the writes."),
+    OPTIONAL("standby", OBJECT, "Only on a standby.", .of = standby_fields),
     REQUIRED("cluster_id", ID, "The cluster."),
     REQUIRED("member_id", ID, "This server."),
     OPTIONAL("leader_id", ID, "The leader."),
@@ -298,6 +339,7 @@ static const struct rest_field durability_fields[] = {
     REQUIRED("mode", TEXT, "What makes a write durable.",
              .choices = "built-in|synchronous|asynchronous|cluster"),
     REQUIRED("mirror", BOOL, "The server mirrors an etcd, which commits the writes."),
+    OPTIONAL("standby", OBJECT, "Only on a standby.", .of = standby_fields),
     REQUIRED("store", TEXT,
              "The URL of the object store. Empty for a tenant or a live branch."),
     REQUIRED(

@@ -203,6 +203,7 @@ const struct rest_route rest_key_routes[] = {
           .params = FIELDS(
               KEY_IN_PATH,
               OPTIONAL("raw", BOOL, "Return the whole value itself instead of JSON."),
+              OPTIONAL("serializable", BOOL, "Allow stale data. A standby requires this."),
               INCLUDE(rest_preview_fields),
               INCLUDE(rest_decode_fields),
               INCLUDE(rest_when_fields)),

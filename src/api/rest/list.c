@@ -269,6 +269,7 @@ const struct rest_route rest_list_routes[] = {
           .params = FIELDS(
               INCLUDE(rest_range_fields),
               INCLUDE(rest_selection_fields),
+              OPTIONAL("serializable", BOOL, "Allow stale data. A standby requires this."),
               OPTIONAL("delimiter", BYTES, "Group keys into folders that end with this.",
                        .max = 256),
               OPTIONAL("match", BYTES, "Only keys that contain this after the prefix, "

@@ -61,8 +61,8 @@ read_here(struct key_scan *s, struct rest_range range, uint32_t max_keys)
     struct service_request r = {
         .op = SERVICE_RANGE_PIECE,
         .range = {range.key, range.end, .revision = s->at.revision,
-                  .serializable = s->has_begun, .keys_only = s->keys_only,
-                  .count_only = max_keys == 0},
+                  .serializable = s->has_begun || rest_bool(s->call->in, "serializable"),
+                  .keys_only = s->keys_only, .count_only = max_keys == 0},
         .piece = {BATCH_BYTES, max_keys > 0 ? max_keys : UINT32_MAX, &progress, &header},
         .running = s->has_begun};
     bool succeeded = rest_submit(s->call, &r);

@@ -254,6 +254,8 @@ struct gc_options {
     /* With dry_run, shows which checkpoints this would retire. */
     uint64_t retention_ns;
     void *arg;
+    /* Optional, for a standby.  Asked before each request that deletes. */
+    t4_status (*may_remove)(void *arg, struct error *error);
     /* Called for each object that is deleted, or would be. */
     void (*removing)(void *arg, const char *key, uint64_t bytes);
     /*
@@ -268,6 +270,9 @@ struct gc_result {
     /* Unless it is GC_RUNS, no checkpoint, file or archive was deleted. */
     enum { GC_RUNS, GC_HELD, GC_REGISTRY_LOST } paused;
 };
+/* Deletes what `old`, an earlier manifest of a standby, and its present registry do not need. */
+t4_status checkpoint_gc_standby(const struct gc_options *o,
+                                const struct manifest_object *old, struct error *error);
 /*
  * Deletes objects that the manifest does not reach, if they are older than its newest
  * checkpoint or have a lower term.  Takes no lock, and writes only if it retires.  NOTFOUND: the

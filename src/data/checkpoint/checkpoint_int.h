@@ -254,6 +254,8 @@ struct collector {
     void *arg;
     /* May be NULL. */
     void (*removing)(void *arg, const char *key, uint64_t bytes);
+    t4_status (*may_remove)(void *arg, struct error *error);
+    bool is_standby; /* its copier looks after the registry and the folders of branches */
 
     /* The indexes of folds that no checkpoint names yet. */
     uint64_t spared[FOLDS_MAX];

@@ -76,6 +76,8 @@ remove_all(struct collector *g, struct objectlog *log, const struct doomed *d,
          */
         if (!g->dry_run && g->log != NULL)
             status = objectlog_check_term(g->log, g->term, error);
+        if (status == T4_OK && g->may_remove != NULL)
+            status = g->may_remove(g->arg, error);
         if (status == T4_OK && !g->dry_run)
             status = objectlog_remove(log, batch, n, error);
         if (status == T4_OK) {
@@ -558,7 +560,8 @@ collect(struct collector *g, bool all_slots, struct error *error)
         status = remove_slots(g, all_slots, error);
     if (status == T4_OK)
         status = sweep(g, &s, error);
-    if (status == T4_OK && s.doomed.n > 0 && registry->counter == 0 && !g->dry_run)
+    if (status == T4_OK && s.doomed.n > 0 && registry->counter == 0 && !g->dry_run &&
+        !g->is_standby)
         status = pins_prove_none(g, error);
     if (status == T4_OK && g->result.paused == GC_RUNS)
         status = remove_all(g, g->log, &s.doomed, error);
@@ -663,11 +666,36 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
 }
 
 t4_status
+checkpoint_gc_standby(const struct gc_options *o, const struct manifest_object *old,
+                      struct error *error)
+{
+    struct collector g = {.arg = o->arg,
+                          .may_remove = o->may_remove,
+                          .is_standby = true,
+                          .spares_any_fold = true,
+                          .assumed = old};
+    t4_status status =
+        objectlog_open(&(struct objectlog_options){.env = o->env,
+                                                   .store = o->store,
+                                                   .timeout_ns = o->timeout_ns,
+                                                   .accept_moved = true},
+                       &g.log, &(enum objectlog_found){0}, error);
+
+    if (status != T4_OK)
+        return status;
+    g.term = objectlog_manifest(g.log)->term;
+    status = collect(&g, true, error);
+    objectlog_close(g.log);
+    collector_free(&g);
+    return status;
+}
+
+t4_status
 checkpoint_erase(const struct gc_options *o, struct error *error)
 {
     struct objectlog *log = objectlog_new(&(struct objectlog_options){
         .env = o->env, .store = o->store, .timeout_ns = o->timeout_ns});
-    struct collector g = {0};
+    struct collector g = {.arg = o->arg, .may_remove = o->may_remove};
     t4_status status;
 
     CHECK(object_folder(o->store).id != 0);

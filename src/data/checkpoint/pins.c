@@ -144,7 +144,7 @@ pins_read(struct collector *g, bool thorough, const struct registry **out,
     lost = (*out)->counter == 0 || (*out)->counter < g->registry_counter;
     if (!lost && ((*out)->counter > 1 || (*out)->n > 0)) /* else nothing can be lost */
         g->registry_counter = (*out)->counter;
-    if (!lost && (thorough || !g->registry_is_trusted))
+    if (!lost && !g->is_standby && (thorough || !g->registry_is_trusted))
         status = sweep_folders(g, &lost, error);
     g->registry_is_trusted = status == T4_OK && !lost;
     for (size_t i = 0; i < (*out)->n; i++)

@@ -5,8 +5,11 @@
  */
 #include "data/copier/copier_int.h"
 #include "format/entry.h"
+#include "log/objectlog/site.h"
 
 #define READ_AHEAD 8u
+#define SMALL_SLOT_BYTES (1u << 20) /* a standby reads further ahead among these */
+#define USUAL_ARCHIVE_SLOTS 256u
 #define UNLISTED_SLOTS                                                                   \
     64u /* a round ends this far after its listing, even if the leader goes on */
 
@@ -28,21 +31,25 @@ own_part(const struct round *r, const struct buffer *key)
     return slice_of(key->data + n, key->len - n);
 }
 
+/* Chooses archives for the slots from `next` to the floor, among those that begin at `from` or later. */
 static t4_status
-list_archives(struct round *r)
+list_archives(struct round *r, uint64_t next, uint64_t from)
 {
     struct database_image *d = r->image;
-    uint64_t next = d->manifest.archive.next_slot, floor = d->manifest.floor.next_slot,
-             first, last;
-    char room[IMAGE_KEY_BYTES];
+    uint64_t floor = d->manifest.floor.next_slot, first, last;
+    char room[IMAGE_KEY_BYTES], key[ARCHIVE_KEY_BYTES], after[IMAGE_KEY_BYTES];
     struct copier_listing l = {.store = r->copier->options.source,
                                .prefix = image_key(room, d->folder, "log/")};
     t4_status status = T4_OK;
 
+    buffer_clear(&d->archives);
+    archive_key(key, from - 1, UINT64_MAX);
+    if (from > 0)
+        buffer_append_slice(&l.key, image_key(after, d->folder, key));
     while (next < floor &&
            (status = copier_list_next(r->copier, &l, r->error)) == T4_OK && !l.has_ended)
         if (archive_key_parse(own_part(r, &l.key), &first, &last) && first <= next &&
-            last >= next) {
+            last >= next && (last < floor || !r->is_following)) {
             buffer_append_u64(&d->archives, first);
             buffer_append_u64(&d->archives, last);
             next = last + 1;
@@ -52,6 +59,17 @@ list_archives(struct round *r)
         return status;
     return error_set(r->error, T4_E_NOTFOUND, "no archive below %s of %s holds slot %llu",
                      room, object_url(l.store), (unsigned long long)next);
+}
+
+/* A day of history may have a hundred pages of archives. */
+static t4_status
+list_newer_archives(struct round *r, uint64_t next)
+{
+    t4_status status = T4_E_NOTFOUND;
+
+    if (next > USUAL_ARCHIVE_SLOTS)
+        status = list_archives(r, next, next - USUAL_ARCHIVE_SLOTS);
+    return status == T4_E_NOTFOUND ? list_archives(r, next, 0) : status;
 }
 
 /* False: none of the image's archives has that slot. */
@@ -166,6 +184,24 @@ check_last_slot(struct round *r)
     return status != T4_OK || is_same ? status : round_diverged(r);
 }
 
+t4_status
+round_check_end(struct round *r)
+{
+    const struct database_image *d = r->image;
+    uint64_t end = d->end.next_slot;
+    t4_status status;
+
+    ASSERT(r->previous == d);
+    if (contradicts(&d->end, &d->manifest.floor))
+        return round_diverged(r);
+    /* Without a hash, the next segment shows it. */
+    if (end <= d->manifest.archive.next_slot || end == d->manifest.floor.next_slot ||
+        is_same_hash(d->last_slot, no_hash))
+        return T4_OK;
+    status = list_newer_archives(r, end - 1);
+    return status == T4_OK ? check_last_slot(r) : status;
+}
+
 static void
 raise_facts(struct database_image *d, int64_t revision, uint64_t time_ms,
             uint64_t generation)
@@ -189,7 +225,7 @@ round_plan_chain(struct round *r)
     if (r->wanted != NULL)
         buffer_append_slice(&d->archives, buffer_slice(&r->wanted->archives));
     else
-        status = list_archives(r);
+        status = list_archives(r, d->manifest.archive.next_slot, 0);
     if (status != T4_OK || p == NULL || p->end.next_slot == 0)
         return status;
     if (p->end.next_slot > d->end.next_slot &&
@@ -211,7 +247,7 @@ moved_on(const struct round *r)
 }
 
 static bool
-read_entries(struct database_image *d, const struct segment *s)
+read_entries(struct database_image *d, const struct segment *s, uint32_t *data_format)
 {
     struct buffer raw = {0};
     bool good = decompress_append(&raw, s->payload, s->raw_bytes);
@@ -224,9 +260,21 @@ read_entries(struct database_image *d, const struct segment *s)
 
         good = entry_decode_head(&head, &e) && e.index == index;
         raise_facts(d, e.revision, e.time_ms, e.reset.generation);
+        if (good && entry_data_format(&e) > *data_format)
+            *data_format = entry_data_format(&e);
     }
     buffer_free(&raw);
     return good && !all.bad && index == s->last_index + 1;
+}
+
+/* The slots before a bad one are good, so they are not dropped. */
+static t4_status
+confirm_slots(struct round *r, t4_status status)
+{
+    t4_status queued = copier_wait(r->copier, T4_OK, r->error);
+
+    r->n_in_flight = 0;
+    return queued != T4_OK ? queued : status;
 }
 
 /* Applies the readers' rules to the slot that was read, and copies it. */
@@ -234,15 +282,22 @@ static t4_status
 take_slot(struct round *r, const char *key)
 {
     struct database_image *d = r->image;
+    uint32_t data_format = 0;
     struct segment s;
     t4_status status;
 
-    CHECK(segment_decode(buffer_slice(&r->body), &s) == T4_OK);
+    if (segment_decode(buffer_slice(&r->body), &s) != T4_OK)
+        return round_damaged(r, key);
+    if (r->is_following && s.term > d->manifest.term)
+        return moved_on(r);
     sha256(buffer_slice(&r->body), d->last_slot);
     if (s.term >= d->end.term && !s.fence) {
         if (!is_same_hash(s.previous, d->end.hash) ||
-            !segment_follows(&s, d->end.last_index) || !read_entries(d, &s))
+            !segment_follows(&s, d->end.last_index) || !read_entries(d, &s, &data_format))
             return round_damaged(r, key);
+        if (r->is_following && data_format > DATA_FORMAT_STANDBY &&
+            data_format > d->lock.data_format)
+            return moved_on(r);
         if (s.first_index > d->end.last_index + 1 &&
             s.first_index > d->manifest.newest.index + 1)
             return moved_on(r); /* a restore that our manifest lacks */
@@ -254,8 +309,91 @@ take_slot(struct round *r, const char *key)
     if (contradicts(&d->end, &d->manifest.newest.place))
         return round_damaged(r, key);
     status = round_put(r, d->folder, key);
-    return r->copier->options.is_unread ? status
-                                        : copier_wait(r->copier, status, r->error);
+    if (r->copier->options.is_unread ||
+        (r->is_following && ++r->n_in_flight < SITE_SLOTS_AHEAD))
+        return status;
+    return confirm_slots(r, status);
+}
+
+/* For an archive that was just read.  It is copied only if all its slots are. */
+static t4_status
+unpack(struct round *r, const char *key, const struct archive *a, uint64_t until)
+{
+    struct database_image *d = r->image;
+    struct buffer whole = r->body;
+    t4_status status = T4_OK;
+
+    r->body = (struct buffer){0};
+    for (const struct archive_slot *s = a->slot; status == T4_OK && s < a->slot + a->n;
+         s++) {
+        char slot[SLOT_KEY_BYTES];
+
+        if (s->slot != d->end.next_slot || s->slot >= until)
+            continue;
+        slot_key(slot, s->slot);
+        buffer_clear(&r->body);
+        if (s->skipped)
+            status = round_get(r, d->folder, slot);
+        else
+            buffer_append(&r->body, whole.data + s->offset, s->length);
+        if (status == T4_OK)
+            status = take_slot(r, slot);
+    }
+    buffer_free(&r->body);
+    r->body = whole;
+    if (r->n_in_flight > 0)
+        status = confirm_slots(r, status);
+    if (status == T4_OK &&
+        (contradicts(&d->end, &a->end) || contradicts(&a->end, &d->manifest.floor)))
+        status = round_damaged(r, key);
+    return status == T4_OK && a->end.next_slot <= d->end.next_slot
+               ? round_put(r, d->folder, key)
+               : status;
+}
+
+/* Reads the next archive's name.  False: there is none. */
+static bool
+next_archive(struct byte_reader *all, char key[ARCHIVE_KEY_BYTES], uint64_t *last)
+{
+    uint64_t first = reader_u64(all);
+
+    *last = reader_u64(all);
+    archive_key(key, first, *last);
+    return !all->bad;
+}
+
+t4_status
+round_unpack_archives(struct round *r, struct chain_floor *floor, uint64_t until,
+                      bool is_history)
+{
+    struct database_image *d = r->image;
+    struct object_store *source = r->copier->options.source;
+    t4_status status = list_newer_archives(r, floor->next_slot);
+    struct byte_reader all = reader_of(buffer_slice(&d->archives));
+    char key[ARCHIVE_KEY_BYTES], next[ARCHIVE_KEY_BYTES], room[IMAGE_KEY_BYTES];
+    uint64_t last = 0, next_last;
+
+    while (status == T4_OK && last < until && next_archive(&all, key, &last)) {
+        struct byte_reader rest = all;
+        bool has_next = next_archive(&rest, next, &next_last) && next_last < until;
+        struct archive a = {0};
+
+        if (has_next && round_presence(r, next) == OBJECT_ABSENT)
+            object_ahead(source, image_key(room, d->folder, next), ARCHIVE_OBJECT_MAX);
+        if (is_history && last < until) {
+            /* Only the last one must be read again, to learn where it ends. */
+            if (!has_next || round_presence(r, key) == OBJECT_ABSENT)
+                status = copy_archive(r, key, floor);
+            d->end = *floor;
+        } else if ((status = get_archive(r, key, &a)) == T4_OK &&
+                   (status = unpack(r, key, &a, until)) == T4_OK &&
+                   last < d->end.next_slot) {
+            *floor = a.end;
+        }
+        archive_free(&a);
+    }
+    object_ahead_end(source);
+    return confirm_slots(r, status);
 }
 
 /* Reads ahead below `listed`.  NOTFOUND with *is_free: the next slot is missing. */
@@ -265,18 +403,21 @@ copy_until(struct round *r, uint64_t end, uint64_t listed, bool *is_free)
     const struct database_image *d = r->image;
     struct object_store *source = r->copier->options.source;
     char key[SLOT_KEY_BYTES], room[IMAGE_KEY_BYTES];
-    uint64_t ahead =
-        d->end.next_slot + READ_AHEAD; /* a few slots are not worth threads */
+    /* A few slots are not worth threads, unless they count as lag. */
+    uint64_t ahead = d->end.next_slot + (r->is_following ? 1 : READ_AHEAD),
+             reach = READ_AHEAD;
     t4_status status = T4_OK;
 
     while (status == T4_OK && d->end.next_slot < end) {
-        if (ahead < listed) {
+        while (ahead < listed && ahead <= d->end.next_slot + reach) {
             slot_key(key, ahead++);
             object_ahead(source, image_key(room, d->folder, key), SEGMENT_OBJECT_MAX);
         }
         slot_key(key, d->end.next_slot);
         status = round_get(r, d->folder, key);
         *is_free = status == T4_E_NOTFOUND;
+        if (r->is_following)
+            reach = r->body.len < SMALL_SLOT_BYTES ? SITE_SLOTS_AHEAD : READ_AHEAD;
         if (status == T4_OK)
             status = take_slot(r, key);
     }
@@ -287,7 +428,7 @@ copy_until(struct round *r, uint64_t end, uint64_t listed, bool *is_free)
 t4_status
 round_copy_slots(struct round *r, uint64_t end)
 {
-    return copier_wait(r->copier, copy_until(r, end, end, &(bool){false}), r->error);
+    return confirm_slots(r, copy_until(r, end, end, &(bool){false}));
 }
 
 static t4_status
@@ -320,7 +461,7 @@ check_free_slot(struct round *r, uint64_t listed)
 
     for (uint64_t slot = d->end.next_slot + 1; !is_lost && slot < listed; slot++) {
         char key[SLOT_KEY_BYTES];
-        struct segment s;
+        struct segment s = {0};
 
         if (slot > d->end.next_slot + UNLISTED_SLOTS)
             slot = listed - 1;
@@ -331,6 +472,11 @@ check_free_slot(struct round *r, uint64_t listed)
                   segment_decode(buffer_slice(&r->body), &s) == T4_OK && !s.fence &&
                   s.term >= d->end.term &&
                   (s.term > d->end.term || segment_was_sent_after(&s, d->end.last_index));
+        /* After a switchover, the new leader must pass the slots that are filled here. */
+        if (r->is_following && status == T4_OK && !is_lost &&
+            s.term <= d->manifest.term && (s.fence || s.term < d->end.term) &&
+            (status = round_put(r, d->folder, key)) != T4_OK)
+            return status;
     }
     if (is_lost)
         return (*r->error = missing).status;
@@ -349,7 +495,9 @@ round_copy_tail(struct round *r)
     uint64_t listed;
     t4_status status;
 
-    if (d->end.last_index < d->manifest.newest.index) /* a restore has no entry */
+    /* A restore has no entry. */
+    if (d->end.next_slot >= d->manifest.newest.place.next_slot &&
+        d->end.last_index < d->manifest.newest.index)
         d->end.last_index = d->manifest.newest.index;
     if (r->wanted != NULL) {
         status = round_copy_slots(r, r->wanted->end.next_slot);
@@ -357,7 +505,19 @@ round_copy_tail(struct round *r)
                                                                         : status;
     }
     if ((status = list_slots(r, &listed)) == T4_OK)
-        status = copy_until(r, listed + UNLISTED_SLOTS, listed, &is_free);
-    return copier_wait(r->copier, is_free ? check_free_slot(r, listed) : status,
-                       r->error);
+        status = copy_until(r, listed + (r->is_following ? 2 : UNLISTED_SLOTS), listed,
+                            &is_free);
+    return confirm_slots(r, is_free ? check_free_slot(r, listed) : status);
+}
+
+t4_status
+round_read_to_end(struct round *r)
+{
+    bool is_free = false;
+    uint64_t listed;
+    t4_status status = list_slots(r, &listed);
+
+    if (status == T4_OK)
+        status = copy_until(r, UINT64_MAX, listed, &is_free);
+    return confirm_slots(r, is_free ? T4_OK : status);
 }

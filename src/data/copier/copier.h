@@ -55,6 +55,8 @@ struct copier_object {
     uint64_t cluster_id, lineage; /* of its database */
     bool is_at_target;            /* so it is compared */
 };
+/* Checks as much as its kind allows. */
+bool copier_object_is_good(const struct copier_object *o, struct t4_slice body);
 /* Has a thread read, check and create it.  An error may be that of an earlier object. */
 t4_status copier_add(struct copier *c, const struct copier_object *o,
                      struct error *error);

@@ -13,14 +13,15 @@
 #include "format/codec/codec.h"
 
 #define COPIER_THREADS 8u
+#define COPIER_THREADS_MAX 32u
 #define COPIER_QUEUE 64u
 
 enum presence { OBJECT_ABSENT, OBJECT_LISTED, OBJECT_CHECKED };
 
 struct copier {
     struct copier_options options; /* [const] */
-    struct thread thread[COPIER_THREADS];
-    size_t n_threads;
+    struct thread thread[COPIER_THREADS_MAX];
+    size_t n_threads, max_threads;
     bool has_listed; /* the target */
 
     struct mutex lock;
@@ -28,7 +29,7 @@ struct copier {
     struct copy_task *queue[COPIER_QUEUE]; /* [lock] a ring */
     size_t first, queued, running;         /* [lock] */
     uint64_t held;                         /* [lock] bytes of queued and running tasks */
-    bool is_closed;                        /* [lock] */
+    bool is_closed, is_cancelled;          /* [lock] */
     struct error failure;                  /* [lock] the first since copier_wait() */
     struct known_key *known;               /* [lock] a hash table */
     size_t n_known, capacity;              /* [lock] */
@@ -40,8 +41,17 @@ struct round {
     struct database_image *image;
     const struct database_image *previous, *wanted; /* either may be NULL */
     bool is_last_attempt;
+    /* For a standby: several slots are in flight, and none is newer than its manifest or lock. */
+    bool is_following;
+    unsigned n_in_flight;
     struct buffer body; /* from round_get() */
     struct error *error;
+};
+
+/* The target's version of an object that changes. */
+struct target_object {
+    struct buffer text;
+    struct t4_object_info version;
 };
 
 /* request.c.  A version without a tag stands for no object. */
@@ -54,6 +64,7 @@ t4_status copier_swap(struct copier *c, struct t4_slice key, struct t4_slice bod
 enum presence known_get(struct copier *c, struct t4_slice key);
 void known_raise(struct copier *c, struct t4_slice key, enum presence to);
 t4_status known_list(struct copier *c, struct error *error);
+void known_forget(struct copier *c);
 
 /* object.c.  round_get() checks the object, and round_put() queues what it has read. */
 t4_status copier_check(const struct copier *c, const struct copier_object *o,
@@ -68,6 +79,10 @@ t4_status round_diverged(const struct round *r);
 /* queue.c.  Takes over a body that is checked. */
 t4_status copier_add_body(struct copier *c, const struct copier_object *o,
                           struct buffer *body, struct error *error);
+/* Ends the threads of an empty queue. */
+void copier_rest(struct copier *c);
+/* Ends the pauses between tries, for good.  Any thread. */
+void copier_cancel(struct copier *c);
 
 /* files.c */
 t4_status round_copy_checkpoints(struct round *r, const struct registry *registry);
@@ -77,5 +92,21 @@ t4_status round_plan_chain(struct round *r);
 t4_status round_copy_archives(struct round *r);
 t4_status round_copy_slots(struct round *r, uint64_t end);
 t4_status round_copy_tail(struct round *r);
+
+/* chain.c, for a standby.  These continue at image->end. */
+t4_status round_check_end(struct round *r);
+/*
+ * Copies the slots below `until` that archives hold.  Each archive follows its slots, and raises
+ * *floor.  With `is_history`, nobody reads this part yet, so whole archives need no slots.
+ */
+t4_status round_unpack_archives(struct round *r, struct chain_floor *floor,
+                                uint64_t until, bool is_history);
+t4_status round_read_to_end(struct round *r);
+
+/* round.c */
+t4_status round_decoded(const struct round *r, const char *key, t4_status status);
+t4_status round_read_roots(struct round *r); /* the lock and the manifest */
+t4_status round_read_registry(struct round *r);
+t4_status round_copy_cluster(struct round *r);
 
 #endif

@@ -78,3 +78,14 @@ known_list(struct copier *c, struct error *error)
     c->has_listed = status == T4_OK;
     return status == T4_E_CORRUPT ? (error->status = T4_E_PRECONDITION) : status;
 }
+
+void
+known_forget(struct copier *c)
+{
+    mutex_lock(&c->lock);
+    mem_free(c->known);
+    c->known = NULL;
+    c->n_known = c->capacity = 0;
+    c->has_listed = false;
+    mutex_unlock(&c->lock);
+}

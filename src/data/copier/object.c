@@ -57,9 +57,9 @@ is_good_segment(const struct copier_object *o, struct t4_slice body)
            s.lineage == o->lineage;
 }
 
-/* Checks as much as the object's kind allows; objects of newer kinds always pass. */
-static bool
-is_good(const struct copier_object *o, struct t4_slice body)
+/* Objects of newer kinds always pass. */
+bool
+copier_object_is_good(const struct copier_object *o, struct t4_slice body)
 {
     struct t4_slice key = o->key;
     struct branch_folder folder;
@@ -91,7 +91,9 @@ t4_status
 copier_check(const struct copier *c, const struct copier_object *o, struct t4_slice body,
              struct error *error)
 {
-    return body.len == o->bytes && is_good(o, body) ? T4_OK : damaged(c, o->key, error);
+    return body.len == o->bytes && copier_object_is_good(o, body)
+               ? T4_OK
+               : damaged(c, o->key, error);
 }
 
 t4_status
@@ -132,7 +134,7 @@ round_get(struct round *r, struct branch_folder folder, const char *key)
     if (status == T4_E_NOTFOUND)
         return error_set(r->error, status, "the object %s of %s is missing", room,
                          object_url(c->options.source));
-    return status != T4_OK || is_good(&o, buffer_slice(&r->body))
+    return status != T4_OK || copier_object_is_good(&o, buffer_slice(&r->body))
                ? status
                : damaged(c, slice_str(room), r->error);
 }

@@ -123,7 +123,7 @@ copier_add_body(struct copier *c, const struct copier_object *o, struct buffer *
         wait_and_tell(c);
     c->held += weight(o);
     c->queue[(c->first + c->queued++) % COPIER_QUEUE] = t;
-    if (c->n_threads < COPIER_THREADS && c->n_threads < c->queued + c->running)
+    if (c->n_threads < c->max_threads && c->n_threads < c->queued + c->running)
         c->n_threads += thread_try_start(&c->thread[c->n_threads], "t4-copier", copy_main,
                                          c, THREAD_STACK_BYTES);
     if (c->n_threads == 0)
@@ -161,6 +161,7 @@ copier_new(const struct copier_options *options)
     struct copier *c = mem_zalloc(sizeof *c);
 
     c->options = *options;
+    c->max_threads = COPIER_THREADS;
     if (options->memory_bytes == 0)
         c->options.memory_bytes = MEMORY_BYTES;
     mutex_init(&c->lock);
@@ -171,10 +172,17 @@ copier_new(const struct copier_options *options)
 }
 
 void
-copier_free(struct copier *c)
+copier_cancel(struct copier *c)
 {
-    if (c == NULL)
-        return;
+    mutex_lock(&c->lock);
+    c->is_cancelled = true;
+    condition_broadcast(&c->pause);
+    mutex_unlock(&c->lock);
+}
+
+void
+copier_rest(struct copier *c)
+{
     mutex_lock(&c->lock);
     CHECK(c->queued + c->running == 0);
     c->is_closed = true;
@@ -182,6 +190,16 @@ copier_free(struct copier *c)
     mutex_unlock(&c->lock);
     for (size_t i = 0; i < c->n_threads; i++)
         thread_join(&c->thread[i]);
+    c->n_threads = 0;
+    c->is_closed = false;
+}
+
+void
+copier_free(struct copier *c)
+{
+    if (c == NULL)
+        return;
+    copier_rest(c);
     condition_destroy(&c->pause);
     condition_destroy(&c->room);
     condition_destroy(&c->work);

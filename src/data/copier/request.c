@@ -19,7 +19,7 @@
 static bool
 must_end(const struct copier *c)
 {
-    return c->failure.status != T4_OK;
+    return c->failure.status != T4_OK || c->is_cancelled;
 }
 
 /* Should there be another try after number `tries`?  Waits before it. */

@@ -14,8 +14,8 @@ struct published {
     struct t4_object_info version;
 };
 
-static t4_status
-decoded(const struct round *r, const char *key, t4_status status)
+t4_status
+round_decoded(const struct round *r, const char *key, t4_status status)
 {
     if (status == T4_E_UNSUPPORTED)
         return error_set(r->error, status,
@@ -30,7 +30,7 @@ read_lock(struct round *r, struct lock_object *out)
     t4_status status = round_get(r, r->image->folder, LOCK_KEY);
 
     return status == T4_OK
-               ? decoded(r, LOCK_KEY, lock_decode(buffer_slice(&r->body), out))
+               ? round_decoded(r, LOCK_KEY, lock_decode(buffer_slice(&r->body), out))
                : status;
 }
 
@@ -52,14 +52,31 @@ read_optional(struct round *r, const char *key, const char *prefix)
 }
 
 /* Only a main that was never forked has none. */
-static t4_status
-read_registry(struct round *r)
+t4_status
+round_read_registry(struct round *r)
 {
     struct database_image *d = r->image;
     t4_status status = d->folder.id == 0 ? read_optional(r, REGISTRY_KEY, BRANCHES_PREFIX)
                                          : round_get(r, d->folder, REGISTRY_KEY);
 
     buffer_append_slice(&d->registry, buffer_slice(&r->body));
+    return status;
+}
+
+t4_status
+round_read_roots(struct round *r)
+{
+    struct database_image *d = r->image;
+    t4_status status;
+
+    if ((status = read_lock(r, &d->lock)) == T4_OK)
+        status = round_get(r, d->folder, MANIFEST_KEY);
+    if (status == T4_OK)
+        status = round_decoded(r, MANIFEST_KEY,
+                               manifest_decode(buffer_slice(&r->body), &d->manifest));
+    if (status == T4_OK && (d->manifest.cluster_id != d->lock.cluster_id ||
+                            d->manifest.lineage != d->lock.lineage))
+        status = round_damaged(r, MANIFEST_KEY);
     return status;
 }
 
@@ -75,15 +92,8 @@ read_source(struct round *r)
         buffer_append_slice(&d->registry, buffer_slice(&r->wanted->registry));
         return T4_OK;
     }
-    if ((status = read_lock(r, &d->lock)) == T4_OK)
-        status = round_get(r, d->folder, MANIFEST_KEY);
-    if (status == T4_OK)
-        status = decoded(r, MANIFEST_KEY,
-                         manifest_decode(buffer_slice(&r->body), &d->manifest));
-    if (status == T4_OK && (d->manifest.cluster_id != d->lock.cluster_id ||
-                            d->manifest.lineage != d->lock.lineage))
-        status = round_damaged(r, MANIFEST_KEY);
-    return status == T4_OK ? read_registry(r) : status;
+    status = round_read_roots(r);
+    return status == T4_OK ? round_read_registry(r) : status;
 }
 
 static bool
@@ -168,8 +178,8 @@ copy_log(struct round *r, struct published *p)
     return status;
 }
 
-static t4_status
-copy_cluster(struct round *r)
+t4_status
+round_copy_cluster(struct round *r)
 {
     struct cluster_object c;
     t4_status status;
@@ -177,7 +187,8 @@ copy_cluster(struct round *r)
     if (round_presence(r, CLUSTER_KEY) != OBJECT_ABSENT)
         return T4_OK;
     if ((status = round_get(r, r->image->folder, CLUSTER_KEY)) == T4_OK)
-        status = decoded(r, CLUSTER_KEY, cluster_decode(buffer_slice(&r->body), &c));
+        status =
+            round_decoded(r, CLUSTER_KEY, cluster_decode(buffer_slice(&r->body), &c));
     return status == T4_OK ? round_put(r, r->image->folder, CLUSTER_KEY) : status;
 }
 
@@ -192,8 +203,8 @@ copy_database(struct round *r, struct store_image *family)
     bool has_log = d->lock.move != MOVE_REMOVED;
 
     if (status == T4_OK && d->registry.len > 0)
-        status = decoded(r, REGISTRY_KEY,
-                         registry_decode(buffer_slice(&d->registry), &registry));
+        status = round_decoded(r, REGISTRY_KEY,
+                               registry_decode(buffer_slice(&d->registry), &registry));
     if (status == T4_OK)
         status = read_target(r, p);
     if (status == T4_OK && has_log)
@@ -203,7 +214,7 @@ copy_database(struct round *r, struct store_image *family)
     if (status == T4_OK)
         status = has_log ? copy_log(r, p) : publish(r, p, &d->manifest);
     if (status == T4_OK)
-        status = copy_cluster(r);
+        status = round_copy_cluster(r);
     for (size_t i = 0; i < registry.n; i++)
         if (registry.line[i].name[0] != '\0' &&
             image_find(family, registry.line[i].id) == NULL)

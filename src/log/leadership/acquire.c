@@ -123,6 +123,7 @@ acquire_open(struct leadership *l, struct error *error)
             l->options.rule == RULE_OBJECT ? l->options.set.lease_ns / MILLISECOND : 0,
         .timeout_ns = l->options.set.timeout_ns,
         .window = l->options.set.window,
+        .accept_moved = l->options.follow_ns != 0,
         /* Otherwise the probe, which runs beside these reads, may take longer anyway. */
         .overlaps_reads = l->is_elected || l->options.is_probed,
         .arg = l,

@@ -131,6 +131,7 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
     if (status != T4_OK)
         return status;
     l->memory.rule = RULE_OBJECT;
+    l->memory.joining = false;
     return acquire_note_counters(l, error);
 }
 
@@ -189,7 +190,8 @@ may_start_without_store(const struct leadership *l, uint32_t data_format)
     const struct lead_settings *set = &l->options.set;
 
     return l->options.wants_majority && data_format >= DATA_FORMAT_VOTES &&
-           !set->take_over_now && !set->discard_divergent_tail && !set->accept_loss &&
+           !l->memory.joining && !set->take_over_now && !set->discard_divergent_tail &&
+           !set->accept_loss &&
            (can_follow_without_store(l) || l->local_end == 0 ||
             (l->memory.rule == RULE_OBJECT && l->log_begins != 0));
 }
@@ -204,9 +206,9 @@ leadership_prepare(struct leadership *l, uint32_t data_format, bool is_voter,
                       may_start_without_store(l, data_format);
     if (l->is_clustered)
         return T4_OK;
-    /* A member can restart while the store is down. */
-    l->is_clustered = l->memory.rule == RULE_OBJECT && l->log_is_whole &&
-                      l->log_begins == 0 && l->base_index == 0 &&
+    /* A member can restart while the store is down.  A standby has not been one yet. */
+    l->is_clustered = !l->memory.joining && l->memory.rule == RULE_OBJECT &&
+                      l->log_is_whole && l->log_begins == 0 && l->base_index == 0 &&
                       !l->options.set.take_over_now && l->memory.place.next_slot > 0 &&
                       data_format >= DATA_FORMAT_MEMBERS && l->memory.probed &&
                       strcmp(l->memory.url, object_url(l->options.store)) == 0;

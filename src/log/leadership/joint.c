@@ -272,6 +272,7 @@ cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *error)
         report_tail(j, NEVER_ACKNOWLEDGED);
     status = wal_cut(l->wal, keep, error);
     l->local_end = keep;
+    j->wal_started = false;
     return status;
 }
 
@@ -1180,6 +1181,42 @@ join_clustered(struct leadership *l, uint64_t term, struct leadership_acquired *
     l->log_begins = 0;
     l->options.set.discard_divergent_tail = false; /* it applies to the start only */
     describe_join(&j, false, out);
+    return T4_OK;
+}
+
+t4_status
+join_more(struct leadership *l, struct leadership_acquired *a, struct error *error)
+{
+    const struct previous_lock joint = {.rule = RULE_OBJECT};
+    struct join j = {.l = l,
+                     .joint = &joint,
+                     .term = a->term,
+                     .generation = a->generation,
+                     .wal_started = true};
+    struct objectlog_tail tail = {0};
+    t4_status status;
+
+    objectlog_begin_at(l->chain, &l->memory.place);
+    status = objectlog_read(l->chain, on_entry, &j, &tail, error);
+    if (status == T4_OK)
+        status = flush_group(&j, error);
+    if (status == T4_OK &&
+        (j.contradicted != 0 ||
+         manifest_restore_after(objectlog_manifest(l->chain), l->uploaded) != NULL))
+        status = restored_meanwhile(error);
+    if (status == T4_OK && (j.term != a->term || j.generation != a->generation))
+        status = wal_start(l->wal, j.generation, j.term, error);
+    report_tail(&j, NEVER_ACKNOWLEDGED);
+    wal_reader_close(j.local);
+    wal_group_free(&j.group);
+    if (status != T4_OK) {
+        object_ahead_end(l->options.store);
+        return status;
+    }
+    objectlog_place(l->chain, &l->memory.place);
+    upload_from(l, tail.last_index);
+    l->ids.generation = j.generation;
+    describe_join(&j, false, a);
     return T4_OK;
 }
 

@@ -185,7 +185,7 @@ store_main(void *arg)
     t4_status status;
 
     shortage_insist(true); /* it may have to fill the engine of a serving node */
-    status = acquire(l, &a, &error);
+    status = l->options.follow_ns != 0 ? follow_chain(l, &error) : acquire(l, &a, &error);
     if (status == T4_OK)
         status = begin(l, &a, &error);
     if (status == T4_OK)
@@ -444,7 +444,7 @@ leadership_stop(struct leadership *l, uint64_t timeout_ns)
         condition_wait_for(&l->changed, &l->lock, until - now);
     l->stopping = true;
     condition_broadcast(&l->wake);
-    if (!l->thread_ended)
+    if (!l->thread_ended && l->options.follow_ns == 0)
         LOG_WARN("the object store does not answer: the lock was not released", NULL);
     if (l->chain != NULL)
         objectlog_stop(l->chain);

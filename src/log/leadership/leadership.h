@@ -44,8 +44,9 @@ struct newest_manifest;
 enum leadership_state {
     LEADERSHIP_SEEKING, /* not leading yet: waiting for the store or for the lock */
     LEADERSHIP_LEADING,
-    LEADERSHIP_DEPOSED, /* another server has taken over; final */
-    LEADERSHIP_ENDED    /* stopped, or failed */
+    LEADERSHIP_FOLLOWING, /* a standby has joined its store */
+    LEADERSHIP_DEPOSED,   /* another server has taken over; final */
+    LEADERSHIP_ENDED      /* stopped, or failed */
 };
 
 struct leadership_acquired {
@@ -78,6 +79,8 @@ struct leadership_options {
     bool built_in;
     bool wants_majority; /* see leadership_prepare() */
     bool is_probed;      /* this process has already checked the store's conditions */
+    /* Not 0: a standby, which never leads, and reads its store this often. */
+    uint64_t follow_ns;
     struct metrics *metrics;
 
     /* All are called on the store thread, with no lock held. */
@@ -102,6 +105,9 @@ struct leadership_options {
      */
     t4_status (*acquired)(void *arg, const struct leadership_acquired *a,
                           struct error *error);
+    /* Instead, on a standby, after each read.  The newest checkpoint ends at `covered`. */
+    t4_status (*followed)(void *arg, const struct leadership_acquired *a,
+                          uint64_t covered, struct error *error);
     /* The chain holds everything up to `index`; the revisions are those after that entry. */
     void (*uploaded)(void *arg, uint64_t index, int64_t revision, int64_t compacted);
     /*

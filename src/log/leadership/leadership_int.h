@@ -62,7 +62,7 @@ struct store_memory {
     uint64_t term;                           /* last asked for */
     uint64_t led_term;          /* last one that the local log was started with */
     uint32_t rule;              /* of our last term; 0 if we never led */
-    bool joining;               /* a take-over was begun and not completed: */
+    bool joining;               /* a standby, or a take-over was not completed: */
     struct previous_lock taken; /* ... from a lock that said this */
     struct chain_floor place;   /* read and accepted up to here */
 };
@@ -235,6 +235,12 @@ t4_status probing_result(struct leadership *l, struct error *error);
 /* UNSUPPORTED if a repeated probe has refused the store by now. Does not wait. */
 t4_status probing_refusal(struct leadership *l, struct error *error);
 void probing_end(struct leadership *l);
+
+/* follow.c: a standby's store thread.  CANCELLED means stopped. */
+t4_status follow_chain(struct leadership *l, struct error *error);
+/* joint.c: after join_clustered(), appends what the chain has gained.  UNAVAILABLE: join anew. */
+t4_status join_more(struct leadership *l, struct leadership_acquired *a,
+                    struct error *error);
 
 /* store_check.c */
 void store_check_begin(struct leadership *l);

@@ -23,6 +23,7 @@ struct backends_options {
     struct place_settings place; /* no object store: the built-in one, <data_dir>/store */
     /* URL of a second store, whose plugins have settings, too; or NULL. */
     const char *other_store;
+    const char *other_site; /* likewise, but it changes nothing about seals */
     bool
         for_command; /* it creates no database, so it may ignore keys that it cannot use */
     struct plugin_setting *engine_settings; /* for the engine, such as "map_size" */
@@ -46,6 +47,12 @@ bool backends_options_add(struct backends_options *o, const char *name,
 void backends_options_free(struct backends_options *o);
 /* For callers that open a store themselves. */
 struct object_options backends_object_options(const struct backends_options *o);
+/*
+ * The same for a second store.  `all` begins with its n own settings, and has room for those of the
+ * first store.  A plugin gets these only if it has none of its own.
+ */
+struct object_options backends_second_options(const struct backends_options *first,
+                                              struct plugin_setting *all, size_t n);
 /* Is it a URL, and short enough for the lock and the directory's memory? */
 bool backends_is_url(const char *text);
 

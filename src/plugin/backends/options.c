@@ -101,6 +101,7 @@ backends_options_add(struct backends_options *o, const char *name, const char *v
     size_t n = dot != NULL ? (size_t)(dot - name) : 0;
     bool is_store =
         n > 0 && (object_url_names(url, name, n) ||
+                  (o->other_site != NULL && object_url_names(o->other_site, name, n)) ||
                   (o->other_store != NULL && object_url_names(o->other_store, name, n)));
     bool is_engine = n > 0 && strcmp(engine, "memory") != 0 && strlen(engine) == n &&
                      memcmp(engine, name, n) == 0;
@@ -155,6 +156,7 @@ backends_options_make(const struct settings *s, struct backends_options *out,
     const char *why;
 
     out->place = s->place;
+    out->other_site = s->standby.source;
     out->auth_plugin = s->auth.plugin != NULL ? s->auth.plugin : "rbac";
     why = make_url(out, "s3", s->s3.bucket, s->s3.prefix);
     *name = s->s3.bucket != NULL ? "s3-bucket" : "s3-prefix";
@@ -190,6 +192,26 @@ backends_object_options(const struct backends_options *o)
                                    .plugin_dir = o->place.plugin_dir,
                                    .settings = o->store_settings,
                                    .n_settings = o->n_store_settings};
+}
+
+struct object_options
+backends_second_options(const struct backends_options *first, struct plugin_setting *all,
+                        size_t n)
+{
+    struct object_options o = backends_object_options(first);
+
+    o.settings = all;
+    o.n_settings = n;
+    for (size_t i = 0; i < first->n_store_settings; i++) {
+        const char *name = first->store_settings[i].name;
+        bool is_replaced = false;
+
+        for (size_t k = 0; k < n; k++)
+            is_replaced |= strncmp(all[k].name, name, strcspn(name, ".") + 1) == 0;
+        if (!is_replaced)
+            all[o.n_settings++] = first->store_settings[i];
+    }
+    return o;
 }
 
 void

@@ -31,8 +31,8 @@ note_unused(void *arg, const char *object)
         f->is_unused = true;
 }
 
-static t4_status
-find_faults(struct repair *r, struct error *error)
+t4_status
+repair_find_faults(struct repair *r, struct error *error)
 {
     struct verify_result result;
 
@@ -91,7 +91,7 @@ repair_chain(struct repair *r, struct error *error)
     survey_free(&s);
     if (status != T4_OK || r->options->dry_run || changes == r->run->result->changes)
         return status;
-    status = find_faults(r, error);
+    status = repair_find_faults(r, error);
     return status == T4_OK ? repair_read_roots(r, error) : status;
 }
 
@@ -110,7 +110,7 @@ rebuild(struct repair *r, struct error *error)
 
     r->faults = (struct buffer){0};
     if (status == T4_OK || status == T4_E_CORRUPT)
-        status = find_faults(r, error);
+        status = repair_find_faults(r, error);
     EACH (f, before)
         if (status == T4_OK && repair_fault(r, f->key) == NULL)
             repair_tell(r, REPAIR_CHANGE, "%s %s: rebuilt, or no longer needed", f->key,
@@ -127,7 +127,7 @@ rebuild(struct repair *r, struct error *error)
 t4_status
 repair_files(struct repair *r, struct error *error)
 {
-    t4_status status = find_faults(r, error);
+    t4_status status = repair_find_faults(r, error);
     const struct fault *f;
 
     if (status == T4_OK && r->faults.len > 0)

@@ -18,11 +18,11 @@
 /* Main and its branches. */
 struct family {
     struct repair_run *run;
-    struct object_store *store;
-    const struct server_list *fleet; /* its servers, if it serves main */
-    const char *claim;               /* what the object `fleet` must say, or NULL */
-    struct server_list servers;      /* that host the branches */
-    struct buffer folders, queue;    /* struct branch_folder */
+    struct object_store *store, *copy; /* the second may be NULL */
+    const struct server_list *fleet;   /* its servers, if it serves main */
+    const char *claim;                 /* what the object `fleet` must say, or NULL */
+    struct server_list servers;        /* that host the branches */
+    struct buffer folders, queue;      /* struct branch_folder */
 };
 
 /* --- objects that servers write again ----------------------------------------------- */
@@ -106,6 +106,9 @@ repair_once(struct family *f, struct repair *r, struct registry *children,
     struct stored servers;
     t4_status status = repair_read_roots(r, error);
 
+    /* A standby takes no repair but from its primary. */
+    if (status == T4_OK && r->lock.move == MOVE_STANDBY && f->copy != NULL)
+        return T4_OK;
     if (status == T4_OK && (r->lock.move == MOVE_BEGUN || r->lock.move == MOVE_DONE ||
                             lock_is_read_only(&r->lock)))
         return objectlog_refuse_lock(&r->lock, object_url(r->store), error);
@@ -189,6 +192,8 @@ repair_family(struct family *f)
     struct error error = {0};
     struct stored at;
 
+    if (f->copy != NULL)
+        repair_from_copy(f->run, f->store, f->copy, folder);
     if (objectlog_walk(r->log, BRANCHES_PREFIX, "", list_folder, &f->folders, &error) ==
             T4_OK &&
         (folder.id == 0 || find_servers(f, r, &at, &error) == T4_OK))
@@ -243,12 +248,20 @@ repair_tenant(const struct family *catalog, const struct record *record,
     status =
         object_open_guest(object_host(catalog->store, o->objects->plugin_dir, rank_alike),
                           url, key_file, &f.store, error);
+    if (status == T4_OK && catalog->copy != NULL) {
+        mem_free(url);
+        url = catalog_url_of(o->copy_url, record);
+        status = object_open_guest(
+            object_host(catalog->copy, o->objects->plugin_dir, rank_alike), url, key_file,
+            &f.copy, error);
+    }
     if (status == T4_OK) {
         snprintf(claim, sizeof claim, "%.*s", SLICE_ARGS(catalog_claim(o->url, f.store)));
         f.claim = claim;
         repair_family(&f);
-        object_close(f.store);
     }
+    object_close(f.store);
+    object_close(f.copy);
     mem_free(key_file);
     mem_free(url);
     return status;
@@ -393,13 +406,22 @@ repair_all(struct repair_run *run, struct object_store *store, struct error *err
         f.fleet = &fleet;
     }
     repair_free(r);
+    if (status == T4_OK && run->options->copy_url != NULL && !run->only_releases) {
+        const char *top = run->options->copy_url;
+        char *url =
+            catalog != NULL ? catalog_url_below(top, FLEET_CATALOG) : mem_strdup(top);
+
+        status = object_open(url, run->options->copy_objects, &f.copy, error);
+        mem_free(url);
+    }
     if (status == T4_OK && catalog != NULL) {
         f.store = catalog;
         repair_fleet(&f);
-        object_close(catalog);
     } else if (status == T4_OK) {
         repair_family(&f);
     }
+    object_close(catalog);
+    object_close(f.copy);
     return status;
 }
 

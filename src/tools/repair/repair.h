@@ -22,6 +22,9 @@ struct repair_options {
     const struct settings *set;
     const struct object_options *objects;
     const char *url, *tmp;
+    /* Optional: the other site, which has the same objects. */
+    const char *copy_url;
+    const struct object_options *copy_objects;
     bool dry_run;
     bool force; /* trust no lock, manifest or registry */
     /* Of the data directory that the store is built into, and that the caller has locked. */

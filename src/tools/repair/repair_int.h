@@ -144,6 +144,11 @@ t4_status repair_take_term(struct repair *r, const struct survey *s,
                            struct error *error);
 t4_status repair_release(struct repair *r, struct error *error);
 
+/* Replaces r->faults. */
+t4_status repair_find_faults(struct repair *r, struct error *error);
+/* from_copy.c: puts back what `copy` has of this database and its branches. */
+void repair_from_copy(struct repair_run *run, struct object_store *store,
+                      struct object_store *copy, struct branch_folder folder);
 t4_status repair_files(struct repair *r, struct error *error);
 
 /* Repairs the registry and the children's `inherits`.  `folders`: struct branch_folder. */

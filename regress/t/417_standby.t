@@ -1,0 +1,233 @@
+#!/usr/bin/python3
+"""417_standby.t - a standby copies its primary's store, and serves it. Arguments select cases by name.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import os
+import sys
+import urllib.request
+from pathlib import Path
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import t4test
+from buckettest import MANIFEST, REGISTRY, side_by_side
+from clustertest import wait_for
+from etcdclient import Client
+from resttest import Rest
+from standbytest import standby_of
+from storetest import metric
+
+OFTEN, RARELY = "--checkpoint-interval=100ms", "--checkpoint-interval=1h"
+
+
+def ask(site, *words):
+    return site.t4(*words, "--endpoints=" + site.servers[0].address)
+
+
+def control(site, text=""):
+    """Returns the flag for these faults between the standby and the primary's store."""
+    Path(site.top, "new").write_text(text + "\n")
+    return "--standby-plugin-option=fault.control=%s" % Path(site.top, "new").replace(site.top + "/control")
+
+
+def serving(site):
+    """a standby serves reads, watches, logins, history and snapshots, and names the primary for the rest"""
+    site.launch(OFTEN, "--bcrypt-cost=4")
+    site.checkpoint()
+    first, key = site.revision, next(iter(site.written[None]))
+    site.fork("early")
+    with standby_of(site) as standby:
+        server = standby.servers[0]
+        watch = Client(server.address).watch_stream()
+        watch.create(key=b"k", range_end=b"l", start_revision=site.revision + 1)
+        site.put()
+        assert watch.events(1)[0][1].kv.mod_revision == site.revision
+        site.fork("late")
+        standby.await_writes()
+        for database in ([], ["--branch=late"]):
+            assert ask(standby, "get", key, "--at=%d" % first, *database) == 0 and key in standby.said
+            assert ask(standby, "log", *database) == 0 and "k" in standby.said
+            assert ask(standby, "snapshot", "save", standby.top + "/snapshot%d" % len(database), *database) == 0
+        assert ask(standby, "branch", "list") == 0 and "early" in standby.said
+        for words in ("put a b", "get a", "lease grant 9", "lease keep-alive --once 1", "compaction 2", "branch fork x",
+                      "branch unfork early", "restore --in-place --to-revision=2", "role add r", "member remove 1"):
+            assert ask(standby, *words.split()) != 0 and site.url in standby.said, words
+        reply = Rest(server, database="late").put("/keys/a", b"")
+        assert reply.status == 503 and str(site.servers[0].port) in str(reply), reply
+        status = Rest(server).get("/status")
+        assert status["standby"]["primary"] == site.url and not status["alarms"], status
+        assert "would cost the writes of the last" in standby.status()["at_stake"] and metric(server, "t4_standby") == 1
+        assert standby.verifies()
+        for words in ("user add root:secret", "user grant-role root root", "auth enable"):
+            assert ask(site, *words.split()) == 0
+        wait_for("authentication", lambda: standby.keys(server) is None)
+        assert ask(standby, "get", key, "--consistency=s", "--user=root:secret") == 0 and key in standby.said
+        assert server.stop() == 0
+
+
+def slow_files(site):
+    """the log, its archives and a new term do not wait for a checkpoint's files; a restore is followed"""
+    site.launch(OFTEN)
+    site.checkpoint()
+    before, revision = dict(site.written[None]), site.revision
+    with standby_of(site, control(site), "--object-store-timeout=5m", wrapper="fault+") as standby:
+        control(site, "hold get sst/")
+        site.checkpoint()
+        site.stop()
+        site.start()
+        site.put(70)
+        standby.await_writes()
+        wait_for("an archive", lambda: standby.manifest("floor-slot"))
+        assert standby.manifest("revision") == revision and standby.verifies()
+        assert ask(site, "restore", "--in-place", "--to-revision=%d" % revision) == 0
+        site.written[None] = before
+        site.checkpoint()
+        assert standby.verifies()
+        control(site)
+        standby.await_writes()
+        standby.await_manifest()
+        assert standby.verifies()
+
+
+def one_copier(site):
+    """one server copies; another takes over, and an empty disk starts while the primary is out of reach"""
+    site.launch(RARELY)
+    site.put()
+    with standby_of(site, control(site), "--standby-max-lag=1s", servers=2, wrapper="fault+") as standby:
+        copier = standby.servers[int(wait_for("a copier", lambda: standby.status()["copier"])[1])]
+        copier.kill()
+        site.put()
+        standby.await_writes()
+        control(site, "denied")
+        for server in standby.servers:
+            server.kill()
+        standby.lose_disks()
+        standby.start()
+        standby.await_writes()
+        for server in standby.servers:
+            wait_for("the lag", lambda s=server: metric(s, "t4_standby_lag_seconds") > 1 and metric(s, "t4_standby_failing"))
+            with urllib.request.urlopen("http://%s/readyz" % server.metrics_address) as page:
+                assert b"degraded: the standby is" in page.read()
+        assert Rest(copier).get("/status")["alarms"][0]["name"] == "STANDBY"
+
+
+def long_pause(site):
+    """a standby continues after the primary has deleted the log that it needs, and deletes what it no longer needs"""
+    site.launch(OFTEN, "--history-retention=0")
+    site.checkpoint()
+    with standby_of(site) as standby:
+        standby.await_manifest()
+        old = set(standby.objects.list("checkpoint/"))
+        standby.kill()
+        site.put(70)
+        wait_for("lost history", lambda: site.checkpoint() or site.manifest("archive-slot") > 10)
+        standby.start()
+        standby.await_writes()
+        assert standby.verifies() and old <= set(standby.objects.list())
+        standby.stop()
+        standby.start("--standby-keep-deleted=1s")
+        wait_for("a deletion", lambda: not old & set(standby.objects.list()))
+        site.put()
+        standby.await_writes()
+        assert standby.verifies()
+
+
+def unfork(site):
+    """a removed branch stays for a while, under another name if a new one has its own"""
+    site.launch(RARELY)
+    site.put()
+    site.fork("fix")
+    with standby_of(site) as standby:
+        folder, written = standby.objects.list("branches/0")[0].split("/")[1], site.written["fix"]
+        assert ask(site, "branch", "unfork", "fix") == 0
+        site.fork("fix")
+        name = "fix-removed-" + folder[-8:]
+        wait_for("the new name", lambda: name.encode() in standby.objects.get(REGISTRY))
+        site.written[name] = written
+        standby.await_writes()
+        del site.written[name]
+        standby.stop()
+        standby.start("--standby-keep-deleted=1s")
+        wait_for("its deletion", lambda: not standby.objects.list("branches/" + folder))
+        assert standby.objects.get(REGISTRY) == site.objects.get(REGISTRY) and standby.verifies()
+
+
+def damage(site):
+    """damage is not copied, and an emptied, older or replaced source changes nothing"""
+    def data():
+        return {key: body for key, body in standby.copy().items() if not key.startswith("probe/")}
+
+    site.launch(RARELY)
+    site.put()
+    older = site.objects.get(MANIFEST)
+    with standby_of(site, "--standby-keep-deleted=0") as standby:
+        standby.stop()
+        site.stop()
+        site.start()
+        site.put(3)
+        site.stop()
+        slots = site.objects.list("wal/")
+        site.flip(slots[-2])
+        standby.start()
+        standby.await_problem(slots[-2])
+        assert standby.objects.list("wal/") == slots[:-2] and standby.verifies()
+        site.flip(slots[-2])
+        standby.await_writes()
+        wait_for("the end of the problem", lambda: "standby_reason" not in standby.status())
+        whole = data()
+        site.objects.put(MANIFEST, older)
+        standby.await_problem("does not continue")
+        for key in site.objects.list():
+            site.objects.delete(key)
+        standby.await_problem("is missing")
+        site.lose_disks()
+        site.start()
+        standby.await_problem("does not continue")
+        assert data() == whole
+
+
+def repair(site):
+    """each site's store repairs the other's: history, history that was given up, and an emptied prefix"""
+    def has_history():
+        return site.t4("inspect", "get", key, "--at=%d" % first, "--object-store=" + site.url) == 0 and site.manifest("archive-slot") == 0
+
+    site.launch(OFTEN)
+    site.put()
+    first, key = site.revision, next(iter(site.written[None]))
+    site.put(66)
+    site.fork("fix")
+    wait_for("an archive", lambda: site.manifest("floor-slot"))
+    assert ask(site, "compaction", str(site.revision)) == 0
+    site.checkpoint()
+    site.stop()
+    with standby_of(site) as standby:
+        copy = "--from-copy=fault+" + standby.url, "--standby-plugin-option=fault.latency=0"
+        for victim, flags in ((site, copy), (standby, ["--from-copy=" + site.url])):
+            victim.flip(victim.objects.list("sst/")[0])
+            for prefix in ("log/", "run/", "checkpoint/", "wal/"):
+                victim.objects.delete(victim.objects.list(prefix)[0])
+            assert victim.repair(*flags) == 0 and victim.said.count("taken from the copy") >= 4 and victim.verifies()
+        assert has_history()
+        for lost in site.objects.list("log/") + [slot for slot in site.objects.list("wal/") if 0 < int(slot[4:]) < 60]:
+            site.objects.delete(lost)
+        site.repair()
+        assert not has_history()
+        standby.await_manifest()
+        assert site.repair("--force", *copy) == 0 and has_history()
+        standby.await_manifest()
+        for lost in site.objects.list():
+            site.objects.delete(lost)
+        assert site.repair(*copy) == 0 and has_history() and site.verifies()
+        site.start()
+        site.put()
+        standby.await_writes()
+        assert standby.verifies()
+
+
+CASES = [case for case in (one_copier, repair, serving, slow_files, long_pause, unfork, damage) if case.__name__ in sys.argv or not sys.argv[1:]]
+TAP = t4test.Tap()
+for case, problem in zip(CASES, side_by_side([(case, False) for case in CASES], 3), strict=True):
+    TAP.ok(not problem, case.__doc__, problem)
+TAP.done()

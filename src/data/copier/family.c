@@ -1,0 +1,150 @@
+/*
+ * family.c - a standby's registries, and other objects that a follower replaces.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "data/copier/follower_int.h"
+#include "format/branch_limits.h"
+
+#include <stdio.h>
+
+struct followed *
+follower_find(const struct follower *f, uint64_t id)
+{
+    for (size_t i = 0; i < f->n; i++)
+        if (f->at[i]->image.folder.id == id)
+            return f->at[i];
+    return NULL;
+}
+
+bool
+follower_keeps(const struct follower *f, uint64_t id)
+{
+    for (size_t at = 0; at < f->expired.len; at += sizeof id)
+        if (get_u64le(f->expired.data + at) == id)
+            return false;
+    return !f->is_exact && f->options.keep_ns > 0;
+}
+
+struct objectlog *
+follower_open_log(const struct follower *f, struct branch_folder folder)
+{
+    return objectlog_new(
+        &(struct objectlog_options){.env = f->options.env,
+                                    .store = object_view(f->options.target, folder),
+                                    .address = "",
+                                    .timeout_ns = f->options.timeout_ns});
+}
+
+void
+follower_close_log(struct objectlog *log)
+{
+    struct object_store *view = objectlog_options(log)->store;
+
+    objectlog_close(log);
+    object_close(view);
+}
+
+t4_status
+follower_swap(struct follower *f, struct branch_folder folder, const char *key,
+              struct target_object *o, struct t4_slice text, struct error *error)
+{
+    char room[IMAGE_KEY_BYTES];
+    t4_status status;
+
+    if (slice_equal(text, buffer_slice(&o->text)))
+        return T4_OK;
+    status = site_check_follows(f->options.site, error);
+    if (status == T4_OK)
+        status =
+            copier_swap(f->log, image_key(room, folder, key), text, &o->version, error);
+    buffer_clear(&o->text);
+    if (status == T4_OK)
+        buffer_append_slice(&o->text, text);
+    return status == T4_E_PRECONDITION ? (error->status = T4_E_NOTFOUND) : status;
+}
+
+/* A new branch may have its name by now. */
+static void
+add_removed(struct registry *next, const struct branch_line *old)
+{
+    struct branch_line line = *old;
+
+    if (registry_find_name(next, slice_str(old->name)) != NULL)
+        snprintf(line.name, sizeof line.name, "%.40s-removed-%08x", old->name,
+                 (unsigned)old->id);
+    registry_add(next, &line);
+}
+
+/* The source's lines, without branches that are not copied yet, and with those that we keep. */
+static void
+compose_registry(const struct follower *f, const struct followed *b,
+                 struct registry *next)
+{
+    const struct registry *source = &b->ready_registry, *target = &b->stored_registry;
+
+    *next = (struct registry){.counter = source->counter};
+    memcpy(next->put_id, source->put_id, PUT_ID_BYTES);
+    for (size_t i = 0; i < source->n; i++) {
+        const struct branch_line *line = &source->line[i],
+                                 *old = registry_find(target, line->id);
+        const struct followed *child = follower_find(f, line->id);
+        bool was_named = old != NULL && old->name[0] != '\0';
+
+        if (was_named && line->state == BRANCH_REMOVING && follower_keeps(f, line->id))
+            registry_add(next, old);
+        else if (line->name[0] == '\0' || was_named ||
+                 (child != NULL && child->stored.counter > 0))
+            registry_add(next, line);
+    }
+    for (size_t i = 0; i < target->n && next->n < REGISTRY_LINES_MAX; i++)
+        if (branch_is_ready(&target->line[i]) && follower_keeps(f, target->line[i].id) &&
+            registry_find(source, target->line[i].id) == NULL)
+            add_removed(next, &target->line[i]);
+}
+
+t4_status
+follower_publish_registry(struct follower *f, struct followed *b, struct error *error)
+{
+    struct buffer text = {0};
+    struct registry next;
+    t4_status status;
+
+    if (!b->is_surveyed || b->ready_registry.counter == 0 ||
+        b->ready_registry.counter < b->stored_registry.counter)
+        return T4_OK;
+    compose_registry(f, b, &next);
+    registry_encode(&text, &next);
+    status = follower_swap(f, b->image.folder, REGISTRY_KEY, &b->registry_object,
+                           buffer_slice(&text), error);
+    registry_free(&b->stored_registry);
+    b->stored_registry = next;
+    b->is_surveyed = status == T4_OK;
+    buffer_free(&text);
+    return status;
+}
+
+/* A certificate that was bound to a branch must not reach main at this site either. */
+t4_status
+follower_copy_bound_names(struct follower *f, struct error *error)
+{
+    struct t4_slice key = slice_str(BOUND_NAMES_KEY);
+    struct target_object there = {0};
+    struct text_set names = {0};
+    struct buffer text = {0};
+    t4_status status =
+        copier_get(f->log, f->options.source, key, BRANCH_OBJECT_MAX, &text, error);
+
+    if (status == T4_OK && text_set_decode(buffer_slice(&text), &names) == T4_OK &&
+        (status = copier_get_version(f->log, key, &there.text, &there.version, error)) ==
+            T4_OK) {
+        text_set_decode(buffer_slice(&there.text), &names);
+        text_set_encode(&text, &names);
+        status = follower_swap(f, (struct branch_folder){0}, BOUND_NAMES_KEY, &there,
+                               buffer_slice(&text), error);
+    }
+    text_set_free(&names);
+    buffer_free(&there.text);
+    buffer_free(&text);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}

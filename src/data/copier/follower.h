@@ -1,0 +1,52 @@
+/*
+ * follower.h - keeps a standby's copy of one database and its branches up to date.
+ *
+ * It has no state that the two stores lack, so it may be replaced at any moment, and several may
+ * run.  One thread calls it.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef COPIER_FOLLOWER_H
+#define COPIER_FOLLOWER_H
+
+#include "log/objectlog/objectlog.h"
+
+struct follower_options {
+    struct env *env;
+    struct object_store *source, *target; /* of main; they outlive the follower */
+    struct objectlog *site;               /* of the store with the object `site` */
+    uint64_t timeout_ns;
+    uint64_t keep_ns; /* the target keeps what the source has deleted for this long */
+    /*
+     * With this, a second thread copies checkpoints and deletes, and then calls it.  Without it,
+     * a round does that itself, and the log waits.
+     */
+    void (*wake)(void *arg);
+    void *arg;
+};
+
+struct follower_progress {
+    /* The target has every entry that the source had then, by env_now_ns().  0: not yet. */
+    uint64_t fresh_ns;
+    bool is_settled;         /* it also has the checkpoints and the registries */
+    int64_t revision;        /* of main's copy */
+    struct lock_object lock; /* of main in the source */
+};
+
+struct follower;
+struct follower *follower_new(const struct follower_options *options);
+/* Makes a round end soon, and all later ones fail.  Any thread. */
+void follower_cancel(struct follower *f);
+void follower_free(struct follower *f); /* accepts NULL */
+
+/*
+ * Copies what is new.  An exact round visits every branch, and keeps none that was removed.
+ * It fills *out even if it fails.  PRECONDITION: the source has another history.  CORRUPT: it is
+ * damaged or empty.  CANCELLED: the target is no longer a standby.
+ */
+t4_status follower_round(struct follower *f, bool is_exact, struct follower_progress *out,
+                         struct error *error);
+/* Deletes what has been kept long enough.  Call it after a successful round.  False: it is busy. */
+bool follower_prune(struct follower *f);
+
+#endif

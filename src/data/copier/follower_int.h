@@ -1,0 +1,100 @@
+/*
+ * follower_int.h - what the files of a follower share.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef COPIER_FOLLOWER_INT_H
+#define COPIER_FOLLOWER_INT_H
+
+#include <stdatomic.h>
+
+#include "base/env/lazy.h"
+#include "base/units.h"
+#include "data/copier/copier_int.h"
+#include "data/copier/follower.h"
+#include "log/objectlog/site.h"
+
+/* Main, or a branch. */
+struct followed {
+    struct database_image
+        image;                /* the source's roots, and the end of the target's chain */
+    struct registry registry; /* image.registry, decoded */
+
+    bool is_surveyed;              /* the next four, and image.end, describe the target */
+    struct manifest_object stored; /* counter 0: it has none */
+    struct registry stored_registry;
+    struct target_object manifest_object, registry_object;
+    struct lock_object
+        mirrored; /* the source's lock when the target's last followed it */
+
+    /* The source's newest manifest and registry whose files are all in the target. */
+    struct manifest_object ready;
+    struct registry ready_registry;
+
+    uint64_t visited_ns, checked_ns, fresh_ns, retry_files_ns;
+    uint64_t listed_counter; /* of the registry whose children the follower has */
+    bool is_settled, is_listed;
+    struct error failure, files_failure;
+};
+
+/* What pruning must know about a database that the source still has. */
+struct live_folder {
+    struct branch_folder folder;
+    bool is_removed;
+};
+
+enum job_state { JOB_NONE, JOB_RUNS, JOB_DONE };
+
+/* The second thread owns this while it runs. */
+struct follower_job {
+    _Atomic enum job_state state;
+    struct database_image *wanted, *had; /* to copy checkpoints; NULL: it prunes */
+    struct live_folder *live;
+    size_t n_live;
+    struct buffer
+        expired; /* its result: the ids of branches that were kept long enough */
+    struct error result;
+};
+
+struct follower {
+    struct follower_options options; /* [const] with views of its own */
+    struct copier *log, *reader;     /* `reader` reads the target */
+    struct copier *files;            /* the job's */
+    struct lazy_thread thread;
+    struct follower_job job;
+    struct followed **at; /* each parent before its children */
+    size_t n;
+    struct buffer expired;
+    uint64_t names_ns; /* when the bound names are copied next */
+    bool is_exact;
+};
+
+/* family.c */
+struct followed *follower_find(const struct follower *f, uint64_t id);
+/* True if the target keeps this branch although the source may have removed it. */
+bool follower_keeps(const struct follower *f, uint64_t id);
+/* Close the handle with follower_close_log(). */
+struct objectlog *follower_open_log(const struct follower *f,
+                                    struct branch_folder folder);
+void follower_close_log(struct objectlog *log);
+/* Replaces the version *o.  NOTFOUND: another copier was faster, so look at the target again. */
+t4_status follower_swap(struct follower *f, struct branch_folder folder, const char *key,
+                        struct target_object *o, struct t4_slice text,
+                        struct error *error);
+t4_status follower_publish_registry(struct follower *f, struct followed *b,
+                                    struct error *error);
+t4_status follower_copy_bound_names(struct follower *f, struct error *error);
+
+/* prune.c */
+t4_status follower_run_pruning(struct follower *f, struct error *error);
+
+/* job.c */
+uint64_t follower_job_turn(void *follower);
+void follower_finish_job(struct follower *f);
+/* Brings b->ready up to the source, now or in a later round.  True: it is. */
+bool follower_want_files(struct follower *f, struct followed *b);
+
+/* visit.c */
+t4_status follower_visit(struct follower *f, struct followed *b, struct error *error);
+
+#endif

@@ -1,0 +1,260 @@
+/*
+ * prune.c - deletes what a standby has kept long enough.
+ *
+ * Each pruning saves the target's manifest, and collects garbage by the newest saved one that is old
+ * enough.  So whatever the source deletes or gives up stays here for that long, and can repair it.
+ * A manifest never names an old object that an earlier one had dropped, so a late deletion is harmless.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "data/checkpoint/checkpoint.h"
+#include "data/copier/follower_int.h"
+#include "log/objectlog/ages.h"
+
+#define SAVED_PREFIX PROBE_PREFIX "manifest-"
+#define SAVED_KEY_BYTES (sizeof SAVED_PREFIX + 20)
+#define AGES_OF_MANIFESTS AGES_PREFIX "manifests"
+#define AGES_OF_UNFORKS AGES_PREFIX "unforks"
+
+static void
+add_age(struct age_list *l, uint64_t id)
+{
+    l->at = mem_realloc(l->at, (l->n + 1) * sizeof *l->at);
+    l->at[l->n++] = (struct age){.id = id};
+}
+
+static bool
+is_old_enough(const struct follower *f, struct age a)
+{
+    return a.ms >= f->options.keep_ns / MILLISECOND;
+}
+
+static t4_status
+may_remove(void *follower, struct error *error)
+{
+    return site_check_follows(((struct follower *)follower)->options.site, error);
+}
+
+static struct gc_options
+gc_options_for(struct follower *f, struct objectlog *log)
+{
+    return (struct gc_options){.env = f->options.env,
+                               .store = objectlog_options(log)->store,
+                               .timeout_ns = f->options.timeout_ns,
+                               .arg = f,
+                               .may_remove = may_remove};
+}
+
+/* --- one database ------------------------------------------------------------------- */
+
+static const char *
+saved_key(char key[SAVED_KEY_BYTES], uint64_t counter)
+{
+    snprintf(key, SAVED_KEY_BYTES, SAVED_PREFIX "%020" PRIu64, counter);
+    return key;
+}
+
+static t4_status
+note_saved(void *list, struct t4_slice key, const struct t4_object_info *info)
+{
+    char again[SAVED_KEY_BYTES];
+    uint64_t counter = 0;
+
+    (void)info;
+    for (size_t i = sizeof SAVED_PREFIX - 1; i < key.len; i++)
+        counter = 10 * counter + (uint8_t)(key.data[i] - '0');
+    if (slice_equal(key, slice_str(saved_key(again, counter))))
+        add_age(list, counter);
+    return T4_OK;
+}
+
+/* Lists the saved manifests, oldest first, after adding the present one. */
+static t4_status
+save_manifest(struct objectlog *log, struct age_list *saved, struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(log);
+    char key[SAVED_KEY_BYTES];
+    struct buffer text = {0};
+    t4_status status = objectlog_refresh_manifest(log, error);
+
+    if (status == T4_OK)
+        status = objectlog_walk(log, SAVED_PREFIX, NULL, note_saved, saved, error);
+    if (status == T4_OK && (saved->n == 0 || saved->at[saved->n - 1].id < m->counter)) {
+        manifest_encode(&text, m);
+        add_age(saved, m->counter);
+        status =
+            objectlog_create(log, saved_key(key, m->counter), buffer_slice(&text), error);
+    }
+    buffer_free(&text);
+    return status == T4_OK
+               ? ages_measure(log, AGES_OF_MANIFESTS, saved->at, saved->n, error)
+               : status;
+}
+
+/* The exception to the rule above: a repair of the source has brought history back. */
+static bool
+has_more_history(const struct manifest_object *now, const struct manifest_object *old)
+{
+    for (const struct checkpoint_name *c = now->checkpoint;
+         c < now->checkpoint + now->n_checkpoints; c++)
+        if (c->index <= old->newest.index && !manifest_lists(old, c->term, c->index))
+            return true;
+    return now->archive.next_slot < old->archive.next_slot;
+}
+
+/* Leaves *old empty if it is of no use.  Only the slots that archives hold are deleted then. */
+static void
+read_saved(struct objectlog *log, uint64_t counter, bool is_removed,
+           struct manifest_object *old)
+{
+    char key[SAVED_KEY_BYTES];
+    struct buffer text = {0};
+
+    if (objectlog_fetch(log, saved_key(key, counter), OBJECT_TEXT_MAX, &text,
+                        &(struct error){0}) != T4_OK ||
+        manifest_decode(buffer_slice(&text), old) != T4_OK ||
+        has_more_history(objectlog_manifest(log), old))
+        memset(old, 0, sizeof *old);
+    /* Checkpoints of the terms in between may have been on their way. */
+    if (!is_removed)
+        old->term = old->newest.term;
+    buffer_free(&text);
+}
+
+static t4_status
+prune_database(struct follower *f, const struct live_folder *d, struct error *error)
+{
+    struct objectlog *log = follower_open_log(f, d->folder);
+    struct manifest_object *old = mem_zalloc(sizeof *old);
+    struct gc_options o = gc_options_for(f, log);
+    struct age_list saved = {0};
+    t4_status status = save_manifest(log, &saved, error);
+    size_t n_old = 0;
+
+    while (status == T4_OK && n_old < saved.n && is_old_enough(f, saved.at[n_old]))
+        n_old++;
+    if (n_old > 0)
+        read_saved(log, saved.at[n_old - 1].id, d->is_removed, old);
+    if (status == T4_OK)
+        status = checkpoint_gc_standby(&o, old, error);
+    /* CORRUPT: this store has been a primary since then, and has deleted what it names. */
+    for (size_t i = 0; i + (status != T4_E_CORRUPT) < n_old; i++) {
+        char key[SAVED_KEY_BYTES];
+        struct t4_slice name = slice_str(saved_key(key, saved.at[i].id));
+
+        objectlog_remove(log, &name, 1, &(struct error){0});
+    }
+    mem_free(saved.at);
+    mem_free(old);
+    follower_close_log(log);
+    return status;
+}
+
+/* --- removed branches --------------------------------------------------------------- */
+
+static const struct live_folder *
+find_live(const struct follower_job *j, uint64_t id)
+{
+    for (size_t i = 0; i < j->n_live; i++)
+        if (j->live[i].folder.id == id)
+            return &j->live[i];
+    return NULL;
+}
+
+struct removed {
+    const struct follower_job *job;
+    struct age_list ages;
+    struct buffer parents; /* a u64 for each */
+};
+
+static t4_status
+note_removed(void *arg, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct removed *r = arg;
+    const struct live_folder *live;
+    struct branch_folder folder;
+
+    (void)info;
+    if (!branch_folder_parse(key, &folder) ||
+        (r->ages.n > 0 && r->ages.at[r->ages.n - 1].id == folder.id))
+        return T4_OK;
+    if ((live = find_live(r->job, folder.id)) == NULL || live->is_removed) {
+        add_age(&r->ages, folder.id);
+        buffer_append_u64(&r->parents, folder.parent);
+    }
+    return T4_OK;
+}
+
+/* A round drops its line first.  The registry of a removed parent goes with that parent's folder. */
+static t4_status
+erase_if_unlisted(struct follower *f, const struct removed *r,
+                  struct branch_folder folder, struct error *error)
+{
+    const struct live_folder *parent = find_live(&f->job, folder.parent);
+    bool is_listed = find_live(&f->job, folder.id) != NULL;
+    struct objectlog *log;
+    struct gc_options o;
+    t4_status status = T4_OK;
+
+    for (size_t i = 0; parent == NULL && i < r->ages.n; i++)
+        is_listed |= r->ages.at[i].id == folder.parent;
+    if (parent != NULL && !is_listed) {
+        const struct registry *registry;
+
+        log = follower_open_log(f, parent->folder);
+        status = objectlog_read_registry(log, &registry, error);
+        is_listed = status != T4_OK || registry->counter == 0 ||
+                    registry_find(registry, folder.id) != NULL;
+        follower_close_log(log);
+    }
+    if (is_listed)
+        return status;
+    log = follower_open_log(f, folder);
+    o = gc_options_for(f, log);
+    status = checkpoint_erase(&o, error);
+    follower_close_log(log);
+    return status;
+}
+
+static t4_status
+prune_branches(struct follower *f, struct error *error)
+{
+    struct objectlog *log = follower_open_log(f, (struct branch_folder){0});
+    struct removed r = {.job = &f->job};
+    t4_status status =
+        objectlog_walk(log, BRANCHES_PREFIX, NULL, note_removed, &r, error);
+
+    if (status == T4_OK && r.ages.n > 0)
+        status = ages_measure(log, AGES_OF_UNFORKS, r.ages.at, r.ages.n, error);
+    for (size_t i = 0; status == T4_OK && i < r.ages.n; i++) {
+        struct branch_folder folder = {get_u64le(r.parents.data + 8 * i),
+                                       r.ages.at[i].id};
+
+        if (!is_old_enough(f, r.ages.at[i]))
+            continue;
+        buffer_append_u64(&f->job.expired, folder.id);
+        status = erase_if_unlisted(f, &r, folder, error);
+    }
+    mem_free(r.ages.at);
+    buffer_free(&r.parents);
+    follower_close_log(log);
+    return status;
+}
+
+t4_status
+follower_run_pruning(struct follower *f, struct error *error)
+{
+    t4_status status = prune_branches(f, error);
+
+    for (size_t i = 0; status != T4_E_CANCELLED && i < f->job.n_live; i++) {
+        struct error why = {0};
+
+        if ((why.status = prune_database(f, &f->job.live[i], &why)) != T4_OK)
+            status = (*error = why).status;
+    }
+    known_forget(f->files);
+    return status;
+}

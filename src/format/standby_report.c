@@ -1,0 +1,46 @@
+/*
+ * standby_report.c - see standby_report.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "format/standby_report.h"
+
+#include "format/text.h"
+
+#define FORMAT 1
+#define LINE(form, name, member)                                                         \
+    TEXT_LINE(name, TEXT_##form, struct standby_report, member)
+
+static const struct text_line lines[] = {
+    LINE(NUMBER, "counter", counter),
+    LINE(ID, "holder", holder),
+    LINE(ID, "home", home),
+    LINE(SENTENCE, "name", name),
+    LINE(NUMBER, "time-ms", time_ms),
+    LINE(NUMBER, "lag-ms", lag_ms),
+    LINE(NUMBER, "complete", is_complete),
+    LINE(NUMBER, "revision", revision),
+    LINE(SENTENCE, "leader", leader),
+    LINE(NUMBER, "uploads-later", uploads_later),
+    LINE(SENTENCE, "problem", problem),
+};
+
+void
+standby_report_encode(struct buffer *out, const struct standby_report *r)
+{
+    text_begin(out, "t4-copier", FORMAT);
+    TEXT_LINES(out, lines, r);
+    text_end(out);
+}
+
+t4_status
+standby_report_decode(struct t4_slice text, struct standby_report *r)
+{
+    struct text_reader reader;
+    unsigned format;
+
+    memset(r, 0, sizeof *r);
+    text_open(&reader, text, "t4-copier", &format);
+    TEXT_READ_LINES(&reader, lines, r);
+    return text_verdict(&reader, format, FORMAT);
+}

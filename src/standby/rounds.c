@@ -1,0 +1,185 @@
+/*
+ * rounds.c - the elected server's rounds.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <stdio.h>
+
+#include "log/objectlog/site.h"
+#include "standby/standby_int.h"
+
+#define SWITCHING_NS                                                                     \
+    (50 * MILLISECOND)          /* between rounds, while a switchover waits for them */
+#define FAILING_NS (5 * SECOND) /* the longest pause that failures add */
+#define PRUNE_NS (3600 * SECOND)
+
+static void
+wake(void *standby)
+{
+    lazy_wake(&((struct standby *)standby)->copier);
+}
+
+static struct follower *
+exchange_follower(struct standby *s, struct follower *next)
+{
+    struct follower *old;
+
+    mutex_lock(&s->lock);
+    old = s->follower;
+    s->follower = next;
+    if (next != NULL && s->is_stopping)
+        follower_cancel(next);
+    mutex_unlock(&s->lock);
+    return old;
+}
+
+void
+standby_drop_follower(struct standby *s)
+{
+    follower_free(exchange_follower(s, NULL));
+}
+
+static t4_status
+make_follower(struct standby *s, struct error *error)
+{
+    const struct standby_options *o = &s->options;
+    t4_status status = T4_OK;
+
+    if (s->source == NULL)
+        status = o->open_source(o->arg, o->source_url, &s->source, error);
+    if (status == T4_OK && s->follower == NULL)
+        exchange_follower(s, follower_new(&(struct follower_options){
+                                 .env = o->env,
+                                 .source = s->source,
+                                 .target = o->store,
+                                 .site = s->site,
+                                 .timeout_ns = o->set->lead.timeout_ns,
+                                 .keep_ns = o->set->standby.keep_ns,
+                                 .wake = wake,
+                                 .arg = s}));
+    return status;
+}
+
+static void
+note_progress(struct standby *s, const struct follower_progress *p)
+{
+    struct standby_report *r = &s->report;
+
+    mutex_lock(&s->lock);
+    if (p->revision > 0)
+        r->revision = p->revision;
+    if (p->fresh_ns != 0 && s->is_elected) {
+        r->is_complete = true;
+        r->lag_ms = 0;
+        s->report_ns = p->fresh_ns;
+    }
+    if (p->lock.counter > 0) {
+        snprintf(r->leader, sizeof r->leader, "%s",
+                 p->lock.released ? "" : p->lock.address);
+        r->uploads_later =
+            !p->lock.released && (p->lock.rule == RULE_LOCAL || p->lock.n_members > 0);
+    }
+    condition_broadcast(&s->changed);
+    mutex_unlock(&s->lock);
+}
+
+static const char *
+remedy_for(const struct error *e)
+{
+    if (e->status == T4_E_PRECONDITION)
+        return "if the primary has lost writes, promote this standby or run t4 store "
+               "repair "
+               "--from-copy; otherwise start a standby in an empty prefix";
+    return e->status == T4_E_CORRUPT
+               ? "check the URL, or run t4 store repair --from-copy on that store"
+               : e->hint;
+}
+
+/* One failure may be a race, such as with an unfork. */
+static void
+note_result(struct standby *s, const struct error *e)
+{
+    const char *remedy = remedy_for(e);
+
+    if (e->status == T4_OK && s->n_failures >= 2)
+        LOG_INFO("copying from the primary again", NULL);
+    s->n_failures = e->status == T4_OK ? 0 : s->n_failures + 1;
+    if (s->n_failures == 2)
+        LOG_WARN("cannot copy from the primary; retrying", "reason", e->message, "hint",
+                 remedy, NULL);
+    if (e->status == T4_OK || e->status == T4_E_CORRUPT || e->status == T4_E_PRECONDITION)
+        s->cut_off_ns = 0;
+    else if (s->cut_off_ns == 0)
+        s->cut_off_ns = env_now_ns(s->options.env);
+    mutex_lock(&s->lock);
+    if (s->n_failures == 0)
+        s->report.problem[0] = '\0';
+    else if (s->n_failures >= 2)
+        snprintf(s->report.problem, sizeof s->report.problem, "%.340s%s%.160s",
+                 e->message, remedy[0] != '\0' ? "; " : "", remedy);
+    mutex_unlock(&s->lock);
+}
+
+static void
+prune_if_due(struct standby *s)
+{
+    uint64_t now = env_now_ns(s->options.env),
+             every_ns = s->options.set->standby.keep_ns / 4;
+
+    if (now >= s->prune_ns && follower_prune(s->follower))
+        s->prune_ns = now + (every_ns > 0 && every_ns < PRUNE_NS ? every_ns : PRUNE_NS);
+}
+
+static t4_status
+run_round(struct standby *s, bool is_switching, struct error *error)
+{
+    struct follower_progress p;
+    t4_status status = make_follower(s, error);
+
+    if (status != T4_OK)
+        return status;
+    status = follower_round(s->follower, is_switching, &p, error);
+    /* Such a source would look idle, while the writes go elsewhere. */
+    if (status == T4_OK && !is_switching &&
+        (p.lock.move == MOVE_DONE || p.lock.move == MOVE_STANDBY)) {
+        error_set(error, T4_E_INVALID, "%s is no longer the primary's store", s->primary);
+        return error_hint(error, "restart with --standby-of=%s", p.lock.moved);
+    }
+    note_progress(s, &p);
+    if (status == T4_OK && !is_switching)
+        prune_if_due(s);
+    return status;
+}
+
+uint64_t
+standby_copier_turn(void *standby)
+{
+    struct standby *s = standby;
+    uint64_t began_ns = env_now_ns(s->options.env),
+             every_ns = s->options.set->standby.interval_ns, took_ns;
+    struct site_object site = {.role = SITE_STANDBY};
+    struct error error = {0};
+    bool is_elected;
+
+    mutex_lock(&s->lock);
+    is_elected = s->is_elected;
+    mutex_unlock(&s->lock);
+    error.status = is_elected ? site_read(s->site, &site, &error) : T4_E_CANCELLED;
+    if (error.status == T4_OK)
+        error.status = site_follows(&site)
+                           ? run_round(s, site.role != SITE_STANDBY, &error)
+                           : T4_E_CANCELLED;
+    if (error.status == T4_E_CANCELLED) {
+        standby_drop_follower(s);
+        s->cut_off_ns = 0;
+        return is_elected ? every_ns : UNTIL_WOKEN;
+    }
+    note_result(s, &error);
+    if (site.role != SITE_STANDBY)
+        return s->n_failures < 2 ? SWITCHING_NS : every_ns;
+    if (s->n_failures >= 2)
+        return s->n_failures * every_ns / 2 < FAILING_NS ? s->n_failures * every_ns / 2
+                                                         : FAILING_NS;
+    took_ns = env_now_ns(s->options.env) - began_ns;
+    return took_ns < every_ns ? every_ns - took_ns : 0;
+}

@@ -1,0 +1,113 @@
+/*
+ * standby.c - starts and stops the two threads.  See standby.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <stdio.h>
+
+#include "base/hash.h"
+#include "format/site.h"
+#include "standby/standby_int.h"
+
+#define WAIT_NS (500 * MILLISECOND)
+
+static uint64_t
+home_of(const struct settings *set)
+{
+    const char *name = set->clients.node_id, *dir = set->place.data_dir;
+
+    return hash_bytes(hash_bytes(0, name, strlen(name)), dir, strlen(dir));
+}
+
+struct standby *
+standby_start(const struct standby_options *options)
+{
+    struct standby *s = mem_zalloc(sizeof *s);
+    struct env *env = options->env;
+    struct site_object site = {0};
+
+    s->options = *options;
+    s->options.store = object_view(options->store, (struct branch_folder){0});
+    object_cancel_alone(s->options.store);
+    snprintf(s->source_url, sizeof s->source_url, "%s", options->source_url);
+    s->options.source_url = s->source_url;
+    site_set_other(&site, s->source_url);
+    memcpy(s->primary, site.other, sizeof s->primary);
+    s->for_nodes = (struct node_standby){s->primary, options->set->standby.interval_ns,
+                                         options->set->standby.max_lag_ns / MILLISECOND,
+                                         standby_look};
+    env->random(env->state, &s->id, sizeof s->id);
+    s->id |= 1;
+    s->home = home_of(options->set);
+    s->report_ns = env_now_ns(env);
+    s->site = objectlog_new(
+        &(struct objectlog_options){.env = env,
+                                    .store = s->options.store,
+                                    .address = "",
+                                    .timeout_ns = options->set->lead.timeout_ns});
+    mutex_init(&s->lock);
+    condition_init(&s->changed);
+    lazy_init(&s->copier);
+    lazy_init(&s->elector);
+    lazy_start(&s->copier, "t4-copy-log", standby_copier_turn, s);
+    lazy_start(&s->elector, "t4-copy-elect", standby_election_turn, s);
+    lazy_wake(&s->elector);
+    return s;
+}
+
+struct node_standby *
+standby_for_nodes(struct standby *s)
+{
+    return s != NULL ? &s->for_nodes : NULL;
+}
+
+t4_status
+standby_wait_for_copy(struct standby *s, struct error *error)
+{
+    struct t4_object_info info = {.size = sizeof info};
+    const char *problem = s->report.problem;
+
+    if (object_head(s->options.store, slice_str(MANIFEST_KEY),
+                    s->options.set->lead.timeout_ns, &info, error) != T4_E_NOTFOUND)
+        return T4_OK;
+    mutex_lock(&s->lock);
+    condition_wait_for(&s->changed, &s->lock, WAIT_NS);
+    error_set(error, T4_E_BUSY, "making the first copy of %s%s%s", s->primary,
+              problem[0] != '\0' ? ": " : "", problem);
+    mutex_unlock(&s->lock);
+    return T4_E_BUSY;
+}
+
+void
+standby_stop(struct standby *s)
+{
+    if (s == NULL)
+        return;
+    mutex_lock(&s->lock);
+    s->is_stopping = true;
+    if (s->follower != NULL)
+        follower_cancel(s->follower);
+    mutex_unlock(&s->lock);
+    objectlog_stop(s->site);
+    object_cancel(s->options.store);
+    lazy_stop(&s->elector);
+    lazy_stop(&s->copier);
+    standby_drop_follower(s);
+    standby_resign(s);
+}
+
+void
+standby_free(struct standby *s)
+{
+    if (s == NULL)
+        return;
+    standby_stop(s);
+    lazy_destroy(&s->elector);
+    lazy_destroy(&s->copier);
+    objectlog_close(s->site);
+    object_close(s->source);
+    object_close(s->options.store);
+    condition_destroy(&s->changed);
+    mutex_destroy(&s->lock);
+    mem_free(s);
+}

@@ -1,0 +1,242 @@
+/*
+ * from_copy.c - puts lost objects back from the other site of a primary and its standby.
+ *
+ * It writes only objects that never change, and a lost registry.  The other steps make the rest anew.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "data/copier/copier.h"
+#include "format/archive.h"
+#include "tools/repair/repair_int.h"
+
+#define PASSES 8u /* a checkpoint that is back may show that its runs are lost too */
+
+struct pair {
+    struct repair *own, *copy;
+    struct copier *lister;
+    bool takes_all;    /* a new manifest will name whatever is there */
+    uint64_t end_slot; /* the copy's slots from here on may belong to another history */
+};
+
+static bool
+has_good_text(const struct pair *p, const struct repair *r, const struct stored *at)
+{
+    struct copier_object o = {.key = slice_str(at->key),
+                              .cluster_id = p->copy->ids.cluster_id,
+                              .lineage = p->copy->ids.lineage};
+
+    return at->state == STORED_INTACT &&
+           copier_object_is_good(&o, buffer_slice(&r->text));
+}
+
+/* Leaves a good object alone. */
+static t4_status
+put_back(struct pair *p, const char *key, struct error *error)
+{
+    struct stored own, copy;
+    t4_status status = repair_read(p->own, key, COPIER_OBJECT_MAX, &own, error);
+
+    if (status != T4_OK || has_good_text(p, p->own, &own))
+        return status;
+    status = repair_read(p->copy, key, COPIER_OBJECT_MAX, &copy, error);
+    if (status != T4_OK || !has_good_text(p, p->copy, &copy))
+        return status;
+    if (own.state == STORED_INTACT)
+        own.state = STORED_DAMAGED;
+    status = repair_write(p->own, &own, buffer_slice(&p->copy->text),
+                          "taken from the copy", error);
+    return status == T4_E_PRECONDITION ? T4_OK : status; /* a leader was faster */
+}
+
+/* --- what listings show ------------------------------------------------------------- */
+
+typedef t4_status listed_fn(struct pair *p, const char *key, bool is_here,
+                            struct error *error);
+
+static t4_status
+each_of_copy(struct pair *p, const char *prefix, listed_fn *fn, struct error *error)
+{
+    struct copier_listing own = {.store = p->own->store, .prefix = slice_str(prefix)},
+                          copy = own;
+    t4_status status = copier_list_next(p->lister, &own, error);
+
+    copy.store = p->copy->store;
+    while (status == T4_OK &&
+           (status = copier_list_next(p->lister, &copy, error)) == T4_OK &&
+           !copy.has_ended) {
+        struct t4_slice name = buffer_slice(&copy.key);
+        char key[IMAGE_KEY_BYTES];
+
+        while (!own.has_ended && slice_compare(buffer_slice(&own.key), name) < 0)
+            status = copier_list_next(p->lister, &own, error);
+        snprintf(key, sizeof key, "%.*s", (int)name.len, (const char *)name.data);
+        if (status == T4_OK)
+            status = fn(p, key, slice_equal(buffer_slice(&own.key), name), error);
+    }
+    copier_list_free(&own);
+    copier_list_free(&copy);
+    return status;
+}
+
+static t4_status
+note_common_slot(struct pair *p, const char *key, bool is_here, struct error *error)
+{
+    uint64_t slot;
+
+    (void)error;
+    if (is_here && slot_key_parse(slice_str(key), &slot))
+        p->end_slot = slot + 1;
+    return T4_OK;
+}
+
+/* A leader that began after a loss has filled the lost slots with something else. */
+static t4_status
+check_same_history(struct pair *p, struct error *error)
+{
+    struct stored own = {0}, copy = {0};
+    char key[SLOT_KEY_BYTES];
+    t4_status status = each_of_copy(p, "wal/", note_common_slot, error);
+
+    slot_key(key, p->end_slot - 1);
+    if (status == T4_OK &&
+        (status = repair_read(p->own, key, COPIER_OBJECT_MAX, &own, error)) == T4_OK)
+        status = repair_read(p->copy, key, COPIER_OBJECT_MAX, &copy, error);
+    if (status == T4_OK && has_good_text(p, p->own, &own) &&
+        has_good_text(p, p->copy, &copy) &&
+        !slice_equal(buffer_slice(&p->own->text), buffer_slice(&p->copy->text)))
+        return error_set(
+            error, T4_E_INVALID,
+            "the copy is not used, because it has another history: %s differs", key);
+    /* Only its copier extends a standby's log. */
+    if (p->own->lock.move != MOVE_STANDBY &&
+        p->own->manifest.term <= p->copy->manifest.term)
+        p->end_slot = UINT64_MAX;
+    if (p->end_slot < p->own->manifest.floor.next_slot)
+        p->end_slot = p->own->manifest.floor.next_slot;
+    return status;
+}
+
+static t4_status
+put_back_if_needed(struct pair *p, const char *key, bool is_here, struct error *error)
+{
+    const struct manifest_object *m = &p->own->manifest;
+    uint64_t first, last = 0;
+    bool is_needed = p->takes_all;
+
+    if (slot_key_parse(slice_str(key), &last))
+        is_needed |= last >= m->floor.next_slot;
+    else if (archive_key_parse(slice_str(key), &first, &last))
+        is_needed |= last >= m->archive.next_slot;
+    return is_needed && !is_here && last < p->end_slot ? put_back(p, key, error) : T4_OK;
+}
+
+/* --- what verify finds -------------------------------------------------------------- */
+
+static const char *const kinds[] = {"sst/", "run/", "checkpoint/",
+                                    "log/", "wal/", INHERITS_KEY};
+#define N_KINDS (sizeof kinds / sizeof kinds[0])
+
+static t4_status
+put_back_faults(struct pair *p, struct error *error)
+{
+    struct repair *r = p->own;
+    uint64_t changes = UINT64_MAX;
+    t4_status status = T4_OK;
+    const struct fault *f;
+
+    for (unsigned i = 0; i < (r->options->dry_run ? 1 : PASSES) && status == T4_OK &&
+                         changes != r->run->result->changes;
+         i++) {
+        changes = r->run->result->changes;
+        status = repair_find_faults(r, error);
+        EACH (f, r->faults)
+            for (size_t k = 0; k < N_KINDS && status == T4_OK; k++)
+                if (slice_has_prefix(slice_str(f->key), slice_str(kinds[k])))
+                    status = put_back(p, f->key, error);
+    }
+    EACH (f, r->faults)
+        if (!f->is_mended && r->lock.move == MOVE_STANDBY) /* no later step would */
+            repair_tell(r, REPAIR_LOSS, "%s %s", f->key, f->what);
+    return status;
+}
+
+static t4_status
+put_back_all(struct pair *p, struct error *error)
+{
+    struct repair *own = p->own, *copy = p->copy;
+    bool is_standby = own->lock.move == MOVE_STANDBY,
+         has_manifest = own->manifest_at.state == STORED_INTACT;
+    bool was_empty = own->ids.cluster_id == 0;
+    t4_status status;
+
+    if (!repair_is_ours(own, copy->ids.cluster_id, copy->ids.lineage))
+        return error_set(error, T4_E_INVALID, "%s is a copy of another database",
+                         object_url(copy->store));
+    if (is_standby == (copy->lock.move == MOVE_STANDBY) && !lock_is_retired(&copy->lock))
+        return error_set(error, T4_E_INVALID,
+                         "%s is neither this store's standby nor its primary",
+                         object_url(copy->store));
+    p->takes_all = !is_standby && (!has_manifest || own->options->force);
+    status = check_same_history(p, error);
+    for (size_t i = 0; i < N_KINDS && status == T4_OK; i++)
+        status = each_of_copy(p, kinds[i], put_back_if_needed, error);
+    /* Otherwise the store's own folders know better which branches exist. */
+    if (status == T4_OK && was_empty)
+        status = put_back(p, REGISTRY_KEY, error);
+    return status == T4_OK && has_manifest && own->lock.move != MOVE_REMOVED
+               ? put_back_faults(p, error)
+               : status;
+}
+
+/* Appends its children to `queue`. */
+static t4_status
+repair_pair(struct pair *p, struct buffer *queue, struct error *error)
+{
+    uint64_t id = object_folder(p->own->store).id;
+    const struct registry *registry;
+    t4_status status = repair_read_roots(p->own, error);
+    enum move_state mark = p->own->lock.move;
+
+    if (status == T4_OK)
+        status = repair_read_roots(p->copy, error);
+    if (status != T4_OK || mark == MOVE_BEGUN || mark == MOVE_DONE || mark == MOVE_FENCED)
+        return status;
+    if (p->copy->manifest_at.state != STORED_INTACT)
+        repair_tell(p->own, REPAIR_NOTE, "there is no copy of it in %s",
+                    object_url(p->copy->store));
+    else
+        status = put_back_all(p, error);
+    if (status != T4_OK ||
+        objectlog_read_registry(p->own->log, &registry, error) != T4_OK)
+        return status;
+    for (size_t i = 0; i < registry->n; i++)
+        if (registry->line[i].name[0] != '\0')
+            buffer_append(queue, &(struct branch_folder){id, registry->line[i].id},
+                          sizeof(struct branch_folder));
+    return T4_OK;
+}
+
+void
+repair_from_copy(struct repair_run *run, struct object_store *store,
+                 struct object_store *copy, struct branch_folder folder)
+{
+    struct copier *lister = copier_new(
+        &(struct copier_options){.timeout_ns = run->options->set->lead.timeout_ns});
+    struct buffer queue = {0};
+
+    buffer_append(&queue, &folder, sizeof folder);
+    for (size_t at = 0; at < queue.len; at += sizeof folder) {
+        struct pair p = {.lister = lister};
+        struct error error = {0};
+
+        memcpy(&folder, queue.data + at, sizeof folder);
+        p.own = repair_new(run, store, folder);
+        p.copy = repair_new(run, copy, folder);
+        if (repair_pair(&p, &queue, &error) != T4_OK)
+            repair_tell_error(p.own, &error);
+        repair_free(p.own);
+        repair_free(p.copy);
+    }
+    buffer_free(&queue);
+    copier_free(lister);
+}
