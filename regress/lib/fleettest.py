@@ -20,6 +20,8 @@ import storetest
 import t4test
 from resttest import Rest
 
+PATIENT = ("--dial-timeout=60s", "--command-timeout=100s")  # for commands on a busy machine
+
 
 class FleetServer:
     """What tests do with any server of a fleet. Set `token` once the catalog has authentication on."""

@@ -36,6 +36,8 @@ clock_gettime(clockid_t clock, struct timespec *t)
 
     if (result == 0 && clock == CLOCK_REALTIME && seconds != NULL)
         t->tv_sec += seconds[1] - seconds[0];
+    if (result == 0 && clock == CLOCK_REALTIME_COARSE && seconds != NULL) /* of tokens */
+        t->tv_sec += seconds[1];
     /* t4 distrusts a wall clock that jumps alone. The extra day keeps this one positive. */
     if (result == 0 && clock == CLOCK_BOOTTIME && seconds != NULL)
         t->tv_sec += 86400 - *seconds;

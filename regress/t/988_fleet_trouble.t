@@ -12,7 +12,6 @@ import os
 import pathlib
 import shutil
 import sys
-import time
 import traceback
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -22,8 +21,9 @@ import grpc
 import etcdclient
 import metrictest
 import t4test
+from clocktest import Clock
 from clustertest import retry, wait_for
-from fleettest import Fleet, FleetCluster
+from fleettest import PATIENT, Fleet, FleetCluster
 
 TAP = t4test.Tap()
 MIB = 1 << 20
@@ -42,7 +42,7 @@ def sleep(server, name):
 
 
 def must(server, line):
-    status, text = server.t4(*line.split())
+    status, text = server.t4(*line.split(), *PATIENT)
     assert status == 0, text
     return text
 
@@ -77,7 +77,7 @@ def alarms():
             fill(client)
             assert fleet.show(name).get("alarms") == ["NOSPACE"]
             sleep(fleet, name)
-        wait_for("the record", lambda: "alarms" in fleet.rest("catalog").get("/keys/databases/plain")["value"])
+            wait_for("the record", lambda name=name: "alarms" in fleet.rest("catalog").get("/keys/databases/" + name)["value"])
         fleet.options[-1] = "--quota-backend-bytes=8MiB"
         fleet.restart()
         shown = fleet.show("blue")
@@ -129,7 +129,8 @@ def missing_data():
         wait_for("the failure to be kept", lambda: "missing" in fleet.show("blue").get("last_failure", ""))
         folder.with_name("away").rename(folder)
         wait_for("the end of the problem", lambda: not fleet.show("blue").get("missing_data"))
-        assert put(fleet.rest("blue")) and "last_failure" not in fleet.show("blue")
+        wait_for("the next attempt to open it", lambda: put(fleet.rest("blue")))
+        assert "last_failure" not in fleet.show("blue")
 
 
 def compaction():
@@ -148,11 +149,15 @@ def compaction():
 
 def sessions():
     """a token that use has extended outlasts a sleep, but not a new password"""
-    with Fleet("--bcrypt-cost=4", "--auth-token-ttl=6") as fleet:
+    clock = Clock()
+    with Fleet("--bcrypt-cost=4", "--auth-token-ttl=3000", environment=clock.environment) as fleet:
         fleet.create("blue", root_password="pw")
-        used, unused = fleet.rest("blue", "pw"), fleet.rest("blue", "pw")
-        signed_until = time.time() + 6.1
-        wait_for("the signed expiry", lambda: used.get("/keys/a").status == 404 and time.time() > signed_until, 30)
+        used = fleet.rest("blue", "pw")
+        clock.set(1)  # two logins within one tick of the clock get the same token
+        unused = fleet.rest("blue", "pw")
+        clock.set(2000)
+        assert used.get("/keys/a").status == 404
+        clock.set(4000)
         sleep(fleet, "blue")
         assert (used.get("/keys/a").status, unused.get("/keys/a").status) == (404, 401)
         fleet.admin.call("PATCH", "/databases/blue", {"root_password": "new"})
