@@ -228,7 +228,8 @@ disarm(struct work *w, const struct record *r, const char *name, bool ends_all)
     struct catalog *c = w->catalog;
     struct node_status s = {.stopping = true};
     uint64_t quota = (uint64_t)r->tenant.quota_bytes; /* none: huge */
-    t4_status status = family_ask(c, r, name, NULL, NULL, &w->error);
+    struct service_request catch_up = {.op = SERVICE_MEMBER_LIST, .linearizable = true};
+    t4_status status = family_ask(c, r, name, &catch_up, NULL, &w->error);
     bool has_room;
 
     fleet_look(c->fleet, name, copy_status, &s);

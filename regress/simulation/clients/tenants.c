@@ -18,6 +18,7 @@
 
 #define ALIVE_MOST 4
 #define HEALING_NS (2 * MINUTE)
+#define UNKNOWN_REVISIONS (INT64_C(1) << 43) /* that a reused name skips */
 #define PIECE_BYTES 20000u
 
 /* The same index as in `guests`. */
@@ -334,6 +335,7 @@ choose_source(struct guest *g, struct guest *template, T4__V1__DatabaseCreateReq
 {
     if (sim_percent(40) && guest_snapshot(template, &tenant_of(g)->snapshot)) {
         sim_count("creations from snapshots");
+        q->keep_revisions = sim_percent(50);
         return;
     }
     q->template_ = template->name;
@@ -346,6 +348,18 @@ choose_source(struct guest *g, struct guest *template, T4__V1__DatabaseCreateReq
     }
 }
 
+/* Clients must have read both, so that the model knows their revisions. */
+static void
+check_kept_revisions(const struct guest *g, const struct guest *template)
+{
+    if (!guests_are_served_by(server_any()) || may_have_lost(0))
+        return;
+    if (g->revision - template->revision > UNKNOWN_REVISIONS)
+        sim_fail("wrong-state", "%s has not kept the revisions of %s", g->name,
+                 template->name);
+    sim_count("creations that keep the revisions");
+}
+
 static bool
 create_as(struct guest *g, struct guest *template)
 {
@@ -356,7 +370,9 @@ create_as(struct guest *g, struct guest *template)
     info.name = g->name;
     info.no_auth = g->password[0] == '\0';
     q.database = &info;
-    q.root_password = g->password;
+    q.keep_users =
+        template != NULL && !info.no_auth && strcmp(g->password, template->password) == 0;
+    q.root_password = q.keep_users ? field_of("") : g->password;
     if (template != NULL)
         choose_source(g, template, &q);
     if (sim_percent(50) && try_once(g, "Database/Create", &q).code != CODE_OK &&
@@ -372,6 +388,10 @@ create_as(struct guest *g, struct guest *template)
         if (template->of[i].revision > q.template_revision)
             g->of[i].presence = ABSENT;
     guest_set_standing(g, SERVED);
+    if (q.keep_users)
+        sim_count("creations that keep the users");
+    if (template != NULL && q.keep_revisions)
+        check_kept_revisions(g, template);
     return true;
 }
 
@@ -391,6 +411,8 @@ create(void)
     template = sim_percent(40) ? take(SERVED) : NULL;
     if (sim_percent(50))
         snprintf(g->password, sizeof g->password, "secret%u", n_guests);
+    if (template != NULL && !reuses && sim_percent(50)) /* it then keeps the users */
+        strcpy(g->password, template->password);
     if (reuses)
         strcpy(g->name, earlier->name);
     else
@@ -421,6 +443,7 @@ set(struct guest *g)
     q.database = &info;
     q.fields = (char *[]){field_of("quota_bytes"), field_of("sleep")};
     q.n_fields = 2;
+    q.disarm = sim_percent(30);
     tenant_insist(g, "Database/Set", &q, false);
 }
 
@@ -833,6 +856,34 @@ check_wake_and_sleep(struct guest *g)
         sim_fail("wrong-state", "%s is awake after t4 database sleep", g->name);
 }
 
+/* Other clients would take the alarm for a fault, so this too waits until they have stopped. */
+static void
+check_disarm(struct guest *g)
+{
+    Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    T4__V1__DatabaseSetRequest q = T4__V1__DATABASE_SET_REQUEST__INIT;
+    T4__V1__DatabaseInfo info = T4__V1__DATABASE_INFO__INIT;
+    const Etcdserverpb__AlarmResponse *a;
+
+    alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
+    alarm.alarm = sim_percent(50) ? ETCDSERVERPB__ALARM_TYPE__NOSPACE
+                                  : ETCDSERVERPB__ALARM_TYPE__CORRUPT;
+    if (guest_ask_main(g, &(struct call){.server = server_any()}, "Maintenance/Alarm",
+                       &alarm) != NULL)
+        sim_count("alarms of tenants");
+    if (sim_percent(50))
+        check_wake_and_sleep(g);
+    info.name = g->name;
+    q.database = &info;
+    q.disarm = true;
+    tenant_insist(g, "Database/Set", &q, false);
+    alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET;
+    a = guest_ask_main(g, &(struct call){.server = server_any()}, "Maintenance/Alarm",
+                       &alarm);
+    if (a != NULL && a->n_alarms > 0)
+        sim_fail("wrong-state", "%s keeps an alarm after --disarm", g->name);
+}
+
 static void
 check_summary(void)
 {
@@ -867,5 +918,5 @@ tenants_check_end(void)
     check_summary();
     EACH_GUEST (g)
         if (g->root == g && g->standing == SERVED && sim_percent(50))
-            check_wake_and_sleep(g);
+            (sim_percent(50) ? check_disarm : check_wake_and_sleep)(g);
 }
