@@ -95,6 +95,12 @@ with (FleetCluster("--sleep-after=1s") as CLUSTER, storetest.DirStore() as BACKU
     TAP.equal([name for name, good in zip(NAMES, POOL.map(is_restored, NAMES), strict=True) if not good], [],
               "each has its state at the backup's revision, at its old endpoint, and a higher revision")
     list(POOL.map(write, BUSY))
+    REPLACED = SERVERS[0].show(BUSY[0])["id"]
     backup("restore", "--only=" + BUSY[0], "--endpoints=" + SERVERS[0].address)
     TAP.ok(is_restored(BUSY[0]), "one that is awake on all servers is restored again, above its new revisions")
+    write(BUSY[0])
+    assert SERVERS[1].admin.delete("/databases/" + BUSY[0]).status == SERVERS[2].act(BUSY[0], "undrop", id=REPLACED).status == 200
+    for _ in SERVERS:
+        write(BUSY[0])
+    TAP.equal(WRITES[BUSY[0]], sorted(WRITES[BUSY[0]]), "the one that it has replaced comes back above those")
 TAP.done()

@@ -16,7 +16,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import t4test
 from clustertest import wait_for
-from fleettest import Fleet, FleetCluster
+from fleettest import PATIENT, Fleet, FleetCluster
 from upgrade import Release
 
 TAP = t4test.Tap()
@@ -26,7 +26,7 @@ QUOTA = 5 * PART + 150000  # five parts, and the engines' overhead
 
 
 def must(server, line):
-    status, text = server.t4(*line.split())
+    status, text = server.t4(*line.split(), *PATIENT)
     assert status == 0, (line, text)
     return text
 
@@ -72,6 +72,21 @@ def quota(fleet):
     TAP.equal(fill(fleet, "blue/b"), 0, "a crash makes none")
 
 
+def whole_restores(fleet):
+    fleet.create("gray", no_auth=True, quota_bytes=QUOTA)
+    for name in "ab":
+        must(fleet, f"branch fork {name} --database=gray")
+    fill(fleet, "gray/a", 4)
+    restore = "restore --in-place --database=gray/a --to-revision=" + fleet.rest("gray/a").put("/keys/k", b"")["revision"]
+    must(fleet, "branch reset a --database=gray")
+    wait_for("room", lambda: fill(fleet, "gray/a", 1) and fill(fleet, "gray/b", 3))
+    TAP.ok("would exceed" in fleet.t4(*restore.split())[1], "a restore of a whole branch needs room")
+    must(fleet, f"database set gray --quota={2 * PART}")
+    TAP.ok("used up their quota" in fleet.t4("branch", "fork", "c", "--database=gray")[1], "and so does a fork")
+    must(fleet, f"database set gray --quota={2 * QUOTA}")
+    must(fleet, restore)
+
+
 def coming_back(fleet):
     socket = pathlib.Path(listed(fleet, "blue")["b"]["endpoints"][0].removeprefix("unix://"))
     url = fleet.show("blue")["url"]
@@ -80,6 +95,21 @@ def coming_back(fleet):
         wait_for("the socket to go", lambda: not socket.exists())
         must(fleet, "database " + back)
         TAP.ok(wait_for("the socket", socket.exists, 60) and fill(fleet, "blue/b") == 0, back.split()[0] + " brings the branches' endpoints and sizes back")
+    all_asleep(fleet)
+    lease = fleet.rest("gray/b").post("/leases", {"ttl": 3600})["id"]
+    url = fleet.act("gray", "detach")["url"]
+    listing = pathlib.Path(fleet.store.path, "fleet/catalog/endpoints")
+    wait_for("the fleet to forget the branches", lambda: b"gray/" not in listing.read_bytes())
+    fleet.store.control("fail put endpoints 1000000 before")
+    must(fleet, f"database attach gray {url} --no-auth")
+    fleet.kill()
+    fleet.store.control()
+    shutil.rmtree(fleet.data_dir)
+    fleet.start()
+    wait_for("the arrival", lambda: "arrived" not in fleet.rest("catalog").get("/keys/databases/gray").get("value", "arrived"))
+    TAP.equal((b"gray/a" in listing.read_bytes(), [path.read_text() for path in pathlib.Path(fleet.data_dir, "awake").iterdir()]),
+              (True, ["gray/b"]), "even after a crash, attached branches get their endpoints, and one with a lease wakes")
+    fleet.rest("gray/b").delete("/leases/" + lease)
 
 
 def keeping_main(fleet):
@@ -177,7 +207,7 @@ def three_servers():
 
 if "T4_RELEASE" not in os.environ:
     with Fleet(*QUICK, "--sleep-after=300ms") as FLEET:
-        for part in (quota, coming_back, keeping_main, same_name, expiry):
+        for part in (quota, whole_restores, coming_back, keeping_main, same_name, expiry):
             part(FLEET)
     three_servers()
 elif Release(os.environ["T4_RELEASE"]).data_format < 4:

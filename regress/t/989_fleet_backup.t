@@ -19,7 +19,7 @@ import storetest
 import t4test
 from backuptest import ENVIRONMENT, counts, destroy, key_file, listed, t4
 from clustertest import wait_for
-from fleettest import Fleet
+from fleettest import PATIENT, Fleet
 from resttest import Rest
 
 TAP = t4test.Tap()
@@ -27,7 +27,7 @@ ADMIN = "--user=root:admin"
 
 
 def ask(*words, **more):
-    return t4(*words, "--endpoints=" + FLEET.address, **more)
+    return t4(*words, "--endpoints=" + FLEET.address, *PATIENT, **more)
 
 
 def save(*flags, **more):
@@ -107,6 +107,7 @@ def fill():
         FLEET.t4(*words.split(), "--database=catalog")
     log_in()
     sleep("sealed")
+    client("green").post("/leases", {"ttl": 3600})
 
 
 def saving():
@@ -175,6 +176,7 @@ def lost_bucket():
     FLEET.start()
     log_in()
     wait_for("the branches' sockets", lambda: set(os.listdir(sockets)) >= names)
+    FLEET.wait_state("green", "awake")  # for its lease
     FLEET.act("gone", "undrop")
     TAP.equal([value(name) for name in ("blue", "sealed", "green", "green/fix", "green/fix/deep", "far", "far/offline", "gone")],
               ["saved", "second", "first of green", "fixed", "fixed", "first of far", "first of far", "first of gone"], "everything is back")
@@ -195,11 +197,15 @@ def one_database():
     TAP.ok("copying all of it again" in save() and "is intact" in t4("backup", "verify", URL, KEYS, "--number=7"),
            "the backup of a fleet that was set back leaves the other history alone")
     ask("database", "set", "green", "--quota=2GiB", ADMIN)
-    seen = put("green", "wrong")
+    seen, replaced = put("green", "wrong"), FLEET.show("green")["id"]
     ask("backup", "restore", URL, "--only=green", "--number=1", ADMIN)
     TAP.equal((value("green"), value("green/fix"), int(FLEET.show("green")["quota_bytes"]), value("blue"), put("green", "x") > seen),
               ("first of green", "fixed", 2 << 30, "third", True), "an awake one keeps its settings, and its revisions go up")
     TAP.ok("green" in ask("database", "list", "--dropped", ADMIN), "what it replaces is dropped")
+    seen = {name: put(name, "x") for name in ("green", "green/fix")}
+    ask("database", "drop", "green", ADMIN)
+    ask("database", "undrop", "green", "--id=" + replaced, ADMIN)
+    TAP.ok(value("green") == "wrong" and all(put(name, "x") > seen[name] for name in seen), "and comes back above its successor's revisions")
     ask("database", "drop", "blue", ADMIN)
     BACKUP.control("readonly")
     words = ["backup", "restore", "fault+" + URL, "--only=blue", "--number=1", ADMIN, "--backup-plugin-option=fault.control=" + BACKUP.control_path]
@@ -233,6 +239,29 @@ def snapshots():
     TAP.equal(put("pink", "x"), 3, "--keep-revisions does")
 
 
+def two_urls():
+    with Fleet() as fleet:
+        words, snapshot = ["--object-store=" + fleet.store.plain_url], "--from-snapshot=%s/red.db" % HOME
+
+        def write():
+            return int(fleet.rest("red").put("/keys/a", b"")["revision"])
+
+        TAP.ok("--replace" in fleet.t4("database", "create", "red", "--no-auth", snapshot)[1] and write() == 3,
+               "under a new name, a snapshot keeps its revisions, with a warning")
+        fleet.t4("database", "create", "red", snapshot, "--replace")
+        urls = ["file://%s/%s" % (HOME, name) for name in ("east", "west")]
+        for url in urls:
+            t4("backup", "save", url, *words)
+        for _ in range(2):
+            fleet.t4("database", "create", "red", snapshot, "--replace")
+        for url, what in zip(urls, ("replacements that no backup has", "a restore from another URL"), strict=True):
+            seen = write()
+            destroy(fleet)
+            t4("backup", "restore", url, *words)
+            fleet.start()
+            TAP.ok(write() > seen, "a restore continues above " + what)
+
+
 def tokens():
     old = client("blue")
     FLEET.stop()
@@ -249,7 +278,7 @@ def tokens():
 with tempfile.TemporaryDirectory() as HOME, storetest.DirStore() as BACKUP:
     key_file(HOME + "/key")
     URL, KEYS = BACKUP.plain_url, "--database-key-dir=" + HOME
-    with Fleet("--bcrypt-cost=4", "--wal-sync-upload=false", "--upload-max-age=1h", "--segment-size=1MiB", KEYS) as FLEET:
+    with Fleet("--bcrypt-cost=4", "--wal-sync-upload=false", "--upload-max-age=1h", "--auth-token-ttl=3600", "--sleep-after=1h", "--segment-size=1MiB", KEYS) as FLEET:
         fill()
         saving()
         damage()
@@ -257,4 +286,5 @@ with tempfile.TemporaryDirectory() as HOME, storetest.DirStore() as BACKUP:
         one_database()
         snapshots()
         tokens()
+    two_urls()
 TAP.done()

@@ -139,7 +139,25 @@ def raised_format(site):
         TAP.ok("newer version" in refusal(server), "on an empty disk it refuses the bucket", server.log_tail(3))
 
 
+def moved_fleet():
+    with FleetCluster("--bcrypt-cost=4") as cluster:
+        with Fleet("--data-format=%d" % OLD.data_format, "--bcrypt-cost=4") as original:
+            original.create("blue", root_password="pw")
+            original.stop()
+            shutil.copytree(original.store.path + "/fleet", cluster.store.path, dirs_exist_ok=True)
+        for release in (NEW, OLD):
+            cluster.add().binary = release.binary
+            cluster.servers[-1].start()
+
+        def accept_each_other():
+            tokens = [server.rest("blue").post("/login", {"user": "root", "password": "pw"}).get("token") for server in cluster.servers]
+            return all(Rest(server, token, "blue").put("/keys/k", b"").status < 300 for server in cluster.servers for token in tokens)
+
+        TAP.ok(wait_for("the tokens", accept_each_other), "in a fleet that was moved, both releases accept each other's tokens")
+
+
 def main():
+    moved_fleet()
     with t4test.T4(OPTIONS) as server:
         server.binary = OLD.binary
         with Site("a single server", [server.start()]) as site:

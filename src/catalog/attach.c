@@ -228,7 +228,7 @@ static t4_status
 check_revision(struct work *w, struct record *r, const struct lock_object *lock)
 {
     int64_t last;
-    t4_status status = backup_last_revision(w, r->name, &last);
+    t4_status status = revisions_find_last(w, r->name, &last);
 
     member_set_id(r->json, "first_revision", (uint64_t)lock->released_revision);
     if (status != T4_OK || lock->released_revision - REVISION_GAP > last)
@@ -317,6 +317,7 @@ adopt_again(struct work *w, const struct record *r)
     claim = status;
     place_close(&f.place);
     record_copy(&same, r);
+    member_set(same.json, "arrived", json_true());
     if ((claim == T4_E_NOTFOUND || claim == T4_E_PRECONDITION || claim == T4_E_CORRUPT) &&
         (status = check_database(w, r, &f, &claim)) == T4_OK)
         status = check_lock(w, r, &f, claim);
@@ -339,6 +340,7 @@ attach_database(struct work *w)
 
     if (status == T4_OK) {
         member_set_text(r.json, "url", url);
+        member_set(r.json, "arrived", json_true());
         status = record_check(&r, c->set, &w->error);
     }
     if (status == T4_OK)

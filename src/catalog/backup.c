@@ -1,10 +1,9 @@
 /*
- * backup.c - what the servers do for a backup and a restore.
+ * backup.c - what the servers do before a backup.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "catalog/catalog_int.h"
-#include "catalog/stored.h"
 
 #define FLUSH_NS (10 * SECOND) /* for one database */
 #define NAMES_BYTES 300
@@ -72,45 +71,4 @@ backup_flush(struct work *w)
     buffer_free(&names);
     buffer_free(&f.missed);
     return status;
-}
-
-struct namesakes {
-    struct work *work;
-    const char *name;
-    int64_t revision;
-    t4_status status;
-};
-
-static bool
-note_namesake(void *namesakes, struct t4_slice key, struct record *r,
-              const struct error *why)
-{
-    struct namesakes *n = namesakes;
-    struct catalog *c = n->work->catalog;
-    struct place p = {0};
-
-    (void)key;
-    if (why != NULL || strcmp(r->name, n->name) != 0)
-        return true;
-    if (r->state == RECORD_READY || r->state == RECORD_DROPPED)
-        place_open(c, r, &p, &n->work->error);
-    n->status = stored_note_revision(c->set, r, p.store, &n->revision, &n->work->error);
-    place_close(&p);
-    return n->status == T4_OK;
-}
-
-/* After a restore of the fleet, the catalog's own revision is where all its databases began. */
-t4_status
-backup_last_revision(struct work *w, const char *name, int64_t *revision)
-{
-    static const char *const prefixes[] = {LIVE_PREFIX, DROPPED_PREFIX, DELETED_PREFIX};
-    struct namesakes n = {w, name, 0, T4_OK};
-
-    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes && n.status == T4_OK; i++)
-        if (keys_scan(w->catalog, prefixes[i], slice_str(""), note_namesake, &n, revision,
-                      &w->error) != T4_OK)
-            return w->error.status;
-    if (n.revision > *revision)
-        *revision = n.revision;
-    return n.status;
 }

@@ -33,6 +33,8 @@ struct listed {
     bool is_ready, never_sleeps, is_stale, has_new_size;
     bool lacks_unit;      /* see record_lacks_unit() */
     uint64_t unit_due_ns; /* of the next attempt to add it */
+    bool has_arrived;     /* see arrivals.c */
+    uint64_t arrival_due_ns;
     uint64_t id, creator, size_bytes;
     uint64_t seen_ns; /* when its record was last written */
     int64_t quota_bytes, woken_for_quota, recorded_bytes;
@@ -294,8 +296,15 @@ void home_watch(struct catalog *c);
 
 /* backup.c */
 t4_status backup_flush(struct work *w);
-/* The highest revision that is known of any database that has had the name. */
-t4_status backup_last_revision(struct work *w, const char *name, int64_t *revision);
+
+/* revisions.c.  The highest that is known of any database that has had the name; 0: none has. */
+t4_status revisions_find_last(struct work *w, const char *name, int64_t *revision);
+/* Lets a dropped family continue above the databases that have had its new name meanwhile. */
+t4_status revisions_pass_heirs(struct work *w, const struct record *dropped,
+                               const struct family *f);
+
+/* arrivals.c.  A chore. */
+void arrivals_settle(struct catalog *c);
 
 /* upload.c */
 t4_status upload_piece(struct work *w);

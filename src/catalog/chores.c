@@ -109,6 +109,7 @@ finish_creations(struct catalog *c)
                     NULL, add_unit);
     chores_for_each(c, "cannot finish creating a database", is_interrupted, NULL,
                     create_resume);
+    arrivals_settle(c);
 }
 
 static bool

@@ -227,6 +227,8 @@ describe_request(struct work *w, struct record *r)
     member_set_int(r->json, "template_time", q->template_time);
     member_set(r->json, "keep_users", q->keep_users ? json_true() : NULL);
     member_set_text(r->json, "snapshot", q->snapshot);
+    member_set(r->json, "arrived",
+               has_snapshot || template[0] != '\0' ? json_true() : NULL);
     member_set_text(r->json, "state", "creating");
     member_set_id(r->json, "creator", w->catalog->member_id);
     return record_check(r, w->catalog->set, &w->error);
@@ -381,6 +383,7 @@ warn_creator(struct work *w)
 {
     struct node *node = service_node(w->catalog->service);
     int64_t time_ms = w->in.create->template_time;
+    const char *first = member_text(w->out, "warning");
     char text[CLOCK_WARNING_BYTES];
     const char *open =
         node_auth_is_enabled(node)
@@ -391,8 +394,11 @@ warn_creator(struct work *w)
 
     node_health(node, &h);
     if (time_ms != 0 && clock_warning(&h.clock, time_ms, true, text))
-        member_set(w->out, "warning",
-                   json_sprintf("%s%s%s", text, open[0] != '\0' ? "; also, " : "", open));
+        first = text;
+    if (first[0] != '\0')
+        member_set(
+            w->out, "warning",
+            json_sprintf("%s%s%s", first, open[0] != '\0' ? "; also, " : "", open));
     else
         member_set_text(w->out, "warning", open);
 }

@@ -11,6 +11,7 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "catalog/catalog_int.h"
 
@@ -231,6 +232,8 @@ revive(struct work *w, const struct record *old, struct record *next)
         w->has_lost_race = status == T4_E_PRECONDITION;
     }
     if (status == T4_OK)
+        status = revisions_pass_heirs(w, old, &family);
+    if (status == T4_OK)
         status = keys_replace(w, old, next, revision);
     if (status == T4_OK)
         family_wake_unfinished(&family);
@@ -280,6 +283,7 @@ drop_undo(struct work *w)
             member_set(next.json, of_drop[i], NULL);
         member_set_text(next.json, "state", "ready");
         member_set(next.json, "undropped", json_true());
+        member_set(next.json, "arrived", json_true());
         member_set_text(next.json, "name", name);
         if (strcmp(name, old.name) != 0) /* its prefix keeps the old name */
             place_set_url(w->catalog, &next, url);
@@ -375,16 +379,20 @@ check_unused(struct work *w, const struct record *r, struct family *f)
 
 /* Each server needs this record to remove a directory that was not closed cleanly. */
 static t4_status
-bury(struct work *w, const struct record *r)
+bury(struct work *w, const struct record *r, const struct family *f)
 {
     struct record last = {.json = json_object()};
+    int64_t revision = strtoll(member_text(r->json, "first_revision"), NULL, 16);
     t4_status status;
 
     member_set_int(last.json, "version", RECORD_VERSION);
     member_set_text(last.json, "name", r->name);
     member_set_id(last.json, "id", r->tenant.id);
     member_set_text(last.json, "state", "deleted");
-    member_set_text(last.json, "first_revision", member_text(r->json, "first_revision"));
+    for (size_t i = 0; i < f->n; i++) /* for the next database of that name (I10) */
+        if (objectlog_lock(f->at[i].log)->released_revision > revision)
+            revision = objectlog_lock(f->at[i].log)->released_revision;
+    member_set_id(last.json, "first_revision", (uint64_t)revision);
     member_set_int(last.json, "delete_after",
                    (int64_t)catalog_now_ms(w->catalog) + REMEMBERED_MS);
     status = keys_replace(w, r, &last, 0);
@@ -426,7 +434,7 @@ drop_purge(struct work *w, const struct record *r)
     if (status == T4_OK)
         status = place_erase(&f.place, true, &w->error);
     if (status == T4_OK)
-        status = bury(w, r);
+        status = bury(w, r, &f);
     if (status == T4_OK)
         LOG_INFO("deleted a dropped database", "name", r->name, "url",
                  object_url(f.place.store), NULL);

@@ -120,6 +120,8 @@ remember(struct catalog *c, const struct record *r)
     l->is_ready = is_ready;
     l->is_stale = false;
     l->lacks_unit = record_lacks_unit(r->json);
+    l->has_arrived = is_ready && member_bool(r->json, "arrived");
+    l->arrival_due_ns = 0;
     l->never_sleeps = is_ready && r->tenant.never_sleeps;
     l->creator = strtoull(member_text(r->json, "creator"), NULL, 16);
     l->seen_ns = env_now_ns(c->env);

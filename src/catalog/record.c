@@ -76,6 +76,7 @@ static const struct member {
     {"forced", FLAG, false, NULL},
     {"deleting", FLAG, false, NULL},
     {"counter", NUMBER, false, NULL},
+    {"arrived", FLAG, false, NULL},
     {"undropped", FLAG, false, NULL},
     {"problem", LINE, false, NULL},
 };

@@ -34,6 +34,7 @@ is_record_key(struct t4_slice key)
 {
     return slice_has_prefix(key, slice_str(LIVE_PREFIX)) ||
            slice_has_prefix(key, slice_str(DROPPED_PREFIX)) ||
+           slice_has_prefix(key, slice_str(DETACHED_PREFIX)) ||
            slice_has_prefix(key, slice_str(DELETED_PREFIX));
 }
 
@@ -233,12 +234,17 @@ stored_note_revision(const struct settings *set, const struct record *r,
     return status;
 }
 
+int64_t
+stored_clock_revision(uint64_t now_ms)
+{
+    return now_ms > CLOCK_START_MS ? (int64_t)(now_ms - CLOCK_START_MS) * REVISIONS_PER_MS
+                                   : 0;
+}
+
 t4_status
 stored_pass_revision(uint64_t now_ms, int64_t *revision, struct error *error)
 {
-    int64_t by_clock = now_ms > CLOCK_START_MS
-                           ? (int64_t)(now_ms - CLOCK_START_MS) * REVISIONS_PER_MS
-                           : 0;
+    int64_t by_clock = stored_clock_revision(now_ms);
 
     if (*revision > INT64_MAX / 4)
         return error_set(error, T4_E_INVALID, "too few revisions are left above %lld",

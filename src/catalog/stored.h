@@ -45,6 +45,8 @@ t4_status stored_check_place(const char *fleet_url, const struct record *r,
 t4_status stored_note_revision(const struct settings *set, const struct record *r,
                                struct object_store *store, int64_t *revision,
                                struct error *error);
+/* A count that grows faster than any database's revisions, apart from their jumps. */
+int64_t stored_clock_revision(uint64_t now_ms);
 /* Turns the highest known revision into one that no client of the name can have seen (I10). */
 t4_status stored_pass_revision(uint64_t now_ms, int64_t *revision, struct error *error);
 

@@ -11,6 +11,7 @@
 #include "base/units.h"
 #include "fleet/endpoints.h"
 #include "fleet/fleet_int.h"
+#include "node/shared_quota.h"
 
 #define FLUSH_NS (60 * SECOND)
 #define CHOSEN_MAX 16u /* addresses, and certificate names */
@@ -242,6 +243,16 @@ chooses(const struct travel_request *q)
     return q->n_listen + q->n_certificate_names > 0;
 }
 
+static bool
+is_over_quota(struct family_host *h)
+{
+    struct shared_quota *q =
+        h->travel.is_hosted ? container_of(h, struct instance, host)->options.shared_quota
+                            : NULL;
+
+    return q != NULL && !q->admits(q, 0, true);
+}
+
 static t4_status
 check_fork(void *arg, const char *branch, const struct travel_request *q,
            struct error *error)
@@ -256,6 +267,12 @@ check_fork(void *arg, const char *branch, const struct travel_request *q,
         error_set(error, T4_E_PRECONDITION,
                   "a fleet's database can have at most %u branches", TENANT_BRANCHES_MAX);
         return error_hint(error, "remove one with t4 branch unfork");
+    }
+    if (is_over_quota(arg)) {
+        error_set(error, T4_E_NOSPACE,
+                  "the database and its branches have used up their quota");
+        return error_hint(
+            error, "unfork a branch, delete keys and compact, or have the quota raised");
     }
     if (!chooses(q) && !q->needs_endpoint)
         return T4_OK;

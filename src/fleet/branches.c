@@ -562,6 +562,20 @@ fleet_find_branches(struct fleet *f, const char *database)
     mutex_unlock(&b->lock);
 }
 
+t4_status
+fleet_store_branches(struct fleet *f, const char *database, struct error *error)
+{
+    t4_status status;
+
+    fleet_find_branches(f, database);
+    status = branches_sync(f, error);
+    mutex_lock(&f->branches->lock);
+    if (status == T4_OK && text_set_has(&f->branches->returned, database))
+        status = error_set(error, T4_E_UNAVAILABLE, "cannot list its branches");
+    mutex_unlock(&f->branches->lock);
+    return status;
+}
+
 static void
 add_listed(void *host, const struct branch_info *info)
 {

@@ -115,6 +115,21 @@ fleet_hears_all(struct fleet *f)
     return true;
 }
 
+bool
+fleet_has_older_peer(struct fleet *f)
+{
+    struct fleet_cluster *c = f->cluster;
+    bool has = false;
+
+    if (c == NULL)
+        return false;
+    mutex_lock(&c->lock);
+    for (const struct fleet_peer *p = c->peer; p < c->peer + PEERS_MAX; p++)
+        has |= p->is_up[FLEET_REPLICATION] && p->is_older;
+    mutex_unlock(&c->lock);
+    return has;
+}
+
 /* Rendezvous hashing: a server that comes or goes changes the answer only for its share. */
 uint64_t
 cluster_preferred(struct fleet_cluster *c, const char *name)
@@ -382,7 +397,7 @@ void
 fleet_peer_up(struct fleet *f, uint64_t peer, enum fleet_channel channel)
 {
     cluster_say(f->cluster, (struct fleet_address){peer, channel, FLEET_SERVER_STREAM},
-                SAY_HELLO, 0, slice_str(""));
+                SAY_HELLO, DATA_FORMAT_NEWEST, slice_str(""));
 }
 
 static void
@@ -457,9 +472,10 @@ receive_for_server(struct fleet_cluster *c, struct fleet_address from,
     }
     mutex_lock(&c->lock);
     p = peer_entry(c, from.peer);
-    if (m->kind == SAY_HELLO && p != NULL)
+    if (m->kind == SAY_HELLO && p != NULL) {
+        p->is_older = m->number == 0;
         on_hello(c, p, from.channel);
-    else if (m->kind == SAY_LEAVING && p != NULL)
+    } else if (m->kind == SAY_LEAVING && p != NULL)
         p->is_leaving = true;
     else if (m->kind == SAY_ANNOUNCE)
         hear_announcement(c);

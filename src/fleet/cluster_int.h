@@ -23,6 +23,7 @@ struct fleet_peer {
     uint64_t id;
     bool is_up[FLEET_CHANNELS]; /* neither: the entry is free */
     bool is_leaving;
+    bool is_older; /* its hello had no data format */
 };
 
 struct peer_ids {

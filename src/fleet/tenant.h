@@ -66,6 +66,9 @@ t4_status fleet_open_store(struct fleet *f, const char *url, const char *seal_ke
                            struct object_store **out, struct error *error);
 /* Soon gives the branches of a database that has come back their endpoints, on all servers. */
 void fleet_find_branches(struct fleet *f, const char *database);
+/* The same, and waits until the store lists them. */
+t4_status fleet_store_branches(struct fleet *f, const char *database,
+                               struct error *error);
 /* Wakes it without a request. */
 void fleet_wake(struct fleet *f, const char *name);
 /* True if this fleet has the logs that a database's unreleased lock relies on.  It blocks. */
@@ -73,6 +76,8 @@ struct lock_object;
 bool fleet_has_log(struct fleet *f, uint64_t id, const struct lock_object *lock);
 /* False if another server of the cluster is silent. */
 bool fleet_hears_all(struct fleet *f);
+/* True if a connected server runs release 0.4.0. */
+bool fleet_has_older_peer(struct fleet *f);
 /* The database and then its known branches, each in FLEET_NAME_BYTES.  Free the buffer. */
 struct buffer fleet_family_names(struct fleet *f, const char *database);
 /* True if `name` is that database, or one of its branches. */

@@ -20,6 +20,7 @@
 #include "node/member_int.h"
 #include "node/node_int.h"
 #include "node/restore.h"
+#include "node/shared_quota.h"
 
 #define OLD_FILES_MAX 32u
 #define LARGE_FILE_BYTES (UINT64_C(16) << 20)
@@ -335,6 +336,42 @@ open_manifest(struct restore *r, struct error *error)
     return status == T4_OK ? moment_check_restore(r->log, r->term, error) : status;
 }
 
+/*
+ * Branches could each fill a shared quota in turn, and then all go back to that moment.  Main and
+ * a reset are never refused.  Live keys and values are less than an engine needs for them.
+ */
+static t4_status
+check_shared_quota(struct restore *r, struct history_options source, struct error *error)
+{
+    struct shared_quota *q = r->node->core.options.shared_quota;
+    uint64_t used = node_size(r->node).used, bytes = 0;
+    struct history *h = NULL;
+    t4_status status;
+
+    if (q == NULL || object_folder(r->store).id == 0 || r->step != STEP_PREPARE ||
+        r->request->moment.kept != NULL)
+        return T4_OK;
+    source.tmp = node_temporary_dir(r->node);
+    if ((status = history_open(&source, &r->request->moment, &h, error)) == T4_OK) {
+        struct sst_source all = history_records(h, history_point(h)->revision);
+        struct t4_slice key, value;
+        struct version v;
+
+        while ((status = all.next(all.state, &key, &value, error)) == T4_OK)
+            if (record_value_decode(value, &v) && (v.flags & VERSION_TOMBSTONE) == 0)
+                bytes += key.len + v.value.len;
+        status = status == T4_E_NOTFOUND ? T4_OK : status;
+    }
+    history_close(h);
+    if (status != T4_OK || bytes <= used || q->admits(q, bytes - used, true))
+        return status;
+    error_set(error, T4_E_NOSPACE,
+              "the restored branch would exceed its database's quota");
+    return error_hint(
+        error,
+        "unfork another branch, restore only a --prefix, or have the quota raised");
+}
+
 static t4_status
 write_runs(struct restore *r, struct error *error)
 {
@@ -349,7 +386,9 @@ write_runs(struct restore *r, struct error *error)
     if (r->request->foreign != NULL)
         return moment_write_foreign(&r->moment, r->request->foreign, r->log, r->term,
                                     index, error);
-    status = moment_open(&r->moment, &source, &r->request->moment, error);
+    status = check_shared_quota(r, source, error);
+    if (status == T4_OK)
+        status = moment_open(&r->moment, &source, &r->request->moment, error);
     if (status != T4_OK)
         return status;
     mutex_lock(&r->node->restoring.lock);

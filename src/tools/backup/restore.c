@@ -12,6 +12,8 @@
 #include "tools/backup/backup_int.h"
 
 #define RESTORES_PREFIX "restores/" /* REVISION, or REVISION.NAME */
+/* After its last backup, a fleet may have replaced a database or promoted a standby. */
+#define UNSAVED_JUMPS (INT64_C(1) << 45)
 
 struct restoration {
     struct backup *backup;
@@ -30,11 +32,16 @@ note_served(struct restoration *z, const char *name, int64_t revision)
         z->served = revision;
 }
 
+/* A running fleet knows its own jumps.  The clock puts a restore above one from another URL. */
 static void
 note_index(struct restoration *z, const struct backup_index *x)
 {
+    int64_t margin =
+        z->name == NULL ? UNSAVED_JUMPS + stored_clock_revision(z->mark.time_ms) : 0;
+
     for (size_t i = 0; i < x->n; i++)
-        note_served(z, x->at[i].name, x->at[i].highest_revision);
+        note_served(z, x->at[i].name,
+                    (int64_t)((uint64_t)x->at[i].highest_revision + (uint64_t)margin));
 }
 
 static t4_status
@@ -207,6 +214,19 @@ forget_place(struct record *r)
     return json_object_size(r->json) != before;
 }
 
+/* Any database may have running leases: in a stopped fleet, all look asleep. */
+static void
+adapt_record(struct stored_record *s)
+{
+    if (!s->is_valid || s->record.state == RECORD_DETACHED)
+        return;
+    s->is_changed = forget_place(&s->record);
+    if (s->record.state == RECORD_READY) {
+        member_set(s->record.json, "arrived", json_true());
+        s->is_changed = true;
+    }
+}
+
 static t4_status
 restore_entry(void *restoration, struct backup_entry *e, struct error *error)
 {
@@ -234,8 +254,7 @@ backup_restore(struct backup *b, struct error *error)
     t4_status status = backup_load(b, error);
 
     for (size_t i = 0; i < b->records.n; i++)
-        b->records.at[i].is_changed =
-            b->records.at[i].is_valid && forget_place(&b->records.at[i].record);
+        adapt_record(&b->records.at[i]);
     if (status == T4_OK)
         status = reserve_prefix(&z, &catalog, error);
     if (status == T4_OK)
@@ -305,7 +324,7 @@ note_namesakes(struct restoration *z, const struct stored_records *now,
         }
         if (r->state == RECORD_READY)
             member_set_text(next->json, "seal_key", key);
-        if (stored_has_data(&now->at[i]))
+        if (stored_has_data(&now->at[i]) || r->state == RECORD_DETACHED)
             pair_open_live(&p, r, error);
         status =
             stored_note_revision(z->backup->options.set, r, p.live, &z->served, error);

@@ -12,6 +12,7 @@
 #include "tools/backup/backup_int.h"
 
 #define SKIPPED_TERMS 10000000u /* above those that a surviving server may remember */
+#define RECORDS_PER_ENTRY 32u
 
 struct revival {
     struct copier *copier;
@@ -69,8 +70,7 @@ next_head(const struct database_image *d)
                       .term = d->manifest.term,
                       .time_ms = d->time_ms,
                       .revision = d->revision + 1,
-                      .kind = ENTRY_NORMAL,
-                      .mutations = 1};
+                      .kind = ENTRY_NORMAL};
 
     if (d->lock.data_format >= DATA_FORMAT_ORIGINS)
         e.origin = origin_of_task(BACKUP_TASK);
@@ -78,18 +78,26 @@ next_head(const struct database_image *d)
 }
 
 static t4_status
-append_record(struct revival *v, const struct stored_record *r)
+append_records(struct revival *v, const struct stored_record *first, size_t n)
 {
     struct entry e = next_head(v->image);
 
-    buffer_clear(&v->text);
-    record_encode(&v->text, &r->record);
+    for (size_t i = 0; i < n; i++)
+        e.mutations += first[i].is_changed;
+    if (e.mutations == 0)
+        return T4_OK;
     entry_encode_head(&v->entry, &e);
-    entry_add(&v->entry, &(struct mutation){.space = SPACE_KEYS,
-                                            .key = r->key,
-                                            .value = buffer_slice(&v->text),
-                                            .create_revision = r->create_revision,
-                                            .version = r->version + 1});
+    for (const struct stored_record *r = first; r < first + n; r++) {
+        if (!r->is_changed)
+            continue;
+        buffer_clear(&v->text);
+        record_encode(&v->text, &r->record);
+        entry_add(&v->entry, &(struct mutation){.space = SPACE_KEYS,
+                                                .key = r->key,
+                                                .value = buffer_slice(&v->text),
+                                                .create_revision = r->create_revision,
+                                                .version = r->version + 1});
+    }
     v->image->revision = e.revision;
     return append_slot(v);
 }
@@ -109,9 +117,11 @@ extend_log(struct revival *v, const struct restoring_object *mark,
                             buffer_slice(&v->text), v->error);
     if (status == T4_OK)
         status = append_slot(v);
-    for (size_t i = 0; status == T4_OK && changed != NULL && i < changed->n; i++)
-        if (changed->at[i].is_changed)
-            status = append_record(v, &changed->at[i]);
+    for (size_t i = 0; status == T4_OK && changed != NULL && i < changed->n;
+         i += RECORDS_PER_ENTRY)
+        status = append_records(v, &changed->at[i],
+                                changed->n - i < RECORDS_PER_ENTRY ? changed->n - i
+                                                                   : RECORDS_PER_ENTRY);
     e = next_head(d);
     e.reset = (struct entry_reset){d->generation + 1, d->end.last_index, d->revision};
     join_encode_reset(d->time_ms + 1, &e, (int64_t)mark->holder, &v->entry);
