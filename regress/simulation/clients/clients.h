@@ -41,8 +41,8 @@ void *ask_end(struct call *c);
 /* For the set-up, when nothing may fail. */
 void ask_or_fail(const char *method, const void *request);
 bool log_in(struct server *s, const char *user, char token[TOKEN_BYTES]);
-bool log_in_to(struct server *s, const char *guest, const char *user,
-               const char *password, char token[TOKEN_BYTES]);
+bool log_in_by(struct call c, const char *user, const char *password,
+               char token[TOKEN_BYTES]);
 /* Logs in there if it must.  NULL: authentication is off. */
 const char *token_of_root(struct server *s);
 bool some_server_is_damaged(void);

@@ -48,8 +48,11 @@ SYS(const char *, client_endpoint, const struct client *c)
 
 SYS(t4_status, client_connect, struct client *c, uint64_t timeout_ns, struct error *error)
 {
+    /* The real client gives a login the time of its request, not that of the connection. */
+    struct call login = {c->server, .patience_ns = MINUTE};
+
     (void)timeout_ns;
-    return !clients.has_auth || log_in(c->server, "root", c->token)
+    return !clients.has_auth || log_in_by(login, "root", PASSWORD, c->token)
                ? T4_OK
                : error_set(error, T4_E_UNAVAILABLE, "cannot log in to %s",
                            c->server->name);

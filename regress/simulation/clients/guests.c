@@ -181,7 +181,8 @@ ask_guest(struct guest *g, struct call *c, const char *method, const void *reque
     c->guest = name.key;
     g->root->n_calls++;
     if (g->root->password[0] != '\0' && g->token[0] == '\0')
-        log_in_to(c->server, name.key, "root", g->root->password, g->token);
+        log_in_by((struct call){c->server, .guest = name.key}, "root", g->root->password,
+                  g->token);
     c->token = g->token;
     response = ask(c, method, request);
     g->root->n_calls--;

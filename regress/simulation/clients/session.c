@@ -16,16 +16,14 @@ static uint64_t next_login;
 bool
 log_in(struct server *s, const char *user, char token[TOKEN_BYTES])
 {
-    return log_in_to(s, NULL, user, PASSWORD, token);
+    return log_in_by((struct call){.server = s}, user, PASSWORD, token);
 }
 
 bool
-log_in_to(struct server *s, const char *guest, const char *user, const char *password,
-          char token[TOKEN_BYTES])
+log_in_by(struct call c, const char *user, const char *password, char token[TOKEN_BYTES])
 {
     Etcdserverpb__AuthenticateRequest q = ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
     const Etcdserverpb__AuthenticateResponse *a;
-    struct call c = {.server = s, .guest = guest};
 
     q.name = field_of(user);
     q.password = field_of(password);

@@ -468,7 +468,7 @@ set_password(struct guest *g)
     q.root_password = g->password;
     /* A login is local, so a server that is behind may still issue a useless token. */
     if (tenant_insist(g, "Database/Set", &q, false) &&
-        log_in_to(c.server, g->name, "root", old, token) &&
+        log_in_by((struct call){c.server, .guest = g->name}, "root", old, token) &&
         ask(&c, "KV/Range", &read) != NULL)
         sim_fail("wrongly-allowed", "the old password of %s still works", g->name);
     sim_count("new passwords");

@@ -190,18 +190,29 @@ want_majority(bool on)
     world.may_have_votes |= on;
 }
 
+static bool
+reports_wanted_mode(struct server *s)
+{
+    struct buffer page = {0};
+    bool does = server_page(s, "/metrics", &page) == 200 &&
+                metric_in(&page, "t4_cluster_wants_majority") == world.wants_majority &&
+                (metric_in(&page, "t4_cluster_voters") > 0) == world.wants_majority &&
+                metric_in(&page, "t4_hydration_done_bytes") >=
+                    metric_in(&page, "t4_hydration_bytes");
+
+    buffer_free(&page);
+    return does;
+}
+
 /* A write after a closing entry shows that the lock has been swapped too. */
 static bool
 has_switched(void)
 {
-    bool on = world.wants_majority;
-
     for (unsigned i = 0; i < world.n_servers; i++) {
         struct server *s = world.servers[i];
 
-        if (!has_flag(s) || (metric_of(s, "t4_cluster_voters") > 0) != on ||
-            !voters_are_complete(s) || !clients_are_served_by(s) ||
-            metric_of(s, "t4_hydration_done_bytes") < metric_of(s, "t4_hydration_bytes"))
+        if (!reports_wanted_mode(s) || !voters_are_complete(s) ||
+            !clients_are_served_by(s))
             return false;
     }
     return true;

@@ -779,12 +779,16 @@ borrow_key(const struct server *s)
 void
 bad_disk_lose_in_outage(struct server *s)
 {
+    /* Its guests cannot catch up without the bucket, so for them this disk stays the bad one. */
+    static const struct server *wiped;
+
     if (!bad_disk_take())
         return;
     server_end(s, SIGKILL);
-    if (sim_percent(40)) {
+    if (sim_percent(40) || (world.has_guests && wiped != NULL && wiped != s)) {
         remove_engine(s);
     } else {
+        wiped = s;
         bad_disk_wipe(s);
         borrow_key(s);
     }
