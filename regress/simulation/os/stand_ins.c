@@ -249,6 +249,12 @@ progress_hold(bool hold)
 }
 
 void
+progress_say(const char *text)
+{
+    sim_note("%s", text);
+}
+
+void
 progress_end(void)
 {
 }
