@@ -36,14 +36,14 @@ const scopeOf = ({ keys, prefix, object, namespace }) => [
   (object || namespace) && [" of ", h("b", {}, selectionName({ object, namespace }))],
   prefix ? [" under ", code(prefix)] : keys?.length === 1 && [" (", code(keys[0]), ")"],
 ];
-const planOf = (path, body, dryRun) =>
+export const planOf = (path, body, dryRun) =>
   post(path, body, dryRun ? { ...PLAN_QUERY, dry_run: true } : { limit: 1, preview: 0 });
 const previewOf = plan =>
   planPreview(plan, (key, query) =>
     post("/keys:restore", { keys: [key], to_rev: plan.source_revision }, { ...query, dry_run: true }),
   );
 
-function report(verb, plan, target) {
+export function report(verb, plan, target) {
   if (!plan.revision)
     return toast(["Nothing was written, because no key", scopeOf(target), " would change.", skippedNote(plan)]);
   const deletes = plan.deletes ? `, which deleted ${num(plan.deletes)}` : "";
@@ -76,7 +76,7 @@ export function offerUndo(message, target, revision, start) {
   );
 }
 
-function effectsOf(plan, target) {
+export function effectsOf(plan, target) {
   const effects = [
     plan.writes && `writes ${count(plan.writes, "value")}`,
     plan.deletes && `deletes ${count(plan.deletes, "key")} that did not exist then`,
@@ -151,21 +151,6 @@ export const bringBackButton = ({ key, object }, kind) =>
   object &&
   mayWrite(key) &&
   button("Bring back", () => bringBack(object), kind, { "aria-label": `Bring back ${labelOf(object)}` });
-
-export async function undoRevision(target, revision) {
-  const plan = await planOf("/undo", { ...target, revision }, true);
-  if (plan.conflicts)
-    return toast(
-      `Revision ${revision} cannot be undone, because ${count(plan.conflicts, "key")} changed again later. Select the keys to restore instead.`,
-    );
-  ask({
-    heading: `Undo revision ${revision}?`,
-    text: [plan.whole && h("b.bad", {}, "This restores the whole database. "), effectsOf(plan, target)],
-    fields: !plan.whole && previewOf(plan),
-    action: "Undo this change",
-    submit: () => undo(target, revision),
-  });
-}
 
 // The file has the value's exact bytes. A past version gets its revision in front of its name.
 export const downloadButton = (item, moment) =>

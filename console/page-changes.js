@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The difference between two moments, who made it, and the way back.
 
-import { branchButton, bringBackButton, copyLink, restore, undoRevision } from "./actions.js";
+import { branchButton, bringBackButton, copyLink, restore } from "./actions.js";
 import { iso, previous, rangeOf } from "./api.js";
 import { escaped, folderOf, plain, unescaped } from "./bytes.js";
 import { SIGN } from "./diff.js";
@@ -15,6 +15,7 @@ import { href, keyQuery, set } from "./router.js";
 import { mayWrite } from "./session.js";
 import { timebar } from "./timebar.js";
 import { button, choice, coalesce, code, empty, errorBox, keyTitle, link, load, skeleton } from "./ui.js";
+import { undoChanges } from "./undo.js";
 import { recentWrites } from "./writes.js";
 
 const VERB = { created: "Created", updated: "Changed", deleted: "Deleted" };
@@ -139,11 +140,13 @@ function changeView({ from, to, items }, q, signal) {
   return [h("header", {}, link("‹ Changes", "changes", { ...q, key: null }, "back"), keyTitle(q.key)), body];
 }
 
-function toolsFor({ from, to, isOne, range, user, items, endsNow }, keys) {
+function toolsFor(result, keys) {
+  const { from, to, isOne, range, user, items, endsNow } = result;
   const { prefix } = range;
   const selects = range.object || range.namespace;
   const target = { ...range, prefix: prefix || undefined };
-  const mayUndo = isOne && !keys.length && items.length > 0 && mayWrite(prefix ?? "");
+  const mayUndo = keys.length ? keys.every(mayWrite) : items.length > 0 && mayWrite(prefix ?? "");
+  const undone = keys.length ? "their changes" : isOne ? `revision ${to.revision}` : "changes";
   const restoreButton = keys.length
     ? keys.every(mayWrite) && button(`Restore ${count(keys.length, "key")}`, () => restore({ keys }, from), "primary")
     : (prefix || selects) &&
@@ -154,7 +157,12 @@ function toolsFor({ from, to, isOne, range, user, items, endsNow }, keys) {
       button(selects ? "Restore these objects" : "Restore this prefix", () => restore(target, from));
   return [
     restoreButton,
-    mayUndo && button(`Undo revision ${to.revision}`, () => undoRevision(target, to.revision), "primary"),
+    mayUndo &&
+      button(
+        `Undo ${undone}`,
+        () => undoChanges(result, keys.length ? { keys } : target),
+        isOne && !keys.length ? "primary" : "",
+      ),
     link("Keys as they were", "keys", { at: from.revision, ...range }, "button"),
     branchButton(from, "", "Branch from then"),
   ];

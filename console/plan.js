@@ -57,7 +57,7 @@ export function planPreview({ kinds, warnings, warnings_omitted: omitted = 0, it
       ),
     h(
       "details.planned",
-      { open: total <= 3 },
+      { open: total <= 3 || items.some(c => c.conflict) },
       h("summary", {}, listed),
       items.map(c => plannedItem(c, reread)),
     ),

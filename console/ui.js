@@ -171,7 +171,7 @@ export function table(heads, rows, none) {
   return h("div.scroll", {}, h("table", {}, h("thead", {}, head), h("tbody", {}, rows.map(row))));
 }
 
-const describe = e => plain(`${e.message}. ${e.detail || ""}`);
+export const describe = e => plain(`${e.message}. ${e.detail || ""}`);
 
 // Shows a form, and passes its values to submit(). If that fails, the form stays open with the error.
 export function ask({ heading, text, fields, action, danger, submit, cancel }) {
@@ -181,8 +181,7 @@ export function ask({ heading, text, fields, action, danger, submit, cancel }) {
     e.preventDefault();
     ok.disabled = true;
     try {
-      await submit(Object.fromEntries(new FormData(form)));
-      dialog.close();
+      if ((await submit(Object.fromEntries(new FormData(form)))) !== false) dialog.close();
     } catch (problem) {
       logIfBug(problem);
       if (dialog.open) fill(error, describe(problem));

@@ -117,8 +117,7 @@ kube_decode(const struct kubernetes *k, struct t4_slice key, struct t4_slice val
 {
     struct kube_key parts;
     bool is_object = kube_parse_key(k, key, &parts);
-    struct reader r = {flags, is_object && kube_is_in(&parts, "secrets"), 0, 0, T4_OK,
-                       NULL};
+    struct reader r = {flags, .is_secret = is_object && kube_is_in(&parts, "secrets")};
     void *inflated;
 
     *out = NULL;

@@ -1,9 +1,9 @@
 #!/usr/bin/python3
 """generate.py - writes messages.tbl and resources.tbl from Kubernetes' published Go modules.
 
-Run `make kubernetes-tables`. It needs `go` only to download the modules, and compiles nothing.
-The .proto files give each field's number and type. The Go structs give its name in JSON, and say
-when it is left out.
+Run `make kubernetes-tables`. It needs Go 1.27 only to download the modules, and compiles nothing.
+The .proto files give each field's number and type, and say how it merges. The Go structs give its
+name in JSON, and say when it is left out.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -18,9 +18,10 @@ from pathlib import Path
 
 # Newest first. A cluster keeps an object in the version that last wrote it, so older releases add
 # the kinds and fields that were dropped since. Module version 0.N belongs to Kubernetes 1.N.
-RELEASES = ["37.2", "36.8", "35.12", "34.3", "33.13", "32.13", "31.0", "30.14", "29.15", "28.4",
+RELEASES = ["38.0", "37.2", "36.8", "35.12", "34.3", "33.13", "32.13", "31.0", "30.14", "29.15", "28.4",
             "27.4", "26.9", "25.0", "24.17", "21.14"]
-STABLE_RELEASES = ["37.2", "34.3", "21.14"]  # enough for the modules that rarely drop anything
+STABLE_RELEASES = ["38.0", "34.3", "21.14"]  # enough for the modules that rarely drop anything
+SERVER_RELEASE = "1.38.0-rc.0"  # of k8s.io/kubernetes, which gives only directories, plurals and short names
 MODULES = [("api", "*/v*", RELEASES),
            ("apimachinery", "pkg/apis/meta/v1", STABLE_RELEASES),
            ("apiextensions-apiserver", "pkg/apis/apiextensions/v*", STABLE_RELEASES),
@@ -34,6 +35,10 @@ SPECIAL = {"meta_v1_Time": "TIME", "meta_v1_MicroTime": "MICRO_TIME", "meta_v1_D
            "pkg_runtime_RawExtension": "RAW", "meta_v1_FieldsV1": "RAW",
            "apiextensions_v1_JSON": "RAW", "apiextensions_v1beta1_JSON": "RAW"}
 UNIONS = {"JSONSchemaPropsOrArray", "JSONSchemaPropsOrBool", "JSONSchemaPropsOrStringArray"}
+ATOMIC = {"CustomResourceDefinitionSpec"}  # in the stored version, the schema moves between two of its fields
+# Messages whose structs exclude each other. Only the API server's validation says so.
+ONE_OF = {"DaemonSetUpdateStrategy", "DeploymentStrategy", "EnvVar", "EnvVarSource", "IngressBackend",
+          "LifecycleHandler", "Probe", "StatefulSetUpdateStrategy", "Volume", "WebhookClientConfig"}
 
 # What the newest release does not say about itself.
 NEVER_STORED = {"ComponentStatus"}
@@ -51,12 +56,14 @@ class Field:
     name: str
     type: str
     flags: frozenset[str]
+    keys: str | None = None  # of a list that merges: the members that identify an item; "" for a set
 
 
 @dataclass
 class Api:
     messages: dict[str, dict[int, Field]] = field(default_factory=dict)
     unions: set[str] = field(default_factory=set)
+    atomic: set[str] = field(default_factory=set)
     kinds: dict[tuple[str, str], str] = field(default_factory=dict)  # (apiVersion, kind): message
     namespaced: dict[tuple[str, str], bool] = field(default_factory=dict)  # by (group, kind)
 
@@ -98,6 +105,20 @@ def make_field(label: str, kind: str, proto_name: str, go_type: str, tag: list[s
     return Field(tag[0], kind, frozenset(flags))
 
 
+def marked(comment: str, marker: str) -> list[str]:
+    return sorted(set(re.findall(rf"^ *// \+(?:k8s:)?(?:{marker})=(\w+)", comment, re.M)))
+
+
+def with_merge_rule(plain: Field, comment: str) -> Field:
+    """As in server-side apply, a list without a listType follows its patchStrategy."""
+    if "LIST" not in plain.flags:
+        is_atomic = marked(comment, "mapType|structType") == ["atomic"]
+        return replace(plain, flags=plain.flags | {"ATOMIC"}) if is_atomic else plain
+    rule = marked(comment, "listType") or marked(comment, "patchStrategy")
+    key_marker = {"map": "listMapKey", "set": "listMapKey", "merge": "patchMergeKey"}.get("".join(rule))
+    return replace(plain, keys=" ".join(marked(comment, key_marker))) if key_marker else plain
+
+
 def add_message(api: Api, name: str, fields: dict[int, Field]) -> None:
     """The newest definition of a field wins. A field is null only if it is in every release."""
     known = api.messages.setdefault(name, fields)
@@ -117,18 +138,21 @@ def read_package(api: Api, folder: Path) -> None:
     structs, wrapped_lists = go_fields(source), re.findall(r"^type (\w+) \[\]", source, re.M)
     for name, version, original in re.findall(r"^type (\w+) (v\d\w*)\.(\w+)$", source, re.M):
         structs[name] = go_fields(go_source(folder.parent / version)).get(original, {})
-    proto = re.sub(r"//.*", "", (folder / "generated.proto").read_text())
-    for name, body in re.findall(r"^message (\w+) \{(.*?)^\}", proto, re.M | re.S):
+    proto = (folder / "generated.proto").read_text()
+    for heading, name, body in re.findall(r"^((?://[^\n]*\n)*)message (\w+) \{(.*?)^\}", proto, re.M | re.S):
         message, fields = f"{package}_{name}", {}
         if message in SPECIAL or message == "core_v1_List":  # a List is never stored
             continue
         if name in UNIONS or name in wrapped_lists:
             api.unions.add(message)
-        for label, kind, proto_name, number in re.findall(
-                r"(optional|repeated|map<string,) ([\w.]+)>? (\w+) = (\d+);", body):
+        if name in ATOMIC or (message not in api.messages and marked(heading, "structType|mapType") == ["atomic"]):
+            api.atomic.add(message)
+        for comment, label, kind, proto_name, number in re.findall(
+                r"^((?: *//.*\n)*) *(optional|repeated|map<string,) ([\w.]+)>? (\w+) = (\d+);", body, re.M):
             kind = SCALARS.get(kind) or "_".join(f"{package}.{kind}".split(".")[-3:])
             go_type, tag = ("*", [proto_name, "omitempty"]) if message in api.unions else structs[name][int(number)]
-            fields[int(number)] = make_field(label, SPECIAL.get(kind, kind), proto_name, go_type, tag)
+            plain = make_field(label, SPECIAL.get(kind, kind), proto_name, go_type, tag)
+            fields[int(number)] = with_merge_rule(plain, comment)
         add_message(api, message, fields)
     group = re.search(r'GroupName = "(.*)"', source)
     for markers, kind in re.findall(r"^// \+genclient\n((?://.*\n|\n)*)type (\w+) struct", source, re.M):
@@ -153,7 +177,7 @@ def representatives(api: Api) -> dict[str, str]:
     same = {name: name.split("_")[-1] for name in names}
     while True:  # split the classes until nothing changes, because messages are recursive
         first: dict[object, str] = {}
-        finer = {name: first.setdefault((same[name], frozenset(
+        finer = {name: first.setdefault((same[name], name in api.atomic, frozenset(
             (number, replace(each, type=same.get(each.type, each.type)))
             for number, each in api.messages[name].items())), name) for name in names}
         if finer == same:
@@ -165,7 +189,7 @@ def write(name: str, what: str, rows: list[str]) -> None:
     modules = "; ".join(f"k8s.io/{module} " + ", ".join("0." + each for each in releases)
                         for module, _, releases in MODULES)
     credit = ("The names, numbers and types are those of the Kubernetes API (The Kubernetes Authors, "
-              f"Apache-2.0): {modules}; k8s.io/kubernetes 1.{RELEASES[0]}.")
+              f"Apache-2.0): {modules}; k8s.io/kubernetes {SERVER_RELEASE}.")
     head = [f"{name} - {what}", "Written by generate.py; do not edit.", "",
             *textwrap.wrap(credit, 86, break_on_hyphens=False), "", "SPDX-License-Identifier: Apache-2.0"]
     lines = ["/*", *(f" * {line}".rstrip() for line in head), " */", *rows]
@@ -177,10 +201,12 @@ def write_messages(api: Api) -> None:
     rows = [f'KIND("{kind}", "{version}", {same[api.kinds[version, kind]]})'
             for version, kind in sorted(api.kinds, key=lambda pair: pair[::-1])]
     for name in sorted(set(same.values())):
-        rows.append(f"MESSAGE({name}, {'UNION' if name in api.unions else 0})")
-        rows += [f'FIELD({number}, "{each.name}", {same.get(each.type, each.type)}, '
-                 f'{" | ".join(sorted(each.flags)) or 0})' for number, each in sorted(api.messages[name].items())]
-    write("messages.tbl", "the protobuf messages that an API server stores.  See protobuf.c.", rows)
+        flags = {"UNION": name in api.unions, "ATOMIC": name in api.atomic, "ONE_OF": name.split("_")[-1] in ONE_OF}
+        rows.append(f"MESSAGE({name}, {' | '.join(flag for flag in flags if flags[flag]) or 0})")
+        for number, each in sorted(api.messages[name].items()):
+            row = f'{number}, "{each.name}", {same.get(each.type, each.type)}, {" | ".join(sorted(each.flags)) or 0}'
+            rows.append(f"FIELD({row})" if each.keys is None else f'KEYED({row}, "{each.keys}")')
+    write("messages.tbl", "the protobuf messages that an API server stores.  See schema.h.", rows)
 
 
 def plural_of(word: str) -> str:
@@ -190,7 +216,7 @@ def plural_of(word: str) -> str:
 
 
 def write_resources(api: Api) -> None:
-    source = download("kubernetes", "v1." + RELEASES[0])
+    source = download("kubernetes", "v" + SERVER_RELEASE)
     factory = (source / "pkg/kubeapiserver/default_storage_factory_builder.go").read_text()
     directories = OLD_DIRECTORIES | dict(re.findall(r'Resource: "(\w+)"\}: +"([\w/]+)",', factory))
     plurals, short_names = {}, dict(OLD_SHORT_NAMES)

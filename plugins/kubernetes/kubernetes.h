@@ -59,6 +59,18 @@ kube_string(const json_t *value)
                              json_string_length(value)};
 }
 
+static inline json_t *
+kube_metadata(const json_t *object, const char *member)
+{
+    return json_object_get(json_object_get(object, "metadata"), member);
+}
+
+static inline bool
+kube_is_terminating(const json_t *object)
+{
+    return json_is_string(kube_metadata(object, "deletionTimestamp"));
+}
+
 /* --- keys.c ------------------------------------------------------------------------- */
 
 /* A built-in resource.  Its keys are PREFIX DIRECTORY/[NAMESPACE/]NAME. */
@@ -142,6 +154,12 @@ bool kube_mask(const struct kubernetes *, const struct t4_row *, json_t *object,
 /* Removes what T4_RENDER_TO_COMPARE leaves out. */
 void kube_remove_noise(json_t *object);
 
+/* --- writes.c ----------------------------------------------------------------------- */
+
+bool kube_has_controller(const json_t *object);
+/* `old` is NULL for a new object.  Empty: the manager cannot be known. */
+struct t4_slice kube_find_manager(json_t *old, json_t *new);
+
 /* --- the role's functions; `plugin` is a struct kubernetes -------------------------- */
 
 t4_status kube_name(void *plugin, struct t4_slice key, struct t4_slice value,
@@ -155,6 +173,10 @@ t4_status kube_next(struct t4_selection *, struct t4_slice key, struct t4_slice 
 void kube_selection_free(struct t4_selection *);
 t4_status kube_examine(void *plugin, const struct t4_change *, uint32_t wanted,
                        struct t4_write *);
+t4_status kube_match(void *plugin, struct t4_call *, const struct t4_filter *,
+                     const struct t4_change *, uint32_t *verdict);
+t4_status kube_reverse(void *plugin, struct t4_call *, const struct t4_reversal *,
+                       t4_sink_fn *, void *arg, uint32_t *outcome);
 t4_status kube_review(void *plugin, struct t4_call *, const struct t4_review *);
 
 #endif

@@ -95,21 +95,32 @@ compare_names(const void *a, const void *b)
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
+const char **
+sorted_names(json_t *object)
+{
+    const char **names = malloc((json_object_size(object) + 1) * sizeof *names);
+    size_t n = 0;
+
+    if (names == NULL)
+        return NULL;
+    for (void *at = json_object_iter(object); at; at = json_object_iter_next(object, at))
+        names[n++] = json_object_iter_key(at);
+    qsort(names, n, sizeof *names, compare_names);
+    return names;
+}
+
 static void print_value(struct printer *, json_t *);
 
 static void
 print_members(struct printer *p, json_t *object)
 {
-    const char **names = malloc((json_object_size(object) + 1) * sizeof *names);
-    size_t n = 0;
+    const char **names = sorted_names(object);
+    size_t n = json_object_size(object);
 
     if (names == NULL) {
         p->status = T4_E_NOMEM;
         return;
     }
-    for (void *at = json_object_iter(object); at; at = json_object_iter_next(object, at))
-        names[n++] = json_object_iter_key(at);
-    qsort(names, n, sizeof *names, compare_names);
     for (size_t i = 0; i < n && p->status == T4_OK; i++) {
         print_plain(p, i > 0 ? "," : "");
         print_string(p, kube_slice(names[i]));

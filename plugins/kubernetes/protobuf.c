@@ -11,91 +11,14 @@
  */
 #include <stdio.h>
 
+#include "schema.h"
 #include "times.h"
 #include "tree.h"
 
 #define BAD_PROTOBUF "its protobuf is damaged"
 #define GUESS_DEPTH_MAX 32 /* each level of unknown messages reads the bytes again */
 
-/* --- the table ---------------------------------------------------------------------- */
-
-/* The type of a field is one of these, or the row of a message. */
-enum {
-    BOOL = -12,
-    INT32,
-    INT64,
-    DOUBLE,
-    STRING,
-    BYTES,
-    TIME,
-    MICRO_TIME,
-    DURATION,
-    QUANTITY,
-    INT_OR_STRING,
-    RAW /* holds a value in any encoding */
-};
-
-enum {
-    LIST = 1,
-    MAP = 2,        /* from strings to the type */
-    INLINE = 4,     /* its fields belong to the parent */
-    OMIT_EMPTY = 8, /* a zero is left out */
-    OR_NULL = 16,   /* null if it is missing */
-    UNION = 32      /* a message that stands for the last field that it has */
-};
-
-#define PASTE(a, b) a##b
-#define ROW_AT(line) PASTE(row_at_, line)
-#define KIND(kind, version, message)
-#define MESSAGE(name, flags) name,
-#define FIELD(number, name, type, flags) ROW_AT(__LINE__),
-enum {
-#include "messages.tbl"
-    UNKNOWN_MESSAGE,
-    UNKNOWN_KIND
-};
-#undef MESSAGE
-#undef FIELD
-
-/* A message has the number 0, and its fields follow it. */
-static const struct row {
-    const char *name;
-    uint32_t number;
-    int16_t type;
-    uint8_t flags;
-} rows[] = {
-#define MESSAGE(name, flags) {NULL, 0, 0, flags},
-#define FIELD(number, name, type, flags) {name, number, type, flags},
-#include "messages.tbl"
-    MESSAGE(UNKNOWN_MESSAGE, 0) MESSAGE(UNKNOWN_KIND, 0)
-        FIELD(1, "metadata", meta_v1_ObjectMeta, 0) MESSAGE(the end, 0)};
-#undef KIND
-#undef MESSAGE
-#undef FIELD
-
-static const struct {
-    const char *kind, *version;
-    int message;
-} kinds[] = {
-#define KIND(kind, version, message) {kind, version, message},
-#define MESSAGE(name, flags)
-#define FIELD(number, name, type, flags)
-#include "messages.tbl"
-};
-
-static int
-message_of(struct t4_slice version, struct t4_slice kind)
-{
-    for (size_t i = 0; kind.len > 0 && i < sizeof kinds / sizeof kinds[0]; i++)
-        if (kinds[i].kind[0] == (char)kind.data[0] && kube_is(kind, kinds[i].kind) &&
-            kube_is(version, kinds[i].version))
-            return kinds[i].message;
-    return UNKNOWN_KIND;
-}
-
 /* --- the wire format ---------------------------------------------------------------- */
-
-enum wire_type { VARINT = 0, FIXED64 = 1, DELIMITED = 2, FIXED32 = 5 };
 
 struct wire {
     uint32_t number;
@@ -164,12 +87,6 @@ split(struct t4_slice in, struct wire field[4])
     return true;
 }
 
-static enum wire_type
-wire_type_of(int type)
-{
-    return type < DOUBLE ? VARINT : type == DOUBLE ? FIXED64 : DELIMITED;
-}
-
 /* --- values ------------------------------------------------------------------------- */
 
 static json_t *read_message(struct reader *, int message, struct t4_slice, enum place);
@@ -220,6 +137,8 @@ read_value(struct reader *r, int type, const struct wire *w, enum place place)
 {
     double number;
 
+    if (r->is_exact && type >= DOUBLE && type < 0)
+        return tree_bytes(r, w->bytes);
     switch (type) {
     case BOOL: return tree_new(r, json_boolean(w->integer != 0));
     case INT32: return tree_new(r, json_integer((int32_t)w->integer));
@@ -288,6 +207,19 @@ add_unknown(struct reader *r, json_t *object, const char *inlined, const struct 
     tree_append(r, list, guess_value(r, w));
 }
 
+/* Keeps the whole record, with its tag, in a list that write_protobuf() finds again. */
+static void
+keep_unknown(struct reader *r, json_t *object, int message, uint32_t number,
+             struct t4_slice record)
+{
+    char name[32];
+
+    snprintf(name, sizeof name, UNKNOWN_FIELD_PREFIX "%u", message, (unsigned)number);
+    if (json_object_get(object, name) != NULL ||
+        tree_put(r, object, name, tree_new(r, json_array())))
+        tree_append(r, json_object_get(object, name), tree_bytes(r, record));
+}
+
 /* --- messages ----------------------------------------------------------------------- */
 
 static bool
@@ -300,7 +232,7 @@ is_packed(const struct row *field, const struct wire *w)
 static const struct row *
 find_field(int message, const struct wire *w)
 {
-    const struct row *field = &rows[message + 1];
+    const struct row *field = &schema_rows[message + 1];
 
     while (field->number != 0 && field->number != w->number)
         field++;
@@ -349,6 +281,7 @@ add_fields(struct reader *r, json_t *object, int message, const char *inlined,
     struct wire w;
 
     while (in.len > 0 && r->status == T4_OK) {
+        struct t4_slice record = in;
         enum place place;
 
         if (!take_field(&in, &w)) {
@@ -359,13 +292,16 @@ add_fields(struct reader *r, json_t *object, int message, const char *inlined,
         place = tree_place_of(r, parent, kube_slice(field != NULL ? field->name : ""));
         if (place == SKIPPED)
             continue;
-        if (field == NULL)
+        record.len -= in.len;
+        if (field == NULL && r->is_exact)
+            keep_unknown(r, object, message, w.number, record);
+        else if (field == NULL)
             add_unknown(r, object, inlined, &w);
         else if (field->flags & INLINE)
             add_fields(r, object, field->type, field->name, w.bytes, place);
         else if (field->flags & (LIST | MAP))
             add_item(r, object, field, &w, place);
-        else if (!(field->flags & OMIT_EMPTY) ||
+        else if (r->is_exact || !(field->flags & OMIT_EMPTY) ||
                  (w.type == DELIMITED ? w.bytes.len : w.integer) != 0)
             tree_put(r, object, field->name, read_value(r, field->type, &w, place));
     }
@@ -374,7 +310,7 @@ add_fields(struct reader *r, json_t *object, int message, const char *inlined,
 static void
 add_nulls(struct reader *r, json_t *object, int message, enum place place)
 {
-    for (const struct row *field = &rows[message + 1]; field->number != 0; field++)
+    for (const struct row *field = &schema_rows[message + 1]; field->number != 0; field++)
         if (field->flags & INLINE)
             add_nulls(r, object, field->type, place);
         else if ((field->flags & OR_NULL) && !json_object_get(object, field->name) &&
@@ -385,7 +321,7 @@ add_nulls(struct reader *r, json_t *object, int message, enum place place)
 static json_t *
 resolve_union(struct reader *r, json_t *object, int message)
 {
-    const struct row *first = &rows[message + 1];
+    const struct row *first = &schema_rows[message + 1];
     json_t *chosen = NULL;
 
     for (const struct row *field = first; field->number != 0; field++)
@@ -405,10 +341,12 @@ read_message(struct reader *r, int message, struct t4_slice in, enum place place
 
     if (tree_enter(r))
         add_fields(r, object, message, "", in, place);
+    if (r->is_exact)
+        return tree_leave(r, object);
     if (r->status == T4_OK)
         add_nulls(r, object, message, place);
     object = tree_leave(r, object);
-    if (object != NULL && (rows[message].flags & UNION))
+    if (object != NULL && (schema_rows[message].flags & UNION))
         return resolve_union(r, object, message);
     return object;
 }
@@ -423,7 +361,8 @@ read_content(struct reader *r, int message, struct t4_slice in, enum place place
 
     /* Neither can begin a message.  A kind without protobuf is wrapped like this. */
     if (kube_begins(in, kube_slice("{")) || kube_begins(in, kube_slice(CBOR_MAGIC)))
-        return read_any(r, in, place);
+        return r->is_exact ? tree_fail(r, "it is not protobuf inside")
+                           : read_any(r, in, place);
     object = read_message(r, message, in, place);
     if (message != UNKNOWN_KIND || r->status != T4_E_CORRUPT || place != AT_TOP)
         return object;
@@ -445,8 +384,8 @@ read_protobuf(struct reader *r, struct t4_slice in, enum place place)
     if (envelope[3].bytes.len > 0)
         return tree_fail(r, "it is compressed in an unknown way");
     r->is_secret |= kube_is_secret_kind(type[1].bytes, type[2].bytes);
-    object = read_content(r, message_of(type[1].bytes, type[2].bytes), envelope[2].bytes,
-                          place);
+    object = read_content(r, schema_message_of(type[1].bytes, type[2].bytes),
+                          envelope[2].bytes, place);
     r->is_secret = was_secret;
     if (object != NULL && !json_is_object(object))
         tree_fail(r, BAD_PROTOBUF);

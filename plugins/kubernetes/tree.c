@@ -73,12 +73,21 @@ repair(struct t4_slice s, bool is_name, size_t *length)
 }
 
 json_t *
+tree_bytes(struct reader *r, struct t4_slice s)
+{
+    return tree_new(r,
+                    json_stringn_nocheck(s.len > 0 ? (const char *)s.data : "", s.len));
+}
+
+json_t *
 tree_text(struct reader *r, struct t4_slice s)
 {
     json_t *value = json_stringn(s.len > 0 ? (const char *)s.data : "", s.len);
     size_t length;
     char *text;
 
+    if (value == NULL && r->is_exact)
+        return tree_bytes(r, s);
     if (value == NULL && (text = repair(s, false, &length)) != NULL) {
         value = json_stringn(text, length);
         free(text);
@@ -128,11 +137,13 @@ tree_put(struct reader *r, json_t *object, const char *name, json_t *value)
 bool
 tree_set(struct reader *r, json_t *object, struct t4_slice name, json_t *value)
 {
-    size_t length;
+    size_t length = name.len;
     char *text = repair(name, true, &length);
     bool is_done = tree_put(r, object, text, value); /* jansson refuses a NULL name */
 
     free(text);
+    if (r->is_exact && length != name.len)
+        return tree_fail(r, "a field's name is not text") != NULL;
     return is_done;
 }
 
@@ -180,4 +191,27 @@ tree_is_complete(const struct reader *r, enum place place, const json_t *object)
 {
     return place == AT_TOP && (r->flags & KUBE_ONLY_METADATA) &&
            json_object_size(object) == 3;
+}
+
+t4_status
+output_append(void *arg, struct t4_slice part)
+{
+    struct output *out = arg;
+
+    if (out->reader->status != T4_OK || part.len == 0)
+        return out->reader->status;
+    if (part.len > out->capacity - out->len) {
+        size_t capacity = 2 * (out->len + part.len) + 64;
+        uint8_t *larger = realloc(out->data, capacity);
+
+        if (larger == NULL) {
+            tree_new(out->reader, NULL);
+            return T4_E_NOMEM;
+        }
+        out->data = larger;
+        out->capacity = capacity;
+    }
+    memcpy(out->data + out->len, part.data, part.len);
+    out->len += part.len;
+    return T4_OK;
 }

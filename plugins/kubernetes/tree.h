@@ -22,6 +22,18 @@ struct reader {
     size_t n_values;
     t4_status status;
     const char *why;
+    /*
+     * Lose nothing, so that the tree can be stored again.  Protobuf keeps its zeros and its
+     * unknown fields.  Its strings, bytes, times and quantities become strings of raw bytes.
+     */
+    bool is_exact;
+};
+
+/* Bytes that grow.  A failure is recorded in the reader.  Free `data` at the end. */
+struct output {
+    struct reader *reader;
+    uint8_t *data;
+    size_t len, capacity;
 };
 
 /* Where a value is in an object.  The items of a list are where the list is. */
@@ -35,6 +47,7 @@ json_t *tree_fail(struct reader *, const char *why);
 json_t *tree_new(struct reader *, json_t *value);
 /* As Go does, replaces each byte that is not UTF-8 with U+FFFD. */
 json_t *tree_text(struct reader *, struct t4_slice);
+json_t *tree_bytes(struct reader *, struct t4_slice); /* need not be UTF-8 */
 json_t *tree_base64(struct reader *, struct t4_slice);
 json_t *tree_real(struct reader *, double);
 bool tree_put(struct reader *, json_t *object, const char *name, json_t *value);
@@ -50,6 +63,7 @@ enum place tree_place_of(const struct reader *, enum place parent, struct t4_sli
 bool tree_is_complete(const struct reader *, enum place, const json_t *object);
 /* The length of the UTF-8 character that a non-empty slice begins with; 0: invalid. */
 size_t tree_character_length(struct t4_slice);
+t4_sink_fn output_append; /* takes a struct output */
 
 /* --- json.c, cbor.c, protobuf.c ----------------------------------------------------- */
 
@@ -70,6 +84,17 @@ struct t4_slice protobuf_field(struct t4_slice message, int number);
 /* Reads any of the three; in decode.c. */
 json_t *read_any(struct reader *, struct t4_slice, enum place);
 
+/* --- encode.c ----------------------------------------------------------------------- */
+
+/*
+ * Appends an object that read_protobuf() has read exactly.  A time may also be an integer of
+ * seconds, and a RAW field may be an object.
+ */
+void write_protobuf(struct output *, json_t *object);
+void write_plain_json(struct output *, json_t *);
+/* Appends JSON with the same escape sequences as Go, and a line end. */
+void write_go_json(struct output *, json_t *);
+
 /* --- definitions.c ------------------------------------------------------------------ */
 
 /* Leaves any other object as it is.  False: out of memory. */
@@ -77,6 +102,8 @@ bool convert_definition(json_t *object);
 
 /* --- print.c ------------------------------------------------------------------------ */
 
+/* Returns the names of an object's members in order; free the array.  NULL: no memory. */
+const char **sorted_names(json_t *object);
 /* Writes compact JSON with sorted members, as kubectl orders them. */
 t4_status print_json(json_t *, t4_sink_fn *, void *arg);
 

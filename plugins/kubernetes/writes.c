@@ -9,10 +9,15 @@
 #define STEPS_MAX 1000000 /* of the search for a manager, which compares lists pairwise */
 #define STEP_BYTES 64
 
-static json_t *
-metadata(const json_t *object, const char *member)
+bool
+kube_has_controller(const json_t *object)
 {
-    return json_object_get(json_object_get(object, "metadata"), member);
+    const json_t *owners = kube_metadata(object, "ownerReferences");
+
+    for (size_t i = 0; i < json_array_size(owners); i++)
+        if (json_is_true(json_object_get(json_array_get(owners, i), "controller")))
+            return true;
+    return false;
 }
 
 static bool
@@ -39,7 +44,7 @@ decode_without_heartbeats(const struct kubernetes *k, struct t4_slice key,
         kube_decode(k, key, value, KUBE_NO_MANAGED_FIELDS, &object, NULL) != T4_OK)
         return NULL;
     json_object_del(object, "status");
-    json_object_del(metadata(object, "annotations"), LEADER_ANNOTATION);
+    json_object_del(kube_metadata(object, "annotations"), LEADER_ANNOTATION);
     return object;
 }
 
@@ -147,7 +152,7 @@ has_more_fields(struct search *s, json_t *a, const json_t *b)
 static bool
 has_advanced(struct search *s, const json_t *entry)
 {
-    const json_t *entries = metadata(s->old, "managedFields");
+    const json_t *entries = kube_metadata(s->old, "managedFields");
 
     for (size_t i = 0; i < json_array_size(entries) && may_go_on(s, 0); i++) {
         const json_t *was = json_array_get(entries, i);
@@ -218,7 +223,7 @@ owns_a_change(struct search *s, json_t *fields, json_t *old, json_t *new)
 static bool
 has_latest_time(struct search *s, const json_t *entry)
 {
-    const json_t *entries = metadata(s->new, "managedFields");
+    const json_t *entries = kube_metadata(s->new, "managedFields");
     struct t4_slice time = kube_string(json_object_get(entry, "time"));
 
     for (size_t i = 0;
@@ -245,7 +250,7 @@ enum { ADVANCED = 1, EXPLAINS = 2 };
 static int
 count_managers(struct search *s, int tests, struct t4_slice *name)
 {
-    const json_t *entries = metadata(s->new, "managedFields");
+    const json_t *entries = kube_metadata(s->new, "managedFields");
     int n = 0;
 
     for (size_t i = 0; i < json_array_size(entries) && n < 2 && may_go_on(s, 0); i++) {
@@ -262,9 +267,8 @@ count_managers(struct search *s, int tests, struct t4_slice *name)
     return n;
 }
 
-/* `old` is NULL for a new object.  Empty: the manager cannot be known. */
-static struct t4_slice
-find_manager(json_t *old, json_t *new)
+struct t4_slice
+kube_find_manager(json_t *old, json_t *new)
 {
     struct search s = {old, new, STEPS_MAX};
     struct t4_slice name;
@@ -292,7 +296,7 @@ name_tool(const struct kubernetes *k, const struct t4_change *c, char *tool)
          (c->old.version > 0 &&
           kube_decode(k, c->key, c->old.value, 0, &old, NULL) == T4_OK)) &&
         kube_decode(k, c->key, c->value, 0, &new, NULL) == T4_OK)
-        name = find_manager(old, new);
+        name = kube_find_manager(old, new);
     is_found = name.len > 0 && name.len < T4_TOOL_MAX && !memchr(name.data, 0, name.len);
     if (is_found) {
         memcpy(tool, name.data, name.len);
@@ -312,7 +316,7 @@ is_deleting(const struct kubernetes *k, const struct t4_change *c)
     if (kube_decode(k, c->key, c->value, KUBE_ONLY_METADATA | KUBE_NO_MANAGED_FIELDS,
                     &object, NULL) != T4_OK)
         return false;
-    has_begun = json_is_string(metadata(object, "deletionTimestamp"));
+    has_begun = kube_is_terminating(object);
     json_decref(object);
     return has_begun;
 }

@@ -173,6 +173,55 @@ take_warning(void *arg, struct t4_slice key, const char *text)
     MUST(key.len > 0 && text[0] != '\0');
 }
 
+/* What is merged from sound versions of an object must be readable again. */
+static void
+fuzz_reversal(const struct formats *f, const struct seed *seed, struct t4_row damaged)
+{
+    struct t4_reversal q = {.size = sizeof q, .flags = (uint32_t)chance(4)};
+    struct t4_row *side[] = {&q.before, &q.after, &q.now};
+    struct buffer result = {0};
+    bool is_sound = chance(2);
+    uint32_t outcome;
+    t4_status st;
+
+    for (size_t i = 0; i < 3; i++) {
+        const struct seed *version;
+
+        do
+            version = &seeds[chance(n_seeds)];
+        while (!slice_equal(buffer_slice(&version->key), buffer_slice(&seed->key)));
+        *side[i] = damaged;
+        side[i]->version = (int64_t)chance(10);
+        if (is_sound || chance(3) > 0)
+            side[i]->value = buffer_slice(&version->value);
+    }
+    st = formats_reverse(f, &q, &result, &outcome, &(struct error){0});
+    MUST(st == T4_OK || st == T4_E_NOTFOUND);
+    if (st == T4_OK && is_sound && !(outcome & T4_REVERSED_MISSING)) {
+        json_t *tree;
+
+        q.now.value = buffer_slice(&result);
+        MUST((tree = must_render(f, &q.now, 0)) != NULL);
+        json_decref(tree);
+    }
+    buffer_free(&result);
+}
+
+static void
+fuzz_filter(const struct formats *f, struct t4_change change)
+{
+    struct buffer tools = damage(slice_str("helm,kube*"));
+    struct buffer labels = damage(slice_str("!a,b!=c, d notin (e,f)"));
+    struct t4_filter filter = {sizeof filter, 0, buffer_slice(&tools),
+                               buffer_slice(&labels)};
+
+    change.cause = "client";
+    filter.labels.len *= chance(2);
+    MUST(formats_match(f, &filter, &change, &(uint32_t){0}, &(struct error){0}) == T4_OK);
+    buffer_free(&tools);
+    buffer_free(&labels);
+}
+
 static void
 fuzz_value(const struct formats *f)
 {
@@ -204,6 +253,8 @@ fuzz_value(const struct formats *f)
     MUST(formats_name(f, key, row.value, &name) != NULL && name.kind.len > 0);
     formats_examine(f, &change, (uint32_t)(1 + chance(7)), &write);
     MUST(formats_review(f, &review, &error) == T4_OK);
+    fuzz_reversal(f, seed, row);
+    fuzz_filter(f, change);
     json_decref(masked);
     json_decref(shown);
     buffer_free(&value);

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
-"""fields.t - t4 decodes every field as Kubernetes does.  Run make check-kubernetes.
+"""fields.t - t4 decodes and encodes every field as Kubernetes does.  Run make check-kubernetes.
 
-Kubernetes publishes each kind in protobuf and in JSON, with all its fields set. This needs `go` to
+Kubernetes publishes each kind in protobuf and in JSON, with all its fields set. This needs Go 1.27 to
 download them, for the oldest release that the plugin knows, the newest, and one between.
 
 SPDX-License-Identifier: Apache-2.0
@@ -19,6 +19,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import kubevalues
 import t4test
 from etcdclient import Client
+from pasttest import call, values, write
 
 TAP = t4test.Tap()
 TABLE = Path(t4test.SRC_DIR, "plugins/kubernetes/messages.tbl").read_text()
@@ -38,4 +39,13 @@ with t4test.T4() as server:
                 stored.append(kubevalues.Stored(path.name.encode(), path.read_bytes(), served))
         TAP.ok(len(stored) > 90, "k8s.io/api %s has fixtures of %d stored kinds and versions" % (release, len(stored)))
         TAP.equal(kubevalues.mismatches(server, client, stored), [], "each decodes to its JSON")
+        old = {b"/registry/pods/n/" + each.key: each.value for each in stored}
+        since = write(client, old)
+        until = write(client, {key: value.replace(b"labelsValue", b"labelsWrong") for key, value in old.items()})
+        call(client, "Undo", after_revision=since, revision=until, count_only=True)
+        now = values(client)
+        # A label in a template also raises the generation, which is field 7 and is 7.
+        TAP.equal([key for key in old if now[key] not in (old[key], old[key].replace(b"\x38\x07", b"\x38\x08", 1))], [],
+                  "and an undo writes it with the same bytes")
+        write(client, dict.fromkeys(old))
 TAP.done()

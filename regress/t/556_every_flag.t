@@ -55,7 +55,7 @@ ARGUMENTS = {
     "script trigger": "m/t on", "script explain": "put k v", "script test": "{files}/m_test.lua",
     "script lint": "{files}/m.lua",
     "activity": "--since='2020-01-01 00:00' --until='2020-01-02 00:00'", "mark": "here",
-    "restore": "--in-place --to-revision=2",
+    "restore": "--in-place --to-revision=2", "undo": "--since=1",
     "branch fork": "c", "branch diff": "b main", "branch merge": "b --into=main", "branch reset": "b",
     "branch promote": "b", "branch unfork": "b", "mirror back": t4test.CLOSED_PORT,
     "inspect meta": STOPPED, "inspect list": STOPPED + " k", "inspect get": STOPPED + " k",

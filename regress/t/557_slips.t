@@ -118,7 +118,7 @@ def which_branch():
 
 
 def usual_words():
-    for line, pointer in (("backup", "t4 snapshot save"), ("undo", "t4 help restore"), ("fork", "t4 branch fork"),
+    for line, pointer in (("backup", "t4 snapshot save"), ("revert", "t4 undo"), ("fork", "t4 branch fork"),
                           ("cluster", "t4 member list"), ("branch rm", "t4 help branch delete"),
                           ("statsu", "did you mean t4 status?")):
         expect(line, 2, pointer)

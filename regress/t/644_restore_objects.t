@@ -361,7 +361,7 @@ def reviews(server, c):
           "a preview warns of all that will not come back as it was, and of nothing else")
     warns(restore(c, key="/registry/", range_end="/registry0", revision=moment, deleted_only=True, dry_run=True), expected,
           "so does that of a range")
-    warns(call(c, "Undo", revision=deleted, dry_run=True), expected, "and of an undo")
+    warns(call(c, "Undo", revision=deleted, dry_run=True), expected[:-1], "and of an undo, which cancels a deletion itself")
     TAP.equal(warnings(restore(c, keys=[replaced.key], revision=moment, deleted_only=True, dry_run=True)), [],
               "a key that stays as it is gets no warning")
     delete(c, space)

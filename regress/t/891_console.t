@@ -202,6 +202,21 @@ def objects(ui, api):
         assert not re.search("hunter|aHVudGVy", ui.page.content())
         ui.click("Show secrets")
         ui.shows("aHVudGVyMw==", "pre")
+    with ui.test("one manager's changes are undone after a preview, which shows conflicts with both values"):
+        created = api.items("/revisions", key=web)[-1]["revision"]
+        ui.open("changes", **{"from": created, "namespace": "shop"})
+        ui.click("Undo changes")
+        ui.click("kubectl")
+        ui.shows("0 → 3", "dialog .change:has-text('conflict')")
+        ui.fill("Only changes by these managers", "kubectl-set")
+        ui.press("Enter")
+        ui.lacks("dialog .choice")
+        ui.find("dialog .change summary").click()
+        ui.shows("nginx:1.28 → nginx:1.27", "dialog")
+        ui.click("Undo these changes")
+        ui.shows("Undone", "#toast")
+        spec = api.get(key_path(web), decode="true")["decoded"]["spec"]
+        assert (spec["replicas"], spec["template"]["spec"]["containers"][0]["image"]) == (0, "nginx:1.27")
 
 
 def accounts(ui, api):

@@ -11,7 +11,7 @@
 #include "base/json_writer.h"
 #include "cli/commands.h"
 #include "cli/inspect_rows.h"
-#include "cli/travel_ask.h"
+#include "cli/period.h"
 #include "server/run.h"
 
 #define BAR_WIDTH 40
@@ -19,7 +19,8 @@
 #define GROUPS_SHOWN 5
 
 struct log_flags {
-    const char *prefix, *since, *until, *author, *remove;
+    const char *remove;
+    struct period_flags period;
     int64_t limit, buckets, revision;
     bool reverse, skip_routine, deleted_only, list, json;
     struct decode_flags decode;
@@ -42,22 +43,14 @@ read_selection(struct travel_link *link, struct travel_request *q)
 {
     struct invocation *v = link->v;
     const struct log_flags *f = v->flags;
-    struct error error = {0};
+    int status;
 
-    if (v->n > 0 && f->prefix != NULL)
+    if (v->n > 0 && f->period.prefix != NULL)
         return misused(v, "remove one of them", "both a key and --prefix are given");
     if (v->n > 0)
         q->key = slice_str(v->word[0]);
-    travel_set_prefix(v, q, f->prefix);
-    if ((f->since != NULL &&
-         travel_parse_moment(f->since, &q->before, &q->before_mark, &error) != T4_OK) ||
-        (f->until != NULL &&
-         travel_parse_moment(f->until, &q->at, &q->at_mark, &error) != T4_OK))
-        return complain(v, &error, EXIT_USAGE);
-    if (f->since != NULL && (q->before.revision | q->before.time_ms) == 0 &&
-        q->before_mark == NULL)
-        return misused(v, "t4 watch shows future changes", "--since must be in the past");
-    return travel_decode(link, &f->decode, q);
+    status = period_read(v, &f->period, q);
+    return status == EXIT_OK ? travel_decode(link, &f->decode, q) : status;
 }
 
 /* --- the summary of routine changes ------------------------------------------------- */
@@ -133,6 +126,7 @@ print_pages(struct travel_link *link, struct travel_request q)
     int64_t left = q.limit > 0 ? q.limit : INT64_MAX;
     struct error error = {0};
     struct folded folded = {0};
+    bool has_more = false;
     struct rows rows;
     t4_report *r;
 
@@ -146,6 +140,7 @@ print_pages(struct travel_link *link, struct travel_request q)
         if (r->n_transactions > 0)
             rows_end(&rows);
         add_folded(&folded, link->v->pool, r);
+        has_more = r->more;
         left = r->more ? left - r->count : 0;
         q.before = r->before;
         q.at = r->at;
@@ -160,6 +155,11 @@ print_pages(struct travel_link *link, struct travel_request q)
         fprintf(stderr, "To undo one of these: %s\n",
                 target_restore_command(&t, NULL, "--undo", 0));
     }
+    if (has_more && fflush(stdout) == 0 && !ferror(stdout))
+        fprintf(stderr,
+                "The list stops at its limit, and leaves out %s changes; --limit=0 lists "
+                "them all\n",
+                q.oldest_first ? "newer" : "older");
     return EXIT_OK;
 }
 
@@ -169,7 +169,6 @@ show_log(struct invocation *v)
     const struct log_flags *f = v->flags;
     struct travel_request q = {.op = TRAVEL_REVISIONS,
                                .limit = f->limit,
-                               .user = slice_str(f->author != NULL ? f->author : ""),
                                .oldest_first = f->reverse,
                                .skip_routine = f->skip_routine,
                                .deleted_only = f->deleted_only,
@@ -456,11 +455,8 @@ mark(struct invocation *v)
            "leave out heartbeats and other routine changes, and summarize them")
 
 static const struct flag log_flags[] = {
-    FLAG(log_flags, prefix, "prefix", TEXT, "PREFIX", "only keys with this prefix"),
+    PERIOD_FLAGS(log_flags, period),
     SELECT_FLAGS(log_flags, decode),
-    FLAG(log_flags, since, "since", TEXT, "MOMENT", "after " MOMENT_HELP),
-    FLAG(log_flags, until, "until", TEXT, "MOMENT", "up to and including this moment"),
-    FLAG(log_flags, author, "author", NAME, "USER", "only this user's changes"),
     SKIP_ROUTINE_FLAG,
     SWITCH(log_flags, deleted_only, "deleted-only", "list only deletions"),
     DECODE_FLAGS(log_flags, decode,
@@ -473,11 +469,12 @@ static const struct flag log_flags[] = {
 };
 
 static const struct flag activity_flags[] = {
-    FLAG(log_flags, prefix, "prefix", TEXT, "PREFIX", "only keys with this prefix"),
+    FLAG(log_flags, period.prefix, "prefix", TEXT, "PREFIX",
+         "only keys with this prefix"),
     SELECT_FLAGS(log_flags, decode),
-    FLAG(log_flags, since, "since", TEXT, "MOMENT", "start of the period",
+    FLAG(log_flags, period.since, "since", TEXT, "MOMENT", "start of the period",
          .default_text = "1h ago"),
-    FLAG(log_flags, until, "until", TEXT, "MOMENT", "end of the period",
+    FLAG(log_flags, period.until, "until", TEXT, "MOMENT", "end of the period",
          .default_text = "now"),
     FLAG(log_flags, buckets, "buckets", NUMBER, "N", "the number of intervals",
          .default_text = "20", .valid = "1 to 10000"),

@@ -386,25 +386,13 @@ refuse_conflicts(const struct invocation *v, const struct travel_request *q)
     error_set(&error, T4_E_PRECONDITION,
               "some keys changed after revision %" PRId64 ", so nothing was %s", since,
               is_undo ? "undone" : "restored");
-    error_hint(&error, "t4 log --since=%" PRId64 " shows who changed them%s", since,
-               is_undo ? "; to leave them alone, add --deleted-only, or name other keys "
-                         "with --prefix or --only"
-                       : "");
+    error_hint(
+        &error, "t4 log --since=%" PRId64 " shows who changed them%s", since,
+        is_undo
+            ? "; to leave them alone, add --deleted-only, or name other keys "
+              "with --prefix or --only; t4 undo shows the fields, and has --on-conflict"
+            : "");
     return complain(v, &error, EXIT_FAILED);
-}
-
-static void
-print_undone(const struct travel_request *q, const t4_report *r)
-{
-    travel_print_scripts(r);
-    printf("%s revision %" PRId64, q->dry_run ? "Would undo" : "Undid", q->at.revision);
-    if (r->revision > 0)
-        printf(" as revision %" PRId64, r->revision);
-    puts(r->whole ? ", by restoring the whole database" : "");
-    if (!r->whole && r->n_periods > 0)
-        puts("That revision restored the whole database. This undo covers its keys, but "
-             "not "
-             "its leases, modules and triggers.");
 }
 
 /* A list of objects never shows stored bytes, which may be secret. */
@@ -444,7 +432,7 @@ print_in_place(struct travel_link *l, const struct travel_request *q, t4_report 
             print_result(l->v, r);
     } else {
         if (q->op == TRAVEL_UNDO)
-            print_undone(q, r);
+            travel_print_undone(q, r);
         else
             print_result(l->v, r);
         if (!has_changes && travel_count_restored(l, q->branch, r))

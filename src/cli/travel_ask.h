@@ -97,6 +97,9 @@ void travel_print_undo(struct travel_link *l, const struct travel_request *q,
                        const char *branch, const t4_report *r);
 void travel_moment_json(struct buffer *out, const char *name, t4_moment m);
 
+/* undo_command.c: says which changes an undo has reversed, or would reverse. */
+void travel_print_undone(const struct travel_request *q, const t4_report *r);
+
 /* restored_objects.c: prints a table of a restore's objects by kind.  Sorts the tallies. */
 void travel_print_kinds(const struct travel_link *l, const struct travel_request *q,
                         t4_report *r);

@@ -43,16 +43,19 @@ travel_change(const t4_difference *d)
     return change;
 }
 
-/* A restore, a merge or a person at a shell writes values that name some earlier writer. */
+bool
+travel_is_by_client(const char *via, struct t4_slice name)
+{
+    if (name.len > 0)
+        return travel_is_mirrored(via, name);
+    return via[0] == '\0' || strcmp(via, origin_via_name(VIA_API)) == 0 ||
+           strcmp(via, origin_via_name(VIA_LIBRARY)) == 0;
+}
+
 static bool
 may_have_manager(const struct search *s, const t4_transaction *t)
 {
-    bool is_by_program = t->via[0] == '\0' ||
-                         strcmp(t->via, origin_via_name(VIA_API)) == 0 ||
-                         strcmp(t->via, origin_via_name(VIA_LIBRARY)) == 0;
-
-    return s->request->with_managers &&
-           (t->name.len == 0 ? is_by_program : travel_is_mirrored(t->via, t->name));
+    return s->request->with_managers && travel_is_by_client(t->via, t->name);
 }
 
 static void

@@ -18,6 +18,9 @@ travel_is_mirrored(const char *via, struct t4_slice name)
            strcmp(via, origin_via_name(VIA_SERVER)) == 0;
 }
 
+/* False for a restore, a merge or a person at a shell, whose values name some earlier writer. */
+bool travel_is_by_client(const char *via, struct t4_slice name);
+
 /* The same change as a value format expects it. */
 struct t4_change travel_change(const t4_difference *d);
 

@@ -10,10 +10,19 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
+#include "travel/changes.h"
 #include "travel/routine.h"
 
 #define DEFAULT_LIMIT 100
 #define LIMIT_WITH_CHANGES 1000 /* more would be looked up, and then not fit the page */
+
+/* The writes that pass a filter by manager or label, which the log alone cannot tell. */
+struct filtered {
+    struct change_search search;
+    struct buffer writes; /* an array of struct past_write, sorted */
+    void *keys;           /* the root of their memory */
+    size_t count_at;      /* when there are this many, see whether they fill a page */
+};
 
 /* One pass over the log. */
 struct reading {
@@ -26,6 +35,7 @@ struct reading {
     struct error *error;
     t4_status status; /* of the scan's callbacks */
 
+    struct filtered filtered;
     struct routine *routine; /* NULL: no write counts as routine */
     struct routine_groups groups;
     struct routine_counts folded;
@@ -38,14 +48,22 @@ struct summary {
     struct t4_slice key[TRAVEL_SAMPLE_KEYS];
 };
 
-static bool
-is_selected(const struct travel_request *q, const struct mutation *m)
+/* Newest first. */
+static int
+compare_writes(const void *a, const void *b)
 {
-    return m->space == SPACE_KEYS &&
-           (q->key.len == 0 || range_contains(q->key, q->range_end, m->key)) &&
-           (q->op != TRAVEL_REVISIONS || !q->deleted_only ||
-            (m->flags & MUTATION_TOMBSTONE) != 0) &&
-           selection_has(q->selection, m->key);
+    const struct past_write *x = a, *y = b;
+    int order = changes_compare_revisions(&y->revision, &x->revision);
+
+    return order != 0 ? order : slice_compare(x->key, y->key);
+}
+
+static bool
+passes_filter(const struct filtered *f, struct past_write w)
+{
+    return f->keys == NULL ||
+           (f->writes.len > 0 && bsearch(&w, f->writes.data, f->writes.len / sizeof w,
+                                         sizeof w, compare_writes) != NULL);
 }
 
 /* Deletions go before all puts. */
@@ -79,14 +97,15 @@ summarize(struct reading *g, const struct entry *e, struct byte_reader *r,
             r->bad = true;
             break;
         }
-        if (!is_selected(g->request, &m))
+        if (!changes_selects_key(g->request, &m))
             continue;
         if (g->routine != NULL)
             g->status = routine_judge(g->routine, e, &m, &is_routine, g->error);
         s.routine += is_routine;
-        if (!is_routine)
+        if (!is_routine &&
+            passes_filter(&g->filtered, (struct past_write){m.key, e->revision, 0}))
             add_to_summary(&s, &m);
-        else if (folded != NULL)
+        else if (is_routine && folded != NULL)
             folded->of[routine_group(&g->groups, g->context->node_options->formats,
                                      g->request->key, &m, g->report)]++;
     }
@@ -122,12 +141,74 @@ add_transaction(t4_report *r, const struct entry *e)
     return t;
 }
 
-static int
-compare_revisions(const void *a, const void *b)
+static void
+want_write(struct buffer *writes, struct t4_slice key, int64_t revision, size_t owner)
 {
-    int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
+    struct past_write w = {key, revision, owner};
 
-    return (x > y) - (x < y);
+    buffer_append(writes, &w, sizeof w);
+}
+
+/* Returns the number of their revisions. */
+static int64_t
+sort_filtered(struct filtered *f)
+{
+    struct past_write *w = (void *)f->writes.data;
+    size_t n = f->writes.len / sizeof *w;
+    int64_t revisions = n > 0;
+
+    if (n > 1)
+        qsort(w, n, sizeof *w, compare_writes);
+    for (size_t i = 1; i < n; i++)
+        revisions += w[i].revision != w[i - 1].revision;
+    f->count_at = n + n / 2;
+    return revisions;
+}
+
+static t4_status
+note_filtered(struct change_search *s, const t4_difference *d, uint32_t verdict,
+              struct error *error)
+{
+    struct filtered *f = container_of(s, struct filtered, search);
+
+    (void)error;
+    if (verdict != T4_MATCH_YES)
+        return T4_OK;
+    want_write(&f->writes, owned_copy(owned_of(f->keys), d->key), d->revision, 0);
+    if (!s->has_enough && f->writes.len / sizeof(struct past_write) >= f->count_at)
+        s->has_enough = sort_filtered(f) > s->request->limit;
+    return T4_OK;
+}
+
+/* The search ends after a page, or at the limit on work.  The scan must end there too. */
+static t4_status
+apply_filter(struct reading *g)
+{
+    const struct travel_request *q = g->request;
+    struct filtered *f = &g->filtered;
+    t4_status status;
+
+    f->search = (struct change_search){g->context,
+                                       q,
+                                       &g->database,
+                                       g->report,
+                                       .skips_routine = q->skip_routine,
+                                       .take = note_filtered};
+    f->keys = owned_new(0, NULL);
+    status = changes_find(&f->search, g->error);
+    sort_filtered(f);
+    g->scan.cut = f->search.cut;
+    if (f->search.has_enough) {
+        const struct past_write *w = (const void *)f->writes.data;
+
+        g->scan.cut.revision = q->oldest_first
+                                   ? w[0].revision
+                                   : w[f->writes.len / sizeof *w - 1].revision - 1;
+    }
+    if (g->scan.cut.revision > 0)
+        (q->oldest_first ? &g->scan.until : &g->scan.after)->revision =
+            g->scan.cut.revision;
+    return status;
 }
 
 /* `revisions` is an array of int64_t in any order.  The caller closes g->database. */
@@ -141,7 +222,8 @@ scan(struct reading *g, const char *name, struct buffer *revisions, bool folds)
     s->revisions = (const void *)revisions->data;
     s->n_revisions = revisions->len / sizeof *s->revisions;
     if (s->n_revisions > 1)
-        qsort(revisions->data, s->n_revisions, sizeof *s->revisions, compare_revisions);
+        qsort(revisions->data, s->n_revisions, sizeof *s->revisions,
+              changes_compare_revisions);
     if (folds)
         g->routine = routine_new(g->context->node_options->formats, &g->past);
     if (folds && !g->request->deleted_only) { /* only puts depend on earlier writes */
@@ -149,19 +231,16 @@ scan(struct reading *g, const char *name, struct buffer *revisions, bool folds)
         s->interval_begins = forget;
         s->context = learn;
     }
+    if (status == T4_OK && g->request->op == TRAVEL_REVISIONS &&
+        travel_filters_changes(g->request))
+        status = apply_filter(g);
     if (status == T4_OK)
         status = past_scan(&g->past, &g->database, s, g->error);
+    buffer_free(&g->filtered.writes);
+    owned_free(g->filtered.keys);
     routine_free(g->routine);
     g->report->bytes_read += (int64_t)g->past.bytes_read;
     return status == T4_OK ? g->status : status;
-}
-
-static void
-want_write(struct buffer *writes, struct t4_slice key, int64_t revision, size_t owner)
-{
-    struct past_write w = {key, revision, owner};
-
-    buffer_append(writes, &w, sizeof w);
 }
 
 /* --- the list of transactions ------------------------------------------------------- */
@@ -314,12 +393,6 @@ remember(struct listing *l, struct entry head, const struct summary *s)
 }
 
 static bool
-has_wanted_author(const struct travel_request *q, const struct entry *e)
-{
-    return q->user.len == 0 || slice_equal(q->user, e->origin.user);
-}
-
-static bool
 consider(struct past_scan *scan, const struct entry *e, struct byte_reader *mutations)
 {
     struct listing *l = container_of(scan, struct listing, reading.scan);
@@ -327,7 +400,7 @@ consider(struct past_scan *scan, const struct entry *e, struct byte_reader *muta
     struct routine_counts own = {0};
     struct summary s;
 
-    if (!has_wanted_author(q, e))
+    if (!changes_selects_entry(q, e))
         return l->reading.routine == NULL || learn(scan, e, mutations);
     s = summarize(&l->reading, e, mutations, &own);
     if (s.count > 0)
@@ -344,7 +417,7 @@ consider_restore(struct past_scan *scan, const struct entry *e, int64_t restored
 {
     struct listing *l = container_of(scan, struct listing, reading.scan);
 
-    if (has_wanted_author(l->page.request, e))
+    if (changes_selects_entry(l->page.request, e))
         remember(l, *e, &(struct summary){.restored = restored});
     return true;
 }
@@ -512,15 +585,7 @@ compare_transactions(const void *a, const void *b)
 {
     const t4_transaction *const *x = a, *const *y = b;
 
-    return compare_revisions(&(*x)->revision, &(*y)->revision);
-}
-
-static int
-compare_writes(const void *a, const void *b)
-{
-    const struct past_write *x = a, *y = b;
-
-    return compare_revisions(&y->revision, &x->revision);
+    return changes_compare_revisions(&(*x)->revision, &(*y)->revision);
 }
 
 /* Looks only at the listed keys, because the caller may not be allowed to read others. */

@@ -226,6 +226,14 @@ is_routine_by_format(const struct formats *formats, const t4_difference *d,
     return write.flags & T4_WRITE_ROUTINE;
 }
 
+bool
+routine_is_upkeep(const struct entry *e, const struct mutation *m)
+{
+    return m->lease != 0 ||
+           (e->origin.via == VIA_SERVER &&
+            !travel_is_mirrored(origin_via_name(e->origin.via), e->origin.name));
+}
+
 t4_status
 routine_judge(struct routine *r, const struct entry *e, const struct mutation *m,
               bool *is_routine, struct error *error)
@@ -234,9 +242,7 @@ routine_judge(struct routine *r, const struct entry *e, const struct mutation *m
     t4_status status = T4_OK;
     bool is_known;
 
-    if (m->lease != 0 ||
-        (e->origin.via == VIA_SERVER &&
-         !travel_is_mirrored(origin_via_name(e->origin.via), e->origin.name)))
+    if (routine_is_upkeep(e, m))
         *is_routine = true;
     else if (m->flags & MUTATION_TOMBSTONE)
         *is_routine =

@@ -1,32 +1,46 @@
 /*
- * undo.c - reverses the change that one revision made.
+ * undo.c - reverses the changes of one revision, of several, or of a period.
  *
- * The keys that differ between the revision and the state before it get their old values,
- * in one transaction that fails if one of them has changed since.  A restore of the whole
- * database may be too large for that, and also replaces leases and modules.  So as long as
- * nothing has changed after it, another such restore reverses it.
+ * The plain keys of one revision get their old values, unless one of them has changed since.
+ * Objects, and the changes of several revisions, are merged with the present (reversal.h).
+ *
+ * A restore of the whole database may be too large for either, and also replaces leases and
+ * modules.  So as long as nothing has changed after it, another such restore reverses it.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/memory.h"
 #include "data/lease/lease.h"
-#include "travel/travel_int.h"
+#include "travel/changes.h"
+#include "travel/reversal.h"
+
+#define UNKNOWN_LISTED 20 /* more would crowd out the other warnings */
 
 struct undo {
     const struct travel_context *context;
     struct travel_request request; /* with if_revision */
     t4_report *report;
     struct past_database database;
-    int64_t revision, previous;
+    int64_t revision, previous; /* of the last change, and before the first */
     int64_t checkpoint; /* not 0: the revision is a restore, which made this checkpoint */
 
-    struct plan plan;
+    struct reversal reversal;
     const struct t4_slice *only; /* the request's keys in order */
-    bool has_changes, has_leases, is_denied;
+    bool merges;                 /* otherwise the changes go straight into the plan */
+    bool has_changes, is_denied;
+    t4_status status; /* of the comparison's callback */
+    struct error *error;
+    struct change_search search;
+    int64_t n_unknown; /* changes that the filter cannot judge */
+    t4_warning unknown[UNKNOWN_LISTED];
+
+    struct buffer leased; /* the revisions that changed a key with a lease, as int64_t */
     struct past_scan scan;
+    int64_t scanned; /* its last revision */
 };
 
 /* A restore skips revisions, so only its checkpoint knows the one before it. */
@@ -93,7 +107,7 @@ undo_whole(struct undo *u, struct error *error)
     return status;
 }
 
-/* --- by a transaction --------------------------------------------------------------- */
+/* --- finding the changes ------------------------------------------------------------ */
 
 /* A request that names no keys could not be checked when it arrived. */
 static bool
@@ -109,35 +123,143 @@ admit(struct undo *u, const struct t4_slice *keys, size_t n)
 }
 
 static bool
-plan_reversal(void *arg, const t4_difference *d)
+is_named(const struct undo *u, struct t4_slice key)
+{
+    return u->only == NULL ||
+           bsearch(&key, u->only, u->request.n_keys, sizeof key, slice_order) != NULL;
+}
+
+static t4_status
+add_change(struct undo *u, const t4_difference *d, int64_t revision)
+{
+    u->has_changes = true;
+    if (d->before != NULL && d->before->lease != 0)
+        buffer_append(&u->leased, &revision, sizeof revision);
+    if (u->merges)
+        return reversal_add(&u->reversal, d, u->error);
+    plan_add(&u->reversal.plan,
+             &(t4_difference){.key = d->key, .before = d->after, .after = d->before});
+    return T4_OK;
+}
+
+static void
+note_unknown(struct undo *u, const t4_difference *d)
+{
+    char text[192];
+
+    snprintf(text, sizeof text,
+             "its %s at revision %" PRId64
+             " stays, because its %s; to undo it too, name that revision",
+             d->after == NULL    ? "deletion"
+             : d->before == NULL ? "creation"
+                                 : "change",
+             d->revision,
+             u->request.manager.len > 0 ? "manager is unknown" : "labels cannot be read");
+    if (u->n_unknown < UNKNOWN_LISTED)
+        u->unknown[u->n_unknown] =
+            (t4_warning){.key = owned_copy(owned_of(u->report), d->key),
+                         .text = travel_text(u->report, text)};
+    u->n_unknown++;
+}
+
+/* Unlike the plan's warnings, these also matter if nothing is written. */
+static void
+warn_of_unknown(const struct undo *u)
+{
+    for (int64_t i = 0; i < u->n_unknown; i++)
+        if (i < UNKNOWN_LISTED)
+            travel_warn(u->report, u->unknown[i].key, u->unknown[i].text);
+        else
+            u->report->warned++;
+}
+
+static t4_status
+take_selected(struct change_search *s, const t4_difference *d, uint32_t verdict,
+              struct error *error)
+{
+    struct undo *u = container_of(s, struct undo, search);
+
+    if (!is_named(u, d->key))
+        return T4_OK;
+    /* Even a key that does not match would tell a user something about its value. */
+    if (travel_is_limited(u->context) && !admit(u, &d->key, 1))
+        return error_set(error, T4_E_DENIED, "permission denied");
+    if (verdict == T4_MATCH_UNKNOWN)
+        note_unknown(u, d);
+    if (verdict != T4_MATCH_YES)
+        return T4_OK;
+    if (!u->has_changes || d->revision > u->revision)
+        u->revision = d->revision;
+    if (!u->has_changes || d->revision <= u->previous)
+        u->previous = d->revision - 1;
+    return add_change(u, d, d->revision);
+}
+
+/* Whoever names revisions wants all of their changes, even routine ones. */
+static t4_status
+find_many(struct undo *u, struct error *error)
+{
+    const struct travel_request *q = &u->request;
+    t4_status status;
+
+    u->search = (struct change_search){u->context,
+                                       q,
+                                       &u->database,
+                                       u->report,
+                                       .skips_routine = q->n_revisions + q->n_ranges == 0,
+                                       .is_exhaustive = true,
+                                       .take = take_selected};
+    u->merges = true;
+    status = changes_find(&u->search, error);
+    u->report->at.revision = u->previous;
+    u->report->before.revision = u->revision;
+    if (travel_names_keys(q) ? q->n_keys == 0 : !travel_is_limited(u->context))
+        u->report->routine = u->search.routine;
+    if (status != T4_OK || u->has_changes)
+        return u->is_denied ? T4_OK : status;
+    error_set(error, T4_E_INVALID, "no change matches, so there is nothing to undo");
+    return error_hint(
+        error, "%s",
+        q->manager.len > 0 ? "t4 log --decode lists the changes with their managers; "
+                             "'kubectl*' stands for all of kubectl's names"
+        : u->report->routine > 0
+            ? "a period leaves out routine changes; to undo those, name their revisions"
+            : "t4 log lists the changes and their revisions");
+}
+
+static bool
+take_difference(void *arg, const t4_difference *d)
 {
     struct undo *u = arg;
 
-    if (u->only != NULL &&
-        bsearch(&d->key, u->only, u->request.n_keys, sizeof d->key, slice_order) == NULL)
+    if (!is_named(u, d->key))
         return true;
     /* A user learns nothing about other keys, and cannot keep us reading them. */
     if (travel_is_limited(u->context) && !admit(u, &d->key, 1))
         return false;
-    u->has_changes = true;
-    u->has_leases |= d->before != NULL && d->before->lease != 0;
-    return plan_add(&u->plan, &(t4_difference){
-                                  .key = d->key, .before = d->after, .after = d->before});
+    if (!u->merges && formats_name(u->context->node_options->formats, d->key,
+                                   slice_of("", 0), &(struct t4_name){0}) != NULL)
+        u->status = T4_DONE;
+    else
+        u->status = add_change(u, d, u->revision);
+    return u->status == T4_OK;
 }
 
+/* This needs no log, so it also covers a restore.  DONE: an object calls for u->merges. */
 static t4_status
-make_plan(struct undo *u, struct error *error)
+find_one(struct undo *u, struct error *error)
 {
     const struct travel_request *q = &u->request;
     struct travel_comparison what = {
         travel_view_options(q, (t4_moment){.revision = u->previous}),
-        travel_view_options(q, q->at), plan_reversal, u, false};
+        travel_view_options(q, q->at), take_difference, u, false};
     t4_moment undone;
     t4_status status;
 
     what.before.database = what.after.database = u->database;
-    u->only = q->n_keys > 0 ? plan_named_keys(&u->plan) : NULL;
     status = travel_compare(u->context, &what, u->report, error);
+    if (status == T4_OK && u->status != T4_OK)
+        return u->status;
     undone = u->report->at;
     u->report->at = u->report->before;
     u->report->before = undone;
@@ -153,7 +275,18 @@ make_plan(struct undo *u, struct error *error)
     return error_hint(error, "t4 log lists the changes and their revisions");
 }
 
-/* Only the first entry with the revision counts: later ones have changed no key. */
+static t4_status
+find_changes(struct undo *u, struct error *error)
+{
+    u->reversal = (struct reversal){0};
+    plan_init(&u->reversal.plan, u->context, &u->request, u->report);
+    u->only = u->request.n_keys > 0 ? plan_named_keys(&u->reversal.plan) : NULL;
+    return travel_undoes_many(&u->request) ? find_many(u, error) : find_one(u, error);
+}
+
+/* --- leases ------------------------------------------------------------------------- */
+
+/* Only the first entry with a revision counts: later ones have changed no key. */
 static bool
 note_ended_leases(struct past_scan *scan, const struct entry *e, struct byte_reader *r)
 {
@@ -161,10 +294,13 @@ note_ended_leases(struct past_scan *scan, const struct entry *e, struct byte_rea
     struct ended_lease lease = {0};
     struct mutation m;
 
+    if (e->revision == u->scanned)
+        return true;
+    u->scanned = e->revision;
     for (uint32_t i = 0; i < e->mutations && entry_next(r, &m); i++)
         if (m.space == SPACE_SYSTEM && lease_key_decode(m.key, &lease.id))
-            buffer_append(&u->plan.ended_leases, &lease, sizeof lease);
-    return false;
+            buffer_append(&u->reversal.plan.ended_leases, &lease, sizeof lease);
+    return u->scan.revisions[0] != u->scan.revisions[u->scan.n_revisions - 1];
 }
 
 /* Keeps those of the noted leases that existed before, with their times to live. */
@@ -173,8 +309,8 @@ look_up_leases(struct undo *u, struct past *past, struct error *error)
 {
     struct past_view_options o = {
         .database = u->database, .moment.revision = u->previous, .system = true};
-    struct ended_lease *lease = (void *)u->plan.ended_leases.data;
-    size_t n = u->plan.ended_leases.len / sizeof *lease, kept = 0;
+    struct ended_lease *lease = (void *)u->reversal.plan.ended_leases.data;
+    size_t n = u->reversal.plan.ended_leases.len / sizeof *lease, kept = 0;
     struct past_view *view;
     t4_status status = past_open(past, &o, &view, error);
 
@@ -191,8 +327,10 @@ look_up_leases(struct undo *u, struct past *past, struct error *error)
         if (status == T4_OK && lease_value_decode(kv.value, &lease[i].ttl, &remaining))
             lease[kept++] = lease[i];
     }
-    u->plan.ended_leases.len = kept * sizeof *lease;
-    u->plan.needs_new_ids = travel_names_keys(&u->request) || u->request.deleted_only;
+    u->reversal.plan.ended_leases.len = kept * sizeof *lease;
+    u->reversal.plan.needs_new_ids = travel_names_keys(&u->request) ||
+                                     u->request.deleted_only ||
+                                     travel_undoes_many(&u->request);
     past_close(view);
     return status;
 }
@@ -204,21 +342,26 @@ find_ended_leases(struct undo *u, struct error *error)
     struct past past = travel_past(u->context);
     t4_status status;
 
-    u->scan = (struct past_scan){
-        .revisions = &u->revision, .n_revisions = 1, .entry = note_ended_leases};
+    u->scan = (struct past_scan){.revisions = (const void *)u->leased.data,
+                                 .n_revisions = u->leased.len / sizeof(int64_t),
+                                 .entry = note_ended_leases};
+    qsort(u->leased.data, u->scan.n_revisions, sizeof(int64_t),
+          changes_compare_revisions);
     status = past_scan(&past, &u->database, &u->scan, error);
-    if (status == T4_OK && u->plan.ended_leases.len > 0)
+    if (status == T4_OK && u->reversal.plan.ended_leases.len > 0)
         status = look_up_leases(u, &past, error);
     u->report->bytes_read += (int64_t)past.bytes_read;
     return status;
 }
+
+/* --- writing ------------------------------------------------------------------------ */
 
 /* The service checks these again at the undo's place in the log. */
 static t4_status
 admit_keys(struct undo *u, struct error *error)
 {
     size_t n;
-    const struct t4_slice *keys = plan_keys(&u->plan, &n);
+    const struct t4_slice *keys = plan_keys(&u->reversal.plan, &n);
 
     if (!u->is_denied && admit(u, keys, n))
         return T4_OK;
@@ -232,29 +375,59 @@ undo_keys(struct undo *u, struct error *error)
     t4_status status;
 
     *error = (struct error){0};
-    plan_init(&u->plan, u->context, &u->request, u->report);
-    status = make_plan(u, error);
+    u->merges = u->request.strategy != T4_MERGE_FAIL;
+    status = find_changes(u, error);
+    if (status == T4_DONE) {
+        reversal_free(&u->reversal);
+        u->merges = true;
+        status = find_changes(u, error);
+    }
+    u->request.if_revision = u->merges ? 0 : u->revision;
+    if (status == T4_OK && !u->is_denied)
+        status = reversal_plan(&u->reversal, &u->database, error);
     if (status == T4_OK)
         status = admit_keys(u, error);
-    if (status == T4_OK && u->has_leases)
+    if (status == T4_OK && u->leased.len > 0)
         status = find_ended_leases(u, error);
     if (status == T4_OK)
-        status = plan_apply(&u->plan, u->request.branch, &u->database, error);
-    plan_free(&u->plan);
+        status = plan_apply(&u->reversal.plan, u->request.branch, &u->database, error);
+    warn_of_unknown(u);
+    reversal_free(&u->reversal);
+    buffer_free(&u->leased);
     return status;
+}
+
+static bool
+has_valid_ranges(const struct travel_request *q)
+{
+    for (size_t i = 1; i < q->n_ranges; i++)
+        if (q->ranges[i] < q->ranges[i - 1])
+            return false;
+    return q->n_ranges == 0 || (q->n_ranges % 2 == 0 && travel_undoes_many(q));
 }
 
 t4_status
 travel_undo(const struct travel_context *c, const struct travel_request *q,
             t4_report *report, struct error *error)
 {
-    struct undo u = {
-        .context = c, .request = *q, .report = report, .revision = q->at.revision};
-    t4_status status = travel_open(c, q->branch, &u.database, error);
+    struct undo u = {.context = c,
+                     .request = *q,
+                     .report = report,
+                     .revision = q->at.revision,
+                     .error = error};
+    t4_status status = has_valid_ranges(q)
+                           ? travel_open(c, q->branch, &u.database, error)
+                           : error_set(error, T4_E_INVALID,
+                                       "ranges must be ascending pairs within a period");
 
     u.request.if_revision = u.revision;
+    if (!travel_undoes_many(q) && (travel_filters_changes(q) || q->user.len > 0)) {
+        u.request.revisions = &q->at.revision;
+        u.request.n_revisions = 1;
+    }
     if (status == T4_OK) {
-        find_previous(&u);
+        if (!travel_undoes_many(&u.request))
+            find_previous(&u);
         status = u.checkpoint != 0 && !travel_names_keys(q) && !q->deleted_only &&
                          !travel_is_limited(c)
                      ? undo_whole(&u, error)

@@ -243,17 +243,15 @@ show_revisions(struct rest_call *c, const t4_report *r)
 static void
 list_revisions(struct rest_call *c)
 {
-    const json_t *revs = json_object_get(c->in, "revs");
-    int64_t *only = owned_add(c->memory, (json_array_size(revs) + 1) * sizeof *only);
     struct travel_request q = {.op = TRAVEL_REVISIONS,
                                .before = rest_moment(c->in, "after"),
                                .at = rest_moment(c->in, "before"),
                                .before_mark = rest_label(c->in, "after"),
                                .at_mark = rest_label(c->in, "before"),
                                .limit = rest_int(c->in, "limit"),
-                               .revisions = only,
-                               .n_revisions = json_array_size(revs),
                                .user = rest_bytes(c->in, "user"),
+                               .manager = rest_bytes(c->in, "manager"),
+                               .labels = rest_bytes(c->in, "labels"),
                                .oldest_first = is_ascending(c),
                                .deleted_only = rest_bool(c->in, "deleted_only"),
                                .with_changes = rest_bool(c->in, "decode"),
@@ -262,8 +260,7 @@ list_revisions(struct rest_call *c)
 
     if (!read_range(c, &q) || !rest_page(c, &page))
         return;
-    for (size_t i = 0; i < q.n_revisions; i++)
-        only[i] = json_integer_value(json_array_get(revs, i));
+    q.revisions = report_numbers(c, "revs", &q.n_revisions);
     if (q.at.revision > 1) /* revision 1 is the empty database */
         q.at.revision--;
     if (page.revision > 0) {
@@ -368,6 +365,11 @@ static const struct rest_field revision_fields[] = {
              "the revision that it brought back."),
     {0}};
 
+const struct rest_field report_filter_fields[] = {
+    OPTIONAL("manager", TEXT, "Only changes by these field managers, such as `helm,kubectl*`.", .min = 1),
+    OPTIONAL("labels", TEXT, "Only objects with these labels, such as `app=web`.", .min = 1),
+    {0}};
+
 static const struct rest_field routine_fields[] = {
     OPTIONAL("routine", INT, "With `skip_routine`: the changes that this page left out."),
     OPTIONAL("routine_kinds", OBJECT, "The largest groups among them.", REPORT_TALLIES),
@@ -420,6 +422,7 @@ const struct rest_route rest_past_routes[] = {
               OPTIONAL("before", MOMENT, "Only before this revision, or up to this time or mark.", .min = 1),
               OPTIONAL("revs", INT64, "Only these revisions.", .list = true),
               OPTIONAL("user", TEXT, "Only this user's changes."),
+              INCLUDE(report_filter_fields),
               OPTIONAL("skip_routine", BOOL, "Only count routine writes, such as heartbeats."),
               OPTIONAL("deleted_only", BOOL, "Only deletions."),
               INCLUDE(rest_decode_fields),

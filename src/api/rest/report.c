@@ -128,6 +128,19 @@ report_slices(struct rest_call *c, const char *name, size_t *n)
     return slices;
 }
 
+const int64_t *
+report_numbers(struct rest_call *c, const char *name, size_t *n)
+{
+    const json_t *list = json_object_get(c->in, name);
+    int64_t *numbers;
+
+    *n = json_array_size(list);
+    numbers = owned_add(c->memory, (*n + 1) * sizeof *numbers);
+    for (size_t i = 0; i < *n; i++)
+        numbers[i] = json_integer_value(json_array_get(list, i));
+    return numbers;
+}
+
 bool
 report_confirmed(struct rest_call *c, const char *consequence)
 {
@@ -332,7 +345,7 @@ list_warnings(struct rest_call *c, const t4_report *r)
     set_unless_zero(c->out, "warnings_omitted", r->warned - (int64_t)r->n_warnings);
 }
 
-/* A conflict that the source wins is in both lists. */
+/* A conflict that the source wins is in both lists.  An undo's has only the disputed fields. */
 static void
 list_planned(struct rest_call *c, const t4_report *r)
 {
@@ -342,7 +355,7 @@ list_planned(struct rest_call *c, const t4_report *r)
         struct t4_slice key = r->conflicts[k]->key;
 
         for (; i < r->n_changes && slice_compare(r->changes[i]->key, key) <= 0; i++)
-            if (!slice_equal(r->changes[i]->key, key))
+            if (!slice_equal(r->changes[i]->key, key) || rest_has(c->in, "on_conflict"))
                 add_planned(c, r, r->changes[i], false);
         add_planned(c, r, r->conflicts[k], true);
     }
@@ -364,6 +377,12 @@ refuse_plan(struct rest_call *c, const t4_report *r)
             " of the conflicts lack a decision or are newer than if_rev"
             "; list them with ?dry_run, then name each key in take_source or keep_target",
             r->unresolved);
+    else if (rest_has(c->in, "since") || rest_has(c->in, "revisions"))
+        rest_fail(c, PROBLEM_PRECONDITION,
+                  "%.*s has changed again, so nothing was undone; ?dry_run lists all "
+                  "conflicts, "
+                  "and on_conflict decides them",
+                  SLICE_ARGS(key));
     else
         rest_fail(c, PROBLEM_PRECONDITION,
                   "%.*s changed %.*s after revision %" PRId64

@@ -17,6 +17,8 @@ extern const struct rest_field report_source_fields[];  /* rev, at, checkpoint *
 
 /* Returns the elements of a list of BYTES in the request. */
 const struct t4_slice *report_slices(struct rest_call *c, const char *name, size_t *n);
+const int64_t *report_numbers(struct rest_call *c, const char *name,
+                              size_t *n); /* of INT64 */
 /* False if a call that is not a dry run lacks "confirm": true. */
 bool report_confirmed(struct rest_call *c, const char *consequence);
 
@@ -61,5 +63,7 @@ report_show_fn report_show_plan;
 /* The result of replacing a whole database. */
 extern const struct rest_field report_replaced_fields[];
 report_show_fn report_show_replaced;
+
+extern const struct rest_field report_filter_fields[]; /* in past.c */
 
 #endif

@@ -5,6 +5,8 @@
  */
 #include "api/rest/report_int.h"
 
+#define ON_CONFLICT "fail|keep|overwrite" /* in the order of T4_MERGE_* */
+
 static void
 set_mark(json_t *o, const t4_period *p)
 {
@@ -160,9 +162,27 @@ static void
 undo(struct rest_call *c)
 {
     struct travel_request q = {.op = TRAVEL_UNDO,
-                               .at.revision = rest_int(c->in, "revision")};
+                               .before = rest_moment(c->in, "since"),
+                               .before_mark = rest_label(c->in, "since"),
+                               .at = rest_moment(c->in, "until"),
+                               .at_mark = rest_label(c->in, "until"),
+                               .user = rest_bytes(c->in, "user"),
+                               .manager = rest_bytes(c->in, "manager"),
+                               .labels = rest_bytes(c->in, "labels")};
 
-    if (read_keys(c, &q))
+    q.revisions = report_numbers(c, "revisions", &q.n_revisions);
+    if (rest_has(c->in, "revision"))
+        q.at.revision = rest_int(c->in, "revision");
+    if (rest_has(c->in, "on_conflict"))
+        q.strategy = rest_choice(c->in, "on_conflict", ON_CONFLICT);
+    if (rest_has(c->in, "revision") + rest_has(c->in, "revisions") +
+                rest_has(c->in, "since") !=
+            1 ||
+        (rest_has(c->in, "until") &&
+         !(rest_has(c->in, "since") && travel_undoes_many(&q))))
+        rest_fail(c, PROBLEM_INVALID,
+                  "send either revision, revisions, or a period with since");
+    else if (read_keys(c, &q))
         report_ask(c, q, show_undone);
 }
 
@@ -244,13 +264,20 @@ const struct rest_route rest_restore_routes[] = {
               INCLUDE(report_branch_fields)),
           .response = FIELDS(REQUIRED("items", OBJECT, "The removed marks, newest first.", .list = true,
                                       .of = mark_fields, .title = "Mark"))),
-    ROUTE(POST, "/undo", undo, "Undo one change",
-          .doc = "The keys that the revision changed get their previous values, in one transaction. "
-                 "It fails with 412 if one of them has changed since. You need read and write permission "
-                 "on them. To undo a part of the change, name a range or keys.",
+    ROUTE(POST, "/undo", undo, "Undo changes",
+          .doc = "Reverses one revision, several, or a period, as `t4 undo` does. It fails with 412 if one of their keys "
+                 "has changed since or, in an object, one of their fields. You need read and write permission "
+                 "on the keys. To undo a part, name a range or keys.",
           .access = REST_RIGHTS, .dry_run = true,
           .params = FIELDS(INCLUDE(report_listing_fields), INCLUDE(report_branch_fields)),
-          .body = FIELDS(REQUIRED("revision", INT64, "The revision of the change.", .min = 2),
+          .body = FIELDS(OPTIONAL("revision", INT64, "The revision of the change.", .min = 2),
+              OPTIONAL("revisions", INT64, "Or up to 10,000 revisions.", .list = true, .min = 2),
+              OPTIONAL("since", MOMENT, "Or the changes after this moment, except routine ones.", .min = 1),
+              OPTIONAL("until", MOMENT, "With `since`: up to and including this moment.", .min = 1),
+              OPTIONAL("user", TEXT, "Only this user's changes.", .min = 1),
+              INCLUDE(report_filter_fields),
+              OPTIONAL("on_conflict", TEXT, "What happens to later changes of the same field or key. The default is `fail`.",
+                       .choices = ON_CONFLICT),
               INCLUDE(which_keys_fields)),
           .response = FIELDS(INCLUDE(report_plan_fields),
               REQUIRED("leases", INT, "The leases that the change had ended, and that were granted again."),

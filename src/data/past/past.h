@@ -159,5 +159,7 @@ struct past_scan {
 };
 t4_status past_scan(struct past *p, const struct past_database *d, struct past_scan *s,
                     struct error *error);
+/* Does the kept log reach back to the first entry that the scan asks for? */
+bool past_scan_is_kept(const struct past_database *d, const struct past_scan *s);
 
 #endif

@@ -94,6 +94,18 @@ list_edges(const struct manifest_object *m, size_t *intervals)
     return edge;
 }
 
+bool
+past_scan_is_kept(const struct past_database *d, const struct past_scan *s)
+{
+    struct checkpoint_name *oldest = list_edges(objectlog_manifest(d->log), &(size_t){0});
+    bool is_kept = oldest->revision <= 1 || s->after.revision >= oldest->revision ||
+                   (uint64_t)s->after.time_ms >= oldest->time_ms ||
+                   (s->n_revisions > 0 && s->revisions[0] > oldest->revision);
+
+    mem_free(oldest);
+    return is_kept;
+}
+
 /* Finds where to stop between edge[0] and edge[1].  False: nothing there is wanted. */
 static bool
 find_end(const struct past_scan *s, const struct checkpoint_name *edge,

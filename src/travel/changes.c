@@ -1,0 +1,255 @@
+/*
+ * changes.c - reads the log for the selected writes, and looks up their values.  See changes.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "travel/changes.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/memory.h"
+#include "travel/routine.h"
+
+struct finder {
+    struct past_scan scan;
+    struct change_search *search;
+    const struct formats *formats;
+    struct t4_filter filter;
+    struct past past;
+    struct past_view *view;
+    struct error *error;
+    t4_status status; /* of the callbacks */
+
+    /* The writes between two checkpoints.  `owner` is 1 if a client wrote. */
+    struct buffer writes;
+    void *keys; /* the root of their memory */
+    size_t held;
+    int64_t unfound; /* how many of them lack their values */
+};
+
+int
+changes_compare_revisions(const void *a, const void *b)
+{
+    int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
+
+    return (x > y) - (x < y);
+}
+
+bool
+changes_selects_key(const struct travel_request *q, const struct mutation *m)
+{
+    return m->space == SPACE_KEYS &&
+           (q->key.len == 0 || range_contains(q->key, q->range_end, m->key)) &&
+           (q->op != TRAVEL_REVISIONS || !q->deleted_only ||
+            (m->flags & MUTATION_TOMBSTONE) != 0) &&
+           selection_has(q->selection, m->key);
+}
+
+static int
+compare_with_range(const void *revision, const void *range)
+{
+    const int64_t *r = revision, *ends = range;
+
+    return (*r > ends[1]) - (*r < ends[0]);
+}
+
+bool
+changes_selects_entry(const struct travel_request *q, const struct entry *e)
+{
+    return (q->user.len == 0 || slice_equal(q->user, e->origin.user)) &&
+           (q->n_ranges == 0 ||
+            bsearch(&e->revision, q->ranges, q->n_ranges / 2, 2 * sizeof *q->ranges,
+                    compare_with_range) != NULL);
+}
+
+/* --- the log ------------------------------------------------------------------------ */
+
+static void
+list_write(struct finder *f, const struct entry *e, struct t4_slice key)
+{
+    struct past_write w = {
+        owned_copy(owned_of(f->keys), key), e->revision,
+        travel_is_by_client(origin_via_name(e->origin.via), e->origin.name)};
+
+    buffer_append(&f->writes, &w, sizeof w);
+    f->status = past_hold(&f->past, &f->held, f->held + key.len + 2 * sizeof w, f->error);
+}
+
+static bool
+is_routine_change(const struct finder *f, const struct t4_change *change)
+{
+    struct t4_write write;
+
+    return formats_examine(f->formats, change, T4_WRITE_ROUTINE, &write) &&
+           write.flags != 0;
+}
+
+static bool
+read_selected(struct past_scan *scan, const struct entry *e, struct byte_reader *r)
+{
+    struct finder *f = container_of(scan, struct finder, scan);
+    struct change_search *s = f->search;
+    uint32_t n = changes_selects_entry(s->request, e) ? e->mutations : 0;
+
+    for (uint32_t i = 0; i < n && f->status == T4_OK; i++) {
+        struct t4_change change = {.cause = "client"};
+        struct mutation m;
+
+        if (!entry_next(r, &m)) {
+            r->bad = true;
+            break;
+        }
+        if (!changes_selects_key(s->request, &m))
+            continue;
+        /* Most heartbeats are known without their old value, which saves looking it up. */
+        change.event = m.flags & MUTATION_TOMBSTONE ? T4_ON_DELETE : T4_ON_UPDATE;
+        change.key = m.key;
+        change.value = m.value;
+        if (s->skips_routine &&
+            (routine_is_upkeep(e, &m) || is_routine_change(f, &change)))
+            s->routine++;
+        else
+            list_write(f, e, m.key);
+    }
+    return f->status == T4_OK;
+}
+
+static bool
+refuse_restore(struct past_scan *scan, const struct entry *e, int64_t restored)
+{
+    struct finder *f = container_of(scan, struct finder, scan);
+
+    (void)restored;
+    if (!changes_selects_entry(f->search->request, e))
+        return true;
+    error_set(f->error, T4_E_INVALID, "revision %" PRId64 " restored the whole database",
+              e->revision);
+    f->status = error_hint(
+        f->error, "undo that revision on its own and without filters, or leave it out");
+    return false;
+}
+
+/* --- the values --------------------------------------------------------------------- */
+
+static void
+judge_write(void *arg, const struct past_write *w, const t4_difference *d)
+{
+    struct finder *f = arg;
+    struct t4_change change = travel_change(d);
+    uint32_t verdict = T4_MATCH_YES;
+
+    f->unfound--;
+    if (f->search->skips_routine && is_routine_change(f, &change)) {
+        f->search->routine++;
+        return;
+    }
+    if (!w->owner)
+        change.cause = "server";
+    if (f->status == T4_OK && travel_filters_changes(f->search->request))
+        f->status = formats_match(f->formats, &f->filter, &change, &verdict, f->error);
+    if (f->status == T4_OK)
+        f->status = f->search->take(f->search, d, verdict, f->error);
+}
+
+static t4_status
+refuse_incomplete(struct error *error)
+{
+    error_set(error, T4_E_COMPACTED,
+              "this database's log does not reach back to the first of these changes");
+    return error_hint(error, "nothing was written; t4 restore list shows what is kept");
+}
+
+static bool
+look_up_writes(struct past_scan *scan)
+{
+    struct finder *f = container_of(scan, struct finder, scan);
+    struct past_write *w = (void *)f->writes.data;
+    size_t n = f->writes.len / sizeof *w;
+
+    f->unfound = (int64_t)n;
+    /* A new checkpoint may have split the interval, so the newest must come first. */
+    for (size_t i = 0; i < n / 2; i++) {
+        struct past_write first = w[i];
+
+        w[i] = w[n - 1 - i];
+        w[n - 1 - i] = first;
+    }
+    for (size_t done = 0, batch; done < n && f->status == T4_OK; done += batch) {
+        t4_status status;
+
+        batch = n - done;
+        status = past_find_writes(&f->past, f->search->database, w + done, &batch,
+                                  &f->view, judge_write, f, f->error);
+        if (status != T4_OK)
+            f->status = status;
+    }
+    for (size_t i = 1; i < n;
+         i++) /* they are sorted now; a key counts once in a revision */
+        f->unfound -=
+            w[i].revision == w[i - 1].revision && slice_equal(w[i].key, w[i - 1].key);
+    if (f->status == T4_OK && f->unfound > 0 && f->search->is_exhaustive)
+        f->status = refuse_incomplete(f->error);
+    buffer_clear(&f->writes);
+    owned_free(f->keys);
+    f->keys = owned_new(0, NULL);
+    past_hold(&f->past, &f->held, 0, NULL);
+    return f->status == T4_OK && !f->search->has_enough;
+}
+
+static t4_status
+scan_period(struct finder *f)
+{
+    struct change_search *s = f->search;
+    t4_status status = T4_OK;
+
+    if (travel_filters_changes(s->request))
+        status = formats_match(f->formats, &f->filter, NULL, &(uint32_t){0}, f->error);
+    while (status == T4_OK && f->status == T4_OK) {
+        if (s->is_exhaustive && !past_scan_is_kept(s->database, &f->scan))
+            return refuse_incomplete(f->error);
+        f->scan.cut = (t4_moment){0};
+        status = past_scan(&f->past, s->database, &f->scan, f->error);
+        s->cut = f->scan.cut;
+        if (!s->is_exhaustive || s->cut.revision == 0)
+            break;
+        f->scan.until.revision = s->cut.revision;
+    }
+    return status == T4_OK ? f->status : status;
+}
+
+t4_status
+changes_find(struct change_search *s, struct error *error)
+{
+    const struct travel_request *q = s->request;
+    struct finder f = {.scan = {.after = q->before,
+                                .until = q->at,
+                                .n_revisions = q->n_revisions,
+                                .oldest_first = q->oldest_first,
+                                .entry = read_selected,
+                                .interval_done = look_up_writes,
+                                .restore = s->is_exhaustive ? refuse_restore : NULL},
+                       .search = s,
+                       .formats = s->context->node_options->formats,
+                       .filter = {sizeof f.filter, 0, q->manager, q->labels},
+                       .past = travel_past(s->context),
+                       .error = error,
+                       .keys = owned_new(0, NULL)};
+    struct buffer revisions = {0};
+    t4_status status;
+
+    ASSERT(!s->is_exhaustive || !q->oldest_first);
+    buffer_append(&revisions, q->revisions, q->n_revisions * sizeof *q->revisions);
+    if (q->n_revisions > 1)
+        qsort(revisions.data, q->n_revisions, sizeof *q->revisions,
+              changes_compare_revisions);
+    f.scan.revisions = (const void *)revisions.data;
+    status = scan_period(&f);
+    s->report->bytes_read += (int64_t)f.past.bytes_read;
+    past_close(f.view);
+    past_hold(&f.past, &f.held, 0, NULL);
+    owned_free(f.keys);
+    buffer_free(&f.writes);
+    buffer_free(&revisions);
+    return status;
+}
