@@ -7,11 +7,23 @@ import contextlib
 import json
 import urllib.request
 from collections.abc import Iterator
+from pathlib import Path
 
 import t4test
 from buckettest import MANIFEST, Site
 from clustertest import wait_for
 from resttest import Rest
+
+
+def status(server: t4test.T4) -> dict:
+    with urllib.request.urlopen(f"http://{server.metrics_address}/status", timeout=60) as page:
+        return json.load(page)
+
+
+def faults(primary: Site, text: str = "") -> str:
+    """Sets the faults between a standby and the primary's store. Returns the standby's flag for them."""
+    Path(primary.top, "new").write_text(text + "\n")
+    return "--standby-plugin-option=fault.control=%s" % Path(primary.top, "new").replace(primary.top + "/control")
 
 
 class Standby(Site):
@@ -20,8 +32,7 @@ class Standby(Site):
         self.primary, self.written = primary, primary.written
 
     def status(self, server: t4test.T4 | None = None) -> dict:
-        with urllib.request.urlopen(f"http://{(server or self.servers[0]).metrics_address}/status", timeout=60) as page:
-            return json.load(page)
+        return status(server or self.servers[0])
 
     def keys(self, server: t4test.T4, database: str | None = None) -> dict[str, str] | None:
         assert server.running(), "a server of the standby has exited"

@@ -7,16 +7,15 @@ SPDX-License-Identifier: Apache-2.0
 import os
 import sys
 import urllib.request
-from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import t4test
-from buckettest import MANIFEST, REGISTRY, side_by_side
+from buckettest import LOCK, MANIFEST, REGISTRY, side_by_side
 from clustertest import wait_for
 from etcdclient import Client
 from resttest import Rest
-from standbytest import standby_of
+from standbytest import faults, standby_of
 from storetest import metric
 
 OFTEN, RARELY = "--checkpoint-interval=100ms", "--checkpoint-interval=1h"
@@ -24,12 +23,6 @@ OFTEN, RARELY = "--checkpoint-interval=100ms", "--checkpoint-interval=1h"
 
 def ask(site, *words):
     return site.t4(*words, "--endpoints=" + site.servers[0].address)
-
-
-def control(site, text=""):
-    """Returns the flag for these faults between the standby and the primary's store."""
-    Path(site.top, "new").write_text(text + "\n")
-    return "--standby-plugin-option=fault.control=%s" % Path(site.top, "new").replace(site.top + "/control")
 
 
 def serving(site):
@@ -72,8 +65,8 @@ def slow_files(site):
     site.launch(OFTEN)
     site.checkpoint()
     before, revision = dict(site.written[None]), site.revision
-    with standby_of(site, control(site), "--object-store-timeout=5m", wrapper="fault+") as standby:
-        control(site, "hold get sst/")
+    with standby_of(site, faults(site), "--object-store-timeout=5m", wrapper="fault+") as standby:
+        faults(site, "hold get sst/")
         site.checkpoint()
         site.stop()
         site.start()
@@ -85,7 +78,7 @@ def slow_files(site):
         site.written[None] = before
         site.checkpoint()
         assert standby.verifies()
-        control(site)
+        faults(site)
         standby.await_writes()
         standby.await_manifest()
         assert standby.verifies()
@@ -95,12 +88,12 @@ def one_copier(site):
     """one server copies; another takes over, and an empty disk starts while the primary is out of reach"""
     site.launch(RARELY)
     site.put()
-    with standby_of(site, control(site), "--standby-max-lag=1s", servers=2, wrapper="fault+") as standby:
+    with standby_of(site, faults(site), "--standby-max-lag=1s", servers=2, wrapper="fault+") as standby:
         copier = standby.servers[int(wait_for("a copier", lambda: standby.status()["copier"])[1])]
         copier.kill()
         site.put()
         standby.await_writes()
-        control(site, "denied")
+        faults(site, "denied")
         for server in standby.servers:
             server.kill()
         standby.lose_disks()
@@ -163,8 +156,10 @@ def damage(site):
     site.put()
     older = site.objects.get(MANIFEST)
     with standby_of(site, "--standby-keep-deleted=0") as standby:
-        standby.stop()
         site.stop()
+        standby.stop()
+        standby.objects.delete(LOCK)  # the copier makes these anew
+        standby.objects.delete(MANIFEST)
         site.start()
         site.put(3)
         site.stop()

@@ -141,7 +141,7 @@ run_round(struct standby *s, bool is_switching, struct error *error)
     status = follower_round(s->follower, is_switching, &p, error);
     /* Such a source would look idle, while the writes go elsewhere. */
     if (status == T4_OK && !is_switching &&
-        (p.lock.move == MOVE_DONE || p.lock.move == MOVE_STANDBY)) {
+        (p.lock.move == MOVE_DONE || lock_is_read_only(&p.lock))) {
         error_set(error, T4_E_INVALID, "%s is no longer the primary's store", s->primary);
         return error_hint(error, "restart with --standby-of=%s", p.lock.moved);
     }

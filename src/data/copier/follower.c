@@ -60,6 +60,8 @@ follower_new(const struct follower_options *options)
     o.target = NULL;
     f->reader = copier_new(&o);
     f->reader->max_threads = 0;
+    lazy_init(&f->pruner);
+    lazy_start(&f->pruner, "t4-prune", follower_pruning_turn, f);
     lazy_init(&f->thread);
     lazy_start(&f->thread, "t4-copy-files", follower_job_turn, f);
     add(f, (struct branch_folder){0}, 0);
@@ -83,7 +85,9 @@ follower_free(struct follower *f)
         return;
     follower_cancel(f);
     lazy_destroy(&f->thread);
-    f->job.state = JOB_DONE;
+    lazy_destroy(&f->pruner);
+    f->job.state = f->pruning.state = JOB_DONE;
+    follower_finish_pruning(f);
     follower_finish_job(f);
     copier_free(f->log);
     copier_free(f->files);
@@ -199,6 +203,7 @@ follower_round(struct follower *f, bool is_exact, struct follower_progress *out,
     uint64_t began_ns;
 
     f->is_exact = is_exact;
+    follower_finish_pruning(f);
     visit(f, top);
     began_ns = env_now_ns(env);
     if (top->failure.status == T4_OK && (is_exact || began_ns >= f->names_ns)) {

@@ -18,8 +18,8 @@ struct follower_options {
     uint64_t timeout_ns;
     uint64_t keep_ns; /* the target keeps what the source has deleted for this long */
     /*
-     * With this, a second thread copies checkpoints and deletes, and then calls it.  Without it,
-     * a round does that itself, and the log waits.
+     * With this, other threads prune and copy checkpoints, and call it when one has arrived.
+     * Without it, the caller's thread does that work, and the log waits.
      */
     void (*wake)(void *arg);
     void *arg;

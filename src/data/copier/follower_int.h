@@ -45,22 +45,28 @@ struct live_folder {
 
 enum job_state { JOB_NONE, JOB_RUNS, JOB_DONE };
 
-/* The second thread owns this while it runs. */
+/* A thread of its own has each of these while it runs. */
 struct follower_job {
     _Atomic enum job_state state;
-    struct database_image *wanted, *had; /* to copy checkpoints; NULL: it prunes */
+    struct database_image *wanted, *had; /* the checkpoints to copy, and those to skip */
+    struct error result;
+};
+
+struct pruning {
+    _Atomic enum job_state state;
     struct live_folder *live;
     size_t n_live;
     struct buffer
         expired; /* its result: the ids of branches that were kept long enough */
-    struct error result;
 };
 
 struct follower {
     struct follower_options options; /* [const] with views of its own */
     struct copier *log, *reader;     /* `reader` reads the target */
     struct copier *files;            /* the job's */
-    struct lazy_thread thread;
+    struct lazy_thread thread, pruner;
+    struct pruning pruning;
+    bool must_list; /* `files` remembers objects that are gone */
     struct follower_job job;
     struct followed **at; /* each parent before its children */
     size_t n;
@@ -86,7 +92,8 @@ t4_status follower_publish_registry(struct follower *f, struct followed *b,
 t4_status follower_copy_bound_names(struct follower *f, struct error *error);
 
 /* prune.c */
-t4_status follower_run_pruning(struct follower *f, struct error *error);
+uint64_t follower_pruning_turn(void *follower);
+void follower_finish_pruning(struct follower *f);
 
 /* job.c */
 uint64_t follower_job_turn(void *follower);

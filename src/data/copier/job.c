@@ -1,11 +1,8 @@
 /*
- * job.c - a follower's slow work, which must not hold up the log.
- *
- * There is one job at a time, so nothing is deleted while checkpoints are being copied.
+ * job.c - copies checkpoints beside a follower's rounds, so that the log need not wait.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "base/log.h"
 #include "data/copier/follower_int.h"
 
 #define RETRY_NS (2 * SECOND)
@@ -37,8 +34,7 @@ follower_job_turn(void *follower)
 
     if (j->state != JOB_RUNS)
         return UNTIL_WOKEN;
-    j->result.status = j->wanted != NULL ? copy_files(f, &j->result)
-                                         : follower_run_pruning(f, &j->result);
+    j->result.status = copy_files(f, &j->result);
     j->state = JOB_DONE;
     if (f->options.wake != NULL)
         f->options.wake(f->options.arg);
@@ -82,22 +78,18 @@ follower_finish_job(struct follower *f)
         if (b != NULL)
             finish_files(f, b);
         buffer_free(&j->wanted->registry);
-    } else {
-        buffer_free(&f->expired);
-        f->expired = j->expired;
-        if (j->result.status != T4_OK && j->result.status != T4_E_CANCELLED)
-            LOG_WARN("cannot delete old objects of the standby", "reason",
-                     j->result.message, NULL);
     }
     mem_free(j->wanted);
     mem_free(j->had);
-    mem_free(j->live);
     *j = (struct follower_job){0};
 }
 
 static void
 start_job(struct follower *f)
 {
+    if (f->must_list)
+        known_forget(f->files);
+    f->must_list = false;
     f->job.state = JOB_RUNS;
     if (f->options.wake != NULL) {
         lazy_wake(&f->thread);
@@ -167,28 +159,5 @@ follower_want_files(struct follower *f, struct followed *b)
     if (!has_all_files(b))
         return false;
     set_ready(b, &b->image);
-    return true;
-}
-
-bool
-follower_prune(struct follower *f)
-{
-    struct follower_job *j = &f->job;
-
-    follower_finish_job(f);
-    /* A branch that we do not know of yet would count as removed. */
-    for (size_t i = 0; i < f->n; i++)
-        if (f->at[i]->stored.counter == 0 || f->at[i]->visited_ns == 0 ||
-            f->at[i]->failure.status != T4_OK ||
-            f->at[i]->ready_registry.counter != f->at[i]->registry.counter)
-            return false;
-    if (j->state != JOB_NONE)
-        return false;
-    j->n_live = f->n;
-    j->live = mem_alloc(f->n * sizeof *j->live);
-    for (size_t i = 0; i < f->n; i++)
-        j->live[i] = (struct live_folder){f->at[i]->image.folder,
-                                          f->at[i]->image.lock.move == MOVE_REMOVED};
-    start_job(f);
     return true;
 }

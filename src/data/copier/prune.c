@@ -10,6 +10,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/log.h"
 #include "data/checkpoint/checkpoint.h"
 #include "data/copier/follower_int.h"
 #include "log/objectlog/ages.h"
@@ -26,10 +27,11 @@ add_age(struct age_list *l, uint64_t id)
     l->at[l->n++] = (struct age){.id = id};
 }
 
+/* Never at first sight, because rounds go on meanwhile, and may be adding a branch. */
 static bool
 is_old_enough(const struct follower *f, struct age a)
 {
-    return a.ms >= f->options.keep_ns / MILLISECOND;
+    return a.ms > f->options.keep_ns / MILLISECOND;
 }
 
 static t4_status
@@ -156,7 +158,7 @@ prune_database(struct follower *f, const struct live_folder *d, struct error *er
 /* --- removed branches --------------------------------------------------------------- */
 
 static const struct live_folder *
-find_live(const struct follower_job *j, uint64_t id)
+find_live(const struct pruning *j, uint64_t id)
 {
     for (size_t i = 0; i < j->n_live; i++)
         if (j->live[i].folder.id == id)
@@ -165,7 +167,7 @@ find_live(const struct follower_job *j, uint64_t id)
 }
 
 struct removed {
-    const struct follower_job *job;
+    const struct pruning *job;
     struct age_list ages;
     struct buffer parents; /* a u64 for each */
 };
@@ -193,8 +195,8 @@ static t4_status
 erase_if_unlisted(struct follower *f, const struct removed *r,
                   struct branch_folder folder, struct error *error)
 {
-    const struct live_folder *parent = find_live(&f->job, folder.parent);
-    bool is_listed = find_live(&f->job, folder.id) != NULL;
+    const struct live_folder *parent = find_live(&f->pruning, folder.parent);
+    bool is_listed = find_live(&f->pruning, folder.id) != NULL;
     struct objectlog *log;
     struct gc_options o;
     t4_status status = T4_OK;
@@ -223,7 +225,7 @@ static t4_status
 prune_branches(struct follower *f, struct error *error)
 {
     struct objectlog *log = follower_open_log(f, (struct branch_folder){0});
-    struct removed r = {.job = &f->job};
+    struct removed r = {.job = &f->pruning};
     t4_status status =
         objectlog_walk(log, BRANCHES_PREFIX, NULL, note_removed, &r, error);
 
@@ -235,7 +237,7 @@ prune_branches(struct follower *f, struct error *error)
 
         if (!is_old_enough(f, r.ages.at[i]))
             continue;
-        buffer_append_u64(&f->job.expired, folder.id);
+        buffer_append_u64(&f->pruning.expired, folder.id);
         status = erase_if_unlisted(f, &r, folder, error);
     }
     mem_free(r.ages.at);
@@ -244,17 +246,71 @@ prune_branches(struct follower *f, struct error *error)
     return status;
 }
 
-t4_status
-follower_run_pruning(struct follower *f, struct error *error)
+static t4_status
+prune_all(struct follower *f, struct error *error)
 {
     t4_status status = prune_branches(f, error);
 
-    for (size_t i = 0; status != T4_E_CANCELLED && i < f->job.n_live; i++) {
+    for (size_t i = 0; status != T4_E_CANCELLED && i < f->pruning.n_live; i++) {
         struct error why = {0};
 
-        if ((why.status = prune_database(f, &f->job.live[i], &why)) != T4_OK)
+        if ((why.status = prune_database(f, &f->pruning.live[i], &why)) != T4_OK)
             status = (*error = why).status;
     }
-    known_forget(f->files);
     return status;
+}
+
+uint64_t
+follower_pruning_turn(void *follower)
+{
+    struct follower *f = follower;
+    struct error error = {0};
+    t4_status status;
+
+    if (f->pruning.state != JOB_RUNS)
+        return UNTIL_WOKEN;
+    if ((status = prune_all(f, &error)) != T4_OK && status != T4_E_CANCELLED)
+        LOG_WARN("cannot delete old objects of the standby", "reason", error.message,
+                 NULL);
+    f->pruning.state = JOB_DONE;
+    return UNTIL_WOKEN;
+}
+
+void
+follower_finish_pruning(struct follower *f)
+{
+    if (f->pruning.state != JOB_DONE)
+        return;
+    buffer_free(&f->expired);
+    f->expired = f->pruning.expired;
+    f->must_list = true;
+    mem_free(f->pruning.live);
+    f->pruning = (struct pruning){0};
+}
+
+bool
+follower_prune(struct follower *f)
+{
+    struct pruning *j = &f->pruning;
+
+    follower_finish_pruning(f);
+    /* A branch that we do not know of yet would count as removed. */
+    for (size_t i = 0; i < f->n; i++)
+        if (f->at[i]->stored.counter == 0 || f->at[i]->visited_ns == 0 ||
+            f->at[i]->failure.status != T4_OK ||
+            f->at[i]->ready_registry.counter != f->at[i]->registry.counter)
+            return false;
+    if (j->state != JOB_NONE)
+        return false;
+    j->n_live = f->n;
+    j->live = mem_alloc(f->n * sizeof *j->live);
+    for (size_t i = 0; i < f->n; i++)
+        j->live[i] = (struct live_folder){f->at[i]->image.folder,
+                                          f->at[i]->image.lock.move == MOVE_REMOVED};
+    j->state = JOB_RUNS;
+    if (f->options.wake != NULL)
+        lazy_wake(&f->pruner);
+    else
+        follower_pruning_turn(f);
+    return true;
 }

@@ -15,6 +15,8 @@ join_anew(struct leadership *l, struct leadership_acquired *a, struct error *err
                            object_url(l->options.store));
     if (status == T4_OK && objectlog_lock(l->chain)->move == MOVE_REMOVED)
         status = objectlog_refuse_marked(l->chain, error);
+    l->memory.lock_counter =
+        0; /* a copier makes a lost lock anew, and nothing rests on it */
     if (status == T4_OK)
         status = acquire_check_store(l, error);
     if (status == T4_OK)

@@ -204,10 +204,15 @@ backends_second_options(const struct backends_options *first, struct plugin_sett
     o.n_settings = n;
     for (size_t i = 0; i < first->n_store_settings; i++) {
         const char *name = first->store_settings[i].name;
+        size_t compared = strcspn(name, ".");
         bool is_replaced = false;
 
+        /* Flags such as --s3-access-key-id can then only be meant for the other site. */
+        if (first->other_site != NULL && first->place.object_store != NULL &&
+            !object_url_names(first->place.object_store, name, compared))
+            compared = strlen(name);
         for (size_t k = 0; k < n; k++)
-            is_replaced |= strncmp(all[k].name, name, strcspn(name, ".") + 1) == 0;
+            is_replaced |= strncmp(all[k].name, name, compared + 1) == 0;
         if (!is_replaced)
             all[o.n_settings++] = first->store_settings[i];
     }
