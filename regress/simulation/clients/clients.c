@@ -206,6 +206,8 @@ clients_begin(void)
     for (unsigned i = 0; i < world.n_servers; i++)
         sim_start("monitor", service_monitor, world.servers[i]);
     start_clients();
+    if (world.has_standby)
+        standby_set_up();
 }
 
 /* --- the end ------------------------------------------------------------------------- */
@@ -284,6 +286,8 @@ clients_end(void)
         tenants_check_end();
     if (world.has_guests)
         guests_check_end();
+    if (world.has_standby)
+        standby_check_end();
     compare_servers();
     if (world.may_have_votes) /* voters never release the lock */
         elections_expect(false);

@@ -136,6 +136,14 @@ void voters_see_write(const struct call *c);
 /* How long a majority around that server may wait before it elects.  SIM_NEVER: there is none. */
 uint64_t voters_wait_ns(const struct server *s);
 
+/* --- standby.c, standby_store.c ------------------------------------------------------ */
+
+void standby_set_up(void);
+/* The standby must catch up. */
+void standby_check_end(void);
+/* A task. */
+void standby_verify_each_state(void *unused);
+
 /* --- times.c ------------------------------------------------------------------------- */
 
 /* By how much two clocks may have drifted apart. */

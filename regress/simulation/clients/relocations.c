@@ -75,7 +75,7 @@ move_store_away(void)
     const char *place = settings_new_place(), *old = world.store_url;
     bool has_moved;
 
-    if (world.has_guests || !servers_take_with_disks())
+    if (world.has_guests || world.has_standby || !servers_take_with_disks())
         return false;
     suspend_votes(place);
     trouble_begin(TROUBLE_BUCKET);

@@ -56,6 +56,7 @@ struct write {
 
 struct store_settings store_settings;
 const struct store_trap *store_trap;
+struct store_gate *store_gate;
 void (*store_observer)(const char *key, struct t4_slice body);
 
 static struct object *objects; /* sorted by key */
@@ -323,9 +324,16 @@ store_cut_off(const struct machine *m, bool is_cut)
 }
 
 static bool
+is_reader_at_gate(const struct machine *m)
+{
+    return store_gate != NULL && m == store_gate->reader;
+}
+
+static bool
 affects(const struct store_fault *f, const struct machine *m)
 {
-    return m != store_settings.neighbor && (f->machine == NULL || f->machine == m);
+    return m != store_settings.neighbor && !is_reader_at_gate(m) &&
+           (f->machine == NULL || f->machine == m);
 }
 
 bool
@@ -439,7 +447,7 @@ begin(struct request *r, const struct t4_store *s, struct t4_call *call, uint32_
     full_key(s, key, r->key);
     f = fault_of(r);
     most = (store_settings.latency_ns + f.latency_ns) / 2;
-    r->half_ns = sim_between(most / 3, most);
+    r->half_ns = is_reader_at_gate(r->machine) ? 0 : sim_between(most / 3, most);
     status = check_call(r);
     if (status == T4_OK && f.hangs && sim_percent(50)) /* it has no connection yet */
         status = travel(r);
@@ -492,6 +500,22 @@ write_free(struct write *w)
     mem_free(w);
 }
 
+static bool
+meets_gate(const struct request *r)
+{
+    return store_gate != NULL && strstr(r->key, key_of(store_gate->url)) == r->key &&
+           strstr(r->key, "probe/") == NULL;
+}
+
+static void
+close_gate(const struct request *r)
+{
+    store_gate->is_closed = true;
+    store_gate->is_removal = r->kind == T4_REQUEST_DELETE;
+    snprintf(store_gate->key, sizeof store_gate->key, "%.255s", r->key);
+    sim_wake_all(&store_gate->closed);
+}
+
 static void
 arrive(void *arg)
 {
@@ -502,7 +526,13 @@ arrive(void *arg)
         sim_at(sim_now() + sim_between(POLL_NS, 4 * POLL_NS), arrive, w);
         return;
     }
+    if (meets_gate(r) && store_gate->is_closed) {
+        sim_at(sim_now() + sim_between(MILLISECOND, 4 * MILLISECOND), arrive, w);
+        return;
+    }
     w->status = r->kind == T4_REQUEST_PUT ? replace(w) : erase(w);
+    if (meets_gate(r) && w->status == T4_OK)
+        close_gate(r);
     w->has_arrived = true;
     sim_mix(w->info.length);
     if (sim_is_verbose && r->kind == T4_REQUEST_PUT)

@@ -67,6 +67,18 @@ uint64_t store_written_at(const char *url);
 /* Sees each object that is stored.  The key begins with the bucket.  It must not wait. */
 extern void (*store_observer)(const char *key, struct t4_slice body);
 
+/* Closes after each change below `url`, except those of probes.  Writes there then wait. */
+struct store_gate {
+    const char *url;
+    struct machine *reader; /* its requests take no time, and no fault affects them */
+    bool is_closed;
+    struct waiters closed;
+    bool is_removal;
+    char key[256]; /* that was put, or the first that was removed */
+};
+
+extern struct store_gate *store_gate;
+
 /* Runs `spring` in the task of each such request.  It may end the process. */
 struct store_trap {
     uint32_t kind; /* T4_REQUEST_* */

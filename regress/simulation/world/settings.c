@@ -172,6 +172,12 @@ settings_rotate_key(void)
     return is_sealed;
 }
 
+const char *
+settings_seal_prefix(void)
+{
+    return is_sealed ? "seal+" : "";
+}
+
 void
 settings_prepare(struct machine *m)
 {
@@ -212,11 +218,13 @@ settings_choose(void)
         n = 3;
     world.n_servers = wishes.servers != 0 ? wishes.servers : n;
     world.is_cluster = world.n_servers > 1 || sim_percent(20);
-    world.is_fleet = (sim_percent(25) && !wishes.guests) || wishes.fleet;
+    world.has_standby = wishes.standby;
+    world.is_fleet =
+        (sim_percent(25) && !wishes.guests && !wishes.standby) || wishes.fleet;
     world.has_losses =
         wishes.only != NULL ? faults_name_losses() : sim_percent(wishes.losses);
-    world.has_bucket =
-        world.is_cluster || world.has_losses || world.is_fleet || sim_percent(70);
+    world.has_bucket = world.is_cluster || world.has_losses || world.is_fleet ||
+                       world.has_standby || sim_percent(70);
     world.commits_by_upload = !world.is_cluster && world.has_bucket && sim_percent(60);
     world.chaos_ns = SIM_PICK(uint64_t, 30, 60, 120, 300) * SECOND;
     n = SIM_PICK(unsigned, 5, 20, 20, 20, 60);
@@ -226,6 +234,8 @@ settings_choose(void)
     }
     if (world.has_losses && world.chaos_ns > 2 * MINUTE) /* their scrub is costly */
         world.chaos_ns = 2 * MINUTE;
+    if (world.has_standby && world.chaos_ns > MINUTE) /* so is a verification per write */
+        world.chaos_ns = MINUTE;
     world.request_rate = wishes.rate != 0 ? wishes.rate : n;
     world.drift_ppm = SIM_PICK(uint32_t, 0, 100, 10000);
     is_sealed = world.has_bucket && sim_percent(25);

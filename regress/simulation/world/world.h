@@ -17,6 +17,7 @@
 #define PROBE_PORT 3381
 #define FLEET_DIR "/data"
 #define BUCKET_URL "sim://b"
+#define STANDBY_URL "sim://standby/p"
 /* The server's own database lies where a catalog does, so faults and checks fit both. */
 #define DATA_DIR FLEET_DIR "/catalog"
 #define OWN_PATH "/catalog" /* below world.fleet_url */
@@ -61,6 +62,7 @@ struct world {
     bool commits_by_upload; /* a write is in the bucket before it is acknowledged */
     bool has_losses;        /* the bucket loses objects */
     bool has_both_modes;    /* of --elections */
+    bool has_standby;       /* a second site, with its own bucket */
     bool has_guests;        /* live branches, or a fleet's databases */
     bool is_fleet;          /* the usual clients then use its catalog */
     uint64_t election_ns, member_wait_ns, sleep_after_ns, drop_retention_ns,
@@ -84,6 +86,8 @@ extern struct world world;
 
 /* Makes another key the one that seals new objects.  False: the store is not sealed. */
 bool settings_rotate_key(void);
+/* What goes before the URL of a second store. */
+const char *settings_seal_prefix(void);
 /* Servers that start from now on wait for member_wait_ns, not forever. */
 void settings_limit_member_wait(void);
 /* An unused place for world.fleet_url. */
