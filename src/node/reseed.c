@@ -64,8 +64,7 @@ may_wait(struct node *n, uint64_t since_ns)
     mutex_lock(&n->restoring.lock);
     condition_wait_for(&n->restoring.ended, &n->restoring.lock, POLL_NS);
     mutex_unlock(&n->restoring.lock);
-    return !n->core.stopping && node_holds_term(n) &&
-           core_now(&n->core) - since_ns < PATIENCE_NS;
+    return !n->core.stopping && core_now(&n->core) - since_ns < PATIENCE_NS;
 }
 
 t4_status
@@ -78,7 +77,7 @@ node_pause_uploads(struct node *n, struct paused_leader *out, struct error *erro
     if (!leads && leads_by_votes(n, &out->lock))
         return T4_OK;
     while (leads && publication_now(&n->publication).index < out->place.last_index)
-        leads = may_wait(n, since_ns);
+        leads = may_wait(n, since_ns) && node_holds_term(n);
     /* While a swap is undecided, commits satisfy the old members as well as the new. */
     if (leads && m != NULL) {
         mutex_lock(&m->lock);
@@ -88,6 +87,22 @@ node_pause_uploads(struct node *n, struct paused_leader *out, struct error *erro
     }
     return leads ? T4_OK
                  : error_set(error, T4_E_UNAVAILABLE, "this server has stopped leading");
+}
+
+/* A handover that has waited for the lock ends as soon as the re-seed has written one. */
+static bool
+successor_has_uploaded(struct node *n, uint64_t index)
+{
+    struct member *m = n->core.member;
+    uint64_t leader = node_cluster_leader(n);
+    bool has;
+
+    if (m == NULL || leader == 0 || leader == n->core.identity.member_id)
+        return false;
+    mutex_lock(&m->lock);
+    has = m->heard.place.last_index >= index;
+    mutex_unlock(&m->lock);
+    return has;
 }
 
 t4_status
@@ -100,14 +115,15 @@ node_resume_uploads(struct node *n, struct error *error)
     leadership_check_now(n->core.leadership);
     do {
         leadership_look(n->core.leadership, &view);
-        if (view.state == LEADERSHIP_LEADING && !view.is_lost &&
-            view.object_index >= wanted)
+        if (view.state == LEADERSHIP_LEADING
+                ? !view.is_lost && view.object_index >= wanted
+                : successor_has_uploaded(n, wanted))
             return T4_OK;
         leadership_hurry(n->core.leadership, wanted);
         if (view.object_index != stored)
             since_ns = core_now(&n->core);
         stored = view.object_index;
-    } while (may_wait(n, since_ns));
+    } while (may_wait(n, since_ns) && (node_is_clustered(n) || node_holds_term(n)));
     return error_set(error, T4_E_UNAVAILABLE,
                      "the store is complete, but this server has not uploaded its newest "
                      "writes; its log says why");

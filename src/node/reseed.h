@@ -26,7 +26,7 @@ bool node_holds_term(struct node *n);
  */
 t4_status node_pause_uploads(struct node *n, struct paused_leader *out,
                              struct error *error);
-/* Waits until it has found the new store, and has uploaded what is published by now. */
+/* Waits until it or its successor has uploaded to the new store what is published by now. */
 t4_status node_resume_uploads(struct node *n, struct error *error);
 
 #endif
