@@ -155,6 +155,14 @@ bool check_retention(void);
 /* It sets all clocks right. */
 void times_check_end(void);
 
+/* --- losses.c ------------------------------------------------------------------------ */
+
+/*
+ * No server has a copy of an old checkpoint that only a branch needs, so t4 asks for a backup.
+ * False: the message names no object that a fault has harmed.
+ */
+bool losses_restore_named(const char *message);
+
 /* --- formats.c ----------------------------------------------------------------------- */
 
 void formats_set_up(void);

@@ -51,7 +51,7 @@ struct call {
     int64_t floor; /* the newest revision that any client had seen by then */
     bool is_over;
     enum code code;
-    char message[256];
+    char message[512];
 
     /* The rest is private. */
     const ProtobufCMethodDescriptor *method;

@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <signal.h>
 
+#include "base/memory.h"
 #include "clients/guests.h"
 #include "format/branches.h"
 #include "format/objects.h"
@@ -229,6 +230,43 @@ strike_again(void)
     s->is_busy = false;
 }
 
+static struct backup {
+    const char *key;
+    struct store_image *image;
+    struct backup *next;
+} * backups;
+
+static void
+keep_backup(const struct loss *l)
+{
+    struct backup *b = mem_alloc(sizeof *b);
+
+    *b = (struct backup){l->object + strlen(l->database) + 1, store_copy(l->object),
+                         backups};
+    backups = b;
+}
+
+bool
+losses_restore_named(const char *message)
+{
+    for (struct backup *b = backups; b != NULL; b = b->next)
+        if (b->image != NULL && strstr(message, b->key) != NULL) {
+            sim_note("%s is restored from a backup", b->key);
+            store_put_back(b->image);
+            store_free_image(b->image);
+            b->image = NULL;
+            return true;
+        }
+    return false;
+}
+
+static bool
+heals_from_backup(struct loss *l)
+{
+    return strstr(l->why, "only a branch can need it") != NULL &&
+           losses_restore_named(l->why) && heals_within(l, COMMAND_REPAIR_NS);
+}
+
 /* The first command meets the other faults.  Once they pause, one command must be enough. */
 static void
 call_operator(struct loss *l)
@@ -239,7 +277,7 @@ call_operator(struct loss *l)
         faults_pause(true);
         l->command(l);
         if (!heals_within(l, COMMAND_REPAIR_NS) &&
-            !(l->is_served && heals_within(l, HISTORY_WAIT_NS)))
+            !(l->is_served && heals_within(l, HISTORY_WAIT_NS)) && !heals_from_backup(l))
             sim_fail("no-repair", "after the loss of %s: %.*s", l->object,
                      (int)strcspn(l->why, "\n"), l->why);
     }
@@ -358,6 +396,7 @@ harm(const char *prefix, bool stops_elections)
                store_written_at(l.object) <=
                    store_written_at(text_of("%s/" CLUSTER_KEY, l.database)) + SECOND;
     sim_note("the bucket %s %s", is_lost ? "loses" : "damages", l.object);
+    keep_backup(&l);
     (is_lost ? store_lose : store_damage)(l.object);
     return heal(&l);
 }
@@ -521,6 +560,7 @@ old_bucket(void)
 
     if (!set_back(&l, url, store_copy(url)))
         return false;
+    world.set_back_at = sim_now();
     set_trouble(&l, trouble_begin);
     nap(0, 20000);
     set_trouble(&l, trouble_end);

@@ -137,8 +137,12 @@ merge(struct session *s, enum side into)
         return false;
     for (unsigned i = 0; i < KEYS; i++) {
         struct merged_key *k = &s->keys[i];
+        bool is_right = is_allowed(k, into, takes_theirs, results[i]);
 
-        if (!is_allowed(k, into, takes_theirs, results[i]))
+        /* Main's servers know this branch only from the bucket. */
+        if (!is_right && world.set_back_at >= s->began)
+            return false;
+        if (!is_right)
             sim_fail(
                 "bad-merge",
                 "%s into %s left %s%u at %u; the base was %u, ours %u, theirs %u, and "

@@ -192,6 +192,12 @@ collect_garbage(void)
     uint64_t began = sim_now();
     const struct sim_process *p = run_on_store("gc", NULL, NULL);
 
+    /* If main verifies, only a branch can need the object. */
+    while (p->exit_status != 0 && world.is_calm &&
+           run_on_store("verify", "--deep", NULL)->exit_status == 0 &&
+           losses_restore_named(last_output(p)))
+        p = run_on_store("gc", NULL, NULL);
+
     if (p->exit_status != 0 && !trouble_since(TROUBLE_BUCKET, began) &&
         (world.is_calm || strstr(last_output(p), "damaged") != NULL))
         sim_fail("gc", "t4 gc: %s", last_output(p));

@@ -212,7 +212,8 @@ check_agreement(struct server *s)
     if (a != NULL && server_page(s, "/metrics", &page) == 200 &&
         says_it_cannot_serve(s) &&
         (a = ask(&(struct call){.server = s}, "Maintenance/Status", &q)) != NULL &&
-        has_leader == (a->leader != 0) && sim_now() < c.began + 100 * MILLISECOND) {
+        s->process == c.process && has_leader == (a->leader != 0) &&
+        sim_now() < c.began + 100 * MILLISECOND) {
         int64_t ready = metric_in(&page, "t4_ready");
         int64_t leader = metric_in(&page, "etcd_server_has_leader");
 

@@ -254,6 +254,13 @@ store_free_image(struct store_image *image)
     mem_free(image);
 }
 
+void
+store_put_back(struct store_image *image)
+{
+    for (struct object *o = image->objects; o < image->objects + image->n; o++)
+        set_object(o->key, &o->body, o->written_at);
+}
+
 bool
 store_set_back(struct store_image *image)
 {
@@ -262,10 +269,10 @@ store_set_back(struct store_image *image)
 
     for (size_t i = 0; (o = object_below(image->url, i)) != NULL; i++)
         has_changed |= o->written_at > image->taken_at;
-    if (has_changed)
+    if (has_changed) {
         store_lose(image->url);
-    for (o = image->objects; has_changed && o < image->objects + image->n; o++)
-        set_object(o->key, &o->body, o->written_at);
+        store_put_back(image);
+    }
     return has_changed;
 }
 

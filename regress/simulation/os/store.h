@@ -58,6 +58,8 @@ void store_lose(const char *url);
 struct store_image *store_copy(const char *url);
 /* Once for each image.  Objects that it lacks are removed.  False: nothing had changed. */
 bool store_set_back(struct store_image *image);
+/* The same, but it only writes the image's objects, whether or not they have changed. */
+void store_put_back(struct store_image *image);
 void store_free_image(struct store_image *image);
 /* Flips a bit of the object, or cuts it short. */
 void store_damage(const char *url);

@@ -781,11 +781,14 @@ bad_disk_lose_in_outage(struct server *s)
 {
     /* Its guests cannot catch up without the bucket, so for them this disk stays the bad one. */
     static const struct server *wiped;
+    bool is_second = world.has_guests && wiped != NULL && wiped != s;
+    /* A tenant's restarted voters would wait for it without a limit. */
+    bool is_awaited = world.is_fleet && world.waits_forever;
 
     if (!bad_disk_take())
         return;
     server_end(s, SIGKILL);
-    if (sim_percent(40) || (world.has_guests && wiped != NULL && wiped != s)) {
+    if (sim_percent(40) || is_second || is_awaited) {
         remove_engine(s);
     } else {
         wiped = s;
