@@ -940,6 +940,20 @@ confirm_absence(struct branches *b, const struct branch_options *o, const char *
     return error_hint(error, "if this lasts, run t4 store repair");
 }
 
+/* The registry has just listed it, so a missing object does not prove that it has gone (I8). */
+static t4_status
+read_ancestry(struct object_store *branch, const char *name, struct error *error)
+{
+    const struct ancestry *ancestry;
+    t4_status status = object_ancestry(branch, &ancestry, error);
+
+    if (status != T4_E_NOTFOUND)
+        return status;
+    error_set(error, T4_E_UNAVAILABLE, "the store lacks the object %s of the branch %s",
+              INHERITS_KEY, name);
+    return error_hint(error, "if this lasts, run t4 store repair");
+}
+
 t4_status
 branches_open(struct fleet_database *d, struct object_store *database,
               struct object_store **out, struct error *error)
@@ -973,13 +987,9 @@ branches_open(struct fleet_database *d, struct object_store *database,
         return error_hint(error, "use that branch; t4 branch list shows it");
     }
     /* A follower may need nothing else from the store, but Describe needs its name. */
-    if (f->options.node.clustered) {
-        const struct ancestry *ancestry;
-
-        if (object_ancestry(*out, &ancestry, error) != T4_OK) {
-            object_close(*out);
-            return error->status;
-        }
+    if (f->options.node.clustered && read_ancestry(*out, name, error) != T4_OK) {
+        object_close(*out);
+        return error->status;
     }
     mutex_lock(&b->lock);
     *lookups_of(b, d->name) -= is_charged ? LOOKUP_NS : 0;
