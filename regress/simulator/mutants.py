@@ -229,8 +229,12 @@ SERVER_MUTANTS = {
     "upload-counts-during-loss": [("src/node/publication.c", "if (waits_for_repair(p, r))", "if (false)")],
     "missed-segment-spoils-restore": [("src/data/history/find.c", "if ((slot >= known_end", "if (true || (true")],
     "missed-registry-denies-branch": [("src/fleet/branches.c", "if (folder.id == 0)", "if (true)")],
+    "missed-ancestry-denies-branch": [("src/fleet/branches.c", "read_ancestry(*out, name, error)",
+                                       "object_ancestry(*out, &(const struct ancestry *){0}, error)")],
     "reseeded-voter-needs-store": [("src/log/leadership/clustered.c", "l->options.wants_majority && strncmp", "false && strncmp")],
     "voter-hands-over-after-upload": [("src/node/member_step.c", "c->by_votes && metric_get", "false && metric_get")],
+    "stalled-voters-look-healthy": [("src/node/member.c", "cluster_lacks_voters(c)", "false")],
+    "disk-before-restore-cannot-vote": [("src/node/member.c", "return theirs >= m->own.generation;", ";")],
     # These have the names of the variants in contrib/models.
     "LONE": [MUTANTS["take-the-lock-from-voters"]],
     "UNMARKED": [("votes.c", "c->voters.is_open && !votes_are_over(&c->lock, c->voters.epoch)", "c->voters.index != 0"),
@@ -251,6 +255,8 @@ WISHES = {
     **dict.fromkeys(["UNMARKED", "NOCLOSE", "CLOSED", "READS"], VOTERS + "switch,restore,torn-switch"),
     "NOPRE": "--majority=1 --servers=5 --rate=2 --only=switch,lagging-switch",
     **dict.fromkeys(["BELIEVE", "EARLY"], VOTERS + "forgetful-voter"),
+    "stalled-voters-look-healthy": VOTERS + "stalled-voters",
+    "disk-before-restore-cannot-vote": "--majority=1 --servers=3 --rate=2 --only=restore,image,old-disk",
     "voter-hands-over-after-upload": VOTERS + "lasting-outage",
     "reseeded-voter-needs-store": VOTERS + "emptied-bucket,lasting-outage",
     **dict.fromkeys(["flipped-bit-hides-system-record", "flipped-key-loses-write", "damaged-index-page", "damaged-journal",
@@ -282,6 +288,7 @@ WISHES = {
     "old-lock-makes-two-leaders": "--servers=1 --rate=2 --only=released-lock",
     "old-manifest-looks-healthy": "--servers=1 --rate=2 --only=old-lock",
     "missed-segment-spoils-restore": "--servers=1 --rate=5 --only=missed-objects,restore,read-past",
+    "missed-ancestry-denies-branch": "--servers=2 --rate=5 --guests=1 --only=missed-objects",
     "missed-registry-denies-branch": "--servers=1 --rate=5 --guests=1 --only=missed-objects",
 }
 

@@ -110,6 +110,22 @@ def running_cluster(cluster, where):
     assert state(cluster.settle()[0]) == before == state(from_store_alone(cluster))
 
 
+def handover(cluster):
+    """the leader may hand over as soon as the new lock exists"""
+    old, new, _ = servers = cluster.start(3)
+    move = api.MoveLeaderRequest(targetID=new.id())
+    old.client.put(b"before")
+    wipe(cluster.store.path)
+    old.store.control("hold-answer put leader-lock")
+    with concurrent.futures.ThreadPoolExecutor(1) as background:
+        command = background.submit(reseed, endpoints(servers))
+        wait_for("the lock", lambda: os.path.exists(cluster.store.path + "/leader-lock"))
+        retry(old.client.call, "Maintenance/MoveLeader", move)
+        old.store.control()
+        command.result()
+    assert state(new) == state(from_store_alone(cluster))
+
+
 def dead_leader(cluster, disk):
     """followers re-seed after their leader has died, and jump unless they get its disk"""
     leader, *others = cluster.start(3)
@@ -442,7 +458,7 @@ CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader,
 if os.environ.get("T4_RESEED") == "all":
     CASES += [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
               (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
-              (dead_follower,), (damaged_engine,), (branch_server,), (with_repairs,), (sealed_remains,),
+              (handover,), (dead_follower,), (damaged_engine,), (branch_server,), (with_repairs,), (sealed_remains,),
               (interrupted, "stopped"), (fleet, "running", "same", "cluster"), (fleet, "running", "same", "alone"),
               (fleet, "stopped", "new", "cluster"), (fleet, "stopped", "same", "alone"), (returning_fleet,), (hidden_object,),
               (read_branches, "running"), (read_branches, "stopped")]

@@ -215,6 +215,25 @@ hung_disk(void)
     return run_unwell(hang);
 }
 
+/* Of three voters, the leader then hears a majority, but cannot commit. */
+static void
+hang_beside_silent_voter(struct server *s, struct disk_health *h)
+{
+    const struct server *silent = server_any();
+
+    sim_note("%s: syncs hang, and %s is cut off", s->machine->name, silent->name);
+    h->syncs_hang = true;
+    network_cut(silent, ~0u, CUT_BOTH, 1);
+    nap(5000, 25000);
+    network_cut(silent, ~0u, CUT_BOTH, -1);
+}
+
+static bool
+stalled_voters(void)
+{
+    return world.may_have_votes && run_unwell(hang_beside_silent_voter);
+}
+
 static bool
 full_disk(void)
 {
@@ -869,6 +888,7 @@ const struct action disk_faults[] = {
     {"image", 2, image_for_later},
     {"old-disk", 4, old_disk},
     {"forgetful-voter", 3, forgetful_voter},
+    {"stalled-voters", 1, stalled_voters},
     {"old-log", 3, old_log},
     {"cloned-disk", 3, cloned_disk},
     {"moved-disk", 2, moved_disk},

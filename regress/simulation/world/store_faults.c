@@ -120,7 +120,8 @@ store_miss_objects(void)
     struct store_fault f = {.missed = SIM_PICK(unsigned, 30, 100, 100)};
 
     f.part = SIM_PICK(const char *, "manifest/latest", "leader-lock", "/cluster",
-                      "branches/latest", "wal/", "log/0", "sst/", "run/", "checkpoint/");
+                      "branches/latest", "/inherits", "wal/", "log/0", "sst/", "run/",
+                      "checkpoint/");
     f.hides = f.missed == 100 && sim_percent(60);
     if (sim_percent(30))
         f.machine = server_victim()->machine;
