@@ -106,6 +106,8 @@ times = [float(time) for time in re.findall(r"^ *(\d+\.\d{6}) ", replay, re.MULT
 tap.ok(re.search(r"^ *[\d.]+ n1 .* INFO ready ", replay, re.MULTILINE) and times == sorted(times),
        "a replay shows the servers' logs in one timeline")
 tap.equal(replay.splitlines()[-1], first[0], "it ends with the same hash, however much it prints")
+standby = simulate("--standby=1", "--rate=1", "--servers=1", "--count=1", "--only=crash,restore")
+tap.ok(standby.returncode == 0 and "verified puts in a standby" in standby.stdout, "every state of a standby's store is valid", standby.stdout)
 refused = simulate("--only=crash,earthquake")
 tap.ok(refused.returncode == 2 and "earthquake" in refused.stderr, "an unknown fault is refused")
 

@@ -65,14 +65,16 @@ t4_status
 standby_wait_for_copy(struct standby *s, struct error *error)
 {
     struct t4_object_info info = {.size = sizeof info};
-    const char *problem = s->report.problem;
+    struct error why = {0};
+    t4_status status = object_head(s->options.store, slice_str(MANIFEST_KEY),
+                                   s->options.set->lead.timeout_ns, &info, &why);
+    const char *problem = status == T4_E_NOTFOUND ? s->report.problem : why.message;
 
-    if (object_head(s->options.store, slice_str(MANIFEST_KEY),
-                    s->options.set->lead.timeout_ns, &info, error) != T4_E_NOTFOUND)
+    if (status == T4_OK || status == T4_E_CORRUPT) /* a node says more about damage */
         return T4_OK;
     mutex_lock(&s->lock);
     condition_wait_for(&s->changed, &s->lock, WAIT_NS);
-    error_set(error, T4_E_BUSY, "making the first copy of %s%s%s", s->primary,
+    error_set(error, T4_E_BUSY, "waiting for the copy of %s%s%s", s->primary,
               problem[0] != '\0' ? ": " : "", problem);
     mutex_unlock(&s->lock);
     return T4_E_BUSY;

@@ -30,7 +30,7 @@ void standby_free(struct standby *s);
 
 /* For node_options.standby. */
 struct node_standby *standby_for_nodes(struct standby *s);
-/* Waits briefly.  BUSY: the store is known to have no database yet, and *error says why. */
+/* Waits briefly.  BUSY: the store has no database yet or does not answer, and *error says why. */
 t4_status standby_wait_for_copy(struct standby *s, struct error *error);
 
 /* For a command.  The lag is as of now.  NOTFOUND: no copier has run. */

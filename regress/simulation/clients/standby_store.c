@@ -38,12 +38,14 @@ static void
 verify_branches(const char *store, const char *id)
 {
     const char *at = text_of("%s", inspect(WORDS("branch", "list", "--json", store)));
-    char name[64], own_id[17];
+    char name[64], own_id[17], state[16];
 
     for (; (at = strstr(at, "{\"name\":")) != NULL; at++)
-        if (sscanf(at, "{\"name\":\"%63[^\"]\",\"parent\":\"%*[^\"]\",\"id\":\"%16s",
-                   name, own_id) == 2 &&
-            (id == NULL || strstr(id, own_id) != NULL)) {
+        if (sscanf(at,
+                   "{\"name\":\"%63[^\"]\",\"parent\":\"%*[^\"]\",\"id\":\"%16s"
+                   "\",\"state\":\"%15[a-z]",
+                   name, own_id, state) == 3 &&
+            strcmp(state, "removed") != 0 && (id == NULL || strstr(id, own_id) != NULL)) {
             inspect(WORDS("verify", "--deep", store, text_of("--branch=%s", name)));
             sim_count("verified states of a standby's branch");
         }

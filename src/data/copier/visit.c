@@ -103,6 +103,9 @@ mirror_lock(struct visit *v, bool is_complete)
         next.term = b->image.manifest.term;
     if (!is_complete)
         next.released_index = b->mirrored.released_index;
+    /* Only under a standby's mark may slots overtake each other. */
+    if (!is_complete && next.move == MOVE_PROMOTED && b->mirrored.move != MOVE_PROMOTED)
+        next.move = MOVE_PROMOTING;
     if (next.term == b->mirrored.term && next.move == b->mirrored.move &&
         next.data_format == b->mirrored.data_format &&
         next.released_index == b->mirrored.released_index)
