@@ -1,5 +1,6 @@
 /*
- * store_moved_fuzz.c - damages the file store-moved, and follows the addresses in it.
+ * store_moved_fuzz.c - damages the file store-moved, and follows the addresses in it.  It also
+ * damages the state of an online move.
  *
  *   store_moved_fuzz [rounds [seed]]
  *
@@ -7,6 +8,7 @@
  */
 #include "damage.h"
 #include "format/text.h"
+#include "format/transit.h"
 #include "must.h"
 #include "reseed/donor_int.h"
 
@@ -27,6 +29,22 @@ follow(const struct moved *m)
     mem_free(url);
 }
 
+static void
+damage_transit(void)
+{
+    struct transit t = {.counter = 1, .phase = (uint32_t)chance(6), .to = "x://a"};
+    struct buffer good = {0}, text;
+
+    transit_encode(&good, &t);
+    text = damage(slice_of(good.data, good.len - strlen("crc 01234567\n")));
+    text_end(&text);
+    if (transit_decode(buffer_slice(&text), &t) == T4_OK)
+        MUST(t.counter > 0 && t.phase <= TRANSIT_MOVED &&
+             memchr(t.to, '\0', sizeof t.to) != NULL);
+    buffer_free(&good);
+    buffer_free(&text);
+}
+
 /* Returns how many files were accepted. */
 static unsigned long
 store_moved_fuzz(unsigned long rounds, uint64_t seed)
@@ -40,6 +58,7 @@ store_moved_fuzz(unsigned long rounds, uint64_t seed)
         struct buffer text, file;
         struct moved m;
 
+        damage_transit();
         buffer_clear(&lines);
         text_begin(&lines, "t4-store-moved", 1);
         buffer_printf(&lines, "first seal+x://a/b/catalog?c\nfrom x://a/b\nto x://%0*d\n",

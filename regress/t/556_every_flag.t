@@ -101,6 +101,7 @@ ELSEWHERE = {
     **{"store repair --" + word: "415_repair_command.t" for word in ("accept-loss", "data-format", "database-key-dir")},
     "store repair --from-copy": "417_standby.t", "store repair --standby-plugin-option": "417_standby.t",
     "store repair --leadership-lease": "../lib/buckettest.py", "store repair --tmp": None,  # only for a huge catalog
+    "store move --online": "412_online_move.t",
     "store reseed --accept-loss": "411_store_reseed.t", "gc --retire": "324_store_trouble.t",
     "store keys --reseal": "840_seal.t", "verify --parallel": "420_verify.t",
     "user add --interactive": "562_auth_commands.t", "user passwd --interactive": "562_auth_commands.t",

@@ -321,6 +321,8 @@ static const struct {
     {"skip-hash-check", "true", {"maybe"}},
     {"bump-revision", NULL, {"-1", "x"}}, /* needs other flags */
     {"mark-compacted", NULL, {"maybe"}},
+    {"next-object-store", NULL, {"", "bucket", "s3://without/own-store"}},
+    {"next-plugin-option", "s3.region=eu-west-1", {"", "region=x", "s3.region"}},
     {"standby-of", NULL, {"", "bucket", "s3://without/own-store"}},
     {"standby-plugin-option", "s3.region=eu-west-1", {"", "region=x", "s3.region"}},
     {"standby-interval", "5s", {"0", "2m"}},

@@ -9,6 +9,7 @@
 #include "catalog/catalog_int.h"
 #include "fleet/crashes.h"
 #include "format/entry.h"
+#include "log/route/route.h"
 #include "node/cluster.h"
 
 #define REMEMBERED_MS (7 * 24 * INT64_C(3600000)) /* a detach can be repeated so long */
@@ -337,7 +338,17 @@ attach_database(struct work *w)
     struct record r = {0}, there = {0};
     t4_status status = create_record(w, w->in.attach->database, 1, &r);
     const char *url = w->in.attach->url;
+    struct route_view route;
 
+    /* Its record would come after its objects, so the move could leave them behind. */
+    if (status == T4_OK && route_look(fleet_own_store(c->fleet), &route) &&
+        !route.has_moved) {
+        error_set(&w->error, T4_E_PRECONDITION,
+                  "the fleet is about to move to another store");
+        status = error_hint(
+            &w->error,
+            "finish t4 store move --online, or restart without --next-object-store");
+    }
     if (status == T4_OK) {
         member_set_text(r.json, "url", url);
         member_set(r.json, "arrived", json_true());

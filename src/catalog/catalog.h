@@ -27,6 +27,8 @@ struct catalog *catalog_open(const struct catalog_options *o);
  * UNAVAILABLE: call it again.
  */
 t4_status catalog_start(struct catalog *c, struct error *error);
+/* After it, local reads see every write that was acknowledged before it. */
+t4_status keys_catch_up(struct catalog *c, struct error *error);
 /* Ends its work soon.  Before fleet_stop().  This and the next accept NULL. */
 void catalog_stop(struct catalog *c);
 /* After the own node has stopped, and before its service and the fleet are freed. */
@@ -44,7 +46,8 @@ struct catalog_place {
     char name[FLEET_NAME_BYTES], url[2 * LOCATION_BYTES], seal_key[256];
     uint64_t id;
     bool is_ready, is_unlisted; /* unlisted: dropped or detached */
-    bool is_outside;            /* its URL does not follow the fleet's */
+    bool is_detached, is_deleted;
+    bool is_outside; /* its URL does not follow the fleet's */
 };
 /* Reads a record without a running catalog.  If only its URL is refused, *out has its name. */
 t4_status catalog_locate(const struct settings *set, const char *fleet_url,

@@ -138,8 +138,6 @@ catalog_now_ms(const struct catalog *c)
 /* --- keys.c: the records in the catalog --------------------------------------------- */
 
 uint64_t catalog_random_id(const struct catalog *c);
-/* After it, local reads see every write that was acknowledged before it. */
-t4_status keys_catch_up(struct catalog *c, struct error *error);
 /* A repeated request may have found a change that only the servers' disks have yet. */
 t4_status keys_await_store(struct work *w);
 /* Gets each key from `first` on with that prefix.  `why` is NULL if the record is valid. */

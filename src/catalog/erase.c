@@ -57,11 +57,7 @@ static t4_status
 note_key(void *arg, struct t4_slice key, const struct t4_object_info *info)
 {
     struct erasure *e = arg;
-    struct branch_folder folder;
-    size_t skip = branch_folder_parse(key, &folder) && key.len >= BRANCH_FOLDER_BYTES
-                      ? BRANCH_FOLDER_BYTES - 1
-                      : 0;
-    struct t4_slice relative = slice_of(key.data + skip, key.len - skip);
+    struct t4_slice relative = branch_relative_key(key);
 
     (void)info;
     if (!is_in_layout(relative)) {

@@ -8,6 +8,7 @@
 
 #include "catalog/catalog_int.h"
 #include "format/servers.h"
+#include "log/route/route.h"
 
 #define SEAL "seal+"
 #define URL_BYTES_MAX 900
@@ -281,23 +282,35 @@ place_read_lineage(struct place *p, json_t *record, struct error *error)
 /* --- the owner ---------------------------------------------------------------------- */
 
 /* Below its own prefix a fleet uses a relative name, which also holds in a copy of it. */
-struct t4_slice
-catalog_claim(const char *fleet, const struct object_store *store)
+static struct t4_slice
+claim_at(const char *fleet, struct t4_slice path_below)
 {
     static const char up[] = "../../../../../../../..";
-    struct t4_slice path = place_path(object_url(store)), own = place_path(fleet);
     size_t n = 0;
 
-    for (size_t i = own.len; is_below(path, own) && i < path.len; i++)
-        n += path.data[i] == '/' ? strlen("../") : 0;
+    for (size_t i = 0; i < path_below.len; i++)
+        n += path_below.data[i] == '/' ? strlen("../") : 0;
     return n > 0 && n <= sizeof up ? slice_of(up, n - 1)
                                    : without_query(without_seal(fleet));
 }
 
+struct t4_slice
+catalog_claim(const char *fleet, const struct object_store *store)
+{
+    struct t4_slice path = place_path(object_url(store)), own = place_path(fleet);
+    size_t n = is_below(path, own) ? own.len : path.len;
+
+    return claim_at(fleet, slice_of(path.data + n, path.len - n));
+}
+
+/* During an online move, a database may be in another bucket than its catalog. */
 static struct t4_slice
 own_claim(const struct catalog *c, const struct object_store *store)
 {
-    return catalog_claim(fleet_store_url(c->fleet), store);
+    const char *fleet = fleet_store_url(c->fleet);
+    const char *path = route_tenant_path(fleet_own_store(c->fleet), store);
+
+    return path != NULL ? claim_at(fleet, slice_str(path)) : catalog_claim(fleet, store);
 }
 
 t4_status
@@ -313,6 +326,8 @@ catalog_locate(const struct settings *set, const char *fleet_url, struct t4_slic
 
         out->is_ready = r.state == RECORD_READY;
         out->is_unlisted = r.state == RECORD_DROPPED || r.state == RECORD_DETACHED;
+        out->is_detached = r.state == RECORD_DETACHED;
+        out->is_deleted = r.state == RECORD_DELETED;
         out->is_outside = json_object_get(r.json, "url") != NULL;
         snprintf(out->name, sizeof out->name, "%s", r.name);
         snprintf(out->url, sizeof out->url, "%s", url);

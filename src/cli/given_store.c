@@ -118,7 +118,7 @@ given_store_open(const struct invocation *v, const char *url, const char *plugin
         return status;
     status = given_store_refuse_fleet(*out, error);
     if (status == T4_OK)
-        status = branch_select(&o->backends.place, &options, out, error);
+        status = backends_prepare_store(&o->backends, &options, out, error);
     if (status != T4_OK) {
         object_close(*out);
         *out = NULL;

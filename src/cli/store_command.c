@@ -22,14 +22,18 @@
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
+#include "cli/server_task.h"
+#include "cli/unused.h"
+#include "cli/words.h"
 #include "node/node.h"
+#include "reseed/reseed.h"
 #include "server/progress.h"
 #include "server/run.h"
 #include "tools/move/move.h"
 
 struct move_flags {
     const char *to;
-    bool dry_run, abort;
+    bool online, dry_run, abort;
     struct text_list to_option;
 };
 
@@ -274,6 +278,58 @@ move_with_options(struct move *m)
     return status == T4_OK ? EXIT_OK : complain(m->v, &error, EXIT_FAILED);
 }
 
+static void
+print_moved_online(const T4__V1__ReseedResponse *r)
+{
+    printf("%s %s\n", r->is_stored ? "this server already uses" : "all servers now use",
+           r->target);
+    puts("make it their --object-store, and remove --next-object-store; only then delete "
+         "the old store");
+    if (r->detached > 0)
+        printf("detached databases that have stayed in the old store: %" PRIu32 "\n",
+               r->detached);
+}
+
+/* A server does the work, because it has the credentials and the keys of both stores. */
+static int
+ask_for_move(struct client_session *s)
+{
+    const struct move_flags *f = s->v->flags;
+    T4__V1__ReseedRequest q = T4__V1__RESEED_REQUEST__INIT;
+    T4__V1__ReseedResponse *r = NULL;
+    struct server_task task = {0};
+    struct error error = {0};
+    int code;
+
+    for (size_t i = 0; i < s->v->n_settings; i++)
+        command_warn(s->v, "--%s has no effect with --online",
+                     s->v->setting[i].setting->name);
+    s->v->client.database = s->v->client.branch = NULL;
+    if (!client_session_connect(s))
+        return s->status;
+    q.step = f->abort ? STEP(ABORT_MOVE) : STEP(MOVE);
+    q.to = (char *)(uintptr_t)f->to;
+    progress_begin(
+        "store move",
+        "the server goes on; run the same command again to wait for it, or add --abort",
+        NULL);
+    progress_show("waiting for the server");
+    server_task_follow(&task, s->v, s->client, "Move");
+    code = client_ask(s->client, "/t4.v1.Store/Reseed", &q,
+                      &t4__v1__reseed_response__descriptor, CLIENT_FOREVER, &r, &error);
+    progress_end();
+    server_task_free(&task);
+    if (code != 0)
+        return complain(s->v, &error, EXIT_FAILED);
+    if (f->abort)
+        printf("the servers keep their store; the objects in %s can be deleted\n",
+               r->target);
+    else
+        print_moved_online(r);
+    client_free_answer(r);
+    return EXIT_OK;
+}
+
 /* The lock records the URL, so s3://bucket/prefix/ and s3://bucket/prefix must match. */
 static void
 strip_slashes(char *url)
@@ -301,6 +357,15 @@ move(struct invocation *v)
     if (f->dry_run && f->abort)
         return misused(v, "remove one of them",
                        "--dry-run and --abort are mutually exclusive");
+    if (f->dry_run && f->online)
+        return misused(v, "remove one of them",
+                       "--dry-run and --online are mutually exclusive");
+    if (f->online)
+        return client_session_run(v);
+    if (client_flag_typed(v, "endpoints"))
+        return misused(v, "add it, or name the store of a stopped server",
+                       "--endpoints needs --online");
+    warn_of_unused_connection(v);
     m.to = mem_strdup(f->to);
     strip_slashes(m.to);
     if (given_settings(v, m.to, &m.options, &error) != T4_OK) {
@@ -320,25 +385,30 @@ static const struct flag move_flags[] = {
     SHOWN_SETTING("object-store", "URL", "move this store instead"),
     FLAG(move_flags, to, "to", TEXT, "URL",
          "the target: an empty bucket prefix or directory"),
+    SWITCH(move_flags, online, "online",
+           "move the store of running servers, which need --next-object-store"),
     SWITCH(move_flags, dry_run, "dry-run",
            "show what would be copied, and write nothing"),
     SWITCH(move_flags, abort, "abort", "undo an unfinished move"),
     FLAG(move_flags, to_option, "to-plugin-option", LIST, "PLUGIN.NAME=VALUE",
          "a plugin setting for the target, replacing all shared settings of that plugin; "
          "repeat the flag, or use commas in the variable",
-         .variable = "T4_TO_PLUGIN_OPTION"),
+         .variable = "T4_TO_PLUGIN_OPTION", .not_with = "online"),
     FLAGS_END,
 };
 
 static const struct command move_command = {
     .name = "move",
-    .what = "move a stopped server's store to another location",
-    .usage = "--to=URL [--dry-run | --abort] [--FLAG=VALUE]...",
+    .what = "move a store to another location",
+    .usage = "--to=URL [--dry-run | --abort] [--FLAG=VALUE]...\n"
+             "--online --to=URL [--endpoints=SERVER,...] [--abort]",
     .text = "To resume an interrupted move, run the same command again.\n",
     .flags = move_flags,
     .flags_bytes = sizeof(struct move_flags),
-    .takes = TAKES_SETTINGS,
+    .takes = TAKES_CLIENT_FLAGS | TAKES_SETTINGS,
+    .unused = "database command-timeout write-out next-*",
     .run = move,
+    .ask = ask_for_move,
 };
 
 const struct command store_command = {

@@ -8,6 +8,7 @@
 
 #include "fleet/fleet.h"
 
+struct object_store *fleet_own_store(const struct fleet *f);
 /* The fleet's --object-store, or the URL that has replaced it.  That must outlive the fleet. */
 const char *fleet_store_url(const struct fleet *f);
 void fleet_set_store_url(struct fleet *f, const char *url);

@@ -8,6 +8,7 @@
 #include "base/units.h"
 #include "fleet/fleet_int.h"
 #include "format/objects.h"
+#include "log/route/route.h"
 #include "plugin/object/guest.h"
 
 #define KEY_CHECK_NS (3 * SECOND)
@@ -51,12 +52,32 @@ stores_adopt(struct fleet *f, struct object_store *view)
     object_make_guest(host_of(f), view);
 }
 
+struct tenant_key {
+    const struct settings *set;
+    const char *name;
+};
+
+static t4_status
+open_with_key(void *arg, struct object_store *beside, const char *url,
+              struct object_store **out, struct error *error)
+{
+    const struct tenant_key *key = arg;
+
+    return fleet_open_store_beside(beside, key->set, url, key->name, out, error);
+}
+
 t4_status
 stores_open(struct fleet *f, const char *url, const char *seal_key,
             struct object_store **out, struct error *error)
 {
-    return fleet_open_store_beside(f->options.node.store, f->options.set, url, seal_key,
-                                   out, error);
+    return route_open_tenant(f->options.node.store, url, open_with_key,
+                             &(struct tenant_key){f->options.set, seal_key}, out, error);
+}
+
+struct object_store *
+fleet_own_store(const struct fleet *f)
+{
+    return f->options.node.store;
 }
 
 const char *

@@ -43,6 +43,17 @@ branch_folder_parse(struct t4_slice key, struct branch_folder *out)
     return strncmp(text, again, n) == 0;
 }
 
+struct t4_slice
+branch_relative_key(struct t4_slice key)
+{
+    const size_t n = BRANCH_FOLDER_BYTES - 1;
+    struct branch_folder folder;
+
+    return key.len > n && branch_folder_parse(key, &folder)
+               ? slice_of(key.data + n, key.len - n)
+               : key;
+}
+
 static bool
 is_store_key(struct t4_slice key)
 {

@@ -33,6 +33,8 @@ struct branch_folder {
 void branch_folder_key(char key[BRANCH_FOLDER_BYTES], struct branch_folder folder);
 /* True if the key is a folder's name, alone or followed by a slash and more. */
 bool branch_folder_parse(struct t4_slice key, struct branch_folder *out);
+/* Returns the key without the folder of a branch. */
+struct t4_slice branch_relative_key(struct t4_slice key);
 /*
  * A listing of a bucket also shows the stores below its prefix.  Returns the length of such
  * a store's prefix in the key, with its slash, or 0 for a key of our own or of a branch.

@@ -14,8 +14,8 @@
 #include "base/memory.h"
 #include "format/epoch.h"
 #include "format/servers.h"
+#include "log/route/route.h"
 #include "node/cluster.h"
-#include "plugin/object/redirect.h"
 #include "reseed/donor_int.h"
 
 #define GLANCES 5u
@@ -45,19 +45,20 @@ donor_set_store(struct donor *d, struct object_store **slot, struct object_store
     object_close(old);
 }
 
-/* --- the target --------------------------------------------------------------------- */
-
-static bool
-lies_in(const char *inner, const char *outer)
+struct object_store *
+donor_set_view(struct donor *d, enum donor_view slot, struct object_store *store)
 {
-    char *url = url_readdress(inner, outer, outer);
-    bool lies = url != NULL;
-
-    mem_free(url);
-    return lies;
+    if (store != NULL) {
+        store = object_view(store, object_folder(store));
+        object_cancel_alone(store);
+    }
+    donor_set_store(d, &d->view[slot], store);
+    return store;
 }
 
-/* Otherwise lies_in() misjudges it, or the file store-moved cannot hold it. */
+/* --- the target --------------------------------------------------------------------- */
+
+/* Otherwise reseed_lies_in() misjudges it, or the file store-moved cannot hold it. */
 static bool
 is_plain(const char *address)
 {
@@ -93,7 +94,7 @@ check_move(const struct subject *own, struct error *error)
     if (!is_plain(d->to))
         return error_set(error, T4_E_INVALID,
                          "the URL must be plain, without . or .. or control characters");
-    if (lies_in(d->from, d->to) || lies_in(d->to, d->from))
+    if (reseed_lies_in(d->from, d->to) || reseed_lies_in(d->to, d->from))
         return error_set(error, T4_E_INVALID, "one of %s and %s lies inside the other",
                          d->from, d->to);
     if (own->node == NULL)
@@ -152,8 +153,14 @@ choose_target(struct subject *own, struct error *error)
     const char *used =
         own->node != NULL ? object_url(d->options.backends->store) : memory->url;
     char configured[LOCATION_BYTES];
+    struct route_view route;
 
     donor_set_store(d, &d->target, NULL);
+    if (own->node != NULL && route_look(d->options.backends->store, &route) &&
+        route.has_moved) {
+        url = d->options.stores->next_store;
+        d->plugins = d->options.stores->next;
+    }
     if (url == NULL || (own->node != NULL && !node_is_clustered(own->node) &&
                         !node_holds_term(own->node))) {
         error_set(error, T4_E_PRECONDITION, "%s",
@@ -545,6 +552,7 @@ donor_open(const struct donor_options *o, struct donor **out, struct error *erro
     d->plugins = backends_object_options(o->stores);
     d->env = d->plugins.env;
     mutex_init(&d->lock);
+    condition_init(&d->stopped);
     d->own_dir = env_path(o->data_dir, FLEET_CATALOG);
     d->is_fleet = o->fleet != NULL ? o->set->fleet.enabled
                                    : node_directory_look(d->env, d->own_dir, &view,
@@ -571,6 +579,9 @@ donor_close(struct donor *d)
     if (d->lock_file != NULL)
         d->env->close(d->env->state, d->lock_file);
     object_close(d->target);
+    for (size_t i = 0; i < DONOR_VIEWS; i++)
+        object_close(d->view[i]);
+    condition_destroy(&d->stopped);
     mutex_destroy(&d->lock);
     buffer_free(&d->lent);
     mem_free(d->own_dir);

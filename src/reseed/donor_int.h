@@ -11,10 +11,21 @@
 #include "format/voters.h"
 #include "log/objectlog/objectlog.h"
 #include "node/reseed.h"
+#include "plugin/object/redirect.h"
 #include "reseed/reseed.h"
 #include "tools/inspect/inspect.h"
 
 #define GLANCE_NS UINT64_C(5000000000) /* for a store that may be gone */
+
+enum donor_view {
+    VIEW_WATCH,
+    VIEW_OWN,
+    VIEW_ROOT_SOURCE,
+    VIEW_ROOT_TARGET,
+    VIEW_TENANT_SOURCE,
+    VIEW_TENANT_TARGET,
+    DONOR_VIEWS
+};
 
 /* An *address* is the URL of a server's store without wrappers, parameters and folders. */
 struct donor {
@@ -35,6 +46,13 @@ struct donor {
     struct object_store *target; /* [lock to set] of main, or of the catalog */
     struct object_store *tenant; /* [lock to set] during a step */
     _Atomic bool is_stopping;
+
+    /* An online move */
+    struct condition stopped;
+    struct object_store *view[DONOR_VIEWS]; /* [lock to set] */
+    _Atomic uint32_t n_aborts;              /* that wait for their turn */
+    uint64_t answered;                      /* [online_watch()] */
+    bool has_settled;                       /* [online_watch()] */
 };
 
 /* The database of one step. */
@@ -63,6 +81,7 @@ void url_address(const char *url, bool is_catalog, char out[LOCATION_BYTES]);
 char *url_readdress(const char *url, const char *from, const char *to);
 bool url_is_directory(const char *url);
 t4_status moved_record(const struct donor *d, struct error *error);
+t4_status moved_record_online(const struct donor *d, struct error *error);
 /* False: the directory's store has not moved to `to`. */
 bool moved_from(const struct donor *d, const char *to, char from[LOCATION_BYTES]);
 bool moved_lacks_folder(const struct donor *d, const char *url);
@@ -115,11 +134,23 @@ t4_status seed_bury(struct subject *s, struct error *error);
 
 /* list.c */
 void append_response(struct buffer *out, const T4__V1__ReseedResponse *r);
+typedef t4_status list_record_fn(void *arg, struct t4_slice record, struct error *error);
+t4_status list_records(struct subject *own, list_record_fn *fn, void *arg,
+                       struct error *error);
 t4_status list_databases(struct subject *own, struct buffer *out, struct error *error);
 void list_servers(const struct subject *own, struct buffer *out);
 
 /* donor.c: replaces one of the stores that a stop cancels. */
 void donor_set_store(struct donor *d, struct object_store **slot,
                      struct object_store *store);
+/* The same with a new view of `store`, which it returns.  NULL only closes the old one. */
+struct object_store *donor_set_view(struct donor *d, enum donor_view slot,
+                                    struct object_store *store);
+
+/* online.c */
+t4_status online_step(struct donor *d, const T4__V1__ReseedRequest *q, struct buffer *out,
+                      struct error *error);
+/* A turn of the thread that answers a move, on each server with a next store. */
+uint64_t online_watch(void *donor);
 
 #endif

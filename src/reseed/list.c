@@ -32,41 +32,46 @@ append_database(struct buffer *out, T4__V1__ReseedDatabase *database)
     append_response(out, &r);
 }
 
-static void
-append_tenant(const struct donor *d, struct t4_slice record, struct buffer *out)
+struct tenant_list {
+    const struct settings *set;
+    struct buffer *out;
+};
+
+static t4_status
+append_tenant(void *list, struct t4_slice record, struct error *error)
 {
+    const struct tenant_list *l = list;
     T4__V1__ReseedDatabase tenant = T4__V1__RESEED_DATABASE__INIT;
     struct catalog_place place;
 
-    catalog_locate(d->options.set, d->options.set->place.object_store, record, &place,
-                   &(struct error){0});
+    catalog_locate(l->set, l->set->place.object_store, record, &place, error);
     tenant.name = place.name;
     tenant.record = (ProtobufCBinaryData){record.len, (uint8_t *)(uintptr_t)record.data};
     tenant.is_unlisted = place.is_unlisted;
     tenant.is_outside = place.is_outside;
     if (place.is_ready || place.is_unlisted)
-        append_database(out, &tenant);
+        append_database(l->out, &tenant);
+    return T4_OK;
 }
 
-static t4_status
-list_tenants(struct subject *own, struct buffer *out, struct error *error)
+t4_status
+list_records(struct subject *own, list_record_fn *fn, void *arg, struct error *error)
 {
     struct mvcc_walk walk;
     struct t4_slice key;
     struct version v;
     struct copy c;
-    t4_status status = copy_open(own, true, &c, error);
+    t4_status status = copy_open(own, true, &c, error), read = T4_OK;
 
     if (status == T4_OK) {
         mvcc_walk_begin(&walk, c.reader, slice_of(&(const uint8_t){SPACE_KEYS}, 1),
                         (struct t4_slice){0}, (uint64_t)c.base.revision);
-        while ((status = mvcc_walk_next(&walk, &key, &v)) == T4_OK)
-            append_tenant(own->donor, v.value, out);
+        while (status == T4_OK && (read = mvcc_walk_next(&walk, &key, &v)) == T4_OK)
+            status = fn(arg, v.value, error);
         mvcc_walk_end(&walk);
-        status = status == T4_E_NOTFOUND
-                     ? T4_OK
-                     : error_set(error, status, "cannot read the catalog: %s",
-                                 status_text(status));
+        if (read != T4_OK && read != T4_E_NOTFOUND)
+            status =
+                error_set(error, read, "cannot read the catalog: %s", status_text(read));
     }
     copy_close(&c);
     return status;
@@ -132,10 +137,11 @@ list_own_branch(const struct subject *own, struct buffer *out, struct error *err
 t4_status
 list_databases(struct subject *own, struct buffer *out, struct error *error)
 {
-    t4_status status = own->donor->is_fleet ? list_tenants(own, out, error)
-                       : object_folder(own->store).id != 0
-                           ? list_own_branch(own, out, error)
-                           : T4_OK;
+    struct tenant_list list = {own->donor->options.set, out};
+    t4_status status =
+        own->donor->is_fleet ? list_records(own, append_tenant, &list, error)
+        : object_folder(own->store).id != 0 ? list_own_branch(own, out, error)
+                                            : T4_OK;
 
     return status == T4_OK ? list_branches(own->donor, out, error) : status;
 }

@@ -26,14 +26,6 @@ static const struct text_line lines[] = {
 
 /* --- URLs --------------------------------------------------------------------------- */
 
-static const char *
-without_wrappers(const char *url)
-{
-    while (url[strcspn(url, "+:")] == '+')
-        url = strchr(url, '+') + 1;
-    return url;
-}
-
 void
 url_address(const char *url, bool is_catalog, char out[LOCATION_BYTES])
 {
@@ -41,7 +33,7 @@ url_address(const char *url, bool is_catalog, char out[LOCATION_BYTES])
                        : object_url_is_branch(url) ? BRANCH_FOLDER_BYTES - 1
                                                    : 0;
 
-    url = without_wrappers(url);
+    url = object_url_inner(url);
     for (n = strcspn(url, "?"); n > 0 && url[n - 1] == '/';)
         n--;
     snprintf(out, LOCATION_BYTES, "%.*s", (int)(n > folder ? n - folder : n), url);
@@ -50,7 +42,7 @@ url_address(const char *url, bool is_catalog, char out[LOCATION_BYTES])
 char *
 url_readdress(const char *url, const char *from, const char *to)
 {
-    const char *inner = without_wrappers(url);
+    const char *inner = object_url_inner(url);
     size_t n = strlen(from);
     struct buffer out = {0};
 
@@ -59,6 +51,19 @@ url_readdress(const char *url, const char *from, const char *to)
     buffer_printf(&out, "%.*s%s%s", (int)(inner - url), url, to, inner + n);
     buffer_append_u8(&out, 0);
     return (char *)out.data;
+}
+
+bool
+reseed_lies_in(const char *inner, const char *outer)
+{
+    char address[LOCATION_BYTES], *url;
+    bool lies;
+
+    url_address(outer, false, address);
+    url = url_readdress(inner, address, address);
+    lies = url != NULL;
+    mem_free(url);
+    return lies;
 }
 
 bool
@@ -114,6 +119,19 @@ moved_record(const struct donor *d, struct error *error)
         memcpy(m.first, d->from, sizeof m.first);
     memcpy(m.from, d->from, sizeof m.from);
     memcpy(m.to, d->to, sizeof m.to);
+    return env_replace_file(d->env, d->options.data_dir, FILE_NAME, fill, &m, error);
+}
+
+/* The old store has its marks, so there is none to watch. */
+t4_status
+moved_record_online(const struct donor *d, struct error *error)
+{
+    struct moved m;
+
+    if (!d->options.has_followed || !read_file(d->env, d->options.data_dir, &m))
+        url_address(d->options.set->place.object_store, false, m.first);
+    url_address(d->options.stores->next_store, false, m.to);
+    memcpy(m.from, m.to, sizeof m.from);
     return env_replace_file(d->env, d->options.data_dir, FILE_NAME, fill, &m, error);
 }
 

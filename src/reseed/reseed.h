@@ -23,7 +23,9 @@ struct donor_options {
     const struct backends_options *stores;
     const struct backends *backends; /* the engine, and a running server's store */
     const char *data_dir;
-    struct fleet *fleet; /* NULL: the server has stopped */
+    struct fleet *fleet;     /* NULL: the server has stopped */
+    struct catalog *catalog; /* of a running fleet */
+    bool has_followed;       /* the URL in `set` comes from reseed_follow() */
 };
 
 /* Locks the directory of a stopped server.  Close the donor after a failure too. */
@@ -38,6 +40,8 @@ void donor_close(struct donor *d); /* accepts NULL */
 
 /* Returns the URL that has replaced this one for the directory, or NULL.  Free it. */
 char *reseed_follow(struct env *env, const char *data_dir, const char *url);
+/* True if the first URL names the same place as the second, or one below it. */
+bool reseed_lies_in(const char *inner, const char *outer);
 
 struct reseeder;
 /* Answers the own service's requests, and keeps a previous store fenced. */

@@ -21,7 +21,7 @@ struct reseeder {
     struct service_catalog hook;
     struct workers *worker; /* [donor.lock] NULL until the first request */
     _Atomic uint32_t n_requests;
-    struct lazy_thread watch;
+    struct lazy_thread watch, online;
     struct object_store *old, *old_tenant, *new_tenant; /* [donor.lock to set] */
     T4__V1__ReseedResponse *hosted; /* the watch's list of databases, or NULL */
     size_t next_hosted;
@@ -171,17 +171,21 @@ run_step(struct job *job)
     struct error error = {0};
     struct accounts *accounts;
     struct task task;
+    bool is_move = q->step == STEP(MOVE) || q->step == STEP(ABORT_MOVE);
     enum etcd_error result = service_catalog_admit(request, &accounts);
 
     if (r->donor->is_stopping)
         result = ETCD_STOPPED;
-    task_begin(&task, node_tasks(service_node(request->service)), "Reseed");
-    if (result == ETCD_OK && donor_step(r->donor, q, &out, &error) != T4_OK)
+    task_begin(&task, node_tasks(service_node(request->service)),
+               is_move ? "Move" : "Reseed");
+    if (result == ETCD_OK &&
+        (is_move ? online_step : donor_step)(r->donor, q, &out, &error) != T4_OK)
         result = failure_from_error(request->node.failure, failure_code_of(error.status),
                                     &error);
     task_end(&task);
     if (q->step == STEP(SWITCH) && q->name[0] == '\0')
         lazy_wake(&r->watch);
+    r->donor->n_aborts -= q->step == STEP(ABORT_MOVE);
     r->n_requests--;
     service_catalog_answer(request, result, buffer_slice(&out));
     accounts_unref(accounts);
@@ -193,6 +197,7 @@ static void
 submit(void *arg, struct service_request *request)
 {
     struct reseeder *r = arg;
+    const T4__V1__ReseedRequest *q = (const void *)request->database.message;
     enum etcd_error refusal;
 
     mutex_lock(&r->donor->lock);
@@ -203,6 +208,7 @@ submit(void *arg, struct service_request *request)
         struct queued_step *s = mem_alloc(sizeof *s);
 
         *s = (struct queued_step){{.run = run_step}, r, request};
+        r->donor->n_aborts += q->step == STEP(ABORT_MOVE);
         r->n_requests++;
         if (r->worker == NULL)
             r->worker = workers_new("t4-reseed", 1);
@@ -227,6 +233,10 @@ reseeder_start(const struct donor_options *o)
     url_address(object_url(o->backends->store), r->donor->is_fleet, to);
     if (moved_from(r->donor, to, from))
         lazy_wake(&r->watch);
+    lazy_init(&r->online);
+    lazy_start(&r->online, "t4-next-store", online_watch, r->donor);
+    if (o->stores->next_store != NULL)
+        lazy_wake(&r->online);
     return r;
 }
 
@@ -249,8 +259,12 @@ reseeder_stop(struct reseeder *r)
     cancel(r->old);
     cancel(r->old_tenant);
     cancel(r->new_tenant);
+    for (size_t i = 0; i < DONOR_VIEWS; i++)
+        cancel(r->donor->view[i]);
+    condition_broadcast(&r->donor->stopped);
     mutex_unlock(&r->donor->lock);
     lazy_stop(&r->watch);
+    lazy_stop(&r->online);
 }
 
 void
@@ -261,6 +275,7 @@ reseeder_free(struct reseeder *r)
     if (r->worker != NULL)
         workers_free(r->worker);
     lazy_destroy(&r->watch);
+    lazy_destroy(&r->online);
     forget_hosted(r);
     object_close(r->old);
     donor_close(r->donor);

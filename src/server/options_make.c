@@ -350,10 +350,10 @@ check_mirror(struct options_reader *r)
 
 /* Errors never quote a value (I14). */
 static t4_status
-make_other_site(struct options_reader *r)
+make_second_store(struct options_reader *r, const char *flag,
+                  const struct setting_list *list, struct object_options *out)
 {
     struct run_options *o = r->out;
-    const struct setting_list *list = &o->set.standby.plugin_options;
     struct plugin_setting *all =
         mem_alloc((list->n + o->backends.n_store_settings + 1) * sizeof *all);
 
@@ -363,16 +363,52 @@ make_other_site(struct options_reader *r)
              *equals = strchr(name, '=');
 
         if (equals == NULL || name[strcspn(name, ".=")] != '.') {
-            error_set(r->error, T4_E_INVALID,
-                      "--standby-plugin-option: not of the form PLUGIN.NAME=VALUE");
-            return error_hint(r->error,
-                              "for example: --standby-plugin-option=s3.region=eu-west-1");
+            error_set(r->error, T4_E_INVALID, "--%s: not of the form PLUGIN.NAME=VALUE",
+                      flag);
+            return error_hint(r->error, "for example: --%s=s3.region=eu-west-1", flag);
         }
         *equals = '\0';
         all[i] = (struct plugin_setting){name, equals + 1};
     }
-    o->other_site = backends_second_options(&o->backends, all, list->n);
+    *out = backends_second_options(&o->backends, all, list->n);
     return T4_OK;
+}
+
+static t4_status
+make_next_store(struct options_reader *r)
+{
+    struct run_options *o = r->out;
+    const char *next = o->set.next.store, *own = o->set.place.object_store;
+    t4_status st = make_second_store(r, "next-plugin-option", &o->set.next.plugin_options,
+                                     &o->backends.next);
+    struct buffer url = {0};
+
+    if (st != T4_OK || next == NULL)
+        return st;
+    if (!backends_is_url(next) || object_url_is_branch(next))
+        return options_refuse(r, "next-object-store", "is not the URL of a whole store");
+    if (own == NULL && (own = o->backends.other_store) == NULL)
+        return options_refuse(r, "next-object-store", "needs --object-store as well");
+    if (o->set.place.branch_prefix != NULL || object_url_is_branch(own))
+        return options_refuse(r, "next-object-store",
+                              "needs the URL of main, and --branch");
+    if (reseed_lies_in(next, own) || reseed_lies_in(own, next))
+        return options_refuse(r, "next-object-store",
+                              "overlaps --object-store; remove it once the move is done");
+    buffer_printf(&url, "%s%s%c",
+                  object_url_names(own, "seal", 4) && !object_url_names(next, "seal", 4)
+                      ? "seal+"
+                      : "",
+                  next, '\0');
+    o->backends.next_store = options_keep(o, (char *)url.data);
+    return T4_OK;
+}
+
+static t4_status
+make_other_site(struct options_reader *r)
+{
+    return make_second_store(r, "standby-plugin-option",
+                             &r->out->set.standby.plugin_options, &r->out->other_site);
 }
 
 static t4_status
@@ -419,6 +455,7 @@ make_fleet(struct options_reader *r)
         if (!options_is_default(r, for_one_database[i]))
             return options_refuse(r, for_one_database[i],
                                   "is for a single database, not for --fleet");
+    o->backends.is_fleet = true;
     o->own_dir = options_keep(o, env_path(o->set.place.data_dir, FLEET_CATALOG));
     o->backends.place.object_store =
         options_keep(o, catalog_url_below(url, FLEET_CATALOG));
@@ -532,6 +569,8 @@ options_make(struct options_reader *r)
     if (st == T4_OK)
         st = make_standby(r);
     if (st == T4_OK)
+        st = make_next_store(r);
+    if (st == T4_OK)
         st = make_fleet(r);
     if (st == T4_OK)
         st = make_bump(r);
@@ -553,6 +592,25 @@ options_make(struct options_reader *r)
     return T4_OK;
 }
 
+/* The old store may be gone by now. */
+static void
+adopt_next_store(struct run_options *o)
+{
+    struct backends_options *b = &o->backends;
+    size_t bytes = b->next.n_settings * sizeof *b->store_settings;
+
+    o->set.place.object_store = b->place.object_store = b->next_store;
+    if (b->is_fleet)
+        b->place.object_store =
+            options_keep(o, catalog_url_below(b->next_store, FLEET_CATALOG));
+    b->store_settings =
+        memcpy(mem_realloc(b->store_settings, bytes + 1), b->next.settings, bytes);
+    b->n_store_settings = b->next.n_settings;
+    b->next_store = NULL;
+    LOG_WARN("the object store has moved; using --next-object-store", "hint",
+             "make that URL --object-store", NULL);
+}
+
 void
 run_options_follow_store(struct run_options *o)
 {
@@ -565,6 +623,11 @@ run_options_follow_store(struct run_options *o)
             return;
         mem_free(o->followed[i]);
         *urls[i] = o->followed[i] = url;
+    }
+    if (o->backends.next_store != NULL &&
+        reseed_lies_in(o->backends.next_store, o->set.place.object_store)) {
+        adopt_next_store(o);
+        return;
     }
     LOG_WARN("the object store was re-seeded elsewhere; using the new one", "hint",
              "set --object-store to the URL in the data directory's file store-moved",

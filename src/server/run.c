@@ -868,7 +868,8 @@ open_fleet(struct server *s)
     s->addresses = addresses_new(o, s->fleet, s->listen, s->tls);
     s->catalog = fleet_open_catalog(o, s->fleet);
     s->reseeder = reseeder_start(&(struct donor_options){
-        &o->set, &o->backends, &s->backends, o->set.place.data_dir, s->fleet});
+        &o->set, &o->backends, &s->backends, o->set.place.data_dir, s->fleet, s->catalog,
+        o->followed[0] != NULL});
     http_set_fleet(s->http, s->fleet);
 }
 

@@ -54,6 +54,7 @@ struct copier_object {
     uint64_t bytes;               /* what the source should have */
     uint64_t cluster_id, lineage; /* of its database */
     bool is_at_target;            /* so it is compared */
+    struct sync_entry *entry;     /* NULL, except in sync.c */
 };
 /* Checks as much as its kind allows. */
 bool copier_object_is_good(const struct copier_object *o, struct t4_slice body);
@@ -67,6 +68,9 @@ t4_status copier_wait(struct copier *c, t4_status status, struct error *error);
 
 t4_status copier_get(struct copier *c, struct object_store *s, struct t4_slice key,
                      uint64_t limit, struct buffer *out, struct error *error);
+t4_status copier_get_tagged(struct copier *c, struct object_store *s, struct t4_slice key,
+                            uint64_t limit, struct buffer *out,
+                            struct t4_object_info *info, struct error *error);
 /* Creates it at the target, or compares it if it is `there`.  PRECONDITION: the bytes differ. */
 t4_status copier_create(struct copier *c, struct t4_slice key, struct t4_slice body,
                         bool there, struct error *error);

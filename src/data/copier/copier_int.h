@@ -60,6 +60,10 @@ t4_status copier_get_version(struct copier *c, struct t4_slice key, struct buffe
 t4_status copier_swap(struct copier *c, struct t4_slice key, struct t4_slice body,
                       struct t4_object_info *version, struct error *error);
 
+/* sync.c */
+t4_status sync_copy(struct copier *c, struct copier_object o, struct buffer *body,
+                    struct error *error);
+
 /* known.c: what the target has. */
 enum presence known_get(struct copier *c, struct t4_slice key);
 void known_raise(struct copier *c, struct t4_slice key, enum presence to);

@@ -22,6 +22,8 @@ copy(struct copier *c, struct copy_task *t, struct error *error)
     const struct copier_object *o = &t->object;
     t4_status status = T4_OK;
 
+    if (o->entry != NULL)
+        return sync_copy(c, *o, &t->body, error);
     if (t->body.len == 0 && (status = copier_get(c, c->options.source, o->key, o->bytes,
                                                  &t->body, error)) == T4_OK)
         status = copier_check(c, o, buffer_slice(&t->body), error);

@@ -46,9 +46,10 @@ again(struct copier *c, t4_status status, unsigned tries, const struct error *er
     return !stop;
 }
 
-static t4_status
-get(struct copier *c, struct object_store *s, struct t4_slice key, uint64_t limit,
-    struct buffer *out, struct t4_object_info *info, struct error *error)
+t4_status
+copier_get_tagged(struct copier *c, struct object_store *s, struct t4_slice key,
+                  uint64_t limit, struct buffer *out, struct t4_object_info *info,
+                  struct error *error)
 {
     t4_status status;
     unsigned tries = 0;
@@ -66,15 +67,15 @@ t4_status
 copier_get(struct copier *c, struct object_store *s, struct t4_slice key, uint64_t limit,
            struct buffer *out, struct error *error)
 {
-    return get(c, s, key, limit, out, &(struct t4_object_info){0}, error);
+    return copier_get_tagged(c, s, key, limit, out, &(struct t4_object_info){0}, error);
 }
 
 t4_status
 copier_get_version(struct copier *c, struct t4_slice key, struct buffer *out,
                    struct t4_object_info *version, struct error *error)
 {
-    t4_status status =
-        get(c, c->options.target, key, COPIER_OBJECT_MAX, out, version, error);
+    t4_status status = copier_get_tagged(c, c->options.target, key, COPIER_OBJECT_MAX,
+                                         out, version, error);
 
     if (status != T4_E_NOTFOUND && status != T4_E_CORRUPT)
         return status;
@@ -88,8 +89,8 @@ compare(struct copier *c, struct t4_slice key, struct t4_slice body,
         struct t4_object_info *version, struct error *error)
 {
     struct buffer other = {0};
-    t4_status status =
-        get(c, c->options.target, key, COPIER_OBJECT_MAX, &other, version, error);
+    t4_status status = copier_get_tagged(c, c->options.target, key, COPIER_OBJECT_MAX,
+                                         &other, version, error);
 
     if (status == T4_E_CORRUPT ||
         (status == T4_OK && !slice_equal(buffer_slice(&other), body)))

@@ -412,6 +412,11 @@ store_check(struct leadership *l, struct error *error)
         k->timeout_ns *= 2;
     if (manifest.verdict == INTACT && prefix_give_way(l, error) != T4_OK)
         return error->status;
+    /* After an online move, a voter must still be able to start without the store. */
+    if (manifest.verdict == INTACT && k->findings == 0 && !l->options.built_in &&
+        strncmp(l->stored.url, object_url(l->options.store), sizeof l->stored.url - 1) !=
+            0)
+        acquire_note_counters(l, NULL);
     return judge(l, &lock, &manifest, error);
 }
 

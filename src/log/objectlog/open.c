@@ -10,6 +10,7 @@
  */
 #include "base/env/pages.h"
 #include "base/memory.h"
+#include "format/transit.h"
 #include "log/objectlog/objectlog_int.h"
 
 t4_status
@@ -171,6 +172,9 @@ objectlog_refuse_lock(const struct lock_object *lock, const char *url,
         return error_hint(error, "start with --object-store=%s", lock->moved);
     }
     error_set(error, T4_E_INVALID, "the store %s is being moved to %s", url, lock->moved);
+    if (transit_has_mark(lock))
+        return error_hint(error, "add --next-object-store with that URL; t4 store move "
+                                 "--online finishes or aborts the move");
     return error_hint(error,
                       "repeat the command t4 store move to finish it, or run it with "
                       "--abort to undo it");

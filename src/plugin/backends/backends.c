@@ -9,6 +9,7 @@
 
 #include "base/memory.h"
 #include "data/branch/branch.h"
+#include "log/route/route.h"
 #include "plugin/backends/built_in_store.h"
 #include "plugin/object/place.h"
 
@@ -134,6 +135,18 @@ open_built_in(struct backends *b, const struct backends_options *o,
 }
 
 t4_status
+backends_prepare_store(const struct backends_options *o,
+                       const struct object_options *options, struct object_store **store,
+                       struct error *error)
+{
+    t4_status st = o->next_store != NULL
+                       ? route_open(*store, o->next_store, o->is_fleet, &o->next, error)
+                       : T4_OK;
+
+    return st == T4_OK ? branch_select(&o->place, options, store, error) : st;
+}
+
+t4_status
 backends_open_store(struct backends *b, const struct backends_options *o,
                     struct error *error)
 {
@@ -152,7 +165,7 @@ backends_open_store(struct backends *b, const struct backends_options *o,
         return open_built_in(b, o, &options, error);
     st = object_open(o->place.object_store, &options, &b->store, error);
     if (st == T4_OK)
-        st = branch_select(&o->place, &options, &b->store, error);
+        st = backends_prepare_store(o, &options, &b->store, error);
     if (st == T4_OK)
         object_find_place(b->store, o->place.data_dir);
     return st;

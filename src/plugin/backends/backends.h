@@ -26,6 +26,9 @@ struct backends_options {
     const char *other_site; /* likewise, but it changes nothing about seals */
     bool
         for_command; /* it creates no database, so it may ignore keys that it cannot use */
+    const char *next_store;                 /* of an online move, or NULL */
+    struct object_options next;             /* for that */
+    bool is_fleet;                          /* so `next_store` is above the catalog */
     struct plugin_setting *engine_settings; /* for the engine, such as "map_size" */
     struct plugin_setting *store_settings;  /* for other plugins, such as "s3.region" */
     struct plugin_setting *auth_settings;   /* such as "rbac.bcrypt_cost" */
@@ -76,6 +79,10 @@ t4_status backends_load_formats(struct backends *b, const struct backends_option
 t4_status backends_hash_password(const struct backends_options *o,
                                  struct t4_slice password, struct buffer *hash,
                                  struct error *error);
+/* Prepares a store that the caller has just opened for `next_store`, and selects the branch. */
+t4_status backends_prepare_store(const struct backends_options *o,
+                                 const struct object_options *options,
+                                 struct object_store **store, struct error *error);
 /* Creates the data directory if the store is built in. */
 t4_status backends_open_store(struct backends *b, const struct backends_options *o,
                               struct error *error);

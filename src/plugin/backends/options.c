@@ -101,6 +101,7 @@ backends_options_add(struct backends_options *o, const char *name, const char *v
     size_t n = dot != NULL ? (size_t)(dot - name) : 0;
     bool is_store =
         n > 0 && (object_url_names(url, name, n) ||
+                  (o->next_store != NULL && object_url_names(o->next_store, name, n)) ||
                   (o->other_site != NULL && object_url_names(o->other_site, name, n)) ||
                   (o->other_store != NULL && object_url_names(o->other_store, name, n)));
     bool is_engine = n > 0 && strcmp(engine, "memory") != 0 && strlen(engine) == n &&
@@ -156,6 +157,7 @@ backends_options_make(const struct settings *s, struct backends_options *out,
     const char *why;
 
     out->place = s->place;
+    out->next_store = s->next.store;
     out->other_site = s->standby.source;
     out->auth_plugin = s->auth.plugin != NULL ? s->auth.plugin : "rbac";
     why = make_url(out, "s3", s->s3.bucket, s->s3.prefix);

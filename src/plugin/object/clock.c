@@ -14,10 +14,11 @@
 void
 object_note_date(struct object_store *s, int64_t date_ms, uint64_t sent_ns)
 {
+    const struct object_store *used = object_current(s);
     uint64_t now = env_now_ns(s->env);
 
     if (date_ms <= 0 || date_ms > INT64_MAX / 2 || now - sent_ns > SLOW_NS ||
-        strcmp(s->layers[s->n_layers - 1].scheme, "file") == 0)
+        strcmp(used->layers[used->n_layers - 1].scheme, "file") == 0)
         return;
     s->owner->date_at_boot_ms = date_ms - (int64_t)(now / MILLISECOND);
     s->owner->dated_ns = now;

@@ -47,6 +47,7 @@ object_cancel(struct object_store *s)
 const struct t4_object_ops *
 object_table(const struct object_store *s, struct t4_store **handle)
 {
+    s = object_current(s);
     *handle = s->layers[0].handle;
     return &s->layers[0].ops;
 }
@@ -125,7 +126,7 @@ report(const struct object_store *s, struct error *error, t4_status status,
     error->status = status;
     error_wrap(error, "cannot %s \"%.*s%s\"", what, (int)(key.len < 160 ? key.len : 160),
                (const char *)key.data, key.len > 160 ? "..." : "");
-    return object_blame(error, s->layers[0].scheme);
+    return object_blame(error, object_current(s)->layers[0].scheme);
 }
 
 /* --- bounds ------------------------------------------------------------------------- */
@@ -239,7 +240,7 @@ object_put(struct object_store *s, const struct t4_put *put, uint64_t timeout_ns
            struct t4_object_info *info, struct error *error)
 {
     struct t4_call call = call_of(s, timeout_ns, error);
-    struct layer *l = object_current(s)->layers;
+    struct layer *l = object_first_layer(s);
     uint64_t sent_ns = env_now_ns(s->env);
     struct t4_object_info own;
     struct t4_put placed = *put;
@@ -316,7 +317,7 @@ object_get_now(struct object_store *s, struct t4_slice key, uint64_t offset,
 {
     struct t4_call call = call_of(s, timeout_ns, error);
     struct collector c = {.out = out, .start = out->len, .limit = limit};
-    struct layer *l = object_current(s)->layers;
+    struct layer *l = object_first_layer(s);
     uint64_t sent_ns = env_now_ns(s->env);
     struct t4_object_info own;
     uint64_t expected;
@@ -369,7 +370,7 @@ object_head(struct object_store *s, struct t4_slice key, uint64_t timeout_ns,
             struct t4_object_info *info, struct error *error)
 {
     struct t4_call call = call_of(s, timeout_ns, error);
-    struct layer *l = object_current(s)->layers;
+    struct layer *l = object_first_layer(s);
     uint64_t sent_ns = env_now_ns(s->env);
     struct t4_object_info own;
     char room[VIEW_KEY_BYTES];
@@ -403,7 +404,7 @@ object_remove(struct object_store *s, const struct t4_slice *keys, size_t n,
               uint64_t timeout_ns, struct error *error)
 {
     struct t4_call call = call_of(s, timeout_ns, error);
-    struct layer *l = object_current(s)->layers;
+    struct layer *l = object_first_layer(s);
     char(*room)[VIEW_KEY_BYTES];
     struct t4_slice *placed;
     int turn;
@@ -477,7 +478,7 @@ object_list(struct object_store *s, struct t4_slice prefix, struct t4_slice afte
     struct t4_call call = call_of(s, timeout_ns, error);
     struct listing g = {.hidden = strlen(s->prefix), .left = max, .fn = fn, .arg = arg};
     char prefix_room[VIEW_KEY_BYTES], after_room[VIEW_KEY_BYTES];
-    struct layer *l = object_current(s)->layers;
+    struct layer *l = object_first_layer(s);
     int turn;
     t4_status st = check_key(prefix, true, error);
 

@@ -78,10 +78,14 @@ struct object_store {
     bool shares_disk;                 /* [const] see place.h */
 
     struct object_store *_Atomic successor; /* set once; see redirect.h */
+    struct layer detour;                    /* [const] the owner's, if it has a handle */
+    bool is_direct;                         /* [const] see object_direct() */
 };
 
 /* redirect.c.  Returns the store whose layers and URL stand for those of `s`. */
 struct object_store *object_current(const struct object_store *s);
+/* Returns the layer that gets its calls. */
+struct layer *object_first_layer(const struct object_store *s);
 
 /* clock.c */
 void object_note_date(struct object_store *s, int64_t date_ms, uint64_t sent_ns);

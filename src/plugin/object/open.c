@@ -316,6 +316,8 @@ object_close(struct object_store *s)
     if (s == NULL)
         return 0;
     ahead_free(s);
+    if (s->detour.handle != NULL)
+        s->detour.ops.close(s->detour.handle);
     left = object_close(s->successor);
     guest_free_host(s->guests);
     ancestry_free(&s->ancestry);

@@ -370,6 +370,7 @@ object_probe(struct object_store *s, struct t4_slice prefix, struct error *error
 {
     struct check checks[CHECKS];
     struct buffer name = {0};
+    const struct object_store *probed = object_current(s);
     const char *found;
     bool lacks_threads = false;
     t4_status st = T4_OK;
@@ -391,6 +392,8 @@ object_probe(struct object_store *s, struct t4_slice prefix, struct error *error
         if (error != NULL)
             *error = checks[i].error;
     }
+    if (object_current(s) != probed)
+        return error_set(error, T4_E_UNAVAILABLE, "the store moved during its probe");
     if (st == T4_OK && found != NULL)
         st = refuse(&(struct probe){.store = s, .error = error}, found);
     if (st == T4_OK && lacks_threads) {

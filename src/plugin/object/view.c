@@ -64,6 +64,7 @@ object_view(struct object_store *s, struct branch_folder folder)
     struct object_store *view = object_new(s->env);
 
     view->owner = s->owner;
+    view->is_direct = s->is_direct;
     view->cancel = s->cancel;
     view->host = s->host;
     view->database = s->database;

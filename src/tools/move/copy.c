@@ -1,8 +1,5 @@
 /*
- * copy.c - passes every listed object to the copier.
- *
- * A round would leave out garbage and objects of unknown kinds, but a move ends by comparing
- * both listings.
+ * copy.c - runs one pass of the copier.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -61,25 +58,22 @@ move_create(struct move *m, const char *key, const struct buffer *body,
 }
 
 static t4_status
-queue(void *move, const struct pair *p, struct error *error)
+select_for_move(void *move, struct t4_slice key, struct error *error)
 {
-    struct move *m = move;
-    const struct lock_object *lock = objectlog_lock(m->chain);
-    struct copier_object o = {p->key, p->source_bytes, lock->cluster_id, lock->lineage,
-                              p->at_target};
-
-    if (move_is_special(p->key) || !p->at_source)
-        return T4_OK;
-    if (move_check_object(m, p, error) != T4_OK) /* it began during the move */
-        return error->status;
-    return copier_add(m->copier, &o, error);
+    if (move_is_special(key) || slice_has_prefix(key, slice_str(PROBE_PREFIX)))
+        return T4_E_NOTFOUND;
+    return move_check_object(move, key, error); /* it may have begun during the move */
 }
 
 t4_status
 move_copy(struct move *m, struct error *error)
 {
-    t4_status status = copier_wait(m->copier, move_walk(m, queue, m, error), error);
+    const struct lock_object *lock = objectlog_lock(m->chain);
+    struct copier_sync pass = {lock->cluster_id, lock->lineage, select_for_move,
+                               .arg = m};
+    t4_status status = copier_sync(m->copier, &pass, error);
 
+    copier_sync_free(&pass);
     if (status == T4_OK)
         tell_progress(m);
     return advise(status, error);

@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "format/entry.h"
+#include "format/transit.h"
 #include "log/objectlog/hosted.h"
 #include "tools/move/move_int.h"
 
@@ -106,7 +107,7 @@ move_check_mark(const struct move *m, struct error *error)
 {
     const struct lock_object *lock = lock_of(m);
 
-    if (lock->move > MOVE_DONE)
+    if (lock->move > MOVE_DONE || transit_has_mark(lock))
         return objectlog_refuse_marked(m->chain, error);
     if (lock->move == MOVE_NONE || strcmp(lock->moved, m->location) == 0)
         return T4_OK;
@@ -181,7 +182,9 @@ check_no_branches(const struct move *m, struct error *error)
     if (registry_names(r, names, sizeof names) > 0) {
         error_set(error, T4_E_INVALID, "the store %s has branches: %s", source_url(m),
                   names);
-        return error_hint(error, "unfork them first; t4 restore --into copies a branch");
+        return error_hint(
+            error,
+            "use --online, or unfork them first; t4 restore --into copies a branch");
     }
     error_set(error, T4_E_INVALID, "another command is reading %s", source_url(m));
     return error_hint(error, "wait for it; if it was killed, run t4 gc --drop-holds");
@@ -293,7 +296,7 @@ count(void *arg, const struct pair *p, struct error *error)
     const struct count *c = arg;
     struct move_result *r = c->m->result;
 
-    if (move_check_object(c->m, p, error) != T4_OK)
+    if (p->at_source && move_check_object(c->m, p->key, error) != T4_OK)
         return error->status;
     if (p->at_target && !(c->ours && (p->at_source || move_is_special(p->key)))) {
         error_set(error, T4_E_INVALID, "%s is not empty: it has an object %.*s",
@@ -725,7 +728,7 @@ run(struct move *m, struct error *error)
 {
     t4_status status = move_open_source(m, error);
 
-    if (status == T4_OK && lock_has_votes(lock_of(m)))
+    if (status == T4_OK && lock_has_votes(lock_of(m)) && lock_of(m)->move == MOVE_NONE)
         status = await_voters(m, error);
     if (status == T4_OK)
         status = advance(m, error);

@@ -87,5 +87,8 @@ t4_status move_store(const struct move_options *options, struct move_result *out
  */
 t4_status move_take_back(const struct move_options *options, struct move_result *out,
                          struct error *error);
+/* INVALID: the key belongs to a database below the source's prefix. */
+t4_status move_refuse_nested(const struct object_store *source, struct t4_slice key,
+                             struct error *error);
 
 #endif

@@ -13,7 +13,7 @@
 
 #include "base/env/thread.h"
 #include "base/slice.h"
-#include "data/copier/copier.h"
+#include "data/copier/sync.h"
 #include "format/objects.h"
 #include "log/objectlog/objectlog.h"
 #include "tools/move/move.h"
@@ -55,7 +55,7 @@ typedef t4_status move_pair_fn(void *arg, const struct pair *p, struct error *er
  */
 t4_status move_walk(struct move *m, move_pair_fn *fn, void *arg, struct error *error);
 /* INVALID: the key belongs to a database below the source's prefix, or is a fleet's claim. */
-t4_status move_check_object(struct move *m, const struct pair *p, struct error *error);
+t4_status move_check_object(struct move *m, struct t4_slice key, struct error *error);
 /* Lock, manifest, `cluster` and `moving` are not copied like the other objects. */
 bool move_is_special(struct t4_slice key);
 

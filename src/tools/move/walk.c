@@ -14,32 +14,6 @@
 #include "format/servers.h"
 #include "tools/move/move_int.h"
 
-/*
- * Some stores end a listing early (I8).  The log's slots come last, so we ask for those that
- * would follow: the first fence, the first slot that no archive has, and the next one.
- */
-static t4_status
-check_end(struct move *m, struct t4_slice last, struct error *error)
-{
-    uint64_t slot[] = {0, objectlog_manifest(m->chain)->floor.next_slot, 0};
-    struct buffer body = {0};
-    char key[SLOT_KEY_BYTES];
-    t4_status status = T4_E_NOTFOUND;
-
-    if (slot_key_parse(last, &slot[2]))
-        slot[2]++;
-    for (size_t i = 0; i < sizeof slot / sizeof *slot && status == T4_E_NOTFOUND; i++) {
-        slot_key(key, slot[i]);
-        if (slice_compare(slice_str(key), last) > 0)
-            status = copier_get(m->copier, m->options.source, slice_str(key),
-                                COPIER_OBJECT_MAX, &body, error);
-    }
-    buffer_free(&body);
-    if (status == T4_OK)
-        return object_listing_lacks(m->options.source, key, error);
-    return status == T4_E_NOTFOUND ? T4_OK : status;
-}
-
 t4_status
 move_walk(struct move *m, move_pair_fn *fn, void *arg, struct error *error)
 {
@@ -71,7 +45,8 @@ move_walk(struct move *m, move_pair_fn *fn, void *arg, struct error *error)
     }
     /* Before the mark, a server may still add slots. */
     if (status == T4_OK && objectlog_lock(m->chain)->move == MOVE_BEGUN)
-        status = check_end(m, buffer_slice(&source.key), error);
+        status = copier_check_end(m->copier, buffer_slice(&source.key),
+                                  objectlog_manifest(m->chain)->floor.next_slot, error);
     copier_list_free(&source);
     copier_list_free(&target);
     return status;
@@ -96,18 +71,25 @@ check_unclaimed(struct move *m, struct error *error)
 }
 
 t4_status
-move_check_object(struct move *m, const struct pair *p, struct error *error)
+move_check_object(struct move *m, struct t4_slice key, struct error *error)
 {
-    size_t n = p->at_source ? nested_store_prefix(p->key) : 0;
-
     /* The fleet's record would still name the old place. */
-    if (p->at_source && slice_equal(p->key, slice_str(FLEET_KEY)))
-        return check_unclaimed(m, error);
+    return slice_equal(key, slice_str(FLEET_KEY))
+               ? check_unclaimed(m, error)
+               : move_refuse_nested(m->options.source, key, error);
+}
+
+t4_status
+move_refuse_nested(const struct object_store *source, struct t4_slice key,
+                   struct error *error)
+{
+    size_t n = nested_store_prefix(key);
+
     if (n == 0)
         return T4_OK;
     /* Our mark does not stop that database's servers, so both it and its copy could lead. */
     error_set(error, T4_E_INVALID, "the store %s holds another database below %.*s",
-              object_url(m->options.source), (int)n, (const char *)p->key.data);
+              object_url(source), (int)n, (const char *)key.data);
     return error_hint(error,
                       "move that one to a prefix of its own and delete what it leaves "
                       "behind, or copy this one with t4 restore --into");

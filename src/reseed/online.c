@@ -1,0 +1,445 @@
+/*
+ * online.c - `t4 store move --online`: the order of its steps, and each server's answers.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/env/lazy.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "base/units.h"
+#include "format/servers.h"
+#include "node/cluster.h"
+#include "reseed/online_int.h"
+
+#define ATTEMPTS 10u
+#define LOOK_NS (SECOND / 2)
+#define ANSWER_NS (15 * SECOND)
+#define ANSWER_BYTES 40u
+#define ARRIVED UINT64_C(2) /* the last answer; questions are odd */
+
+typedef t4_status shipment_step(struct shipment *s, struct error *error);
+
+static t4_status
+with_attempts(struct shipment *s, shipment_step *step, struct error *error)
+{
+    t4_status status = step(s, error);
+
+    for (unsigned i = 1; i < ATTEMPTS && status == T4_E_BUSY; i++) {
+        if (s->is_taken) /* ends our freeze */
+            shipment_take(s, &(struct error){0});
+        if ((status = online_pause(s->online, LOOK_NS, error)) == T4_OK)
+            status = step(s, error);
+    }
+    return status;
+}
+
+/* --- the servers -------------------------------------------------------------------- */
+
+static struct t4_slice
+hex_after(char room[ANSWER_BYTES], const char *prefix, uint64_t n)
+{
+    snprintf(room, ANSWER_BYTES, "%s%016" PRIx64, prefix, n);
+    return slice_str(room);
+}
+
+/* From now on this server needs the old store no more, even after a restart. */
+static t4_status
+settle_in(struct donor *d, struct object_store *target, struct error *error)
+{
+    const char *url = d->options.stores->next_store;
+    const struct t4_slice claim = slice_str(MOVING_KEY);
+
+    if (d->has_settled)
+        return T4_OK;
+    fleet_set_store_url(d->options.fleet, url);
+    /* The run that has decided may have died before it removed its claim. */
+    if (object_remove(donor_set_view(d, VIEW_WATCH, target), &claim, 1, GLANCE_NS,
+                      error) != T4_OK ||
+        moved_record_online(d, error) != T4_OK)
+        return error->status;
+    d->has_settled = true;
+    LOG_INFO("the object store has moved", "store",
+             object_url(d->options.backends->store), "hint",
+             "make it --object-store, and remove --next-object-store", NULL);
+    return T4_OK;
+}
+
+uint64_t
+online_watch(void *donor)
+{
+    struct donor *d = donor;
+    struct object_store *own = donor_set_view(d, VIEW_WATCH, d->options.backends->store);
+    struct t4_put put = {.size = sizeof put};
+    char key[ANSWER_BYTES], body[ANSWER_BYTES];
+    struct node_directory_view id;
+    struct t4_object_info info;
+    struct route_view route;
+    struct error error = {0};
+    uint64_t answer;
+
+    object_head(own, slice_str(LOCK_KEY), GLANCE_NS, &info, NULL); /* updates the route */
+    route_look(own, &route);
+    answer = route.has_moved ? ARRIVED : route.question;
+    if (answer == d->answered || answer == 0)
+        return LOOK_NS;
+    if ((!route.has_moved || settle_in(d, route.target, &error) == T4_OK) &&
+        node_directory_look(d->env, d->own_dir, &id, &error) == T4_OK) {
+        put.key = hex_after(key, TRANSIT_KEY "-", id.member_id);
+        put.body = hex_after(body, "", answer);
+        if (object_put(donor_set_view(d, VIEW_WATCH, route.target), &put, GLANCE_NS, NULL,
+                       &error) == T4_OK) {
+            d->answered = answer;
+            return route.has_moved ? UNTIL_WOKEN : LOOK_NS;
+        }
+    }
+    if (error.status == T4_E_BUSY || d->is_stopping)
+        return LOOK_NS;
+    LOG_WARN("cannot take part in the move of the object store; retrying", "reason",
+             error.message, NULL);
+    return GLANCE_NS;
+}
+
+/* The store's list, because our copy may lack a server that has just joined. */
+static t4_status
+read_movers(struct online *o, struct server_list *list, struct error *error)
+{
+    struct buffer text = {0};
+    t4_status status;
+
+    if (!node_is_clustered(o->own.node)) {
+        list->n = 1;
+        list->server[0] = (struct listed_server){.id = o->own.identity.member_id};
+        return node_holds_term(o->own.node)
+                   ? T4_OK
+                   : error_set(error, T4_E_PRECONDITION, "this server does not lead");
+    }
+    status = copier_get(o->root->copier, o->own.store, slice_str(SERVERS_KEY),
+                        SERVERS_TEXT_MAX, &text, error);
+    if (status == T4_OK && (status = servers_decode(buffer_slice(&text), list)) != T4_OK)
+        error_set(error, status, "the object " SERVERS_KEY " is damaged");
+    buffer_free(&text);
+    return status;
+}
+
+static t4_status
+await_answers(struct online *o, uint64_t wanted, struct error *error)
+{
+    uint64_t until_ns = env_now_ns(o->donor->env) + ANSWER_NS;
+    char key[ANSWER_BYTES], body[ANSWER_BYTES];
+    struct buffer text = {0};
+    struct server_list list;
+    t4_status status = read_movers(o, &list, error);
+
+    task_step(o->task, "waiting for all servers to answer", TASK_UNCOUNTED, 0);
+    for (uint32_t i = 0; status == T4_OK && i < list.n;) {
+        if (copier_get(o->root->copier, o->root->target,
+                       hex_after(key, TRANSIT_KEY "-", list.server[i].id), ANSWER_BYTES,
+                       &text, error) == T4_OK &&
+            slice_equal(buffer_slice(&text), hex_after(body, "", wanted))) {
+            i++;
+        } else if (env_now_ns(o->donor->env) < until_ns) {
+            status = online_pause(o, LOOK_NS / 4, error);
+        } else {
+            error_set(error, T4_E_PRECONDITION,
+                      "the server %s (%" PRIx64 ") has not answered in %s",
+                      list.server[i].name, list.server[i].id, o->root->to);
+            status =
+                error_hint(error, "run it with the same --next-object-store, or remove "
+                                  "it; then repeat the command");
+        }
+    }
+    buffer_free(&text);
+    return status;
+}
+
+static t4_status
+ask_servers(struct shipment *root, struct error *error)
+{
+    struct env *env = root->online->donor->env;
+    struct transit *t = &root->transit;
+    t4_status status;
+
+    env->random(env->state, &t->question, sizeof t->question);
+    t->question |= 1;
+    status = shipment_write(root, TRANSIT_OPEN, error);
+    return status == T4_OK ? await_answers(root->online, t->question, error) : status;
+}
+
+/* --- tenants ------------------------------------------------------------------------ */
+
+static struct shipment *
+tenant_at(const struct online *o, size_t i)
+{
+    return i < o->tenants.len / sizeof(void *)
+               ? ((struct shipment **)(void *)o->tenants.data)[i]
+               : NULL;
+}
+
+static t4_status
+add_shipment(void *online, struct t4_slice record, struct error *error)
+{
+    struct online *o = online;
+    const struct settings *set = o->donor->options.set;
+    struct catalog_place place;
+    struct shipment *s;
+
+    if (catalog_locate(set, set->place.object_store, record, &place, error) ==
+        T4_E_UNSUPPORTED)
+        return error->status;
+    o->response->detached += place.is_detached;
+    if (place.url[0] == '\0' || place.is_detached || place.is_deleted)
+        return T4_OK;
+    if (place.is_outside) {
+        error_set(error, T4_E_PRECONDITION,
+                  "the database %s lies outside the fleet's prefix", place.name);
+        return error_hint(error,
+                          "detach it, move it by itself, and attach it afterwards");
+    }
+    for (size_t i = 0; (s = tenant_at(o, i)) != NULL; i++)
+        if (s->place.id == place.id && strcmp(s->place.url, place.url) == 0)
+            return T4_OK;
+    s = shipment_new(o);
+    s->place = place;
+    buffer_append(&o->tenants, &s, sizeof(void *));
+    return T4_OK;
+}
+
+/* One that was deleted meanwhile stays in the list, so that its copy goes too. */
+static t4_status
+find_tenants(struct online *o, struct error *error)
+{
+    if (!o->donor->is_fleet)
+        return T4_OK;
+    if (keys_catch_up(o->donor->options.catalog, error) != T4_OK)
+        return error->status = T4_E_BUSY;
+    o->response->detached = 0;
+    return list_records(&o->own, add_shipment, o, error);
+}
+
+/* Leaves the source usable for commands, unless another run is at work. */
+static t4_status
+withdraw(struct shipment *s, struct error *error)
+{
+    t4_status status = shipment_read(s, error);
+
+    if (status != T4_OK || s->transit.counter == 0 || s->transit.phase == TRANSIT_MOVED ||
+        (s->online->run != 0 && s->transit.run != 0 && s->transit.run != s->online->run))
+        return status;
+    s->transit.run = s->transit.question = 0;
+    status = shipment_write(s, TRANSIT_OPEN, error);
+    return status == T4_OK && !s->transit.is_split ? shipment_mark(s, MOVE_NONE, error)
+                                                   : status;
+}
+
+static t4_status
+each_unmoved_tenant(struct online *o, shipment_step *step, const char *verb,
+                    struct error *error)
+{
+    t4_status status = T4_OK;
+    struct shipment *s;
+
+    for (size_t i = 0; status == T4_OK && (s = tenant_at(o, i)) != NULL; i++) {
+        char text[TASK_STEP_BYTES];
+
+        if (s->is_finished)
+            continue;
+        snprintf(text, sizeof text, "%s database %zu of %zu", verb, i + 1,
+                 o->tenants.len / sizeof(void *));
+        task_step(o->task, text, TASK_BYTES, 0);
+        if ((status = shipment_open(s, error)) == T4_OK &&
+            (status = with_attempts(s, step, error)) != T4_OK)
+            withdraw(s, &(struct error){0});
+        shipment_close(s);
+    }
+    return status == T4_E_BUSY ? (error->status = T4_E_PRECONDITION) : status;
+}
+
+/* --- the steps ---------------------------------------------------------------------- */
+
+static bool
+is_pending(const struct shipment *s, t4_status status)
+{
+    return status == T4_OK && s->transit.phase != TRANSIT_MOVED;
+}
+
+static t4_status
+copy_tenant_ahead(struct shipment *s, struct error *error)
+{
+    t4_status status = shipment_take(s, error);
+
+    return is_pending(s, status) ? shipment_copy(s, error) : status;
+}
+
+static t4_status
+switch_tenant(struct shipment *s, struct error *error)
+{
+    t4_status status = shipment_take(s, error);
+
+    if (is_pending(s, status) &&
+        (status = shipment_mark(s, MOVE_BEGUN, error)) == T4_OK &&
+        (status = shipment_copy(s, error)) == T4_OK)
+        status = shipment_switch(s, error);
+    return status == T4_OK ? shipment_finish(s, error) : status;
+}
+
+static t4_status
+copy_all_ahead(struct shipment *root, struct error *error)
+{
+    struct online *o = root->online;
+    t4_status status = shipment_take(root, error);
+
+    if (!is_pending(root, status) ||
+        (status = object_probe(root->target, slice_str(PROBE_PREFIX), error)) != T4_OK ||
+        (status = find_tenants(o, error)) != T4_OK ||
+        (status = ask_servers(root, error)) != T4_OK ||
+        (status = each_unmoved_tenant(o, copy_tenant_ahead, "copying", error)) != T4_OK)
+        return status;
+    task_step(o->task, "copying the store", TASK_BYTES, 0);
+    return shipment_copy(root, error);
+}
+
+/*
+ * A mark would end a server that knows no next store, and keeps one from starting.  So the
+ * answers before it protect the servers, and those after it the data.
+ */
+static t4_status
+shut_others_out(struct shipment *root, struct error *error)
+{
+    t4_status status = shipment_take(root, error);
+
+    if (is_pending(root, status) && (status = ask_servers(root, error)) == T4_OK &&
+        (status = shipment_mark(root, MOVE_BEGUN, error)) == T4_OK)
+        status = ask_servers(root, error);
+    return status;
+}
+
+/* A tenant's record precedes its first write, and that write would reopen the phase. */
+static t4_status
+switch_all_tenants(struct shipment *root, struct error *error)
+{
+    struct online *o = root->online;
+    t4_status status;
+
+    root->transit.is_split = true;
+    if ((status = shipment_write(root, TRANSIT_OPEN, error)) != T4_OK ||
+        (status = find_tenants(o, error)) != T4_OK ||
+        (status = each_unmoved_tenant(o, switch_tenant, "switching", error)) != T4_OK ||
+        (status = shipment_write(root, TRANSIT_CLOSING, error)) != T4_OK ||
+        (status = find_tenants(o, error)) != T4_OK)
+        return status;
+    return each_unmoved_tenant(o, switch_tenant, "switching", error);
+}
+
+static t4_status
+switch_root(struct shipment *root, struct error *error)
+{
+    t4_status status = shipment_take(root, error);
+
+    if (is_pending(root, status) && root->online->donor->is_fleet)
+        status = switch_all_tenants(root, error);
+    task_step(root->online->task, "switching to the new store", TASK_BYTES, 0);
+    if (is_pending(root, status) &&
+        (status = shipment_mark(root, MOVE_BEGUN, error)) == T4_OK &&
+        (status = shipment_copy(root, error)) == T4_OK)
+        status = shipment_switch(root, error);
+    return status == T4_OK ? shipment_finish(root, error) : status;
+}
+
+static t4_status
+move_online(struct online *o, struct error *error)
+{
+    struct env *env = o->donor->env;
+    t4_status status;
+
+    env->random(env->state, &o->run, sizeof o->run);
+    o->run |= 1;
+    if ((status = with_attempts(o->root, copy_all_ahead, error)) != T4_OK ||
+        (status = with_attempts(o->root, shut_others_out, error)) != T4_OK ||
+        (status = with_attempts(o->root, switch_root, error)) != T4_OK) {
+        with_attempts(o->root, withdraw, &(struct error){0});
+        return status;
+    }
+    return await_answers(o, ARRIVED, error) == T4_OK
+               ? T4_OK
+               : error_wrap(error,
+                            "the store has moved, but the old one is still needed");
+}
+
+static t4_status
+refuse_abort(struct error *error)
+{
+    error_set(
+        error, T4_E_PRECONDITION,
+        "the move cannot be undone, because databases may already use the new store");
+    return error_hint(error, "finish it with t4 store move --online");
+}
+
+static t4_status
+abort_online(struct online *o, struct error *error)
+{
+    const struct transit *t = &o->root->transit;
+    t4_status status = with_attempts(o->root, withdraw, error);
+
+    return status == T4_OK && (t->is_split || t->phase == TRANSIT_MOVED)
+               ? refuse_abort(error)
+               : status;
+}
+
+static t4_status
+run_online(struct online *o, bool aborts, struct error *error)
+{
+    struct donor *d = o->donor;
+    t4_status status;
+
+    o->own = (struct subject){.donor = d, .dir = d->own_dir};
+    if ((o->own.node = fleet_borrow_node(d->options.fleet, "", &o->own.use)) == NULL)
+        return error_set(error, T4_E_UNAVAILABLE, "the server is stopping");
+    o->own.store = donor_set_view(d, VIEW_OWN, d->options.backends->store);
+    o->root = shipment_new(o);
+    status = node_directory_look(d->env, d->own_dir, &o->own.identity, error);
+    if (node_options_of(o->own.node)->standby != NULL) {
+        error_set(error, T4_E_PRECONDITION, "this server belongs to a standby");
+        status = error_hint(error, "start a new standby in the other store instead");
+    }
+    if (status == T4_OK && (status = shipment_open(o->root, error)) == T4_OK)
+        status = aborts ? abort_online(o, error) : move_online(o, error);
+    shipment_close(o->root);
+    shipment_free(o->root);
+    for (size_t i = 0; tenant_at(o, i) != NULL; i++)
+        shipment_free(tenant_at(o, i));
+    buffer_free(&o->tenants);
+    fleet_leave(&o->own.use);
+    return status == T4_E_BUSY ? (error->status = T4_E_PRECONDITION) : status;
+}
+
+t4_status
+online_step(struct donor *d, const T4__V1__ReseedRequest *q, struct buffer *out,
+            struct error *error)
+{
+    T4__V1__ReseedResponse r = T4__V1__RESEED_RESPONSE__INIT;
+    struct online o = {.donor = d, .task = task_current(), .response = &r};
+    const char *next = d->options.stores->next_store;
+    char to[LOCATION_BYTES], given[LOCATION_BYTES];
+    t4_status status;
+
+    url_address(q->to, false, to);
+    url_address(next != NULL ? next : object_url(d->options.backends->store),
+                next == NULL && d->is_fleet, given);
+    if (strcmp(to, given) != 0) {
+        error_set(error, T4_E_PRECONDITION, "this server's --next-object-store is %s",
+                  next != NULL ? given : "not set");
+        return error_hint(
+            error, "restart the servers one at a time with --next-object-store=%s", to);
+    }
+    status = next != NULL ? run_online(&o, q->step == STEP(ABORT_MOVE), error)
+             : q->step == STEP(ABORT_MOVE) ? refuse_abort(error)
+                                           : T4_OK;
+    r.target = to;
+    r.is_stored = next == NULL;
+    if (status == T4_OK)
+        append_response(out, &r);
+    return status;
+}

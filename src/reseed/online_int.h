@@ -1,0 +1,65 @@
+/*
+ * online_int.h - what the files of an online move share.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef RESEED_ONLINE_INT_H
+#define RESEED_ONLINE_INT_H
+
+#include "base/env/task.h"
+#include "data/copier/sync.h"
+#include "log/route/route.h"
+#include "reseed/donor_int.h"
+
+/* One run of the move. */
+struct online {
+    struct donor *donor;
+    struct subject own;
+    struct task *task;
+    uint64_t run;
+    struct shipment *root; /* main, or the catalog */
+    struct buffer tenants; /* pointers to their shipments */
+    T4__V1__ReseedResponse *response;
+};
+
+/* A database with its branches.  They change their store at one moment. */
+struct shipment {
+    struct online *online;
+    struct catalog_place place; /* of a tenant */
+    struct copier_sync sync;
+    _Atomic uint64_t floor;     /* of the manifest that was copied last */
+    _Atomic bool has_open_lock; /* a pass has met one without the mark */
+    bool is_taken, is_finished;
+    bool commits_in_store; /* so a freeze holds up clients */
+
+    /* While it is open. */
+    struct object_store *store; /* a tenant's, with its route */
+    struct object_store *source, *target;
+    struct copier *copier;
+    const char *to;
+    struct transit transit;
+    struct t4_object_info version;
+};
+
+/* shipment.c.  Only the root and one tenant are open at a time.  Always close. */
+struct shipment *shipment_new(struct online *o);
+t4_status shipment_open(struct shipment *s, struct error *error);
+void shipment_close(struct shipment *s);
+void shipment_free(struct shipment *s);
+/* Reads s->transit, and stores it with another phase.  BUSY: it has changed meanwhile. */
+t4_status shipment_read(struct shipment *s, struct error *error);
+t4_status shipment_write(struct shipment *s, enum transit_phase phase,
+                         struct error *error);
+/* Claims the target, and makes this run the only one.  The phase is then OPEN or MOVED. */
+t4_status shipment_take(struct shipment *s, struct error *error);
+/* Copies until little is left. */
+t4_status shipment_copy(struct shipment *s, struct error *error);
+/* Edits all locks of the source, as transit_mark() does.  BUSY: one has a holder of its own. */
+t4_status shipment_mark(struct shipment *s, enum move_state mark, struct error *error);
+/* Freezes the marked source, copies the rest, and decides.  BUSY: take it, and try again. */
+t4_status shipment_switch(struct shipment *s, struct error *error);
+t4_status shipment_finish(struct shipment *s, struct error *error);
+/* CANCELLED: the server stops, or an abort waits. */
+t4_status online_pause(const struct online *o, uint64_t ns, struct error *error);
+
+#endif
