@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // Shows what merging a branch would write, and lets the user decide each conflict.
 
-import { offerUndo, skippedNote } from "./actions.js";
+import { offerUndo, skippedNote, writtenAs } from "./actions.js";
 import { get, post } from "./api.js";
 import { diff } from "./diff.js";
 import { fill, h } from "./dom.js";
 import { author, count, when } from "./format.js";
 import { changeBody, plannedBody } from "./objects.js";
-import { PLAN_QUERY, plannedItem } from "./plan.js";
+import { accepting, kubectlTools, PLAN_QUERY, plannedItem, reviewOf } from "./plan.js";
 import { server } from "./session.js";
-import { button, choice, load, toast } from "./ui.js";
+import { button, choice, field, load, toast } from "./ui.js";
 
 function changeItem(c, branch, decision, reread) {
   const side = (name, note, body) => h("div", {}, h("h3", {}, `In ${name}`), h("p.minor", {}, note), body);
@@ -31,7 +31,7 @@ function changeItem(c, branch, decision, reread) {
   return plannedItem(c, reread, c.conflict ? conflict : plannedBody, question);
 }
 
-function review(plan, branch, merge, reread) {
+function review(plan, branch, { merge, reread, print }) {
   if (!plan.items.length) return [h("h2", {}, "There is nothing to merge"), h("p", {}, skippedNote(plan))];
   const sides = [
     ["keep_target", branch.from],
@@ -44,18 +44,16 @@ function review(plan, branch, merge, reread) {
   const progress = h("span.minor");
   let strategy; // for conflicts that the list does not show
   // The revisions make the server merge exactly what the user has reviewed.
-  const mergeButton = button(
-    `Merge into ${branch.from}`,
-    () =>
-      merge({
-        keep_target: keysFor("keep_target"),
-        take_source: keysFor("take_source"),
-        strategy,
-        rev: plan.source_revision,
-        if_rev: plan.target_revision,
-      }),
-    "primary",
-  );
+  const request = () => ({
+    keep_target: keysFor("keep_target"),
+    take_source: keysFor("take_source"),
+    strategy,
+    rev: plan.source_revision,
+    if_rev: plan.target_revision,
+    ...accepting(plan),
+  });
+  const warnings = h("form", {}, reviewOf(plan));
+  const mergeButton = button(`Merge into ${branch.from}`, () => warnings.reportValidity() && merge(request()), "primary");
 
   function showProgress() {
     const open = strategy ? 0 : plan.conflicts - conflicts.length + keysFor(undefined).length;
@@ -86,6 +84,8 @@ function review(plan, branch, merge, reread) {
         ` also changed in ${branch.from}. Decide each one, or keep all from `,
         choice("Keep all from", sides, null, decideAll),
       ),
+    warnings,
+    kubectlTools(plan, (body, query) => print({ ...request(), ...body }, query)),
     h("p.actions.sticky", {}, mergeButton, progress),
     [...conflicts, ...plan.items.filter(c => !c.conflict)].map(c =>
       changeItem(c, branch, decisions.get(c.key), reread),
@@ -94,21 +94,41 @@ function review(plan, branch, merge, reread) {
 }
 
 export function mergeView(branch, path, reload, signal) {
+  const selection = {};
+  const send = (body, query) => post(`${path}:merge`, { ...selection, ...body }, query);
   async function merge(body) {
     // After a refusal the user needs a fresh comparison too.
-    const done = await post(`${path}:merge`, body, { limit: 1, preview: 0 }).finally(reload);
+    const done = await send(body, { limit: 1, preview: 0 }).finally(reload);
     if (!done.revision) return toast(`The merge changed no keys.${skippedNote(done)}`);
-    const message = `Merged ${count(done.count, "key")} into ${branch.from} as revision ${done.revision}.${skippedNote(done)}`;
+    const message = `Merged ${count(done.count, "key")} into ${branch.from} ${writtenAs(done)}.${skippedNote(done)}`;
     // Undo acts on this server's own branch.
-    if (branch.from === server.branch) offerUndo(message, {}, done.revision);
+    if (branch.from === server.branch) offerUndo(message, {}, done.revision, done);
     else toast(message);
   }
-  const el = h("div");
-  load(
-    el,
-    () => get(`${path}/diff`, PLAN_QUERY, signal),
-    plan =>
-      review(plan, branch, merge, (key, query) => get(`${path}/diff`, { ...query, key, rev: plan.source_revision })),
+  function onchange({ target }) {
+    selection[target.name] = target.value.trim() || undefined;
+    compare();
+  }
+  const filters = h(
+    "div.two",
+    {},
+    field("Only this namespace", "namespace", "", { onchange }),
+    field("Only this kind or object", "object", "", { onchange, placeholder: "deployment/web" }),
   );
-  return el;
+  const [top, result] = [h("div"), h("div")];
+  function compare() {
+    const el = h("div"); // a late answer for an earlier selection must not show
+    fill(result, el);
+    load(
+      el,
+      () => get(`${path}/diff`, { ...PLAN_QUERY, ...selection }, signal),
+      plan => {
+        const reread = (key, query) => get(`${path}/diff`, { ...query, key, rev: plan.source_revision });
+        if (plan.kinds && !top.firstChild) fill(top, filters);
+        return review(plan, branch, { merge, reread, print: send });
+      },
+    );
+  }
+  compare();
+  return h("div", {}, top, result);
 }

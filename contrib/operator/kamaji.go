@@ -13,6 +13,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strings"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/log"
@@ -24,6 +25,12 @@ var schemaPrefix = regexp.MustCompile(`^/[^/]+/`)
 func (j *job) followControlPlanes(ctx context.Context, store *unstructured.Unstructured) error {
 	r := j.record
 	users, _, _ := unstructured.NestedStringSlice(store.Object, "status", "usedBy")
+	if len(users) > 0 {
+		// The control planes work without it, and the next pass tries again.
+		if err := j.notePrefixes(ctx); err != nil {
+			log.FromContext(ctx).Error(err, "cannot set the database's etcd_prefix", "database", r.path())
+		}
+	}
 	if slices.Equal(users, r.UsedBy) {
 		return nil
 	}
@@ -34,6 +41,45 @@ func (j *job) followControlPlanes(ctx context.Context, store *unstructured.Unstr
 	}
 	r.UsedBy = users
 	return j.save(ctx, r)
+}
+
+// notePrefixes tells the database where its objects are. Kamaji gives each control plane a role
+// that is named after its prefix. Earlier prefixes stay, because the history has their objects.
+func (j *job) notePrefixes(ctx context.Context) error {
+	f, _, err := j.enterDatabase(ctx)
+	if err != nil {
+		return err
+	}
+	e, err := f.describe(ctx, j.record.Database)
+	if err != nil {
+		return err
+	}
+	s, err := j.enter(f, j.record)
+	if err != nil {
+		return err
+	}
+	var roles struct {
+		Items []struct {
+			Name        string
+			Permissions []struct{ Prefix string }
+		}
+	}
+	if err := s.call(ctx, "GET", "/roles", nil, &roles); err != nil {
+		return err
+	}
+	prefixes := strings.Fields(e.text("etcd_prefix"))
+	known := len(prefixes)
+	for _, role := range roles.Items {
+		prefix := "/" + role.Name
+		isKnown := slices.ContainsFunc(prefixes, func(p string) bool { return strings.Trim(p, "/") == role.Name })
+		if !isKnown && slices.Contains(role.Permissions, struct{ Prefix string }{prefix + "/"}) {
+			prefixes = append(prefixes, prefix)
+		}
+	}
+	if len(prefixes) == known {
+		return nil
+	}
+	return f.call(ctx, "PATCH", "/databases/"+j.record.Database, fields{"etcd_prefix": strings.Join(prefixes, " ")}, nil)
 }
 
 func (j *job) keepControlPlanes(ctx context.Context) error {

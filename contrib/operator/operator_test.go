@@ -412,6 +412,19 @@ func TestKamajiKeepsItsCredentialsUntilItLetsGo(t *testing.T) {
 	}
 }
 
+func TestKamajisPrefixReachesTheDatabase(t *testing.T) {
+	w := newWorld(t)
+	w.apply("shop", "blue", DatabaseSpec{Fleet: "a", KamajiDataStore: true})
+	store := &unstructured.Unstructured{}
+	must(w.read("", "shop.blue", store))
+	must(unstructured.SetNestedStringSlice(store.Object, []string{"shop/red"}, "status", "usedBy"))
+	w.store(store)
+	for range 2 {
+		w.pass("shop", "blue")
+		w.equal("the prefix", w.fleets["a"].databases[blue].text("etcd_prefix"), "/uid")
+	}
+}
+
 func TestRetainedBranchLeavesNothingOnceExpired(t *testing.T) {
 	w := newWorld(t)
 	brief := DatabaseSpec{Branch: Branch{Parent: "blue", ExpiresAfter: "1h"}}

@@ -242,6 +242,8 @@ func (w *world) serve(f *fakeFleet, request *http.Request) (result any, refusal 
 		return fields{"token": "token"}, ""
 	case collection == "fleet":
 		return fields{"databases": len(f.databases)}, ""
+	case collection == "roles":
+		return fields{"items": []fields{{"name": "root"}, {"name": "uid", "permissions": []fields{{"prefix": "/uid/"}}}}}, ""
 	case collection == "revisions":
 		return fields{"items": w.deletions}, ""
 	case collection == "keys":

@@ -133,6 +133,8 @@ kube_decode(const struct kubernetes *k, struct t4_slice key, struct t4_slice val
         *out = read_compaction(&r, value);
     else if (r.is_secret && value.len > 0) /* the host would show the bytes instead */
         tree_fail(&r, "it is a Secret in an unknown encoding");
+    else if (is_object && value.len > 0)
+        tree_fail(&r, "its encoding is unknown");
     else
         r.status = T4_E_NOTFOUND;
     free(inflated);

@@ -166,6 +166,9 @@ t4_status kube_name(void *plugin, struct t4_slice key, struct t4_slice value,
                     struct t4_name *);
 t4_status kube_render(void *plugin, struct t4_call *, const struct t4_row *,
                       uint32_t flags, t4_sink_fn *, void *arg);
+t4_status kube_links(void *plugin, const struct t4_row *, t4_link_fn *, void *arg);
+t4_status kube_export(void *plugin, struct t4_call *, const struct t4_export *,
+                      t4_sink_fn *, void *arg);
 t4_status kube_select(void *plugin, struct t4_call *, const struct t4_selector *,
                       struct t4_selection **, struct t4_slice *key,
                       struct t4_slice *range_end);

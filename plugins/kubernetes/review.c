@@ -12,7 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "kubernetes.h"
+#include "members.h"
 
 #define DEFINITIONS "apiextensions.k8s.io/customresourcedefinitions/"
 #define SERVICES "services/specs/"
@@ -24,20 +24,31 @@
 #define LISTED_BASE 10000
 #define LISTED_PER_ROW 2
 #define NONE SIZE_MAX
-#define SHOWN(s) (int)(s).len, (s).len > 0 ? (const char *)(s).data : ""
 
 /* What we remember about a row. */
 struct object {
     struct kube_key key;
     char uid[UID_BYTES];
     bool is_deleting;
-    bool is_gone; /* its key does not exist now */
-    bool exists;  /* now, with this UID */
+    bool has_leftovers;            /* it is deleted, and some of its objects are not */
+    bool is_in_restored_namespace; /* whose value shows that no deletion had begun */
+    bool is_gone;                  /* its key does not exist now */
+    bool exists;                   /* now, with this UID */
     size_t owners, lost_owners;
     const char *warning_if_gone; /* if it has been deleted; may be NULL */
 };
 
-enum relation { SELF, NAMESPACE, DEFINITION, OWNER, VOLUME, ADDRESS, RELATIONS };
+enum relation {
+    SELF,
+    NAMESPACE,
+    DEFINITION,
+    OWNER,
+    VOLUME,
+    ADDRESS,
+    KEY,
+    CONTENTS,
+    RELATIONS
+};
 
 /* An item of ownerReferences. */
 struct owner {
@@ -52,7 +63,7 @@ struct reference {
     char *key;           /* of that object; NULL: unknown */
     struct owner *owner; /* OWNER */
     size_t owner_row;    /* OWNER: its row, if it comes back too; or NONE */
-    const char *loss;    /* OWNER: what has become of it; NULL: nothing */
+    const char *loss;    /* what has become of it; NULL: nothing */
 };
 
 /* The rows of one cluster. */
@@ -76,30 +87,6 @@ struct review {
 
 /* --- helpers ------------------------------------------------------------------------ */
 
-static const json_t *
-member(const json_t *object, const char *outer, const char *inner)
-{
-    return json_object_get(json_object_get(object, outer), inner);
-}
-
-static const char *
-text_of(const json_t *value)
-{
-    return json_is_string(value) ? json_string_value(value) : "";
-}
-
-static const char *
-text_at(const json_t *object, const char *name)
-{
-    return text_of(json_object_get(object, name));
-}
-
-static bool
-has_text(const json_t *value, const char *text)
-{
-    return strcmp(text_of(value), text) == 0;
-}
-
 static bool
 is_deleting(const json_t *object)
 {
@@ -115,11 +102,12 @@ is_encrypted(const json_t *object)
 static bool
 is_kind(const struct object *o, const char *kind)
 {
-    return o->key.resource != NULL && strcmp(o->key.resource->kind, kind) == 0;
+    return key_is_of(&o->key, kind);
 }
 
-static __attribute__((format(printf, 3, 4))) void
-warn(const struct review *r, size_t row, const char *format, ...)
+/* `danger` is NULL for a mere warning.  An older host has only those. */
+static __attribute__((format(printf, 4, 5))) void
+tell(const struct review *r, size_t row, const char *danger, const char *format, ...)
 {
     char text[TEXT_BYTES];
     va_list args;
@@ -127,8 +115,13 @@ warn(const struct review *r, size_t row, const char *format, ...)
     va_start(args, format);
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    r->host->warn(r->host->arg, r->rows[row].key, text);
+    if (danger != NULL && r->host->size > offsetof(struct t4_review, danger) &&
+        r->host->danger != NULL)
+        r->host->danger(r->host->arg, r->rows[row].key, danger, text);
+    else
+        r->host->warn(r->host->arg, r->rows[row].key, text);
 }
+#define WARN(r, row, ...) tell(r, row, NULL, __VA_ARGS__)
 
 /* Says once that a kind of check is incomplete. */
 static void
@@ -140,10 +133,12 @@ warn_unchecked(struct review *r, size_t row, enum relation relation, t4_status w
         [DEFINITION] = "CustomResourceDefinitions",
         [OWNER] = "owners",
         [VOLUME] = "PersistentVolumes",
-        [ADDRESS] = "Service addresses and node ports"};
+        [ADDRESS] = "Service addresses and node ports",
+        [KEY] = "encryption keys",
+        [CONTENTS] = "the objects that it holds"};
 
     if (!r->is_unchecked[relation])
-        warn(r, row, "%s were not checked, because %s", what[relation],
+        WARN(r, row, "%s were not checked, because %s", what[relation],
              why == T4_E_DENIED        ? "you may not read all of them"
              : why == T4_E_UNSUPPORTED ? "they are encrypted"
              : why == T4_E_NOSPACE     ? "there is too much to read"
@@ -348,7 +343,7 @@ note_value(struct review *r, size_t row, const json_t *value)
         put(r, r->uids, o->uid, json_integer((json_int_t)row));
     o->is_deleting = is_deleting(value);
     if (o->is_deleting)
-        warn(r, row, "its deletion had already begun at that moment, and will continue");
+        WARN(r, row, "its deletion had already begun at that moment, and will continue");
     o->owners = json_array_size(owners);
     for (size_t i = 0; i < o->owners && has_room(r, row, OWNER); i++)
         refer_to_owner(r, row, json_array_get(owners, i));
@@ -369,12 +364,8 @@ note_encrypted(struct review *r, size_t row, const json_t *value, char last[TEXT
              SHOWN(key->plural), text_of(member(value, "encrypted", "provider")),
              name[0] != '\0' ? " " : "", name);
     if (strcmp(text, last) != 0)
-        warn(r, row, "%s", text);
+        WARN(r, row, "%s", text);
     memcpy(last, text, sizeof text);
-    if (is_kind(&r->objects[row], "Namespace"))
-        warn(r, row,
-             "its deletion may have begun before this moment, which encryption hides; if "
-             "objects are missing, name an earlier one");
 }
 
 static void
@@ -416,7 +407,7 @@ note_rows(struct review *r)
         if (row->version > 0)
             note_place(r, i);
         if (status != T4_OK)
-            warn(r, i, "its value cannot be decoded, so it was not checked");
+            WARN(r, i, "its value cannot be decoded, so it was not checked");
         else if (is_encrypted(value))
             note_encrypted(r, i, value, encrypted);
         else if (value != NULL)
@@ -507,7 +498,7 @@ locate_owners(struct review *r)
         else if (status != T4_OK)
             warn_unchecked(r, to->row, OWNER, status);
         else
-            warn(r, to->row,
+            WARN(r, to->row,
                  "the kind of its owner %s %s has no CustomResourceDefinition",
                  to->owner->kind, to->owner->name);
     }
@@ -528,18 +519,18 @@ check_self(struct review *r, size_t row, const json_t *now)
     o->exists = now != NULL && strncmp(uid, o->uid, sizeof o->uid - 1) == 0;
     if (r->rows[row].version == 0) {
         if (json_array_size(finalizers) > 0)
-            warn(r, row, "the restore deletes it without waiting for its finalizer %s",
+            WARN(r, row, "the restore deletes it without waiting for its finalizer %s",
                  text_of(json_array_get(finalizers, 0)));
     } else if (now == NULL) {
         if (o->warning_if_gone != NULL)
-            warn(r, row, "%s", o->warning_if_gone);
+            WARN(r, row, "%s", o->warning_if_gone);
     } else if (!o->exists && uid[0] != '\0' && o->uid[0] != '\0') {
-        warn(r, row,
+        WARN(r, row,
              "it replaces an object with another UID, whose dependents the garbage "
              "collector may delete");
     }
     if (r->rows[row].version > 0 && is_deleting(now) && !o->is_deleting)
-        warn(r, row, "it is being deleted, and %s",
+        WARN(r, row, "it is being deleted, and %s",
              is_kind(o, "Namespace") || is_kind(o, "CustomResourceDefinition")
                  ? "its controller may delete the restored objects again"
                  : "what controllers have already removed does not come back with it");
@@ -554,19 +545,19 @@ check_volume(struct review *r, const struct reference *to, const json_t *now)
     const char *policy = text_of(member(now, "spec", "persistentVolumeReclaimPolicy"));
 
     if (now == NULL)
-        warn(r, to->row,
+        WARN(r, to->row,
              "its PersistentVolume %s does not exist; the volume's data does not come "
              "back",
              name);
     else if (is_encrypted(now))
         warn_unchecked(r, to->row, VOLUME, T4_E_UNSUPPORTED);
     else if (uid[0] != '\0' && strcmp(uid, r->objects[to->row].uid) != 0)
-        warn(r, to->row, "its PersistentVolume %s is now bound to another claim, %s/%s",
+        WARN(r, to->row, "its PersistentVolume %s is now bound to another claim, %s/%s",
              name, text_at(claim, "namespace"), text_at(claim, "name"));
     else if (is_deleting(now))
-        warn(r, to->row, "its PersistentVolume %s is being deleted", name);
+        WARN(r, to->row, "its PersistentVolume %s is being deleted", name);
     else if (!has_text(member(now, "status", "phase"), "Bound"))
-        warn(r, to->row, "its PersistentVolume %s has been released; %s", name,
+        WARN(r, to->row, "its PersistentVolume %s has been released; %s", name,
              strcmp(policy, "Retain") == 0
                  ? "check that it is bound again"
                  : "its reclaim policy is not Retain, so its data may be gone");
@@ -587,18 +578,19 @@ check_owner(struct review *r, struct reference *to, const json_t *now)
 }
 
 static void
-check_place(struct review *r, const struct reference *to, const json_t *now)
+check_place(struct review *r, struct reference *to, const json_t *now)
 {
-    const char *name = strrchr(to->key, '/') + 1;
-
-    if (now != NULL && !is_deleting(now))
-        return;
-    warn(r, to->row, "the %s %s %s",
-         to->relation == NAMESPACE ? "namespace" : "CustomResourceDefinition", name,
-         now != NULL ? "is being deleted, so its objects will be deleted again"
-         : to->relation == NAMESPACE
-             ? "does not exist, so its objects cannot be changed until it is restored too"
-             : "does not exist, so its objects are invisible until it is restored too");
+    if (is_deleting(now))
+        to->loss = "is being deleted, so its objects will be deleted again";
+    else if (now == NULL && to->relation == NAMESPACE)
+        to->loss =
+            "does not exist, so its objects cannot be changed until it is restored too";
+    else if (now == NULL)
+        to->loss =
+            "does not exist, so its objects are invisible until it is restored too";
+    else if (to->relation == NAMESPACE && !is_encrypted(now))
+        r->objects[to->row].is_in_restored_namespace =
+            find_row(r, kube_slice(to->key)) != NULL;
 }
 
 struct lookup {
@@ -675,7 +667,7 @@ check_references(struct review *r)
             check_owner(r, to, now);
         else if (to->relation == VOLUME)
             check_volume(r, to, now);
-        else if (is_new)
+        else
             check_place(r, to, now);
     }
     json_decref(now);
@@ -689,13 +681,56 @@ warn_of_owners(const struct review *r)
         const struct reference *to = &r->references[i];
         const struct object *o = &r->objects[to->row];
 
-        if (to->loss != NULL)
-            warn(r, to->row, "its owner %s %s %s%s", to->owner->kind, to->owner->name,
+        if (to->relation == OWNER && to->loss != NULL)
+            WARN(r, to->row, "its owner %s %s %s%s", to->owner->kind, to->owner->name,
                  to->loss,
                  o->lost_owners == o->owners
                      ? ", so the garbage collector will delete it again"
                      : "");
     }
+}
+
+/* Names each once.  An object that is already there is no worse off than before. */
+static void
+warn_of_places(const struct review *r)
+{
+    const char *last = "";
+
+    for (size_t i = 0; i < r->n_references; i++) {
+        const struct reference *to = &r->references[i];
+        bool is_namespace = to->relation == NAMESPACE;
+
+        if (to->relation == OWNER || to->loss == NULL || !r->objects[to->row].is_gone ||
+            strcmp(last, to->key) == 0)
+            continue;
+        last = to->key;
+        tell(r, to->row, is_namespace ? "missing-namespace" : NULL, "the %s %s %s",
+             is_namespace ? "namespace" : "CustomResourceDefinition",
+             strrchr(to->key, '/') + 1, to->loss);
+    }
+}
+
+/* It caches the UIDs of deleted owners, and trusts that cache when it next examines a dependent. */
+static void
+warn_of_collector(const struct review *r)
+{
+    static const char *const owners[] = {"Deployment", "ReplicaSet", "StatefulSet",
+                                         "DaemonSet",  "Job",        "CronJob"};
+    size_t row = NONE;
+
+    for (size_t i = 0; i < r->n && row == NONE; i++)
+        for (size_t k = 0; k < sizeof owners / sizeof owners[0]; k++)
+            if (r->objects[i].is_gone && is_kind(&r->objects[i], owners[k]))
+                row = i;
+    for (size_t i = 0; i < r->n_references && row == NONE; i++)
+        if (r->references[i].owner_row != NONE &&
+            !r->objects[r->references[i].owner_row].exists)
+            row = r->references[i].owner_row;
+    if (row != NONE)
+        WARN(r, row,
+             "restart kube-controller-manager afterwards: its garbage collector "
+             "remembers deleted "
+             "owners, and may later delete their dependents although they are back");
 }
 
 static void
@@ -705,7 +740,10 @@ warn_if_wanted(struct review *r, const char *address, void *service)
 
     if (row == NULL)
         return;
-    warn(r, (size_t)json_integer_value(row), "its %s is now used by Service %.*s",
+    tell(r, (size_t)json_integer_value(row), "address-taken",
+         "its %s is now used by Service %.*s, and deleting either with kubectl would "
+         "free it for both; "
+         "--print=manifests gets a new one, and t4 undo is the safe way back",
          address, SHOWN(*(const struct t4_slice *)service));
     json_object_del(r->addresses, address); /* TCP and UDP may share a node port */
 }
@@ -739,6 +777,173 @@ check_addresses(struct review *r)
         warn_unchecked(r, row, ADDRESS, status);
 }
 
+/* --- what a deletion leaves behind -------------------------------------------------- */
+
+static bool
+deletes_namespace(const struct review *r, size_t row)
+{
+    return r->rows[row].version == 0 && is_kind(&r->objects[row], "Namespace");
+}
+
+struct leftovers {
+    struct review *review;
+    size_t row; /* of a Namespace or a CustomResourceDefinition */
+};
+
+/* The garbage collector removes owned objects, and nobody misses what the cluster makes. */
+static t4_status
+note_leftover(void *arg, const struct t4_row *row)
+{
+    const struct leftovers *l = arg;
+    struct review *r = l->review;
+    bool is_namespace = deletes_namespace(r, l->row), matters;
+    struct kube_key key;
+    json_t *value;
+
+    if (find_row(r, row->key) != NULL || !kube_parse_key(r->plugin, row->key, &key))
+        return T4_OK;
+    decode(r, row, false, &value);
+    r->objects[l->row].has_leftovers |= !key_is_of(&key, "Event");
+    matters = !is_namespace ||
+              !(kube_is_made_by_cluster(&key, value) ||
+                (key_is_of(&key, "ServiceAccount") && kube_is(key.name, "default")));
+    json_decref(value);
+    if (!matters)
+        return T4_OK;
+    tell(r, l->row, is_namespace ? "missing-namespace" : NULL,
+         "it is deleted, but %.*s such as %.*s stay behind without it", SHOWN(key.plural),
+         SHOWN(key.name));
+    return T4_E_CANCELLED;
+}
+
+static void
+look_for_leftovers(struct review *r, size_t row, struct t4_slice parent,
+                   struct t4_slice child)
+{
+    char directory[TEXT_BYTES];
+    t4_status status;
+
+    snprintf(directory, sizeof directory, "%.*s/%.*s/", SHOWN(parent), SHOWN(child));
+    status = scan_directory(r, directory, note_leftover, &(struct leftovers){r, row});
+    if (status != T4_OK && status != T4_E_CANCELLED)
+        warn_unchecked(r, row, CONTENTS, status);
+}
+
+/* Only the API server's own deletion empties a namespace or a kind. */
+static void
+check_contents(struct review *r)
+{
+    for (size_t k = 1; k <= kube_n_resources; k++) {
+        const struct kube_resource *kind = &kube_resources[k - 1];
+
+        if (!kind->is_namespaced ||
+            (k < kube_n_resources && strcmp(kind->directory, kind[1].directory) == 0))
+            continue;
+        for (size_t i = 0; i < r->n; i++)
+            if (deletes_namespace(r, i))
+                look_for_leftovers(r, i, kube_slice(kind->directory),
+                                   r->objects[i].key.name);
+    }
+    for (size_t i = 0; i < r->n; i++) {
+        struct t4_slice group = r->objects[i].key.name, plural;
+
+        if (r->objects[i].has_leftovers)
+            WARN(r, i,
+                 "to remove what stays in it, create it again with kubectl, and delete "
+                 "it");
+        if (r->rows[i].version == 0 &&
+            is_kind(&r->objects[i], "CustomResourceDefinition") &&
+            kube_cut(&group, '.', &plural))
+            look_for_leftovers(r, i, group, plural);
+    }
+}
+
+/* --- encryption --------------------------------------------------------------------- */
+
+/* The keys that the rows of one kind need, each with the first such row. */
+struct key_search {
+    struct review *review;
+    json_t *unused;
+};
+
+static bool
+name_key(const struct review *r, const struct t4_row *row, char text[TEXT_BYTES])
+{
+    const json_t *about;
+    json_t *value;
+
+    if (!kube_is_encrypted(row->value) || decode(r, row, false, &value) != T4_OK)
+        return false;
+    about = json_object_get(value, "encrypted");
+    snprintf(text, TEXT_BYTES, "%s key %s%s%s", text_at(about, "provider"),
+             text_at(about, "key"), text_at(about, "keyID")[0] != '\0' ? " " : "",
+             text_at(about, "keyID"));
+    json_decref(value);
+    return true;
+}
+
+static t4_status
+note_used_key(void *arg, const struct t4_row *row)
+{
+    struct key_search *s = arg;
+    char name[TEXT_BYTES];
+
+    if (name_key(s->review, row, name))
+        json_object_del(s->unused, name);
+    return json_object_size(s->unused) > 0 ? T4_OK : T4_E_CANCELLED;
+}
+
+/* We cannot see the API server's keys, but it must have those of the objects that it serves. */
+static void
+warn_of_unused_keys(struct key_search *s, const struct kube_key *kind)
+{
+    char directory[TEXT_BYTES];
+    const char *name;
+    t4_status status;
+    json_t *row;
+
+    snprintf(directory, sizeof directory, "%.*s/", SHOWN(kind->directory));
+    status = scan_directory(s->review, directory, note_used_key, s);
+    json_object_foreach(s->unused, name, row)
+    {
+        if (status != T4_OK)
+            warn_unchecked(s->review, (size_t)json_integer_value(row), KEY, status);
+        else
+            tell(s->review, (size_t)json_integer_value(row), "retired-key",
+                 "none of the current %.*s uses its %s; if the API server has lost that "
+                 "key, every "
+                 "list of them will fail, and only t4 undo can remove this one",
+                 SHOWN(kind->plural), name);
+    }
+    json_object_clear(s->unused);
+}
+
+static void
+check_encryption(struct review *r)
+{
+    struct key_search s = {r, json_object()};
+    char name[TEXT_BYTES];
+
+    for (size_t i = 0; i < r->n; i++) {
+        const struct object *o = &r->objects[i];
+        bool has_key = o->key.directory.len > 0 && name_key(r, &r->rows[i], name);
+
+        if (has_key && json_object_get(s.unused, name) == NULL)
+            put(r, s.unused, name, json_integer((json_int_t)i));
+        if (has_key && o->is_gone && r->rows[i].version > 1 &&
+            !o->is_in_restored_namespace)
+            WARN(r, i,
+                 "encryption hides whether its deletion had already begun; if it comes "
+                 "back terminating, "
+                 "restore the version before with --to=%lld",
+                 (long long)r->rows[i].mod_revision - 1);
+        if (json_object_size(s.unused) > 0 &&
+            (i + 1 == r->n || kube_compare(o[1].key.directory, o->key.directory) != 0))
+            warn_of_unused_keys(&s, &o->key);
+    }
+    json_decref(s.unused);
+}
+
 /* --- the order of the writes -------------------------------------------------------- */
 
 /*
@@ -751,7 +956,8 @@ static bool
 follow_owner(struct review *r, const struct reference *to)
 {
     struct t4_order *owner = &r->order[to->owner_row], *own = &r->order[to->row];
-    uint32_t stage = owner->stage + (r->objects[to->owner_row].owners > 0);
+    uint32_t stage = owner->stage + (r->objects[to->owner_row].owners > 0 ||
+                                     is_kind(&r->objects[to->owner_row], "Namespace"));
     bool has_moved;
 
     /* Dependents come right after their owner, before its controller replaces them. */
@@ -766,12 +972,9 @@ follow_owner(struct review *r, const struct reference *to)
     return true;
 }
 
-/*
- * Until the namespace exists, controllers cannot create replacements for the dependents
- * that they have not seen yet.
- */
-static void
-order_writes(struct review *r)
+/* Returns the number of stages that the dependents need. */
+static uint32_t
+follow_owners(struct review *r, bool with_namespaces)
 {
     uint32_t stages = 0;
 
@@ -780,16 +983,35 @@ order_writes(struct review *r)
         for (size_t i = 0; i < r->n_references; i++) {
             const struct reference *to = &r->references[i];
 
-            if (to->owner_row == NONE || r->objects[to->owner_row].exists)
+            if (to->owner_row == NONE || r->objects[to->owner_row].exists ||
+                (!with_namespaces && is_kind(&r->objects[to->owner_row], "Namespace")))
                 continue;
             has_moved |= follow_owner(r, to);
             if (r->order[to->row].stage >= stages)
                 stages = r->order[to->row].stage + 1;
         }
     }
-    for (size_t i = 0; i < r->n; i++)
+    return stages;
+}
+
+/*
+ * Without their namespace, controllers cannot create replacements for missing objects.  So it
+ * comes after its contents, though before what it owns, and it goes first.
+ */
+static void
+order_writes(struct review *r)
+{
+    uint32_t stages = follow_owners(r, false);
+    bool must_wait = false;
+
+    for (size_t i = 0; i < r->n; i++) {
         if (r->objects[i].is_gone && is_kind(&r->objects[i], "Namespace"))
             r->order[i].stage = stages;
+        must_wait |= deletes_namespace(r, i);
+    }
+    follow_owners(r, true);
+    for (size_t i = 0; i < r->n && must_wait; i++)
+        r->order[i].stage += !deletes_namespace(r, i);
 }
 
 static void
@@ -801,9 +1023,9 @@ warn_of_order(const struct review *r)
         if (to->owner_row == NONE || r->objects[to->owner_row].exists ||
             r->objects[to->owner_row].owners == 0)
             continue;
-        warn(r, to->owner_row,
+        WARN(r, to->owner_row,
              "the garbage collector may delete again an owned object that comes back "
-             "together with its dependents; a restore with --namespace avoids that");
+             "together with its dependents; leave out --one-revision to avoid that");
         return;
     }
 }
@@ -825,7 +1047,11 @@ review_cluster(struct review *r)
         locate_owners(r);
         check_references(r);
         warn_of_owners(r);
+        warn_of_places(r);
+        warn_of_collector(r);
         check_addresses(r);
+        check_encryption(r);
+        check_contents(r);
         if (r->order != NULL)
             order_writes(r);
         else

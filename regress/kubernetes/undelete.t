@@ -126,7 +126,8 @@ def whole_namespace():
 
     watch = kube.open("GET", "/api/v1/secrets?watch=1&resourceVersion=" + get("/api/v1/secrets")["metadata"]["resourceVersion"])
     out = restore("--in-place", "--namespace=shop")
-    TAP.ok("disk has been released" in out and out.count("warning") == 1, "the restore warns of the volume only", out)
+    TAP.ok("disk has been released" in out and "restart kube-controller-manager" in out and out.count("warning") == 2,
+           "the restore warns only of the volume and the garbage collector", out)
     event = json.loads(watch.readline())
     TAP.equal((event["type"], event["object"]["metadata"]["name"]), ("ADDED", "db"), "an open watch sees the objects return")
     now = get("/api/v1/namespaces/shop")
@@ -161,7 +162,7 @@ def single_objects():
            "a ReplicaSet without its Deployment gets a warning")
     restore("--in-place", "--object=deployment/web1", "-n", "shop")
     TAP.ok(eventually(lambda: pods("web1") == 2) and get(APPS + "deployments/web1")["metadata"]["uid"] == uid,
-           "after a foreground deletion, a Deployment comes back and gets new Pods")
+           "after a foreground deletion, a Deployment comes back with its Pods")
 
 
 def warnings():
@@ -173,9 +174,37 @@ def warnings():
     for name, parts in expected.items():
         out = restore("--dry-run", "--object=" + name, "-n", "shop")
         TAP.ok(all(part in out for part in parts), "a preview of %s warns" % name, out)
+    create(WIDGETS, "red", apiVersion="example.com/v1", kind="Widget")
     kubectl("delete crd widgets.example.com --timeout=200s")
     TAP.ok("widgets.example.com does not exist" in restore("--dry-run", "--object=widget/blue", "-n", "shop"),
            "so does one of a custom resource without its definition")
+    restore("--in-place", "--object=crd/widgets.example.com")
+    TAP.ok(eventually(lambda: [w["metadata"]["name"] for w in get(WIDGETS).get("items", [])] == ["red"]),
+           "a definition comes back with the objects that it had")
+
+
+def through_api_server():
+    def printed(*words):
+        return subprocess.run([server.binary, *words, "--show-secrets", "--endpoints", server.address], text=True,
+                              stdout=subprocess.PIPE, check=True).stdout
+
+    def apply(manifests):
+        subprocess.run(["kubectl", "apply", "-f-"], input=manifests, text=True, env=kubectl.environment, check=True, stdout=sys.stderr)
+
+    apply(printed("restore", "--object=service/web", "-n", "shop", "--print=manifests"))
+    TAP.ok(get(CORE + "services/web")["spec"]["clusterIP"] != "10.0.0.50", "through a manifest, a Service gets a new address")
+    kubectl("create job once --image=none")
+    moment = get(CORE + "secrets")["metadata"]["resourceVersion"]
+    apply(printed("restore", "-n", "shop", "--to=" + moment, "--print=manifests", "--into-namespace=copy"))
+    TAP.equal(get("/api/v1/namespaces/copy/secrets/db")["data"], get(CORE + "secrets/db")["data"], "a namespace is copied")
+    for line in ("set image deployment/web2 main=bad", "label deployment/web2 example.com/bad=1", "create configmap bad", "delete secret db"):
+        kubectl(line)
+    script = printed("undo", "--since=" + moment, "-n", "shop", "--print=kubectl", "--on-conflict=keep")
+    kubectl("scale deployment web2 --replicas=3")
+    subprocess.run(["sh"], input=script, text=True, env=kubectl.environment, check=True, stdout=sys.stderr)
+    spec = get(APPS + "deployments/web2")["spec"]
+    TAP.equal((spec["template"]["spec"]["containers"][0]["image"], spec["replicas"], is_gone(CORE + "configmaps/bad"), is_gone(CORE + "secrets/db")),
+              ("none", 3, True, False), "the commands of an undo patch, delete and create, and keep a later scale")
 
 
 if kubetest.find() is None:
@@ -187,4 +216,5 @@ with t4test.T4() as server, kubetest.ApiServer(server.start().address) as kube:
         whole_namespace()
         single_objects()
         warnings()
+        through_api_server()
 TAP.done()

@@ -99,6 +99,7 @@ def controllers(kube):
         return subprocess.run([programs + "/kubectl", "--kubeconfig", config, "--cache-dir", kube.directory, *words.split()],
                               input=json.dumps(body), text=True, check=True, stdout=subprocess.PIPE).stdout
 
+    kubectl.environment = {"PATH": programs + os.pathsep + os.environ["PATH"], "KUBECONFIG": config, "KUBECACHEDIR": kube.directory}
     process = subprocess.Popen(
         [programs + "/kube-controller-manager", "--kubeconfig", config, "--secure-port=0", "--leader-elect=false",
          "--controllers=*,-persistentvolume-attach-detach-controller,-node-lifecycle-controller,-root-ca-certificate-publisher-controller",

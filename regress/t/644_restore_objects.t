@@ -6,115 +6,32 @@ regress/kubernetes/undelete.t does the same under real controllers.
 SPDX-License-Identifier: Apache-2.0
 """
 
-import itertools
 import json
 import os
 import re
-import shlex
 import struct
-import subprocess
 import sys
 import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import authtest
-import clustertest
 import kubevalues
-import storetest
 import t4test
 from calltest import PATIENT, Scripts
 from etcdclient import Client, prefix_end
+from kubeobjects import (Object, begin_deleting, create, delete, delete_namespace, inside, paste_undo, refused, restore,
+                         revision, stored, t4, warnings)
 from pasttest import call, refusal, values, write
-from restoretest import at, begin, finish
+from restoretest import at
 
 TAP = t4test.Tap()
 SMALL = "--memory-limit=64MiB"  # a transaction then holds 4 MiB
-KINDS = {"Namespace": ("v1", "namespaces"), "Secret": ("v1", "secrets"), "ConfigMap": ("v1", "configmaps"),
-         "Pod": ("v1", "pods"), "Service": ("v1", "services/specs"), "Event": ("v1", "events"),
-         "PersistentVolume": ("v1", "persistentvolumes"), "PersistentVolumeClaim": ("v1", "persistentvolumeclaims"),
-         "Deployment": ("apps/v1", "deployments"), "ReplicaSet": ("apps/v1", "replicasets"),
-         "Widget": ("example.com/v1", "example.com/widgets"), "Gadget": ("example.com/v1", "example.com/gadgets"),
-         "CustomResourceDefinition": ("apiextensions.k8s.io/v1", "apiextensions.k8s.io/customresourcedefinitions")}
-UIDS = itertools.count(1)
-
-
-class Object:
-    """A value as an API server with --storage-media-type=application/json stores it."""
-
-    def __init__(self, kind, path, *owners, finalizers=(), **members):
-        version, directory = KINDS[kind]
-        self.key = ("/registry/%s/%s" % (directory, path)).encode()
-        self.reference = {"apiVersion": version, "kind": kind, "name": path.split("/")[-1], "uid": "uid-%d" % next(UIDS)}
-        self.metadata = {"name": self.reference["name"], "uid": self.reference["uid"], "finalizers": list(finalizers),
-                         "ownerReferences": [owner.reference for owner in owners]}
-        self.members = {"apiVersion": version, "kind": kind, **members}
-        self.value = self.encode()
-
-    def encode(self, **metadata):
-        return json.dumps({**self.members, "metadata": self.metadata | metadata}).encode()
-
-
-def stored(*objects):
-    return {o.key: o.value for o in objects}
-
-
-def create(c, *objects):
-    return [c.put(o.key, o.value).header.revision for o in objects][-1]
-
-
-def begin_deleting(c, o, **metadata):
-    return c.put(o.key, o.encode(deletionTimestamp="2026-03-01T14:03:00Z", **metadata)).header.revision
-
-
-def delete(c, *objects):
-    return [c.delete(o.key).header.revision for o in objects][-1]
-
-
-def delete_namespace(c, space, *objects):
-    """Returns the last revision before the deletion."""
-    began = begin_deleting(c, space)
-    write(c, dict.fromkeys(stored(*objects)))
-    begin_deleting(c, space, labels={"content": "gone"})
-    delete(c, space)
-    return began - 1
-
-
-def inside(c, name):
-    return {key: value for key, value in values(c, b"/registry/", b"/registry0").items()
-            if name.encode() in key.split(b"/")}
-
-
-def revision(c):
-    return c.range(b"-").header.revision
-
-
-def restore(c, **fields):
-    return call(c, "Restore", **{name: value.encode() if isinstance(value, str) else value
-                                 for name, value in fields.items()})
-
-
-def refused(c, **fields):
-    return refusal(c, "Restore", **{name: value.encode() if isinstance(value, str) else value
-                                    for name, value in fields.items()})
-
-
-def warnings(report):
-    return sorted("%s: %s" % (w.key.decode().split("/")[-1], w.text) for w in report.warnings)
 
 
 def warns(report, expected, name):
     got = warnings(report)
     TAP.ok(len(got) == len(expected) and all(map(re.match, sorted(expected), got)), name, *got)
-
-
-def t4(*words):
-    done = subprocess.run([t4test.T4.binary, *words], text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=300)
-    return done.returncode, done.stdout
-
-
-def paste_undo(out):
-    return t4(*shlex.split(re.search(r"o undo this[a-z ]*: t4 (.*)", out)[1]))
 
 
 def recorded(c):
@@ -187,6 +104,14 @@ def series(clock, c):
     delete(c, stuck, changed)
     warns(restore(c, object="secrets", namespace="s2"), ["stuck: it is left out"], "an object without an intact version is named")
 
+    held, quick = Object("Secret", "s3/held"), Object("Secret", "s3/quick")
+    create(c, Object("Namespace", "s3"), held, quick)
+    begin_deleting(c, held)
+    delete(c, quick)
+    minutes_ago(-12)
+    delete(c, held)
+    TAP.equal(restore(c, object="secrets", namespace="s3").created, 2, "a finalizer that holds one object does not split the series")
+
 
 def tenants():
     def of(tenant, objects):
@@ -233,8 +158,8 @@ def namespaces(server, c):
               (moment, 5, 1, 1, True, [], last,
                [(kind, 1) for kind in (b"Deployment", b"Event", b"Namespace", b"Pod", b"ReplicaSet")]),
               "a dry run finds the moment before the deletion began, and counts all objects by kind")
-    warns(restore(c, keys=list(stored(space, web, replicas, pod)), revision=moment, dry_run=True), ["web-1: .*--namespace"],
-          "a restore of keys warns that it cannot order them")
+    warns(restore(c, keys=list(stored(space, web, replicas, pod)), revision=moment, dry_run=True, one_revision=True),
+          ["web-1: .*--one-revision"], "a restore in one revision warns that it cannot order them")
     status, out = t4("restore", "--in-place", "--namespace=a", at(server))
     TAP.equal((status, inside(c, "a"), inside(c, "a2")), (0, stored(space, web, replicas, pod, events[1]), {}),
               "the namespace comes back, without what was deleted earlier, elsewhere, or has lost its lease")
@@ -265,7 +190,8 @@ def created_again(c):
     space, root, db = Object("Namespace", "b"), Object("ConfigMap", "b/root"), Object("Secret", "b/db")
     create(c, space, root, db)
     moment = delete_namespace(c, space, root, db)
-    warns(restore(c, object="ns/b", dry_run=True), ["b: only the namespace itself"], "the namespace's object comes alone")
+    warns(restore(c, object="ns/b", dry_run=True, no_dependents=True), ["db: it stays missing", "root: it stays missing"],
+          "the namespace's object can come alone")
     new = [Object("Namespace", "b"), Object("ConfigMap", "b/root"), Object("Secret", "b/new", finalizers=["a/b"])]
     create(c, *new)
     r = restore(c, namespace="b")
@@ -286,7 +212,7 @@ def objects(server, c):
     delete(c, replicas, web)
     warns(restore(c, object="rs/web-1", namespace="c", dry_run=True), ["web-1: .*web does not exist"],
           "a dependent alone would be collected again")
-    status, out = t4("restore", "--in-place", "--object=deploy/web", "-n", "c", at(server))
+    status, out = t4("restore", "--in-place", "--object=deploy/web", "-n", "c", "--no-dependents", at(server))
     TAP.equal((status, values(c).get(web.key), replicas.key in values(c)), (0, web.value, False),
               "after a foreground deletion, the owner comes back without its deletionTimestamp")
     TAP.ok("--undo=" in out and paste_undo(out)[0] == 0 and web.key not in values(c), "and an undo reverses that", out)
@@ -356,7 +282,8 @@ def reviews(server, c):
                 "web: its node port 30005 .*private/squatter", "balanced: .*load balancer",
                 "g1: .*gadgets.example.com does not exist", "orphan: .*another UID, so the garbage collector",
                 "shared: its owner Deployment never does not exist$", "odd: .*Gadget g3 has no Custom",
-                "damaged: .*cannot be decoded", "s1: .*encrypted.*aescbc key key1", "late: .*already begun"]
+                "damaged: .*cannot be decoded", "s1: secrets are encrypted.*aescbc key key1", "s1: none of the current secrets",
+                "late: .*already begun"]
     warns(restore(c, namespace="d", revision=moment, deleted_only=True, dry_run=True), expected,
           "a preview warns of all that will not come back as it was, and of nothing else")
     warns(restore(c, key="/registry/", range_end="/registry0", revision=moment, deleted_only=True, dry_run=True), expected,
@@ -366,10 +293,11 @@ def reviews(server, c):
               "a key that stays as it is gets no warning")
     delete(c, space)
     status, out = t4("restore", "--undo=%d" % deleted, "--prefix=/registry/pods/d/owned", at(server))
-    TAP.ok(status == 0 and re.search(r"pods/d/owned: the namespace d does not exist", out), "the command prints them", out)
+    TAP.ok(status == 1 and re.search(r"pods/d/owned: the namespace d does not exist", out), "the command prints them", out)
+    c.put(space.key, lost[-2].value)
     c.put(space.key, lost[-2].value)
     delete(c, space)
-    warns(restore(c, object="ns/d", dry_run=True), ["d: only the namespace", "d: namespaces are encrypted", "d: .*name an earlier one"],
+    warns(restore(c, object="ns/d", dry_run=True), ["d: none of the current", "d: namespaces are encrypted", "d: .*version before"],
           "encryption hides the start of a deletion")
     return moment
 
@@ -492,21 +420,6 @@ def elsewhere(server, c):
     TAP.equal((status, inside(Client(server.start().address), "h")), (0, before), "the command also works without a server")
 
 
-def failover():
-    with clustertest.Cluster() as cluster:
-        leader, follower = cluster.start(2)
-        before = family(follower.client, "i")
-        running = begin("restore", "--in-place", "-n", "i", at(follower))
-        assert storetest.until(lambda: inside(follower.client, "i"))
-        leader.kill()
-        status, out = finish(running)
-        TAP.ok(status == 0 or "may have taken effect" in out, "a lost answer is reported as unknown", out)
-        leader.start(wait=False)
-        follower = cluster.settle()[1]
-        restore(follower.client, namespace="i")
-        TAP.equal(inside(follower.client, "i"), before, "after a failover, repeating the request finishes it")
-
-
 def main():
     late = {"LD_PRELOAD": "%s %s/regress/preload/late_clock.so" % (t4test.SPARSE_RESERVE, t4test.BUILD_DIR)}
     with tempfile.NamedTemporaryFile() as clock, \
@@ -529,7 +442,6 @@ def main():
         odd_values(c)
         rights(server, moment)
     tenants()
-    failover()
 
 
 main()

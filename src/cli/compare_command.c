@@ -9,6 +9,7 @@
 #include "cli/inspect_rows.h"
 #include "cli/named_branch.h"
 #include "cli/travel_ask.h"
+#include "cli/words.h"
 #include "server/progress.h"
 #include "server/run.h"
 
@@ -99,8 +100,9 @@ struct compare_flags {
     const char *prefix, *into;
     int64_t limit, strategy, if_revision;
     struct text_list ours, theirs;
-    bool json, stat, dry_run;
+    bool json, stat, dry_run, skip_routine;
     struct decode_flags decode;
+    struct change_flags change;
 };
 
 /* Reads NAME or NAME@MOMENT. */
@@ -150,8 +152,10 @@ static int
 diff(struct invocation *v)
 {
     const struct compare_flags *f = v->flags;
-    struct travel_request q = {
-        .op = TRAVEL_DIFF, .limit = f->limit, .count_only = f->stat};
+    struct travel_request q = {.op = TRAVEL_DIFF,
+                               .limit = f->limit,
+                               .count_only = f->stat,
+                               .skip_routine = f->skip_routine};
     struct listing l = {.json = f->json || v->client.write_out == ANSWER_JSON};
     struct travel_link link = {.v = v};
     struct error error = {0};
@@ -188,6 +192,7 @@ static int
 merge(struct invocation *v)
 {
     const struct compare_flags *f = v->flags;
+    struct decode_flags decode = f->decode;
     struct travel_request q = {.op = TRAVEL_MERGE,
                                .other = f->into,
                                .limit = f->limit,
@@ -205,6 +210,8 @@ merge(struct invocation *v)
     t4_report *r = NULL;
     int status;
 
+    /* A list of objects never shows stored bytes, which may be secret. */
+    decode.decode |= flag_given(v, "print") || (selects_objects(&f->decode) && !json);
     if (!travel_has_name(f->into))
         return misused(v, "name the branch to change, as in --into=main",
                        "--into is missing");
@@ -214,18 +221,20 @@ merge(struct invocation *v)
     if (read_side(v, v->word[0], &q.branch, &q.at, &q.at_mark, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
     travel_set_prefix(v, &q, f->prefix);
-    status = travel_decode(&link, &f->decode, &q);
+    status = travel_decode(&link, &decode, &q);
     if (status == EXIT_OK)
         status = named_branch_check_arguments(v, q.other, q.branch);
     if (status == EXIT_OK)
         status = travel_connect(&link);
     if (status == EXIT_OK)
-        status = travel_ask_over(&link, &q, &r);
-    if (status != EXIT_OK) {
+        status = travel_ask_change(&link, &f->change, &q, &r);
+    if (r == NULL) {
         travel_disconnect(&link);
         return status;
     }
     travel_print_changes(r, json, link.decoding.decoder);
+    if (!json)
+        travel_print_warnings(&link, r);
     if (r->unresolved > 0) {
         fflush(stdout);
         error_set(&error, T4_E_PRECONDITION,
@@ -238,6 +247,10 @@ merge(struct invocation *v)
                    q.if_revision > 0 ? "; none of them overrides --if-revision" : "");
         status = complain(v, &error, EXIT_FAILED);
     } else if (!json && r->revision > 0) {
+        if (r->n_transactions > 1) {
+            fputs("wrote the objects", stdout);
+            travel_print_written(r);
+        }
         printf("merged %s@%" PRId64 " into %s at revision %" PRId64 "\n", q.branch,
                r->at.revision, f->into, r->revision);
         travel_print_undo(&link, &q, f->into, r);
@@ -263,6 +276,8 @@ merge(struct invocation *v)
 
 static const struct flag diff_flags[] = {
     SWITCH(compare_flags, stat, "stat", "print only the totals"),
+    SWITCH(compare_flags, skip_routine, "skip-routine",
+           "leave out heartbeats, Events and changes of status"),
     SELECT_FLAGS(compare_flags, decode),
     COMMON_FLAGS("0"),
     FLAGS_END,
@@ -296,13 +311,15 @@ static const struct flag merge_flags[] = {
          .valid = "1 to 9223372036854775807"),
     SWITCH(compare_flags, dry_run, "dry-run",
            "show the changes, including those of triggers, and write nothing"),
+    SELECT_FLAGS(compare_flags, decode),
+    CHANGE_FLAGS(compare_flags, change),
     COMMON_FLAGS("1000"),
     FLAGS_END,
 };
 
 const struct command branch_merge_command = {
     .name = "merge",
-    .what = "apply a branch's changes to another one, as one transaction",
+    .what = "apply a branch's changes to another one",
     .usage = "--into=NAME [--FLAG=VALUE]... NAME[@MOMENT]",
     .flags = merge_flags,
     .flags_bytes = sizeof(struct compare_flags),

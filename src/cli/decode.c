@@ -97,6 +97,8 @@ load(struct decoding *d, struct error *error)
         /* The variable and the settings may also be meant for a store's plugin. */
         if (is_for_format(options.text[i], names != NULL ? names : FORMATS_DEFAULT)) {
             settings[n++] = (struct plugin_setting){name, text};
+            if (strcmp(strchr(name, '.'), ".prefix") == 0)
+                d->etcd_prefix = text;
         } else if (f->plugin_options.n > 0 && flag_typed(v, "plugin-option")) {
             error_set(error, T4_E_INVALID,
                       "\"%.64s\" does not set an option of a value format", name);
@@ -108,6 +110,32 @@ load(struct decoding *d, struct error *error)
                         names, settings, n, &d->formats, error);
 }
 
+/* Even a request for plain keys needs it, to know which of them are objects. */
+static bool
+names_prefix(const struct invocation *v, const struct decode_flags *f)
+{
+    struct text_list options = plugin_options(v, f);
+
+    for (size_t i = 0; i < options.n; i++)
+        if (slice_has_prefix(slice_str(options.text[i]),
+                             slice_str(FORMATS_DEFAULT ".prefix=")))
+            return true;
+    return false;
+}
+
+void
+decoding_use_prefix(struct decoding *d, struct t4_slice prefix)
+{
+    struct formats *own = NULL;
+
+    if (d->formats != NULL && d->loaded == NULL)
+        formats_with_prefix(d->formats, prefix, &own, &(struct error){0});
+    if (own == NULL)
+        return;
+    d->loaded = d->formats;
+    d->own.formats = d->formats = own;
+}
+
 int
 decoding_begin(struct decoding *d, const struct invocation *v,
                const struct decode_flags *f)
@@ -115,7 +143,7 @@ decoding_begin(struct decoding *d, const struct invocation *v,
     struct error error = {0};
 
     *d = (struct decoding){.v = v, .flags = f};
-    if (!f->decode && !selects_objects(f))
+    if (!f->decode && !selects_objects(f) && !names_prefix(v, f))
         return EXIT_OK;
     if (load(d, &error) != T4_OK)
         return complain(v, &error,
@@ -179,6 +207,7 @@ decoding_end(struct decoding *d)
     }
     selection_free(d->selection);
     formats_free(d->formats);
+    formats_free(d->loaded);
     *d = (struct decoding){0};
 }
 
@@ -347,7 +376,7 @@ documents_print(struct documents *out, const struct t4_row *row)
     }
     fwrite(text.data, 1, text.len, stdout);
     out->count++;
-    if (!out->has_masked && isatty(STDERR_FILENO) == 1)
+    if (!out->has_masked)
         out->has_masked = decoded_is_masked(out->decoder, row);
     buffer_free(&json);
     buffer_free(&text);

@@ -30,7 +30,7 @@ struct decode_flags {
 #define DECODE_FLAGS(in, member, help, ...)                                              \
     SWITCH(in, member.decode, "decode", help, __VA_ARGS__),                              \
         SWITCH(in, member.show_secrets, "show-secrets",                                  \
-               "do not mask secrets in decoded output", .only_with = "decode")
+               "do not mask secrets in decoded output", .only_with = "decode print")
 /* For a command that prints documents. */
 #define BRIEF_FLAG(in, member)                                                           \
     SWITCH(in, member.brief, "brief",                                                    \
@@ -64,6 +64,8 @@ slice_of_flag(const char *text)
 
 struct decoding {
     struct formats *formats;
+    struct formats *loaded;        /* not NULL: `formats` borrows from these */
+    const char *etcd_prefix;       /* the option "prefix" of a format, or NULL */
     const struct decoder *decoder; /* NULL without --decode */
     struct decoder own;            /* always valid */
     bool has_options;              /* so the formats may differ from a server's */
@@ -81,6 +83,8 @@ struct decoding {
 int decoding_begin(struct decoding *d, const struct invocation *v,
                    const struct decode_flags *f);
 void decoding_end(struct decoding *d);
+/* Takes over a database's own prefix, unless that is empty. */
+void decoding_use_prefix(struct decoding *d, struct t4_slice prefix);
 /* Call it for values that are printed as stored.  decoding_end() may then suggest --decode. */
 void decoding_notice(struct decoding *d, struct t4_slice key, struct t4_slice value);
 /* For a client command: refuses the output formats that cannot be decoded. */

@@ -26,6 +26,8 @@ struct restore_flags {
     const char *from, *into, *prefix, *branch;
     bool in_place, deleted_only, with_users, keep_scripts, keep_revisions, dry_run, json;
     struct decode_flags decode;
+    struct change_flags change;
+    bool no_dependents;
 };
 
 /* --- arguments ---------------------------------------------------------------------- */
@@ -183,16 +185,14 @@ print_result(const struct invocation *v, const t4_report *r)
         return;
     }
     travel_print_scripts(r);
-    printf("%s revision %" PRId64 " (%s)", f->dry_run ? "Would restore" : "Restored",
+    printf("%s revision %" PRId64 " (%s)",
+           r->missing > 0 ? (f->dry_run ? "Would bring back only a part of"
+                                        : "Brought back only a part of")
+                          : (f->dry_run ? "Would restore" : "Restored"),
            r->at.revision, time_of(r->at, time));
     if (selects_objects(&f->decode) && moment_flags_given(&f->to) == 0)
         printf(", the last before the deletion%s", r->revision > 0 ? "," : "");
-    if (r->n_transactions > 1)
-        printf(" in %zu transactions, from revision %" PRId64 " to %" PRId64,
-               r->n_transactions, r->transactions[0]->revision, r->revision);
-    else if (r->revision > 0)
-        printf(" as revision %" PRId64, r->revision);
-    putchar('\n');
+    travel_print_written(r);
 }
 
 /* The restore has happened, so a slow or failed count is only left out. */
@@ -240,7 +240,34 @@ common_prefix(const struct invocation *v, const struct travel_request *q)
     return n > 0 ? memcpy(prefix, key.data, n) : prefix;
 }
 
-/* An undo reverses only one revision, so several take a restore of the same objects. */
+static void
+append_etcd_prefix(struct buffer *flags, const struct travel_link *l)
+{
+    if (l->decoding.etcd_prefix != NULL)
+        buffer_printf(flags, " --plugin-option=" FORMATS_DEFAULT ".prefix=%s",
+                      shell_word(l->v, l->decoding.etcd_prefix));
+}
+
+static void
+print_undo_command(FILE *out, const struct travel_link *l, const struct target *t,
+                   const char *branch, const t4_report *r)
+{
+    struct buffer words = {0};
+
+    if (r->n_transactions > 1) {
+        buffer_append_text(&words, "undo");
+        travel_append_revisions(&words, r);
+    } else {
+        buffer_printf(&words, "restore --undo=%" PRId64, r->revision);
+    }
+    append_etcd_prefix(&words, l);
+    buffer_append_u8(&words, 0);
+    fprintf(out, "To undo this: %s\n",
+            target_command(t, branch, (const char *)words.data));
+    buffer_free(&words);
+}
+
+/* Unlike an undo, this also removes what controllers have added to a namespace since. */
 static void
 print_way_back(const struct travel_link *l, const struct target *t,
                const struct travel_request *q, const char *branch, const t4_report *r)
@@ -256,6 +283,7 @@ print_way_back(const struct travel_link *l, const struct target *t,
         buffer_printf(&flags, " --namespace=%s", shell_word(l->v, f->name_space));
     if (prefix[0] != '\0')
         buffer_printf(&flags, " --prefix=%s", shell_word(l->v, prefix));
+    append_etcd_prefix(&flags, l);
     buffer_append(&flags, " --to", sizeof " --to");
     printf(
         "To undo this and later changes to these objects: %s\n",
@@ -275,11 +303,11 @@ travel_print_undo(struct travel_link *l, const struct travel_request *q,
 
     fflush(stdout);
     fprintf(out, "Database: %s\n", target_name(&t, branch));
-    if (q->op == TRAVEL_RESTORE && r->n_transactions > 1)
+    if (q->op == TRAVEL_RESTORE && r->n_transactions > 1 && travel_names_objects(q) &&
+        (q->object.len == 0 || r->dependents == 0))
         print_way_back(l, &t, q, branch, r);
     else if (can_undo)
-        fprintf(out, "To undo this: %s\n",
-                target_restore_command(&t, branch, "--undo", r->revision));
+        print_undo_command(out, l, &t, branch, r);
     if (is_whole(q, r))
         fprintf(out, "To undo this%s: %s\n", can_undo ? " and all later changes" : "",
                 target_restore_command(&t, branch,
@@ -355,7 +383,9 @@ explain_no_change(struct travel_link *l, const struct travel_request *q,
 
     fprintf(out, "Nothing to %s in %s: ", q->op == TRAVEL_UNDO ? "undo" : "restore",
             target_name(&t, q->branch));
-    if (r->skipped > 0)
+    if (r->missing > 0)
+        fputs("the warnings say what cannot come back\n", out);
+    else if (r->skipped > 0)
         fputs("the keys that differ cannot have their leases\n", out);
     else if (travel_names_objects(q) && q->op == TRAVEL_RESTORE &&
              !had_keys(l, q, r->at.revision))
@@ -449,15 +479,18 @@ in_place(struct invocation *v, struct travel_request *q)
     const struct restore_flags *f = v->flags;
     struct travel_link link = {.v = v};
     t4_report *r = NULL;
-    int status = travel_decode(&link, &f->decode, q);
+    struct decode_flags decode = f->decode;
+    int status;
 
+    decode.decode |= flag_given(v, "print");
+    status = travel_decode(&link, &decode, q);
     if (travel_names_objects(q))
         q->max_bytes = TRAVEL_PAGE_MAX;
     if (status == EXIT_OK)
         status = travel_connect(&link);
     if (status == EXIT_OK)
-        status = travel_ask_over(&link, q, &r);
-    if (status == EXIT_OK)
+        status = travel_ask_change(&link, &f->change, q, &r);
+    if (r != NULL)
         status = print_in_place(&link, q, r);
     owned_free(r);
     travel_disconnect(&link);
@@ -545,7 +578,7 @@ read_moment(const struct invocation *v, struct travel_request *q)
 
     if (travel_read_moment(&f->to, q, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
-    if (q->at.time_ms > 0 && !wants_json(v)) {
+    if (q->at.time_ms > 0 && !wants_json(v) && !flag_given(v, "print")) {
         printf("Target time: %s\n", time_of(q->at, time));
         fflush(stdout);
     }
@@ -584,7 +617,7 @@ conflict_of_keys(const struct restore_flags *f, int copies)
 }
 
 static const char *
-conflict(const struct restore_flags *f, bool is_list, bool has_directory)
+conflict(const struct restore_flags *f, bool is_list, bool has_directory, bool only_looks)
 {
     int moments = moment_flags_given(&f->to);
     int copies = has_directory + (f->into != NULL), targets = copies + f->in_place;
@@ -609,10 +642,10 @@ conflict(const struct restore_flags *f, bool is_list, bool has_directory)
                "lists the changes";
     if (wrong != NULL)
         return wrong;
-    if (targets == 0 && !f->dry_run && is_partial(f))
+    if (targets == 0 && !only_looks && is_partial(f))
         return "this would change the live database: add --in-place, or --dry-run to "
                "look first";
-    if (targets > 1 || (targets == 0 && !f->dry_run))
+    if (targets > 1 || (targets == 0 && !only_looks))
         return "name one target: --in-place, --data-dir=NEW or --into=URL";
     if (f->keep_revisions && copies == 0)
         return "--keep-revisions needs --data-dir=NEW or --into=URL";
@@ -630,6 +663,7 @@ restore(struct invocation *v)
                                .at.revision = f->undo,
                                .dry_run = f->dry_run,
                                .deleted_only = f->deleted_only,
+                               .change.no_dependents = f->no_dependents,
                                .with_users = f->with_users,
                                .keep_scripts = f->keep_scripts,
                                .if_revision = f->if_revision,
@@ -641,9 +675,14 @@ restore(struct invocation *v)
     const char *directory = is_list || f->in_place || f->undo > 0 || f->into != NULL
                                 ? NULL
                                 : take_setting(v, "data-dir");
-    const char *wrong = conflict(f, is_list, directory != NULL);
+    bool prints = flag_given(v, "print");
+    const char *wrong = conflict(f, is_list, directory != NULL, f->dry_run || prints);
     int status;
 
+    if ((prints || f->change.accept.n > 0 || f->change.one_revision) && !is_partial(f) &&
+        f->undo == 0)
+        wrong = "--print, --accept and --one-revision need --object, --namespace, "
+                "--prefix, --only or --undo";
     if (has_two_directories)
         wrong = "--data-dir is given twice; name the source with --from";
     /* `t4 restore checkpoint` is the Go implementation's name for this command. */
@@ -692,11 +731,14 @@ static const struct flag restore_flags[] = {
     FLAG(restore_flags, from, "from", PATH, "DIR|URL",
          "the source: a data directory or an object store"),
     SHOWN_SETTING("object-store", "URL", "same as --from=URL"),
-    FLAG(restore_flags, prefix, "prefix", TEXT, "PREFIX",
-         "restore only these keys, in one transaction"),
+    FLAG(restore_flags, prefix, "prefix", TEXT, "PREFIX", "restore only these keys"),
     FLAG(restore_flags, keys, "only", LIST, "KEY",
          "restore only this key; may be repeated"),
     SELECT_FLAGS(restore_flags, decode),
+    SWITCH(restore_flags, no_dependents, "no-dependents",
+           "only list what was deleted with the selected objects",
+           .only_with = "object namespace", .not_with = "undo"),
+    CHANGE_FLAGS(restore_flags, change),
     SWITCH(restore_flags, deleted_only, "deleted-only",
            "only bring back keys that are missing now, and leave all others alone"),
     FLAG(
@@ -722,6 +764,7 @@ const struct command restore_command = {
     .usage = "--undo=REVISION [--prefix=PREFIX] [--deleted-only]\n"
              "--to=MOMENT --in-place [--prefix=PREFIX] [--deleted-only]\n"
              "[--to=MOMENT] --in-place [--object=KIND[/NAME]] [--namespace=NAME]\n"
+             "[--to=MOMENT] --print=FORM [--object=KIND[/NAME]] [--namespace=NAME]\n"
              "[--to=MOMENT] --from=DIR|URL --data-dir=NEW|--into=URL\n"
              "list [--from=DIR|URL]",
     .text =

@@ -151,13 +151,15 @@ travel_print_warnings(const struct travel_link *l, const t4_report *r)
     fflush(stdout);
     for (size_t i = 0; i < r->n_warnings; i++) {
         const t4_warning *w = r->warnings[i];
+        bool is_danger = w->danger[0] != '\0';
 
         buffer_clear(&label);
         buffer_clear(&subject);
         append_label(&label, &l->decoding.own, w->key, listed_value(r, w->key));
         append_plain(&subject, buffer_slice(&label));
-        command_warn(l->v, "%s%s%s", text_of(&subject), label.len > 0 ? ": " : "",
-                     w->text);
+        command_warn(l->v, "%s%s%s%s%s%s", text_of(&subject), label.len > 0 ? ": " : "",
+                     w->text, is_danger ? " [danger: " : "", w->danger,
+                     is_danger ? "]" : "");
     }
     if (r->warned > (int64_t)r->n_warnings)
         command_warn(l->v, "%" PRId64 " more warnings are not listed",
@@ -191,7 +193,7 @@ write_kinds(struct buffer *out, const t4_report *r)
 void
 travel_objects_json(struct buffer *out, const t4_report *r)
 {
-    if (r->selected) {
+    if (r->selected || r->n_tallies > 0) {
         travel_moment_json(out, "at", r->at);
         jw_number(out, "previous_revision", r->target_revision);
         jw_array(out, "revisions");
@@ -203,11 +205,20 @@ travel_objects_json(struct buffer *out, const t4_report *r)
     if (!r->selected && r->warned == 0)
         return;
     jw_number(out, "warned", r->warned);
+    jw_number(out, "missing", r->missing);
+    jw_array(out, "dangers");
+    for (size_t i = 0; i < r->n_dangers; i++)
+        jw_string(out, NULL, r->dangers[i]);
+    jw_array_end(out);
     jw_array(out, "warnings");
     for (size_t i = 0; i < r->n_warnings; i++) {
         jw_object(out, NULL);
         json_bytes_append(out, "key", r->warnings[i]->key);
         jw_text(out, "text", r->warnings[i]->text);
+        if (r->warnings[i]->danger[0] != '\0')
+            jw_text(out, "danger", r->warnings[i]->danger);
+        if (r->warnings[i]->missing)
+            jw_bool(out, "missing", true);
         jw_object_end(out);
     }
     jw_array_end(out);

@@ -158,16 +158,11 @@ is_branch(const char *name)
 }
 
 const char *
-target_restore_command(const struct target *t, const char *branch, const char *flag,
-                       int64_t revision)
+target_command(const struct target *t, const char *branch, const char *words)
 {
     struct buffer out = {0};
 
-    buffer_printf(&out, "t4 restore %s=", flag);
-    if (revision > 0)
-        buffer_printf(&out, "%" PRId64, revision);
-    else
-        buffer_printf(&out, "REVISION");
+    buffer_printf(&out, "t4 %s", words);
     if (branch == NULL)
         branch = t->branch;
     if (t->is_store && (is_branch(branch) || is_branch(t->branch)))
@@ -176,6 +171,20 @@ target_restore_command(const struct target *t, const char *branch, const char *f
         add_flag(&out, t->v, "on-branch", branch);
     buffer_printf(&out, "%s", t->flags);
     return keep(t->v, &out);
+}
+
+const char *
+target_restore_command(const struct target *t, const char *branch, const char *flag,
+                       int64_t revision)
+{
+    struct buffer words = {0};
+
+    buffer_printf(&words, "restore %s=", flag);
+    if (revision > 0)
+        buffer_printf(&words, "%" PRId64, revision);
+    else
+        buffer_printf(&words, "REVISION");
+    return target_command(t, branch, keep(t->v, &words));
 }
 
 /* --- names -------------------------------------------------------------------------- */

@@ -329,6 +329,22 @@ ask_server(struct travel_link *l, const struct travel_request *q, t4_report **ou
                : error_set(error, T4_E_INTERNAL, "the server sent a malformed response");
 }
 
+/* Release 0.4.0 selects with its own prefixes, which may cover other tenants too. */
+static t4_status
+ask_without_prefix(struct travel_link *l, struct travel_request q, t4_report **out,
+                   struct error *error)
+{
+    t4_status status;
+
+    *error = (struct error){0};
+    q.etcd_prefix.len = 0;
+    status = travel_select(l->decoding.formats, &q, error);
+    if (status == T4_OK)
+        status = travel_send(l, &q, out, error);
+    selection_free(q.selection);
+    return status;
+}
+
 /* Repeats a denied request if the source's manifest has changed meanwhile. */
 static t4_status
 ask_with_proof(struct travel_link *l, struct travel_request q, t4_report **out,
@@ -363,10 +379,8 @@ travel_decode(struct travel_link *l, const struct decode_flags *f,
 
     q->object = slice_of_flag(f->object);
     q->name_space = slice_of_flag(f->name_space);
-    /* A server selects with its own settings, which may cover other tenants too. */
-    return status == EXIT_OK && l->decoding.has_options
-               ? decoding_select(&l->decoding, &q->key, &q->range_end)
-               : status;
+    q->etcd_prefix = slice_of_flag(l->decoding.etcd_prefix);
+    return status;
 }
 
 /* The first setting on the command line that is for a store and not in `except`, or NULL. */
@@ -379,7 +393,7 @@ store_setting(const struct travel_link *l, const char *except)
         if (name_matches(except, name))
             continue;
         if (!is_format_setting(name) ||
-            (l->decoding.decoder == NULL && l->decoding.selection == NULL))
+            (l->decoding.decoder == NULL && !l->decoding.has_options))
             return name;
     }
     return NULL;
@@ -475,6 +489,10 @@ travel_send(struct travel_link *l, const struct travel_request *q, t4_report **o
         status = ask_server(l, q, out, error);
     else
         status = ask_with_proof(l, *q, out, error);
+    if (status != T4_OK && error->cause == CAUSE_UNKNOWN_FIELD && q->etcd_prefix.len > 0)
+        return ask_without_prefix(l, *q, out, error);
+    if (status == T4_OK)
+        decoding_use_prefix(&l->decoding, (*out)->etcd_prefix);
     if (status != T4_OK) {
         owned_free(*out);
         *out = NULL;
@@ -552,10 +570,11 @@ travel_complain(const struct invocation *v, const struct error *error)
     return complain(v, error, is_typo ? EXIT_USAGE : EXIT_FAILED);
 }
 
-int
-travel_ask_over(struct travel_link *l, const struct travel_request *q, t4_report **out)
+t4_status
+travel_await(struct travel_link *l, const struct travel_request *q, t4_report **out,
+             struct error *error)
 {
-    struct error error = {0};
+    t4_status status;
     struct server_task task = {0};
 
     progress_begin(l->v->name,
@@ -566,10 +585,19 @@ travel_ask_over(struct travel_link *l, const struct travel_request *q, t4_report
     progress_show("waiting for the %s", l->client != NULL ? "server" : "store");
     if (l->client != NULL)
         server_task_follow(&task, l->v, l->client, travel_op_name(q->op));
-    travel_send(l, q, out, &error);
+    status = travel_send(l, q, out, error);
     progress_end();
     server_task_free(&task);
-    return *out != NULL ? EXIT_OK : travel_complain(l->v, &error);
+    return status;
+}
+
+int
+travel_ask_over(struct travel_link *l, const struct travel_request *q, t4_report **out)
+{
+    struct error error = {0};
+
+    return travel_await(l, q, out, &error) == T4_OK ? EXIT_OK
+                                                    : travel_complain(l->v, &error);
 }
 
 int

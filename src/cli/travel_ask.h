@@ -8,6 +8,7 @@
 #ifndef CLI_TRAVEL_ASK_H
 #define CLI_TRAVEL_ASK_H
 
+#include "api/decoded/export.h"
 #include "cli/client_command.h"
 #include "cli/decode.h"
 #include "cli/target.h"
@@ -51,6 +52,9 @@ t4_status travel_send(struct travel_link *l, const struct travel_request *q,
 /* Like travel_send(), but it shows progress, prints errors, and returns the exit status. */
 int travel_ask_over(struct travel_link *l, const struct travel_request *q,
                     t4_report **out);
+/* The same, but it leaves the error to the caller. */
+t4_status travel_await(struct travel_link *l, const struct travel_request *q,
+                       t4_report **out, struct error *error);
 int travel_complain(const struct invocation *v, const struct error *error);
 struct target travel_target(struct travel_link *l);
 /* Sends a read, and passes each page to fn until the end, the limit, or fn returns false. */
@@ -58,6 +62,33 @@ typedef bool travel_page_fn(void *arg, const t4_report *page);
 t4_status travel_send_pages(struct travel_link *l, struct travel_request q,
                             travel_page_fn *fn, void *arg, struct error *error);
 void travel_disconnect(struct travel_link *l); /* also after a failure */
+
+/* change.c: the flags that restores, undos and merges share. */
+struct change_flags {
+    struct text_list accept;
+    bool one_revision;
+    int64_t print; /* enum export_form, if the flag is given */
+    const char *into_namespace;
+};
+#define CHANGE_FLAGS(in, member)                                                         \
+    FLAG(in, member.accept, "accept", LIST, "DANGER",                                    \
+         "go ahead despite this danger, such as address-taken; may be repeated",         \
+         .not_with = "print"),                                                           \
+        SWITCH(in, member.one_revision, "one-revision",                                  \
+               "write objects in one transaction, although watchers may miss some",      \
+               .not_with = "print"),                                                     \
+        FLAG(in, member.print, "print", CHOICE, "FORM",                                  \
+             "write nothing, and print manifests or a script of kubectl commands",       \
+             .valid = EXPORT_FORMS, .not_with = "json"),                                 \
+        FLAG(in, member.into_namespace, "into-namespace", NAME, "NAME",                  \
+             "with --print: make copies in this namespace")
+/* Like travel_ask_over(), with these flags.  *out is NULL if nothing is left to print. */
+int travel_ask_change(struct travel_link *l, const struct change_flags *f,
+                      struct travel_request *q, t4_report **out);
+/* Ends the line that says what was written: with its revisions, and with what is missing. */
+void travel_print_written(const t4_report *r);
+/* Appends the report's revisions as arguments of t4 undo. */
+void travel_append_revisions(struct buffer *out, const t4_report *r);
 
 /* True for a directory from t4 restore, which has only a store until its first start. */
 bool travel_is_unstarted(const char *data_dir);

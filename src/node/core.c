@@ -59,6 +59,7 @@ core_free(struct core *c)
     server_clock_free(&c->own_clock);
     store_loss_free(c);
     task_list_destroy(&c->tasks);
+    buffer_free(&c->lead_change.unfinished);
     mutex_destroy(&c->lead_change.lock);
     lazy_destroy(&c->keeper);
     lazy_destroy(&c->divergence.rebuilder);
@@ -87,6 +88,26 @@ core_set_leading(struct core *c, bool leading)
     metric_add(&c->metrics, METRIC_LEADER_CHANGES, 1);
     core_stir(c);
     core_tell_lead_change(c);
+    core_tell_unfinished(c);
+}
+
+void
+core_set_unfinished(struct core *c, const struct t4_slice *record)
+{
+    mutex_lock(&c->lead_change.lock);
+    buffer_free(&c->lead_change.unfinished);
+    if (record != NULL)
+        buffer_append_slice(&c->lead_change.unfinished, *record);
+    mutex_unlock(&c->lead_change.lock);
+}
+
+void
+core_tell_unfinished(struct core *c)
+{
+    mutex_lock(&c->lead_change.lock);
+    if (c->lead_change.resume != NULL && c->lead_change.unfinished.len > 0 && c->leading)
+        c->lead_change.resume(c->lead_change.resume_arg);
+    mutex_unlock(&c->lead_change.lock);
 }
 
 void

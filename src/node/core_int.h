@@ -103,7 +103,9 @@ void core_set_leading(struct core *c, bool leading);
 /* Only calls that function, because node_health() has changed. */
 void core_tell_lead_change(struct core *c);
 void core_on_lead_change(struct core *c, void (*fn)(void *arg), void *arg);
+/* See unfinished.h.  NULL removes the record. */
 void core_set_unfinished(struct core *c, const struct t4_slice *record);
+void core_tell_unfinished(struct core *c);
 /* Ends all watch streams. Later calls do nothing. */
 void core_stop_hub(struct core *c, enum etcd_error why);
 /* As node_is_proven(). In a cluster, leading is enough: responses are confirmed later. */

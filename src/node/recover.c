@@ -22,6 +22,7 @@
 #include "data/mvcc/sweep.h"
 #include "data/script/receipt.h"
 #include "format/merges.h"
+#include "format/unfinished.h"
 #include "node/disk_int.h"
 #include "node/evaluation_int.h"
 
@@ -72,6 +73,10 @@ system_record(struct evaluation *e, struct t4_slice key, const struct t4_slice *
     if (slice_equal(key, slice_str(VOTERS_KEY))) {
         e->voters = (struct voters_record){0};
         return value == NULL || voters_decode(*value, &e->voters);
+    }
+    if (slice_equal(key, slice_str(UNFINISHED_KEY))) {
+        core_set_unfinished(e->core, value);
+        return true;
     }
     if (alarm_is_key(key))
         return alarm_record(e, key, value);
@@ -316,6 +321,7 @@ forget_system_records(struct evaluation *e)
     lease_table_free(e->leases);
     e->leases = lease_table_new(e->core->identity.incarnation);
     limits_forget_alarms(e->limits);
+    core_set_unfinished(e->core, NULL);
     e->voters = (struct voters_record){0};
     mirroring_set(e, (struct mirror_record){0});
     accounts_unref(e->accounts);

@@ -10,6 +10,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "data/script/receipt.h"
+#include "format/unfinished.h"
 #include "format/wire/fields.h"
 #include "node/evaluation_int.h"
 
@@ -161,6 +162,9 @@ scripts_finish_write(struct evaluation *e, struct node_request *r, bool urgent)
         error = explain_write(e, &n, error);
     else
         error = leases_apply_work(e, &n.work, &records, urgent);
+    if (error == ETCD_OK && !r->dry_run && r->record != NULL &&
+        slice_equal(r->record->key, slice_str(UNFINISHED_KEY)))
+        core_set_unfinished(e->core, &r->record->value);
     mvcc_read_end(&e->reader);
     script_work_free(&n.work);
     buffer_free(&records);

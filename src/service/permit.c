@@ -424,17 +424,23 @@ static enum etcd_error
 need_for_selection(struct inquiry *q, const struct service_travel *t)
 {
     struct travel_request r = *t->request;
-    t4_status status =
-        travel_select(node_options_of(q->service->node)->formats, &r, &(struct error){0});
+    const struct formats *formats = node_options_of(q->service->node)->formats;
+    struct formats *own;
+    struct error why = {0};
+    t4_status status = formats_with_prefix(formats, r.etcd_prefix, &own, &why);
     enum etcd_error error;
 
+    if (status == T4_OK)
+        status = travel_select(own != NULL ? own : formats, &r, &why);
     /* travel_run() refuses an invalid one too.  Another failure might not happen again. */
     if (status != T4_OK)
-        return status == T4_E_INVALID && q->user != NULL ? ETCD_OK : need_admin(q);
-    error = need_for_travel(q, t, &r);
+        error = status == T4_E_INVALID && q->user != NULL ? ETCD_OK : need_admin(q);
+    else
+        error = need_for_travel(q, t, &r);
     if (r.selection != NULL && q->denied_key.len > 0) /* it points into the selection */
         q->denied_key = r.object.len > 0 ? r.object : r.name_space;
     selection_free(r.selection);
+    formats_free(own);
     return error;
 }
 

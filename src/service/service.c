@@ -81,7 +81,6 @@ service_new(const struct service_options *o)
     s->clients = node_clients(o->node);
     s->sink = o->is_guest ? log_get_sink() : NULL;
     usage_set_capacity(s->clients, USAGE_LONG_READS, o->max_long_reads);
-    mutex_init(&s->travel.lock);
     mutex_init(&s->describing);
     mutex_init(&s->disconnecting);
     s->disconnects = usage_next_disconnect(node_usage(o->node));
@@ -90,6 +89,7 @@ service_new(const struct service_options *o)
     start_auth(s);
     if (o->audit != NULL && !o->is_guest)
         audit_file_report_to(o->audit, s->metrics);
+    service_travel_init(s);
     return s;
 }
 

@@ -10,6 +10,7 @@
 #include "base/env/task.h"
 #include "base/memory.h"
 #include "base/usage/usage.h"
+#include "node/unfinished.h"
 #include "service/conceal.h"
 #include "service/host.h"
 #include "service/service_int.h"
@@ -39,7 +40,8 @@ is_abandoned(void *arg)
 {
     const struct service_request *r = arg;
 
-    return !travel_operations[r->travel.request->op].must_finish &&
+    return !r->travel.has_begun &&
+           !travel_operations[r->travel.request->op].must_finish &&
            service_is_abandoned(r);
 }
 
@@ -75,38 +77,47 @@ describe(void *arg, struct evaluation *e, struct t4_caller *out)
     service_guard.describe(&((struct service_request *)arg)->node, e, out);
 }
 
+static struct travel_context
+context_of(struct service *s)
+{
+    const struct node_options *o = node_options_of(s->node);
+
+    return (struct travel_context){.env = o->env,
+                                   .store = o->store,
+                                   .tmp = node_temporary_dir(s->node),
+                                   .timeout_ns = o->lead.timeout_ns,
+                                   .cancelled = &s->travel.stopping,
+                                   .node_options = o,
+                                   .node = s->node,
+                                   .host = s->travel.host};
+}
+
 static enum etcd_error
 carry_out(struct service_request *r, t4_report *report, struct t4_slice root_hash)
 {
     struct service *s = r->service;
-    const struct node_options *o = node_options_of(s->node);
     enum etcd_error refusal = ETCD_OK;
-    struct travel_context c = {.env = o->env,
-                               .store = o->store,
-                               .tmp = node_temporary_dir(s->node),
-                               .timeout_ns = o->lead.timeout_ns,
-                               .cancelled = &s->travel.stopping,
-                               .root_hash = root_hash,
-                               .origin = r->node.origin,
-                               .node_options = o,
-                               .node = s->node,
-                               .host = s->travel.host,
-                               .budget = &r->node.budget,
-                               .is_confined = r->caller != NULL,
-                               .admit = admit,
-                               .admit_keys = r->caller != NULL ? admit_keys : NULL,
-                               .may_read = may_read,
-                               .is_abandoned = is_abandoned,
-                               .describe = r->caller != NULL ? describe : NULL,
-                               .arg = r,
-                               .is_limited = &r->travel.is_limited,
-                               .refusal = &refusal,
-                               .limit = &r->node.refusal};
+    struct travel_context c = context_of(s);
     struct error error = {0};
     enum travel_op op = r->travel.request->op;
     struct task task;
     t4_status status;
 
+    c.root_hash = root_hash;
+    c.origin = r->node.origin;
+    c.budget = &r->node.budget;
+    c.is_confined = r->caller != NULL;
+    c.admit = admit;
+    c.admit_keys = r->caller != NULL ? admit_keys : NULL;
+    c.may_read = may_read;
+    c.is_abandoned = is_abandoned;
+    c.has_begun = &r->travel.has_begun;
+    c.describe = r->caller != NULL ? describe : NULL;
+    c.arg = r;
+    c.is_limited = &r->travel.is_limited;
+    c.refusal = &refusal;
+    c.limit = &r->node.refusal;
+    r->travel.has_begun = false;
     if (travel_operations[op].lane != LANE_READS)
         task_begin(&task, node_tasks(s->node), travel_op_name(op));
     status = travel_run(&c, r->travel.request, report, &error);
@@ -173,6 +184,17 @@ run(struct job *job)
         service_answer(r, error);
 }
 
+/* [travel.lock] Most servers never need these threads. */
+static struct workers *
+open_lane(struct service *s, enum travel_lane lane)
+{
+    if (s->travel.lane[lane] == NULL) {
+        usage_set_capacity(s->clients, (enum usage_pool)lanes[lane].waiting, WAITING_MAX);
+        s->travel.lane[lane] = workers_new_shared(&lanes[lane]);
+    }
+    return s->travel.lane[lane];
+}
+
 void
 service_travel(struct service_request *r)
 {
@@ -188,12 +210,7 @@ service_travel(struct service_request *r)
     } else if (r->travel.request->root_password.len > PASSWORD_BYTES_MAX) {
         error = ETCD_PASSWORD_TOO_LONG;
     } else {
-        if (s->travel.lane[lane] == NULL) { /* most servers never need these threads */
-            usage_set_capacity(s->clients, (enum usage_pool)lanes[lane].waiting,
-                               WAITING_MAX);
-            s->travel.lane[lane] = workers_new_shared(&lanes[lane]);
-        }
-        refusal = workers_offer(s->travel.lane[lane], &r->job, r->node.account);
+        refusal = workers_offer(open_lane(s, lane), &r->job, r->node.account);
     }
     mutex_unlock(&s->travel.lock);
     if (refusal != NULL) {
@@ -202,6 +219,40 @@ service_travel(struct service_request *r)
     }
     if (error != ETCD_OK)
         service_refuse(r, error);
+}
+
+static void
+finish_change(struct job *job)
+{
+    struct service *s = container_of(job, struct service, travel.finishing);
+    struct travel_context c = context_of(s);
+
+    mutex_lock(&s->travel.lock);
+    s->travel.will_finish = false;
+    mutex_unlock(&s->travel.lock);
+    travel_finish(&c);
+}
+
+static void
+queue_finishing(void *arg)
+{
+    struct service *s = arg;
+
+    mutex_lock(&s->travel.lock);
+    if (!s->travel.will_finish && !s->travel.stopping) {
+        s->travel.will_finish = true;
+        s->travel.finishing.run = finish_change;
+        workers_submit(open_lane(s, LANE_CHANGES), &s->travel.finishing);
+    }
+    mutex_unlock(&s->travel.lock);
+}
+
+void
+service_travel_init(struct service *s)
+{
+    mutex_init(&s->travel.lock);
+    if (node_options_of(s->node)->store != NULL)
+        node_on_unfinished(s->node, queue_finishing, s);
 }
 
 void
@@ -213,6 +264,7 @@ service_set_host(struct service *s, const struct travel_host *host)
 void
 service_travel_free(struct service *s)
 {
+    node_on_unfinished(s->node, NULL, NULL);
     for (size_t i = 0; i < sizeof s->travel.lane / sizeof s->travel.lane[0]; i++)
         if (s->travel.lane[i] != NULL)
             workers_free(s->travel.lane[i]);

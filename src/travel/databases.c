@@ -360,9 +360,9 @@ answered(struct node_request *r)
     mutex_unlock(&w->lock);
 }
 
-t4_status
-travel_submit(const struct travel_context *c, struct node *node, struct travel_write *w,
-              struct error *error)
+void
+travel_begin_write(const struct travel_context *c, struct node *node,
+                   struct travel_write *w)
 {
     struct node_request *r = &w->request;
 
@@ -375,6 +375,14 @@ travel_submit(const struct travel_context *c, struct node *node, struct travel_w
     mutex_init(&w->lock);
     condition_init(&w->changed);
     node_submit(node, r);
+}
+
+t4_status
+travel_await_write(struct travel_write *w, struct error *error)
+{
+    const struct travel_context *c = w->context;
+    const struct node_request *r = &w->request;
+
     mutex_lock(&w->lock);
     while (!w->is_answered)
         condition_wait(&w->changed, &w->lock);
@@ -387,11 +395,19 @@ travel_submit(const struct travel_context *c, struct node *node, struct travel_w
         return failure_to_error(
             &w->failure,
             w->failure.cause == CAUSE_PREFIX_FULL ? T4_E_NOSPACE : T4_E_REFUSED, error);
-    if (c->refusal != NULL && node == c->node)
+    if (c->refusal != NULL && w->node == c->node)
         *c->refusal = r->error;
     return failure_split(
         slice_str(etcd_error_text(r->error)),
         r->error == ETCD_UNKNOWN_OUTCOME ? T4_E_UNKNOWN : T4_E_UNAVAILABLE, error);
+}
+
+t4_status
+travel_submit(const struct travel_context *c, struct node *node, struct travel_write *w,
+              struct error *error)
+{
+    travel_begin_write(c, node, w);
+    return travel_await_write(w, error);
 }
 
 static enum etcd_error

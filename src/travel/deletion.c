@@ -18,8 +18,8 @@ struct finder {
     const struct travel_request *request;
     const struct formats *formats;
     const struct past_database *database;
-    t4_report *report;
     struct past past;
+    struct travel_series *series;
 };
 
 bool
@@ -63,7 +63,9 @@ note_version(void *arg, const t4_difference *change)
 static t4_status
 find_last(struct finder *f, struct t4_slice key, struct deletion *d, struct error *error)
 {
-    struct past_view_options o = {.database = *f->database, .key = key};
+    struct past_view_options o = {.database = *f->database,
+                                  .moment.revision = f->context->progress->present,
+                                  .key = key};
     t4_status status;
     t4_moment at;
 
@@ -120,11 +122,7 @@ find_for_key(struct finder *f, struct t4_slice key, int64_t *began, struct error
 
     if (status == T4_OK)
         status = check_deletion(&d, buffer_slice(&label), is_namespace, error);
-    if (status == T4_OK && is_namespace && f->request->object.len > 0)
-        travel_warn(
-            f->report, key,
-            "only the namespace itself is selected; to bring back its objects too, "
-            "use --namespace instead of --object");
+    f->series->origin = owned_copy(f->series->memory, key);
     *began = d.began;
     buffer_free(&label);
     return status;
@@ -192,7 +190,7 @@ travel_find_deletion(const struct travel_context *c, struct travel_request *q,
                      const struct past_database *d, struct travel_series *series,
                      t4_report *report, struct error *error)
 {
-    struct finder f = {c, q, c->node_options->formats, d, report, travel_past(c)};
+    struct finder f = {c, q, c->node_options->formats, d, travel_past(c), series};
     t4_status status = T4_DONE;
     struct buffer key = {0};
     int64_t began = 0;

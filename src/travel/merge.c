@@ -138,6 +138,7 @@ merge_once(struct merge *m, struct error *error)
     const struct travel_request *q = m->request;
     struct past_database *source = &m->source.database, *target = &m->target.database;
     t4_status status = open_source(c, q, source, error);
+    const struct ancestry *ancestry;
 
     set_range(m);
     if (status == T4_OK)
@@ -156,8 +157,11 @@ merge_once(struct merge *m, struct error *error)
         status = merge_side_read(m, &m->target, (t4_moment){0}, error);
     if (status == T4_OK)
         status = merge_plan(m, error);
+    if (status == T4_OK)
+        status = object_ancestry(source->store, &ancestry, error);
     if (status != T4_OK)
         return status;
+    m->plan.source = ancestry->name;
     m->plan.report->at = m->source.at;
     m->plan.report->bytes_read = (int64_t)m->past.bytes_read;
     /* The record has ranges, so a merge of some objects cannot move the base. */
@@ -180,7 +184,9 @@ travel_merge(const struct travel_context *c, const struct travel_request *q,
         *error = (struct error){0};
         plan_init(&m.plan, c, q, report);
         status = merge_once(&m, error);
-        is_outdated = m.plan.is_outdated;
+        is_outdated = m.plan.is_outdated && !c->progress->has_begun;
+        if (is_outdated) /* the next attempt has its own */
+            report->n_warnings = (size_t)(report->warned = 0);
         past_close(m.fork_view);
         travel_close(&m.fork_database);
         merge_side_close(&m.source);
@@ -192,12 +198,13 @@ travel_merge(const struct travel_context *c, const struct travel_request *q,
 
 /* --- restores ----------------------------------------------------------------------- */
 
-/* Plans every named key.  Those that already have their old value drop out later. */
-static t4_status
-look_up_named_keys(struct plan *p, struct past_view_options o, struct error *error)
+/* Keys that already have their old value drop out later. */
+t4_status
+travel_plan_keys(struct plan *p, const struct past_database *d,
+                 const struct t4_slice *key, size_t n, struct error *error)
 {
-    size_t n = p->request->n_keys;
-    const struct t4_slice *key = plan_named_keys(p);
+    struct past_view_options o = {.database = *d,
+                                  .moment = travel_moment(p->request->at)};
     struct past past = travel_past(p->context);
     struct past_view *view;
     t4_status status;
@@ -216,16 +223,17 @@ look_up_named_keys(struct plan *p, struct past_view_options o, struct error *err
     return status;
 }
 
-t4_status
-travel_restore_plan(struct plan *p, const struct past_database *d, struct error *error)
+static t4_status
+plan_and_apply(struct plan *p, const struct past_database *d, struct error *error)
 {
     const struct travel_request *q = p->request;
     struct travel_comparison what = {travel_view_options(q, (t4_moment){0}),
                                      travel_view_options(q, q->at), plan_add, p, false};
     t4_status status;
 
+    what.before.moment.revision = p->context->progress->present;
     what.before.database = what.after.database = *d;
-    status = q->n_keys > 0 ? look_up_named_keys(p, what.after, error)
+    status = q->n_keys > 0 ? travel_plan_keys(p, d, plan_named_keys(p), q->n_keys, error)
                            : travel_compare(p->context, &what, p->report, error);
     return status == T4_OK ? plan_apply(p, q->branch, d, error) : status;
 }
@@ -240,7 +248,7 @@ restore_keys(const struct travel_context *c, const struct travel_request *q,
 
     plan_init(&plan, c, q, report);
     if (status == T4_OK)
-        status = travel_restore_plan(&plan, &database, error);
+        status = plan_and_apply(&plan, &database, error);
     travel_close(&database);
     plan_free(&plan);
     return status;

@@ -1,10 +1,10 @@
 /*
- * plan.c - writes the result of a merge, or of a restore of some keys, as one transaction.
+ * plan.c - writes the result of a merge, or of a restore of some keys.
  *
  * A plan lists keys with the values that they should get.  Making it takes long, and
  * clients keep writing meanwhile.  So we compare it with the target only at the
  * transaction's place in the log, where nothing else can write.  So their writes never
- * force a retry.
+ * force a retry.  That transaction writes all keys but the objects that parts.c holds back.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -16,7 +16,7 @@
 #include "format/merges.h"
 #include "format/wire/decode.h"
 #include "format/wire/fields.h"
-#include "travel/travel_int.h"
+#include "travel/plan_int.h"
 
 /* A segment holds 64 MiB.  The rest is for triggers. */
 #define ENTRY_MAX (UINT64_C(48) << 20)
@@ -25,36 +25,6 @@
 #define TALLIES_MAX 1000u
 #define TALLY_BYTES                                                                      \
     400u /* of a kind and its group, so that the report fits in a message */
-
-struct item {
-    t4_kv wanted, base;
-    t4_kv planned;    /* `wanted` before any revise() */
-    int64_t strategy; /* this key's own; T4_MERGE_FAIL: the request's applies */
-    int64_t seen; /* its mod_revision at if_revision; 0: it did not exist; -1: unknown */
-    bool is_left_out; /* the triggers take care of it */
-    bool is_doubtful; /* `base` cannot tell whether the target has changed it */
-
-    /* What the last comparison with the target found. */
-    t4_tally *tally;    /* of its kind, if it changes and a format knows it */
-    bool is_new;        /* the target lacks the key */
-    bool has_successor; /* the target has created it again, so it is not written */
-
-    /* For the probes of an undo. */
-    bool is_held_back; /* from the next run; after a probe, same as is_left_out */
-    bool is_written;   /* by the plan itself */
-    bool has_effect;   /* written by the plan or by a trigger */
-    bool is_altered;   /* written by the plan, but it ended up with another value */
-};
-
-/* The state that a plan meets: a node's newest one, or a view of the store. */
-struct target {
-    struct evaluation *evaluation;
-    struct mvcc_reader reader;
-    struct buffer ikey;
-
-    struct past_view *view;
-    struct buffer leases; /* ids, big endian and sorted */
-};
 
 /* --- making a plan ------------------------------------------------------------------ */
 
@@ -93,6 +63,7 @@ plan_free(struct plan *p)
 {
     buffer_free(&p->items);
     buffer_free(&p->operations);
+    buffer_free(&p->turns);
     buffer_free(&p->record);
     buffer_free(&p->ended_leases);
     owned_free(p->root);
@@ -107,11 +78,12 @@ hold(struct plan *p, unsigned copies)
                copies * p->bytes + p->base_bytes);
 }
 
-static struct item *
-items(const struct plan *p, size_t *n)
+/* Objects take several transactions, so only memory limits them. */
+static uint64_t
+size_limit(const struct plan *p)
 {
-    *n = p->items.len / sizeof(struct item);
-    return (struct item *)(void *)p->items.data;
+    return p->bytes - p->object_bytes > p->max_bytes ? p->max_bytes
+                                                     : p->max_base_bytes / 2;
 }
 
 bool
@@ -124,10 +96,15 @@ plan_add(void *plan, const t4_difference *d)
 
     if (p->request->deleted_only && (d->before != NULL || d->after == NULL))
         return true;
+    if (travel_has_written(p->context, d->key))
+        return true;
+    item.turn = travel_turn_of(p->context->node_options->formats, d);
+    if (item.turn.is_object && !p->request->change.one_revision)
+        p->object_bytes += plan_bytes(d);
     p->keys++;
     p->bytes += plan_bytes(d);
     p->base_bytes += has_base ? d->before->value.len : 0;
-    if (p->bytes > p->max_bytes || p->base_bytes > p->max_base_bytes)
+    if (p->bytes > size_limit(p) || p->base_bytes > p->max_base_bytes)
         return true; /* keep counting, so that the error has the whole size */
     item.wanted = item.planned = travel_copy_kv(p->memory, &item.wanted, false);
     if (has_base)
@@ -190,7 +167,7 @@ plan_compare_leases(const void *a, const void *b)
 static t4_status
 check_size(const struct plan *p, struct error *error)
 {
-    bool is_merge = p->request->op == TRAVEL_MERGE, writes = p->bytes > p->max_bytes;
+    bool is_merge = p->request->op == TRAVEL_MERGE, writes = p->bytes > size_limit(p);
 
     if (!writes && p->base_bytes <= p->max_base_bytes)
         return T4_OK;
@@ -200,7 +177,7 @@ check_size(const struct plan *p, struct error *error)
               "and the limit is %" PRIu64 " MiB",
               is_merge ? "merge" : "restore", writes ? "writes" : "replaces", p->keys,
               (double)(writes ? p->bytes : p->base_bytes) / (1 << 20),
-              (writes ? p->max_bytes : p->max_base_bytes) >> 20);
+              (writes ? size_limit(p) : p->max_base_bytes) >> 20);
     error_cause(error, CAUSE_TOO_LARGE);
     return error_hint(error, "nothing was written; split it with --prefix, or %s",
                       is_merge ? "promote the branch" : "restore the whole database");
@@ -217,8 +194,9 @@ engine_status(t4_status status, struct error *error)
                      status_text(status));
 }
 
-static t4_status
-target_get(struct target *t, struct t4_slice key, t4_kv *out, struct error *error)
+t4_status
+plan_read(struct target *t, struct t4_slice key, uint64_t stamp, t4_kv *out,
+          struct error *error)
 {
     struct version v;
     t4_status status;
@@ -228,7 +206,7 @@ target_get(struct target *t, struct t4_slice key, t4_kv *out, struct error *erro
     buffer_clear(&t->ikey);
     buffer_append_u8(&t->ikey, SPACE_KEYS);
     buffer_append_slice(&t->ikey, key);
-    status = mvcc_get(&t->reader, buffer_slice(&t->ikey), STAMP_NEWEST, &v);
+    status = mvcc_get(&t->reader, buffer_slice(&t->ikey), stamp, &v);
     *out = status == T4_OK ? past_kv(key, &v) : (t4_kv){.key = key};
     return engine_status(status, error);
 }
@@ -251,14 +229,16 @@ target_has_lease(const struct target *t, int64_t id)
            bsearch(bytes, t->leases.data, t->leases.len / 8, 8, compare_ids) != NULL;
 }
 
-static void
-add_operation(struct plan *p, const t4_kv *kv)
+uint64_t
+plan_add_operation(struct buffer *operations, const struct item *item)
 {
+    const t4_kv *kv = &item->wanted;
     struct operation put = {
-        OPERATION_PUT, .put = {.key = kv->key, .value = kv->value, .lease = kv->lease}};
+        OPERATION_PUT, .put = {.key = kv->key, .value = kv->value, .lease = item->lease}};
     struct operation delete = {OPERATION_DELETE_RANGE, .delete_range = {.key = kv->key}};
 
-    buffer_append(&p->operations, kv->version > 0 ? &put : &delete, sizeof put);
+    buffer_append(operations, kv->version > 0 ? &put : &delete, sizeof put);
+    return plan_bytes(&(t4_difference){.key = kv->key, .after = kv});
 }
 
 static const t4_report *
@@ -333,10 +313,14 @@ static void
 note_change(struct plan *p, struct travel_page *changes, struct item *item,
             const t4_difference *d)
 {
+    struct t4_order order = item->turn.order;
+
     travel_note_change(changes, d);
+    item->turn = travel_turn_of(p->context->node_options->formats, d);
+    item->turn.order = order;
+    item->is_reviewed = true;
     item->is_new = d->before == NULL;
-    if (p->request->op != TRAVEL_MERGE)
-        item->tally = find_tally(p, d->after != NULL ? d->after : d->before);
+    item->tally = find_tally(p, d->after != NULL ? d->after : d->before);
 }
 
 static bool
@@ -344,6 +328,12 @@ is_successor(const struct plan *p, const t4_kv *now, const t4_kv *wanted)
 {
     return p->step != NULL && p->step->spares_successors && now->version > 0 &&
            now->create_revision != wanted->create_revision;
+}
+
+bool
+plan_spares(const struct plan *p, const t4_kv *now, const t4_kv *wanted)
+{
+    return is_successor(p, now, wanted) || (p->request->deleted_only && now->version > 0);
 }
 
 /*
@@ -391,15 +381,9 @@ must_grant(const struct plan *p)
            !p->request->dry_run;
 }
 
-static int64_t
-revision_if_exists(const t4_kv *kv)
-{
-    return kv->version > 0 ? kv->mod_revision : 0;
-}
-
 /* Lists the key if it is in conflict.  Returns whether to write it. */
 static bool
-resolve(struct travel_page *conflicts, const struct item *item, const t4_kv *now)
+resolve(struct travel_page *conflicts, struct item *item, const t4_kv *now)
 {
     const struct travel_request *q = conflicts->request;
     int64_t strategy = item->strategy != T4_MERGE_FAIL ? item->strategy : q->strategy;
@@ -418,6 +402,7 @@ resolve(struct travel_page *conflicts, const struct item *item, const t4_kv *now
         strategy = T4_MERGE_FAIL;
     conflicts->report->conflicting++;
     conflicts->report->unresolved += strategy == T4_MERGE_FAIL;
+    item->is_reviewed = strategy == T4_MERGE_FAIL;
     travel_list(conflicts, &d, true);
     return strategy == T4_MERGE_THEIRS;
 }
@@ -472,8 +457,8 @@ settle(struct plan *p, struct target *t, struct error *error)
         const t4_kv *wanted = &item[i].wanted;
         t4_difference d = {.key = wanted->key};
         struct ended_lease *lease;
-        t4_kv now, written;
-        t4_status status = target_get(t, d.key, &now, error);
+        t4_kv now;
+        t4_status status = plan_read(t, d.key, STAMP_NEWEST, &now, error);
 
         if (status == T4_OK)
             status = revise(p, &conflicts, &item[i], &now, error);
@@ -481,8 +466,9 @@ settle(struct plan *p, struct target *t, struct error *error)
             return status;
         d.after = past_existing(wanted);
         lease = own_lease(p, t, wanted->lease);
-        written = *wanted;
-        item[i].is_written = item[i].has_successor = false;
+        item[i].lease = wanted->lease;
+        item[i].found = revision_if_exists(&now);
+        item[i].is_written = item[i].is_reviewed = item[i].has_successor = false;
         if (past_same(&now, wanted) || item[i].is_held_back)
             continue;
         d.before = past_existing(&now);
@@ -491,7 +477,7 @@ settle(struct plan *p, struct target *t, struct error *error)
             continue;
         }
         item[i].has_successor = is_successor(p, &now, wanted);
-        if (item[i].has_successor || (q->deleted_only && now.version > 0))
+        if (plan_spares(p, &now, wanted))
             continue;
         if (lease == NULL && !can_have_lease(p, t, &now, wanted->lease)) {
             r->skipped++;
@@ -503,16 +489,17 @@ settle(struct plan *p, struct target *t, struct error *error)
         if (lease != NULL) {
             r->leases += !lease->is_needed;
             lease->is_needed = true;
-            written.lease = lease->granted; /* none in a dry run */
+            item[i].lease = lease->granted; /* none in a dry run */
         }
-        add_operation(p, &written);
+        plan_add_operation(&p->operations, &item[i]);
         item[i].is_written = true;
     }
     if (p->step != NULL)
         p->step->listed_bytes = changes.bytes;
-    if (must_grant(p))
+    /* No transaction of that size can be tried. */
+    if (must_grant(p) || (q->dry_run && p->bytes > p->max_bytes))
         buffer_clear(&p->operations);
-    if (r->unresolved > 0 && !q->dry_run)
+    if (r->unresolved > 0 && !q->dry_run && !p->context->progress->has_begun)
         forget_changes(p);
     return T4_OK;
 }
@@ -597,23 +584,71 @@ catch_up(struct plan *p, struct target *t, int64_t revision, int64_t compacted,
 
 /* True if the restore also covers keys that are written while it is being prepared. */
 static bool
-restores_range(const struct travel_request *q)
+restores_range(const struct plan *p)
 {
-    return q->op == TRAVEL_RESTORE && q->n_keys == 0 && !q->deleted_only;
+    const struct travel_request *q = p->request;
+
+    return q->op == TRAVEL_RESTORE && q->n_keys == 0 && !q->deleted_only &&
+           !p->context->progress->has_begun;
 }
 
 static void
 describe_caller(struct node_request *r, struct evaluation *e, struct t4_caller *out)
 {
-    const struct plan *p = container_of(r, struct plan, write.request);
+    const struct travel_context *c =
+        container_of(r, struct travel_write, request)->context;
 
-    p->context->describe(p->context->arg, e, out);
+    c->describe(c->arg, e, out);
 }
 
 /* Triggers have their own rights, so they never ask about keys or leases. */
 static const struct node_guard guard = {.describe = describe_caller};
 
-/* The record is in the merge's own entry, so the base moves if and only if the keys do. */
+struct node_request
+plan_request(const struct plan *p)
+{
+    struct node_request r = {.op = NODE_TXN, .origin = p->context->origin};
+
+    if (p->context->describe != NULL && p->node == p->context->node)
+        r.guard = &guard;
+    r.origin.name = slice_str(travel_operations[p->request->op].origin);
+    return r;
+}
+
+void
+plan_set_operations(struct node_request *r, const struct buffer *operations)
+{
+    r->txn = (struct txn_request){
+        .success = (const void *)operations->data,
+        .n_success = (uint32_t)(operations->len / sizeof(struct operation))};
+}
+
+static struct wire_field
+field_of(struct t4_slice message, uint32_t number)
+{
+    struct byte_reader r = reader_of(message);
+    struct wire_field f;
+
+    while (wire_next_field(&r, &f))
+        if (f.number == number)
+            return f;
+    return (struct wire_field){.bytes = slice_of("", 0)};
+}
+
+int64_t
+plan_take_response(struct node_request *r, struct buffer *copy)
+{
+    struct response_header header = {0};
+
+    buffer_clear(copy);
+    chain_copy(&r->response, buffer_reserve(copy, r->response.length + 1));
+    copy->len = r->response.length;
+    chain_free(&r->response);
+    wire_read_header(field_of(buffer_slice(copy), PB_HEADER).bytes, &header);
+    return header.revision;
+}
+
+/* The record is in the merge's last entry, so the base moves only when all keys have. */
 static t4_status
 move_base(struct plan *p, struct target *t, int64_t revision, struct error *error)
 {
@@ -653,11 +688,12 @@ admit(struct node_request *r, struct evaluation *e)
         refusal = node_evaluated_read(e, &t.reader, &revision, &compacted);
     if (refusal != ETCD_OK)
         return refusal;
+    r->record = NULL;
     /* A dry run would show what triggers read and write with their own rights. */
     r->no_triggers = r->dry_run && !p->is_probing && travel_is_limited(p->context);
-    if (!p->lists_effects)
+    if (!p->lists_effects && !p->context->progress->has_begun)
         p->report->target_revision = revision;
-    if (restores_range(p->request) && !p->lists_effects)
+    if (restores_range(p) && !p->lists_effects)
         status = catch_up(p, &t, revision, compacted, &p->failure);
     if (status == T4_OK)
         status = settle(p, &t, &p->failure);
@@ -665,11 +701,43 @@ admit(struct node_request *r, struct evaluation *e)
         status = move_base(p, &t, revision, &p->failure);
     mvcc_read_end(&t.reader);
     buffer_free(&t.ikey);
-    r->txn = (struct txn_request){
-        .success = (const void *)p->operations.data,
-        .n_success = (uint32_t)(p->operations.len / sizeof(struct operation))};
-    r->bytes = (uint32_t)p->bytes; /* for the quota */
+    r->bytes = (uint32_t)parts_divide(p); /* for the quota */
+    if (status == T4_OK && !r->dry_run && p->operations.len > 0 &&
+        (p->turns.len > 0 || (p->step != NULL && p->step->has_more)))
+        status = travel_record_progress(p, e, revision, &p->failure);
+    plan_set_operations(r, &p->operations);
     return status == T4_OK ? ETCD_OK : ETCD_FAILURE;
+}
+
+/* [commit role] Ends a merge of several transactions. */
+static enum etcd_error
+admit_base(struct node_request *r, struct evaluation *e)
+{
+    struct plan *p = container_of(r, struct plan, write.request);
+    struct target t = {.evaluation = e};
+    int64_t revision, compacted;
+    enum etcd_error refusal = node_evaluated_read(e, &t.reader, &revision, &compacted);
+
+    if (refusal != ETCD_OK)
+        return refusal;
+    if (move_base(p, &t, revision, &p->failure) != T4_OK)
+        refusal = ETCD_FAILURE;
+    mvcc_read_end(&t.reader);
+    return refusal;
+}
+
+static t4_status
+send_write(struct plan *p, struct buffer *response, struct error *error)
+{
+    t4_status status;
+
+    p->write.request.object_durable = true;
+    status = travel_submit(p->context, p->node, &p->write, error);
+    p->answered_at = plan_take_response(&p->write.request, response);
+    if (p->failure.status == T4_OK)
+        return status;
+    *error = p->failure;
+    return error->status;
 }
 
 /*
@@ -688,39 +756,46 @@ submit(struct plan *p, struct buffer *response, struct error *error)
 
     for (size_t i = 0; i < n; i++)
         compare[i].key = item[i].wanted.key;
-    compare[n].key = restores_range(q) ? q->key : slice_of("", 1);
-    compare[n].range_end = restores_range(q) ? q->range_end : slice_of("\0", 2);
-    *r = (struct node_request){.op = NODE_TXN,
-                               .txn = {.compare = compare, .n_compare = (uint32_t)n + 1},
-                               .origin = p->context->origin,
-                               .object_durable = true,
-                               .dry_run = q->dry_run,
-                               .admit = admit};
-    if (p->context->describe != NULL && p->node == p->context->node)
-        r->guard = &guard;
-    r->origin.name = slice_str(travel_operations[q->op].origin);
-    status = travel_submit(p->context, p->node, &p->write, error);
-    buffer_clear(response);
-    chain_copy(&r->response, buffer_reserve(response, r->response.length + 1));
-    response->len = r->response.length;
-    chain_free(&r->response);
+    compare[n].key = restores_range(p) ? q->key : slice_of("", 1);
+    compare[n].range_end = restores_range(p) ? q->range_end : slice_of("\0", 2);
+    *r = plan_request(p);
+    r->txn = (struct txn_request){.compare = compare, .n_compare = (uint32_t)n + 1};
+    r->dry_run = q->dry_run;
+    r->admit = admit;
+    status = send_write(p, response, error);
     mem_free(compare);
-    if (p->failure.status == T4_OK)
-        return status;
-    *error = p->failure;
-    return error->status;
+    return status;
 }
 
-static struct wire_field
-field_of(struct t4_slice message, uint32_t number)
+/* A dry run that the caller does not see. */
+static t4_status
+submit_unseen(struct plan *p, struct buffer *response, struct error *error)
 {
-    struct byte_reader r = reader_of(message);
-    struct wire_field f;
+    const struct travel_request *request = p->request;
+    struct travel_request dry = *request;
+    t4_report *report = p->report;
+    t4_status status;
 
-    while (wire_next_field(&r, &f))
-        if (f.number == number)
-            return f;
-    return (struct wire_field){.bytes = slice_of("", 0)};
+    dry.dry_run = dry.count_only = true;
+    p->request = &dry;
+    p->report = travel_report_new();
+    p->report->before = report->before;
+    status = submit(p, response, error);
+    owned_free(p->report);
+    p->request = request;
+    p->report = report;
+    return status;
+}
+
+static t4_status
+check_dry_run(struct t4_slice response, struct error *error)
+{
+    struct wire_field f = field_of(response, PB_CALL_RESPONSE_FAILURE);
+
+    if (f.number == 0)
+        return T4_OK;
+    return error_set(error, T4_E_REFUSED, "%.*s",
+                     SLICE_ARGS(field_of(f.bytes, PB_FAILURE_MESSAGE).bytes));
 }
 
 static t4_kv
@@ -741,12 +816,11 @@ static t4_status
 list_effects(struct plan *p, struct buffer *response, struct error *error)
 {
     struct t4_slice message = buffer_slice(response);
-    struct wire_field f = field_of(message, PB_CALL_RESPONSE_FAILURE);
     struct byte_reader r = reader_of(message);
+    struct wire_field f;
 
-    if (f.number != 0)
-        return error_set(error, T4_E_REFUSED, "%.*s",
-                         SLICE_ARGS(field_of(f.bytes, PB_FAILURE_MESSAGE).bytes));
+    if (check_dry_run(message, error) != T4_OK)
+        return error->status;
     if (field_of(message, PB_CALL_RESPONSE_STEPS).number == 0)
         return T4_OK;
     buffer_clear(&p->items);
@@ -775,8 +849,8 @@ struct probes {
     size_t left_out;
 };
 
-static struct item *
-find_item(const struct plan *p, struct t4_slice key)
+struct item *
+plan_find(const struct plan *p, struct t4_slice key)
 {
     size_t n;
     struct item *all = items(p, &n);
@@ -787,7 +861,7 @@ find_item(const struct plan *p, struct t4_slice key)
 static void
 note_effect(struct probes *s, struct t4_slice effect)
 {
-    struct item *item = find_item(s->plan, field_of(effect, PB_EFFECT_KEY).bytes);
+    struct item *item = plan_find(s->plan, field_of(effect, PB_EFFECT_KEY).bytes);
 
     if (item == NULL)
         return;
@@ -802,27 +876,18 @@ note_effect(struct probes *s, struct t4_slice effect)
     }
 }
 
-/* A dry run that the caller does not see. */
 static t4_status
 probe(struct probes *s, struct error *error)
 {
     struct plan *p = s->plan;
-    const struct travel_request *request = p->request;
-    struct travel_request dry = *request;
-    t4_report *report = p->report;
     size_t n;
     struct item *item = items(p, &n);
     struct byte_reader r;
     struct wire_field f;
     t4_status status;
 
-    dry.dry_run = dry.count_only = p->is_probing = true;
-    p->request = &dry;
-    p->report = travel_report_new();
-    status = submit(p, &s->response, error);
-    owned_free(p->report);
-    p->request = request;
-    p->report = report;
+    p->is_probing = true;
+    status = submit_unseen(p, &s->response, error);
     p->is_probing = s->is_refused = false;
     for (size_t i = 0; i < n; i++) {
         item[i].is_held_back = item[i].is_left_out;
@@ -873,7 +938,7 @@ probe_refusal(struct probes *s, struct error *error)
     while (wire_next_field(&r, &f))
         if (f.number == PB_CALL_RESPONSE_STEPS &&
             field_of(f.bytes, PB_STEP_DEPTH).v == 1 &&
-            (fired = find_item(s->plan, field_of(f.bytes, PB_STEP_KEY).bytes)) != NULL)
+            (fired = plan_find(s->plan, field_of(f.bytes, PB_STEP_KEY).bytes)) != NULL)
             fired->is_held_back = false;
     status = probe(s, error);
     if (status != T4_OK || s->left_out > had)
@@ -991,75 +1056,72 @@ static t4_status
 transact(struct plan *p, struct error *error)
 {
     struct buffer response = {0};
-    struct response_header header;
     t4_status status = submit(p, &response, error);
 
     if (status == T4_OK && must_grant(p) && (status = grant_leases(p, error)) == T4_OK)
         status = submit(p, &response, error);
     if (status == T4_OK && p->request->dry_run)
         status = list_effects(p, &response, error);
-    else if (status == T4_OK && p->operations.len > 0 &&
-             wire_read_header(field_of(buffer_slice(&response), PB_HEADER).bytes,
-                              &header))
-        p->report->revision = header.revision;
+    else if (status == T4_OK && p->operations.len > 0)
+        status = parts_write(p, p->answered_at, error);
+    if (status == T4_OK && p->turns.len > 0 && p->write_record != NULL) {
+        buffer_clear(&p->operations);
+        p->write.request = plan_request(p);
+        p->write.request.admit = admit_base;
+        status = send_write(p, &response, error);
+    }
     buffer_free(&response);
     return status;
 }
 
-static void complete_report(struct plan *);
-
+/* Reviews what the last comparison would write, and notes the order that the formats want. */
 static t4_status
-transact_part(struct plan *p, struct error *error)
+review(struct plan *p, const struct past_database *target, struct error *error)
 {
-    t4_report *r = p->report, *earlier = &p->step->earlier;
-    t4_status status;
+    size_t n;
+    const struct item *item = items(p, &n);
+    struct t4_row *rows = mem_alloc((2 * n + 1) * sizeof *rows), *created = rows + n;
+    struct t4_order *order = mem_zalloc((n + 1) * sizeof *order);
+    struct travel_dependents what = {.origins = created, .rows = rows};
+    t4_status status = T4_OK;
 
-    *earlier = *r;
-    p->step->earlier_bytes = p->step->listed_bytes;
-    sort_items(p);
-    status = transact(p, error);
-    if (status == T4_OK)
-        complete_report(p);
-    if (earlier->revision > 0) /* it is the revision before the first transaction */
-        r->target_revision = earlier->target_revision;
-    if (r->revision > earlier->revision) {
-        t4_transaction *t = travel_add_transaction(r);
-
-        t->revision = r->revision;
-        t->count = r->count - earlier->count;
-        t->deleted = r->deleted - earlier->deleted;
+    for (size_t i = 0; i < n; i++) {
+        if (!item[i].is_reviewed || !item[i].turn.is_object)
+            continue;
+        rows[what.n_rows++] = travel_row(&item[i].wanted);
+        if (item[i].is_new && p->request->op != TRAVEL_MERGE)
+            created[what.n_origins++] = travel_row(&item[i].wanted);
     }
+    if (what.n_rows > 0)
+        status = travel_review(p->context, p->request, target, rows, what.n_rows, order,
+                               p->report, error);
+    if (status == T4_OK)
+        travel_find_dependents(p->context, target, &what, p->report);
+    for (size_t i = 0; i < what.n_rows; i++)
+        plan_find(p, rows[i].key)->turn.order = order[i];
+    mem_free(order);
+    mem_free(rows);
     return status;
 }
 
-/* Reading the past is slow, so one plan serves all transactions of a step.  Empties it. */
+/* Finds a danger, or a trigger or quota that objects, before the first object is written. */
 static t4_status
-transact_in_parts(struct plan *p, struct error *error)
+rehearse_objects(struct plan *p, const struct past_database *target, struct error *error)
 {
-    const struct travel_request *q = p->request;
-    struct plan whole = {.items = p->items};
-    t4_status status = T4_OK;
+    struct buffer response = {0};
+    size_t n, objects = 0;
+    const struct item *item = items(p, &n);
+    t4_status status;
 
-    p->items = (struct buffer){0};
-    p->bytes = 0;
-    for (size_t i = 0; i < q->n_keys && status == T4_OK && p->report->unresolved == 0;
-         i++) {
-        const struct item *item =
-            whole.items.len > 0 ? find_item(&whole, q->keys[i]) : NULL;
-
-        if (item != NULL) {
-            buffer_append(&p->items, item, sizeof *item);
-            p->bytes +=
-                plan_bytes(&(t4_difference){.key = q->keys[i], .after = &item->wanted});
-        }
-        if (p->step->ends[i] && p->items.len > 0) {
-            status = transact_part(p, error);
-            buffer_clear(&p->items);
-            p->bytes = 0;
-        }
-    }
-    buffer_free(&whole.items);
-    return status;
+    for (size_t i = 0; i < n; i++)
+        objects += item[i].turn.is_object;
+    if (objects == 0)
+        return T4_OK;
+    status = submit_unseen(p, &response, error);
+    if (status == T4_OK && objects > 1 && !p->request->change.one_revision)
+        status = check_dry_run(buffer_slice(&response), error);
+    buffer_free(&response);
+    return status == T4_OK ? review(p, target, error) : status;
 }
 
 static t4_status
@@ -1070,15 +1132,21 @@ apply_through_node(struct plan *p, const char *name, const struct past_database 
     t4_status status = travel_lead(p->context, name, &leader, error);
 
     p->node = leader.node;
+    p->is_watched = leader.node_store == NULL;
+    if (p->step != NULL && !p->request->dry_run)
+        travel_enter_stage(p->context, p->step->order[0].stage, p->is_watched);
     if (status == T4_OK &&
         object_folder(leader.store).id != object_folder(target->store).id)
         status =
             error_set(error, T4_E_BUSY, "the branch %s was replaced meanwhile", name);
     if (status == T4_OK && p->request->op == TRAVEL_UNDO)
         status = leave_to_triggers(p, error);
+    if (status == T4_OK && p->step == NULL && !p->request->dry_run)
+        status = rehearse_objects(p, target, error);
     if (status == T4_OK)
-        status = p->step != NULL && p->step->ends != NULL ? transact_in_parts(p, error)
-                                                          : transact(p, error);
+        status = transact(p, error);
+    if (status == T4_E_UNKNOWN && p->context->progress->began > 0)
+        p->context->progress->has_begun = true;
     if (status == T4_E_UNKNOWN)
         error_hint(error, "all of it or none of it was written; --dry-run shows which");
     travel_release(&leader);
@@ -1107,6 +1175,8 @@ preview(struct plan *p, const struct past_database *target, struct error *error)
     }
     if (status == T4_DONE && !has_scripts) {
         o = travel_view_options(p->request, (t4_moment){0});
+        if (p->step != NULL) /* dependents lie outside the range */
+            o = (struct past_view_options){0};
         o.database = *target;
         o.is_for_lookups = true;
         status = past_open(&past, &o, &t.view, error);
@@ -1129,7 +1199,7 @@ choose(struct plan *p, const struct t4_slice *keys, size_t n_keys, int64_t strat
        struct error *error)
 {
     for (size_t i = 0; i < n_keys && p->items.len > 0; i++) {
-        struct item *item = find_item(p, keys[i]);
+        struct item *item = plan_find(p, keys[i]);
 
         if (item == NULL)
             continue;
@@ -1179,27 +1249,6 @@ find_seen(struct plan *p, const struct past_database *target, struct error *erro
 /* --- warnings and totals ------------------------------------------------------------- */
 
 static void
-review(struct plan *p, const struct past_database *target)
-{
-    const struct formats *formats = p->context->node_options->formats;
-    struct buffer rows = {0};
-    size_t n;
-    const struct item *item = items(p, &n);
-    struct t4_name name;
-
-    for (size_t i = 0; i < n; i++) {
-        struct t4_row row = travel_row(&item[i].wanted);
-
-        if (formats_name(formats, row.key, slice_of("", 0), &name) != NULL)
-            buffer_append(&rows, &row, sizeof row);
-    }
-    if (rows.len > 0)
-        travel_review(p->context, p->request, target, (void *)rows.data,
-                      rows.len / sizeof(struct t4_row), NULL, p->report);
-    buffer_free(&rows);
-}
-
-static void
 complete_report(struct plan *p)
 {
     size_t n;
@@ -1209,8 +1258,9 @@ complete_report(struct plan *p)
         t4_tally *t = item[i].tally;
 
         if (item[i].has_successor)
-            travel_warn(p->report, item[i].wanted.key,
-                        "it was created again during the restore, and stays as it is");
+            travel_warn_missing(
+                p->report, item[i].wanted.key,
+                "it was created again during the restore, and stays as it is");
         if (t == NULL)
             continue;
         t->count++;
@@ -1218,9 +1268,18 @@ complete_report(struct plan *p)
         t->deleted += item[i].wanted.version == 0;
         t->updated = t->count - t->created - t->deleted;
     }
-    if (p->step == NULL && p->report->count == 0) {
-        p->report->n_warnings = 0;
-        p->report->warned = 0;
+}
+
+/* A step has been reviewed together with the others. */
+static void
+take_order(struct plan *p)
+{
+    sort_items(p);
+    for (size_t i = 0; i < p->request->n_keys && p->items.len > 0; i++) {
+        struct item *item = plan_find(p, p->request->keys[i]);
+
+        if (item != NULL)
+            item->turn.order = p->step->order[i];
     }
 }
 
@@ -1231,6 +1290,8 @@ plan_apply(struct plan *p, const char *name, const struct past_database *target,
     const struct travel_context *c = p->context;
     t4_status status = check_size(p, error);
 
+    if (p->step != NULL)
+        take_order(p);
     if (status == T4_OK)
         status = choose(p, p->request->ours, p->request->n_ours, T4_MERGE_OURS, error);
     if (status == T4_OK)
@@ -1240,13 +1301,13 @@ plan_apply(struct plan *p, const char *name, const struct past_database *target,
         status = find_seen(p, target, error);
     if (status != T4_OK)
         return status;
-    if (p->request->op != TRAVEL_MERGE && p->step == NULL)
-        review(p, target);
     if (!p->request->dry_run || (c->node != NULL && travel_is_own(c, target->store)) ||
         (status = preview(p, target, error)) == T4_DONE) {
         hold(p, 2); /* it is encoded as a transaction */
         status = apply_through_node(p, name, target, error);
     }
+    if (status == T4_OK && p->step == NULL && p->request->dry_run)
+        status = review(p, target, error);
     if (status == T4_OK)
         complete_report(p);
     return status;

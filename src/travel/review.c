@@ -1,7 +1,7 @@
 /*
  * review.c - lets the value formats warn about a restore, and shows them the present.
  *
- * Warnings are advice.  So a review that fails adds one more, and stops nothing.
+ * Only a danger stops the request.  A review that fails adds one more warning.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -13,11 +13,16 @@
 #define WARNING_BYTES 1024u
 #define SCANNED_BYTES (UINT64_C(512) << 20)
 #define ROW_BYTES 256u /* also bounds the number of rows */
-#define VIEWS_MAX 16u
+#define VIEWS_MAX 32u
+#define DANGERS_MAX 16u
+#define DANGER_BYTES 32u
+#define MISSING_LISTED 200 /* more would crowd out the other warnings */
 
 struct reviewer {
     const struct travel_context *context;
     t4_report *report;
+    const char *accept;
+    const t4_warning *first_danger;
     struct past past;
     struct past_view_options options;
     struct past_view *view;
@@ -45,7 +50,7 @@ has_room(const t4_report *r)
 {
     size_t bytes = 0;
 
-    if (r->warned != (int64_t)r->n_warnings || r->n_warnings == WARNINGS_MAX)
+    if (r->n_warnings >= WARNINGS_MAX)
         return false;
     for (size_t i = 0; i < r->n_warnings; i++)
         bytes += r->warnings[i]->key.len + strlen(r->warnings[i]->text);
@@ -53,17 +58,16 @@ has_room(const t4_report *r)
 }
 
 /* The text may quote values, and must be one line of UTF-8 for the wire. */
-void
-travel_warn(t4_report *r, struct t4_slice key, const char *text)
+static t4_warning *
+add_warning(t4_report *r, struct t4_slice key, const char *text, bool is_listed)
 {
     const uint8_t *p = (const uint8_t *)text, *end = p + strnlen(text, WARNING_BYTES);
-    bool is_listed = has_room(r);
     struct buffer plain = {0};
     t4_warning *w;
 
     r->warned++;
     if (!is_listed)
-        return;
+        return NULL;
     while (p < end) {
         size_t n = utf8_length(p, (size_t)(end - p));
 
@@ -78,6 +82,77 @@ travel_warn(t4_report *r, struct t4_slice key, const char *text)
     w->key = owned_copy(owned_of(r), key);
     w->text = travel_text(r, (const char *)plain.data);
     buffer_free(&plain);
+    return w;
+}
+
+void
+travel_warn(t4_report *r, struct t4_slice key, const char *text)
+{
+    add_warning(r, key, text, has_room(r));
+}
+
+void
+travel_warn_missing(t4_report *r, struct t4_slice key, const char *text)
+{
+    t4_warning *w =
+        add_warning(r, key, text, r->missing++ < MISSING_LISTED && has_room(r));
+
+    if (w != NULL)
+        w->missing = true;
+}
+
+static bool
+is_accepted(const char *list, struct t4_slice name)
+{
+    for (const char *p = list; p != NULL && *p != '\0';
+         p += strcspn(p, ","), p += *p == ',')
+        if (slice_equal(slice_of(p, strcspn(p, ",")), name))
+            return true;
+    return false;
+}
+
+/* The first warning with each name is always listed. */
+static void
+note_danger(void *arg, struct t4_slice key, const char *word, const char *text)
+{
+    struct reviewer *r = arg;
+    t4_report *report = r->report;
+    size_t n = strspn(word, "abcdefghijklmnopqrstuvwxyz-");
+    struct t4_slice name =
+        n > 0 && n <= DANGER_BYTES ? slice_of(word, n) : slice_str("other");
+    bool is_new = !is_accepted(r->accept, name) && report->n_dangers < DANGERS_MAX;
+    t4_warning *w;
+
+    for (size_t i = 0; i < report->n_dangers; i++)
+        is_new &= !slice_equal(report->dangers[i], name);
+    w = add_warning(report, key, text, is_new || has_room(report));
+    if (w != NULL)
+        w->danger = (const char *)owned_copy(owned_of(report), name).data;
+    if (is_new)
+        travel_add_danger(report, name);
+    if (is_new && r->first_danger == NULL)
+        r->first_danger = w;
+}
+
+static t4_status
+refuse_dangers(const struct reviewer *r, struct error *error)
+{
+    struct buffer text = {0};
+
+    travel_append_label(&text, r->context->node_options->formats, r->first_danger->key,
+                        &(struct t4_name){0});
+    error_set(error, T4_E_PRECONDITION,
+              "nothing was written, because of a danger: %.*s: %s",
+              SLICE_ARGS(buffer_slice(&text)), r->first_danger->text);
+    error_cause(error, CAUSE_DANGER);
+    buffer_clear(&text);
+    for (size_t i = 0; i < r->report->n_dangers; i++)
+        buffer_printf(&text, "%s%.*s", i > 0 ? "," : "",
+                      SLICE_ARGS(r->report->dangers[i]));
+    error_hint(error, "a dry run lists all dangers; to go ahead, accept %.*s",
+               SLICE_ARGS(buffer_slice(&text)));
+    buffer_free(&text);
+    return T4_E_PRECONDITION;
 }
 
 static void
@@ -147,58 +222,34 @@ scan(void *arg, struct t4_slice key, struct t4_slice range_end, t4_row_fn *visit
     return status == T4_DONE ? T4_OK : status;
 }
 
-/* Named keys are planned without a look at the present. */
-static t4_status
-drop_unchanged(struct reviewer *r, bool deleted_only, struct t4_row *rows, size_t *n,
-               struct error *error)
-{
-    t4_status status = T4_OK;
-    size_t kept = 0;
-
-    for (size_t i = 0; i < *n && status == T4_OK; i++) {
-        t4_kv now, wanted = {.value = rows[i].value,
-                             .version = rows[i].version,
-                             .lease = rows[i].lease};
-
-        status = move_to(r, rows[i].key, slice_of("", 0), error);
-        if (status == T4_OK)
-            status = past_get(r->view, rows[i].key, &now, error);
-        if (status == T4_OK && !past_same(&now, &wanted) &&
-            !(deleted_only && now.version > 0))
-            rows[kept++] = rows[i];
-    }
-    *n = kept;
-    return status;
-}
-
-void
+t4_status
 travel_review(const struct travel_context *c, const struct travel_request *q,
-              const struct past_database *d, struct t4_row *rows, size_t n,
-              struct t4_order *order, t4_report *report)
+              const struct past_database *d, const struct t4_row *rows, size_t n,
+              struct t4_order *order, t4_report *report, struct error *error)
 {
     struct reviewer r = {.context = c,
                          .report = report,
+                         .accept = q->change.accept,
                          .past = travel_past(c),
-                         .options = {.database = *d, .is_for_lookups = true}};
+                         .options = {.database = *d,
+                                     .moment.revision = c->progress->present,
+                                     .is_for_lookups = true}};
     struct t4_review review = {.size = sizeof review,
                                .rows = rows,
                                .n_rows = n,
                                .arg = &r,
                                .scan = scan,
                                .warn = warn,
-                               .order = order};
-    struct error error = {0};
-    t4_status status = T4_OK;
+                               .order = q->change.one_revision ? NULL : order,
+                               .danger = note_danger};
 
-    ASSERT(order == NULL || q->n_keys == 0);
     r.past.refusal = &(const struct usage_refusal *){NULL}; /* it is not the request's */
-    if (q->n_keys > 0)
-        status = drop_unchanged(&r, q->deleted_only, rows, &review.n_rows, &error);
-    if (status == T4_OK && review.n_rows > 0)
-        status = formats_review(c->node_options->formats, &review, &error);
-    if (status != T4_OK)
+    if (formats_review(c->node_options->formats, &review, &(struct error){0}) != T4_OK)
         travel_warn(report, slice_of("", 0),
                     "the restored objects could not be checked against the present");
     report->bytes_read += (int64_t)r.past.bytes_read;
     past_close(r.view);
+    if (r.first_danger == NULL || q->dry_run || c->progress->has_begun)
+        return T4_OK;
+    return refuse_dangers(&r, error);
 }

@@ -176,9 +176,9 @@ travel_select(const struct formats *formats, struct travel_request *q,
     return status;
 }
 
-t4_status
-travel_run(const struct travel_context *c, const struct travel_request *q,
-           t4_report *report, struct error *error)
+static t4_status
+dispatch(const struct travel_context *c, const struct travel_request *q,
+         t4_report *report, struct error *error)
 {
     const char *problem = check(q);
     int64_t most = largest_page(c);
@@ -194,6 +194,9 @@ travel_run(const struct travel_context *c, const struct travel_request *q,
     status = travel_select(c->node_options->formats, &limited, error);
     if (status == T4_OK)
         status = travel_find_marks(c, &limited, error);
+    c->progress->request = *q;
+    c->progress->request.at = limited.at;
+    c->progress->request.before = limited.before;
     if (status == T4_OK)
         status = operations[q->op](c, &limited, report, error);
     /* Once something is written, nothing may fail. */
@@ -203,5 +206,32 @@ travel_run(const struct travel_context *c, const struct travel_request *q,
         travel_check_times(c, q, report);
     report->selected = travel_selects(q);
     selection_free(limited.selection);
+    return status;
+}
+
+t4_status
+travel_run(const struct travel_context *c, const struct travel_request *q,
+           t4_report *report, struct error *error)
+{
+    struct node_options options = *c->node_options;
+    struct travel_progress progress = {0};
+    struct travel_context own = *c;
+    struct formats *formats;
+    t4_status status =
+        formats_with_prefix(options.formats, q->etcd_prefix, &formats, error);
+
+    if (formats != NULL) {
+        options.formats = formats;
+        own.node_options = &options;
+    }
+    if (own.progress == NULL)
+        own.progress = &progress;
+    if (status == T4_OK)
+        status = dispatch(&own, q, report, error);
+    if (progress.has_begun)
+        status = travel_end_progress(&own, report, status, error);
+    report->etcd_prefix = owned_copy(owned_of(report), formats_prefix(options.formats));
+    buffer_free(&progress.record);
+    formats_free(formats);
     return status;
 }

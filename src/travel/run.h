@@ -74,9 +74,10 @@ t4_status travel_run(const struct travel_context *c, const struct travel_request
 
 /*
  * Finishes the change that a crash or a failover interrupted in c->node, if there is one, and
- * logs the result.  The context has no caller.  False: it is worth trying again.
+ * logs the result.  The context has no caller.  After a temporary failure it pauses, and has
+ * the node ask again.
  */
-bool travel_finish(const struct travel_context *c);
+void travel_finish(const struct travel_context *c);
 
 /*
  * Restores the moment of a RESTORE request into an empty store.  A NULL target is a dry

@@ -43,6 +43,7 @@ struct search {
 
     struct member *member;
     size_t n;
+    bool only_ends; /* each of the last deletions had begun long before */
     struct past past;
     struct past_view *view;
     uint64_t began_ns;
@@ -242,8 +243,8 @@ keep_one_for_each_key(struct search *s)
     s->n = kept;
 }
 
-static int
-newest_write_first(const void *left, const void *right)
+int
+travel_newest_write_first(const void *left, const void *right)
 {
     const struct past_write *a = left, *b = right;
 
@@ -265,7 +266,7 @@ step_back(struct search *s, struct past_write *writes, struct error *error)
         *m = (struct member){.key = m->key, .revision = m->before.mod_revision};
         writes[n++] = (struct past_write){m->key, m->revision, i};
     }
-    qsort(writes, n, sizeof *writes, newest_write_first);
+    qsort(writes, n, sizeof *writes, travel_newest_write_first);
     while (status == T4_OK && done < n && may_go_on(s))
         status = look_up(s, writes, n, &done, error);
     return n == 0 ? T4_DONE : status;
@@ -281,11 +282,44 @@ find_values(struct search *s, struct error *error)
     s->began_ns = s->context->env->boot_ns(s->context->env->state);
     status = find_start(s, writes, error);
     keep_one_for_each_key(s);
+    s->only_ends = true;
+    for (size_t i = 0; i < s->n; i++)
+        s->only_ends &= !s->member[i].is_intact;
     while (status == T4_OK)
         status = step_back(s, writes, error);
     past_close(s->view);
+    s->view = NULL;
     mem_free(writes);
     return status == T4_DONE ? T4_OK : status;
+}
+
+/* Finalizers have held these objects, so the rest of their series lies where they began to go. */
+static t4_status
+add_beginning(struct search *s, struct error *error)
+{
+    struct history_options o = travel_history_options(s->context, s->database);
+    struct history_moment began = {0};
+    struct history_point point;
+    struct run ends = s->found;
+    t4_status status;
+
+    for (size_t i = 0; i < s->n; i++)
+        if (s->member[i].is_intact && s->member[i].revision > began.revision)
+            began.revision = s->member[i].revision;
+    if (began.revision == 0)
+        return T4_OK;
+    if ((status = history_find(&o, &began, &point, error)) != T4_OK)
+        return status;
+    s->found = (struct run){0};
+    s->scan.until = (t4_moment){.time_ms = (int64_t)(point.time_ms + GAP_MS)};
+    status = past_scan(&s->past, s->database, &s->scan, error);
+    buffer_append_slice(&s->found.writes, buffer_slice(&ends.writes));
+    s->found.bytes += ends.bytes;
+    clear(&ends);
+    mem_free(s->member);
+    s->n = 0;
+    list_members(s);
+    return status == T4_OK ? find_values(s, error) : status;
 }
 
 /* --- the result --------------------------------------------------------------------- */
@@ -307,9 +341,10 @@ list_values(const struct search *s, t4_report *report, int64_t *began,
     *began = INT64_MAX;
     for (const struct member *m = s->member; m < s->member + s->n; m++) {
         if (!m->is_intact) {
-            travel_warn(report, m->key,
-                        "it is left out, because the start of its deletion is too far "
-                        "back; try to restore it by name");
+            travel_warn_missing(
+                report, m->key,
+                "it is left out, because the start of its deletion is too far "
+                "back; try to restore it by name");
             continue;
         }
         buffer_append(&s->series->values, &m->before, sizeof m->before);
@@ -329,7 +364,9 @@ travel_find_series(const struct travel_context *c, const struct travel_request *
                    const struct past_database *d, struct travel_series *series,
                    int64_t *began, t4_report *report, struct error *error)
 {
-    struct search s = {.scan = {.entry = note_entry, .interval_done = end_interval},
+    struct search s = {.scan = {.until.revision = c->progress->present,
+                                .entry = note_entry,
+                                .interval_done = end_interval},
                        .context = c,
                        .request = q,
                        .formats = c->node_options->formats,
@@ -344,6 +381,8 @@ travel_find_series(const struct travel_context *c, const struct travel_request *
         list_members(&s);
         status = find_values(&s, error);
     }
+    if (status == T4_OK && s.only_ends)
+        status = add_beginning(&s, error);
     if (status == T4_OK)
         status =
             hold(&s) ? list_values(&s, report, began, error) : refuse_too_large(error);

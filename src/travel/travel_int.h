@@ -59,10 +59,10 @@ travel_fn travel_checkpoint, travel_verify, travel_collect;
 /* reads.c, merge.c */
 travel_fn travel_read, travel_history, travel_diff, travel_merge, travel_restore;
 
-/* merge.c.  Completes an empty plan from its request's moment, and applies it. */
+/* merge.c.  Plans the values that sorted keys had at the moment of the plan's request. */
 struct plan;
-t4_status travel_restore_plan(struct plan *p, const struct past_database *d,
-                              struct error *error);
+t4_status travel_plan_keys(struct plan *p, const struct past_database *d,
+                           const struct t4_slice *key, size_t n, struct error *error);
 
 /* objects.c */
 travel_fn travel_restore_objects;
@@ -73,8 +73,10 @@ travel_fn travel_restore_objects;
 struct travel_series {
     struct owned *memory; /* the caller sets this and max_bytes */
     uint64_t max_bytes, bytes;
-    struct buffer values; /* an array of t4_kv, in the order of the keys */
+    struct t4_slice origin; /* without `values`: the one key whose deletion was found */
+    struct buffer values;   /* an array of t4_kv, in the order of the keys */
 };
+int travel_newest_write_first(const void *a, const void *b); /* of struct past_write */
 /* *began is the first write of the earliest of those deletions. */
 t4_status travel_find_series(const struct travel_context *c,
                              const struct travel_request *q,
@@ -91,15 +93,86 @@ t4_status travel_find_deletion(const struct travel_context *c, struct travel_req
                                struct error *error);
 bool travel_is_deleting(const struct formats *formats, const t4_kv *kv);
 
+/* --- dependents.c ------------------------------------------------------------------- */
+
+struct travel_dependents {
+    const struct t4_row *origins; /* sorted; each was deleted after its mod_revision */
+    size_t n_origins;
+    /* The request deals with these keys by itself.  Both may be empty. */
+    struct selection *selection;
+    const struct t4_row *rows;
+    size_t n_rows;
+    /* Receives each dependent that can come back.  NULL: they are all reported as missing. */
+    past_difference_fn *restore;
+    void *arg;
+};
+/* Finds what was deleted because of the origins, after report->at. */
+void travel_find_dependents(const struct travel_context *c, const struct past_database *d,
+                            const struct travel_dependents *what, t4_report *report);
+/* True for two versions of one object, even if a restore has created its key again. */
+bool travel_is_same_object(const struct formats *formats, const t4_kv *a, const t4_kv *b);
+/* The memory for lists of objects. */
+uint64_t travel_max_held(const struct travel_context *c);
+
+/* --- progress.c --------------------------------------------------------------------- */
+
+/* Of a change that takes several transactions. */
+struct travel_progress {
+    struct travel_request
+        request;              /* as it was given, but with the moments of its marks */
+    bool has_begun;           /* the first transaction has been written */
+    bool is_recorded;         /* so the next leader would finish it */
+    int64_t began;            /* the revision before that transaction */
+    int64_t planned, written; /* numbers of keys */
+    uint32_t stage;           /* of the last written object */
+    struct buffer record;
+    struct mutation record_change;
+
+    /* For a change that is resumed: `began`, which stands for the present.  Otherwise 0. */
+    int64_t present;
+    struct buffer done; /* a sorted array of the keys that it has already written */
+};
+/* [commit role] Adds the record to the plan's first transaction. */
+t4_status travel_record_progress(struct plan *p, struct evaluation *e, int64_t revision,
+                                 struct error *error);
+bool travel_has_written(const struct travel_context *c, struct t4_slice key);
+/* Removes the record unless the change will go on, and explains a failure. */
+t4_status travel_end_progress(const struct travel_context *c, const t4_report *report,
+                              t4_status status, struct error *error);
+/* Ends early if the server stops. */
+void travel_pause(const struct travel_context *c, uint64_t ns);
+
+/* --- parts.c ------------------------------------------------------------------------ */
+
+/* What decides when a key is written. */
+struct travel_turn {
+    struct t4_slice key;
+    bool is_object;
+    uint64_t kind; /* a hash */
+    struct t4_order order;
+    int place; /* a namespace is created after its objects, and changed or deleted before them */
+    int64_t create_revision;
+};
+struct travel_turn travel_turn_of(const struct formats *formats, const t4_difference *d);
+int travel_compare_turns(const void *a, const void *b);
+/* Gives watchers the time to see the earlier stages. */
+void travel_enter_stage(const struct travel_context *c, uint32_t stage, bool is_watched);
+
 /* --- review.c ----------------------------------------------------------------------- */
 
 /* times.c: adds one of the report's `problems` if the request's times cannot be trusted. */
 void travel_check_times(const struct travel_context *c, const struct travel_request *q,
                         t4_report *report);
-/* Adds the formats' warnings about sorted rows, and may overwrite those.  `order` may be NULL. */
-void travel_review(const struct travel_context *c, const struct travel_request *q,
-                   const struct past_database *d, struct t4_row *rows, size_t n,
-                   struct t4_order *order, t4_report *report);
+/*
+ * Adds the formats' warnings about sorted rows, and raises their zeroed `order`.  PRECONDITION:
+ * this is not a dry run, and it has not accepted all dangers.
+ */
+t4_status travel_review(const struct travel_context *c, const struct travel_request *q,
+                        const struct past_database *d, const struct t4_row *rows,
+                        size_t n, struct t4_order *order, t4_report *report,
+                        struct error *error);
+/* A warning that an object does not come back. */
+void travel_warn_missing(t4_report *r, struct t4_slice key, const char *text);
 /* An empty key stands for the whole request. */
 void travel_warn(t4_report *r, struct t4_slice key, const char *text);
 /* Appends the name of the key's object.  False: it has none, and this appended the key. */
@@ -180,6 +253,10 @@ struct travel_write {
 /* Submits w->request and waits for its answer.  The caller frees the response. */
 t4_status travel_submit(const struct travel_context *c, struct node *node,
                         struct travel_write *w, struct error *error);
+/* The same in two halves, so that several writes can share a commit. */
+void travel_begin_write(const struct travel_context *c, struct node *node,
+                        struct travel_write *w);
+t4_status travel_await_write(struct travel_write *w, struct error *error);
 /* Checks the caller's permission again, as the admit() of a travel_write. */
 enum etcd_error travel_admit_write(struct node_request *r, struct evaluation *e);
 /* Calls node_restore() with the caller's permission and origin, and fills the report. */
@@ -246,10 +323,10 @@ struct ended_lease {
 struct plan_step {
     t4_report earlier; /* a copy, from before this step */
     int64_t earlier_bytes,
-        listed_bytes;       /* of the list of changes: before, and after it */
-    bool spares_successors; /* a key that was created again stays as it is */
-    /* For each of the request's keys: its transaction ends with it.  NULL in a dry run. */
-    const bool *ends;
+        listed_bytes;             /* of the list of changes: before, and after it */
+    bool spares_successors;       /* a key that was created again stays as it is */
+    bool has_more;                /* further steps follow */
+    const struct t4_order *order; /* of each of the request's keys */
 };
 
 struct plan {
@@ -261,6 +338,10 @@ struct plan {
     struct buffer items, operations;    /* arrays, in the order of the keys */
     uint64_t keys, bytes, base_bytes;   /* including what was too much to keep */
     uint64_t max_bytes, max_base_bytes; /* to write, and of old values to remember */
+    uint64_t object_bytes; /* the part of `bytes` that need not be in one transaction */
+    struct buffer turns;   /* an array: the objects that the first transaction left */
+    bool is_watched;       /* its node serves clients */
+    const char *source;    /* of a merge: its full name */
     struct usage_holding held;
     struct plan_step *step; /* may be NULL */
     bool lists_effects;     /* the items are what a dry run produced */
@@ -277,6 +358,7 @@ struct plan {
     bool is_outdated; /* it failed only because of another merge, or a restore */
     struct node *node;
     struct travel_write write;
+    int64_t answered_at;  /* the revision in its response */
     struct error failure; /* within the commit role */
 };
 void plan_init(struct plan *p, const struct travel_context *c,

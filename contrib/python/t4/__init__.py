@@ -313,6 +313,8 @@ class Report(NamedTuple):
     routine: int = 0
     tallies: tuple[Tally, ...] = ()
     warnings: tuple[tuple[bytes, str], ...] = ()  # a key, and what will not come back as it was
+    dangers: tuple[str, ...] = ()  # in a dry run: what `accept` must name
+    missing: int = 0  # objects that do not come back
 
 
 def _bytes(s: Any) -> bytes:
@@ -368,7 +370,8 @@ def _report(r: Any) -> Report:
               for s in each("scripts")),
         r.routine,
         tuple(Tally(_bytes(t.kind), _bytes(t.group), _bytes(t.prefix), t.count) for t in each("tallies")),
-        tuple((_bytes(w.key), ffi.string(w.text).decode()) for w in each("warnings")))
+        tuple((_bytes(w.key), ffi.string(w.text).decode()) for w in each("warnings")),
+        tuple(_bytes(name).decode() for name in each("dangers")), r.missing)
 
 
 def _result(r: Any) -> Result:
@@ -800,14 +803,18 @@ class Database:
         return self._travel(_lib.t4_restore_list, branch).periods
 
     def restore(self, at: When, branch: str = "", dry_run: bool = False, with_users: bool = False,
-                keep_scripts: bool = False, **where: Bytes) -> Report:
+                keep_scripts: bool = False, accept: str = "", one_revision: bool = False,
+                no_dependents: bool = False, **where: Bytes) -> Report:
         """Restores a range or objects or, without either, the whole database.
 
         For objects, `at` may be None: the moment before their deletion began.
+        `accept` names the dangers that do not stop it, separated by commas.
         """
         return self._travel(_lib.t4_restore, branch, at=at, where=where,
                             flags=_lib.T4_DRY_RUN * dry_run | _lib.T4_WITH_USERS * with_users
-                            | _lib.T4_KEEP_SCRIPTS * keep_scripts)
+                            | _lib.T4_KEEP_SCRIPTS * keep_scripts | _lib.T4_ONE_REVISION * one_revision
+                            | _lib.T4_NO_DEPENDENTS * no_dependents,
+                            accept=ffi.new("char[]", accept.encode()))
 
     def branches(self) -> list[Branch]:
         return self._travel(_lib.t4_branch_list, "").branches
@@ -819,10 +826,11 @@ class Database:
                             expires_ms=math.ceil(expires * 1000)).branches[0]
 
     def merge(self, name: str, into: str = "", strategy: str = "fail", dry_run: bool = False,
-              at: When = None, **where: Bytes) -> Report:
+              at: When = None, accept: str = "", one_revision: bool = False, **where: Bytes) -> Report:
         """strategy: 'fail', 'ours' or 'theirs'. A conflict raises nothing: check `conflicting`."""
         return self._travel(_lib.t4_branch_merge, name, into, at=at, where=where,
-                            strategy=_STRATEGIES.get(strategy, -1), flags=_lib.T4_DRY_RUN * dry_run)
+                            strategy=_STRATEGIES.get(strategy, -1), accept=ffi.new("char[]", accept.encode()),
+                            flags=_lib.T4_DRY_RUN * dry_run | _lib.T4_ONE_REVISION * one_revision)
 
     def reset(self, name: str = "") -> Report:
         return self._travel(_lib.t4_branch_reset, name)

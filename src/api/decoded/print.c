@@ -4,13 +4,12 @@
  * kubectl's YAML emitter is a port of libyaml's, so both fold and escape alike.  What is
  * left for us is the order of keys, the spelling of floats, and which strings need quotes.
  *
- * We differ in a few rare strings: those that kubectl would not read back, and those with
- * control characters that it would pass on to a terminal.
+ * We differ in a few rare strings: those that kubectl or PyYAML would not read back, and those
+ * with control characters that it would pass on to a terminal.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <ctype.h>
-#include <errno.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -169,7 +168,7 @@ is_keyword(const char *text)
     static const char words[] =
         " ~ null Null NULL y Y yes Yes YES n N no No NO true True TRUE false False FALSE "
         "on On ON off Off OFF .nan .NaN .NAN .inf .Inf .INF +.inf +.Inf +.INF -.inf "
-        "-.Inf -.INF << ";
+        "-.Inf -.INF << = ";
     char padded[WORD_BYTES + 2];
 
     snprintf(padded, sizeof padded, " %s ", text);
@@ -178,21 +177,22 @@ is_keyword(const char *text)
 
 /* `text` has no underscores. */
 static bool
-is_number(const char *text)
+is_number(const char *text, bool had_underscores)
 {
     const char *digits = text + (text[0] == '-' || text[0] == '+');
     int letter = digits[0] == '0' ? tolower((uint8_t)digits[1]) : 0;
     int base = letter == 'x' ? 16 : letter == 'o' ? 8 : letter == 'b' ? 2 : 10;
     char *end;
 
+    /* Python has no largest number, but needs a point in a float. */
     if (base == 10)
         return digits[strspn(digits, DIGITS ".eE+-")] == '\0' &&
-               isfinite(strtod(text, &end)) && end > text && *end == '\0';
+               (isfinite(strtod(text, &end)) || strchr(text, '.') != NULL) &&
+               end > text && *end == '\0';
     digits +=
         base == 2 && (digits[2] == '+' || digits[2] == '-'); /* kubectl reads 0b-1 */
-    errno = 0;
     strtoull(digits + 2, &end, base);
-    return isxdigit((uint8_t)digits[2]) && errno == 0 && *end == '\0';
+    return (isxdigit((uint8_t)digits[2]) || had_underscores) && *end == '\0';
 }
 
 /* Such as 12:30:05. */
@@ -215,35 +215,34 @@ is_base_60(const char *text)
 
 /* Skips `separator` and one or two digits.  Returns NULL if they do not follow. */
 static const char *
-after_field(const char *p, char separator, long least, long most)
+after_field(const char *p, char separator)
 {
     size_t n = p != NULL && *p == separator ? strspn(p + 1, DIGITS) : 0;
-    long value = n == 1 || n == 2 ? strtol(p + 1, NULL, 10) : -1;
 
-    return value >= least && value <= most ? p + 1 + n : NULL;
+    return n == 1 || n == 2 ? p + 1 + n : NULL;
 }
 
-/* A date, with "T", a time and a zone; or with a space and a time; or alone. */
+/* A date, perhaps with a time and a zone.  PyYAML goes by the form, and fails on a 13th month. */
 static bool
 is_timestamp(const char *text)
 {
     const char *p = strspn(text, DIGITS) == 4 ? text + 4 : NULL;
-    char separator;
 
-    p = after_field(after_field(p, '-', 1, 12), '-', 1, 31);
+    p = after_field(after_field(p, '-'), '-');
     if (p == NULL || *p == '\0')
         return p != NULL;
-    separator = *p;
-    p = after_field(after_field(after_field(p, separator, 0, 23), ':', 0, 59), ':', 0,
-                    59);
-    if (p == NULL || strchr("Tt ", separator) == NULL)
+    if (*p == ' ')
+        p += strspn(p + 1, " ");
+    if (strchr("Tt ", *p) == NULL ||
+        (p = after_field(after_field(after_field(p, *p), ':'), ':')) == NULL)
         return false;
-    if (*p == '.' && isdigit((uint8_t)p[1]))
+    if (*p == '.')
         p += 1 + strspn(p + 1, DIGITS);
-    if (separator != ' ')
-        p = *p == 'Z'
-                ? p + 1
-                : after_field(after_field(p, *p == '-' ? '-' : '+', 0, 24), ':', 0, 60);
+    p += strspn(p, " ");
+    if (*p != '+' && *p != '-')
+        return p[*p == 'Z'] == '\0';
+    if ((p = after_field(p, *p)) != NULL && *p == ':')
+        p = after_field(p, ':');
     return p != NULL && *p == '\0';
 }
 
@@ -278,7 +277,8 @@ needs_quotes(struct t4_slice s)
         if (*p != '_')
             bare[n++] = *p;
     bare[n] = '\0';
-    return is_keyword(text) || is_number(bare) || is_base_60(text) || is_timestamp(text);
+    return is_keyword(text) || is_number(bare, n < s.len) || is_base_60(text) ||
+           is_timestamp(text);
 }
 
 /* --- YAML --------------------------------------------------------------------------- */

@@ -179,7 +179,7 @@ static const struct rest_field branch_fields[] = {
 
 static const struct rest_field merge_fields[] = {
     OPTIONAL("into", TEXT, "The target. The default is the branch's parent.", .min = 1),
-    INCLUDE(report_source_fields), INCLUDE(rest_range_fields),
+    INCLUDE(report_source_fields), INCLUDE(rest_range_fields), INCLUDE(rest_selection_fields),
     {0}};
 
 const struct rest_route rest_branch_routes[] = {
@@ -215,10 +215,10 @@ const struct rest_route rest_branch_routes[] = {
           .params = FIELDS(INCLUDE(name_fields), INCLUDE(merge_fields), INCLUDE(report_listing_fields)),
           .response = report_plan_fields),
     ROUTE(POST, "/branches/{name}:merge", merge_branch, "Merge a branch",
-          .doc = "The merge is one transaction. If a conflict has no decision, it fails with 409.",
+          .doc = "The merge is one transaction, except for objects. If a conflict has no decision, it fails with 409.",
           .dry_run = true, .may_take_long = true,
           .params = FIELDS(INCLUDE(name_fields), INCLUDE(report_listing_fields)),
-          .body = FIELDS(INCLUDE(merge_fields),
+          .body = FIELDS(INCLUDE(merge_fields), INCLUDE(report_change_fields),
               OPTIONAL("take_source", BYTES, "Conflicting keys that get the branch's value.", .list = true),
               OPTIONAL("keep_target", BYTES, "Conflicting keys that stay as they are.", .list = true),
               OPTIONAL("strategy", TEXT, "Decides the other conflicts.", .choices = STRATEGIES, .preset = "fail"),

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "api/decoded/export.h"
 #include "api/rest/report_int.h"
 
 #define SHOWN_KEY_BYTES 200u /* in a message */
@@ -77,6 +78,13 @@ static const struct rest_field planned_fields[] = {
     INCLUDE(report_author_fields),
     {0}};
 
+const struct rest_field report_change_fields[] = {
+    OPTIONAL("accept", TEXT, "The `dangers` that do not stop it, separated by commas. Any other makes it fail with 428.", .max = 1024),
+    OPTIONAL("one_revision", BOOL, "Write one transaction, even for several objects of a kind. Watchers may then miss some."),
+    OPTIONAL("print", TEXT, "Write nothing, and return `text` for kubectl. Secrets need `show_secrets`.", .choices = EXPORT_FORMS),
+    OPTIONAL("into_namespace", TEXT, "With `print`: make copies in this namespace.", .min = 1, .max = 63),
+    {0}};
+
 const struct rest_field report_plan_fields[] = {
     OPTIONAL("revision", INT64, "The new revision. Missing if nothing was written."),
     REQUIRED("source_revision", INT64, "The revision that the values come from."),
@@ -90,14 +98,19 @@ const struct rest_field report_plan_fields[] = {
     REQUIRED("items", OBJECT, "The changes and conflicts, by key.", .list = true,
              .of = planned_fields, .title = "PlannedChange"),
     REQUIRED("complete", BOOL, "`items` lists all of them. The counts are always complete."),
-    OPTIONAL("steps", INT64, "The revisions of a restore that took several transactions. "
-             "To reverse it, restore the same objects to `target_revision`.", .list = true),
-    OPTIONAL("kinds", OBJECT, "In a restore of objects: all changes, counted by kind.", REPORT_TALLIES),
-    OPTIONAL("warnings", OBJECT, "In a restore: what does not come back as it was.", .list = true,
+    OPTIONAL("steps", INT64, "The revisions of a change that took several transactions. To reverse it, undo them.", .list = true),
+    OPTIONAL("kinds", OBJECT, "The changes of objects, counted by kind.", REPORT_TALLIES),
+    OPTIONAL("warnings", OBJECT, "What does not come back as it was.", .list = true,
              .title = "Warning", .of = FIELDS(
         REQUIRED("key", BYTES, "The key."),
         INCLUDE(rest_object_fields),
+        OPTIONAL("danger", TEXT, "Its name, if it stops a request that does not accept it."),
+        OPTIONAL("missing", BOOL, "The object does not come back."),
         REQUIRED("text", TEXT, "One sentence."))),
+    OPTIONAL("dangers", TEXT, "In a dry run: the dangers that the request has not accepted.", .list = true),
+    OPTIONAL("missing", INT, "The number of objects that do not come back. `warnings` says why."),
+    OPTIONAL("dependents", INT, "The number of objects beyond the selection that come back with it."),
+    OPTIONAL("text", TEXT, "With `print`, instead of `items`: YAML, or a shell script."),
     OPTIONAL("clock_warning", TEXT, "Why the given time may have selected the wrong revision."),
     OPTIONAL("warnings_omitted", INT, "The number of further warnings."),
     {0}};
@@ -149,6 +162,36 @@ report_confirmed(struct rest_call *c, const char *consequence)
                      consequence);
 }
 
+static t4_report *
+ask_for_text(struct rest_call *c, struct travel_request q)
+{
+    struct export_options o = {
+        (enum export_form)rest_choice(c->in, "print", EXPORT_FORMS),
+        rest_bytes(c->in, "into_namespace"), 2 * REPORT_BYTES};
+    struct buffer text = {0};
+    struct error error = {0};
+    t4_report *r;
+
+    export_prepare(&q, &o);
+    if ((r = rest_travel(c, &q)) == NULL)
+        return NULL;
+    if (export_report(&text, &c->view.decoder, &o, r, &error) == T4_E_DENIED)
+        rest_fail(c, PROBLEM_UNCONFIRMED, "%s; add ?decode&show_secrets to get them",
+                  error.message);
+    else if (error.status != T4_OK)
+        rest_fail_error(c, &error);
+    else if (!rest_hold_memory(c, 3 * text.len))
+        rest_fail(c, PROBLEM_BUSY, "the server has too little memory for the text");
+    else
+        rest_set_bytes(c->out, "text", buffer_slice(&text));
+    buffer_free(&text);
+    r->n_changes = r->n_conflicts = 0;
+    if (c->problem == PROBLEM_NONE)
+        return r;
+    owned_free(r);
+    return NULL;
+}
+
 void
 report_ask(struct rest_call *c, struct travel_request q, report_show_fn *show)
 {
@@ -156,6 +199,13 @@ report_ask(struct rest_call *c, struct travel_request q, report_show_fn *show)
 
     if (!rest_read_view(c))
         return;
+    if (rest_has(c->in, "into_namespace") && !rest_has(c->in, "print")) {
+        rest_fail(c, PROBLEM_INVALID, "\"into_namespace\" needs \"print\"");
+        return;
+    }
+    q.change.accept = rest_text(c->in, "accept");
+    q.change.one_revision = rest_bool(c->in, "one_revision");
+    q.change.no_dependents = rest_bool(c->in, "no_dependents");
     if (q.branch == NULL)
         q.branch = rest_text(c->in, "branch");
     if (q.limit > 0)
@@ -164,9 +214,9 @@ report_ask(struct rest_call *c, struct travel_request q, report_show_fn *show)
     q.name_space = rest_bytes(c->in, "namespace");
     q.keys_only = c->view.preview == REST_NO_VALUE && !c->view.decodes;
     q.dry_run = c->dry_run;
-    q.with_managers =
-        rest_bool(c->in, "decode") && (q.dry_run || !travel_op_writes(q.op));
-    r = rest_travel(c, &q);
+    q.with_managers = rest_bool(c->in, "decode") && !rest_has(c->in, "print") &&
+                      (q.dry_run || !travel_op_writes(q.op));
+    r = rest_has(c->in, "print") ? ask_for_text(c, q) : rest_travel(c, &q);
     /* An older leader refuses these two, but we can still decode and mask its values. */
     if (c->problem == PROBLEM_INVALID && q.with_managers) {
         rest_recover(c);
@@ -341,7 +391,14 @@ list_warnings(struct rest_call *c, const t4_report *r)
         rest_set_bytes(o, "key", r->warnings[i]->key);
         rest_set_object(&c->view, o, r->warnings[i]->key, NULL);
         rest_set_text(o, "text", r->warnings[i]->text);
+        set_unless_empty(o, "danger", slice_str(r->warnings[i]->danger));
+        if (r->warnings[i]->missing)
+            rest_set_bool(o, "missing", true);
     }
+    for (size_t i = 0; i < r->n_dangers; i++)
+        rest_add_bytes(c->out, "dangers", r->dangers[i]);
+    set_unless_zero(c->out, "missing", r->missing);
+    set_unless_zero(c->out, "dependents", r->dependents);
     set_unless_zero(c->out, "warnings_omitted", r->warned - (int64_t)r->n_warnings);
 }
 

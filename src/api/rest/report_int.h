@@ -65,5 +65,7 @@ extern const struct rest_field report_replaced_fields[];
 report_show_fn report_show_replaced;
 
 extern const struct rest_field report_filter_fields[]; /* in past.c */
+/* For the body of a restore of keys, an undo or a merge.  report_ask() reads them. */
+extern const struct rest_field report_change_fields[];
 
 #endif

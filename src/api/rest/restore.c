@@ -228,6 +228,7 @@ static const struct rest_field which_keys_fields[] = {
     OPTIONAL("keys", BYTES, "Up to 10,000 keys, instead of a range.", .list = true, .min = 1),
     INCLUDE(rest_range_fields), INCLUDE(rest_selection_fields),
     OPTIONAL("deleted_only", BOOL, "Only bring back keys that are missing now, and leave all others alone."),
+    INCLUDE(report_change_fields),
     {0}};
 
 const struct rest_route rest_restore_routes[] = {
@@ -287,11 +288,12 @@ const struct rest_route rest_restore_routes[] = {
           .doc = "The keys get their old values in one transaction, which `--max-txn-ops` does not limit. "
                  "You need read and write permission on them. If `revision` is missing, no key differed. "
                  "With `object` or `namespace` and without a moment, deleted objects come back as they were "
-                 "before their deletion began. A restore of objects may take several `steps`.",
+                 "before their deletion began, with their dependents. Objects may take several `steps`.",
           .access = REST_RIGHTS, .dry_run = true,
           .params = FIELDS(INCLUDE(report_listing_fields), INCLUDE(report_branch_fields)),
           .body = FIELDS(
               INCLUDE(which_keys_fields), INCLUDE(to_fields),
+              OPTIONAL("no_dependents", BOOL, "Only list what was deleted with the selected objects."),
               OPTIONAL("if_rev", INT64, "Fail with 412 if a key to be written changed after this revision.",
                        .min = 1)),
           .response = report_plan_fields),

@@ -11,6 +11,7 @@
 #include "data/lease/lease.h"
 #include "format/codec/codec.h"
 #include "format/mirror_record.h"
+#include "format/unfinished.h"
 
 /* --- the set ------------------------------------------------------------------------ */
 
@@ -209,6 +210,8 @@ system_records_carry_over(struct system_records *past, struct system_records *pr
     for (size_t i = 0; i < past->n; i++)
         copy_with_full_time(&past->at[i], out);
     system_records_delete_prefix(out, ALARM_PREFIX);
+    system_records_put(out, slice_str(UNFINISHED_KEY),
+                       NULL); /* the moment stays as it was */
     carry_promotion(present, out);
     system_records_delete_prefix(out, kept);
     for (size_t i = 0; i < present->n; i++)

@@ -12,8 +12,8 @@
 #include "base/memory.h"
 
 #define FORMATS_MAX 8
-#define RENDER_GROWTH 32 /* a field of two bytes can have a long name */
-#define RENDER_EXTRA (64 << 10)
+#define RENDER_GROWTH 32       /* a field of two bytes can have a long name */
+#define RENDER_EXTRA (4 << 20) /* a small value may be a compressed large one */
 
 struct format {
     struct plugin *plugin;

@@ -1,0 +1,43 @@
+/*
+ * unfinished.c - see unfinished.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "node/unfinished.h"
+
+#include "format/data_format.h"
+#include "node/evaluation_int.h"
+#include "node/node_int.h"
+
+void
+node_on_unfinished(struct node *n, void (*fn)(void *arg), void *arg)
+{
+    mutex_lock(&n->core.lead_change.lock);
+    n->core.lead_change.resume = fn;
+    n->core.lead_change.resume_arg = arg;
+    mutex_unlock(&n->core.lead_change.lock);
+    core_tell_unfinished(&n->core);
+}
+
+void
+node_tell_unfinished(struct node *n)
+{
+    core_tell_unfinished(&n->core);
+}
+
+bool
+node_unfinished(struct node *n, struct buffer *out)
+{
+    size_t had = out->len;
+
+    mutex_lock(&n->core.lead_change.lock);
+    buffer_append_slice(out, buffer_slice(&n->core.lead_change.unfinished));
+    mutex_unlock(&n->core.lead_change.lock);
+    return out->len > had;
+}
+
+bool
+node_can_record_unfinished(const struct evaluation *e)
+{
+    return e->core->identity.format >= DATA_FORMAT_UNFINISHED;
+}

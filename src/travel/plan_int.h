@@ -1,0 +1,83 @@
+/*
+ * plan_int.h - what plan.c and parts.c share.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef TRAVEL_PLAN_INT_H
+#define TRAVEL_PLAN_INT_H
+
+#include "travel/travel_int.h"
+
+struct item {
+    t4_kv wanted, base;
+    t4_kv planned;    /* `wanted` before any revise() */
+    int64_t strategy; /* this key's own; T4_MERGE_FAIL: the request's applies */
+    int64_t seen; /* its mod_revision at if_revision; 0: it did not exist; -1: unknown */
+    bool is_left_out; /* the triggers take care of it */
+    bool is_doubtful; /* `base` cannot tell whether the target has changed it */
+
+    struct travel_turn turn;
+
+    /* What the last comparison with the target found. */
+    t4_tally *tally;      /* of its kind, if it changes and a format knows it */
+    int64_t found, lease; /* its mod_revision, or 0; and the lease that it gets */
+    bool is_reviewed;     /* it changes, or would if a conflict were decided */
+    bool is_in_conflict;  /* it changed between the first transaction and its own */
+    bool lacks_lease;     /* which ended in that time */
+    bool is_new;          /* the target lacks the key */
+    bool has_successor;   /* the target has created it again, so it is not written */
+
+    /* For the probes of an undo. */
+    bool is_held_back; /* from the next run; after a probe, same as is_left_out */
+    bool is_written;   /* by the plan itself */
+    bool has_effect;   /* written by the plan or by a trigger */
+    bool is_altered;   /* written by the plan, but it ended up with another value */
+};
+
+/* The state that a plan meets: a node's newest one, or a view of the store. */
+struct target {
+    struct evaluation *evaluation;
+    struct mvcc_reader reader;
+    struct buffer ikey;
+
+    struct past_view *view;
+    struct buffer leases; /* ids, big endian and sorted */
+};
+
+static inline struct item *
+items(const struct plan *p, size_t *n)
+{
+    *n = p->items.len / sizeof(struct item);
+    return (struct item *)(void *)p->items.data;
+}
+
+static inline int64_t
+revision_if_exists(const t4_kv *kv)
+{
+    return kv->version > 0 ? kv->mod_revision : 0;
+}
+
+/* --- plan.c ------------------------------------------------------------------------- */
+
+struct item *plan_find(const struct plan *p, struct t4_slice key);
+/* A view ignores the stamp. */
+t4_status plan_read(struct target *t, struct t4_slice key, uint64_t stamp, t4_kv *out,
+                    struct error *error);
+/* Appends the item's write to an array of operations.  Returns its size. */
+uint64_t plan_add_operation(struct buffer *operations, const struct item *item);
+/* Must this key stay as it is, because it exists again? */
+bool plan_spares(const struct plan *p, const t4_kv *now, const t4_kv *wanted);
+/* A transaction without operations, for a struct travel_write. */
+struct node_request plan_request(const struct plan *p);
+void plan_set_operations(struct node_request *r, const struct buffer *operations);
+/* Frees the response, and returns the revision in its header. */
+int64_t plan_take_response(struct node_request *r, struct buffer *copy);
+
+/* --- parts.c ------------------------------------------------------------------------ */
+
+/* [commit role] Moves what must wait from p->operations to p->turns.  Returns the bytes that stay. */
+uint64_t parts_divide(struct plan *p);
+/* Follows the first transaction, which got `revision`, and writes p->turns. */
+t4_status parts_write(struct plan *p, int64_t revision, struct error *error);
+
+#endif
