@@ -6,7 +6,7 @@ import { escaped, plain, toBinary, unescaped } from "./bytes.js";
 import { download, fill, h } from "./dom.js";
 import { draftOf } from "./drafts.js";
 import { count, labelOf, num, selectionName } from "./format.js";
-import { PLAN_QUERY, planPreview } from "./plan.js";
+import { accepting, kubectlTools, PLAN_QUERY, planPreview } from "./plan.js";
 import { momentName, resolve } from "./revisions.js";
 import { go, href, keyQuery } from "./router.js";
 import { mayWrite, me, where } from "./session.js";
@@ -29,7 +29,10 @@ export const copyLink = (page, q) =>
 
 export const announceChange = () => dispatchEvent(new Event("t4-changed"));
 export const skippedNote = plan =>
-  plan.skipped ? ` Skipped: ${count(plan.skipped, "key")} whose lease is not available.` : "";
+  (plan.skipped ? ` Skipped: ${count(plan.skipped, "key")} whose lease is not available.` : "") +
+  (plan.missing ? ` This is only a part: ${count(plan.missing, "object")} cannot come back with it.` : "");
+export const writtenAs = ({ steps, revision }) =>
+  steps ? `in ${num(steps.length)} transactions up to revision ${revision}` : `as revision ${revision}`;
 
 // A `target` is {keys}, or has any of {prefix, object, namespace}. An empty one means all keys.
 const scopeOf = ({ keys, prefix, object, namespace }) => [
@@ -38,10 +41,12 @@ const scopeOf = ({ keys, prefix, object, namespace }) => [
 ];
 export const planOf = (path, body, dryRun) =>
   post(path, body, dryRun ? { ...PLAN_QUERY, dry_run: true } : { limit: 1, preview: 0 });
-const previewOf = plan =>
+const previewOf = (plan, request) => [
   planPreview(plan, (key, query) =>
     post("/keys:restore", { keys: [key], to_rev: plan.source_revision }, { ...query, dry_run: true }),
-  );
+  ),
+  kubectlTools(plan, (body, query) => post("/keys:restore", { ...request, ...body }, query)),
+];
 
 export function report(verb, plan, target) {
   if (!plan.revision)
@@ -49,30 +54,36 @@ export function report(verb, plan, target) {
   const deletes = plan.deletes ? `, which deleted ${num(plan.deletes)}` : "";
   const what = plan.whole ? "the whole database" : count(plan.count, "key");
   offerUndo(
-    [`${verb} ${what}`, scopeOf(target), ` in ${where()} as revision ${plan.revision}${deletes}.`, skippedNote(plan)],
+    [
+      `${plan.missing ? "Wrote" : verb} ${what}`,
+      scopeOf(target),
+      ` in ${where()} ${writtenAs(plan)}${deletes}.`,
+      skippedNote(plan),
+    ],
     target,
     plan.revision,
-    plan.steps && plan.target_revision,
+    plan,
   );
 }
 
-// Neither request overwrites a later write. A restore reverses a change that took several
-// revisions after `start`. It also serves for an older leader, during an upgrade.
-async function undo(target, revision, start) {
+// Neither request overwrites a later write. The restore serves for an older leader, during an upgrade.
+async function undo(target, revision, { steps, dependents, target_revision: start } = {}) {
   const goBack = to => planOf("/keys:restore", { ...target, to_rev: to, if_rev: revision });
   function fallBack(e) {
-    if (![400, 409, 500].includes(e.status) || !(target.keys || target.prefix)) throw e;
-    return goBack(previous(revision));
+    if (![400, 409, 500].includes(e.status) || !(target.keys || target.prefix || target.namespace || target.object))
+      throw e;
+    return goBack(steps ? start : previous(revision));
   }
-  const plan = await (start ? goBack(start) : planOf("/undo", { ...target, revision }).catch(fallBack));
+  const changes = steps ? { revisions: steps } : { revision };
+  const plan = await planOf("/undo", { ...(!dependents && target), ...changes }).catch(fallBack);
   report("Undone: restored", plan, target);
 }
 
-export function offerUndo(message, target, revision, start) {
+export function offerUndo(message, target, revision, plan) {
   announceChange();
   toast(
     message,
-    button("Undo", () => undo(target, revision, start), "link"),
+    button("Undo", () => undo(target, revision, plan), "link"),
   );
 }
 
@@ -97,7 +108,7 @@ export async function restore(target, moment) {
   // An object can have warnings, so it always gets a preview.
   if (target.keys?.length === 1 && !plans.all.items[0]?.object) return report("Restored", await send(), target);
   plans.deleted = (plans.all.count > 1 && (await optional(send({ deleted_only: true }, true)))) || {};
-  const preview = h("div", {}, previewOf(plans.all));
+  const preview = h("div", {}, previewOf(plans.all, { ...target, to_rev: moment.revision }));
   let mode = "all";
   const text = h("span", {}, effectsOf(plans.all, target));
   const modes = [
@@ -107,7 +118,7 @@ export async function restore(target, moment) {
   function choose(chosen) {
     mode = chosen;
     fill(text, effectsOf(plans[mode], target));
-    fill(preview, previewOf(plans[mode]));
+    fill(preview, previewOf(plans[mode], { ...target, to_rev: moment.revision, deleted_only: mode === "deleted" }));
   }
   ask({
     heading: `Restore keys to ${momentName(moment)}?`,
@@ -120,7 +131,15 @@ export async function restore(target, moment) {
     ],
     action: "Restore",
     submit: async () =>
-      report("Restored", await send({ deleted_only: mode === "deleted", if_rev: plans[mode].target_revision }), target),
+      report(
+        "Restored",
+        await send({
+          deleted_only: mode === "deleted",
+          if_rev: plans[mode].target_revision,
+          ...accepting(plans[mode]),
+        }),
+        target,
+      ),
   });
 }
 
@@ -140,10 +159,14 @@ async function bringBack(object) {
       h("b", {}, where()),
       `.${skippedNote(plan)}`,
     ],
-    fields: previewOf(plan),
+    fields: previewOf(plan, target),
     action: "Bring back",
     submit: async () =>
-      report("Brought back", await planOf("/keys:restore", { ...target, if_rev: plan.target_revision }), target),
+      report(
+        "Brought back",
+        await planOf("/keys:restore", { ...target, if_rev: plan.target_revision, ...accepting(plan) }),
+        target,
+      ),
   });
 }
 

@@ -53,7 +53,11 @@ function review(plan, branch, { merge, reread, print }) {
     ...accepting(plan),
   });
   const warnings = h("form", {}, reviewOf(plan));
-  const mergeButton = button(`Merge into ${branch.from}`, () => warnings.reportValidity() && merge(request()), "primary");
+  const mergeButton = button(
+    `Merge into ${branch.from}`,
+    () => warnings.reportValidity() && merge(request()),
+    "primary",
+  );
 
   function showProgress() {
     const open = strategy ? 0 : plan.conflicts - conflicts.length + keysFor(undefined).length;

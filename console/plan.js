@@ -40,7 +40,12 @@ export const reviewOf = ({ warnings, warnings_omitted: omitted = 0, dangers }) =
   h(
     "div.warnings",
     {},
-    h("h3", {}, count(warnings.length + omitted, "warning"), omitted > 0 && `, of which ${num(omitted)} are not listed`),
+    h(
+      "h3",
+      {},
+      count(warnings.length + omitted, "warning"),
+      omitted > 0 && `, of which ${num(omitted)} are not listed`,
+    ),
     warnings.map(w =>
       h("p", {}, w.key && [h("b", {}, nameOf(w)), ": "], plain(w.text), w.danger && h("b.bad", {}, ` (${w.danger})`)),
     ),

@@ -6,7 +6,7 @@ import { get, optional, post } from "./api.js";
 import { plain } from "./bytes.js";
 import { fill, h } from "./dom.js";
 import { count } from "./format.js";
-import { planPreview } from "./plan.js";
+import { accepting, kubectlTools, planPreview } from "./plan.js";
 import { momentName, upTo } from "./revisions.js";
 import { ask, button, choice, coalesce, describe, field } from "./ui.js";
 
@@ -62,8 +62,9 @@ export async function undoChanges(result, target) {
           choice("Conflicts", DECISIONS, decision, refresh),
         ],
         !plan.whole && planPreview(plan, reread),
+        kubectlTools(plan, (body, query) => post("/undo", { ...target, ...request, ...body }, query)),
       );
-      if (request === latest) shown = request;
+      if (request === latest) shown = { ...request, ...accepting(plan) };
     } catch (e) {
       fill(preview, h("p.bad", {}, describe(e)));
     }

@@ -305,6 +305,8 @@ prepare_document(struct exporter *x)
 static t4_status
 print_change(struct exporter *x, t4_sink_fn *sink, void *arg, const char **why)
 {
+    bool cancels = kube_is_terminating(x->before) && x->after != NULL &&
+                   !kube_is_terminating(x->after);
     json_t *document = x->after != NULL ? prepare_document(x) : NULL;
     uint32_t flags = x->change->flags;
     bool is_secret =
@@ -314,6 +316,8 @@ print_change(struct exporter *x, t4_sink_fn *sink, void *arg, const char **why)
 
     if (is_secret)
         *why = "it has a secret";
+    else if (cancels)
+        *why = "the API server cannot cancel its deletion; wait until it is gone";
     else if (x->has_failed)
         *why = "it is too large, or not a valid object";
     else if (!(flags & T4_EXPORT_COMMAND) && document == NULL)
@@ -360,6 +364,12 @@ kube_export(void *plugin, struct t4_call *call, const struct t4_export *change,
     status = read_side(&x, &change->after, &x.after, &why);
     if (status == T4_OK && !copies)
         status = read_side(&x, &change->before, &x.before, &why);
+    /* An undo leaves an object with finalizers to its controllers. */
+    if (x.before != NULL && kube_is_terminating(x.after) &&
+        !kube_is_terminating(x.before)) {
+        json_decref(x.after);
+        x.after = NULL;
+    }
     if (status == T4_OK &&
         !kube_is_made_by_cluster(&x.key, x.after != NULL ? x.after : x.before))
         status = print_change(&x, sink, arg, &why);

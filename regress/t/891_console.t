@@ -202,6 +202,22 @@ def objects(ui, api):
         assert not re.search("hunter|aHVudGVy", ui.page.content())
         ui.click("Show secrets")
         ui.shows("aHVudGVyMw==", "pre")
+    with ui.test("a danger must be ticked, and the dialog can download manifests instead"):
+        lost = key_path(b"/registry/configmaps/gone/lost")
+        api.put(lost, b'{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "lost"}}')
+        api.delete(lost)
+        ui.open("overview")
+        ui.click("Bring back ConfigMap gone/lost")
+        ui.find("summary", has_text="Use kubectl instead").click()
+        ui.page.get_by_label("Download copies for another namespace").fill("other")
+        with ui.page.expect_download() as download:
+            ui.click("Download manifests")
+        with open(download.value.path()) as file:
+            assert "namespace: other" in file.read()
+        ui.click("Bring back")
+        ui.page.locator("dialog input:invalid").click()
+        ui.click("Bring back")
+        ui.shows("Brought back 1 key", "#toast")
     with ui.test("one manager's changes are undone after a preview, which shows conflicts with both values"):
         created = api.items("/revisions", key=web)[-1]["revision"]
         ui.open("changes", **{"from": created, "namespace": "shop"})

@@ -20,6 +20,7 @@ struct undo_flags {
     int64_t on_conflict; /* T4_MERGE_* */
     bool deleted_only, dry_run, json;
     struct decode_flags decode;
+    struct change_flags change;
 };
 
 /* --- arguments ---------------------------------------------------------------------- */
@@ -147,6 +148,7 @@ travel_print_undone(const struct travel_request *q, const t4_report *r)
 
     travel_print_scripts(r);
     fputs(q->dry_run ? "Would undo" : "Undid", stdout);
+    fputs(r->missing > 0 ? " only" : "", stdout);
     if (is_many && r->at.revision + 1 < r->before.revision)
         printf(" the selected changes from revision %" PRId64 " to", r->at.revision + 1);
     else
@@ -154,11 +156,13 @@ travel_print_undone(const struct travel_request *q, const t4_report *r)
     printf(" %" PRId64, is_many ? r->before.revision : q->at.revision);
     if (r->conflicting > 0 && q->strategy == T4_MERGE_OURS)
         fputs(", except for the conflicts", stdout);
-    else if (r->n_transactions > 1)
+    if (r->n_transactions > 1)
         printf(" in %zu transactions", r->n_transactions);
     else if (r->revision > 0)
         printf(" as revision %" PRId64, r->revision);
-    puts(r->whole ? ", by restoring the whole database" : "");
+    puts(r->whole         ? ", by restoring the whole database"
+         : r->missing > 0 ? "; the warnings say what is left"
+                          : "");
     if (!r->whole && r->n_periods > 0)
         puts("That revision restored the whole database. This undo covers its keys, but "
              "not its leases, modules and triggers.");
@@ -212,7 +216,7 @@ run_undo(struct invocation *v)
     if (status == EXIT_OK)
         status = travel_connect(&link);
     if (status == EXIT_OK)
-        status = travel_ask_over(&link, &q, &r);
+        status = travel_ask_change(&link, &f->change, &q, &r);
     if (status == EXIT_OK && r != NULL)
         status = print_outcome(&link, &q, r);
     owned_free(r);
@@ -229,6 +233,7 @@ static const struct flag undo_flags[] = {
          "if the same field or key has changed since: fail, keep that change, or "
          "overwrite it",
          .default_text = "fail", .valid = "fail|keep|overwrite"),
+    CHANGE_FLAGS(undo_flags, change),
     SWITCH(undo_flags, dry_run, "dry-run", "only show what would change"),
     SWITCH(undo_flags, decode.show_secrets, "show-secrets",
            "do not mask secrets in the output"),
