@@ -106,7 +106,8 @@ CASES = [
     ("so do other forms of CBOR", None, CBOR + bytes.fromhex("bf61619ff93e00f90001fa3f0000007f61626163ffd641ff3bffffffffffffffffffff"),
      {"a": [1.5, 2.0 ** -24, 0.5, "bc", "/w==", -18446744073709552000]}),  # as Go writes -2**64
     ("the compaction marker decodes", b"compact_rev_key", b"42", {"kind": "Compaction", "revision": 42}),
-    ("other values under the prefix stay as they are", None, b"plain", {"value": "plain"}),
+    ("other values under the prefix are not shown", None, b"plain",
+     {"value": None, "decode_error": "kubernetes cannot decode the value: its encoding is unknown"}),
     ("JSON outside the prefix is not an object", b"/app/config", text(kind="Pod", metadata={}), {"decoded": {"kind": "Pod", "metadata": {}}}),
     ("a Secret is masked in JSON", None, text(**SECRET), MASKED_SECRET),
     ("in CBOR", None, CBOR + cbor(SECRET), MASKED_SECRET),

@@ -391,7 +391,7 @@ def check_tenant(server):
              out("inspect", "get", at, *WEB, "--decode", "--plugin-option=" + option)]
     TAP.equal([yaml.safe_load(text)["spec"]["replicas"] for text in texts], [3] * 4, "a tenant's prefix selects its objects")
     status, text, error = run("get", at, "-n", "shop", "--at=now", "--plugin-option=" + option)
-    TAP.ok(status == 1 and "needs this --plugin-option too" in error, "a server without it shows no other tenant's", text, error)
+    TAP.ok(status == 0 and "/tenant/deployments" in text and "/registry/" not in text, "a server without it shows no other tenant's", text, error)
 
 
 def check_mistakes(server):

@@ -265,7 +265,9 @@ def rights(server):
 
 def tenant():
     with t4test.T4() as place, t4test.T4(["--fleet", "--object-store=file://" + place.directory]) as server:
-        t4("database", "create", "red", "--no-auth", at(server.start()))
+        server.start(wait=False)
+        assert until(lambda: t4("database", "list", at(server))[0] == 0)
+        t4("database", "create", "red", "--no-auth", at(server))
         where, key = ("--database=red", at(server)), "/0c5a3c3e/configmaps/shop/web"
         t4("put", key, Object("ConfigMap", "shop/web").value, *where)
         t4("del", key, *where)
