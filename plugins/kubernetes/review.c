@@ -690,10 +690,19 @@ warn_of_owners(const struct review *r)
     }
 }
 
+static t4_status
+stop_at_first(void *arg, const struct t4_row *row)
+{
+    (void)arg, (void)row;
+    return T4_E_CANCELLED;
+}
+
 /* Names each once.  An object that is already there is no worse off than before. */
 static void
-warn_of_places(const struct review *r)
+warn_of_places(struct review *r)
 {
+    /* An API server always has some namespace, so without any there is no cluster to harm. */
+    bool is_cluster = scan_directory(r, "namespaces/", stop_at_first, NULL) != T4_OK;
     const char *last = "";
 
     for (size_t i = 0; i < r->n_references; i++) {
@@ -704,8 +713,8 @@ warn_of_places(const struct review *r)
             strcmp(last, to->key) == 0)
             continue;
         last = to->key;
-        tell(r, to->row, is_namespace ? "missing-namespace" : NULL, "the %s %s %s",
-             is_namespace ? "namespace" : "CustomResourceDefinition",
+        tell(r, to->row, is_namespace && is_cluster ? "missing-namespace" : NULL,
+             "the %s %s %s", is_namespace ? "namespace" : "CustomResourceDefinition",
              strrchr(to->key, '/') + 1, to->loss);
     }
 }

@@ -18,6 +18,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import authtest
 import clustertest
+import fleettest
 import t4test
 from etcdclient import Client
 from kubeobjects import (Object, begin_deleting, create, delete, delete_namespace, inside, paste_undo, refused, restore,
@@ -264,9 +265,7 @@ def rights(server):
 
 
 def tenant():
-    with t4test.T4() as place, t4test.T4(["--fleet", "--object-store=file://" + place.directory]) as server:
-        server.start(wait=False)
-        assert until(lambda: t4("database", "list", at(server))[0] == 0)
+    with fleettest.Fleet() as server:
         t4("database", "create", "red", "--no-auth", at(server))
         where, key = ("--database=red", at(server)), "/0c5a3c3e/configmaps/shop/web"
         t4("put", key, Object("ConfigMap", "shop/web").value, *where)
