@@ -27,6 +27,7 @@
 #include "format/scrub_record.h"
 #include "format/segment.h"
 #include "format/servers.h"
+#include "format/site.h"
 #include "format/standby_report.h"
 #include "format/text.h"
 #include "format/voters.h"
@@ -116,6 +117,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct checkpoint_object checkpoint;
     struct lock_object lock;
     struct moving_object moving;
+    struct site_object site;
     struct restoring_object restoring;
     struct server_list servers;
     struct text_set names = {0};
@@ -155,6 +157,11 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     if (moving_decode(object, &moving) == T4_OK) {
         moving_encode(&again, &moving);
         same_again(object, &again, "`moving` that is accepted has another encoding");
+    }
+    buffer_clear(&again);
+    if (site_decode(object, &site) == T4_OK) {
+        site_encode(&again, &site);
+        same_again(object, &again, "`site` that is accepted has another encoding");
     }
     buffer_clear(&again);
     if (restoring_decode(object, &restoring) == T4_OK) {
@@ -442,7 +449,13 @@ make_object(struct buffer *out)
     if (lock.move != MOVE_NONE)
         snprintf(lock.moved, sizeof lock.moved, "s3://elsewhere/prefix");
     buffer_clear(out);
-    switch (chance(17)) {
+    switch (chance(18)) {
+    case 17:
+        site_encode(out,
+                    &(struct site_object){.counter = 1,
+                                          .role = (enum site_role)chance(SITE_FENCED + 1),
+                                          .other = "file:///s"});
+        break;
     case 16: make_voters(out); break;
     case 15: make_limits(out); break;
     case 14: make_notes(out); break;

@@ -596,6 +596,22 @@ fleet_begin_leaving(struct fleet *f)
 }
 
 static void
+suspend_link_votes(struct fleet_link *l, void *until_ns)
+{
+    uint64_t now = cluster_now(l->cluster), until = *(uint64_t *)until_ns;
+
+    node_cluster_hold_lock(l->instance->node, until > now ? until - now : 0,
+                           &(struct error){0});
+}
+
+void
+fleet_suspend_votes(struct fleet *f)
+{
+    each_link(f->cluster, suspend_link_votes,
+              &(uint64_t){cluster_now(f->cluster) + 2 * LEAVE_NS});
+}
+
+static void
 finish_leaving(struct fleet_link *l, void *has_left)
 {
     *(bool *)has_left &= link_leave(l);

@@ -54,6 +54,8 @@ void fleet_peer_receiving(struct fleet *f, uint64_t peer, uint64_t stream);
 /* This replica may now count for commits and lead. */
 void fleet_promote(struct fleet *f);
 
+/* Has the open databases elect through their locks, so that the last server releases them. */
+void fleet_suspend_votes(struct fleet *f);
 /* Begins to hand over all leads and to leave all sync sets.  Clients are still served. */
 void fleet_begin_leaving(struct fleet *f);
 /* Waits for that.  False: other servers may still need a log of this one. */

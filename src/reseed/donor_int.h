@@ -84,7 +84,6 @@ t4_status moved_record(const struct donor *d, struct error *error);
 t4_status moved_record_online(const struct donor *d, struct error *error);
 /* False: the directory's store has not moved to `to`. */
 bool moved_from(const struct donor *d, const char *to, char from[LOCATION_BYTES]);
-bool moved_lacks_folder(const struct donor *d, const char *url);
 /* Opens a store without creating its folder. */
 t4_status moved_open(const struct donor *d, const char *url, struct object_store **out,
                      struct error *error);

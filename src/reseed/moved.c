@@ -167,13 +167,13 @@ reseed_follow(struct env *env, const char *data_dir, const char *url)
 /* --- fencing ------------------------------------------------------------------------ */
 
 bool
-moved_lacks_folder(const struct donor *d, const char *url)
+url_lacks_folder(struct env *env, const char *url)
 {
     const char *path = strstr(url, ":///");
     struct env_stat st;
 
     return url_is_directory(url) && path != NULL && strchr(path, '%') == NULL &&
-           d->env->stat(d->env->state, path + 3, &st, NULL) == T4_E_NOTFOUND;
+           env->stat(env->state, path + 3, &st, NULL) == T4_E_NOTFOUND;
 }
 
 t4_status
@@ -181,7 +181,7 @@ moved_open(const struct donor *d, const char *url, struct object_store **out,
            struct error *error)
 {
     *out = NULL;
-    return moved_lacks_folder(d, url)
+    return url_lacks_folder(d->env, url)
                ? error_set(error, T4_E_NOTFOUND, "%s does not exist", url)
                : object_open(url, &d->plugins, out, error);
 }

@@ -67,4 +67,7 @@ struct reseed_options {
 
 t4_status reseed_run(const struct reseed_options *o, struct error *error);
 
+/* True for a directory store whose folder is missing.  Opening it would create that. */
+bool url_lacks_folder(struct env *env, const char *url);
+
 #endif

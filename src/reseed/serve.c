@@ -85,7 +85,7 @@ open_tenant(struct donor *d, const ProtobufCBinaryData *record, const char *addr
 
     if (catalog_locate(d->options.set, address, slice_of(record->data, record->len),
                        &place, &ignored) == T4_OK &&
-        !place.is_outside && !moved_lacks_folder(d, place.url))
+        !place.is_outside && !url_lacks_folder(d->env, place.url))
         fleet_open_store_beside(beside, d->options.set, place.url, place.seal_key, &store,
                                 &ignored);
     donor_set_store(d, slot, store);

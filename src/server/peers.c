@@ -609,6 +609,16 @@ peers_leave(struct peers *p)
 }
 
 void
+peers_leave_together(struct peers *p)
+{
+    if (p->has_joined) { /* voters never release a lock */
+        node_cluster_hold_lock(p->node, LEAVE_NS, &(struct error){0});
+        fleet_suspend_votes(p->parts.fleet);
+    }
+    peers_leave(p);
+}
+
+void
 peers_close(struct peers *p)
 {
     listen_stop(p->listen);

@@ -60,6 +60,8 @@ t4_status peers_start(struct peers *p, const struct peers_parts *parts,
 void peers_render_metrics(void *arg, struct buffer *out);
 /* Hands over all leads and leaves the sync sets, while clients are still served. */
 void peers_leave(struct peers *p);
+/* The same while all others do it too, so that every lock is released. */
+void peers_leave_together(struct peers *p);
 /* Call this after node_stop(), and before the API and the service are freed. */
 void peers_close(struct peers *p);
 

@@ -56,7 +56,6 @@
 #include "base/shortage.h"
 #include "base/units.h"
 #include "fleet/fleet.h"
-#include "log/objectlog/site.h"
 #include "mirror/mirror.h"
 #include "node/cluster.h"
 #include "node/mirror.h"
@@ -76,6 +75,7 @@
 #include "server/owner.h"
 #include "server/peers.h"
 #include "server/progress.h"
+#include "server/role.h"
 #include "server/scripts.h"
 #include "server/systemd.h"
 #include "service/service.h"
@@ -118,6 +118,9 @@ struct server {
     struct peers *peers;     /* NULL without --peer-listen */
     struct mirror *mirror;   /* NULL unless the database mirrors etcd */
     struct standby *standby; /* NULL on a primary */
+    struct site_watch *role;
+    struct site_object site; /* as of the last opening */
+    bool was_refused;        /* the node did not open */
     _Atomic bool leads, serves, said_ready;
     _Atomic bool has_service; /* the node's threads may use it */
     bool returns;             /* started again after it was deposed */
@@ -316,7 +319,8 @@ wait_for_stop(struct server *s)
             continue;
         }
         if (number == SIGNAL_VACANT && s->peers == NULL && node_leads(s->node) &&
-            !is_promoted_to_member(s))
+            !is_promoted_to_member(s) &&
+            !role_is_outdated(s->role, &(struct site_object){0}))
             continue; /* we did not send it */
         if (number == SIGNAL_VACANT)
             return true;
@@ -395,6 +399,12 @@ leading(void *arg)
         log_serving(s);
 }
 
+static void
+lock_wanted(void *server)
+{
+    role_doubt(((struct server *)server)->role);
+}
+
 /* Another server leads. We keep running, so that an operator can see why. */
 static void
 deposed(void *arg, const struct error *why)
@@ -406,6 +416,7 @@ deposed(void *arg, const struct error *why)
               why->message, "hint", why->hint, NULL);
     if (fleet != NULL)
         fleet_depose(fleet);
+    role_doubt(s->role);
 }
 
 /* Runs on a node thread, which cannot stop the node itself. */
@@ -712,37 +723,23 @@ prepare_data(struct server *s, struct error *error)
 }
 
 static t4_status
-read_site(struct server *s, struct site_object *site, struct error *error)
-{
-    const struct run_options *o = &s->options;
-    struct object_options objects = backends_object_options(&o->backends);
-    struct objectlog_options root = {.env = objects.env,
-                                     .timeout_ns = o->set.lead.timeout_ns};
-    t4_status st =
-        object_open(o->backends.place.object_store, &objects, &root.store, error);
-
-    if (st == T4_OK) {
-        struct objectlog *log = objectlog_new(&root);
-
-        st = site_create(log, o->set.standby.source, site, error);
-        objectlog_close(log);
-        object_close(root.store);
-    }
-    return st;
-}
-
-static t4_status
 open_primary(void *server, const char *url, struct object_store **out,
              struct error *error)
 {
-    return object_open(url, &((struct server *)server)->options.other_site, out, error);
+    const struct server *s = server;
+    t4_status st = role_other_url(&s->options, &s->site, &url, error);
+
+    return st == T4_OK ? role_open_other(&s->options, url, out, error) : st;
 }
 
 static void
-start_standby(struct server *s, const char *primary)
+start_standby(struct server *s)
 {
+    const char *primary;
     struct error why;
 
+    role_other_url(&s->options, &s->site, &primary,
+                   &why); /* the copier reports a failure */
     s->standby = standby_start(&(struct standby_options){
         env_posix(), &s->options.set, s->backends.store, primary, open_primary, s});
     while (standby_wait_for_copy(s->standby, &why) == T4_E_BUSY)
@@ -785,6 +782,7 @@ open_node(struct server *s, struct error *error)
     options.leading = leading;
     options.deposed_arg = s;
     options.vacant = vacant;
+    options.lock_wanted = lock_wanted;
     options.clustered = s->peers != NULL;
     options.standby = standby_for_nodes(s->standby);
     if (options.standby != NULL)
@@ -814,6 +812,7 @@ open_node(struct server *s, struct error *error)
         emptied_watch(s->options.own_dir);
     if (st == T4_E_CORRUPT && !set->fleet.enabled && options.store != NULL)
         fleet_explain_failure(options.store, error);
+    s->was_refused = st == T4_E_INVALID || st == T4_E_CORRUPT;
     s->has_failed_for_good = st == T4_E_CORRUPT || st == T4_E_UNSUPPORTED;
     return st;
 }
@@ -1015,6 +1014,7 @@ stop_grpc(struct server *s)
 static void
 stop_serving(struct server *s)
 {
+    role_watch(s->role, NULL);
     if (s->listen != NULL)
         listen_close(s->listen, LISTEN_FOR_CLIENTS);
     addresses_stop(s->addresses);
@@ -1103,19 +1103,22 @@ static t4_status
 start_serving(struct server *s, struct error *error)
 {
     const struct run_options *o = &s->options;
-    struct site_object site = {0};
     t4_status st =
         open_addresses(s, LISTEN_FOR_CLIENTS, o->listen, o->n_listen, "listen", error);
 
     first_start_drop_mirror(&s->options);
-    if (st == T4_OK && o->set.standby.source != NULL)
-        st = read_site(s, &site, error);
-    if (st == T4_OK && o->set.peers.listen != NULL && !site_follows(&site) &&
+    run_options_follow_store(&s->options);
+    if (st == T4_OK && o->set.standby.source != NULL) /* before the role is saved there */
+        st = owner_check(o->set.place.data_dir, error);
+    if (st == T4_OK) {
+        st = role_settle(s->role, &s->site, error);
+        s->has_failed_for_good = s->site.role == SITE_FENCED;
+    }
+    if (st == T4_OK && o->set.peers.listen != NULL && !site_follows(&s->site) &&
         o->set.mirror.endpoints == NULL)
         st = peers_open(o, &s->peers, error);
     if (st != T4_OK)
         return st;
-    run_options_follow_store(&s->options);
     st = first_start_refuse_etcd(o, error);
     if (st == T4_OK)
         st = owner_check(o->set.place.data_dir, error);
@@ -1125,14 +1128,16 @@ start_serving(struct server *s, struct error *error)
         st = fleet_check_prefix(o, wants_majority(s), error);
     if (st == T4_OK)
         st = open_backends(s, error);
-    if (st == T4_OK && site_follows(&site))
-        start_standby(s, o->set.standby.source);
+    if (st == T4_OK && site_follows(&s->site))
+        start_standby(s);
     else if (st == T4_OK && !s->returns)
         st = prepare_data(s, error);
     if (st == T4_OK)
         st = open_node(s, error);
     /* Clients are about to be served, so from here a signal must stop us gracefully. */
     hold_signals();
+    if (st == T4_OK)
+        role_watch(s->role, node_metrics(s->node));
     if (st == T4_OK && s->peers == NULL && s->standby == NULL &&
         (st = open_mirror(s, error)) == T4_E_BUSY)
         return T4_OK;
@@ -1179,6 +1184,29 @@ start_serving(struct server *s, struct error *error)
     return st;
 }
 
+static t4_status
+reopen_databases(struct server *s, struct error *error)
+{
+    s->was_refused = false;
+    shortage_insist(true);
+    atomic_store(&s->serves, false);
+    atomic_store(&s->said_ready, false);
+    let_signals_end_start(&s->options);
+    return start_serving(s, error);
+}
+
+static t4_status
+change_role(struct server *s, bool yields, struct error *error)
+{
+    LOG_INFO("reopening, because the role of this site changes", NULL);
+    if (yields && s->peers != NULL)
+        peers_leave_together(s->peers);
+    set_state(s, HTTP_STARTING, "changing the role of this site");
+    stop_serving(s);
+    s->returns = true;
+    return reopen_databases(s, error);
+}
+
 /*
  * Restarts a deposed server when no other leads. Its uncommitted state may differ from
  * the store's history, so it recovers from both logs like any starting server.
@@ -1187,7 +1215,10 @@ static t4_status
 start_again(struct server *s, struct error *error)
 {
     bool is_promoted = is_promoted_to_member(s);
+    struct site_object site;
 
+    if (role_is_outdated(s->role, &site))
+        return change_role(s, !site_follows(&site), error);
     LOG_INFO(is_promoted
                  ? "reopening the promoted database as the first member of a cluster"
              : s->peers != NULL ? "reopening the database to rejoin the cluster"
@@ -1199,11 +1230,7 @@ start_again(struct server *s, struct error *error)
     if (is_promoted)
         s->options.set.mirror.endpoints = NULL;
     s->returns = true;
-    shortage_insist(true);
-    atomic_store(&s->serves, false);
-    atomic_store(&s->said_ready, false);
-    let_signals_end_start(&s->options);
-    return start_serving(s, error);
+    return reopen_databases(s, error);
 }
 
 static int
@@ -1218,8 +1245,9 @@ serve(struct server *s)
         st = start_tracing(s, &error);
     if (st == T4_OK)
         st = start_serving(s, &error);
-    while (st == T4_OK && wait_for_stop(s))
-        st = start_again(s, &error);
+    while (st == T4_OK ? wait_for_stop(s)
+                       : s->was_refused && role_explains_failure(s->role))
+        st = st == T4_OK ? start_again(s, &error) : change_role(s, false, &error);
     hold_signals();
     if (st != T4_OK)
         report(&error);
@@ -1279,7 +1307,9 @@ server_run(const struct given_settings *given, char *const *environment,
     if (o->etcd != NULL)
         etcd_flags_log(o->etcd);
     s.apply_users = apply_users;
+    s.role = role_new(o, &(struct role_events){show_wait, vacant, fatal, &s});
     status = serve(&s);
+    role_free(s.role);
     emptied_clean_up();
     log_writer_flush();
     run_options_free(o);

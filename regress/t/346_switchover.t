@@ -1,0 +1,271 @@
+#!/usr/bin/python3
+"""346_switchover.t - t4 standby: planned switches, their interruption, forced promotions and the way back.
+
+Arguments select cases by name.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import json
+import os
+import shutil
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import grpc
+import storetest
+import t4test
+from clustertest import retry, wait_for
+from etcdclient import api
+from sitetest import Site, pair, t4
+
+TAP = t4test.Tap()
+LATE_UPLOADS = ("--wal-sync-upload=false", "--upload-max-age=10m")
+
+
+def says(done, status, text, name):
+    TAP.ok(done.returncode == status and text in done.stdout, name, done.stdout)
+
+
+def switch(to, name):
+    says(to.command("switchover", "--timeout=100s"), 0, "no write was lost", name)
+
+
+def refuses_writes(site):
+    for server in site.alive():
+        try:
+            server.client.put(b"refused")
+            return False
+        except grpc.RpcError:
+            pass
+    return True
+
+
+def planned():
+    with Site(1, *LATE_UPLOADS) as a, Site(1) as b:
+        pair(a, b)
+        before = a.put(b"kept")
+        a.put(b"undone")
+        a.ask("restore", "--to=%d" % before, "--in-place")
+        a.ask("branch", "fork", "awake")
+        a.ask("branch", "fork", "asleep")
+        a.ask("put", "k", "on the branch", "--branch=awake")
+        lease = a.first.client.lease_grant(3600).ID
+        seen = a.put(b"/w/1", lease=lease)
+        a.put(b"/w/2")
+        switch(b, "a switchover follows a restore, and writes that are only on a disk")
+        TAP.equal(b.put(b"/w/3"), seen + 2, "revisions continue")
+        watch = b.first.client.watch_stream()
+        watch.created(b"/w/", b"/w0", start_revision=seen + 1)
+        TAP.equal([event.kv.key for _, event in watch.events(2)], [b"/w/2", b"/w/3"], "a watch resumes")
+        watch.cancel()
+        TAP.ok(b.first.client.time_to_live(lease).TTL > 3000 and not b.first.client.range(b"undone").kvs,
+               "the lease and the restore are there")
+        TAP.ok("on the branch" in b.ask("get", "k", "--branch=awake") and b.ask("put", "k", "woken", "--branch=asleep"),
+               "so are the branches")
+        TAP.ok(a.has(b"/w/3") and refuses_writes(a), "the old primary follows")
+        says(t4("branch", "fork", "no", "--object-store=" + a.url), 1, "is a standby", "no command changes its store")
+        says(b.command("switchover"), 0, "already the primary", "a repetition changes nothing")
+        says(b.command("switchover", "--abort"), 1, "too late", "nor does a late abort")
+
+        files = {path: path.stat().st_ino for path in (a.path / "sst+").iterdir()}
+        switch(a, "the way back is the same command")
+        TAP.ok(a.put(b"back") == seen + 3 and "woken" in a.ask("get", "k", "--branch=asleep"), "... and loses nothing")
+        TAP.ok(files and all(path.stat().st_ino == inode for path, inode in files.items()), "... nor copies anything again")
+        TAP.equal(a.damage() + b.damage() + b.damage("--branch=asleep"), "", "both stores are intact")
+
+
+def interrupted():
+    def until_marked(to, *words):
+        to.far.control("hold-answer put leader-lock")
+        return to.killed("switchover", *words)
+
+    def is_marked(site):
+        return site.line("leader-lock", "move") == "standby"
+
+    with Site(1) as a, Site(1) as b:
+        pair(a, b)
+        b.far.control("hold put site")
+        with b.killed("switchover"):
+            b.becomes("taking")
+        says(b.command("switchover", "--abort"), 0, "aborted", "an abort before the primary knows")
+
+        a.put(b"last")
+        b.has(b"last")
+        change = b.line("site", "change")
+        b.near.control("hold-answer put site")
+        with b.killed("switchover", "--timeout=1s"):
+            wait_for("the question", lambda: b.line("site", "change") != change)
+        TAP.ok(b.becomes("standby"), "the standby gives up a command that has died there")
+
+        b.link.control("outage")
+        a.put(b"not copied")
+        says(b.command("switchover", "--timeout=1s"), 1, "not caught up", "a standby that lags does not stop the primary")
+        b.link.control()
+
+        # With the primary stopped, the command writes its lock only to mark it.
+        a.first.stop()
+        b.far.control("hold put leader-lock")
+        with b.killed("switchover", "--timeout=10m") as late:
+            a.becomes("yielding")
+            done = t4("standby", "switchover", "--abort", "--object-store=" + b.url, "--standby-of=" + a.url)
+            b.far.control()
+            TAP.ok(done.returncode == 0 and late.wait(100) == 1 and not is_marked(a), "a mark that follows the abort fails",
+                   done.stdout)
+
+        with until_marked(b, "--timeout=10m"):
+            wait_for("the mark", lambda: is_marked(a))
+        a.first.start(wait=False)
+        wait_for("the server to wait", lambda: "switchover" in a.first.page("/readyz")[1])
+        TAP.ok(refuses_writes(b) and b.command("switchover", "--abort").returncode == 0 and a.put(b"aborted"),
+               "an abort after the mark gives the primary back")
+
+        b.has(b"aborted")
+        b.far.control("hold put site")
+        with b.killed("switchover"):
+            b.becomes("taking")
+        b.far.control("hold-answer put site")
+        with b.killed("switchover", "--timeout=2s"):
+            wait_for("the primary to be asked", lambda: a.line("site", "change") == b.line("site", "change"))
+        TAP.ok(b.becomes("standby") and a.put(b"abandoned"), "the servers undo a switchover that nobody finishes")
+
+        a.first.stop()
+        with until_marked(b, "--timeout=10m"):
+            wait_for("the mark", lambda: is_marked(a))
+        b.far.control("hold-answer put site")
+        with b.killed("switchover"):
+            a.becomes("standby")
+        TAP.ok(b.put(b"decided") and b.has(b"abandoned"), "a repetition continues, and the servers finish a decided one")
+
+        shutil.rmtree(a.first.data_dir)
+        a.first.options = [word for word in a.first.options if not word.startswith("--standby-of")]
+        a.first.start(wait=False)
+        TAP.ok(a.has(b"decided") and refuses_writes(a), "an empty disk learns its role from the store")
+        for faults in a.near, a.far:
+            faults.control("fail put site 2 after", "fail put leader-lock 1 after")
+        switch(a, "lost answers do no harm")
+
+
+def clusters():
+    with Site(3, "--elections=majority", "--upload-max-age=1s") as a, Site(2, "--upload-max-age=1s") as b:
+        def has_voters():
+            return any(server.status().get("voters") == 3 for server in a.alive())
+
+        pair(a, b, is_named=False)
+        wait_for("the voters", has_voters)
+        a.ask("branch", "fork", "side")
+        for old, new, name in (a, b, "voters that know of no standby"), (b, a, "members"):
+            old.ask("put", "k", name, "--branch=side")
+            load = storetest.Load(old.first.address, name, writers=2)
+            load.wait(20)
+            load.slow_down_after(100)
+            switch(new, name + " switch over under load")
+            load.finish()
+            load.join()
+            TAP.ok(new.put(name.encode()) < 2**30 and not retry(lambda: [load.missing(new.first.client)])[0] and  # noqa: B023
+                   name in new.ask("get", "k", "--branch=side"), "... without a loss or a jump")
+            TAP.ok(old.has(name.encode()) and refuses_writes(old), "... and all of them follow")
+
+        wait_for("the voters", has_voters)
+        a.put(b"voted")
+        b.has(b"voted")
+        says(b.command("promote", "--force"), 0, "is fenced", "a promotion fences a site that it can reach")
+        TAP.ok(b.put(b"promoted") > 2**44 and [server.wait(120) for server in a.servers] == [1] * 3,
+               "the voters exit, and the standby leads without them")
+
+
+def forced():
+    with Site(1, *LATE_UPLOADS) as a, Site(1) as b, Site(1) as again:
+        def put_in_store(key):
+            a.first.client.call("KV/Put", api.PutRequest(key=key), metadata=[("t4-durability", "object")])
+
+        pair(a, b)
+        a.ask("branch", "fork", "side")
+        put_in_store(b"copied")
+        b.has(b"copied")
+        wait_for("the branch's copy", lambda: b"side" in (b.path / "branches+/latest").read_bytes())
+        b.link.control("outage")
+        b.far.control("outage")
+        for key in b"in-store-1", b"in-store-2", b"in-store-3", b"in-store-4", b"in-store-5", b"in-store-6":
+            put_in_store(key)
+        says(b.command("promote"), 1, "would lose", "without --force, a promotion only says what it would lose")
+        TAP.ok(refuses_writes(b), "... and changes nothing")
+
+        b.first.stop()
+        (b.path / "site").unlink()
+        b.near.control("hold put branches/0")
+        with b.killed("promote", "--force"):
+            wait_for("main to open", lambda: b.line("leader-lock", "promoted-index"))
+        b.far.control("outage")
+        manifest, = b.path.glob("branches+/*/manifest+/latest")
+        intact = manifest.read_bytes()
+        manifest.write_bytes(b"damaged")
+        says(b.command("promote", "--force"), 0, "skipping a damaged", "a promotion resumes, despite a lost role and a damaged branch")
+        manifest.write_bytes(intact)
+        says(b.command("promote", "--force"), 0, "not fenced", "... and says that it cannot reach the old site")
+        last = max((a.path / "wal+").iterdir())
+        shutil.copy(last, b.path / "wal+")  # a late request of the copier
+        TAP.equal(b.damage(), "", "a late segment is not damage")
+        b.first.start(wait=False)
+        old = a.put(b"on-disk")
+        a.ask("put", "on-branch", "v", "--branch=side")
+        TAP.ok(2**44 < b.put(b"promoted") < 2**45 and not b.first.client.prefix(b"in-store").kvs, "revisions jump once")
+        TAP.ok(json.loads(b.ask("put", "k", "v", "--branch=side", "-wjson"))["header"]["revision"] > 2**44, "... on branches too")
+        watch = b.first.client.watch_stream()
+        watch.created(b"k", start_revision=old + 1)
+        TAP.ok(watch.next().compact_revision > old, "a watch from the old site must list again")
+        TAP.ok(json.loads(b.command("status", "--json").stdout)["must_fence"], "the status shows the unfenced site")
+
+        b.link.control()
+        b.far.control()
+        TAP.ok(a.first.wait(120) == 1 and "fenced" in a.first.log(), "it stops when the partition heals")
+        wait_for("the end of the warning", lambda: b.line("site", "must-fence") == "0")
+        TAP.equal(a.first.start(wait=False).wait(120), 1, "... and does not start again")
+
+        saved = os.path.join(a.first.directory, "saved")
+        says(b.command("rejoin", "--save-to=" + saved), 1, "old primary", "the new primary cannot rejoin")
+        done = a.command("rejoin", "--data-dir=" + a.first.data_dir, "--save-to=" + saved, "--to=" + again.url)
+        text = "".join(t4("wal", "export", "--file=" + entry.path).stdout for entry in os.scandir(saved))
+        TAP.ok([text.count(key) for key in ("copied", "in-store", "on-disk", "on-branch")] == [0, 6, 1, 1],
+               "rejoin saves exactly the lost writes", done.stdout, text)
+        again.launch(b).has(b"promoted")
+        switch(again, "the old site takes over again")
+        for n in range(6):  # past the slot of the late segment
+            again.put(b"home %d" % n)
+        TAP.ok(b.has(b"home 5") and b.damage() + again.damage() == "", "... and the other follows its new prefix")
+
+
+def lost_bucket():
+    with Site(1, "--data-format=4") as a, Site(1) as b:
+        pair(a, b, is_named=False)
+        says(b.command("switchover"), 1, "--data-format=5", "a switchover needs the newest data format")
+        says(a.command("promote", "--force"), 1, "not a standby", "only a standby can be promoted")
+        a.first.kill()
+        shutil.rmtree(a.path)
+        a.path.mkdir()
+        says(b.command("promote", "--force"), 0, "not fenced", "an empty store proves nothing about its servers")
+        TAP.ok(b.put(b"promoted") and b.has(b"first") and a.first.start(wait=False).wait(120) == 1, "... but none starts on it")
+        b.command("promote", "--force", "--no-fence")
+        TAP.equal(b.line("site", "must-fence"), "0", "the operator can give up a site")
+
+
+def sealed():
+    with Site(1) as a, Site(1) as b:
+        key = a.path.parent / "key"
+        key.write_text("1:" + os.urandom(32).hex())
+        key.chmod(0o600)
+        for site in a, b:
+            site.seal(key)
+        pair(a, b)
+        switch(b, "sealed stores switch over")
+        b.put(b"sealed")
+        a.has(b"sealed")
+        says(a.command("promote", "--force"), 0, "is fenced", "... and are promoted")
+        TAP.ok(a.put(b"promoted") and b"primary" not in (a.path / "site").read_bytes(), "... and stay sealed")
+
+
+for case in planned, interrupted, clusters, forced, lost_bucket, sealed:
+    if case.__name__ in sys.argv or len(sys.argv) == 1:
+        case()
+TAP.done()

@@ -1,0 +1,482 @@
+/*
+ * role.c - keeps a server in the role that its store has.  See role.h.
+ *
+ * Safety depends on none of this: the marks in the locks keep a server from leading a standby.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "server/role.h"
+
+#include <stdio.h>
+
+#include "base/env/file.h"
+#include "base/env/lazy.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "base/units.h"
+#include "log/leadership/leadership.h"
+#include "reseed/reseed.h"
+
+#define HURRIED_LOOK_NS (200 * MILLISECOND) /* during a switchover */
+#define GLANCE_NS (2 * SECOND)              /* how long a silent store delays a restart */
+#define FENCE_AGAIN_NS (2 * SECOND)
+#define FENCE_REFUSED_NS (30 * SECOND) /* the old store answers, but is not what it was */
+
+struct site_watch {
+    const struct run_options *options;
+    struct role_events events;
+    struct lazy_thread thread;
+    struct mutex lock;
+    struct condition looked;
+    struct sites sites;        /* [thread] its stores are set under the lock */
+    struct site_object site;   /* [lock] */
+    struct site_object opened; /* [lock] what role_settle() has returned */
+    struct metrics *metrics;   /* [lock] or NULL */
+    bool must_reopen;          /* [lock] until role_settle() */
+    struct error error;        /* [lock] of the last look */
+    uint64_t n_begun, n_ended; /* [lock] looks */
+    _Atomic uint64_t doubted_ns;
+    bool is_known;                        /* [lock] the store has shown us `site` */
+    bool is_open, is_stopping;            /* [lock] */
+    uint64_t since_ns, fence_ns, open_ns; /* [thread] */
+    bool has_complained;                  /* [thread] about this version */
+};
+
+/* --- the two stores ----------------------------------------------------------------- */
+
+t4_status
+role_other_url(const struct run_options *o, const struct site_object *site,
+               const char **out, struct error *error)
+{
+    struct site_object given = {0};
+
+    if ((*out = o->set.standby.source) != NULL)
+        site_set_other(&given, *out);
+    if (*out != NULL && strcmp(given.other, site->replaced) != 0)
+        return T4_OK;
+    *out = site->other;
+    if (site->counter > 0 && !site->has_parameters)
+        return T4_OK;
+    error_set(error, T4_E_INVALID, "the full URL of the other site is not known");
+    return error_hint(error, "add --standby-of=%s",
+                      site->counter > 0 ? "URL, with its parameters" : "URL");
+}
+
+t4_status
+role_open_other(const struct run_options *o, const char *url, struct object_store **out,
+                struct error *error)
+{
+    *out = NULL;
+    return url_lacks_folder(o->other_site.env, url)
+               ? error_set(error, T4_E_UNAVAILABLE, "the folder of %s does not exist",
+                           url)
+               : object_open(url, &o->other_site, out, error);
+}
+
+t4_status
+role_open_sites(const struct run_options *o, struct sites *out, struct error *error)
+{
+    const struct object_options options = backends_object_options(&o->backends);
+    t4_status status;
+
+    *out = (struct sites){.env = options.env,
+                          .own_url = o->backends.place.object_store,
+                          .timeout_ns = o->set.lead.timeout_ns};
+    status = object_open(out->own_url, &options, &out->own, error);
+    if (status == T4_OK && object_folder(out->own).id != 0)
+        object_enter(out->own, (struct branch_folder){0});
+    return status;
+}
+
+t4_status
+role_reach_other(const struct run_options *o, const struct site_object *site,
+                 struct object_store **out, struct error *error)
+{
+    const char *url;
+    t4_status status = role_other_url(o, site, &url, error);
+
+    *out = NULL;
+    if (status == T4_OK)
+        status = role_open_other(o, url, out, error);
+    if (status != T4_OK)
+        return status;
+    status = object_head(*out, slice_str(LOCK_KEY), 5 * SECOND,
+                         &(struct t4_object_info){.size = sizeof(struct t4_object_info)},
+                         error);
+    if (status == T4_OK || status == T4_E_NOTFOUND)
+        return T4_OK;
+    object_close(*out);
+    *out = NULL;
+    return status;
+}
+
+void
+role_close_sites(struct sites *s)
+{
+    object_close(s->other);
+    object_close(s->own);
+    s->own = s->other = NULL;
+}
+
+/* [lock] */
+static void
+cancel_if_stopping(struct site_watch *w)
+{
+    if (w->is_stopping && w->sites.own != NULL)
+        object_cancel(w->sites.own);
+    if (w->is_stopping && w->sites.other != NULL)
+        object_cancel(w->sites.other);
+}
+
+static void
+set_sites(struct site_watch *w, const struct sites *sites)
+{
+    mutex_lock(&w->lock);
+    w->sites = *sites;
+    cancel_if_stopping(w);
+    mutex_unlock(&w->lock);
+}
+
+static void
+set_other(struct site_watch *w, struct object_store *store)
+{
+    struct object_store *old = w->sites.other;
+    struct sites next = w->sites;
+
+    next.other = store;
+    set_sites(w, &next);
+    object_close(old);
+}
+
+/* --- the thread --------------------------------------------------------------------- */
+
+static void
+fill_copy(void *site, const struct env_stat *st, struct buffer *text)
+{
+    (void)st;
+    site_encode(text, site);
+}
+
+/* [lock] */
+static bool
+is_outdated(const struct site_watch *w)
+{
+    if (site_follows(&w->opened))
+        return w->site.role == SITE_PRIMARY && w->site.counter > 0;
+    /* Without a switchover, a new server has only taken our emptied prefix for a new one. */
+    return w->site.role == SITE_YIELDING ||
+           (site_follows(&w->site) && w->site.change != 0);
+}
+
+static t4_status
+refuse_fenced(const struct site_watch *w, const struct site_object *site,
+              struct error *error)
+{
+    struct lock_object mark = {.move = MOVE_FENCED};
+    struct site_object own = {0};
+
+    site_set_other(&own, w->options->backends.place.object_store);
+    memcpy(mark.moved, site->other, sizeof mark.moved);
+    return objectlog_refuse_lock(&mark, own.other, error);
+}
+
+static void
+adopt_site(struct site_watch *w, struct site_object *site)
+{
+    const char *dir = w->options->set.place.data_dir;
+    struct env *env = w->sites.env;
+    bool is_news = !site_is_same(site, &w->site), was_open, must_reopen;
+    struct error error = {0};
+
+    if (is_news || !w->is_known) {
+        w->since_ns = env_now_ns(env);
+        w->has_complained = false;
+    }
+    if (is_news && env->mkdir(env->state, dir, NULL) == T4_OK)
+        env_replace_file(env, dir, SITE_KEY, fill_copy, site, NULL);
+    if (is_news && site->counter > 0)
+        LOG_INFO("the role of this site", "role", site_role_name(site->role), "other",
+                 site->other, NULL);
+    mutex_lock(&w->lock);
+    w->site = *site;
+    w->is_known = true;
+    was_open = w->is_open;
+    must_reopen = was_open && is_outdated(w);
+    w->is_open &= !must_reopen;
+    w->must_reopen |= must_reopen;
+    if (w->metrics != NULL)
+        metric_set(w->metrics, METRIC_STANDBY_UNFENCED, site->must_fence);
+    condition_broadcast(&w->looked);
+    mutex_unlock(&w->lock);
+    if (was_open && site->role == SITE_FENCED && refuse_fenced(w, site, &error) != T4_OK)
+        w->events.fenced(w->events.arg, &error);
+    else if (must_reopen)
+        w->events.outdated(w->events.arg);
+}
+
+static t4_status
+read_site(struct site_watch *w, struct site_object *out, struct error *error)
+{
+    const struct run_options *o = w->options;
+    struct objectlog *root;
+    struct sites sites;
+    t4_status status;
+
+    if (w->sites.own == NULL) {
+        if ((status = role_open_sites(o, &sites, error)) != T4_OK)
+            return status;
+        set_sites(w, &sites);
+    }
+    root = sites_handle(&w->sites, w->sites.own);
+    /* A primary whose store was emptied must not become a standby. */
+    status = !w->is_known && o->set.standby.source != NULL &&
+                     (site_follows(&w->site) || !directory_has(o->own_dir, "identity"))
+                 ? site_create(root, o->set.standby.source, out, error)
+                 : site_read(root, out, error);
+    if (status == T4_OK && (!w->is_known || site_follows(&w->site)))
+        status = site_restore(root, out, error);
+    if (status == T4_OK && out->counter == 0 && w->is_known) /* I8 */
+        *out = w->site;
+    objectlog_close(root);
+    return status;
+}
+
+static t4_status
+reach_other(struct site_watch *w, const struct site_object *site, struct error *error)
+{
+    struct object_store *store;
+    t4_status status;
+
+    if (w->sites.other != NULL)
+        return T4_OK;
+    status = role_reach_other(w->options, site, &store, error);
+    set_other(w, store);
+    return status;
+}
+
+static void
+fence_old_site(struct site_watch *w, const struct site_object *site)
+{
+    struct error error = {0};
+    t4_status status = reach_other(w, site, &error);
+    bool is_refused = false;
+
+    if (status == T4_OK) {
+        status = promotion_fence(&w->sites, &error);
+        is_refused =
+            status == T4_E_INVALID || status == T4_E_NOTFOUND || status == T4_E_CORRUPT;
+    }
+    w->fence_ns = posix_now_ns() + (is_refused ? FENCE_REFUSED_NS : FENCE_AGAIN_NS);
+    if (status == T4_OK)
+        LOG_INFO("the old primary is fenced", "store", site->other, NULL);
+    else if (!w->has_complained)
+        LOG_WARN("the old primary is not fenced, and may accept writes; retrying",
+                 "store", site->other, "reason", error.message, NULL);
+    w->has_complained = true;
+}
+
+static void
+tend(struct site_watch *w, struct site_object *site)
+{
+    struct error error = {0};
+    t4_status status = site->role == SITE_TAKING ? reach_other(w, site, &error) : T4_OK;
+
+    if (site->role == SITE_OPENING && posix_now_ns() < w->open_ns)
+        return;
+    if (status == T4_OK)
+        status = sites_tend(&w->sites, site, posix_now_ns() - w->since_ns, &error);
+    if (status == T4_E_CORRUPT) /* each attempt leaves a fence */
+        w->open_ns = posix_now_ns() + FENCE_REFUSED_NS;
+    adopt_site(w, site);
+    if (status != T4_OK && status != T4_E_CANCELLED && !w->has_complained) {
+        LOG_WARN("cannot continue the change of this site's role; retrying", "reason",
+                 error.message, NULL);
+        w->has_complained = true;
+    }
+    if (site->role == SITE_PRIMARY && site->must_fence && posix_now_ns() >= w->fence_ns)
+        fence_old_site(w, site);
+    if (site->role != SITE_TAKING)
+        set_other(w, NULL);
+}
+
+static uint64_t
+look_at_site(void *watch)
+{
+    struct site_watch *w = watch;
+    struct site_object site;
+    struct error error = {0};
+    t4_status status;
+    bool is_open;
+
+    mutex_lock(&w->lock);
+    w->n_begun++;
+    mutex_unlock(&w->lock);
+    if ((status = read_site(w, &site, &error)) == T4_OK)
+        adopt_site(w, &site);
+    mutex_lock(&w->lock);
+    w->error = error;
+    w->error.status = status;
+    w->n_ended++;
+    is_open = w->is_open;
+    condition_broadcast(&w->looked);
+    mutex_unlock(&w->lock);
+    if (status != T4_OK)
+        return ROLE_LOOK_NS;
+    if (site.counter == 0)
+        return w->options->set.standby.source != NULL ? ROLE_LOOK_NS : UNTIL_WOKEN;
+    if (is_open || site.role != SITE_ASKED)
+        tend(w, &site);
+    return site.role != SITE_PRIMARY && site.role != SITE_STANDBY &&
+                   posix_now_ns() - w->since_ns < 60 * SECOND
+               ? HURRIED_LOOK_NS
+               : ROLE_LOOK_NS;
+}
+
+/* --- the main thread ---------------------------------------------------------------- */
+
+static bool
+has_store(const struct site_watch *w)
+{
+    return w->options->backends.place.object_store != NULL;
+}
+
+struct site_watch *
+role_new(const struct run_options *o, const struct role_events *events)
+{
+    struct site_watch *w = mem_zalloc(sizeof *w);
+    struct buffer text = {0};
+
+    w->options = o;
+    w->events = *events;
+    if (!has_store(w) ||
+        env_read_file(env_posix(), o->set.place.data_dir, SITE_KEY, OBJECT_TEXT_MAX,
+                      &text, NULL) != T4_OK ||
+        site_decode(buffer_slice(&text), &w->site) != T4_OK)
+        w->site = (struct site_object){0};
+    buffer_free(&text);
+    mutex_init(&w->lock);
+    condition_init(&w->looked);
+    lazy_init(&w->thread);
+    if (has_store(w))
+        lazy_start(&w->thread, "t4-site", look_at_site, w);
+    return w;
+}
+
+void
+role_free(struct site_watch *w)
+{
+    mutex_lock(&w->lock);
+    w->is_stopping = true;
+    w->is_open = false;
+    cancel_if_stopping(w);
+    mutex_unlock(&w->lock);
+    lazy_destroy(&w->thread);
+    role_close_sites(&w->sites);
+    condition_destroy(&w->looked);
+    mutex_destroy(&w->lock);
+    mem_free(w);
+}
+
+/* [lock] Waits for a look that begins now, or for GLANCE_NS. */
+static void
+glance(struct site_watch *w)
+{
+    uint64_t n = w->n_begun, now = posix_now_ns(), until = now + GLANCE_NS;
+
+    mutex_unlock(&w->lock);
+    lazy_wake(&w->thread);
+    mutex_lock(&w->lock);
+    for (; w->n_ended <= n && now < until; now = posix_now_ns())
+        condition_wait_for(&w->looked, &w->lock, until - now);
+}
+
+/* [lock] BUSY: *error says what to wait for. */
+static t4_status
+judge_site(const struct site_watch *w, bool is_new, struct error *error)
+{
+    t4_status failure = w->error.status;
+
+    if (!w->is_known && is_new && w->site.counter == 0)
+        return failure == T4_E_INVALID || failure == T4_E_CORRUPT ||
+                       failure == T4_E_UNSUPPORTED || failure == T4_E_NOTFOUND ||
+                       failure == T4_E_DENIED
+                   ? (*error = w->error).status
+                   : error_set(error, T4_E_BUSY, "reading the role of this site%s%.400s",
+                               failure != T4_OK ? ": " : "", w->error.message);
+    if (w->site.role == SITE_FENCED)
+        return refuse_fenced(w, &w->site, error);
+    if (w->site.role == SITE_YIELDING)
+        return error_set(error, T4_E_BUSY, "waiting for the switchover to %.400s",
+                         w->site.other);
+    return w->site.role == SITE_OPENING
+               ? error_set(error, T4_E_BUSY, "waiting until this site is the primary")
+               : T4_OK;
+}
+
+t4_status
+role_settle(struct site_watch *w, struct site_object *out, struct error *error)
+{
+    bool is_named = has_store(w) && w->options->set.standby.source != NULL;
+    bool is_new = is_named && !directory_has(w->options->own_dir, "identity");
+    t4_status status;
+
+    mutex_lock(&w->lock);
+    w->must_reopen = false;
+    if (!w->is_known && (is_named || w->site.counter > 0))
+        glance(w);
+    while ((status = judge_site(w, is_new, error)) == T4_E_BUSY) {
+        mutex_unlock(&w->lock);
+        w->events.waiting(w->events.arg, error->message);
+        mutex_lock(&w->lock);
+        condition_wait_for(&w->looked, &w->lock, HURRIED_LOOK_NS);
+    }
+    *out = w->opened = w->site;
+    mutex_unlock(&w->lock);
+    return status;
+}
+
+void
+role_watch(struct site_watch *w, struct metrics *metrics)
+{
+    mutex_lock(&w->lock);
+    w->metrics = metrics;
+    w->is_open = metrics != NULL;
+    mutex_unlock(&w->lock);
+}
+
+bool
+role_is_outdated(struct site_watch *w, struct site_object *out)
+{
+    bool is;
+
+    mutex_lock(&w->lock);
+    *out = w->site;
+    is = w->must_reopen;
+    mutex_unlock(&w->lock);
+    return is;
+}
+
+bool
+role_explains_failure(struct site_watch *w)
+{
+    bool explains;
+
+    mutex_lock(&w->lock);
+    if (has_store(w))
+        glance(w);
+    explains = !site_is_same(&w->site, &w->opened);
+    mutex_unlock(&w->lock);
+    return explains;
+}
+
+void
+role_doubt(struct site_watch *w)
+{
+    uint64_t now = posix_now_ns();
+
+    /* Each heartbeat of the leader repeats the call. */
+    if (now - w->doubted_ns >= ROLE_LOOK_NS) {
+        w->doubted_ns = now;
+        lazy_wake(&w->thread);
+    }
+}

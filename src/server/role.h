@@ -1,0 +1,59 @@
+/*
+ * role.h - keeps a server in the role that its store has: primary or standby.
+ *
+ * A server that knows of no other site sends no request for this, and has no thread.  Otherwise the
+ * thread "t4-site" reads the object `site` every second, and DATA/site keeps a copy for a start
+ * without the store.  The main thread calls these, except where noted.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef SERVER_ROLE_H
+#define SERVER_ROLE_H
+
+#include "base/metrics.h"
+#include "server/options.h"
+#include "switchover/switchover.h"
+
+#define ROLE_LOOK_NS UINT64_C(1000000000)
+
+/* The first runs on the main thread, the others on "t4-site". */
+struct role_events {
+    void (*waiting)(void *arg, const char *what);
+    void (*outdated)(void *arg); /* close the databases, and call role_settle() again */
+    void (*fenced)(void *arg, const struct error *why);
+    void *arg;
+};
+
+struct site_watch;
+struct site_watch *role_new(const struct run_options *o,
+                            const struct role_events *events);
+void role_free(struct site_watch *w);
+
+/* Waits until the site is a primary or a standby.  INVALID: it is fenced. */
+t4_status role_settle(struct site_watch *w, struct site_object *out, struct error *error);
+/* Call it once the databases are open in that role, and with NULL before they close. */
+void role_watch(struct site_watch *w, struct metrics *metrics);
+/* The newest version that was read.  True: the server must reopen.  Any thread. */
+bool role_is_outdated(struct site_watch *w, struct site_object *out);
+/* After a failed start.  True: the site has another role than role_settle() has assumed. */
+bool role_explains_failure(struct site_watch *w);
+/* The role may have changed.  Any thread; it does not block. */
+void role_doubt(struct site_watch *w);
+
+/* --- also for commands -------------------------------------------------------------- */
+
+/* The URL of the other site, from --standby-of if that names it.  Valid as long as both. */
+t4_status role_other_url(const struct run_options *o, const struct site_object *site,
+                         const char **out, struct error *error);
+/* Opens main of the other site.  It creates no missing folder, which may be a lost mount. */
+t4_status role_open_other(const struct run_options *o, const char *url,
+                          struct object_store **out, struct error *error);
+/* Both, and it fails unless that store answers within five seconds. */
+t4_status role_reach_other(const struct run_options *o, const struct site_object *site,
+                           struct object_store **out, struct error *error);
+/* Fills *out, and opens `own`.  Call role_close_sites() in any case. */
+t4_status role_open_sites(const struct run_options *o, struct sites *out,
+                          struct error *error);
+void role_close_sites(struct sites *s);
+
+#endif

@@ -1,0 +1,132 @@
+/*
+ * opening.c - removes the marks from a site's locks, after a jump of revisions if it was promoted.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "format/entry.h"
+#include "log/leadership/recovery.h"
+#include "switchover/switchover_int.h"
+
+static t4_status
+unmark(struct visit *v, struct objectlog *c, struct lock_object *next,
+       struct error *error)
+{
+    t4_status status = hold_check(v->pass->hold, error);
+
+    if (next->move == MOVE_STANDBY)
+        snprintf(next->address, sizeof next->address, SWITCH_ADDRESS);
+    if (next->holder == 0)
+        next->holder = v->pass->hold->site.change;
+    next->move = MOVE_NONE;
+    next->moved[0] = '\0';
+    next->released = true;
+    return status == T4_OK ? objectlog_write_lock(c, next, error) : status;
+}
+
+/* A released lock is written even without a mark, so that a late one fails (sites.pml: NOREWRITE). */
+static t4_status
+open_as_it_is(struct visit *v, struct error *error)
+{
+    struct objectlog *c = v->pass->side == SIDE_OWN ? v->own : v->other;
+    t4_status status = need_lock(c, error);
+    struct lock_object next = *objectlog_lock(c);
+
+    return status == T4_OK && (next.move == MOVE_STANDBY ||
+                               (next.move == MOVE_NONE && next.released))
+               ? unmark(v, c, &next, error)
+               : status;
+}
+
+/* Leaders send one segment at a time as far as a late copier can reach. */
+static t4_status
+announce_late_slots(struct objectlog *c, struct error *error)
+{
+    struct manifest_object next = *objectlog_manifest(c);
+    struct chain_floor end;
+
+    objectlog_place(c, &end);
+    if (next.barrier < end.next_slot + SITE_SLOTS_AHEAD)
+        next.barrier = end.next_slot + SITE_SLOTS_AHEAD;
+    return objectlog_write_manifest(c, end.term, &next, error);
+}
+
+static t4_status
+jump(struct visit *v, struct objectlog *c, struct error *error)
+{
+    const struct site_object *site = &v->pass->hold->site;
+    struct lock_object next = *objectlog_lock(c);
+    struct recovery end = {0};
+    t4_status status = recovery_find_end(c, &end, error);
+
+    if (status == T4_OK)
+        status = announce_late_slots(c, error);
+    if (status == T4_OK &&
+        end.writer != site->change) { /* or an earlier run has jumped */
+        status = recovery_append_reset(c, PROMOTION_TASK, site->jump - REVISION_GAP, &end,
+                                       error);
+        end.index++;
+        end.revision = end.new_revision;
+    }
+    next.promoted_index = next.released_index = end.index;
+    next.released_revision = end.revision;
+    return status == T4_OK ? unmark(v, c, &next, error) : status;
+}
+
+static t4_status
+open_with_jump(struct visit *v, struct error *error)
+{
+    t4_status status = need_lock(v->own, error);
+    struct lock_object next = *objectlog_lock(v->own);
+    struct objectlog *c;
+
+    if (status == T4_OK && next.move != MOVE_NONE)
+        status = drop_holds(v, v->own, true, error);
+    if (status != T4_OK || next.move != MOVE_STANDBY)
+        return status;
+    next.term += next.holder == v->pass->hold->site.change ? 1 : PROMOTION_TERMS;
+    status = seize(v, v->own, &next, &c, error);
+    if (status == T4_OK)
+        status = jump(v, c, error);
+    objectlog_close(c);
+    return status;
+}
+
+t4_status
+open_rest(const struct sites *s, const struct site_hold *h, struct error *error)
+{
+    _Atomic uint64_t n_damaged = 0;
+
+    return pass_run(&(struct pass){.sites = s,
+                                   .hold = h,
+                                   .side = SIDE_OWN,
+                                   .visit = open_with_jump,
+                                   .n_damaged = &n_damaged,
+                                   .deadline_ns = UINT64_MAX},
+                    error);
+}
+
+t4_status
+open_site(const struct sites *s, enum site_side side, struct site_hold *h,
+          struct error *error)
+{
+    const struct pass p = {.sites = s,
+                           .hold = h,
+                           .side = side,
+                           .visit = open_as_it_is,
+                           .deadline_ns = UINT64_MAX};
+    uint64_t change = h->site.change;
+    t4_status status;
+
+    CHECK(h->site.role == SITE_OPENING && (h->site.jump == 0 || side == SIDE_OWN));
+    status = h->site.jump > 0 ? open_rest(s, h, error) : pass_run(&p, error);
+    if (status == T4_OK)
+        status = hold_set_role(h, SITE_PRIMARY, error);
+    /* Another process may have finished first. */
+    return status != T4_OK && site_read(h->root, &h->site, &(struct error){0}) == T4_OK &&
+                   h->site.role == SITE_PRIMARY && h->site.change == change
+               ? T4_OK
+               : status;
+}

@@ -1,0 +1,280 @@
+/*
+ * pass.c - applies one step to every database of a site, and has what the steps share.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <stdio.h>
+
+#include "base/env/thread.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "switchover/switchover_int.h"
+
+#define LOOK_NS (100 * MILLISECOND)
+
+static struct objectlog_options
+options_for(const struct sites *s, struct object_store *store)
+{
+    return (struct objectlog_options){.env = s->env,
+                                      .store = store,
+                                      .address = SWITCH_ADDRESS,
+                                      .timeout_ns = s->timeout_ns,
+                                      .accept_moved = true};
+}
+
+struct objectlog *
+sites_handle(const struct sites *s, struct object_store *store)
+{
+    const struct objectlog_options options = options_for(s, store);
+
+    return objectlog_new(&options);
+}
+
+const char *
+url_of_log(const struct objectlog *c)
+{
+    return object_url(objectlog_options(c)->store);
+}
+
+uint64_t
+sites_new_id(const struct sites *s)
+{
+    uint64_t id;
+
+    s->env->random(s->env->state, &id, sizeof id);
+    return id | 1;
+}
+
+void
+sites_pause(const struct sites *s, uint64_t ns, const char *what)
+{
+    struct condition never;
+    struct mutex lock;
+
+    if (s->waiting != NULL)
+        s->waiting(s->arg, what);
+    mutex_init(&lock);
+    condition_init(&never);
+    mutex_lock(&lock);
+    condition_wait_for(&never, &lock, ns);
+    mutex_unlock(&lock);
+    condition_destroy(&never);
+    mutex_destroy(&lock);
+}
+
+/* --- the site ----------------------------------------------------------------------- */
+
+t4_status
+hold_open(const struct sites *s, struct object_store *store, struct site_hold *h,
+          struct error *error)
+{
+    *h = (struct site_hold){.root = sites_handle(s, store)};
+    return site_read(h->root, &h->site, error);
+}
+
+t4_status
+hold_check(const struct site_hold *h, struct error *error)
+{
+    struct site_object now;
+    t4_status status = site_read(h->root, &now, error);
+
+    return status != T4_OK || site_is_same(&now, &h->site)
+               ? status
+               : error_set(error, T4_E_CANCELLED,
+                           "another process has changed the role of %s to %s",
+                           url_of_log(h->root), site_role_name(now.role));
+}
+
+t4_status
+hold_set_role(struct site_hold *h, enum site_role role, struct error *error)
+{
+    struct site_object next = h->site;
+
+    next.role = role;
+    return site_swap(h->root, &h->site, &next, error);
+}
+
+t4_status
+refuse_role(const struct site_hold *h, struct error *error)
+{
+    if (h->site.role == SITE_PRIMARY)
+        return error_set(error, T4_E_EXISTS, "the store %s is already the primary",
+                         url_of_log(h->root));
+    error_set(error, T4_E_INVALID, "the role of the store %s is %s", url_of_log(h->root),
+              site_role_name(h->site.role));
+    return error_hint(error, "t4 standby status shows what it needs");
+}
+
+/* --- one database ------------------------------------------------------------------- */
+
+t4_status
+need_lock(struct objectlog *c, struct error *error)
+{
+    t4_status status = objectlog_look_at_lock(c, error);
+
+    return status != T4_E_NOTFOUND
+               ? status
+               : error_set(error, T4_E_CORRUPT, "the store %s has no " LOCK_KEY,
+                           url_of_log(c));
+}
+
+static t4_status
+remove_holds(void *visit, struct registry *r, struct error *error)
+{
+    const struct visit *v = visit;
+
+    for (size_t i = r->n; i-- > 0;)
+        if (r->line[i].state == BRANCH_MAKING)
+            registry_remove(r, &r->line[i]);
+    return hold_check(v->pass->hold, error);
+}
+
+t4_status
+drop_holds(struct visit *v, struct objectlog *c, bool always, struct error *error)
+{
+    t4_status status = objectlog_read_registry(c, &v->children, error);
+
+    for (size_t i = 0; i < v->children->n; i++)
+        always |= v->children->line[i].state == BRANCH_MAKING;
+    return status == T4_OK && always ? objectlog_edit_registry(c, remove_holds, v, error)
+                                     : status;
+}
+
+t4_status
+seize(struct visit *v, struct objectlog *c, struct lock_object *next,
+      struct objectlog **out, struct error *error)
+{
+    struct objectlog_options options = *objectlog_options(c);
+    t4_status status = hold_check(v->pass->hold, error);
+    enum objectlog_found found;
+
+    *out = NULL;
+    options.incarnation = next->holder = v->pass->hold->site.change;
+    snprintf(next->address, sizeof next->address, SWITCH_ADDRESS);
+    next->rule = RULE_OBJECT;
+    next->released = next->is_watched = false;
+    next->lease_ms = next->claimant = next->epoch = next->n_members = 0;
+    if (next->data_format < DATA_FORMAT_STANDBY)
+        next->data_format = DATA_FORMAT_STANDBY;
+    if (status == T4_OK)
+        status = site_force_lock(c, next, error);
+    if (status == T4_OK)
+        status = objectlog_open(&options, out, &found, error);
+    if (status == T4_OK && found != OBJECTLOG_COMPLETE)
+        return error_set(error, T4_E_NOTFOUND, "the store %s is empty or incomplete",
+                         url_of_log(c));
+    return status == T4_OK ? objectlog_fence(*out, next->term, error) : status;
+}
+
+static t4_status
+visit_until_done(struct visit *v, struct error *error)
+{
+    const struct pass *p = v->pass;
+
+    for (;;) {
+        t4_status status = p->visit(v, error);
+
+        if (status != T4_E_BUSY && status != T4_E_PRECONDITION)
+            return status;
+        if (env_now_ns(p->sites->env) >= p->deadline_ns)
+            return error->status = T4_E_TIMEOUT;
+        /* Two processes that depose each other must get out of step. */
+        sites_pause(p->sites,
+                    status == T4_E_BUSY ? LOOK_NS : sites_new_id(p->sites) % (3 * SECOND),
+                    error->message);
+        if ((status = hold_check(p->hold, error)) != T4_OK)
+            return status;
+    }
+}
+
+/* --- all of them -------------------------------------------------------------------- */
+
+struct family {
+    struct branch_folder *at;
+    size_t n;
+};
+
+static void
+add_folder(struct family *f, struct branch_folder folder)
+{
+    for (size_t i = 0; i < f->n; i++)
+        if (f->at[i].id == folder.id)
+            return;
+    f->at = mem_realloc(f->at, (f->n + 1) * sizeof folder);
+    f->at[f->n++] = folder;
+}
+
+static struct objectlog *
+open_folder(const struct sites *s, struct object_store *main, struct branch_folder folder)
+{
+    return main != NULL ? sites_handle(s, object_view(main, folder)) : NULL;
+}
+
+static void
+close_folder(struct objectlog *c)
+{
+    struct object_store *view = c != NULL ? objectlog_options(c)->store : NULL;
+
+    objectlog_close(c);
+    object_close(view);
+}
+
+static t4_status
+pass_damage(const struct visit *v, t4_status status, const struct error *error)
+{
+    if (v->pass->n_damaged == NULL || (status != T4_E_CORRUPT && status != T4_E_NOTFOUND))
+        return status;
+    LOG_WARN("skipping a damaged database", "store",
+             url_of_log(v->pass->side == SIDE_OWN ? v->own : v->other), "reason",
+             error->message, "hint",
+             "restore that object, and repeat t4 standby promote --force", NULL);
+    ++*v->pass->n_damaged;
+    return T4_OK;
+}
+
+static t4_status
+visit_family(void *pass, struct object_store *own, struct object_store *other,
+             struct error *error)
+{
+    const struct pass *p = pass;
+    struct family f = {0};
+    t4_status status = T4_OK;
+
+    add_folder(&f, (struct branch_folder){0});
+    for (size_t i = 0; status == T4_OK && i < f.n; i++) {
+        struct visit v = {.pass = p,
+                          .own = open_folder(p->sites, own, f.at[i]),
+                          .other = open_folder(p->sites, other, f.at[i]),
+                          .since_ns = env_now_ns(p->sites->env)};
+
+        status = visit_until_done(&v, error);
+        if (i > 0 || own != p->sites->own)
+            status = pass_damage(&v, status, error);
+        if (status == T4_OK && v.children == NULL)
+            status =
+                pass_damage(&v,
+                            objectlog_read_registry(p->side == SIDE_OWN ? v.own : v.other,
+                                                    &v.children, error),
+                            error);
+        for (size_t k = 0; status == T4_OK && k < v.children->n; k++)
+            if (v.children->line[k].name[0] != '\0')
+                add_folder(&f,
+                           (struct branch_folder){f.at[i].id, v.children->line[k].id});
+        close_folder(v.own);
+        close_folder(v.other);
+    }
+    mem_free(f.at);
+    return status;
+}
+
+t4_status
+pass_run(const struct pass *p, struct error *error)
+{
+    const struct sites *s = p->sites;
+    struct pass shared = *p;
+    t4_status status = visit_family(&shared, s->own, s->other, error);
+
+    return status == T4_OK && s->each_tenant != NULL && !p->skips_tenants
+               ? s->each_tenant(s, p->side, visit_family, &shared, error)
+               : status;
+}

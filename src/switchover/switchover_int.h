@@ -1,0 +1,86 @@
+/*
+ * switchover_int.h - shared by the files of this folder.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef SWITCHOVER_SWITCHOVER_INT_H
+#define SWITCHOVER_SWITCHOVER_INT_H
+
+#include "base/units.h"
+#include "switchover/switchover.h"
+
+#define SWITCH_ADDRESS "t4 standby"
+/* Above what the old site can reach, even with two runs of t4 recover.  Keys have ten digits. */
+#define PROMOTION_TERMS 30000000u
+/* 256 ordinary jumps.  The old site may go on, and t4 recover takes 65 (I10). */
+#define PROMOTION_JUMP (INT64_C(1) << 44)
+
+/* A store, and the version of its `site` that allows the work. */
+struct site_hold {
+    struct objectlog *root;
+    struct site_object site;
+};
+
+struct visit;
+/* BUSY and PRECONDITION mean "not yet": it is called again, until the deadline. */
+typedef t4_status visit_fn(struct visit *v, struct error *error);
+
+/* One step of the protocol, for all databases. */
+struct pass {
+    const struct sites *sites;
+    const struct site_hold *hold;
+    enum site_side side;
+    visit_fn *visit;
+    bool skips_tenants;
+    /* Optional.  A damaged branch or tenant is then logged and counted, and the pass goes on. */
+    _Atomic uint64_t *n_damaged;
+    uint64_t deadline_ns;
+    const void *arg;
+};
+
+/* One database during a pass. */
+struct visit {
+    const struct pass *pass;
+    struct objectlog *own, *other;
+    const struct registry *children;       /* set it if you have read it last */
+    uint64_t since_ns, noted, noted_index; /* for the step; they last across its calls */
+};
+
+/* --- pass.c --- */
+
+/* Parents come before their children, and the catalog before the tenants. */
+t4_status pass_run(const struct pass *p, struct error *error);
+/* Close h->root, also after a failure. */
+t4_status hold_open(const struct sites *s, struct object_store *store,
+                    struct site_hold *h, struct error *error);
+/* CANCELLED: the site has changed.  Call it between the read of an object and its swap. */
+t4_status hold_check(const struct site_hold *h, struct error *error);
+t4_status hold_set_role(struct site_hold *h, enum site_role role, struct error *error);
+/* Says that the site is not a standby.  EXISTS: it is a primary. */
+t4_status refuse_role(const struct site_hold *h, struct error *error);
+void sites_pause(const struct sites *s, uint64_t ns, const char *what);
+uint64_t sites_new_id(const struct sites *s);
+const char *url_of_log(const struct objectlog *c);
+/* Reads the lock.  A missing one is CORRUPT. */
+t4_status need_lock(struct objectlog *c, struct error *error);
+/* Makes forks in progress fail.  With `always`, it also fails late swaps of the registry. */
+t4_status drop_holds(struct visit *v, struct objectlog *c, bool always,
+                     struct error *error);
+/* Takes the lock as *next says, and fences the chain.  Close *out, also after a failure. */
+t4_status seize(struct visit *v, struct objectlog *c, struct lock_object *next,
+                struct objectlog **out, struct error *error);
+
+/* --- yield.c: the steps of a switchover --- */
+
+visit_fn await_recent_copy, close_database, await_exact_copy;
+
+/* --- opening.c --- */
+
+/* Gives the jump to each database of a promoted site that still lacks it. */
+t4_status open_rest(const struct sites *s, const struct site_hold *h,
+                    struct error *error);
+/* Opens all databases of that side, whose role is SITE_OPENING, and makes it the primary. */
+t4_status open_site(const struct sites *s, enum site_side side, struct site_hold *h,
+                    struct error *error);
+
+#endif

@@ -1,0 +1,319 @@
+/*
+ * yield.c - brings each database of the primary to rest, and waits for its copy.
+ *
+ * Here `other` is the primary, and `own` the standby.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+
+#include "log/leadership/recovery.h"
+#include "switchover/switchover_int.h"
+
+#define CLAIM_AFTER_NS (3 * SECOND) /* servers that watch `site` need no claim */
+#define SILENT_NS (15 * SECOND)     /* a leader reads its lock every ten seconds */
+
+/* --- the end of a chain ------------------------------------------------------------- */
+
+struct chain_end {
+    uint64_t first; /* the slot after the newest checkpoint */
+    uint64_t free;  /* the first free one */
+    uint64_t after; /* the one after the last that is filled */
+};
+
+static t4_status
+note_slot(void *end, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct chain_end *e = end;
+    uint64_t slot;
+
+    (void)info;
+    if (slot_key_parse(key, &slot)) {
+        e->free += slot == e->free;
+        e->after = slot + 1;
+    }
+    return T4_OK;
+}
+
+static t4_status
+find_chain_end(struct objectlog *c, struct chain_end *e, struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(c);
+    t4_status status = objectlog_refresh_manifest(c, error);
+    char key[SLOT_KEY_BYTES] = "";
+
+    e->first = m->newest.place.next_slot > m->floor.next_slot ? m->newest.place.next_slot
+                                                              : m->floor.next_slot;
+    e->free = e->after = e->first;
+    if (e->first > 0)
+        slot_key(key, e->first - 1);
+    return status == T4_OK ? objectlog_walk(c, "wal/", key, note_slot, e, error) : status;
+}
+
+static t4_status
+fetch_slot(struct objectlog *c, uint64_t slot, struct buffer *out, struct error *error)
+{
+    char key[SLOT_KEY_BYTES];
+
+    slot_key(key, slot);
+    return objectlog_fetch(c, key, SEGMENT_OBJECT_MAX, out, error);
+}
+
+/* A chain that has lost a segment must not pass for a shorter one. */
+static t4_status
+check_reach(struct objectlog *c, const struct chain_end *e, uint64_t index,
+            struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(c);
+    bool reaches = m->newest.index >= index || m->floor.last_index >= index;
+    struct buffer bytes = {0};
+    t4_status status = T4_OK;
+    struct segment s;
+
+    for (uint64_t slot = e->free; status == T4_OK && !reaches && slot-- > e->first;)
+        reaches = (status = fetch_slot(c, slot, &bytes, error)) == T4_OK &&
+                  segment_decode(buffer_slice(&bytes), &s) == T4_OK && !s.fence &&
+                  s.last_index == index;
+    buffer_free(&bytes);
+    if (status != T4_OK || reaches)
+        return status;
+    error_set(error, T4_E_BUSY, "the log in %s does not reach its last entry, %" PRIu64,
+              url_of_log(c), index);
+    return error_hint(error, "check it with t4 verify");
+}
+
+/* Leftovers beyond the end would later be in the way of the new primary's segments. */
+static t4_status
+fill_holes(struct visit *v, const struct chain_end *e, struct error *error)
+{
+    const struct lock_object *lock = objectlog_lock(v->other);
+    const struct manifest_object *m = objectlog_manifest(v->other);
+    struct buffer bytes = {0};
+    char key[SLOT_KEY_BYTES];
+    t4_status status = T4_OK;
+
+    objectlog_encode_segment(&bytes, &(struct segment){.cluster_id = lock->cluster_id,
+                                                       .lineage = lock->lineage,
+                                                       .generation = m->generation,
+                                                       .term = m->term,
+                                                       .writer = lock->holder,
+                                                       .fence = true});
+    for (uint64_t slot = e->free; status == T4_OK && slot < e->after; slot++) {
+        slot_key(key, slot);
+        if ((status = hold_check(v->pass->hold, error)) == T4_OK)
+            status = objectlog_create(v->other, key, buffer_slice(&bytes), error);
+        if (status == T4_E_EXISTS)
+            status = T4_OK;
+    }
+    buffer_free(&bytes);
+    return status;
+}
+
+/* --- closing ------------------------------------------------------------------------ */
+
+/* Its holder is gone, and has left every acknowledged write in the chain. */
+static t4_status
+release_for_holder(struct visit *v, struct error *error)
+{
+    struct lock_object next = *objectlog_lock(v->other);
+    struct recovery end = {0};
+    struct objectlog *c;
+    t4_status status;
+
+    next.term++;
+    status = seize(v, v->other, &next, &c, error);
+    if (status == T4_OK)
+        status = recovery_find_end(c, &end, error);
+    if (status == T4_OK && end.index >= next.released_index)
+        status = objectlog_release(c, end.index, end.revision, error);
+    objectlog_close(c);
+    return status;
+}
+
+static t4_status
+ask_holder(struct visit *v, struct error *error)
+{
+    struct lock_object lock = *objectlog_lock(v->other);
+    uint64_t now = env_now_ns(v->pass->sites->env), waited;
+    t4_status status = T4_OK;
+
+    if (lock.counter != v->noted && lock.claimant != 0)
+        v->since_ns = now;
+    v->noted = lock.counter;
+    waited = now - v->since_ns;
+    if (lock.claimant != HANDOVER_CLAIMANT && !lock.released &&
+        waited >= CLAIM_AFTER_NS) {
+        lock.claimant = HANDOVER_CLAIMANT;
+        status = objectlog_write_lock(v->other, &lock, error);
+        v->since_ns = now;
+    } else if (lock.claimant != 0 && lock.rule == RULE_OBJECT && lock.n_members == 0 &&
+               waited >= SILENT_NS + lock.lease_ms * MILLISECOND * 5 / 4) {
+        status = release_for_holder(v, error);
+    }
+    if (status != T4_OK && status != T4_E_PRECONDITION)
+        return status;
+    error_set(error, T4_E_BUSY, "%s has not released the lock of %s",
+              lock.address[0] != '\0' ? lock.address : "the last leader",
+              url_of_log(v->other));
+    return error_hint(error,
+                      "start the primary's servers; if they are lost, run t4 standby "
+                      "promote");
+}
+
+static t4_status
+mark_lock(struct visit *v, struct error *error)
+{
+    struct lock_object next = *objectlog_lock(v->other);
+    t4_status status;
+
+    if (next.move != MOVE_NONE)
+        return objectlog_refuse_marked(v->other, error);
+    /* A repaired lock does not vouch for the end of the log. */
+    if (!next.released || lock_is_repaired(&next))
+        return ask_holder(v, error);
+    next.move = MOVE_STANDBY;
+    memcpy(next.moved, v->pass->hold->site.other, sizeof next.moved);
+    next.released = false; /* the chain will grow */
+    next.rule = RULE_OBJECT;
+    next.claimant = 0;
+    next.address[0] = '\0';
+    if (next.data_format < DATA_FORMAT_STANDBY)
+        next.data_format = DATA_FORMAT_STANDBY;
+    status = hold_check(v->pass->hold, error); /* sites.pml: CHECKFIRST */
+    return status == T4_OK ? objectlog_write_lock(v->other, &next, error) : status;
+}
+
+/* A fork registers and then reads the lock, so one of us sees the other. */
+t4_status
+close_database(struct visit *v, struct error *error)
+{
+    const struct lock_object *lock = objectlog_lock(v->other);
+    t4_status status = need_lock(v->other, error);
+
+    if (status == T4_OK && lock->move != MOVE_STANDBY && !lock_is_retired(lock))
+        status = mark_lock(v, error);
+    return status == T4_OK ? drop_holds(v, v->other, false, error) : status;
+}
+
+/* --- the copy ----------------------------------------------------------------------- */
+
+static t4_status
+not_copied(const struct visit *v, struct error *error)
+{
+    error_set(error, T4_E_BUSY, "%s has not caught up with %s", url_of_log(v->own),
+              url_of_log(v->other));
+    return error_hint(error, "t4 standby status shows the lag; check the log of the "
+                             "standby's servers, or raise --timeout");
+}
+
+static t4_status
+find_copied_end(struct visit *v, struct chain_end *e, struct error *error)
+{
+    t4_status status = find_chain_end(v->own, e, error);
+
+    if (status == T4_OK &&
+        objectlog_manifest(v->own)->lineage != objectlog_lock(v->other)->lineage)
+        return error_set(error, T4_E_INVALID, "%s is not a copy of %s",
+                         url_of_log(v->own), url_of_log(v->other));
+    return status == T4_E_CORRUPT ? not_copied(v, error) : status;
+}
+
+static t4_status
+check_can_yield(struct objectlog *c, struct error *error)
+{
+    const struct lock_object *lock = objectlog_lock(c);
+
+    if (lock->data_format >= DATA_FORMAT_STANDBY ||
+        (object_folder(objectlog_options(c)->store).id != 0 &&
+         (lock->released || lock_is_hosted(lock))))
+        return objectlog_refuse_marked(c, error);
+    error_set(error, T4_E_INVALID, "a switchover needs data format %u, and %s has %u",
+              DATA_FORMAT_STANDBY, url_of_log(c), lock->data_format);
+    return error_hint(error, "restart its servers with --data-format=%u",
+                      DATA_FORMAT_STANDBY);
+}
+
+/* Waits for what the primary had at the first call, so that writes pause only briefly. */
+t4_status
+await_recent_copy(struct visit *v, struct error *error)
+{
+    t4_status status = need_lock(v->other, error);
+    struct chain_end e;
+
+    if (status != T4_OK || lock_is_retired(objectlog_lock(v->other)))
+        return status;
+    status = check_can_yield(v->other, error);
+    if (status == T4_OK && v->noted == 0 &&
+        (status = find_chain_end(v->other, &e, error)) == T4_OK) {
+        v->noted = e.free;
+        v->noted_index = objectlog_manifest(v->other)->newest.index;
+    }
+    if (status == T4_OK)
+        status = find_copied_end(v, &e, error);
+    return status == T4_OK && (e.free < v->noted ||
+                               objectlog_manifest(v->own)->newest.index < v->noted_index)
+               ? not_copied(v, error)
+               : status;
+}
+
+/* Each segment has the hash of the one before, and each fence a random id. */
+static t4_status
+compare_chains(struct visit *v, struct error *error)
+{
+    struct buffer a = {0}, b = {0};
+    struct chain_end end, copy = {0};
+    t4_status status = find_chain_end(v->other, &end, error);
+    bool is_same;
+
+    if (status == T4_OK)
+        status =
+            check_reach(v->other, &end, objectlog_lock(v->other)->released_index, error);
+    if (status == T4_OK)
+        status = fill_holes(v, &end, error);
+    if (status == T4_OK)
+        status = find_copied_end(v, &copy, error);
+    manifest_encode(&a, objectlog_manifest(v->other));
+    manifest_encode(&b, objectlog_manifest(v->own));
+    is_same = slice_equal(buffer_slice(&a), buffer_slice(&b)) && copy.free == end.after;
+    if (status == T4_OK && is_same && copy.free > copy.first) {
+        if ((status = fetch_slot(v->other, copy.free - 1, &a, error)) == T4_OK)
+            status = fetch_slot(v->own, copy.free - 1, &b, error);
+        is_same = slice_equal(buffer_slice(&a), buffer_slice(&b));
+    }
+    buffer_free(&a);
+    buffer_free(&b);
+    return status == T4_OK && !is_same ? not_copied(v, error) : status;
+}
+
+static t4_status
+compare_registries(struct visit *v, struct error *error)
+{
+    const struct registry *copy;
+    t4_status status = objectlog_read_registry(v->other, &v->children, error);
+
+    if (status != T4_OK ||
+        (status = objectlog_read_registry(v->own, &copy, error)) != T4_OK)
+        return status;
+    return copy->n == v->children->n &&
+                   memcmp(copy->put_id, v->children->put_id, PUT_ID_BYTES) == 0
+               ? T4_OK
+               : not_copied(v, error);
+}
+
+/* The copy's lock gets the last term and entry, so the standby can open without the primary. */
+t4_status
+await_exact_copy(struct visit *v, struct error *error)
+{
+    const struct lock_object *lock = objectlog_lock(v->other);
+    const struct site_hold *standby = v->pass->arg;
+    t4_status status = need_lock(v->other, error);
+
+    if (status == T4_OK && lock->move != MOVE_STANDBY && !lock_is_retired(lock))
+        status = close_database(v, error); /* a replaced parent can still be forked */
+    if (status == T4_OK && lock->move != MOVE_REMOVED)
+        status = compare_chains(v, error);
+    if (status == T4_OK)
+        status = compare_registries(v, error);
+    return status == T4_OK ? site_mirror_lock(standby->root, v->own, lock, true, error)
+                           : status;
+}
