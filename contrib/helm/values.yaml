@@ -59,6 +59,12 @@ azure:
 # A Secret with T4_OBJECT_STORE, and any other variables that the store needs.
 objectStoreSecret: ""
 
+# A second site. With an empty bucket, this release becomes its standby. From then on, t4 standby changes the roles.
+standby:
+  of: "" # the URL of that site's store
+  existingSecret: "" # has the variables that open it, such as T4_STANDBY_PLUGIN_OPTION
+  applyUsers: false # run the Job of auth, which fails unless this site is the primary
+
 tls:
   enabled: false
   secretName: "" # has tls.crt, tls.key and ca.crt

@@ -163,7 +163,7 @@ def clusters():
             switch(new, name + " switch over under load")
             load.finish()
             load.join()
-            TAP.ok(new.put(name.encode()) < 2**30 and not retry(lambda: [load.missing(new.first.client)])[0] and  # noqa: B023
+            TAP.ok(new.put(name.encode()) < 2**30 and not retry(lambda: [load.missing(new.first.client)])[0] and
                    name in new.ask("get", "k", "--branch=side"), "... without a loss or a jump")
             TAP.ok(old.has(name.encode()) and refuses_writes(old), "... and all of them follow")
 

@@ -67,6 +67,7 @@ ARGUMENTS = {
     **{"database " + word: "a" for word in ("create", "show", "drop", "undrop", "sleep", "wake", "detach")},
     **{"backup " + word: "file:///dev/null/missing" for word in ("save", "list", "verify")},
     "backup restore": "file:///dev/null/missing --object-store=file:///dev/null/fleet",
+    **{"standby " + word: "--object-store=file://{dir}/store" for word in ("status", "switchover", "promote", "rejoin")},
     "export": "out", "import": "{files}/export --data-dir=new",
     "plugin check": "{files}/missing.so", "completion": "bash"}
 
@@ -101,6 +102,10 @@ ELSEWHERE = {
     **{"store repair --" + word: "415_repair_command.t" for word in ("accept-loss", "data-format", "database-key-dir")},
     "store repair --from-copy": "417_standby.t", "store repair --standby-plugin-option": "417_standby.t",
     "store repair --leadership-lease": "../lib/buckettest.py", "store repair --tmp": None,  # only for a huge catalog
+    **{"standby " + words: "346_switchover.t" for words in (
+        "switchover --timeout", "switchover --abort", "switchover --standby-of", "promote --force", "promote --standby-of",
+        "rejoin --data-dir", "rejoin --save-to", "rejoin --to")},
+    **{"standby %s --standby-plugin-option" % word: "../lib/sitetest.py" for word in ("switchover", "promote", "rejoin")},
     "store move --online": "412_online_move.t",
     "store reseed --accept-loss": "411_store_reseed.t", "gc --retire": "324_store_trouble.t",
     "store keys --reseal": "840_seal.t", "verify --parallel": "420_verify.t",

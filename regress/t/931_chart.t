@@ -45,6 +45,7 @@ def refusals():
                            ("replicaCount=4,s3.bucket=b,config.elections=majority,podDisruptionBudget.maxUnavailable=2",
                             "needs most servers"),
                            ("fleet.enabled=true", "a fleet needs a bucket"),
+                           ("standby.of=s3://a/b", "its own bucket"),
                            ("fleet.operator=true", "set fleet.enabled"),
                            ("fleet.enabled=true,fleet.operator=true,s3.bucket=b", "needs tls.enabled"),
                            ("azure.account=abc", "both azure.account and azure.container"),
@@ -113,6 +114,24 @@ def azure():
                    render(example("Azure"), mock, "--set=azure.clientId=,azure.existingSecret=key"),
                    lambda pod: '"version":2' in pod.exec("get", "k", "-wjson", PATIENT),
                    secrets={"key": {"AZURE_STORAGE_KEY": azure_servers.KEY}})
+
+
+def standby(store):
+    def site(prefix, **values):
+        return render(example("Users") | {"s3": store | {"prefix": prefix}, "fullnameOverride": prefix} | values)
+
+    values = example("With Helm", page="standby.md")["standby"] | {"of": "s3://bucket/east"}
+    objects = site("west", standby=values)
+    TAP.ok("Job/west-users" not in objects, "a standby gets its users from the primary")
+    both = {"t4-passwords": passwords, "other-site": {}}
+    with Release(site("east"), both) as east, Release(objects, both) as west:
+        first = east.pods[0].create()
+        first.passes()
+        first.exec("put", "k", "v", "--user=root:rootpw", PATIENT)
+        second = west.pods[0].create()
+        second.passes()
+        TAP.ok("now the primary" in second.exec("standby", "switchover"), "a pod switches over without flags", second.log())
+        TAP.ok(wait_for("the new primary", lambda: second.exec("get", "k", "--user=root:rootpw") == "k\nv\n"), "... and serves the data")
 
 
 def fleet(store):
@@ -219,4 +238,5 @@ with object_servers.Amazon() as amazon:
     with Release(full, secrets | {"t4-passwords": passwords}) as three:
         cluster(three)
     fleet(store)
+    standby(store)
 TAP.done()

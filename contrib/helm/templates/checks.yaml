@@ -11,6 +11,11 @@
 {{- if and $clustered (not $bucket) }}
   {{- fail "a cluster needs a bucket: set s3.bucket, gcs.bucket, azure.container or objectStoreSecret" }}
 {{- end }}
+{{- if and (.standby).of (not $bucket) }}
+  {{- fail "a standby needs its own bucket: set s3.bucket, gcs.bucket, azure.container or objectStoreSecret" }}
+{{- else if and (.standby).existingSecret (not .standby.of) }}
+  {{- fail "standby has settings, but no other site: set standby.of" }}
+{{- end }}
 {{- if and (values $azure | compact) (not (and $azure.account $azure.container)) }}
   {{- fail "azure needs both azure.account and azure.container" }}
 {{- end }}

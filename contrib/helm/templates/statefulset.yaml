@@ -63,6 +63,10 @@ spec:
             - run
             - --name=$(POD_NAME)
             - --listen=0.0.0.0:{{ .service.port }},unix:/run/t4/t4.sock
+            {{- with (.standby).of }}
+            {{- /* An older image must stop here. It would ignore the variable, and create a database. */}}
+            - {{ print "--standby-of=" . | quote }}
+            {{- end }}
             {{- $hosts := list $host }}
             {{- if include "t4.fleet" $ }}
             - --fleet
@@ -158,10 +162,13 @@ spec:
             # Never fall back to the node's identity.
             - {name: AZURE_TOKEN_CREDENTIALS, value: {{ empty $azure.clientId | ternary "EnvironmentCredential" "WorkloadIdentityCredential" }}}
             {{- end }}
+            {{- with (.standby).of }}
+            - {name: T4_STANDBY_OF, value: {{ quote . }}}
+            {{- end }}
             {{- with .extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-          {{- with list .objectStoreSecret $keys $azure.existingSecret | compact }}
+          {{- with list (.standby).existingSecret .objectStoreSecret $keys $azure.existingSecret | compact }}
           envFrom:
             {{- range . }}
             - secretRef: {name: {{ quote . }}}

@@ -16,6 +16,7 @@ metadata:
   labels: {{- include "t4.labels" . | nindent 4 }}
 data:
   users.json: | {{- dict "users" $users "roles" .Values.auth.roles | toPrettyJson | nindent 4 }}
+{{- if or (not (.Values.standby).of) (.Values.standby).applyUsers }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -78,4 +79,5 @@ spec:
             secretName: {{ include "t4.tlsSecret" . | quote }}
             items: [{key: ca.crt, path: ca.crt}]
         {{- end }}
+{{- end }}
 {{- end }}
