@@ -30,9 +30,9 @@ def sh(command):
 
 
 def save_manifests(path, count, is_bad):
-    """A Deployment, a Service and a ConfigMap for each app. The bad ones also replace a ConfigMap with another."""
-    objects = [("v1", "ConfigMap", "new" if is_bad else "old", {"data": {"a": "b"}})]
-    for name in ("app%d" % i for i in range(count)):
+    """A Deployment, a Service and a ConfigMap for each app. The bad ones also replace the last app with another."""
+    objects = []
+    for name in [*("app%d" % i for i in range(count - 1)), "new" if is_bad else "old"]:
         container = {"name": "main", "image": BAD if is_bad else GOOD, "imagePullPolicy": "Never",
                      "env": [{"name": "DEBUG" if is_bad else "MODE", "value": "a&b"}]}
         template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container], "automountServiceAccountToken": False}}
@@ -51,16 +51,23 @@ def await_pods(space, image, count):
         pods = json.loads(sh("kubectl get pods -o json -n " + space))["items"]
         found = [(pod["spec"]["containers"][0]["image"], pod["status"]["phase"]) for pod in pods]
         if found == [(image, "Running" if image == GOOD else "Pending")] * count:
-            return {pod["metadata"]["ownerReferences"][0]["uid"] for pod in pods}
+            return {pod["metadata"]["ownerReferences"][0]["name"] for pod in pods}
         time.sleep(2)
     raise AssertionError(found)
+
+
+def owners(space):
+    """Leaves out the controller, and the scale."""
+    text = sh("kubectl get configmaps,services,deployments -l part-of=shop --show-managed-fields -o json -n " + space)
+    items = json.loads(text, object_hook=lambda members: {name: members[name] for name in members.keys() - {"time", "f:replicas"}})["items"]
+    return [entry for item in items for entry in item["metadata"]["managedFields"] if "subresource" not in entry]
 
 
 def incident(space, count, path, deploy, manager, diff, undo="t4 undo %s"):
     sh("kubectl create namespace " + space)
     save_manifests(path, count, False)
     sh(deploy)
-    old = await_pods(space, GOOD, count)
+    old, old_owners = await_pods(space, GOOD, count), owners(space)
     sh("t4 mark %s-good" % space)
     save_manifests(path, count, True)
     sh(deploy)
@@ -73,10 +80,12 @@ def incident(space, count, path, deploy, manager, diff, undo="t4 undo %s"):
     TAP.equal(planned, listed, "%s: t4 log lists the %d objects that the undo changes" % (space, len(listed)))
     TAP.diag(sh(undo % filters))
     TAP.equal(await_pods(space, GOOD, count + 1), old, "the old ReplicaSets run their pods again, and the scale stays")
-    TAP.equal(re.findall("/(old|new)", sh("kubectl get configmaps -o name -n " + space)), ["old"], "what was created is gone, and what was deleted is back")
+    TAP.equal(re.findall("/(old|new)", sh("kubectl get configmaps,services,deployments -o name -n " + space)), ["old"] * 3,
+              "what was created is gone, and what was deleted is back")
     save_manifests(path, count, False)
     TAP.equal(re.findall(r"^[-+] (?! generation:).*", sh(diff + "; test $? = 1"), re.M), ["-  replicas: 2", "+  replicas: 1"],
               "kubectl diff of the old manifests shows only the scale")
+    TAP.equal(owners(space), old_owners, "the other fields have their old managers")
     sh("kubectl scale deployment app0 --replicas=1 -n " + space)
     versions = "kubectl get deployments -o jsonpath='{..metadata.generation}' -n " + space
     before = sh(versions)
@@ -86,7 +95,7 @@ def incident(space, count, path, deploy, manager, diff, undo="t4 undo %s"):
 
 def apply(space, count, flags="", **more):
     words = " -f shop.yaml -n %s %s" % (space, flags)
-    prune = " && kubectl delete --ignore-not-found -n %s configmap $(grep -q missing shop.yaml && echo old || echo new)" % space
+    prune = " && kubectl delete --ignore-not-found -n %s configmap,service,deployment $(grep -q missing shop.yaml && echo old || echo new)" % space
     incident(space, count, "shop.yaml", "kubectl apply" + words + prune, "kubectl*", "kubectl diff" + words + (flags and " --force-conflicts"), **more)
 
 
@@ -99,8 +108,8 @@ def helm():
               "the bad release has left Helm's history")
 
 
-STORIES = {"apply": lambda: apply("apply", 10), "server-side": lambda: apply("server-side", 1, "--server-side"), "helm": helm,
-           "patches": lambda: apply("patches", 1, undo="t4 undo %s --print=kubectl >undo.sh && sh -e undo.sh")}
+STORIES = {"apply": lambda: apply("apply", 10), "server-side": lambda: apply("server-side", 2, "--server-side"), "helm": helm,
+           "patches": lambda: apply("patches", 2, "--server-side", undo="t4 undo %s --print=kubectl >undo.sh && sh -e undo.sh")}
 for story in sys.argv[1:] or STORIES:
     STORIES[story]()
 TAP.done()
