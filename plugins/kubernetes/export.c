@@ -18,6 +18,7 @@ struct exporter {
     const struct t4_export *change;
     struct kube_key key;
     json_t *before, *after; /* NULL: it does not exist */
+    json_t *managers;       /* the managedFields of `after`; may be NULL */
     bool has_failed;        /* for lack of memory */
 };
 
@@ -41,14 +42,12 @@ kube_is_made_by_cluster(const struct kube_key *key, const json_t *object)
     static const char *const kinds[] = {"Event", "IPAddress", "RangeAllocation",
                                         "MasterLease", "PeerServerLease"};
     const json_t *metadata = json_object_get(object, "metadata");
-    const json_t *owners = json_object_get(metadata, "ownerReferences");
 
     for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++)
         if (key_is_of(key, kinds[i]))
             return true;
-    for (size_t i = 0; i < json_array_size(owners); i++)
-        if (json_is_true(json_object_get(json_array_get(owners, i), "controller")))
-            return true;
+    if (kube_has_controller(object))
+        return true;
     if (key_is_of(key, "Endpoints"))
         return member(metadata, "labels", "endpoints.kubernetes.io/managed-by") != NULL ||
                member(metadata, "annotations",
@@ -261,6 +260,39 @@ name_for_shell(const struct exporter *x, char out[LINE_BYTES])
 
 /* The document is one line of JSON, so it cannot end the here-document. */
 static t4_status
+print_command(const char *line, json_t *document, t4_sink_fn *sink, void *arg)
+{
+    t4_status status = sink(arg, kube_slice(line));
+
+    if (status == T4_OK && document != NULL &&
+        (status = print_json(document, sink, arg)) == T4_OK)
+        status = sink(arg, kube_slice("\nEOF\n"));
+    return status;
+}
+
+/* kubectl now owns what it wrote, so the next server-side apply, such as Helm's, would conflict. */
+static t4_status
+print_managers(const struct exporter *x, const char *name, t4_sink_fn *sink, void *arg)
+{
+    char line[2 * LINE_BYTES];
+    bool is_applied = false;
+    t4_status status;
+    json_t *patch;
+
+    for (size_t i = 0; i < json_array_size(x->managers); i++)
+        is_applied |= has_text(
+            json_object_get(json_array_get(x->managers, i), "operation"), "Apply");
+    if (!is_applied || x->change->name_space.len > 0)
+        return T4_OK;
+    snprintf(line, sizeof line,
+             "kubectl patch %s --type=merge --patch-file=/dev/stdin <<'EOF'\n", name);
+    patch = json_pack("{s{sO}}", "metadata", "managedFields", x->managers);
+    status = patch != NULL ? print_command(line, patch, sink, arg) : T4_E_NOMEM;
+    json_decref(patch);
+    return status;
+}
+
+static t4_status
 print_commands(const struct exporter *x, const char *name, json_t *document,
                t4_sink_fn *sink, void *arg)
 {
@@ -273,10 +305,9 @@ print_commands(const struct exporter *x, const char *name, json_t *document,
     else if (x->before != NULL)
         snprintf(line, sizeof line,
                  "kubectl patch %s --type=json --patch-file=/dev/stdin <<'EOF'\n", name);
-    status = sink(arg, kube_slice(line));
-    if (status == T4_OK && document != NULL &&
-        (status = print_json(document, sink, arg)) == T4_OK)
-        status = sink(arg, kube_slice("\nEOF\n"));
+    status = print_command(line, document, sink, arg);
+    if (status == T4_OK)
+        status = print_managers(x, name, sink, arg);
     if (status != T4_OK || x->before != NULL ||
         !key_is_of(&x->key, "CustomResourceDefinition"))
         return status;
@@ -289,6 +320,7 @@ prepare_document(struct exporter *x)
 {
     json_t *metadata = json_object_get(x->after, "metadata");
 
+    x->managers = json_incref(json_object_get(metadata, "managedFields"));
     drop_bookkeeping(x, x->before);
     drop_bookkeeping(x, x->after);
     if (x->before == NULL)
@@ -341,8 +373,7 @@ read_side(const struct exporter *x, const struct t4_row *row, json_t **out,
     if (row->version == 0)
         return T4_OK;
     if (!kube_is_encrypted(row->value) || x->change->after.version == 0)
-        return kube_decode(x->plugin, row->key, row->value, KUBE_NO_MANAGED_FIELDS, out,
-                           why);
+        return kube_decode(x->plugin, row->key, row->value, 0, out, why);
     *why = "it is encrypted, so only a restore in place can bring it back";
     return T4_E_UNSUPPORTED;
 }
@@ -373,6 +404,7 @@ kube_export(void *plugin, struct t4_call *call, const struct t4_export *change,
     if (status == T4_OK &&
         !kube_is_made_by_cluster(&x.key, x.after != NULL ? x.after : x.before))
         status = print_change(&x, sink, arg, &why);
+    json_decref(x.managers);
     json_decref(x.before);
     json_decref(x.after);
     return why != NULL ? x.plugin->host->fail(call, status, why, NULL, NULL) : status;

@@ -5,6 +5,7 @@
  */
 #include <strings.h>
 
+#include "members.h"
 #include "tree.h"
 
 #define NO_MANAGER "-"
@@ -164,8 +165,6 @@ match_removal(struct t4_slice patterns, const json_t *old, json_t *new)
 {
     bool is_deletion = new == NULL || kube_is_terminating(new);
 
-    if (kube_has_controller(old)) /* then it was most likely that controller */
-        return T4_MATCH_NO;
     if (!has_lost_fields(patterns, old, is_deletion ? NULL : new))
         return T4_MATCH_UNKNOWN;
     json_object_del(json_object_get(new, "metadata"), "generation");
@@ -176,8 +175,8 @@ match_removal(struct t4_slice patterns, const json_t *old, json_t *new)
 }
 
 static uint32_t
-match_manager(struct t4_slice patterns, const struct t4_change *c, json_t *old,
-              json_t *new)
+match_manager(struct t4_slice patterns, const struct kube_key *key,
+              const struct t4_change *c, json_t *old, json_t *new)
 {
     /* What t4 itself has written names some earlier manager. */
     bool is_by_client = strcmp(c->cause, "client") == 0;
@@ -189,6 +188,8 @@ match_manager(struct t4_slice patterns, const struct t4_change *c, json_t *old,
     if (is_listed(patterns, manager.len > 0 ? manager : kube_slice(NO_MANAGER)))
         return T4_MATCH_YES;
     if (!is_by_client || (manager.len > 0 && !kube_is_terminating(new)))
+        return T4_MATCH_NO;
+    if (kube_is_made_by_cluster(key, old)) /* then it was most likely a controller */
         return T4_MATCH_NO;
     verdict = match_removal(patterns, old, new);
     return verdict == T4_MATCH_UNKNOWN && manager.len > 0 ? T4_MATCH_NO : verdict;
@@ -207,15 +208,15 @@ decode_visible(const struct kubernetes *k, const struct t4_filter *f, struct t4_
 }
 
 static uint32_t
-match_objects(const struct t4_filter *f, const struct t4_change *c, json_t *old,
-              json_t *new)
+match_objects(const struct t4_filter *f, const struct kube_key *key,
+              const struct t4_change *c, json_t *old, json_t *new)
 {
     if (f->labels.len > 0 && old == NULL && new == NULL)
         return T4_MATCH_UNKNOWN;
     if (f->labels.len > 0 && check_labels(f->labels, old) != T4_OK &&
         check_labels(f->labels, new) != T4_OK)
         return T4_MATCH_NO;
-    return f->tools.len > 0 ? match_manager(f->tools, c, old, new) : T4_MATCH_YES;
+    return f->tools.len > 0 ? match_manager(f->tools, key, c, old, new) : T4_MATCH_YES;
 }
 
 t4_status
@@ -225,6 +226,7 @@ kube_match(void *plugin, struct t4_call *call, const struct t4_filter *f,
     const struct kubernetes *k = plugin;
     json_t *old = NULL, *new = NULL;
     t4_status st = T4_OK;
+    struct kube_key key;
 
     if (c == NULL && f->labels.len > 0 && check_labels(f->labels, NULL) == T4_E_INVALID)
         return k->host->fail(
@@ -232,13 +234,13 @@ kube_match(void *plugin, struct t4_call *call, const struct t4_filter *f,
             "write it as for kubectl, such as app=web,tier!=db or 'env in (a,b)'");
     if (c == NULL)
         return T4_OK;
-    if (!kube_parse_key(k, c->key, &(struct kube_key){0}))
+    if (!kube_parse_key(k, c->key, &key))
         return T4_E_NOTFOUND;
     if (c->event == T4_ON_CREATE || c->event == T4_ON_UPDATE)
         st = decode_visible(k, f, c->key, c->value, &new);
     if (st == T4_OK && c->old.version > 0)
         st = decode_visible(k, f, c->key, c->old.value, &old);
-    *verdict = match_objects(f, c, old, new);
+    *verdict = match_objects(f, &key, c, old, new);
     json_decref(old);
     json_decref(new);
     return st == T4_E_NOMEM ? k->host->fail(call, st, "out of memory", NULL, NULL)

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 
 #include "members.h"
+#include "tree.h"
 
 #define DEFINITIONS "apiextensions.k8s.io/customresourcedefinitions/"
 #define SERVICES "services/specs/"
@@ -342,8 +343,6 @@ note_value(struct review *r, size_t row, const json_t *value)
     if (o->uid[0] != '\0')
         put(r, r->uids, o->uid, json_integer((json_int_t)row));
     o->is_deleting = is_deleting(value);
-    if (o->is_deleting)
-        WARN(r, row, "its deletion had already begun at that moment, and will continue");
     o->owners = json_array_size(owners);
     for (size_t i = 0; i < o->owners && has_room(r, row, OWNER); i++)
         refer_to_owner(r, row, json_array_get(owners, i));
@@ -517,6 +516,18 @@ check_self(struct review *r, size_t row, const json_t *now)
 
     o->is_gone = now == NULL;
     o->exists = now != NULL && strncmp(uid, o->uid, sizeof o->uid - 1) == 0;
+    if (o->is_deleting)
+        WARN(r, row, "%s",
+             o->exists && !is_deleting(now)
+                 ? "its deletion begins, and ends when its finalizers have run"
+                 : "its deletion had already begun at that moment, and will continue");
+    if ((r->rows[row].version == 0 || o->is_deleting) && !is_deleting(now) &&
+        is_kind(o, "PersistentVolumeClaim") &&
+        json_object_get(kube_metadata(now, "annotations"),
+                        "pv.kubernetes.io/bind-completed") != NULL)
+        tell(r, row, "volume-deleted",
+             "deleting this claim also deletes the data of its volume, unless the "
+             "reclaim policy is Retain, and no undo brings that back");
     if (r->rows[row].version == 0) {
         if (json_array_size(finalizers) > 0)
             WARN(r, row, "the restore deletes it without waiting for its finalizer %s",
@@ -819,7 +830,7 @@ note_leftover(void *arg, const struct t4_row *row)
     json_decref(value);
     if (!matters)
         return T4_OK;
-    tell(r, l->row, is_namespace ? "missing-namespace" : NULL,
+    tell(r, l->row, is_namespace ? "missing-namespace" : "missing-definition",
          "it is deleted, but %.*s such as %.*s stay behind without it", SHOWN(key.plural),
          SHOWN(key.name));
     return T4_E_CANCELLED;
@@ -838,21 +849,65 @@ look_for_leftovers(struct review *r, size_t row, struct t4_slice parent,
         warn_unchecked(r, row, CONTENTS, status);
 }
 
+struct directories {
+    struct review *review;
+    json_t *names; /* as the members of an object; each ends with a slash */
+};
+
+static t4_status
+note_directory(void *arg, const struct t4_row *row)
+{
+    struct directories *d = arg;
+    struct t4_slice group =
+                        kube_after(row->key, d->review->prefix.len + strlen(DEFINITIONS)),
+                    plural;
+    char name[TEXT_BYTES];
+
+    if (kube_cut(&group, '.', &plural)) {
+        snprintf(name, sizeof name, "%.*s/%.*s/", SHOWN(group), SHOWN(plural));
+        put(d->review, d->names, name, json_null());
+    }
+    return json_object_size(d->names) < LISTED_BASE ? T4_OK : T4_E_NOSPACE;
+}
+
+/* Looks at each kind, built in or custom, in the order of the keys.  `first` deletes a namespace. */
+static void
+check_namespaces(struct review *r, size_t first)
+{
+    struct directories d = {r, json_object()};
+    t4_status status = scan_directory(r, DEFINITIONS, note_directory, &d);
+    char name[TEXT_BYTES];
+    const char **sorted;
+
+    if (status != T4_OK)
+        warn_unchecked(r, first, CONTENTS, status);
+    for (size_t k = 0; k < kube_n_resources; k++) {
+        snprintf(name, sizeof name, "%s/", kube_resources[k].directory);
+        if (kube_resources[k].is_namespaced)
+            put(r, d.names, name, json_null());
+    }
+    r->is_out_of_memory |= (sorted = sorted_names(d.names)) == NULL;
+    for (size_t k = 0; sorted != NULL && k < json_object_size(d.names); k++)
+        for (size_t i = first; i < r->n && is_kind(&r->objects[i], "Namespace"); i++)
+            if (deletes_namespace(r, i))
+                look_for_leftovers(
+                    r, i,
+                    (struct t4_slice){(const uint8_t *)sorted[k], strlen(sorted[k]) - 1},
+                    r->objects[i].key.name);
+    free(sorted);
+    json_decref(d.names);
+}
+
 /* Only the API server's own deletion empties a namespace or a kind. */
 static void
 check_contents(struct review *r)
 {
-    for (size_t k = 1; k <= kube_n_resources; k++) {
-        const struct kube_resource *kind = &kube_resources[k - 1];
+    size_t first = 0;
 
-        if (!kind->is_namespaced ||
-            (k < kube_n_resources && strcmp(kind->directory, kind[1].directory) == 0))
-            continue;
-        for (size_t i = 0; i < r->n; i++)
-            if (deletes_namespace(r, i))
-                look_for_leftovers(r, i, kube_slice(kind->directory),
-                                   r->objects[i].key.name);
-    }
+    while (first < r->n && !deletes_namespace(r, first))
+        first++;
+    if (first < r->n)
+        check_namespaces(r, first);
     for (size_t i = 0; i < r->n; i++) {
         struct t4_slice group = r->objects[i].key.name, plural;
 

@@ -18,6 +18,7 @@ import threading
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import authtest
+import kubeobjects
 import kubevalues
 import t4test
 from etcdclient import Client
@@ -27,8 +28,7 @@ from resttest import Rest
 TAP = t4test.Tap()
 SERVER = t4test.T4([authtest.FAST])
 APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
-KINDS = {"ConfigMap": ("v1", "configmaps"), "Secret": ("v1", "secrets"), "Pod": ("v1", "pods"),
-         "DaemonSet": ("apps/v1", "daemonsets"), "Widget": ("example.com/v1", "example.com/widgets")}
+KINDS = kubeobjects.KINDS | {"DaemonSet": ("apps/v1", "daemonsets")}
 
 
 def t4(*words):
@@ -58,7 +58,7 @@ class Object:
 
     def __init__(self, kind, path, manager=None, **members):
         self.key = ("/registry/%s/%s" % (KINDS[kind][1], path)).encode()
-        first = {"apiVersion": KINDS[kind][0], "kind": kind, "metadata": {"name": path.split("/")[1], "uid": path}}
+        first = {"apiVersion": KINDS[kind][0], "kind": kind, "metadata": {"name": path.split("/")[-1], "uid": path}}
         self.created = self.patch(manager, **patched(first, members))
 
     def get(self, *path):
@@ -236,6 +236,24 @@ def creations():
               [1, 1, 0, "1"], "a write between two undone ones is a conflict too")
 
 
+def deletions_that_spread():
+    definition, space = Object("CustomResourceDefinition", "gadgets.example.com"), Object("Namespace", "held")
+    claim = Object("PersistentVolumeClaim", "c/data")
+    claim.patch(metadata={"finalizers": ["protection"], "annotations": {"pv.kubernetes.io/bind-completed": "yes"}})
+    before = Object("Gadget", "held/g").created
+    for o, danger in ((definition, "missing-definition"), (space, "missing-namespace"), (claim, "volume-deleted")):
+        direct, printed = t4("undo", o.created)[1], t4("undo", o.created, "--print=kubectl")[1]
+        TAP.ok("--accept=" + danger in direct and revision() == before and danger in printed and "kubectl delete" not in printed,
+               "the danger %s stops an undo, also through kubectl" % danger, direct, printed)
+
+    owner = Object("DaemonSet", "c/owner", metadata={"managedFields": [{"manager": "helm", "operation": "Apply"}]})
+    pod = Object("Pod", "c/owned", metadata={"ownerReferences": [{"uid": "c/owner", "controller": True}]})
+    deleted, _ = owner.delete(), pod.delete()
+    status, out = t4("undo", deleted, "--print=kubectl")
+    TAP.ok(status == 0 and "owned: it does not come back" in out, "what a controller makes again does not count as missing", out)
+    TAP.ok('"managedFields":[{"manager":"helm"' in out, "kubectl hands the fields back to their manager", out)
+
+
 def busy_controller():
     o, stop, lost = Object("Widget", "busy/w", spec={"a": 1}, status={"n": 0}), threading.Event(), []
     bad = o.patch(spec={"a": 2})
@@ -284,6 +302,8 @@ def plain_keys():
 
 with SERVER:
     C = Client(SERVER.start().address)
-    for test in (recorded, encodings, rules, filters, creations, busy_controller, plain_keys):
+    Object("Namespace", "f")
+    Object("Namespace", "c")
+    for test in (recorded, encodings, rules, filters, creations, deletions_that_spread, busy_controller, plain_keys):
         test()
 TAP.done()

@@ -25,6 +25,7 @@ struct removal {
     bool is_first;  /* the deletion began with it */
     bool is_opaque; /* its needs are unknown */
     bool is_origin, exists, is_lost;
+    bool is_remade; /* by a controller, once an undo has brought its owner back */
     /* The object whose deletion led to it; and the same, through objects that can come back. */
     const struct removal *cause, *support;
     const t4_kv *before, *now; /* only if it is to be restored */
@@ -201,12 +202,28 @@ keep_value(struct cascade *s, const t4_kv *kv)
     return copy;
 }
 
+static bool
+is_undo(const struct cascade *s)
+{
+    return s->context->progress->request.op == TRAVEL_UNDO;
+}
+
 static void
 note_old_value(void *arg, const struct past_write *w, const t4_difference *d)
 {
     struct cascade *s = arg;
+    struct t4_export creation = {sizeof creation, .before.key = d->key};
+    struct buffer text = {0};
 
-    s->all[w->owner].before = keep_value(s, d->before);
+    if (!is_undo(s)) {
+        s->all[w->owner].before = keep_value(s, d->before);
+    } else if (d->before != NULL) {
+        creation.after = travel_row(d->before);
+        s->all[w->owner].is_remade =
+            formats_export(s->formats, &creation, &text, &(struct error){0}) == T4_OK &&
+            text.len == 0;
+    }
+    buffer_free(&text);
 }
 
 static bool
@@ -236,7 +253,8 @@ read_versions(struct cascade *s, past_write_fn *fn, struct error *error)
     size_t n = 0;
 
     for (size_t i = 0; i < s->n; i++)
-        if (fn == note_links || may_restore(s, &s->all[i]))
+        if (fn == note_links || may_restore(s, &s->all[i]) ||
+            (is_undo(s) && s->all[i].cause != NULL && !s->all[i].is_origin))
             writes[n++] = (struct past_write){s->all[i].key, s->all[i].revision, i};
     qsort(writes, n, sizeof *writes, travel_newest_write_first);
     for (size_t done = 0, batch; done < n && status == T4_OK; done += batch) {
@@ -395,6 +413,12 @@ explain_missing(const struct cascade *s, const struct removal *x, t4_report *rep
         if (x->cause != NULL && report->missing == 0)
             travel_warn_missing(report, none,
                                 "dependents that you may not read stay missing");
+        return;
+    }
+    if (x->is_remade) {
+        if (x->cause->is_origin)
+            travel_warn(report, x->key,
+                        "it does not come back, so its controller must create a new one");
         return;
     }
     buffer_append_text(&text, "it stays missing: it was deleted ");

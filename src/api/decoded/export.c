@@ -13,6 +13,7 @@
 struct exported {
     struct t4_export change;
     int place; /* namespaces, then other objects outside them, then their contents */
+    const char *danger; /* of its deletion; may be NULL */
 };
 
 void
@@ -57,7 +58,8 @@ exported_of(const struct decoder *d, const struct export_options *o,
     return (struct exported){{sizeof(struct t4_export), flags, side_of(c->key, c->before),
                               side_of(c->key, c->after), o->name_space},
                              !(name.flags & T4_NAME_IS_NAMESPACE) +
-                                 (name.name_space.len > 0)};
+                                 (name.name_space.len > 0),
+                             NULL};
 }
 
 /* Deletions come first, and the rest in the order of their creation. */
@@ -76,17 +78,41 @@ compare_exported(const void *left, const void *right)
     return slice_compare(x->key, y->key);
 }
 
-/* The others are about bypassing the application, which this text does not do. */
+static bool
+deletes_object(const struct decoder *d, const struct t4_export *c)
+{
+    struct t4_change change = {
+        .event = T4_ON_UPDATE, .cause = "", .key = c->after.key, .value = c->after.value};
+    struct t4_write write;
+
+    formats_examine(d->formats, &change, T4_WRITE_DELETING, &write);
+    return c->before.version > 0 && (c->after.version == 0 || write.flags != 0);
+}
+
+/*
+ * Warnings about the written objects concern bypassing the application, which this text does
+ * not do.  But a dangerous deletion is worse through it, because it spreads.
+ */
 static void
-keep_missing(t4_report *r)
+sift_warnings(const struct decoder *d, struct exported *all, size_t n, t4_report *r)
 {
     size_t kept = 0;
 
-    for (size_t i = 0; i < r->n_warnings; i++)
-        if (r->warnings[i]->missing)
-            r->warnings[kept++] = r->warnings[i];
-    r->n_warnings = kept;
     r->warned = r->missing;
+    for (size_t i = 0; i < r->n_warnings; i++) {
+        const t4_warning *w = r->warnings[i];
+        struct exported *x = all;
+
+        while (x < all + n && !slice_equal(x->change.after.key, w->key))
+            x++;
+        if (w->missing || x == all + n) {
+            r->warnings[kept++] = w;
+            r->warned += !w->missing;
+        } else if (w->danger[0] != '\0' && deletes_object(d, &x->change)) {
+            x->danger = w->danger;
+        }
+    }
+    r->n_warnings = kept;
     r->n_dangers = 0;
 }
 
@@ -123,7 +149,12 @@ append_all(struct buffer *out, const struct decoder *d, const struct export_opti
          i++) {
         struct error why = {0};
 
-        status = formats_export(d->formats, &all[i].change, &text, &why);
+        if (all[i].danger != NULL && o->name_space.len == 0)
+            status = error_set(&why, T4_E_REFUSED,
+                               "deleting it would also delete what it holds [danger: %s]",
+                               all[i].danger);
+        else
+            status = formats_export(d->formats, &all[i].change, &text, &why);
         if (status != T4_OK) {
             note_left_out(r, all[i].change.after.key, &why);
         } else if (text.len == 0) {
@@ -169,7 +200,7 @@ export_report(struct buffer *out, const struct decoder *d, const struct export_o
         all[n++] = exported_of(
             d, o, &(t4_difference){.key = r->kvs[i]->key, .after = r->kvs[i]});
     qsort(all, n, sizeof *all, compare_exported);
-    keep_missing(r);
+    sift_warnings(d, all, n, r);
     buffer_append_text(out, o->form == EXPORT_COMMANDS ? "set -e\n" : "");
     status = append_all(out, d, o, all, r, error);
     mem_free(all);
