@@ -231,6 +231,9 @@ def creations():
     TAP.ok(bound.get("metadata", "deletionTimestamp"), "finalizers get their turn")
     call(C, "Undo", revision=bound.delete())
     TAP.equal((bound.get("kind"), bound.get("metadata", "deletionTimestamp")), ("Pod", None), "what returns is not being deleted")
+    bad = [used.patch(data={"a": "0"}), used.delete()]
+    call(C, "Undo", revision=bad[1])
+    TAP.equal((call(C, "Undo", revisions=bad).updated, used.get("data", "a")), (1, "1"), "an object that is already back gets its old fields")
     bad = [used.patch(data={"a": text}) for text in "234"][::2]
     TAP.equal([call(C, "Undo", revisions=bad, strategy=how).conflicting for how in ("FAIL", "THEIRS", "FAIL")] + [used.get("data", "a")],
               [1, 1, 0, "1"], "a write between two undone ones is a conflict too")

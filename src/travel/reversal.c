@@ -14,6 +14,7 @@
 struct reversed {
     struct t4_slice key; /* first, for slice_order() */
     t4_kv last;          /* after the newest change */
+    t4_kv deleted;       /* what that change deleted, if there are older ones */
     t4_kv without;       /* the same without the changes, where that overwrites nothing */
     t4_kv forced;        /* if is_disputed: the same, but it overwrites */
     bool is_disputed;    /* a write between two of the changes is in conflict */
@@ -116,7 +117,7 @@ static uint64_t
 bytes_held(const struct reversed *k)
 {
     return 2 * sizeof *k + k->key.len + k->last.value.len + k->without.value.len +
-           k->forced.value.len;
+           k->forced.value.len + k->deleted.value.len;
 }
 
 static t4_status
@@ -128,6 +129,8 @@ add_older(struct reversal *r, struct reversed *k, const t4_difference *d,
     const t4_kv *after = d->after != NULL ? d->after : &missing;
     t4_status status;
 
+    if (k->last.version == 0 && k->deleted.version == 0)
+        assign(&k->deleted, k->key, &k->without);
     if (!k->is_disputed)
         assign(&k->forced, k->key, &k->without);
     status = take_out(r, before, after, T4_REVERSE_INTERIM, &k->without, &k->is_disputed,
@@ -178,6 +181,10 @@ meet(struct reversal *r, const struct reversed *k, const t4_kv *now, t4_kv *want
      const t4_kv **conflict, struct error *error)
 {
     const struct travel_request *q = r->plan.request;
+    /* If somebody has brought it back, the changes before its deletion are still to undo. */
+    bool is_back = now->version > 0 && k->deleted.version > 0 && k->without.version > 0 &&
+                   !past_same(&k->deleted, &k->without);
+    const t4_kv *last = is_back ? &k->deleted : &k->last;
     bool is_disputed = k->is_disputed;
     t4_kv forced = {0}, shown = {0}, *copy;
     t4_status status;
@@ -185,12 +192,12 @@ meet(struct reversal *r, const struct reversed *k, const t4_kv *now, t4_kv *want
     assign(wanted, k->key, now);
     if (q->deleted_only && now->version > 0)
         return T4_OK;
-    status = take_out(r, &k->without, &k->last, 0, wanted, &is_disputed, error);
+    status = take_out(r, &k->without, last, 0, wanted, &is_disputed, error);
     if (status != T4_OK || !is_disputed)
         return status;
     assign(&forced, k->key, now);
     assign(&shown, k->key, now);
-    status = take_out(r, k->is_disputed ? &k->forced : &k->without, &k->last,
+    status = take_out(r, k->is_disputed ? &k->forced : &k->without, last,
                       T4_REVERSE_OVERWRITE, &forced, &is_disputed, error);
     if (status == T4_OK && !past_same(&forced, wanted)) {
         status = take_out(r, &forced, wanted, T4_REVERSE_INTERIM | T4_REVERSE_OVERWRITE,
@@ -283,6 +290,7 @@ reversal_free(struct reversal *r)
 
     for (size_t i = 0; i < n; i++) {
         release_value(&all[i].last);
+        release_value(&all[i].deleted);
         release_value(&all[i].without);
         release_value(&all[i].forced);
     }
