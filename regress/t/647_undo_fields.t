@@ -202,8 +202,9 @@ def filters():
     for order in ("asc", "desc"):
         pages = rest.items("/revisions", after=first - 1, namespace="f", manager="helm", limit=3, order=order)
         TAP.equal([int(each["revision"]) for each in pages], sorted(by_helm, reverse=order == "desc"), "short pages miss nothing, " + order)
+    twenty = "--until=%d" % (first + 19)
     TAP.equal(["--limit=0" in t4("log", since, "-n", "f", *flags)[1].splitlines()[-1]
-               for flags in ([], ["--limit=26"], ["--manager=helm"], ["--manager=helm", "--limit=25"])],
+               for flags in ([], [twenty], ["--manager=helm"], ["--manager=helm,kubectl*", twenty])],
               [True, False, True, False], "a list that is cut short says so")
     dry = rest.post("/undo", {"since": str(first - 1), "manager": "helm", "labels": "app=web"}, dry_run="true")
     TAP.equal([each["key"].encode() for each in dry["items"]], [web.key, other.key], "REST has the same filters")

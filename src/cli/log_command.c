@@ -155,6 +155,8 @@ print_pages(struct travel_link *link, struct travel_request q)
         fprintf(stderr, "To undo one of these: %s\n",
                 target_restore_command(&t, NULL, "--undo", 0));
     }
+    /* A script that sets a limit, or asks for JSON, may read both streams as one list. */
+    has_more &= notes_are_shown() || !(rows.json || flag_given(link->v, "limit"));
     if (has_more && fflush(stdout) == 0 && !ferror(stdout))
         fprintf(stderr,
                 "The list stops at its limit, and leaves out %s changes; --limit=0 lists "
