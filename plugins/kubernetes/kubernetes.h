@@ -178,8 +178,8 @@ t4_status kube_examine(void *plugin, const struct t4_change *, uint32_t wanted,
                        struct t4_write *);
 t4_status kube_match(void *plugin, struct t4_call *, const struct t4_filter *,
                      const struct t4_change *, uint32_t *verdict);
-t4_status kube_reverse(void *plugin, struct t4_call *, const struct t4_reversal *,
-                       t4_sink_fn *, void *arg, uint32_t *outcome);
+t4_status kube_reverse(void *plugin, struct t4_call *call, const struct t4_reversal *q,
+                       t4_sink_fn *sink, void *arg, uint32_t *outcome);
 t4_status kube_review(void *plugin, struct t4_call *, const struct t4_review *);
 
 #endif

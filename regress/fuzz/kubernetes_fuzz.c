@@ -214,10 +214,11 @@ fuzz_filter(const struct formats *f, struct t4_change change)
     struct buffer labels = damage(slice_str("!a,b!=c, d notin (e,f)"));
     struct t4_filter filter = {sizeof filter, 0, buffer_slice(&tools),
                                buffer_slice(&labels)};
+    uint32_t verdict;
 
     change.cause = "client";
     filter.labels.len *= chance(2);
-    MUST(formats_match(f, &filter, &change, &(uint32_t){0}, &(struct error){0}) == T4_OK);
+    MUST(formats_match(f, &filter, &change, &verdict, &(struct error){0}) == T4_OK);
     buffer_free(&tools);
     buffer_free(&labels);
 }

@@ -25,6 +25,12 @@ OBJECTS, CHANGED = int((sys.argv[1:] or [10**6])[0]), 5000
 WEB = b"/registry/deployments/shop/web"
 KEYS = [b"/registry/deployments/shop/web-%d" % i for i in range(CHANGED)]
 
+
+def cpu_seconds(pid):
+    with open("/proc/%d/stat" % pid) as stat:
+        return sum(map(int, stat.read().split()[13:15])) / os.sysconf("SC_CLK_TCK")
+
+
 with t4test.T4() as server:
     c = Client(server.start().address)
     secret = kubevalues.value(b"/registry/secrets/shop/db", "secret")
@@ -37,11 +43,12 @@ with t4test.T4() as server:
         if key == WEB and step in ("set image", "scale down"):
             last = write(c, dict.fromkeys(KEYS, value))
     c.compact(last)
-    began = time.monotonic()
+    began, used = time.monotonic(), cpu_seconds(server.process.pid)
     done = subprocess.run([server.binary, "undo", "--since=%d" % since, "--manager=kubectl-set", "-n", "shop", "--endpoints=" + server.address],
                           capture_output=True, text=True)
     seconds = time.monotonic() - began
     TAP.ok(done.returncode == 0 and seconds < 60, "the undo takes %.1f s" % seconds, done.stderr[-500:])
+    TAP.diag("the server used %.1f s of CPU time, at a load of %.0f" % (cpu_seconds(server.process.pid) - used, os.getloadavg()[0]))
     TAP.diag(done.stdout.splitlines()[-3])
     TAP.equal(sum(b"nginx:1.27" in value for digit in range(10) for value in values(c, WEB + b"-%d" % digit, WEB + b"-%d~" % digit).values()),
               CHANGED, "and all have their old image")

@@ -82,6 +82,7 @@ ELSEWHERE = {
     "activity --skip-routine": "643_object_history.t",
     "auth apply --wait": "930_auth_apply.t", "branch promote --json": "../compat/commands.py",
     "branch diff --decode": "642_decoded_commands.t", "branch merge --decode": "642_decoded_commands.t",
+    "undo --show-secrets": "647_undo_fields.t",
     "restore --decode": "644_restore_objects.t",
     **{"database %s --json" % word: "980_fleet.t"  # this server is not a fleet
        for word in ("create", "list", "show", "set", "drop", "undrop", "sleep", "wake", "attach", "detach")},

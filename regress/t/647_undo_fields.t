@@ -100,7 +100,9 @@ def recorded():
     TAP.ok(re.search(r"web: its change at revision \d+ stays", out), "a change without a manager is named", out)
     TAP.equal([(t4(*scale, "--on-conflict=" + how)[0], decoded(web)["spec"]["replicas"]) for how in ("keep", "overwrite")],
               [(0, 0), (0, 3)], "which can be kept or overwritten")
-    out = t4("undo", "--since=%d" % steps["secret"], "--object=secrets")[1]
+    secrets = ["undo", "--since=%d" % steps["secret"], "--object=secrets"]
+    TAP.ok("aHVudGVyMg==" in t4(*secrets, "--dry-run", "--show-secrets")[1], "a preview shows a secret on request")
+    out = t4(*secrets)[1]
     key = b"/registry/secrets/shop/db"
     TAP.ok(values(C)[key] == kubevalues.value(key, "secret") and '"(hidden)" → "(hidden)"' in out,
            "a Secret gets the API server's own bytes back, and stays masked", out)

@@ -12,6 +12,7 @@
 #include "cli/commands.h"
 #include "cli/inspect_rows.h"
 #include "cli/period.h"
+#include "cli/words.h"
 #include "server/run.h"
 
 #define BAR_WIDTH 40

@@ -202,9 +202,10 @@ scan_period(struct finder *f)
 {
     struct change_search *s = f->search;
     t4_status status = T4_OK;
+    uint32_t unused;
 
     if (travel_filters_changes(s->request))
-        status = formats_match(f->formats, &f->filter, NULL, &(uint32_t){0}, f->error);
+        status = formats_match(f->formats, &f->filter, NULL, &unused, f->error);
     while (status == T4_OK && f->status == T4_OK) {
         if (s->is_exhaustive && !past_scan_is_kept(s->database, &f->scan))
             return refuse_incomplete(f->error);
