@@ -166,6 +166,7 @@ def interrupted(cluster, new):
                             "--to=" + new.plain_url, status=1)
     with t4test.T4(["--object-store=" + new.plain_url]) as early:
         assert early.start(wait=False).wait(60) == 1 and "is not finished" in early.log()
+    assert "add --alone" in t4("recover", "--object-store=" + cluster.store.plain_url, "--next-object-store=" + new.plain_url)
     assert "keep their store" in t4(*words(a, new), "--abort")
     t4("verify", "--object-store=" + cluster.store.plain_url)
 
@@ -225,6 +226,8 @@ def fleet(cluster, new):
     for verb, name in ("sleep", "asleep"), ("drop", "dropped"), ("detach", "gone"):
         t4("database", verb, name, endpoints([a]), PATIENT)
     del others["gone"]
+    gone = "seal+fault+file://%s" % next(Path(cluster.store.path, "db").glob("gone*"))
+    assert "about to move" in t4("database", "attach", "back", gone, endpoints([a]), PATIENT, status=1)
     slow_down(cluster, new)
     with writing(b, "busy", "busy/fix") as written, moving(a, new) as command:
         wait_for("the first copy", Path(new.path, "catalog", "leader-lock").exists)

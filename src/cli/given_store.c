@@ -151,10 +151,11 @@ use_store_at(const struct invocation *v, const struct run_options *o, const char
 
     if (object_open(url, &options, &store, &error) != T4_OK)
         return complain(v, &error, EXIT_FAILED);
-    status = given_store_refuse_fleet(store, &error) == T4_OK &&
-                     branch_select(&o->backends.place, &options, &store, &error) == T4_OK
-                 ? use(v, o, store)
-                 : complain(v, &error, EXIT_FAILED);
+    status =
+        given_store_refuse_fleet(store, &error) == T4_OK &&
+                backends_prepare_store(&o->backends, &options, &store, &error) == T4_OK
+            ? use(v, o, store)
+            : complain(v, &error, EXIT_FAILED);
     object_close(store);
     return status;
 }

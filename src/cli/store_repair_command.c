@@ -121,7 +121,7 @@ repair_at(const struct invocation *v, const struct run_options *o, const char *u
     if (status == T4_OK)
         status = object_open(url, &objects, &store, &error);
     if (status == T4_OK)
-        status = branch_select(&o->backends.place, &objects, &store, &error);
+        status = backends_prepare_store(&o->backends, &objects, &store, &error);
     if (status == T4_OK) {
         progress_begin("store repair", "run the same command again", NULL);
         progress_show("reading the store");

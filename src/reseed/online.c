@@ -183,7 +183,7 @@ add_shipment(void *online, struct t4_slice record, struct error *error)
 {
     struct online *o = online;
     const struct settings *set = o->donor->options.set;
-    struct catalog_place place;
+    struct catalog_place place, next;
     struct shipment *s;
 
     if (catalog_locate(set, set->place.object_store, record, &place, error) ==
@@ -192,7 +192,8 @@ add_shipment(void *online, struct t4_slice record, struct error *error)
     o->response->detached += place.is_detached;
     if (place.url[0] == '\0' || place.is_detached || place.is_deleted)
         return T4_OK;
-    if (place.is_outside) {
+    catalog_locate(set, o->donor->options.stores->next_store, record, &next, error);
+    if (place.is_outside || next.is_outside) {
         error_set(error, T4_E_PRECONDITION,
                   "the database %s lies outside the fleet's prefix", place.name);
         return error_hint(error,
