@@ -236,6 +236,24 @@ def forced():
         TAP.ok(b.has(b"home 5") and b.damage() + again.damage() == "", "... and the other follows its new prefix")
 
 
+def files_in_transit():
+    def manifest(site, name):
+        return int(site.line("manifest+/latest", name) or 0)
+
+    with Site(1, "--checkpoint-interval=100ms") as a, Site(1, "--checkpoint-interval=100ms") as b:
+        pair(a, b, is_named=False)
+        wait_for("a checkpoint", lambda: manifest(b, "revision"))
+        b.link.control("hold get sst/")
+        for n in range(70):
+            a.put(b"k%d" % n)
+        wait_for("archives beyond the checkpoint", lambda: manifest(b, "floor-slot") > manifest(b, "place-slot"))
+        b.has(b"k69")
+        b.command("promote", "--force")
+        revision = b.put(b"promoted")
+        wait_for("a new checkpoint", lambda: manifest(b, "revision") >= revision)
+        TAP.ok(b.damage() == "" and b.first.client.prefix(b"k").count == 70, "a promotion needs no checkpoint that is on its way")
+
+
 def lost_bucket():
     with Site(1, "--data-format=4") as a, Site(1) as b:
         pair(a, b, is_named=False)
@@ -265,7 +283,7 @@ def sealed():
         TAP.ok(a.put(b"promoted") and b"primary" not in (a.path / "site").read_bytes(), "... and stay sealed")
 
 
-for case in planned, interrupted, clusters, forced, lost_bucket, sealed:
+for case in planned, interrupted, clusters, forced, files_in_transit, lost_bucket, sealed:
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()
