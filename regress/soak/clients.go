@@ -70,7 +70,7 @@ func (r *round) wrote(x *node, floor int64, key string, val []byte, h *pb.Respon
 	if err == nil && applied {
 		r.h.linear(what, floor+1, h.Revision)
 		r.h.with(func() { r.h.writes = append(r.h.writes, write{what, key, short(val), h.Revision}) })
-	} else if err == nil || has(err, "etcdserver: no leader", "lease not found", "permission denied") {
+	} else if err == nil || has(err, "etcdserver: no leader", "is a standby", "lease not found", "permission denied") {
 		r.h.with(func() { r.h.writes = append(r.h.writes, write{fmt.Sprint(what, " ", err), key, short(val), 0}) })
 	}
 }

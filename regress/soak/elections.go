@@ -38,7 +38,7 @@ func (r *round) voters() []*node {
 	if r.replica {
 		return r.nodes[:r.size-1]
 	}
-	return r.nodes
+	return r.primary.nodes
 }
 
 func without(all []*node, some ...*node) []*node {
@@ -92,7 +92,7 @@ func (r *round) settle() (leader *node) {
 	}
 	var late *node
 	if !eventually(75*time.Second, func() bool {
-		for _, late = range r.nodes {
+		for _, late = range r.primary.nodes {
 			if !r.serves(late) || late.mode("") != want || late.mode(r.database) != want {
 				return false
 			}

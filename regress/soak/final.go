@@ -51,7 +51,7 @@ func (r *round) serve(name string, flags []string, fn func(x *node, token string
 func (r *round) finalChecks() {
 	var left *pb.RangeResponse
 	for i := 0; i < 40; i++ { // no lease is longer than 4 seconds
-		if left, _ = r.get(r.nodes[0], prefix("/l")); left != nil && left.Count == 0 {
+		if left, _ = r.get(r.primary.nodes[0], prefix("/l")); left != nil && left.Count == 0 {
 			break
 		}
 		time.Sleep(500 * time.Millisecond)
@@ -59,8 +59,8 @@ func (r *round) finalChecks() {
 	if left == nil || left.Count != 0 {
 		r.fail("lease-outlives", "%v", rowsOf(left.GetKvs()))
 	}
-	r.put(r.nodes[0], "/probe", 0, 0)
-	for _, x := range r.nodes {
+	r.put(r.primary.nodes[0], "/probe", 0, 0)
+	for _, x := range r.primary.nodes {
 		reads := func() bool {
 			_, err := r.get(x, everything())
 			return err == nil && r.hash(x, r.h.now())
@@ -95,6 +95,10 @@ func (r *round) checkAlarms() {
 
 func (r *round) collectAndVerify(url string) {
 	r.t4("check", nil, "gc", "--object-store="+url)
+	r.verify(url)
+}
+
+func (r *round) verify(url string) {
 	if out, err := r.t4("check", nil, "verify", "--deep", "--object-store="+url); err != nil {
 		r.fail("verify", "%s: %s", url, out)
 	}

@@ -140,6 +140,9 @@ func (r *round) loggedJumps() map[string]map[int64]jump {
 
 // judge returns whether the jump may lose acknowledged writes.
 func (r *round) judge(database string, to int64, j jump) bool {
+	if *story == "promotion" && to-j.kept >= promotionJump {
+		return true
+	}
 	if r.count("jumps"); r.forever || !r.keptSilent(j.at) {
 		r.fail("needless-jump", "of %q from %d to %d at %v, although no member was silent for too long", database, j.kept, to, j.at)
 	}

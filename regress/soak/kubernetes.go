@@ -18,6 +18,7 @@ import (
 
 const (
 	kubeURL    = "https://127.0.0.1:6443"
+	kubeStart  = 3 * time.Minute
 	configMaps = "/api/v1/namespaces/default/configmaps"
 )
 
@@ -33,7 +34,7 @@ func findKubernetes() (string, error) {
 	return exec.LookPath(cmp.Or(os.Getenv("T4_KUBE_APISERVER"), "kube-apiserver"))
 }
 
-func (r *round) startKubernetes(storage []*node) kubernetes {
+func (r *round) startKubernetes(endpoints ...string) kubernetes {
 	program, err := findKubernetes()
 	must(err)
 	dir, err := os.MkdirTemp(r.dir, "kube")
@@ -47,8 +48,8 @@ func (r *round) startKubernetes(storage []*node) kubernetes {
 		"--cert-dir=.", "--token-auth-file=tokens", "--service-account-key-file=key", "--service-account-signing-key-file=key",
 		"--service-account-issuer="+kubeURL, "--service-cluster-ip-range=10.0.0.0/24",
 		"--etcd-compaction-interval=0") // the history must know each compaction
-	for _, x := range storage {
-		c.Args = append(c.Args, "--etcd-servers=http://"+x.addr())
+	for _, endpoint := range endpoints {
+		c.Args = append(c.Args, "--etcd-servers=http://"+endpoint)
 	}
 	c.Dir, c.Stderr, c.Env = dir, log, []string{}
 	exited := launch(c)
@@ -88,8 +89,8 @@ func (k kubernetes) cached(name string) error {
 }
 
 // mustWork waits until the API server is ready, takes a write, and sees it in its watch.
-func (k kubernetes) mustWork(within time.Duration) bool {
-	var name string
+// It returns the name of that object, or "".
+func (k kubernetes) mustWork(within time.Duration) (name string) {
 	var err error
 	end := time.Now().Add(within)
 	for _, step := range []func(){
@@ -99,8 +100,8 @@ func (k kubernetes) mustWork(within time.Duration) bool {
 	} {
 		if !eventually(time.Until(end), func() bool { step(); return err == nil }) || time.Now().After(end) {
 			k.r.fail("kubernetes", "not working within %v: %v", within, err)
-			return false
+			return ""
 		}
 	}
-	return true
+	return name
 }

@@ -26,6 +26,7 @@ import (
 var (
 	t4Bin     = flag.String("t4", "t4", "the program")
 	oldBin    = flag.String("old-t4", "", "another version; each start then picks one of the two")
+	azurite   = flag.String("azurite", "azurite-blob", "the program, for stories with a standby")
 	seed      = flag.Int64("seed", 1, "seed of the first round; the next rounds count up")
 	rounds    = flag.Int("rounds", 1, "rounds, each with a new cluster")
 	duration  = flag.Duration("time", 60*time.Second, "time under faults in each round")
@@ -47,7 +48,10 @@ var (
 
 const (
 	hubIP      = "10.77.0.1"
-	maxServers = 5
+	s3Port     = "9000"
+	azurePort  = "9001"
+	clientPort = "3379"
+	maxServers = 6
 	cloneSlot  = maxServers // the namespace after those of the servers
 )
 
@@ -98,7 +102,8 @@ type round struct {
 	dir         string
 	log         *os.File
 	s3          *store
-	nodes       []*node
+	nodes       []*node // of all sites
+	primary     *site
 	flags       []string
 	sealed      bool
 	auth        bool
@@ -203,9 +208,9 @@ func (r *round) chooseSettings(g *rand.Rand) {
 	if *plain {
 		r.sealed, r.auth, r.replica = false, false, false
 	}
-	if r.elections == "lock" {
+	if r.elections == "lock" && !*plain {
 		r.flags = slices.Insert(r.flags, 0, "--follower-wait-mode="+pick(g, "quorum", "quorum", "quorum", "all", "none"))
-	} else {
+	} else if r.mayVote() {
 		r.replica = r.replica && n > 3
 		r.wantsVotes.Store(r.elections == "majority" || g.Intn(2) == 0)
 	}
@@ -231,7 +236,7 @@ func runRound(seed int64) bool {
 	r.h = newHistory(r)
 	r.token.Store("")
 	r.s3 = &store{obj: map[string]*object{}, faults: map[string]*storeFault{}, rnd: rand.New(rand.NewSource(seed)), log: s3log}
-	l, err := net.Listen("tcp", hubIP+":9000")
+	l, err := net.Listen("tcp", hubIP+":"+s3Port)
 	must(err)
 	srv := &http.Server{Handler: r.s3}
 	go srv.Serve(l)
@@ -245,18 +250,20 @@ func runRound(seed int64) bool {
 	if r.sealed {
 		r.writeKeys(0)
 	}
-	for i := 0; i < n; i++ {
-		r.nodes = append(r.nodes, newNode(r, i))
+	r.primary = r.addSite(storeURL)
+	hasStandby := stories[*story].hasStandby
+	if hasStandby {
+		defer r.startAzurite()()
+		r.primary.other = r.addSite(azureURL)
+		r.primary.other.other = r.primary
 	}
-	for _, x := range r.nodes {
-		x.start()
-	}
-	if (!r.isFleet() || r.setUpFleet(g)) && r.waitReady(40*time.Second) && r.setUp() {
+	together(r.primary.nodes, (*node).start)
+	if (!r.isFleet() || r.setUpFleet(g)) && r.waitReady(40*time.Second) && r.setUp() && (!hasStandby || r.startStandby()) {
 		var clients, watchers sync.WaitGroup
 		for _, x := range r.nodes {
 			repeat(g, &watchers, &r.over, r.fullWatcher(x))
 			repeat(g, &clients, &r.done, r.readerAt(x))
-			for range 6/n + 1 { // each stays with one server, so that a dead one does not stop the load
+			for range 6/len(r.nodes) + 1 { // each stays with one server, so that a dead one does not stop the load
 				repeat(g, &clients, &r.done, func(g *rand.Rand) { r.writer(g, x) })
 			}
 		}
@@ -271,7 +278,7 @@ func runRound(seed int64) bool {
 			repeat(g, &clients, &r.done, r.trespass)
 		}
 		if *story != "" {
-			stories[*story](r, g)
+			stories[*story].steps(r, g)
 		} else {
 			r.randomFaults(g, *faults, *ops)
 		}
@@ -296,7 +303,9 @@ func runRound(seed int64) bool {
 	}
 	r.over.Store(true)
 	for _, x := range r.nodes {
-		x.end(syscall.SIGKILL)
+		if x.cmd != nil {
+			x.end(syscall.SIGKILL)
+		}
 		x.hangUp()
 		if r.isFleet() {
 			r.counts["sleeps"] += strings.Count(x.log(), " INFO sleeping ")
@@ -330,8 +339,8 @@ func main() {
 	checkChoice("fleet", "yes", "no")
 	checkChoice("elections", "lock", "majority", "both")
 	checkChoice("story", slices.Sorted(maps.Keys(stories))...)
-	if _, err := findKubernetes(); *story != "" && err != nil {
-		fmt.Println("stories need kube-apiserver in PATH or in T4_KUBE_APISERVER:", err)
+	if _, err := findKubernetes(); stories[*story].hasKubernetes && err != nil {
+		fmt.Println("this story needs kube-apiserver in PATH or in T4_KUBE_APISERVER:", err)
 		os.Exit(2)
 	}
 	*plain = *plain || *story != ""

@@ -29,6 +29,7 @@ import (
 // The clients are plain gRPC, so nothing is repeated behind the checker's back.
 type node struct {
 	r             *round
+	site          *site
 	i             int
 	name, ip, dir string
 	member        string           // its --name, which a clone shares with its original
@@ -58,7 +59,7 @@ func dial(addr, host string) *grpc.ClientConn {
 }
 
 func newNode(r *round, i int) *node {
-	x := &node{r: r, i: i, name: fmt.Sprint("n", i), ip: fmt.Sprint("10.77.0.1", i)}
+	x := &node{r: r, site: r.primary, i: i, name: fmt.Sprint("n", i), ip: fmt.Sprint("10.77.0.1", i)}
 	x.member, x.dir = x.name, r.dir+"/"+x.name
 	x.connect(x.addr(), r.database)
 	return x
@@ -87,12 +88,13 @@ func (x *node) clientFlags() []string {
 	return []string{"--endpoints=" + x.addr(), "--command-timeout=15s"}
 }
 
-func (x *node) addr() string { return x.ip + ":3379" }
+func (x *node) addr() string { return x.ip + ":" + clientPort }
 func (x *node) ns() string   { return fmt.Sprintf("%s-%d", *inside, x.i) }
 
 func (r *round) env(who string) []string {
 	e := []string{"PATH=" + os.Getenv("PATH"), "LD_LIBRARY_PATH=" + os.Getenv("LD_LIBRARY_PATH"), "HOME=" + r.dir, "TMPDIR=" + r.dir,
-		"T4_S3_ENDPOINT=http://" + hubIP + ":9000", "T4_S3_REGION=us-east-1", "T4_S3_ACCESS_KEY_ID=" + who, "T4_S3_SECRET_ACCESS_KEY=soak", "AWS_EC2_METADATA_DISABLED=true"}
+		"T4_S3_ENDPOINT=http://" + hubIP + ":" + s3Port, "T4_S3_REGION=us-east-1", "T4_S3_ACCESS_KEY_ID=" + who, "T4_S3_SECRET_ACCESS_KEY=soak", "AWS_EC2_METADATA_DISABLED=true",
+		"AZURE_STORAGE_SERVICE_ENDPOINT=" + azureEndpoint, "AZURE_STORAGE_KEY=" + encode([]byte(azureKey))}
 	if r.sealed {
 		e = append(e, "T4_OBJECT_STORE_ENCRYPTION_KEY_FILE="+r.dir+"/seal.keys")
 	}
@@ -128,7 +130,7 @@ func (x *node) start() {
 		bin = *oldBin
 	}
 	args := append([]string{"netns", "exec", x.ns(), bin, "run", "--name=" + x.member, "--data-dir=" + x.dir, "--listen=" + x.addr(),
-		"--peer-listen=" + x.ip + ":3380", "--metrics-addr=" + x.ip + ":3381", "--object-store=" + storeURL, "--segment-size=1MiB", "--bcrypt-cost=4",
+		"--peer-listen=" + x.ip + ":3380", "--metrics-addr=" + x.ip + ":3381", "--object-store=" + x.site.url, "--segment-size=1MiB", "--bcrypt-cost=4",
 		"--call-key-prefix=/_call/", "--watch-progress-notify-interval=100ms", "--object-store-timeout=4s", "--shutdown-grace=1s"}, r.flags...)
 	if args = append(args, x.flags...); r.wantsVotes.Load() {
 		args = append(args, "--elections=majority")
@@ -258,18 +260,22 @@ func (x *node) partition(in, out []*node) {
 	nft(x.ns(), t+"}\n}\n")
 }
 
-// dropBucket drops all packets between these servers and the bucket. Calls may overlap.
-func (r *round) dropBucket(nodes []*node) (heal func()) {
-	table, in, out := fmt.Sprint("table ip bucket", r.uniq.Add(1)), "", ""
+func (r *round) dropBucket(nodes []*node) (heal func()) { return r.dropPort(s3Port, nodes) }
+
+// dropPort drops a port's packets between these servers and this program's namespace. Calls may overlap.
+func (r *round) dropPort(port string, nodes []*node) (heal func()) {
+	table, in, out := fmt.Sprint("table ip cut", r.uniq.Add(1)), "", ""
 	for _, x := range nodes {
-		in += "ip saddr " + x.ip + " tcp dport 9000 drop\n"
-		out += "ip daddr " + x.ip + " tcp sport 9000 drop\n"
+		for _, end := range []string{"sport", "dport"} {
+			in += fmt.Sprintf("ip saddr %s tcp %s %s drop\n", x.ip, end, port)
+			out += fmt.Sprintf("ip daddr %s tcp %s %s drop\n", x.ip, end, port)
+		}
 	}
 	nft(*inside, table+" { chain i { type filter hook input priority 0;\n"+in+"}\nchain o { type filter hook postrouting priority 0;\n"+out+"}\n}\n")
-	r.say("the bucket drops the packets of %v", names(nodes))
+	r.say("port %s drops the packets of %v", port, names(nodes))
 	return func() {
 		nft(*inside, "delete "+table+"\n")
-		r.say("the bucket is back for %v", names(nodes))
+		r.say("port %s is back for %v", port, names(nodes))
 	}
 }
 
@@ -304,7 +310,7 @@ func (x *node) page(database, path string) (bool, string) {
 
 func (r *round) leader(database string) *node {
 	found := make(chan *node, maxServers)
-	for _, x := range r.nodes {
+	for _, x := range r.primary.nodes {
 		go func() {
 			if ok, _ := x.page(database, "/healthz/leader"); ok {
 				found <- x
@@ -324,7 +330,7 @@ func (r *round) waitReady(d time.Duration) bool {
 	why := ""
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
 		why = ""
-		for _, x := range r.nodes {
+		for _, x := range r.primary.nodes {
 			if ok, text := x.page("", "/readyz"); !ok {
 				why += x.name + ": " + text + "; "
 			} else if err := r.put(x, "/probe", 0, 0); err != nil {

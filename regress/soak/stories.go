@@ -17,8 +17,13 @@ const (
 	failoverGoal = 1500 * time.Millisecond // in nine of ten
 )
 
-var stories = map[string]func(*round, *rand.Rand){
-	"outage": (*round).outageStory,
+var stories = map[string]struct {
+	steps                     func(*round, *rand.Rand)
+	hasStandby, hasKubernetes bool
+}{
+	"outage":     {steps: (*round).outageStory, hasKubernetes: true},
+	"switchover": {steps: (*round).switchoverStory, hasStandby: true},
+	"promotion":  {steps: (*round).promotionStory, hasStandby: true, hasKubernetes: true},
 }
 
 func (r *round) report(f string, a ...any) {
@@ -69,6 +74,10 @@ func (r *round) outageStory(g *rand.Rand) {
 	r.timeFailovers(g)
 	requests := r.s3.requests.Load()
 	r.randomFaults(g, "kill,term,all,freeze,partition,bare-majority", "compact,bulk,hash,move")
+	var endpoints []string
+	for _, x := range r.nodes {
+		endpoints = append(endpoints, x.addr())
+	}
 	for _, late := range [][]*node{nil, r.minority(g, r.any(g))} {
 		if r.settle() == nil {
 			return
@@ -76,9 +85,9 @@ func (r *round) outageStory(g *rand.Rand) {
 		began := time.Now()
 		r.coldStart(late, func() {
 			r.report("%d of %d servers take writes %v after a power cut", r.size-len(late), r.size, since(began))
-			kube := r.startKubernetes(r.nodes)
+			kube := r.startKubernetes(endpoints...)
 			defer kube.stop()
-			if kube.mustWork(3 * time.Minute) {
+			if kube.mustWork(kubeStart) != "" {
 				r.report("an API server works on them after %v", since(began))
 			}
 		})
