@@ -863,6 +863,11 @@ store_urls(void **state)
     assert_int_equal(options.backends.n_store_settings, 2);
     assert_string_equal(options.backends.store_settings[0].name, "fault.seed");
     refuses("T4_PLUGIN_OPTION=s3.region=x", "--object-store=file:///x", "no plugin s3");
+    /* The other site may be at another provider, and known only from the store. */
+    accepts("T4_S3_REGION=x", "--object-store=az://a/b");
+    assert_int_equal(options.other_site.n_settings, 1);
+    accepts("T4_S3_REGION=x", "--s3-bucket=b");
+    assert_int_equal(options.other_site.n_settings, 1);
 }
 
 static void

@@ -10,9 +10,10 @@
 static bool
 uses_plugin(const struct backends_options *b, const char *plugin)
 {
-    const char *urls[] = {b->place.object_store, b->other_store};
+    const char *urls[] = {b->place.object_store, b->other_store, b->other_site,
+                          b->next_store};
 
-    for (size_t i = 0; i < 2; i++)
+    for (size_t i = 0; i < sizeof urls / sizeof *urls; i++)
         if (urls[i] != NULL && object_url_names(urls[i], plugin, strlen(plugin)))
             return true;
     return false;

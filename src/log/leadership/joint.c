@@ -22,6 +22,7 @@
 #include "format/entry.h"
 #include "format/epoch.h"
 #include "log/leadership/leadership_int.h"
+#include "log/leadership/recovery.h"
 #include "log/replication/replication.h"
 
 #define APPEND_BYTES (4u << 20)
@@ -392,6 +393,8 @@ on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment 
         report_jump(
             slice_equal(e.origin.name, slice_str(BACKUP_TASK))
                 ? "the database was restored from a backup, so its revisions jump"
+            : slice_equal(e.origin.name, slice_str(PROMOTION_TASK))
+                ? "a standby was promoted, so the revisions jump"
                 : "the store's log has a jump of revisions: a leader could not prove "
                   "that it had every acknowledged write",
             &e);

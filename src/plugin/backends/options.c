@@ -122,7 +122,7 @@ backends_options_add(struct backends_options *o, const char *name, const char *v
     return is_store || is_engine || is_auth || is_format;
 }
 
-/* Adds the settings of the services in use. */
+/* A provider's settings stay even if no URL uses them: the store may name another site. */
 static void
 add_services(struct backends_options *o, const struct settings *s)
 {
@@ -146,8 +146,11 @@ add_services(struct backends_options *o, const struct settings *s)
     };
 
     for (size_t i = 0; i < sizeof given / sizeof given[0]; i++)
-        if (given[i].value != NULL)
-            backends_options_add(o, given[i].name, given[i].value);
+        if (given[i].value != NULL &&
+            !backends_options_add(o, given[i].name, given[i].value) &&
+            list_contains("s3,gcs", given[i].name, strcspn(given[i].name, ".")))
+            append(&o->store_settings, &o->n_store_settings, given[i].name,
+                   given[i].value);
 }
 
 const char *
