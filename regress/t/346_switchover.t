@@ -66,6 +66,8 @@ def planned():
                "so are the branches")
         TAP.ok(a.has(b"/w/3") and refuses_writes(a), "the old primary follows")
         says(t4("branch", "fork", "no", "--object-store=" + a.url), 1, "is a standby", "no command changes its store")
+        TAP.ok(int(a.line("branches+/latest", "counter")) <= int(b.line("branches+/latest", "counter")),
+               "... not even for a moment, which would put its registry ahead")
         says(b.command("switchover"), 0, "already the primary", "a repetition changes nothing")
         says(b.command("switchover", "--abort"), 1, "too late", "nor does a late abort")
 

@@ -79,6 +79,20 @@ check_first_use(struct database *d, struct error *error)
     return status != T4_OK || r->counter > 0 ? status : branch_registry_lost(d, error);
 }
 
+t4_status
+database_refuse_standby(const struct database *d, struct error *error)
+{
+    struct buffer text = {0};
+    struct lock_object lock;
+    t4_status status = objectlog_fetch(d->log, LOCK_KEY, OBJECT_TEXT_MAX, &text, error);
+
+    if (status == T4_OK && lock_decode(buffer_slice(&text), &lock) == T4_OK &&
+        lock.move == MOVE_STANDBY)
+        status = objectlog_refuse_lock(&lock, object_url(d->store), error);
+    buffer_free(&text);
+    return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
+}
+
 static t4_status
 add_hold(void *arg, struct registry *r, struct error *error)
 {
@@ -118,8 +132,12 @@ hold_begin(const struct branch_options *o, const char *name, struct branch_hold 
     h->options = *o;
     h->name = name;
     status = database_self(&h->options, &h->database, error);
-    if (status == T4_OK)
+    if (status == T4_OK) {
+        objectlog_prefetch(h->database.log, LOCK_KEY, OBJECT_TEXT_MAX);
         status = objectlog_read_registry(h->database.log, &r, error);
+    }
+    if (status == T4_OK)
+        status = database_refuse_standby(&h->database, error);
     if (status == T4_OK && r->counter == 0)
         status = check_first_use(&h->database, error);
     if (status == T4_OK)

@@ -121,9 +121,11 @@ read_without_holds(struct database *d, struct registry *expired,
 
     if (status == T4_OK && expired != NULL)
         status = database_find_expired(d, *r, expired, error);
-    return status == T4_OK && count_holds(*r, expired) > 0
-               ? objectlog_edit_registry(d->log, drop_holds, expired, error)
-               : status;
+    if (status != T4_OK || count_holds(*r, expired) == 0)
+        return status;
+    status = database_refuse_standby(d, error);
+    return status == T4_OK ? objectlog_edit_registry(d->log, drop_holds, expired, error)
+                           : status;
 }
 
 t4_status
