@@ -12,6 +12,7 @@
 #include <jansson.h>
 #include <zlib.h>
 
+#include "base/crc32c.h"
 #include "base/encode.h"
 #include "damage.h"
 #include "engine_bed.h"
@@ -223,6 +224,51 @@ fuzz_filter(const struct formats *f, struct t4_change change)
     buffer_free(&labels);
 }
 
+/* The checksum is made last, so that the damage reaches the length and the stream. */
+static void
+fuzz_frame(const struct formats *f, struct t4_row row)
+{
+    uint8_t low = (uint8_t)row.value.len, high = (uint8_t)(row.value.len >> 8);
+    struct buffer frame = {0}, body;
+    uint32_t crc;
+
+    buffer_append_varint(&frame, row.value.len);
+    buffer_append(&frame, (uint8_t[]){1, low, high, (uint8_t)~low, (uint8_t)~high}, 5);
+    buffer_append_slice(&frame, row.value);
+    body = damage(buffer_slice(&frame));
+    buffer_clear(&frame);
+    buffer_append(&frame, "\0k8s\1", 5);
+    crc = crc32c(crc32c(0, frame.data, frame.len), body.data, body.len);
+    for (int shift = 0; shift < 32; shift += 8)
+        buffer_append_u8(&frame, (uint8_t)(crc >> shift));
+    buffer_append_slice(&frame, buffer_slice(&body));
+    row.value = buffer_slice(&frame);
+    json_decref(must_render(f, &row, 0));
+    buffer_free(&frame);
+    buffer_free(&body);
+}
+
+static void
+take_link(void *arg, uint32_t link, struct t4_slice name)
+{
+    (void)arg;
+    MUST(link <= T4_LINK_LOST_WITH && name.len > 0);
+}
+
+static void
+fuzz_export(const struct formats *f, struct t4_row before, struct t4_row after)
+{
+    struct t4_export change = {sizeof change, (uint32_t)chance(4), before, after,
+                               slice_of("n", chance(4) == 0)};
+    struct buffer text = {0};
+
+    formats_links(f, &after, take_link, NULL);
+    (chance(2) ? &change.before : &change.after)->version = (int64_t)chance(3);
+    if (formats_export(f, &change, &text, &(struct error){0}) == T4_OK && text.len > 0)
+        MUST(memmem(text.data, text.len, "(hidden)", 8) == NULL);
+    buffer_free(&text);
+}
+
 static void
 fuzz_value(const struct formats *f)
 {
@@ -256,6 +302,10 @@ fuzz_value(const struct formats *f)
     MUST(formats_review(f, &review, &error) == T4_OK);
     fuzz_reversal(f, seed, row);
     fuzz_filter(f, change);
+    if (chance(4) == 0) {
+        fuzz_frame(f, row);
+        fuzz_export(f, change.old, row);
+    }
     json_decref(masked);
     json_decref(shown);
     buffer_free(&value);

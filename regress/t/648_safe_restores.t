@@ -67,6 +67,7 @@ def dependents(server, c):
     volume = Object("PersistentVolume", "disk", spec={"claimRef": claim.reference, "persistentVolumeReclaimPolicy": "Delete"})
     create(c, binding, space, claim, volume)
     delete_namespace(c, space, claim)
+    TAP.equal(call(c, "Undo", revision=revision(c), dry_run=True).missing, 1, "undoing only the end of that deletion is partial")
     delete(c, binding, volume)
     out = t4("restore", "--in-place", "-n", "a", at(server))[1]
     first, second = written_at(c, space.key, binding.key)

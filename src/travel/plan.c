@@ -1090,7 +1090,12 @@ review(struct plan *p, const struct past_database *target, struct error *error)
             continue;
         rows[what.n_rows++] = travel_row(&item[i].wanted);
         if (item[i].is_new && p->request->op != TRAVEL_MERGE)
-            created[what.n_origins++] = travel_row(&item[i].wanted);
+            created[what.n_origins++] = (struct t4_row){.key = item[i].wanted.key};
+        if (item[i].turn.place > 0 &&
+            travel_is_deleting(p->context->node_options->formats, &item[i].wanted))
+            travel_warn_missing(p->report, item[i].wanted.key,
+                                "the objects that it had lost by then stay missing; t4 "
+                                "restore --in-place --namespace brings back all of it");
     }
     if (what.n_rows > 0)
         status = travel_review(p->context, p->request, target, rows, what.n_rows, order,
