@@ -868,10 +868,7 @@ typedef struct t4_travel_options {
 #define T4_TRAVEL_OPTIONS_INIT                                                           \
     {                                                                                    \
         sizeof(t4_travel_options), 0, 0, {0, 0, 0}, {0, 0, 0}, {NULL, 0}, {NULL, 0}, 0,  \
-            0, {NULL, 0}, {NULL, 0},                                                     \
-        {                                                                                \
-            NULL, 0                                                                      \
-        }                                                                                \
+            0, {NULL, 0}, {NULL, 0}, {NULL, 0}, NULL                                     \
     }
 
 /*
@@ -905,7 +902,7 @@ T4_API t4_status t4_mark(t4_db *db, const char *text, t4_report **out, t4_error 
 T4_API t4_status t4_restore_list(t4_db *db, const char *branch,
                                  const t4_travel_options *options, t4_report **out,
                                  t4_error *error);
-/* Restores a range as one transaction or, without a key, the whole database. */
+/* Restores a range or objects or, without a key, the whole database. */
 T4_API t4_status t4_restore(t4_db *db, const char *branch,
                             const t4_travel_options *options, t4_report **out,
                             t4_error *error);
