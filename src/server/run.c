@@ -1002,6 +1002,9 @@ stop_grpc(struct server *s)
     uint64_t grace_ns = (uint64_t)s->options.set.process.shutdown_grace_ns;
     bool answered;
 
+    /* It has only reads, and all writes wait until it has reopened. */
+    if (s->standby != NULL && role_is_outdated(s->role, &(struct site_object){0}))
+        grace_ns = 100 * MILLISECOND;
     http_begin_drain(s->http);
     answered = grpc_api_drain(s->api, grace_ns);
     if (!grpc_api_hang_up(s->api, answered))
