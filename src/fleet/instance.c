@@ -105,6 +105,7 @@ inherit(struct fleet_database *d)
     o->wants_majority = false;
     o->vacant = o->clustered || o->standby != NULL ? on_vacant : NULL;
     o->hand_over = on_hand_over;
+    o->lock_wanted = NULL; /* the server's would get our argument */
     o->may_take_lock = d->fleet->catalog != NULL ? tenant_confirm : NULL;
     o->fatal_arg = o->deposed_arg = d;
     o->returns = o->yields = true;

@@ -169,6 +169,7 @@ member_lock_turn(void *worker)
     struct lock_worker *w = worker;
     struct member *m = w->member;
     bool swaps = w == &m->swapper, is_due, must_ask, must_mark, is_unattached;
+    bool expects_mark; /* of a switchover */
     uint64_t timeout_ns = w->timeout_ns != 0 ? w->timeout_ns : FIRST_TIMEOUT_NS;
     struct cluster_event event = {.kind = swaps ? EV_LOCK_SWAP : EV_LOCK_READ};
     struct lock_version v;
@@ -184,6 +185,7 @@ member_lock_turn(void *worker)
     known = VERSION_OF(&m->known.body);
     must_mark = w->must_mark && !is_due; /* an election must not wait for it */
     w->must_mark = false;
+    expects_mark = m->machine.leaving || m->core->options.lock_wanted != NULL;
     must_ask = swaps && m->swap_needs_consent;
     mutex_unlock(&m->lock);
     if (must_mark)
@@ -206,7 +208,7 @@ member_lock_turn(void *worker)
     if (status == T4_OK &&
         objectlog_refuse_lock(&v.body, object_url(m->core->options.store), &error) !=
             T4_OK &&
-        (v.body.move != MOVE_STANDBY || m->core->options.lock_wanted == NULL))
+        (v.body.move != MOVE_STANDBY || !expects_mark))
         core_fatal(m->core, &error);
     mutex_lock(&m->lock);
     m->store_error = error;
