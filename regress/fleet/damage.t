@@ -65,16 +65,17 @@ def read_error(*options):
         with contextlib.suppress(OSError, AssertionError), fleet.rest("blue").watch(key="a", from_rev=revision):
             wait_for("the read", lambda: "Input/output error" in fleet.log(), 30)
         TAP.ok("the database has failed" not in fleet.log(), "a watch does without a log that cannot be read")
+        failure = "refusing further writes" if options else "the database has failed"
         for _ in range(5):  # enough for an upload, which must read them back
-            if "the database has failed" not in fleet.log():
+            if failure not in fleet.log():
                 fleet.rest("blue").put("/keys/big", bytes(1000000))
-        TAP.ok(wait_for("the failure", lambda: not fleet.running() or "the database has failed" in fleet.log(), 10) and
+        TAP.ok(wait_for("the failure", lambda: not fleet.running() or failure in fleet.log()) and
                fleet.running() and value(fleet, "green") == "green", "a read error in a tenant's log fails only that tenant")
         disk.good()
         if options:
-            wait_for("blue", lambda: value(fleet, "blue"))
-            TAP.ok(not aside(blue).exists(), "a log that may have the only copy of a write is used until the database has slept")
-            fleet.act("blue", "sleep")
+            wait_for("blue", lambda: fleet.rest("blue").put("/keys/b", b"").status < 300)
+            TAP.equal((value(fleet, "blue"), aside(blue).exists()), ("new", False), "a log that may have the only copy of a write stays in use")
+            return
         TAP.equal((wait_for("blue", lambda: value(fleet, "blue")), aside(blue).is_dir()), ("new", True), "it comes back from the bucket")
 
 

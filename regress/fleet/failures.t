@@ -225,6 +225,7 @@ def interrupted_attach():
     with Fleet() as old, Fleet(url=old.store.plain_url + "2") as new:
         url = filled(old, "blue")["url"]
         old.act("blue", "detach")
+        new.create("first", no_auth=True)  # or the attach would begin with the key `home`
 
         def crash_attach(held, when):
             before = len(new.store.requests())

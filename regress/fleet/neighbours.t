@@ -144,6 +144,7 @@ def audit():
             fleet.rest("catalog").put("/keys/note" + "%01" * 2000, b"")
             reader = threading.Thread(target=lambda: lines.extend(map(json.loads, pipe)))
             reader.start()
+            wait_for("the queue to drain", lambda: any("lost_lines" in line for line in lines))  # a stop gives up on a full pipe
             fleet.stop()
             reader.join()
     TAP.equal([line["checks"][0]["key"][:4] for line in lines if line.get("database") == "green" and line.get("request") == "Put"],

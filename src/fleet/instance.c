@@ -26,14 +26,16 @@ on_fatal(void *arg, const struct error *error)
 {
     struct fleet_database *d = arg;
     const struct node_options *own = &d->fleet->options.node;
+    struct error shown = *error;
 
     if (damage_ends_server(d, error))
         own->fatal(own->fatal_arg, error);
     if (damage_escapes_opening(d, error))
         d->has_bad_file = true;
-    LOG_ERROR("the database has failed", "reason", error->message, "hint", error->hint,
+    damage_adapt_hint(d, &shown); /* a slow store gives its verdict after the opening */
+    LOG_ERROR("the database has failed", "reason", shown.message, "hint", shown.hint,
               NULL);
-    table_fail(d, error);
+    table_fail(d, &shown);
 }
 
 static void
