@@ -106,6 +106,7 @@ ELSEWHERE = {
     **{"standby " + words: "346_switchover.t" for words in (
         "switchover --timeout", "switchover --abort", "switchover --standby-of", "promote --force", "promote --standby-of",
         "rejoin --data-dir", "rejoin --save-to", "rejoin --to")},
+    **{"standby %s --database-key-dir" % word: "985_fleet_standby.t" for word in ("switchover", "promote", "rejoin")},
     **{"standby %s --standby-plugin-option" % word: "../lib/sitetest.py" for word in ("switchover", "promote", "rejoin")},
     "store move --online": "412_online_move.t",
     "store reseed --accept-loss": "411_store_reseed.t", "gc --retire": "324_store_trouble.t",

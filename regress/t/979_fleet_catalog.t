@@ -79,8 +79,10 @@ def changed_flags(fleet):
     edit_record(fleet, "blue", history_retention="soon", labels=7)
     TAP.equal([fleet.t4("database", "set", "blue", "--label=a=b", *flag)[0] for flag in ([], ["--history-retention=1h"])] +
               [fleet.rest("blue").get("/keys/a").get("value")], [1, 0, "1"], "set repairs an invalid record")
-    edit_record(fleet, "mode", url="file:///elsewhere")
+    edit_record(fleet, "mode", url="file://%s/unwrapped" % fleet.store.path)
     TAP.ok("outside the fleet's bucket" in fleet.t4("database", "set", "mode", "--label=c=d")[1], "unless more than a setting is wrong")
+    edit_record(fleet, "number", url="fault+file://%s/elsewhere" % fleet.directory)
+    TAP.ok("/fleet/db/attached." in fleet.show("number")["url"], "a URL in another bucket is never used")
 
 
 def namesakes(fleet):

@@ -107,7 +107,7 @@ def garbage():
     catalog = FLEET.rest("catalog")
     record = json.loads(catalog.get("/keys/databases/then")["value"])
     values = [b"", b"\xff", b"[" * 5000, json.dumps(record).encode(), json.dumps(record | {"name": "g4", "version": 2}).encode(),
-              json.dumps(record | {"name": "g5", "url": "fault+file:///nowhere/else"}).encode()]
+              json.dumps(record | {"name": "g5", "url": "fault+file://%s/../else" % FLEET.store.path}).encode()]
     for i, text in enumerate(values):
         catalog.put("/keys/databases/g%d" % i, text)
     TAP.equal([item["state"] for item in FLEET.admin.items("/databases", prefix="g")], ["invalid"] * 6, "garbage is listed as invalid")

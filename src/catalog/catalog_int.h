@@ -15,14 +15,17 @@
 #include "catalog/catalog.h"
 #include "catalog/record.h"
 #include "fleet/reseed.h"
+#include "format/site.h"
 #include "log/objectlog/objectlog.h"
 #include "pb/t4pb/database.pb-c.h"
+#include "plugin/object/redirect.h"
 #include "service/catalog.h"
 
 #define DROPPED_PREFIX "dropped/"   /* NAME.ID */
 #define DETACHED_PREFIX "detached/" /* NAME */
 #define DELETED_PREFIX "deleted/"   /* ID */
 #define HOME_KEY "home"
+#define AWAKE_KEY PROBE_PREFIX "awake" /* an object of the catalog's store */
 #define CATALOG_KEY_BYTES 80
 #define UPLOADS_MAX 8u
 #define LOCK_ADDRESS "t4 database" /* in the locks that this folder writes */
@@ -66,7 +69,7 @@ struct chore {
     uint64_t due_ns; /* [lock] */
     bool is_running; /* [lock] */
 };
-#define N_CHORES 8
+#define N_CHORES 9
 
 struct catalog {
     struct catalog_options options; /* [const] and so are the next ones */
@@ -97,6 +100,11 @@ struct catalog {
     uint64_t prune_ns;  /* [its chore] when to prune again; 0: never */
     bool has_searched;  /* [its chore] see losses_search() */
     uint64_t looked_ms; /* [its chore] */
+
+    bool is_standby;      /* [const] */
+    json_t *awake;        /* [lock] see awake.c; NULL until this server leads */
+    json_t *stored_awake; /* [its chore] and so are the next two */
+    uint64_t awake_term, copies_prune_ns;
 
     struct workers *purgers; /* [its chore] they start with the first deletion */
     struct purge *purges;    /* [lock] queued or running */
@@ -251,6 +259,7 @@ struct family {
     struct relative *at; /* the database first */
     size_t n;
     char digest[2 * HASH_BYTES + 1]; /* of the locks' counters */
+    char ends[2 * HASH_BYTES + 1];   /* of the ends of the logs, which both sites share */
 };
 
 /* Like fleet_hold(), but lets an opening finish first. */
@@ -372,6 +381,23 @@ void alarms_save(struct catalog *c);
 void losses_search(struct catalog *c);
 void losses_save(struct catalog *c);
 
+/* --- awake.c and copy_prune.c: for a standby ---------------------------------------- */
+
+/* *out is NULL if the object is missing or damaged. */
+t4_status awake_read(struct object_store *catalog, json_t **out, struct error *error);
+t4_status awake_write(struct object_store *catalog, const json_t *list,
+                      struct error *error);
+void awake_note_closing(struct catalog *c, const char *name); /* [lock] */
+/* These are chores. */
+void awake_publish(struct catalog *c);
+void copies_prune(struct catalog *c);
+
+static inline uint64_t
+prune_every_ns(uint64_t keep_ns)
+{
+    return keep_ns > 0 && keep_ns < 4 * HOUR ? keep_ns / 4 : HOUR;
+}
+
 /* --- chores.c ----------------------------------------------------------------------- */
 
 /* [lock] Starts those that are due. */
@@ -381,5 +407,8 @@ typedef bool listed_test(struct catalog *c, struct listed *l, void *arg);
 void chores_for_each(struct catalog *c, const char *what, listed_test *test, void *arg,
                      t4_status (*step)(struct work *w, const char *name));
 t4_status chores_wake(struct work *w, const char *name);
+/* ages_measure() in the catalog's store. */
+struct age;
+void chores_measure(struct catalog *c, const char *key, struct age *things, size_t n);
 
 #endif

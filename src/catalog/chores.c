@@ -103,7 +103,7 @@ add_unit(struct work *w, const char *name)
 static void
 finish_creations(struct catalog *c)
 {
-    if (!service_is_ready(c->service))
+    if (c->is_standby || !service_is_ready(c->service))
         return;
     chores_for_each(c, "cannot record the unit of a database's retention", lacks_unit,
                     NULL, add_unit);
@@ -193,16 +193,15 @@ note_due(void *expiry, struct t4_slice key, struct record *r, const struct error
     return true;
 }
 
-static void
-measure_drops(struct expiry *e)
+void
+chores_measure(struct catalog *c, const char *key, struct age *things, size_t n)
 {
-    const struct node_options *o = node_options_of(service_node(e->catalog->service));
+    const struct node_options *o = node_options_of(service_node(c->service));
     struct objectlog *log = objectlog_new(&(struct objectlog_options){
         .env = o->env, .store = o->store, .timeout_ns = o->lead.timeout_ns});
     struct error error = {0};
 
-    if (ages_measure(log, AGES_OF_DROPS, e->ages, e->n_ages, &error) != T4_OK &&
-        !e->catalog->is_stopping)
+    if (ages_measure(log, key, things, n, &error) != T4_OK && !c->is_stopping)
         LOG_WARN("cannot record the ages of dropped databases; they may stay longer",
                  "reason", error.message, NULL);
     objectlog_close(log);
@@ -214,12 +213,14 @@ purge(struct catalog *c)
     struct expiry e = {.catalog = c};
     struct error error = {0};
 
+    if (c->is_standby || (leads(c) && c->set->standby.source != NULL))
+        copies_prune(c);
     if (!leads(c))
         return;
     if (keys_scan(c, DROPPED_PREFIX, slice_str(""), note_due, &e, NULL, &error) ==
             T4_OK &&
         e.n_ages > 0)
-        measure_drops(&e);
+        chores_measure(c, AGES_OF_DROPS, e.ages, e.n_ages);
     keys_scan(c, DETACHED_PREFIX, slice_str(""), note_due, &e, NULL, &error);
     keys_scan(c, DELETED_PREFIX, slice_str(""), note_due, &e, NULL, &error);
     for (struct due *d = e.due; d < e.due + e.n; d++) {
@@ -385,6 +386,8 @@ update_records(struct catalog *c)
     home_watch(c);
     chores_for_each(c, "cannot record the size of a database", has_new_size, NULL,
                     save_size);
+    if (c->is_standby)
+        return;
     alarms_save(c);
     losses_save(c);
 }
@@ -392,6 +395,8 @@ update_records(struct catalog *c)
 static void
 watch_tenants(struct catalog *c)
 {
+    if (c->is_standby)
+        return;
     alarms_watch(c);
     losses_search(c);
 }
@@ -447,8 +452,8 @@ tidy_disk(struct catalog *c)
 /* --- the schedule ------------------------------------------------------------------- */
 
 static void (*const rounds[N_CHORES])(struct catalog *c) = {
-    purge,      look_at_sleepers, finish_creations, show_life,
-    keep_awake, update_records,   watch_tenants,    tidy_disk};
+    purge,          look_at_sleepers, finish_creations, show_life,    keep_awake,
+    update_records, watch_tenants,    tidy_disk,        awake_publish};
 
 static uint64_t
 pause_of(const struct catalog *c, void (*round)(struct catalog *c))

@@ -104,6 +104,18 @@ check_owner(struct work *w, struct family *f, bool force)
     return status;
 }
 
+/* A backup or a switchover must not wait for such a database until it is deleted. */
+static bool
+has_lost_data(const struct record *r, const struct family *f)
+{
+    bool has = json_object_get(r->json, "lost") != NULL;
+
+    for (size_t i = 0; i < f->n && !has; i++)
+        has =
+            objectlog_refresh_manifest(f->at[i].log, &(struct error){0}) == T4_E_CORRUPT;
+    return has;
+}
+
 t4_status
 drop_record(struct work *w, const struct record *old, struct record *heir,
             int64_t unchanged_since)
@@ -131,9 +143,11 @@ drop_record(struct work *w, const struct record *old, struct record *heir,
     if (status == T4_OK) {
         int64_t retention_ms = (int64_t)(c->set->fleet.drop_retention_ns / MILLISECOND);
 
+        is_forced |= force && has_lost_data(old, &family);
         record_copy(&next, old);
         member_set_text(next.json, "state", "dropped");
         member_set_text(next.json, "locks", family.digest);
+        member_set_text(next.json, "ends", family.ends);
         member_set(next.json, "forced", is_forced ? json_true() : NULL);
         member_set(next.json, "retention_ms", json_integer(retention_ms));
         member_set_int(next.json, "delete_after",
@@ -267,7 +281,7 @@ drop_undo(struct work *w)
 {
     static const char *const of_drop[] = {"delete_after", "retention_ms", "locks",
                                           "forced",       "problem",      "deleting",
-                                          "counter"};
+                                          "counter",      "ends"};
     const char *name =
         w->in.named->new_name[0] != '\0' ? w->in.named->new_name : w->in.named->name;
     struct record old = {0}, next = {0};
@@ -285,7 +299,8 @@ drop_undo(struct work *w)
         member_set(next.json, "undropped", json_true());
         member_set(next.json, "arrived", json_true());
         member_set_text(next.json, "name", name);
-        if (strcmp(name, old.name) != 0) /* its prefix keeps the old name */
+        /* Its prefix keeps the old name. */
+        if (strcmp(name, old.name) != 0 && !place_is_chosen(&old))
             place_set_url(w->catalog, &next, url);
         mem_free(url);
         status = record_check(&next, w->catalog->set, &w->error);
@@ -350,6 +365,16 @@ keep(struct work *w, const struct record *r)
     return status;
 }
 
+/* A change of sites rewrites all locks. */
+static bool
+has_only_changed_sites(const struct record *r, const struct family *f)
+{
+    const struct lock_object *lock = objectlog_lock(f->at[0].log);
+
+    return strcmp(lock->address, SWITCH_ADDRESS) == 0 &&
+           strcmp(f->ends, member_text(r->json, "ends")) == 0;
+}
+
 /*
  * OK: nobody has used it since the drop.  PRECONDITION: somebody may have.  A deletion that
  * has begun is given up only if the lock has changed: then a slow server cannot mark it later.
@@ -362,12 +387,16 @@ check_unused(struct work *w, const struct record *r, struct family *f)
 
     if (is_marked(f))
         return T4_OK;
+    if (lock->move ==
+        MOVE_STANDBY) /* the other site had begun, so no switch has opened it */
+        return member_bool(r->json, "deleting") ? T4_OK : T4_E_PRECONDITION;
     if (member_bool(r->json, "deleting"))
         return lock->counter == (uint64_t)member_int(r->json, "counter") ||
                        (!lock->released && strcmp(lock->address, LOCK_ADDRESS) == 0)
                    ? T4_OK
                    : T4_E_PRECONDITION;
-    if (strcmp(f->digest, member_text(r->json, "locks")) != 0 ||
+    if ((strcmp(f->digest, member_text(r->json, "locks")) != 0 &&
+         !has_only_changed_sites(r, f)) ||
         (!member_bool(r->json, "forced") && family_check_idle(f, &w->error) != T4_OK))
         return T4_E_PRECONDITION;
     /* A forced attach cannot touch a lock that is not released. */
@@ -381,6 +410,7 @@ check_unused(struct work *w, const struct record *r, struct family *f)
 static t4_status
 bury(struct work *w, const struct record *r, const struct family *f)
 {
+    static const char *const for_standby[] = {"url", "path", "seal_key", "lineage"};
     struct record last = {.json = json_object()};
     int64_t revision = strtoll(member_text(r->json, "first_revision"), NULL, 16);
     t4_status status;
@@ -389,6 +419,8 @@ bury(struct work *w, const struct record *r, const struct family *f)
     member_set_text(last.json, "name", r->name);
     member_set_id(last.json, "id", r->tenant.id);
     member_set_text(last.json, "state", "deleted");
+    for (size_t i = 0; i < sizeof for_standby / sizeof *for_standby; i++)
+        member_set_text(last.json, for_standby[i], member_text(r->json, for_standby[i]));
     for (size_t i = 0; i < f->n; i++) /* for the next database of that name (I10) */
         if (objectlog_lock(f->at[i].log)->released_revision > revision)
             revision = objectlog_lock(f->at[i].log)->released_revision;

@@ -97,20 +97,40 @@ visit(struct family *f, size_t i, bool holds, struct error *error)
     return status;
 }
 
-static void
-take_digest(struct family *f)
+static uint64_t
+counter_of(const struct lock_object *lock)
 {
-    struct buffer counters = {0};
+    return lock->counter;
+}
+
+/* A promotion's jump is not a use. */
+static uint64_t
+last_entry_of(const struct lock_object *lock)
+{
+    return lock->released_index - (lock->released_index == lock->promoted_index);
+}
+
+static void
+digest_locks(const struct family *f, uint64_t (*part)(const struct lock_object *),
+             char *out)
+{
+    struct buffer numbers = {0};
     uint8_t hash[SHA256_BYTES];
 
     for (const struct relative *r = f->at; r < f->at + f->n; r++) {
-        buffer_append_u64(&counters, object_folder(r->store).id);
-        buffer_append_u64(&counters, objectlog_lock(r->log)->counter);
+        buffer_append_u64(&numbers, object_folder(r->store).id);
+        buffer_append_u64(&numbers, part(objectlog_lock(r->log)));
     }
-    sha256(buffer_slice(&counters), hash);
-    for (size_t i = 0; i < sizeof hash; i++)
-        snprintf(f->digest + 2 * i, 3, "%02x", hash[i]);
-    buffer_free(&counters);
+    sha256(buffer_slice(&numbers), hash);
+    sha256_hex(hash, out);
+    buffer_free(&numbers);
+}
+
+static void
+take_digest(struct family *f)
+{
+    digest_locks(f, counter_of, f->digest);
+    digest_locks(f, last_entry_of, f->ends);
 }
 
 t4_status
@@ -215,6 +235,9 @@ family_touch(struct family *f, struct error *error)
 {
     struct lock_object same = *objectlog_lock(f->at[0].log);
 
+    if (strcmp(same.address, SWITCH_ADDRESS) ==
+        0) /* or a deletion would ignore its counter */
+        snprintf(same.address, sizeof same.address, LOCK_ADDRESS);
     return same.counter > 0 && is_idle(&f->at[0])
                ? objectlog_write_lock(f->at[0].log, &same, error)
                : T4_OK;

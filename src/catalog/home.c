@@ -16,12 +16,10 @@
 static uint64_t
 present_home(const struct catalog *c)
 {
-    const char *url = fleet_store_url(c->fleet), *scheme = strstr(url, "://");
+    const char *url = fleet_store_url(c->fleet), *scheme = object_url_inner(url);
     struct t4_slice path = place_path(url);
     uint8_t hash[SHA256_BYTES];
 
-    while (scheme > url && scheme[-1] != '+')
-        scheme--;
     sha256(slice_of(scheme, (size_t)((const char *)path.data - scheme) + path.len), hash);
     return get_u64be(hash) | 1;
 }

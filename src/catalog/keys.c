@@ -59,7 +59,7 @@ keys_catch_up(struct catalog *c, struct error *error)
 {
     struct service_request r = {.op = SERVICE_MEMBER_LIST, .linearizable = true};
 
-    return ask(c, &r, NULL, error);
+    return c->is_standby ? T4_OK : ask(c, &r, NULL, error);
 }
 
 static struct t4_slice

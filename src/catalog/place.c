@@ -43,31 +43,6 @@ catalog_url_below(const char *fleet_url, const char *path)
     return (char *)url.data;
 }
 
-char *
-catalog_url_of(const char *fleet, const struct record *r)
-{
-    bool adds_seal = member_text(r->json, "seal_key")[0] != '\0' &&
-                     !object_url_names(fleet, "seal", 4);
-    struct t4_slice base = without_query(fleet);
-    struct buffer url = {0};
-
-    if (json_object_get(r->json, "url") != NULL)
-        return mem_strdup(member_text(r->json, "url"));
-    buffer_printf(&url, "%s%.*s/", adds_seal ? SEAL : "", SLICE_ARGS(base));
-    if (json_object_get(r->json, "path") != NULL)
-        buffer_append_slice(&url, slice_str(member_text(r->json, "path")));
-    else
-        buffer_printf(&url, "db/%s.%016" PRIx64, r->name, r->tenant.id);
-    buffer_append_u8(&url, 0);
-    return (char *)url.data;
-}
-
-char *
-place_url(const struct catalog *c, const struct record *r)
-{
-    return catalog_url_of(fleet_store_url(c->fleet), r);
-}
-
 struct t4_slice
 place_path(const char *url)
 {
@@ -125,6 +100,40 @@ bucket_of(const char *fleet_url)
     else if (object_url_names(text, "azure", 5) && text[n] == '/')
         n += 1 + strcspn(text + n + 1, "/?"); /* the container */
     return slice_of(text, n);
+}
+
+/* A record's own URL holds only in its bucket.  A standby keeps that database below its prefix. */
+static bool
+has_url_here(const char *fleet, const struct record *r)
+{
+    return is_below(slice_str(object_url_inner(member_text(r->json, "url"))),
+                    bucket_of(object_url_inner(fleet)));
+}
+
+char *
+catalog_url_of(const char *fleet, const struct record *r)
+{
+    bool adds_seal = member_text(r->json, "seal_key")[0] != '\0' &&
+                     !object_url_names(fleet, "seal", 4);
+    struct t4_slice base = without_query(fleet);
+    struct buffer url = {0};
+
+    if (has_url_here(fleet, r))
+        return mem_strdup(member_text(r->json, "url"));
+    buffer_printf(&url, "%s%.*s/", adds_seal ? SEAL : "", SLICE_ARGS(base));
+    if (json_object_get(r->json, "path") != NULL)
+        buffer_append_slice(&url, slice_str(member_text(r->json, "path")));
+    else
+        buffer_printf(&url, "db/%s.%016" PRIx64,
+                      place_is_chosen(r) ? "attached" : r->name, r->tenant.id);
+    buffer_append_u8(&url, 0);
+    return (char *)url.data;
+}
+
+char *
+place_url(const struct catalog *c, const struct record *r)
+{
+    return catalog_url_of(fleet_store_url(c->fleet), r);
 }
 
 static bool
@@ -328,7 +337,7 @@ catalog_locate(const struct settings *set, const char *fleet_url, struct t4_slic
         out->is_unlisted = r.state == RECORD_DROPPED || r.state == RECORD_DETACHED;
         out->is_detached = r.state == RECORD_DETACHED;
         out->is_deleted = r.state == RECORD_DELETED;
-        out->is_outside = json_object_get(r.json, "url") != NULL;
+        out->is_outside = has_url_here(fleet_url, &r);
         snprintf(out->name, sizeof out->name, "%s", r.name);
         snprintf(out->url, sizeof out->url, "%s", url);
         snprintf(out->seal_key, sizeof out->seal_key, "%s",

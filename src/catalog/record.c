@@ -73,6 +73,7 @@ static const struct member {
     {"delete_after", NUMBER, false, NULL},
     {"retention_ms", NUMBER, false, NULL},
     {"locks", LINE, false, NULL},
+    {"ends", LINE, false, NULL},
     {"forced", FLAG, false, NULL},
     {"deleting", FLAG, false, NULL},
     {"counter", NUMBER, false, NULL},

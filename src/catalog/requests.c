@@ -207,6 +207,7 @@ closing(void *catalog, const char *name, struct service *service)
     struct listed *l;
 
     mutex_lock(&c->lock);
+    awake_note_closing(c, name);
     if ((l = follow_find(c, name)) != NULL) {
         l->has_new_size |= size != l->size_bytes;
         l->size_bytes = size;
@@ -237,6 +238,7 @@ catalog_open(const struct catalog_options *o)
     c->changers = workers_new("t4-db-change", CHANGERS);
     c->chore_workers = workers_new("t4-db-chore", N_CHORES);
     c->must_prune = true;
+    c->is_standby = node_options_of(service_node(c->service))->standby != NULL;
     mutex_init(&c->lock);
     condition_init(&c->changed);
     c->for_service = (struct service_catalog){submit, c};
@@ -297,6 +299,8 @@ catalog_close(struct catalog *c)
     for (size_t i = 0; i < c->n_listed; i++)
         follow_free(c->listed[i]);
     mem_free(c->listed);
+    json_decref(c->awake);
+    json_decref(c->stored_awake);
     condition_destroy(&c->changed);
     mutex_destroy(&c->lock);
     mem_free(c);

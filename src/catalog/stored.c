@@ -10,6 +10,8 @@
 #include "catalog/catalog_int.h"
 #include "data/history/history.h"
 #include "format/entry.h"
+#include "format/servers.h"
+#include "plugin/object/guest.h"
 
 #define UNKNOWN_JUMPS 128 /* that a lost database may have made; voters make 64 at once */
 /* If nothing else is left of it, the clock has still counted faster than its revisions. */
@@ -162,6 +164,112 @@ stored_check_place(const char *fleet_url, const struct record *r, struct error *
     buffer_free(&ours);
     mem_free(url);
     return status;
+}
+
+/* --- the databases of either site --------------------------------------------------- */
+
+bool
+stored_is_at_both_sites(const struct record *r)
+{
+    return r->state == RECORD_READY ||
+           (r->state == RECORD_DROPPED && !member_bool(r->json, "deleting") &&
+            !member_bool(r->json, "forced"));
+}
+
+/* Free it. */
+static char *
+url_above(const char *url)
+{
+    char *above = mem_strdup(url);
+
+    above[strcspn(above, "?")] = '\0';
+    *strrchr(above, '/') = '\0';
+    return above;
+}
+
+t4_status
+stored_open_beside(const struct settings *set, struct object_store *catalog,
+                   const struct record *r, struct object_store **out, struct error *error)
+{
+    char *fleet = url_above(object_url(catalog)), *url = catalog_url_of(fleet, r);
+    t4_status status = stored_check_place(fleet, r, error);
+
+    *out = NULL;
+    if (status == T4_OK)
+        status = fleet_open_store_beside(catalog, set, url,
+                                         member_text(r->json, "seal_key"), out, error);
+    mem_free(fleet);
+    mem_free(url);
+    return status;
+}
+
+t4_status
+stored_create_beside(const struct settings *set, struct object_store *catalog,
+                     const struct record *r, struct object_store **out,
+                     struct error *error)
+{
+    t4_status status = stored_open_beside(set, catalog, r, out, error);
+    const char *path = member_text(r->json, "path");
+    char *fleet, *url;
+
+    if (status == T4_OK || !object_lacks_folder(error))
+        return status;
+    fleet = url_above(object_url(catalog));
+    url = catalog_url_below(fleet, path[0] != '\0' ? path : "db/");
+    for (char *end = url + strlen(fleet); (end = strchr(end + 1, '/')) != NULL;
+         *end = '/') {
+        *end = '\0';
+        fleet_open_store_beside(catalog, set, url, NULL, out, error);
+        object_close(*out);
+    }
+    mem_free(fleet);
+    mem_free(url);
+    return stored_open_beside(set, catalog, r, out, error);
+}
+
+static t4_status
+compare_claim(const struct settings *set, struct object_store *catalog,
+              struct object_store *database, bool creates, struct error *error)
+{
+    struct objectlog_options options = reading(set, database);
+    struct objectlog *log = objectlog_new(&options);
+    char *fleet = url_above(object_url(catalog));
+    struct buffer text = {0};
+    t4_status status = objectlog_fetch(log, FLEET_KEY, OBJECT_TEXT_MAX, &text, error);
+
+    buffer_append_u8(&text, 0);
+    if (status == T4_E_NOTFOUND)
+        status = creates ? objectlog_create(log, FLEET_KEY,
+                                            catalog_claim(fleet, database), error)
+                         : T4_OK;
+    else if (status == T4_OK &&
+             !slice_equal(slice_str(object_url_inner((const char *)text.data)),
+                          catalog_claim(object_url_inner(fleet), database))) {
+        error_set(error, T4_E_PRECONDITION, "%s does not belong to the fleet %s",
+                  object_url(database), fleet);
+        status = error_hint(
+            error, creates ? "the copy needs that place; give the standby a bucket of "
+                             "its own, and remove what was detached there"
+                           : "run t4 database detach, or attach it again");
+    }
+    buffer_free(&text);
+    mem_free(fleet);
+    objectlog_close(log);
+    return status;
+}
+
+t4_status
+stored_check_claim(const struct settings *set, struct object_store *catalog,
+                   struct object_store *database, struct error *error)
+{
+    return compare_claim(set, catalog, database, false, error);
+}
+
+t4_status
+stored_claim(const struct settings *set, struct object_store *catalog,
+             struct object_store *database, struct error *error)
+{
+    return compare_claim(set, catalog, database, true, error);
 }
 
 /* --- revisions ---------------------------------------------------------------------- */

@@ -41,6 +41,23 @@ const struct record *stored_records_find(const struct stored_records *s, uint64_
 t4_status stored_check_place(const char *fleet_url, const struct record *r,
                              struct error *error);
 
+/* A standby has its data.  That excludes one that was dropped because of damage. */
+bool stored_is_at_both_sites(const struct record *r);
+/* Opens a database of the fleet whose catalog has the store `catalog`. */
+t4_status stored_open_beside(const struct settings *set, struct object_store *catalog,
+                             const struct record *r, struct object_store **out,
+                             struct error *error);
+/* The same, and on a file system it creates the folders above it. */
+t4_status stored_create_beside(const struct settings *set, struct object_store *catalog,
+                               const struct record *r, struct object_store **out,
+                               struct error *error);
+/* PRECONDITION: the database has left that fleet.  A lost claim does not say so. */
+t4_status stored_check_claim(const struct settings *set, struct object_store *catalog,
+                             struct object_store *database, struct error *error);
+/* Claims the place of a copy for that fleet. */
+t4_status stored_claim(const struct settings *set, struct object_store *catalog,
+                       struct object_store *database, struct error *error);
+
 /* Raises *revision to what is known of a database and its branches.  `store` may be NULL. */
 t4_status stored_note_revision(const struct settings *set, const struct record *r,
                                struct object_store *store, int64_t *revision,

@@ -9,12 +9,15 @@
 #include <sys/stat.h>
 
 #include "base/env/when.h"
+#include "base/memory.h"
 #include "base/report.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
+#include "server/fleet_start.h"
 #include "server/progress.h"
 #include "server/role.h"
 #include "server/run.h"
+#include "server/site_tenants.h"
 #include "standby/standby.h"
 
 struct standby_flags {
@@ -69,6 +72,22 @@ need_pair(struct site_job *j)
     return error_hint(&j->error, "use the --object-store of the standby's servers");
 }
 
+/* Messages name a fleet by its catalog, which must never change its role alone. */
+static t4_status
+enter_if_fleet(struct site_job *j)
+{
+    const char *last = strrchr(object_url(j->sites.own), '/') + 1;
+
+    if (strncmp(last, FLEET_CATALOG, strlen(FLEET_CATALOG)) == 0 &&
+        strcspn(last, "?") == strlen(FLEET_CATALOG))
+        j->sites.each_tenant = site_each_tenant; /* it finds none in a single database */
+    if (!fleet_has_prefix(j->sites.own))
+        return T4_OK;
+    role_close_sites(&j->sites);
+    run_options_enter_fleet(&j->options);
+    return role_open_sites(&j->options, &j->sites, &j->error);
+}
+
 static int
 with_site(struct invocation *v, t4_status (*work)(struct site_job *j))
 {
@@ -82,10 +101,10 @@ with_site(struct invocation *v, t4_status (*work)(struct site_job *j))
         failure = EXIT_FAILED;
         umask(077);
         status = role_open_sites(&j.options, &j.sites, &j.error);
-        j.sites.waiting = show_site_wait;
     }
     if (status == T4_OK)
-        status = given_store_refuse_fleet(j.sites.own, &j.error);
+        status = enter_if_fleet(&j);
+    j.sites.waiting = show_site_wait;
     if (status == T4_OK)
         status = read_role(&j, j.sites.own, &j.site);
     if (status == T4_OK)
@@ -332,10 +351,18 @@ prepare_new_standby(struct site_job *j, const char *primary)
 {
     const struct object_options options = backends_object_options(&j->options.backends);
     struct object_store *store;
-    struct site_object site;
+    struct site_object site, given = {0};
     struct objectlog *root;
     t4_status status = object_open(j->flags->to, &options, &store, &j->error);
 
+    site_set_other(&given, j->flags->to);
+    if (status == T4_OK && j->options.set.fleet.enabled) {
+        char *url = catalog_url_below(j->flags->to, FLEET_CATALOG);
+
+        object_close(store);
+        status = object_open(url, &options, &store, &j->error);
+        mem_free(url);
+    }
     if (status != T4_OK)
         return status;
     root = sites_handle(&j->sites, store);
@@ -347,7 +374,7 @@ prepare_new_standby(struct site_job *j, const char *primary)
     if (status == T4_OK)
         printf("start this site's servers with empty data directories, and with\n"
                "  --object-store=%s --standby-of=%s\n",
-               object_url(store), site.other);
+               given.other, site.other);
     objectlog_close(root);
     object_close(store);
     return status;
@@ -426,7 +453,8 @@ run_rejoin(struct invocation *v)
     SHOWN_SETTING("standby-of", "URL",                                                   \
                   "the primary's store; by default, the one that this store names"),     \
         SHOWN_SETTING("standby-plugin-option", "PLUGIN.NAME=VALUE",                      \
-                      "a plugin setting for the primary's store")
+                      "a plugin setting for the primary's store"),                       \
+        SHOWN_SETTING("database-key-dir", "DIR", "the seal keys of a fleet's databases")
 #define OF_A_SITE                                                                        \
     .flags_bytes = sizeof(struct standby_flags), .takes = TAKES_SETTINGS,                \
     .settings = "standby-of standby-plugin-option"

@@ -81,6 +81,8 @@ apply(const struct tenant *t, struct node_options *o)
 static t4_status
 refuse_missing_data(struct fleet_database *d, const char *name, struct error *error)
 {
+    if (d->instance->options.standby != NULL)
+        return error_set(error, T4_E_UNAVAILABLE, "this standby has not copied it yet");
     sleepers_suspect(d->fleet->sleepers, name, NULL);
     error_set(error, T4_E_CORRUPT, "its data is missing from the object store");
     return error_hint(error,
@@ -165,8 +167,9 @@ tenant_check_store(struct fleet_database *d, struct error *error)
         !leadership_store_answers(i->store))
         return T4_OK; /* it copies a peer's data */
     if (status != T4_OK)
-        status = object_head(i->store, slice_str(CLUSTER_KEY), i->options.lead.timeout_ns,
-                             &info, error);
+        status = object_head(
+            i->store, slice_str(i->options.standby != NULL ? MANIFEST_KEY : CLUSTER_KEY),
+            i->options.lead.timeout_ns, &info, error);
     return status == T4_E_NOTFOUND ? refuse_missing_data(d, d->name, error) : status;
 }
 

@@ -47,7 +47,7 @@ struct run_options {
     size_t n_warnings;
     bool branch_is_empty; /* T4_BRANCH is set to nothing, and no branch is selected */
     char *changed; /* the settings that differ from the default, "--flag=value ..." */
-    char *texts[3 * SETTING_LIST_MAX + 10]; /* owned strings that settings point into */
+    char *texts[3 * SETTING_LIST_MAX + 11]; /* owned strings that settings point into */
     size_t n_texts;
     char *followed[2]; /* the URLs of run_options_follow_store() */
 };
@@ -77,6 +77,8 @@ t4_status run_options_make(const struct given_settings *given, char *const *envi
 /* Replaces the URL of a store that was re-seeded elsewhere. */
 void run_options_follow_store(struct run_options *o);
 void run_options_free(struct run_options *o);
+/* Points the store and the other site at the catalogs of those two fleets. */
+void run_options_enter_fleet(struct run_options *o);
 /* The client commands read these, often from the same environment as the server. */
 bool run_options_is_client_variable(const char *name);
 

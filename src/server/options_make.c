@@ -434,6 +434,21 @@ make_standby(struct options_reader *r)
     return make_other_site(r);
 }
 
+void
+run_options_enter_fleet(struct run_options *o)
+{
+    const char *other = o->set.standby.source, *end = "/" FLEET_CATALOG;
+    size_t n = other != NULL ? strcspn(other, "?") : 0;
+
+    o->set.fleet.enabled = true;
+    o->backends.place.object_store =
+        options_keep(o, catalog_url_below(o->set.place.object_store, FLEET_CATALOG));
+    /* Messages name the other site by its catalog, so that URL works too. */
+    if (n > 0 &&
+        (n < strlen(end) || strncmp(other + n - strlen(end), end, strlen(end)) != 0))
+        o->set.standby.source = options_keep(o, catalog_url_below(other, FLEET_CATALOG));
+}
+
 /* The server's own database is then the catalog, below the directory and the store. */
 static t4_status
 make_fleet(struct options_reader *r)
@@ -457,8 +472,7 @@ make_fleet(struct options_reader *r)
                                   "is for a single database, not for --fleet");
     o->backends.is_fleet = true;
     o->own_dir = options_keep(o, env_path(o->set.place.data_dir, FLEET_CATALOG));
-    o->backends.place.object_store =
-        options_keep(o, catalog_url_below(url, FLEET_CATALOG));
+    run_options_enter_fleet(o);
     return T4_OK;
 }
 

@@ -16,6 +16,7 @@
 #include "base/units.h"
 #include "log/leadership/leadership.h"
 #include "reseed/reseed.h"
+#include "server/site_tenants.h"
 
 #define HURRIED_LOOK_NS (200 * MILLISECOND) /* during a switchover */
 #define GLANCE_NS (2 * SECOND)              /* how long a silent store delays a restart */
@@ -81,6 +82,8 @@ role_open_sites(const struct run_options *o, struct sites *out, struct error *er
 
     *out = (struct sites){.env = options.env,
                           .own_url = o->backends.place.object_store,
+                          .each_tenant = o->set.fleet.enabled ? site_each_tenant : NULL,
+                          .set = &o->set,
                           .timeout_ns = o->set.lead.timeout_ns};
     status = object_open(out->own_url, &options, &out->own, error);
     if (status == T4_OK && object_folder(out->own).id != 0)

@@ -1113,6 +1113,9 @@ start_serving(struct server *s, struct error *error)
     run_options_follow_store(&s->options);
     if (st == T4_OK && o->set.standby.source != NULL) /* before the role is saved there */
         st = owner_check(o->set.place.data_dir, error);
+    if (st == T4_OK &&
+        o->set.standby.source != NULL) /* and before it is saved below that */
+        st = fleet_check_prefix(o, wants_majority(s), error);
     if (st == T4_OK) {
         st = role_settle(s->role, &s->site, error);
         s->has_failed_for_good = s->site.role == SITE_FENCED;
@@ -1180,6 +1183,8 @@ start_serving(struct server *s, struct error *error)
         return st == T4_E_BUSY ? T4_OK : st;
     shortage_begin_serving();
     fleet_start(s->fleet);
+    if (s->standby != NULL)
+        standby_set_catalog(s->standby, s->catalog);
     addresses_start(s->addresses);
     st = listen_begin(s->listen, LISTEN_FOR_CLIENTS, error);
     if (st == T4_OK)

@@ -5,6 +5,7 @@
  */
 #include <stdio.h>
 
+#include "catalog/copies.h"
 #include "log/objectlog/site.h"
 #include "standby/standby_int.h"
 
@@ -37,26 +38,31 @@ void
 standby_drop_follower(struct standby *s)
 {
     follower_free(exchange_follower(s, NULL));
+    tenant_copies_free(s->tenants);
+    s->tenants = NULL;
 }
 
 static t4_status
 make_follower(struct standby *s, struct error *error)
 {
     const struct standby_options *o = &s->options;
+    struct follower_options options;
     t4_status status = T4_OK;
 
     if (s->source == NULL)
         status = o->open_source(o->arg, o->source_url, &s->source, error);
+    options = (struct follower_options){.env = o->env,
+                                        .source = s->source,
+                                        .target = o->store,
+                                        .site = s->site,
+                                        .timeout_ns = o->set->lead.timeout_ns,
+                                        .keep_ns = o->set->standby.keep_ns,
+                                        .wake = wake,
+                                        .arg = s};
     if (status == T4_OK && s->follower == NULL)
-        exchange_follower(s, follower_new(&(struct follower_options){
-                                 .env = o->env,
-                                 .source = s->source,
-                                 .target = o->store,
-                                 .site = s->site,
-                                 .timeout_ns = o->set->lead.timeout_ns,
-                                 .keep_ns = o->set->standby.keep_ns,
-                                 .wake = wake,
-                                 .arg = s}));
+        exchange_follower(s, follower_new(&options));
+    if (status == T4_OK && s->tenants == NULL && s->catalog != NULL)
+        s->tenants = tenant_copies_new(s->catalog, &options);
     return status;
 }
 
@@ -99,7 +105,8 @@ remedy_for(const struct error *e)
 static void
 note_result(struct standby *s, const struct error *e)
 {
-    const char *remedy = remedy_for(e);
+    const struct error *shown = e->status == T4_OK ? &s->tenant_failure : e;
+    const char *remedy = remedy_for(shown);
 
     if (e->status == T4_OK && s->n_failures >= 2)
         LOG_INFO("copying from the primary again", NULL);
@@ -112,11 +119,11 @@ note_result(struct standby *s, const struct error *e)
     else if (s->cut_off_ns == 0)
         s->cut_off_ns = env_now_ns(s->options.env);
     mutex_lock(&s->lock);
-    if (s->n_failures == 0)
+    if (shown->status == T4_OK)
         s->report.problem[0] = '\0';
-    else if (s->n_failures >= 2)
+    else if (s->n_failures != 1)
         snprintf(s->report.problem, sizeof s->report.problem, "%.340s%s%.160s",
-                 e->message, remedy[0] != '\0' ? "; " : "", remedy);
+                 shown->message, remedy[0] != '\0' ? "; " : "", remedy);
     mutex_unlock(&s->lock);
 }
 
@@ -128,6 +135,23 @@ prune_if_due(struct standby *s)
 
     if (now >= s->prune_ns && follower_prune(s->follower))
         s->prune_ns = now + (every_ns > 0 && every_ns < PRUNE_NS ? every_ns : PRUNE_NS);
+}
+
+/* One database's failure must not slow down the rounds of the others. */
+static void
+copy_tenants(struct standby *s, bool is_switching, struct follower_progress *p)
+{
+    struct error why = {0};
+
+    if (s->tenants == NULL)
+        p->fresh_ns = 0;
+    else
+        why.status = tenant_copies_round(s->tenants, is_switching, p, &why);
+    if (why.status != T4_OK && why.status != T4_E_CANCELLED &&
+        s->tenant_failure.status == T4_OK)
+        LOG_WARN("cannot copy all databases of the fleet; retrying", "reason",
+                 why.message, "hint", remedy_for(&why), NULL);
+    s->tenant_failure = why;
 }
 
 static t4_status
@@ -145,6 +169,8 @@ run_round(struct standby *s, bool is_switching, struct error *error)
         error_set(error, T4_E_INVALID, "%s is no longer the primary's store", s->primary);
         return error_hint(error, "restart with --standby-of=%s", p.lock.moved);
     }
+    if (s->options.set->fleet.enabled)
+        copy_tenants(s, is_switching, &p);
     note_progress(s, &p);
     if (status == T4_OK && !is_switching)
         prune_if_due(s);

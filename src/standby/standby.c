@@ -55,6 +55,13 @@ standby_start(const struct standby_options *options)
     return s;
 }
 
+void
+standby_set_catalog(struct standby *s, struct catalog *c)
+{
+    s->catalog = c;
+    lazy_wake(&s->copier);
+}
+
 struct node_standby *
 standby_for_nodes(struct standby *s)
 {

@@ -28,6 +28,9 @@ struct standby *standby_start(const struct standby_options *options);
 void standby_stop(struct standby *s);
 void standby_free(struct standby *s);
 
+/* A fleet's databases are copied once its catalog runs.  Stop the standby before that catalog. */
+struct catalog;
+void standby_set_catalog(struct standby *s, struct catalog *c);
 /* For node_options.standby. */
 struct node_standby *standby_for_nodes(struct standby *s);
 /* Waits briefly.  BUSY: the store has no database yet or does not answer, and *error says why. */

@@ -21,6 +21,7 @@ struct standby {
     _Atomic uint64_t
         cut_off_ns; /* since when requests of the copier fail; 0: they do not */
     struct objectlog *site;
+    struct catalog *_Atomic catalog;
     struct lazy_thread elector, copier;
 
     /* [elector] */
@@ -31,6 +32,8 @@ struct standby {
     struct object_store *source;
     uint64_t prune_ns;
     unsigned n_failures;
+    struct tenant_copies *tenants;
+    struct error tenant_failure;
 
     struct mutex lock; /* only those of follower_cancel() follow it */
     struct condition changed;

@@ -274,7 +274,7 @@ pass_run(const struct pass *p, struct error *error)
     struct pass shared = *p;
     t4_status status = visit_family(&shared, s->own, s->other, error);
 
-    return status == T4_OK && s->each_tenant != NULL && !p->skips_tenants
+    return status == T4_OK && s->each_tenant != NULL
                ? s->each_tenant(s, p->side, visit_family, &shared, error)
                : status;
 }

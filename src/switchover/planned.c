@@ -129,7 +129,7 @@ ask_standby(struct switchover *w, struct error *error)
                                                .hold = &w->to,
                                                .side = SIDE_OTHER,
                                                .visit = await_recent_copy,
-                                               .skips_tenants = true,
+
                                                .deadline_ns = deadline_of(w)},
                                 error);
 

@@ -29,6 +29,7 @@ struct sites {
      */
     t4_status (*each_tenant)(const struct sites *s, enum site_side side, family_fn *fn,
                              void *fn_arg, struct error *error);
+    const struct settings *set; /* for each_tenant */
     /* Optional.  Says what a call is waiting for.  Any thread. */
     void (*waiting)(void *arg, const char *what);
     void *arg;

@@ -9,7 +9,6 @@
 #include "base/units.h"
 #include "switchover/switchover.h"
 
-#define SWITCH_ADDRESS "t4 standby"
 /* Above what the old site can reach, even with two runs of t4 recover.  Keys have ten digits. */
 #define PROMOTION_TERMS 30000000u
 /* 256 ordinary jumps.  The old site may go on, and t4 recover takes 65 (I10). */
@@ -31,7 +30,6 @@ struct pass {
     const struct site_hold *hold;
     enum site_side side;
     visit_fn *visit;
-    bool skips_tenants;
     /* Optional.  A damaged branch or tenant is then logged and counted, and the pass goes on. */
     _Atomic uint64_t *n_damaged;
     uint64_t deadline_ns;

@@ -219,12 +219,12 @@ find_copied_end(struct visit *v, struct chain_end *e, struct error *error)
 }
 
 static t4_status
-check_can_yield(struct objectlog *c, struct error *error)
+check_can_yield(struct objectlog *c, bool is_tenant, struct error *error)
 {
     const struct lock_object *lock = objectlog_lock(c);
 
     if (lock->data_format >= DATA_FORMAT_STANDBY ||
-        (object_folder(objectlog_options(c)->store).id != 0 &&
+        ((is_tenant || object_folder(objectlog_options(c)->store).id != 0) &&
          (lock->released || lock_is_hosted(lock))))
         return objectlog_refuse_marked(c, error);
     error_set(error, T4_E_INVALID, "a switchover needs data format %u, and %s has %u",
@@ -242,7 +242,9 @@ await_recent_copy(struct visit *v, struct error *error)
 
     if (status != T4_OK || lock_is_retired(objectlog_lock(v->other)))
         return status;
-    status = check_can_yield(v->other, error);
+    status = check_can_yield(
+        v->other, strcmp(url_of_log(v->other), object_url(v->pass->sites->other)) != 0,
+        error);
     if (status == T4_OK && v->noted == 0 &&
         (status = find_chain_end(v->other, &e, error)) == T4_OK) {
         v->noted = e.free;

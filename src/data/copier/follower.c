@@ -178,8 +178,10 @@ sum_up(const struct follower *f, struct follower_progress *out, struct error *er
     const struct followed *top = f->at[0];
     t4_status status = T4_OK;
 
-    *out = (struct follower_progress){top->fresh_ns, true, top->image.revision,
-                                      top->image.lock};
+    *out = (struct follower_progress){.fresh_ns = top->fresh_ns,
+                                      .is_settled = true,
+                                      .revision = top->image.revision,
+                                      .lock = top->image.lock};
     if (out->revision < top->stored.newest.revision)
         out->revision = top->stored.newest.revision;
     for (size_t i = 0; i < f->n; i++) {
@@ -187,6 +189,8 @@ sum_up(const struct follower *f, struct follower_progress *out, struct error *er
 
         if (!is_resting(b) && b->fresh_ns < out->fresh_ns)
             out->fresh_ns = b->fresh_ns;
+        out->is_in_use |= !b->image.lock.released && b->image.lock.move == MOVE_NONE;
+        out->registries = 31 * out->registries + b->stored_registry.counter;
         out->is_settled &= b->is_settled && b->is_surveyed;
         if (status == T4_OK && b->failure.status != T4_OK)
             status = (*error = b->failure).status;

@@ -31,6 +31,8 @@ struct follower_progress {
     bool is_settled;         /* it also has the checkpoints and the registries */
     int64_t revision;        /* of main's copy */
     struct lock_object lock; /* of main in the source */
+    bool is_in_use;          /* a server holds one of the source's locks */
+    uint64_t registries;     /* changes with them; 0: it was never forked */
 };
 
 struct follower;

@@ -1,0 +1,105 @@
+/*
+ * site_tenants.c - see site_tenants.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "server/site_tenants.h"
+
+#include <stdlib.h>
+
+#include "base/env/thread.h"
+#include "base/log.h"
+#include "catalog/stored.h"
+
+#define WALKERS 64u
+
+struct tenant_walk {
+    const struct sites *sites;
+    enum site_side side;
+    family_fn *fn;
+    void *fn_arg;
+    struct stored_records records;
+    _Atomic size_t next;
+    _Atomic bool has_failed;
+    struct error first; /* whoever sets has_failed writes it */
+};
+
+static bool
+is_lost(t4_status status)
+{
+    return status == T4_E_CORRUPT || status == T4_E_NOTFOUND;
+}
+
+/* A restored catalog may list a database that another fleet serves, which is none of our business. */
+static t4_status
+reach_tenant(const struct tenant_walk *w, const struct record *r, struct error *error)
+{
+    const struct sites *s = w->sites;
+    struct object_store *own, *other = NULL;
+    t4_status status = stored_create_beside(s->set, s->own, r, &own, error);
+
+    if (status == T4_OK && w->side == SIDE_OTHER)
+        status = stored_open_beside(s->set, s->other, r, &other, error);
+    if (status == T4_OK)
+        status = other != NULL ? stored_check_claim(s->set, s->other, other, error)
+                               : stored_check_claim(s->set, s->own, own, error);
+    if (status == T4_OK)
+        status = w->fn(w->fn_arg, own, other, error);
+    else if (status == T4_E_PRECONDITION)
+        status = T4_OK;
+    else if (member_text(r->json, "seal_key")[0] != '\0')
+        error_hint(error, "it has a seal key of its own; check --database-key-dir");
+    object_close(own);
+    object_close(other);
+    return status;
+}
+
+static void *
+walk_tenants(void *walk)
+{
+    struct tenant_walk *w = walk;
+
+    for (size_t i; (i = w->next++) < w->records.n;) {
+        const struct record *r = &w->records.at[i].record;
+        struct error error = {0};
+
+        if (!w->records.at[i].is_valid || !stored_is_at_both_sites(r))
+            continue;
+        if (is_lost(error.status = reach_tenant(w, r, &error))) /* I8 */
+            error.status = reach_tenant(w, r, &error);
+        /* One that was created just before a disaster must not keep the others closed. */
+        if (is_lost(error.status) && w->side == SIDE_OWN) {
+            LOG_WARN("this site lacks a complete copy of a database, and cannot serve it",
+                     "name", r->name, "reason", error.message, "hint",
+                     "restore it from a backup, or run t4 database drop --force", NULL);
+        } else if (error.status != T4_OK) {
+            error_wrap(&error, "database %s", r->name);
+            if (!atomic_exchange(&w->has_failed, true))
+                w->first = error;
+            if (!is_lost(error.status) &&
+                error.status != T4_E_INVALID) /* all would fail */
+                w->next = w->records.n;
+        }
+    }
+    return NULL;
+}
+
+t4_status
+site_each_tenant(const struct sites *s, enum site_side side, family_fn *fn, void *fn_arg,
+                 struct error *error)
+{
+    struct tenant_walk w = {.sites = s, .side = side, .fn = fn, .fn_arg = fn_arg};
+    const char *tmp = getenv("TMPDIR"); /* only for a huge catalog */
+    t4_status status =
+        stored_records_read(s->set, side == SIDE_OWN ? s->own : s->other,
+                            tmp != NULL ? tmp : "/tmp", 0, &w.records, error);
+    struct thread thread[WALKERS];
+    size_t n = 0;
+
+    while (status == T4_OK && n < WALKERS && n < w.records.n)
+        thread_start_or_run(&thread[n++], "t4-site-db", walk_tenants, &w);
+    while (n > 0)
+        thread_join(&thread[--n]);
+    stored_records_free(&w.records);
+    return w.has_failed ? (*error = w.first).status : status;
+}
