@@ -87,6 +87,7 @@ jump(struct work *w, struct objectlog *log, int64_t above)
 {
     const struct lock_object *lock = objectlog_lock(log);
     struct recovery end = {0};
+    uint64_t term = 0;
     t4_status status;
 
     if (!lock->released && !is_mid_jump(lock))
@@ -100,7 +101,7 @@ jump(struct work *w, struct objectlog *log, int64_t above)
     objectlog_want_format(log, DATA_FORMAT_ORIGINS);
     if ((status = stored_pass_revision(catalog_now_ms(w->catalog), &above, &w->error)) ==
         T4_OK)
-        status = objectlog_take_over(log, &(uint64_t){0}, &w->error);
+        status = objectlog_take_over(log, &term, &w->error);
     if (status == T4_OK)
         status = recovery_find_end(log, &end, &w->error);
     if (status == T4_OK)
