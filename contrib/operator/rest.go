@@ -138,8 +138,8 @@ func (s *session) send(ctx context.Context, method, route, token string, body, r
 type entry fields
 
 var settingNames = []string{"labels", "quota_bytes", "history_retention", "auto_compaction_mode",
-	"auto_compaction_retention", "upload_max_age", "sleep", "lua", "etcd_prefix", "no_auth", "listen", "certificate_names",
-	"client_ca", "seal_key", "limits"}
+	"auto_compaction_retention", "upload_max_age", "sleep", "lua", "no_auth", "listen", "certificate_names",
+	"client_ca", "seal_key", "limits", "etcd_prefix"}
 
 func (e entry) text(name string) string {
 	if e[name] == nil {

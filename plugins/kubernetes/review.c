@@ -708,24 +708,27 @@ stop_at_first(void *arg, const struct t4_row *row)
     return T4_E_CANCELLED;
 }
 
-/* Names each once.  An object that is already there is no worse off than before. */
+/* An object that is already there is no worse off than before, so it only gets a warning. */
 static void
 warn_of_places(struct review *r)
 {
     /* An API server always has some namespace, so without any there is no cluster to harm. */
     bool is_cluster = scan_directory(r, "namespaces/", stop_at_first, NULL) != T4_OK;
     const char *last = "";
+    bool was_danger = false;
 
     for (size_t i = 0; i < r->n_references; i++) {
         const struct reference *to = &r->references[i];
         bool is_namespace = to->relation == NAMESPACE;
+        bool is_danger = is_namespace && is_cluster && r->objects[to->row].is_gone;
 
-        if (to->relation == OWNER || to->loss == NULL || !r->objects[to->row].is_gone ||
-            strcmp(last, to->key) == 0)
+        if (to->relation == OWNER || to->loss == NULL ||
+            (strcmp(last, to->key) == 0 && (was_danger || !is_danger)))
             continue;
         last = to->key;
-        tell(r, to->row, is_namespace && is_cluster ? "missing-namespace" : NULL,
-             "the %s %s %s", is_namespace ? "namespace" : "CustomResourceDefinition",
+        was_danger = is_danger;
+        tell(r, to->row, is_danger ? "missing-namespace" : NULL, "the %s %s %s",
+             is_namespace ? "namespace" : "CustomResourceDefinition",
              strrchr(to->key, '/') + 1, to->loss);
     }
 }
