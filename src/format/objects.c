@@ -239,7 +239,9 @@ lock_decode(struct t4_slice text, struct lock_object *l)
         read_members(&r, l);
     if (has_votes && (l->epoch = text_read_u64(&r, "epoch")) == 0)
         r.bad = true;
-    if (format >= DATA_FORMAT_STANDBY && !r.bad && r.next < r.end)
+    if (format >= DATA_FORMAT_STANDBY && !r.bad &&
+        slice_has_prefix(slice_of(r.next, (size_t)(r.end - r.next)),
+                         slice_str("promoted-index ")))
         r.bad = (l->promoted_index = text_read_u64(&r, "promoted-index")) == 0 || r.bad;
     l->data_format = format > DATA_FORMAT_OLDEST ? format : DATA_FORMAT_OLDEST;
     return text_verdict(&r, format, DATA_FORMAT_NEWEST);
