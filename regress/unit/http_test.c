@@ -22,6 +22,7 @@
 #include "base/usage/usage.h"
 #include "fleet/select.h"
 #include "node/restore.h"
+#include "node/standby.h"
 #include "service/conceal.h"
 #include "service/member_health.h"
 
@@ -121,6 +122,18 @@ const char *
 member_state_name(enum member_state state)
 {
     return "";
+}
+
+bool
+node_standby_look(const struct node *n, struct standby_report *out)
+{
+    return false;
+}
+
+const struct service_options *
+service_limits(const struct service *s)
+{
+    return NULL;
 }
 
 bool
