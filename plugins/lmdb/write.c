@@ -359,8 +359,11 @@ writer_begin(struct writer *w, struct environment *environment, const struct sta
     struct state stored;
     int rc;
 
+    /* A reader replaces the view if it is the first to see a commit. */
+    pthread_mutex_lock(&environment->engine->lock);
     *w = (struct writer){
         .environment = environment, .view = environment->view, .state = *state};
+    pthread_mutex_unlock(&environment->engine->lock);
     w->view.pending = environment->pending;
     w->avoid_packs = !environment->has_packs;
     rc = environment->is_damaged ? MDB_CORRUPTED : view_verify(&w->view);
