@@ -607,8 +607,9 @@ suspend_link_votes(struct fleet_link *l, void *until_ns)
 void
 fleet_suspend_votes(struct fleet *f)
 {
-    each_link(f->cluster, suspend_link_votes,
-              &(uint64_t){cluster_now(f->cluster) + 2 * LEAVE_NS});
+    uint64_t until_ns = cluster_now(f->cluster) + 2 * LEAVE_NS;
+
+    each_link(f->cluster, suspend_link_votes, &until_ns);
 }
 
 static void
