@@ -213,6 +213,20 @@ def object_path(family, branch, key):
     return "%s/branches+/%016x-%s+/%s" % (family.store.path, 0, family.branches()[branch]["id"], key)
 
 
+def overtaken():
+    with Family() as family:
+        family.start("main").stop()
+        must(family.run("branch", "fork", "a"))
+        lock = "branches/%016x-%s/leader-lock" % (0, family.branches()["a"]["id"])
+        seen = len(family.store.requests())
+        family.store.control("hold-answer put " + lock)
+        unfork = family.begin("branch", "unfork", "a")
+        assert until(lambda: must(family.run("gc")) and not family.objects(lock)), family.store.requests()[seen:]
+        family.store.control()
+        status, text = end(unfork)
+        TAP.ok(status == 0 and list(family.branches()) == ["main"], "an unfork succeeds if a collector finishes it first", text)
+
+
 def expiry():
     clock = Clock()
     with Family() as family:
@@ -373,7 +387,7 @@ def two_steps():
         does_not_start(at("experiment/", *flags), "no branch", "unfork --branch-id removes it")
 
 
-for part in (sharing, registry, overlaps, expiry, leases_and_alarms, users_and_promotion, two_steps):
+for part in (sharing, registry, overlaps, overtaken, expiry, leases_and_alarms, users_and_promotion, two_steps):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()

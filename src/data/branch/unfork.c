@@ -281,6 +281,16 @@ mark_removed(struct database *parent, struct branch_line *line, struct database 
     return status;
 }
 
+static bool
+is_unregistered(struct database *parent, uint64_t id)
+{
+    const struct registry *r;
+
+    return parent != NULL &&
+           objectlog_read_registry(parent->log, &r, &(struct error){0}) == T4_OK &&
+           r->counter > 0 && registry_find(r, id) == NULL;
+}
+
 static t4_status
 remove_database(struct database *parent, struct branch_line *line, struct database *d,
                 const struct branch_unfork *u, struct error *error)
@@ -296,7 +306,13 @@ remove_database(struct database *parent, struct branch_line *line, struct databa
             u->only_resume ? T4_E_PRECONDITION : mark_removed(parent, line, d, u, error);
     if (status != T4_OK)
         return status;
+    /* A collector that sees the mark does the same work, and may be ahead of us. */
     status = finish(parent, d, error);
+    if (status == T4_E_PRECONDITION)
+        status = finish(parent, d, error);
+    if ((status == T4_E_CORRUPT || status == T4_E_NOTFOUND || status == T4_E_INVALID) &&
+        is_unregistered(parent, line->id))
+        return T4_OK;
     if (status != T4_OK) {
         error_wrap(error, "%s was removed, but some of its objects remain", d->name);
         error_hint(error, "t4 gc deletes them");
