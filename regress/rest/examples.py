@@ -10,6 +10,7 @@ from resttest import ROOT
 QUERIES = {"delete_keys": {"prefix": "a"}}
 BODIES = {"run_transaction": {"else": [{"get": {"key": "a"}}]},
           "restore_keys": {"keys": ["a"], "to_rev": 2},
+          "undo": {"revision": 2},
           "check_permission": {"user": "root", "op": "read", "key": "a"}}
 
 

@@ -133,7 +133,7 @@ def mistakes(client):
         got = refusal(client, method, **fields)
         TAP.ok(got.startswith(code), "%s %.40s: %s" % (method, fields, code), got)
     method, message = request("Restore", revision=2)
-    message.MergeFromString(b"\xf8\x03\x01")
+    message.MergeFromString(b"\xf8\x7f\x01")  # field 2047
     TAP.ok("does not know" in str(authtest.attempt(client, method, message)), "an unknown field is refused")
     unpacked = client.channel.unary_unary("/t4.v1.Branch/Revisions", bytes, api.Report.FromString)(b"\xe8\x01\x02", timeout=60)
     TAP.equal(unpacked.transactions, call(client, "Revisions", revisions=[2]).transactions, "a list of numbers need not be packed")
