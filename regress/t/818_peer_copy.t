@@ -51,7 +51,8 @@ def outgrow_logs(cluster):
 
 
 def behind():
-    with Cluster(*SHORT_LOG) as cluster:
+    # A stalled voter must not count as silent here, because the jump that follows compacts what we compare.
+    with Cluster(*SHORT_LOG, "--member-wait=forever") as cluster:
         disks = {server: Disk(server) for server in (cluster.add(), cluster.add(), cluster.add())}
         a, b, c = voters(cluster)
         lease = retry(a.client.lease_grant, 3600).ID
