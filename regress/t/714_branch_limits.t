@@ -14,6 +14,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import branchtest
 import t4test
 from clustertest import wait_for
 from fleettest import PATIENT, Fleet, FleetCluster
@@ -205,11 +206,21 @@ def three_servers():
         TAP.equal([fill(b, "red" + name) for name in ("", "/x", "/y")], [0] * 3, "whichever server leads")
 
 
+def raised_format():
+    with t4test.T4(["--data-format=3"]) as server:
+        branchtest.must(branchtest.ask(server.start(), "branch", "fork", "old"))
+        server.stop()
+        server.options[server.options.index("--data-format=3")] = "--data-format=4"
+        branchtest.must(branchtest.ask(server.start(), "quota", "set", "prefix", "p", "--bytes=1MiB", "--branch=old"))
+        TAP.ok(True, "a server's --data-format also raises its branches, so they can have quotas")
+
+
 if "T4_RELEASE" not in os.environ:
     with Fleet(*QUICK, "--sleep-after=300ms") as FLEET:
         for part in (quota, whole_restores, coming_back, keeping_main, same_name, expiry):
             part(FLEET)
     three_servers()
+    raised_format()
 elif Release(os.environ["T4_RELEASE"]).data_format < 4:
     TAP.skip_all("that release has no fleets")
 older_branches()

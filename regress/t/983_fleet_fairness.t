@@ -7,10 +7,12 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import base64
+import contextlib
 import glob
 import json
 import os
 import resource
+import socket
 import sys
 import tempfile
 
@@ -151,6 +153,11 @@ def few_descriptors():
         results = [get(Branch(server, name)) for name in ("a", "b", "c", "d", "main")]
         TAP.ok(results[:3] + results[4:] == [OK] * 4 and "limit on open files" in results[3],
                "a wake is refused before the descriptors run out", results)
+        with contextlib.ExitStack() as stack:
+            for _ in range(100):
+                stack.enter_context(socket.create_connection(server.address.rsplit(":", 1)))
+            wait_for("a refusal", lambda: "connections are refused" in server.log())
+        TAP.ok("awake_databases=3" in server.log(), "the refusal of connections names the awake databases", server.log_tail())
 
 
 with tempfile.TemporaryDirectory() as SCRATCH:

@@ -12,6 +12,7 @@
 
 #include "base/encode.h"
 #include "base/parse.h"
+#include "format/branch_limits.h"
 
 #define LOWER_AND_DIGITS "abcdefghijklmnopqrstuvwxyz0123456789"
 #define WORD LOWER_AND_DIGITS "ABCDEFGHIJKLMNOPQRSTUVWXYZ._-"
@@ -308,7 +309,8 @@ complaint(const struct member *m, json_t *value)
         return json_is_array(value) && json_array_size(value) <= RECORD_LIST_MAX &&
                        are_items_valid(m->kind, value)
                    ? NULL
-                   : "a list of at most 16 lines of 1 to 320 bytes";
+                   : "a list of lines of 1 to 320 bytes; a database can "
+                     "have " ENDPOINT_LIMITS_TEXT;
     case LABELS:
     case LIMITS: break;
     }

@@ -11,10 +11,10 @@
 #include "base/units.h"
 #include "fleet/endpoints.h"
 #include "fleet/fleet_int.h"
+#include "format/branch_limits.h"
 #include "node/shared_quota.h"
 
 #define FLUSH_NS (60 * SECOND)
-#define CHOSEN_MAX 16u /* addresses, and certificate names */
 /* Each takes a socket and a line of the list of endpoints, which all tenants share. */
 #define TENANT_BRANCHES_MAX 128u
 
@@ -194,7 +194,7 @@ join(const struct t4_slice *item, size_t n, char out[HOSTED_LIST_BYTES])
 
     out[0] = '\0';
     for (size_t i = 0; i < n; i++) {
-        if (n > CHOSEN_MAX || item[i].len == 0 ||
+        if (n > ENDPOINT_CERTIFICATES_MAX || item[i].len == 0 ||
             used + item[i].len + 2 > HOSTED_LIST_BYTES)
             return false;
         for (size_t k = 0; k < item[i].len; k++)
@@ -230,9 +230,8 @@ read_wish(const struct family_host *h, const char *branch, const struct travel_r
     if (!join(q->listen, q->n_listen, w->listen) ||
         !join(q->certificate_names, q->n_certificate_names, w->certificate_names)) {
         error_set(error, T4_E_INVALID, "an address or a certificate name is not valid");
-        return error_hint(error,
-                          "give at most %u of each, without commas or control characters",
-                          CHOSEN_MAX);
+        return error_hint(error, "give " ENDPOINT_LIMITS_TEXT
+                                 ", without commas or control characters");
     }
     return T4_OK;
 }

@@ -24,8 +24,6 @@
 #include "fleet/network.h"
 #include "format/branch_limits.h"
 
-#define ADDRESSES_MAX 8u /* of one name */
-#define CERTIFICATES_MAX 64u
 #define RETRY_MIN_NS (250 * MILLISECOND)
 #define RETRY_MAX_NS (8 * SECOND)
 
@@ -224,7 +222,7 @@ make_set(struct fleet *f, const char *name, const struct endpoint_set *set,
     needs_tls = has_client_ca(f, name, k);
     if (n == 0 && !needs_tls && !has_host_name(f, name, false))
         n = 1;
-    for (size_t i = 0; i < n && i < ADDRESSES_MAX; i++) {
+    for (size_t i = 0; i < n && i < ENDPOINT_ADDRESSES_MAX; i++) {
         t4_status one =
             net->resolve(net->arg, name, set->n_listen > 0 ? set->listen[i] : NULL,
                          needs_tls, address, error);
@@ -234,7 +232,7 @@ make_set(struct fleet *f, const char *name, const struct endpoint_set *set,
         else
             status = one;
     }
-    for (size_t i = 0; i < set->n_certificate_names && i < CERTIFICATES_MAX; i++)
+    for (size_t i = 0; i < set->n_certificate_names && i < ENDPOINT_CERTIFICATES_MAX; i++)
         add_to_set(k, KEY_CERTIFICATE, set->certificate_names[i]);
     return status;
 }
@@ -251,10 +249,9 @@ check_form(struct fleet *f, const char *name, const struct endpoint_set *set,
         error_set(error, T4_E_INVALID, "this server does not serve branches");
         return error_hint(error, "start it with --serve-branches");
     }
-    if (set->n_listen > ADDRESSES_MAX || set->n_certificate_names > CERTIFICATES_MAX)
-        return error_set(error, T4_E_INVALID,
-                         "%s can have at most %u addresses and %u certificate names",
-                         name, ADDRESSES_MAX, CERTIFICATES_MAX);
+    if (set->n_listen > ENDPOINT_ADDRESSES_MAX ||
+        set->n_certificate_names > ENDPOINT_CERTIFICATES_MAX)
+        return error_set(error, T4_E_INVALID, "%s can have " ENDPOINT_LIMITS_TEXT, name);
     for (size_t i = 0; i < set->n_certificate_names; i++) {
         const char *text = set->certificate_names[i];
 

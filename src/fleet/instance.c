@@ -115,8 +115,6 @@ inherit(struct fleet_database *d)
     o->lead.take_over_now &= !o->clustered; /* it applies only to the locks of hosts */
     /* Its directory lies in the server's, whose start has refused a copy or been told so. */
     o->database.moved = true;
-    if (d->fleet->catalog == NULL) /* a branch's format is raised by serving it alone */
-        o->database.data_format = 0;
     o->script.dir = NULL;
     if (o->store_is_built_in) /* to a branch it is a store like any other */
         o->commit_rule = RULE_OBJECT;

@@ -11,6 +11,11 @@
 
 #include "format/branches.h"
 
+/* Of one database or branch. */
+#define ENDPOINT_ADDRESSES_MAX 8u
+#define ENDPOINT_CERTIFICATES_MAX 16u
+#define ENDPOINT_LIMITS_TEXT "at most 8 addresses and 16 certificate names"
+
 /* --- what a fleet's database and its branches use of its quota ----------------------- */
 
 #define SIZES_KEY "probe/sizes"

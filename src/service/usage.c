@@ -83,6 +83,7 @@ static bool
 is_exempt(const struct service_request *r)
 {
     switch (r->op) {
+    case SERVICE_DESCRIBE: /* commands send it first, to check what they have reached */
     case SERVICE_LEASE_KEEPALIVE:
     case SERVICE_LEASE_REVOKE:
     case SERVICE_DELETE_RANGE: return true;

@@ -346,13 +346,35 @@ take_one_back(struct listen *l, struct usage_account *newcomer)
     return true;
 }
 
+static void
+warn_of_refusals(const struct listen *l)
+{
+    char most[16], awake[24];
+
+    snprintf(most, sizeof most, "%" PRIu32, max_connections(l));
+    snprintf(awake, sizeof awake, "%" PRIu64, usage_open_guests(l->options.usage));
+    if (max_connections(l) < l->options.max_connections)
+        LOG_WARN(
+            "connections are refused: databases and branches take the other open files",
+            "connections", most, "awake_databases", awake, "remedy",
+            "raise the limit of open files (ulimit -n, LimitNOFILE=), or lower "
+            "--max-awake",
+            NULL);
+    else
+        LOG_WARN("connections are refused: the limit is reached", "connections", most,
+                 "remedy",
+                 "find the client with too many connections, or raise both "
+                 "--max-connections and the limit of open files "
+                 "(ulimit -n, LimitNOFILE=)",
+                 NULL);
+}
+
 /* At the limit, another connection may give way.  False: none does. */
 static bool
 make_room(struct listen *l, enum listen_for which, struct usage_account *newcomer,
           uint64_t now)
 {
     uint32_t max = max_connections(l) + (which == LISTEN_FOR_PROBES ? PROBE_RESERVE : 0);
-    char most[16];
 
     if (l->n_connections < max)
         return true;
@@ -362,13 +384,7 @@ make_room(struct listen *l, enum listen_for which, struct usage_account *newcome
         return true;
     if (now - l->complained_at >= COMPLAIN_NS) {
         l->complained_at = now;
-        snprintf(most, sizeof most, "%" PRIu32, max_connections(l));
-        LOG_WARN("connections are refused: the limit is reached", "connections", most,
-                 "remedy",
-                 "find the client with too many connections, or raise both "
-                 "--max-connections and the limit of open files "
-                 "(ulimit -n, LimitNOFILE=)",
-                 NULL);
+        warn_of_refusals(l);
     }
     return take_one_back(l, newcomer) || drop_a_waiting(l, newcomer);
 }

@@ -140,6 +140,12 @@ usage_connections_max(const struct usage *u, uint64_t most)
     return taken > 0 && all != 0 && left < most ? left : most;
 }
 
+uint64_t
+usage_open_guests(const struct usage *u)
+{
+    return (uint64_t)u->n_guests;
+}
+
 bool
 usage_has_guests(const struct usage *u)
 {

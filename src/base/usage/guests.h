@@ -41,6 +41,7 @@ void usage_set_room(struct usage *u, const struct usage_room *room);
 const char *usage_open_guest(struct usage *u, bool is_allowed, uint64_t spare);
 void usage_close_guest(struct usage *u);
 bool usage_has_guests(const struct usage *u);
+uint64_t usage_open_guests(const struct usage *u);
 /* Counts a socket on which a guest listens.  False: too few descriptors would be left. */
 bool usage_open_socket(struct usage *u);
 void usage_close_socket(struct usage *u);
