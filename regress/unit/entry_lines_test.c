@@ -17,13 +17,6 @@
 
 #include "cli/entry_lines.c"
 
-/* As in a pipe, where times do not depend on the zone. */
-bool
-for_people(void)
-{
-    return false;
-}
-
 static void
 says(const struct buffer *entry, struct entry_style style, const char *expected)
 {

@@ -13,8 +13,6 @@
 
 #include "base/buffer.h"
 
-#define REPORT_LABEL_COLUMNS 22
-
 struct report {
     struct buffer lines, json;
 };

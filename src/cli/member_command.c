@@ -17,7 +17,6 @@
 #include "cli/client_command.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
-#include "cli/output.h"
 #include "cli/target.h"
 #include "server/run.h"
 
@@ -533,10 +532,8 @@ transfer_leadership(struct client_session *s)
                                 &etcdserverpb__move_leader_response__descriptor);
     if (answer == NULL)
         return s->status;
-    if (!PRINT_FACTS(ID_FACT("previous_leader", search.leader),
-                     ID_FACT("leader", request.targetid)))
-        printf("Leadership transferred from %" PRIx64 " to %" PRIx64 "\n", search.leader,
-               request.targetid);
+    printf("Leadership transferred from %" PRIx64 " to %" PRIx64 "\n", search.leader,
+           request.targetid);
     client_free_answer(answer);
     return EXIT_OK;
 }

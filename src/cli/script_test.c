@@ -12,7 +12,6 @@
 #include "base/encode.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "cli/output.h"
 #include "cli/script_command.h"
 #include "server/run.h"
 #include "tools/script/compiler.h"
@@ -248,27 +247,11 @@ struct tally {
 static void
 report(struct tally *tally, bool ok, const char *path, const char *name)
 {
-    tally->tests++;
-    tally->failed += !ok;
-    if (PRINT_FACTS(TEXT_FACT("file", path), TEXT_FACT("test", name),
-                    BOOL_FACT("ok", ok)))
-        return;
-    printf("%s %u - %s: ", ok ? "ok" : "not ok", tally->tests, basename(path));
+    printf("%s %u - %s: ", ok ? "ok" : "not ok", ++tally->tests, basename(path));
     for (; *name != '\0'; name++)
         printf("%s%c", *name == '#' ? "\\" : "", *name);
     putchar('\n');
-}
-
-static void
-print_test_note(struct t4_slice text)
-{
-    struct buffer note = {0};
-
-    buffer_append_slice(&note, text);
-    buffer_append_u8(&note, '\0');
-    if (!PRINT_FACTS(TEXT_FACT("note", (const char *)note.data)))
-        printf("# %s\n", (const char *)note.data);
-    buffer_free(&note);
+    tally->failed += !ok;
 }
 
 static void
@@ -276,9 +259,9 @@ report_error(struct tally *tally, const char *path, const char *name,
              const struct error *error)
 {
     report(tally, false, path, name);
-    print_test_note(slice_str(error->message));
+    printf("# %s\n", error->message);
     if (error->hint[0] != '\0')
-        print_test_note(slice_str(error->hint));
+        printf("# %s\n", error->hint);
 }
 
 static void
@@ -293,7 +276,7 @@ run_test(struct file_job *j, size_t i, struct tally *tally)
 
         report(tally, outcome.end == T4_END_OK, c->path, c->function[i].name);
         if (outcome.end != T4_END_OK)
-            print_test_note(outcome.message);
+            printf("# %.*s\n", SLICE_ARGS(outcome.message));
     } else {
         report_error(tally, c->path, c->function[i].name, &error);
     }
@@ -333,9 +316,7 @@ test(struct invocation *v)
     if (script_read_arguments(v, SCRIPT_TESTS, &files, &error) == T4_OK) {
         for (size_t i = 0; i < files.n; i++)
             test_file(v->flags, &files.file[i], &tally);
-        if (!PRINT_FACTS(NUMBER_FACT("tests", tally.tests),
-                         NUMBER_FACT("failed", tally.failed)))
-            printf("1..%u\n", tally.tests);
+        printf("1..%u\n", tally.tests);
         if (tally.tests == 0)
             error_set(&error, T4_E_NOTFOUND, "no test matches --filter");
         else if (tally.failed > 0)
@@ -351,9 +332,7 @@ test(struct invocation *v)
 static void
 on_warning(struct compiler *c, uint32_t line, const char *message)
 {
-    if (!PRINT_FACTS(TEXT_FACT("file", c->path), NUMBER_FACT("line", line),
-                     TEXT_FACT("warning", message)))
-        printf("%s:%u: warning: %s\n", c->path, line, message);
+    printf("%s:%u: warning: %s\n", c->path, line, message);
     container_of(c, struct file_job, compiler)->warnings++;
 }
 
@@ -371,10 +350,7 @@ lint_file(const struct local_flags *f, const struct script_file *file)
     if (status == T4_OK && !is_test &&
         (status = testbed_open(f->plugin_dir, &j.testbed, &error)) == T4_OK)
         status = testbed_load(j.testbed, source, &j.compiler.dependencies, &error);
-    if (!PRINT_FACTS(TEXT_FACT("file", file->path),
-                     BOOL_FACT("ok", status == T4_OK && j.warnings == 0),
-                     TEXT_FACT("error", status != T4_OK ? error.message : NULL)) &&
-        status != T4_OK)
+    if (status != T4_OK)
         printf("%s: error: %s%s%s\n", file->path, error.message,
                error.hint[0] != '\0' ? "\n  " : "", error.hint);
     testbed_close(j.testbed);

@@ -12,7 +12,6 @@
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
-#include "cli/output.h"
 #include "cli/server_task.h"
 #include "cli/words.h"
 #include "reseed/reseed.h"
@@ -104,8 +103,7 @@ say(void *arg, const char *line)
 {
     (void)arg;
     progress_hold(true);
-    if (!PRINT_FACTS(TEXT_FACT("message", line)))
-        puts(line);
+    puts(line);
     fflush(stdout);
     progress_hold(false);
 }
@@ -244,8 +242,8 @@ const struct command store_reseed_command = {
     .text = "Name every server. To resume, run the same command again.\n",
     .flags = reseed_flags,
     .flags_bytes = sizeof(struct reseed_flags),
-    .takes = TAKES_CLIENT_FLAGS | TAKES_SETTINGS | HAS_OWN_FORMS,
+    .takes = TAKES_CLIENT_FLAGS | TAKES_SETTINGS,
     .settings = "storage-engine database-key-dir",
-    .unused = "database command-timeout",
+    .unused = "database command-timeout write-out",
     .ask = reseed,
 };

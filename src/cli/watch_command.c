@@ -111,8 +111,7 @@ print_progress(const struct watching *w, const Etcdserverpb__WatchResponse *r)
     struct buffer json = {0};
 
     if (!w->rows.json) {
-        if (!w->s->v->client.json) /* etcdctl prints this with any --write-out */
-            printf("progress notify: %" PRId64 "\n", revision);
+        printf("progress notify: %" PRId64 "\n", revision);
         if (w->decoding.decoder == NULL)
             print_watch(&w->s->style, r);
         return;
@@ -154,12 +153,9 @@ take(struct watching *w, const Etcdserverpb__WatchResponse *r)
         client_renew_token(w->s->client, r->cancel_reason, &w->token_retries))
         return NEW_TOKEN;
     if (r->canceled) {
-        struct error why;
-
-        failure_split(slice_str(r->cancel_reason), T4_E_CANCELLED, &why);
         fprintf(stderr, "watch was canceled (%s)\n",
-                r->compact_revision > 0 ? COMPACTED_TEXT : why.message);
-        print_hint(&why);
+                r->compact_revision > 0 ? COMPACTED_TEXT
+                                        : failure_plain(r->cancel_reason));
         if (w->s->style.form != ANSWER_SIMPLE && w->decoding.decoder == NULL)
             print_watch(&w->s->style, r);
         if (r->compact_revision > 0)
