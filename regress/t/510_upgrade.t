@@ -372,14 +372,16 @@ def served_branch():
     flag = "--data-format=%d" % FORMAT
     with t4test.T4(["--data-format=4"]) as server:
         command("branch", "fork", "b", "--endpoints=" + server.start().address)
+        command("branch", "fork", "c", "--endpoints=" + server.address)
+        server.stop()
         with t4test.T4(["--object-store=file://%s/store" % server.data_dir, "--branch=b", flag]) as alone:
-            server.options = [flag]
-            server.restart(False)
-            TAP.equal((format_of("main"), format_of("b")), (FORMAT, 4), "a server does not raise the branches that it serves")
-            server.stop()
             alone.start().stop()
+        server.options = []
         server.start()
-        TAP.equal(format_of("b"), FORMAT, "a server of its own raises a branch")
+        TAP.equal((format_of("b"), format_of("c")), (FORMAT, 4), "a server of its own raises a branch")
+        server.options = [flag]
+        server.restart(False)
+        TAP.equal((format_of("main"), format_of("c")), (FORMAT, FORMAT), "a server raises the branches that it serves")
 
 
 def later_bucket():
