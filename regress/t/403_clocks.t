@@ -160,6 +160,30 @@ def dropped():
         TAP.ok(until(lambda: clock.advance(1) or "deleted a dropped" in fleet.log()), "seven days do, across a restart")
 
 
+def detached():
+    def is_remembered():
+        return ask(fleet, "database", "detach", "blue")[0] == 0
+
+    clock = Clock()
+    with Fleet(environment=clock.environment) as fleet:
+        ages = pathlib.Path(fleet.store.path, "fleet/catalog/probe+/ages-records")
+        fleet.create("blue", no_auth=True)
+        clock.set(-30 * DAY)
+        must(ask(fleet, "database", "detach", "blue"))
+        clock.set(0)
+        for _ in range(2):  # the second round shows that the first has ended
+            before = ages.exists() and ages.read_bytes()
+            fleet.stop()
+            clock.advance(HOUR)
+            fleet.start()
+            assert until(lambda old=before: clock.advance(1) or (ages.exists() and ages.read_bytes() != old) or not is_remembered())
+        TAP.ok(is_remembered(), "a wrong clock does not make the catalog forget a detach")
+        fleet.stop()
+        clock.advance(7 * DAY)
+        fleet.start()
+        TAP.ok(until(lambda: clock.advance(1) or "does not exist" in str(ask(fleet, "database", "detach", "blue"))), "seven days do")
+
+
 def survives_gc(family, *fault):
     must(family.run("gc", fault=fault))
     return "trial" in family.branches()
@@ -282,7 +306,7 @@ def cluster():
                "and that report hides no failure of the store")
 
 
-for part in history, set_after_start, receipts, dropped, branches, store_clock, reset, creation, hold, cluster:
+for part in history, set_after_start, receipts, dropped, detached, branches, store_clock, reset, creation, hold, cluster:
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()

@@ -12,8 +12,6 @@
 #include "log/route/route.h"
 #include "node/cluster.h"
 
-#define REMEMBERED_MS (7 * 24 * INT64_C(3600000)) /* a detach can be repeated so long */
-
 struct neighbours {
     struct work *work;
     struct t4_slice path;
@@ -475,7 +473,7 @@ attach_undo(struct work *w)
         member_set_text(next.json, "state", "detached");
         member_set(next.json, "root_hash", NULL);
         member_set_int(next.json, "delete_after",
-                       (int64_t)catalog_now_ms(c) + REMEMBERED_MS);
+                       (int64_t)catalog_now_ms(c) + DETACHED_KEEP_MS);
         status = keys_replace(w, &old, &next, 0);
     }
     if (status == T4_OK) {

@@ -24,6 +24,10 @@
 #define DROPPED_PREFIX "dropped/"   /* NAME.ID */
 #define DETACHED_PREFIX "detached/" /* NAME */
 #define DELETED_PREFIX "deleted/"   /* ID */
+/* A detach can be repeated this long. */
+#define DETACHED_KEEP_MS (7 * 24 * INT64_C(3600000))
+/* A server that was down during a deletion may come back this late, and remove its copy. */
+#define DELETED_KEEP_MS (30 * 24 * INT64_C(3600000))
 #define HOME_KEY "home"
 #define AWAKE_KEY PROBE_PREFIX "awake" /* an object of the catalog's store */
 #define CATALOG_KEY_BYTES 80
@@ -100,6 +104,7 @@ struct catalog {
     uint64_t prune_ns;  /* [its chore] when to prune again; 0: never */
     bool has_searched;  /* [its chore] see losses_search() */
     uint64_t looked_ms; /* [its chore] */
+    uint64_t forget_ns; /* [its chore] when to look for expired records again */
 
     bool is_standby;      /* [const] */
     json_t *awake;        /* [lock] see awake.c; NULL until this server leads */

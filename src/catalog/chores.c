@@ -13,6 +13,8 @@
 #define SIZE_PART 8u               /* a smaller change of size is not worth a write, */
 #define QUOTA_PART 100u            /* unless it is this much of the quota */
 
+#define AGES_OF_RECORDS AGES_PREFIX "records"
+
 /* Returns the names that pass the test, each in TENANT_NAME_BYTES.  It runs under the lock. */
 static struct buffer
 names_that(struct catalog *c, listed_test *test, void *arg)
@@ -154,15 +156,17 @@ struct due {
 struct expiry {
     struct catalog *catalog;
     struct due *due;  /* by the wall clock */
-    struct age *ages; /* of all drops that have a retention */
+    struct age *ages; /* of all records that have a retention */
     size_t n, n_ages;
 };
 
-/* Other records stand for no data, and older releases did not record the retention. */
+/* Older releases did not record the retention. */
 static uint64_t
 retention_of(const struct catalog *c, const struct record *r)
 {
-    if (r->state != RECORD_DROPPED || member_bool(r->json, "deleting"))
+    if (r->state != RECORD_DROPPED)
+        return r->state == RECORD_DETACHED ? DETACHED_KEEP_MS : DELETED_KEEP_MS;
+    if (member_bool(r->json, "deleting"))
         return 0;
     return json_object_get(r->json, "retention_ms") != NULL
                ? (uint64_t)member_int(r->json, "retention_ms")
@@ -207,37 +211,56 @@ chores_measure(struct catalog *c, const char *key, struct age *things, size_t n)
     objectlog_close(log);
 }
 
+/* Deals with what is due and has reached its age.  It frees the lists. */
+static void
+expire(struct expiry *e, const char *ages_key, bool is_complete)
+{
+    struct catalog *c = e->catalog;
+
+    if (is_complete && e->n_ages > 0)
+        chores_measure(c, ages_key, e->ages, e->n_ages);
+    for (struct due *d = e->due; d < e->due + e->n; d++) {
+        bool is_old = d->retention_ms == 0 || e->ages[d->age].ms >= d->retention_ms;
+        struct record *r = &d->record;
+        struct work w = {.catalog = c};
+
+        if (r->state != RECORD_DROPPED && e->n_ages > AGES_MAX)
+            is_old = true; /* or records without an age would pile up */
+        if (is_old && r->state == RECORD_DROPPED)
+            purge_begin(c, r);
+        else if (is_old && !c->is_stopping && keys_replace(&w, r, NULL, 0) != T4_OK &&
+                 !w.has_lost_race)
+            LOG_WARN("cannot remove an expired record yet", "name", r->name, "reason",
+                     w.error.message, NULL);
+        record_free(r);
+    }
+    mem_free(e->due);
+    mem_free(e->ages);
+}
+
+static bool
+find_due(struct expiry *e, const char *prefix)
+{
+    return keys_scan(e->catalog, prefix, slice_str(""), note_due, e, NULL,
+                     &(struct error){0}) == T4_OK;
+}
+
 static void
 purge(struct catalog *c)
 {
-    struct expiry e = {.catalog = c};
-    struct error error = {0};
+    struct expiry dropped = {.catalog = c}, gone = {.catalog = c};
 
     if (c->is_standby || (leads(c) && c->set->standby.source != NULL))
         copies_prune(c);
     if (!leads(c))
         return;
-    if (keys_scan(c, DROPPED_PREFIX, slice_str(""), note_due, &e, NULL, &error) ==
-            T4_OK &&
-        e.n_ages > 0)
-        chores_measure(c, AGES_OF_DROPS, e.ages, e.n_ages);
-    keys_scan(c, DETACHED_PREFIX, slice_str(""), note_due, &e, NULL, &error);
-    keys_scan(c, DELETED_PREFIX, slice_str(""), note_due, &e, NULL, &error);
-    for (struct due *d = e.due; d < e.due + e.n; d++) {
-        bool is_old = d->retention_ms == 0 || e.ages[d->age].ms >= d->retention_ms;
-        struct record *r = &d->record;
-        struct work w = {.catalog = c};
-
-        if (is_old && r->state == RECORD_DROPPED)
-            purge_begin(c, r);
-        else if (r->state != RECORD_DROPPED && !c->is_stopping &&
-                 keys_replace(&w, r, NULL, 0) != T4_OK && !w.has_lost_race)
-            LOG_WARN("cannot remove an expired record yet", "name", r->name, "reason",
-                     w.error.message, NULL);
-        record_free(r);
-    }
-    mem_free(e.due);
-    mem_free(e.ages);
+    expire(&dropped, AGES_OF_DROPS, find_due(&dropped, DROPPED_PREFIX));
+    if (env_now_ns(c->env) < c->forget_ns)
+        return;
+    c->forget_ns = env_now_ns(c->env) + HOUR;
+    /* These stand for no data, but they keep a name's revisions from going back (I10). */
+    expire(&gone, AGES_OF_RECORDS,
+           find_due(&gone, DETACHED_PREFIX) && find_due(&gone, DELETED_PREFIX));
 }
 
 /* --- sleepers ----------------------------------------------------------------------- */

@@ -16,8 +16,6 @@
 #include "catalog/catalog_int.h"
 
 #define MARK "a dropped database" /* tells our mark from that of t4 branch unfork */
-/* A server that was down during a deletion may come back this late, and remove its copy. */
-#define REMEMBERED_MS (30 * 24 * INT64_C(3600000))
 
 struct search {
     const char *id;
@@ -426,7 +424,7 @@ bury(struct work *w, const struct record *r, const struct family *f)
             revision = objectlog_lock(f->at[i].log)->released_revision;
     member_set_id(last.json, "first_revision", (uint64_t)revision);
     member_set_int(last.json, "delete_after",
-                   (int64_t)catalog_now_ms(w->catalog) + REMEMBERED_MS);
+                   (int64_t)catalog_now_ms(w->catalog) + DELETED_KEEP_MS);
     status = keys_replace(w, r, &last, 0);
     record_free(&last);
     return status;
