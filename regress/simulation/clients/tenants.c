@@ -342,7 +342,8 @@ choose_source(struct guest *g, struct guest *template, T4__V1__DatabaseCreateReq
     if (world.history_retention_ns >= 60 * MINUTE && !world.has_losses &&
         (world.waits_forever || world.commits_by_upload) && !may_have_lost(0) &&
         sim_percent(60)) {
-        q->template_revision = template->revision;
+        /* Until a replacement has answered, the model has only a bound for its revision. */
+        q->template_revision = template->cluster_id != 0 ? template->revision : 0;
         guests_are_served_by(server_any()); /* adds a write that the copy must lack */
         sim_count("creations from the past");
     }
