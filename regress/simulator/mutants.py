@@ -195,7 +195,7 @@ SERVER_MUTANTS = {
     "fast-clock-deletes-history": [
         ("src/data/checkpoint/publish.c", "ages[i].ms < retention_ms &&", "false &&"),
         ("src/node/clock.c", "t.store != 0 && !c->has_seen_store", "false")],
-    "clock-deletes-dropped-database": [("src/catalog/chores.c", "if (is_old &&", "if (true &&")],
+    "clock-deletes-dropped-database": [("src/catalog/chores.c", "d->retention_ms == 0 ||", "true ||")],
     "clock-set-after-start": [("src/node/clock.c", "< wait_ms(c, t))", "< wait_ms(c, t) || true)")],
     "short-listing-loses-branch": [
         ("src/data/checkpoint/pins.c", "(!had_branches && (*out)->counter == 0)", "(!had_branches && (*out = &none))")],
@@ -235,6 +235,12 @@ SERVER_MUTANTS = {
     "voter-hands-over-after-upload": [("src/node/member_step.c", "c->by_votes && metric_get", "false && metric_get")],
     "stalled-voters-look-healthy": [("src/node/member.c", "cluster_lacks_voters(c)", "false")],
     "disk-before-restore-cannot-vote": [("src/node/member.c", "return theirs >= m->own.generation;", ";")],
+    # Each leaves a standby's store invalid only until a later request.
+    "copier-lists-checkpoint-before-files": [("src/data/copier/job.c", "if (!has_all_files(b)) return false;", "")],
+    "copier-lists-branch-before-manifest": [("src/data/copier/family.c", "child->stored.counter > 0", "true")],
+    "copier-moves-floor-before-archive": [("src/data/copier/visit.c", "m.term = source->term;",
+                                           "m.term = source->term; m.floor = source->floor;")],
+    "copier-lists-restore-before-files": [("src/data/copier/visit.c", "!manifest_lists(&b->ready, name->term, name->index)", "false")],
     # These have the names of the variants in contrib/models.
     "LONE": [MUTANTS["take-the-lock-from-voters"]],
     "UNMARKED": [("votes.c", "c->voters.is_open && !votes_are_over(&c->lock, c->voters.epoch)", "c->voters.index != 0"),
@@ -255,6 +261,7 @@ WISHES = {
     **dict.fromkeys(["UNMARKED", "NOCLOSE", "CLOSED", "READS"], VOTERS + "switch,restore,torn-switch"),
     "NOPRE": "--majority=1 --servers=5 --rate=2 --only=switch,lagging-switch",
     **dict.fromkeys(["BELIEVE", "EARLY"], VOTERS + "forgetful-voter"),
+    **{name: "--standby=1 --servers=1 --guests=1 --rate=5 --only=restore" for name in SERVER_MUTANTS if name.startswith("copier-")},
     "stalled-voters-look-healthy": VOTERS + "stalled-voters",
     "disk-before-restore-cannot-vote": "--majority=1 --servers=3 --rate=2 --only=restore,image,old-disk",
     "voter-hands-over-after-upload": VOTERS + "lasting-outage",

@@ -272,16 +272,12 @@ check_key(struct guest *g, const struct call *c, const Mvccpb__KeyValue *kv)
     return i;
 }
 
-static bool
-read_from(struct guest *g, struct call *c)
+static void
+check_all_keys(struct guest *g, const struct call *c,
+               const Etcdserverpb__RangeResponse *a)
 {
-    struct reading all = {.span = span_of_prefix(PREFIX)};
-    Etcdserverpb__RangeRequest q = range_request(&all);
-    const Etcdserverpb__RangeResponse *a = ask_guest(g, c, "KV/Range", &q);
     bool is_there[WRITES_MOST] = {false};
 
-    if (a == NULL)
-        return false;
     for (size_t k = 0; k < a->n_kvs; k++)
         is_there[check_key(g, c, a->kvs[k])] = true;
     for (unsigned i = 0; i < n_writes; i++)
@@ -289,6 +285,41 @@ read_from(struct guest *g, struct call *c)
             sim_fail(writes[i].lease_until != 0 ? "lease-early" : "lost-write",
                      "%s does not find write %u in %s", c->name, i, name_of(g).key);
     sim_count("checked reads of guests");
+}
+
+static bool
+read_from(struct guest *g, struct call *c)
+{
+    struct reading all = {.span = span_of_prefix(PREFIX)};
+    Etcdserverpb__RangeRequest q = range_request(&all);
+    const Etcdserverpb__RangeResponse *a = ask_guest(g, c, "KV/Range", &q);
+
+    if (a != NULL)
+        check_all_keys(g, c, a);
+    return a != NULL;
+}
+
+bool
+guest_is_copied(struct guest *g, struct call *c)
+{
+    struct reading all = {.span = span_of_prefix(PREFIX)};
+    Etcdserverpb__RangeRequest q = range_request(&all);
+    const Etcdserverpb__RangeResponse *a;
+    struct span name = name_of(g);
+    char token[TOKEN_BYTES] = "";
+
+    *c = (struct call){c->server, .patience_ns = WAKE_NS, .guest = name.key};
+    if (g->root->password[0] != '\0')
+        log_in_by(*c, "root", g->root->password, token);
+    c->token = token;
+    q.serializable = true;
+    a = ask(c, "KV/Range", &q);
+    c->guest = c->token = NULL;
+    if (a == NULL || a->header->cluster_id != g->cluster_id ||
+        a->header->revision < g->revision)
+        return false;
+    check_all_keys(g, c, a);
+    sim_count("checked guests of a standby");
     return true;
 }
 

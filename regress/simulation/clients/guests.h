@@ -82,6 +82,8 @@ const char *guest_url(const struct guest *g);
 struct guest *guest_fork(struct guest *parent);
 /* It has all writes that the tenant has acknowledged so far. */
 bool guest_snapshot(struct guest *g, struct buffer *file);
+/* Checks its keys on c->server, which is a standby.  False: that has not caught up. */
+bool guest_is_copied(struct guest *g, struct call *c);
 /* The bucket has all writes that it and its branches had acknowledged by then. */
 void guest_note_upload(const struct guest *root, uint64_t when);
 /* Its clients stop using its name, because another database may take their requests. */

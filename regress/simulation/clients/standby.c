@@ -6,16 +6,15 @@
 #include <inttypes.h>
 #include <signal.h>
 
-#include "clients/clients.h"
+#include "clients/guests.h"
 #include "os/disk.h"
 #include "os/store.h"
 
-#define STORE_FLAG "--object-store=" STANDBY_URL OWN_PATH
 #define CATCH_UP_NS (2 * MINUTE)
 
 static struct site_server {
     struct spare spare;
-    const char *words[8];
+    const char *words[9];
 } site[2];
 static unsigned n_servers, n_disturbed;
 
@@ -41,6 +40,24 @@ read_keys(struct spare *s, int64_t revision)
 
 /* --- faults -------------------------------------------------------------------------- */
 
+/* Each process gets one write through, or a few, and the next must continue from there. */
+static void
+stop_after_writes(struct server *s)
+{
+    struct store_fault f = {s->machine, .fatal = SIM_PICK(unsigned, 100, 50, 25)};
+
+    store_add_fault(&f);
+    for (uint64_t n = sim_between(3, 30); n > 0 && !world.is_calm; n--) {
+        s->may_exit = true;
+        if (!sim_wait_for_end(s->process, sim_now() + 5 * SECOND))
+            break;
+        sim_count("copiers that stopped after a write");
+        server_start(s);
+    }
+    store_remove_fault(&f);
+    server_end(s, SIGKILL);
+}
+
 static void
 disturb(struct server *s)
 {
@@ -65,8 +82,9 @@ disturb(struct server *s)
     case 4:
         server_end(s, SIGTERM);
         if (sim_percent(30))
-            disk_remove(s->machine->disk, DATA_DIR);
+            disk_remove(s->machine->disk, FLEET_DIR);
         break;
+    case 5: stop_after_writes(s); break;
     default: return;
     }
     nap(0, SIM_PICK(uint64_t, 100, 2000, 20000));
@@ -92,6 +110,7 @@ standby_set_up(void)
 {
     const char *interval = SIM_PICK(const char *, "200ms", "1s", "1s", "5s");
     const char *keep = SIM_PICK(const char *, "1s", "1s", "5s", "24h");
+    const char *path = world.is_fleet ? "" : OWN_PATH;
 
     sim_start("auditor", standby_verify_each_state, NULL);
     n_disturbed = n_servers = (unsigned)sim_between(1, 2);
@@ -101,11 +120,15 @@ standby_set_up(void)
 
         *s = (struct site_server){
             s->spare,
-            {"--data-dir=" DATA_DIR, STORE_FLAG,
-             text_of("--standby-of=%s%s", settings_seal_prefix(), world.store_url),
+            {text_of("--data-dir=" FLEET_DIR "%s", path),
+             text_of("--object-store=" STANDBY_URL "%s", path),
+             world.is_fleet ? "--fleet" : "--serve-branches", "--sleep-after=1s",
+             text_of("--standby-of=%s%s%s", settings_seal_prefix(), world.fleet_url,
+                     path),
              text_of("--standby-interval=%s", interval),
              text_of("--standby-keep-deleted=%s", keep),
              n_servers > 1 ? text_of("--peer-listen=%s:%d", m->ip, PEER_PORT) : NULL}};
+        disk_health(m->disk)->volume_bytes = UINT64_C(1) << 30;
         s->spare.server->own_flags = s->words;
         sim_start("standby", run_server, &s->spare);
     }
@@ -126,12 +149,28 @@ expect_all_writes(void)
                          site[i].spare.server->name, own, newest);
 }
 
+static void
+expect_guest(struct guest *g)
+{
+    struct call c = {.server = site[sim_below(n_servers)].spare.server};
+
+    for (uint64_t deadline = sim_now() + CATCH_UP_NS; !guest_is_copied(g, &c);
+         nap(500, 2000))
+        if (sim_now() > deadline)
+            sim_fail("standby-lags", "%s lacks writes of %s/%s: %s", c.server->name,
+                     g->root->name, g->branch, c.message);
+}
+
 void
 standby_check_end(void)
 {
     while (n_disturbed > 0)
         nap(200, 1000);
     /* A repair or a re-seed may begin another history, which a standby must not follow. */
-    if (!world.has_losses)
-        expect_all_writes();
+    if (world.has_losses)
+        return;
+    expect_all_writes();
+    EACH_GUEST (g)
+        if (guest_has_been(g, SERVED, SIM_NEVER))
+            expect_guest(g);
 }

@@ -8,7 +8,7 @@
  */
 #include <stdio.h>
 
-#include "clients/clients.h"
+#include "clients/guests.h"
 #include "format/branches.h"
 #include "format/objects.h"
 #include "os/store.h"
@@ -51,16 +51,56 @@ verify_branches(const char *store, const char *id)
         }
 }
 
+/* Of the database that the request was for, below STANDBY_URL. */
+static const char *
+changed_path(void)
+{
+    const char *path = gate.key + strlen(STANDBY_URL) - strlen("sim://");
+    size_t n = strncmp(path, "/db/", 4) == 0 ? 4 : 1;
+
+    return text_of("%.*s", (int)(n + strcspn(path + n, "/")), path);
+}
+
+/* It stays true if the manifest goes again. */
+static bool
+has_had_manifest(const char *path)
+{
+    static struct buffer seen;
+    const char *url = text_of(STANDBY_URL "%s/" MANIFEST_KEY, path);
+
+    if (seen.len > 0 && memmem(seen.data, seen.len, url, strlen(url)) != NULL)
+        return true;
+    if (store_written_at(url) == 0)
+        return false;
+    buffer_append_text(&seen, url);
+    return true;
+}
+
+/* Its copy may then go too.  After a short listing, the primary may have left its manifest. */
+static bool
+is_deleted_tenant(const char *path)
+{
+    EACH_GUEST (g)
+        if (strcmp(g->path, path) == 0 &&
+            (g->standing == SERVED || g->standing == DETACHED))
+            return false;
+    return strcmp(path, OWN_PATH) != 0 &&
+           (store_written_at(text_of("%s%s/" MANIFEST_KEY, world.fleet_url, path)) == 0 ||
+            trouble_since(TROUBLE_LISTING, 0));
+}
+
 static void
 verify_state(void)
 {
-    const char *store = "--object-store=" STANDBY_URL OWN_PATH;
+    const char *path = changed_path();
+    const char *store = text_of("--object-store=" STANDBY_URL "%s", path);
     const char *branch = strstr(gate.key, BRANCHES_PREFIX);
     bool affects_all = gate.is_removal || strstr(gate.key, "branches/latest") != NULL;
-    static bool has_begun;
 
-    if (!(has_begun |= store_written_at(STANDBY_URL OWN_PATH "/" MANIFEST_KEY) != 0))
+    if (!has_had_manifest(path) || is_deleted_tenant(path))
         return;
+    if (strcmp(path, OWN_PATH) != 0)
+        sim_count("verified states of a standby's tenant");
     if (affects_all || branch == NULL)
         inspect(WORDS("verify", "--deep", store));
     if (affects_all || branch != NULL)

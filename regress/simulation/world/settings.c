@@ -219,8 +219,7 @@ settings_choose(void)
     world.n_servers = wishes.servers != 0 ? wishes.servers : n;
     world.is_cluster = world.n_servers > 1 || sim_percent(20);
     world.has_standby = wishes.standby;
-    world.is_fleet =
-        (sim_percent(25) && !wishes.guests && !wishes.standby) || wishes.fleet;
+    world.is_fleet = (sim_percent(25) && !wishes.guests) || wishes.fleet;
     world.has_losses =
         wishes.only != NULL ? faults_name_losses() : sim_percent(wishes.losses);
     world.has_bucket = world.is_cluster || world.has_losses || world.is_fleet ||
