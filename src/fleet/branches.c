@@ -316,7 +316,7 @@ void
 branches_forget_trouble(struct fleet *f, const char *name)
 {
     crashes_forget_here(f, name);
-    sleepers_take(f->sleepers, name, &(struct store_loss){0});
+    sleepers_take(f->sleepers, name, 0, &(struct store_loss){0});
 }
 
 /* --- the copy on the disk ------------------------------------------------------------ */

@@ -463,7 +463,7 @@ receive_for_server(struct fleet_cluster *c, struct fleet_address from,
     switch (m->kind) {
     case SAY_WAKE: wake_for_peer(c, m->name); return;
     case SAY_CLOSE: cluster_close_here(c->fleet, m->name); return;
-    case SAY_SUSPECT: sleepers_suspect(c->fleet->sleepers, m->name, NULL); return;
+    case SAY_SUSPECT: sleepers_suspect(c->fleet->sleepers, m->name, 0, NULL); return;
     case SAY_RETRY: crashes_forget_here(c->fleet, m->name); return;
     case SAY_HOLD:
     case SAY_HELD:

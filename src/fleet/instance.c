@@ -268,11 +268,11 @@ instance_open(struct fleet_database *d, struct error *error)
     i->options.new_member_id = own.member_id;
     if (d->fleet->catalog != NULL)
         tenant_guard_store(d);
-    sleepers_take(d->fleet->sleepers, d->name, &i->options.known_loss);
+    sleepers_take(d->fleet->sleepers, d->name, i->id, &i->options.known_loss);
     i->options.shared_quota = quota_join(i, object_folder(i->store));
     status = open_node(d, error);
     if (status != T4_OK && i->options.known_loss.level != LOSS_NONE)
-        sleepers_suspect(d->fleet->sleepers, d->name, &i->options.known_loss);
+        sleepers_suspect(d->fleet->sleepers, d->name, i->id, &i->options.known_loss);
     if (d->fleet->catalog != NULL)
         status = tenant_check_claim(d, status, error);
     if ((status == T4_E_INVALID || status == T4_E_NOTFOUND) &&
@@ -375,7 +375,7 @@ instance_stop(struct fleet_database *d)
     if (i->link != NULL)
         link_close(i->link);
     if (node_store_loss(i->node, &loss) != LOSS_NONE)
-        sleepers_suspect(d->fleet->sleepers, d->name, &loss);
+        sleepers_suspect(d->fleet->sleepers, d->name, i->id, &loss);
     /* Invariant 7: a single server has stored its log only after it read the claim. */
     ASSERT(d->fleet->catalog == NULL || d->fleet->cluster != NULL || i->is_claimed ||
            !is_stored(i->node));

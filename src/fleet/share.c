@@ -134,7 +134,7 @@ share_identify(struct fleet_database *d)
     /* What this server remembers under the name may be about an earlier database. */
     if (d->last_id != 0 && d->last_id != i->id) {
         d->has_bad_file = false;
-        sleepers_take(d->fleet->sleepers, d->name, &(struct store_loss){0});
+        sleepers_take(d->fleet->sleepers, d->name, 0, &(struct store_loss){0});
     }
     d->last_id = i->id;
 }

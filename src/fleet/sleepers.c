@@ -27,6 +27,7 @@
 struct suspect {
     char name[FLEET_NAME_BYTES];
     struct store_loss loss;
+    uint64_t id; /* of the database that has the loss; 0: not known */
     uint64_t due_ns, pause_ns;
 };
 
@@ -96,7 +97,7 @@ find_suspect(struct sleepers *s, const char *name)
 
 /* Returns true if the loss is news. */
 static bool
-note(struct sleepers *s, const char *name, const struct store_loss *loss)
+note(struct sleepers *s, const char *name, uint64_t id, const struct store_loss *loss)
 {
     struct suspect *k;
     bool is_news = true;
@@ -112,22 +113,24 @@ note(struct sleepers *s, const char *name, const struct store_loss *loss)
         is_news = loss->level > k->loss.level;
         s->watch->n_damaged += k->loss.level == LOSS_NONE;
         k->loss = *loss;
+        k->id = id;
     }
     mutex_unlock(&s->lock);
     return is_news;
 }
 
 void
-sleepers_suspect(struct sleepers *s, const char *name, const struct store_loss *loss)
+sleepers_suspect(struct sleepers *s, const char *name, uint64_t id,
+                 const struct store_loss *loss)
 {
-    note(s, name, loss);
+    note(s, name, id, loss);
     lazy_wake(&s->thread);
 }
 
 void
 fleet_suspect(struct fleet *f, const char *name)
 {
-    sleepers_suspect(f->sleepers, name, NULL);
+    sleepers_suspect(f->sleepers, name, 0, NULL);
 }
 
 void
@@ -146,14 +149,15 @@ sleepers_hurry(struct sleepers *s, const char *name)
 }
 
 void
-sleepers_take(struct sleepers *s, const char *name, struct store_loss *out)
+sleepers_take(struct sleepers *s, const char *name, uint64_t id, struct store_loss *out)
 {
     struct suspect *k;
 
     *out = (struct store_loss){0};
     mutex_lock(&s->lock);
     if ((k = find_suspect(s, name)) != NULL) {
-        *out = k->loss;
+        if (k->id == 0 || k->id == id)
+            *out = k->loss;
         s->watch->n_damaged -= k->loss.level != LOSS_NONE;
         *k = s->suspect[--s->n];
     }
@@ -163,7 +167,7 @@ sleepers_take(struct sleepers *s, const char *name, struct store_loss *out)
 static void
 acquit(struct sleepers *s, const char *name)
 {
-    sleepers_take(s, name, &(struct store_loss){0});
+    sleepers_take(s, name, 0, &(struct store_loss){0});
 }
 
 struct loss_listing {
@@ -353,7 +357,7 @@ sleepers_check(struct sleepers *s, const char *name)
     }
     leave(s, &v);
     if (status == T4_E_CORRUPT)
-        sleepers_suspect(s, name, NULL);
+        sleepers_suspect(s, name, 0, NULL);
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
@@ -419,7 +423,7 @@ conclude(struct sleepers *s, const struct visit *v, const struct scrub_view *vie
         return;
     if (f->cluster != NULL && node_leads(s->own))
         cluster_suspect(f, v->name);
-    if (!note(s, v->name, &view->loss))
+    if (!note(s, v->name, v->id, &view->loss))
         return;
     LOG_ERROR("the object store has lost data of a sleeping database", "name", v->name,
               "reason", view->loss.what, "hint", "if this lasts, run t4 store repair",

@@ -17,12 +17,13 @@ void sleepers_stop(struct sleepers *s);
 void sleepers_free(struct sleepers *s);
 
 /* Has it checked soon, and again until its store is complete.  `loss` may be NULL. */
-void sleepers_suspect(struct sleepers *s, const char *name,
+void sleepers_suspect(struct sleepers *s, const char *name, uint64_t id,
                       const struct store_loss *loss);
 /* If it is a suspect, checks it now: something may have repaired or removed it. */
 void sleepers_hurry(struct sleepers *s, const char *name);
-/* It opens, so its node takes the loss over. */
-void sleepers_take(struct sleepers *s, const char *name, struct store_loss *out);
+/* It opens, so its node takes the loss over, unless another database of that name had it. */
+void sleepers_take(struct sleepers *s, const char *name, uint64_t id,
+                   struct store_loss *out);
 /*
  * OK if a sleeper's directory is only a cache.  CORRUPT: its store may lack something.
  * Otherwise the store has not answered.  It blocks.

@@ -83,7 +83,7 @@ refuse_missing_data(struct fleet_database *d, const char *name, struct error *er
 {
     if (d->instance->options.standby != NULL)
         return error_set(error, T4_E_UNAVAILABLE, "this standby has not copied it yet");
-    sleepers_suspect(d->fleet->sleepers, name, NULL);
+    sleepers_suspect(d->fleet->sleepers, name, 0, NULL);
     error_set(error, T4_E_CORRUPT, "its data is missing from the object store");
     return error_hint(error,
                       "the fleet's administrator must restore it, such as with t4 backup "
