@@ -202,7 +202,39 @@ def probes():
         fails(instance, "but it goes on in the background")
 
 
-for part in (collector, past, present, unfork, dropped, tools, probes):
+def election():
+    def elect(*rules, is_listed=True):
+        """The rules begin when the server takes the lock."""
+        def begin(handler):
+            for rule in rules:
+                amazon.rule(*rule)
+            amazon.is_listed = lambda key: is_listed or "probe/" in key
+            return amazon.serve(handler)
+
+        main.stop()
+        amazon.clear()
+        amazon.rule("PUT /bucket/%sleader-lock" % PREFIX, begin)
+        main.start(wait=False)
+
+    def serves():
+        wait_for("a write or an exit", lambda: not main.running() or ask(main, "put", "k", "v")[0] == 0)
+        return main.running()
+
+    with database() as (amazon, family):
+        main = family.start("main", "--peer-listen=127.0.0.1:%d" % t4test.free_port())
+        manifest = "GET /bucket/%smanifest/latest" % PREFIX
+        assert serves()
+        elect((manifest, amazon.serve), (manifest, amazon.status(404, "NoSuchKey")))
+        TAP.ok(serves(), "an elected member outlasts a 404 for the manifest that it has just written", main.log_tail(3))
+        elect(("probe/", amazon.serve, ALWAYS), ("PUT /bucket/", amazon.status(503), ALWAYS),
+              (" /bucket/" + PREFIX, amazon.status(404, "NoSuchKey"), ALWAYS), is_listed=False)
+        wait_for("the refusal", lambda: "older than this data directory" in main.log())
+        amazon.is_listed = lambda key: True
+        amazon.clear()
+        TAP.ok(serves(), "and a store that looks empty", main.log_tail(3))
+
+
+for part in (election, collector, past, present, unfork, dropped, tools, probes):
     if part.__name__ in sys.argv[1:] or not sys.argv[1:]:
         part()
 TAP.done()

@@ -498,6 +498,23 @@ simplify(t4_status status)
     return status;
 }
 
+/*
+ * After a refusal of the store: was it emptied or set back?  A server that has won an older lock
+ * must not keep it.
+ */
+static bool
+may_await_repair(const struct leadership *l, bool leads, const struct error *why)
+{
+    const struct lock_object *lock;
+
+    if (why->cause != CAUSE_WRONG_DIRECTORY)
+        return false;
+    lock = objectlog_lock(l->chain);
+    return l->found == OBJECTLOG_EMPTY ||
+           (!leads && lock->cluster_id == l->ids.cluster_id &&
+            lock->lineage == l->ids.lineage);
+}
+
 t4_status
 leadership_fetch(struct leadership *l, uint64_t term, bool leads,
                  struct leadership_acquired *out, struct error *error)
@@ -511,7 +528,8 @@ leadership_fetch(struct leadership *l, uint64_t term, bool leads,
     mutex_unlock(&l->lock);
     status = open_chain(l, leads, error);
     /* A member that exited here would take a good copy out of reach of a repair. */
-    if (status == T4_E_CORRUPT) {
+    if (status == T4_E_CORRUPT ||
+        (status == T4_E_INVALID && may_await_repair(l, leads, error))) {
         error->status = T4_E_UNAVAILABLE;
         return T4_E_UNAVAILABLE;
     }
@@ -521,6 +539,8 @@ leadership_fetch(struct leadership *l, uint64_t term, bool leads,
         status = join_clustered(l, term, out, error);
     if (status == T4_OK) /* a full disk must not prevent an election */
         acquire_note_counters(l, NULL);
+    if (status == T4_E_NOTFOUND && error->op == FILE_OP_NONE) /* a 404 may be wrong */
+        return error->status = T4_E_UNAVAILABLE;
     return simplify(loss_pass_damage(l, status, !leads));
 }
 

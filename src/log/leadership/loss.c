@@ -116,7 +116,8 @@ follow_floor(struct leadership *l, struct findings *f, bool *moved, struct error
     *moved = floor->next_slot > f->free;
     if (*moved)
         f->from = *floor;
-    return status;
+    /* It was intact a moment ago; the next opening decides. */
+    return status == T4_E_CORRUPT ? (error->status = T4_E_UNAVAILABLE) : status;
 }
 
 /* --- the log up to the free slot ------------------------------------------------------------------ */

@@ -359,6 +359,8 @@ look_again(struct objectlog *c, struct error *error)
 {
     t4_status status = objectlog_refresh_manifest(c, error);
 
+    if (status == T4_E_CORRUPT) /* we have just written it; the next opening decides */
+        return error->status = T4_E_UNAVAILABLE;
     if (status == T4_OK && c->manifest.term != c->term)
         return deposed(c, c->manifest.term, error);
     return status;
