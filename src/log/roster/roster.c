@@ -381,11 +381,16 @@ static t4_status
 get(struct roster *r, const char *key, struct buffer *text, struct t4_object_info *info,
     struct error *error)
 {
-    t4_status st;
+    /* A new server would exit, and the cause may only be a pause of its own process. */
+    bool is_new = !r->started && servers_find(&r->list, r->options.self.id) == NULL;
+    t4_status st = T4_E_TIMEOUT;
 
-    *info = (struct t4_object_info){.size = sizeof *info};
-    st = object_get(r->options.store, slice_str(key), 0, T4_TO_THE_END, SERVERS_TEXT_MAX,
-                    timeout_ns(r), text, info, error);
+    for (int tries = is_new ? 3 : 1; tries > 0 && st == T4_E_TIMEOUT; tries--) {
+        buffer_clear(text);
+        *info = (struct t4_object_info){.size = sizeof *info};
+        st = object_get(r->options.store, slice_str(key), 0, T4_TO_THE_END,
+                        SERVERS_TEXT_MAX, timeout_ns(r), text, info, error);
+    }
     if (st == T4_E_NOTFOUND)
         info->tag_length = 0;
     return st;
