@@ -343,7 +343,7 @@ select_database(const struct call *c, nghttp2_nv *out)
     const char *branch;
 
     out[0] = header(":authority", c->server->machine->ip);
-    if (name == NULL || c->server->own_flags != NULL)
+    if (name == NULL || (c->server->own_flags != NULL && !c->server->is_standby))
         return 1;
     branch = strchr(name, '/');
     if (branch != NULL && !world.is_fleet) {

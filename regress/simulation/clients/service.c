@@ -194,13 +194,18 @@ says_it_cannot_serve(struct server *s)
     bool says_so = server_page(s, "/readyz", &page) == 503 &&
                    memmem(page.data, page.len, "stopping", strlen("stopping")) == NULL;
 
+    if (says_so)
+        sim_detail("%s says: %.*s", s->name, (int)page.len, (const char *)page.data);
     buffer_free(&page);
     return says_so;
 }
 
-/* A server that is not ready must say so everywhere, or no alert fires. */
+/*
+ * A server that is not ready must say so everywhere, or no alert fires.  The answers are not of one
+ * instant, and a server that has just recovered may falter once more.  So it takes a second look.
+ */
 static void
-check_agreement(struct server *s)
+check_agreement(struct server *s, bool is_second_look)
 {
     Etcdserverpb__StatusRequest q = ETCDSERVERPB__STATUS_REQUEST__INIT;
     struct call c = {.server = s, .patience_ns = LOOK_NS};
@@ -216,8 +221,11 @@ check_agreement(struct server *s)
         sim_now() < c.began + 100 * MILLISECOND) {
         int64_t ready = metric_in(&page, "t4_ready");
         int64_t leader = metric_in(&page, "etcd_server_has_leader");
+        bool disagrees = !has_error || ready != 0 || leader != has_leader;
 
-        if (!has_error || ready != 0 || leader != has_leader)
+        if (disagrees && !is_second_look)
+            check_agreement(s, true);
+        else if (disagrees)
             sim_fail(
                 "health-disagrees",
                 "%s is not ready; Status has %s leader and %s error, but t4_ready is "
@@ -246,7 +254,7 @@ check_readiness(struct stall *t)
                  t->server->name, (sim_now() - t->began) / MILLISECOND);
     t->n_not_ready = status == 503 ? t->n_not_ready + 1 : 0;
     if (t->n_not_ready == 3)
-        check_agreement(t->server);
+        check_agreement(t->server, false);
 }
 
 static bool

@@ -82,7 +82,7 @@ disturb(struct server *s)
     case 4:
         server_end(s, SIGTERM);
         if (sim_percent(30))
-            disk_remove(s->machine->disk, FLEET_DIR);
+            disk_remove(s->machine->disk, world.is_fleet ? FLEET_DIR : DATA_DIR);
         break;
     case 5: stop_after_writes(s); break;
     default: return;
@@ -129,6 +129,7 @@ standby_set_up(void)
              text_of("--standby-keep-deleted=%s", keep),
              n_servers > 1 ? text_of("--peer-listen=%s:%d", m->ip, PEER_PORT) : NULL}};
         disk_health(m->disk)->volume_bytes = UINT64_C(1) << 30;
+        s->spare.server->is_standby = true;
         s->spare.server->own_flags = s->words;
         sim_start("standby", run_server, &s->spare);
     }

@@ -27,7 +27,7 @@ struct server {
     struct machine *machine;
     struct sim_process *process; /* the newest; it may have ended */
     char name[16];               /* its --name, which a clone shares */
-    bool is_replica;
+    bool is_replica, is_standby;
     bool is_busy;     /* a fault or an operation has it; see server_take() */
     bool is_crippled; /* it has a lasting fault, so nothing is expected of it */
     bool is_damaged;  /* it may exit at any time, when it meets a flipped bit */
