@@ -39,9 +39,10 @@ struct instance {
     struct family_host host;
     _Atomic bool is_handing_over;
     _Atomic bool parent_has_auth; /* for a branch of a fleet's database */
-    bool is_stored;  /* it has stopped, and the store has all of its writes */
-    bool keeps_mark; /* it has stopped, but will open again without a request */
-    bool was_stored; /* the same before it opened */
+    bool is_stored;    /* it has stopped, and the store has all of its writes */
+    bool has_new_mark; /* this opening has set it */
+    bool keeps_mark;   /* it has stopped, but will open again without a request */
+    bool was_stored;   /* the same before it opened */
 
     /* Only in a fleet. */
     struct tenant tenant;              /* [lock] id 0: its record has not been read yet */
@@ -141,7 +142,7 @@ const char *name_branch(const struct fleet *f, const char *name);
 
 /* --- marks.c: which databases may hold the only copy of a write --------------------- */
 
-t4_status mark_set(struct fleet *f, const char *name, struct error *error);
+t4_status mark_set(struct fleet *f, const char *name, bool *is_new, struct error *error);
 bool mark_is_set(struct fleet *f, const char *name);
 void mark_clear(struct fleet *f, const char *name);
 void marks_list(struct fleet *f, void (*fn)(struct fleet *f, const char *name));

@@ -257,7 +257,7 @@ instance_open(struct fleet_database *d, struct error *error)
     if (status == T4_OK)
         status = crashes_check(d, error);
     if (status == T4_OK)
-        status = mark_set(d->fleet, d->name, error);
+        status = mark_set(d->fleet, d->name, &i->has_new_mark, error);
     if (status == T4_OK && table_must_close(d))
         status = error_set(error, T4_E_CANCELLED, "it was closed");
     if (status != T4_OK)

@@ -50,14 +50,15 @@ fill(void *name, const struct env_stat *st, struct buffer *text)
 }
 
 t4_status
-mark_set(struct fleet *f, const char *name, struct error *error)
+mark_set(struct fleet *f, const char *name, bool *is_new, struct error *error)
 {
     char file[FILE_NAME_BYTES], *folder = folder_of(f);
     struct t4_slice text = slice_str(name);
     t4_status status = T4_OK;
 
     file_name(name, file);
-    if (!mark_is_set(f, name)) { /* a full disk must not keep it from opening again */
+    *is_new = !mark_is_set(f, name);
+    if (*is_new) { /* a full disk must not keep it from opening again */
         status = f->env->mkdir(f->env->state, folder, error);
         if (status == T4_OK)
             status =

@@ -368,6 +368,20 @@ has_failed_before(struct fleet_database *d)
     return has_failed;
 }
 
+/*
+ * A hold has ended its opening before it joined the others, so the lock cannot name it.  With a
+ * mark, it would wake the database on all servers right after t4 database sleep.
+ */
+static bool
+was_cut_short(const struct fleet_database *d)
+{
+    const struct instance *i = d->instance;
+
+    ASSERT(mutex_is_held(&d->fleet->lock));
+    return d->fleet->cluster != NULL && d->n_holds > 0 && i->link == NULL &&
+           i->has_new_mark && i->was_stored && i->options.known_loss.level == LOSS_NONE;
+}
+
 static void
 run_wake(struct job *job)
 {
@@ -383,16 +397,21 @@ run_wake(struct job *job)
     status = table_must_close(d) ? T4_E_CANCELLED : instance_open(d, &error);
     thread_release();
     if (status != T4_OK) {
-        bool is_marked;
+        bool is_marked, is_untouched = false;
 
         /* After these two failures, it is tried again every second. */
         if (status != T4_E_NOTFOUND && !table_must_close(d) &&
             ((status != T4_E_REFUSED && status != T4_E_NOMEM) || !has_failed_before(d)))
             LOG_ERROR("cannot open the database", "reason", error.message, "hint",
                       error.hint, NULL);
+        if (d->instance->has_new_mark && status == T4_E_CANCELLED) {
+            mutex_lock(&f->lock);
+            d->instance->is_stored = is_untouched = was_cut_short(d);
+            mutex_unlock(&f->lock);
+        }
         drop_instance(d);
         /* Whoever else has its lock now answers for its writes. */
-        if (status == T4_E_NOTFOUND || status == T4_E_REFUSED)
+        if (status == T4_E_NOTFOUND || status == T4_E_REFUSED || is_untouched)
             mark_clear(f, d->name);
         is_marked = mark_is_set(f, d->name);
         mutex_lock(&f->lock);
@@ -485,6 +504,8 @@ run_close(struct job *job)
     end_uses(d, true, UINT64_MAX);
     is_disk_full = cache_is_full(f);
     mutex_lock(&f->lock);
+    if (was_cut_short(d))
+        is_stored = d->instance->is_stored = true;
     /* The next start of the server wakes what was in use when it stopped. */
     is_marked = !is_stored || (f->is_stopping && !d->slept_idle);
     /* New settings reopen it, which a full disk allows only with the mark. */
