@@ -116,8 +116,11 @@ clients_see_log(const struct server *s, const char *line)
     if (strstr(line, " INFO sleeping database=") != NULL)
         sim_count("sleeps");
     voters_see_log(s, line);
-    if (s->own_flags == NULL && strstr(line, " database=") == NULL)
-        rewinds_see_log(s, line);
+    if (s->own_flags != NULL || strstr(line, " database=") != NULL)
+        return;
+    if (strstr(line, " INFO writes commit ") != NULL)
+        world.has_two_members = strstr(line, " members=2") != NULL;
+    rewinds_see_log(s, line);
 }
 
 /* --- the beginning ------------------------------------------------------------------- */

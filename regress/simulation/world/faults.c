@@ -332,6 +332,9 @@ faults_cripple_minority(void)
     clients_expect_service("the faults");
     if (world.may_have_votes)
         elections_expect(world.wants_majority && world.data_format >= DATA_FORMAT_VOTES);
+    /* Under the lock only a member can lead, and restarted servers take a moment to rejoin. */
+    if (servers_that_may_vote() == 5 && !world.may_have_votes && world.has_two_members)
+        sim_sleep(5 * world.election_ns);
     cripple_minority();
     sim_count("lasting");
 }

@@ -77,6 +77,7 @@ struct world {
         torn_at; /* the last start after a power failure or a failed write; 0: none */
     uint64_t set_back_at;     /* when the whole bucket last went back; 0: never */
     uint64_t suspended_until; /* a command may keep the votes off until then */
+    bool has_two_members;     /* in the sync set, as a leader has last logged */
     bool is_bucket_down;      /* until the voters have shown that they do without it */
     bool is_calm;             /* the faults and operations are over */
     /* The largest share by which a clock runs fast or slow, in millionths. */
