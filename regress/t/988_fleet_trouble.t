@@ -204,6 +204,19 @@ def dead_holder():
         must(fleet.start(), "database detach blue")
 
 
+def sleep_while_peer_opens(server, peer):
+    """The peer's note that a database is awake would wake it again."""
+    def is_noted():
+        return any(path.read_text() == "green" for path in pathlib.Path(peer.data_dir, "awake").iterdir())
+
+    server.create("green", no_auth=True)
+    peer.store.control("hold get manifest/latest")
+    wait_for("a write", lambda: put(server.rest("green")))
+    wait_for("the peer to open it", is_noted)
+    wait_for("a lasting sleep", lambda: sleep(server, "green") or not is_noted(), 60)
+    peer.store.control()
+
+
 def three_servers():
     """every server of a cluster shows and ends a sleeper's alarm, respects leases, and counts the time asleep"""
     with FleetCluster("--upload-max-age=300ms") as cluster:
@@ -222,6 +235,7 @@ def three_servers():
         sleep(c, "blue")
         wait_for("no alarm", lambda: not any(s.show("blue").get("alarms") for s in servers))
         wait_for("the compaction", lambda: is_compacted(b, "blue", 2) or sleep(a, "blue"), 60)
+        sleep_while_peer_opens(*sorted(servers, key=lambda server: not server.leads())[:2])
 
 
 PARTS = [part for part in (three_servers, alarms, sessions, dead_holder, missing_data, branches, compaction, full_disk)
