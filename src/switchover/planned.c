@@ -136,7 +136,11 @@ ask_standby(struct switchover *w, struct error *error)
     next.role = SITE_ASKED;
     next.patience_ms = w->patience_ns / MILLISECOND;
     next.change = sites_new_id(w->sites);
-    return status == T4_OK ? site_swap(w->to.root, &w->to.site, &next, error) : status;
+    if (status == T4_OK)
+        status = site_swap(w->to.root, &w->to.site, &next, error);
+    /* Our response was lost, and a server has answered already. */
+    return status == T4_E_PRECONDITION && w->to.site.change == next.change ? T4_OK
+                                                                           : status;
 }
 
 /* Without a server there, the switchover would only stop the database. */
