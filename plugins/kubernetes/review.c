@@ -708,11 +708,11 @@ stop_at_first(void *arg, const struct t4_row *row)
     return T4_E_CANCELLED;
 }
 
-/* An object that is already there is no worse off than before, so it only gets a warning. */
+/* Updating an existing object does no new harm, so it only gets a warning. */
 static void
 warn_of_places(struct review *r)
 {
-    /* An API server always has some namespace, so without any there is no cluster to harm. */
+    /* Every cluster has a namespace, so a database without one is not a cluster. */
     bool is_cluster = scan_directory(r, "namespaces/", stop_at_first, NULL) != T4_OK;
     const char *last = "";
     bool was_danger = false;
