@@ -12,6 +12,7 @@
 #include "base/json_writer.h"
 #include "base/parse.h"
 #include "cli/answer_print.h"
+#include "cli/client_command.h"
 #include "cli/words.h"
 #include "server/options.h"
 #include "server/run.h"
@@ -134,6 +135,26 @@ decoding_use_prefix(struct decoding *d, struct t4_slice prefix)
         return;
     d->loaded = d->formats;
     d->own.formats = d->formats = own;
+}
+
+/* etcd and some proxies refuse the call.  But a slow server may have a prefix, which masks need. */
+int
+decoding_ask_prefix(struct decoding *d, struct client_session *s)
+{
+    T4__V1__DescribeResponse *answer;
+    struct error error = {0};
+
+    if (d->formats == NULL || d->etcd_prefix != NULL)
+        return EXIT_OK;
+    if (!client_session_connect(s))
+        return s->status;
+    if (client_describe(s->client, (uint64_t)s->v->client.command_timeout_ns, &answer,
+                        &error) != 0)
+        return error.status == T4_E_TIMEOUT ? complain(s->v, &error, EXIT_FAILED)
+                                            : EXIT_OK;
+    decoding_use_prefix(d, slice_str(answer->etcd_prefix));
+    client_free_answer(answer);
+    return EXIT_OK;
 }
 
 int

@@ -85,6 +85,9 @@ int decoding_begin(struct decoding *d, const struct invocation *v,
 void decoding_end(struct decoding *d);
 /* Takes over a database's own prefix, unless that is empty. */
 void decoding_use_prefix(struct decoding *d, struct t4_slice prefix);
+/* Connects and asks for that prefix, if `d` needs it.  Prints errors, and returns the exit status. */
+struct client_session;
+int decoding_ask_prefix(struct decoding *d, struct client_session *s);
 /* Call it for values that are printed as stored.  decoding_end() may then suggest --decode. */
 void decoding_notice(struct decoding *d, struct t4_slice key, struct t4_slice value);
 /* For a client command: refuses the output formats that cannot be decoded. */

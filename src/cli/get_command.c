@@ -347,6 +347,8 @@ read_keys(struct reading *g, const Etcdserverpb__RangeRequest *request)
     status = travel_decode(&g->link, &f->decode, &q);
     if (status == EXIT_OK)
         status = decoding_check_form(&g->link.decoding);
+    if (status == EXIT_OK && f->at == NULL)
+        status = decoding_ask_prefix(&g->link.decoding, g->s);
     if (status != EXIT_OK)
         return status;
     g->documents = (struct documents){

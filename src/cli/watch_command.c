@@ -296,6 +296,8 @@ watch(struct client_session *s)
     if (status == EXIT_OK)
         status = decoding_check_form(&w.decoding);
     if (status == EXIT_OK)
+        status = decoding_ask_prefix(&w.decoding, s);
+    if (status == EXIT_OK)
         status = select_objects(&w);
     if (w.decoding.decoder != NULL)
         begin_decoded(&w);

@@ -11,6 +11,7 @@
 #include "base/env/task.h"
 #include "format/wire/fields.h"
 #include "node/cluster.h"
+#include "plugin/formats/formats.h"
 #include "plugin/object/place.h"
 #include "service/conceal.h"
 #include "service/forward_int.h"
@@ -178,5 +179,6 @@ service_describe(struct service_request *r)
     wire_varint_field(out, PB_DESCRIBE_RESPONSE_BY_MAJORITY, cluster.by_majority);
     write_tasks(out, r->service->node);
     wire_bytes_field(out, PB_DESCRIBE_RESPONSE_DATABASE, r->service->options.tenant);
+    wire_bytes_field(out, PB_DESCRIBE_RESPONSE_ETCD_PREFIX, formats_prefix(o->formats));
     service_answer(r, ETCD_OK);
 }
