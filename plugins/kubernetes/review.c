@@ -17,6 +17,10 @@
 
 #define DEFINITIONS "apiextensions.k8s.io/customresourcedefinitions/"
 #define SERVICES "services/specs/"
+#define CLAIMS_DIRECTORY "persistentvolumeclaims"
+#define VOLUME_LOSS                                                                      \
+    "also deletes the data of its volume, unless the reclaim policy is Retain, and no "  \
+    "undo brings that back"
 #define UID_BYTES 64
 #define TEXT_BYTES 1024
 #define STAGES_MAX 8   /* ends a cycle of owners */
@@ -31,6 +35,8 @@ struct object {
     struct kube_key key;
     char uid[UID_BYTES];
     bool is_deleting;
+    bool is_opaque;                /* its value is encrypted, or cannot be decoded */
+    bool is_unchecked;             /* a check for a danger has failed */
     bool has_leftovers;            /* it is deleted, and some of its objects are not */
     bool is_in_restored_namespace; /* whose value shows that no deletion had begun */
     bool is_gone;                  /* its key does not exist now */
@@ -48,6 +54,7 @@ enum relation {
     ADDRESS,
     KEY,
     CONTENTS,
+    CLAIMS,
     RELATIONS
 };
 
@@ -80,9 +87,11 @@ struct review {
     size_t n_references, capacity;
     /* These map a UID, or a Service's address or node port, to a row. */
     json_t *uids, *addresses;
-    json_t *kinds; /* maps the group of an owner to the definitions of its kinds */
-    size_t listed; /* owners and addresses */
-    bool is_unchecked[RELATIONS];
+    json_t *doomed;  /* the same for the UIDs that go, if their objects may own claims */
+    json_t *kinds;   /* maps the group of an owner to the definitions of its kinds */
+    size_t listed;   /* owners and addresses */
+    bool is_cluster; /* without any namespace, there is no cluster to harm */
+    bool is_unchecked[RELATIONS][2]; /* reported as a warning, and as a danger */
     bool is_out_of_memory;
 };
 
@@ -124,7 +133,33 @@ tell(const struct review *r, size_t row, const char *danger, const char *format,
 }
 #define WARN(r, row, ...) tell(r, row, NULL, __VA_ARGS__)
 
-/* Says once that a kind of check is incomplete. */
+static bool
+removes(const struct review *r, size_t row)
+{
+    return r->rows[row].version == 0 || r->objects[row].is_deleting;
+}
+
+/*
+ * Could the check have found a danger?  A missing namespace harms only the restored objects, and
+ * few custom resources own claims.  So those two checks do not stop a user with narrow rights.
+ */
+static bool
+may_hide_danger(const struct review *r, size_t row, enum relation relation, t4_status why)
+{
+    switch (relation) {
+    case ADDRESS:
+    case KEY:
+    case CONTENTS: return true;
+    case CLAIMS: return why != T4_E_DENIED || r->objects[row].key.resource != NULL;
+    case SELF:
+        return why != T4_E_CORRUPT ||
+               (removes(r, row) && is_kind(&r->objects[row], "PersistentVolumeClaim"));
+    case NAMESPACE: return why != T4_E_DENIED && why != T4_E_CORRUPT;
+    default: return false;
+    }
+}
+
+/* Says that a kind of check is incomplete: once, and for each deletion that may be dangerous. */
 static void
 warn_unchecked(struct review *r, size_t row, enum relation relation, t4_status why)
 {
@@ -136,15 +171,20 @@ warn_unchecked(struct review *r, size_t row, enum relation relation, t4_status w
         [VOLUME] = "PersistentVolumes",
         [ADDRESS] = "Service addresses and node ports",
         [KEY] = "encryption keys",
-        [CONTENTS] = "the objects that it holds"};
+        [CONTENTS] = "the objects that it holds",
+        [CLAIMS] = "the claims that go with it"};
+    bool is_danger = r->is_cluster && may_hide_danger(r, row, relation, why);
+    bool *has_told = is_danger && removes(r, row) ? &r->objects[row].is_unchecked
+                                                  : &r->is_unchecked[relation][is_danger];
 
-    if (!r->is_unchecked[relation])
-        WARN(r, row, "%s were not checked, because %s", what[relation],
+    if (!*has_told)
+        tell(r, row, is_danger ? "unchecked" : NULL, "%s were not checked, because %s",
+             what[relation],
              why == T4_E_DENIED        ? "you may not read all of them"
              : why == T4_E_UNSUPPORTED ? "they are encrypted"
              : why == T4_E_NOSPACE     ? "there is too much to read"
                                        : "they could not be read");
-    r->is_unchecked[relation] = true;
+    *has_told = true;
 }
 
 static t4_status
@@ -200,6 +240,18 @@ scan_directory(struct review *r, const char *directory, t4_row_fn *visit, void *
     free(key);
     free(end);
     return status;
+}
+
+/* For a user who may read a kind only in the row's namespace. */
+static t4_status
+scan_namespace(struct review *r, struct t4_slice kind, size_t row, t4_row_fn *visit,
+               void *arg)
+{
+    char directory[TEXT_BYTES];
+
+    snprintf(directory, sizeof directory, "%.*s/%.*s/", SHOWN(kind),
+             SHOWN(r->objects[row].key.name_space));
+    return scan_directory(r, directory, visit, arg);
 }
 
 static void
@@ -307,11 +359,48 @@ each_address(struct review *r, const json_t *service, address_fn *fn, void *arg)
     each_node_port(r, member(service, "spec", "healthCheckNodePort"), fn, arg);
 }
 
+/* The API server frees an address when it removes a Service, whoever else uses it. */
 static void
-note_address(struct review *r, const char *address, void *row)
+warn_of_address(const struct review *r, size_t row, const char *address,
+                struct t4_slice rival_key)
 {
-    if (has_room(r, *(const size_t *)row, ADDRESS))
-        put(r, r->addresses, address, json_integer((json_int_t) * (const size_t *)row));
+    struct t4_slice rival = kube_after(rival_key, r->prefix.len + strlen(SERVICES));
+    const struct kube_key *key = &r->objects[row].key;
+
+    if (r->objects[row].is_deleting)
+        tell(r, row, "address-taken",
+             "the end of its deletion would free its %s, which Service %.*s uses too; "
+             "to remove it safely, run this on the same database: "
+             "t4 restore --in-place --object=service/%.*s -n %.*s --to=%lld",
+             address, SHOWN(rival), SHOWN(key->name), SHOWN(key->name_space),
+             (long long)r->rows[row].create_revision - 1);
+    else
+        tell(r, row, "address-taken",
+             "its %s is now used by Service %.*s, and deleting either with kubectl would "
+             "free it for both; --print=manifests gets a new one, and t4 undo is the "
+             "safe way back",
+             address, SHOWN(rival));
+}
+
+static void
+note_address(struct review *r, const char *address, void *arg)
+{
+    const json_t *known = json_object_get(r->addresses, address);
+    size_t row = *(const size_t *)arg, other = (size_t)json_integer_value(known);
+
+    if (known == NULL && has_room(r, row, ADDRESS))
+        put(r, r->addresses, address, json_integer((json_int_t)row));
+    else if (known != NULL && other != row)
+        warn_of_address(r, row, address, r->rows[other].key);
+}
+
+/* A Service that keeps an address takes it from nobody. */
+static void
+forget_address(struct review *r, const char *address, void *row)
+{
+    if ((size_t)json_integer_value(json_object_get(r->addresses, address)) ==
+        *(const size_t *)row)
+        json_object_del(r->addresses, address);
 }
 
 /* Notes what an object holds outside Kubernetes, or in other objects. */
@@ -405,6 +494,7 @@ note_rows(struct review *r)
               NULL);
         if (row->version > 0)
             note_place(r, i);
+        o->is_opaque = status != T4_OK || is_encrypted(value);
         if (status != T4_OK)
             WARN(r, i, "its value cannot be decoded, so it was not checked");
         else if (is_encrypted(value))
@@ -507,6 +597,32 @@ locate_owners(struct review *r)
 
 /* In these functions, `now` is NULL if the object does not exist. */
 
+static bool
+is_bound_claim(const json_t *claim)
+{
+    return !is_deleting(claim) &&
+           json_object_get(kube_metadata(claim, "annotations"),
+                           "pv.kubernetes.io/bind-completed") != NULL;
+}
+
+/* The present object is deleted, or replaced by another. */
+static void
+check_removal(struct review *r, size_t row, const json_t *now)
+{
+    const struct object *o = &r->objects[row];
+    bool is_claim = is_kind(o, "PersistentVolumeClaim");
+    bool may_own_claims = is_kind(o, "StatefulSet") || o->key.resource == NULL;
+
+    if ((is_claim || may_own_claims) && is_encrypted(now))
+        warn_unchecked(r, row, CLAIMS, T4_E_UNSUPPORTED);
+    else if (is_claim && is_bound_claim(now))
+        tell(r, row, "volume-deleted", "%s this claim " VOLUME_LOSS,
+             removes(r, row) ? "deleting" : "replacing");
+    else if (may_own_claims)
+        put(r, r->doomed, text_of(member(now, "metadata", "uid")),
+            json_integer((json_int_t)row));
+}
+
 static void
 check_self(struct review *r, size_t row, const json_t *now)
 {
@@ -521,13 +637,14 @@ check_self(struct review *r, size_t row, const json_t *now)
              o->exists && !is_deleting(now)
                  ? "its deletion begins, and ends when its finalizers have run"
                  : "its deletion had already begun at that moment, and will continue");
-    if ((r->rows[row].version == 0 || o->is_deleting) && !is_deleting(now) &&
-        is_kind(o, "PersistentVolumeClaim") &&
-        json_object_get(kube_metadata(now, "annotations"),
-                        "pv.kubernetes.io/bind-completed") != NULL)
-        tell(r, row, "volume-deleted",
-             "deleting this claim also deletes the data of its volume, unless the "
-             "reclaim policy is Retain, and no undo brings that back");
+    if (now != NULL && (removes(r, row) || (!o->exists && !o->is_opaque)))
+        check_removal(r, row, now);
+    if (is_kind(o, "Service") && o->is_opaque && o->is_gone)
+        warn_unchecked(r, row, ADDRESS,
+                       kube_is_encrypted(r->rows[row].value) ? T4_E_UNSUPPORTED
+                                                             : T4_E_CORRUPT);
+    else if (is_kind(o, "Service") && !o->is_deleting)
+        each_address(r, now, forget_address, &row);
     if (r->rows[row].version == 0) {
         if (json_array_size(finalizers) > 0)
             WARN(r, row, "the restore deletes it without waiting for its finalizer %s",
@@ -614,15 +731,20 @@ static t4_status
 take_value(void *arg, const struct t4_row *row)
 {
     struct lookup *l = arg;
+    t4_status status = decode(l->review, row, l->whole, &l->value);
 
-    return decode(l->review, row, l->whole, &l->value);
+    return status == T4_OK || status == T4_E_NOMEM ? status : T4_E_CORRUPT;
 }
 
 /* Finds what a key holds now or, for all relations but SELF, after the restore. */
 static t4_status
 look_up(const struct review *r, const struct reference *to, json_t **out)
 {
-    struct lookup l = {r, to->relation == VOLUME, NULL};
+    struct lookup l = {
+        r,
+        to->relation == VOLUME ||
+            (to->relation == SELF && is_kind(&r->objects[to->row], "Service")),
+        NULL};
     struct t4_slice key = kube_slice(to->key);
     const struct t4_row *row = to->relation != SELF ? find_row(r, key) : NULL;
     t4_status status = T4_OK;
@@ -712,15 +834,13 @@ stop_at_first(void *arg, const struct t4_row *row)
 static void
 warn_of_places(struct review *r)
 {
-    /* Every cluster has a namespace, so a database without one is not a cluster. */
-    bool is_cluster = scan_directory(r, "namespaces/", stop_at_first, NULL) != T4_OK;
     const char *last = "";
     bool was_danger = false;
 
     for (size_t i = 0; i < r->n_references; i++) {
         const struct reference *to = &r->references[i];
         bool is_namespace = to->relation == NAMESPACE;
-        bool is_danger = is_namespace && is_cluster && r->objects[to->row].is_gone;
+        bool is_danger = is_namespace && r->is_cluster && r->objects[to->row].is_gone;
 
         if (to->relation == OWNER || to->loss == NULL ||
             (strcmp(last, to->key) == 0 && (was_danger || !is_danger)))
@@ -763,11 +883,8 @@ warn_if_wanted(struct review *r, const char *address, void *service)
 
     if (row == NULL)
         return;
-    tell(r, (size_t)json_integer_value(row), "address-taken",
-         "its %s is now used by Service %.*s, and deleting either with kubectl would "
-         "free it for both; "
-         "--print=manifests gets a new one, and t4 undo is the safe way back",
-         address, SHOWN(*(const struct t4_slice *)service));
+    warn_of_address(r, (size_t)json_integer_value(row), address,
+                    *(const struct t4_slice *)service);
     json_object_del(r->addresses, address); /* TCP and UDP may share a node port */
 }
 
@@ -775,7 +892,7 @@ static t4_status
 check_service(void *arg, const struct t4_row *row)
 {
     struct review *r = arg;
-    struct t4_slice name = kube_after(row->key, r->prefix.len + strlen(SERVICES));
+    struct t4_slice key = row->key;
     json_t *value;
 
     if (find_row(r, row->key) != NULL) /* the restore replaces it */
@@ -783,7 +900,7 @@ check_service(void *arg, const struct t4_row *row)
     if (kube_is_encrypted(row->value))
         return T4_E_UNSUPPORTED;
     if (decode(r, row, true, &value) == T4_OK)
-        each_address(r, value, warn_if_wanted, &name);
+        each_address(r, value, warn_if_wanted, &key);
     json_decref(value);
     return T4_OK;
 }
@@ -801,6 +918,49 @@ check_addresses(struct review *r)
 }
 
 /* --- what a deletion leaves behind -------------------------------------------------- */
+
+static t4_status
+check_claim(void *arg, const struct t4_row *row)
+{
+    struct review *r = arg;
+    const json_t *owners, *doomed = NULL;
+    json_t *claim;
+
+    if (kube_is_encrypted(row->value))
+        return T4_E_UNSUPPORTED;
+    if (find_row(r, row->key) != NULL || decode(r, row, false, &claim) != T4_OK)
+        return T4_OK;
+    owners = member(claim, "metadata", "ownerReferences");
+    for (size_t i = 0; i < json_array_size(owners) && (i == 0 || doomed != NULL); i++)
+        doomed = json_object_get(r->doomed, text_at(json_array_get(owners, i), "uid"));
+    if (doomed != NULL && is_bound_claim(claim))
+        tell(r, (size_t)json_integer_value(doomed), "volume-deleted",
+             "the garbage collector will delete its claim %s, which " VOLUME_LOSS,
+             text_of(member(claim, "metadata", "name")));
+    json_decref(claim);
+    return T4_OK;
+}
+
+/* StatefulSets and operators may own their claims. */
+static void
+check_owned_claims(struct review *r)
+{
+    t4_status status = json_object_size(r->doomed) > 0
+                           ? scan_directory(r, CLAIMS_DIRECTORY "/", check_claim, r)
+                           : T4_OK;
+
+    for (void *at = json_object_iter(r->doomed); at != NULL && status != T4_OK;
+         at = json_object_iter_next(r->doomed, at)) {
+        size_t row = (size_t)json_integer_value(json_object_iter_value(at));
+        t4_status own =
+            status == T4_E_DENIED
+                ? scan_namespace(r, kube_slice(CLAIMS_DIRECTORY), row, check_claim, r)
+                : status;
+
+        if (own != T4_OK)
+            warn_unchecked(r, row, CLAIMS, own);
+    }
+}
 
 static bool
 deletes_namespace(const struct review *r, size_t row)
@@ -839,17 +999,24 @@ note_leftover(void *arg, const struct t4_row *row)
     return T4_E_CANCELLED;
 }
 
+/* `children` maps directories below `parent` to rows.  Their order differs from that of the rows. */
 static void
-look_for_leftovers(struct review *r, size_t row, struct t4_slice parent,
-                   struct t4_slice child)
+look_for_leftovers(struct review *r, const char *parent, json_t *children)
 {
+    const char **sorted = sorted_names(children);
     char directory[TEXT_BYTES];
-    t4_status status;
 
-    snprintf(directory, sizeof directory, "%.*s/%.*s/", SHOWN(parent), SHOWN(child));
-    status = scan_directory(r, directory, note_leftover, &(struct leftovers){r, row});
-    if (status != T4_OK && status != T4_E_CANCELLED)
-        warn_unchecked(r, row, CONTENTS, status);
+    r->is_out_of_memory |= sorted == NULL;
+    for (size_t i = 0; sorted != NULL && i < json_object_size(children); i++) {
+        size_t row = (size_t)json_integer_value(json_object_get(children, sorted[i]));
+        t4_status status;
+
+        snprintf(directory, sizeof directory, "%s%s", parent, sorted[i]);
+        status = scan_directory(r, directory, note_leftover, &(struct leftovers){r, row});
+        if (status != T4_OK && status != T4_E_CANCELLED)
+            warn_unchecked(r, row, CONTENTS, status);
+    }
+    free(sorted);
 }
 
 struct directories {
@@ -873,17 +1040,18 @@ note_directory(void *arg, const struct t4_row *row)
     return json_object_size(d->names) < LISTED_BASE ? T4_OK : T4_E_NOSPACE;
 }
 
-/* Looks at each kind, built in or custom, in the order of the keys.  `first` deletes a namespace. */
+/* Looks at each kind, built in or custom, in the order of the keys. */
 static void
-check_namespaces(struct review *r, size_t first)
+check_namespaces(struct review *r, json_t *namespaces)
 {
     struct directories d = {r, json_object()};
     t4_status status = scan_directory(r, DEFINITIONS, note_directory, &d);
     char name[TEXT_BYTES];
     const char **sorted;
 
-    if (status != T4_OK)
-        warn_unchecked(r, first, CONTENTS, status);
+    for (size_t i = 0; i < r->n && status != T4_OK; i++)
+        if (deletes_namespace(r, i))
+            warn_unchecked(r, i, CONTENTS, status);
     for (size_t k = 0; k < kube_n_resources; k++) {
         snprintf(name, sizeof name, "%s/", kube_resources[k].directory);
         if (kube_resources[k].is_namespaced)
@@ -891,12 +1059,7 @@ check_namespaces(struct review *r, size_t first)
     }
     r->is_out_of_memory |= (sorted = sorted_names(d.names)) == NULL;
     for (size_t k = 0; sorted != NULL && k < json_object_size(d.names); k++)
-        for (size_t i = first; i < r->n && is_kind(&r->objects[i], "Namespace"); i++)
-            if (deletes_namespace(r, i))
-                look_for_leftovers(
-                    r, i,
-                    (struct t4_slice){(const uint8_t *)sorted[k], strlen(sorted[k]) - 1},
-                    r->objects[i].key.name);
+        look_for_leftovers(r, sorted[k], namespaces);
     free(sorted);
     json_decref(d.names);
 }
@@ -905,24 +1068,31 @@ check_namespaces(struct review *r, size_t first)
 static void
 check_contents(struct review *r)
 {
-    size_t first = 0;
+    json_t *namespaces = json_object(), *kinds = json_object();
+    char name[TEXT_BYTES];
 
-    while (first < r->n && !deletes_namespace(r, first))
-        first++;
-    if (first < r->n)
-        check_namespaces(r, first);
     for (size_t i = 0; i < r->n; i++) {
         struct t4_slice group = r->objects[i].key.name, plural;
 
+        if (deletes_namespace(r, i)) {
+            snprintf(name, sizeof name, "%.*s/", SHOWN(r->objects[i].key.name));
+            put(r, namespaces, name, json_integer((json_int_t)i));
+        } else if (removes(r, i) && is_kind(&r->objects[i], "CustomResourceDefinition") &&
+                   kube_cut(&group, '.', &plural)) {
+            snprintf(name, sizeof name, "%.*s/%.*s/", SHOWN(group), SHOWN(plural));
+            put(r, kinds, name, json_integer((json_int_t)i));
+        }
+    }
+    if (json_object_size(namespaces) > 0)
+        check_namespaces(r, namespaces);
+    for (size_t i = 0; i < r->n; i++)
         if (r->objects[i].has_leftovers)
             WARN(r, i,
                  "to remove what stays in it, create it again with kubectl, and delete "
                  "it");
-        if (r->rows[i].version == 0 &&
-            is_kind(&r->objects[i], "CustomResourceDefinition") &&
-            kube_cut(&group, '.', &plural))
-            look_for_leftovers(r, i, group, plural);
-    }
+    look_for_leftovers(r, "", kinds);
+    json_decref(namespaces);
+    json_decref(kinds);
 }
 
 /* --- encryption --------------------------------------------------------------------- */
@@ -962,8 +1132,9 @@ note_used_key(void *arg, const struct t4_row *row)
 
 /* We cannot see the API server's keys, but it must have those of the objects that it serves. */
 static void
-warn_of_unused_keys(struct key_search *s, const struct kube_key *kind)
+warn_of_unused_keys(struct key_search *s, size_t last)
 {
+    const struct kube_key *kind = &s->review->objects[last].key;
     char directory[TEXT_BYTES];
     const char *name;
     t4_status status;
@@ -971,6 +1142,8 @@ warn_of_unused_keys(struct key_search *s, const struct kube_key *kind)
 
     snprintf(directory, sizeof directory, "%.*s/", SHOWN(kind->directory));
     status = scan_directory(s->review, directory, note_used_key, s);
+    if (status == T4_E_DENIED)
+        scan_namespace(s->review, kind->directory, last, note_used_key, s);
     json_object_foreach(s->unused, name, row)
     {
         if (status != T4_OK)
@@ -1006,7 +1179,7 @@ check_encryption(struct review *r)
                  (long long)r->rows[i].mod_revision - 1);
         if (json_object_size(s.unused) > 0 &&
             (i + 1 == r->n || kube_compare(o[1].key.directory, o->key.directory) != 0))
-            warn_of_unused_keys(&s, &o->key);
+            warn_of_unused_keys(&s, i);
     }
     json_decref(s.unused);
 }
@@ -1106,8 +1279,10 @@ review_cluster(struct review *r)
     r->uids = json_object();
     r->addresses = json_object();
     r->kinds = json_object();
-    r->is_out_of_memory =
-        r->objects == NULL || r->uids == NULL || r->addresses == NULL || r->kinds == NULL;
+    r->doomed = json_object();
+    r->is_out_of_memory = r->objects == NULL || r->uids == NULL || r->addresses == NULL ||
+                          r->kinds == NULL || r->doomed == NULL;
+    r->is_cluster = scan_directory(r, "namespaces/", stop_at_first, NULL) != T4_OK;
     if (!r->is_out_of_memory)
         note_rows(r);
     if (!r->is_out_of_memory && r->n_references > 0) {
@@ -1118,6 +1293,7 @@ review_cluster(struct review *r)
         warn_of_collector(r);
         check_addresses(r);
         check_encryption(r);
+        check_owned_claims(r);
         check_contents(r);
         if (r->order != NULL)
             order_writes(r);
@@ -1133,6 +1309,7 @@ review_cluster(struct review *r)
     json_decref(r->uids);
     json_decref(r->addresses);
     json_decref(r->kinds);
+    json_decref(r->doomed);
     return !r->is_out_of_memory;
 }
 

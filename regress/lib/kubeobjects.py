@@ -16,6 +16,7 @@ KINDS = {"Namespace": ("v1", "namespaces"), "Secret": ("v1", "secrets"), "Config
          "Pod": ("v1", "pods"), "Service": ("v1", "services/specs"), "Event": ("v1", "events"),
          "PersistentVolume": ("v1", "persistentvolumes"), "PersistentVolumeClaim": ("v1", "persistentvolumeclaims"),
          "Deployment": ("apps/v1", "deployments"), "ReplicaSet": ("apps/v1", "replicasets"),
+         "StatefulSet": ("apps/v1", "statefulsets"),
          "ClusterRoleBinding": ("rbac.authorization.k8s.io/v1", "clusterrolebindings"),
          "Widget": ("example.com/v1", "example.com/widgets"), "Gadget": ("example.com/v1", "example.com/gadgets"),
          "CustomResourceDefinition": ("apiextensions.k8s.io/v1", "apiextensions.k8s.io/customresourcedefinitions")}

@@ -311,8 +311,10 @@ def rights(server, moment):
     TAP.equal([refused(ann, **fields).split(":")[0] for fields in (
         {"namespace": "d"}, {"object": "services"}, {"object": "secret/s1", "namespace": "d"})] + [revision(root) == before],
         ["PERMISSION_DENIED"] * 3 + [True], "a user needs the right to read and write the whole selection")
-    r = restore(ann, object="service/web", namespace="d", revision=moment)
-    TAP.equal(r.created, 1, "and with it, can restore")
+    TAP.ok("accept unchecked" in refused(ann, object="service/web", namespace="d", revision=moment),
+           "an address that the user cannot check is a danger")
+    r = restore(ann, object="service/web", namespace="d", revision=moment, accept="unchecked")
+    TAP.equal(r.created, 1, "which the user can accept")
     warns(r, ["web: namespaces were not checked, because you may not", "web: Service addresses .* you may not"],
           "a warning reveals nothing that the user may not read")
 
@@ -348,14 +350,15 @@ def large(server, c):
            "an owner comes no later than a dependent that is older")
 
     space, maps = Object("Namespace", "f"), bulk("f", 1000)
+    maps.append(Object("Service", "f/web", spec={"clusterIP": "10.0.0.5"}))
     create(c, space)
     write(c, stored(*maps))
     call(c, "Checkpoint")  # so small a server cannot sort that much log twice
     delete_namespace(c, space, *maps)
-    r = restore(c, namespace="f", count_only=True)
+    r = restore(c, namespace="f", count_only=True, accept="address-taken")
     TAP.equal((under(c, b"/registry/configmaps/f/"), c.range(space.key).kvs[0].mod_revision), (1000, r.revision),
               "a namespace may be too large to hold in memory")
-    warns(r, [": the objects are too large to check"], "but is then not checked")
+    warns(r, [": the objects are too large to check", "web: its address"], "and is then checked only for dangers")
     call(c, "Checkpoint")
     c.delete(b"/registry/configmaps/f/", b"/registry/configmaps/f0")
     got = refused(c, object="configmaps", namespace="f")

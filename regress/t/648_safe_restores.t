@@ -61,6 +61,13 @@ def dependents(server, c):
               "a definition comes back with its objects and theirs, but without those deleted on purpose")
     TAP.ok("\nRestored" in out and "restart kube-controller-manager" in out, "the result says what to restart", out)
     TAP.equal((paste_undo(out)[0], exist(c, definition, held, quick, owned)), (0, [False] * 4), "the printed command undoes it all")
+    parent = Object("ConfigMap", "default/parent")
+    child = Object("Secret", "default/child", parent)
+    create(c, parent, child)
+    TAP.equal((t4("undo", str(delete(c, parent, child) - 1), at(server))[0], exist(c, parent, child)), (1, [True, False]),
+              "an undo that leaves a dependent missing fails")
+    restore(c, object="cm/parent", namespace="default")
+    TAP.equal(exist(c, child), [True], "and a restore of the owner then brings the rest")
 
     space, claim = Object("Namespace", "a"), Object("PersistentVolumeClaim", "a/data")
     binding = Object("ClusterRoleBinding", "a-admins", space)
@@ -108,6 +115,15 @@ def dangers(server, c):
     TAP.equal(exist(c, other, lost), [True, False], "a merge can select objects")
     t4(*merge, "--accept=address-taken", "--accept=missing-namespace")
     TAP.equal(exist(c, lost), [True], "the next one brings the rest, once both dangers are accepted")
+    merged = written_at(c, lost.key)[0]
+    edited = c.put(lost.key, lost.encode(finalizers=["load-balancer-cleanup"])).header.revision
+    TAP.equal(call(c, "Undo", revision=edited, dry_run=True).dangers, [], "keeping an address is not a danger")
+    status, out = t4("undo", str(merged), at(server))
+    t4(*out.partition("database: t4 ")[2].partition(" [")[0].split(), at(server))
+    TAP.equal((status, c.range(lost.key).count), (1, 0), "an undo does not let a finalizer free a shared address, and names another way")
+    twins = [Object("Service", "default/" + name, spec={"clusterIP": "10.0.0.6"}) for name in "ab"]
+    TAP.equal(call(c, "Undo", revisions=[create(c, o) and delete(c, o) for o in twins], dry_run=True).dangers, ["address-taken"],
+              "two Services do not come back with one address")
 
     key, live = b"/registry/secrets/default/old", b"/registry/secrets/default/live"
     intact = write(c, {key: b"k8s:enc:aescbc:v1:key1:a", live: b"k8s:enc:aescbc:v1:key1:b"})
@@ -120,6 +136,26 @@ def dangers(server, c):
     made = create(c, Object("Namespace", "new"))
     create(c, Object("Secret", "new/theirs"))
     TAP.equal(call(c, "Undo", revision=made, dry_run=True).dangers, ["missing-namespace"], "so is deleting a namespace that is in use")
+
+
+def hidden_dangers(server, c):
+    def dangers_of_undo(made):
+        return call(c, "Undo", revision=made, dry_run=True).dangers
+
+    made = write(c, stored(Object("Namespace", "shop"), Object("Namespace", "shop-db")))
+    create(c, Object("StatefulSet", "shop-db/theirs"))
+    TAP.equal(dangers_of_undo(made), ["missing-namespace"], "namespaces with similar names are checked to the end")
+    for kind in ("StatefulSet", "Widget"):
+        owner = Object(kind, "default/db")
+        claim = Object("PersistentVolumeClaim", "default/db-0", owner)
+        made = create(c, owner)
+        c.put(claim.key, claim.encode(annotations={"pv.kubernetes.io/bind-completed": "yes"}))
+        TAP.equal(dangers_of_undo(made), ["volume-deleted"], "deleting a %s that owns a claim is a danger" % kind)
+    claims = dict.fromkeys((b"/registry/persistentvolumeclaims/default/sealed%d" % i for i in range(2)), b"k8s:enc:aescbc:v1:key2:x")
+    made = write(c, claims)
+    out = t4("undo", str(made), "--print=kubectl", at(server))[1]
+    TAP.ok(dangers_of_undo(made) == ["unchecked"] and "kubectl delete" not in out, "so is deleting claims that cannot be read", out)
+    write(c, dict.fromkeys(claims))
 
 
 def series(server, c):
@@ -138,7 +174,7 @@ def series(server, c):
     TAP.equal(call(c, "Merge", branch="many").count, 0, "the merge has moved its base")
 
 
-def interrupt(server, c, name, operation):
+def interrupt(server, c, name, operation, *flags):
     """Starts a change, and returns in the pause between its stages, after a client has written."""
     web = Object("Deployment", name + "/web")
     replicas = Object("ReplicaSet", name + "/web-1", web)
@@ -151,7 +187,7 @@ def interrupt(server, c, name, operation):
         call(c, "Restore", branch=name, keys=list(objects), revision=moment)
     running = begin(*{"prefix": ["restore", "--in-place", "--prefix=/registry/", "--to=%d" % moment],
                       "object": ["restore", "--in-place", "--object=deploy/web", "-n", name],
-                      "undo": ["undo", "--since=%d" % moment], "merge": ["branch", "merge", name, "--into=main"]}[operation], at(server))
+                      "undo": ["undo", "--since=%d" % moment], "merge": ["branch", "merge", name, "--into=main"]}[operation], at(server), *flags)
     assert until(lambda: c.range(web.key).count)
     later = stored(Object("Secret", name + "/later")) | {web.key: web.encode(labels={"later": "work"})}
     write(c, later)
@@ -255,14 +291,33 @@ def rights(server):
     c = Client(server.address)
     owner = Object("Deployment", "default/mine")
     hidden = Object("Secret", "default/private", owner)
-    create(c, owner, hidden)
-    delete(c, owner, hidden)
-    authtest.add_user(c, "ann", (authtest.READWRITE, b"/registry/deployments/", b"/registry/deployments0"))
+    replicas, sealed = Object("ReplicaSet", "default/mine-1", owner), b"/registry/secrets/ann/a"
+    write(c, dict.fromkeys((sealed, sealed + b"2"), b"k8s:enc:aescbc:v1:key2:x"))
+    c.delete(sealed)
+    create(c, owner, hidden, replicas)
+    delete(c, owner, hidden, replicas)
+    authtest.add_user(c, "ann", *((authtest.READWRITE, b"/registry/%s/" % kind, b"/registry/%s0" % kind)
+                                  for kind in (b"deployments", b"replicasets", b"pods", b"secrets/ann")))
     root, ann = authtest.enable(server), authtest.log_in(server, "ann")
     r = restore(ann, object="deploy/mine", namespace="default")
-    TAP.equal((exist(root, owner, hidden), r.missing, "private" in str(r)), ([True, False], 1, False),
-              "a user neither writes nor sees dependents beyond their rights")
+    TAP.equal((exist(root, owner, replicas, hidden), r.missing, "private" in str(r)), ([True, True, False], 1, False),
+              "a user gets dependents back, but neither writes nor sees those beyond their rights")
     TAP.ok(refused(ann, object="deployments", etcd_prefix="/other").startswith("PERMISSION_DENIED"), "or keys of another prefix")
+    TAP.equal(restore(ann, object="secret/a", namespace="ann").created, 1, "their own namespace can show that a key is in use")
+
+    running, wanted = interrupt(server, root, "kept", "undo", "--user=ann:" + authtest.password_of("ann"))
+    server.kill()
+    finish(running)
+    root = authtest.log_in(server.start(), "root")
+    TAP.ok(has_settled(root, "kept", wanted), "a user's change is finished after a crash")
+    running, _ = interrupt(server, root, "revoked", "undo", "--user=ann:" + authtest.password_of("ann"))
+    authtest.auth(root, "UserDelete", name="ann")
+    last = revision(root)
+    server.kill()
+    finish(running)
+    root = authtest.log_in(server.start(), "root")
+    call(root, "Mark", text="waits for the change")
+    TAP.equal(revision(root), last, "unless the user has lost the rights")
 
 
 def tenant():
@@ -275,14 +330,20 @@ def tenant():
         TAP.equal([t4(*words, *more)[0] for more in ((), ("--plugin-option=kubernetes.prefix=/0c5a3c3e",))], [1, 0],
                   "a request can carry the prefix")
         t4("database", "set", "red", "--etcd-prefix=/0c5a3c3e", at(server))
-        TAP.ok(until(lambda: "ConfigMap shop/web" in t4(*words)[1]), "so can a database, and the command learns it")
+        TAP.ok(until(lambda: t4(*words)[0] == 0) and "ConfigMap shop/web" in t4(*words)[1], "so can a database, and the command learns it")
+        t4("put", key, Object("ConfigMap", "shop/web").value, *where)
+        TAP.ok(key in t4("get", "--object=cm", "--keys-only", *where)[1], "t4 get learns it too")
+        watch = begin("watch", "--prefix", "/", "--decode", "--rev=2", "-wjson", *where)
+        TAP.ok('"namespace":"shop"' in watch.stdout.readline(), "and so does t4 watch")
+        watch.kill()
+        finish(watch)
 
 
 def main():
     with t4test.T4([authtest.FAST]) as server:
         c = Client(server.start().address)
         create(c, Object("Namespace", "default"))
-        for part in (dependents, dangers, series, printing, encodings):
+        for part in (dependents, dangers, hidden_dangers, series, printing, encodings):
             part(server, c)
         crashes(server)
         rights(server)

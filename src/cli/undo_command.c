@@ -192,7 +192,7 @@ print_outcome(struct travel_link *l, const struct travel_request *q, const t4_re
         travel_print_undone(q, r);
     if (!json && r->revision > 0)
         travel_print_undo(l, q, q->branch, r);
-    return EXIT_OK;
+    return r->missing > 0 && !q->dry_run ? EXIT_FAILED : EXIT_OK;
 }
 
 static int

@@ -378,9 +378,9 @@ need_for_restore(struct inquiry *q, const struct travel_request *r)
     return error;
 }
 
-/* A revision may have changed any number of keys, so the audit log gets only a refused one. */
+/* An undo or a restore may find any number of keys, so the audit log gets only a refused one. */
 static enum etcd_error
-need_for_undo(struct inquiry *q, const struct service_travel *t)
+need_for_found(struct inquiry *q, const struct service_travel *t)
 {
     enum etcd_error error = q->user != NULL ? ETCD_OK : need_admin(q);
 
@@ -397,6 +397,7 @@ need_for_travel(struct inquiry *q, const struct service_travel *t,
                 const struct travel_request *r)
 {
     struct t4_slice all = slice_of("", 1);
+    enum etcd_error error;
 
     if (travel_has_name(r->branch) || travel_has_name(r->other))
         return need_admin(q);
@@ -410,9 +411,10 @@ need_for_travel(struct inquiry *q, const struct service_travel *t,
         return r->key.len > 0 ? need(q, T4_ACCESS_READ, r->key, r->range_end)
                               : need(q, T4_ACCESS_READ, all, all);
     case OPEN_TO_WRITERS:
-        if (travel_names_keys(r))
-            return need_for_restore(q, r);
-        return r->op == TRAVEL_UNDO ? need_for_undo(q, t) : need_admin(q);
+        if (!travel_names_keys(r))
+            return r->op == TRAVEL_UNDO ? need_for_found(q, t) : need_admin(q);
+        error = need_for_restore(q, r);
+        return error == ETCD_OK && t->n_found > 0 ? need_for_found(q, t) : error;
     case OPEN_TO_MONITORS: return need_role(q, ROLE_MONITOR);
     case OPEN_TO_BACKUPS: return need_role(q, ROLE_BACKUP);
     }
@@ -821,14 +823,13 @@ service_account_of(struct service *s, const struct caller *c)
 }
 
 bool
-service_may_read(const struct service_request *r, struct t4_slice key,
-                 struct t4_slice range_end)
+service_may_access(const struct service_request *r, uint32_t access, struct t4_slice key,
+                   struct t4_slice range_end)
 {
     struct inquiry q = {.service = r->service,
                         .accounts = node_accounts(r->service->node),
                         .running = true};
-    bool may =
-        identify(&q, r->caller) == ETCD_OK && has(&q, T4_ACCESS_READ, key, range_end);
+    bool may = identify(&q, r->caller) == ETCD_OK && has(&q, access, key, range_end);
 
     accounts_unref(q.accounts);
     return may;

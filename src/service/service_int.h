@@ -78,9 +78,9 @@ enum etcd_error service_check_member_add(const struct service *s,
 
 /* Step 3 again, after the request has found out what else it needs. */
 enum etcd_error service_permit_again(struct service_request *r);
-/* May the caller of a running request also read this range?  A refusal is not audited. */
-bool service_may_read(const struct service_request *r, struct t4_slice key,
-                      struct t4_slice range_end);
+/* May the caller of a running request also read or write this range?  A refusal is not audited. */
+bool service_may_access(const struct service_request *r, uint32_t access,
+                        struct t4_slice key, struct t4_slice range_end);
 /* Step 3 again, where the request takes effect.  The second is a node_request.admit. */
 enum etcd_error service_permit_after_read(struct service_request *r);
 enum etcd_error service_permit_in_log(struct node_request *node, struct evaluation *e);

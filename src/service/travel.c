@@ -66,15 +66,29 @@ admit_keys(void *arg, const struct t4_slice *keys, size_t n)
 }
 
 static bool
-may_read(void *arg, struct t4_slice key, struct t4_slice range_end)
+may_access(void *arg, uint32_t access, struct t4_slice key, struct t4_slice range_end)
 {
-    return service_may_read(arg, key, range_end);
+    return service_may_access(arg, access, key, range_end);
 }
 
 static void
 describe(void *arg, struct evaluation *e, struct t4_caller *out)
 {
     service_guard.describe(&((struct service_request *)arg)->node, e, out);
+}
+
+/* The accounts have a local user's roles.  Another issuer's user has them only in its token. */
+static void
+save_caller(void *arg, struct evaluation *e, struct buffer *out)
+{
+    const struct foreign_identity *foreign =
+        ((struct service_request *)arg)->caller->foreign;
+
+    if (!accounts_state(node_evaluated_accounts(e))->enabled)
+        return;
+    buffer_append_u8(out, foreign != NULL);
+    for (size_t i = 0; foreign != NULL && i < foreign->user.n_roles; i++)
+        buffer_append_counted(out, foreign->user.roles[i]);
 }
 
 static struct travel_context
@@ -109,7 +123,8 @@ carry_out(struct service_request *r, t4_report *report, struct t4_slice root_has
     c.is_confined = r->caller != NULL;
     c.admit = admit;
     c.admit_keys = r->caller != NULL ? admit_keys : NULL;
-    c.may_read = may_read;
+    c.may_access = may_access;
+    c.save_caller = r->caller != NULL ? save_caller : NULL;
     c.is_abandoned = is_abandoned;
     c.has_begun = &r->travel.has_begun;
     c.describe = r->caller != NULL ? describe : NULL;
@@ -221,16 +236,88 @@ service_travel(struct service_request *r)
         service_refuse(r, error);
 }
 
+/* The caller of a change that was interrupted. */
+struct absent_caller {
+    struct service *service;
+    bool is_checked, is_foreign;
+    struct auth_user user; /* has roles only if it is foreign */
+    struct buffer roles;
+};
+
+static bool
+load_caller(void *arg, struct t4_slice user, struct t4_slice saved)
+{
+    struct absent_caller *a = arg;
+    struct byte_reader r = reader_of(saved);
+
+    a->is_checked = saved.len > 0;
+    a->is_foreign = a->is_checked && reader_u8(&r) != 0;
+    for (; reader_left(&r) > 0 && !r.bad; a->user.n_roles++) {
+        struct t4_slice role = reader_counted(&r);
+
+        buffer_append(&a->roles, &role, sizeof role);
+    }
+    a->user.name = user;
+    a->user.roles = (void *)a->roles.data;
+    return !r.bad;
+}
+
+/* NULL: it has been deleted. */
+static const struct auth_user *
+absent_user(const struct absent_caller *a, const struct accounts *accounts)
+{
+    return a->is_foreign
+               ? &a->user
+               : accounts_user(accounts, accounts_find_user(accounts, a->user.name));
+}
+
+static bool
+absent_may_access(void *arg, uint32_t access, struct t4_slice key,
+                  struct t4_slice range_end)
+{
+    const struct absent_caller *a = arg;
+    struct accounts *accounts = node_accounts(a->service->node);
+    const struct auth_user *user = absent_user(a, accounts);
+    struct auth_permission wanted = {
+        access == T4_ACCESS_READ ? PERMISSION_READ : PERMISSION_WRITE, key, range_end};
+    struct service_verdict verdict = {.allowed = !a->is_checked ||
+                                                 !accounts_state(accounts)->enabled};
+
+    if (!verdict.allowed && user != NULL)
+        service_would_permit(a->service, accounts, user, &wanted, &verdict);
+    accounts_unref(accounts);
+    return verdict.allowed;
+}
+
+static void
+describe_absent(void *arg, struct evaluation *e, struct t4_caller *out)
+{
+    const struct absent_caller *a = arg;
+    const struct auth_user *user =
+        a->is_checked ? absent_user(a, node_evaluated_accounts(e)) : NULL;
+
+    if (user != NULL) {
+        out->roles = user->roles;
+        out->n_roles = user->n_roles;
+    }
+}
+
 static void
 finish_change(struct job *job)
 {
     struct service *s = container_of(job, struct service, travel.finishing);
     struct travel_context c = context_of(s);
+    struct absent_caller caller = {.service = s};
 
+    c.load_caller = load_caller;
+    c.may_access = absent_may_access;
+    c.describe = describe_absent;
+    c.arg = &caller;
     mutex_lock(&s->travel.lock);
     s->travel.will_finish = false;
     mutex_unlock(&s->travel.lock);
     travel_finish(&c);
+    buffer_free(&caller.roles);
 }
 
 static void

@@ -233,15 +233,14 @@ is_requested(const struct cascade *s, const struct removal *x)
            row_with(s->what->rows, s->what->n_rows, x->key) != NULL;
 }
 
-/* The service has checked a user's rights only for the selection. */
 static bool
 may_restore(const struct cascade *s, const struct removal *x)
 {
     const struct travel_request *q = &s->context->progress->request;
 
-    return s->what->restore != NULL && !travel_is_limited(s->context) &&
-           x->cause != NULL && !is_requested(s, x) &&
-           (q->key.len == 0 || range_contains(q->key, q->range_end, x->key));
+    return s->what->restore != NULL && x->cause != NULL && !is_requested(s, x) &&
+           (q->key.len == 0 || range_contains(q->key, q->range_end, x->key)) &&
+           travel_may_change(s->context, x->key);
 }
 
 static t4_status
@@ -432,7 +431,8 @@ explain_missing(const struct cascade *s, const struct removal *x, t4_report *rep
             &text, x->is_lost ? ", and the data that it stood for is probably gone"
                    : x->support == NULL ? ", which has been replaced or stays missing too"
                    : may_restore(s, x)  ? ", but does not fit in the server's memory"
-                                        : ", but is not selected");
+                   : !travel_may_change(s->context, x->key) ? ", but you may not write it"
+                                                            : ", but is not selected");
     }
     if (x->cause == NULL || x->support != NULL)
         append_command(&text, s, x->key);

@@ -18,7 +18,7 @@ struct object {
     struct travel_turn turn; /* begins with the key */
     uint64_t bytes;          /* in a transaction */
     const t4_kv *value;      /* NULL: that of the moment */
-    bool is_new;
+    bool is_new, is_deleted;
 };
 
 struct restoration {
@@ -104,7 +104,7 @@ add_object(struct restoration *r, const t4_difference *d, bool is_kept)
     uint64_t most = travel_max_held(r->context);
     t4_kv wanted = d->after != NULL ? *d->after : (t4_kv){0};
     struct object o = {travel_turn_of(r->formats, d), plan_bytes(d),
-                       is_kept ? d->after : NULL, d->before == NULL};
+                       is_kept ? d->after : NULL, d->before == NULL, d->after == NULL};
     size_t value_bytes = is_kept ? 0 : wanted.value.len;
     struct t4_row row;
 
@@ -172,6 +172,25 @@ add_dependents(struct restoration *r)
         what.restore = note_dependent;
     travel_find_dependents(r->context, &r->database, &what, r->report);
     mem_free(origins);
+}
+
+/* They lie outside the selection, so the service must add them to what it checks at each write. */
+static t4_status
+admit_dependents(const struct restoration *r, struct error *error)
+{
+    const struct travel_context *c = r->context;
+    size_t total, n = (size_t)r->report->dependents;
+    const struct object *o = objects(r, &total);
+    struct t4_slice *keys;
+
+    if (n == 0 || c->admit_keys == NULL)
+        return T4_OK;
+    keys = owned_add(owned_of(r->report), n * sizeof *keys);
+    for (size_t i = 0; i < n; i++)
+        keys[i] = owned_copy(owned_of(r->report), o[total - n + i].turn.key);
+    *c->refusal = c->admit_keys(c->arg, keys, n);
+    return *c->refusal == ETCD_OK ? T4_OK
+                                  : error_set(error, T4_E_DENIED, "permission denied");
 }
 
 /* The caller has asked for one object, and would not get it. */
@@ -250,7 +269,7 @@ list_objects(struct restoration *r, struct error *error)
         memchr(q->object.data, '/', q->object.len) != NULL)
         return refuse_recreated(r, error);
     if (r->key_bytes <= travel_max_held(c))
-        return T4_OK;
+        return admit_dependents(r, error);
     error_set(error, T4_E_NOSPACE,
               "the restore has too many objects for the server's memory");
     error_cause(error, CAUSE_TOO_LARGE);
@@ -260,6 +279,58 @@ list_objects(struct restoration *r, struct error *error)
 
 /* --- in which order ----------------------------------------------------------------- */
 
+/*
+ * Reads the values from *next on that fit in memory.  It adds all deletions and namespaces,
+ * because they decide whether the others are dangerous.
+ */
+static t4_status
+read_batch(struct restoration *r, size_t *next, struct error *error)
+{
+    struct past_view_options options = {.database = r->database,
+                                        .moment = travel_moment(r->request.at),
+                                        .is_for_lookups = true};
+    struct past past = travel_past(r->context);
+    struct past_view *view;
+    size_t n;
+    const struct object *o = objects(r, &n);
+    uint64_t bytes = 0;
+    t4_status status;
+
+    selection_range(r->request.selection, &options.key, &options.range_end);
+    status = past_open(&past, &options, &view, error);
+    r->values_root = owned_new(0, &r->values);
+    for (size_t i = 0; i < n && status == T4_OK; i++) {
+        t4_kv kv = o[i].value != NULL ? *o[i].value : (t4_kv){.key = o[i].turn.key};
+        struct t4_row row;
+
+        if (i == *next && bytes <= travel_max_held(r->context) / 4)
+            bytes += o[(*next)++].bytes;
+        else if (!o[i].is_deleted && o[i].turn.place == 0)
+            continue;
+        if (o[i].value == NULL && !o[i].is_deleted &&
+            (status = past_get(view, kv.key, &kv, error)) == T4_OK)
+            kv = travel_copy_kv(r->values, &kv, false);
+        row = travel_row(&kv);
+        buffer_append(&r->rows, &row, sizeof row);
+        r->value_bytes += o[i].bytes;
+    }
+    r->report->bytes_read += (int64_t)past.bytes_read;
+    past_close(view);
+    hold(r);
+    return status;
+}
+
+static t4_status
+review_rows(struct restoration *r, struct t4_order *order, struct error *error)
+{
+    t4_status status =
+        travel_review(r->context, &r->request, &r->database, (void *)r->rows.data,
+                      r->rows.len / sizeof(struct t4_row), order, r->report, error);
+
+    drop_values(r);
+    return status;
+}
+
 static t4_status
 review_and_sort(struct restoration *r, struct error *error)
 {
@@ -268,17 +339,19 @@ review_and_sort(struct restoration *r, struct error *error)
     struct t4_order *order = mem_zalloc(n * sizeof *order);
     t4_status status = T4_OK;
 
+    qsort(o, n, sizeof *o, slice_order);
     if (r->values_root != NULL) {
-        qsort(o, n, sizeof *o, slice_order);
         qsort(r->rows.data, n, sizeof(struct t4_row), slice_order);
-        status = travel_review(r->context, &r->request, &r->database,
-                               (void *)r->rows.data, n, order, r->report, error);
+        status = review_rows(r, order, error);
     } else {
-        travel_warn(r->report, slice_of("", 0),
-                    "the objects are too large to check in the server's memory, and are "
-                    "written in the order of their creation");
+        travel_warn(
+            r->report, slice_of("", 0),
+            "the objects are too large to check together, so they are checked only "
+            "for dangers, and written in the order of their creation");
+        for (size_t next = 0; next < n && status == T4_OK;)
+            if ((status = read_batch(r, &next, error)) == T4_OK)
+                status = review_rows(r, NULL, error);
     }
-    drop_values(r);
     for (size_t i = 0; i < n; i++)
         o[i].turn.order = order[i];
     mem_free(order);

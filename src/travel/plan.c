@@ -1288,6 +1288,19 @@ take_order(struct plan *p)
     }
 }
 
+/* The service checks only a caller who is there. */
+static t4_status
+check_absent_caller(const struct plan *p, struct error *error)
+{
+    size_t n;
+    const struct item *item = items(p, &n);
+
+    for (size_t i = 0; i < n; i++)
+        if (!travel_may_change(p->context, item[i].wanted.key))
+            return error_set(error, T4_E_DENIED, "its user may no longer write them");
+    return T4_OK;
+}
+
 t4_status
 plan_apply(struct plan *p, const char *name, const struct past_database *target,
            struct error *error)
@@ -1304,6 +1317,8 @@ plan_apply(struct plan *p, const char *name, const struct past_database *target,
             choose(p, p->request->theirs, p->request->n_theirs, T4_MERGE_THEIRS, error);
     if (status == T4_OK)
         status = find_seen(p, target, error);
+    if (status == T4_OK && c->progress->present > 0)
+        status = check_absent_caller(p, error);
     if (status != T4_OK)
         return status;
     if (!p->request->dry_run || (c->node != NULL && travel_is_own(c, target->store)) ||

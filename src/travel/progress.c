@@ -64,6 +64,7 @@ travel_record_progress(struct plan *p, struct evaluation *e, int64_t revision,
     const struct travel_context *c = p->context;
     struct travel_progress *g = c->progress;
     struct travel_request q = pinned_request(p);
+    struct buffer caller = {0};
 
     p->write.request.record = NULL; /* a merge moves its base at the end */
     if (g->has_begun)
@@ -84,6 +85,10 @@ travel_record_progress(struct plan *p, struct evaluation *e, int64_t revision,
     buffer_append_varint(&g->record, travel_is_limited(c));
     buffer_append_counted(&g->record,
                           c->origin.user.len > 0 ? c->origin.user : c->origin.certified);
+    if (c->save_caller != NULL && p->node == c->node) /* a branch has other users */
+        c->save_caller(c->arg, e, &caller);
+    buffer_append_counted(&g->record, buffer_slice(&caller));
+    buffer_free(&caller);
     travel_request_encode(&g->record, &q);
     g->record_change = (struct mutation){.space = SPACE_SYSTEM,
                                          .key = slice_str(UNFINISHED_KEY),
@@ -191,7 +196,7 @@ struct resumption {
     struct travel_context context;
     struct travel_progress progress;
     struct travel_request *request;
-    bool is_limited;
+    bool is_limited, is_partial;
     enum etcd_error refusal;
 };
 
@@ -206,6 +211,9 @@ decode_record(struct resumption *s, struct error *error)
     s->progress.began = s->progress.present = (int64_t)reader_varint(&r);
     s->is_limited = reader_varint(&r) != 0;
     s->context.origin.user = reader_counted(&r);
+    if (!s->context.load_caller(s->context.arg, s->context.origin.user,
+                                reader_counted(&r)))
+        r.bad = true;
     for (size_t i = 0; i < sizeof ops / sizeof ops[0] && !r.bad; i++)
         if (slice_equal(name, slice_str(travel_op_name(ops[i]))))
             s->request = travel_request_decode(
@@ -266,14 +274,6 @@ travel_has_written(const struct travel_context *c, struct t4_slice key)
                                     slice_order) != NULL;
 }
 
-/* The first transaction checked the user's rights, and nobody sees this report. */
-static bool
-may_read_all(void *arg, struct t4_slice key, struct t4_slice range_end)
-{
-    (void)arg, (void)key, (void)range_end;
-    return true;
-}
-
 static t4_status
 resume(struct resumption *s, struct error *error)
 {
@@ -282,7 +282,6 @@ resume(struct resumption *s, struct error *error)
 
     s->context.progress = &s->progress;
     s->context.is_limited = &s->is_limited;
-    s->context.may_read = may_read_all;
     s->context.refusal = &s->refusal;
     if (status == T4_OK)
         status = travel_wait_for_store(&s->context, error);
@@ -291,6 +290,7 @@ resume(struct resumption *s, struct error *error)
     if (status == T4_OK)
         status = travel_run(&s->context, s->request, report, error);
     status = check_conflicts(report, status, error);
+    s->is_partial = report->missing > 0;
     owned_free(report);
     return status;
 }
@@ -313,6 +313,10 @@ travel_finish(const struct travel_context *c)
                  "after_revision", began, "reason", error.message, NULL);
         travel_pause(c, RETRY_NS);
         node_tell_unfinished(c->node);
+    } else if (status == T4_OK && s.is_partial) {
+        LOG_WARN("an interrupted restore or undo has ended, but objects stay missing",
+                 "after_revision", began, "hint", "repeat it with --dry-run to list them",
+                 NULL);
     } else if (status == T4_OK) {
         LOG_INFO("finished an interrupted restore, undo or merge", "after_revision",
                  began, NULL);

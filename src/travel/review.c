@@ -1,7 +1,7 @@
 /*
  * review.c - lets the value formats warn about a restore, and shows them the present.
  *
- * Only a danger stops the request.  A review that fails adds one more warning.
+ * Only a danger stops the request.  A review that fails is a danger too.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -22,6 +22,7 @@ struct reviewer {
     const struct travel_context *context;
     t4_report *report;
     const char *accept;
+    bool is_partial; /* other parts of the change have their own reviews */
     const t4_warning *first_danger;
     struct past past;
     struct past_view_options options;
@@ -123,6 +124,10 @@ note_danger(void *arg, struct t4_slice key, const char *word, const char *text)
     bool is_new = !is_accepted(r->accept, name) && report->n_dangers < DANGERS_MAX;
     t4_warning *w;
 
+    for (size_t i = 0; i < report->n_warnings && r->is_partial; i++)
+        if (slice_equal(report->warnings[i]->key, key) &&
+            strcmp(report->warnings[i]->text, text) == 0)
+            return;
     for (size_t i = 0; i < report->n_dangers; i++)
         is_new &= !slice_equal(report->dangers[i], name);
     w = add_warning(report, key, text, is_new || has_room(report));
@@ -141,9 +146,9 @@ refuse_dangers(const struct reviewer *r, struct error *error)
 
     travel_append_label(&text, r->context->node_options->formats, r->first_danger->key,
                         &(struct t4_name){0});
-    error_set(error, T4_E_PRECONDITION,
-              "nothing was written, because of a danger: %.*s: %s",
-              SLICE_ARGS(buffer_slice(&text)), r->first_danger->text);
+    error_set(
+        error, T4_E_PRECONDITION, "nothing was written, because of a danger: %.*s%s%s",
+        SLICE_ARGS(buffer_slice(&text)), text.len > 0 ? ": " : "", r->first_danger->text);
     error_cause(error, CAUSE_DANGER);
     buffer_clear(&text);
     for (size_t i = 0; i < r->report->n_dangers; i++)
@@ -158,7 +163,10 @@ refuse_dangers(const struct reviewer *r, struct error *error)
 static void
 warn(void *arg, struct t4_slice key, const char *text)
 {
-    travel_warn(((struct reviewer *)arg)->report, key, text);
+    const struct reviewer *r = arg;
+
+    if (!r->is_partial)
+        travel_warn(r->report, key, text);
 }
 
 /* --- the present -------------------------------------------------------------------- */
@@ -167,7 +175,16 @@ bool
 travel_may_read(const struct travel_context *c, struct t4_slice key,
                 struct t4_slice range_end)
 {
-    return !travel_is_limited(c) || c->may_read(c->arg, key, range_end);
+    return !travel_is_limited(c) || c->may_access(c->arg, T4_ACCESS_READ, key, range_end);
+}
+
+/* The caller of a resumed change may have lost the role root since. */
+bool
+travel_may_change(const struct travel_context *c, struct t4_slice key)
+{
+    return (!travel_is_limited(c) && c->progress->present == 0) ||
+           (c->may_access(c->arg, T4_ACCESS_READ, key, slice_of("", 0)) &&
+            c->may_access(c->arg, T4_ACCESS_WRITE, key, slice_of("", 0)));
 }
 
 struct t4_row
@@ -191,6 +208,8 @@ move_to(struct reviewer *r, struct t4_slice key, struct t4_slice range_end,
     if (r->views++ < VIEWS_MAX)
         status = past_open(&r->past, &r->options, &r->view, error);
     past_close(old); /* only now, because the two share their runs */
+    if (status == T4_E_NOMEM && old != NULL) /* one alone may fit */
+        status = past_open(&r->past, &r->options, &r->view, error);
     if (status != T4_OK)
         return status;
     r->options.moment.revision = past_moment(r->view).revision;
@@ -230,6 +249,7 @@ travel_review(const struct travel_context *c, const struct travel_request *q,
     struct reviewer r = {.context = c,
                          .report = report,
                          .accept = q->change.accept,
+                         .is_partial = order == NULL,
                          .past = travel_past(c),
                          .options = {.database = *d,
                                      .moment.revision = c->progress->present,
@@ -245,7 +265,7 @@ travel_review(const struct travel_context *c, const struct travel_request *q,
 
     r.past.refusal = &(const struct usage_refusal *){NULL}; /* it is not the request's */
     if (formats_review(c->node_options->formats, &review, &(struct error){0}) != T4_OK)
-        travel_warn(report, slice_of("", 0),
+        note_danger(&r, slice_of("", 0), "unchecked",
                     "the restored objects could not be checked against the present");
     report->bytes_read += (int64_t)r.past.bytes_read;
     past_close(r.view);

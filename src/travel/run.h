@@ -41,10 +41,15 @@ struct travel_context {
     bool is_confined; /* the request may only name this database and its descendants */
     /* Checks the caller's permission again, at the place `e` in the log if that is given. */
     enum etcd_error (*admit)(void *arg, struct evaluation *e);
-    /* Adds the keys that an undo has found to what admit() checks, and checks them now. */
+    /* Adds the keys that the operation has found to what admit() checks, and checks them now. */
     enum etcd_error (*admit_keys)(void *arg, const struct t4_slice *keys, size_t n);
-    /* Only asks, and audits nothing.  Set it together with is_limited. */
-    bool (*may_read)(void *arg, struct t4_slice key, struct t4_slice range_end);
+    /* Asks about one T4_ACCESS_*, and audits nothing.  Set it together with is_limited. */
+    bool (*may_access)(void *arg, uint32_t access, struct t4_slice key,
+                       struct t4_slice range_end);
+    /* Appends what the next leader needs to check the caller's rights.  May be NULL. */
+    void (*save_caller)(void *arg, struct evaluation *e, struct buffer *out);
+    /* For travel_finish(): takes that back, for may_access() and describe().  False: it is damaged. */
+    bool (*load_caller)(void *arg, struct t4_slice user, struct t4_slice saved);
     /* True once nobody waits for the result.  Any thread.  May be NULL. */
     bool (*is_abandoned)(void *arg);
     bool *
@@ -74,8 +79,7 @@ t4_status travel_run(const struct travel_context *c, const struct travel_request
 
 /*
  * Finishes the change that a crash or a failover interrupted in c->node, if there is one, and
- * logs the result.  The context has no caller.  After a temporary failure it pauses, and has
- * the node ask again.
+ * logs the result.  After a temporary failure it pauses, and has the node ask again.
  */
 void travel_finish(const struct travel_context *c);
 

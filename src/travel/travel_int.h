@@ -165,7 +165,8 @@ void travel_check_times(const struct travel_context *c, const struct travel_requ
                         t4_report *report);
 /*
  * Adds the formats' warnings about sorted rows, and raises their zeroed `order`.  PRECONDITION:
- * this is not a dry run, and it has not accepted all dangers.
+ * this is not a dry run, and it has not accepted all dangers.  If the rows are only a part of the
+ * change, `order` is NULL, and only dangers are reported.
  */
 t4_status travel_review(const struct travel_context *c, const struct travel_request *q,
                         const struct past_database *d, const struct t4_row *rows,
@@ -180,6 +181,7 @@ bool travel_append_label(struct buffer *out, const struct formats *formats,
                          struct t4_slice key, struct t4_name *name);
 bool travel_may_read(const struct travel_context *c, struct t4_slice key,
                      struct t4_slice range_end);
+bool travel_may_change(const struct travel_context *c, struct t4_slice key);
 struct t4_row travel_row(const t4_kv *kv);
 
 /* --- databases.c -------------------------------------------------------------------- */

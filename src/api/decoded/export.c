@@ -96,6 +96,8 @@ deletes_object(const struct decoder *d, const struct t4_export *c)
 static void
 sift_warnings(const struct decoder *d, struct exported *all, size_t n, t4_report *r)
 {
+    /* The list may lack the warning that names a dangerous object. */
+    bool is_unchecked = r->n_dangers > 0 && r->warned > (int64_t)r->n_warnings;
     size_t kept = 0;
 
     r->warned = r->missing;
@@ -103,6 +105,7 @@ sift_warnings(const struct decoder *d, struct exported *all, size_t n, t4_report
         const t4_warning *w = r->warnings[i];
         struct exported *x = all;
 
+        is_unchecked |= w->key.len == 0 && w->danger[0] != '\0';
         while (x < all + n && !slice_equal(x->change.after.key, w->key))
             x++;
         if (w->missing || x == all + n) {
@@ -112,6 +115,9 @@ sift_warnings(const struct decoder *d, struct exported *all, size_t n, t4_report
             x->danger = w->danger;
         }
     }
+    for (struct exported *x = all; x < all + n && is_unchecked; x++)
+        if (x->danger == NULL && deletes_object(d, &x->change))
+            x->danger = "unchecked";
     r->n_warnings = kept;
     r->n_dangers = 0;
 }
@@ -150,9 +156,10 @@ append_all(struct buffer *out, const struct decoder *d, const struct export_opti
         struct error why = {0};
 
         if (all[i].danger != NULL && o->name_space.len == 0)
-            status = error_set(&why, T4_E_REFUSED,
-                               "deleting it would also delete what it holds [danger: %s]",
-                               all[i].danger);
+            status = error_set(
+                &why, T4_E_REFUSED,
+                "deleting it with kubectl could harm other objects [danger: %s]",
+                all[i].danger);
         else
             status = formats_export(d->formats, &all[i].change, &text, &why);
         if (status != T4_OK) {
