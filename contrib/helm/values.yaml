@@ -59,6 +59,11 @@ azure:
 # A Secret with T4_OBJECT_STORE, and any other variables that the store needs.
 objectStoreSecret: ""
 
+# The target of t4 store move --online. Remove it once that store is the release's bucket.
+nextStore:
+  url: ""
+  existingSecret: "" # has the variables that open it, such as T4_NEXT_PLUGIN_OPTION
+
 # A second site. With an empty bucket, this release becomes its standby. From then on, t4 standby changes the roles.
 standby:
   of: "" # the URL of that site's store

@@ -134,6 +134,20 @@ def standby(store):
         TAP.ok(wait_for("the new primary", lambda: second.exec("get", "k", "--user=root:rootpw") == "k\nv\n"), "... and serves the data")
 
 
+def online_move(store):
+    values = example("Another bucket")["nextStore"] | {"url": "s3://bucket/new"}
+    with Release(render({"s3": store | {"prefix": "old"}, "nextStore": values}), {"next-store": {}}) as before, \
+            Release(render({"s3": store | {"prefix": "new"}})) as after:
+        pod = before.pods[0].create()
+        pod.passes()
+        pod.exec("put", "k", "v", PATIENT)
+        said = pod.exec("store", "move", "--online", "--to=" + values["url"])
+        pod.stop()
+        pod.container = after.pods[0].container
+        pod.create().passes()
+        TAP.ok(pod.exec("get", "k", PATIENT) == "k\nv\n", "a pod and its volume follow an online move", said)
+
+
 def fleet(store):
     """make check-operator runs a fleet of three too."""
     objects = render(example("A fleet") | {"s3": store | {"prefix": "fleet"}, "fullnameOverride": "many",
@@ -239,4 +253,5 @@ with object_servers.Amazon() as amazon:
         cluster(three)
     fleet(store)
     standby(store)
+    online_move(store)
 TAP.done()

@@ -16,6 +16,11 @@
 {{- else if and (.standby).existingSecret (not .standby.of) }}
   {{- fail "standby has settings, but no other site: set standby.of" }}
 {{- end }}
+{{- if and (.nextStore).url (not $bucket) }}
+  {{- fail "an online move starts from a bucket: remove nextStore, and use t4 store move without --online" }}
+{{- else if and (.nextStore).existingSecret (not .nextStore.url) }}
+  {{- fail "nextStore has settings, but no store: set nextStore.url" }}
+{{- end }}
 {{- if and (values $azure | compact) (not (and $azure.account $azure.container)) }}
   {{- fail "azure needs both azure.account and azure.container" }}
 {{- end }}

@@ -67,6 +67,9 @@ spec:
             {{- /* An older image must stop here. It would ignore the variable, and create a database. */}}
             - {{ print "--standby-of=" . | quote }}
             {{- end }}
+            {{- with (.nextStore).url }}
+            - {{ print "--next-object-store=" . | quote }}
+            {{- end }}
             {{- $hosts := list $host }}
             {{- if include "t4.fleet" $ }}
             - --fleet
@@ -168,7 +171,7 @@ spec:
             {{- with .extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-          {{- with list (.standby).existingSecret .objectStoreSecret $keys $azure.existingSecret | compact }}
+          {{- with list (.nextStore).existingSecret (.standby).existingSecret .objectStoreSecret $keys $azure.existingSecret | compact }}
           envFrom:
             {{- range . }}
             - secretRef: {name: {{ quote . }}}
