@@ -1,12 +1,13 @@
 /*
  * from_copy.c - puts lost objects back from the other site of a primary and its standby.
  *
- * It writes only objects that never change, and a lost registry.  The other steps make the rest anew.
+ * It writes only objects that never change, and the lists of branches.  The other steps make the rest anew.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "data/copier/copier.h"
 #include "format/archive.h"
+#include "format/branch_limits.h"
 #include "tools/repair/repair_int.h"
 
 #define PASSES 8u /* a checkpoint that is back may show that its runs are lost too */
@@ -163,6 +164,8 @@ put_back_faults(struct pair *p, struct error *error)
 static t4_status
 put_back_all(struct pair *p, struct error *error)
 {
+    static const char *const lists[] = {REGISTRY_KEY, ENDPOINTS_KEY, BOUND_NAMES_KEY,
+                                        SIZES_KEY};
     struct repair *own = p->own, *copy = p->copy;
     bool is_standby = own->lock.move == MOVE_STANDBY,
          has_manifest = own->manifest_at.state == STORED_INTACT;
@@ -181,8 +184,9 @@ put_back_all(struct pair *p, struct error *error)
     for (size_t i = 0; i < N_KINDS && status == T4_OK; i++)
         status = each_of_copy(p, kinds[i], put_back_if_needed, error);
     /* Otherwise the store's own folders know better which branches exist. */
-    if (status == T4_OK && was_empty)
-        status = put_back(p, REGISTRY_KEY, error);
+    for (size_t i = 0; i < sizeof lists / sizeof *lists && status == T4_OK && was_empty;
+         i++)
+        status = put_back(p, lists[i], error);
     return status == T4_OK && has_manifest && own->lock.move != MOVE_REMOVED
                ? put_back_faults(p, error)
                : status;

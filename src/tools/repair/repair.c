@@ -105,20 +105,27 @@ repair_once(struct family *f, struct repair *r, struct registry *children,
     bool is_main = object_folder(r->store).id == 0, is_usable = false;
     struct stored servers;
     t4_status status = repair_read_roots(r, error);
+    bool has_claim = is_main && f->claim != NULL, had_roots = r->ids.cluster_id != 0;
 
     /* A standby takes no repair but from its primary. */
-    if (status == T4_OK && r->lock.move == MOVE_STANDBY && f->copy != NULL)
-        return T4_OK;
+    if (status == T4_OK && r->lock.move == MOVE_STANDBY) {
+        if (f->copy != NULL)
+            return T4_OK;
+        objectlog_refuse_lock(&r->lock, object_url(r->store), error);
+        return error_hint(error, "add --from-copy with the primary's URL");
+    }
     if (status == T4_OK && (r->lock.move == MOVE_BEGUN || r->lock.move == MOVE_DONE ||
                             lock_is_read_only(&r->lock)))
         return objectlog_refuse_lock(&r->lock, object_url(r->store), error);
-    if (status == T4_OK && is_main && f->claim != NULL && r->ids.cluster_id != 0)
+    if (status == T4_OK && has_claim && had_roots)
         status = check_claim(r, f->claim, error);
     if (status == T4_OK)
         status = find_servers(f, r, &servers, error);
     if (status == T4_OK && r->lock.move != MOVE_REMOVED)
         status = repair_roots(r, &is_usable, error);
     /* Only now do we know that the store is t4's, and that we have its seal. */
+    if (status == T4_OK && has_claim && !had_roots)
+        status = check_claim(r, f->claim, error);
     if (status == T4_OK && servers.state == STORED_DAMAGED)
         status = repair_remove(r, SERVERS_KEY, "the servers register again", error);
     if (status == T4_OK)
@@ -248,6 +255,8 @@ repair_tenant(const struct family *catalog, const struct record *record,
     status =
         object_open_guest(object_host(catalog->store, o->objects->plugin_dir, rank_alike),
                           url, key_file, &f.store, error);
+    if (status != T4_OK && object_lacks_folder(error) && catalog->copy != NULL)
+        status = stored_create_beside(o->set, catalog->store, record, &f.store, error);
     if (status == T4_OK && catalog->copy != NULL) {
         mem_free(url);
         url = catalog_url_of(o->copy_url, record);
@@ -272,6 +281,8 @@ repair_fleet(struct family *catalog)
 {
     struct repair_run *run = catalog->run;
     struct repair *r = repair_new(run, catalog->store, (struct branch_folder){0});
+    /* A new lock keeps a dropped database from being deleted, so --force leaves those out. */
+    bool takes_dropped = run->options->copy_url != NULL && !run->options->force;
     struct error error = {0};
 
     repair_family(catalog);
@@ -290,7 +301,8 @@ repair_fleet(struct family *catalog)
         if (!stored->is_valid)
             status = error_set(&error, T4_E_INVALID, "the record %.*s is invalid",
                                SLICE_ARGS(stored->key));
-        else if (stored->record.state == RECORD_READY)
+        else if (stored->record.state == RECORD_READY ||
+                 (takes_dropped && stored_is_at_both_sites(&stored->record)))
             status = repair_tenant(catalog, &stored->record, &error);
         if (status != T4_OK && !run->only_releases) {
             if (stored->is_valid)
@@ -327,7 +339,8 @@ has_database(struct repair *r, bool *has, struct error *error)
 
 /* *catalog stays NULL if there is none. */
 static t4_status
-open_catalog(struct repair_run *run, const char *fleet_url, struct object_store **catalog,
+open_catalog(struct repair_run *run, const char *fleet_url,
+             const struct object_options *objects, struct object_store **catalog,
              struct server_list *servers, struct error *error)
 {
     char *url = catalog_url_below(fleet_url, FLEET_CATALOG);
@@ -341,7 +354,7 @@ open_catalog(struct repair_run *run, const char *fleet_url, struct object_store 
     /* Opening a directory store creates it, and the prefix would then look like a fleet's. */
     if (path == NULL || env->stat(env->state, path + strlen("file://"),
                                   &(struct env_stat){0}, NULL) == T4_OK)
-        status = object_open(url, run->options->objects, catalog, error);
+        status = object_open(url, objects, catalog, error);
     mem_free(url);
     if (status != T4_OK || *catalog == NULL)
         return status;
@@ -376,7 +389,9 @@ find_fleet_of(struct repair *r, struct server_list *servers, struct error *error
          claim += claim[2] == '/' ? 3 : 2)
         *strrchr(url, '/') = '\0';
     /* We follow no URL that an object gives us. */
-    status = *claim == '\0' ? open_catalog(r->run, url, &catalog, servers, error) : T4_OK;
+    status = *claim == '\0' ? open_catalog(r->run, url, r->options->objects, &catalog,
+                                           servers, error)
+                            : T4_OK;
     if (status == T4_OK && catalog != NULL &&
         (servers->n > 0 || !object_url_names(own, "seal", 4))) {
         object_close(catalog);
@@ -385,6 +400,30 @@ find_fleet_of(struct repair *r, struct server_list *servers, struct error *error
     object_close(catalog);
     error_set(error, T4_E_INVALID, "the database %s belongs to a fleet", own);
     return error_hint(error, "run the command with the fleet's --object-store");
+}
+
+/* If the store is empty, only the copy shows that it was a fleet's.  That sets *catalog. */
+static t4_status
+open_copy(struct family *f, bool is_database, struct object_store **catalog,
+          struct error *error)
+{
+    const struct repair_options *o = f->run->options;
+    t4_status status = is_database
+                           ? T4_OK
+                           : open_catalog(f->run, o->copy_url, o->copy_objects, &f->copy,
+                                          &(struct server_list){0}, error);
+    char *url;
+
+    if (status != T4_OK || (f->copy != NULL && *catalog != NULL))
+        return status;
+    if (*catalog != NULL)
+        return error_set(error, T4_E_INVALID, "--from-copy is not the URL of a fleet");
+    if (f->copy == NULL)
+        return object_open(o->copy_url, o->copy_objects, &f->copy, error);
+    url = catalog_url_below(o->url, FLEET_CATALOG);
+    status = object_open(url, o->objects, catalog, error);
+    mem_free(url);
+    return status;
 }
 
 static t4_status
@@ -400,20 +439,15 @@ repair_all(struct repair_run *run, struct object_store *store, struct error *err
 
     if (status == T4_OK)
         status = exists ? repair_read(r, FLEET_KEY, OBJECT_TEXT_MAX, &claim, error)
-                        : open_catalog(run, run->options->url, &catalog, &fleet, error);
+                        : open_catalog(run, run->options->url, run->options->objects,
+                                       &catalog, &fleet, error);
     if (status == T4_OK && r->text.len > 0) {
         status = find_fleet_of(r, &fleet, error);
         f.fleet = &fleet;
     }
     repair_free(r);
-    if (status == T4_OK && run->options->copy_url != NULL && !run->only_releases) {
-        const char *top = run->options->copy_url;
-        char *url =
-            catalog != NULL ? catalog_url_below(top, FLEET_CATALOG) : mem_strdup(top);
-
-        status = object_open(url, run->options->copy_objects, &f.copy, error);
-        mem_free(url);
-    }
+    if (status == T4_OK && run->options->copy_url != NULL && !run->only_releases)
+        status = open_copy(&f, exists, &catalog, error);
     if (status == T4_OK && catalog != NULL) {
         f.store = catalog;
         repair_fleet(&f);
