@@ -16,6 +16,7 @@
 #include "fleet/endpoints.h"
 #include "fleet/fleet_int.h"
 #include "format/servers.h"
+#include "node/standby.h"
 #include "plugin/object/guest.h"
 #include "plugin/object/place.h"
 
@@ -429,7 +430,8 @@ conclude(struct sleepers *s, const struct visit *v, const struct scrub_view *vie
               "reason", view->loss.what, "hint", "if this lasts, run t4 store repair",
               NULL);
     /* Only its node can put back what the directory still has. */
-    if (!view->lacks_record && state == FLEET_ASLEEP && cache_has(f, v->id))
+    if (!view->lacks_record && state == FLEET_ASLEEP && !node_is_standby(s->own) &&
+        cache_has(f, v->id))
         table_wake(f, v->name);
 }
 
@@ -521,6 +523,19 @@ enqueue_tenant(void *sleepers, const char *name)
         enqueue(sleepers, "", name);
 }
 
+/* A standby learns of a database before it has the data, so a round waits for the copier. */
+static bool
+may_visit(const struct sleepers *s, uint64_t now)
+{
+    uint64_t began_ns = s->round_ns - period(s, ROUND_NS);
+    struct standby_report copy;
+
+    if (!node_standby_look(s->own, &copy))
+        return node_leads(s->own);
+    return node_options_of(s->own)->standby->is_copier && copy.is_complete &&
+           (s->queue.len == 0 || copy.lag_ms < (now - began_ns) / MILLISECOND);
+}
+
 /* The order is random, so a leader that often restarts neglects no database. */
 static uint64_t
 begin_next(struct sleepers *s, uint64_t now)
@@ -533,7 +548,7 @@ begin_next(struct sleepers *s, uint64_t now)
         return UINT64_MAX;
     if (s->queue.len == 0 && now < s->round_ns)
         return s->round_ns;
-    if (!node_leads(s->own))
+    if (!may_visit(s, now))
         return now + period(s, SCRUB_DELAY_NS);
     if (s->queue.len == 0) {
         s->round_ns = now + period(s, ROUND_NS);

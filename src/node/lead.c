@@ -568,7 +568,9 @@ on_followed(void *arg, const struct leadership_acquired *a, uint64_t covered,
     t4_status status = apply_chain(l, role_take(l->role), a, error);
     bool serves = l->core->hub != NULL;
 
-    l->core->follows = true;
+    l->scrubbing.end_slot = a->place.next_slot;
+    if (!atomic_exchange(&l->core->follows, true))
+        scrubbing_begin_term(&l->scrubbing, a->place.next_slot);
     role_leave(l->role);
     if (serves)
         intake_wake(l->intake);

@@ -6,24 +6,32 @@
 #include "base/memory.h"
 #include "data/scrub/scrub.h"
 #include "node/scrubbing_int.h"
+#include "node/standby.h"
+
+static bool
+is_scrubber(const struct core *c)
+{
+    return c->options.standby != NULL ? c->options.standby->is_copier : c->leading;
+}
 
 static struct scrub *
 new_scrub(struct scrubbing *s)
 {
     const struct node_options *o = &s->core->options;
+    bool leads = o->standby == NULL;
 
-    return scrub_new(
-        &(struct scrub_options){.env = o->env,
-                                .store = s->store,
-                                .timeout_ns = o->lead.timeout_ns,
-                                .set = o->scrub,
-                                .spent_until_ns = &o->watch->spent_until_ns,
-                                .is_hosted = o->hand_over != NULL,
-                                .is_tenant = o->may_take_lock != NULL,
-                                .end_slot = &s->end_slot,
-                                .newest = leadership_manifest(s->core->leadership),
-                                .repair = s->repair,
-                                .arg = s->arg});
+    return scrub_new(&(struct scrub_options){
+        .env = o->env,
+        .store = s->store,
+        .timeout_ns = o->lead.timeout_ns,
+        .set = o->scrub,
+        .spent_until_ns = &o->watch->spent_until_ns,
+        .is_hosted = o->hand_over != NULL,
+        .is_tenant = o->may_take_lock != NULL,
+        .end_slot = &s->end_slot,
+        .newest = leads ? leadership_manifest(s->core->leadership) : NULL,
+        .repair = leads ? s->repair : NULL,
+        .arg = s->arg});
 }
 
 static uint64_t
@@ -35,16 +43,18 @@ turn(void *scrubbing)
     unsigned wishes;
     uint64_t ns;
 
+    if (c->options.standby != NULL && !is_scrubber(c)) /* the copier reports it now */
+        store_loss_set(c, &(struct store_loss){0});
     /* A member begins its term a moment before it leads. */
-    if (!c->leading && (s->wishes & SCRUB_ANEW) && c->loss.level != LOSS_NONE)
+    if (!is_scrubber(c) && (s->wishes & SCRUB_ANEW) && c->loss.level != LOSS_NONE)
         return SECOND / 4;
     wishes = atomic_exchange(&s->wishes, 0);
-    if (!c->leading || (wishes & SCRUB_ANEW)) {
+    if (!is_scrubber(c) || (wishes & SCRUB_ANEW)) {
         scrub_free(s->scrub);
         s->scrub = NULL;
     }
     /* A leader may pause without a new term, and the built-in store begins empty. */
-    if (!c->leading || s->end_slot == 0 || leadership_store_is_lost(c->leadership)) {
+    if (!is_scrubber(c) || s->end_slot == 0 || leadership_store_is_lost(c->leadership)) {
         ns = c->loss.level != LOSS_NONE ? SECOND : c->options.scrub.interval_ns;
         if (c->leading && s->end_slot == 0 && c->member == NULL)
             store_loss_set(c, &(struct store_loss){0});
@@ -59,7 +69,7 @@ turn(void *scrubbing)
     metric_add(&c->metrics, METRIC_SCRUB_BYTES, (int64_t)view.bytes);
     metric_add(&c->metrics, METRIC_SCRUB_FAILURES, view.status != T4_OK);
     metric_set(&c->metrics, METRIC_SCRUB_FINISHED, (int64_t)(view.finished_ms / 1000));
-    if (c->leading && (view.is_certain || view.loss.level == LOSS_OF_RECOVERY))
+    if (is_scrubber(c) && (view.is_certain || view.loss.level == LOSS_OF_RECOVERY))
         store_loss_set(c, &view.loss);
     return ns;
 }

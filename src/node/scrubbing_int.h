@@ -1,5 +1,5 @@
 /*
- * scrubbing_int.h - the thread that scrubs the store while this server leads.
+ * scrubbing_int.h - the thread that scrubs the store while this server leads, or is a standby's copier.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -25,7 +25,7 @@ struct scrubbing {
 
 /* Set the first three members before. */
 void scrubbing_start(struct scrubbing *s);
-/* This server leads, and the chain ends at `end_slot`.  Any thread. */
+/* This server leads or follows its store, and the chain ends at `end_slot`.  Any thread. */
 void scrubbing_begin_term(struct scrubbing *s, uint64_t end_slot);
 /* Any thread. */
 void scrubbing_ask(struct scrubbing *s, enum scrub_wish wish);

@@ -17,6 +17,7 @@ struct node_standby {
     uint64_t interval_ns, max_lag_ms;
     /* The lag is as of now. */
     void (*look)(struct node_standby *self, struct standby_report *out);
+    _Atomic bool is_copier; /* this server is, so it also scrubs the copy */
 };
 
 static inline bool

@@ -97,7 +97,7 @@ set_elected(struct standby *s, bool is_elected)
     if (s->is_elected == is_elected)
         return;
     mutex_lock(&s->lock);
-    s->is_elected = is_elected;
+    s->for_nodes.is_copier = s->is_elected = is_elected;
     if (is_elected)
         snprintf(s->report.name, sizeof s->report.name, "%s",
                  s->options.set->clients.node_id);

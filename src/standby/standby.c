@@ -35,7 +35,7 @@ standby_start(const struct standby_options *options)
     memcpy(s->primary, site.other, sizeof s->primary);
     s->for_nodes = (struct node_standby){s->primary, options->set->standby.interval_ns,
                                          options->set->standby.max_lag_ns / MILLISECOND,
-                                         standby_look};
+                                         standby_look, false};
     env->random(env->state, &s->id, sizeof s->id);
     s->id |= 1;
     s->home = home_of(options->set);

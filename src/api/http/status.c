@@ -146,7 +146,9 @@ other_site(struct report *r, struct service *service, char *sentence, size_t n)
     report_text(r, "standby_lag_seconds", "standby lag, seconds", seconds);
     if (v.problem[0] != '\0')
         report_text(r, "standby_reason", NULL, v.problem);
-    if (v.is_complete)
+    if (metric_get(node_metrics(node), METRIC_STORE_LOST) != 0)
+        snprintf(sentence, n, "a primary lost now would cost data: the copy is damaged");
+    else if (v.is_complete)
         snprintf(sentence, n,
                  "a primary lost now would cost the writes of the last %s s%s", seconds,
                  v.uploads_later ? ", and those that it has not uploaded yet" : "");

@@ -284,7 +284,7 @@ read_lock(struct inventory *v)
         judge(v, d, lock_decode(buffer_slice(&v->object), l)) &&
         require(v, d,
                 is_ours(v, l->cluster_id, l->lineage) && l->term >= v->manifest.term) &&
-        l->move != MOVE_NONE;
+        l->move != MOVE_NONE && l->move != MOVE_STANDBY;
 }
 
 static void
@@ -350,7 +350,7 @@ static bool
 read_records(struct inventory *v)
 {
     bool is_branch = object_folder(v->options->store).id != 0;
-    bool leads = v->options->end_slot != NULL;
+    bool leads = v->options->newest != NULL;
 
     if (!read_manifest(v)) {
         if (leads && v->status == T4_OK)
@@ -505,7 +505,7 @@ add_archives(struct inventory *v)
     note_gap(&c, m->floor.next_slot);
 }
 
-/* Without a leader, only a released lock tells where the log must end. */
+/* Without a leader, only a released lock, or its copy, tells where the log must end. */
 static uint64_t
 find_end(struct inventory *v)
 {
@@ -515,7 +515,8 @@ find_end(struct inventory *v)
     struct store_damage d = {.kind = DAMAGED_SEGMENT, .is_needed = true};
     struct segment s;
 
-    if (!v->lock.released || m->newest.index >= v->lock.released_index)
+    if ((!v->lock.released && v->lock.move != MOVE_STANDBY) ||
+        m->newest.index >= v->lock.released_index)
         return at.next_slot;
     for (; at.last_index < v->lock.released_index; at.next_slot++) {
         slot_key(d.key, d.slot = at.next_slot);

@@ -32,8 +32,8 @@ struct scrub_options {
     bool
         is_brief; /* it checks only that a recovery finds its objects, and writes nothing */
 
+    _Atomic uint64_t *end_slot; /* or NULL; the chain has all slots below this one */
     /* Only for a leader, which checks its lock and its manifest itself. */
-    _Atomic uint64_t *end_slot; /* the chain has all slots below this one */
     struct newest_manifest *newest;
     /* Called for each lost object, whenever a check finds it still lost. */
     void (*repair)(void *arg, const struct store_damage *damage);
