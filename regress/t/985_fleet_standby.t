@@ -7,6 +7,7 @@ SPDX-License-Identifier: Apache-2.0
 import json
 import os
 import pathlib
+import re
 import shutil
 import sys
 import tempfile
@@ -100,8 +101,10 @@ def deleting(east, west):
 def promotion(east, west):
     west.stop()
     seen = [put(east, name, "lost") for name in NAMES]
-    shutil.rmtree(folder(WEST, "sealed"))
+    (folder(WEST, "sealed") / "manifest+/latest").unlink()  # as in the middle of a first copy
     shutil.rmtree(west.data_dir)
+    said = WEST.command("promote", KEYS, status=1)
+    TAP.ok(re.search(r"all data of\W+sealed\n", said), "promote says beforehand which database it would lose", said)
     said = WEST.command("promote", "--force", KEYS)
     TAP.ok("sealed" in said and "is fenced" in said, "a promotion names a database without a copy, and goes on", said)
     wait_for("the old site to exit", lambda: not east.running())
@@ -118,6 +121,9 @@ def promotion(east, west):
         TAP.equal(sum(b"lost" in path.read_bytes() for path in pathlib.Path(HOME, "saved").iterdir()), len(NAMES), "rejoin saves the lost writes of each")
         again.launch(1, WEST)
         TAP.ok(await_value(again.servers[0], "far", "new") and "--object-store=%s " % again.url in said, "and prepares a new standby", said)
+    shutil.rmtree(EAST.store.path + "/catalog/manifest+")
+    said = EAST.command("rejoin", KEYS, "--save-to=%s/disks" % HOME, "--data-dir=" + east.data_dir)
+    TAP.ok(any(b"lost" in path.read_bytes() for path in pathlib.Path(HOME, "disks").iterdir()), "it needs no old catalog for the disks", said)
 
 
 with tempfile.TemporaryDirectory() as HOME:

@@ -235,6 +235,25 @@ switch_over(struct site_job *j)
 
 /* --- promote ------------------------------------------------------------------------ */
 
+/* A failure here must not stand in the way of a promotion. */
+static void
+report_uncopied(const struct site_job *j, struct report *r)
+{
+    struct buffer names = {0};
+    struct error why = {0};
+
+    if (site_name_uncopied(&j->sites, &names, &why) != T4_OK)
+        command_warn(j->v, "cannot check that every database has a copy: %s%s%s",
+                     why.message, why.hint[0] != '\0' ? "; " : "", why.hint);
+    if (names.len > 0) {
+        buffer_append_u8(&names, 0);
+        report_text(r, NULL, "and all data of", (const char *)names.data);
+        report_text(r, NULL, "afterwards",
+                    "restore those databases, or run t4 database drop --force");
+    }
+    buffer_free(&names);
+}
+
 static void
 print_promotion_loss(const struct site_job *j)
 {
@@ -243,6 +262,8 @@ print_promotion_loss(const struct site_job *j)
     report_text(&r, NULL, "standby", object_url(j->sites.own));
     report_text(&r, NULL, "primary", j->site.other);
     report_copy(j, &r, j->flags->force ? "this loses" : "this would lose");
+    if (j->sites.each_tenant != NULL)
+        report_uncopied(j, &r);
     print_facts(j, &r);
 }
 

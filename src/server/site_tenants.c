@@ -18,6 +18,7 @@ struct tenant_walk {
     enum site_side side;
     family_fn *fn;
     void *fn_arg;
+    struct buffer *uncopied; /* or NULL: log them */
     struct stored_records records;
     _Atomic size_t next;
     _Atomic bool has_failed;
@@ -67,8 +68,10 @@ walk_tenants(void *walk)
             continue;
         if (is_lost(error.status = reach_tenant(w, r, &error))) /* I8 */
             error.status = reach_tenant(w, r, &error);
-        /* One that was created just before a disaster must not keep the others closed. */
-        if (is_lost(error.status) && w->side == SIDE_OWN) {
+        if (is_lost(error.status) && w->uncopied != NULL) {
+            w->records.at[i].is_changed = true;
+        } else if (is_lost(error.status) && w->side == SIDE_OWN) {
+            /* One that was created just before a disaster must not keep the others closed. */
             LOG_WARN("this site lacks a complete copy of a database, and cannot serve it",
                      "name", r->name, "reason", error.message, "hint",
                      "restore it from a backup, or run t4 database drop --force", NULL);
@@ -84,22 +87,62 @@ walk_tenants(void *walk)
     return NULL;
 }
 
+static t4_status
+walk_catalog(struct tenant_walk *w, struct error *error)
+{
+    const struct sites *s = w->sites;
+    const char *tmp = getenv("TMPDIR"); /* only for a huge catalog */
+    t4_status status =
+        stored_records_read(s->set, w->side == SIDE_OWN ? s->own : s->other,
+                            tmp != NULL ? tmp : "/tmp", 0, &w->records, error);
+    struct thread thread[WALKERS];
+    size_t n = 0;
+
+    while (status == T4_OK && n < WALKERS && n < w->records.n)
+        thread_start_or_run(&thread[n++], "t4-site-db", walk_tenants, w);
+    while (n > 0)
+        thread_join(&thread[--n]);
+    for (size_t i = 0; w->uncopied != NULL && i < w->records.n; i++) {
+        const struct record *r = &w->records.at[i].record;
+
+        if (w->records.at[i].is_changed)
+            buffer_printf(w->uncopied, "%s%s%s", w->uncopied->len > 0 ? ", " : "",
+                          r->name, r->state == RECORD_DROPPED ? " (dropped)" : "");
+    }
+    stored_records_free(&w->records);
+    return w->has_failed ? (*error = w->first).status : status;
+}
+
 t4_status
 site_each_tenant(const struct sites *s, enum site_side side, family_fn *fn, void *fn_arg,
                  struct error *error)
 {
-    struct tenant_walk w = {.sites = s, .side = side, .fn = fn, .fn_arg = fn_arg};
-    const char *tmp = getenv("TMPDIR"); /* only for a huge catalog */
-    t4_status status =
-        stored_records_read(s->set, side == SIDE_OWN ? s->own : s->other,
-                            tmp != NULL ? tmp : "/tmp", 0, &w.records, error);
-    struct thread thread[WALKERS];
-    size_t n = 0;
+    return walk_catalog(
+        &(struct tenant_walk){.sites = s, .side = side, .fn = fn, .fn_arg = fn_arg},
+        error);
+}
 
-    while (status == T4_OK && n < WALKERS && n < w.records.n)
-        thread_start_or_run(&thread[n++], "t4-site-db", walk_tenants, &w);
-    while (n > 0)
-        thread_join(&thread[--n]);
-    stored_records_free(&w.records);
-    return w.has_failed ? (*error = w.first).status : status;
+/* A first copy writes the manifest last. */
+static t4_status
+look_for_copy(void *walk, struct object_store *own, struct object_store *other,
+              struct error *error)
+{
+    struct objectlog *log = sites_handle(((struct tenant_walk *)walk)->sites, own);
+    t4_status status = objectlog_refresh_manifest(log, error);
+
+    (void)other;
+    objectlog_close(log);
+    return status;
+}
+
+t4_status
+site_name_uncopied(const struct sites *s, struct buffer *names, struct error *error)
+{
+    struct tenant_walk w = {.sites = s,
+                            .side = SIDE_OWN,
+                            .fn = look_for_copy,
+                            .fn_arg = &w,
+                            .uncopied = names};
+
+    return walk_catalog(&w, error);
 }

@@ -281,8 +281,10 @@ promotion_rescue(const struct sites *s, const struct rescue_options *o,
         status = add_server(&r, o->data_dirs[i], error);
     if (status == T4_OK)
         status = s->env->mkdir(s->env->state, o->folder, error);
-    if (status == T4_OK && s->other != NULL)
-        status = pass_run(&p, error);
+    if (status == T4_OK) /* the disks matter most if the old store has lost its catalog */
+        status = end_log(
+            &(struct tail_file){.rescue = &r, .facts.source = object_url(s->other)},
+            pass_run(&p, error), error);
     p.side = SIDE_OWN;
     p.visit = save_without_store;
     if (status == T4_OK && r.n > 0)

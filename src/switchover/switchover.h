@@ -80,7 +80,7 @@ struct rescue_options {
     void *arg;
 };
 
-/* Saves what the primary `own` lacks of the fenced site.  `other` is NULL if its store is lost. */
+/* Saves what the primary `own` lacks of the fenced site. */
 t4_status promotion_rescue(const struct sites *s, const struct rescue_options *o,
                            struct error *error);
 
