@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""stores.t - standbys across providers and seals, of clusters, and with lost responses. Arguments select parts.
+"""stores.t - standbys across providers and seals, of fleets and clusters, and with lost responses. Arguments select parts.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -15,7 +15,7 @@ import azure_servers
 import storetest
 import t4test
 from backuptest import key_file
-from buckettest import LOCK, Site
+from buckettest import JUMP, LOCK, Site
 from clustertest import wait_for
 from etcdclient import Client, api
 from standbytest import Standby, standby_of, status
@@ -33,14 +33,22 @@ def hashes_agree(site, standby):
     return len({Client(each.servers[0].address).call("Maintenance/HashKV", api.HashKVRequest()).hash for each in (site, standby)}) == 1
 
 
+def seal_apart(site, source, standby, target):
+    for each, store in ((site, source), (standby, target)):
+        each.url, each.environment = "seal+%s-%s" % (store.plain_url, os.urandom(4).hex()), source.environment | target.environment
+        each.store_flags = ["--plugin-option=" + text for text in (*store.settings, "seal.key_file=" + key_file(each.top + "/key"))]
+
+
+def naming(other):
+    return ["--standby-of=" + other.url, *("--standby-" + flag[2:] for flag in other.store_flags)]
+
+
 def across(source, target):
     with contextlib.closing(Site(False)) as site, contextlib.closing(Standby(site)) as standby:
-        for each, store in ((site, source), (standby, target)):
-            each.url, each.environment = "seal+%s-%s" % (store.plain_url, os.urandom(4).hex()), source.environment | target.environment
-            each.store_flags = ["--plugin-option=" + text for text in (*store.settings, "seal.key_file=" + key_file(each.top + "/key"))]
+        seal_apart(site, source, standby, target)
         site.launch("--checkpoint-interval=1s")
         site.put(3)
-        standby.launch("--standby-of=" + site.url, *("--standby-" + flag[2:] for flag in site.store_flags))
+        standby.launch(*naming(site))
         standby.await_writes()
         site.fork("fix")
         site.put(70)
@@ -53,6 +61,55 @@ def providers():
             storetest.S3Store() as s3, storetest.GcsStore() as gcs, storetest.DirStore() as folder:
         for pair in ((s3, azure), (azure, gcs), (gcs, folder), (folder, s3)):
             across(*pair)
+
+
+def fleet_across(site, standby, next_url):
+    def command(to, other, *words):
+        assert to.t4("standby", *words, "--object-store=" + to.url, *to.store_flags, *naming(other)) == 0, to.said
+        to.put()
+        to.check_writes()
+
+    site.launch("--fleet", "--data-format=4", "--checkpoint-interval=1s")
+    site.put(3)
+    site.fork("fix")
+    ask(site, "database", "sleep", "blue")
+    standby.launch("--fleet", "--scrub-interval=2s", *naming(site))
+    standby.await_writes()
+    site.put(70)
+    standby.await_writes()
+    TAP.ok(standby.verifies(), "a sealed fleet in format 4 is copied from S3 to Azure", standby.said)
+
+    site.stop()
+    site.start("--data-format=5", "--next-object-store=" + next_url, *naming(standby))
+    site.put()
+    command(standby, site, "switchover")
+    command(site, standby, "switchover")
+    TAP.ok(site.revision < JUMP and site.verifies(), "in format 5, it switches there and back", site.said)
+
+    ask(site, "store", "move", "--online", "--to=" + next_url)
+    site.url = next_url
+    standby.await_problem("no longer the primary's store")
+    standby.stop()
+    standby.start(*naming(site))
+    site.put()
+    command(standby, site, "switchover")
+    command(site, standby, "switchover")
+    TAP.ok(site.revision < JUMP, "... also after an online move to Azure")
+
+    standby.await_writes()
+    command(standby, site, "promote", "--force")
+    TAP.ok(site.servers[0].wait(120) == 1 and standby.verifies(), "a promotion stops the old site", standby.said)
+    TAP.ok("has lost" not in standby.servers[0].log(), "the scrub has raised no false alarm", standby.servers[0].log())
+
+
+def fleet():
+    with contextlib.closing(azure_servers.Azurite().start()) as azurite, azure_servers.AzureStore(azurite, "bucket") as azure, \
+            storetest.S3Store() as s3, contextlib.closing(Site(False)) as site, contextlib.closing(Standby(site)) as standby:
+        seal_apart(site, s3, standby, azure)
+        try:
+            fleet_across(site, standby, "seal+" + azure.plain_url)
+        except Exception as error:
+            raise AssertionError("\n\n".join(server.log_tail() for server in site.servers + standby.servers)) from error
 
 
 def clusters():
@@ -109,7 +166,7 @@ def lost_responses():
         TAP.ok(standby.verifies() and hashes_agree(site, standby), "and ends with the same hash", standby.said)
 
 
-for part in (providers, clusters, lost_responses):
+for part in (providers, fleet, clusters, lost_responses):
     if part.__name__ in sys.argv or not sys.argv[1:]:
         part()
 TAP.done()

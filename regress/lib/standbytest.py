@@ -31,6 +31,11 @@ class Standby(Site):
         super().__init__(False)
         self.primary, self.written = primary, primary.written
 
+    def create(self, name: str, **fields: str) -> None:
+        """A fleet's standby has the primary's databases."""
+        self.urls = [self.url + url.removeprefix(self.primary.url) for url in self.primary.urls]
+        self.database = name
+
     def status(self, server: t4test.T4 | None = None) -> dict:
         return status(server or self.servers[0])
 

@@ -6,6 +6,7 @@ Arguments select cases by name.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import concurrent.futures
 import json
 import os
 import shutil
@@ -16,6 +17,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import grpc
 import storetest
 import t4test
+from buckettest import Directory
 from clustertest import retry, wait_for
 from etcdclient import api
 from sitetest import Site, pair, t4
@@ -48,7 +50,8 @@ def planned():
         before = a.put(b"kept")
         a.put(b"undone")
         a.ask("restore", "--to=%d" % before, "--in-place")
-        a.ask("branch", "fork", "awake")
+        address = "127.0.0.1:%d" % t4test.free_port()
+        a.ask("branch", "fork", "awake", "--listen=" + address)
         a.ask("branch", "fork", "asleep")
         a.ask("put", "k", "on the branch", "--branch=awake")
         lease = a.first.client.lease_grant(3600).ID
@@ -76,6 +79,45 @@ def planned():
         TAP.ok(a.put(b"back") == seen + 3 and "woken" in a.ask("get", "k", "--branch=asleep"), "... and loses nothing")
         TAP.ok(files and all(path.stat().st_ino == inode for path, inode in files.items()), "... nor copies anything again")
         TAP.equal(a.damage() + b.damage() + b.damage("--branch=asleep"), "", "both stores are intact")
+        a.first.stop()
+        TAP.ok(wait_for("the address", lambda: "on the branch" in t4("get", "k", "--consistency=s", "--endpoints=" + address).stdout),
+               "a branch has its address at the other site too")
+
+
+def late_fork():
+    with Site(1) as a, Site(1) as b:
+        pair(a, b)
+        for old, new, name in (a, b, "the first fork"), (b, a, "a later fork"):
+            with storetest.Store(old.url) as slow, concurrent.futures.ThreadPoolExecutor() as pool:
+                slow.control("hold put branches/latest")
+                fork = pool.submit(t4, "branch", "fork", "late", *slow.options(), "--object-store-timeout=5m")
+                wait_for("its look at the lock", lambda: any("leader-lock" in line for line in slow.requests()))
+                switch(new, name + " stalls across a switchover")
+                slow.control()
+                says(fork.result(), 1, "is a standby", "... and fails")
+            old.first.stop()
+            new.put(name.encode())
+            old.first.start(wait=False)
+            TAP.ok(old.has(name.encode()), "... and the copying goes on")
+            if old is a:
+                b.ask("branch", "fork", "side")
+        switch(b, "the registries agree again")
+
+
+def moved():
+    with Site(1) as a, Site(1) as b, storetest.DirStore() as new:
+        a.first.options.append("--next-object-store=" + new.plain_url)
+        pair(a, b)
+        Directory(a.url).put("probe/sizes", b"")
+        a.ask("store", "move", "--online", "--to=" + new.plain_url)
+        TAP.ok(Directory(new.plain_url).list("probe/sizes"), "an online move keeps what the branches' quota has counted")
+        shutil.rmtree(a.path)
+        b.first.stop()
+        b.first.options = [word.replace(a.url, new.plain_url) for word in b.first.options]
+        b.first.start(wait=False)
+        wait_for("the new URL", lambda: b.line("site", "other").endswith(new.plain_url))
+        says(t4("standby", "switchover", "--object-store=" + b.url), 0, "no write was lost", "a moved primary switches without a restart")
+        TAP.ok(b.put(b"moved") and a.has(b"moved"), "... and follows in its new store")
 
 
 def interrupted():
@@ -217,6 +259,8 @@ def forced():
         watch = b.first.client.watch_stream()
         watch.created(b"k", start_revision=old + 1)
         TAP.ok(watch.next().compact_revision > old, "a watch from the old site must list again")
+        (b.path / "site").unlink()
+        wait_for("the lost role", (b.path / "site").exists)
         TAP.ok(json.loads(b.command("status", "--json").stdout)["must_fence"], "the status shows the unfenced site")
 
         b.link.control()
@@ -285,7 +329,7 @@ def sealed():
         TAP.ok(a.put(b"promoted") and b"primary" not in (a.path / "site").read_bytes(), "... and stay sealed")
 
 
-for case in planned, interrupted, clusters, forced, files_in_transit, lost_bucket, sealed:
+for case in planned, late_fork, moved, interrupted, clusters, forced, files_in_transit, lost_bucket, sealed:
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

@@ -4,7 +4,9 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import json
 import os
+import shutil
 import sys
 import urllib.request
 
@@ -221,7 +223,49 @@ def repair(site):
         assert standby.verifies()
 
 
-CASES = [case for case in (one_copier, repair, serving, slow_files, long_pause, unfork, damage) if case.__name__ in sys.argv or not sys.argv[1:]]
+def repair_fleet(site):
+    """the copy refills a fleet's emptied prefix, with branches and dropped databases"""
+    site.launch("--fleet", RARELY)
+    site.put()
+    site.fork("fix")
+    assert ask(site, "database", "create", "old", "--no-auth") == 0 and ask(site, "database", "drop", "old") == 0
+    site.stop()
+    with standby_of(site, "--fleet") as standby:
+        wait_for("the first copy", lambda: standby.t4("standby", "status", "--json", "--object-store=" + standby.url) == 0
+                 and json.loads(standby.said)["complete"])
+        standby.stop()
+        shutil.rmtree(site.top + "/bucket")
+        assert site.repair("--from-copy=" + standby.url) == 0 and site.verifies()
+        site.start()
+        site.put()
+        assert ask(site, "database", "undrop", "old") == 0
+        site.written["old"] = {}
+        site.check_writes()
+        standby.start()
+        standby.await_writes()
+
+
+def scrub(site):
+    """the copier finds damage in its own bucket, also in a sleeping branch"""
+    site.launch(OFTEN)
+    site.checkpoint()
+    site.fork("fix")
+    site.stop()
+    del site.written["fix"]
+    with standby_of(site, "--scrub-interval=1s") as standby:
+        server = standby.servers[0]
+        wait_for("the copy", lambda: b"fix" in standby.objects.get(REGISTRY) and "endpoints" in standby.objects.list())
+        assert "has lost" not in server.log()
+        standby.flip(standby.objects.list("wal/")[-1])
+        standby.flip(next(key for key in standby.objects.list("branches/0") if "/sst/" in key))
+        wait_for("both findings", lambda: "has lost data that" in server.log() and "of a sleeping database" in server.log())
+        assert standby.repair() == 1 and "--from-copy" in standby.said
+        assert standby.repair("--from-copy=" + site.url) == 0
+        wait_for("the end of the loss", lambda: "complete again" in server.log())
+
+
+CASES = (one_copier, scrub, repair, repair_fleet, serving, slow_files, long_pause, unfork, damage)
+CASES = [case for case in CASES if case.__name__ in sys.argv or not sys.argv[1:]]
 TAP = t4test.Tap()
 for case, problem in zip(CASES, side_by_side([(case, False) for case in CASES], 3), strict=True):
     TAP.ok(not problem, case.__doc__, problem)

@@ -635,6 +635,8 @@ edit_list(void *arg, struct hosted_list *list)
     struct branches *b = x->branches;
     bool changed = false;
 
+    if (b->fleet->options.node.standby != NULL) /* its list is a copy of the primary's */
+        return false;
     for (size_t at = 0; at < b->gone.len; at += sizeof(uint64_t)) {
         uint64_t id;
 
@@ -740,13 +742,16 @@ branches_sync(struct fleet *f, struct error *error)
     /* New entries may expire, so the keeper has to look at them in any case. */
     has_doubts = b->is_dirty || b->sync_pause_ms != 0;
     /* Nobody announces what a copier brings. */
-    if (!has_doubts && f->options.node.standby != NULL &&
-        (b->n > 0 || f->options.set->tls.ca_file != NULL)) {
+    if (!has_doubts && f->options.node.standby != NULL) {
         has_doubts = true;
         b->sync_ms = now_ms(b) + STANDBY_SYNC_ROUNDS *
                                      f->options.node.standby->interval_ns / MILLISECOND;
-        for (size_t i = 0; i < b->n; i++)
-            b->known[i].is_doubted = true;
+        for (size_t i = 0; i < b->n; i++) {
+            uint64_t open_id = 0;
+
+            fleet_look(f, b->known[i].branch.name, note_open_id, &open_id);
+            b->known[i].is_doubted |= b->known[i].is_new || open_id != 0;
+        }
     }
     mark_dirty(b);
     b->is_dirty = has_doubts;
@@ -1126,7 +1131,8 @@ branches_stop(struct fleet *f)
 
     mutex_lock(&b->lock);
     /* The list should have the last fork, because this disk may not come back. */
-    if (b->n > 0 || b->returned.n > 0 || !bound_names_are_stored(f->bound_names))
+    if (f->options.node.standby == NULL &&
+        (b->n > 0 || b->returned.n > 0 || !bound_names_are_stored(f->bound_names)))
         await_sync(b);
     b->is_stopping = true;
     for (struct family *family = b->families; family != NULL; family = family->next)

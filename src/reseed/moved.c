@@ -88,13 +88,14 @@ moved_decode(struct t4_slice text, struct moved *out)
 static bool
 read_file(struct env *env, const char *data_dir, struct moved *m)
 {
+    static _Atomic bool has_warned; /* a server with another site looks every second */
     struct buffer text = {0};
     t4_status status =
         env_read_file(env, data_dir, FILE_NAME, OBJECT_TEXT_MAX, &text, NULL);
 
     if (status == T4_OK)
         status = moved_decode(buffer_slice(&text), m);
-    if (status == T4_E_CORRUPT)
+    if (status == T4_E_CORRUPT && !atomic_exchange(&has_warned, true))
         LOG_WARN("ignoring the damaged file " FILE_NAME, "data_dir", data_dir, "hint",
                  "check that --object-store names the new store, and delete it", NULL);
     buffer_free(&text);

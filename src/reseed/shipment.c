@@ -7,6 +7,7 @@
 
 #include "base/memory.h"
 #include "base/units.h"
+#include "format/branch_limits.h"
 #include "log/objectlog/ages.h"
 #include "reseed/online_int.h"
 #include "tools/move/move.h"
@@ -262,7 +263,9 @@ select_for_shipment(void *shipment, struct t4_slice key, struct error *error)
     if (slice_equal(key, slice_str(MOVING_KEY)) ||
         (is_root_shipment(s) && slice_equal(key, slice_str(CLUSTER_KEY))) ||
         (slice_has_prefix(name, slice_str(PROBE_PREFIX)) &&
-         !slice_has_prefix(name, slice_str(AGES_PREFIX))))
+         !slice_has_prefix(name, slice_str(AGES_PREFIX)) &&
+         !slice_equal(name, slice_str(BOUND_NAMES_KEY)) &&
+         !slice_equal(name, slice_str(SIZES_KEY))))
         return T4_E_NOTFOUND;
     return move_refuse_nested(s->source, key, error) == T4_OK
                ? online_pause(s->online, 0, error)

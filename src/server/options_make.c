@@ -617,8 +617,8 @@ adopt_next_store(struct run_options *o)
     if (b->is_fleet)
         b->place.object_store =
             options_keep(o, catalog_url_below(b->next_store, FLEET_CATALOG));
-    b->store_settings =
-        memcpy(mem_realloc(b->store_settings, bytes + 1), b->next.settings, bytes);
+    options_keep(o, (char *)b->store_settings); /* role.c may still use them */
+    b->store_settings = memcpy(mem_alloc(bytes + 1), b->next.settings, bytes);
     b->n_store_settings = b->next.n_settings;
     b->next_store = NULL;
     LOG_WARN("the object store has moved; using --next-object-store", "hint",

@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "catalog/catalog.h"
 #include "log/leadership/leadership.h"
 #include "reseed/reseed.h"
 #include "server/site_tenants.h"
@@ -29,6 +30,9 @@ struct site_watch {
     struct lazy_thread thread;
     struct mutex lock;
     struct condition looked;
+    /* [thread] The own store, and --next-object-store.  `url` is set under the lock. */
+    char *url, *next_url;
+    struct object_options objects;
     struct sites sites;        /* [thread] its stores are set under the lock */
     struct site_object site;   /* [lock] */
     struct site_object opened; /* [lock] what role_settle() has returned */
@@ -74,14 +78,14 @@ role_open_other(const struct run_options *o, const char *url, struct object_stor
                : object_open(url, &o->other_site, out, error);
 }
 
-t4_status
-role_open_sites(const struct run_options *o, struct sites *out, struct error *error)
+static t4_status
+open_sites_at(const struct run_options *o, const char *url, struct object_options options,
+              struct sites *out, struct error *error)
 {
-    const struct object_options options = backends_object_options(&o->backends);
     t4_status status;
 
     *out = (struct sites){.env = options.env,
-                          .own_url = o->backends.place.object_store,
+                          .own_url = url,
                           .each_tenant = o->set.fleet.enabled ? site_each_tenant : NULL,
                           .set = &o->set,
                           .timeout_ns = o->set.lead.timeout_ns};
@@ -89,6 +93,13 @@ role_open_sites(const struct run_options *o, struct sites *out, struct error *er
     if (status == T4_OK && object_folder(out->own).id != 0)
         object_enter(out->own, (struct branch_folder){0});
     return status;
+}
+
+t4_status
+role_open_sites(const struct run_options *o, struct sites *out, struct error *error)
+{
+    return open_sites_at(o, o->backends.place.object_store,
+                         backends_object_options(&o->backends), out, error);
 }
 
 t4_status
@@ -178,7 +189,7 @@ refuse_fenced(const struct site_watch *w, const struct site_object *site,
     struct lock_object mark = {.move = MOVE_FENCED};
     struct site_object own = {0};
 
-    site_set_other(&own, w->options->backends.place.object_store);
+    site_set_other(&own, w->url);
     memcpy(mark.moved, site->other, sizeof mark.moved);
     return objectlog_refuse_lock(&mark, own.other, error);
 }
@@ -217,6 +228,28 @@ adopt_site(struct site_watch *w, struct site_object *site)
         w->events.outdated(w->events.arg);
 }
 
+/* A reseed or an online move gives a running server's store another URL. */
+static void
+follow_own_store(struct site_watch *w)
+{
+    char *url = reseed_follow(env_posix(), w->options->set.place.data_dir, w->url);
+    struct sites old = w->sites;
+
+    if (url == NULL)
+        return;
+    if (w->next_url != NULL && reseed_lies_in(w->next_url, url)) {
+        mem_free(url);
+        url = mem_strdup(w->next_url);
+        w->objects = w->options->backends.next;
+    }
+    set_sites(w, &(struct sites){0});
+    role_close_sites(&old);
+    mutex_lock(&w->lock);
+    mem_free(w->url);
+    w->url = url;
+    mutex_unlock(&w->lock);
+}
+
 static t4_status
 read_site(struct site_watch *w, struct site_object *out, struct error *error)
 {
@@ -225,8 +258,9 @@ read_site(struct site_watch *w, struct site_object *out, struct error *error)
     struct sites sites;
     t4_status status;
 
+    follow_own_store(w);
     if (w->sites.own == NULL) {
-        if ((status = role_open_sites(o, &sites, error)) != T4_OK)
+        if ((status = open_sites_at(o, w->url, w->objects, &sites, error)) != T4_OK)
             return status;
         set_sites(w, &sites);
     }
@@ -238,6 +272,11 @@ read_site(struct site_watch *w, struct site_object *out, struct error *error)
                  : site_read(root, out, error);
     if (status == T4_OK && (!w->is_known || site_follows(&w->site)))
         status = site_restore(root, out, error);
+    /* Only this object says that the old site still needs its fence. */
+    if (status == T4_OK && out->counter == 0 && w->is_known &&
+        w->site.role == SITE_PRIMARY && w->site.must_fence &&
+        (status = objectlog_look_at_lock(root, error)) == T4_OK)
+        status = site_swap(root, out, &w->site, error);
     if (status == T4_OK && out->counter == 0 && w->is_known) /* I8 */
         *out = w->site;
     objectlog_close(root);
@@ -347,10 +386,17 @@ struct site_watch *
 role_new(const struct run_options *o, const struct role_events *events)
 {
     struct site_watch *w = mem_zalloc(sizeof *w);
+    const char *next = o->backends.next_store;
     struct buffer text = {0};
 
     w->options = o;
     w->events = *events;
+    w->objects = backends_object_options(&o->backends);
+    if (has_store(w))
+        w->url = mem_strdup(o->backends.place.object_store);
+    if (next != NULL)
+        w->next_url = o->set.fleet.enabled ? catalog_url_below(next, FLEET_CATALOG)
+                                           : mem_strdup(next);
     if (!has_store(w) ||
         env_read_file(env_posix(), o->set.place.data_dir, SITE_KEY, OBJECT_TEXT_MAX,
                       &text, NULL) != T4_OK ||
@@ -377,6 +423,8 @@ role_free(struct site_watch *w)
     role_close_sites(&w->sites);
     condition_destroy(&w->looked);
     mutex_destroy(&w->lock);
+    mem_free(w->url);
+    mem_free(w->next_url);
     mem_free(w);
 }
 

@@ -7,6 +7,7 @@
 
 #include "catalog/copies.h"
 #include "log/objectlog/site.h"
+#include "plugin/object/redirect.h"
 #include "standby/standby_int.h"
 
 #define SWITCHING_NS                                                                     \
@@ -143,10 +144,11 @@ copy_tenants(struct standby *s, bool is_switching, struct follower_progress *p)
 {
     struct error why = {0};
 
-    if (s->tenants == NULL)
-        p->fresh_ns = 0;
-    else
+    if (s->tenants != NULL)
         why.status = tenant_copies_round(s->tenants, is_switching, p, &why);
+    /* In an online move, the databases leave before the catalog, and then look idle. */
+    if (s->tenants == NULL || p->lock.move == MOVE_BEGUN)
+        p->fresh_ns = 0;
     if (why.status != T4_OK && why.status != T4_E_CANCELLED &&
         s->tenant_failure.status == T4_OK)
         LOG_WARN("cannot copy all databases of the fleet; retrying", "reason",
@@ -154,9 +156,21 @@ copy_tenants(struct standby *s, bool is_switching, struct follower_progress *p)
     s->tenant_failure = why;
 }
 
-static t4_status
-run_round(struct standby *s, bool is_switching, struct error *error)
+/* After the primary's store has moved, commands must find the new one too. */
+static void
+record_source(struct standby *s, struct site_object site)
 {
+    struct site_object next = site;
+
+    site_set_other(&next, s->source_url);
+    if (strcmp(object_url_inner(next.other), object_url_inner(site.other)) != 0)
+        site_swap(s->site, &site, &next, &(struct error){0}); /* or the next round does */
+}
+
+static t4_status
+run_round(struct standby *s, const struct site_object *site, struct error *error)
+{
+    bool is_switching = site->role != SITE_STANDBY;
     struct follower_progress p;
     t4_status status = make_follower(s, error);
 
@@ -167,8 +181,12 @@ run_round(struct standby *s, bool is_switching, struct error *error)
     if (status == T4_OK && !is_switching &&
         (p.lock.move == MOVE_DONE || lock_is_read_only(&p.lock))) {
         error_set(error, T4_E_INVALID, "%s is no longer the primary's store", s->primary);
-        return error_hint(error, "restart with --standby-of=%s", p.lock.moved);
+        return error_hint(error, "restart with --standby-of=%.*s%s",
+                          (int)(object_url_inner(s->primary) - s->primary), s->primary,
+                          object_url_inner(p.lock.moved));
     }
+    if (status == T4_OK && !is_switching)
+        record_source(s, *site);
     if (s->options.set->fleet.enabled)
         copy_tenants(s, is_switching, &p);
     note_progress(s, &p);
@@ -192,9 +210,7 @@ standby_copier_turn(void *standby)
     mutex_unlock(&s->lock);
     error.status = is_elected ? site_read(s->site, &site, &error) : T4_E_CANCELLED;
     if (error.status == T4_OK)
-        error.status = site_follows(&site)
-                           ? run_round(s, site.role != SITE_STANDBY, &error)
-                           : T4_E_CANCELLED;
+        error.status = site_follows(&site) ? run_round(s, &site, &error) : T4_E_CANCELLED;
     if (error.status == T4_E_CANCELLED) {
         standby_drop_follower(s);
         s->cut_off_ns = 0;

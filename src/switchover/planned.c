@@ -122,14 +122,13 @@ check_primary(const struct switchover *w, struct error *error)
 }
 
 static t4_status
-ask_standby(struct switchover *w, struct error *error)
+ask_standby_once(struct switchover *w, struct error *error)
 {
     struct site_object next = w->to.site;
     t4_status status = pass_run(&(struct pass){.sites = w->sites,
                                                .hold = &w->to,
                                                .side = SIDE_OTHER,
                                                .visit = await_recent_copy,
-
                                                .deadline_ns = deadline_of(w)},
                                 error);
 
@@ -141,6 +140,21 @@ ask_standby(struct switchover *w, struct error *error)
     /* Our response was lost, and a server has answered already. */
     return status == T4_E_PRECONDITION && w->to.site.change == next.change ? T4_OK
                                                                            : status;
+}
+
+/* Its copier may record a new URL of the primary meanwhile. */
+static t4_status
+ask_standby(struct switchover *w, struct error *error)
+{
+    const struct site_object before = w->to.site;
+    t4_status status = ask_standby_once(w, error);
+    struct site_object now;
+
+    if (status == T4_OK || site_read(w->to.root, &now, &(struct error){0}) != T4_OK ||
+        now.role != SITE_STANDBY || strcmp(now.other, before.other) == 0)
+        return status;
+    w->to.site = now;
+    return ask_standby_once(w, error);
 }
 
 /* Without a server there, the switchover would only stop the database. */
@@ -197,6 +211,8 @@ decide(struct switchover *w, struct error *error)
     p.visit = await_exact_copy;
     if (status == T4_OK)
         status = pass_run(&p, error);
+    if (status == T4_OK)
+        status = site_mirror_endpoints(w->to.root, w->from.root, error);
     if (status == T4_OK)
         status = hold_check(&w->to, error);
     return status == T4_OK ? hold_set_role(&w->from, SITE_STANDBY, error) : status;

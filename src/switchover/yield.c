@@ -291,11 +291,15 @@ static t4_status
 compare_registries(struct visit *v, struct error *error)
 {
     const struct registry *copy;
+    char names[BRANCH_WORD_BYTES];
     t4_status status = objectlog_read_registry(v->other, &v->children, error);
 
     if (status != T4_OK ||
         (status = objectlog_read_registry(v->own, &copy, error)) != T4_OK)
         return status;
+    /* A fork that has failed at the standby may have left a registry there. */
+    if (v->children->counter == 0 && registry_names(copy, names, sizeof names) == 0)
+        return T4_OK;
     return copy->n == v->children->n &&
                    memcmp(copy->put_id, v->children->put_id, PUT_ID_BYTES) == 0
                ? T4_OK

@@ -77,7 +77,7 @@ t4_status branch_check_name(const char *name, struct error *error);
 const char *branch_last_word(const char *name);
 t4_status branch_missing(const char *name, struct error *error);
 t4_status branch_registry_lost(const struct database *d, struct error *error);
-/* Any edit would put a standby's registry ahead of its primary's, which stops the copying. */
+/* Only its copier may edit a standby's registry. */
 t4_status database_refuse_standby(const struct database *d, struct error *error);
 uint64_t branch_now_ms(const struct branch_options *o);
 uint64_t branch_random_id(const struct branch_options *o);

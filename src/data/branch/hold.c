@@ -101,6 +101,9 @@ add_hold(void *arg, struct registry *r, struct error *error)
 
     if (registry_find(r, h->id) != NULL)
         return T4_OK;
+    /* The swap that we have lost may have been a copier's, after a switchover. */
+    if (h->id != 0 && database_refuse_standby(&h->database, error) != T4_OK)
+        return error->status;
     if (r->n >= REGISTRY_LINES_MAX) {
         error_set(error, T4_E_NOSPACE, "%s has reached the limit of %u branches",
                   h->database.name, REGISTRY_LINES_MAX);

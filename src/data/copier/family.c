@@ -148,3 +148,19 @@ follower_copy_bound_names(struct follower *f, struct error *error)
     buffer_free(&text);
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
+
+t4_status
+follower_copy_endpoints(struct follower *f, struct error *error)
+{
+    struct objectlog *log = follower_open_log(f, (struct branch_folder){0});
+    struct objectlog_options options = *objectlog_options(log);
+    struct objectlog *source;
+    t4_status status;
+
+    options.store = f->options.source;
+    source = objectlog_new(&options);
+    status = site_mirror_endpoints(log, source, error);
+    objectlog_close(source);
+    follower_close_log(log);
+    return status;
+}

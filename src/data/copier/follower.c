@@ -51,6 +51,7 @@ follower_new(const struct follower_options *options)
                                .memory_bytes = MEMORY_BYTES};
 
     f->options = *options;
+    f->is_root = options->target == objectlog_options(options->site)->store;
     f->options.source = o.source;
     f->options.target = o.target;
     f->log = copier_new(&o);
@@ -206,12 +207,16 @@ follower_round(struct follower *f, bool is_exact, struct follower_progress *out,
     struct followed *top = f->at[0], *b;
     uint64_t began_ns;
 
+    for (size_t i = 0; is_exact && !f->is_exact && i < f->n; i++)
+        f->at[i]->checked_ns = 0;
     f->is_exact = is_exact;
     follower_finish_pruning(f);
     visit(f, top);
     began_ns = env_now_ns(env);
     if (top->failure.status == T4_OK && (is_exact || began_ns >= f->names_ns)) {
         top->failure.status = follower_copy_bound_names(f, &top->failure);
+        if (top->failure.status == T4_OK && f->is_root && !is_exact)
+            top->failure.status = follower_copy_endpoints(f, &top->failure);
         f->names_ns = began_ns + RESTING_NS;
     }
     while ((top->failure.status == T4_OK || top->failure.status == T4_E_CORRUPT) &&

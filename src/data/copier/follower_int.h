@@ -71,7 +71,8 @@ struct follower {
     struct followed **at; /* each parent before its children */
     size_t n;
     struct buffer expired;
-    uint64_t names_ns; /* when the bound names are copied next */
+    uint64_t names_ns; /* when the bound names and the endpoints are copied next */
+    bool is_root;      /* it is not a fleet's tenant */
     bool is_exact;
 };
 
@@ -90,6 +91,7 @@ t4_status follower_swap(struct follower *f, struct branch_folder folder, const c
 t4_status follower_publish_registry(struct follower *f, struct followed *b,
                                     struct error *error);
 t4_status follower_copy_bound_names(struct follower *f, struct error *error);
+t4_status follower_copy_endpoints(struct follower *f, struct error *error);
 
 /* prune.c */
 uint64_t follower_pruning_turn(void *follower);

@@ -36,6 +36,20 @@ begin_at(struct database_image *d, const struct chain_floor *place)
     memset(d->last_slot, 0, HASH_BYTES);
 }
 
+/* A damaged one is replaced, like a missing one. */
+static t4_status
+read_stored_registry(struct visit *v)
+{
+    struct followed *b = v->b;
+    t4_status status = read_stored(v, REGISTRY_KEY, &b->registry_object);
+
+    if (registry_decode(buffer_slice(&b->registry_object.text), &b->stored_registry) !=
+        T4_OK)
+        registry_free(&b->stored_registry);
+    b->is_surveyed &= status == T4_OK;
+    return status;
+}
+
 /* Reads what the target has, and where its chain ends. */
 static t4_status
 survey(struct visit *v)
@@ -49,14 +63,7 @@ survey(struct visit *v)
     t4_status status = read_stored(v, MANIFEST_KEY, &b->manifest_object);
 
     memset(&b->stored, 0, sizeof b->stored);
-    registry_free(&b->stored_registry);
     b->mirrored.term = b->checked_ns = 0;
-    if (status == T4_OK)
-        status = read_stored(v, REGISTRY_KEY, &b->registry_object);
-    /* A damaged one is replaced, like a missing one. */
-    if (registry_decode(buffer_slice(&b->registry_object.text), &b->stored_registry) !=
-        T4_OK)
-        registry_free(&b->stored_registry);
     if (status == T4_OK && b->manifest_object.version.tag_length > 0)
         status = round_decoded(
             &r, MANIFEST_KEY,
@@ -136,6 +143,29 @@ publish_ready(struct visit *v, struct chain_floor archive, struct chain_floor fl
 
 /* --- the source --------------------------------------------------------------------- */
 
+/*
+ * A command that began before a switchover may still edit the old primary's registry, though it
+ * cannot add a branch.  So a higher counter alone does not show that the source was set back.
+ */
+static t4_status
+check_older_registry(struct visit *v)
+{
+    struct registry *target = &v->b->stored_registry;
+
+    for (size_t i = 0; i < target->n; i++) {
+        const struct branch_line *line =
+            registry_find(&v->b->registry, target->line[i].id);
+
+        if (target->line[i].state != BRANCH_MAKING &&
+            (line == NULL || line->state == BRANCH_MAKING))
+            return error_set(v->r.error, T4_E_NOTFOUND,
+                             "a registry of branches in %s is missing, or was set back",
+                             object_url(v->follower->options.source));
+    }
+    target->counter = v->b->registry.counter;
+    return T4_OK;
+}
+
 static t4_status
 read_source(struct visit *v)
 {
@@ -163,9 +193,7 @@ read_source(struct visit *v)
         status = round_decoded(&v->r, REGISTRY_KEY,
                                registry_decode(buffer_slice(&d->registry), &b->registry));
     if (status == T4_OK && b->registry.counter < b->stored_registry.counter)
-        status = error_set(v->r.error, T4_E_NOTFOUND,
-                           "a registry of branches in %s is missing, or was set back",
-                           object_url(v->follower->options.source));
+        status = check_older_registry(v);
     return status;
 }
 
@@ -351,6 +379,8 @@ attempt(struct visit *v)
     v->began_ns = env_now_ns(v->follower->options.env);
     if (v->began_ns - b->checked_ns >= CHECK_NS)
         b->checked_ns = 0;
+    if (status == T4_OK && b->checked_ns == 0)
+        status = read_stored_registry(v);
     if (status != T4_OK || (status = read_source(v)) != T4_OK)
         return status;
     is_thorough = b->checked_ns == 0 || d->lock.move != b->mirrored.move ||

@@ -190,3 +190,42 @@ site_mirror_lock(struct objectlog *root, struct objectlog *c,
         status = mirror_once(root, c, source, is_complete, error);
     return status;
 }
+
+static t4_status
+mirror_endpoints_once(struct objectlog *root, struct objectlog *source,
+                      struct error *error)
+{
+    struct buffer *text = &source->object;
+    struct hosted_list list = {0};
+    struct tag tag;
+    t4_status status =
+        objectlog_get(source, ENDPOINTS_KEY, BRANCH_OBJECT_MAX, text, NULL, TRY, error);
+    bool exists;
+
+    if (status == T4_OK && hosted_list_decode(buffer_slice(text), &list) != T4_OK)
+        status = T4_E_CORRUPT;
+    hosted_list_free(&list);
+    if (status != T4_OK)
+        return status;
+    status = objectlog_get(root, ENDPOINTS_KEY, BRANCH_OBJECT_MAX, &root->object, &tag,
+                           TRY, error);
+    exists = status == T4_OK;
+    if ((exists ? slice_equal(buffer_slice(text), buffer_slice(&root->object))
+                : status != T4_E_NOTFOUND) ||
+        (status = site_check_follows(root, error)) != T4_OK)
+        return status;
+    return objectlog_put(root, ENDPOINTS_KEY, buffer_slice(text), exists ? &tag : NULL,
+                         objectlog_is_buffer, text, TRY, &root->object, NULL, error);
+}
+
+/* A lost list must stop neither the copy of the data nor a switchover. */
+t4_status
+site_mirror_endpoints(struct objectlog *root, struct objectlog *source,
+                      struct error *error)
+{
+    t4_status status = T4_E_PRECONDITION;
+
+    for (unsigned i = 0; i < MIRROR_TRIES && status == T4_E_PRECONDITION; i++)
+        status = mirror_endpoints_once(root, source, error);
+    return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
+}

@@ -43,6 +43,9 @@ t4_status site_check_follows(struct objectlog *root, struct error *error);
 t4_status site_mirror_lock(struct objectlog *root, struct objectlog *c,
                            const struct lock_object *source, bool is_complete,
                            struct error *error);
+/* Copies the addresses and certificate names of the branches.  Not for shared handles. */
+t4_status site_mirror_endpoints(struct objectlog *root, struct objectlog *source,
+                                struct error *error);
 /* Like objectlog_write_lock(), but it also drops members, and creates a missing lock. */
 t4_status site_force_lock(struct objectlog *c, const struct lock_object *next,
                           struct error *error);
