@@ -62,6 +62,7 @@ def copying(east, west):
     refusals = [west.rest("blue").put("/keys/a", b""), west.admin.delete("/databases/blue")]
     TAP.ok(all("primary" in reply["detail"] for reply in refusals) and "blue" in must(west, "database list"), "it only reads", refusals)
     wait_for("the first copy", lambda: WEST.report().get("complete"))
+    TAP.ok("copier" in WEST.command("status", "--plugin-option=fault.control=%s/faults" % HOME), "one failed request does not hide the fleet")
     for name in ("sealed", "blue/fix"):
         put(east, name, "brief")
         east.act(name.split("/")[0], "sleep")
@@ -133,6 +134,7 @@ with tempfile.TemporaryDirectory() as HOME:
         EAST.launch(1)
         fill(*EAST.servers)
         EAST.servers[0].options += ["--standby-of=" + WEST.url, "--drop-retention=2s"]
+        pathlib.Path(HOME, "faults").write_text("fail head leader-lock 1 before\n")
         WEST.launch(1, EAST)
         for part in (copying, switching, deleting, promotion):
             part(*EAST.servers, *WEST.servers)

@@ -20,6 +20,8 @@
 #include "server/site_tenants.h"
 #include "standby/standby.h"
 
+#define FLEET_TRIES 3
+
 struct standby_flags {
     bool json, abort, force, no_fence;
     int64_t timeout_ns;
@@ -77,12 +79,17 @@ static t4_status
 enter_if_fleet(struct site_job *j)
 {
     const char *last = strrchr(object_url(j->sites.own), '/') + 1;
+    t4_status status = T4_E_UNAVAILABLE;
+    bool is_fleet = false;
 
     if (strncmp(last, FLEET_CATALOG, strlen(FLEET_CATALOG)) == 0 &&
         strcspn(last, "?") == strlen(FLEET_CATALOG))
         j->sites.each_tenant = site_each_tenant; /* it finds none in a single database */
-    if (!fleet_has_prefix(j->sites.own))
-        return T4_OK;
+    for (int i = 0; i < FLEET_TRIES && status != T4_OK; i++)
+        status =
+            fleet_find_prefix(j->sites.own, j->sites.timeout_ns, &is_fleet, &j->error);
+    if (!is_fleet)
+        return status;
     role_close_sites(&j->sites);
     run_options_enter_fleet(&j->options);
     return role_open_sites(&j->options, &j->sites, &j->error);

@@ -1092,8 +1092,7 @@ await_sync(struct branches *b)
     struct env *env = b->fleet->env;
 
     for (uint64_t now = env_now_ns(env), end = now + SYNC_WAIT_NS;
-         b->keeper_runs && (b->is_dirty || b->is_syncing) && b->sync_pause_ms == 0 &&
-         now < end;
+         b->keeper_runs && (b->is_dirty || b->is_syncing) && b->sync_ms == 0 && now < end;
          now = env_now_ns(env))
         condition_wait_for(&b->changed, &b->lock, end - now);
 }
@@ -1131,8 +1130,7 @@ branches_stop(struct fleet *f)
 
     mutex_lock(&b->lock);
     /* The list should have the last fork, because this disk may not come back. */
-    if (f->options.node.standby == NULL &&
-        (b->n > 0 || b->returned.n > 0 || !bound_names_are_stored(f->bound_names)))
+    if (b->n > 0 || b->returned.n > 0 || !bound_names_are_stored(f->bound_names))
         await_sync(b);
     b->is_stopping = true;
     for (struct family *family = b->families; family != NULL; family = family->next)

@@ -81,22 +81,32 @@ fleet_check_prefix(const struct run_options *o, bool may_be_down, struct error *
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
-bool
-fleet_has_prefix(struct object_store *store)
+t4_status
+fleet_find_prefix(struct object_store *store, uint64_t timeout_ns, bool *has,
+                  struct error *error)
 {
     const char *path = strstr(object_url(store), "file://");
     struct object_store *view = object_view(store, object_folder(store));
-    struct error ignored = {0};
-    bool has;
+    t4_status status = T4_OK;
 
     object_cancel_alone(view); /* a failed node has cancelled the store */
     /* A directory store does not show the objects of the stores below it. */
-    has = path != NULL
-              ? directory_has(path + strlen("file://"), FLEET_CATALOG)
-              : head(view, FLEET_CATALOG "/" LOCK_KEY, CHECK_NS, &ignored) == T4_OK;
+    *has = path != NULL
+               ? directory_has(path + strlen("file://"), FLEET_CATALOG)
+               : (status = head(view, FLEET_CATALOG "/" LOCK_KEY, timeout_ns, error)) ==
+                     T4_OK;
     /* A single database may have another one below it that is called catalog. */
-    has = has && head(view, LOCK_KEY, CHECK_NS, &ignored) == T4_E_NOTFOUND;
+    *has = *has && (status = head(view, LOCK_KEY, timeout_ns, error)) == T4_E_NOTFOUND;
     object_close(view);
+    return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
+}
+
+bool
+fleet_has_prefix(struct object_store *store)
+{
+    bool has;
+
+    fleet_find_prefix(store, CHECK_NS, &has, &(struct error){0});
     return has;
 }
 

@@ -16,6 +16,9 @@ t4_status fleet_check_prefix(const struct run_options *o, bool may_be_down,
                              struct error *error);
 /* Is this the prefix of a whole fleet?  False if the store does not answer. */
 bool fleet_has_prefix(struct object_store *store);
+/* The same, but it waits for the store, and fails without an answer. */
+t4_status fleet_find_prefix(struct object_store *store, uint64_t timeout_ns, bool *has,
+                            struct error *error);
 /* After a start has failed with CORRUPT: says so if the store is a fleet's. */
 void fleet_explain_failure(struct object_store *store, struct error *error);
 /*

@@ -752,6 +752,22 @@ wants_majority(const struct server *s)
     return s->peers != NULL && s->options.set.peers.elections == NODE_ELECTIONS_MAJORITY;
 }
 
+/* A new standby waits for its store, here as in the later steps. */
+static t4_status
+check_fleet_prefix(struct server *s, struct error *error)
+{
+    const struct timespec pause = {.tv_nsec = 500000000};
+
+    for (;; nanosleep(&pause, NULL)) {
+        t4_status st = fleet_check_prefix(&s->options, wants_majority(s), error);
+
+        if (s->options.set.standby.source == NULL ||
+            (st != T4_E_UNAVAILABLE && st != T4_E_TIMEOUT && st != T4_E_BUSY))
+            return st;
+        set_state(s, HTTP_STARTING, error->message);
+    }
+}
+
 static t4_status
 open_node(struct server *s, struct error *error)
 {
@@ -1115,7 +1131,7 @@ start_serving(struct server *s, struct error *error)
         st = owner_check(o->set.place.data_dir, error);
     if (st == T4_OK &&
         o->set.standby.source != NULL) /* and before it is saved below that */
-        st = fleet_check_prefix(o, wants_majority(s), error);
+        st = check_fleet_prefix(s, error);
     if (st == T4_OK) {
         st = role_settle(s->role, &s->site, error);
         s->has_failed_for_good = s->site.role == SITE_FENCED;
@@ -1131,7 +1147,7 @@ start_serving(struct server *s, struct error *error)
     if (st == T4_OK)
         st = fleet_check_directory(o, error);
     if (st == T4_OK)
-        st = fleet_check_prefix(o, wants_majority(s), error);
+        st = check_fleet_prefix(s, error);
     if (st == T4_OK)
         st = open_backends(s, error);
     if (st == T4_OK && site_follows(&s->site))
