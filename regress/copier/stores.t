@@ -88,6 +88,7 @@ def fleet_across(site, standby, next_url):
 
     ask(site, "store", "move", "--online", "--to=" + next_url)
     site.url = next_url
+    site.store_flags = [flag for flag in site.store_flags if "=s3." not in flag]
     standby.await_problem("no longer the primary's store")
     standby.stop()
     standby.start(*naming(site))
