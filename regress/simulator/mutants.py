@@ -47,6 +47,7 @@ MUTANTS = {
                             "if (own) leader_won(c); else if (c->invited == l->term)"),
     "ignore-a-claim": ("lock.c", "!c->swap.open && c->lock.claimed", "false"),
     "no-fence": ("store.c", "S.fence > s->term", "false"),
+    "trust-the-invitation": ("leader.c", "!m->yields || m->end != c->log.last ||", ""),
     "ignore-the-chain": ("follower.c", "c->log = *ev->log;", ""),
     "no-log-matching": ("follower.c", "&& log_term(&c->log, m->prev) == m->prev_term", ""),
     "commit-unmatched-entries": ("follower.c", "lower(index, c->matched)", "lower(index, c->log.last)"),

@@ -45,6 +45,7 @@ send_message(int i, const struct cluster_msg *m)
     p.generation = n->file.generation;
     if (n->is_old) {
         p.m.compares = p.m.is_fetching = p.m.lost_entries = false;
+        p.m.prepare = p.m.is_preparing = p.m.yields = false;
         p.m.synced = p.m.synced_term = 0;
     }
     if (m->kind == MSG_ENTRIES)

@@ -115,6 +115,46 @@ handover(uint64_t seed)
     finish();
 }
 
+/* Writes wait for the swap of the lock, and for no other request to the store. */
+static void
+handover_needs_no_fence(uint64_t seed)
+{
+    int to;
+
+    cluster_of(seed, 2 + (int)(seed % 2));
+    to = other(leader());
+    S.slow_takes = 10 * SEC;
+    node_move_leader(leader(), to);
+    sim_run(3 * SEC);
+    if (leader() != to)
+        sim_fail("the successor waits for its fence");
+    expect_write_within(SEC);
+    finish();
+}
+
+static bool
+lock_is_taken(void)
+{
+    return leader() < 0 || S.lock.term > S.n[leader()].c.term;
+}
+
+/* The leader has given up on its successor, and commits through the chain without it. */
+static void
+handover_comes_late(uint64_t seed)
+{
+    int a, b;
+
+    cluster_of(seed, 3);
+    a = leader();
+    b = other(a);
+    S.slow_swaps = 8 * SEC;
+    node_move_leader(a, b);
+    sim_run(SEC);
+    S.cut[a][b] = true;
+    sim_until(lock_is_taken, 10 * SEC);
+    finish();
+}
+
 static void
 successor_without_store(uint64_t seed)
 {
@@ -1021,6 +1061,8 @@ static const struct scenario SCENARIOS[] = {
     {"failover-of-two", failover_of_two},
     {"member-dies", member_dies},
     {"handover", handover},
+    {"handover-needs-no-fence", handover_needs_no_fence},
+    {"handover-comes-late", handover_comes_late},
     {"successor-without-store", successor_without_store},
     {"all-leave", all_leave},
     {"rolling-upgrade", rolling_upgrade},

@@ -99,7 +99,7 @@ upload_more(int i)
     struct segment *s = &n->seg;
     uint64_t last = cluster_uploadable(&n->c);
 
-    if (!n->is_attached && cluster_holds_lock(&n->c) && S.now >= n->up_at) {
+    if (!n->is_attached && cluster_may_fence(&n->c) && S.now >= n->up_at) {
         n->up_at = S.now + SEC;
         to_store((struct event){.kind = E_ATTACH, .node = i, .term = n->c.term}, NULL, 0);
     }
@@ -178,7 +178,7 @@ perform_actions(int i, const struct packet *p, struct cluster_actions *o)
             n->up_open = n->takes_alone = false;
             event_after(0, E_TAKE_AGAIN, i);
             break;
-        case ACT_BEGIN_VOTED:
+        case ACT_BEGIN_UNFENCED:
             n->is_attached = n->up_open = false;
             n->up_at = 0;
             if (a->alone)

@@ -110,7 +110,7 @@ take_chain(const struct event *e)
     from_store(answer);
 }
 
-/* A leader by votes fences the chain, which must be a prefix of what it has committed. */
+/* A leader fences the chain late, which must then be a prefix of what it has committed. */
 static void
 attach_chain(struct event e)
 {

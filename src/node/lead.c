@@ -985,12 +985,13 @@ lead_begin_term(struct lead *l, const struct leadership_acquired *a, struct erro
 }
 
 t4_status
-lead_begin_voted(struct lead *l, const struct leadership_acquired *a, struct error *error)
+lead_begin_unfenced(struct lead *l, const struct leadership_acquired *a,
+                    struct error *error)
 {
     t4_status status = take_the_log(l, role_take(l->role), a, error);
 
     role_leave(l->role);
     l->scrubbing.end_slot = 0;
-    leadership_begin_voted(l->core->leadership, a->term, a->object_frontier);
+    leadership_begin_unfenced(l->core->leadership, a->term, a->object_frontier);
     return status;
 }

@@ -64,9 +64,9 @@ t4_status lead_finish_log(struct lead *l, uint64_t term, bool alone,
 /* Evaluates the whole log, and starts the checkpointer. */
 t4_status lead_begin_term(struct lead *l, const struct leadership_acquired *a,
                           struct error *error);
-/* The same for a leader by votes, whose checkpointer starts when the store answers. */
-t4_status lead_begin_voted(struct lead *l, const struct leadership_acquired *a,
-                           struct error *error);
+/* The same after votes or a handover.  The checkpointer starts when the store answers. */
+t4_status lead_begin_unfenced(struct lead *l, const struct leadership_acquired *a,
+                              struct error *error);
 /* Tells the log and the node's owner that this server accepts writes. */
 void lead_announce(struct lead *l);
 

@@ -313,12 +313,28 @@ log_changes(struct member *m, struct logged *said, bool is_comparing, uint64_t n
 static void
 attach_to_store(struct member *m)
 {
-    if (!m->must_attach || !member_leads(m) || !cluster_holds_lock(&m->machine) ||
+    if (!m->must_attach || !member_leads(m) || !cluster_may_fence(&m->machine) ||
         !leadership_can_attach(m->core->leadership) || thread_reserve(1, NULL) != T4_OK)
         return;
     m->must_attach = false;
     m->lead->term = m->led_term;
-    leadership_attach(m->core->leadership, m->machine.commit);
+    leadership_attach(m->core->leadership, cluster_uploadable(&m->machine));
+}
+
+/* [lock] Only a full election raises the data format, or deals with what was lost. */
+static bool
+needs_fence(const struct member *m)
+{
+    const struct core *c = m->core;
+
+    if (c->options.database.data_format > c->identity.format ||
+        m->own.data_format > c->identity.format || c->loss.level != LOSS_NONE ||
+        c->options.lead.accept_loss || c->divergence.is_raised ||
+        !filling_is_complete(m->lead->filling))
+        return true;
+    return member_leads(m) &&
+           (m->must_attach || leadership_store_is_lost(c->leadership) ||
+            leadership_state(c->leadership) != LEADERSHIP_LEADING);
 }
 
 /* [lock] */
@@ -327,6 +343,7 @@ update_wishes(struct member *m)
 {
     m->machine.o.wants_votes =
         m->options.wants_majority && m->core->identity.format >= DATA_FORMAT_VOTES;
+    m->machine.o.needs_fence = needs_fence(m);
     m->machine.o.needs_lock = m->lock_holds > 0 || m->machine.now < m->suspended_until;
 }
 
@@ -638,6 +655,7 @@ node_cluster_move_leader(struct node *n, uint64_t peer)
     uint32_t i;
 
     mutex_lock(&m->lock);
+    update_wishes(m);
     i = member_find(m, peer);
     if (!member_leads(m))
         status = T4_E_PRECONDITION;
@@ -715,6 +733,7 @@ node_cluster_leave(struct node *n, uint64_t timeout_ns)
     mutex_lock(&m->lock);
     if (m->core->awaits_copy) /* it takes no part in the protocol, but keeps its log */
         m->has_left = m->is_needed = true;
+    update_wishes(m);
     member_step(m, (struct cluster_event){.kind = EV_LEAVE}, NULL);
     while (m->is_running && !m->has_left && (now = core_now(m->core)) < until)
         condition_wait_for(&m->left, &m->lock, until - now);

@@ -51,6 +51,7 @@ struct log_task {
     struct log_task *next;
     enum cluster_action_kind kind;
     uint64_t seq, term, index;
+    int64_t stored_revision; /* ACT_BEGIN_UNFENCED: the chain has at least this */
     bool alone;
     struct wal_group entries;
 };

@@ -629,14 +629,14 @@ install(struct member *m, const struct log_task *t, uint64_t commit, struct erro
                       error);
 }
 
-/* A winner by votes has every committed entry. The tick connects it to the store later. */
+/* After votes or a handover, the log is complete. The tick connects it to the store later. */
 static t4_status
-begin_voted(struct member *m, const struct log_task *t, uint64_t commit,
-            struct error *error)
+begin_unfenced(struct member *m, const struct log_task *t, uint64_t commit,
+               struct error *error)
 {
     struct leadership_acquired a = {.term = t->term,
                                     .generation = m->core->identity.generation,
-                                    .object_revision = m->publication->stored_revision,
+                                    .object_revision = t->stored_revision,
                                     .all_leases_full = t->alone};
     t4_status status =
         publication_now(m->publication).index < commit ? apply(m, commit, error) : T4_OK;
@@ -652,7 +652,7 @@ begin_voted(struct member *m, const struct log_task *t, uint64_t commit,
         m->own.place.last_index < applied ? m->own.place.last_index : applied;
     mutex_unlock(&m->lock);
     if (status == T4_OK)
-        status = lead_begin_voted(m->lead, &a, error);
+        status = lead_begin_unfenced(m->lead, &a, error);
     intake_wake(m->intake);
     if (status != T4_OK)
         return status;
@@ -825,8 +825,9 @@ follow(struct member *m, const struct turn *turn, struct error *error)
         status = t->kind == ACT_INSTALL ? install(m, t, turn->commit, error)
                  : t->kind == ACT_CHAIN_TAKE || t->kind == ACT_BEGIN
                      ? fetch(m, t, turn->commit, error)
-                 : t->kind == ACT_BEGIN_VOTED ? begin_voted(m, t, turn->commit, error)
-                                              : write_task(m, t, error);
+                 : t->kind == ACT_BEGIN_UNFENCED
+                     ? begin_unfenced(m, t, turn->commit, error)
+                     : write_task(m, t, error);
     }
     if (status != T4_OK || m->led_term != 0 ||
         leadership_is_latecomer(m->core->leadership))

@@ -179,6 +179,8 @@ send_message(struct member *m, const struct cluster_msg *msg)
             return;
     }
     head.needs_lock |= m->machine.now < m->suspended_until;
+    if (msg->yields)
+        m->own.stored_revision = (uint64_t)m->publication->stored_revision;
     peer_message_begin(&m->message, &head, &m->own);
     if (msg->kind == MSG_ENTRIES)
         add_pulled_entries(m, msg);
@@ -251,8 +253,9 @@ describe_holder(const struct member *m, const struct cluster_lock *want,
         if (want->set.inc[i] != 0)
             l->member[l->n_members++] =
                 (struct lock_member){m->peer[i].id, want->set.inc[i]};
-    if (m->machine.role == CLUSTER_LEADER &&
-        !m->must_attach) { /* evidence for leadership/loss.c */
+    /* Evidence for leadership/loss.c. */
+    if (m->machine.role == CLUSTER_LEADER && !m->must_attach &&
+        leadership_state(m->core->leadership) == LEADERSHIP_LEADING) {
         struct leadership_view stored;
 
         leadership_look(m->core->leadership, &stored);
@@ -485,8 +488,12 @@ perform(struct member *m, const struct cluster_action *a, const struct peer_mess
         m->must_list = true;
         m->must_jump = a->alone;
         break;
+    case ACT_BEGIN_UNFENCED:
+        queue_task(m, a, 0)->stored_revision = from != NULL && from->msg.yields
+                                                   ? (int64_t)from->news.stored_revision
+                                                   : m->publication->stored_revision;
+        break;
     case ACT_PROMISE:
-    case ACT_BEGIN_VOTED:
     case ACT_CHAIN_TAKE:
     case ACT_BEGIN: queue_task(m, a, 0); break;
     case ACT_APPEND: queue_entries(m, a, from); break;

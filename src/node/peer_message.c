@@ -21,7 +21,8 @@
 
 /*
  * The header: u32 length, kind, these flags as bits, the chain's hash, these numbers. With one
- * of the flags `lacks_...`, a counted text follows, which t4 0.4.0 ignores.
+ * of the flags `lacks_...`, a counted text follows, and with `yields` a revision.  t4 0.4.0
+ * ignores both.
  */
 static const size_t flags[] = {
     AT(msg.abstains),       AT(msg.install),         AT(msg.take_over),
@@ -29,7 +30,8 @@ static const size_t flags[] = {
     AT(news.accepts),       AT(news.is_filling),     AT(msg.is_notice),
     AT(msg.compares),       AT(msg.is_fetching),     AT(msg.lost_entries),
     AT(news.lacks_history), AT(news.lacks_recovery), AT(msg.by_votes),
-    AT(msg.wants_votes),    AT(msg.needs_lock),      AT(news.lacks_store)};
+    AT(msg.wants_votes),    AT(msg.needs_lock),      AT(news.lacks_store),
+    AT(msg.prepare),        AT(msg.is_preparing),    AT(msg.yields)};
 static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.term),
                                  AT(msg.seq),
@@ -78,6 +80,8 @@ peer_message_begin(struct buffer *out, const struct cluster_msg *msg,
     }
     if (news->lacks_history || news->lacks_recovery)
         buffer_append_counted(out, news->lost);
+    if (msg->yields)
+        buffer_append_varint(out, news->stored_revision);
     put_u32le(out->data, (uint32_t)out->len - 4);
 }
 
@@ -134,7 +138,10 @@ peer_message_decode(struct t4_slice bytes, struct peer_message *out)
     }
     if (out->news.lacks_history || out->news.lacks_recovery)
         out->news.lost = reader_counted(&r);
-    if (r.bad || out->msg.inc == 0 || out->msg.prev > INDEX_MAX)
+    if (out->msg.yields)
+        out->news.stored_revision = reader_varint(&r);
+    if (r.bad || out->msg.inc == 0 || out->news.stored_revision > INT64_MAX ||
+        out->msg.prev > INDEX_MAX)
         return T4_E_CORRUPT;
     memcpy(out->news.place.hash, hash.data, HASH_BYTES);
     out->entries = slice_of(all.next, reader_left(&all));

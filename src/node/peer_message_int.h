@@ -25,6 +25,7 @@ struct peer_news {
     /* What the store has lost. The text belongs to the sender, or to the message. */
     bool lacks_history, lacks_recovery;
     struct t4_slice lost;
+    uint64_t stored_revision; /* with msg.yields: at the end of the chain */
 };
 
 struct peer_message {

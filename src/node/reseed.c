@@ -33,9 +33,9 @@ node_read_copy(struct node *n, struct mvcc_reader *reader, struct node_copy *out
                            status_text(status));
 }
 
-/* Voters elect a leader even after the store was lost. It has no uploads to pause. */
+/* After votes or a handover, a leader may find the store lost. It has no uploads to pause. */
 static bool
-leads_by_votes(struct node *n, struct lock_object *lock)
+leads_without_fence(struct node *n, struct lock_object *lock)
 {
     struct member *m = n->core.member;
     bool leads;
@@ -43,10 +43,12 @@ leads_by_votes(struct node *n, struct lock_object *lock)
     if (m == NULL)
         return false;
     mutex_lock(&m->lock);
-    leads = member_leads(m) && m->machine.by_votes && m->machine.voters.is_open &&
+    leads = member_leads(m) && (!m->machine.by_votes || m->machine.voters.is_open) &&
             m->applied >= m->machine.base;
-    if (leads && lock != NULL)
+    if (leads && lock != NULL && m->machine.by_votes)
         member_describe_lock(m, lock);
+    else if (leads && lock != NULL)
+        *lock = m->known.body;
     mutex_unlock(&m->lock);
     return leads;
 }
@@ -55,7 +57,7 @@ bool
 node_holds_term(struct node *n)
 {
     return leadership_state(n->core.leadership) == LEADERSHIP_LEADING ||
-           leads_by_votes(n, NULL);
+           leads_without_fence(n, NULL);
 }
 
 static bool
@@ -74,7 +76,7 @@ node_pause_uploads(struct node *n, struct paused_leader *out, struct error *erro
     uint64_t since_ns = core_now(&n->core);
     struct member *m = n->core.member;
 
-    if (!leads && leads_by_votes(n, &out->lock))
+    if (!leads && leads_without_fence(n, &out->lock))
         return T4_OK;
     while (leads && publication_now(&n->publication).index < out->place.last_index)
         leads = may_wait(n, since_ns) && node_holds_term(n);

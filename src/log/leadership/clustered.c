@@ -285,13 +285,13 @@ attach_once(struct leadership *l, struct leadership_acquired *out, struct error 
     if (status == T4_E_CORRUPT && !leadership_store_is_lost(l))
         store_check_report(l, error->message);
     if (status == T4_OK)
-        status = fence(l, l->voted_term, error);
+        status = fence(l, l->unfenced_term, error);
     if (status == T4_OK)
-        status = join_voted(l, l->voted_term, out, error);
+        status = join_late(l, l->unfenced_term, out, error);
     return loss_pass_damage(l, status, false);
 }
 
-/* The voters serve meanwhile, so even a damaged store only delays the uploads. */
+/* The cluster serves meanwhile, so even a damaged store only delays the uploads. */
 static t4_status
 attach(struct leadership *l, struct error *error)
 {
@@ -328,7 +328,7 @@ upload_main(void *arg)
 {
     struct leadership *l = arg;
     struct error error = {0};
-    t4_status status = l->voted_term != 0 ? attach(l, &error) : T4_OK;
+    t4_status status = l->unfenced_term != 0 ? attach(l, &error) : T4_OK;
     bool abandoned;
 
     if (status == T4_OK)
@@ -355,7 +355,7 @@ leadership_upload(struct leadership *l, uint64_t term)
 {
     CHECK(term == l->memory.led_term); /* it has fenced the chain: replication.h (4) */
     leadership_show_term(l, term);
-    l->voted_term = 0;
+    l->unfenced_term = 0;
     mutex_lock(&l->lock);
     l->state = LEADERSHIP_LEADING;
     l->thread_ended = false;
@@ -404,7 +404,7 @@ join_thread(struct leadership *l, bool wait)
 }
 
 void
-leadership_begin_voted(struct leadership *l, uint64_t term, uint64_t uploaded)
+leadership_begin_unfenced(struct leadership *l, uint64_t term, uint64_t uploaded)
 {
     uint64_t now = env_now_ns(l->options.env);
 
@@ -430,7 +430,7 @@ leadership_attach(struct leadership *l, uint64_t committed)
 {
     CHECK(!l->started);
     mutex_lock(&l->lock);
-    l->voted_term = l->term_shown;
+    l->unfenced_term = l->term_shown;
     l->local_end = l->applied = l->synced = committed;
     if (l->hurry_to < committed) /* we do not know how long these have waited */
         l->hurry_to = committed;

@@ -1249,7 +1249,7 @@ join_begin_term(struct leadership *l, uint64_t term, bool alone,
     return T4_OK;
 }
 
-/* --- a leader by votes -------------------------------------------------------------- */
+/* --- a late fence ------------------------------------------------------------------- */
 
 static t4_status
 not_in_log(uint64_t index, struct error *error)
@@ -1286,8 +1286,8 @@ contradicts_checkpoint(struct leadership *l, const struct checkpoint_object *c)
 }
 
 t4_status
-join_voted(struct leadership *l, uint64_t term, struct leadership_acquired *out,
-           struct error *error)
+join_late(struct leadership *l, uint64_t term, struct leadership_acquired *out,
+          struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(l->chain);
     struct join j = {.l = l, .term = term, .generation = l->ids.generation};

@@ -347,12 +347,12 @@ t4_status leadership_begin_term(struct leadership *l, uint64_t term, bool alone,
 /* Then starts the store thread. It only uploads. */
 void leadership_upload(struct leadership *l, uint64_t term);
 /*
- * A leader by votes uses these two instead of the last three, and neither waits. The first
- * begins its term, with the chain known to reach `uploaded`. It then reports only committed
+ * After votes or a handover, these two replace the last three, and neither waits. The first
+ * begins the term, with the chain known to reach `uploaded`. Voters then report only committed
  * entries as synced. Once the lock has its term, the second starts the store thread, which
  * fences the chain and uploads. That needs leadership_can_attach() and a reserved thread.
  */
-void leadership_begin_voted(struct leadership *l, uint64_t term, uint64_t uploaded);
+void leadership_begin_unfenced(struct leadership *l, uint64_t term, uint64_t uploaded);
 void leadership_attach(struct leadership *l, uint64_t committed);
 /* False while the store thread of an earlier term is still in a request. */
 bool leadership_can_attach(struct leadership *l);

@@ -107,7 +107,7 @@ struct leadership {
     bool is_elected;   /* the chain is being opened for a term that this member has won */
     bool is_clustered; /* the cluster protocol owns the lock */
     bool is_latecomer; /* see leadership_is_latecomer() */
-    uint64_t voted_term; /* that the store thread must fence the chain for, or 0 */
+    uint64_t unfenced_term; /* that the store thread must fence the chain for, or 0 */
     _Atomic bool delays_uploads;
     uint64_t applied;   /* see leadership_set_applied() */
     uint64_t local_end; /* [store thread] of the log at start, then as joined */
@@ -280,8 +280,8 @@ t4_status join_unless_overtaken(struct leadership *l, uint64_t counter, t4_statu
 t4_status join_clustered(struct leadership *l, uint64_t term,
                          struct leadership_acquired *out, struct error *error);
 /* Checks a fenced chain against a log that is in use. EXISTS: it is not a prefix of it. */
-t4_status join_voted(struct leadership *l, uint64_t term, struct leadership_acquired *out,
-                     struct error *error);
+t4_status join_late(struct leadership *l, uint64_t term, struct leadership_acquired *out,
+                    struct error *error);
 /* As leadership_begin_term(). */
 t4_status join_begin_term(struct leadership *l, uint64_t term, bool alone,
                           struct leadership_acquired *out, struct error *error);

@@ -23,6 +23,9 @@ respond(struct cluster *c, uint32_t to, uint64_t seq)
     m->lost_entries = c->o.lost_entries;
     m->wants_votes = c->o.wants_votes;
     m->needs_lock = c->o.needs_lock;
+    m->is_preparing = c->is_preparing;
+    m->yields = c->yielded.term != 0 && c->yielded.term + 1 == c->promise &&
+                c->yielded.last == c->log.last;
     m->synced = c->synced;
     m->synced_term = log_term(&c->log, c->synced);
     return m;
@@ -141,14 +144,12 @@ hear_leader(struct cluster *c, const struct cluster_msg *m)
     if (c->leaving && !m->member && !awaits_removal(c, m) &&
         !(c->swap.open && c->swap.want.term > m->term))
         step_action(c, ACT_LEFT);
-    if (m->by_votes)
+    if (m->by_votes || c->look || c->swap.open)
         return;
-    if ((m->take_over || (c->o.take_over && m->member)) && !c->look && !c->swap.open) {
-        c->invited = m->term;
-        c->inviter_abstains = m->abstains;
-        c->look = true;
-        lock_read(c);
-    }
+    if (m->take_over || (c->o.take_over && m->member))
+        lock_on_invitation(c, m);
+    else if (m->prepare)
+        lock_prepare(c, m);
 }
 
 /* Tells the leader where to resend from. */

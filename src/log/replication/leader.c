@@ -133,6 +133,9 @@ send_append(struct cluster *c, uint32_t to)
     m->commit = p->told = c->commit;
     m->reset = p->reset ? p->inc : 0;
     m->take_over = c->successor == to;
+    m->prepare = c->preparing.seq != 0 && c->preparing.peer == to;
+    m->yields = m->take_over && members_may_yield(c);
+    m->id = m->prepare ? c->lock.version : 0;
     m->abstains = c->leaving || c->full;
     m->install = p->sent < sendable_after(c);
     m->last = m->prev = higher(p->sent, sendable_after(c));
@@ -232,6 +235,31 @@ rewind_peer(struct cluster *c, struct cluster_peer *p, const struct cluster_msg 
     return true;
 }
 
+static void
+take_chain(struct cluster *c)
+{
+    c->yield_until = 0;
+    c->fetching = true;
+    step_action(c, ACT_CHAIN_TAKE)->term = c->term;
+}
+
+/*
+ * Our predecessor has promised our term.  All that it has uploaded, or still may, is in its
+ * log.  If we have that log, the fence can wait (4).
+ */
+static void
+on_yield(struct cluster *c, const struct cluster_msg *m)
+{
+    if (!m->yields || m->end != c->log.last || c->commit != c->log.last ||
+        c->synced != c->log.last) {
+        take_chain(c);
+        return;
+    }
+    c->yield_until = 0;
+    c->fetching = true;
+    step_action(c, ACT_BEGIN_UNFENCED)->term = c->term;
+}
+
 void
 leader_on_ack(struct cluster *c, const struct cluster_msg *m)
 {
@@ -262,6 +290,9 @@ leader_on_ack(struct cluster *c, const struct cluster_msg *m)
     p->lost_entries = m->lost_entries;
     p->wants_votes = m->wants_votes;
     p->needs_lock = m->needs_lock;
+    p->is_preparing = m->is_preparing;
+    if (c->yield_until != 0 && m->from == c->predecessor)
+        on_yield(c, m);
     if (c->role == CLUSTER_COMPARING)
         compare_on_ack(c, m);
     if (c->role != CLUSTER_LEADER)
@@ -417,10 +448,9 @@ take_office(struct cluster *c, const struct cluster_set *set)
     c->wanted = c->set = *set;
     c->confirmed_at = c->working_at = c->now;
     c->base = UINT64_MAX;
-    c->chain_match = c->round = c->lock_proof = c->yield_at = 0;
+    c->chain_match = c->round = c->lock_proof = c->yield_at = c->preparing.seq = 0;
     c->successor = c->target = CLUSTER_MAX;
     c->o.take_over = c->has_no_successor = c->is_outvoted = false;
-    c->fetching = true;
     memset(c->peer, 0, sizeof c->peer);
 }
 
@@ -434,7 +464,7 @@ leader_elected(struct cluster *c)
     if (c->electors.is_open)
         leader_begin(c, c->trusts_disks);
     else /* a voter that began from a checkpoint may not have known its last term */
-        step_action(c, ACT_CHAIN_TAKE)->term = c->term;
+        take_chain(c);
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (i != c->o.node)
             leader_send(c, i);
@@ -443,11 +473,18 @@ leader_elected(struct cluster *c)
 void
 leader_won(struct cluster *c)
 {
+    bool is_handover = c->inviter_yields && c->lock.term == c->term + 1 &&
+                       names_us(c, &c->lock.set) && !c->o.needs_fence;
+
     CHECK(c->lock.term > c->promise); /* (1) */
+    c->predecessor = c->leader;
     step_follow(c, c->lock.term, c->o.node);
     step_promise(c, c->term);
     take_office(c, &c->lock.set);
-    step_action(c, ACT_CHAIN_TAKE)->term = c->term;
+    if (is_handover)
+        c->yield_until = c->now + c->o.drop / 2;
+    else
+        take_chain(c);
     for (uint32_t i = 0; i < c->o.nodes; i++) {
         c->peer[i].inc = c->set.inc[i];
         if (c->set.inc[i] != 0 && !cluster_same_directory(c->set.inc[i], c->suspect))
@@ -493,7 +530,8 @@ leader_on_chain(struct cluster *c, const struct cluster_event *ev)
 void
 leader_begin(struct cluster *c, bool alone)
 {
-    struct cluster_action *a = step_action(c, c->by_votes ? ACT_BEGIN_VOTED : ACT_BEGIN);
+    struct cluster_action *a =
+        step_action(c, c->by_votes ? ACT_BEGIN_UNFENCED : ACT_BEGIN);
 
     CHECK(c->synced == c->log.last && c->log.last >= c->chain_match); /* (4) */
     a->term = c->term;
@@ -605,6 +643,8 @@ leader_tick(struct cluster *c, bool is_busy)
 
     if (c->role == CLUSTER_FOLLOWER)
         return;
+    if (c->yield_until != 0 && c->now >= c->yield_until)
+        take_chain(c);
     proof = !c->by_votes && is_held_up(c) ? c->lock_proof : confirmed(c);
     if (proof > c->confirmed_id && !(c->by_votes && needs_stalled_voter(c))) {
         c->confirmed_id = proof;

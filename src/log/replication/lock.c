@@ -97,9 +97,16 @@ lock_for_term(const struct cluster *c, uint64_t term)
 }
 
 bool
-cluster_holds_lock(const struct cluster *c)
+lock_is_ours(const struct cluster *c)
 {
     return c->role == CLUSTER_LEADER && c->lock.term == c->term && c->commit >= c->base;
+}
+
+/* With members, the first commit may need the chain. */
+bool
+cluster_may_fence(const struct cluster *c)
+{
+    return c->by_votes ? lock_is_ours(c) : c->role == CLUSTER_LEADER;
 }
 
 /* A leader by votes may be ahead of the lock. Only its own swap may end their rule. */
@@ -265,6 +272,37 @@ consider_campaign(struct cluster *c)
         campaign(c, true);
 }
 
+/* A recent read also shows that the store answers, so a swap is unlikely to stay open. */
+static bool
+knows_lock(const struct cluster *c, const struct cluster_msg *m)
+{
+    return m->id != 0 && m->id == c->lock.version && c->now < c->fresh_until;
+}
+
+void
+lock_prepare(struct cluster *c, const struct cluster_msg *m)
+{
+    if (knows_lock(c, m) || (c->is_preparing && c->now - c->read_at < c->o.retry))
+        return;
+    c->is_preparing = true;
+    lock_read(c);
+}
+
+void
+lock_on_invitation(struct cluster *c, const struct cluster_msg *m)
+{
+    c->invited = m->term;
+    c->inviter_abstains = m->abstains;
+    c->inviter_yields = m->yields;
+    if (m->take_over && knows_lock(c, m) && !c->fetching) {
+        consider_campaign(c);
+        c->invited = 0;
+    } else {
+        c->look = true;
+        lock_read(c);
+    }
+}
+
 void
 lock_on_read(struct cluster *c, const struct cluster_event *ev)
 {
@@ -284,6 +322,11 @@ lock_on_read(struct cluster *c, const struct cluster_event *ev)
             consider_campaign(c);
         c->look = false;
         c->invited = 0;
+        if (c->is_preparing) {
+            c->is_preparing = false;
+            c->fresh_until = c->now + c->o.drop;
+            follower_acknowledge(c);
+        }
     } else if (deposes(c, ev->lock)) {
         step_follow(c, 0, CLUSTER_MAX);
     } else if (ev->lock->term == c->term) {

@@ -95,9 +95,16 @@ members_choose(struct cluster *c)
 /* --- handover ----------------------------------------------------------------------- */
 
 static bool
-is_better(const struct cluster_peer *a, const struct cluster_peer *b)
+is_better(const struct cluster *c, uint32_t i, uint32_t other)
 {
-    return a->was_invited != b->was_invited ? b->was_invited : a->match > b->match;
+    const struct cluster_peer *a = &c->peer[i], *b = &c->peer[other];
+
+    if (a->was_invited != b->was_invited)
+        return b->was_invited;
+    /* Under load they take turns at being ahead. */
+    if (c->preparing.seq != 0 && (c->preparing.peer == i || c->preparing.peer == other))
+        return c->preparing.peer == i;
+    return a->match > b->match;
 }
 
 /* A successor that cannot reach the store stays silent, so the next gets its turn. */
@@ -112,7 +119,7 @@ best_successor(struct cluster *c)
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if ((cluster_set_is_empty(&c->set) ? cluster_is_eligible(c, i) : stays(c, i)) &&
             (c->target == CLUSTER_MAX || c->target == i) &&
-            (best == CLUSTER_MAX || is_better(&c->peer[i], &c->peer[best])))
+            (best == CLUSTER_MAX || is_better(c, i, best)))
             best = i;
     return best;
 }
@@ -120,7 +127,7 @@ best_successor(struct cluster *c)
 static void
 resume(struct cluster *c)
 {
-    c->yield_at = 0;
+    c->yield_at = c->preparing.seq = 0;
     c->successor = CLUSTER_MAX;
     for (uint32_t i = 0; i < c->o.nodes; i++)
         c->peer[i].was_invited = false;
@@ -145,6 +152,31 @@ leave_votes(struct cluster *c)
         return;
     step_follow(c, 0, CLUSTER_MAX);
     step_action(c, ACT_LEFT)->alone = !is_stored;
+}
+
+/* Writes go on while the successor reads the lock.  One that takes too long is invited anyway. */
+static bool
+is_prepared(struct cluster *c, uint32_t successor)
+{
+    const struct cluster_peer *p = &c->peer[successor];
+
+    if (c->preparing.seq == 0)
+        c->preparing.at = c->now;
+    if (c->preparing.seq == 0 || c->preparing.peer != successor) {
+        c->preparing.peer = successor;
+        c->preparing.seq = c->ids + 1;
+        leader_send(c, successor);
+    }
+    return (p->seq >= c->preparing.seq && !p->is_preparing && !c->swap.open) ||
+           c->now - c->preparing.at >= c->o.drop;
+}
+
+/* What needs the lock, such as a restore, may have left a change in the store. */
+bool
+members_may_yield(const struct cluster *c)
+{
+    return c->role == CLUSTER_LEADER && !c->by_votes && c->successor != CLUSTER_MAX &&
+           c->commit == c->log.last && !c->o.needs_lock && !c->o.needs_fence;
 }
 
 /*
@@ -178,6 +210,8 @@ members_hand_over(struct cluster *c)
         return;
     }
     if (c->yield_at == 0) {
+        if (!c->by_votes && best != CLUSTER_MAX && !is_prepared(c, best))
+            return;
         c->yield_at = c->now;
         c->drained = false;
     }

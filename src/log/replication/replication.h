@@ -14,6 +14,8 @@
  *  (3) A server keeps what it acknowledged until a leader of a higher term truncates it.
  *  (4) A leader fences the chain and adds it to its log before it sends any entry. So no
  *      entry in the chain is ever replaced, and a leader may upload whatever it has synced.
+ *      It may fence later if the previous term's leader has stepped down with the same log,
+ *      because nothing else can then reach the chain.
  *  (5) Only a member vouches for its log. Any other winner of a lock with members first
  *      compares logs, and adopts the best. If members stay silent, it jumps its revisions.
  *  (6) Clocks affect only how long things take, never what is committed or read. The one
@@ -149,6 +151,7 @@ struct cluster_msg {
     struct cluster_run run[CLUSTER_MSG_RUNS];
     bool install;   /* entries were trimmed: fetch them from the chain */
     bool take_over; /* the receiver should campaign now */
+    bool prepare;   /* it soon should, so it reads the lock while writes go on */
     bool able;      /* the leader confirmed its leadership recently */
     bool member;    /* the receiver must not leave yet */
     bool by_votes;  /* the leader's rule */
@@ -164,7 +167,14 @@ struct cluster_msg {
     bool wants_votes, needs_lock; /* its options */
     uint64_t synced, synced_term; /* its last durable entry */
 
-    uint64_t id; /* READ, READ_OK */
+    bool is_preparing; /* after `prepare`: it has not read the lock yet */
+
+    /*
+     * ACK: the sender led the previous term, and stepped down with a log that ended at `end`.
+     * APPEND: it expects to say so.  t4 0.4.0 never does.
+     */
+    bool yields;
+    uint64_t id; /* READ, READ_OK; APPEND to a successor: the version of the lock */
 };
 
 enum cluster_role {
@@ -224,7 +234,7 @@ enum cluster_action_kind {
     ACT_LOCK_SWAP,  /* id, etag (If-Match), lock: the whole body */
     ACT_CHAIN_TAKE, /* term: the same, but fence it first */
     ACT_BEGIN, /* term: prepare to lead; `alone`: first put a jump of revisions in the chain */
-    ACT_BEGIN_VOTED, /* term, alone: prepare to lead, without the store; then EV_BEGUN */
+    ACT_BEGIN_UNFENCED, /* term, alone: the same without the store; then EV_BEGUN */
     ACT_VOTERS, /* propose an entry with the list `next`; `alone`: and a jump of revisions */
                 /* Notifications. */
     ACT_SEND,     /* msg */
@@ -267,7 +277,8 @@ struct cluster_options {
     enum cluster_majority majority; /* the caller may change it between steps */
     /* And these: the operator's choice; something needs the other rule for now; the servers. */
     bool wants_votes, needs_lock, may_vote[CLUSTER_MAX];
-    bool take_over;     /* campaign as soon as that is safe */
+    bool needs_fence; /* this too: a handover must read the store before writes resume */
+    bool take_over;   /* campaign as soon as that is safe */
     uint64_t heartbeat; /* the longest interval between appends */
     uint64_t wait;      /* election timeout */
     uint64_t jitter;    /* the most that is added to `wait` at random */
@@ -303,6 +314,7 @@ struct cluster_peer {
     uint32_t flaps;
     bool abstains, reset, lost_entries, wants_votes, needs_lock;
     bool was_invited; /* in this handover */
+    bool is_preparing;
     struct cluster_answer answer;
 };
 
@@ -361,7 +373,8 @@ struct cluster {
     uint64_t seq;
     bool look;        /* read the lock without waiting for the timeout */
     uint64_t invited; /* the leader of this term asked us to take over */
-    bool inviter_abstains;
+    bool inviter_abstains, inviter_yields;
+    bool is_preparing;
     uint64_t suspect; /* the directory of the leader that we presume gone */
     bool
         asks_first; /* it lost a term while comparing, so it claims before it campaigns */
@@ -370,8 +383,9 @@ struct cluster {
     struct cluster_lock lock;
     uint64_t etag, lock_seen; /* when this etag was first seen */
     uint64_t read_id, read_at, claim_at;
-    uint64_t read_floor; /* responses to reads up to this id are outdated */
-    uint64_t first_term; /* of the first lock that this process saw, plus one */
+    uint64_t fresh_until; /* an invited server need not read it again before this */
+    uint64_t read_floor;  /* responses to reads up to this id are outdated */
+    uint64_t first_term;  /* of the first lock that this process saw, plus one */
     uint64_t pause_id, pause_until; /* a leader waits for this read, but not for long */
     struct {
         bool open, refused;
@@ -434,6 +448,15 @@ struct cluster {
     bool has_no_successor; /* it is leaving, and no invitation was taken up */
     uint64_t yield_at;     /* when it stopped accepting requests, or 0 */
     bool drained;
+    struct {
+        uint32_t peer;
+        uint64_t seq, at; /* of the first request to prepare; seq 0: none */
+    } preparing;
+    struct {
+        uint64_t term, last;
+    } yielded; /* the last term that it handed over, and the end of its log */
+    uint32_t predecessor;
+    uint64_t yield_until; /* a winner waits until then for its predecessor's ACK; or 0 */
 
     uint64_t now, ticked;
     struct cluster_actions *out;
@@ -468,8 +491,8 @@ bool cluster_awaits_naming(const struct cluster *c);
 bool cluster_awaits_voters(const struct cluster *c);
 /* Whether this leader cannot commit, because too few voters sync its entries. */
 bool cluster_lacks_voters(const struct cluster *c);
-/* Whether this leader has its term in the lock. By votes, it may then fence and upload. */
-bool cluster_holds_lock(const struct cluster *c);
+/* After ACT_BEGIN_UNFENCED: whether this leader may now fence the chain, and upload. */
+bool cluster_may_fence(const struct cluster *c);
 /* The newest entry that this leader may upload. */
 uint64_t cluster_uploadable(const struct cluster *c);
 

@@ -51,6 +51,11 @@ void lock_read(struct cluster *c);
 void lock_swap(struct cluster *c, const struct cluster_lock *want);
 /* The known lock, with this server as its holder. */
 struct cluster_lock lock_for_term(const struct cluster *c, uint64_t term);
+/* Whether this leader has its term in the lock, and has committed an entry. */
+bool lock_is_ours(const struct cluster *c);
+/* The leader asks this follower to prepare for a campaign, or to begin it. */
+void lock_prepare(struct cluster *c, const struct cluster_msg *m);
+void lock_on_invitation(struct cluster *c, const struct cluster_msg *m);
 void lock_tick(struct cluster *c);
 /* Whether a leader with work to finish must first see the outcome of a read. */
 bool lock_pauses_leader(struct cluster *c);
@@ -113,5 +118,7 @@ void voters_on_swap(struct cluster *c);
 /* members.c */
 void members_choose(struct cluster *c);
 void members_hand_over(struct cluster *c);
+/* Whether a successor with this leader's log needs nothing from the store. */
+bool members_may_yield(const struct cluster *c);
 
 #endif

@@ -161,6 +161,12 @@ step_follow(struct cluster *c, uint64_t term, uint32_t leader)
 {
     bool led = c->role != CLUSTER_FOLLOWER;
 
+    if (members_may_yield(c)) {
+        c->yielded.term = c->term;
+        c->yielded.last = c->log.last;
+    }
+    c->is_preparing = c->inviter_yields = false;
+    c->yield_until = 0;
     /* The outcome of our swap no longer matters once its term has another leader. */
     if (led || c->swap.want.term <= term)
         c->swap.open = false;

@@ -284,7 +284,7 @@ voters_tick(struct cluster *c)
             c->change.again = c->now + 2 * (c->now - c->change.since);
         enter(c, SWITCH_NONE);
     } else if (c->change.phase == SWITCH_NONE && c->now >= c->change.again &&
-               voters_are_settled(c) && cluster_holds_lock(c)) {
+               voters_are_settled(c) && lock_is_ours(c)) {
         enter(c, SWITCH_PREPARING);
         lock_read(c);
         c->change.read_id = c->read_id;
