@@ -18,6 +18,9 @@
 
 #include "store.h"
 
+#define LARGE_BODY 16384u
+#define CHECKSUMS_AFTER_FAILURE 1000
+
 #define BODY_MOST ((uint64_t)5 << 30)
 #define TRIES 3 /* for reads while an object changes */
 
@@ -94,6 +97,29 @@ object_encryption(const struct t4_store *s, struct request *r)
             "x-amz-server-side-encryption-aws-kms-key-id", s->kms_key_id};
 }
 
+/*
+ * MD5 takes longer than all the rest of a large put, whose bytes TLS and the signed SHA-256
+ * already protect.  But a bucket with Object Lock demands it.  Its refusal may get lost if it
+ * comes before the end of the body, so any failure brings MD5 back for a while.
+ */
+static t4_status
+send_put(struct t4_store *s, struct t4_call *call, struct request *r, struct reply *reply)
+{
+    t4_status st;
+
+    r->checksum = r->body.len < LARGE_BODY ||
+                  strncmp(s->address.origin, "https:", 6) != 0 || s->checksums_due-- > 0;
+    st = request_run(s, call, r, reply);
+    if (r->checksum || st == T4_OK || st == T4_E_PRECONDITION)
+        return st;
+    s->checksums_due = CHECKSUMS_AFTER_FAILURE;
+    if (reply->http.status != 400 || st == T4_E_UNKNOWN)
+        return st;
+    request_end(reply);
+    r->checksum = true;
+    return request_run(s, call, r, reply);
+}
+
 t4_status
 store_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
           struct t4_object_info *info)
@@ -104,7 +130,6 @@ store_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
         .key = put->key,
         .body = put->body,
         .has_body = true,
-        .checksum = true,
         .effect = EXPLAIN_PUT,
     };
     struct t4_object_info made;
@@ -118,7 +143,7 @@ store_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
         return multipart_put(s, call, put, info);
     object_encryption(s, &r);
     object_condition(&r, put, tag);
-    st = request_run(s, call, &r, &reply);
+    st = send_put(s, call, &r, &reply);
     if (st != T4_OK) {
         st = request_fail(s, call, st, &reply);
     } else if (reply.head.tag[0] == '\0') {

@@ -31,6 +31,7 @@ struct t4_store {
     struct http_client *client;        /* [const] */
     struct credentials_keeper *keeper; /* [const] */
     _Atomic bool no_bulk_remove;       /* the store has no DeleteObjects */
+    _Atomic int64_t checksums_due;     /* large puts that must have one; see send_put() */
 };
 
 /* --- request.c ---------------------------------------------------------------------- */

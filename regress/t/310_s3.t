@@ -155,6 +155,20 @@ def own_certificate():
                    "a bundle that is not there", "cannot read the CA bundle /nonexistent")
 
 
+def large_bodies():
+    def checksums(*sizes):
+        amazon.clear()
+        assert all(tool.status("put any a %d 1" % size) == "OK" for size in sizes)
+        return ["Content-MD5" in request.headers for request in amazon.requests]
+
+    with tempfile.TemporaryDirectory(prefix="t4test-") as folder:
+        pair = gcs_servers.certificate(folder)
+        with servers.Amazon(pair) as amazon, Tool("s3://bucket", settings(amazon), {"AWS_CA_BUNDLE": pair[0]}) as tool:
+            TAP.equal(checksums(1, 50000), [True, False], "over TLS, a large put spares the time for MD5")
+            amazon.locked = True
+            TAP.equal(checksums(50000, 50000), [False, True, True], "unless the bucket demands it")
+
+
 def careless():
     with servers.Amazon() as amazon:
         amazon.conditions = False
@@ -448,6 +462,7 @@ else:
         SERVER.make_bucket("bucket")
         real(SERVER)
 own_certificate()
+large_bodies()
 careless()
 meanings()
 lost_answers()
