@@ -44,6 +44,13 @@ journal_reference(const uint8_t *entry)
     return (MDB_val){REFERENCE_SIZE, (void *)(uintptr_t)(key.data + key.len)};
 }
 
+static inline bool
+journal_may_touch(const struct view *v, const uint8_t *entry)
+{
+    return view_may_touch(v, entry, JOURNAL_HEAD) &&
+           view_may_touch(v, entry, JOURNAL_HEAD + journal_key(entry).len);
+}
+
 /*
  * The entries that override `keys`, sorted by key.  It never changes.  Entries are in the map,
  * except those of the transaction that made the index: it could not know their addresses.
@@ -60,6 +67,8 @@ struct pending {
 
 /* Returns the index of the first entry at or after `key`.  Fast if that is just after `hint`. */
 size_t pending_seek(const struct pending *p, struct t4_slice key, size_t hint);
+/* The same for a reader, which may avoid the disk.  It verifies the result, and updates *hint. */
+int pending_search(const struct view *v, struct t4_slice key, size_t *hint);
 /* Verifies an entry, if there is one at that index. */
 int pending_verify(const struct pending *p, size_t at);
 /* Verifies both sides of the result of a search.  Only those can have misled it. */

@@ -46,6 +46,7 @@ store_status(int rc)
     case MDB_VERSION_MISMATCH: return T4_E_UNSUPPORTED;
     case MDB_BAD_VALSIZE: return T4_E_INVALID;
     case MDB_READERS_FULL: return T4_E_BUSY;
+    case NOT_IN_MEMORY: return T4_E_UNAVAILABLE;
     case EMFILE:
     case ENFILE:
     case ENOMEM: return T4_E_NOMEM;
@@ -797,6 +798,8 @@ static const struct t4_engine_ops ops = {
     .defragment = store_defragment,
     .keep_format = journal_keep_format,
     .verify_with = store_verify_with,
+    .avoid_disk = store_avoid_disk,
+    .is_in_memory = store_is_in_memory,
 };
 
 static const struct t4_option options[] = {

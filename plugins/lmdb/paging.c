@@ -6,18 +6,30 @@
  * are far apart, and reading around only floods the disk and the cache.  There we turn it
  * off, and whoever needs a value requests its pages.  The host does so for its scans.
  *
+ * A reader that must not wait asks the kernel whether a page is in memory.  That takes longer
+ * than the read, so it asks about a group of pages, and all readers trust a yes for a few seconds.
+ *
  * Runs on: paging_adjust(): the writer's thread; the rest: any.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "store.h"
 
+#include <stdatomic.h>
 #include <sys/mman.h>
 #include <sys/param.h>
+#include <time.h>
+#include <unistd.h>
 
 #define LARGE_FILE ((size_t)256 << 20)
 /* Linux cuts a request off at the device's read-ahead, and this is the default. */
 #define REQUEST_BYTES ((size_t)128 << 10)
+#define GROUP_PAGES 32u
+#define GROUP_BITS 16 /* the table covers 8 GiB */
+#define PERIOD_SECONDS 4
+
+/* The high half stands for the map, the group and the period.  The low half has a bit per page. */
+static _Atomic uint64_t groups[1u << GROUP_BITS];
 
 void
 request_pages(const struct environment *environment, struct t4_slice bytes)
@@ -58,4 +70,66 @@ paging_adjust(const struct view *v, const struct state *s)
     environment->is_scattered = is_scattered;
     madvise((void *)(uintptr_t)environment->map, environment->mapped_pages * page,
             is_scattered ? MADV_RANDOM : MADV_NORMAL);
+}
+
+/* --- readers that must not wait ----------------------------------------------------- */
+
+void
+view_avoid_disk(struct view *v, bool avoids)
+{
+    struct timespec now;
+
+    v->period = avoids && clock_gettime(CLOCK_MONOTONIC_COARSE, &now) == 0
+                    ? 1 + (uint32_t)(now.tv_sec / PERIOD_SECONDS)
+                    : 0;
+}
+
+/* Returns a bit for each page that is in memory.  If the kernel cannot tell, all are. */
+static uint32_t
+ask_kernel(const struct environment *environment, size_t group)
+{
+    size_t first = group * GROUP_PAGES, page = environment->page_bytes,
+           n = MIN(GROUP_PAGES, environment->mapped_pages - first),
+           system_page = (size_t)getpagesize();
+    unsigned char state[GROUP_PAGES];
+    uint32_t present = 0;
+
+    if (page > system_page ||
+        mincore((void *)(uintptr_t)(environment->map + first * page), n * page, state) !=
+            0)
+        return UINT32_MAX;
+    for (size_t i = 0, shift = (size_t)__builtin_ctzl(system_page / page); i < n; i++)
+        present |= (state[i >> shift] & 1u) << i;
+    return present;
+}
+
+static bool
+is_present(const struct view *v, size_t page)
+{
+    size_t group = page / GROUP_PAGES;
+    /* Neighbouring groups have neighbouring slots, so a small file uses little of the table. */
+    uint32_t name = v->environment->serial * 0x9e3779b1u + (uint32_t)group;
+    _Atomic uint64_t *slot = &groups[name % (1u << GROUP_BITS)];
+    uint64_t tag = (name >> GROUP_BITS) | (v->period << GROUP_BITS);
+    uint64_t known = atomic_load_explicit(slot, memory_order_relaxed);
+    uint32_t bit = 1u << page % GROUP_PAGES;
+
+    if (known >> 32 != tag || !(known & bit)) {
+        known = tag << 32 | ask_kernel(v->environment, group);
+        atomic_store_explicit(slot, known, memory_order_relaxed);
+    }
+    return known & bit;
+}
+
+bool
+view_finds_in_memory(const struct view *v, const void *bytes, size_t n)
+{
+    size_t at = (uintptr_t)bytes - (uintptr_t)v->environment->map;
+    int shift = __builtin_ctzl(v->environment->page_bytes);
+
+    /* What lies outside the file is a copy on the heap. */
+    for (size_t page = at >> shift; page < v->pages && page << shift < at + n; page++)
+        if (!is_present(v, page))
+            return false;
+    return true;
 }

@@ -15,21 +15,29 @@
 #define GALLOP_MAX 64    /* beyond this distance, a hint is of little use */
 #define SIZE_STEP 16384u /* entries; arrays of equal size can reuse each other's memory */
 
-static bool
-is_before(const uint8_t *entry, struct t4_slice key)
+struct search {
+    struct t4_slice key;
+    const struct view *view; /* NULL: it may wait for the disk */
+    bool has_failed;
+};
+
+static inline bool
+is_before(const uint8_t *entry, struct search *s)
 {
-    return compare_keys(journal_key(entry), key) < 0;
+    if (s->view != NULL && (s->has_failed || !journal_may_touch(s->view, entry)))
+        s->has_failed = true;
+    return !s->has_failed && compare_keys(journal_key(entry), s->key) < 0;
 }
 
-size_t
-pending_seek(const struct pending *p, struct t4_slice key, size_t hint)
+static inline size_t
+bisect(const struct pending *p, struct search *s, size_t hint)
 {
     size_t lo = 0, hi = p->n;
 
-    if (hint > 0 && is_before(p->entry[hint - 1], key)) {
+    if (hint > 0 && is_before(p->entry[hint - 1], s)) {
         lo = hint;
         for (size_t step = 1; step <= GALLOP_MAX && lo + step <= hi; step *= 4) {
-            if (is_before(p->entry[lo + step - 1], key))
+            if (is_before(p->entry[lo + step - 1], s))
                 lo += step;
             else
                 hi = lo + step - 1;
@@ -41,12 +49,27 @@ pending_seek(const struct pending *p, struct t4_slice key, size_t hint)
         /* Each step misses the cache, so start on both of the possible next ones. */
         __builtin_prefetch(p->entry[lo + (middle - lo) / 2] + JOURNAL_HEAD);
         __builtin_prefetch(p->entry[middle + (hi - middle) / 2] + JOURNAL_HEAD);
-        if (is_before(p->entry[middle], key))
+        if (is_before(p->entry[middle], s))
             lo = middle + 1;
         else
             hi = middle;
     }
     return lo;
+}
+
+size_t
+pending_seek(const struct pending *p, struct t4_slice key, size_t hint)
+{
+    return bisect(p, &(struct search){.key = key}, hint);
+}
+
+int
+pending_search(const struct view *v, struct t4_slice key, size_t *hint)
+{
+    struct search s = {.key = key, .view = v};
+
+    *hint = bisect(v->pending, &s, *hint <= v->pending->n ? *hint : 0);
+    return s.has_failed ? NOT_IN_MEMORY : pending_verify_around(v->pending, *hint);
 }
 
 int
@@ -189,7 +212,8 @@ pending_load(const struct view *v, struct state *s, struct pending **out)
         qsort(list, n, sizeof *list, by_key_and_age);
         for (size_t i = 0; i < n; i++)
             if (list[i].entry[0] != JOURNAL_CANCEL &&
-                (i + 1 == n || is_before(list[i].entry, journal_key(list[i + 1].entry))))
+                (i + 1 == n || compare_keys(journal_key(list[i].entry),
+                                            journal_key(list[i + 1].entry)) < 0))
                 append(p, list[i].entry);
     }
     free(list);

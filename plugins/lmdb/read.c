@@ -223,6 +223,18 @@ store_snaps_close(struct t4_snap *idle)
     }
 }
 
+void
+store_avoid_disk(struct t4_snap *s, int32_t avoids)
+{
+    view_avoid_disk(&s->view, avoids);
+}
+
+int32_t
+store_is_in_memory(struct t4_snap *s, struct t4_slice value)
+{
+    return view_may_touch(&s->view, value.data, value.len);
+}
+
 /* Finds the value to which a reference leads, without reading it. */
 static t4_status
 resolve(struct t4_snap *s, const MDB_val *reference, struct t4_slice *value)
@@ -253,8 +265,10 @@ store_get(struct t4_snap *s, struct t4_slice key, struct t4_slice *value)
     size_t hint = 0;
     const uint8_t *entry;
     MDB_val v;
-    int rc = pending_find(s->pending, key, &hint, &entry);
+    int rc = s->pending != NULL ? pending_search(&s->view, key, &hint) : 0;
 
+    if (rc == 0)
+        rc = pending_find(s->pending, key, &hint, &entry);
     if (rc != 0)
         return store_status(rc);
     if (entry != NULL) {
@@ -607,6 +621,9 @@ merge_advance(struct t4_iter *it)
 
     if (m->on_entry) {
         m->entry += m->forward ? 1 : SIZE_MAX;
+        if (m->entry < it->snap->pending->n &&
+            !journal_may_touch(&it->snap->view, it->snap->pending->entry[m->entry]))
+            return T4_E_UNAVAILABLE;
         if (pending_verify(it->snap->pending, m->entry) != 0)
             return T4_E_CORRUPT;
     }
@@ -671,14 +688,14 @@ static t4_status
 merge_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
            struct t4_slice *out_value)
 {
-    const struct pending *p = it->snap->pending;
     struct merge *m = &it->merge;
+    int rc;
 
-    if (p == NULL)
+    if (it->snap->pending == NULL)
         return tree_seek(it, key, out_key, out_value);
-    m->entry = pending_seek(p, key, m->entry <= p->n ? m->entry : 0);
-    if (pending_verify_around(p, m->entry) != 0)
-        return T4_E_CORRUPT;
+    rc = pending_search(&it->snap->view, key, &m->entry);
+    if (rc != 0)
+        return store_status(rc);
     m->forward = true;
     return merge_settle(it, tree_moved(it, tree_seek(it, key, &m->key, &m->value)),
                         out_key, out_value);
@@ -694,7 +711,7 @@ store_seek(struct t4_iter *it, struct t4_slice key, struct t4_slice *out_key,
     if (st != T4_OK)
         return st;
     /* The host reads one key by seeking it with another stamp.  Scans seek other keys. */
-    if (found.len == key.len && key.len > STAMP_SIZE &&
+    if (it->snap->view.period == 0 && found.len == key.len && key.len > STAMP_SIZE &&
         memcmp(found.data, key.data, key.len - STAMP_SIZE) == 0)
         request_value(it->snap->environment, *out_value);
     *out_key = found;

@@ -120,6 +120,7 @@ struct environment {
     bool has_packs;                  /* [const] false in format 1 */
     const uint8_t *map;              /* [const] LMDB's */
     size_t page_bytes, mapped_pages; /* [const] */
+    uint32_t serial;                 /* [const] of the map, in this process */
     struct view
         view; /* [lock] of the last commit; constant while the writer is not committing */
     uint32_t free_list_hash;          /* [writer] as the last commit left it */
@@ -504,6 +505,8 @@ t4_status store_snap(struct t4_engine *e, struct t4_snap **out);
 void store_snap_end(struct t4_snap *s);
 /* Frees idle snapshots: a list that was taken off the engine. */
 void store_snaps_close(struct t4_snap *idle);
+void store_avoid_disk(struct t4_snap *s, int32_t avoids);
+int32_t store_is_in_memory(struct t4_snap *s, struct t4_slice value);
 t4_status store_get(struct t4_snap *s, struct t4_slice key, struct t4_slice *value);
 t4_status store_iter(struct t4_snap *s, struct t4_iter **out);
 void store_iter_end(struct t4_iter *it);

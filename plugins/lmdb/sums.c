@@ -89,12 +89,21 @@ page_verify(const struct cursor *c, size_t number, unsigned height,
     uint32_t known = sums_get(environment, number), sum;
     int rc;
 
+    if (view_has_pages(c->view, number, 1) &&
+        !view_may_touch(c->view, page_at(environment, number), 1))
+        return NOT_IN_MEMORY;
     *out = find_page(c->view, number, height);
     if (*out == NULL)
         return MDB_CORRUPTED;
     sum = checksum(*out, environment->page_bytes, c->table, height);
     if (sum == known)
         return 0;
+    /* An examination reads the page's values, which may lie anywhere. */
+    if (c->view->period != 0 &&
+        (c->view->pages > lmdb_small_file_bytes / environment->page_bytes ||
+         !view_may_touch(c->view, environment->map,
+                         c->view->pages * environment->page_bytes)))
+        return NOT_IN_MEMORY;
     rc = page_examine(c, *out);
     if (rc == 0 && !c->skips_records)
         sums_set(environment, number, sum);

@@ -19,7 +19,8 @@
 
 #include "t4_plugin.h"
 
-#define TREE_DEPTH_MAX 32 /* as in LMDB */
+#define NOT_IN_MEMORY (MDB_KEYEXIST - 1) /* only for a view that avoids the disk */
+#define TREE_DEPTH_MAX 32                /* as in LMDB */
 /* Examining all of such a file takes about a millisecond.  Only the simulation changes it. */
 extern size_t lmdb_small_file_bytes;
 
@@ -50,6 +51,7 @@ struct view {
     size_t txn, pages;
     struct tree tree[TABLES];
     const struct pending *pending; /* its journal's index, which the view's owner holds */
+    uint32_t period;               /* not 0: its reader avoids the disk; see paging.c */
 };
 
 struct cursor {
@@ -98,6 +100,18 @@ uint64_t view_used_pages(const struct view *v);
 /* Sets a bit for each page that the view's own transaction has freed. */
 int view_mark_freed(const struct view *v, uint8_t *bits);
 int view_hash_free_list(const struct view *v, uint32_t *hash);
+
+/* paging.c */
+
+void view_avoid_disk(struct view *v, bool avoids);
+bool view_finds_in_memory(const struct view *v, const void *bytes, size_t n);
+
+/* False if the view avoids the disk, and touching these bytes would wait for it. */
+static inline bool
+view_may_touch(const struct view *v, const void *bytes, size_t n)
+{
+    return v->period == 0 || view_finds_in_memory(v, bytes, n);
+}
 
 /* sums.c */
 

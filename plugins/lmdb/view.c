@@ -210,7 +210,7 @@ load(struct environment *environment, size_t txn, struct view *v)
     MDB_val key, value;
     int rc;
 
-    *v = (struct view){environment, txn, m->last_page + 1, {m->free, m->names}, NULL};
+    *v = (struct view){environment, txn, m->last_page + 1, {m->free, m->names}, NULL, 0};
     if (m->txn != txn || !tree_makes_sense(v, TABLE_FREE) ||
         !tree_makes_sense(v, TABLE_NAMES))
         return MDB_CORRUPTED;
@@ -302,6 +302,7 @@ view_verify(const struct view *v)
 int
 view_find_map(struct environment *environment, MDB_txn *txn)
 {
+    static _Atomic uint32_t maps;
     MDB_val key = val_of(stored_name(TABLE_KEYS)), value;
     const struct page *p;
     MDB_envinfo info;
@@ -316,6 +317,7 @@ view_find_map(struct environment *environment, MDB_txn *txn)
     p = (const void *)(roundup((uintptr_t)value.mv_data, PAGE_BYTES_MIN) - st.ms_psize);
     if (p->number > info.me_last_pgno)
         return MDB_CORRUPTED;
+    environment->serial = ++maps;
     environment->page_bytes = st.ms_psize;
     environment->map = (const uint8_t *)p - p->number * st.ms_psize;
     environment->mapped_pages = info.me_mapsize / st.ms_psize;

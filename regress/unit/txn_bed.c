@@ -307,6 +307,8 @@ apply(struct store *s)
         buffer_append_u8(&ikey, m[i].space);
         buffer_append_slice(&ikey, m[i].key);
         mvcc_insert(s->mvcc, buffer_slice(&ikey), &v);
+        if (s->notes.written != NULL && m[i].space == SPACE_KEYS)
+            memtable_insert(s->notes.written, buffer_slice(&ikey), &v);
     }
     if (!wrote)
         fputs("nothing", out);
@@ -373,6 +375,46 @@ store_txn(struct store *s, const struct txn_request *r)
     e = txn_txn(s->txn, r, &c);
     apply(s);
     mvcc_read_end(&reader);
+    return response_text(e, &etcdserverpb__txn_response__descriptor, &c);
+}
+
+void
+store_take_notes(struct store *s, const struct txn_request *r)
+{
+    struct mvcc_reader reader;
+    struct chain c;
+
+    chain_init(&c);
+    begin(s, &reader);
+    txn_take_notes(s->txn, &s->notes);
+    txn_txn(s->txn, r, &c);
+    mvcc_read_end(&reader);
+    chain_free(&c);
+}
+
+const char *
+store_txn_with_notes(struct store *s, const struct txn_request *r)
+{
+    const struct response_header header = {STORE_CLUSTER, STORE_MEMBER, STORE_TERM, 0};
+    int64_t revision = s->revision;
+    struct mvcc_reader reader;
+    struct chain c;
+    enum etcd_error e;
+
+    chain_init(&c);
+    begin(s, &reader);
+    txn_use_notes(s->txn, &s->notes, true);
+    e = txn_txn(s->txn, r, &c);
+    apply(s);
+    if (e == ETCD_OK && txn_has_omitted_reads(s->txn)) {
+        chain_free(&c);
+        reader.is_provisional = true;
+        txn_begin(s->txn, &reader, &s->lease_table, revision, s->compacted, &header);
+        e = txn_respond(s->txn, &s->notes, r, &c);
+    }
+    mvcc_read_end(&reader);
+    txn_notes_free(&s->notes);
+    s->notes = (struct txn_notes){0};
     return response_text(e, &etcdserverpb__txn_response__descriptor, &c);
 }
 

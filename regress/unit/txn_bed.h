@@ -18,7 +18,7 @@
 
 #include <stdio.h>
 
-#include "data/txn/txn.h"
+#include "data/txn/notes.h"
 
 #define STORE_CLUSTER 0xc1u
 #define STORE_MEMBER 0x3eu
@@ -35,6 +35,7 @@ struct store {
     uint64_t index;
     bool lease[STORE_LEASES + 1];
     char *effects; /* of the last request, as text; see store_effects() */
+    struct txn_notes notes;
 };
 
 void store_open(struct store *s);
@@ -51,6 +52,9 @@ const char *store_put(struct store *s, const struct put_request *r);
 const char *store_delete(struct store *s, const struct delete_range_request *r);
 const char *store_txn(struct store *s, const struct txn_request *r);
 const char *store_range(struct store *s, const struct range_request *r);
+/* A transaction in the steps of notes.h.  Other requests may come between these two. */
+void store_take_notes(struct store *s, const struct txn_request *r);
+const char *store_txn_with_notes(struct store *s, const struct txn_request *r);
 void store_revoke(struct store *s, int64_t lease);
 
 /*

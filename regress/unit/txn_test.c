@@ -970,6 +970,44 @@ random_requests_match_the_model(void **state)
     assert_true(tally.refused[ETCD_DUPLICATE_KEY] > 1000);
 }
 
+/* Whatever happens after the notes were taken, the result is that of one evaluation. */
+static void
+old_notes_change_no_result(void **state)
+{
+    static struct pool own, others;
+    struct chance c = {test_seed()};
+    struct tally tally = {0};
+
+    (void)state;
+    for (int round = 0; round < 20; round++) {
+        struct store s;
+        struct model m;
+
+        store_open(&s);
+        model_open(&m);
+        for (unsigned i = 0; i < 500; i++) {
+            struct compare range = some_compare(&c, &m);
+            struct txn_request r;
+
+            own.used = 0;
+            r = some_txn(&c, &m, &own, 2);
+            range.range_end = some_range_end(&c);
+            r.compare = &range;
+            r.n_compare = 1;
+            if (txn_validate_txn(&r, 128) != ETCD_OK)
+                continue;
+            store_take_notes(&s, &r);
+            for (uint64_t n = chance_below(&c, 6); n > 0; n--)
+                some_request(&s, &m, &c, &others, &tally);
+            housekeeping(&s, &m, &c);
+            both_agree(store_txn_with_notes(&s, &r), model_txn(&m, &r), "txn", i);
+            both_agree(store_effects(&s), model_effects(&m), "effects", i);
+        }
+        store_close(&s);
+        model_close(&m);
+    }
+}
+
 int
 main(void)
 {
@@ -987,6 +1025,7 @@ main(void)
         cmocka_unit_test(many_keys),
         cmocka_unit_test(headers_where_the_revision_grows_a_byte),
         cmocka_unit_test(random_requests_match_the_model),
+        cmocka_unit_test(old_notes_change_no_result),
     };
 
     return cmocka_run_group_tests_name("txn", tests, NULL, NULL);

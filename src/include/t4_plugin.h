@@ -25,7 +25,8 @@
  *   1.4  t4_identity.issued_ms and .databases; the engine's keep_format() and
  *        copied_records; the value format role: t4_format_ops and the structs that it
  *        uses; t4_script_host.decode() and t4_scan.object
- *   1.5  the engine's verify_with(); t4_review.danger(), and a value format's functions
+ *   1.5  the engine's verify_with(), avoid_disk() and is_in_memory();
+ *        t4_review.danger(), and a value format's functions
  *        from match() on
  *
  * Types in the ABI are fixed-width integers, size_t and pointers.  Bytes are passed as
@@ -227,6 +228,10 @@ struct t4_engine_stats {
  *    verify_with() returns a length, and promises CORRUPT wherever damage would hide, alter
  *    or bring back a key of at most that length.  The host calls it while no snapshot is
  *    open.  Any thread may ask `is_intact` whether a record is as the host wrote it.
+ *  - After avoid_disk(snap, 1), a read of that snapshot returns UNAVAILABLE instead of waiting
+ *    for the disk, and the host repeats it on another thread.  An iterator must then seek before
+ *    it steps.  Values may still be on the disk: the host asks is_in_memory() before it touches
+ *    one above 512 bytes.  Both are hints, so a wrong guess costs only time.
  */
 struct t4_engine_ops {
     uint32_t size;
@@ -268,6 +273,8 @@ struct t4_engine_ops {
     uint64_t (*verify_with)(struct t4_engine *,
                             int32_t (*is_intact)(struct t4_slice key,
                                                  struct t4_slice value));
+    void (*avoid_disk)(struct t4_snap *, int32_t avoids);
+    int32_t (*is_in_memory)(struct t4_snap *, struct t4_slice value);
 };
 
 /* --- role: object store ------------------------------------------------------------- */

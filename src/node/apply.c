@@ -223,6 +223,8 @@ apply_effects(struct evaluation *e, const struct effects *f)
         keep_within_budget(e);
     if (f->n > 0)
         count_keys(e, f);
+    if (e->rehearsals.running != NULL)
+        rehearsals_note_entry(&e->rehearsals, head.index, f->mutation, f->n);
     atomic_store_explicit(&e->scripting->evaluated_revision, head.revision,
                           memory_order_release);
     e->has_entry = true;

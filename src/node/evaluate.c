@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/log.h"
+#include "data/txn/notes.h"
 #include "format/wire/fields.h"
 #include "node/evaluation_int.h"
 
@@ -18,6 +19,7 @@ evaluation_init(struct evaluation *e)
     env->random(env->state, &seed, sizeof seed);
     e->leases = lease_table_new(seed);
     e->txn = txn_new(seed);
+    rehearsals_init(&e->rehearsals, seed);
     e->accounts = accounts_new();
     e->catalog = catalog_new();
 }
@@ -35,10 +37,24 @@ evaluation_free(struct evaluation *e)
 
 /* --- keys ----------------------------------------------------------------------------------- */
 
+/* Triggers may change the response, so they need all of it. */
+static enum etcd_error
+evaluate_with_reads(struct evaluation *e, struct node_request *r)
+{
+    enum etcd_error error;
+
+    chain_free(&r->response);
+    mvcc_read_end(&e->reader);
+    error = leases_begin_txn(e);
+    return error == ETCD_OK ? rehearsal_evaluate(e, r, false) : error;
+}
+
 static void
 evaluate_keys(struct evaluation *e, struct node_request *r)
 {
     enum etcd_error error = leases_begin_txn(e);
+    bool is_plain = !r->dry_run && r->idempotency == NULL && r->record == NULL;
+    int64_t revision = e->now.revision;
     struct effects f = {0};
 
     if (error != ETCD_OK) {
@@ -47,24 +63,22 @@ evaluate_keys(struct evaluation *e, struct node_request *r)
     }
     if (r->idempotency != NULL && scripts_replay_write(e, r))
         return;
-    switch (r->op) {
-    case NODE_PUT:
-        metric_add(&e->core->metrics, METRIC_REQUESTS_PUT, 1);
-        error = txn_put(e->txn, &r->put, &r->response);
-        break;
-    case NODE_DELETE_RANGE:
-        metric_add(&e->core->metrics, METRIC_REQUESTS_DELETE, 1);
-        error = txn_delete_range(e->txn, &r->delete_range, &r->response);
-        f.urgent = true;
-        break;
-    default:
-        metric_add(&e->core->metrics, METRIC_REQUESTS_TXN, 1);
-        error = txn_txn(e->txn, &r->txn, &r->response);
-        f.urgent = !txn_has_put(&r->txn);
-        break;
+    error = rehearsal_evaluate(e, r, is_plain);
+    if (error != ETCD_OK && rehearsal_takes_over(e, r, error)) {
+        mvcc_read_end(&e->reader);
+        return;
     }
-    if (error == ETCD_OK && (r->dry_run || r->idempotency != NULL || r->record != NULL ||
-                             triggers_cover_writes(e, r))) {
+    is_plain = is_plain && (error != ETCD_OK || !triggers_cover_writes(e, r));
+    if (!is_plain && txn_has_omitted_reads(e->txn))
+        error = evaluate_with_reads(e, r);
+    metric_add(&e->core->metrics,
+               r->op == NODE_PUT   ? METRIC_REQUESTS_PUT
+               : r->op == NODE_TXN ? METRIC_REQUESTS_TXN
+                                   : METRIC_REQUESTS_DELETE,
+               1);
+    f.urgent = !request_needs_space(r);
+    if (error == ETCD_OK && !is_plain) {
+        rehearsal_end(e, r, revision, false);
         scripts_finish_write(e, r, f.urgent);
         return;
     }
@@ -75,6 +89,7 @@ evaluate_keys(struct evaluation *e, struct node_request *r)
     /* A request that wrote nothing needs no entry. It waits for the entries it read. */
     if (error == ETCD_OK && f.new_revision)
         error = apply_effects(e, &f);
+    rehearsal_end(e, r, revision, error == ETCD_OK);
     mvcc_read_end(&e->reader);
     if (error == ETCD_PREFIX_FULL)
         quotas_refuse(e, r);
@@ -141,7 +156,8 @@ evaluate_measured(struct evaluation *e, enum node_op op, uint64_t ns, uint32_t t
         [NODE_LEASE_REVOKE] = METRIC_APPLY_REVOKE,
     };
 
-    if (times > 0 && (size_t)op < sizeof metric_of / sizeof metric_of[0])
+    if (times > 0 && !e->has_deferred &&
+        (size_t)op < sizeof metric_of / sizeof metric_of[0])
         metric_observe_sample(&e->core->metrics, metric_of[op] + (e->last != ETCD_OK), ns,
                               times);
 }
@@ -199,6 +215,7 @@ evaluate(struct evaluation *e, struct node_request *r)
 {
     e->budget = &r->budget;
     e->last_steps = 0;
+    e->has_deferred = false;
     admit_and_dispatch(e, r);
     e->budget = NULL;
 }

@@ -31,6 +31,7 @@
 #include "node/log_buffer_int.h"
 #include "node/mirror.h"
 #include "node/prefix_use_int.h"
+#include "node/rehearsal_int.h"
 #include "node/request_int.h"
 #include "node/role_int.h"
 #include "node/scripting_int.h"
@@ -44,12 +45,14 @@ struct evaluation {
     struct publication *publication;
     struct log_buffer *log_buffer;
     struct scripting *scripting;
+    struct rehearsals rehearsals;
 
     struct published now;  /* the state after the newest entry */
     struct buffer entry;   /* the entry being built */
     bool has_entry;        /* applied, but not yet in the log buffer */
     enum etcd_error last;  /* the result of the last request */
     uint64_t last_steps;   /* and its work */
+    bool has_deferred;     /* it has no result yet, and will come again */
     struct budget *budget; /* of the request being evaluated, or NULL */
     struct txn *txn;
     struct txn_leases txn_leases;

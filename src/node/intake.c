@@ -644,6 +644,12 @@ submit(struct intake *in, struct node_request *r)
 }
 
 void
+intake_resubmit(struct intake *in, struct node_request *r)
+{
+    submit(in, r);
+}
+
+void
 intake_submit(struct intake *in, struct node_request *r)
 {
     if (request_counts_from_arrival(r)) {
@@ -675,6 +681,7 @@ intake_submit_own(struct intake *in, struct own_request *o, int op,
         return;
     o->request.op = (enum node_op)op;
     o->request.done = done;
+    o->request.was_cold = false;
     intake_submit(in, &o->request);
 }
 

@@ -8,7 +8,7 @@
  * thread.
  *
  * Accounts share the role's time fairly, and each account's requests keep their order.
- * Only keepalives overtake: they have an express lane.
+ * Keepalives overtake, in an express lane, and a slow write may stand aside (rehearsal_int.h).
  *
  * Invariants
  *  (1) Evaluation stalls while FROZEN_STALL memtables wait to be flushed or too many bytes
@@ -76,6 +76,8 @@ void intake_stop(struct intake *in);
 
 /* As node_submit(). */
 void intake_submit(struct intake *in, struct node_request *r);
+/* The same for a request that has stood aside (rehearsal_int.h). */
+void intake_resubmit(struct intake *in, struct node_request *r);
 /*
  * An internal request, in flight at most once at a time. `done` must call
  * own_request_over(), and may run before intake_submit_own() returns.

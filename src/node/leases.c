@@ -380,7 +380,7 @@ add_expired_record(struct evaluation *e, const struct lease *l, struct buffer *r
  * it deletes only as many keys as the memory allows. The next one continues.
  */
 static enum etcd_error
-leases_end(struct evaluation *e, struct lease *l, bool is_expiry)
+leases_end(struct evaluation *e, struct lease *l, bool is_expiry, bool avoids_disk)
 {
     struct budget fixed = {
         .max_bytes = usage_limit(usage_clients(e->core->usage, e->core->options.guest),
@@ -396,12 +396,14 @@ leases_end(struct evaluation *e, struct lease *l, bool is_expiry)
     error = leases_begin_txn(e);
     if (error != ETCD_OK)
         return error;
+    mvcc_avoid_disk(&e->reader, avoids_disk);
     if (is_expiry) {
         txn_use_budget(e->txn, &fixed);
         error = txn_expire(e->txn, l->id, &is_partial);
     } else {
         error = txn_revoke(e->txn, l->id);
     }
+    mvcc_avoid_disk(&e->reader, false);
     scripting_begin(e->scripting, NULL, &n);
     triggers_attach(e, &n);
     n.work.user = e->origin.user;
@@ -432,8 +434,11 @@ static void
 leases_revoke(struct evaluation *e, struct node_request *r)
 {
     struct lease *l = lease_find(e->leases, r->lease.id);
-    enum etcd_error error = l != NULL ? leases_end(e, l, false) : ETCD_LEASE_NOT_FOUND;
+    enum etcd_error error = l != NULL ? leases_end(e, l, false, rehearsal_avoids_disk(r))
+                                      : ETCD_LEASE_NOT_FOUND;
 
+    if (rehearsal_takes_over(e, r, error))
+        return;
     if (error == ETCD_OK) {
         struct response_header header = core_header(e->core, e->now.revision);
 
@@ -460,7 +465,8 @@ leases_keep_alive(struct evaluation *e, struct node_request *r)
     }
     if (l != NULL && has_expired(e, l, arrival_of(r))) {
         /* Never revive an expired lease. Revoke it, and answer after that commits. */
-        error = atomic_load(&e->limits->corrupt) ? ETCD_CORRUPT : leases_end(e, l, true);
+        error = atomic_load(&e->limits->corrupt) ? ETCD_CORRUPT
+                                                 : leases_end(e, l, true, false);
         l = NULL;
     } else if (l != NULL && (l->rests || l->logged_remaining < l->ttl)) {
         /* A restart restores the logged time, so log the full TTL before promising it. */
@@ -582,11 +588,16 @@ leases_expire(struct evaluation *e, struct node_request *r)
     while (error == ETCD_OK && ended < EXPIRE_TURN &&
            (ended == 0 || core_now(e->core) < until)) {
         struct lease *l = lease_first(e->leases);
+        bool avoids_disk = ended > 0 || !r->was_cold;
 
         if (l == NULL || !has_expired(e, l, r->expire.due_ns))
             break;
         apply_hand_over(e); /* the previous entry; apply_answer() takes the last */
-        error = leases_end(e, l, true);
+        error = leases_end(e, l, true, avoids_disk);
+        if (error == ETCD_READ_FAILED && avoids_disk) {
+            rehearsal_take_expiry(e, r, l->id);
+            return;
+        }
         ended++;
     }
     apply_answer(e, r, error);
@@ -626,7 +637,7 @@ leases_log_remainders(struct evaluation *e, struct node_request *r)
 void
 leases_evaluate(struct evaluation *e, struct node_request *r)
 {
-    if ((int)r->op < NODE_INTERNAL)
+    if ((int)r->op < NODE_INTERNAL && !r->was_cold)
         metric_add(&e->core->metrics, METRIC_REQUESTS_LEASE, 1);
     leases_catch_up(e);
     switch ((int)r->op) {

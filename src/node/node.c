@@ -40,6 +40,11 @@ connect(struct node *n)
                                         .limits = &n->limits,
                                         .publication = &n->publication,
                                         .log_buffer = &n->log_buffer};
+    n->evaluation.rehearsals = (struct rehearsals){.core = core,
+                                                   .publication = &n->publication,
+                                                   .role = &n->role,
+                                                   .resubmit = intake_resubmit,
+                                                   .left_role = intake_wake};
     n->role.evaluation = &n->evaluation;
     n->intake = (struct intake){.core = core,
                                 .role = &n->role,
@@ -114,8 +119,10 @@ assemble(const struct node_options *o)
 static void
 release(struct node *n)
 {
+    rehearsals_stop(&n->evaluation.rehearsals); /* a cold read may turn into a long one */
     if (n->workers != NULL)
         workers_free(n->workers);
+    rehearsals_free(&n->evaluation.rehearsals);
     if (n->core.hub != NULL) /* first: it uses filling, the log and mvcc */
         watch_hub_free(n->core.hub);
     lead_close(&n->lead);
@@ -377,6 +384,7 @@ node_stop(struct node *n)
     engine_thread_refuse(&n->engine_thread);
     core_stop_hub(&n->core, ETCD_STOPPED);
     /* Workers go last: their jobs may be blocked on hydration until filling_stop(). */
+    rehearsals_stop(&n->evaluation.rehearsals);
     scripting_stop(&n->scripting);
     whole_state_stop(&n->whole_state);
     atomic_store(&n->core.stopped, true);
@@ -403,6 +411,8 @@ node_submit(struct node *n, struct node_request *r)
 {
     if (r->op != NODE_SCRIPT) /* a call comes here after each attempt */
         r->awaited_compaction = 0;
+    r->was_cold = false;
+    r->rehearsal = NULL;
     intake_submit(&n->intake, r);
 }
 

@@ -280,6 +280,8 @@ struct node_request {
     const struct usage_refusal *refusal; /* the limit behind an error, or NULL */
     struct budget budget; /* the submitter sets its limits, and releases its charge */
     bool is_relayed;      /* it arrived at a follower, at an unknown earlier time */
+    bool
+        may_be_overtaken; /* by later requests, while it reads much or waits for the disk */
 
     /* NODE_TXN: store the response under this key, or replay it.  May be NULL. */
     const struct idempotency *idempotency;
@@ -300,6 +302,8 @@ struct node_request {
     struct intake *intake;
     struct publication *publication; /* while a cluster confirms the response */
     struct script_task *task;        /* NODE_SCRIPT */
+    bool was_cold;                   /* its keys have been read from the disk */
+    struct rehearsal *rehearsal;     /* of a long transaction, or NULL */
     uint32_t filling_epoch;          /* when its data was found to be on this disk */
     struct leadership_wait wait;
     struct hydration_wait hydration;
@@ -344,6 +348,13 @@ enum etcd_error node_range_chunk(struct node *n, const struct range_request *r,
 enum etcd_error node_txn_read_only(struct node *n, const struct txn_request *r,
                                    uint32_t max_keys, bool *too_long,
                                    struct budget *budget, struct chain *out);
+/*
+ * A short read of a range, or else a transaction, that does not wait for the disk.  After
+ * READ_FAILED, repeat it with one of the functions above on node_disk_workers().
+ */
+enum etcd_error node_read_from_memory(struct node *n, const struct range_request *range,
+                                      const struct txn_request *txn, uint32_t max_keys,
+                                      bool *too_long, struct chain *out);
 
 /*
  * Checks whether the data is on this disk or must be fetched from the checkpoint. Call
@@ -467,6 +478,8 @@ const char *node_temporary_dir(const struct node *n);
 struct wal *node_log(struct node *n, uint64_t *committed);
 
 struct workers *node_workers(struct node *n);
+/* For short requests that wait for the disk. */
+struct workers *node_disk_workers(struct node *n);
 struct watch_hub *node_watch_hub(struct node *n);
 struct metrics *node_metrics(struct node *n);
 struct usage *node_usage(struct node *n);

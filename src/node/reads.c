@@ -104,7 +104,7 @@ node_sample(struct node *n, struct t4_slice key, struct t4_slice range_end,
 
 static enum etcd_error
 read_range(struct node *n, const struct range_request *r, uint32_t max_keys,
-           bool *too_long, struct budget *budget, struct chain *out)
+           bool avoids_disk, bool *too_long, struct budget *budget, struct chain *out)
 {
     struct published now;
     struct response_header header;
@@ -113,6 +113,7 @@ read_range(struct node *n, const struct range_request *r, uint32_t max_keys,
 
     if (error != ETCD_OK)
         return error;
+    mvcc_avoid_disk(&reader, avoids_disk);
     error =
         range_read(&reader, r, now.revision, &header, max_keys, too_long, budget, out);
     mvcc_read_end(&reader);
@@ -155,9 +156,9 @@ read_early_page(struct node *n, const struct range_request *r, struct budget *bu
     }
 }
 
-enum etcd_error
-node_range(struct node *n, const struct range_request *r, uint32_t max_keys,
-           bool *too_long, struct budget *budget, struct chain *out)
+static enum etcd_error
+serve_range(struct node *n, const struct range_request *r, uint32_t max_keys,
+            bool avoids_disk, bool *too_long, struct budget *budget, struct chain *out)
 {
     enum etcd_error error = ETCD_OK;
 
@@ -167,17 +168,24 @@ node_range(struct node *n, const struct range_request *r, uint32_t max_keys,
         if (too_long != NULL)
             *too_long = is_early && max_keys > 0;
         if (!is_early)
-            error = read_range(n, r, max_keys, too_long, budget, out);
+            error = read_range(n, r, max_keys, avoids_disk, too_long, budget, out);
         else
             error = max_keys > 0 ? ETCD_OK : read_early_page(n, r, budget, out);
         /* The newest revision is never compacted, so a compaction overtook us. */
     } while (error == ETCD_COMPACTED && r->revision <= 0);
-    if (too_long != NULL && *too_long)
+    if ((too_long != NULL && *too_long) || (avoids_disk && error == ETCD_READ_FAILED))
         return error; /* counted when it is repeated */
     metric_add(&n->core.metrics, METRIC_REQUESTS_RANGE, 1);
     if (error != ETCD_OK)
         metric_add(&n->core.metrics, METRIC_REQUESTS_FAILED, 1);
     return error;
+}
+
+enum etcd_error
+node_range(struct node *n, const struct range_request *r, uint32_t max_keys,
+           bool *too_long, struct budget *budget, struct chain *out)
+{
+    return serve_range(n, r, max_keys, false, too_long, budget, out);
 }
 
 /* False: a compaction overtook a read of the newest revision, which is never compacted. */
@@ -227,9 +235,9 @@ no_lease(void *arg, int64_t id)
     return false; /* a read-only transaction never asks */
 }
 
-enum etcd_error
-node_txn_read_only(struct node *n, const struct txn_request *r, uint32_t max_keys,
-                   bool *too_long, struct budget *budget, struct chain *out)
+static enum etcd_error
+serve_txn(struct node *n, const struct txn_request *r, uint32_t max_keys,
+          bool avoids_disk, bool *too_long, struct budget *budget, struct chain *out)
 {
     struct budget brief = {.max_steps = max_keys * BRIEF_STEPS_PER_KEY,
                            .max_bytes = (uint64_t)max_keys * BRIEF_BYTES_PER_KEY};
@@ -250,6 +258,7 @@ node_txn_read_only(struct node *n, const struct txn_request *r, uint32_t max_key
     error = begin_filled(n, NULL, r, &now, &header, &reader);
     if (error != ETCD_OK)
         return error;
+    mvcc_avoid_disk(&reader, avoids_disk);
     txn = txn_new(now.index);
     txn_begin(txn, &reader, &leases, now.revision, mvcc_compacted(n->core.mvcc), &header);
     txn_use_budget(txn, max_keys > 0 ? &brief : budget);
@@ -257,14 +266,36 @@ node_txn_read_only(struct node *n, const struct txn_request *r, uint32_t max_key
     txn_delete(txn);
     mvcc_read_end(&reader);
     *too_long = max_keys > 0 && (error == ETCD_OVER_LIMIT || error == ETCD_TOO_MUCH_WORK);
-    if (*too_long)
-        return ETCD_OK; /* counted when it is repeated */
+    if (*too_long || (avoids_disk && error == ETCD_READ_FAILED))
+        return *too_long ? ETCD_OK : error; /* counted when it is repeated */
     metric_add(&n->core.metrics, METRIC_REQUESTS_TXN, 1);
     if (error != ETCD_OK) {
         chain_free(out);
         metric_add(&n->core.metrics, METRIC_REQUESTS_FAILED, 1);
     }
     return error;
+}
+
+enum etcd_error
+node_txn_read_only(struct node *n, const struct txn_request *r, uint32_t max_keys,
+                   bool *too_long, struct budget *budget, struct chain *out)
+{
+    return serve_txn(n, r, max_keys, false, too_long, budget, out);
+}
+
+enum etcd_error
+node_read_from_memory(struct node *n, const struct range_request *range,
+                      const struct txn_request *txn, uint32_t max_keys, bool *too_long,
+                      struct chain *out)
+{
+    return range != NULL ? serve_range(n, range, max_keys, true, too_long, NULL, out)
+                         : serve_txn(n, txn, max_keys, true, too_long, NULL, out);
+}
+
+struct workers *
+node_disk_workers(struct node *n)
+{
+    return n->evaluation.rehearsals.disk_workers;
 }
 
 /* --- is it here? ---------------------------------------------------------------------------- */

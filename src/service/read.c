@@ -20,7 +20,7 @@
  *
  * The thread that submits a short read also does it.  If the read turns out to be long,
  * it is abandoned, and a worker does it again, unless the request allows keeping its
- * thread.
+ * thread.  A short read that needs the disk goes to other workers, which run no long ones.
  *
  * Any thread.  A request waits for only one thing at a time.
  *
@@ -43,7 +43,10 @@
 #define MEMORY_PATIENCE_NS (5 * SECOND)
 #define MEMORY_ATTEMPTS_MAX 8u
 
-static void look(struct service_request *r, bool may_take_long);
+/* What the current thread can afford. */
+enum patience { MEMORY_ONLY, MAY_USE_DISK, MAY_TAKE_LONG };
+
+static void look(struct service_request *r, enum patience patience);
 
 /*
  * --- on which thread?
@@ -77,7 +80,22 @@ read_on_worker(struct job *job)
     if (service_is_orphaned(r))
         service_refuse(r, ETCD_TIMEOUT);
     else
-        look(r, true);
+        look(r, MAY_TAKE_LONG);
+}
+
+static void
+read_from_disk(struct job *job)
+{
+    look(container_of(job, struct service_request, job), MAY_USE_DISK);
+}
+
+/* The transport bounds their number, as for any short read. */
+static void
+give_to_disk_worker(struct service_request *r)
+{
+    metric_add(r->service->metrics, METRIC_COLD_REQUESTS, 1);
+    r->job.run = read_from_disk;
+    workers_submit_for(node_disk_workers(r->service->node), &r->job, r->node.account);
 }
 
 /* Functions have their own threads, so that slow ones cannot delay other reads. */
@@ -168,7 +186,7 @@ proof_came(struct leadership_wait *w, bool proven)
 
     if (proven && node_is_clustered(r->service->node) && !is_long(r) &&
         r->op != SERVICE_SCRIPT)
-        look(r, false);
+        look(r, MEMORY_ONLY);
     else if (proven)
         give_to_worker(r);
     else
@@ -300,8 +318,11 @@ call_now(struct service_request *r, bool may_take_long, bool *too_long,
 }
 
 static void
-look(struct service_request *r, bool may_take_long)
+look(struct service_request *r, enum patience patience)
 {
+    bool may_take_long = patience == MAY_TAKE_LONG;
+    bool avoids_disk =
+        patience == MEMORY_ONLY && (r->op == SERVICE_RANGE || r->op == SERVICE_TXN);
     bool first = r->op == SERVICE_RANGE_PIECE && r->piece.progress->revision == 0;
     bool too_long = false, is_clustered = node_is_clustered(r->service->node);
     enum etcd_error error, refusal;
@@ -313,7 +334,11 @@ look(struct service_request *r, bool may_take_long)
     trace_step(r->node.trace, TRACE_READ);
     if (!is_here(r))
         return;
-    if (r->op != SERVICE_SCRIPT)
+    if (avoids_disk)
+        error = node_read_from_memory(
+            r->service->node, r->op == SERVICE_RANGE ? &r->range : NULL, &r->node.txn,
+            SHORT_READ_KEYS, &too_long, &r->node.response);
+    else if (r->op != SERVICE_SCRIPT)
         error = may_take_long ? read_long(r) : read_now(r, SHORT_READ_KEYS, &too_long);
     else if (!call_now(r, may_take_long, &too_long, &error))
         return;
@@ -322,6 +347,8 @@ look(struct service_request *r, bool may_take_long)
         service_refuse(r, refusal);
     else if (too_long || (r->op == SERVICE_SCRIPT && r->node.rights_changed))
         give_to_worker(r);
+    else if (avoids_disk && error == ETCD_READ_FAILED)
+        give_to_disk_worker(r);
     else if (!is_clustered && service_read_is_linearizable(r, first) &&
              !node_is_proven(r->service->node))
         wait_for_proof(r);
@@ -338,5 +365,5 @@ service_read(struct service_request *r)
                                 : is_long(r) && !r->may_keep_thread)
         give_to_worker(r);
     else
-        look(r, r->may_keep_thread);
+        look(r, r->may_keep_thread ? MAY_TAKE_LONG : MEMORY_ONLY);
 }

@@ -107,6 +107,7 @@ service_free(struct service *s)
 {
     if (s == NULL)
         return;
+    workers_drain(node_disk_workers(s->node));
     workers_drain(node_workers(s->node)); /* a job may go on after its answer */
     service_travel_free(s);
     password_queue_free(s->passwords);
@@ -288,6 +289,8 @@ service_through_log(struct service_request *r, void (*done)(struct node_request 
     r->node.op = rules[r->op].node_op;
     r->node.bytes = r->bytes;
     r->node.is_relayed = r->is_forwarded;
+    r->node.may_be_overtaken =
+        r->caller != NULL; /* libt4 promises the order of its calls */
     r->node.object_durable = r->object_durable;
     r->node.ignores_loss = false;
     r->node.admit = r->op == SERVICE_SCRIPT ? admit_script : service_permit_in_log;

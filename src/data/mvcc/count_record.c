@@ -103,16 +103,18 @@ key_encode(struct buffer *out, uint64_t epoch, enum count_kind kind, struct t4_s
 }
 
 static t4_status
-take(struct mvcc *m, t4_status status, struct t4_slice value, struct count_record *out)
+take(struct mvcc_reader *r, t4_status status, struct t4_slice value,
+     struct count_record *out)
 {
     if (status != T4_OK)
-        return mvcc_note_damage(m, status);
+        return mvcc_note_damage(r->mvcc, status);
     if (out->key.len < NAME_OFFSET || !slice_has_prefix(out->key, PREFIX))
         return T4_E_NOTFOUND;
     out->epoch = get_u64be(out->key.data + PREFIX.len);
     out->kind = out->key.data[NAME_OFFSET - 1];
     out->name = slice_of(out->key.data + NAME_OFFSET, out->key.len - NAME_OFFSET);
-    return verify(m, out->key, value, &out->value);
+    return mvcc_may_touch(r, value) ? verify(r->mvcc, out->key, value, &out->value)
+                                    : T4_E_UNAVAILABLE;
 }
 
 t4_status
@@ -128,7 +130,7 @@ count_record_seek(struct mvcc_reader *r, uint64_t epoch, enum count_kind kind,
     if (status == T4_OK)
         status =
             engine_seek(e, r->get_iter, buffer_slice(&r->scratch), &out->key, &value);
-    return take(r->mvcc, status, value, out);
+    return take(r, status, value, out);
 }
 
 t4_status
@@ -138,7 +140,7 @@ count_record_next(struct mvcc_reader *r, struct count_record *out)
     t4_status status =
         engine_next(r->mvcc->options.engine, r->get_iter, &out->key, &value);
 
-    return take(r->mvcc, status, value, out);
+    return take(r, status, value, out);
 }
 
 void

@@ -120,7 +120,8 @@ excerpts_clear(struct excerpts *cache)
 bool
 excerpts_serve(const struct mvcc_reader *r)
 {
-    return r->complete && r->overlay == NULL && !r->mvcc->options.reading;
+    return r->complete && r->overlay == NULL && !r->is_provisional &&
+           !r->mvcc->options.reading;
 }
 
 bool

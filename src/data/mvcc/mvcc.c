@@ -309,7 +309,6 @@ mvcc_prefetch(struct mvcc *m, const struct t4_slice *key, uint32_t n)
 {
     ONE_THREAD(&m->commit_role);
     memtable_prefetch(m->active, SPACE_KEYS, key, n);
-    mvcc_keys_read_ahead(m, key, n);
 }
 
 static void
@@ -566,6 +565,8 @@ engine_version(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
     found = slice_of(r->scratch.data, r->scratch.len - 8);
     if (key.len != r->scratch.len || !slice_has_prefix(key, found))
         return T4_E_NOTFOUND;
+    if (!mvcc_may_touch(r, value))
+        return T4_E_UNAVAILABLE;
     v->stamp = ~get_u64be(key.data + key.len - 8);
     return mvcc_record_decode(r->mvcc, key, value, v);
 }

@@ -163,11 +163,16 @@ struct mvcc_reader {
     /* Newer than everything else, or NULL (a transaction's own writes). */
     const struct memtable *overlay;
     bool complete; /* mvcc_is_complete() when the snapshot was taken */
+    bool avoids_disk;
+    /* It reads uncommitted versions outside the commit role, so a rollback may overtake it. */
+    bool is_provisional;
 };
 
 /* Begins a read.  End it soon: while it lasts, the engine cannot reuse space. */
 t4_status mvcc_read_begin(struct mvcc *m, struct mvcc_reader *r);
 void mvcc_read_end(struct mvcc_reader *r);
+/* While set, its reads fail with UNAVAILABLE instead of waiting for the disk. */
+void mvcc_avoid_disk(struct mvcc_reader *r, bool avoids);
 
 /* Returns what the engine held when the read began. */
 t4_status mvcc_reader_state(struct mvcc_reader *r, struct mvcc_state *state,

@@ -84,8 +84,6 @@ struct mvcc {
     struct counts counts;
     struct excerpts excerpts;
     struct running_hash running_hash; /* [commit role] */
-    uint32_t batches,
-        cold_batches; /* [commit role] read_ahead.c: so far; still to come */
 
     /* replace.c */
     _Atomic uint32_t pins; /* taken under view_lock */
@@ -127,8 +125,14 @@ void mvcc_walk_engine(struct mvcc_walk *w, struct mvcc_reader *r, struct t4_slic
 
 /* read_ahead.c: call it before a walk reads a value above SMALL_VALUE from the engine. */
 void mvcc_walk_read_ahead(struct mvcc_walk *w);
-/* Part of mvcc_prefetch(). */
-void mvcc_keys_read_ahead(struct mvcc *m, const struct t4_slice *key, uint32_t n);
+
+/* False if the reader avoids the disk, and this value of the engine is only there. */
+static inline bool
+mvcc_may_touch(const struct mvcc_reader *r, struct t4_slice value)
+{
+    return !r->avoids_disk || value.len <= SMALL_VALUE ||
+           engine_is_in_memory(r->mvcc->options.engine, r->snap, value);
+}
 
 /* replace.c: mvcc_pin() with view_lock held. */
 bool mvcc_pin_locked(struct mvcc *m);

@@ -1,14 +1,11 @@
 /*
- * read_ahead.c - requests the values that walks and writes will read, if they are not in memory.
+ * read_ahead.c - requests the values that walks will read, if they are not in memory.
  *
  * Neighbouring keys were written at different times, so their values lie all over the
  * engine's file.  The kernel cannot foresee them, and a walk would wait for the disk once
  * per key.  So when a value is absent, a second iterator runs ahead and requests the next
  * ones, which the disk then reads in parallel.  We cannot know where the walk will stop, so
  * the window begins small and doubles.
- *
- * A write reads the version that it replaces, and writes are evaluated one at a time.  So we
- * also seek the keys of the queued ones, which makes the engine request their values.
  *
  * Asking whether a value is absent takes a system call.  So we ask less and less often
  * while the answer is no.
@@ -17,16 +14,12 @@
  */
 #include "base/env/pages.h"
 #include "data/mvcc/mvcc_int.h"
-#include "format/entry.h"
 
 #define WINDOW_MIN (64u << 10)
 #define WINDOW_MAX (1u << 20)
 #define TRUSTED_MAX (256u << 10)
 #define STEPS_MAX 1024u /* records per window, most of which may be old versions */
 #define GAP_MAX 4096u   /* between values that share a request */
-#define PROBE_BATCHES                                                                    \
-    128u                /* of writes, between two looks while all values are in memory */
-#define COLD_BATCHES 8u /* that we read ahead for after an absent value */
 
 /* Bytes that are not requested yet. */
 struct extent {
@@ -111,43 +104,10 @@ mvcc_walk_read_ahead(struct mvcc_walk *w)
     w->ahead.left -= w->ahead.left < value.len ? w->ahead.left : value.len;
 }
 
-/* Returns true if a value was absent.  The writes themselves report any errors. */
-static bool
-seek_keys(struct mvcc_reader *r, const struct t4_slice *key, uint32_t n)
-{
-    struct engine *e = r->mvcc->options.engine;
-    bool any = false;
-
-    if (engine_iter(e, r->snap, &r->iter) != T4_OK)
-        return false;
-    for (uint32_t i = 0; i < n; i++) {
-        struct t4_slice found, value;
-
-        buffer_clear(&r->key);
-        buffer_append_u8(&r->key, SPACE_KEYS);
-        buffer_append_slice(&r->key, key[i]);
-        buffer_clear(&r->scratch);
-        record_key_encode(&r->scratch, buffer_slice(&r->key), STAMP_NEWEST);
-        if (engine_seek(e, r->iter, buffer_slice(&r->scratch), &found, &value) == T4_OK &&
-            !any && value.len > SMALL_VALUE && found.len == r->scratch.len &&
-            memcmp(found.data, r->scratch.data, found.len - 8) == 0)
-            any = pages_are_absent(value.data + value.len / 2);
-    }
-    return any;
-}
-
 void
-mvcc_keys_read_ahead(struct mvcc *m, const struct t4_slice *key, uint32_t n)
+mvcc_avoid_disk(struct mvcc_reader *r, bool avoids)
 {
-    struct mvcc_reader r;
-
-    if (m->cold_batches > 0)
-        m->cold_batches--;
-    else if (++m->batches % PROBE_BATCHES != 0)
-        return;
-    if (mvcc_read_begin(m, &r) != T4_OK)
-        return;
-    if (seek_keys(&r, key, n))
-        m->cold_batches = COLD_BATCHES;
-    mvcc_read_end(&r);
+    if (r->avoids_disk != avoids)
+        engine_avoid_disk(r->mvcc->options.engine, r->snap, avoids);
+    r->avoids_disk = avoids;
 }

@@ -222,7 +222,9 @@ engine_version(struct mvcc_walk *w, struct version *v)
                               .value.len = w->engine_value.len};
         return T4_OK;
     }
-    if (w->engine_value.len > SMALL_VALUE)
+    if (!mvcc_may_touch(w->reader, w->engine_value))
+        return T4_E_UNAVAILABLE;
+    if (w->engine_value.len > SMALL_VALUE && !w->reader->avoids_disk)
         mvcc_walk_read_ahead(w);
     v->stamp = w->engine_stamp;
     return mvcc_record_decode(w->reader->mvcc, w->engine_key, w->engine_value, v);

@@ -114,6 +114,7 @@ txn_begin(struct txn *t, struct mvcc_reader *reader, const struct txn_leases *le
     shrink(t);
     txn_drop_writes(t);
     t->n_path = 0;
+    t->reads = (struct long_reads){0};
     buffer_clear(&t->last.key);
     t->reader = reader;
     t->leases = leases;

@@ -189,16 +189,16 @@ do_range(struct txn *t, const struct range_request *r,
                                   txn_seen_revision(t), t->budget, NULL};
     struct key_value kv;
     struct version v;
-    bool live;
+    bool live, too_long = false;
     int64_t write;
     enum etcd_error e;
 
     if (!range_is_single(r->range_end)) {
         if (r->revision <= 0) /* a read in the past does not see the request's writes */
             txn_walk_begin(t);
-        e = range_encode(&source, r, header, 0, NULL, out);
+        e = range_encode(&source, r, header, t->reads.max_keys, &too_long, out);
         txn_walk_end(t);
-        return e;
+        return too_long ? ETCD_TOO_MUCH_WORK : e;
     }
     if (r->revision > 0)
         e = key_read(t->reader, r->key, (uint64_t)r->revision, KEY_WHOLE, &v, &live);
@@ -217,6 +217,24 @@ do_range(struct txn *t, const struct range_request *r,
     return ETCD_OK;
 }
 
+/* A read changes nothing, so it may be left to another evaluation (notes.h). */
+static enum etcd_error
+do_read(struct txn *t, const struct range_request *r,
+        const struct response_header *header, struct chain *out)
+{
+    uint64_t before = t->budget->steps;
+    enum etcd_error e;
+
+    t->reads.has_omitted = t->reads.may_omit;
+    if (t->reads.may_omit)
+        return ETCD_OK;
+    if (txn_reads_too_much(t, 0))
+        return ETCD_TOO_MUCH_WORK;
+    e = do_range(t, r, header, out);
+    t->reads.steps += t->budget->steps - before + out->length / STEP_BYTES;
+    return e;
+}
+
 /* --- transactions ------------------------------------------------------------------- */
 
 static const struct operation *
@@ -224,6 +242,16 @@ branch_of(const struct txn_request *r, bool taken, uint32_t *n)
 {
     *n = taken ? r->n_success : r->n_failure;
     return taken ? r->success : r->failure;
+}
+
+static void
+extend_path(struct txn *t, bool taken)
+{
+    if (t->n_path == t->path_capacity) {
+        t->path_capacity = t->path_capacity == 0 ? 16 : t->path_capacity * 2;
+        t->path = mem_realloc(t->path, t->path_capacity * sizeof *t->path);
+    }
+    t->path[t->n_path++] = taken;
 }
 
 /* Decides which branch this transaction takes, and those nested in that branch. */
@@ -235,11 +263,7 @@ decide_path(struct txn *t, const struct txn_request *r)
     bool taken;
     enum etcd_error e = txn_compares_hold(t, r->compare, r->n_compare, &taken);
 
-    if (t->n_path == t->path_capacity) {
-        t->path_capacity = t->path_capacity == 0 ? 16 : t->path_capacity * 2;
-        t->path = mem_realloc(t->path, t->path_capacity * sizeof *t->path);
-    }
-    t->path[t->n_path++] = taken;
+    extend_path(t, taken);
     ops = branch_of(r, taken, &n);
     for (uint32_t i = 0; i < n && e == ETCD_OK; i++)
         if (ops[i].kind == OPERATION_TXN)
@@ -357,7 +381,7 @@ execute(struct txn *t, const struct txn_request *r, size_t *at, struct chain *ou
 
         switch (ops[i].kind) {
         case OPERATION_RANGE:
-            e = do_range(t, &ops[i].range, &header, body);
+            e = do_read(t, &ops[i].range, &header, body);
             if (e == ETCD_OK)
                 add_response(out, PB_RESPONSE_OP_RESPONSE_RANGE, body);
             break;
@@ -433,29 +457,47 @@ txn_delete_range(struct txn *t, const struct delete_range_request *r, struct cha
     return e == ETCD_OK ? e : give_up(t, e, out);
 }
 
-enum etcd_error
-txn_txn(struct txn *t, const struct txn_request *r, struct chain *out)
+static enum etcd_error
+follow_path(struct txn *t, const struct txn_request *r, struct chain *out)
 {
     struct response_header longest = t->header;
     size_t at = 0, size;
     uint8_t *place;
+    enum etcd_error e;
+
+    longest.revision = txn_next_revision(t);
+    size = wire_header_field_size(&longest);
+    place = chain_reserve(out, size);
+    chain_commit(out, size);
+    wire_varint_field(out, PB_TXN_RESPONSE_SUCCEEDED, t->path[0]);
+    e = execute(t, r, &at, out);
+    if (e != ETCD_OK)
+        return give_up(t, e, out);
+    fill_header(t, place, size, out);
+    return ETCD_OK;
+}
+
+enum etcd_error
+txn_txn(struct txn *t, const struct txn_request *r, struct chain *out)
+{
+    size_t at = 0;
     enum etcd_error e = decide_path(t, r);
 
     if (e == ETCD_OK)
         e = check_path(t, r, &at);
     if (e != ETCD_OK)
         return give_up(t, e, out);
-    longest.revision = txn_next_revision(t);
-    size = wire_header_field_size(&longest);
-    place = chain_reserve(out, size);
-    chain_commit(out, size);
-    wire_varint_field(out, PB_TXN_RESPONSE_SUCCEEDED, t->path[0]);
-    at = 0;
-    e = execute(t, r, &at, out);
-    if (e != ETCD_OK)
-        return give_up(t, e, out);
-    fill_header(t, place, size, out);
-    return ETCD_OK;
+    txn_note_path(t);
+    return follow_path(t, r, out);
+}
+
+enum etcd_error
+txn_respond(struct txn *t, const struct txn_notes *notes, const struct txn_request *r,
+            struct chain *out)
+{
+    for (size_t i = 0; i < notes->path.len; i += sizeof *t->path)
+        extend_path(t, *(const bool *)(notes->path.data + i));
+    return follow_path(t, r, out);
 }
 
 enum etcd_error

@@ -9,12 +9,15 @@
 
 #include "base/region.h"
 #include "data/mvcc/excerpt.h"
+#include "data/txn/notes.h"
 #include "data/txn/stepwise.h"
 
 /* --- costs -------------------------------------------------------------------------- */
 
 #define STEP_BYTES                                                                       \
-    512u              /* the engine verifies the checksum of each value that it returns */
+    512u /* the engine verifies the checksum of each value that it returns */
+/* A read with a limit of keys also stops after this many steps per allowed key. */
+#define STEPS_PER_KEY 4u
 #define SEEK_STEPS 8u /* of finding a key, as opposed to moving to the next one */
 
 static inline uint64_t
@@ -196,6 +199,15 @@ struct txn {
 
     struct chain scratch; /* the response of one operation */
 
+    struct long_reads {    /* notes.h */
+        uint32_t max_keys; /* 0: no limit */
+        uint64_t steps;
+        struct txn_notes *taken;
+        const struct txn_notes *used;
+        size_t next_outcome;
+        bool may_omit, has_omitted;
+    } reads;
+
     /* The last key that txn_look_before() read.  An empty key: none. */
     struct {
         struct buffer key;
@@ -225,6 +237,16 @@ txn_spend(struct txn *t, uint64_t steps)
     return budget_work(t->budget, steps) ? ETCD_OK : ETCD_TOO_MUCH_WORK;
 }
 
+/* Whether this many more steps of reading would exceed txn_limit_reads(). */
+static inline bool
+txn_reads_too_much(const struct txn *t, uint64_t steps)
+{
+    return t->reads.max_keys > 0 &&
+           t->reads.steps + steps > (uint64_t)t->reads.max_keys * STEPS_PER_KEY;
+}
+
+/* Once the path is decided: adds it to the notes, or compares it with theirs. */
+void txn_note_path(struct txn *t);
 /* Returns the number of the last write to the key, or -1. */
 int64_t txn_find_write(struct txn *t, struct t4_slice key);
 /* Reads a key as it was before the request. */

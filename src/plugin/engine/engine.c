@@ -411,6 +411,19 @@ engine_snap_end(struct engine *e, struct t4_snap *snap)
         e->ops.snap_end(snap);
 }
 
+void
+engine_avoid_disk(struct engine *e, struct t4_snap *snap, bool avoids)
+{
+    if (e->ops.avoid_disk != NULL)
+        e->ops.avoid_disk(snap, avoids);
+}
+
+bool
+engine_is_in_memory(struct engine *e, struct t4_snap *snap, struct t4_slice value)
+{
+    return e->ops.is_in_memory == NULL || e->ops.is_in_memory(snap, value);
+}
+
 t4_status
 engine_get(struct engine *e, struct t4_snap *snap, struct t4_slice key,
            struct t4_slice *value)

@@ -57,6 +57,10 @@ void engine_verify_with(struct engine *e,
 t4_status engine_flushed(struct engine *e, uint64_t *out);
 t4_status engine_snap(struct engine *e, struct t4_snap **out);
 void engine_snap_end(struct engine *e, struct t4_snap *snap);
+/* Reads of the snapshot then fail with UNAVAILABLE rather than wait, if the engine can tell. */
+void engine_avoid_disk(struct engine *e, struct t4_snap *snap, bool avoids);
+/* After that: false if touching this value of the snapshot would wait. */
+bool engine_is_in_memory(struct engine *e, struct t4_snap *snap, struct t4_slice value);
 t4_status engine_get(struct engine *e, struct t4_snap *snap, struct t4_slice key,
                      struct t4_slice *value);
 t4_status engine_iter(struct engine *e, struct t4_snap *snap, struct t4_iter **out);
