@@ -93,6 +93,7 @@ LOADS = REQUESTS | {
     "Go put 4 x 16": GO_PUT,
     "Go range of 1,000 4 x 16": Load("go-range", dict(operations=500)),
     "put 4 x 16, 4 KiB random": LARGE_PUT.but(values="random"),
+    "put 4 x 16, 40 KiB random": PUT.but(keys=1000, operations=4000, value_size=40960, values="random"),
     "range over 31 versions": dataclasses.replace(RANGE, versions=31),
     "gets beside puts": Load("par-get", dict(operations=5000, rate=2000), beside_puts=True),
     "page of 1,000 keys": PAGE.but(keys=1000),
@@ -119,6 +120,7 @@ LONE_PUT = "put, one by one"  # the disk and the client take most of its time, s
 OTHER_GOALS = {"put 4 x 16": {CPU: 3}, "get 4 x 16": {CPU: 4}, "get 64 x 1": {CPU: 3},
                "range of 1,000 4 x 16": {CPU: 6}, "event, 100 watching connections": {CPU: 2.5}}
 WRITTEN_MOST = {"put 4 x 16, 4 KiB": 3, "put 4 x 16, 4 KiB random": 3}
+RANDOM = ["put 4 x 16, 4 KiB random", "put 4 x 16, 40 KiB random"]  # with a bucket, they may cost as much as in etcd
 PAGES = ("page of 1,000 keys", "page of 1,000,000 keys")
 
 
@@ -139,7 +141,7 @@ GROWTH = {
 }
 LOADS |= {name + suffix: load for name, pair in GROWTH.items() for suffix, load in zip(("", " x 10"), pair)}
 GROUPS = {"requests": list(REQUESTS), "headline": [*HEADLINE, LONE_PUT], "goals": [*GOALS, LONE_PUT, *PAGES],
-          "growth": [name + suffix for name in GROWTH for suffix in ("", " x 10")]}
+          "random": RANDOM, "growth": [name + suffix for name in GROWTH for suffix in ("", " x 10")]}
 
 
 class Client(subprocess.Popen):

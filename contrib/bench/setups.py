@@ -12,6 +12,7 @@ import pathlib
 import shutil
 import signal
 import subprocess
+import tempfile
 import time
 import urllib.request
 from collections.abc import Iterator
@@ -20,11 +21,15 @@ import bench
 
 import authtest
 import clustertest
+import gcs_servers
+import object_servers
+import storetest
 import t4test
 from etcdclient import Client, api, grpc
 
 SETUPS = {"plain": "one server", "tls": "TLS", "users": "users", "three": "three servers",
-          "three-tls": "three servers with TLS"}
+          "three-tls": "three servers with TLS", "bucket": "one server with an S3 bucket",
+          "bucket-async": "the same with asynchronous uploads"}
 CLUSTERS = {"three", "three-tls"}
 SETTLE = float(os.environ.get("SETTLE", "61"))
 QUOTA = "--quota-backend-bytes=%d" % (16 << 30)
@@ -139,6 +144,8 @@ class Database(contextlib.ExitStack):
                 server.options.append("--grpc-transport=core")
             return server
 
+        if self.setup.startswith("bucket"):
+            return self.start_single(configure(self.with_bucket()))
         if self.setup not in CLUSTERS:
             return self.start_single(configure(bench.T4([QUOTA])))
         cluster = self.enter_context(t4_cluster(QUOTA))
@@ -148,6 +155,16 @@ class Database(contextlib.ExitStack):
         for server in servers:
             server.start(wait=False)
         return cluster.settle()
+
+    def with_bucket(self) -> t4test.T4:
+        """A real S3 server, over TLS. Its files are in memory, so that only t4 writes to the disk."""
+        folder = self.enter_context(tempfile.TemporaryDirectory(prefix="t4test-", dir="/dev/shm"))
+        store = self.enter_context(object_servers.Versitygw(gcs_servers.certificate(folder), parent=folder))
+        store.start().make_bucket("bucket")
+        settings = ["endpoint=" + store.url, "region=us-east-1", "ca_bundle=" + store.certificate[0]]
+        return bench.T4([QUOTA, "--object-store=s3://bucket", "--wal-sync-upload=%s" % str(self.setup == "bucket").lower(),
+                         *("--plugin-option=s3." + setting for setting in settings)],
+                        dict(storetest.NOBODY, T4_S3_ACCESS_KEY_ID=store.keys[0], T4_S3_SECRET_ACCESS_KEY=store.keys[1]))
 
     def start_single(self, server: t4test.Server) -> list[t4test.Server]:
         self.enter_context(server)

@@ -49,11 +49,11 @@ class Versitygw(gcs_servers.Process):
     checks_signatures = True
     scheme = "http"
 
-    def __init__(self, certificate=None):
+    def __init__(self, certificate=None, parent=None):
         super().__init__()
-        self.files = tempfile.mkdtemp(prefix="t4test-s3-")
+        self.files = tempfile.mkdtemp(prefix="t4test-s3-", dir=parent)
         # Metadata goes here, because not every file system has extended attributes.
-        self.sidecar = os.path.join(self.directory, "sidecar")
+        self.sidecar = os.path.join(parent or self.directory, "sidecar")
         os.mkdir(self.sidecar)
         self.certificate = certificate
         self.keys = (ID, SECRET)  # the accepted keys; a change applies at the next start
