@@ -29,8 +29,9 @@ from etcdclient import Client, api, grpc
 
 SETUPS = {"plain": "one server", "tls": "TLS", "users": "users", "three": "three servers",
           "three-tls": "three servers with TLS", "bucket": "one server with an S3 bucket",
-          "bucket-async": "the same with asynchronous uploads"}
-CLUSTERS = {"three", "three-tls"}
+          "bucket-async": "the same with asynchronous uploads", "three-bucket-tls": "three servers with TLS and an S3 bucket"}
+CLUSTERS = {"three", "three-tls", "three-bucket-tls"}
+BUCKET_URL = "s3://bucket"
 SETTLE = float(os.environ.get("SETTLE", "61"))
 QUOTA = "--quota-backend-bytes=%d" % (16 << 30)
 QUIET_SECONDS = 0.15  # etcd commits to its backend every 0.1 s
@@ -81,6 +82,13 @@ def tls_access(server: t4test.Server) -> dict[str, str]:
     """The options that a load client needs for that port."""
     return {option: os.path.join(server.directory, name) for option, name in (
         ("cacert", "ca.pem"), ("cert", "client.pem"), ("key", "client.key"))}
+
+
+class Bucket(object_servers.Versitygw):
+    """Keeps connections open, as S3 does."""
+
+    def argv(self) -> list[str]:
+        return ["env", "VGW_KEEP_ALIVE=true", *super().argv()]
 
 
 class EtcdCluster:
@@ -142,13 +150,20 @@ class Database(contextlib.ExitStack):
                 server.binary = os.path.abspath(os.environ["BASELINE"])
             elif self.name == "core":
                 server.options.append("--grpc-transport=core")
+            if bucket:
+                server.options += bucket
+                server.environment = dict(storetest.NOBODY, T4_S3_ACCESS_KEY_ID=object_servers.ID,
+                                          T4_S3_SECRET_ACCESS_KEY=object_servers.SECRET)
             return server
 
+        bucket = self.start_bucket() if "bucket" in self.setup else []
         if self.setup.startswith("bucket"):
-            return self.start_single(configure(self.with_bucket()))
+            bucket += ["--object-store=" + BUCKET_URL, "--wal-sync-upload=" + str(self.setup == "bucket").lower()]
         if self.setup not in CLUSTERS:
             return self.start_single(configure(bench.T4([QUOTA])))
         cluster = self.enter_context(t4_cluster(QUOTA))
+        if bucket:
+            cluster.store.plain_url = BUCKET_URL
         servers = [configure(cluster.add()) for _ in range(3)]
         if self.has_tls:
             add_tls(servers)
@@ -156,15 +171,13 @@ class Database(contextlib.ExitStack):
             server.start(wait=False)
         return cluster.settle()
 
-    def with_bucket(self) -> t4test.T4:
+    def start_bucket(self) -> list[str]:
         """A real S3 server, over TLS. Its files are in memory, so that only t4 writes to the disk."""
         folder = self.enter_context(tempfile.TemporaryDirectory(prefix="t4test-", dir="/dev/shm"))
-        store = self.enter_context(object_servers.Versitygw(gcs_servers.certificate(folder), parent=folder))
+        store = self.enter_context(Bucket(gcs_servers.certificate(folder), parent=folder))
         store.start().make_bucket("bucket")
-        settings = ["endpoint=" + store.url, "region=us-east-1", "ca_bundle=" + store.certificate[0]]
-        return bench.T4([QUOTA, "--object-store=s3://bucket", "--wal-sync-upload=%s" % str(self.setup == "bucket").lower(),
-                         *("--plugin-option=s3." + setting for setting in settings)],
-                        dict(storetest.NOBODY, T4_S3_ACCESS_KEY_ID=store.keys[0], T4_S3_SECRET_ACCESS_KEY=store.keys[1]))
+        return ["--plugin-option=s3." + setting for setting in (
+            "endpoint=" + store.url, "region=us-east-1", "ca_bundle=" + store.certificate[0])]
 
     def start_single(self, server: t4test.Server) -> list[t4test.Server]:
         self.enter_context(server)
