@@ -63,14 +63,16 @@ def versions():
                      for program in (T4.binary, Etcd.find()))
 
 
-def metric(server, name):
-    """The value of a metric without labels."""
+def metrics(server) -> dict[str, float]:
+    """The metrics without labels."""
     address = server.http_address if isinstance(server, Etcd) else server.metrics_address
     with urllib.request.urlopen("http://%s/metrics" % address, timeout=60) as page:
-        for line in page.read().decode().splitlines():
-            if line.startswith(name + " "):
-                return float(line.split()[1])
-    raise KeyError(name)
+        lines = [line.split() for line in page.read().decode().splitlines() if line[:1].isalpha() and "{" not in line]
+    return {words[0]: float(words[1]) for words in lines}
+
+
+def metric(server, name):
+    return metrics(server)[name]
 
 
 def process_figure(server: t4test.Server, file: str, name: str) -> int:

@@ -37,11 +37,15 @@ QUOTA = "--quota-backend-bytes=%d" % (16 << 30)
 QUIET_SECONDS = 0.15  # etcd commits to its backend every 0.1 s
 
 
-def cpu_seconds(server: t4test.Server) -> float:
+def process_seconds(pid: int) -> float:
     clock = ctypes.c_int()
-    if ctypes.CDLL(None).clock_getcpuclockid(server.process.pid, ctypes.byref(clock)) != 0:
-        raise ProcessLookupError(server.name)
+    if ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)) != 0:
+        raise ProcessLookupError(pid)
     return time.clock_gettime(clock.value)
+
+
+def cpu_seconds(server: t4test.Server) -> float:
+    return process_seconds(server.process.pid)
 
 
 def wakeups(server: t4test.Server) -> int:

@@ -8,6 +8,8 @@
 //	direct.go    sends it to the database, as an API server would
 //	kube.go      sends it through a real API server
 //	idle.go      the load of control planes without nodes
+//	giant.go     the load of a very large cluster
+//	lean.go      its connections
 //
 // SPDX-License-Identifier: Apache-2.0
 package main
@@ -15,6 +17,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -42,6 +45,7 @@ Modes:
   page      the first --range-keys keys of a list that runs to the last key
   plane     a control plane; needs an empty database, and uses all endpoints
   idle      control planes without nodes, one for each of --hosts; the same, and needs TLS
+  giant     a cluster of --nodes with at least --keys, for --seconds; always stepwise
 
 Options:
 `
@@ -72,12 +76,15 @@ func must[T any](result T, err error) T {
 	return result
 }
 
-func connect(endpoint, tokenFile string) *kubernetes.Client {
-	config := clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop()}
-	if *cacert != "" {
-		config.TLS = must(transport.TLSInfo{TrustedCAFile: *cacert, CertFile: *cert,
-			KeyFile: *certKey}.ClientConfig())
+func tlsConfig() *tls.Config {
+	if *cacert == "" {
+		return nil
 	}
+	return must(transport.TLSInfo{TrustedCAFile: *cacert, CertFile: *cert, KeyFile: *certKey}.ClientConfig())
+}
+
+func connect(endpoint, tokenFile string) *kubernetes.Client {
+	config := clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop(), TLS: tlsConfig()}
 	if tokenFile != "" {
 		config.Token = strings.TrimSpace(string(must(os.ReadFile(tokenFile))))
 	}
@@ -148,6 +155,14 @@ func run(round func() figures) {
 	fmt.Printf("%s\n", must(json.Marshal(out)))
 }
 
+func runSteps(round func(line string) figures) {
+	paused.Store(true)
+	fmt.Println("ready")
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		run(func() figures { return round(lines.Text()) })
+	}
+}
+
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("t4-bench-go: ")
@@ -179,6 +194,9 @@ func main() {
 	case mode == "idle":
 		runIdle()
 		return
+	case mode == "giant":
+		runGiant()
+		return
 	case mode == "update":
 		round = prepareUpdates()
 	case mode == "fill":
@@ -192,9 +210,5 @@ func main() {
 		run(round)
 		return
 	}
-	paused.Store(true)
-	fmt.Println("ready")
-	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		run(round)
-	}
+	runSteps(func(string) figures { return round() })
 }
