@@ -764,6 +764,7 @@ load(const struct t4_host *host, struct t4_call *call, const struct t4_values *v
     s->copy_step = (uint64_t)values->value[1].number;
     s->network_disk = values->n > 2 && values->value[2].number != 0;
     s->journal_above = values->n > 3 ? (uint64_t)values->value[3].number : UINT64_MAX;
+    s->lock_bytes = values->n > 4 ? (uint64_t)values->value[4].number : 0;
     *plugin = s;
     return T4_OK;
 }
@@ -834,6 +835,14 @@ static const struct t4_option options[] = {
         .max = "64 TB",
         .doc = "the size of the tree of keys above which its changes are collected in a "
                "journal",
+    },
+    {
+        .name = "lock_memory",
+        .type = T4_OPTION_SIZE,
+        .default_value = "0",
+        .min = "0",
+        .max = "64 TB",
+        .doc = "how much of each engine's file is read at a start and locked in memory",
     },
 };
 

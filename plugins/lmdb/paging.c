@@ -18,6 +18,7 @@
 #include <stdatomic.h>
 #include <sys/mman.h>
 #include <sys/param.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -56,6 +57,33 @@ request_value(const struct environment *environment, struct t4_slice value)
         request_pages(environment, value);
 }
 
+/* Extends the locked part to the end of the file, or to lmdb.lock_memory. */
+static void
+lock_pages(const struct view *v)
+{
+    struct environment *environment = v->environment;
+    const struct store *store = environment->engine->store;
+    size_t end = MIN(v->pages * environment->page_bytes, store->lock_bytes);
+    struct t4_slice more;
+    struct stat st;
+    int fd;
+
+    if (end <= environment->locked_bytes || environment->engine->reading ||
+        mdb_env_get_fd(environment->env, &fd) != 0 || fstat(fd, &st) != 0)
+        return;
+    end = MIN(end, (size_t)st.st_size); /* its last pages may be free, and never written */
+    more = (struct t4_slice){environment->map + environment->locked_bytes,
+                             end - environment->locked_bytes};
+    environment->locked_bytes = end;
+    request_pages(environment, more);
+    if (mlock(more.data, more.len) == 0)
+        return;
+    environment->locked_bytes = SIZE_MAX;
+    store->host->log(store->host, T4_LOG_WARN,
+                     "cannot lock more of the engine's file in memory, so reads may wait for "
+                     "the disk: raise the limit (ulimit -l, LimitMEMLOCK=) to lmdb.lock_memory");
+}
+
 void
 paging_adjust(const struct view *v, const struct state *s)
 {
@@ -65,6 +93,7 @@ paging_adjust(const struct view *v, const struct state *s)
              outside = s->live + keys->overflow_pages * page;
     bool is_scattered = outside > MAX(LARGE_FILE, keys->leaf_pages * page * 2);
 
+    lock_pages(v);
     if (is_scattered == environment->is_scattered)
         return;
     environment->is_scattered = is_scattered;

@@ -106,6 +106,7 @@ struct store { /* the plugin's state, which load() returns */
     uint64_t map_size;
     uint64_t copy_step;     /* how much one step of a defragmentation copies */
     uint64_t journal_above; /* bytes of leaves */
+    uint64_t lock_bytes;    /* of each file, in memory */
     bool network_disk;      /* may a new file be on a network file system? */
 };
 
@@ -129,6 +130,7 @@ struct environment {
     pthread_mutex_t free_lock;        /* a leaf */
     uint8_t *free_pages;              /* [free_lock] a bit for each page, or NULL */
     size_t free_txn;                  /* [free_lock] of the view that they belong to */
+    size_t locked_bytes;              /* [writer] SIZE_MAX: the system has refused */
     bool is_scattered;                /* [writer] a page fault reads only its own page */
     /*
      * [lock] changed by the writer.  The journal's index, or NULL.  While transaction `next_txn`
