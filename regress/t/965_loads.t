@@ -78,6 +78,17 @@ def three_servers():
                "a lone put on three servers with TLS has its floor and its wake-ups", figures)
 
 
+def giant():
+    os.environ.update(MEMBERS="3", NODES="300", LOAD_SECONDS="1.5", RATES="5", KILL="1")
+    script = runpy.run_path(os.path.join(BENCH, "giant"))
+    figures, = script["measure"]("t4", "lock")
+    with contextlib.redirect_stdout(io.StringIO()) as out:
+        script["report"]({"t4": [figures]})
+    TAP.equal(sum(figures[name] for name in ("operations", "failed", "conflicts")), 299, "the giant load sends its mix")
+    TAP.ok(script["damage"](figures) == 0 and figures["watch_operations"] >= 3 * figures["operations"],
+           "a killed leader loses none of its writes and events", out.getvalue())
+
+
 def verdicts():
     compare = runpy.run_path(os.path.join(BENCH, "compare"))
     names = ["max_us", "floor_p50_us", *compare["COLUMNS"].values(), *compare["PLANE_COLUMNS"].values()]
@@ -107,4 +118,6 @@ requests()
 three_servers()
 verdicts()
 charts()
+if bench.HAS_GO:
+    giant()
 TAP.done()

@@ -12,7 +12,6 @@
 package main
 
 import (
-	"context"
 	"encoding/binary"
 	"encoding/hex"
 	"flag"
@@ -30,7 +29,6 @@ import (
 )
 
 const (
-	apiServers   = 3
 	compactEvery = 20 * time.Second
 	giantPage    = 10000
 	scatter      = 0x9e3779b97f4a7c15
@@ -196,9 +194,7 @@ func (g *giant) fill(client clientv3.KV, k *kind) {
 		for i := range revisions {
 			puts = append(puts, clientv3.OpPut(string(k.key(nil, batch*50+i)), string(k.value(nil, 0))))
 		}
-		revision := again(func(ctx context.Context) (*clientv3.TxnResponse, error) {
-			return client.Txn(ctx).Then(puts...).Commit()
-		}).Header.Revision
+		revision := must(client.Txn(ctx).Then(puts...).Commit()).Header.Revision
 		for i := range revisions {
 			revisions[i] = revision
 		}
