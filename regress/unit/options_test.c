@@ -427,6 +427,8 @@ static const struct {
     {"check-cpu-percent", "100", {"0", "101", "2%"}},
     {"commit-delay", "0", {"101ms", "-1ms", "10", ""}},
     {"watch-progress-notify-interval", "100ms", {"99ms", "25h", "10", ""}},
+    {"watch-max-lag", "0", {"2h", "10", ""}},
+    {"max-pending-writes", "0", {"-1", "100000001", ""}},
     {"threads", "64", {"0", "65", "1.5"}},
     {"grpc-transport", "core", {"", "C", "h2"}},
     {"grpc-keepalive-min-time", "0", {"25h", "5", "-5s"}},

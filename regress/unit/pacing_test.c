@@ -1,5 +1,5 @@
 /*
- * pacing_test.c - writers, their pacing and a slow checkpointer, on a simulated clock.
+ * pacing_test.c - writers, their pacing, a slow checkpointer and overload, on a simulated clock.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -13,6 +13,7 @@
 #include "data/checkpoint/checkpoint_int.h"
 #include "node/pacing_int.h"
 #include "node/request_int.h"
+#include "service/overload.h"
 
 #define MB UINT64_C(1000000)
 #define LIMIT (1000 * MB)
@@ -26,6 +27,7 @@ struct world {
     struct node_request request[WRITERS];
     uint64_t sent_ns[WRITERS]; /* 0: no request is held */
     uint64_t now, rate, until_ns;
+    uint64_t watched;  /* writes per second that watchers can follow */
     uint64_t building; /* the size of the checkpoint in progress */
     uint64_t written, most_lag, longest_wait_ns;
 };
@@ -59,7 +61,7 @@ begin(struct world *w, uint64_t max_lag)
 static void
 end(struct world *w)
 {
-    while (pacing_next(&w->pacing, 0, w->now) != NULL)
+    while (pacing_next(&w->pacing, (struct pacing_rate){0}, w->now) != NULL)
         ;
     fair_free(&w->pacing.held);
     checkpointer_free(w->c);
@@ -102,7 +104,7 @@ run(struct world *w, uint64_t ms, uint64_t speed)
     uint64_t before = w->written;
 
     for (; ms > 0; ms--, w->now += MILLISECOND) {
-        uint64_t rate = w->now < w->until_ns ? w->rate : 0;
+        struct pacing_rate rate = {w->now < w->until_ns ? w->rate : 0, w->watched};
         struct node_request *r;
 
         for (int i = 0; i < WRITERS; i++) {
@@ -183,9 +185,66 @@ test_only_writes_of_clients_wait(void **unused)
     for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
         struct node_request r = {.op = (enum node_op)others[i]};
 
-        assert_false(pacing_hold(&w.pacing, &r, w.rate, w.now));
+        assert_false(pacing_hold(&w.pacing, &r, (struct pacing_rate){w.rate, 1}, w.now));
     }
     end(&w);
+}
+
+static void
+test_the_lower_of_two_rates_holds(void **unused)
+{
+    struct world w;
+
+    (void)unused;
+    begin(&w, LIMIT);
+    w.watched = 20;
+    assert_in_range(run(&w, 10000, 50 * MB), 19 * MB, 21 * MB);
+    w.watched = 1;
+    run(&w, 10000, 50 * MB);
+    assert_in_range(w.longest_wait_ns, SECOND, PACING_WATCH_MAX_NS);
+    w.watched = 2000;
+    run(&w, 20000, 50 * MB);
+    assert_in_range(run(&w, 1000, 50 * MB), 40 * MB, 60 * MB);
+    end(&w);
+}
+
+/* Offers and answers so many writes in each millisecond.  Returns how many were refused. */
+static uint64_t
+offer(struct overload *o, uint64_t *now, uint64_t ms, uint64_t offered, uint64_t capacity)
+{
+    uint64_t refused = 0;
+
+    for (; ms > 0; ms--, *now += MILLISECOND) {
+        for (uint64_t i = 0; i < offered; i++) {
+            if (overload_is_reached(o, 5000, *now))
+                refused++;
+            else
+                o->admitted++;
+        }
+        o->answered =
+            o->answered + capacity < o->admitted ? o->answered + capacity : o->admitted;
+    }
+    return refused;
+}
+
+static void
+test_overload_refuses_only_the_excess(void **unused)
+{
+    struct overload o = {0};
+    uint64_t now = SECOND;
+
+    (void)unused;
+    for (int round = 0; round < 2; round++) {
+        assert_int_equal(offer(&o, &now, 1, 9000, 20), 0); /* a burst */
+        assert_int_equal(offer(&o, &now, 2000, 10, 20), 0);
+        offer(&o, &now, 2000, 40, 20);
+        assert_int_equal(offer(&o, &now, 1000, 40, 20), 20000);
+        assert_in_range(o.admitted - o.answered, 9900, 10000); /* half a second */
+        offer(&o, &now, 6000, 4, 2);
+        assert_in_range(o.admitted - o.answered, 4990, 5000);
+        assert_false(overload_is_reached(&o, 0, now));
+        assert_int_equal(offer(&o, &now, 3000, 1, 20), 0);
+    }
 }
 
 int
@@ -196,6 +255,8 @@ main(void)
         cmocka_unit_test(test_no_write_waits_long),
         cmocka_unit_test(test_only_slowness_paces),
         cmocka_unit_test(test_only_writes_of_clients_wait),
+        cmocka_unit_test(test_the_lower_of_two_rates_holds),
+        cmocka_unit_test(test_overload_refuses_only_the_excess),
     };
 
     return cmocka_run_group_tests_name("pacing", tests, NULL, NULL);

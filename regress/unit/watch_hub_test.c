@@ -7,6 +7,7 @@
  *  - ten thousand watchers on one stream, and a thousand streams
  *  - catching up while the log keeps growing, with a compaction in between
  *  - progress with watchers that start in the future
+ *  - the rate of writes that a slow client can follow
  *  - a failed hub, which must sleep
  *
  * SPDX-License-Identifier: Apache-2.0
@@ -816,6 +817,87 @@ test_failed_hub_sleeps(void **unused)
     watch_bed_free(b);
 }
 
+static _Atomic uint64_t stepped_ns, paced_to;
+
+static uint64_t
+stepped_clock(void *unused)
+{
+    (void)unused;
+    return stepped_ns;
+}
+
+static void
+note_rate(void *unused, uint64_t per_second)
+{
+    (void)unused;
+    paced_to = per_second;
+}
+
+static bool
+has_message(void *client)
+{
+    return ((struct client *)client)->owes;
+}
+
+/* Half a second of writing and reading at these rates.  Returns the rate that the hub allows. */
+static uint64_t
+half_second(struct client *c, struct client *idle, uint64_t writes, uint64_t reads)
+{
+    struct watch_bed *b = c->bed;
+
+    for (uint64_t i = 1; i <= writes / 2; i++) {
+        bed_entry(b, &(struct change){.key = 1, .bytes = 600}, 1);
+        if (i % 50 == 0)
+            bed_write(b);
+    }
+    bed_publish(b);
+    bed_wait(b, "a message", has_message, c);
+    for (uint64_t until = c->watched->events + reads / 2; c->watched->events < until;) {
+        client_report(c);
+        bed_wait(b, "a message", has_message, c);
+    }
+    client_barrier(idle);
+    stepped_ns += WATCH_MEASURE_NS;
+    client_barrier(idle);
+    return paced_to;
+}
+
+static void
+test_paces_writers_for_a_reader(void **unused)
+{
+    struct watch_bed *b = watch_bed_new();
+    struct env env = *env_posix();
+    struct client *c, *idle;
+
+    (void)unused;
+    env.boot_ns = stepped_clock;
+    b->options.env = &env;
+    b->options.max_lag_ns = 2 * WATCH_MEASURE_NS;
+    b->options.stream_backlog_bytes = 16u << 20; /* keeps the messages small */
+    b->options.pace_writers = note_rate;
+    watch_bed_start(b);
+    idle = client_open(b, true);
+    c = client_open(b, true);
+    client_watch(c, "k01", NULL);
+    client_settle(c);
+    client_stop_reading(c);
+    assert_int_equal(half_second(c, idle, 5000, 4000), 0);
+    assert_int_equal(half_second(c, idle, 8000, 4000), 0); /* less than a second behind */
+    assert_in_range(half_second(c, idle, 10000, 4000), 2600, 3400);
+    assert_in_range(half_second(c, idle, 2000, 3000), 1900, 2700);
+    /* It cannot lower the rate step by step, or stop the writers. */
+    assert_int_equal(half_second(c, idle, 2000, 1500), 0);
+    assert_int_equal(half_second(c, idle, 2000, 0), 0);
+    half_second(c, idle, 3000, 4000);
+    assert_in_range(half_second(c, idle, 3000, 4000), 2600, 3400);
+    assert_int_equal(half_second(c, idle, 100, 5000), 0); /* it has caught up */
+    client_read(c);
+    client_settle(c);
+    client_close(c);
+    client_close(idle);
+    watch_bed_free(b);
+}
+
 int
 main(void)
 {
@@ -832,6 +914,7 @@ main(void)
         cmocka_unit_test(test_compaction_overtakes_a_pass),
         cmocka_unit_test(test_progress_with_future),
         cmocka_unit_test(test_failed_hub_sleeps),
+        cmocka_unit_test(test_paces_writers_for_a_reader),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -261,9 +261,14 @@ events(void **state)
 
     (void)state;
     chain_init(&c);
-    wire_event_field(&c, WIRE_EVENT_PUT, &kv, NULL);
-    wire_event_field(&c, WIRE_EVENT_DELETE, &gone, &prev);
-    wire_event_field(&c, WIRE_EVENT_PUT, &kv, &kv);
+    struct block *event[] = {wire_event_field(WIRE_EVENT_PUT, &kv, NULL, NULL),
+                             wire_event_field(WIRE_EVENT_DELETE, &gone, &prev, NULL),
+                             wire_event_field(WIRE_EVENT_PUT, &kv, &kv, NULL)};
+
+    for (int i = 0; i < 3; i++) {
+        chain_append_block(&c, event[i], 0, event[i]->capacity);
+        block_unref(event[i]);
+    }
     got = etcdserverpb__watch_response__unpack(NULL, c.length, flat(&c).data);
     assert_non_null(got);
     assert_int_equal(got->n_events, 3);

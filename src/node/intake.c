@@ -176,12 +176,16 @@ settle(struct intake *in)
 
 /* --- waiting for a time --------------------------------------------------------------------- */
 
-static uint64_t
+static struct pacing_rate
 allowed_rate(const struct intake *in, uint64_t now)
 {
-    uint64_t rate = atomic_load(&in->limits->pace);
+    const struct limits *l = in->limits;
+    uint64_t bytes = atomic_load(&l->pace);
 
-    return now < atomic_load(&in->limits->pace_until_ns) ? rate : 0;
+    return (struct pacing_rate){
+        .bytes = now < atomic_load(&l->pace_until_ns) ? bytes : 0,
+        .writes = watch_rate_lower(watch_rate_get(&l->own_watchers, now),
+                                   watch_rate_get(&l->peer_watchers, now))};
 }
 
 /* [lock] Returns true if the request must wait before it enters the queue. */
@@ -190,7 +194,8 @@ is_paced(struct intake *in, struct node_request *r)
 {
     uint64_t now;
 
-    if (atomic_load(&in->limits->pace) == 0 && in->pacing.held.length == 0)
+    if (in->limits->pace == 0 && in->limits->own_watchers.per_second == 0 &&
+        in->limits->peer_watchers.per_second == 0 && in->pacing.held.length == 0)
         return false;
     now = core_now(in->core);
     if (!pacing_hold(&in->pacing, r, allowed_rate(in, now), now))
@@ -210,7 +215,8 @@ has_waiting(const struct intake *in)
 static uint64_t
 resume(struct intake *in, uint64_t now)
 {
-    uint64_t rate = allowed_rate(in, now), due;
+    struct pacing_rate rate = allowed_rate(in, now);
+    uint64_t due;
     struct node_request *r;
 
     while ((r = pacing_next(&in->pacing, rate, now)) != NULL)

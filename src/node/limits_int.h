@@ -36,6 +36,30 @@ enum disk_waiter {
     DISK_WAITERS
 };
 
+struct watch_rate {
+    _Atomic uint64_t per_second, set_ns;
+};
+
+static inline void
+watch_rate_set(struct watch_rate *r, uint64_t per_second, uint64_t now)
+{
+    r->set_ns = now;
+    r->per_second = per_second;
+}
+
+/* Writes per second; 0: any.  A rate lapses unless it is set again. */
+static inline uint64_t
+watch_rate_get(const struct watch_rate *r, uint64_t now)
+{
+    return now < r->set_ns + 2 * WATCH_MEASURE_NS ? r->per_second : 0;
+}
+
+static inline uint64_t
+watch_rate_lower(uint64_t a, uint64_t b)
+{
+    return a != 0 && (b == 0 || a < b) ? a : b;
+}
+
 struct limits {
     struct core *core;
     const struct filling *filling;
@@ -51,6 +75,8 @@ struct limits {
     _Atomic bool is_estimate; /* it was measured while the engine was being filled */
     /* What the checkpointer allows writers: bytes per second (0: any), and until when. */
     _Atomic uint64_t pace, pace_until_ns;
+    /* What the watchers of this server, and those of its followers, can follow. */
+    struct watch_rate own_watchers, peer_watchers;
     struct mutex lock;
     struct alarm alarms[NODE_ALARMS_MAX]; /* [lock] changed by the role only */
     uint32_t n_alarms;                    /* [lock] */

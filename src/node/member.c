@@ -363,6 +363,21 @@ look_at_old_log(struct member *m)
     m->on_all_voters = everywhere;
 }
 
+/* [lock] The leader also paces writes for the watchers of its followers. */
+static void
+exchange_watch_rates(struct member *m)
+{
+    const struct cluster *c = &m->machine;
+    uint64_t now = core_now(m->core), rate = 0;
+
+    m->own.watch_rate = watch_rate_get(&m->limits->own_watchers, now);
+    m->own.paces = m->own.watch_rate != 0;
+    for (uint32_t i = SELF + 1; i < c->o.nodes && member_leads(m); i++)
+        if (m->peer[i].is_up && c->now - c->peer[i].heard < c->o.wait)
+            rate = watch_rate_lower(rate, m->peer[i].watch_rate);
+    watch_rate_set(&m->limits->peer_watchers, rate, now);
+}
+
 /* [lock] */
 static void
 tick(struct member *m)
@@ -382,6 +397,7 @@ tick(struct member *m)
     }
     m->own.is_filling = filling_advances(m->lead->filling);
     m->own.lacks_store = member_leads(m) && outage_is_known(m->core);
+    exchange_watch_rates(m);
     look_at_old_log(m);
     update_wishes(m);
     attach_to_store(m);
@@ -599,6 +615,7 @@ node_peer_message(struct node *n, uint64_t peer, struct t4_slice message)
     p.msg.from = member_find(m, peer);
     if (p.msg.from != SELF && p.msg.from < CLUSTER_MAX && admit_generation(m, &p)) {
         m->peer[p.msg.from].is_filling = p.news.is_filling;
+        m->peer[p.msg.from].watch_rate = p.news.watch_rate;
         if (p.msg.kind == MSG_APPEND)
             hear_leader(m, &p);
         member_step(m, (struct cluster_event){.kind = EV_MESSAGE, .msg = &p.msg}, &p);

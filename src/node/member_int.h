@@ -40,6 +40,7 @@
 struct member_peer {
     uint64_t id;
     bool is_up, is_filling;
+    uint64_t watch_rate;       /* as in its last message */
     size_t sent_bytes;         /* since it was last paused or idle */
     struct wal_reader *reader; /* while it catches up */
     uint64_t reader_next;

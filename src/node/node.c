@@ -167,6 +167,15 @@ has_newest(void *arg)
 }
 
 static void
+pace_writers(void *arg, uint64_t per_second)
+{
+    struct node *n = container_of(arg, struct node, core);
+
+    watch_rate_set(&n->limits.own_watchers, per_second, core_now(&n->core));
+    metric_add(&n->core.metrics, METRIC_WATCH_PACINGS, per_second > 0);
+}
+
+static void
 start_hub(struct node *n)
 {
     struct published now = publication_now(&n->publication);
@@ -183,6 +192,8 @@ start_hub(struct node *n)
         .scan_bytes = 4 * MIB,
         .scan_records = 2000,
         .pace_ns = 100000,
+        .max_lag_ns = n->core.options.database.watch_max_lag_ns,
+        .pace_writers = pace_writers,
         .env = n->core.options.env,
         .metrics = &n->core.metrics,
         .fetch = filling_fetch,

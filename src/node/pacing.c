@@ -1,5 +1,5 @@
 /*
- * pacing.c - holds writes back for the checkpoints.  See pacing_int.h.
+ * pacing.c - holds writes back for checkpoints and watchers.  See pacing_int.h.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -24,32 +24,42 @@ size_of(const struct node_request *r)
     return (uint64_t)r->bytes + ENTRY_BYTES;
 }
 
-static void
-pay(struct pacing *p, const struct node_request *r, uint64_t rate, uint64_t now)
+static bool
+is_limited(struct pacing_rate rate)
 {
-    if (rate == 0)
+    return rate.bytes != 0 || rate.writes != 0;
+}
+
+static void
+pay(struct pacing *p, const struct node_request *r, struct pacing_rate rate, uint64_t now)
+{
+    uint64_t bytes_ns = rate.bytes != 0 ? size_of(r) * SECOND / rate.bytes : 0;
+    uint64_t write_ns = rate.writes != 0 ? SECOND / rate.writes : 0;
+
+    if (!is_limited(rate))
         return;
     if (p->paid_ns + BURST_NS < now)
         p->paid_ns = now - BURST_NS;
-    p->paid_ns += size_of(r) * SECOND / rate;
+    p->paid_ns += bytes_ns > write_ns ? bytes_ns : write_ns;
     /* Writes that could wait no longer must not leave a debt for later ones. */
     if (p->paid_ns > now + PACING_MAX_NS)
         p->paid_ns = now + PACING_MAX_NS;
 }
 
 bool
-pacing_hold(struct pacing *p, struct node_request *r, uint64_t rate, uint64_t now)
+pacing_hold(struct pacing *p, struct node_request *r, struct pacing_rate rate,
+            uint64_t now)
 {
     if ((int)r->op >= NODE_INTERNAL || !(request_changes_data(r) || r->op == NODE_MIRROR))
         return false;
     if (p->held.length == 0) {
-        if (rate == 0 || p->paid_ns <= now) {
+        if (!is_limited(rate) || p->paid_ns <= now) {
             pay(p, r, rate, now);
             return false;
         }
         p->due_ns = p->paid_ns;
     }
-    r->paced_until_ns = now + PACING_MAX_NS;
+    r->paced_until_ns = now + (rate.writes != 0 ? PACING_WATCH_MAX_NS : PACING_MAX_NS);
     fair_push(&p->held, &r->queued, r->account, false);
     return true;
 }
@@ -66,14 +76,14 @@ longest_waiting(const struct pacing *p)
 }
 
 struct node_request *
-pacing_next(struct pacing *p, uint64_t rate, uint64_t now)
+pacing_next(struct pacing *p, struct pacing_rate rate, uint64_t now)
 {
     struct fair_lane *l = fair_next(&p->held);
     struct node_request *r;
 
-    if (l == NULL || (rate != 0 && now < p->due_ns))
+    if (l == NULL || (is_limited(rate) && now < p->due_ns))
         return NULL;
-    if (rate != 0 && p->paid_ns > now) {
+    if (is_limited(rate) && p->paid_ns > now) {
         uint64_t until = first_of(l = longest_waiting(p))->paced_until_ns;
 
         if (until > now) {

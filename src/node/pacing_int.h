@@ -1,5 +1,5 @@
 /*
- * pacing_int.h - holds writes back, so that the log grows no faster than checkpoints allow.
+ * pacing_int.h - holds writes back, so that checkpoints and watchers can follow the log.
  *
  * Writes wait here before they enter the intake's queue, so nothing else waits behind them.
  * Accounts share the allowed rate equally, and each account's writes keep their order.  A
@@ -16,6 +16,14 @@
 #include "node/node.h"
 
 #define PACING_MAX_NS (150 * MILLISECOND)
+/* For watchers.  API servers have thousands of writes in flight, which a short wait would not slow. */
+#define PACING_WATCH_MAX_NS (2 * SECOND)
+
+/* Per second; 0: any. */
+struct pacing_rate {
+    uint64_t bytes;  /* for checkpoints */
+    uint64_t writes; /* for watchers */
+};
 
 /* Start with zeros. */
 struct pacing {
@@ -24,9 +32,10 @@ struct pacing {
     uint64_t due_ns;  /* no held write leaves before then */
 };
 
-/* Returns true if the request now waits here.  `rate` is in bytes per second; 0: any. */
-bool pacing_hold(struct pacing *p, struct node_request *r, uint64_t rate, uint64_t now);
+/* Returns true if the request now waits here. */
+bool pacing_hold(struct pacing *p, struct node_request *r, struct pacing_rate rate,
+                 uint64_t now);
 /* Returns a write that may go on.  After NULL, ask again at p->due_ns. */
-struct node_request *pacing_next(struct pacing *p, uint64_t rate, uint64_t now);
+struct node_request *pacing_next(struct pacing *p, struct pacing_rate rate, uint64_t now);
 
 #endif

@@ -21,8 +21,8 @@
 
 /*
  * The header: u32 length, kind, these flags as bits, the chain's hash, these numbers. With one
- * of the flags `lacks_...`, a counted text follows, and with `yields` a revision.  t4 0.4.0
- * ignores both.
+ * of the flags `lacks_...`, a counted text follows, with `yields` a revision, and with `paces` a
+ * rate.  t4 0.4.0 ignores all three.
  */
 static const size_t flags[] = {
     AT(msg.abstains),       AT(msg.install),         AT(msg.take_over),
@@ -31,7 +31,8 @@ static const size_t flags[] = {
     AT(msg.compares),       AT(msg.is_fetching),     AT(msg.lost_entries),
     AT(news.lacks_history), AT(news.lacks_recovery), AT(msg.by_votes),
     AT(msg.wants_votes),    AT(msg.needs_lock),      AT(news.lacks_store),
-    AT(msg.prepare),        AT(msg.is_preparing),    AT(msg.yields)};
+    AT(msg.prepare),        AT(msg.is_preparing),    AT(msg.yields),
+    AT(news.paces)};
 static const size_t numbers[] = {AT(msg.inc),
                                  AT(msg.term),
                                  AT(msg.seq),
@@ -82,6 +83,8 @@ peer_message_begin(struct buffer *out, const struct cluster_msg *msg,
         buffer_append_counted(out, news->lost);
     if (msg->yields)
         buffer_append_varint(out, news->stored_revision);
+    if (news->paces)
+        buffer_append_varint(out, news->watch_rate);
     put_u32le(out->data, (uint32_t)out->len - 4);
 }
 
@@ -138,6 +141,8 @@ peer_message_decode(struct t4_slice bytes, struct peer_message *out)
     }
     if (out->news.lacks_history || out->news.lacks_recovery)
         out->news.lost = reader_counted(&r);
+    if (out->news.paces)
+        out->news.watch_rate = reader_varint(&r);
     if (out->msg.yields)
         out->news.stored_revision = reader_varint(&r);
     if (r.bad || out->msg.inc == 0 || out->news.stored_revision > INT64_MAX ||

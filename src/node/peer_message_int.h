@@ -16,10 +16,12 @@
 /* What a server tells its peers besides the protocol. */
 struct peer_news {
     uint64_t generation;
-    uint32_t data_format;     /* of the database, as far as it knows */
-    bool accepts;             /* it leads and takes requests */
-    bool is_filling;          /* it still needs the checkpoint that it started from */
-    bool lacks_store;         /* it leads, and cannot upload */
+    uint32_t data_format; /* of the database, as far as it knows */
+    bool accepts;         /* it leads and takes requests */
+    bool is_filling;      /* it still needs the checkpoint that it started from */
+    bool lacks_store;     /* it leads, and cannot upload */
+    bool paces;           /* its watchers can follow only watch_rate writes a second */
+    uint64_t watch_rate;
     uint64_t covered;         /* a checkpoint holds the log up to here */
     struct chain_floor place; /* the end of the chain */
     /* What the store has lost. The text belongs to the sender, or to the message. */

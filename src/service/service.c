@@ -26,6 +26,9 @@
 #include "service/slow.h"
 #include "service/traffic.h"
 
+#define LIGHT_CALLS                                                                      \
+    64u /* an account with no more in progress has not caused an overload */
+
 struct operation_rule {
     const char *name;
     void (*carry_out)(struct service_request *r);
@@ -187,6 +190,10 @@ service_finish(struct service_request *r)
     b->charged = 0;
     slow_log_note(r);
     traffic_end(r);
+    if (r->sample.is_pending && !r->sample.is_with_router) {
+        r->sample.is_pending = false;
+        r->service->overload.answered++;
+    }
     trace_step(r->node.trace, TRACE_IDLE);
     r->done(r);
     if (payer != NULL) {
@@ -631,6 +638,26 @@ changes_store(const struct service_request *r)
     }
 }
 
+/* The client's own server decides, so a refused write costs the leader nothing. */
+static bool
+is_shed(struct service *s, struct service_request *r)
+{
+    if (r->caller == NULL || r->node.account == NULL || r->is_forwarded ||
+        !(r->op == SERVICE_PUT || r->op == SERVICE_DELETE_RANGE ||
+          (r->op == SERVICE_TXN && !txn_is_read_only(&r->node.txn))))
+        return false;
+    if (overload_is_reached(&s->overload, s->options.set.max_pending_writes,
+                            r->began_ns) &&
+        usage_held(r->node.account, USAGE_CALLS) > LIGHT_CALLS) {
+        metric_add(s->metrics, METRIC_WRITES_SHED, 1);
+        r->node.refusal = usage_refuse(r->node.account, USAGE_BACKLOG, false);
+        return true;
+    }
+    r->sample.is_pending = true;
+    s->overload.admitted++;
+    return false;
+}
+
 static inline __attribute__((always_inline)) void
 submit(struct service *s, struct service_request *r)
 {
@@ -669,7 +696,9 @@ submit(struct service *s, struct service_request *r)
         error = ETCD_NO_LEADER;
     if (s->mirror != NULL && service_mirror_takes(r, error))
         return;
-    if (s->router != NULL)
+    if (error == ETCD_OK && is_shed(s, r))
+        service_refuse(r, ETCD_TOO_MANY_REQUESTS);
+    else if (s->router != NULL)
         route_submit(s->router, r, error);
     else if (error == ETCD_OK)
         service_carry_out(r);

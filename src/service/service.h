@@ -247,6 +247,7 @@ struct traffic_sample {
     uint32_t weight;     /* how many requests it stands for */
     uint8_t kind;
     bool is_with_router; /* which may repeat it elsewhere, so a result is not final */
+    bool is_pending;     /* a write that overload.h counts */
 };
 
 struct service_request {

@@ -21,6 +21,7 @@
 #include "auth/tokens.h"
 #include "auth/trial.h"
 #include "base/env/thread.h"
+#include "service/overload.h"
 #include "service/service.h"
 
 #define USER_HINTS 4096u
@@ -52,6 +53,7 @@ struct service {
     _Atomic uint64_t disconnects; /* [written with disconnecting] the last one's number */
     struct slow_log *slow;
     struct traffic *traffic;
+    struct overload overload;
     struct router *router; /* NULL on a single server */
 
     const struct service_mirror *mirror;    /* NULL unless it started as a mirror */

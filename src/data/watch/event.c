@@ -127,7 +127,6 @@ may_have_previous(const struct event *e)
 static struct block *
 encoded(struct event *e, bool with_previous)
 {
-    struct chain *scratch = &e->hub->scratch;
     struct block **b;
     struct key_value prev;
     bool has = false;
@@ -145,10 +144,7 @@ encoded(struct event *e, bool with_previous)
         if (status != T4_OK && status != T4_E_NOTFOUND)
             e->status = status;
     }
-    chain_clear(scratch);
-    wire_event_field(scratch, e->type, &e->kv, has ? &prev : NULL);
-    *b = block_new((uint32_t)scratch->length, e->hub->memory);
-    chain_copy(scratch, (*b)->data);
+    *b = wire_event_field(e->type, &e->kv, has ? &prev : NULL, e->hub->memory);
     return *b;
 }
 
@@ -283,6 +279,4 @@ events_end_slice(struct watch_hub *h)
     if (h->reading)
         mvcc_read_end(&h->reader);
     h->reading = false;
-    /* An event may be large, so this keeps no more than a first block. */
-    chain_clear(&h->scratch);
 }

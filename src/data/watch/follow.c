@@ -264,6 +264,8 @@ follow_tail(struct watch_hub *h)
         more = !read_slice(h, h->tail_reader, &h->synced, &h->done, NULL) &&
                !watch_index_empty(&h->synced);
         queues_pump(h);
+        if (more)
+            readers_measure(h);
     }
     /*
      * No watcher is synced, perhaps since the middle of this.  Watchers that will be

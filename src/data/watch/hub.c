@@ -227,6 +227,7 @@ turn(struct watch_hub *h, struct command *commands, bool stopping)
     if (!h->ended) {
         follow_passes(h);
         tick(h);
+        readers_measure(h);
         queues_pump(h);
         atomic_store(&h->interested, wants_entries(h));
     }

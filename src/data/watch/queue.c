@@ -26,6 +26,7 @@
 #include "format/wire/fields.h"
 
 #define BATCH_BYTES (64u * 1024) /* a batch of this size takes no further revision */
+#define FAST_FACTOR 8u           /* for that and the backlog, if the client reads fast */
 #define BATCH_REVISIONS 1000
 #define COPY_BELOW 1024 /* events are copied if they are smaller than this on average */
 #define COPY_MAX (64u * 1024 * 1024)
@@ -131,6 +132,21 @@ is_greedy(const struct usage_account *a)
 }
 
 /*
+ * A stream sends one message for each round trip between two threads, and on busy cores that takes
+ * milliseconds.  So its messages and its backlog grow with what its client has lately read.
+ */
+static size_t
+scaled(const struct watch_stream *s, size_t bytes)
+{
+    const struct watch_hub *h = s->hub;
+    size_t factor = 1 + 4 * s->read_bytes / h->options.stream_backlog_bytes;
+
+    if (h->backlog >= h->options.memory_bytes / 2)
+        return bytes;
+    return bytes * (factor < FAST_FACTOR ? factor : FAST_FACTOR);
+}
+
+/*
  * Returns how much may wait for the stream.  A client that reads usually has no message
  * with the transport when the events of a turn arrive, so slow clients do not hurt it.
  * Once all streams together have reached the bound, each still gets one revision at a
@@ -145,7 +161,7 @@ room_of(const struct watch_stream *s)
     size_t room = h->options.stream_backlog_bytes;
 
     if (!is_tight(h))
-        return room;
+        return scaled(s, room);
     if (block_account_bytes(h->memory) >= 2 * all && is_greedy(stream_account(s)))
         return 0;
     if (block_account_bytes(h->memory) >= all)
@@ -199,7 +215,7 @@ queue_event(struct watcher *w, int64_t revision, struct block *event)
     CHECK(revision <=
           s->hub->revision); /* nothing is shown before it is committed (I1) */
     if (!queue_has_revision(w, revision)) {
-        size_t full = is_tight(s->hub) ? WATCH_STREAM_SHARE : BATCH_BYTES;
+        size_t full = is_tight(s->hub) ? WATCH_STREAM_SHARE : scaled(s, BATCH_BYTES);
 
         if (b == NULL || b->seal != s->seal || b->events.length >= full ||
             b->revisions >= BATCH_REVISIONS)
@@ -470,6 +486,7 @@ send_next(struct watch_stream *s)
     metric = next_message(s, &out);
     events = h->n_sent - events;
     queues_tell(h); /* update the metrics before the client can compare them */
+    s->sent_bytes += out.length;
     if (out.length > BATCH_BYTES)
         s->sending = out.length;
     s->transport->send(s->arg, &out, has_message(s));

@@ -45,6 +45,7 @@ struct usage_account;
  * watch_hub_options.memory_bytes.
  */
 #define WATCH_STREAM_SHARE (16u * 1024)
+#define WATCH_MEASURE_NS UINT64_C(500000000)
 
 struct watch_hub_options {
     struct wal *wal;
@@ -66,6 +67,7 @@ struct watch_hub_options {
     uint32_t scan_records;
     /* The average time between messages when writes have many watchers; 0: no limit. */
     uint64_t pace_ns;
+    uint64_t max_lag_ns; /* of a client that reads, before writers are paced; 0: any */
     struct env *env;
     struct metrics *metrics;
     /*
@@ -89,7 +91,12 @@ struct watch_hub_options {
     void (*failed)(void *arg, const struct error *error);
     /* False if clients may have seen newer revisions elsewhere.  Takes no lock.  NULL: true. */
     bool (*has_newest)(void *arg);
-    void *failed_arg; /* for both functions */
+    /*
+     * Says how many writes a second the watchers can follow; 0: any.  A busy hub calls it every
+     * WATCH_MEASURE_NS.  May be NULL.
+     */
+    void (*pace_writers)(void *arg, uint64_t per_second);
+    void *failed_arg; /* for these three functions */
 };
 
 struct watch_hub *watch_hub_new(const struct watch_hub_options *options);

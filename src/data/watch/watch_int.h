@@ -8,6 +8,7 @@
  * index.c    finds the watchers that match a key
  * stream.c   streams and watchers: carries out requests
  * queue.c    the queue of each stream, and sending it
+ * readers.c  finds the rate of writes that the watchers can follow
  * survey.c   lists the watchers
  *
  * Everything belongs to the thread that has the turn (hub.c), except what is atomic or
@@ -182,6 +183,9 @@ struct watch_stream {
     uint32_t piece; /* its next event */
     size_t backlog; /* bytes of events in queue and pieces, overhead included */
     size_t sending; /* the message that the transport has, if it is large */
+    /* Taken by the transport since readers_measure(), and in the period before. */
+    size_t sent_bytes, read_bytes;
+    int64_t position; /* the revision that it had reached then; 0: unknown */
     size_t watcher_bytes;
     struct usage_holding held_watchers, held_memory, held_events; /* stream_settle() */
     /*
@@ -234,6 +238,14 @@ struct scan {
     uint64_t parked; /* for a scan without members: its rank in losing the last one */
 };
 #define SCANS 4
+
+/* As of the last readers_measure(). */
+struct readers {
+    uint64_t measured_ns;
+    int64_t newest, position; /* the published revision, and the hub's */
+    uint64_t unpaced;         /* revisions per second, before writers were paced */
+    uint64_t calm_ns;         /* that figure stays until then */
+};
 
 struct watch_hub {
     struct watch_hub_options options;
@@ -301,6 +313,7 @@ struct watch_hub {
     uint64_t next_tick_ns;
     uint64_t
         retry_ns; /* when streams that got no memory at all try again; 0: none waits */
+    struct readers readers;
     uint64_t n_batches;        /* made so far */
     uint64_t paced_until_ns;   /* see pace() */
     bool pacing;               /* new entries wait until then */
@@ -309,7 +322,7 @@ struct watch_hub {
     bool reads_all;            /* the engine was complete when the reader began */
     bool reading;
     uint64_t bytes_read;  /* bytes of values that were read for scans */
-    struct chain scratch; /* an event that is being encoded, or the head of a message */
+    struct chain scratch; /* the head of a message */
     struct buffer ikey;
     int ended;        /* the error that streams get (stopped, or failed); 0: running */
     int refusal_seen; /* `refusal`, as of this turn */
@@ -342,6 +355,9 @@ void watcher_compacted(struct watcher *w, int64_t compacted);
  * the earliest time at which the next can be due.
  */
 uint64_t streams_notify(struct watch_hub *h, uint64_t now_ns);
+
+/* readers.c: does nothing until WATCH_MEASURE_NS have passed. */
+void readers_measure(struct watch_hub *h);
 
 /* survey.c */
 void survey_run(struct watch_hub *h, struct watch_survey *survey);

@@ -229,20 +229,19 @@ wire_key_value_field(struct chain *c, uint32_t field, const struct key_value *kv
     chain_commit(c, (size_t)(p - start));
 }
 
-void
-wire_event_field(struct chain *c, int type, const struct key_value *kv,
-                 const struct key_value *prev)
+struct block *
+wire_event_field(int type, const struct key_value *kv, const struct key_value *prev,
+                 struct block_account *account)
 {
-    size_t n = key_value_size(kv), size = 1 + varint_size(n) + n;
+    size_t n = key_value_size(kv), n_prev = prev != NULL ? key_value_size(prev) : 0;
+    size_t size = number_size((uint64_t)type) + 1 + varint_size(n) + n +
+                  (prev != NULL ? 1 + varint_size(n_prev) + n_prev : 0);
+    struct block *b = block_new((uint32_t)bytes_size(size), account);
+    uint8_t *p = write_bytes_head(b->data, PB_WATCH_RESPONSE_EVENTS, size);
 
-    size += number_size((uint64_t)type);
-    if (prev != NULL) {
-        n = key_value_size(prev);
-        size += 1 + varint_size(n) + n;
-    }
-    wire_message_head(c, PB_WATCH_RESPONSE_EVENTS, size);
-    wire_varint_field(c, PB_EVENT_TYPE, (uint64_t)type);
-    wire_key_value_field(c, PB_EVENT_KV, kv);
+    p = write_number(p, PB_EVENT_TYPE, (uint64_t)type);
+    p = write_key_value(write_bytes_head(p, PB_EVENT_KV, n), kv);
     if (prev != NULL)
-        wire_key_value_field(c, PB_EVENT_PREV_KV, prev);
+        write_key_value(write_bytes_head(p, PB_EVENT_PREV_KV, n_prev), prev);
+    return b;
 }

@@ -64,9 +64,10 @@ void wire_key_value_field(struct chain *c, uint32_t field, const struct key_valu
 
 #define WIRE_EVENT_PUT 0
 #define WIRE_EVENT_DELETE 1
-/* One WatchResponse.events (field 11); prev may be NULL. */
-void wire_event_field(struct chain *c, int type, const struct key_value *kv,
-                      const struct key_value *prev);
+/* One WatchResponse.events (field 11), in a block of its exact size; prev may be NULL. */
+struct block *wire_event_field(int type, const struct key_value *kv,
+                               const struct key_value *prev,
+                               struct block_account *account);
 
 /*
  * Checks a message before protobuf-c unpacks it.  It walks the bytes without recursion,

@@ -1,0 +1,98 @@
+/*
+ * readers.c - finds the rate of writes that the watchers can follow.
+ *
+ * A watcher that falls ever further behind is cancelled by a compaction, and its client then
+ * lists everything again.  So twice a second we measure how many revisions each stream has
+ * advanced.  If one would need longer than max_lag_ns to catch up, writers get three quarters of
+ * its speed.  The hub's own position counts like a stream.
+ *
+ * No client may stop the database.  So we ignore a stream that is far behind, or far slower than
+ * the writers were before they were paced.  That includes one whose client does not read.
+ *
+ * Runs in the hub's turn.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "base/units.h"
+#include "data/watch/watch_int.h"
+
+#define SPEED_MIN 1000u /* revisions per second */
+#define SLOWER_MAX 4u   /* times slower than the writers */
+#define LAGS_MAX 30u    /* times max_lag_ns */
+#define CALM_NS                                                                          \
+    (10 * SECOND) /* after pacing, until the writers' rate is their own again */
+
+/* The transport has taken all of the stream's events up to about this revision. */
+static int64_t
+position_of(const struct watch_stream *s)
+{
+    int64_t at = s->hub->done;
+
+    if (s->queue != NULL && s->queue->kind == ITEM_EVENTS)
+        at = s->queue->revision;
+    for (const struct watcher *w = s->watchers; s->n_unsynced > 0 && w != NULL;
+         w = w->stream_next) {
+        int64_t done = w->place == PLACE_PASS && w->pass->done >= w->next ? w->pass->done
+                                                                          : w->next - 1;
+
+        if (w->place != PLACE_SYNCED && done < at)
+            at = done;
+    }
+    return at;
+}
+
+static uint64_t
+per_second(int64_t from, int64_t to, uint64_t ns)
+{
+    return to > from && to - from < REVISION_GAP
+               ? (uint64_t)(to - from) * 1000 / (ns / MILLISECOND)
+               : 0;
+}
+
+/* Lowers *slowest to the speed of a reader that the writers should wait for. */
+static void
+weigh(const struct watch_hub *h, int64_t *position, int64_t now_at, uint64_t ns,
+      uint64_t *slowest)
+{
+    uint64_t speed = *position > 0 ? per_second(*position, now_at, ns) : 0;
+    uint64_t allowed = speed * (h->options.max_lag_ns / MILLISECOND) / 1000;
+    uint64_t lag = (uint64_t)(h->readers.newest - now_at);
+
+    *position = now_at;
+    if (speed >= SPEED_MIN && speed * SLOWER_MAX >= h->readers.unpaced && lag > allowed &&
+        lag <= LAGS_MAX * allowed && (*slowest == 0 || speed < *slowest))
+        *slowest = speed;
+}
+
+void
+readers_measure(struct watch_hub *h)
+{
+    struct readers *r = &h->readers;
+    uint64_t now, ns, slowest = 0;
+    int64_t before = r->newest;
+
+    if (h->options.pace_writers == NULL)
+        return;
+    now = env_now_ns(h->options.env);
+    ns = now - r->measured_ns;
+    if (ns < WATCH_MEASURE_NS)
+        return;
+    r->measured_ns = now;
+    mutex_lock(&h->published_lock);
+    r->newest = h->published.revision;
+    mutex_unlock(&h->published_lock);
+    if (now >= r->calm_ns)
+        r->unpaced = per_second(before, r->newest, ns);
+    weigh(h, &r->position, h->done, ns, &slowest);
+    for (struct watch_stream *s = h->streams; s != NULL; s = s->next) {
+        s->read_bytes = s->sent_bytes / (ns / WATCH_MEASURE_NS);
+        s->sent_bytes = 0;
+        if (s->read_bytes > 0)
+            weigh(h, &s->position, position_of(s), ns, &slowest);
+        else
+            s->position = 0;
+    }
+    if (slowest > 0)
+        r->calm_ns = now + CALM_NS;
+    h->options.pace_writers(h->options.failed_arg, slowest / 4 * 3);
+}
