@@ -9,7 +9,9 @@ Entry points: WRITES, READS, ..., and each(), which yields one command line at a
 SPDX-License-Identifier: Apache-2.0
 """
 
+import re
 import shlex
+import subprocess
 
 WRITES = r"""
 put a 1
@@ -175,6 +177,19 @@ compaction x
 get a --rev=5
 get a --rev=9
 """
+
+
+def all_commands(program):
+    """Yields the name of each command that t4 help lists, such as "lease grant"."""
+    def help_of(*words):
+        return subprocess.run([program, "help", *words], capture_output=True, text=True, check=True).stdout
+
+    for word in re.findall(r"^  ([a-z][a-z-]*) +[a-z]", help_of(), re.M):
+        text = help_of(word)
+        if "For a subcommand's flags" in text:
+            yield from (word + " " + below for below in re.findall(r"^  ([a-z][a-z-]*) +[a-z]", text, re.M))
+        else:
+            yield text.split(" - ")[0].removeprefix("t4 ")
 
 
 def each(text):

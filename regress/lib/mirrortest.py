@@ -47,7 +47,7 @@ class Mirror(t4test.T4):
                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
     def status(self):
-        return json.loads(self.command("mirror", "status", "-w", "json").stdout)
+        return json.loads(self.command("mirror", "status", "--json").stdout)
 
     def reaches(self, state, problem=""):
         def is_there():

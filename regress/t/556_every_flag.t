@@ -26,6 +26,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 import t4test  # noqa: E402
+from commandlines import all_commands  # noqa: E402
 
 TAP = t4test.Tap()
 if not os.path.exists(t4test.T4.binary):
@@ -152,15 +153,6 @@ def t4(*words, **more):
                           start_new_session=True, **{"env": CLEAN, "input": "\n\n\n", **more})
 
 
-def commands():
-    for word in re.findall(r"^  ([a-z][a-z-]*) +[a-z]", t4("help").stdout, re.M):
-        text = t4("help", word).stdout
-        if "For a subcommand's flags" in text:
-            yield from (word + " " + below for below in re.findall(r"^  ([a-z][a-z-]*) +[a-z]", text, re.M))
-        else:
-            yield text.split(" - ")[0].removeprefix("t4 ")
-
-
 class Trial:
     def __init__(self, relay, places):
         self.relay, self.places = relay, places
@@ -199,7 +191,7 @@ def check(trial, command):
         return
     dropped, table = [], t4("help", "--table", *command.split()).stdout
     # A command that writes its own JSON may lack the other formats.
-    forms = ("json", "fields") if "--json\t" in table else ("json",)
+    forms = ("json", "fields") if re.search(r"^--json\t.*\town\t", table, re.M) and "|fields" in table else ("json",)
     for row in table.splitlines():
         flag, argument, _, default, valid, _, whose = row.split("\t")[:7]
         if command + " " + flag in ELSEWHERE:
@@ -240,7 +232,7 @@ def main():
         places = prepare(server, stopped)
         trial = Trial(Relay(server.address), places)
         # Commands that would lock the others out come last. options_test.c and 915_etcd_flags.t have the servers' flags.
-        for command in sorted(commands(), key=lambda name: name in ("auth enable", "auth apply", "store move")):
+        for command in sorted(all_commands(t4test.T4.binary), key=lambda name: name in ("auth enable", "auth apply", "store move")):
             if command not in ("run", "etcd") and command in (sys.argv[1:] or [command]):
                 check(trial, command)
         trial.relay.server.stop(0)

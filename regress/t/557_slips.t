@@ -191,11 +191,24 @@ def certificates():
                name + ".p12 has the certificate and its key", done.stderr)
 
 
+def blanks_in_passwords():
+    (FOLDER / "blank").write_text("secret \r\n")
+    (FOLDER / "users").write_text('{"users": {"root": {"roles": ["root"], "password_file": "blank"}}}')
+    with t4test.T4(["--bcrypt-cost=4", "--initial-users=%s/users" % FOLDER]).start() as server:
+        login = " --user=root --password-file=blank --endpoints=" + server.address
+        expect("auth apply users" + login, says="password of root begins or ends with a space")
+        TAP.ok("ends with a space" in server.log(), "--initial-users warns of it too", server.log())
+        expect("user add ann --new-user-password-file=blank" + login, says="ends with a space")
+        expect("user passwd root --interactive=false" + login, stdin="secret\n")
+        expect("get a" + login, 1, says="ends with a space")
+        expect("status" + login, 1, says="ends with a space")
+
+
 with MAIN.start():
     t4("put a 1")
     t4("branch fork ci")  # this also uploads the log
     for part in (repeated_and_extra_words, variables, which_database, which_branch, usual_words, causes, certificates,
-                 sealed_copies, snapshots):
+                 sealed_copies, snapshots, blanks_in_passwords):
         part()
 TAP.ok(ORPHANS[0].process.wait(120) == 1, "without any server, keep-alive gives up")
 TAP.done()

@@ -128,6 +128,7 @@ def promotion(t4, etcd, old, new):
     t4.restart()
     TAP.ok(content(new) == before and put(new) == OK, "a restart with --mirror keeps the data, and accepts writes")
     TAP.equal(t4.command("mirror", "promote").stdout, done.stdout, "promote can be repeated")
+    TAP.ok(t4.command("mirror", "promote", "--json").stdout.startswith('{"state":"promoted"'), "also as JSON")
     TAP.ok("has taken over" in Mirror(etcd.address).refusal(), "an empty server refuses to mirror the fenced etcd")
 
 
@@ -147,7 +148,8 @@ def way_back(t4, etcd, old, new):
     TAP.ok(follower.wait() == 0, "Ctrl-C stops it", follower.stdout.read())
     new.lease_grant(400, 7)
     last = new.put(b"a", b"last").header.revision
-    done = t4.command(*back, "--finish")
+    done = t4.command(*back, "--finish", "--json")
+    TAP.ok('{"state":"finished","revision":%d}' % last in done.stdout, "--json gives the last revision", done.stdout)
     TAP.ok(done.returncode == 0 and put(new) == FENCED, "--finish resumes, and fences t4", done.stdout)
     TAP.equal((content(old), leases(old)), (content(new), leases(new)), "etcd has t4's keys, revision and leases")
     TAP.equal(history(old, first, last), history(new, first, last), "and its events, even 300 in one revision")

@@ -6,6 +6,8 @@ SPDX-License-Identifier: Apache-2.0
 
 import contextlib
 import os
+import pathlib
+import re
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -15,9 +17,10 @@ import grpc
 import t4test
 from clustertest import wait_for
 from diskfault import Disk, error_of
-from fleettest import Fleet
+from fleettest import PATIENT, Fleet
 
 TAP = t4test.Tap()
+MANUAL = pathlib.Path(__file__).resolve().parents[2] / "sql-like-docs" / "guide"
 
 
 def value(fleet, name):
@@ -39,11 +42,34 @@ def printed(fleet, command, *flags):
 def one_form(fleet):
     said = printed(fleet, "log")
     TAP.ok(said.startswith("the request selects no database\n  use "), "a hint has a line of its own", said)
-    commands = ("get x", "put x y", "watch x", "member list", "lease grant 5", "user list", "script list", "alarm list")
+    commands = ("get x", "put x y", "watch x", "lease grant 5", "user list", "script list")
     TAP.equal({printed(fleet, command) for command in commands}, {said}, "all commands print that error alike")
-    TAP.ok(printed(fleet, "endpoint health").endswith("proposal: " + said), "also after etcdctl's words")
+    TAP.ok(printed(fleet, "endpoint health", "--branch=b").endswith("proposal: " + said), "also after etcdctl's words")
     TAP.equal(printed(fleet, "status", "--database=none"), printed(fleet, "get x", "--database=none"), "and over HTTP")
     TAP.equal(fleet.t4("get", "a", "--at=yesterdy", "--database=green")[0], 2, "a mistyped moment is a usage error")
+
+
+def about_servers(fleet):
+    commands = ("endpoint health", "endpoint health --cluster", "member list", "alarm list", "alarm disarm", "defrag", "usage list")
+    TAP.equal([command for command in commands if fleet.t4(*command.split(), *PATIENT)[0] != 0], [],
+              "commands about a fleet's servers need no database")
+
+
+def limits(fleet):
+    fleet.create("slow", no_auth=True, limits={"requests_per_second": 1})
+    TAP.equal(fleet.t4("get", "a", "--database=slow", *PATIENT), (0, ""), "a command's check of its server does not use up a rate limit")
+    fleet.create("full", no_auth=True, quota_bytes=1)
+    TAP.ok("space exceeded\n  t4 usage keys" in printed(fleet, "put a b", "--database=full", *PATIENT), "etcd's errors get hints too")
+
+    manual = (MANUAL / "limits.md").read_text()
+    addresses, names = map(int, re.search(r"may have (\d+) addresses, (\d+) certificate names", manual).groups())
+    for flag, item, most in (("listen", "unix://" + fleet.directory + "/%d", addresses), ("certificate-names", "t4-bound-%d", names)):
+        fits, *others = (fleet.t4("database", "set", "slow", "--%s=%s" % (flag, ",".join(item % i for i in range(n))), *PATIENT)
+                         for n in (most, most + 1, 40))
+        TAP.ok(fits[0] == 0 and all(f"at most {addresses} addresses and {names} certificate names" in said for _, said in others),
+               "--%s has the manual's limit, and its refusals name it" % flag, fits, *others)
+    TAP.ok(re.search(r"need a bucket\?[^#]*fleet[^#]*directory", (MANUAL / "faq.md").read_text()),
+           "the FAQ says that a fleet needs a store, and that a directory like this one will do")
 
 
 def trailer(fleet):
@@ -57,7 +83,7 @@ def trailer(fleet):
         fleet.t4("quota", "set", "prefix", "q", "--bytes=1", "--database=green")
         TAP.equal(refusal("/etcdserverpb.KV/Put", b"\x0a\x01q\x12\x03abc", ("t4-database", "green"))[1], "prefix-full", "also of a write")
         text, cause = refusal("/etcdserverpb.KV/Range", b"")
-        TAP.ok(text.startswith("t4: the request selects no database; hint: use ") and cause is None, "the wire has the hint in its text")
+        TAP.ok(text.startswith("t4: the request selects no database; hint: use ") and cause == "no-database", "the wire has the hint in its text")
 
 
 def store_error(fleet):
@@ -100,6 +126,8 @@ def failed_syncs(fleet):
 with Fleet() as FLEET:
     filled(FLEET, "green")
     one_form(FLEET)
+    about_servers(FLEET)
+    limits(FLEET)
     trailer(FLEET)
     store_error(FLEET)
     failed_syncs(FLEET)

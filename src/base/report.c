@@ -11,8 +11,6 @@
 #include "base/encode.h"
 #include "base/json_writer.h"
 
-#define LABEL_COLUMNS 22
-
 static struct buffer *
 object_of(struct report *r)
 {
@@ -28,7 +26,7 @@ line(struct report *r, const char *label, const char *value)
 
     if (label == NULL)
         return;
-    buffer_printf(&r->lines, "%-*s", LABEL_COLUMNS, label);
+    buffer_printf(&r->lines, "%-*s", REPORT_LABEL_COLUMNS, label);
     while (*p != '\0') {
         size_t n = utf8_length(p, 4); /* it stops at the NUL */
 

@@ -13,6 +13,8 @@
 
 #include "base/buffer.h"
 
+#define REPORT_LABEL_COLUMNS 22
+
 struct report {
     struct buffer lines, json;
 };

@@ -13,12 +13,12 @@
 #include "pb/etcd/rpc.pb-c.h"
 
 /* The values of --write-out, in the order of the enum. */
-#define ANSWER_FORMS "simple|json|fields|table|protobuf"
+#define ANSWER_FORMS "simple|json|table|fields|protobuf"
 enum answer_form {
     ANSWER_SIMPLE,
     ANSWER_JSON,
+    ANSWER_TABLE,    /* etcdctl's; for other commands, see for_people() */
     ANSWER_FIELDS,   /* "Name" : value, one per line */
-    ANSWER_TABLE,    /* only for endpoints: answer_table.h */
     ANSWER_PROTOBUF, /* the message's bytes */
 };
 

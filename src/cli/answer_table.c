@@ -1,7 +1,7 @@
 /*
  * answer_table.c - see answer_table.h.
  *
- * Headings are centered, and cells are right-aligned.
+ * In etcdctl's table, headings are centered, and cells are right-aligned.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -11,6 +11,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+
+#include "cli/inspect_rows.h"
+#include "cli/output.h"
 
 #define MAX_COLUMNS 20
 
@@ -29,6 +32,14 @@ cells_add(struct cells *c, const char *format, ...)
 }
 
 void
+cells_add_name(struct cells *c, const char *name)
+{
+    if (name[0] != '\0')
+        append_cell(&c->text, slice_str(name));
+    buffer_append_u8(&c->text, '\0');
+}
+
+void
 cells_print_line(struct cells *c)
 {
     const char *cell = (const char *)c->text.data, *end = cell + c->text.len;
@@ -36,6 +47,25 @@ cells_print_line(struct cells *c)
     for (const char *p = cell; p < end; p += strlen(p) + 1)
         printf("%s%s", p == cell ? "" : ", ", p);
     putchar('\n');
+    buffer_free(&c->text);
+}
+
+void
+cells_print_columns(struct cells *c, const char *const *heading)
+{
+    struct rows rows;
+
+    rows_begin(&rows, false, heading);
+    rows.is_one_batch = true;
+    for (size_t at = 0, i = 0; at < c->text.len; i++) {
+        const char *cell = (const char *)c->text.data + at;
+
+        rows_cell_text(&rows, i % rows.columns, cell[0] != '\0' ? cell : "-");
+        if ((i + 1) % rows.columns == 0)
+            rows_next(&rows);
+        at += strlen(cell) + 1;
+    }
+    rows_end(&rows);
     buffer_free(&c->text);
 }
 
@@ -59,6 +89,10 @@ cells_print_table(struct cells *c, const char *const *heading)
     int width[MAX_COLUMNS] = {0};
     size_t columns = 0, i = 0;
 
+    if (for_people()) {
+        cells_print_columns(c, heading);
+        return;
+    }
     for (; heading[columns] != NULL; columns++)
         width[columns] = (int)strlen(heading[columns]);
     for (const char *p = cell; p < end; p += strlen(p) + 1, i++)

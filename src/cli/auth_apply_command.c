@@ -13,6 +13,8 @@
 #include "base/env/env.h"
 #include "base/log.h"
 #include "cli/endpoints.h"
+#include "cli/output.h"
+#include "cli/password.h"
 #include "cli/quota_command.h"
 #include "cli/users_file.h"
 #include "format/wire/etcd_error.h"
@@ -90,10 +92,10 @@ say(const struct apply *a, const char *format, ...)
     va_start(list, format);
     vsnprintf(line, sizeof line, format, list);
     va_end(list);
-    if (a->session != NULL)
-        puts(line);
-    else
+    if (a->session == NULL)
         log_printf(LOG_LEVEL_INFO, "--initial-users: %s", line);
+    else if (!PRINT_FACTS(TEXT_FACT("message", line)))
+        puts(line);
 }
 
 /* Clears the failure if it is this one. */
@@ -246,6 +248,11 @@ apply_user(struct apply *a, size_t i)
     add.password = (char *)(uintptr_t)a->file.passwords[i];
     add.options = &options;
     options.no_password = add.password == NULL;
+    if (password_has_outer_blank(add.password) && a->session != NULL)
+        command_warn(a->session->v, "the password of %s " PASSWORD_HAS_BLANK, add.name);
+    else if (password_has_outer_blank(add.password))
+        LOG_WARN("--initial-users: a password " PASSWORD_HAS_BLANK, "user", add.name,
+                 NULL);
     if (succeeds(a, &add))
         say(a, "User %s created", add.name);
     else if (tolerate(a, ETCD_USER_EXISTS) && add.password != NULL)
@@ -443,8 +450,7 @@ const struct command auth_apply_command = {
     .usage = "[--FLAG=VALUE]... FILE",
     .least = 1,
     .most = 1,
-    .takes = TAKES_CLIENT_FLAGS | TAKES_SECRETS,
-    .unused = "write-out",
+    .takes = TAKES_CLIENT_FLAGS | TAKES_SECRETS | HAS_OWN_FORMS,
     .flags = flags,
     .flags_bytes = sizeof(struct apply_flags),
     .ask = apply,

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "cli/commands.h"
+#include "cli/output.h"
 #include "format/wire/etcd_error.h"
 #include "pb/t4pb/quota.pb-c.h"
 #include "server/run.h"
@@ -130,7 +131,8 @@ enable(struct client_session *s)
     if (!enabled && etcd_error_in(error.message, ETCD_ROOT_ROLE_MISSING))
         enabled = grant_root_role(s, &error) && auth_succeeds(s, &request, &error);
     if (enabled) {
-        puts("Authentication Enabled"); /* in every output format, like etcdctl */
+        if (!PRINT_FACTS(BOOL_FACT("enabled", true)))
+            puts("Authentication Enabled"); /* with any --write-out, like etcdctl */
         return EXIT_OK;
     }
     if (etcd_error_in(error.message, ETCD_ROOT_USER_MISSING))
@@ -144,7 +146,9 @@ disable(struct client_session *s)
     Etcdserverpb__AuthDisableRequest request = ETCDSERVERPB__AUTH_DISABLE_REQUEST__INIT;
 
     s->style.form = ANSWER_SIMPLE; /* like etcdctl */
-    return auth_change(s, &request, "Authentication Disabled");
+    return auth_change(s, &request,
+                       output_is_json() ? "{\"enabled\":false}"
+                                        : "Authentication Disabled");
 }
 
 static int

@@ -12,10 +12,12 @@
 #include "base/units.h"
 #include "catalog/catalog.h"
 #include "catalog/message.h"
+#include "cli/answer_table.h"
 #include "cli/client_command.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
+#include "cli/output.h"
 #include "cli/words.h"
 #include "pb/t4pb/database.pb-c.h"
 #include "server/progress.h"
@@ -43,6 +45,7 @@ struct backup_job {
     const char *served_url; /* the fleet's, as its servers write it */
     uint64_t told_ns;
     bool has_heading;
+    struct cells table;
 };
 
 static const char *
@@ -64,14 +67,14 @@ show_counts(void *job, const struct backup_progress *p)
     char text[128];
 
     snprintf(text, sizeof text,
-             "%" PRIu64 " of %" PRIu64 " databases, %" PRIu64 " objects, %.1f MB",
-             p->done, p->all, p->objects, (double)p->bytes / 1e6);
-    progress_show("%s", text);
+             "%" PRIu64 " of %" PRIu64 " databases, %" PRIu64 " objects", p->done, p->all,
+             p->objects);
+    progress_show("%s, %s", text, size_text(p->bytes).text);
     if (posix_now_ns() < j->told_ns + LINE_EVERY_NS)
         return;
     j->told_ns = posix_now_ns();
     if (!isatty(STDERR_FILENO))
-        fprintf(stderr, "t4 %s: %s\n", j->v->name, text);
+        fprintf(stderr, "t4 %s: %s, %.1f MB\n", j->v->name, text, (double)p->bytes / 1e6);
 }
 
 static void
@@ -91,14 +94,38 @@ tell_problem(void *job, const char *database, const struct error *what)
 }
 
 static void
+print_saved_database(struct cells *table, const struct backup_entry *e)
+{
+    const char *note = e->is_dropped ? " (dropped)" : "";
+
+    if (for_people()) {
+        cells_add(table, "%s%s", e->name, note);
+        cells_add(table, "%016" PRIx64, e->id);
+        cells_add(table, "%" PRId64, e->revision);
+        cells_add(table, "%" PRIu64, e->branches);
+        cells_add(table, "%" PRIu64, e->saved_in);
+    } else if (!PRINT_FACTS(TEXT_FACT("name", e->name), ID_FACT("id", e->id),
+                            NUMBER_FACT("revision", e->revision),
+                            NUMBER_FACT("branches", e->branches),
+                            NUMBER_FACT("saved_in", e->saved_in),
+                            BOOL_FACT("dropped", e->is_dropped))) {
+        printf("%016" PRIx64 "  %16" PRId64 "  %8" PRIu64 "  %8" PRIu64 "  %s%s\n", e->id,
+               e->revision, e->branches, e->saved_in, e->name, note);
+    }
+}
+
+static void
 print_databases(void *job, const struct backup_index *x)
 {
-    (void)job;
-    printf("%-16s  %16s  %8s  %8s  NAME\n", "ID", "REVISION", "BRANCHES", "SAVED IN");
+    struct backup_job *j = job;
+
+    if (for_pipes())
+        printf("%-16s  %16s  %8s  %8s  NAME\n", "ID", "REVISION", "BRANCHES", "SAVED IN");
     for (const struct backup_entry *e = x->at + 1; e < x->at + x->n; e++)
-        printf("%016" PRIx64 "  %16" PRId64 "  %8" PRIu64 "  %8" PRIu64 "  %s%s\n", e->id,
-               e->revision, e->branches, e->saved_in, e->name,
-               e->is_dropped ? " (dropped)" : "");
+        print_saved_database(&j->table, e);
+    if (for_people())
+        cells_print_columns(&j->table, (const char *[]){"NAME", "ID", "REVISION",
+                                                        "BRANCHES", "SAVED IN", NULL});
 }
 
 static void
@@ -108,13 +135,22 @@ print_backup(void *job, const struct backup_index *x)
     char time[WHEN_BYTES];
     size_t failed = 0;
 
-    if (!j->has_heading)
+    if (!j->has_heading && for_pipes())
         puts("NUMBER  DATABASES  FAILED  BEGAN");
     j->has_heading = true;
     for (size_t i = 0; i < x->n; i++)
         failed += x->at[i].saved_in != x->number && !x->at[i].is_dropped;
-    printf("%6" PRIu64 "  %9zu  %6zu  %s\n", x->number, x->n - 1, failed,
-           when_format(x->time_ms, time));
+    if (for_people()) {
+        cells_add(&j->table, "%" PRIu64, x->number);
+        cells_add(&j->table, "%zu", x->n - 1);
+        cells_add(&j->table, "%zu", failed);
+        cells_add(&j->table, "%s", when_format(x->time_ms, time));
+    } else if (!PRINT_FACTS(
+                   NUMBER_FACT("number", x->number), NUMBER_FACT("databases", x->n - 1),
+                   NUMBER_FACT("failed", failed), NUMBER_FACT("time_ms", x->time_ms))) {
+        printf("%6" PRIu64 "  %9zu  %6zu  %s\n", x->number, x->n - 1, failed,
+               when_format(x->time_ms, time));
+    }
 }
 
 static int
@@ -129,13 +165,20 @@ print_outcome(const struct backup_job *j, enum backup_action action,
     char time[WHEN_BYTES];
 
     if (action != LIST) {
+        PRINT_FACTS(
+            NUMBER_FACT("number", r->number), NUMBER_FACT("time_ms", r->time_ms),
+            NUMBER_FACT("databases", n->all), NUMBER_FACT("unchanged", n->unchanged),
+            NUMBER_FACT("failed", n->failed), NUMBER_FACT("objects", n->objects),
+            NUMBER_FACT("bytes", n->bytes), NUMBER_FACT("store_requests", r->requests),
+            NUMBER_FACT("above_revision", r->revision));
         printf("Backup %" PRIu64 " of %s %s\ndatabases: %" PRIu64, r->number,
                when_format(r->time_ms, time), done[action], n->all);
         if (action == SAVE)
             printf(", unchanged: %" PRIu64, n->unchanged);
-        printf(", failed: %" PRIu64 ", objects: %" PRIu64 ", bytes: %" PRIu64
-               ", store requests: %" PRIu64 "\n",
-               n->failed, n->objects, n->bytes, r->requests);
+        printf(", failed: %" PRIu64 ", objects: %" PRIu64
+               ", %s: %s, store requests: %" PRIu64 "\n",
+               n->failed, n->objects, for_people() ? "size" : "bytes",
+               size_or_number(n->bytes, "").text, r->requests);
     }
     if (action == VERIFY && n->failed > 0)
         puts("Later backups share its objects; t4 backup save --full makes one that does "
@@ -335,6 +378,9 @@ run_action(struct invocation *v, struct client_session *s, enum backup_action ac
             status = perform(&j, b, action, &error);
         backup_close(b, &result);
     }
+    if (j.table.text.len > 0)
+        cells_print_columns(
+            &j.table, (const char *[]){"NUMBER", "DATABASES", "FAILED", "BEGAN", NULL});
     run_options_free(&j.settings);
     return status == T4_OK ? print_outcome(&j, action, &result)
                            : complain(v, &error, failure);
@@ -389,8 +435,8 @@ static const struct flag restore_flags[] = {
 #define SUBCOMMAND(word, what_, ...) \
     &(const struct command){.name = #word, .what = what_, .usage = "[--FLAG=VALUE]... URL", .least = 1, .most = 1, \
                             .flags = word##_flags, .flags_bytes = sizeof(struct backup_flags), __VA_ARGS__}
-#define WITH_SERVERS .takes = TAKES_CLIENT_FLAGS | TAKES_SETTINGS, .unused = "database branch* write-out data-dir"
-#define ALONE .takes = TAKES_SETTINGS, .unused = "object-store branch* data-dir"
+#define WITH_SERVERS .takes = TAKES_CLIENT_FLAGS | TAKES_SETTINGS | HAS_OWN_FORMS | GIVES_ADVICE, .unused = "database branch* data-dir"
+#define ALONE .takes = TAKES_SETTINGS | GIVES_ADVICE, .unused = "object-store branch* data-dir"
 
 const struct command backup_command = {
     .name = "backup",

@@ -332,7 +332,7 @@ read_password(struct invocation *v, struct travel_request *q, struct error *erro
     const struct branch_flags *f = v->flags;
     const char *password = "";
     t4_status status = f->password_file != NULL
-                           ? password_read(v->pool, f->password_file, &password, error)
+                           ? password_read_new(v, f->password_file, &password, error)
                            : password_prompt_twice(v->pool, "root", &password, error);
 
     if (status != T4_OK)

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "cli/commands.h"
+#include "cli/output.h"
 #include "cli/password.h"
 #include "cli/target.h"
 #include "cli/words.h"
@@ -131,6 +132,30 @@ issue_server(const struct invocation *v, struct authority *a, bool new_ca,
     return status;
 }
 
+static const char *
+file_path(const struct invocation *v, const char *name, const char *ending)
+{
+    const char *dir = ((const struct cert_flags *)v->flags)->dir;
+    size_t n = strlen(dir) + strlen(name) + strlen(ending) + sizeof "/.";
+    char *path = pool_alloc(v->pool, n);
+
+    snprintf(path, n, "%s/%s.%s", dir, name, ending);
+    return path;
+}
+
+static void
+print_files(const struct invocation *v, bool new_ca)
+{
+    const char *client = ((const struct cert_flags *)v->flags)->client;
+
+    PRINT_FACTS(TEXT_FACT("ca", file_path(v, "ca", "pem")), BOOL_FACT("new_ca", new_ca),
+                TEXT_FACT("server_cert", file_path(v, "server", "pem")),
+                TEXT_FACT("server_key", file_path(v, "server", "key")),
+                TEXT_FACT("client_cert", file_path(v, client, "pem")),
+                TEXT_FACT("client_key", file_path(v, client, "key")),
+                TEXT_FACT("client_p12", file_path(v, client, "p12")));
+}
+
 static int
 cert(struct invocation *v)
 {
@@ -153,7 +178,7 @@ cert(struct invocation *v)
     if (certificate_request_check(&server, &error) != T4_OK ||
         certificate_request_check(&client, &error) != T4_OK ||
         (f->password_file != NULL &&
-         password_read(v->pool, f->password_file, &client.bundle_password, &error) !=
+         password_read_new(v, f->password_file, &client.bundle_password, &error) !=
              T4_OK))
         return complain(v, &error, EXIT_USAGE);
     status = authority_open(env_posix(), f->dir, &authority, &made, &error);
@@ -169,6 +194,7 @@ cert(struct invocation *v)
     authority_free(authority);
     if (status != T4_OK)
         return complain(v, &error, status == T4_E_INVALID ? EXIT_USAGE : EXIT_FAILED);
+    print_files(v, made);
     print_usage(v, f);
     return EXIT_OK;
 }
@@ -198,5 +224,6 @@ const struct command cert_command = {
             "running server picks up the new files at the next connection.\n",
     .flags = cert_flags,
     .flags_bytes = sizeof(struct cert_flags),
+    .takes = GIVES_ADVICE,
     .run = cert,
 };

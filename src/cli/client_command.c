@@ -12,15 +12,18 @@
 #include <time.h>
 
 #include "base/env/env.h"
+#include "catalog/record.h"
 #include "cli/endpoints.h"
 #include "cli/named_branch.h"
 #include "cli/password.h"
+#include "cli/target.h"
 #include "cli/unused.h"
 #include "cli/words.h"
 #include "server/run.h"
 
 /* etcdctl's global flags with its defaults, plus selectors and secrets in files. */
 const struct flag client_flags[] = {
+    OUTPUT_FLAGS(ANSWER_FORMS, "output format: simple, json, fields, table or protobuf"),
     FLAG(client_flags, endpoints, "endpoints", TEXT, "LIST",
          "host:port, http://host:port, https://host:port or unix:PATH; with several, "
          "separated by commas, the first that responds is used",
@@ -35,9 +38,6 @@ const struct flag client_flags[] = {
          "how long to try each endpoint; applies if there are several, or if this flag "
          "is given",
          .default_text = "2s"),
-    FLAG(client_flags, write_out, "write-out", CHOICE, "FORM",
-         "output format: simple, json, fields, table or protobuf", .letter = 'w',
-         .default_text = "simple", .valid = ANSWER_FORMS),
     SWITCH(client_flags, hex, "hex",
            "print keys and values as \\x61\\x62 (simple), ids in hexadecimal (fields)"),
     FLAG(client_flags, keepalive_time_ns, "keepalive-time", DURATION, "TIME",
@@ -312,6 +312,22 @@ client_session_ask(struct client_session *s, const char *method, const void *req
     return out;
 }
 
+/* The members of a fleet are those of its catalog, which is always awake. */
+static bool
+turns_to_catalog(const struct invocation *v, struct client *c, const struct error *error)
+{
+    if (error->cause != CAUSE_NO_DATABASE || named_branch(v) != NULL ||
+        !name_matches("endpoint* member* move-leader alarm* defrag usage*list", v->name))
+        return false;
+    if (name_matches("alarm* defrag", v->name) && notes_are_shown())
+        fprintf(stderr,
+                "t4 %s: this applies only to the fleet's catalog; --database selects a "
+                "tenant\n",
+                v->name);
+    client_select_database(c, FLEET_CATALOG);
+    return true;
+}
+
 int
 client_session_call(struct client_session *s, struct client *c, const char *method,
                     const void *request, const ProtobufCMessageDescriptor *answer,
@@ -322,6 +338,11 @@ client_session_call(struct client_session *s, struct client *c, const char *meth
     int code = client_ask(c, method, request, answer,
                           (uint64_t)s->v->client.command_timeout_ns, out, error);
 
+    if (code != 0 && turns_to_catalog(s->v, c, error)) {
+        error_clear(error);
+        code = client_ask(c, method, request, answer,
+                          (uint64_t)s->v->client.command_timeout_ns, out, error);
+    }
     if (s->v->client.debug)
         fprintf(stderr, "t4 %s: debug: %s of %s: code %d after %.3f ms\n", s->v->name,
                 method, client_endpoint(c), code,

@@ -12,6 +12,7 @@
 #include "cli/answer_print.h"
 #include "cli/client_command.h"
 #include "cli/kubeadm.h"
+#include "cli/output.h"
 #include "cli/unused.h"
 #include "cli/words.h"
 #include "server/progress.h"
@@ -23,25 +24,16 @@
 bool
 wants_json(const struct invocation *v)
 {
-    for (const struct flag *f = v->command->flags; f != NULL && f->name != NULL; f++)
-        if (strcmp(f->name, "json") == 0 && *((const bool *)v->flags + f->offset))
-            return true;
     return v->client.write_out == ANSWER_JSON;
-}
-
-void
-print_json(struct buffer *json)
-{
-    buffer_append_u8(json, '\n');
-    fwrite(json->data, 1, json->len, stdout);
-    buffer_free(json);
 }
 
 void
 print_hint(const struct error *error)
 {
-    if (error->hint[0] != '\0')
-        fprintf(stderr, "  %s\n", error->hint);
+    const char *hint = error->hint[0] != '\0' ? error->hint : remedy_for(error);
+
+    if (hint != NULL)
+        fprintf(stderr, "  %s\n", hint);
 }
 
 int
@@ -144,6 +136,7 @@ run_words(struct invocation *v, int argc, char *const *argv)
         command_help(stdout, v);
         return EXIT_OK;
     }
+    output_begin(v);
     warn_of_unused_flags(v);
     warn_of_unused_variables(v);
     if (kubeadm_fill_flags(v, &error) != T4_OK)
@@ -165,6 +158,7 @@ command_run(const struct command *program, int argc, char *const *argv,
     if (v.command->subcommand == NULL) {
         memcpy(words + n, argv + i, (size_t)(argc - i) * sizeof *words);
         status = run_words(&v, n + argc - i, words);
+        output_end();
     } else if (i == argc) {
         command_help(stderr, &v);
         status = EXIT_USAGE;

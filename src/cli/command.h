@@ -97,6 +97,8 @@ enum command_takes {
     OPENS_DATABASE = 128,   /* without a server, so it reads the settings for writing */
     PRINTS_IDS = 256,       /* in JSON, so --hex applies */
     PARSES_ITSELF = 512,    /* it gets all words as arguments, flags too */
+    HAS_OWN_FORMS = 1 << 16, /* no fields or protobuf; ETCDCTL_WRITE_OUT does not apply */
+    GIVES_ADVICE = 1 << 17,  /* with --json, its sentences go to standard error */
 };
 
 struct invocation;
@@ -147,7 +149,7 @@ struct client_flags {
     int64_t command_timeout_ns, dial_timeout_ns, keepalive_time_ns, keepalive_timeout_ns;
     int64_t max_request_bytes, max_receive_bytes;
     int64_t write_out; /* enum answer_form */
-    bool hex, debug, insecure_transport, skip_verify;
+    bool json, hex, debug, insecure_transport, skip_verify;
     const char *cacert, *cert, *key, *key_password_file;
     const char *user, *password, *password_file, *token, *token_file;
     bool kubeadm;
@@ -199,7 +201,9 @@ void print_json(struct buffer *json);
 int complain(const struct invocation *v, const struct error *error, int status);
 /* Only its second line, for a command whose first line is etcdctl's. */
 void print_hint(const struct error *error);
-/* The same for a usage error. Returns EXIT_USAGE. */
+/* remedy.c: what to do about one of etcd's errors, which have no hints; or NULL. */
+const char *remedy_for(const struct error *error);
+/* Like complain(), for a usage error. Returns EXIT_USAGE. */
 int misused(const struct invocation *v, const char *hint, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 

@@ -16,6 +16,7 @@
 #include "cli/client_command.h"
 #include "cli/commands.h"
 #include "cli/database_print.h"
+#include "cli/database_select.h"
 #include "cli/password.h"
 #include "cli/words.h"
 #include "pb/t4pb/database.pb-c.h"
@@ -27,6 +28,8 @@
 
 struct database_flags {
     struct text_list labels;
+    int64_t order;
+    bool reverse;
     const char *quota, *history_retention, *compaction_mode, *compaction_retention;
     const char *upload_max_age, *sleep, *listen, *certificate_names, *client_ca,
         *seal_key;
@@ -355,7 +358,7 @@ read_password(const struct invocation *v, const char *path, json_t *request)
     struct error error = {0};
     const char *password;
 
-    if (password_read(v->pool, path, &password, &error) != T4_OK)
+    if (password_read_new(v, path, &password, &error) != T4_OK)
         return complain(v, &error, EXIT_FAILED);
     if (password[0] == '\0')
         return misused(v, "put one there, or leave the flag out",
@@ -425,12 +428,33 @@ PLAIN(put_to_sleep, "Sleep", "put to sleep")
 PLAIN(wake, "Wake", "woken")
 PLAIN(detach, "Detach", "detached")
 
+/* Prints and removes them. */
+static void
+print_listed(const struct invocation *v, json_t *databases)
+{
+    const struct database_flags *f = v->flags;
+
+    if (!f->urls && !wants_json(v))
+        database_print_table(databases);
+    for (size_t i = 0; i < json_array_size(databases); i++)
+        if (f->urls)
+            puts(member_text(json_array_get(databases, i), "url"));
+        else if (wants_json(v))
+            database_print_json(json_array_get(databases, i));
+    json_array_clear(databases);
+}
+
 static int
 list(struct client_session *s)
 {
     const struct database_flags *f = s->v->flags;
-    struct cells cells = {0};
-    json_t *page = NULL;
+    bool sorts = flag_given(s->v, "sort-by") || f->reverse;
+    json_t *page = NULL, *found;
+
+    if (!label_selectors_are_valid(f->labels))
+        return misused(s->v, "write KEY=VALUE, KEY!=VALUE, KEY or !KEY",
+                       "--label is malformed");
+    found = json_array();
 
     do {
         json_t *request = json_object();
@@ -443,14 +467,16 @@ list(struct client_session *s)
         page = call(s, "List", request, slice_str(""));
         items = json_object_get(page, "items");
         for (size_t i = 0; i < json_array_size(items); i++)
-            if (f->urls)
-                puts(member_text(json_array_get(items, i), "url"));
-            else if (prints_json(s))
-                database_print_json(json_array_get(items, i));
-            else
-                database_add_row(&cells, json_array_get(items, i));
+            if (database_has_labels(json_array_get(items, i), f->labels))
+                json_array_append(found, json_array_get(items, i));
+        if (!sorts && (f->urls || wants_json(s->v)))
+            print_listed(s->v, found);
     } while (json_object_get(page, "next") != NULL);
-    database_print_table(&cells);
+    if (sorts)
+        databases_sort(found, f->order, f->reverse);
+    if (page != NULL || json_array_size(found) > 0)
+        print_listed(s->v, found);
+    json_decref(found);
     if (page == NULL)
         return s->status;
     json_decref(page);
@@ -501,8 +527,14 @@ static const struct flag attach_flags[] = {
     SWITCH(database_flags, dry_run, "dry-run", "only check that this fleet can read it"),
     SEAL_KEY, SETTINGS, JSON, FLAGS_END};
 static const struct flag list_flags[] = {
+    FLAG(database_flags, labels, "label", LIST, "SELECTOR",
+         "only those that match KEY=VALUE, KEY!=VALUE, KEY or !KEY; with several, all must match", .letter = 'l'),
+    FLAG(database_flags, order, "sort-by", CHOICE, "COLUMN",
+         "name, state, size, requests, cost, quota, branches or created; the largest or newest comes first", .valid = DATABASE_ORDERS),
+    SWITCH(database_flags, reverse, "reverse", "reverse the order"),
     SWITCH(database_flags, dropped, "dropped", "list the dropped databases instead"),
-    SWITCH(database_flags, urls, "urls", "print only the URLs of their stores"), JSON, FLAGS_END};
+    SWITCH(database_flags, urls, "urls", "print only the URLs of their stores"),
+    SWITCH(database_flags, json, "json", "print one JSON object per database", .not_with = "urls"), FLAGS_END};
 static const struct flag drop_flags[] = {
     SWITCH(database_flags, force, "force", "even if it is damaged, or another server has it"), ID, JSON, FLAGS_END};
 static const struct flag undrop_flags[] = {

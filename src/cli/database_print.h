@@ -8,12 +8,12 @@
 
 #include <jansson.h>
 
-#include "cli/answer_table.h"
-
 void database_print_json(const json_t *o);
 /* One line for each member. */
 void database_print(json_t *database);
-void database_add_row(struct cells *c, const json_t *database);
-void database_print_table(struct cells *c);
+/* `databases` is an array. */
+void database_print_table(const json_t *databases);
+/* What the column STATE shows. */
+const char *database_state(const json_t *o);
 
 #endif

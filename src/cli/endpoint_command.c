@@ -15,6 +15,7 @@
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/named_branch.h"
+#include "cli/output.h"
 #include "cli/server_task.h"
 #include "cli/words.h"
 #include "format/wire/failure.h"
@@ -387,14 +388,17 @@ defragment(struct round *r, struct client *c, const char *endpoint, struct error
     progress_end();
     server_task_free(&task);
     client_free_answer(answer);
-    if (code == 0)
+    if (!PRINT_FACTS(TEXT_FACT("endpoint", endpoint),
+                     BOOL_FACT("defragmented", code == 0),
+                     NUMBER_FACT("took_ms", (posix_now_ns() - began) / 1000000)) &&
+        code == 0)
         printf("Finished defragmenting etcd member[%s]. took %.6fms\n", endpoint,
                (double)(posix_now_ns() - began) / 1e6);
-    else
+    if (code != 0) {
         fprintf(stderr, "Failed to defragment etcd member[%s] (%s)\n", endpoint,
                 error->message);
-    if (code != 0)
         print_hint(error);
+    }
     error->message[0] = '\0'; /* already printed */
     return code;
 }

@@ -12,7 +12,9 @@
 #include <time.h>
 
 #include "base/encode.h"
+#include "base/env/when.h"
 #include "base/json_writer.h"
+#include "cli/output.h"
 #include "format/entry.h"
 
 struct line {
@@ -96,9 +98,12 @@ entry_time_text(uint64_t ms, char text[ENTRY_TIME_BYTES])
 static void
 moment(struct line *l, uint64_t ms)
 {
-    char text[ENTRY_TIME_BYTES];
+    char text[WHEN_BYTES];
 
-    entry_time_text(ms, text);
+    if (for_people() && !l->style->json)
+        when_format(ms, text);
+    else
+        entry_time_text(ms, text);
     word(l, "time", text);
 }
 

@@ -17,6 +17,7 @@
 #include "base/env/when.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
+#include "cli/output.h"
 #include "cli/target.h"
 #include "data/branch/branch.h"
 #include "data/checkpoint/checkpoint.h"
@@ -35,9 +36,9 @@ print_object(void *arg, const char *key, uint64_t bytes)
 {
     const bool *dry_run = arg;
 
-    (void)bytes;
     progress_hold(true);
-    printf("%s %s\n", *dry_run ? "would delete" : "deleting", key);
+    if (!PRINT_FACTS(TEXT_FACT("object", key), NUMBER_FACT("bytes", bytes)))
+        printf("%s %s\n", *dry_run ? "would delete" : "deleting", key);
     progress_hold(false);
 }
 
@@ -47,15 +48,25 @@ print_checkpoint(void *arg, const struct checkpoint_name *c)
     const bool *dry_run = arg;
     char time[WHEN_BYTES];
 
-    printf("%s the checkpoint at index %" PRIu64 ", revision %" PRId64
-           ", unix ms %" PRIu64 " (%s)\n",
-           *dry_run ? "would retire" : "retiring", c->index, c->revision, c->time_ms,
-           when_format(c->time_ms, time));
+    if (PRINT_FACTS(NUMBER_FACT("checkpoint", c->index),
+                    NUMBER_FACT("revision", c->revision),
+                    NUMBER_FACT("time_ms", c->time_ms)))
+        return;
+    printf("%s the checkpoint at index %" PRIu64 ", revision %" PRId64,
+           *dry_run ? "would retire" : "retiring", c->index, c->revision);
+    if (!for_people())
+        printf(", unix ms %" PRIu64, c->time_ms);
+    printf(" (%s)\n", when_format(c->time_ms, time));
 }
 
 static void
 print_result(const struct gc_result *r, bool dry_run)
 {
+    PRINT_FACTS(BOOL_FACT("dry_run", dry_run), BOOL_FACT("paused", r->paused != GC_RUNS),
+                NUMBER_FACT("deleted_objects", r->objects),
+                NUMBER_FACT("deleted_bytes", r->bytes),
+                NUMBER_FACT("kept_objects", r->kept),
+                NUMBER_FACT("kept_bytes", r->kept_bytes));
     if (r->paused != GC_RUNS) {
         printf("nothing deleted: %s\n",
                r->paused == GC_HELD ? "another command is reading the store; if it was "
@@ -64,12 +75,11 @@ print_result(const struct gc_result *r, bool dry_run)
                    " is missing or out of date; run t4 store repair --force");
         return;
     }
-    printf("%s %" PRIu64 " objects, %" PRIu64 " bytes\n",
-           dry_run ? "would delete" : "deleted", r->objects, r->bytes);
-    printf("left %" PRIu64 " objects, %" PRIu64
-           " bytes (checkpoints, runs, files and archives that are needed or too new to "
-           "delete)\n",
-           r->kept, r->kept_bytes);
+    printf("%s %" PRIu64 " objects, %s\n", dry_run ? "would delete" : "deleted",
+           r->objects, size_or_number(r->bytes, " bytes").text);
+    printf("left %" PRIu64 " objects, %s (checkpoints, runs, files and archives that are "
+                           "needed or too new to delete)\n",
+           r->kept, size_or_number(r->kept_bytes, " bytes").text);
 }
 
 /* --- the command --------------------------------------------------------------------------- */
@@ -163,7 +173,7 @@ const struct command gc_command = {
         "up history only with --retire.\n",
     .flags = gc_flags,
     .flags_bytes = sizeof(struct gc_flags),
-    .takes = TAKES_SETTINGS,
+    .takes = TAKES_SETTINGS | GIVES_ADVICE,
     .settings = "history-retention",
     .run = gc,
 };

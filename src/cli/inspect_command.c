@@ -25,6 +25,7 @@
 #include "cli/inspect_rows.h"
 #include "cli/kv_words.h"
 #include "cli/named_branch.h"
+#include "cli/output.h"
 #include "cli/unused.h"
 #include "plugin/backends/built_in_store.h"
 #include "plugin/plugin.h"
@@ -709,7 +710,7 @@ give_one(void *arg, const struct inspected_version *v)
         report_i64(&r, "version", "version", v->version);
         report_hex(&r, "lease", "lease", (uint64_t)v->lease);
         report_u64(&r, "bytes", "value's bytes", v->value.len);
-        fwrite(r.lines.data, 1, r.lines.len, stdout);
+        output_lines(buffer_slice(&r.lines));
         fputs("value\n", stdout);
         if (v->value.len > 0)
             fwrite(v->value.data, 1, v->value.len, stdout);
@@ -1149,12 +1150,8 @@ meta(struct look *l, struct error *error)
                  : l->only_store       ? report_store(l, &r, error)
                                        : report_server(l, &r, error);
     progress_end();
-    if (status == T4_OK) {
-        const struct buffer *b = l->f.json ? &r.json : &r.lines;
-
-        report_end(&r);
-        fwrite(b->data, 1, b->len, stdout);
-    }
+    if (status == T4_OK)
+        output_report(&r);
     report_free(&r);
     return status;
 }

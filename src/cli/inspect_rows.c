@@ -13,6 +13,7 @@
 #include "base/json_writer.h"
 #include "cli/command.h"
 #include "cli/entry_lines.h"
+#include "cli/output.h"
 
 #define BATCH_ROWS 200
 #define BATCH_BYTES (256u * 1024)
@@ -97,6 +98,9 @@ print_heading(struct rows *r)
 
     for (size_t c = 0; c < r->columns; c++)
         buffer_append(&line, r->heading[c], strlen(r->heading[c]) + 1);
+    for (size_t i = 0; for_people() && i < line.len; i++)
+        if (line.data[i] == '_')
+            line.data[i] = ' ';
     cell = (const char *)line.data;
     print_row(r, &cell);
     buffer_free(&line);
@@ -203,7 +207,7 @@ cell_cut(struct rows *r, size_t column, struct t4_slice s, size_t most)
     if (shown < s.len) {
         char rest[48];
 
-        snprintf(rest, sizeof rest, "... (%zu bytes)", s.len);
+        snprintf(rest, sizeof rest, "... (%s)", size_or_number(s.len, " bytes").text);
         buffer_append_text(&r->cells, rest);
     }
     cell_end(r, column, start);
@@ -251,7 +255,7 @@ rows_next(struct rows *r)
     buffer_free(&r->below);
     r->count++;
     r->batch++;
-    if (r->batch == BATCH_ROWS || r->cells.len >= BATCH_BYTES)
+    if (!r->is_one_batch && (r->batch == BATCH_ROWS || r->cells.len >= BATCH_BYTES))
         rows_end(r);
 }
 

@@ -19,10 +19,11 @@
 #include "include/t4.h"
 #include "tools/inspect/inspect.h"
 
-#define ROWS_COLUMNS_MAX 10
+#define ROWS_COLUMNS_MAX 12
 
 struct rows {
     bool json;
+    bool is_one_batch;             /* the caller has all rows in memory anyway */
     const struct origins *origins; /* NULL: not shown */
     const struct decoder *decoder; /* NULL: the stored bytes are shown */
     struct buffer below;           /* whole lines, which rows_next() puts below the row */

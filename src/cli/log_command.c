@@ -9,8 +9,10 @@
 
 #include "base/env/when.h"
 #include "base/json_writer.h"
+#include "cli/answer_table.h"
 #include "cli/commands.h"
 #include "cli/inspect_rows.h"
+#include "cli/output.h"
 #include "cli/period.h"
 #include "cli/words.h"
 #include "server/run.h"
@@ -225,13 +227,21 @@ print_bucket_json(struct bucket b)
 
 /* Lengths are rounded up, so a few changes among many heartbeats still show. */
 static void
-print_bar(struct bucket b, int64_t top)
+print_bar(struct cells *table, struct bucket b, int64_t top)
 {
-    char time[WHEN_BYTES];
+    char time[WHEN_BYTES], bar[BAR_WIDTH + 1] = "";
 
-    printf("%s %9" PRId64 " ", when_format((uint64_t)b.time_ms, time), b.count);
+    when_format((uint64_t)b.time_ms, time);
     for (int64_t i = 0; i < BAR_WIDTH && i * top < b.count * BAR_WIDTH; i++)
-        putchar(i * top < (b.count - b.shown) * BAR_WIDTH ? '#' : '.');
+        bar[i] = i * top < (b.count - b.shown) * BAR_WIDTH ? '#' : '.';
+    if (for_people()) {
+        cells_add(table, "%s", time);
+        cells_add(table, "%" PRId64, b.count);
+        cells_add(table, "%" PRId64, b.deleted);
+        cells_add(table, "%s", bar);
+        return;
+    }
+    printf("%s %9" PRId64 " %s", time, b.count, bar);
     if (b.deleted > 0)
         printf(" %" PRId64 " deleted", b.deleted);
     putchar('\n');
@@ -243,6 +253,7 @@ print_buckets(struct invocation *v, const struct travel_request *q, const t4_rep
     const struct log_flags *f = v->flags;
     struct folded folded = {0};
     char time[WHEN_BYTES];
+    struct cells table = {0};
     int64_t top = 1;
 
     for (size_t i = 0; i < r->n_buckets; i++) {
@@ -254,8 +265,11 @@ print_buckets(struct invocation *v, const struct travel_request *q, const t4_rep
         if (wants_json(v))
             print_bucket_json(bucket_of(q, r, i, f->skip_routine));
         else
-            print_bar(bucket_of(q, r, i, f->skip_routine), top);
+            print_bar(&table, bucket_of(q, r, i, f->skip_routine), top);
     }
+    if (for_people())
+        cells_print_columns(
+            &table, (const char *[]){"TIME", "CHANGES", "DELETED", "ACTIVITY", NULL});
     add_folded(&folded, v->pool, r);
     if (f->skip_routine || !wants_json(v))
         print_folded(&folded, f->skip_routine ? "Left out" : "The dots are");

@@ -19,6 +19,7 @@
 #include "base/shortage.h"
 #include "cli/auth_command.h"
 #include "cli/commands.h"
+#include "cli/output.h"
 #include "cli/terminal.h"
 #include "include/t4_plugin.h"
 #include "node/node.h"
@@ -57,9 +58,18 @@ version(struct invocation *v)
     const struct version_flags *f = v->flags;
 
     if (f->only_number) {
-        puts(T4_VERSION);
+        if (!PRINT_FACTS(TEXT_FACT("t4", T4_VERSION)))
+            puts(T4_VERSION);
         return EXIT_OK;
     }
+    if (PRINT_FACTS(TEXT_FACT("t4", T4_VERSION), TEXT_FACT("etcd_api", NODE_ETCD_VERSION),
+                    NUMBER_FACT("plugin_abi_major", T4_ABI_MAJOR),
+                    NUMBER_FACT("plugin_abi_minor", T4_ABI_MINOR),
+                    TEXT_FACT("grpc", grpc_version_string()),
+                    TEXT_FACT("protobuf_c", protobuf_c_version()),
+                    TEXT_FACT("libmicrohttpd", http_library_version()),
+                    TEXT_FACT("compiler", __VERSION__)))
+        return EXIT_OK;
     if (v->is_etcdctl) /* scripts read these two lines */
         printf("%s version: %s\nAPI version: %.3s\n", program_invocation_short_name,
                NODE_ETCD_VERSION, NODE_ETCD_VERSION);

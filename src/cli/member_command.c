@@ -17,6 +17,7 @@
 #include "cli/client_command.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
+#include "cli/output.h"
 #include "cli/target.h"
 #include "server/run.h"
 
@@ -532,8 +533,10 @@ transfer_leadership(struct client_session *s)
                                 &etcdserverpb__move_leader_response__descriptor);
     if (answer == NULL)
         return s->status;
-    printf("Leadership transferred from %" PRIx64 " to %" PRIx64 "\n", search.leader,
-           request.targetid);
+    if (!PRINT_FACTS(ID_FACT("previous_leader", search.leader),
+                     ID_FACT("leader", request.targetid)))
+        printf("Leadership transferred from %" PRIx64 " to %" PRIx64 "\n", search.leader,
+               request.targetid);
     client_free_answer(answer);
     return EXIT_OK;
 }

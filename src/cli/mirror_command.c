@@ -8,6 +8,7 @@
 #include "base/report.h"
 #include "cli/client_command.h"
 #include "cli/commands.h"
+#include "cli/output.h"
 #include "cli/words.h"
 #include "mirror/back.h"
 #include "pb/t4pb/mirror.pb-c.h"
@@ -22,7 +23,6 @@ static void
 print_status(const struct client_session *s, const T4__V1__MirrorResponse *m)
 {
     struct report r = {0};
-    const struct buffer *text = s->style.form == ANSWER_JSON ? &r.json : &r.lines;
 
     if (s->style.form != ANSWER_SIMPLE && s->style.form != ANSWER_JSON) {
         print_message(&s->style, m);
@@ -40,8 +40,7 @@ print_status(const struct client_session *s, const T4__V1__MirrorResponse *m)
         report_u64(&r, "silence_ms", "etcd silent for (ms)", m->silence_ms);
         report_text(&r, "problem", m->problem[0] != '\0' ? "problem" : NULL, m->problem);
     }
-    report_end(&r);
-    fwrite(text->data, 1, text->len, stdout);
+    output_report(&r);
     report_free(&r);
 }
 
@@ -128,6 +127,8 @@ show_progress(const struct way_back *b)
               "snapshot copies them\n",
               stderr);
     if (b->has_caught_up && !announced) {
+        PRINT_FACTS(TEXT_FACT("state", "following"),
+                    NUMBER_FACT("revision", b->revision));
         printf("etcd follows t4 with equal revisions, and has reached %" PRId64 ".\n",
                b->revision);
         fflush(stdout);
@@ -147,11 +148,13 @@ run_back(const struct invocation *v, struct way_back *b)
     result = way_back_run(b, &error);
     show_progress(b);
     if (result == T4_OK) {
+        PRINT_FACTS(TEXT_FACT("state", "finished"), NUMBER_FACT("revision", b->revision));
         printf("t4 is fenced at revision %" PRId64 ". Point the clients at etcd now.\n",
                b->revision);
         return EXIT_OK;
     }
     if (result == T4_E_CANCELLED && !b->finish) {
+        PRINT_FACTS(TEXT_FACT("state", "stopped"), NUMBER_FACT("revision", b->revision));
         printf("Stopped at revision %" PRId64
                ". Continue before a lease expires in etcd.\n",
                b->revision);
@@ -177,9 +180,10 @@ back(struct client_session *s)
     int exit_status;
 
     etcd.endpoints = s->v->word[0];
-    if (strchr(etcd.endpoints, ',') != NULL || s->style.form != ANSWER_SIMPLE)
-        return misused(s->v, "write t4 mirror back HOST:PORT",
-                       "this command takes one endpoint of etcd, and no --write-out");
+    if (strchr(etcd.endpoints, ',') != NULL || s->style.form > ANSWER_JSON)
+        return misused(
+            s->v, "write t4 mirror back HOST:PORT",
+            "this command takes one endpoint of etcd, and prints text or JSON");
     if (!client_session_connect(s))
         return s->status;
     b.t4 = s->client;
@@ -252,7 +256,7 @@ static const struct command back_command = {
         "of t4.  No client may write to it.  Without --finish, this runs until Ctrl-C.\n",
     .flags = back_flags,
     .flags_bytes = sizeof(struct back_flags),
-    .takes = TAKES_CLIENT_FLAGS,
+    .takes = TAKES_CLIENT_FLAGS | GIVES_ADVICE,
     .least = 1,
     .most = 1,
     .ask = back,

@@ -11,6 +11,7 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include "api/client/client.h"
 #include "base/env/text.h"
 
 #define PASSWORD_MAX 4096
@@ -57,6 +58,17 @@ password_read(struct pool *pool, const char *path, const char **out, struct erro
     setvbuf(file.in, pool_alloc(pool, BUFSIZ), _IOFBF, BUFSIZ);
     status = read_line(pool, &file, out, error);
     fclose(file.in);
+    return status;
+}
+
+t4_status
+password_read_new(const struct invocation *v, const char *path, const char **out,
+                  struct error *error)
+{
+    t4_status status = password_read(v->pool, path, out, error);
+
+    if (status == T4_OK && password_has_outer_blank(*out))
+        command_warn(v, "the new password " PASSWORD_HAS_BLANK);
     return status;
 }
 

@@ -14,8 +14,10 @@
 #include "base/encode.h"
 #include "base/env/env.h"
 #include "base/env/text.h"
+#include "base/json_writer.h"
 #include "base/memory.h"
 #include "cli/commands.h"
+#include "cli/output.h"
 #include "cli/words.h"
 #include "plugin/plugin.h"
 #include "server/run.h"
@@ -112,15 +114,21 @@ print_roles(const struct t4_plugin *d)
     }
 }
 
-static void
-print_options(const struct t4_plugin *d)
+static const char *
+option_type(const struct t4_option *o)
 {
     static const char *const types[] = {"", "TEXT", "BOOL", "NUMBER", "SIZE", "DURATION"};
 
+    return types[o->type <= 5 ? o->type : 0];
+}
+
+static void
+print_options(const struct t4_plugin *d)
+{
     for (size_t i = 0; i < d->n_options; i++) {
         const struct t4_option *o = &d->options[i];
 
-        printf("  %s.%s=%s", d->name, o->name, types[o->type <= 5 ? o->type : 0]);
+        printf("  %s.%s=%s", d->name, o->name, option_type(o));
         if (o->flags & T4_OPTION_SECRET)
             fputs(" (secret)", stdout);
         if (o->flags & T4_OPTION_REQUIRED)
@@ -129,6 +137,60 @@ print_options(const struct t4_plugin *d)
             printf(" (default %s)", o->default_value);
         printf("\n      %s\n", o->doc != NULL ? o->doc : "");
     }
+}
+
+static void
+add_optional_text(struct buffer *b, const char *name, const char *text)
+{
+    if (text != NULL)
+        jw_text(b, name, text);
+}
+
+static void
+print_plugin_json(const char *dir, const struct t4_plugin *d)
+{
+    static const char *const kinds[] = {"other",
+                                        [T4_ROLE_OBJECT] = "object_store",
+                                        [T4_ROLE_ENGINE] = "storage_engine",
+                                        [T4_ROLE_AUTH] = "auth",
+                                        [T4_ROLE_LANGUAGE] = "language",
+                                        [T4_ROLE_FORMAT] = "value_format"};
+    struct buffer b = {0};
+
+    jw_object(&b, NULL);
+    jw_text(&b, "name", d->name);
+    jw_text(&b, "dir", dir);
+    jw_printf(&b, "abi", "%u.%u", d->abi_major, d->abi_minor);
+    add_optional_text(&b, "version", d->version);
+    add_optional_text(&b, "license", d->license);
+    add_optional_text(&b, "summary", d->summary);
+    jw_array(&b, "roles");
+    for (size_t i = 0; i < d->n_roles; i++) {
+        const struct t4_role *r = &d->roles[i];
+
+        jw_object(&b, NULL);
+        add_optional_text(&b, "kind",
+                          kinds[r->kind < sizeof kinds / sizeof *kinds ? r->kind : 0]);
+        add_optional_text(&b, "name", r->name);
+        jw_object_end(&b);
+    }
+    jw_array_end(&b);
+    jw_array(&b, "options");
+    for (size_t i = 0; i < d->n_options; i++) {
+        const struct t4_option *o = &d->options[i];
+
+        jw_object(&b, NULL);
+        jw_text(&b, "name", o->name);
+        jw_text(&b, "type", option_type(o));
+        jw_bool(&b, "secret", (o->flags & T4_OPTION_SECRET) != 0);
+        jw_bool(&b, "required", (o->flags & T4_OPTION_REQUIRED) != 0);
+        add_optional_text(&b, "default", o->default_value);
+        add_optional_text(&b, "help", o->doc);
+        jw_object_end(&b);
+    }
+    jw_array_end(&b);
+    jw_object_end(&b);
+    print_json(&b);
 }
 
 static int
@@ -168,16 +230,22 @@ print_plugin(const char *dir, const char *name)
     struct plugin *p;
 
     if (plugin_describe(dir, name, &p, &error) != T4_OK) {
+        if (PRINT_FACTS(TEXT_FACT("name", name), TEXT_FACT("error", error.message)))
+            return false;
         printf("%s: %s\n", name, error.message);
         if (error.hint[0] != '\0')
             printf("  %s\n", error.hint);
         return false;
     }
-    printf("%s %s (ABI %u.%u, %s): %s\n", name, plugin_descriptor(p)->version,
-           plugin_descriptor(p)->abi_major, plugin_descriptor(p)->abi_minor,
-           plugin_descriptor(p)->license, plugin_descriptor(p)->summary);
-    print_roles(plugin_descriptor(p));
-    print_options(plugin_descriptor(p));
+    if (output_is_json()) {
+        print_plugin_json(dir, plugin_descriptor(p));
+    } else {
+        printf("%s %s (ABI %u.%u, %s): %s\n", name, plugin_descriptor(p)->version,
+               plugin_descriptor(p)->abi_major, plugin_descriptor(p)->abi_minor,
+               plugin_descriptor(p)->license, plugin_descriptor(p)->summary);
+        print_roles(plugin_descriptor(p));
+        print_options(plugin_descriptor(p));
+    }
     plugin_unload(p);
     return true;
 }
@@ -192,7 +260,8 @@ list_plugins(struct invocation *v)
     size_t n = find_plugins(dir, names);
     int status = EXIT_OK;
 
-    printf("plugins in %s\n", dir);
+    if (!output_is_json())
+        printf("plugins in %s\n", dir);
     if (n == 0) {
         fprintf(stderr,
                 "t4 plugin list: no plugin in %s\n  --plugin-dir names another "
@@ -317,6 +386,7 @@ check(struct invocation *v)
         pool_alloc(v->pool, (w->settings.n + 1) * sizeof *settings);
     struct check_options options = {.env = env,
                                     .out = stdout,
+                                    .json = output_is_json(),
                                     .plugin_dir = w->plugin_dir,
                                     .settings = settings,
                                     .n_settings = w->settings.n,

@@ -14,6 +14,7 @@
 #include "cli/answer_table.h"
 #include "cli/auth_command.h"
 #include "cli/commands.h"
+#include "cli/output.h"
 #include "cli/quoted.h"
 #include "server/run.h"
 
@@ -116,15 +117,24 @@ print_quota_json(const T4__V1__QuotaItem *q, const T4__V1__QuotaLimit *l)
 }
 
 static void
+add_amount(struct cells *c, const T4__V1__QuotaLimit *l, int64_t n)
+{
+    if (quota_limit_named(slice_str(l->name)) == QUOTA_BYTES)
+        cells_add(c, "%s", size_or_number((uint64_t)n, "").text);
+    else
+        cells_add(c, "%" PRId64, n);
+}
+
+static void
 add_row(struct pool *pool, struct cells *c, const T4__V1__QuotaItem *q,
         const T4__V1__QuotaLimit *l)
 {
     cells_add(c, "%s", q->subject);
     cells_add(c, "%s", quota_shown_name(pool, slice_of(q->name.data, q->name.len)));
     cells_add(c, "%s", l->name);
-    cells_add(c, "%" PRId64, l->limit);
+    add_amount(c, l, l->limit);
     if (l->used >= 0)
-        cells_add(c, "%" PRId64, l->used);
+        add_amount(c, l, l->used);
     else
         cells_add(c, "%s", strcmp(q->subject, "prefix") == 0 ? "counting" : "-");
 }
@@ -230,15 +240,14 @@ print_list(struct client_session *s, const T4__V1__QuotaResponse *m, bool as_jso
                 add_row(s->v->pool, &cells, m->quotas[i], m->quotas[i]->limits[k]);
         }
     }
-    if (cells.text.len > 0)
+    if (cells.text.len > 0 || for_people())
         cells_print_table(&cells, heading);
 }
 
 static int
 list(struct client_session *s)
 {
-    bool as_json =
-        ((const struct quota_flags *)s->v->flags)->json || s->style.form == ANSWER_JSON;
+    bool as_json = wants_json(s->v);
     T4__V1__QuotaListRequest request = T4__V1__QUOTA_LIST_REQUEST__INIT;
     T4__V1__QuotaResponse *m = auth_ask(s, &request);
 

@@ -11,6 +11,7 @@
 #include "base/env/when.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
+#include "cli/output.h"
 #include "cli/target.h"
 #include "log/leadership/recovery.h"
 #include "server/progress.h"
@@ -90,7 +91,7 @@ recover_store(const struct invocation *v, const struct run_options *o,
                                            set->take_over_now ? NULL : wait_second};
     struct error error = {0};
     struct target target;
-    struct recovery r;
+    struct recovery r = {0};
     t4_status status;
 
     if (flags->alone && set->accept_loss)
@@ -104,6 +105,13 @@ recover_store(const struct invocation *v, const struct run_options *o,
     if (status != T4_OK)
         return complain(v, &error, EXIT_FAILED);
     target = target_of_store(v, store, NULL);
+    PRINT_FACTS(TEXT_FACT("store", object_url(store)), BOOL_FACT("needed", r.is_needed),
+                BOOL_FACT("alone", flags->alone),
+                BOOL_FACT("loss_accepted", r.is_needed && set->accept_loss),
+                TEXT_FACT("last_leader", r.lock.address),
+                NUMBER_FACT("kept_revision", r.revision),
+                NUMBER_FACT("kept_time_ms", r.time_ms),
+                NUMBER_FACT("new_revision", r.new_revision));
     if (flags->alone && (lock_has_votes(&r.lock) || lock_has_former_voters(&r.lock)))
         print_alone(&target, &r);
     else if (r.is_needed)
@@ -139,6 +147,6 @@ const struct command recover_command = {
     .text = "Without --alone or --accept-loss, it only prints what would be lost.\n",
     .flags = recover_flags,
     .flags_bytes = sizeof(struct recover_flags),
-    .takes = TAKES_SETTINGS,
+    .takes = TAKES_SETTINGS | GIVES_ADVICE,
     .run = run,
 };

@@ -6,6 +6,7 @@
 #include "base/slice.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
+#include "cli/output.h"
 #include "cli/password.h"
 #include "server/reset_root.h"
 #include "server/run.h"
@@ -26,13 +27,13 @@ reset(struct invocation *v)
 
     if (status == T4_OK)
         status = f->password_file != NULL
-                     ? password_read(v->pool, f->password_file, &password, &error)
+                     ? password_read_new(v, f->password_file, &password, &error)
                      : password_prompt_twice(v->pool, "root", &password, &error);
     if (status != T4_OK)
         result = complain(v, &error, EXIT_USAGE);
     else if (reset_root(&options, slice_str(password), &error) != T4_OK)
         result = complain(v, &error, EXIT_FAILED);
-    else
+    else if (!PRINT_FACTS(TEXT_FACT("user", "root"), BOOL_FACT("password_updated", true)))
         puts("Password updated");
     run_options_free(&options);
     return result;

@@ -8,9 +8,11 @@
 
 #include "base/env/when.h"
 #include "base/json_writer.h"
+#include "cli/answer_table.h"
 #include "cli/commands.h"
 #include "cli/inspect_rows.h"
 #include "cli/named_branch.h"
+#include "cli/output.h"
 #include "cli/travel_ask.h"
 #include "cli/words.h"
 #include "plugin/backends/built_in_store.h"
@@ -121,14 +123,20 @@ travel_moment_json(struct buffer *out, const char *name, t4_moment m)
     jw_object_end(out);
 }
 
-static void
-period_json(struct buffer *out, const t4_period *p)
+static const char *
+period_kind(const t4_period *p)
 {
     static const char *const kinds[] = {"other",   "window", "gap",      "checkpoint",
                                         "restore", "mark",   "restoring"};
 
+    return kinds[(uint64_t)p->kind <= T4_PERIOD_RESTORING ? p->kind : 0];
+}
+
+static void
+period_json(struct buffer *out, const t4_period *p)
+{
     jw_object(out, NULL);
-    jw_text(out, "kind", kinds[(uint64_t)p->kind <= T4_PERIOD_RESTORING ? p->kind : 0]);
+    jw_text(out, "kind", period_kind(p));
     travel_moment_json(out, "first", p->first);
     travel_moment_json(out, "last", p->last);
     if (p->kind == T4_PERIOD_MARK) {
@@ -137,6 +145,32 @@ period_json(struct buffer *out, const t4_period *p)
     }
     jw_number(out, "restored", p->restored);
     jw_object_end(out);
+}
+
+static void
+add_period(struct cells *c, const struct target *t, const char *branch,
+           const t4_period *p)
+{
+    bool is_span = p->kind == T4_PERIOD_WINDOW || p->kind == T4_PERIOD_GAP;
+    t4_moment at = is_span ? p->first : p->last;
+    char time[WHEN_BYTES];
+
+    cells_add(c, "%s", period_kind(p));
+    cells_add(c, "%s", time_of(at, time));
+    cells_add(c, "%" PRId64, at.revision);
+    if (is_span)
+        cells_add(c, "until %s, revision %" PRId64, time_of(p->last, time),
+                  p->last.revision);
+    else if (p->kind == T4_PERIOD_CHECKPOINT)
+        cells_add(c, "--checkpoint=%" PRId64, p->last.checkpoint);
+    else if (p->kind == T4_PERIOD_RESTORE)
+        cells_add(c, "back to revision %" PRId64 "; to undo: %s", p->restored,
+                  target_restore_command(t, branch, "--in-place --to-revision",
+                                         p->first.revision));
+    else if (p->restored > 0)
+        cells_add(c, "back to revision %" PRId64, p->restored);
+    else
+        cells_add(c, "%s", p->kind == T4_PERIOD_MARK ? p->text : "");
 }
 
 static void
@@ -343,9 +377,17 @@ list(struct invocation *v, const char *branch)
         print_json(&out);
     } else if (status == EXIT_OK) {
         struct target t = travel_target(&link);
+        struct cells table = {0};
 
-        for (size_t i = 0; i < r->n_periods; i++)
-            print_period(&t, branch, r->periods[i]);
+        for (size_t i = 0; i < r->n_periods; i++) {
+            if (for_people())
+                add_period(&table, &t, branch, r->periods[i]);
+            else
+                print_period(&t, branch, r->periods[i]);
+        }
+        if (for_people())
+            cells_print_columns(
+                &table, (const char *[]){"KIND", "TIME", "REVISION", "DETAILS", NULL});
     }
     owned_free(r);
     travel_disconnect(&link);

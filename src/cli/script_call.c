@@ -7,6 +7,8 @@
 
 #include "base/env/text.h"
 #include "base/parse.h"
+#include "cli/answer_table.h"
+#include "cli/output.h"
 #include "cli/script_command.h"
 #include "format/wire/failure.h"
 #include "server/run.h"
@@ -83,7 +85,14 @@ ask_and_report(struct client_session *s, const char *method, const void *request
                 r->header->revision, r->version, r->fuel, r->attempts,
                 r->replayed ? ", replayed" : "");
     if (r->failure != NULL) {
-        fprintf(stderr, "t4 %s: %s\n", s->v->name, r->failure->message);
+        const char *text = failure_plain(r->failure->message); /* too long for an error */
+        const char *mark = text != r->failure->message ? strstr(text, HINT_MARK) : NULL;
+
+        if (mark != NULL)
+            fprintf(stderr, "t4 %s: %.*s\n  %s\n", s->v->name, (int)(mark - text), text,
+                    mark + strlen(HINT_MARK));
+        else
+            fprintf(stderr, "t4 %s: %s\n", s->v->name, text);
         if (r->failure->details.len > 0)
             fprintf(stderr, "  %s %.*s\n",
                     r->failure->code == CODE_UNKNOWN ? "at" : "details:",
@@ -172,6 +181,20 @@ explain(struct client_session *s)
 
 /* --- running and kill --------------------------------------------------------------- */
 
+static void
+print_running_table(const T4__V1__RunningResponse *r)
+{
+    struct cells table = {0};
+
+    for (size_t i = 0; i < r->n_scripts; i++) {
+        cells_add(&table, "%" PRIu64, r->scripts[i]->id);
+        cells_add(&table, "%s", r->scripts[i]->name);
+        cells_add(&table, "%" PRIu64 " ms", r->scripts[i]->elapsed_ms);
+        cells_add_name(&table, r->scripts[i]->user);
+    }
+    cells_print_columns(&table, (const char *[]){"ID", "NAME", "ELAPSED", "USER", NULL});
+}
+
 /* Sets *n to the number of scripts in the response. */
 static int
 ask_about_running(struct client_session *s, const char *method, const char *prefix,
@@ -189,7 +212,9 @@ ask_about_running(struct client_session *s, const char *method, const char *pref
     if (response == NULL)
         return s->status;
     *n = response->n_scripts;
-    if (script_prints_simple(s, response)) {
+    if (for_people() && prefix[0] == '\0') {
+        print_running_table(response);
+    } else if (script_prints_simple(s, response)) {
         for (size_t i = 0; i < *n; i++) {
             const T4__V1__RunningResponse__Script *script = response->scripts[i];
 

@@ -6,10 +6,14 @@
 #include "cli/script_command.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/env/when.h"
 #include "base/parse.h"
+#include "cli/answer_table.h"
 #include "cli/commands.h"
+#include "cli/output.h"
 #include "cli/quoted.h"
 #include "cli/target.h"
 #include "cli/words.h"
@@ -247,7 +251,24 @@ print_version(const struct invocation *v, const T4__V1__Module *m)
 static int
 list_versions(struct client_session *s)
 {
-    return ask_and_print(s, "List", print_version);
+    T4__V1__ModulesResponse *r = ask_about(s, "List", s->v->word[0], NULL);
+    struct cells table = {0};
+    char when[WHEN_BYTES];
+
+    if (r == NULL || !for_people())
+        return print_modules(s, r, print_version);
+    for (size_t i = 0; i < r->n_modules; i++) {
+        const T4__V1__Module *m = r->modules[i];
+
+        cells_add(&table, "%" PRIu64 "%s", m->version, m->current ? " (current)" : "");
+        cells_add(&table, "%s", when_format((uint64_t)m->time_ms, when));
+        cells_add(&table, "%.12s", m->sha256);
+        cells_add_name(&table, m->author);
+    }
+    cells_print_columns(&table,
+                        (const char *[]){"VERSION", "TIME", "SHA-256", "USER", NULL});
+    client_free_answer(r);
+    return EXIT_OK;
 }
 
 static void
@@ -334,6 +355,21 @@ fetch_side(struct client_session *s, const char *name, const char *version,
     return true;
 }
 
+static void
+print_diff_json(struct diff_side before, struct diff_side after)
+{
+    char *hunks = NULL;
+    size_t n;
+    FILE *text = open_memstream(&hunks, &n);
+
+    CHECK(text != NULL);
+    diff_print_hunks(text, before.source, after.source);
+    fclose(text);
+    PRINT_FACTS(TEXT_FACT("before", before.label), TEXT_FACT("after", after.label),
+                TEXT_FACT("diff", hunks));
+    free(hunks);
+}
+
 /* Compares a stored version, or the current one, with `after`. */
 static int
 print_diff(struct client_session *s, const char *name, const char *version,
@@ -346,8 +382,12 @@ print_diff(struct client_session *s, const char *name, const char *version,
         return s->status;
     if (slice_equal(before.source, after.source))
         return EXIT_OK;
-    printf("--- %s\n+++ %s\n", before.label, after.label);
-    diff_print_hunks(stdout, before.source, after.source);
+    if (output_is_json()) {
+        print_diff_json(before, after);
+    } else {
+        printf("--- %s\n+++ %s\n", before.label, after.label);
+        diff_print_hunks(stdout, before.source, after.source);
+    }
     return f->exit_code ? EXIT_FAILED : EXIT_OK;
 }
 
@@ -388,9 +428,9 @@ diff(struct client_session *s)
     const struct invocation *v = s->v;
     struct diff_side after = {.label = v->word[0]};
 
-    if (s->style.form != ANSWER_SIMPLE)
+    if (s->style.form > ANSWER_JSON)
         return misused(v, "leave out --write-out",
-                       "this command prints only a unified diff");
+                       "this command prints only a unified diff or JSON");
     if (v->n == 1)
         return diff_files(s);
     if (!fetch_side(s, v->word[0], v->n > 2 ? v->word[2] : NULL, &after))

@@ -12,6 +12,7 @@
 #include "base/encode.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "cli/output.h"
 #include "cli/script_command.h"
 #include "server/run.h"
 #include "tools/script/compiler.h"
@@ -247,11 +248,27 @@ struct tally {
 static void
 report(struct tally *tally, bool ok, const char *path, const char *name)
 {
-    printf("%s %u - %s: ", ok ? "ok" : "not ok", ++tally->tests, basename(path));
+    tally->tests++;
+    tally->failed += !ok;
+    if (PRINT_FACTS(TEXT_FACT("file", path), TEXT_FACT("test", name),
+                    BOOL_FACT("ok", ok)))
+        return;
+    printf("%s %u - %s: ", ok ? "ok" : "not ok", tally->tests, basename(path));
     for (; *name != '\0'; name++)
         printf("%s%c", *name == '#' ? "\\" : "", *name);
     putchar('\n');
-    tally->failed += !ok;
+}
+
+static void
+print_test_note(struct t4_slice text)
+{
+    struct buffer note = {0};
+
+    buffer_append_slice(&note, text);
+    buffer_append_u8(&note, '\0');
+    if (!PRINT_FACTS(TEXT_FACT("note", (const char *)note.data)))
+        printf("# %s\n", (const char *)note.data);
+    buffer_free(&note);
 }
 
 static void
@@ -259,9 +276,9 @@ report_error(struct tally *tally, const char *path, const char *name,
              const struct error *error)
 {
     report(tally, false, path, name);
-    printf("# %s\n", error->message);
+    print_test_note(slice_str(error->message));
     if (error->hint[0] != '\0')
-        printf("# %s\n", error->hint);
+        print_test_note(slice_str(error->hint));
 }
 
 static void
@@ -276,7 +293,7 @@ run_test(struct file_job *j, size_t i, struct tally *tally)
 
         report(tally, outcome.end == T4_END_OK, c->path, c->function[i].name);
         if (outcome.end != T4_END_OK)
-            printf("# %.*s\n", SLICE_ARGS(outcome.message));
+            print_test_note(outcome.message);
     } else {
         report_error(tally, c->path, c->function[i].name, &error);
     }
@@ -316,7 +333,9 @@ test(struct invocation *v)
     if (script_read_arguments(v, SCRIPT_TESTS, &files, &error) == T4_OK) {
         for (size_t i = 0; i < files.n; i++)
             test_file(v->flags, &files.file[i], &tally);
-        printf("1..%u\n", tally.tests);
+        if (!PRINT_FACTS(NUMBER_FACT("tests", tally.tests),
+                         NUMBER_FACT("failed", tally.failed)))
+            printf("1..%u\n", tally.tests);
         if (tally.tests == 0)
             error_set(&error, T4_E_NOTFOUND, "no test matches --filter");
         else if (tally.failed > 0)
@@ -332,7 +351,9 @@ test(struct invocation *v)
 static void
 on_warning(struct compiler *c, uint32_t line, const char *message)
 {
-    printf("%s:%u: warning: %s\n", c->path, line, message);
+    if (!PRINT_FACTS(TEXT_FACT("file", c->path), NUMBER_FACT("line", line),
+                     TEXT_FACT("warning", message)))
+        printf("%s:%u: warning: %s\n", c->path, line, message);
     container_of(c, struct file_job, compiler)->warnings++;
 }
 
@@ -350,7 +371,10 @@ lint_file(const struct local_flags *f, const struct script_file *file)
     if (status == T4_OK && !is_test &&
         (status = testbed_open(f->plugin_dir, &j.testbed, &error)) == T4_OK)
         status = testbed_load(j.testbed, source, &j.compiler.dependencies, &error);
-    if (status != T4_OK)
+    if (!PRINT_FACTS(TEXT_FACT("file", file->path),
+                     BOOL_FACT("ok", status == T4_OK && j.warnings == 0),
+                     TEXT_FACT("error", status != T4_OK ? error.message : NULL)) &&
+        status != T4_OK)
         printf("%s: error: %s%s%s\n", file->path, error.message,
                error.hint[0] != '\0' ? "\n  " : "", error.hint);
     testbed_close(j.testbed);

@@ -20,6 +20,7 @@
 #include "base/env/task.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
+#include "cli/output.h"
 #include "cli/server_task.h"
 #include "cli/words.h"
 #include "format/codec/codec.h"
@@ -235,6 +236,9 @@ save_to(struct saving *v)
     progress_end();
     server_task_free(&task);
     if (status == T4_OK) {
+        if (PRINT_FACTS(TEXT_FACT("file", v->path), NUMBER_FACT("bytes", v->bytes),
+                        TEXT_FACT("version", v->version)))
+            return EXIT_OK;
         printf("Snapshot saved at %s\n", v->path);
         if (v->version[0] != '\0')
             printf("Server version %s\n", v->version);

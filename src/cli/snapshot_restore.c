@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "cli/given_store.h"
+#include "cli/output.h"
 #include "cli/snapshot_command.h"
 #include "cli/words.h"
 #include "server/from_snapshot.h"
@@ -72,7 +73,8 @@ restore(struct invocation *v)
         progress_end();
         if (status != EXIT_OK)
             complain(v, &error, status);
-        else
+        else if (!PRINT_FACTS(TEXT_FACT("file", v->word[0]),
+                              TEXT_FACT("data_dir", o.set.place.data_dir)))
             printf("Restored %s into %s\nTo serve it, start t4 run with the same "
                    "--data-dir%s\n",
                    v->word[0], o.set.place.data_dir,

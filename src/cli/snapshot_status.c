@@ -13,6 +13,7 @@
 #include "cli/answer_print.h"
 #include "cli/answer_table.h"
 #include "cli/commands.h"
+#include "cli/output.h"
 #include "data/snapshot/restore.h"
 #include "server/progress.h"
 #include "server/run.h"
@@ -40,7 +41,7 @@ print_summary(const struct snapshot_status *sum, bool json)
     report_u64(&r, "totalSize", "bytes", sum->bytes);
     report_text(&r, "version", "storage version", sum->version);
     report_end(&r);
-    fwrite(json ? r.json.data : r.lines.data, 1, json ? r.json.len : r.lines.len, stdout);
+    output_lines(buffer_slice(json ? &r.json : &r.lines));
     report_free(&r);
 }
 

@@ -13,6 +13,7 @@
 #include "base/report.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
+#include "cli/output.h"
 #include "server/fleet_start.h"
 #include "server/progress.h"
 #include "server/role.h"
@@ -95,6 +96,19 @@ enter_if_fleet(struct site_job *j)
     return role_open_sites(&j->options, &j->sites, &j->error);
 }
 
+static t4_status
+print_new_role(struct site_job *j)
+{
+    if (read_role(j, j->sites.own, &j->site) != T4_OK)
+        return error_wrap(&j->error,
+                          "the command has succeeded, but cannot read the new role");
+    PRINT_FACTS(TEXT_FACT("store", object_url(j->sites.own)),
+                TEXT_FACT("role", site_role_name(j->site.role)),
+                TEXT_FACT("other", j->site.other),
+                BOOL_FACT("must_fence", j->site.must_fence));
+    return T4_OK;
+}
+
 static int
 with_site(struct invocation *v, t4_status (*work)(struct site_job *j))
 {
@@ -116,18 +130,17 @@ with_site(struct invocation *v, t4_status (*work)(struct site_job *j))
         status = read_role(&j, j.sites.own, &j.site);
     if (status == T4_OK)
         status = work(&j);
+    if (status == T4_OK && output_is_json() && (v->command->takes & GIVES_ADVICE) != 0)
+        status = print_new_role(&j);
     role_close_sites(&j.sites);
     run_options_free(&j.options);
     return status == T4_OK ? EXIT_OK : complain(v, &j.error, failure);
 }
 
 static void
-print_facts(const struct site_job *j, struct report *r)
+print_facts(struct report *r)
 {
-    const struct buffer *text = j->flags->json ? &r->json : &r->lines;
-
-    report_end(r);
-    fwrite(text->data, 1, text->len, stdout);
+    output_report(r);
     fflush(stdout);
     report_free(r);
 }
@@ -206,7 +219,7 @@ print_site(struct site_job *j)
     report_bool(&r, "must_fence", NULL, j->site.must_fence);
     if (next_step(&j->site) != NULL)
         report_text(&r, "attention", "attention", next_step(&j->site));
-    print_facts(j, &r);
+    print_facts(&r);
     return T4_OK;
 }
 
@@ -266,12 +279,12 @@ print_promotion_loss(const struct site_job *j)
 {
     struct report r = {0};
 
-    report_text(&r, NULL, "standby", object_url(j->sites.own));
-    report_text(&r, NULL, "primary", j->site.other);
+    report_text(&r, "standby", "standby", object_url(j->sites.own));
+    report_text(&r, "primary", "primary", j->site.other);
     report_copy(j, &r, j->flags->force ? "this loses" : "this would lose");
     if (j->sites.each_tenant != NULL)
         report_uncopied(j, &r);
-    print_facts(j, &r);
+    print_facts(&r);
 }
 
 static void
@@ -346,6 +359,11 @@ print_lost_writes(void *job, const struct lost_writes *w)
 
     j->n_files += w->path != NULL;
     j->n_problems += w->path == NULL;
+    PRINT_FACTS(TEXT_FACT("source", w->source), TEXT_FACT("file", w->path),
+                TEXT_FACT("problem", w->path == NULL ? w->problem : NULL),
+                NUMBER_FACT("entries", w->entries),
+                NUMBER_FACT("first_revision", w->first_revision),
+                NUMBER_FACT("last_revision", w->last_revision));
     if (w->path == NULL)
         command_warn(j->v, "%s: %s", w->source, w->problem);
     else
@@ -483,8 +501,8 @@ run_rejoin(struct invocation *v)
         SHOWN_SETTING("standby-plugin-option", "PLUGIN.NAME=VALUE",                      \
                       "a plugin setting for the primary's store"),                       \
         SHOWN_SETTING("database-key-dir", "DIR", "the seal keys of a fleet's databases")
-#define OF_A_SITE                                                                        \
-    .flags_bytes = sizeof(struct standby_flags), .takes = TAKES_SETTINGS,                \
+#define OF_A_SITE(more)                                                                  \
+    .flags_bytes = sizeof(struct standby_flags), .takes = TAKES_SETTINGS | (more),       \
     .settings = "standby-of standby-plugin-option"
 
 static const struct flag site_status_flags[] = {
@@ -499,7 +517,7 @@ static const struct command site_status_command = {
     .usage = "--object-store=URL [--json] [--FLAG=VALUE]...",
     .flags = site_status_flags,
     .run = run_site_status,
-    OF_A_SITE,
+    OF_A_SITE(0),
 };
 
 static const struct flag switchover_flags[] = {
@@ -520,7 +538,7 @@ static const struct command switchover_command = {
         "To resume, run the same command again. To go back, run it on the other store.\n",
     .flags = switchover_flags,
     .run = run_switchover,
-    OF_A_SITE,
+    OF_A_SITE(GIVES_ADVICE),
 };
 
 static const struct flag promotion_flags[] = {
@@ -540,7 +558,7 @@ static const struct command promotion_command = {
     .text = "Without --force, it only prints what would be lost.\n",
     .flags = promotion_flags,
     .run = run_promotion,
-    OF_A_SITE,
+    OF_A_SITE(GIVES_ADVICE),
 };
 
 static const struct flag rejoin_flags[] = {
@@ -561,7 +579,7 @@ static const struct command rejoin_command = {
     .text = "It deletes nothing, and leaves the data directories unchanged.\n",
     .flags = rejoin_flags,
     .run = run_rejoin,
-    OF_A_SITE,
+    OF_A_SITE(GIVES_ADVICE),
 };
 
 const struct command standby_command = {

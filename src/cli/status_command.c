@@ -20,6 +20,7 @@
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
 #include "cli/named_branch.h"
+#include "cli/output.h"
 #include "cli/unused.h"
 #include "cli/words.h"
 #include "format/archive.h"
@@ -390,16 +391,6 @@ look(struct object_store *s, struct report *r, struct error *error)
 
 /* --- the command --------------------------------------------------------------------------------- */
 
-/* etcdctl's variable for the output form does not apply to this command. */
-static bool
-json_was_typed(const struct invocation *v)
-{
-    const struct status_flags *f = v->flags;
-
-    return f->json ||
-           (client_flag_typed(v, "write-out") && v->client.write_out == ANSWER_JSON);
-}
-
 /* The address may be that of --metrics-addr, which has only pages. */
 static t4_status
 check_branch(const struct invocation *v, const char *endpoints,
@@ -435,10 +426,10 @@ show_server(struct invocation *v, struct error *error)
 
     if (status == T4_OK)
         status = endpoints_get(f->endpoints, v->environment, &options,
-                               json_was_typed(v) ? "/status" : "/status?format=text",
-                               &body, error);
+                               wants_json(v) ? "/status" : "/status?format=text", &body,
+                               error);
     if (status == T4_OK)
-        fwrite(body.data, 1, body.len, stdout);
+        output_lines(buffer_slice(&body));
     buffer_free(&body);
     return status;
 }
@@ -456,12 +447,8 @@ show_store(const struct invocation *v, const struct run_options *o,
     progress_show("reading %s", object_url(store));
     status = look(store, &r, &error);
     progress_end();
-    if (status == T4_OK) {
-        const struct buffer *b = json_was_typed(v) ? &r.json : &r.lines;
-
-        report_end(&r);
-        fwrite(b->data, 1, b->len, stdout);
-    }
+    if (status == T4_OK)
+        output_report(&r);
     report_free(&r);
     return status == T4_OK ? EXIT_OK : complain(v, &error, EXIT_FAILED);
 }
@@ -561,7 +548,7 @@ const struct command status_command = {
         "runs and none is named, it reads the built-in store of the default directory.\n",
     .flags = status_flags,
     .flags_bytes = sizeof(struct status_flags),
-    .takes = TAKES_SETTINGS | TAKES_CLIENT_FLAGS,
+    .takes = TAKES_SETTINGS | TAKES_CLIENT_FLAGS | HAS_OWN_FORMS,
     .unused = "object-store-timeout debug dial-timeout keepalive-* max-*-bytes",
     .run = show_status,
 };

@@ -22,6 +22,7 @@
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
+#include "cli/output.h"
 #include "cli/server_task.h"
 #include "cli/unused.h"
 #include "cli/words.h"
@@ -125,6 +126,16 @@ mib(uint64_t bytes)
     return (double)bytes / (1 << 20);
 }
 
+static struct size_text
+moved_size(uint64_t bytes)
+{
+    struct size_text s = size_text(bytes);
+
+    if (!for_people())
+        snprintf(s.text, sizeof s.text, "%.1f MiB", mib(bytes));
+    return s;
+}
+
 static void
 tell(void *arg, const struct move_progress *p)
 {
@@ -132,7 +143,7 @@ tell(void *arg, const struct move_progress *p)
     struct env *env = env_posix();
     uint64_t now = env->boot_ns(env->state);
     double seconds, rate;
-    char left[32] = "", text[200];
+    char left[32] = "";
 
     if (m->began_ns == 0)
         m->began_ns = m->told_ns = now;
@@ -146,13 +157,15 @@ tell(void *arg, const struct move_progress *p)
 
         snprintf(left, sizeof left, ", %" PRIu64 ":%02" PRIu64 " left", s / 60, s % 60);
     }
-    snprintf(text, sizeof text,
-             "%" PRIu64 " of %" PRIu64 " objects, %.1f of %.1f MiB, %.1f MiB/s%s",
-             p->objects, p->all_objects, mib(p->bytes), mib(p->all_bytes), rate, left);
     if (m->is_terminal)
-        progress_show("%s", text);
+        progress_show("%" PRIu64 " of %" PRIu64 " objects, %s of %s, %s/s%s", p->objects,
+                      p->all_objects, size_text(p->bytes).text,
+                      size_text(p->all_bytes).text,
+                      size_text((uint64_t)(rate * (1 << 20))).text, left);
     else
-        fprintf(stderr, "%s\n", text);
+        fprintf(stderr,
+                "%" PRIu64 " of %" PRIu64 " objects, %.1f of %.1f MiB, %.1f MiB/s%s\n",
+                p->objects, p->all_objects, mib(p->bytes), mib(p->all_bytes), rate, left);
 }
 
 /* --- the command ------------------------------------------------------------------------- */
@@ -165,8 +178,8 @@ print_moved(const struct move *m, const struct move_result *r)
     if (r->was_done)
         printf("%s was moved to %s: nothing is left to do\n", from, m->to);
     else
-        printf("moved %" PRIu64 " objects, %.1f MiB, from %s to %s\n", r->objects,
-               mib(r->bytes), from, m->to);
+        printf("moved %" PRIu64 " objects, %s, from %s to %s\n", r->objects,
+               moved_size(r->bytes).text, from, m->to);
     printf("start the server with --object-store=%s\n", m->to);
     if (m->options.backends.place.object_store == NULL)
         printf("the folder %s/store is no longer used and can be deleted\n",
@@ -181,9 +194,10 @@ print_plan(const struct move *m, const struct move_result *r)
     if (r->was_done)
         printf("%s was moved to %s\n", (const char *)m->from.data, m->to);
     else
-        printf("would copy %" PRIu64 " objects, %.1f MiB, from %s to %s; %" PRIu64
+        printf("would copy %" PRIu64 " objects, %s, from %s to %s; %" PRIu64
                " of them are already there\n",
-               r->objects, mib(r->bytes), (const char *)m->from.data, m->to, r->there);
+               r->objects, moved_size(r->bytes).text, (const char *)m->from.data, m->to,
+               r->there);
 }
 
 static void
@@ -216,7 +230,7 @@ move_between(struct move *m, struct object_store *source, struct object_store *t
         .arg = m,
         .say = progress_say,
     };
-    struct move_result result;
+    struct move_result result = {0};
     t4_status status;
 
     progress_begin(
@@ -242,6 +256,14 @@ move_between(struct move *m, struct object_store *source, struct object_store *t
         if (status == T4_OK)
             print_moved(m, &result);
     }
+    if (status == T4_OK)
+        PRINT_FACTS(
+            TEXT_FACT("from", object_url(source)), TEXT_FACT("to", object_url(target)),
+            BOOL_FACT("dry_run", m->flags->dry_run),
+            BOOL_FACT("aborted", m->flags->abort),
+            BOOL_FACT("already_moved", result.was_done),
+            NUMBER_FACT("objects", result.objects), NUMBER_FACT("bytes", result.bytes),
+            NUMBER_FACT("removed_objects", result.removed));
     return status;
 }
 
@@ -321,6 +343,9 @@ ask_for_move(struct client_session *s)
     server_task_free(&task);
     if (code != 0)
         return complain(s->v, &error, EXIT_FAILED);
+    PRINT_FACTS(TEXT_FACT("to", r->target), BOOL_FACT("aborted", f->abort),
+                BOOL_FACT("already_moved", r->is_stored),
+                NUMBER_FACT("detached_databases", r->detached));
     if (f->abort)
         printf("the servers keep their store; the objects in %s can be deleted\n",
                r->target);
@@ -365,6 +390,7 @@ move(struct invocation *v)
     if (client_flag_typed(v, "endpoints"))
         return misused(v, "add it, or name the store of a stopped server",
                        "--endpoints needs --online");
+    warn_of_unused_format(v);
     warn_of_unused_connection(v);
     m.to = mem_strdup(f->to);
     strip_slashes(m.to);
@@ -405,8 +431,8 @@ static const struct command move_command = {
     .text = "To resume an interrupted move, run the same command again.\n",
     .flags = move_flags,
     .flags_bytes = sizeof(struct move_flags),
-    .takes = TAKES_CLIENT_FLAGS | TAKES_SETTINGS,
-    .unused = "database command-timeout write-out next-*",
+    .takes = TAKES_CLIENT_FLAGS | TAKES_SETTINGS | HAS_OWN_FORMS | GIVES_ADVICE,
+    .unused = "database command-timeout next-*",
     .run = move,
     .ask = ask_for_move,
 };

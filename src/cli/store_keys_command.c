@@ -7,8 +7,10 @@
  */
 #include <inttypes.h>
 
+#include "cli/answer_table.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
+#include "cli/output.h"
 #include "server/progress.h"
 #include "server/run.h"
 #include "tools/keys/keys.h"
@@ -25,15 +27,37 @@ show_progress(const struct key_census *c)
 }
 
 static void
+print_key_use(struct cells *table, const struct key_use *k, const char *state)
+{
+    if (for_people()) {
+        cells_add(table, "%s", k->id);
+        cells_add(table, "%s", state);
+        cells_add(table, "%" PRIu64, k->objects);
+        cells_add(table, "%" PRIu64, k->in_branches);
+        cells_add(table, "%s", size_text(k->bytes).text);
+    } else if (!PRINT_FACTS(TEXT_FACT("key", k->id), TEXT_FACT("state", state),
+                            NUMBER_FACT("objects", k->objects),
+                            NUMBER_FACT("in_branches", k->in_branches),
+                            NUMBER_FACT("bytes", k->bytes))) {
+        printf("%-16s  %-7s  %9" PRIu64 "  %11" PRIu64 "  %14" PRIu64 "\n", k->id, state,
+               k->objects, k->in_branches, k->bytes);
+    }
+}
+
+static void
 print_census(const struct key_census *c)
 {
-    printf("%-16s  %-7s  %9s  %11s  %14s\n", "KEY", "STATE", "OBJECTS", "IN BRANCHES",
-           "BYTES");
+    struct cells table = {0};
+
+    if (for_pipes())
+        printf("%-16s  %-7s  %9s  %11s  %14s\n", "KEY", "STATE", "OBJECTS", "IN BRANCHES",
+               "BYTES");
     for (const struct key_use *k = c->key; k < c->key + c->n; k++)
         if (k == c->key || k->objects > 0)
-            printf("%-16s  %-7s  %9" PRIu64 "  %11" PRIu64 "  %14" PRIu64 "\n", k->id,
-                   k == c->key ? "current" : "needed", k->objects, k->in_branches,
-                   k->bytes);
+            print_key_use(&table, k, k == c->key ? "current" : "needed");
+    if (for_people())
+        cells_print_columns(&table, (const char *[]){"KEY", "STATE", "OBJECTS",
+                                                     "IN BRANCHES", "SIZE", NULL});
     if (c->left_to_servers > 0)
         fputs(
             "t4 store keys: a lock or manifest still has an old key, and only its server "

@@ -13,6 +13,7 @@
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
+#include "cli/output.h"
 #include "cli/words.h"
 #include "data/branch/branch.h"
 #include "node/node.h"
@@ -31,6 +32,8 @@ tell(void *last_database, const char *database, enum repair_news kind, const cha
     static const char *const label[] = {"repair", "note", "BAD"};
 
     progress_hold(true);
+    PRINT_FACTS(TEXT_FACT("database", database), TEXT_FACT("kind", label[kind]),
+                TEXT_FACT("message", text));
     if (!slice_equal(buffer_slice(last_database), slice_str(database)))
         printf("%s\n", database);
     buffer_clear(last_database);
@@ -80,6 +83,8 @@ hold_owner(struct repair_options *o, struct node_directory *held, struct error *
 static int
 print_result(const struct repair_result *r, bool dry_run)
 {
+    PRINT_FACTS(BOOL_FACT("dry_run", dry_run), NUMBER_FACT("databases", r->databases),
+                NUMBER_FACT("repairs", r->changes), NUMBER_FACT("problems", r->losses));
     printf("databases checked: %" PRIu64 ", repairs %s: %" PRIu64
            ", problems left: %" PRIu64 "\n",
            r->databases, dry_run ? "needed" : "made", r->changes, r->losses);
@@ -191,6 +196,6 @@ const struct command store_repair_command = {
         "The exit status is 1 if a problem is left.\n",
     .flags = repair_flags,
     .flags_bytes = sizeof(struct repair_flags),
-    .takes = TAKES_SETTINGS,
+    .takes = TAKES_SETTINGS | GIVES_ADVICE,
     .run = repair,
 };

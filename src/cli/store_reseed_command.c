@@ -12,6 +12,7 @@
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
+#include "cli/output.h"
 #include "cli/server_task.h"
 #include "cli/words.h"
 #include "reseed/reseed.h"
@@ -103,7 +104,8 @@ say(void *arg, const char *line)
 {
     (void)arg;
     progress_hold(true);
-    puts(line);
+    if (!PRINT_FACTS(TEXT_FACT("message", line)))
+        puts(line);
     fflush(stdout);
     progress_hold(false);
 }
@@ -242,8 +244,8 @@ const struct command store_reseed_command = {
     .text = "Name every server. To resume, run the same command again.\n",
     .flags = reseed_flags,
     .flags_bytes = sizeof(struct reseed_flags),
-    .takes = TAKES_CLIENT_FLAGS | TAKES_SETTINGS,
+    .takes = TAKES_CLIENT_FLAGS | TAKES_SETTINGS | HAS_OWN_FORMS,
     .settings = "storage-engine database-key-dir",
-    .unused = "database command-timeout write-out",
+    .unused = "database command-timeout",
     .ask = reseed,
 };

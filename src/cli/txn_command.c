@@ -306,7 +306,7 @@ read_part(struct transaction *t, struct text_reader *in, int part, struct error 
     t4_status status;
 
     if (f->interactive)
-        puts(prompt[part]);
+        fprintf(t->s->v->client.json ? stderr : stdout, "%s\n", prompt[part]);
     fflush(stdout);
     while ((status = next_line(in, part, &line, &text, error)) == T4_OK &&
            *text != '\0') {

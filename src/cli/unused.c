@@ -90,17 +90,15 @@ warn_of_unused_format(const struct invocation *v)
 {
     int64_t form = v->client.write_out;
     /* Only a client's command has the server's response, to print it in any format. */
-    bool has_response = v->command->ask != NULL;
+    bool has_response =
+        v->command->ask != NULL && (v->command->takes & HAS_OWN_FORMS) == 0;
     bool prints_keys = (v->command->takes & PRINTS_KEYS) != 0;
     bool has_format = !name_matches(v->command->unused, "write-out");
 
-    if (has_format && client_flag_typed(v, "write-out") && form != ANSWER_JSON) {
-        if (first_on(v, "json", true) != NULL)
-            command_warn(v, "--write-out has no effect with --json");
-        else if (!has_response && form != ANSWER_SIMPLE)
-            command_warn(v,
-                         "--write-out has no effect on this command, unless it is json");
-    }
+    if (has_format && client_flag_typed(v, "write-out") && form > ANSWER_JSON &&
+        !has_response)
+        command_warn(
+            v, "--write-out has no effect on this command, unless it is json or table");
     if (first_on(v, "hex", true) != NULL &&
         !(form == ANSWER_FIELDS ? has_response && has_format
           : form == ANSWER_JSON ? (v->command->takes & PRINTS_IDS) != 0
@@ -112,7 +110,8 @@ void
 warn_of_unused_connection(const struct invocation *v)
 {
     EACH_FLAG (f, client_table(v))
-        if (client_flag_typed(v, f->name) && !name_matches("write-out hex", f->name) &&
+        if (client_flag_typed(v, f->name) &&
+            !name_matches("json write-out hex", f->name) &&
             !name_matches(v->command->unused, f->name))
             command_warn(v, "--%s has no effect, because no server is asked", f->name);
 }

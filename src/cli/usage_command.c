@@ -9,6 +9,7 @@
 #include "cli/client_command.h"
 #include "cli/commands.h"
 #include "cli/inspect_rows.h"
+#include "cli/output.h"
 #include "cli/words.h"
 #include "format/wire/failure.h"
 #include "pb/t4pb/usage.pb-c.h"
@@ -101,6 +102,8 @@ show(uint64_t n, const char *unit)
 
     if (strcmp(unit, "nanoseconds") == 0)
         snprintf(f.text, sizeof f.text, "%.3fs", (double)n / 1e9);
+    else if (strcmp(unit, "bytes") == 0 && for_people())
+        snprintf(f.text, sizeof f.text, "%s", size_text(n).text);
     else if (strcmp(unit, "bytes") != 0 || n == 0)
         snprintf(f.text, sizeof f.text, "%" PRIu64, n);
     else if (n < 1u << 20)
@@ -205,17 +208,18 @@ print_table(const T4__V1__UsageResponse *m, bool each_pool)
 
 /* Frees the response, and returns the exit status. */
 static int
-conclude(T4__V1__UsageResponse *m, const char *command)
+conclude(const struct invocation *v, T4__V1__UsageResponse *m)
 {
+    struct error error;
     int status = EXIT_OK;
 
     fflush(stdout);
     for (size_t i = 0; i < m->n_servers; i++) {
         if (m->servers[i]->error[0] == '\0')
             continue;
-        fprintf(stderr, "t4 usage %s: no answer from the server %s: %s\n", command,
-                m->servers[i]->name, failure_plain(m->servers[i]->error));
-        status = EXIT_FAILED;
+        failure_split(slice_str(m->servers[i]->error), T4_E_UNAVAILABLE, &error);
+        error_wrap(&error, "no answer from the server %s", m->servers[i]->name);
+        status = complain(v, &error, EXIT_FAILED);
     }
     client_free_answer(m);
     return status;
@@ -247,7 +251,7 @@ list(struct client_session *s)
         print_usage_json(m, true);
     else
         print_table(m, f->pools);
-    return conclude(m, "list");
+    return conclude(s->v, m);
 }
 
 static int
@@ -277,7 +281,7 @@ disconnect(struct client_session *s)
             if (m->servers[i]->error[0] == '\0')
                 printf("Closed %" PRIu64 " connection%s on %s\n", m->servers[i]->closed,
                        m->servers[i]->closed == 1 ? "" : "s", m->servers[i]->name);
-    return conclude(m, "disconnect");
+    return conclude(s->v, m);
 }
 
 static int

@@ -9,6 +9,7 @@
 #include "base/json_writer.h"
 #include "cli/commands.h"
 #include "cli/inspect_rows.h"
+#include "cli/output.h"
 #include "cli/travel_ask.h"
 #include "server/run.h"
 
@@ -40,6 +41,11 @@ size_cell(double bytes, bool is_estimated)
     struct cell c;
     int unit = 0;
 
+    if (for_people()) {
+        snprintf(c.text, sizeof c.text, "%s%s", is_estimated ? "~" : "",
+                 size_text((uint64_t)(bytes + 0.5)).text);
+        return c;
+    }
     for (; bytes >= 1024 && unit < 4; unit++)
         bytes /= 1024;
     snprintf(c.text, sizeof c.text, "%s%.*f%s", is_estimated ? "~" : "", unit > 0, bytes,

@@ -30,9 +30,9 @@ new_password(const struct invocation *v, const char *given, char **out)
     t4_status status = T4_OK;
 
     if (f->password_file != NULL)
-        status = password_read(v->pool, f->password_file, &given, &error);
+        status = password_read_new(v, f->password_file, &given, &error);
     else if (given == NULL && !f->interactive)
-        status = password_read(v->pool, "-", &given, &error);
+        status = password_read_new(v, "-", &given, &error);
     else if (given == NULL)
         status = password_prompt_twice(v->pool, v->word[0], &given, &error);
     else if (given[0] == '\0') /* most likely an unset shell variable */

@@ -16,6 +16,7 @@
 #include "base/report.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
+#include "cli/output.h"
 #include "data/verify/verify.h"
 #include "plugin/object/object.h"
 #include "server/progress.h"
@@ -143,7 +144,6 @@ print_summary(const struct printing *p, const char *url, bool deep,
               const struct verify_result *x)
 {
     struct report r = {0};
-    const struct buffer *b = p->json ? &r.json : &r.lines;
     char text[200];
 
     report_text(&r, "object_store", "object store", url);
@@ -164,8 +164,7 @@ print_summary(const struct printing *p, const char *url, bool deep,
             " problems: see the BAD lines above; delete nothing, and run t4 store repair",
             x->bad);
     report_line(&r, x->bad == 0 ? "no problems found" : text);
-    report_end(&r);
-    fwrite(b->data, 1, b->len, stdout);
+    output_report(&r);
     report_free(&r);
 }
 

@@ -275,8 +275,9 @@ static int
 print_entries(struct invocation *v)
 {
     const struct wal_flags *w = v->flags;
-    struct printing x = {.v = v,
-                         .style = {.json = w->format == 0, .base64 = w->keys == 1}};
+    struct printing x = {
+        .v = v,
+        .style = {.json = w->format == 0 || wants_json(v), .base64 = w->keys == 1}};
     struct error error = {0};
     t4_status status;
 

@@ -111,7 +111,8 @@ print_progress(const struct watching *w, const Etcdserverpb__WatchResponse *r)
     struct buffer json = {0};
 
     if (!w->rows.json) {
-        printf("progress notify: %" PRId64 "\n", revision);
+        if (!w->s->v->client.json) /* etcdctl prints this with any --write-out */
+            printf("progress notify: %" PRId64 "\n", revision);
         if (w->decoding.decoder == NULL)
             print_watch(&w->s->style, r);
         return;
@@ -153,9 +154,12 @@ take(struct watching *w, const Etcdserverpb__WatchResponse *r)
         client_renew_token(w->s->client, r->cancel_reason, &w->token_retries))
         return NEW_TOKEN;
     if (r->canceled) {
+        struct error why;
+
+        failure_split(slice_str(r->cancel_reason), T4_E_CANCELLED, &why);
         fprintf(stderr, "watch was canceled (%s)\n",
-                r->compact_revision > 0 ? COMPACTED_TEXT
-                                        : failure_plain(r->cancel_reason));
+                r->compact_revision > 0 ? COMPACTED_TEXT : why.message);
+        print_hint(&why);
         if (w->s->style.form != ANSWER_SIMPLE && w->decoding.decoder == NULL)
             print_watch(&w->s->style, r);
         if (r->compact_revision > 0)

@@ -200,6 +200,17 @@ set_checked(struct reader *r, struct set *s, const struct flag *f, const char *w
 /* --- flags --------------------------------------------------------------------------------- */
 
 const struct flag *
+shared_flags(const struct command *c)
+{
+    static const struct flag output_flags[] = {
+        OUTPUT_FLAGS("simple|json|table", "output format: simple, json or table"),
+        FLAGS_END,
+    };
+
+    return (c->takes & TAKES_CLIENT_FLAGS) != 0 ? client_flags : output_flags;
+}
+
+const struct flag *
 flag_find(const struct flag *table, const char *word)
 {
     size_t n = strcspn(word, "=");
@@ -447,14 +458,14 @@ set_from_variable(struct reader *r, struct set *s, const struct flag *f, const c
 static t4_status
 set_from_variables(struct reader *r, struct set *s)
 {
-    bool etcdctl =
-        s == &r->client && environment_value(r->v->environment, "T4_ENDPOINTS") == NULL;
+    bool etcdctl = s->table == client_flags &&
+                   environment_value(r->v->environment, "T4_ENDPOINTS") == NULL;
     t4_status status = T4_OK;
     char name[MAX_NAME];
 
     for (const struct flag *f = s->table; f != NULL && f->name != NULL && status == T4_OK;
          f++) {
-        if (s->given >> (f - s->table) & 1)
+        if (s->given >> (f - s->table) & 1 || strcmp(f->name, "json") == 0)
             continue;
         if (f->variable != NULL)
             status = set_from_variable(r, s, f, f->variable);
@@ -550,8 +561,8 @@ words_parse(struct invocation *v, int argc, char *const *argv, bool *help,
     r.own = (struct set){.table = c->flags,
                          .values = pool_alloc(v->pool, c->flags_bytes + 1)};
     v->flags = r.own.values;
-    if ((c->takes & TAKES_CLIENT_FLAGS) != 0 || v->is_etcdctl)
-        r.client = (struct set){.table = client_flags, .values = (char *)&v->client};
+    r.client = (struct set){.table = v->is_etcdctl ? client_flags : shared_flags(c),
+                            .values = (char *)&v->client};
     v->word = pool_alloc(v->pool, ((size_t)argc + 1) * sizeof *v->word);
     v->setting = pool_alloc(v->pool, ((size_t)argc + 1) * sizeof *v->setting);
     set_defaults(&r, &r.own);

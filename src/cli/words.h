@@ -16,6 +16,12 @@
 
 /* The flags of every client command, which fill in a struct client_flags. */
 extern const struct flag client_flags[];
+/* The table that a command shares with others: client_flags, or only its first two rows. */
+const struct flag *shared_flags(const struct command *c);
+#define OUTPUT_FLAGS(forms, help)                                                        \
+    SWITCH(client_flags, json, "json", "print JSON, one value per line"),                \
+        FLAG(client_flags, write_out, "write-out", CHOICE, "FORM", help, .letter = 'w',  \
+             .default_text = "simple", .valid = forms)
 
 /*
  * Parses the words after a command's name. v->command, name and environment must be set.

@@ -135,6 +135,17 @@ check_audience(const struct fleet *f, const struct fleet_selectors *s, struct ch
     return ETCD_OK;
 }
 
+static enum etcd_error
+refuse_unselected(struct failure_report *failure)
+{
+    failure_set(failure, CODE_INVALID_ARGUMENT,
+                "t4: the request selects no database" HINT_MARK
+                "use an endpoint that t4 database show prints, or --database");
+    if (failure != NULL)
+        failure->cause = CAUSE_NO_DATABASE;
+    return ETCD_FAILURE;
+}
+
 enum etcd_error
 fleet_select(struct fleet *f, const struct fleet_selectors *s,
              char name[FLEET_NAME_BYTES], struct failure_report *failure)
@@ -179,9 +190,7 @@ fleet_select(struct fleet *f, const struct fleet_selectors *s,
         return ETCD_OK;
     }
     if (c.database[0] == '\0' && (!s->is_for_server || c.branch[0] != '\0'))
-        return failure_set(failure, CODE_INVALID_ARGUMENT,
-                           "t4: the request selects no database" HINT_MARK
-                           "use an endpoint that t4 database show prints, or --database");
+        return refuse_unselected(failure);
     if (c.branch[0] == '\0' && strcmp(c.database, FLEET_CATALOG) == 0)
         return ETCD_OK;
     if (snprintf(name, FLEET_NAME_BYTES, "%s%s%s", c.database,

@@ -249,6 +249,12 @@ cause_of(struct t4_slice text, const grpc_metadata_array *trailers)
     return failure_cause_of_old_text(text);
 }
 
+void
+client_select_database(struct client *c, const char *name)
+{
+    c->options.database = name;
+}
+
 const char *
 client_wire_text(const struct client *c, const struct error *error)
 {

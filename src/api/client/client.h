@@ -65,6 +65,10 @@ t4_status client_make(struct client_queue *q, const char *endpoint,
                       struct error *error);
 void client_free(struct client *c);                  /* after all its calls and streams */
 const char *client_endpoint(const struct client *c); /* as given */
+/* For later calls.  The name must outlive the client. */
+void client_select_database(struct client *c, const char *name);
+/* Most likely a slip: cmd.exe's "echo secret > file" writes one. */
+bool password_has_outer_blank(const char *password);
 /* Connects, unless the connection is up.  DENIED: TLS failed, and will fail again. */
 t4_status client_connect(struct client *c, uint64_t timeout_ns, struct error *error);
 

@@ -78,5 +78,7 @@ t4_status read_token_file(struct client *c, struct error *error);
 t4_status set_token(struct client *c, const char *token, struct error *error);
 /* Connects and logs in, as far as needed.  Returns a gRPC code. */
 int prepare_call(struct client *c, uint64_t timeout_ns, struct error *error);
+/* For a refused login.  Returns the error's status. */
+t4_status hint_at_blank(const struct client *c, struct error *error);
 
 #endif

@@ -77,12 +77,30 @@ log_in(struct client *c, uint64_t timeout_ns, struct error *error)
         code = 0;
     } else if (code == GRPC_STATUS_INVALID_ARGUMENT) {
         error->status = T4_E_DENIED; /* a wrong password is not a usage error */
+        hint_at_blank(c, error);
     } else if (code == CLIENT_TIMEOUT) {
         error_hint(error, "the login at %s timed out; the request was not sent",
                    c->endpoint);
     }
     c->logged_in = code == 0;
     return code;
+}
+
+bool
+password_has_outer_blank(const char *password)
+{
+    return password != NULL && password[0] != '\0' &&
+           (strchr(" \t", password[0]) != NULL ||
+            strchr(" \t", password[strlen(password) - 1]) != NULL);
+}
+
+t4_status
+hint_at_blank(const struct client *c, struct error *error)
+{
+    if (password_has_outer_blank(c->options.password))
+        error_hint(error, "the password begins or ends with a space or a tab; remove it, "
+                          "unless it is part of the password");
+    return error->status;
 }
 
 int

@@ -149,9 +149,11 @@ explain(const struct client *c, const struct response *r, struct error *error)
     if (r->status == HTTP_BAD_REQUEST && !c->uses_tls)
         return needs_tls(c, error);
     if (r->status == HTTP_UNAUTHORIZED || r->status == HTTP_FORBIDDEN) {
-        error_set(error, T4_E_DENIED, "%s refused the request: %.*s", c->endpoint,
-                  (int)strcspn(r->body, "\r\n\033"), r->body);
-        return error_hint(error, "give --user and the right password");
+        failure_split(slice_of(r->body, strcspn(r->body, "\r\n\033")), T4_E_DENIED,
+                      error);
+        error_wrap(error, "%s refused the request", c->endpoint);
+        error_hint(error, "give --user and the right password");
+        return hint_at_blank(c, error);
     }
     if (r->status == 0)
         error_set(error, T4_E_INVALID,

@@ -25,6 +25,7 @@ static const struct {
     [CAUSE_UNKNOWN_FIELD] = {"unknown-field", "a field that this server does not know"},
     [CAUSE_OUTSIDE_RANGE] = {"outside-range", "outside the given range"},
     [CAUSE_DANGER] = {"danger", NULL},
+    [CAUSE_NO_DATABASE] = {"no-database", "the request selects no database"},
 };
 
 enum etcd_error

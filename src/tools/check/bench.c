@@ -170,7 +170,7 @@ shared_done(struct shared *s)
 static bool
 no_memory(const struct check_options *o)
 {
-    fprintf(o->out, "Bail out! no memory\n");
+    fprintf(o->json ? stderr : o->out, "Bail out! no memory\n");
     return false;
 }
 

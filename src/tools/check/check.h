@@ -17,6 +17,7 @@
 struct check_options {
     struct env *env;
     FILE *out;
+    bool json;              /* one object per line, instead of TAP */
     const char *plugin_dir; /* may be NULL */
     const struct plugin_setting *settings;
     size_t n_settings;

@@ -1,5 +1,5 @@
 /*
- * tap.c - the output of the tests: the Test Anything Protocol.
+ * tap.c - the output of the tests: the Test Anything Protocol, or JSON.
  *
  * Entry points: check_ok(), check_note(), check_skip(), check_done().  Runs on: the thread
  * of the check.
@@ -9,6 +9,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "base/report.h"
 #include "tools/check/check_int.h"
 
 /*
@@ -26,6 +27,42 @@ write_text(FILE *out, const char *text)
     }
 }
 
+static void
+write_json(const struct check *c, struct report *r)
+{
+    report_end(r);
+    fwrite(r->json.data, 1, r->json.len, c->options->out);
+    fflush(c->options->out);
+    report_free(r);
+}
+
+/* `skipped` is the reason, or NULL. */
+static void
+write_test(struct check *c, bool good, const char *text, const char *skipped)
+{
+    FILE *out = c->options->out;
+    struct report r = {0};
+
+    c->count++;
+    c->failed += !good;
+    if (c->options->json) {
+        report_text(&r, "test", NULL, text);
+        report_bool(&r, "ok", NULL, good);
+        if (skipped != NULL)
+            report_text(&r, "skipped", NULL, skipped);
+        write_json(c, &r);
+        return;
+    }
+    fprintf(out, "%sok %u - ", good ? "" : "not ", c->count);
+    write_text(out, text);
+    if (skipped != NULL) {
+        fputs(" # SKIP ", out);
+        write_text(out, skipped);
+    }
+    fputc('\n', out);
+    fflush(out);
+}
+
 bool
 check_ok(struct check *c, bool good, const char *format, ...)
 {
@@ -35,12 +72,7 @@ check_ok(struct check *c, bool good, const char *format, ...)
     va_start(args, format);
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    c->count++;
-    c->failed += !good;
-    fprintf(c->options->out, "%sok %u - ", good ? "" : "not ", c->count);
-    write_text(c->options->out, text);
-    fputc('\n', c->options->out);
-    fflush(c->options->out);
+    write_test(c, good, text, NULL);
     return good;
 }
 
@@ -53,6 +85,13 @@ check_note(struct check *c, const char *format, ...)
     va_start(args, format);
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
+    if (c->options->json) {
+        struct report r = {0};
+
+        report_text(&r, "note", NULL, text);
+        write_json(c, &r);
+        return;
+    }
     fputs("# ", c->options->out);
     write_text(c->options->out, text);
     fputc('\n', c->options->out);
@@ -62,18 +101,16 @@ check_note(struct check *c, const char *format, ...)
 void
 check_skip(struct check *c, const char *what, const char *why)
 {
-    c->count++;
-    fprintf(c->options->out, "ok %u - ", c->count);
-    write_text(c->options->out, what);
-    fputs(" # SKIP ", c->options->out);
-    write_text(c->options->out, why);
-    fputc('\n', c->options->out);
-    fflush(c->options->out);
+    write_test(c, true, what, why);
 }
 
 bool
 check_done(struct check *c)
 {
+    if (c->options->json) {
+        fprintf(c->options->out, "{\"tests\":%u,\"failed\":%u}\n", c->count, c->failed);
+        return c->failed == 0;
+    }
     fprintf(c->options->out, "1..%u\n", c->count);
     if (c->failed > 0)
         check_note(c, "%u of %u failed", c->failed, c->count);
