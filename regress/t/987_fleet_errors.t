@@ -63,7 +63,7 @@ def limits(fleet):
 
     manual = (MANUAL / "limits.md").read_text()
     addresses, names = map(int, re.search(r"may have (\d+) addresses, (\d+) certificate names", manual).groups())
-    for flag, item, most in (("listen", "unix://" + fleet.directory + "/%d", addresses), ("certificate-names", "t4-bound-%d", names)):
+    for flag, item, most in (("listen", "unix:s%d.sock", addresses), ("certificate-names", "t4-bound-%d", names)):
         fits, *others = (fleet.t4("database", "set", "slow", "--%s=%s" % (flag, ",".join(item % i for i in range(n))), *PATIENT)
                          for n in (most, most + 1, 40))
         TAP.ok(fits[0] == 0 and all(f"at most {addresses} addresses and {names} certificate names" in said for _, said in others),

@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "cli/auth_command.h"
 #include "cli/commands.h"
+#include "cli/output.h"
 #include "node/node.h"
 #include "server/etcd_flags.h"
 #include "server/run.h"
@@ -21,7 +22,13 @@ print_translation(const struct invocation *v, const struct given_settings *given
     etcd_flags_log(e);
     for (size_t i = 0; i < o.n_warnings; i++)
         LOG_WARN(o.warnings[i], NULL);
-    if (st == T4_OK) {
+    if (st == T4_OK &&
+        !PRINT_FACTS(
+            TEXT_FACT("settings", o.changed),
+            TEXT_FACT("initial_cluster_state", e->is_joining ? "existing" : "new"),
+            TEXT_FACT("initial_cluster", e->initial_cluster),
+            TEXT_FACT("adopt_store", e->adopt_word),
+            TEXT_FACT("reasons", (const char *)e->reasons.data))) {
         printf("settings: %s\nfirst start: --initial-cluster-state=%s", o.changed,
                e->is_joining ? "existing" : "new");
         if (e->initial_cluster != NULL)
@@ -34,12 +41,33 @@ print_translation(const struct invocation *v, const struct given_settings *given
     return st == T4_OK ? EXIT_OK : complain(v, &error, EXIT_USAGE);
 }
 
+static void
+print_versions(void)
+{
+    if (!PRINT_FACTS(TEXT_FACT("t4", T4_VERSION),
+                     TEXT_FACT("etcd_api", NODE_ETCD_VERSION)))
+        printf("etcd Version: %s\nt4 Version: %s\n", NODE_ETCD_VERSION, T4_VERSION);
+}
+
+/* A server's output is its log. */
+static const char **
+translate_json(struct invocation *v)
+{
+    for (int i = 0; i < v->n; i++)
+        if (strcmp(v->word[i], "--json") == 0) {
+            v->word[i] = "--log-format=json";
+            v->client.json = true;
+        }
+    output_begin(v);
+    return v->word;
+}
+
 static int
 run_as_etcd(struct invocation *v)
 {
     struct error error = {0};
     struct etcd_flags e;
-    t4_status st = etcd_flags_read(v->n, v->word, v->environment, &e, &error);
+    t4_status st = etcd_flags_read(v->n, translate_json(v), v->environment, &e, &error);
     const struct given_settings given = {.at = e.settings, .n = e.n_settings, .etcd = &e};
     int status = EXIT_OK;
 
@@ -48,7 +76,7 @@ run_as_etcd(struct invocation *v)
     else if (e.wants_help)
         command_help(stdout, v);
     else if (e.wants_version)
-        printf("etcd Version: %s\nt4 Version: %s\n", NODE_ETCD_VERSION, T4_VERSION);
+        print_versions();
     else if (e.is_dry_run)
         status = print_translation(v, &given);
     else
