@@ -66,7 +66,7 @@ const quoted = word => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceA
 
 // The branch's server needs this server's way to the store, but a directory and an address of its own.
 function startAdvice(b, port, settings) {
-  const given = settings.filter(({ name, source }) => STORE_SETTING.test(name) && ["flag", "env"].includes(source));
+  const given = settings.filter(s => STORE_SETTING.test(s.name) && ["flag", "env", "file"].includes(s.source));
   const secret = given.filter(({ value }) => value.includes("***"));
   const flags = [
     ["branch", b.name],

@@ -7,8 +7,8 @@ import { fill, h } from "./dom.js";
 import { set } from "./router.js";
 import { load, table, title } from "./ui.js";
 
-const SOURCES = { flag: "flag", env: "environment", derived: "derived" };
-const isGiven = s => s.source === "flag" || s.source === "env";
+const SOURCES = { flag: "flag", env: "environment", file: "settings file", derived: "derived" };
+const isGiven = s => ["flag", "env", "file"].includes(s.source);
 
 const settingRow = s => [
   [h("code", {}, s.name), h("p.minor", {}, s.text)],

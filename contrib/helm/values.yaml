@@ -19,13 +19,16 @@ fleet:
   operator: false # creates the Fleet object for t4's operator. Needs tls and auth
   labels: {} # of that object, for a Database's fleetSelector
 
-# Flags of t4 run, in camel case. values.schema.json lists more, and extraArgs takes the rest.
+# Flags of t4 run, in camel case. values.schema.json lists more, and settings takes the rest.
 config:
   dataDir: /var/lib/t4
   logLevel: info
   walSyncUpload: true # one server: acknowledge a write once it is in the bucket
   followerWaitMode: quorum # a cluster: none, quorum or all
   elections: lock # majority: three or more servers fail over without the bucket, but most must run
+
+# The file of t4 run --config, such as {history-retention: 7d}. It goes into a ConfigMap, so leave secrets out.
+settings: {}
 
 # Choose s3, gcs, azure or objectStoreSecret. Without them, the data is only on the volume.
 s3:

@@ -37,7 +37,8 @@ main(int argc, char **argv)
         unsigned count = 0;
         t4_status st = etcd_config_parse(buffer_slice(&text), count_flag, &count, &error);
 
-        MUST(st == T4_OK || (st == T4_E_INVALID && error.message[0] != '\0'));
+        MUST(st == T4_OK ||
+             ((st == T4_E_INVALID || st == T4_E_NOTFOUND) && error.message[0] != '\0'));
         buffer_free(&text);
     }
     printf("%lu files\n", rounds);

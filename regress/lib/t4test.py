@@ -88,6 +88,10 @@ os.environ.update(AWS_ENDPOINT_URL="http://" + CLOSED_PORT, AWS_EC2_METADATA_DIS
                   AZURE_STORAGE_SERVICE_ENDPOINT="http://" + CLOSED_PORT,
                   AZURE_AUTHORITY_HOST="http://" + CLOSED_PORT,
                   AZURE_POD_IDENTITY_AUTHORITY_HOST="http://" + CLOSED_PORT)
+# Nor the developer's contexts or settings file. This name survives where a test removes T4_*.
+os.environ["T4CONTEXTS"] = os.devnull
+for _name in ("T4_CONTEXT", "T4_CONFIG"):
+    os.environ.pop(_name, None)
 
 
 # ---- TAP ------------------------------------------------------------------------------------

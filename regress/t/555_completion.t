@@ -21,6 +21,7 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+import fleettest  # noqa: E402
 import t4test  # noqa: E402
 
 TAP = t4test.Tap()
@@ -29,6 +30,9 @@ SECONDS = 30
 TYPED = (("t4 snap", "t4 snapshot "), ("t4 lease gr", "t4 lease grant "), ("t4 gc --dry", "t4 gc --dry-run "),
          ("t4 run --log-f", "t4 run --log-format="), ("t4 get --order=D", "t4 get --order=DESCEND "),
          ("t4 get -w j", "t4 get -w json "), ("t4 --endpoints x wat", "t4 --endpoints x watch "),
+         ("t4 context use p", "t4 context use prod "), ("t4 --context=p", "t4 --context=prod "),
+         ("t4 help run clu", "t4 help run cluster "), ("t4 database drop b", "t4 database drop blue "),
+         ("t4 get --context=prod --database=g", "t4 get --context=prod --database=green "),
          ("t4 snapshot save FOLDER/a-f", "t4 snapshot save FOLDER/a-file "))
 
 
@@ -85,7 +89,8 @@ class Terminal:
 
 def at_terminal(name, argv, load, folder):
     environment = {"PATH": t4test.BUILD_DIR + os.pathsep + os.environ["PATH"], "TERM": "dumb", "HOME": folder}
-    environment.update({key: os.environ[key] for key in ("LD_LIBRARY_PATH", "FPATH") if key in os.environ})
+    environment.update({key: os.environ[key] for key in ("LD_LIBRARY_PATH", "FPATH", "T4CONTEXTS", "ETCDCTL_COMMAND_TIMEOUT")
+                        if key in os.environ})
     shell = Terminal(argv, environment)
     shell.type("PS1='re''ady> '; %s; echo loaded\n" % load)  # the echo must not match the prompt
     shell.until(r"loaded\r?\n[^\n]*ready> ")
@@ -114,9 +119,23 @@ def in_fish(folder):
         TAP.equal(words, [wanted.split()[-1]], "fish: %s" % typed)
 
 
-def main():
+def names(fleet, folder):
+    os.environ.update(T4CONTEXTS=folder + "/contexts", ETCDCTL_COMMAND_TIMEOUT="60s")
+    for name in ("blue", "green"):
+        fleet.create(name, no_auth=True)
+    said("context", "add", "prod", "--endpoints=" + fleet.address, "--use")
+    said("context", "add", "down", "--endpoints=" + t4test.CLOSED_PORT)
+    for line, wanted in (("database show", ["blue", "green"]), ("database show blue", []), ("database create", []),
+                         ("database undrop", []), ("database show --user=ann", []), ("database show --context down", []),
+                         ("get --endpoints = http : //127.0.0.1 : %d --database" % fleet.port, ["blue", "green"]),
+                         ("get --context", ["prod", "down"])):
+        TAP.equal(offered(*line.split(), ""), wanted, "after t4 " + line)
+
+
+def main(fleet):
     tables()
     folder = tempfile.mkdtemp(prefix="t4test-")
+    names(fleet, folder)
     with open(os.path.join(folder, "a-file"), "w"):
         pass
     at_terminal("bash", ["bash", "--norc", "--noprofile", "-i"], "source <(t4 completion bash)", folder)
@@ -130,7 +149,8 @@ def main():
     else:
         TAP.skip("no fish here; Debian package fish")
     shutil.rmtree(folder)
-    TAP.done()
 
 
-main()
+with fleettest.Fleet() as server:
+    main(server)
+TAP.done()

@@ -69,6 +69,7 @@ ARGUMENTS = {
     **{"backup " + word: "file:///dev/null/missing" for word in ("save", "list", "verify")},
     "backup restore": "file:///dev/null/missing --object-store=file:///dev/null/fleet",
     **{"standby " + word: "--object-store=file://{dir}/store" for word in ("status", "switchover", "promote", "rejoin")},
+    **{"context " + word: "a" for word in ("add", "use", "remove")},
     "export": "out", "import": "{files}/export --data-dir=new",
     "plugin check": "{files}/missing.so", "completion": "bash"}
 
@@ -92,6 +93,10 @@ ELSEWHERE = {
         "restore --number", "restore --above-revision", "restore --accept-loss", "restore --database-key-dir")},
     "backup save --tmp": None, "backup restore --tmp": None,  # only for a huge catalog
     "database list --urls": "../fleet/stores.t",
+    **{"context add --" + word: "559_contexts.t" for word in (
+        "endpoints", "database", "branch", "cacert", "insecure-skip-tls-verify", "cert", "key", "key-password-file", "user",
+        "password-file", "token-file", "kubeadm", "update", "use")},
+    "help --all": "558_help.t",
     "cert --days": "560_tls.t", "export --resume": "911_export.t",
     "mirror back --finish": "900_mirror.t", "mirror back --unfence": "900_mirror.t",
     "mirror back --mirror-password-file": "902_mirror_users.t",

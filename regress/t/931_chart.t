@@ -40,6 +40,8 @@ def manifests():
 
 def refusals():
     for values, reason in (("replicas=3", "replicas"),
+                           ("settings.log-level=debug", "use config.logLevel"), ("settings.fleet=true", "set by the chart"),
+                           ("settings.s3-secret-access-key=x", "is a secret"),
                            ("replicaCount=3", "needs a bucket"),
                            ("replicaCount=2,s3.bucket=b,config.elections=majority", "at least 3"),
                            ("replicaCount=4,s3.bucket=b,config.elections=majority,podDisruptionBudget.maxUnavailable=2",
@@ -151,6 +153,7 @@ def online_move(store):
 def fleet(store):
     """make check-operator runs a fleet of three too."""
     objects = render(example("A fleet") | {"s3": store | {"prefix": "fleet"}, "fullnameOverride": "many",
+                                           "settings": {"quota-backend-bytes": 8 << 30, "cors": ["https://a", "https://b"]},
                                            "tls": {"enabled": True, "certManager": {"enabled": True}}})
     TAP.equal(objects["Service/blue"]["spec"]["selector"], objects["Service/many"]["spec"]["selector"], "a host name leads to the fleet")
     for values, wanted in ((example("A fleet"), ["--serve-branches"]), (example("Fleets", page="operator.md"), ["--serve-branches"]),
@@ -161,6 +164,7 @@ def fleet(store):
     with Release(objects, issue(objects, "many-tls")) as release:
         pod = release.pods[0].create()
         pod.passes()
+        TAP.ok("--quota-backend-bytes=8589934592" in pod.log_tail(1000), "the server reads the settings file", pod.log_tail())
         created = pod.exec("database", "create", "blue", "--no-auth", PATIENT)
 
         def at(name, *words):

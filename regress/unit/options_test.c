@@ -436,6 +436,7 @@ static const struct {
     {"grpc-keepalive-timeout", "100ms", {"0", "61m", "20"}},
     {"grpc-keepalive-permit-without-stream", "false", {"ja", ""}},
     {"log-level", "debug", {"", "war", "debugx", "error|warn"}},
+    {"config", "/etc/t4/t4.yaml", {""}},
     {"final-exit-status", "78", {"0", "126"}},
     {"log-format", "json", {"", "xml", "text|json"}},
     {"metrics-addr", "off", {"", "OFF", "9090", "127.0.0.1:1,off", "127.0.0.1:0"}},

@@ -13,7 +13,9 @@
 
 #include "base/env/env.h"
 #include "catalog/record.h"
+#include "cli/context.h"
 #include "cli/endpoints.h"
+#include "cli/kubeadm.h"
 #include "cli/named_branch.h"
 #include "cli/password.h"
 #include "cli/target.h"
@@ -28,6 +30,9 @@ const struct flag client_flags[] = {
          "host:port, http://host:port, https://host:port or unix:PATH; with several, "
          "separated by commas, the first that responds is used",
          .default_text = CLIENT_DEFAULT_ENDPOINT, .variable = "T4_ENDPOINTS"),
+    FLAG(client_flags, context, "context", NAME, "NAME",
+         "take the endpoints and credentials from this entry of t4 context list",
+         .variable = "T4_CONTEXT"),
     FLAG(client_flags, branch, "branch", NAME, "NAME", "work on this branch",
          .variable = "T4_BRANCH"),
     FLAG(client_flags, database, "database", NAME, "NAME",
@@ -66,8 +71,8 @@ const struct flag client_flags[] = {
            "certificates",
            .variable = "T4_KUBEADM"),
     FLAG(client_flags, kubeadm_dir, "kubeadm-dir", PATH, "DIR",
-         "kubeadm's certificatesDir; implies --kubeadm",
-         .default_text = "/etc/kubernetes/pki", .variable = "T4_KUBEADM_DIR"),
+         "kubeadm's certificatesDir; implies --kubeadm", .default_text = KUBEADM_DIR,
+         .variable = "T4_KUBEADM_DIR"),
     SWITCH(client_flags, skip_verify, "insecure-skip-tls-verify",
            "use TLS without verifying the server"),
     SWITCH(client_flags, insecure_transport, "insecure-transport",
@@ -241,6 +246,8 @@ client_options_of(const struct invocation *v)
         .token = f->token,
         .token_file = f->token_file,
         .via = "command",
+        .check_endpoint = context_check_endpoint,
+        .check_arg = v,
         .database = f->database,
         .branch = named_branch_header(v),
     };

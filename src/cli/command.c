@@ -11,8 +11,10 @@
 
 #include "cli/answer_print.h"
 #include "cli/client_command.h"
+#include "cli/context.h"
 #include "cli/kubeadm.h"
 #include "cli/output.h"
+#include "cli/settings_file.h"
 #include "cli/unused.h"
 #include "cli/words.h"
 #include "server/progress.h"
@@ -137,6 +139,8 @@ run_words(struct invocation *v, int argc, char *const *argv)
         return EXIT_OK;
     }
     output_begin(v);
+    if (settings_file_apply(v, &error) != T4_OK || context_apply(v, &error) != T4_OK)
+        return complain(v, &error, EXIT_USAGE);
     warn_of_unused_flags(v);
     warn_of_unused_variables(v);
     if (kubeadm_fill_flags(v, &error) != T4_OK)
@@ -162,7 +166,7 @@ command_run(const struct command *program, int argc, char *const *argv,
     } else if (i == argc) {
         command_help(stderr, &v);
         status = EXIT_USAGE;
-    } else if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0 ||
+    } else if (words_ask_for_help(&v, argc - i, argv + i) ||
                strcmp(argv[i], "help") == 0) {
         command_help(stdout, &v);
         status = EXIT_OK;

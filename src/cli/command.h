@@ -99,6 +99,7 @@ enum command_takes {
     PARSES_ITSELF = 512,    /* it gets all words as arguments, flags too */
     HAS_OWN_FORMS = 1 << 16, /* no fields or protobuf; ETCDCTL_WRITE_OUT does not apply */
     GIVES_ADVICE = 1 << 17,  /* with --json, its sentences go to standard error */
+    NAMES_FLAGS = 1024,      /* an unknown flag is an argument */
 };
 
 struct invocation;
@@ -140,11 +141,13 @@ struct pool {
     size_t n;
 };
 void *pool_alloc(struct pool *p, size_t n); /* zeroed */
+char *pool_printf(struct pool *p, const char *format, ...)
+    __attribute__((format(printf, 2, 3), nonnull(2)));
 void pool_free(struct pool *p);
 
 /* Those of every client command: client_flags in words.h. */
 struct client_flags {
-    const char *endpoints;
+    const char *context, *endpoints;
     const char *database, *branch; /* named_branch() also knows the setting --branch */
     int64_t command_timeout_ns, dial_timeout_ns, keepalive_time_ns, keepalive_timeout_ns;
     int64_t max_request_bytes, max_receive_bytes;
@@ -173,6 +176,10 @@ struct invocation {
     int n;
     struct given_setting *setting; /* of t4 run: for run_options_make() */
     size_t n_settings;
+    const struct settings_file *settings_file; /* or NULL */
+    const struct context *context;             /* the one that applies, or NULL */
+    uint64_t from_context; /* the rows of client_flags that it has set */
+    bool wants_all_help;
     bool is_etcdctl; /* by the program's name, or etcdutl: all take the client flags */
     bool branch_is_argument; /* see named_branch.h */
     char *const *environment;
@@ -216,7 +223,10 @@ int refuse_command(const struct invocation *v, const char *word);
 
 /* --- help.c -------------------------------------------------------------------------------- */
 
-/* Prints the help for v->command. An empty v->name means the whole program. */
+/*
+ * Prints the help for v->command: one screen on a terminal, and otherwise all of it. An empty
+ * v->name means the whole program.
+ */
 void command_help(FILE *out, const struct invocation *v);
 /*
  * Prints one tab-separated line per flag: flag, argument, variable, default, valid

@@ -17,6 +17,7 @@ extern const struct command alarm_command, auth_command, branch_command,
     store_repair_command, txn_command, user_command, verify_command, wal_command,
     watch_command;
 
+extern const struct command run_command, help_command, context_command;
 extern const struct command etcd_command, move_leader_command;
 extern const struct command store_reseed_command, backup_command;
 extern const struct command activity_command, log_command, mark_command, restore_command;

@@ -11,23 +11,39 @@
 #include <string.h>
 
 #include "base/settings/settings.h"
+#include "cli/client_command.h"
 #include "cli/commands.h"
+#include "cli/context.h"
+#include "cli/context_file.h"
+#include "cli/endpoints.h"
+#include "cli/help.h"
+#include "cli/output.h"
 #include "cli/words.h"
+#include "pb/t4pb/database.pb-c.h"
 #include "server/run.h"
 
+#define PATIENCE_NS INT64_C(2000000000) /* the shell is frozen meanwhile */
+
 /* --- candidates ---------------------------------------------------------------------------- */
+
+static const struct command any_client = {
+    .name = "", .usage = "", .takes = TAKES_CLIENT_FLAGS};
 
 /* What is being typed. */
 struct typing {
     const char *word; /* the text so far */
     /* "--order=" in --order=DE, for shells that replace the whole word. */
     const char *prefix;
+    const struct invocation *v;
+    char **line; /* the words before it, joined again where bash has split them */
+    int n;
 };
 
 static void
 offer(const struct typing *t, const char *candidate, const char *end, const char *text)
 {
-    if (strncmp(candidate, t->word, strlen(t->word)) == 0)
+    if (strncmp(candidate, t->word, strlen(t->word)) == 0 &&
+        !PRINT_FACTS(TEXT_FACT("word", candidate), TEXT_FACT("text", text)))
         printf("%s%s%s\t%s\n", t->prefix, candidate, end, text);
 }
 
@@ -62,13 +78,11 @@ offer_flags(const struct typing *t, const struct command *c)
     char whole[80];
 
     for (const struct flag *f = c->flags; f != NULL && f->name != NULL; f++)
-        offer_flag(t, f->name, f->argument, f->help);
-    for (const struct flag *f = client_flags;
-         (c->takes & TAKES_CLIENT_FLAGS) != 0 && f->name != NULL; f++) {
-        snprintf(whole, sizeof whole, "--%s", f->name);
-        if (f->help != NULL && flag_find(c->flags, whole) == NULL)
+        if (f->help != NULL)
             offer_flag(t, f->name, f->argument, f->help);
-    }
+    for (const struct flag *f = shared_flags(c); f->name != NULL; f++)
+        if (help_lists_flag(f, c->flags))
+            offer_flag(t, f->name, f->argument, f->help);
     for (size_t i = 0; (c->takes & TAKES_SETTINGS) != 0 && i < settings_count; i++) {
         const struct setting *s = &settings_table[i];
 
@@ -80,6 +94,75 @@ offer_flags(const struct typing *t, const struct command *c)
     offer(t, "--help", "", "print the flags");
 }
 
+static void
+offer_contexts(const struct typing *t)
+{
+    struct contexts all;
+
+    if (contexts_read(t->v, &all, &(struct error){0}) == T4_OK)
+        for (const struct context *c = all.first; c != NULL; c = c->next)
+            offer(t, c->name, "", c->value[CONTEXT_ENDPOINTS]);
+}
+
+/* Reads the client flags that are typed so far.  False: they are wrong, or need a prompt. */
+static bool
+prepare_connection(const struct typing *t, struct invocation *v)
+{
+    char **argv = pool_alloc(v->pool, ((size_t)t->n + 1) * sizeof *argv);
+    const struct client_flags *f = &v->client;
+    struct error error = {0};
+    int argc = 0;
+
+    for (int i = 0; i < t->n; i++) {
+        const struct flag *flag =
+            t->line[i][0] == '-' ? flag_find(client_flags, t->line[i]) : NULL;
+
+        if (flag == NULL || name_matches("database branch write-out", flag->name))
+            continue;
+        argv[argc++] = t->line[i];
+        if (flag->type != FLAG_SWITCH && strchr(t->line[i], '=') == NULL && i + 1 < t->n)
+            argv[argc++] = t->line[++i];
+    }
+    if (words_parse(v, argc, argv, &(bool){false}, &error) != T4_OK ||
+        context_apply(v, &error) != T4_OK)
+        return false;
+    if (!flag_given(v, "command-timeout"))
+        v->client.command_timeout_ns = PATIENCE_NS;
+    if (!flag_given(v, "dial-timeout"))
+        v->client.dial_timeout_ns = PATIENCE_NS / 4;
+    if (f->password_file != NULL ? name_matches("- /dev/stdin /dev/tty", f->password_file)
+                                 : f->user != NULL && strchr(f->user, ':') == NULL &&
+                                       (f->password == NULL || f->password[0] == '\0'))
+        return false;
+    return client_credentials_load(v) == EXIT_OK;
+}
+
+/* Asks the fleet.  A shell inserts a name as it is, so we pass on only harmless ones. */
+static void
+offer_databases(const struct typing *t, bool dropped)
+{
+    struct invocation v = {.command = &any_client,
+                           .name = "completion",
+                           .environment = t->v->environment,
+                           .pool = t->v->pool};
+    struct client_session s = {.v = &v, .queue = client_queue_new()};
+    T4__V1__DatabaseListRequest request = T4__V1__DATABASE_LIST_REQUEST__INIT;
+    T4__V1__DatabaseListResponse *list = NULL;
+
+    request.prefix = pool_printf(v.pool, "%s", t->word);
+    request.dropped = dropped;
+    if (prepare_connection(t, &v))
+        list = client_session_ask(&s, "/t4.v1.Database/List", &request,
+                                  &t4__v1__database_list_response__descriptor);
+    for (size_t i = 0; list != NULL && i < list->n_items; i++)
+        if (context_name_is_valid(list->items[i]->name))
+            offer(t, list->items[i]->name, "", "");
+    client_free_answer(list);
+    client_free(s.client);
+    client_queue_free(s.queue);
+    tls_client_free(v.client.tls);
+}
+
 /* Offers a flag's values. If there are none, the shell completes file names. */
 static void
 offer_values(const struct typing *t, const struct command *c, const char *flag)
@@ -87,11 +170,16 @@ offer_values(const struct typing *t, const struct command *c, const char *flag)
     const struct flag *f = flag_find(c->flags, flag);
     const struct setting *s = NULL;
 
-    if (f == NULL && (c->takes & TAKES_CLIENT_FLAGS) != 0)
-        f = flag_find(client_flags, flag);
+    if (f == NULL)
+        f = flag_find(shared_flags(c), flag);
     if ((c->takes & TAKES_SETTINGS) != 0 && strncmp(flag, "--", 2) == 0)
         s = setting_find(SETTINGS_SERVER, flag + 2, strcspn(flag + 2, "="));
-    if (s != NULL && (s->type == SETTING_CHOICE || s->type == SETTING_LEVEL))
+    if (f != NULL && strcmp(f->name, "context") == 0)
+        offer_contexts(t);
+    else if (f != NULL && (name_matches("database template", f->name) ||
+                           (strcmp(f->name, "only") == 0 && c != &restore_command)))
+        offer_databases(t, false);
+    else if (s != NULL && (s->type == SETTING_CHOICE || s->type == SETTING_LEVEL))
         offer_choices(t, s->valid);
     else if (f != NULL)
         offer_choices(t, f->valid);
@@ -106,48 +194,88 @@ wants_value(const struct command *c, const char *flag)
 
     if (flag[0] != '-' || strchr(flag, '=') != NULL)
         return false;
-    if (f == NULL && (c->takes & TAKES_CLIENT_FLAGS) != 0)
-        f = flag_find(client_flags, flag);
+    if (f == NULL)
+        f = flag_find(shared_flags(c), flag);
     if ((c->takes & TAKES_SETTINGS) != 0 && strncmp(flag, "--", 2) == 0)
         s = setting_find(SETTINGS_SERVER, flag + 2, strlen(flag + 2));
     return s != NULL ? s->type != SETTING_BOOL : f != NULL && f->type != FLAG_SWITCH;
 }
 
-/*
- * Completes the last of the words after "t4". bash splits "--order=DE" into three words,
- * while other shells pass one.
- */
+/* bash splits "--endpoints=a:1" into five words, while other shells pass one. */
+static void
+join_words(struct typing *t, const char *const *word, int n)
+{
+    const char *home = environment_value(t->v->environment, "HOME");
+    struct pool *pool = t->v->pool;
+
+    t->line = pool_alloc(pool, ((size_t)n + 1) * sizeof *t->line);
+    for (int i = 0; i < n; i++)
+        if (i > 0 && (name_matches("= : :: =:", word[i]) ||
+                      name_matches("= : :: =:", word[i - 1])))
+            t->line[t->n - 1] = pool_printf(pool, "%s%s", t->line[t->n - 1], word[i]);
+        else if (home != NULL && name_matches("~/*", word[i]))
+            t->line[t->n++] = pool_printf(pool, "%s%s", home, word[i] + 1);
+        else
+            t->line[t->n++] = pool_printf(pool, "%s", word[i]);
+    t->word = t->n > 0 ? t->line[--t->n] : "";
+}
+
+/* Offers the first argument of a command.  Its flags begin at t->line[first]. */
+static void
+offer_argument(const struct typing *t, const struct invocation *about, int first)
+{
+    for (int i = first; i < t->n; i += 1 + wants_value(about->command, t->line[i]))
+        if (t->line[i][0] != '-')
+            return;
+    if (name_matches("context?*", about->name) && about->command->most > 0)
+        offer_contexts(t);
+    else if (name_matches("database?*", about->name) &&
+             !name_matches("create attach", about->command->name))
+        offer_databases(t, strcmp(about->command->name, "undrop") == 0);
+    else if (about->command == &completion_command)
+        offer_choices(t, "bash|zsh|fish");
+}
+
+/* Completes the last of the words after "t4". */
 static int
-offer_words(struct invocation *v, char **word, int n)
+offer_words(struct invocation *v, const char *const *word, int n)
 {
     struct invocation about = {.pool = v->pool};
     char **before = pool_alloc(v->pool, ((size_t)n + 1) * sizeof *before);
-    const char *last = n > 0 ? word[n - 1] : "", *equals = strchr(last, '=');
-    struct typing t = {.word = last, .prefix = ""};
-    int n_before = 0, complete = n > 0 ? n - 1 : 0;
-    int found = command_find(&about, &program, complete, word, before, &n_before);
+    struct typing t = {.prefix = "", .v = v};
+    const struct command *c;
+    const char *last, *equals;
+    int n_before = 0, found;
+    bool is_help;
 
-    if (about.command->subcommand != NULL) {
-        for (size_t i = 0; found == complete && about.command->subcommand[i] != NULL; i++)
+    join_words(&t, word, n);
+    last = t.word;
+    equals = strchr(last, '=');
+    is_help = t.n > 0 && strcmp(t.line[0], "help") == 0 && (t.n > 1 || last[0] != '-');
+    found = is_help + command_find(&about, &program, t.n - is_help, t.line + is_help,
+                                   before, &n_before);
+    /* Client flags may come before the command. */
+    c = about.command->subcommand != NULL ? &any_client : about.command;
+    if (last[0] == '-' && equals != NULL) {
+        t.word = equals + 1;
+        if (strcmp(last, word[n - 1]) == 0)
+            t.prefix = pool_printf(v->pool, "%.*s", (int)(t.word - last), last);
+        offer_values(&t, c, last);
+    } else if (t.n > 0 && wants_value(c, t.line[t.n - 1])) {
+        offer_values(&t, c, t.line[t.n - 1]);
+    } else if (last[0] == '-') {
+        offer_flags(&t, c);
+    } else if (about.command->subcommand != NULL) {
+        for (size_t i = 0; found == t.n && about.command->subcommand[i] != NULL; i++)
             offer(&t, about.command->subcommand[i]->name, "",
                   about.command->subcommand[i]->what);
-        return EXIT_OK;
-    }
-    if (strcmp(last, "=") == 0 && n > 1) {
-        t.word = "";
-        offer_values(&t, about.command, word[n - 2]);
-    } else if (n > 2 && strcmp(word[n - 2], "=") == 0) {
-        offer_values(&t, about.command, word[n - 3]);
-    } else if (last[0] == '-' && equals != NULL) {
-        char *prefix = pool_alloc(v->pool, strlen(last) + 1);
-
-        memcpy(prefix, last, (size_t)(equals - last) + 1);
-        t = (struct typing){.word = equals + 1, .prefix = prefix};
-        offer_values(&t, about.command, last);
-    } else if (n > 1 && wants_value(about.command, word[n - 2])) {
-        offer_values(&t, about.command, word[n - 2]);
-    } else if (last[0] == '-') {
-        offer_flags(&t, about.command);
+        if (is_help && t.n == 1)
+            offer(&t, "options", "", "the flags of all client commands");
+    } else if (is_help) {
+        for (size_t i = 0; command_is_server(c) && i < SETTINGS_GROUPS; i++)
+            offer(&t, help_group_word[i], "", settings_group_title[i]);
+    } else {
+        offer_argument(&t, &about, found);
     }
     return EXIT_OK;
 }
@@ -208,22 +336,24 @@ static const char fish[] =
 static int
 complete(struct invocation *v)
 {
-    const char *shell = v->word[0];
+    const char *shell = v->word[0], *script;
 
     if (strcmp(shell, "words") == 0)
-        return offer_words(v, (char **)(v->word + 1), v->n - 1);
+        return offer_words(v, v->word + 1, v->n - 1);
     if (v->n > 1)
         return misused(v, "write t4 completion bash, zsh or fish",
                        "unexpected argument \"%.64s\"", v->word[1]);
     if (strcmp(shell, "bash") == 0)
-        fputs(bash, stdout);
+        script = bash;
     else if (strcmp(shell, "zsh") == 0)
-        fputs(zsh, stdout);
+        script = zsh;
     else if (strcmp(shell, "fish") == 0)
-        fputs(fish, stdout);
+        script = fish;
     else
         return misused(v, "write t4 completion bash, zsh or fish",
                        "there is no completion for \"%.64s\"", shell);
+    if (!PRINT_FACTS(TEXT_FACT("shell", shell), TEXT_FACT("script", script)))
+        fputs(script, stdout);
     return EXIT_OK;
 }
 

@@ -15,6 +15,7 @@
 #include "catalog/record.h"
 #include "cli/client_command.h"
 #include "cli/commands.h"
+#include "cli/context_import.h"
 #include "cli/database_print.h"
 #include "cli/database_select.h"
 #include "cli/password.h"
@@ -35,7 +36,7 @@ struct database_flags {
         *seal_key;
     const char *connections, *watchers, *requests, *bytes_in_flight;
     const char *password_file, *template, *at, *snapshot, *id, *new_name;
-    const char *etcd_prefix;
+    const char *etcd_prefix, *save_context;
     bool disarm, lua, no_auth, keep_users, force, dry_run, dropped, urls, json;
     bool replace, keep_revisions;
 };
@@ -253,6 +254,9 @@ static int
 finish(struct client_session *s, const char *action, json_t *request, int status,
        const char *done)
 {
+    const struct database_flags *f = s->v->flags;
+    const char *password =
+        pool_printf(s->v->pool, "%s", member_text(request, "root_password"));
     json_t *response, *o;
     const json_t *urls;
     char time[WHEN_BYTES];
@@ -291,8 +295,12 @@ finish(struct client_session *s, const char *action, json_t *request, int status
             printf("t4 database undrop can bring it back until %s\n",
                    when_format((uint64_t)member_int(o, "delete_after"), time));
     }
+    if (json_object_get(response, "root_password") != NULL)
+        password = member_text(response, "root_password");
+    if (f->save_context != NULL)
+        status = context_add_database(s->v, f->save_context, s->v->word[0], password);
     json_decref(response);
-    return EXIT_OK;
+    return status;
 }
 
 /* For changes that may take longer than the default timeout. */
@@ -374,6 +382,8 @@ create(struct client_session *s)
     json_t *request = begin_change(s);
     int status = read_settings(s->v, request);
 
+    if (status == EXIT_OK && f->save_context != NULL)
+        status = context_check_new(s->v, f->save_context);
     if (status == EXIT_OK && f->at != NULL)
         status = read_moment(s->v, f->at, request);
     if (status == EXIT_OK && f->password_file != NULL)
@@ -510,6 +520,7 @@ list(struct client_session *s)
 static const struct flag create_flags[] = {
     FLAG(database_flags, password_file, "root-password-file", PATH, "FILE",
          "read root's password from this file, or - for standard input; default: generate one"),
+    TEXT(save_context, "save-context", "NAME", "add a context that connects to it as its root"),
     FLAG(database_flags, template, "template", NAME, "NAME", "start as a copy of this database or branch"),
     FLAG(database_flags, at, "at", NAME, "MOMENT", "copy the template as it was at this revision or time"),
     FLAG(database_flags, snapshot, "from-snapshot", PATH, "FILE", "start from this snapshot of t4 or etcd"),

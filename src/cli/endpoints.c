@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "cli/client_command.h"
+#include "cli/context.h"
 #include "cli/named_branch.h"
 #include "cli/words.h"
 #include "node/node.h"
@@ -336,6 +337,8 @@ endpoints_find_store(const struct invocation *v, const struct run_options *o,
 
     if (o->data_dir_given)
         return find_in_directory(data_dir, url, error);
+    if (context_refuse_guess(v, error) != T4_OK)
+        return error->status;
     if (database != NULL && strcmp(database, FLEET_CATALOG) != 0) {
         error_set(error, T4_E_NOTFOUND,
                   "T4_DATABASE selects %s, but this command needs the URL of its store",

@@ -2,7 +2,7 @@
  * endpoints.h - how every command finds the running server.
  *
  * The endpoints come from --endpoints, T4_ENDPOINTS or ETCDCTL_ENDPOINTS, in that order.
- * The default is CLIENT_DEFAULT_ENDPOINT.
+ * The default is CLIENT_DEFAULT_ENDPOINT.  A context (context.h) sets T4_ENDPOINTS.
  *
  * Main thread only.
  *

@@ -31,6 +31,7 @@ read_settings(const struct invocation *v, const char *other_store,
     struct given_settings given = {.at = v->setting,
                                    .n = v->n_settings,
                                    .other_store = other_store,
+                                   .file = v->settings_file,
                                    .for_command = true};
     t4_status status;
     struct stat st;
@@ -77,7 +78,10 @@ given_store_flags(const struct invocation *v, const char **url, struct error *er
     if (v->n_settings == 0)
         return T4_OK;
     status = given_settings(v, *url, &o, error);
-    if (status == T4_OK && (flag_typed(v, "s3-bucket") || flag_typed(v, "gcs-bucket"))) {
+    if (status == T4_OK &&
+        (flag_typed(v, "s3-bucket") || flag_typed(v, "gcs-bucket") ||
+         (flag_typed(v, "config") && *url == NULL && !flag_typed(v, "data-dir") &&
+          o.backends.place.object_store != NULL))) {
         const char *made = o.backends.place.object_store;
 
         if (*url != NULL)

@@ -3,9 +3,11 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <string.h>
+#include "cli/help.h"
 
-#include "cli/command.h"
+#include <string.h>
+#include <unistd.h>
+
 #include "cli/words.h"
 #include "server/options.h"
 
@@ -48,9 +50,8 @@ append_facts(const struct flag *f, char *out, size_t n)
              f->default_text != NULL ? f->default_text : "");
 }
 
-/* A flag is listed unless it is hidden, or the table `overriding` (or NULL) redefines it. */
-static bool
-is_listed(const struct flag *f, const struct flag *overriding)
+bool
+help_lists_flag(const struct flag *f, const struct flag *overriding)
 {
     for (; overriding != NULL && overriding->name != NULL; overriding++)
         if (strcmp(overriding->name, f->name) == 0)
@@ -58,28 +59,38 @@ is_listed(const struct flag *f, const struct flag *overriding)
     return f->help != NULL;
 }
 
+void
+help_print_pair(FILE *out, const char *left, const char *text)
+{
+    int column = fprintf(out, "  %s", left);
+
+    if (column >= COLUMN) {
+        fputc('\n', out);
+        column = 0;
+    }
+    fprintf(out, "%*s", COLUMN - column, "");
+    print_wrapped(out, text, COLUMN, COLUMN);
+}
+
+void
+help_print_flag(FILE *out, const struct flag *f)
+{
+    char left[128], text[600], letter[] = "-x, ";
+
+    letter[1] = f->letter;
+    snprintf(left, sizeof left, "%s--%s%s%s", f->letter != 0 ? letter : "", f->name,
+             f->argument != NULL ? "=" : "", f->argument != NULL ? f->argument : "");
+    snprintf(text, sizeof text, "%s", f->help);
+    append_facts(f, text, sizeof text);
+    help_print_pair(out, left, text);
+}
+
 static void
 print_flags(FILE *out, const struct flag *f, const struct flag *overriding)
 {
-    for (; f->name != NULL; f++) {
-        char text[600], letter[] = "-x, ";
-        int column;
-
-        if (!is_listed(f, overriding))
-            continue;
-        letter[1] = f->letter;
-        column = fprintf(out, "  %s--%s%s%s", f->letter != 0 ? letter : "", f->name,
-                         f->argument != NULL ? "=" : "",
-                         f->argument != NULL ? f->argument : "");
-        if (column >= COLUMN) {
-            fputc('\n', out);
-            column = 0;
-        }
-        fprintf(out, "%*s", COLUMN - column, "");
-        snprintf(text, sizeof text, "%s", f->help);
-        append_facts(f, text, sizeof text);
-        print_wrapped(out, text, COLUMN, COLUMN);
-    }
+    for (; f->name != NULL; f++)
+        if (help_lists_flag(f, overriding))
+            help_print_flag(out, f);
 }
 
 static void
@@ -126,7 +137,8 @@ print_program(FILE *out, const struct command *c)
     print_list(out, c);
     fputs("\nTry: t4 run --data-dir=./t4-data\n"
           "     t4 put greeting hello\n"
-          "     t4 help run\n",
+          "     t4 help run\n"
+          "     t4 help --search WORD\n",
           out);
 }
 
@@ -146,10 +158,26 @@ print_group(FILE *out, const struct invocation *v)
     print_list(out, c);
     if (v->command->text != NULL)
         fprintf(out, "\n%s", v->command->text);
+    help_print_examples(out, v->name);
     fprintf(out,
             "\n"
             "For a subcommand's flags, try t4 help %s %s.\n",
             v->name, c->subcommand[0]->name);
+}
+
+bool
+help_is_brief(const FILE *out, const struct invocation *v)
+{
+    return !v->wants_all_help && isatty(out == stderr ? STDERR_FILENO : STDOUT_FILENO);
+}
+
+void
+help_print_heading(FILE *out, const struct invocation *v)
+{
+    fprintf(out, "t4 %s - %s\n\n", v->name, v->command->what);
+    print_usage(out, v->name, v->command->usage, true);
+    if (v->command->text != NULL)
+        fprintf(out, "\n%s", v->command->text);
 }
 
 void
@@ -158,7 +186,7 @@ command_help(FILE *out, const struct invocation *v)
     const struct command *c = v->command;
 
     if (v->name[0] == '\0') {
-        print_program(out, c);
+        (help_is_brief(out, v) ? help_brief_program : print_program)(out, c);
         return;
     }
     if (c->subcommand != NULL && c->subcommand[1] == NULL) { /* a single subcommand */
@@ -169,18 +197,20 @@ command_help(FILE *out, const struct invocation *v)
         command_help(out, &only);
         return;
     }
+    if (c->subcommand == NULL && help_is_brief(out, v)) {
+        help_brief_command(out, v);
+        return;
+    }
     if (strcmp(v->name, "run") == 0) {
         run_options_help(out);
+        help_print_examples(out, v->name);
         return;
     }
     if (c->subcommand != NULL) {
         print_group(out, v);
         return;
     }
-    fprintf(out, "t4 %s - %s\n\n", v->name, c->what);
-    print_usage(out, v->name, c->usage, true);
-    if (c->text != NULL)
-        fprintf(out, "\n%s", c->text);
+    help_print_heading(out, v);
     if (c->flags != NULL) {
         fputc('\n', out);
         print_flags(out, c->flags, NULL);
@@ -200,6 +230,9 @@ command_help(FILE *out, const struct invocation *v)
     fputs("\n"
           "Exit status: 0 on success, 1 on failure, 2 on a usage error.\n",
           out);
+    if ((c->takes & TAKES_CLIENT_FLAGS) == 0)
+        fputs("Like every command, it takes --json.\n", out);
+    help_print_examples(out, v->name);
 }
 
 static void
@@ -207,7 +240,7 @@ print_rows(FILE *out, const struct flag *f, const struct flag *overriding,
            const char *whose)
 {
     for (; f != NULL && f->name != NULL; f++)
-        if (is_listed(f, overriding))
+        if (help_lists_flag(f, overriding))
             fprintf(out, "--%s\t%s\t%s\t%s\t%s\t%.1s\t%s\t%s\n", f->name,
                     f->argument != NULL ? f->argument : "",
                     f->variable != NULL ? f->variable : "",

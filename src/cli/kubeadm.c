@@ -14,6 +14,8 @@
 #include "cli/endpoints.h"
 #include "cli/words.h"
 
+#define ETCD_ENDPOINT "127.0.0.1:2379"
+
 /* In an IPv6 cluster the member listens only there, and localhost may not resolve to it. */
 static bool
 listens_on_ipv6(void)
@@ -33,44 +35,20 @@ listens_on_ipv6(void)
     return listens;
 }
 
-/* Some commands have their own flag for the endpoints, and all read this variable. */
-static void
-default_endpoint(struct invocation *v, const char *entry)
+const char *
+kubeadm_endpoint(void)
 {
-    const char **longer;
-    size_t n = 0;
-
-    while (v->environment[n] != NULL)
-        n++;
-    longer = pool_alloc(v->pool, (n + 2) * sizeof *longer);
-    longer[0] = entry;
-    memcpy(longer + 1, v->environment, n * sizeof *longer);
-    v->environment = (char *const *)(uintptr_t)longer;
-    v->client.endpoints = strchr(entry, '=') + 1;
-    v->client_given |= UINT64_C(1)
-                       << (flag_find(client_flags, "--endpoints") - client_flags);
+    return listens_on_ipv6() ? "[::1]:2379" : ETCD_ENDPOINT;
 }
 
-static const char *
-pki_file(const struct invocation *v, const char *name)
+t4_status
+kubeadm_use_certificates(struct pool *pool, struct client_flags *f, bool may_lack,
+                         struct error *error)
 {
-    size_t size = strlen(v->client.kubeadm_dir) + sizeof "/etcd/" + strlen(name);
-    char *path = pool_alloc(v->pool, size);
-
-    snprintf(path, size, "%s/etcd/%s", v->client.kubeadm_dir, name);
-    return path;
-}
-
-static t4_status
-use_certificates(struct invocation *v, struct error *error)
-{
-    const char *key = pki_file(v, "healthcheck-client.key");
-    struct client_flags *f = &v->client;
+    const char *key = pool_printf(pool, "%s/etcd/healthcheck-client.key", f->kubeadm_dir);
 
     if (access(key, R_OK) != 0) {
-        /* An image sets the variable, and also runs where the certificates are elsewhere. */
-        if (errno == ENOENT && !client_flag_typed(v, "kubeadm") &&
-            !flag_given(v, "kubeadm-dir"))
+        if (errno == ENOENT && may_lack)
             return T4_OK;
         error_set(error, T4_E_INVALID, "--kubeadm: cannot read %s: %s", key,
                   strerror(errno));
@@ -78,9 +56,9 @@ use_certificates(struct invocation *v, struct error *error)
                                  "--kubeadm-dir names another certificatesDir");
     }
     if (f->cacert == NULL && !f->skip_verify)
-        f->cacert = pki_file(v, "ca.crt");
+        f->cacert = pool_printf(pool, "%s/etcd/ca.crt", f->kubeadm_dir);
     if (f->cert == NULL && f->key == NULL) {
-        f->cert = pki_file(v, "healthcheck-client.crt");
+        f->cert = pool_printf(pool, "%s/etcd/healthcheck-client.crt", f->kubeadm_dir);
         f->key = key;
     }
     return T4_OK;
@@ -89,18 +67,23 @@ use_certificates(struct invocation *v, struct error *error)
 t4_status
 kubeadm_fill_flags(struct invocation *v, struct error *error)
 {
-    bool is_wanted;
+    bool is_wanted, may_lack;
 
-    if ((v->command->takes & TAKES_CLIENT_FLAGS) == 0)
+    if ((v->command->takes & TAKES_CLIENT_FLAGS) == 0 || v->context != NULL)
         return T4_OK;
     is_wanted =
         flag_given(v, "kubeadm") ? v->client.kubeadm : flag_given(v, "kubeadm-dir");
-    if (is_wanted && use_certificates(v, error) != T4_OK)
+    /* An image sets the variable, and also runs where the certificates are elsewhere. */
+    may_lack = !client_flag_typed(v, "kubeadm") && !flag_given(v, "kubeadm-dir");
+    if (is_wanted &&
+        kubeadm_use_certificates(v->pool, &v->client, may_lack, error) != T4_OK)
         return error->status;
+    /* Some commands have their own flag for the endpoints, and all read this variable. */
     if ((is_wanted || v->is_etcdctl) && !flag_given(v, "endpoints") &&
         !endpoints_are_named(v->environment))
-        default_endpoint(v, is_wanted && listens_on_ipv6()
-                                ? "ETCDCTL_ENDPOINTS=[::1]:2379"
-                                : "ETCDCTL_ENDPOINTS=127.0.0.1:2379");
+        client_flag_set(
+            v, "endpoints",
+            words_set_variable(v, "ETCDCTL_ENDPOINTS",
+                               is_wanted ? kubeadm_endpoint() : ETCD_ENDPOINT));
     return T4_OK;
 }

@@ -10,6 +10,14 @@
 
 #include "cli/command.h"
 
+#define KUBEADM_DIR "/etc/kubernetes/pki"
+
+/* Where this machine's member listens. */
+const char *kubeadm_endpoint(void);
+/* Fills in the absent certificates from f->kubeadm_dir.  With `may_lack`, they need not exist. */
+t4_status kubeadm_use_certificates(struct pool *pool, struct client_flags *f,
+                                   bool may_lack, struct error *error);
+
 /* Fills in the client flags that are absent.  So does the program name etcdctl for the port. */
 t4_status kubeadm_fill_flags(struct invocation *v, struct error *error);
 

@@ -1,7 +1,7 @@
 /*
  * main.c - the program t4: its commands.
  *
- * `program` lists them, each defined in a file of its own; t4 version and t4 help are here.
+ * `program` lists them, each defined in a file of its own; t4 version is here.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -17,34 +17,14 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/shortage.h"
-#include "cli/auth_command.h"
 #include "cli/commands.h"
 #include "cli/output.h"
 #include "cli/terminal.h"
 #include "include/t4_plugin.h"
 #include "node/node.h"
-#include "server/options.h"
 #include "server/run.h"
 
 extern char **environ;
-
-/* --- t4 run -------------------------------------------------------------------------------- */
-
-static int
-run(struct invocation *v)
-{
-    const struct given_settings given = {.at = v->setting, .n = v->n_settings};
-
-    return server_run(&given, v->environment, auth_apply_in_server);
-}
-
-static const struct command run_command = {
-    .name = "run",
-    .what = "serve one data directory to etcd clients",
-    .usage = "[--FLAG=VALUE]...",
-    .takes = TAKES_SETTINGS,
-    .run = run,
-};
 
 /* --- t4 version ---------------------------------------------------------------------------- */
 
@@ -97,80 +77,57 @@ static const struct command version_command = {
     .run = version,
 };
 
-/* --- t4 help ------------------------------------------------------------------------------- */
-
-struct help_flags {
-    bool table;
-};
-
-static int
-help(struct invocation *v)
-{
-    const struct help_flags *f = v->flags;
-    struct invocation about = {0};
-    char **words = pool_alloc(v->pool, ((size_t)v->n + 1) * sizeof *words);
-    int n = 0, found;
-
-    for (int i = 0; i < v->n; i++)
-        words[i] = (char *)(uintptr_t)v->word[i];
-    /* A word that begins the usage, as in "restore list", is part of that command. */
-    found = command_find(&about, &program, v->n, words, words, &n);
-    if (found < v->n && about.command->subcommand != NULL)
-        return refuse_command(&about, v->word[found]);
-    if (found < v->n &&
-        strncmp(about.command->usage, v->word[v->n - 1], strlen(v->word[v->n - 1])) != 0)
-        return misused(v, "t4 help lists the commands", "\"%.64s\" is not a command",
-                       v->word[v->n - 1]);
-    if (f->table)
-        command_table(stdout, &about);
-    else
-        command_help(stdout, &about);
-    return EXIT_OK;
-}
-
-static const struct flag help_flags[] = {
-    SWITCH(help_flags, table, "table",
-           "for programs: print one tab-separated line per flag"),
-    FLAGS_END,
-};
-
-static const struct command help_command = {
-    .name = "help",
-    .what = "list the commands, or show the help for one",
-    .usage = "[COMMAND...]",
-    .flags = help_flags,
-    .flags_bytes = sizeof(struct help_flags),
-    .most = 2,
-    .run = help,
-};
-
 /* --- the program --------------------------------------------------------------------------- */
 
 const struct command program = {
-    .subcommand =
-        (const struct command *const[]){&run_command,        &etcd_command,
-                                        &put_command,        &get_command,
-                                        &del_command,        &txn_command,
-                                        &watch_command,      &lease_command,
-                                        &compact_command,    &endpoint_command,
-                                        &member_command,     &move_leader_command,
-                                        &defrag_command,     &alarm_command,
-                                        &snapshot_command,   &usage_command,
-                                        &user_command,       &role_command,
-                                        &quota_command,      &auth_command,
-                                        &script_command,     &log_command,
-                                        &activity_command,   &mark_command,
-                                        &undo_command,       &restore_command,
-                                        &branch_command,     &database_command,
-                                        &backup_command,     &mirror_command,
-                                        &inspect_command,    &status_command,
-                                        &verify_command,     &wal_command,
-                                        &export_command,     &import_command,
-                                        &store_command,      &cert_command,
-                                        &gc_command,         &recover_command,
-                                        &standby_command,    &plugin_command,
-                                        &completion_command, &version_command,
-                                        &help_command,       NULL},
+    .name = "t4",
+    .subcommand = (const struct command *const[]){&run_command,
+                                                  &etcd_command,
+                                                  &put_command,
+                                                  &get_command,
+                                                  &del_command,
+                                                  &txn_command,
+                                                  &watch_command,
+                                                  &lease_command,
+                                                  &compact_command,
+                                                  &endpoint_command,
+                                                  &member_command,
+                                                  &move_leader_command,
+                                                  &defrag_command,
+                                                  &alarm_command,
+                                                  &snapshot_command,
+                                                  &usage_command,
+                                                  &user_command,
+                                                  &role_command,
+                                                  &quota_command,
+                                                  &auth_command,
+                                                  &script_command,
+                                                  &log_command,
+                                                  &activity_command,
+                                                  &mark_command,
+                                                  &undo_command,
+                                                  &restore_command,
+                                                  &branch_command,
+                                                  &database_command,
+                                                  &backup_command,
+                                                  &mirror_command,
+                                                  &inspect_command,
+                                                  &status_command,
+                                                  &verify_command,
+                                                  &wal_command,
+                                                  &export_command,
+                                                  &import_command,
+                                                  &store_command,
+                                                  &cert_command,
+                                                  &gc_command,
+                                                  &recover_command,
+                                                  &standby_command,
+                                                  &plugin_command,
+                                                  &context_command,
+                                                  &completion_command,
+                                                  &version_command,
+                                                  &help_command,
+                                                  NULL},
 };
 
 /*

@@ -15,18 +15,6 @@
 #include "server/options.h"
 #include "server/run.h"
 
-static const char *
-setting_text(const struct invocation *v, const char *name)
-{
-    char variable[SETTING_NAME_BYTES];
-
-    for (size_t i = v->n_settings; i > 0; i--)
-        if (strcmp(v->setting[i - 1].setting->name, name) == 0)
-            return v->setting[i - 1].value;
-    setting_variable(name, variable, sizeof variable);
-    return environment_value(v->environment, variable);
-}
-
 /* main/a is another way to write a. */
 static const char *
 shortened(const char *name)

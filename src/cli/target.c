@@ -11,6 +11,7 @@
 
 #include "base/encode.h"
 #include "cli/client_command.h"
+#include "cli/context_file.h"
 #include "cli/named_branch.h"
 #include "cli/words.h"
 #include "plugin/object/place.h"
@@ -73,6 +74,14 @@ add_flag(struct buffer *out, const struct invocation *v, const char *name,
         buffer_printf(out, " --%s=%s", name, shell_word(v, value));
 }
 
+static void
+add_client_flag(struct buffer *out, const struct invocation *v, const char *name,
+                const char *value)
+{
+    if ((v->from_context & client_flag_bit(name)) == 0)
+        add_flag(out, v, name, value);
+}
+
 /*
  * Values from variables become flags too.  A variable that was set for one command is gone
  * when the next one is pasted, which would then reach another database.
@@ -83,23 +92,25 @@ client_flags_text(const struct invocation *v)
     const struct client_flags *f = &v->client;
     struct buffer out = {0}, user = {0};
 
+    add_flag(&out, v, "context", v->context != NULL ? v->context->name : NULL);
     /* Also the default: without it, T4_DATA_DIR would send t4 restore to a directory. */
-    add_flag(&out, v, "endpoints", f->endpoints);
-    add_flag(&out, v, "database", f->database);
-    add_flag(&out, v, "branch", named_branch_header(v));
-    add_flag(&out, v, "cacert", f->cacert);
-    add_flag(&out, v, "cert", f->cert);
-    add_flag(&out, v, "key", f->key);
-    add_flag(&out, v, "key-password-file", f->key_password_file);
-    add_flag(&out, v, "insecure-skip-tls-verify", f->skip_verify ? "true" : NULL);
-    add_flag(&out, v, "insecure-transport", f->insecure_transport ? NULL : "false");
-    /* T4_USER may also hold the password, which the flag would hide. */
-    if (f->user != NULL && client_flag_typed(v, "user"))
+    add_client_flag(&out, v, "endpoints", f->endpoints);
+    add_client_flag(&out, v, "database", f->database);
+    add_client_flag(&out, v, "branch", named_branch_header(v));
+    add_client_flag(&out, v, "cacert", f->cacert);
+    add_client_flag(&out, v, "cert", f->cert);
+    add_client_flag(&out, v, "key", f->key);
+    add_client_flag(&out, v, "key-password-file", f->key_password_file);
+    add_client_flag(&out, v, "insecure-skip-tls-verify", f->skip_verify ? "true" : NULL);
+    add_client_flag(&out, v, "insecure-transport",
+                    f->insecure_transport ? NULL : "false");
+    /* T4_USER may also hold the password, which the flag would hide.  So does --context. */
+    if (f->user != NULL && (client_flag_typed(v, "user") || v->context != NULL))
         buffer_append(&user, f->user, strcspn(f->user, ":"));
-    add_flag(&out, v, "user", keep(v, &user));
+    add_client_flag(&out, v, "user", keep(v, &user));
     if (client_flag_typed(v, "password-file"))
-        add_flag(&out, v, "password-file", f->password_file);
-    add_flag(&out, v, "token-file", f->token_file);
+        add_client_flag(&out, v, "password-file", f->password_file);
+    add_client_flag(&out, v, "token-file", f->token_file);
     return keep(v, &out);
 }
 

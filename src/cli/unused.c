@@ -187,7 +187,8 @@ check_etcdctl_credentials(const struct invocation *v)
     const char *theirs = environment_value(v->environment, "ETCDCTL_ENDPOINTS");
     char name[SETTING_NAME_BYTES];
 
-    if (ours == NULL || (theirs != NULL && strcmp(ours, theirs) != 0))
+    if (ours == NULL || v->context != NULL ||
+        (theirs != NULL && strcmp(ours, theirs) != 0))
         return;
     EACH_FLAG (f, client_table(v)) {
         flag_etcdctl_variable(f, name, sizeof name);

@@ -56,16 +56,27 @@ pool_free(struct pool *p)
     *p = (struct pool){0};
 }
 
-static char *
-pool_copy(struct pool *p, const char *text)
+char *
+pool_printf(struct pool *p, const char *format, ...)
 {
-    return memcpy(pool_alloc(p, strlen(text) + 1), text, strlen(text) + 1);
+    va_list list;
+    size_t size;
+    char *text;
+
+    va_start(list, format);
+    size = (size_t)vsnprintf(NULL, 0, format, list) + 1;
+    va_end(list);
+    text = pool_alloc(p, size);
+    va_start(list, format);
+    vsnprintf(text, size, format, list);
+    va_end(list);
+    return text;
 }
 
 char *
 word_hide(struct pool *pool, const char *argument)
 {
-    char *copy = pool_copy(pool, argument);
+    char *copy = pool_printf(pool, "%s", argument);
 
     explicit_bzero((char *)(uintptr_t)argument, strlen(argument));
     return copy;
@@ -245,7 +256,7 @@ command_reads_setting(const struct command *c, const char *name)
 {
     static const char store[] =
         "data-dir object-store object-store-timeout object-store-encryption-* plugin-* "
-        "branch branch-* s3-* gcs-* next-*";
+        "branch branch-* s3-* gcs-* next-* config";
     static const char database[] =
         "storage-engine segment-* wal-* upload-* leadership-lease object-store-unsafe "
         "data-format max-request-bytes max-txn-ops commit-delay no-triggers "
@@ -414,7 +425,9 @@ refuse_flag(const struct reader *r, const char *word)
         error_set(r->error, T4_E_INVALID, "%s needs %s", name, needs);
         return error_hint(r->error, "remove %s", name);
     }
-    near = nearest_flag(r, name + strspn(name, "-"));
+    near = strcmp(name, "--config-file") == 0 && command_is_server(c)
+               ? "config"
+               : nearest_flag(r, name + strspn(name, "-"));
     error_set(r->error, T4_E_INVALID, "\"%s\" is not a flag", name);
     return error_hint(r->error, "%s%s%st4 help %s lists the flags%s",
                       near != NULL ? "did you mean --" : "", near != NULL ? near : "",
@@ -445,7 +458,7 @@ set_from_variable(struct reader *r, struct set *s, const struct flag *f, const c
         return T4_OK;
     if (f->type != FLAG_LIST)
         return set_checked(r, s, f, name, text);
-    rest = pool_copy(r->v->pool, text);
+    rest = pool_printf(r->v->pool, "%s", text);
     while (status == T4_OK && (one = strsep(&rest, ",")) != NULL)
         status = set_checked(r, s, f, name, value_trim(one));
     return status;
@@ -476,12 +489,77 @@ set_from_variables(struct reader *r, struct set *s)
     return status;
 }
 
+const char *
+words_set_variable(struct invocation *v, const char *name, const char *value)
+{
+    char **longer;
+    size_t n = 0;
+
+    while (v->environment[n] != NULL)
+        n++;
+    longer = pool_alloc(v->pool, (n + 2) * sizeof *longer);
+    longer[0] = pool_printf(v->pool, "%s=%s", name, value);
+    memcpy(longer + 1, v->environment, n * sizeof *longer);
+    v->environment = longer;
+    return longer[0] + strlen(name) + 1;
+}
+
+t4_status
+words_reread_variables(struct invocation *v, struct error *error)
+{
+    struct set own = {.table = v->command->flags,
+                      .values = (char *)(uintptr_t)v->flags,
+                      .given = v->given};
+    t4_status status = set_from_variables(&(struct reader){.v = v, .error = error}, &own);
+
+    v->given = own.given;
+    return status;
+}
+
+uint64_t
+client_flag_bit(const char *name)
+{
+    const struct flag *f = client_flags;
+
+    while (strcmp(f->name, name) != 0)
+        f++;
+    return UINT64_C(1) << (f - client_flags);
+}
+
+void
+client_flag_set(struct invocation *v, const char *name, const char *text)
+{
+    uint64_t bit = client_flag_bit(name);
+    const struct flag *f = &client_flags[__builtin_ctzll(bit)];
+
+    v->client_given = text != NULL ? v->client_given | bit : v->client_given & ~bit;
+    if (text == NULL && f->type == FLAG_SWITCH)
+        text = f->default_text != NULL ? f->default_text : "false";
+    if (text == NULL)
+        *(const char **)(void *)((char *)&v->client + f->offset) = NULL;
+    else
+        set_value(v->pool, f, (char *)&v->client, text);
+}
+
+const char *
+setting_text(const struct invocation *v, const char *name)
+{
+    char variable[SETTING_NAME_BYTES];
+
+    for (size_t i = v->n_settings; i > 0; i--)
+        if (strcmp(v->setting[i - 1].setting->name, name) == 0)
+            return v->setting[i - 1].value;
+    setting_variable(name, variable, sizeof variable);
+    return environment_value(v->environment, variable);
+}
+
 void
 flag_etcdctl_variable(const struct flag *f, char *out, size_t n)
 {
-    /* etcdctl would ignore these two, and so write to another database than we do. */
+    /* etcdctl would ignore these, and so write to another database than we do. */
     snprintf(out, n, "%s%s",
-             name_matches("branch database", f->name) ? "T4_" : "ETCDCTL_", f->name);
+             name_matches("branch database context", f->name) ? "T4_" : "ETCDCTL_",
+             f->name);
     for (char *p = out; *p != '\0'; p++)
         *p = *p == '-' ? '_' : *p >= 'a' && *p <= 'z' ? (char)(*p - 'a' + 'A') : *p;
 }
@@ -546,7 +624,24 @@ read_word(struct reader *r, char *const *argv, int *i)
     f = flag_find(r->client.table, word);
     if (s != NULL && (f == NULL || command_reads_setting(r->v->command, s->name)))
         return take_setting(r, s, argv, i);
+    if (f == NULL && (r->v->command->takes & NAMES_FLAGS) != 0) {
+        r->v->word[r->v->n++] = word;
+        return T4_OK;
+    }
     return f != NULL ? take_flag(r, &r->client, f, argv, i) : refuse_flag(r, word);
+}
+
+bool
+words_ask_for_help(struct invocation *v, int argc, char *const *argv)
+{
+    bool has_all =
+        argc > 1 && (strcmp(argv[0], "--all") == 0 || strcmp(argv[1], "--all") == 0);
+    const char *word = argv[has_all && strcmp(argv[0], "--all") == 0];
+
+    if (!name_matches("--help -h --help=all", word))
+        return false;
+    v->wants_all_help = has_all || strchr(word, '=') != NULL;
+    return true;
 }
 
 t4_status
@@ -572,7 +667,7 @@ words_parse(struct invocation *v, int argc, char *const *argv, bool *help,
             v->word[v->n++] = argv[i];
         } else if (strcmp(argv[i], "--") == 0) {
             only_words = true;
-        } else if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
+        } else if (words_ask_for_help(v, argc - i, argv + i)) {
             *help = true;
             return T4_OK;
         } else {
@@ -595,11 +690,7 @@ words_parse(struct invocation *v, int argc, char *const *argv, bool *help,
 bool
 client_flag_typed(const struct invocation *v, const char *name)
 {
-    const struct flag *f = client_flags;
-
-    while (strcmp(f->name, name) != 0)
-        f++;
-    return v->client_typed >> (f - client_flags) & 1;
+    return (v->client_typed & client_flag_bit(name)) != 0;
 }
 
 bool

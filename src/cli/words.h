@@ -30,6 +30,20 @@ const struct flag *shared_flags(const struct command *c);
 t4_status words_parse(struct invocation *v, int argc, char *const *argv, bool *help,
                       struct error *error);
 
+/* Do these words begin with --help, -h or --help=all?  Sets v->wants_all_help. */
+bool words_ask_for_help(struct invocation *v, int argc, char *const *argv);
+
+/* Sets a variable for this invocation only.  Returns its copy of the value. */
+const char *words_set_variable(struct invocation *v, const char *name, const char *value);
+/* After that, gives the command's own absent flags the values of their variables. */
+t4_status words_reread_variables(struct invocation *v, struct error *error);
+/* Sets a text or a switch of client_flags as a variable would.  NULL unsets it. */
+void client_flag_set(struct invocation *v, const char *name, const char *text);
+/* Its bit in v->client_given and the like. */
+uint64_t client_flag_bit(const char *name);
+/* The value of a setting of t4 run, from its flag or its variable; or NULL. */
+const char *setting_text(const struct invocation *v, const char *name);
+
 /* The row of a flag in a table, by "--name", "--name=value", "-n" or "-nvalue"; or NULL. */
 const struct flag *flag_find(const struct flag *table, const char *word);
 

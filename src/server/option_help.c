@@ -28,8 +28,8 @@ print_wrapped(FILE *out, const char *text)
     fprintf(out, "\n");
 }
 
-static void
-print_setting(FILE *out, const struct setting *s)
+void
+run_options_explain(FILE *out, const struct setting *s)
 {
     const char *alias = setting_alias(SETTINGS_SERVER, s), *by_default = s->default_text;
     char variable[SETTING_NAME_BYTES], valid[160], tail[512];
@@ -55,14 +55,16 @@ run_options_help(FILE *out)
         "t4 run - serves one data directory to etcd clients, until SIGTERM or SIGINT\n\n"
         "Usage: t4 run [--FLAG=VALUE | --FLAG VALUE]...\n\n"
         "Each flag has an environment variable. The flag overrides the variable, which\n"
-        "overrides the default. An empty variable counts as unset. Write sizes as\n"
+        "overrides the file of --config, which overrides the default. With --check, the\n"
+        "command only validates the settings, and prints where each one came from.\n"
+        "An empty variable counts as unset. Write sizes as\n"
         "512KiB, 1.5MiB or 64 MB, and durations as 500ms, 10s, 5m, 1h30m or 7d.\n");
     for (int group = 0; group < SETTINGS_GROUPS; group++) {
         fprintf(out, "\n%s\n", settings_group_title[group]);
         for (size_t i = 0; i < settings_count; i++)
             if ((int)settings_table[i].group == group &&
                 (settings_table[i].takers & SETTINGS_SERVER) != 0)
-                print_setting(out, &settings_table[i]);
+                run_options_explain(out, &settings_table[i]);
     }
     fprintf(out,
             "\n"

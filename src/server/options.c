@@ -121,7 +121,7 @@ run_options_is_client_variable(const char *name)
     return name_matches(
         "T4_ENDPOINTS T4_CACERT T4_CERT T4_KEY T4_KEY_PASSWORD_FILE T4_USER "
         "T4_PASSWORD T4_PASSWORD_FILE T4_JWT_TOKEN T4_TOKEN_FILE T4_DATABASE "
-        "T4_KUBEADM T4_KUBEADM_DIR",
+        "T4_KUBEADM T4_KUBEADM_DIR T4_CONTEXT",
         name);
 }
 
@@ -198,6 +198,18 @@ options_variable(char *const *environment, const struct setting *s)
 }
 
 static t4_status
+read_from_file(struct options_reader *r, const struct setting *s,
+               const struct file_setting *f)
+{
+    t4_status st = T4_OK;
+
+    *options_found(r, s) = (struct found){f->value, FROM_FILE};
+    for (size_t i = 0; s->type == SETTING_LIST && st == T4_OK && f->item[i] != NULL; i++)
+        st = add_to_list(r, s, f->item[i]);
+    return st;
+}
+
+static t4_status
 read_variables(struct options_reader *r, bool own_store)
 {
     t4_status st = T4_OK;
@@ -207,6 +219,7 @@ read_variables(struct options_reader *r, bool own_store)
     for (size_t i = 0; i < settings_count && st == T4_OK; i++) {
         const struct setting *s = &settings_table[i];
         const char *value = options_variable(r->environment, s);
+        bool is_in_file = r->file != NULL && r->file->setting[i].value == value;
 
         if (r->found[i].source == FROM_FLAG || value == NULL ||
             (s->takers & SETTINGS_SERVER) == 0)
@@ -214,10 +227,13 @@ read_variables(struct options_reader *r, bool own_store)
         if (own_store &&
             name_matches("object-store s3-bucket s3-prefix gcs-bucket gcs-prefix",
                          s->name)) {
-            options_warn(
-                r->out,
-                "--data-dir has its own store, so the variable for --%s has no effect",
-                s->name);
+            options_warn(r->out,
+                         "--data-dir has its own store, so the %s for --%s has no effect",
+                         is_in_file ? "file's value" : "variable", s->name);
+            continue;
+        }
+        if (is_in_file) {
+            st = read_from_file(r, s, &r->file->setting[i]);
             continue;
         }
         r->found[i] = (struct found){value, FROM_VARIABLE};
@@ -236,14 +252,22 @@ refuse_value(struct options_reader *r, const struct setting *s, const char *why)
     const struct found *f = options_found(r, s);
     const char *text = f->text != NULL ? f->text : s->default_text;
     char where[SETTING_NAME_BYTES + 4], valid[160];
+    struct buffer shown = {0};
 
     if (f->source == FROM_VARIABLE)
         setting_variable(s->name, where, sizeof where);
     else
-        snprintf(where, sizeof where, "--%s", s->name);
+        snprintf(where, sizeof where, "%s%s", f->source == FROM_FILE ? "" : "--",
+                 s->name);
     setting_valid(s, valid, sizeof valid);
+    setting_show_text(s, text, &shown);
+    buffer_append_u8(&shown, '\0');
     error_set(r->error, T4_E_INVALID, "%s: \"%.160s\" %s", where,
-              text != NULL ? text : "", why);
+              (const char *)shown.data, why);
+    buffer_free(&shown);
+    if (f->source == FROM_FILE)
+        error_wrap(r->error, "%s: line %zu", r->file->path,
+                   r->file->setting[s - settings_table].line);
     return error_hint(r->error, "valid: %s%s%s", valid,
                       s->default_text != NULL ? "; default " : "",
                       s->default_text != NULL ? s->default_text : "");
@@ -276,7 +300,8 @@ t4_status
 run_options_make(const struct given_settings *given, char *const *environment,
                  struct run_options *out, struct error *error)
 {
-    struct options_reader r = {.out = out, .environment = environment, .error = error};
+    struct options_reader r = {
+        .out = out, .environment = environment, .file = given->file, .error = error};
     t4_status st;
 
     *out = (struct run_options){.backends.other_store = given->other_store,
@@ -288,6 +313,9 @@ run_options_make(const struct given_settings *given, char *const *environment,
         st = read_variables(&r, given->own_store);
     if (st == T4_OK)
         st = read_values(&r);
+    if (st == T4_OK && given->etcd != NULL && out->set.process.config != NULL)
+        st =
+            options_refuse(&r, "config", "is only for t4 run; t4 etcd has --config-file");
     if (st == T4_OK)
         st = options_make(&r);
     return st;

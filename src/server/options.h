@@ -1,9 +1,9 @@
 /*
- * options.h - the settings of `t4 run`, from flags and environment variables.
+ * options.h - the settings of `t4 run`, from flags, variables and a file.
  *
  * base/settings/settings.tbl lists them. --data-dir is also T4_DATA_DIR, and so on. A
- * flag overrides its variable, which overrides the default. An empty variable counts as
- * unset.
+ * flag overrides its variable, which overrides the file, which overrides the default. An
+ * empty variable counts as unset.
  *
  * Threads: the main thread.
  *
@@ -52,6 +52,20 @@ struct run_options {
     char *followed[2]; /* the URLs of run_options_follow_store() */
 };
 
+/*
+ * The file of --config. cli/settings_file.h has added its values to the environment, so this
+ * only tells them from real variables.
+ */
+struct settings_file {
+    const char *path;
+    struct file_setting {
+        const char *value; /* within its entry of the environment; NULL: absent */
+        const char **item; /* of a list, which may contain commas; NULL ends them */
+        size_t line;
+    } setting[SETTINGS_MAX]; /* indexed like settings_table */
+    bool is_public;          /* every user of the machine can read it */
+};
+
 /* The flags from the command line, in order, as parsed by cli/words.h. */
 struct given_setting {
     const struct setting *setting;
@@ -62,9 +76,10 @@ struct given_settings {
     size_t n;
     /* The URL of a second store whose plugin also takes settings, or NULL. */
     const char *other_store;
-    bool for_command;              /* other than t4 run */
-    bool own_store;                /* ignore the variables that name a store */
-    const struct etcd_flags *etcd; /* or NULL */
+    bool for_command;                 /* other than t4 run */
+    bool own_store;                   /* ignore the variables that name a store */
+    const struct etcd_flags *etcd;    /* or NULL */
+    const struct settings_file *file; /* or NULL */
 };
 
 /*
@@ -82,11 +97,16 @@ void run_options_enter_fleet(struct run_options *o);
 /* The client commands read these, often from the same environment as the server. */
 bool run_options_is_client_variable(const char *name);
 
+/* The value of the setting's T4_* variable, or NULL. */
+const char *options_variable(char *const *environment, const struct setting *s);
+
 /* Does this file or folder exist? */
 bool directory_has(const char *dir, const char *name);
 
 /* Print the help, or one tab-separated line per flag for the documentation test. */
 void run_options_help(FILE *out);
 void run_options_table(FILE *out);
+/* Prints the part of that help about one flag. */
+void run_options_explain(FILE *out, const struct setting *s);
 
 #endif

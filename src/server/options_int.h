@@ -17,6 +17,7 @@ struct found {
 struct options_reader {
     struct run_options *out;
     char *const *environment;
+    const struct settings_file *file; /* or NULL */
     struct found found[SETTINGS_MAX]; /* indexed like settings_table */
     struct error *error;
 };
@@ -24,8 +25,6 @@ struct options_reader {
 struct found *options_found(struct options_reader *r, const struct setting *s);
 const struct setting *options_named(const char *name);
 bool options_is_default(struct options_reader *r, const char *name);
-/* The value of the setting's T4_* variable, or NULL. */
-const char *options_variable(char *const *environment, const struct setting *s);
 bool options_is_service_link(const char *name, const char *value);
 /* Takes ownership of a string that settings point into. */
 char *options_keep(struct run_options *o, char *text);

@@ -35,7 +35,9 @@ warn_unless(struct options_reader *r, bool is_used, const char *names, const cha
         if (f->source == FROM_FLAG)
             options_warn(r->out, "--%s has no effect %s", s->name, when);
         else if (!r->out->backends.for_command)
-            options_warn(r->out, "the variable %s has no effect %s", variable, when);
+            options_warn(r->out, "the %s %s has no effect %s",
+                         f->source == FROM_FILE ? "setting" : "variable",
+                         f->source == FROM_FILE ? s->name : variable, when);
     }
 }
 
@@ -117,6 +119,29 @@ check_empty_variables(struct options_reader *r)
                      place->data_dir);
 }
 
+static void
+check_settings_file(struct options_reader *r)
+{
+    for (size_t i = 0; r->file != NULL && i < settings_count; i++) {
+        const struct setting *s = &settings_table[i];
+        const char *value = r->file->setting[i].value;
+        int64_t is_on = 0;
+
+        if (value == NULL)
+            continue;
+        if (s->type == SETTING_SECRET && r->file->is_public)
+            options_warn(r->out,
+                         "every user can read %s in %s; run chmod o-r on that file",
+                         s->name, r->file->path);
+        if (name_matches("accept-loss discard-divergent-tail take-over-now moved",
+                         s->name) &&
+            value_parse_bool(value, &is_on) && is_on)
+            options_warn(r->out,
+                         "%s is meant for one start; remove it from %s afterwards",
+                         s->name, r->file->path);
+    }
+}
+
 void
 options_warn_unused(struct options_reader *r)
 {
@@ -124,5 +149,6 @@ options_warn_unused(struct options_reader *r)
     if (r->out->backends.for_command)
         return;
     check_features(r);
+    check_settings_file(r);
     check_empty_variables(r);
 }

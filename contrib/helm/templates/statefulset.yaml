@@ -32,6 +32,9 @@ spec:
       {{- with list .s3.credentials.accessKeyId .s3.credentials.secretAccessKey .s3.iamRoleArn $azure.clientId | compact }}
       {{- $_ := set $annotations "checksum/credentials" (toJson . | sha256sum) }}
       {{- end }}
+      {{- with .settings }}
+      {{- $_ := set $annotations "checksum/settings" (toJson . | sha256sum) }}
+      {{- end }}
       {{- with $annotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -70,6 +73,10 @@ spec:
             {{- with (.nextStore).url }}
             - {{ print "--next-object-store=" . | quote }}
             {{- end }}
+            {{- if .settings }}
+            {{- /* An older image must stop here too. */}}
+            - --config=/etc/t4/settings/t4.yaml
+            {{- end }}
             {{- $hosts := list $host }}
             {{- if include "t4.fleet" $ }}
             - --fleet
@@ -77,7 +84,7 @@ spec:
             {{- /* The release's own Service is in those domains too. An advertised host selects no database. */}}
             {{- $service := printf "%s.$(POD_NAMESPACE).svc" $name }}
             {{- $hosts = list $host $service (print $service "." .clusterDomain) }}
-            {{- $chosen := list .extraArgs .extraEnv | toJson | regexMatch "--serve-branches|T4_SERVE_BRANCHES" }}
+            {{- $chosen := list .extraArgs .extraEnv .settings | toJson | regexMatch "serve[-_]branches|T4_SERVE_BRANCHES" }}
             {{- if and (not $chosen) (or .fleet.operator (toJson .fleet.hostNames | contains "--")) }}
             - --serve-branches
             {{- end }}
@@ -129,6 +136,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             # Commands under kubectl exec find the server and the bucket through these.
             - {name: T4_ENDPOINTS, value: "unix:/run/t4/t4.sock"}
+            {{- if .settings }}
+            - {name: T4_CONFIG, value: /etc/t4/settings/t4.yaml}
+            {{- end }}
             {{- range $store := list "s3" "gcs" }}
             {{- range $key, $value := pick (get $.Values $store) "bucket" "prefix" "region" "endpoint" }}
             {{- if $value }}
@@ -197,6 +207,9 @@ spec:
             - {name: auth-users, mountPath: /etc/t4/auth/users, readOnly: true}
             - {name: auth-passwords, mountPath: /etc/t4/auth/passwords, readOnly: true}
             {{- end }}
+            {{- if .settings }}
+            - {name: settings-file, mountPath: /etc/t4/settings, readOnly: true}
+            {{- end }}
             {{- with .extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -209,6 +222,10 @@ spec:
           configMap: {name: {{ $name }}-users}
         - name: auth-passwords # needed only while authentication is off
           secret: {secretName: {{ quote .auth.existingSecret }}, defaultMode: 288, optional: true}
+        {{- end }}
+        {{- if .settings }}
+        - name: settings-file
+          configMap: {name: {{ $name }}-settings}
         {{- end }}
         {{- with .extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -16,4 +16,8 @@ unless ($ENV{T4_BUILD_DIR}) {
     @ENV{qw(T4_BUILD_DIR T4_PLUGIN_DIR)} = ($build, "$build/plugins") if $build;
 }
 
+# No test may use the developer's contexts or settings file.
+$ENV{T4CONTEXTS} = '/dev/null';
+delete @ENV{qw(T4_CONTEXT T4_CONFIG)};
+
 1;

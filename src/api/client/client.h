@@ -53,6 +53,10 @@ struct client_options {
     /* The headers t4-database and t4-branch, or NULL.  Older servers ignore them. */
     const char *database, *branch;
     const char *flag_prefix; /* as in tls_client_options */
+    /* NULL, or lets client_make() refuse an endpoint that must not get these credentials. */
+    t4_status (*check_endpoint)(const void *arg, const char *endpoint,
+                                struct error *error);
+    const void *check_arg;
 };
 #define CLIENT_KEEPALIVE_MIN_NS UINT64_C(10000000000)
 

@@ -334,6 +334,8 @@ client_make(struct client_queue *q, const char *endpoint,
     if (c->options.flag_prefix == NULL)
         c->options.flag_prefix = "";
     status = parse_endpoint(c) ? T4_OK : refuse_endpoint(c, endpoint, error);
+    if (status == T4_OK && c->options.check_endpoint != NULL)
+        status = c->options.check_endpoint(c->options.check_arg, endpoint, error);
     if (status == T4_OK)
         status = check_name(c->options.database, "database", error);
     if (status == T4_OK)

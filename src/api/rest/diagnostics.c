@@ -56,6 +56,7 @@ list_settings(struct rest_call *c)
         rest_set_text(o, "source",
                       now->source[i] == FROM_FLAG       ? "flag"
                       : now->source[i] == FROM_VARIABLE ? "env"
+                      : now->source[i] == FROM_FILE     ? "file"
                       : is_default                      ? "default"
                                                         : "derived");
         if (s->default_text != NULL)
@@ -73,7 +74,7 @@ static const struct rest_field setting_fields[] = {
     OPTIONAL("default", TEXT, "The default, if it is fixed."),
     REQUIRED("source", TEXT,
              "A derived value follows from the machine or other settings.",
-             .choices = "default|derived|env|flag"),
+             .choices = "default|derived|env|file|flag"),
     REQUIRED("group", TEXT, "Its heading in the help."),
     REQUIRED("text", TEXT, "What it does."),
     {0}};

@@ -9,7 +9,7 @@
 #include "base/buffer.h"
 #include "base/settings/settings.h"
 
-enum setting_source { FROM_DEFAULT, FROM_VARIABLE, FROM_FLAG };
+enum setting_source { FROM_DEFAULT, FROM_FILE, FROM_VARIABLE, FROM_FLAG };
 
 struct settings_in_effect {
     const struct settings *values;

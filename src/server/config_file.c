@@ -1,0 +1,263 @@
+/*
+ * config_file.c - see config_file.h.
+ *
+ * libyaml resolves aliases, so a document may have cycles.  We count what we pass on.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "server/config_file.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <strings.h>
+#include <yaml.h>
+
+#include "base/memory.h"
+
+struct config_reader {
+    yaml_document_t document;
+    const struct config_format *format;
+    void *arg;
+    size_t n_keys;
+    struct error *error;
+};
+
+static t4_status
+refuse_at(struct config_reader *r, const yaml_node_t *node, const char *why)
+{
+    return error_set(r->error, T4_E_INVALID, "line %zu: %s", node->start_mark.line + 1,
+                     why);
+}
+
+/* NULL unless the node is a scalar without a NUL. */
+static const char *
+scalar_text(const yaml_node_t *node)
+{
+    const char *text;
+
+    if (node->type != YAML_SCALAR_NODE)
+        return NULL;
+    text = (const char *)node->data.scalar.value;
+    if (node->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
+        (strcmp(text, "~") == 0 || strcasecmp(text, "null") == 0))
+        return "";
+    return strlen(text) == node->data.scalar.length ? text : NULL;
+}
+
+/* Templates print large numbers as 8.589934592e+09 or 5000000000.0, and etcd takes those. */
+static bool
+is_whole_float(const char *text)
+{
+    char *end;
+    double number = strtod(text, &end);
+
+    return *end == '\0' && strpbrk(text, ".+") != NULL && number >= 0 && number < 1e18 &&
+           (double)(uint64_t)number >= number;
+}
+
+static bool
+append_item(const struct config_reader *r, struct buffer *out, const yaml_node_t *node)
+{
+    const char *text = scalar_text(node);
+
+    if (text == NULL)
+        return false;
+    if (r->format->like_etcd && node->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
+        is_whole_float(text))
+        buffer_printf(out, "%.0f", strtod(text, NULL));
+    else
+        buffer_append_text(out, text);
+    while (out->len > 0 && out->data[out->len - 1] == '\n') /* of a block scalar */
+        out->len--;
+    buffer_append_u8(out, '\0');
+    return out->len <= r->format->max_bytes;
+}
+
+static t4_status
+pass_entry(struct config_reader *r, const struct config_entry *e)
+{
+    return r->format->take(r->arg, e, r->error) == T4_OK
+               ? T4_OK
+               : error_wrap(r->error, "line %zu", e->line);
+}
+
+static t4_status
+pass_value(struct config_reader *r, struct config_entry e, const yaml_node_t *node)
+{
+    struct buffer items = {0}, joined = {0};
+    bool is_valid = true;
+    t4_status st;
+
+    e.is_list = node->type == YAML_SEQUENCE_NODE;
+    e.n_items =
+        e.is_list
+            ? (size_t)(node->data.sequence.items.top - node->data.sequence.items.start)
+            : 1;
+    for (size_t i = 0; is_valid && i < e.n_items; i++)
+        is_valid = append_item(
+            r, &items,
+            e.is_list
+                ? yaml_document_get_node(&r->document, node->data.sequence.items.start[i])
+                : node);
+    for (size_t i = 0; i + 1 < items.len; i++)
+        buffer_append_u8(&joined, items.data[i] != '\0' ? items.data[i] : ',');
+    buffer_append_u8(&joined, '\0');
+    e.items = (const char *)items.data;
+    e.value = (const char *)joined.data;
+    st = is_valid
+             ? pass_entry(r, &e)
+             : refuse_at(r, node,
+                         "expected a value or a list of values; check the indentation");
+    buffer_free(&items);
+    buffer_free(&joined);
+    return st;
+}
+
+static t4_status
+read_name(struct config_reader *r, const yaml_node_t *key, char name[CONFIG_NAME_MAX + 1])
+{
+    const char *text = scalar_text(key);
+
+    if (++r->n_keys > r->format->max_entries)
+        return refuse_at(r, key, "there are too many settings");
+    if (text == NULL || strlen(text) > CONFIG_NAME_MAX)
+        return refuse_at(r, key, "expected the name of a setting");
+    for (char *c = strcpy(name, text); *c != '\0'; c++) {
+        if ((unsigned char)*c > '~')
+            return refuse_at(r, key,
+                             "the name has a character that is not ASCII, such as a "
+                             "no-break space");
+        if (r->format->like_etcd)
+            *c = (char)tolower((unsigned char)*c);
+    }
+    return T4_OK;
+}
+
+static t4_status
+read_mapping(struct config_reader *r, const yaml_node_t *node,
+             const struct config_entry *section)
+{
+    t4_status st = T4_OK;
+
+    if (section != NULL && scalar_text(node) != NULL && scalar_text(node)[0] == '\0')
+        return T4_OK;
+    if (node->type != YAML_MAPPING_NODE)
+        return refuse_at(r, node, "expected lines of the form \"name: value\"");
+    for (const yaml_node_pair_t *p = node->data.mapping.pairs.start;
+         st == T4_OK && p < node->data.mapping.pairs.top; p++) {
+        const yaml_node_t *key = yaml_document_get_node(&r->document, p->key);
+        const yaml_node_t *value = yaml_document_get_node(&r->document, p->value);
+        char name[CONFIG_NAME_MAX + 1] = "";
+        struct config_entry e = {
+            .section = section, .name = name, .line = key->start_mark.line + 1};
+
+        if ((st = read_name(r, key, name)) != T4_OK)
+            break;
+        e.is_section = r->format->is_section != NULL && r->format->is_section(&e);
+        if (r->format->like_etcd && strcmp(name, "<<") == 0)
+            st = read_mapping(r, value, section);
+        else if (!e.is_section)
+            st = pass_value(r, e, value);
+        else if ((st = pass_entry(r, &e)) == T4_OK)
+            st = read_mapping(r, value, &e);
+    }
+    return st;
+}
+
+/* NOTFOUND: the stream has ended. */
+static t4_status
+read_document(struct config_reader *r, yaml_parser_t *parser)
+{
+    const yaml_node_t *root;
+    t4_status st = T4_OK;
+
+    if (!yaml_parser_load(parser, &r->document))
+        return parser->error == YAML_READER_ERROR
+                   ? error_set(r->error, T4_E_INVALID, "byte %zu: %s",
+                               parser->problem_offset, parser->problem)
+                   : error_set(r->error, T4_E_INVALID, "line %zu: %s",
+                               parser->problem_mark.line + 1,
+                               parser->problem != NULL ? parser->problem
+                                                       : "out of memory");
+    root = yaml_document_get_root_node(&r->document);
+    if (root == NULL)
+        st = T4_E_NOTFOUND;
+    else if (scalar_text(root) == NULL || scalar_text(root)[0] != '\0')
+        st = r->n_keys == 0 ? read_mapping(r, root, NULL)
+                            : refuse_at(r, root, "a second document begins here");
+    yaml_document_delete(&r->document);
+    return st;
+}
+
+t4_status
+config_parse(struct t4_slice text, const struct config_format *format, void *arg,
+             struct error *error)
+{
+    struct config_reader r = {.format = format, .arg = arg, .error = error};
+    yaml_parser_t parser;
+    t4_status st;
+
+    if (text.len > format->max_bytes)
+        return error_set(error, T4_E_INVALID, "it is larger than %zu bytes",
+                         format->max_bytes);
+    if (!yaml_parser_initialize(&parser))
+        return error_set(error, T4_E_NOMEM, "out of memory");
+    yaml_parser_set_input_string(&parser, text.len > 0 ? text.data : (const uint8_t *)"",
+                                 text.len);
+    while ((st = read_document(&r, &parser)) == T4_OK)
+        continue;
+    yaml_parser_delete(&parser);
+    if (st != T4_E_NOTFOUND)
+        return st;
+    /* A truncated file would start an empty database in the default directory. */
+    return r.n_keys > 0 ? T4_OK : error_set(error, T4_E_NOTFOUND, "it has no settings");
+}
+
+t4_status
+config_read(const char *path, const struct config_format *format, void *arg,
+            struct error *error)
+{
+    uint8_t *text = mem_alloc(format->max_bytes + 1);
+    FILE *file = fopen(path, "re");
+    size_t n = file != NULL ? fread(text, 1, format->max_bytes + 1, file) : 0;
+    t4_status st = file == NULL || ferror(file)
+                       ? error_set(error, T4_E_IO, "%s", strerror(errno))
+                       : config_parse(slice_of(text, n), format, arg, error);
+
+    if (file != NULL)
+        fclose(file);
+    mem_free(text);
+    return st;
+}
+
+t4_status
+config_refuse_name(const struct config_entry *e, const char *kind, const char *meant,
+                   struct error *error)
+{
+    int shown = (int)strcspn(e->name, "=: "); /* the rest may be a secret */
+
+    error_set(error, T4_E_INVALID, "\"%.*s%s\" is not a %s", shown, e->name,
+              e->name[shown] != '\0' ? "..." : "", kind);
+    return meant != NULL ? error_hint(error, "did you mean %s?", meant) : T4_E_INVALID;
+}
+
+t4_status
+config_check_value(const struct config_entry *e, bool is_repeated, bool takes_list,
+                   struct error *error)
+{
+    const char *why = NULL;
+
+    if (is_repeated)
+        why = takes_list ? "is given twice; write several values as [a, b]"
+                         : "is given twice";
+    else if (e->is_list && !takes_list)
+        why = "takes one value, not a list";
+    else if (e->value[0] == '\0') /* most likely a gap in a template */
+        why = "has no value; give it one, or remove the line";
+    else if (strncmp(e->value, "~/", 2) == 0)
+        why = "begins with ~, which only a shell expands; write the full path";
+    else if (strncmp(e->value, "\xe2\x80", 2) == 0 ||
+             strstr(e->value, "\xc2\xa0") != NULL)
+        why = "has typographic quotes or a no-break space; use plain ones";
+    return why != NULL ? error_set(error, T4_E_INVALID, "%s %s", e->name, why) : T4_OK;
+}
