@@ -28,7 +28,7 @@ const char *
 named_branch(const struct invocation *v)
 {
     return shortened(client_flag_typed(v, "branch") ? v->client.branch
-                                                    : setting_text(v, "branch"));
+                                                    : setting_word(v, "branch"));
 }
 
 /* A request without the header reaches main, if the endpoint leads there at all. */
@@ -44,7 +44,7 @@ bool
 named_branch_needs_check(const struct invocation *v)
 {
     return !v->branch_is_argument &&
-           (named_branch(v) != NULL || setting_text(v, "branch-checkpoint") != NULL);
+           (named_branch(v) != NULL || setting_word(v, "branch-checkpoint") != NULL);
 }
 
 /* The flag or variable that selects the branch. */

@@ -90,7 +90,7 @@ settings_file_read(struct pool *pool, const char *path, struct settings_file *ou
 t4_status
 settings_file_apply(struct invocation *v, struct error *error)
 {
-    const char *path = setting_text(v, "config");
+    const char *path = setting_word(v, "config");
     struct settings_file *file;
 
     if (path == NULL || path[0] == '\0' || !command_reads_setting(v->command, "config"))

@@ -542,7 +542,7 @@ client_flag_set(struct invocation *v, const char *name, const char *text)
 }
 
 const char *
-setting_text(const struct invocation *v, const char *name)
+setting_word(const struct invocation *v, const char *name)
 {
     char variable[SETTING_NAME_BYTES];
 

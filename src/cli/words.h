@@ -42,7 +42,7 @@ void client_flag_set(struct invocation *v, const char *name, const char *text);
 /* Its bit in v->client_given and the like. */
 uint64_t client_flag_bit(const char *name);
 /* The value of a setting of t4 run, from its flag or its variable; or NULL. */
-const char *setting_text(const struct invocation *v, const char *name);
+const char *setting_word(const struct invocation *v, const char *name);
 
 /* The row of a flag in a table, by "--name", "--name=value", "-n" or "-nvalue"; or NULL. */
 const struct flag *flag_find(const struct flag *table, const char *word);
