@@ -19,10 +19,23 @@ export async function copy(text, message = "Copied.") {
   try {
     await navigator.clipboard.writeText(text);
     toast(message);
+    return true;
   } catch {
     toast(`The browser blocked the clipboard. Copy this instead: ${text}`);
+    return false;
   }
 }
+
+export const copyButton = (text, what) =>
+  button(
+    "Copy",
+    async ({ target }) => {
+      // A dialog would hide the toast.
+      if (await copy(text)) target.textContent = "Copied";
+    },
+    "link.copy",
+    { "aria-label": `Copy ${what}` },
+  );
 
 export const copyLink = (page, q) =>
   copy(location.href.replace(/#.*/s, "") + href(page, q), "Link copied. It works as long as this moment is kept.");

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The frame around the pages: navigation, the user and the server's status.
 
-import { auth, get, Problem } from "./api.js";
+import { auth, get, optional, Problem } from "./api.js";
 import { plain } from "./bytes.js";
 import { $, fill, h } from "./dom.js";
 import { find } from "./find.js"; // not lazy, or a fast typist would lose the first keystrokes
@@ -39,6 +39,7 @@ const nav = $("#nav");
 const more = button("More", () => openMenu(!nav.classList.contains("open")), "", { id: "more" });
 let current = null;
 let titlePrefix = "";
+let isCritical = false; // another server or a tenant may be in trouble without an alarm here
 
 function openMenu(open) {
   nav.classList.toggle("open", open);
@@ -129,7 +130,8 @@ function showBranch(name) {
 function verdict({ alarms: [alarm], members: { reachable, total } }) {
   const members = `${reachable} of ${total}`;
   if (reachable < total) return [`${members} reachable`, alarm.name !== "MEMBERS" && `Alarm: ${alarm.name}`];
-  return [alarm ? `Alarm: ${alarm.name}` : total > 1 ? `Healthy, ${members}` : "Healthy"];
+  if (alarm || isCritical) return [alarm ? `Alarm: ${alarm.name}` : "Needs attention"];
+  return [total > 1 ? `Healthy, ${members}` : "Healthy"];
 }
 
 async function showStatus() {
@@ -149,7 +151,7 @@ async function showStatus() {
     auth.isStandby = Boolean(status.standby);
     showBranch(status.branch);
     lines(
-      status.alarms.length ? "bad" : "good",
+      status.alarms.length || isCritical ? "bad" : "good",
       ...verdict(status).filter(Boolean),
       ...(status.standby ? [`Standby, ${Math.ceil(status.standby.lag_ms / 1000)} s behind`] : []),
       `rev ${status.revision}`,
@@ -158,6 +160,11 @@ async function showStatus() {
   } catch (e) {
     lines("bad", e.message, "Retrying");
   }
+}
+
+async function diagnose() {
+  const diagnosis = hasRole("t4:monitor") && (await optional(get("/diagnosis", { limit: 1 })));
+  isCritical = diagnosis?.findings?.[0]?.severity === "critical";
 }
 
 async function boot() {
@@ -170,6 +177,8 @@ async function boot() {
   buildFrame();
   if (!location.hash && isCatalog() && me.admin) history.replaceState(null, "", href("databases"));
   poll(showStatus, 2000);
+  diagnose().then(() => isCritical && showStatus());
+  poll(diagnose, 10000);
   addEventListener("hashchange", show);
   show();
 }

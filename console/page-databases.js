@@ -1,104 +1,49 @@
 // SPDX-License-Identifier: Apache-2.0
 // The databases of a fleet, and the details of one.
 
-import { copy } from "./actions.js";
+import { copy, copyButton } from "./actions.js";
 import { get, post, request } from "./api.js";
 import { plain } from "./bytes.js";
+import { changes, labelText, settingFacts, settingFields } from "./database-settings.js";
 import { fill, h } from "./dom.js";
-import { bytes, count, timeTag } from "./format.js";
+import { findingList, shellWord } from "./findings.js";
+import { bytes, count, num, timeTag } from "./format.js";
 import { openPlace } from "./place.js";
 import { go, set } from "./router.js";
-import { ask, button, choice, code, facts, field, link, load, select, table, title, toast } from "./ui.js";
+import {
+  ask,
+  button,
+  choice,
+  code,
+  facts,
+  field,
+  link,
+  load,
+  poll,
+  refresh,
+  select,
+  table,
+  title,
+  toast,
+} from "./ui.js";
 
 const PAGE = 100;
 const PIECE_BYTES = 512 * 1024; // fits with the smallest --max-request-bytes
 const pathOf = d => `/databases/${encodeURIComponent(d.name)}`;
 const dollars = cents => `$${((cents ?? 0) / 100).toFixed(2)}`;
 const stateOf = d => (d.state === "ready" ? d.run_state : d.state);
-const quotaShare = d => d.effective_quota_bytes > 0 && `${d.quota_used_percent ?? 0} %`;
-const troubleOf = d =>
-  [d.missing_data && "missing data", d.last_failure && "has failed", ...(d.alarms ?? [])].filter(Boolean).join(", ");
-const labelText = (labels, separator) =>
-  Object.entries(labels ?? {})
-    .map(pair => pair.join("="))
-    .join(separator);
+const copyable = (text, what = text) => h("div", {}, h("code", {}, plain(text)), copyButton(text, what));
 const openButton = (d, kind) =>
   d.state === "ready" && button("Open", () => openPlace(d.name), kind, { "aria-label": `Open ${d.name}` });
 
-// --- settings: show() turns a value into text, and read() turns it back ---
-
-const lines = typed => typed.split("\n").flatMap(line => line.trim() || []);
-const labelsOf = typed => Object.fromEntries(lines(typed).map(line => /^([^=]*)=?(.*)$/.exec(line).slice(1)));
-const text = (name, label, more) => ({ name, label, more, show: v => v ?? "", read: v => v.trim() });
-const list = (name, label) => ({ name, label, more: { rows: 2 }, show: v => (v ?? []).join("\n"), read: lines });
-const options = (name, label, choices, read) => ({ name, label, choices, show: v => String(v || choices[0][0]), read });
-const number = (name, label) => ({ name, label, more: { type: "number" }, show: v => String(v || ""), read: Number });
-const flag = (name, label, off, on) =>
-  options(
-    name,
-    label,
-    [
-      ["false", off],
-      ["true", on],
-    ],
-    v => v === "true",
+const foldedSettings = async () =>
+  h(
+    "details.more",
+    {},
+    h("summary", {}, "More settings"),
+    field("File of its seal key", "key"),
+    settingFields({}, await get("/config")),
   );
-const limit = (name, label) => ({ ...number(name, label), isLimit: true });
-const SETTINGS = [
-  {
-    name: "labels",
-    label: "Labels, one NAME=VALUE a line",
-    more: { rows: 2 },
-    show: v => labelText(v, "\n"),
-    read: labelsOf,
-  },
-  number("quota_bytes", "Quota in bytes"),
-  text("history_retention", "Keep history for", { placeholder: "such as 24h" }),
-  text("auto_compaction_mode", "Compaction mode", { placeholder: "periodic or revision" }),
-  text("auto_compaction_retention", "Compaction keeps", { placeholder: "such as 1h" }),
-  text("upload_max_age", "Upload within", { placeholder: "such as 10s" }),
-  options(
-    "sleep",
-    "Sleep",
-    [
-      ["auto", "When idle"],
-      ["never", "Never"],
-    ],
-    String,
-  ),
-  flag("lua", "Lua scripts", "Refused", "Allowed"),
-  flag("no_auth", "Authentication", "Required", "Not required"),
-  list("listen", "Own addresses, one a line"),
-  list("certificate_names", "Certificate names, one a line"),
-  { ...text("client_ca", "Client CA, in PEM", { rows: 2 }), read: v => v.trim() || "default" },
-  limit("connections", "Most connections"),
-  limit("watchers", "Most watchers"),
-  limit("requests_per_second", "Most requests a second"),
-  limit("bytes_in_flight", "Most bytes in flight"),
-];
-const shown = (d, s) => s.show((s.isLimit ? d.limits : d)?.[s.name]);
-
-function settingFields(d) {
-  return SETTINGS.map(s => {
-    if (!s.choices) return field(s.label, s.name, shown(d, s), s.more);
-    const el = select(s.label, s.name, s.choices);
-    el.lastChild.value = shown(d, s);
-    return el;
-  });
-}
-
-// Only what the user has changed, so that another administrator's changes stay.
-function changes(d, typed) {
-  const body = {};
-  for (const s of SETTINGS.filter(one => typed[one.name].trim() !== shown(d, one).trim())) {
-    const change = { [s.name]: s.read(typed[s.name]) };
-    Object.assign(body, s.isLimit ? { limits: { ...body.limits, ...change } } : change);
-  }
-  return body;
-}
-
-const foldedSettings = () =>
-  h("details", {}, h("summary", {}, "More settings"), field("File of its seal key", "key"), settingFields({}));
 
 // --- actions ---
 
@@ -121,7 +66,29 @@ async function upload(file) {
   return snapshot;
 }
 
-function create() {
+function showCreated(d) {
+  const login = d.client_ca ? " --cert=FILE --key=FILE" : d.no_auth ? "" : " --user=root";
+  const command = `t4 status --endpoints=${shellWord(location.origin)} --database=${d.name}${login}`;
+  ask({
+    heading: `Created ${d.name}`,
+    text: [
+      d.root_password && "Save the password, because it is shown only now. ",
+      d.warning && plain(`Warning: ${d.warning}.`),
+    ],
+    fields: h(
+      "div.stacked",
+      {},
+      facts(
+        d.root_password && ["Password of its root", copyable(d.root_password, "the password")],
+        d.endpoints.length > 0 && ["Endpoints", d.endpoints.map(url => copyable(url))],
+        ["Try it", copyable(command, "the command")],
+      ),
+    ),
+    action: "Done",
+  });
+}
+
+async function create() {
   ask({
     heading: "New database",
     text: "It has its own users. Without a password or a client CA, the server chooses root's password.",
@@ -137,7 +104,7 @@ function create() {
         field("Or a snapshot of t4 or etcd", "file", "", { type: "file" }),
         eitherOr("Its users and roles", "users", "Only a new root", "Keep them"),
       ),
-      foldedSettings(),
+      await foldedSettings(),
     ],
     action: "Create database",
     async submit({ name, password, template, at, file, users, key, ...typed }) {
@@ -149,19 +116,15 @@ function create() {
         keep_users: Boolean(users),
         seal_key: key || undefined,
       };
-      const { root_password: chosen, repeated } = await post("/databases", { name, ...source, ...changes({}, typed) });
-      if (chosen)
-        toast(
-          [`Created ${name}. Its root has the password `, code(chosen), ", which is shown only now."],
-          button("Copy", () => copy(chosen), "link"),
-        );
-      else toast(repeated ? `${name} already exists. Root password gives its root a new one.` : `Created ${name}.`);
+      const created = await post("/databases", { name, ...source, ...changes({}, typed) });
       go("databases", { d: name });
+      if (created.repeated) toast(`${name} already exists. Root password gives its root a new one.`);
+      else showCreated(created);
     },
   });
 }
 
-function attach() {
+async function attach() {
   ask({
     heading: "Attach a database",
     text: "This fleet then serves an existing database where it is. Stop its server, or detach it from its fleet, first.",
@@ -169,7 +132,7 @@ function attach() {
       field("Name", "name", "", { required: true }),
       field("URL", "url", "", { required: true }),
       eitherOr("If its server was killed, or its fleet is gone", "force", "Refuse", "Attach it anyway"),
-      foldedSettings(),
+      await foldedSettings(),
     ],
     action: "Attach database",
     async submit({ name, url, force, key, ...typed }) {
@@ -181,7 +144,7 @@ function attach() {
   });
 }
 
-function tools(d, reload) {
+function tools(d, reload, config) {
   const guard = { id: d.id }; // the name may belong to another database by now
   const send = (action, more) => request("POST", `${pathOf(d)}:${action}`, { query: { ...guard, ...more } });
   async function act(action, done) {
@@ -223,7 +186,7 @@ function tools(d, reload) {
     ask({
       heading: `Settings of ${d.name}`,
       text: "An empty field takes the server's default.",
-      fields: settingFields(d),
+      fields: settingFields(d, config),
       action: "Save",
       async submit(typed) {
         const { warning } = await request("PATCH", pathOf(d), { query: guard, body: changes(d, typed) });
@@ -281,120 +244,206 @@ function tools(d, reload) {
 
 // --- views ---
 
-function describe({ name, choices }, value) {
-  if (choices) return choices.find(([v]) => v === value)[1];
-  return name === "client_ca" ? "Its own" : plain(value.replaceAll("\n", ", "));
+function quotaBar(d) {
+  const percent = d.quota_used_percent ?? 0;
+  const isTight = d.findings.some(f => f.check.endsWith("_full"));
+  const text = `${percent} % of ${bytes(d.effective_quota_bytes)}`;
+  return (
+    d.effective_quota_bytes > 0 &&
+    h(isTight ? "span.share.bad" : "span.share", { vars: { share: `${percent}%` } }, text)
+  );
 }
 
-const detail = (d, reload) => [
-  title("h2", d.name, link("All databases", "databases"), tools(d, reload)),
-  d.problem && h("p.bad", {}, plain(d.problem)),
-  d.last_failure && h("p.bad", {}, `When it last failed: ${plain(d.last_failure)}`),
+const branchRow = (d, name) => [
+  code(name),
+  d.awake_branches?.includes(name) ? "awake" : "asleep",
+  openButton({ ...d, name: `${d.name}/${name}` }, "link"),
+];
+
+const detail = ({ items: [d], servers, config }, reload) => [
+  title("h2", d.name, link("All databases", "databases"), tools(d, reload, config)),
+  findingList({ findings: d.findings, servers }, false),
+  d.problem && !d.findings.some(f => f.reason === d.problem) && h("p.bad", {}, plain(d.problem)),
   facts(
     ["State", stateOf(d)],
-    troubleOf(d) && ["Problem", h("b.bad", {}, plain(troubleOf(d)))],
-    ["Endpoints", (d.endpoints ?? []).map(url => h("div", {}, code(url)))],
-    ["Stored at", code(d.url)],
+    d.alarms?.length > 0 && ["Alarms", h("b.bad", {}, plain(d.alarms.join(", ")))],
     ["Created", timeTag(d.created)],
     d.size_bytes > 0 && ["Size", bytes(d.size_bytes)],
-    quotaShare(d) && ["Quota used", `${quotaShare(d)} of ${bytes(d.effective_quota_bytes)}`],
+    quotaBar(d) && ["Quota used", quotaBar(d)],
     d.branches > 0 && ["Branches", `${d.branches}, adding ${bytes(d.branch_bytes ?? 0)}`],
     d.uncounted_branches > 0 && ["Older branches", `${d.uncounted_branches}, not counted against the quota`],
     d.run_state === "awake" && ["Rate", `${count(d.requests_per_minute ?? 0, "request")} a minute`],
     d.run_state === "awake" && ["Bucket requests", `${dollars(d.cost_cents_per_month)} a month at this rate`],
     d.leader && ["Leader", plain(d.leader)],
-    ...SETTINGS.map(s => shown(d, s) && [s.label.split(",")[0], describe(s, shown(d, s))]),
   ),
+  h("div.stacked", {}, facts(["Endpoints", d.endpoints.map(url => copyable(url))], ["Stored at", copyable(d.url)])),
+  h("h2", {}, "Settings"),
+  facts(...settingFacts(d, config)),
+  d.branch_names && [
+    h("h2", {}, "Branches"),
+    table(
+      ["Branch", "State", "Console"],
+      d.branch_names.toSorted().map(name => branchRow(d, name)),
+    ),
+  ],
 ];
 
-function listing(fleet, { items, next }, q, reload) {
-  const live = d => [
-    link(d.name, "databases", { d: d.name }),
-    troubleOf(d)
-      ? h("b.bad", {}, `${stateOf(d)}, ${plain(troubleOf(d))}`)
-      : h(d.run_state === "failed" ? "b.bad" : "span", {}, stateOf(d)),
-    d.size_bytes > 0 && bytes(d.size_bytes),
-    quotaShare(d),
-    d.branches > 0 && String(d.branches),
-    d.run_state === "awake" && String(d.requests_per_minute ?? 0),
-    d.run_state === "awake" && dollars(d.cost_cents_per_month),
-    plain(labelText(d.labels, ", ")),
-    openButton(d, "link"),
-  ];
-  const dropped = d => [d.name, d.problem ? plain(d.problem) : timeTag(d.delete_after), tools(d, reload)];
+// The check database_nearly_full is the problem "nearly full".
+const problemOf = f => f.check.replace("database_", "").replaceAll("_", " ");
+const problemsOf = d => [...new Set(d.findings.map(problemOf))];
+const ifAwake = (d, text) => d.run_state === "awake" && text;
+// Each has a heading, a cell, and what it sorts by. Numbers begin with the largest.
+const COLUMNS = [
+  ["Database", d => link(plain(d.name), "databases", { d: d.name }), d => d.name],
+  [
+    "Problem",
+    d => d.findings.length > 0 && h(`b.is-${d.findings[0].severity}`, {}, problemsOf(d).join(", ")),
+    d => d.urgency,
+  ],
+  ["State", stateOf, stateOf],
+  [">Size", d => d.size_bytes > 0 && bytes(d.size_bytes), d => d.size_bytes],
+  ["Quota", quotaBar, d => d.quota_used_percent ?? 0],
+  [">Branches", d => d.branches, d => d.branches ?? 0],
+  [">Requests/min", d => ifAwake(d, num(d.requests_per_minute)), d => d.requests_per_minute],
+  [">Cost/month", d => ifAwake(d, dollars(d.cost_cents_per_month)), d => d.cost_cents_per_month],
+  ["Labels", d => plain(labelText(d.labels, ", "))],
+  ["Console", d => openButton(d, "link")],
+];
+const sortKey = name => COLUMNS.find(([head]) => head.replace(">", "") === name)?.[2];
+
+function sortedTable(items, q, cut) {
+  const by = sortKey(q.sort) ? q.sort : "Problem";
+  const key = sortKey(by);
+  const sign = (items.length > 0 && typeof key(items[0]) === "number") === !q.reverse ? -1 : 1;
+  const sorted = items.toSorted((a, b) => sign * ((key(a) > key(b)) - (key(a) < key(b))));
+  const choose = sort => set({ sort, reverse: sort === by && !q.reverse, page: null });
+  return table(
+    COLUMNS.map(([head]) => head),
+    cut(sorted).map(d => COLUMNS.map(([, cell]) => cell(d))),
+    "No databases found.",
+    { by, direction: sign > 0 ? "ascending" : "descending", has: sortKey, choose },
+  );
+}
+
+function summary({ items, fleet, findings }, q) {
+  const awake = items.filter(d => d.run_state === "awake").length;
+  const branches = items.reduce((n, d) => n + (d.branches ?? 0), 0);
+  const own = findings.filter(f => !f.check.startsWith("database_") && f.severity !== "note");
+  const problems = new Map(findings.filter(f => f.database).map(f => [problemOf(f), f.severity]));
+  const toggle = ([problem, severity]) =>
+    button(
+      `${num(items.filter(d => problemsOf(d).includes(problem)).length)} ${problem}`,
+      () => set({ problem: q.problem !== problem && problem, page: null }),
+      `is-${severity}`,
+      { "aria-pressed": String(q.problem === problem) },
+    );
+  if (q.problem && !problems.has(q.problem)) problems.set(q.problem, "note");
   return [
     h(
       "p.summary",
       {},
-      `${count(fleet.databases, "database")}: ${fleet.awake} awake, ${fleet.failed} failed. `,
+      `${count(items.length, "database")}: ${num(awake)} awake. `,
+      branches > 0 && `They have ${count(branches, "branch", "branches")}. `,
       `Their bucket requests cost ${dollars(fleet.cost_cents_per_month)} a month at S3's list prices.`,
     ),
-    fleet.troubled?.length > 0 &&
-      h("p.bad", {}, "These need help:", ...fleet.troubled.flatMap(d => [" ", link(d, "databases", { d })])),
-    q.dropped
-      ? table(["Database", "Deleted after", "Action"], items.map(dropped), "None was dropped.")
-      : table(
-          [
-            "Database",
-            "State",
-            ">Size",
-            ">Quota",
-            ">Branches",
-            ">Requests a minute",
-            ">Cost a month",
-            "Labels",
-            "Console",
-          ],
-          items.map(live),
-          "No databases found.",
-        ),
-    next &&
-      h(
-        "p.actions",
-        {},
-        button("Next page", () => set({ token: next })),
-      ),
+    own.map(f =>
+      h("p", {}, h(`b.is-${f.severity}`, {}, f.severity), ` ${plain(f.text)} `, link("What to do", "overview")),
+    ),
+    problems.size > 0 && h("p.actions", {}, "Need attention:", [...problems].map(toggle)),
   ];
 }
 
+function listing(state, q, reload) {
+  const words = (q.match ?? "").toLowerCase().split(" ");
+  const items = state.items.filter(
+    d =>
+      d.name.startsWith(q.prefix ?? "") &&
+      words.every(word => `${d.name} ${labelText(d.labels, " ")}`.toLowerCase().includes(word)) &&
+      (!q.problem || problemsOf(d).includes(q.problem)),
+  );
+  const pages = Math.ceil(items.length / PAGE);
+  const page = Math.max(1, Math.min(Number.parseInt(q.page, 10) || 1, pages));
+  const cut = all => all.slice((page - 1) * PAGE, page * PAGE);
+  const dropped = d => [d.name, d.problem ? plain(d.problem) : timeTag(d.delete_after), tools(d, reload)];
+  const turn = (text, to) => button(text, () => set({ page: to }), "", { disabled: to < 1 || to > pages });
+  return [
+    q.dropped
+      ? table(["Database", "Deleted after", "Action"], cut(items).map(dropped), "None was dropped.")
+      : [summary(state, q), sortedTable(items, q, cut)],
+    pages > 1 &&
+      h("p.actions", {}, turn("Previous page", page - 1), turn("Next page", page + 1), `Page ${page} of ${pages}`),
+  ];
+}
+
+// Sorting and filtering need all of them.
+async function readDatabases({ d, dropped }, signal) {
+  if (d) return [await get(pathOf({ name: d }), {}, signal)];
+  const items = [];
+  let token;
+  do {
+    const page = await get("/databases", { dropped, token }, signal);
+    items.push(...page.items);
+    token = page.next;
+  } while (token);
+  return items;
+}
+
+async function readFleet(q, signal) {
+  const [items, { findings, servers }, fleet, config] = await Promise.all([
+    readDatabases(q, signal),
+    get("/diagnosis", { limit: 1000 }, signal),
+    !q.d && get("/fleet", {}, signal),
+    q.d && get("/config", {}, signal),
+  ]);
+  const byDatabase = Map.groupBy(findings, f => f.database);
+  for (const d of items) {
+    d.findings = byDatabase.get(d.name) ?? [];
+    d.urgency = d.findings.length && findings.length - findings.indexOf(d.findings[0]);
+  }
+  return { items, findings, servers, fleet, config };
+}
+
 export default function start(main, q, signal) {
-  const body = h("div");
+  const [tabs, body] = [h("div"), h("div")];
   const filter = h("input", {
     type: "search",
-    value: q.prefix,
-    placeholder: "Name begins with",
-    "aria-label": "Name begins with",
-    oninput: () => set({ prefix: filter.value, token: null, d: null }, true),
+    placeholder: "Name or label",
+    "aria-label": "Name or label",
+    oninput: () => set({ match: filter.value, prefix: null, page: null, d: null }, true),
   });
   const kinds = [
     ["", "In use"],
     ["true", "Dropped"],
   ];
-  const reload = () => update(q);
+  let reading; // the newest response, so that sorting and filtering need no request
+  let due = 0; // a large fleet is read less often
+  function read() {
+    reading = readFleet(q, signal);
+    return reading;
+  }
+  function show(state) {
+    due = Date.now() + 2 * state.items.length;
+    return q.d ? detail(state, reload) : listing(state, q, reload);
+  }
+  const reload = () => load(body, read, show);
   function update(query) {
+    const isSame = reading && query.d === q.d && query.dropped === q.dropped;
+    if (!isSame || query.page !== q.page) main.scrollTop = 0;
     q = query;
-    if (q.d)
-      return load(
-        body,
-        () => get(pathOf({ name: q.d }), {}, signal),
-        d => detail(d, reload),
-      );
-    const { prefix, dropped, token } = q;
-    return load(
-      body,
-      () =>
-        Promise.all([get("/fleet", {}, signal), get("/databases", { prefix, dropped, token, limit: PAGE }, signal)]),
-      ([fleet, page]) => [
-        choice("Databases to list", kinds, dropped ?? "", kind => set({ dropped: kind, token: null })),
-        listing(fleet, page, q, reload),
-      ],
-    );
+    filter.value = q.match ?? q.prefix ?? "";
+    if (body.contains(getSelection().anchorNode)) getSelection().removeAllRanges();
+    if (isSame) return refresh(body, () => reading.catch(read), show);
+    const choose = dropped => set({ dropped, page: null, problem: null });
+    fill(tabs, !q.d && choice("Databases to list", kinds, q.dropped ?? "", choose));
+    fill(body);
+    return reload();
   }
   fill(
     main,
     title("h1", "Databases", null, filter, button("Attach", attach), button("New database", create, "primary")),
+    tabs,
     body,
   );
-  reload();
+  update(q).then(() => poll(() => Date.now() >= due && refresh(body, read, show), 3000, signal));
   return { update, keys: { f: [() => filter.focus(), "Filter"], c: [create, "New database"] } };
 }

@@ -1,34 +1,44 @@
 // SPDX-License-Identifier: Apache-2.0
 // Answers the four questions that an operator has during an incident.
 
-import { get, iso } from "./api.js";
+import { get, iso, optional } from "./api.js";
 import { plain } from "./bytes.js";
 import { fill, h } from "./dom.js";
+import { findingList } from "./findings.js";
 import { bytes, clock, count, hms, num, when } from "./format.js";
 import { momentName, readDiff, readMoment, resolveOrOldest } from "./revisions.js";
 import { diskLoss } from "./risk.js";
 import { go } from "./router.js";
-import { homePrefix } from "./session.js";
-import { button, code, link, load, poll } from "./ui.js";
+import { hasRole, homePrefix } from "./session.js";
+import { button, code, link, load, poll, refresh } from "./ui.js";
 import { readWrites, writeList } from "./writes.js";
 
-function health(s) {
+// Other users see only this server's alarms.
+const readHealth = signal =>
+  Promise.all([get("/status", {}, signal), hasRole("t4:monitor") && optional(get("/diagnosis", {}, signal))]);
+
+function health([s, diagnosis]) {
   const alone = s.mirror ? "mirrors etcd" : "accepts writes";
   const follows = s.standby ? "is a standby" : "follows the leader";
   const role = s.state === "following" ? follows : s.clustered ? "leads the cluster" : alone;
   const { reachable, total } = s.members;
   const members = total > 1 ? ` ${reachable} of ${total} members are reachable.` : "";
-  const verdict = s.alarms.length
-    ? [h("b.bad", {}, "No. "), plain(s.alarms.map(a => a.text).join(" "))]
-    : [h("b", {}, `Yes. ${plain(s.name)}`), ` ${role}, and has no alarms.${members}`];
+  const worst = diagnosis?.findings?.[0];
+  const trouble = s.alarms.map(a => a.text).join(" ") || (worst?.severity === "critical" && worst.text);
+  const yes = worst?.severity === "warning" ? "Yes, with warnings." : "Yes.";
+  const verdict = trouble
+    ? [h("b.bad", {}, "No. "), plain(trouble)]
+    : [h("b", {}, `${yes} ${plain(s.name)}`), ` ${role}, and has no alarms.${members}`];
   return [
     h("p.big", {}, verdict),
     s.branch !== "main" && h("p", {}, "This server serves the branch ", code(s.branch), ", not main."),
-    s.alarms.map(a => h("p", {}, a.advice, a.reason && [" ", h("code", {}, plain(a.reason))])),
+    diagnosis
+      ? findingList(diagnosis)
+      : s.alarms.map(a => h("p", {}, a.advice, a.reason && [" ", h("code", {}, plain(a.reason))])),
     h(
       "p",
       {},
-      `t4 ${s.version} is at revision ${s.revision}, and stores ${bytes(s.used_bytes)}`,
+      `${s.database === "catalog" ? "The catalog on " : ""}t4 ${s.version} is at revision ${s.revision}, and stores ${bytes(s.used_bytes)}`,
       s.quota_bytes && ` of at most ${bytes(s.quota_bytes)}`,
       ". ",
       !s.hydrated && "It is still filling its disk from the bucket. ",
@@ -118,10 +128,11 @@ function wayBack(prefix) {
 export default function start(main, q, signal) {
   const questions = ["Is it healthy?", "What would a lost disk cost?", "What changed?", "How do I get back?"];
   const answers = questions.map(() => h("div.answer"));
-  // A refresh would take the focus from a link.
-  const live = (el, path, show) =>
-    el.contains(document.activeElement) || load(el, () => get(path, {}, signal), show, 2);
-  const refresh = () => Promise.all([live(answers[0], "/status", health), live(answers[1], "/durability", risk)]);
+  const showState = () =>
+    Promise.all([
+      refresh(answers[0], () => readHealth(signal), health, 2),
+      refresh(answers[1], () => get("/durability", {}, signal), risk, 2),
+    ]);
   fill(
     main,
     h(
@@ -134,6 +145,6 @@ export default function start(main, q, signal) {
   addEventListener("t4-changed", showChanges, { signal });
   showChanges();
   fill(answers[3], wayBack(homePrefix()));
-  refresh();
-  poll(refresh, 3000, signal);
+  showState();
+  poll(showState, 3000, signal);
 }

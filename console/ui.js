@@ -128,6 +128,19 @@ export async function load(el, read, show, lines) {
   }
 }
 
+// Like load(), but leaves a selection alone, and gives the focus back to the same control.
+export async function refresh(el, read, show, lines) {
+  const nameOf = control => control.ariaLabel ?? control.textContent;
+  if (!getSelection().isCollapsed && el.contains(getSelection().anchorNode)) return;
+  let focused;
+  function showAgain(response) {
+    focused = el.contains(document.activeElement) && nameOf(document.activeElement);
+    return show(response);
+  }
+  await load(el, read, showAgain, lines);
+  [...el.querySelectorAll("a, button")].find(control => nameOf(control) === focused)?.focus({ preventScroll: true });
+}
+
 // Waits for the section above, so that it cannot push this one down while the user reads.
 export const after = async (above, response) => (await Promise.all([above, response]))[1];
 
@@ -152,8 +165,9 @@ export function coalesce(run) {
   };
 }
 
-// A heading that starts with ">" aligns its column to the right.
-export function table(heads, rows, none) {
+// A heading that starts with ">" aligns its column to the right. `order` makes the headings that
+// order.has() into buttons, which call order.choose(). It is sorted by order.by, in order.direction.
+export function table(heads, rows, none, order) {
   if (!rows.length) return h("p.none", {}, none);
   const names = heads.map(head => head.replace(/^>/, ""));
   const tag = (name, i) => withClass(name, heads[i] !== names[i] && "n");
@@ -166,7 +180,13 @@ export function table(heads, rows, none) {
   const head = h(
     "tr",
     {},
-    names.map((name, i) => h(tag("th", i), { scope: "col" }, name)),
+    names.map((name, i) =>
+      h(
+        tag("th", i),
+        { scope: "col", "aria-sort": order?.by === name && order.direction },
+        order?.has(name) ? button(name, () => order.choose(name), "", { "aria-label": `Sort by ${name}` }) : name,
+      ),
+    ),
   );
   return h("div.scroll", {}, h("table", {}, h("thead", {}, head), h("tbody", {}, rows.map(row))));
 }
@@ -174,6 +194,7 @@ export function table(heads, rows, none) {
 export const describe = e => plain(`${e.message}. ${e.detail || ""}`);
 
 // Shows a form, and passes its values to submit(). If that fails, the form stays open with the error.
+// Without submit(), the dialog only informs.
 export function ask({ heading, text, fields, action, danger, submit, cancel }) {
   const error = h("p.error", { role: "alert" });
   const ok = h(withClass("button.primary", danger && "danger"), {}, action);
@@ -181,10 +202,10 @@ export function ask({ heading, text, fields, action, danger, submit, cancel }) {
     e.preventDefault();
     ok.disabled = true;
     try {
-      if ((await submit(Object.fromEntries(new FormData(form)))) !== false) dialog.close();
+      if ((await submit?.(Object.fromEntries(new FormData(form)))) !== false) dialog.close();
     } catch (problem) {
       logIfBug(problem);
-      if (dialog.open) fill(error, describe(problem));
+      if (dialog.open) fill(error, describe(problem)).scrollIntoView();
       else toast(describe(problem));
     }
     ok.disabled = false;
@@ -193,10 +214,11 @@ export function ask({ heading, text, fields, action, danger, submit, cancel }) {
     "p.actions",
     {},
     ok,
-    button("Cancel", () => {
-      cancel?.();
-      dialog.close();
-    }),
+    submit &&
+      button("Cancel", () => {
+        cancel?.();
+        dialog.close();
+      }),
   );
   const form = h("form", { onsubmit }, h("h2", {}, heading), h("p", {}, text), fields, error, actions);
   const dialog = h("dialog", { "aria-label": heading, onclose: () => dialog.remove() }, form);

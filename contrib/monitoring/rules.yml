@@ -46,6 +46,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is running but not ready."
 
+      # The checks of t4 doctor that have no rule of their own.
+      - alert: T4NeedsAttention
+        expr: t4_doctor_findings{job=~".*t4.*", check=~"open_access|unsafe_store|degraded|catalog_open"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has the problem {{ $labels.check }}: run t4 doctor."
+
       - alert: T4Restarting
         expr: changes(process_start_time_seconds{job=~".*t4.*"}[30m]) > 3
         labels: {severity: warning}

@@ -17,10 +17,12 @@ import shlex
 import subprocess
 import sys
 import time
+from concurrent import futures
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import outagetest
+import sitetest
 import t4test
 from clustertest import Cluster
 from consoletest import TAP, TOOLS, Console, chromium, expect
@@ -482,7 +484,7 @@ def voters(ui, _shop):
             tab.shows("A majority of the voters elects the leader")
             tab.shows("replica", "td")
             expect(tab.page.locator("td", has_text=", voter")).to_have_count(3)
-            tab.page.screenshot(path=SHOTS / "voters.png")
+            look_at(tab, {"voters": ("members", {}, "A majority of the voters")})
 
 
 def many_keys(ui, shop):
@@ -624,6 +626,13 @@ def kubernetes(ui, _shop):
             tab.shows("changed (hidden)", ".fields")
             tab.click("Show secrets")
             tab.shows("aHVudGVyMw==", ".fields ins")
+        lost = "/registry/configmaps/gone/lost"
+        put(kube.api, lost, '{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "lost"}}')
+        checked(kube.api.delete(key_path(lost)))
+        put(Rest(kube.server, database="upgrade").log_in("root", "pw"), lost + "-too", '{"apiVersion": "v1", "kind": "ConfigMap"}')
+        look_at(tab, {"kube-danger": ("overview", {}, "Accept the danger", "Bring back ConfigMap gone/lost"),
+                      "kube-merge-danger": ("branches", {"b": "upgrade"}, "Accept the danger"),
+                      "kube-undo": ("changes", {"from": image, "namespace": "blog"}, "these managers", "Undo changes")})
         kube.grow()
         look_at(tab, {"kube-contents": ("contents", {"by": "kind,namespace", "period": "10m"}, "Pod in jobs")})
         contents(tab, kube)
@@ -637,7 +646,7 @@ def fleet(ui, _):
         checked(catalog.put("/auth", {"enabled": True}))
         catalog = catalog.log_in("root", "pw")
         checked(catalog.post("/databases", {"name": "green", "labels": {"team": "<b>shop"}}))
-        with another_tab(ui, server) as tab:
+        with another_tab(ui, server, permissions=["clipboard-read", "clipboard-write"]) as tab:
             databases(tab, catalog)
 
 
@@ -649,23 +658,27 @@ def databases(ui, catalog):
         ui.click("New database")
         ui.fill("Name", "blue")
         ui.click("Create database")
-        ui.shows("shown only now", "#toast")
-        password = ui.find("#toast code").inner_text()
+        ui.shows("shown only now", "dialog")
+        ui.click("Copy the password")
+        ui.shows("Copied", "dialog")
+        password = ui.page.evaluate("navigator.clipboard.readText()")
+        ui.page.screenshot(path=SHOTS / "database-created.png")
+        ui.click("Done")
     with ui.test("saving changes only the settings that were edited"):
         ui.click("Settings")
-        ui.fill("Quota in bytes", "5000000")
+        ui.fill("Quota, such as 8GiB", "5 MB")
         ui.fill("Most watchers", "7")
         checked(catalog.call("PATCH", "/databases/blue", {"labels": {"set": "meanwhile"}}))
         ui.click("Save")
         ui.shows("set=meanwhile", ".facts")
         blue = catalog.get("/databases/blue")
-        assert (blue["quota_bytes"], blue["limits"]["watchers"]) == (5000000, 7), blue
+        assert (blue["quota_bytes"], blue["limits"]["watchers"]) == (5 << 20, 7), blue
     with ui.test("the administrator sees a tenant's alarm, and ends it"):
         checked(catalog.post("/databases", {"name": "full", "no_auth": True, "quota_bytes": 500000}))
         assert Rest(catalog.server, database="full").put("/keys/a", bytes(600000)).status >= 400
         ui.open("databases")
-        ui.shows("These need help: full")
-        ui.shows("awake, NOSPACE")
+        ui.shows("1 full")
+        ui.shows("full, unprotected", "td")
         ui.open("databases", d="full")
         ui.shows("Quota used", ".facts")
         ui.click("Disarm")
@@ -712,6 +725,7 @@ def databases(ui, catalog):
         ui.page.get_by_text("More settings").click()
         ui.page.get_by_label("Authentication").select_option("Not required")
         ui.click("Create database")
+        ui.click("Done")
         ui.shows("Not required", ".facts")
         assert len(catalog.server.rest("saved").get("/keys/a")["value"]) == 700000
     with ui.test("and from a template as it was, with its users"):
@@ -722,6 +736,7 @@ def databases(ui, catalog):
         ui.fill("As of this revision or time", first)
         ui.page.get_by_label("Its users and roles").select_option("Keep them")
         ui.click("Create database")
+        ui.click("Done")
         ui.shows("/db/then.", ".facts")
         assert catalog.server.rest("then", password).get("/keys/a")["value"] == "first"
     with ui.test("a damaged database is dropped by force, and comes back under another name"):
@@ -733,8 +748,6 @@ def databases(ui, catalog):
         ui.fill("New name", "again")
         ui.click("Undrop database")
         ui.shows("is back as again", "#toast")
-    look_at(ui, {"databases": ("databases", {}, "green"), "database": ("databases", {"d": "blue"}, "Endpoints"),
-                 "database-settings": ("databases", {"d": "blue"}, "Most watchers", "Settings")})
     with ui.test("the catalog's other pages work too"):
         ui.open("access")
         ui.shows("a password")
@@ -748,8 +761,62 @@ def databases(ui, catalog):
         ui.lacks(".problem, [data-page=settings], [data-page=databases]")
 
 
+def fill_fleet(server):
+    """Creates 1,000 databases, of which some are in trouble."""
+    def create(i):
+        team = ("shop", "search", "billing", "ci")[i % 4]
+        kind = {"no_auth": True, "quota_bytes": 4 << 20} if i % 111 == 7 else {}
+        return server.create("%s-%03d" % (team, i), labels={"team": team}, **kind)
+
+    with futures.ThreadPoolExecutor(4) as pool:
+        failed, *others = [d for d in pool.map(create, range(1000)) if d.get("no_auth")]
+    for database, puts in zip(others, (50, 50, 37, 35, 34, 20, 9)):
+        for i in range(puts):
+            server.rest(database["name"]).put("/keys/%d" % i, bytes(100000))
+    for name in ("preview", "upgrade"):
+        checked(server.rest("billing-562").post("/branches", {"name": name}))
+    server.rest("billing-562/preview").get("/keys")
+    server.act(failed["name"], "sleep")
+    pathlib.Path(failed["url"].split("://")[1], "fleet").write_text("garbage")
+    server.act(failed["name"], "wake")
+
+
+def large_fleet(ui, _shop):
+    with Fleet("--bcrypt-cost=4") as server, another_tab(ui, server) as tab:
+        fill_fleet(server)
+        with tab.test("1,000 databases are sorted, filtered and paged, and those in trouble come first"):
+            tab.open("databases")
+            tab.shows("1,000 databases")
+            tab.shows("failed", "tbody tr:first-child")
+            tab.click("2 full")
+            expect(tab.find("tbody tr")).to_have_count(2)
+            tab.click("2 full")
+            tab.click("Sort by Database")
+            tab.press("Enter")
+            tab.shows("shop-996", "tbody tr:first-child")
+            tab.fill("Name or label", "team=ci")
+            tab.click("Next page")
+            tab.shows("Page 2 of 3")
+            tab.shows("ci-599", "tbody tr:first-child")
+        look_at(tab, {"databases": ("databases", {}, "1,000 databases"), "fleet-overview": ("overview", {}, "nearly full"),
+                      "database": ("databases", {"d": "billing-562"}, "preview"),
+                      "database-settings": ("databases", {"d": "billing-562"}, "Most watchers", "Settings"),
+                      "database-new": ("databases", {}, "More settings", "New database")})
+
+
+def standby(ui, _shop):
+    with sitetest.Site(1) as primary, sitetest.Site(1) as copy:
+        sitetest.pair(primary, copy, is_named=False)
+        with another_tab(ui, copy.first) as tab:
+            tab.open("overview")
+            look_at(tab, {"standby": ("overview", {}, "Losing the primary would cost the last"),
+                          "standby-durability": ("durability", {}, "Losing the primary")})
+            copy.link.control("outage")
+            look_at(tab, {"standby-behind": ("overview", {}, "t4 standby status")})
+
+
 PARTS = [looks, keyboard, the_way_back, editing, hostile_data, branches, scripts, durability, limited_user, certificate,
-         new_server, follower, voters, kubernetes, many_keys, fleet]
+         new_server, follower, voters, kubernetes, many_keys, fleet, large_fleet, standby]
 
 
 def main():

@@ -114,7 +114,7 @@ RULES = [
     *plain("root", "Script/Call", "Script/List", "Script/Get", "Script/Rollback", "Script/Remove",
            "Script/SetTrigger", "Script/Running", "Script/Kill", name="m.f"),
     *plain("root", "Quota/Set", "Quota/Remove", "Quota/List"),
-    *plain("root", "Mirror/Status", "Mirror/Promote", "Usage/List", "Store/Reseed"),
+    *plain("root", "Mirror/Status", "Mirror/Promote", "Usage/List", "Store/Reseed", "Server/Diagnose"),
     *plain("root", *("Database/" + name for name in ("Create", "List", "Show", "Set", "Drop", "Undrop", "Sleep",
                                                      "Wake", "Attach", "Detach", "Upload", "Summary", "Flush"))),
     *plain("root", "Usage/Disconnect", "Usage/RevokeTokens", user="unknown"),

@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 import contextlib
 import gzip
 import http.client
+import json
 import os
 import pathlib
 import re
@@ -21,7 +22,9 @@ import kubevalues
 import storetest
 import t4test
 from consoletest import TAP, Console, chromium, expect
+from fleettest import PATIENT, Fleet
 from resttest import Reply, Rest, key_path
+from sitetest import t4
 
 KEY, KEY_SHOWN = b"<img src=x onerror=alert(1)>\xff", r"<img src=x onerror=alert(1)>\xff"
 USER = "<img src=x onerror=alert(3)>"
@@ -45,7 +48,7 @@ def delivery(server):
     at = server.address
     files = {"/ui/" + f.name: f.read_bytes() for f in pathlib.Path(t4test.SRC_DIR, "console").iterdir()
              if f.suffix in (".html", ".css", ".js", ".svg")}
-    TAP.ok(0 < sum(map(len, files.values())) <= 260000, "the console takes at most 260 KB")
+    TAP.ok(0 < sum(map(len, files.values())) <= 280000, "the console takes at most 280 KB")
     TAP.equal([path for path, content in files.items() if fetch(at, path).body != content
                or gzip.decompress(fetch(at, path, {"Accept-Encoding": "br, gzip"}).body) != content], [],
               "each file arrives intact, plain or compressed, without a login")
@@ -322,6 +325,37 @@ def lost_object(browser):
             ui.shows("Up to everything. No server can start from the bucket.")
 
 
+def fleet(browser):
+    with Fleet("--bcrypt-cost=4") as server:
+        ui = Console(browser, server)
+        with ui.test("a fleet's list refreshes itself, counts branches apart, and warns of an open catalog"):
+            ui.open("databases")
+            ui.shows("The catalog has authentication off")
+            server.create("full", no_auth=True, quota_bytes=500000, sleep="never")
+            server.rest("full").post("/branches", {"name": "preview"})
+            server.rest("full/preview").get("/keys")
+            server.rest("full").put("/keys/a", bytes(600000))
+            ui.shows("full, unprotected", "td")
+            ui.shows("1 database: 1 awake. They have 1 branch.")
+            ui.click("full", "link")
+            ui.shows("preview", "td")
+        with ui.test("a new database takes a quota with a unit, and a dialog has its password and a command that works"):
+            ui.click("New database")
+            ui.fill("Name", "blue")
+            ui.page.get_by_text("More settings").click()
+            ui.page.get_by_placeholder("default: 2GiB").fill("8GiB")
+            ui.click("Create database")
+            ui.shows("shown only now", "dialog")
+            password, *_, command = ui.find("dialog code").all_inner_texts()
+            assert t4(*command.split()[1:], "--password=" + password, "--command-timeout=100s").returncode == 0
+            assert server.show("blue")["quota_bytes"] == 8 << 30
+        with ui.test("the overview has the list of t4 doctor"):
+            ui.open("overview")
+            ui.shows("No. The database full has run out of space")
+            found = json.loads(server.t4("doctor", "--json", *PATIENT)[1])["findings"]
+            expect(ui.find(".finding code")).to_have_text([finding["command"] for finding in found])
+
+
 def main():
     with t4test.T4(["--node-id=alpha", "--plugin-option=rbac.bcrypt_cost=4"], {"TZ": "UTC0"}) as server:
         server.add_tls()
@@ -339,6 +373,7 @@ def main():
                 if not TAP.failed:
                     part(ui, root)
             lost_object(browser)
+            fleet(browser)
     TAP.done()
 
 

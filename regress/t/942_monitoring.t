@@ -45,6 +45,7 @@ CASES = [
     ("ServerDown", ("up", OFF, "1x28 0 0")),
     ("MemberUnreachable", ("t4_cluster_members_unreachable", ON, "0x27 1x2")),
     ("NotReady", ("t4_ready", OFF, "1x27 0x2")),
+    ("NeedsAttention", ("t4_doctor_findings check=unsafe_store", ON, RECENTLY), ("t4_doctor_findings check=no_auth", OFF, ON)),
     ("Restarting", ("process_start_time_seconds", RISING, RECENTLY)),
     ("LeaderFlapping", ("etcd_server_leader_changes_seen_total", "0+1x30", "0x27 1 2 3")),
     ("CallsFailing", ("grpc_server_handled_total grpc_type=unary grpc_code=NotFound", RISING, RISING),
@@ -151,6 +152,24 @@ def alerts():
              re.search(r"```yaml\n(.*?)```", GUIDE, re.S)[1].replace("t4-rules.yml", str(RULES)))
 
 
+def checks():
+    table = pathlib.Path(t4test.SRC_DIR, "src/doctor/checks.tbl").read_text()
+    rows = re.findall(r'^CHECK_ROW\(\w+, "(\w+)", (\w+), \w+, \S+, "(.*)", (.*),$', table, re.M)
+    pairs = [(name, alert, limit) for name, _, names, limit in rows for alert in names.split()]
+    tap.equal([(name, alert) for name, alert, limit in pairs
+               if limit != "0" and set(re.findall(r"[<>] ([\d.]+(?: \* \d+)?)", ALERTS[alert])) - {"0"} != {limit}], [],
+              "t4 doctor and the alerts have the same thresholds")
+    tap.equal([name for name, alert, _ in pairs if alert == "T4NeedsAttention"],
+              re.search(r'check=~"(.*?)"', ALERTS["T4NeedsAttention"])[1].split("|"), "one alert covers the checks that name it")
+    rest = set(ALERTS) ^ {alert for _, alert, _ in pairs}
+    tap.equal({alert for alert in rest if not re.search(r"\[\d+[mh]\]|\bup\{", ALERTS[alert])},
+              {"T4DataWasWrong", "T4OutageFillsDisk", "T4WatchersBehind"},
+              "an alert has a check, unless it is about scrapes or a period of time")
+    page = pathlib.Path(t4test.SRC_DIR, "sql-like-docs/ref/t4-doctor.md").read_text()
+    tap.equal(re.findall(r"^\| `(\w+)` \| (\w+) \|", page, re.M), [(name, severity.lower()) for name, severity, *_ in rows],
+              "the manual lists every check")
+
+
 def unknown_names(query, legend, samples):
     """Yields the metrics, labels and label values that the server does not have."""
     known = {"job", "namespace", "instance"}
@@ -203,5 +222,6 @@ if not PROMTOOL.exists():
 tap.equal({target.get("interval") for target in TARGETS if "$__rate_interval" in target["expr"]}, {"1m"},
           "rates span several samples at Prometheus's default scrape interval")
 alerts()
+checks()
 running_server()
 tap.done()

@@ -148,3 +148,13 @@ excerpt_of(struct t4_slice s)
     snprintf(e.text + n, sizeof e.text - n, "\"%s", i < s.len ? "..." : "");
     return e;
 }
+
+void
+utf8_repair(char *text)
+{
+    const char *end = text + strlen(text);
+
+    for (size_t n; text<end; text += n> 0 ? n : 1)
+        if ((n = utf8_length((const uint8_t *)text, (size_t)(end - text))) == 0)
+            *text = '?';
+}

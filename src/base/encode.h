@@ -17,6 +17,8 @@
  */
 size_t utf8_length(const uint8_t *p, size_t n);
 bool utf8_valid(struct t4_slice s);
+/* Replaces invalid bytes, such as those of a cut character, with question marks. */
+void utf8_repair(char *text);
 
 /* Is this well-formed sequence a control character?  Terminals obey U+0080 to U+009F too. */
 static inline bool

@@ -38,6 +38,7 @@
 struct listed {
     char name[TENANT_NAME_BYTES];
     bool is_ready, never_sleeps, is_stale, has_new_size;
+    bool is_unprotected;  /* as in struct tenant_health */
     bool lacks_unit;      /* see record_lacks_unit() */
     uint64_t unit_due_ns; /* of the next attempt to add it */
     bool has_arrived;     /* see arrivals.c */

@@ -182,6 +182,28 @@ show_answer(struct work *w, const struct record *r, bool is_repeated)
     member_set(w->out, "repeated", json_boolean(is_repeated));
 }
 
+static void
+add_branch_name(void *o, const struct fleet_view *v)
+{
+    const char *name = strchr(v->name, '/') + 1;
+
+    json_array_append_new(json_object_get(o, "branch_names"), json_string(name));
+    if (v->state == FLEET_AWAKE)
+        json_array_append_new(json_object_get(o, "awake_branches"), json_string(name));
+}
+
+static void
+add_branch_names(struct catalog *c, const char *database, json_t *o)
+{
+    struct buffer names = fleet_family_names(c->fleet, database);
+
+    member_set(o, "branch_names", json_array());
+    member_set(o, "awake_branches", json_array());
+    for (size_t at = FLEET_NAME_BYTES; at < names.len; at += FLEET_NAME_BYTES)
+        fleet_look(c->fleet, (const char *)names.data + at, add_branch_name, o);
+    buffer_free(&names);
+}
+
 t4_status
 show_database(struct work *w)
 {
@@ -192,6 +214,8 @@ show_database(struct work *w)
         status = T4_OK;
     if (status == T4_OK)
         show_answer(w, &r, false);
+    if (status == T4_OK && r.state == RECORD_READY)
+        add_branch_names(w->catalog, r.name, json_object_get(w->out, "database"));
     if (member_int(json_object_get(w->out, "database"), "uncounted_branches") > 0 &&
         json_object_get(w->out, "warning") == NULL)
         member_set_text(w->out, "warning",
@@ -280,24 +304,34 @@ show_list(struct work *w)
 
 /* --- the summary -------------------------------------------------------------------- */
 
+struct sighting {
+    uint64_t size;
+    bool has_failed;
+};
+
 static void
-note_size(void *size, const struct fleet_view *v)
+note_sighting(void *sighting, const struct fleet_view *v)
 {
+    struct sighting *s = sighting;
+
+    s->has_failed = v->failure != NULL || v->last_failure != NULL;
     if (v->service != NULL)
-        *(uint64_t *)size = show_size(v->service);
+        s->size = show_size(v->service);
 }
 
 static struct tenant_health
 health_of(struct catalog *c, const struct listed *l, const json_t *losses)
 {
     json_t *alarms = alarms_find(c, l->name, l->alarms);
-    struct tenant_health h = {0};
+    struct tenant_health h = {.quota_bytes = l->quota_bytes,
+                              .is_unprotected = l->is_unprotected};
     struct branch_totals branches;
-    uint64_t size = l->size_bytes;
+    struct sighting seen = {.size = l->size_bytes};
 
-    fleet_look(c->fleet, l->name, note_size, &size);
+    fleet_look(c->fleet, l->name, note_sighting, &seen);
+    h.has_failed = seen.has_failed;
     fleet_branch_totals(c->fleet, l->name, &branches);
-    h.quota_share = share_of(l->quota_bytes, size + branches.bytes);
+    h.quota_share = share_of(l->quota_bytes, seen.size + branches.bytes);
     h.has[TENANT_NO_SPACE] = h.quota_share >= 1;
     h.has[TENANT_MISSING_DATA] = l->has_loss || json_object_get(losses, l->name) != NULL;
     for (void *i = json_object_iter(alarms); i != NULL;

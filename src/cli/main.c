@@ -113,6 +113,7 @@ const struct command program = {
                                                   &mirror_command,
                                                   &inspect_command,
                                                   &status_command,
+                                                  &doctor_command,
                                                   &verify_command,
                                                   &wal_command,
                                                   &export_command,

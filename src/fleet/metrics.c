@@ -165,10 +165,27 @@ measure(struct node *node, double v[N_FIGURES])
     v[LAG] = health.leads ? (double)status.leadership.waiting_ns / 1e9 : 0;
     v[STORE_REQUESTS] = (double)(spent.writes + spent.reads + spent.deletes);
     v[COST] = spent.dollars_a_month;
-    v[NO_LEADER] = health.leader == 0;
+    v[NO_LEADER] = health.leader == 0 && !health.is_ready; /* a standby needs none */
     v[NO_SPACE] = status.nospace;
     v[STORE_FAILS] = health.leads && status.leadership.degraded;
     v[BUCKET_COMMITS] = health.leads && node_is_clustered(node) && cluster.n_members == 0;
+}
+
+struct open_troubles
+fleet_troubles_of(struct node *node)
+{
+    double v[N_FIGURES];
+
+    measure(node, v);
+    return (struct open_troubles){v[NO_LEADER] > 0, v[NO_SPACE] > 0, v[STORE_FAILS] > 0,
+                                  v[BUCKET_COMMITS] > 0};
+}
+
+void
+fleet_list_health(const struct fleet *f, tenant_health_fn *fn, void *arg)
+{
+    if (f->catalog != NULL)
+        f->catalog->list_health(f->catalog->arg, fn, arg);
 }
 
 /* --- the page ----------------------------------------------------------------------- */
@@ -298,8 +315,7 @@ render_tenants(const struct fleet *f, bool with_names, struct buffer *out)
 {
     struct tenant_series s = {.most = with_names ? NAMED_MAX : 0};
 
-    if (f->catalog != NULL)
-        f->catalog->list_health(f->catalog->arg, add_tenant, &s);
+    fleet_list_health(f, add_tenant, &s);
     metrics_head(out, "t4_tenant_problem", "gauge",
                  "1 while the tenant or one of its branches has this problem");
     buffer_append_slice(out, buffer_slice(&s.problems));

@@ -6,13 +6,21 @@
 #ifndef FLEET_METRICS_H
 #define FLEET_METRICS_H
 
-#include "fleet/fleet.h"
+#include "fleet/tenant.h"
 
 /*
  * Appends the metrics of the server's own node, with the others' added where a sum makes
  * sense, and then the fleet's.  Only `with_names` adds series for single databases.
  */
 void fleet_render_metrics(struct fleet *f, bool with_names, struct buffer *out);
+
+/* These two give the health checks the conditions behind the series. */
+struct open_troubles {
+    bool no_leader, no_space, store_fails, bucket_commits;
+};
+struct open_troubles fleet_troubles_of(struct node *node);
+/* Calls fn for each tenant, without a lock. */
+void fleet_list_health(const struct fleet *f, tenant_health_fn *fn, void *arg);
 
 /* --- for the rest of fleet/ --------------------------------------------------------- */
 

@@ -33,6 +33,9 @@ enum tenant_problem {
 struct tenant_health {
     bool has[TENANT_PROBLEMS];
     double quota_share; /* 0 without a quota */
+    int64_t quota_bytes;
+    bool has_failed;     /* on this server, and it has not been awake since */
+    bool is_unprotected; /* it requires neither a login nor a certificate of its own CA */
 };
 typedef void tenant_health_fn(void *arg, const char *database,
                               const struct tenant_health *h);

@@ -55,6 +55,7 @@
 #include "base/scale.h"
 #include "base/shortage.h"
 #include "base/units.h"
+#include "doctor/doctor.h"
 #include "fleet/fleet.h"
 #include "mirror/mirror.h"
 #include "node/cluster.h"
@@ -96,6 +97,7 @@ struct server {
     struct run_options options;
     struct memory_plan memory;
     struct reseeder *reseeder;
+    struct doctor *doctor;
     struct usage *usage;
     struct listen *listen;
     struct tls *tls; /* NULL without TLS */
@@ -443,6 +445,18 @@ set_state(struct server *s, enum http_state state, const char *reason)
     }
 }
 
+static enum exposure
+exposure_of(const struct run_options *o, size_t address)
+{
+    if (o->listen[address].is_private)
+        return EXPOSED_TO_NOBODY;
+    if (!o->listen[address].https || o->listen[address].http)
+        return EXPOSED_WITHOUT_TLS;
+    return o->set.tls.ca_file != NULL || o->set.tls.client_certificates
+               ? EXPOSED_TO_NOBODY
+               : EXPOSED_WITH_TLS;
+}
+
 /* Warns about each address that gives full access to anyone who can reach it. */
 static void
 warn_of_exposure(const struct run_options *o, bool has_users)
@@ -450,12 +464,11 @@ warn_of_exposure(const struct run_options *o, bool has_users)
     char text[ADDRESS_TEXT_BYTES];
 
     for (size_t i = 0; i < o->n_listen; i++) {
-        if (o->listen[i].is_private)
+        if (exposure_of(o, i) == EXPOSED_TO_NOBODY)
             continue;
         address_format(&o->listen[i], text, sizeof text);
-        if (o->listen[i].https && !o->listen[i].http) {
-            if (!has_users && o->set.tls.ca_file == NULL &&
-                !o->set.tls.client_certificates)
+        if (exposure_of(o, i) == EXPOSED_WITH_TLS) {
+            if (!has_users)
                 LOG_WARN("TLS is on, but anyone who can reach this address can read, "
                          "change and delete everything",
                          "address", text, "remedy",
@@ -889,6 +902,21 @@ open_fleet(struct server *s)
 }
 
 static void
+start_doctor(struct server *s)
+{
+    const struct run_options *o = &s->options;
+    struct doctor_options options = {.fleet = s->fleet,
+                                     .settings = {&o->set, o->source},
+                                     .render_metrics = http_render_process,
+                                     .arg = s->http};
+
+    for (size_t i = 0; i < o->n_listen; i++)
+        if (exposure_of(o, i) > options.exposure)
+            options.exposure = exposure_of(o, i);
+    s->doctor = doctor_start(&options);
+}
+
+static void
 start_grpc(struct server *s)
 {
     struct grpc_api_options options;
@@ -1039,6 +1067,9 @@ stop_serving(struct server *s)
     addresses_stop(s->addresses);
     if (s->tls != NULL)
         tls_serve_http2(s->tls, NULL, NULL);
+    if (s->doctor != NULL)
+        http_remove_metrics(s->http, doctor_render_metrics);
+    doctor_stop(s->doctor);
     reseeder_stop(s->reseeder);
     standby_stop(s->standby);
     if (s->api != NULL)
@@ -1071,6 +1102,8 @@ stop_serving(struct server *s)
     s->catalog = NULL;
     reseeder_free(s->reseeder);
     s->reseeder = NULL;
+    doctor_free(s->doctor);
+    s->doctor = NULL;
     service_free(s->service);
     addresses_free(s->addresses);
     s->addresses = NULL;
@@ -1167,6 +1200,7 @@ start_serving(struct server *s, struct error *error)
         st = open_service(s, error);
     if (st == T4_OK) {
         open_fleet(s);
+        start_doctor(s);
         start_grpc(s);
     }
     if (st == T4_OK && s->peers != NULL) {
@@ -1180,6 +1214,8 @@ start_serving(struct server *s, struct error *error)
     if (st == T4_OK && s->peers != NULL)
         http_add_metrics(s->http, peers_render_metrics, s->peers);
     if (st == T4_OK) {
+        /* Last, because it reads what the others have rendered. */
+        http_add_metrics(s->http, doctor_render_metrics, s->doctor);
         s->rest = rest_start(&(struct rest_options){
             .http = s->http, .fleet = s->fleet, .settings = {&o->set, o->source}});
         console_mount(s->http);

@@ -24,6 +24,24 @@ service_attach_reseeder(struct service *s, const struct service_catalog *c)
 }
 
 void
+service_attach_doctor(struct service *s, const struct service_catalog *c)
+{
+    s->doctor = c;
+}
+
+void
+service_diagnose(struct service_request *r)
+{
+    const struct service *own =
+        r->service->options.is_guest ? r->service->options.host : r->service;
+
+    if (own->doctor != NULL)
+        own->doctor->submit(own->doctor->arg, r);
+    else
+        service_refuse(r, ETCD_PERMISSION_DENIED);
+}
+
+void
 service_reseed(struct service_request *r)
 {
     const struct service_catalog *c = r->service->reseeder;

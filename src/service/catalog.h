@@ -20,6 +20,8 @@ struct service_catalog {
 void service_attach_catalog(struct service *s, const struct service_catalog *c);
 /* The same for SERVICE_RESEED, which also concerns all databases of a server. */
 void service_attach_reseeder(struct service *s, const struct service_catalog *c);
+/* And for SERVICE_DIAGNOSE, including that of the server's guests. */
+void service_attach_doctor(struct service *s, const struct service_catalog *c);
 
 /* Checks again after a wait.  Release *held after the answer, even if this refuses. */
 enum etcd_error service_catalog_admit(struct service_request *r, struct accounts **held);

@@ -40,22 +40,13 @@ member_state_name(enum member_state state)
     return names[state];
 }
 
-/* A text may have been cut within a character, and protobuf's strings must be UTF-8. */
-static void
-make_utf8(char *text)
-{
-    for (size_t n; *text != '\0'; text += n > 0 ? n : 1)
-        if ((n = utf8_length((const uint8_t *)text, strlen(text))) == 0)
-            *text = '?';
-}
-
 static void
 set_state(struct member_health *m, enum member_state state, const char *subject,
           struct t4_slice reason)
 {
     m->state = state;
     snprintf(m->reason, sizeof m->reason, "%s%.*s", subject, SLICE_ARGS(reason));
-    make_utf8(m->reason);
+    utf8_repair(m->reason);
 }
 
 static void
@@ -219,7 +210,7 @@ summarize(struct cluster_health *c, uint64_t self)
             m->id != self)
             c->trouble = m;
     }
-    make_utf8(c->summary);
+    utf8_repair(c->summary);
 }
 
 void

@@ -538,6 +538,7 @@ need_for_request(struct inquiry *q, const struct service_request *r)
     case SERVICE_DESCRIBE:
     case SERVICE_MEMBER_LIST: return need_login(q);
 
+    case SERVICE_DIAGNOSE:
     case SERVICE_USAGE: return need_role(q, ROLE_MONITOR);
     case SERVICE_MIRROR: return need_role(q, r->mirror.promote ? 0 : ROLE_MONITOR);
 
@@ -737,7 +738,8 @@ service_withhold_denial(const struct service_request *r, enum etcd_error error)
     case ETCD_INVALID_TOKEN: /* an expired one stays so, and its client must log in again */
         return r->outdated ? error : ETCD_NO_LEADER;
     case ETCD_USER_EMPTY: /* an operator must be asked to log in, to see what is wrong */
-        return r->op == SERVICE_STATUS || r->op == SERVICE_REST || r->op == SERVICE_RESEED
+        return r->op == SERVICE_STATUS || r->op == SERVICE_REST ||
+                       r->op == SERVICE_RESEED || r->op == SERVICE_DIAGNOSE
                    ? error
                    : ETCD_NO_LEADER;
     case ETCD_PERMISSION_DENIED:

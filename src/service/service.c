@@ -544,6 +544,8 @@ static const struct operation_rule rules[] = {
         .check = service_check_usage),
     ROW(DISCONNECT, "Disconnect", service_survey, LOCAL, OP_LOCAL | OP_EACH_SERVER,
         .check = service_check_disconnect),
+    ROW(DIAGNOSE, "Diagnose", service_diagnose, LOCAL, ABOUT_SERVER | OP_EACH_SERVER,
+        .check = service_check_usage),
 
     ROW(AUTHENTICATE, "Authenticate", service_authenticate, USERS, OP_READ_ONLY | OP_ALWAYS_AUDITED | OP_LOCAL),
     ROW(ACCOUNTS, "Auth", service_accounts, USERS, OP_SIZE_LIMIT,

@@ -130,6 +130,7 @@ enum service_op {
     /* who uses what, on every server */
     SERVICE_USAGE,
     SERVICE_DISCONNECT,
+    SERVICE_DIAGNOSE, /* the health checks; its arguments are in `usage` */
     /* users and roles; the arguments are in node.accounts and in auth */
     SERVICE_AUTHENTICATE,
     SERVICE_ACCOUNTS,
@@ -182,7 +183,8 @@ struct service_rest {
 
 struct service_usage {
     const char *sort;              /* USAGE: a pool's name, or "" */
-    int64_t limit;                 /* USAGE */
+    int64_t limit;                 /* USAGE, DIAGNOSE */
+    bool with_details;             /* DIAGNOSE */
     struct t4_slice user, address; /* DISCONNECT: one of them */
 };
 

@@ -59,6 +59,7 @@ struct service {
     const struct service_mirror *mirror;    /* NULL unless it started as a mirror */
     const struct service_catalog *catalog;  /* NULL unless it is a fleet's catalog */
     const struct service_catalog *reseeder; /* NULL unless it is a server's own */
+    const struct service_catalog *doctor;   /* the same */
 };
 
 /* Each answers the request once.  Do not touch the request after that. */
@@ -70,6 +71,7 @@ const char *service_op_name(enum service_op op);
 
 /* These carry out SERVICE_RESEED and SERVICE_DATABASE. */
 void service_reseed(struct service_request *r);
+void service_diagnose(struct service_request *r);
 void service_database(struct service_request *r);
 
 /* Step 1 of some operations. */

@@ -1,5 +1,5 @@
 /*
- * survey.c - lists who uses what, and runs that request or a disconnect on every server.
+ * survey.c - lists who uses what, and runs that request and others on every server.
  *
  * The server that was asked does its own part, and forwards the request to all others at
  * once.  Each checks the caller again, and answers only for itself.  Nothing here waits in a
@@ -9,6 +9,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "service/survey.h"
+
 #include <stdlib.h>
 
 #include "base/memory.h"
@@ -207,13 +209,11 @@ static void
 answer_for_this_server(struct service_request *r)
 {
     struct node_status status;
-    struct response_header header;
     struct chain server;
 
     node_status(r->service->node, &status);
-    service_begin_answer(r, &header);
     chain_init(&server);
-    wire_varint_field(&server, PB_SERVER_USAGE_ID, header.member_id);
+    wire_varint_field(&server, PB_SERVER_USAGE_ID, status.member_id);
     wire_bytes_field(&server, PB_SERVER_USAGE_NAME, slice_str(status.name));
     if (r->op == SERVICE_DISCONNECT)
         wire_varint_field(&server, PB_SERVER_USAGE_CLOSED, service_disconnect(r));
@@ -233,6 +233,8 @@ struct question {
 
 struct survey {
     struct service_request *request;
+    survey_merge_fn *merge;
+    struct server_answer own;
     _Atomic uint32_t pending; /* one more while the questions are being sent */
     uint32_t n;
     struct question question[];
@@ -247,18 +249,13 @@ weight_of(struct t4_slice account)
     return wire_next_field(&in, &f) && f.number == PB_ACCOUNT_USAGE_WEIGHT ? f.v : 0;
 }
 
-/* Moves one server's response into *bytes, its ServerUsage to `out`, and ranks its accounts. */
+/* Copies one server's ServerUsage to `out`, and ranks its accounts. */
 static void
-take_response(struct chain *response, struct buffer *bytes, struct chain *out,
-              struct buffer *list)
+take_response(struct t4_slice response, struct chain *out, struct buffer *list)
 {
-    struct byte_reader in;
     struct wire_field f;
 
-    chain_copy(response, buffer_reserve(bytes, response->length + 1));
-    bytes->len = response->length;
-    chain_free(response);
-    for (in = reader_of(buffer_slice(bytes)); wire_next_field(&in, &f);) {
+    for (struct byte_reader in = reader_of(response); wire_next_field(&in, &f);) {
         struct ranked one = {.position = list->len, .encoded = f.bytes};
 
         if (f.number == PB_USAGE_RESPONSE_SERVERS)
@@ -284,43 +281,65 @@ why_silent(const struct question *q)
 }
 
 static void
-write_silent(struct chain *out, const struct question *q)
+write_silent(struct chain *out, const struct server_answer *a)
 {
     struct chain server;
 
     chain_init(&server);
-    wire_varint_field(&server, PB_SERVER_USAGE_ID, q->server.id);
-    wire_bytes_field(&server, PB_SERVER_USAGE_NAME, slice_str(q->server.name));
-    wire_bytes_field(&server, PB_SERVER_USAGE_ERROR, slice_str(why_silent(q)));
+    wire_varint_field(&server, PB_SERVER_USAGE_ID, a->id);
+    wire_bytes_field(&server, PB_SERVER_USAGE_NAME, slice_str(a->name));
+    wire_bytes_field(&server, PB_SERVER_USAGE_ERROR, slice_str(a->failure));
     wire_message_field(out, PB_USAGE_RESPONSE_SERVERS, &server);
+}
+
+static void
+merge_usage(struct service_request *r, const struct server_answer *answers, size_t n)
+{
+    struct buffer list = {0};
+
+    for (size_t i = 0; i < n; i++)
+        if (answers[i].failure == NULL)
+            take_response(answers[i].response, &r->node.response, &list);
+        else
+            write_silent(&r->node.response, &answers[i]);
+    n = rank(r, &list);
+    for (size_t i = 0; i < n; i++)
+        wire_bytes_field(&r->node.response, PB_USAGE_RESPONSE_ACCOUNTS,
+                         ((const struct ranked *)(void *)list.data)[i].encoded);
+    buffer_free(&list);
+}
+
+static struct t4_slice
+move_response(struct chain *response, struct buffer *bytes)
+{
+    chain_copy(response, buffer_reserve(bytes, response->length + 1));
+    bytes->len = response->length;
+    chain_free(response);
+    return buffer_slice(bytes);
 }
 
 static void
 conclude(struct survey *v)
 {
     struct service_request *r = v->request;
-    struct buffer bytes[SERVERS_MAX + 1] = {{0}}, list = {0};
+    struct server_answer answers[SERVERS_MAX + 1] = {v->own};
+    struct buffer bytes[SERVERS_MAX + 1] = {{0}};
     struct response_header header;
-    struct chain servers;
-    size_t n;
 
-    chain_init(&servers);
-    take_response(&r->node.response, &bytes[v->n], &servers, &list);
-    for (uint32_t i = 0; i < v->n; i++)
-        if (v->question[i].request.node.error == ETCD_OK)
-            take_response(&v->question[i].request.node.response, &bytes[i], &servers,
-                          &list);
+    answers[0].response = move_response(&r->node.response, &bytes[0]);
+    for (uint32_t i = 1; i <= v->n; i++) {
+        struct question *q = &v->question[i - 1];
+
+        answers[i] = (struct server_answer){.id = q->server.id, .name = q->server.name};
+        if (q->request.node.error == ETCD_OK)
+            answers[i].response = move_response(&q->request.node.response, &bytes[i]);
         else
-            write_silent(&servers, &v->question[i]);
+            answers[i].failure = why_silent(q);
+    }
     service_begin_answer(r, &header);
-    chain_splice(&r->node.response, &servers);
-    n = rank(r, &list);
-    for (size_t i = 0; i < n; i++)
-        wire_bytes_field(&r->node.response, PB_USAGE_RESPONSE_ACCOUNTS,
-                         ((const struct ranked *)(void *)list.data)[i].encoded);
+    v->merge(r, answers, v->n + 1);
     for (uint32_t i = 0; i <= v->n; i++)
         buffer_free(&bytes[i]);
-    buffer_free(&list);
     mem_free(v);
     service_answer(r, ETCD_OK);
 }
@@ -357,18 +376,23 @@ deadline_for_others(const struct router *t, const struct service_request *r)
                                        : WAIT_MAX_NS);
 }
 
-static void
-ask_others(struct router *t, struct service_request *r)
+void
+service_ask_others(struct service_request *r, survey_merge_fn *merge)
 {
-    struct server_list *list = mem_alloc(sizeof *list);
-    uint64_t deadline = deadline_for_others(t, r);
+    struct router *t = r->service->router;
+    struct server_list *list = mem_zalloc(sizeof *list);
+    struct node_status status;
     struct survey *v;
 
-    roster_list(t->peers.roster, list);
+    if (t != NULL && !r->is_forwarded)
+        roster_list(t->peers.roster, list);
+    node_status(r->service->node, &status);
     v = mem_zalloc(sizeof *v + list->n * sizeof *v->question);
     v->request = r;
+    v->merge = merge;
+    v->own = (struct server_answer){.id = status.member_id, .name = status.name};
     for (uint32_t i = 0; i < list->n; i++)
-        if (list->server[i].id != t->self)
+        if (list->server[i].id != status.member_id)
             v->question[v->n++].server = list->server[i];
     mem_free(list);
     v->pending = v->n + 1;
@@ -380,7 +404,7 @@ ask_others(struct router *t, struct service_request *r)
             .node = {.origin = {.via = r->node.origin.via,
                                 .request_id = r->node.origin.request_id},
                      .failure = &q->failure},
-            .deadline_ns = deadline,
+            .deadline_ns = deadline_for_others(t, r),
             .encode = encode,
             .done = answered,
             .service = r->service};
@@ -394,8 +418,5 @@ void
 service_survey(struct service_request *r)
 {
     answer_for_this_server(r);
-    if (r->service->router != NULL && !r->is_forwarded)
-        ask_others(r->service->router, r);
-    else
-        service_answer(r, ETCD_OK);
+    service_ask_others(r, merge_usage);
 }

@@ -24,7 +24,7 @@ is_for_server(const struct method *m)
 {
     return is_health(m) || m->handle == auth_authenticate || m->handle == database_call ||
            m->handle == maintenance_status || m->handle == server_describe ||
-           m->handle == store_reseed_call ||
+           m->handle == store_reseed_call || m->handle == server_diagnose ||
            slice_has_prefix(slice_str(m->path), slice_str("/t4.v1.Database/"));
 }
 

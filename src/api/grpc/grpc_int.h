@@ -512,6 +512,7 @@ void lease_revoke(struct call *c, const ProtobufCMessage *m);
 void lease_time_to_live(struct call *c, const ProtobufCMessage *m);
 void lease_leases(struct call *c, const ProtobufCMessage *m);
 void maintenance_status(struct call *c, const ProtobufCMessage *m);
+void server_diagnose(struct call *c, const ProtobufCMessage *message);
 void server_describe(struct call *c, const ProtobufCMessage *m);
 void maintenance_alarm(struct call *c, const ProtobufCMessage *m);
 void maintenance_defragment(struct call *c, const ProtobufCMessage *m);

@@ -161,6 +161,7 @@ const struct method methods[] = {
     UNARY("/grpc.health.v1.Health/List", 2, false,
           grpc__health__v1__health_list_request, flat, health_list),
     UNARY("/t4.v1.Server/Describe", 2, false, t4__v1__describe_request, flat, server_describe),
+    AUTH("/t4.v1.Server/Diagnose", t4__v1__diagnose_request, flat, server_diagnose, 0),
     AUTH("/t4.v1.Store/Reseed", t4__v1__reseed_request, flat, store_reseed_call, 0),
     AUTH("/t4.v1.Usage/List", t4__v1__usage_list_request, flat, usage_list_call, 0),
     AUTH("/t4.v1.Usage/Disconnect", t4__v1__disconnect_request, flat, usage_disconnect_call, 0),

@@ -7,6 +7,7 @@
  */
 #include "api/grpc/grpc_int.h"
 #include "pb/etcd/rpc.pb-c.h"
+#include "pb/t4pb/server.pb-c.h"
 
 /* --- KV --------------------------------------------------------------------------------------- */
 
@@ -101,6 +102,16 @@ server_describe(struct call *c, const ProtobufCMessage *m)
 {
     (void)m;
     call_submit(c, SERVICE_DESCRIBE);
+}
+
+void
+server_diagnose(struct call *c, const ProtobufCMessage *message)
+{
+    const T4__V1__DiagnoseRequest *m = (const void *)message;
+
+    c->request.usage =
+        (struct service_usage){.sort = "", .limit = m->limit, .with_details = m->details};
+    call_submit(c, SERVICE_DIAGNOSE);
 }
 
 void

@@ -226,6 +226,16 @@ render_server(struct http_server *s, struct buffer *out)
             s->more[i].render(s->more[i].arg, out);
 }
 
+void
+http_render_process(void *arg, struct buffer *out)
+{
+    struct http_server *s = arg;
+
+    mutex_lock(&s->lock);
+    render_server(s, out);
+    mutex_unlock(&s->lock);
+}
+
 static unsigned
 page_metrics(struct http_server *s, struct http_request *r, struct buffer *out)
 {

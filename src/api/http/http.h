@@ -77,12 +77,14 @@ void http_set_service(struct http_server *s, struct service *service);
  */
 void http_set_fleet(struct http_server *s, struct fleet *fleet);
 /*
- * Adds a renderer to /metrics, up to 4 in all. render() runs on an HTTP thread, and
+ * Adds a renderer to /metrics, up to 8 in all. render() runs on any thread, and
  * never after http_remove_metrics() has returned.
  */
 typedef void http_render(void *arg, struct buffer *out);
 void http_add_metrics(struct http_server *s, http_render *render, void *arg);
 void http_remove_metrics(struct http_server *s, http_render *render);
+/* Appends the part of /metrics that is about the process, with those renderers. */
+http_render http_render_process;
 /* Mounts refuse new requests from now on, and their streams are told to end. */
 void http_begin_drain(struct http_server *s);
 /* Cuts the requests that remain `grace_ns` after the drain began.  Before node_stop(). */

@@ -157,6 +157,8 @@ static const struct rest_field database_fields[] = {
     OPTIONAL("effective_quota_bytes", INT, "Its own quota, or else the server's. -1: none.", .min = -1, .max = MOST),
     OPTIONAL("quota_used_percent", INT, "The share of that which it uses with its branches."),
     OPTIONAL("branches", INT, "The number of its branches."),
+    OPTIONAL("branch_names", TEXT, "Their names, if you get this database alone.", .list = true),
+    OPTIONAL("awake_branches", TEXT, "Those of them that are awake on this server.", .list = true),
     OPTIONAL("branch_bytes", INT, "What they have added since their forks."),
     OPTIONAL("uncounted_branches", INT, "Those from t4 0.4.0 or older, which do not count against the quota."),
     OPTIONAL("revision", INT64, "Its revision, while it is awake."),

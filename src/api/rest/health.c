@@ -1,15 +1,16 @@
 /*
- * health.c - the routes that say how this server is doing: status and durability.
+ * health.c - the routes that say how this server is doing: status, diagnosis and durability.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdio.h>
-
 #include "api/rest/rest_int.h"
 #include "base/units.h"
+#include "catalog/message.h"
+#include "doctor/doctor.h"
 #include "log/leadership/lag.h"
 #include "node/cluster.h"
 #include "node/standby.h"
+#include "pb/t4pb/server.pb-c.h"
 #include "plugin/object/place.h"
 #include "service/conceal.h"
 #include "service/member_health.h"
@@ -37,7 +38,6 @@ look(struct rest_call *c, struct health *h)
     node_cluster_look(h->node, &h->cluster);
     h->place = object_place(node_options_of(h->node)->store);
     service_conceal_status(c->service, &h->status);
-    service_conceal(c->service, h->cluster.why);
     if (c->use.database != NULL)
         h->place.main_url = slice_str("");
     h->clustered = node_is_clustered(h->node);
@@ -49,93 +49,14 @@ look(struct rest_call *c, struct health *h)
 }
 
 static void
-add_alarm(json_t *out, const char *name, const char *text, const char *advice,
-          const char *reason)
-{
-    json_t *alarm = rest_add(out, "alarms");
-
-    rest_set_text(alarm, "name", name);
-    rest_set_text(alarm, "text", text);
-    rest_set_text(alarm, "advice", advice);
-    rest_set_text(alarm, "reason", reason[0] != '\0' ? reason : NULL);
-}
-
-static void
-add_alarms(struct rest_call *c, const struct health *h)
-{
-    const struct node_status *s = &h->status;
-    struct audit_file *audit = service_limits(c->service)->audit;
-
-    if (service_mirror_is_behind(c->service))
-        add_alarm(c->out, "NOT_READY", "This mirror is not following etcd.",
-                  "Run t4 mirror status to see why.", "");
-    else if (!h->health.is_ready)
-        add_alarm(c->out, "NOT_READY", "This server cannot accept writes.",
-                  "Check the other servers and the object store.", h->health.why);
-    if (h->cluster.is_diverged)
-        add_alarm(c->out, "DIVERGED", "This server's data differs from the cluster's.",
-                  "It rebuilds itself, unless the reason says otherwise. Check its disk "
-                  "and memory.",
-                  h->cluster.why);
-    if (s->corrupt)
-        add_alarm(c->out, "CORRUPT", "A corruption alarm is active.",
-                  "Check the store with t4 verify, then run t4 alarm disarm.", "");
-    if (s->disk_full)
-        add_alarm(c->out, "NOSPACE", "The disk is full. Only reads and deletes work.",
-                  "Free some space. The alarm then clears by itself.", "");
-    else if (s->nospace)
-        add_alarm(c->out, "NOSPACE",
-                  "The quota alarm is active. Only reads and deletes work.",
-                  "Delete keys and compact, then run t4 alarm disarm.", "");
-    if (s->loss.level == LOSS_OF_HISTORY)
-        add_alarm(c->out, "STORE",
-                  "The object store has lost data that the past or a branch needs.",
-                  "Run t4 verify. A lost disk would cost no current data.", s->loss.what);
-    if (s->n_damaged_guests > 0)
-        add_alarm(c->out, "STORE", "Hosted databases or branches have lost objects.",
-                  "The log and the list of databases name them. Keep the servers' disks, "
-                  "and run t4 store repair.",
-                  "");
-    if (s->loss.level == LOSS_OF_RECOVERY)
-        add_alarm(c->out, "STORE", "No server could start from the object store.",
-                  "Keep the servers' disks. If this lasts, run t4 store repair, or t4 "
-                  "store reseed if the prefix is empty.",
-                  s->loss.what);
-    else if ((h->uploads || node_is_standby(h->node)) && s->leadership.degraded)
-        add_alarm(c->out, "STORE", "The object store is failing or slow.",
-                  "Check the store and its credentials. The server keeps retrying.",
-                  s->leadership.why);
-    if (s->checkpoint.failing)
-        add_alarm(c->out, "CHECKPOINT", "Checkpoints are failing.",
-                  "Check the store and the free disk space.", s->checkpoint.why);
-    if (h->health.clock.problem != CLOCKS_AGREE)
-        add_alarm(c->out, "CLOCK", "Clocks disagree, so writes may have wrong times.",
-                  "Check the clocks of the servers and the object store. Restore to a "
-                  "revision, not to a time.",
-                  h->health.clock.why);
-    if (audit != NULL && audit_file_is_failing(audit))
-        add_alarm(c->out, "AUDIT", "The server cannot write its audit log.",
-                  "Check the file of --audit-log and its disk.", "");
-}
-
-static void
-add_standby(struct rest_call *c, const struct health *h, bool with_alarms)
+add_standby(struct rest_call *c, const struct health *h)
 {
     const struct node_standby *standby = node_options_of(h->node)->standby;
     struct standby_report v;
     json_t *o;
 
-    if (with_alarms && metric_get(node_metrics(h->node), METRIC_STANDBY_UNFENCED) != 0)
-        add_alarm(c->out, "STANDBY",
-                  "The old primary is not fenced, and may still accept writes.",
-                  "Stop its servers, or let this site reach its store.", "");
     if (!node_standby_look(h->node, &v))
         return;
-    if (with_alarms && (v.problem[0] != '\0' || v.lag_ms > standby->max_lag_ms))
-        add_alarm(
-            c->out, "STANDBY", "This standby is not keeping up with its primary.",
-            "Check both object stores. If the primary is lost, run t4 standby promote.",
-            v.problem);
     o = rest_object(c->out, "standby");
     rest_set_text(o, "primary", c->use.database == NULL ? standby->primary : "");
     rest_set_text(o, "copier", v.name);
@@ -149,20 +70,10 @@ add_members(struct rest_call *c)
 {
     json_t *o = rest_object(c->out, "members");
     struct cluster_health cluster;
-    char text[sizeof cluster.summary + 1];
 
     service_cluster_health(c->service, &cluster);
     rest_set_int(o, "total", cluster.n);
     rest_set_int(o, "reachable", cluster.n_reachable);
-    if (cluster.trouble == NULL)
-        return;
-    snprintf(text, sizeof text, "%s.", cluster.summary);
-    add_alarm(c->out, "MEMBERS", text,
-              cluster.trouble->state == MEMBER_UNREACHABLE
-                  ? "Start that server or repair the network. If it is gone for good, "
-                    "run t4 member remove."
-                  : "Run t4 status against that server.",
-              cluster.trouble->reason);
 }
 
 static void
@@ -200,9 +111,22 @@ get_status(struct rest_call *c)
     if (s->quota_bytes > 0)
         rest_set_int(c->out, "quota_bytes", s->quota_bytes);
     rest_set_bool(c->out, "hydrated", !s->began_from_checkpoint || s->hydration.complete);
-    add_alarms(c, &h);
-    add_standby(c, &h, true);
+    rest_set(c->out, "alarms", doctor_alarms(c->service));
+    add_standby(c, &h);
     add_members(c);
+}
+
+static void
+get_diagnosis(struct rest_call *c)
+{
+    T4__V1__DiagnoseRequest q = T4__V1__DIAGNOSE_REQUEST__INIT;
+    const ProtobufCMessage *response;
+
+    q.limit = rest_int(c->in, "limit");
+    response = rest_rpc(c, "/t4.v1.Server/Diagnose", &q.base,
+                        &t4__v1__diagnose_response__descriptor);
+    if (response != NULL)
+        CHECK(json_object_update_new(c->out, message_to_json(response)) == 0);
 }
 
 static const char *
@@ -242,7 +166,7 @@ get_durability(struct rest_call *c)
     look(c, &h);
     rest_set_text(c->out, "mode", mode_of(&h));
     rest_set_bool(c->out, "mirror", service_is_mirror(c->service));
-    add_standby(c, &h, false);
+    add_standby(c, &h);
     rest_set_text(c->out, "store", v->url);
     rest_set_bool(c->out, "same_disk", h.place.shares_disk || s->store_is_built_in);
     rest_set_int(c->out, "revision", s->revision);
@@ -287,6 +211,29 @@ static const struct rest_field alarm_fields[] = {
     REQUIRED("text", TEXT, "What is wrong."),
     REQUIRED("advice", TEXT, "What to do."),
     OPTIONAL("reason", TEXT, "The error behind it."),
+    {0}};
+
+static const struct rest_field finding_fields[] = {
+    REQUIRED("check", TEXT, "Its name, such as `quota_nearly_full`."),
+    REQUIRED("severity", TEXT, "How bad it is.", .choices = "critical|warning|note"),
+    REQUIRED("text", TEXT, "What is wrong."),
+    OPTIONAL("reason", TEXT, "The error or the file behind it."),
+    REQUIRED("advice", TEXT, "What to do."),
+    REQUIRED("command", TEXT, "For a shell, without the flags that reach the database."),
+    OPTIONAL("on_host", BOOL, "The command is for the server's machine."),
+    OPTIONAL("subject", TEXT, "It tells the findings of one check apart."),
+    OPTIONAL("database", TEXT, "The database of a fleet that it is about."),
+    REQUIRED("servers", TEXT, "Those that have found it.", .list = true),
+    OPTIONAL("weight", INT, "It orders the findings of one check."),
+    {0}};
+
+static const struct rest_field diagnosis_fields[] = {
+    REQUIRED("findings", OBJECT, "Worst first.", .list = true, .of = finding_fields),
+    REQUIRED("servers", OBJECT, "This one comes first.", .list = true,
+             .of = FIELDS(REQUIRED("name", TEXT, "Its `--node-id`."),
+                          OPTIONAL("version", TEXT, "Its version of t4."),
+                          OPTIONAL("fleet", BOOL, "It has checked a whole fleet."),
+                          OPTIONAL("error", TEXT, "Why it was not checked."))),
     {0}};
 
 static const struct rest_field standby_fields[] = {
@@ -384,6 +331,13 @@ const struct rest_route rest_health_routes[] = {
     ROUTE(GET, "/status", get_status,
           "Show whether this server and its cluster are healthy", .access = REST_USER,
           .scope = REST_SERVER_TOO, .response = status_fields),
+    ROUTE(GET, "/diagnosis", get_diagnosis, "List what needs attention on all servers",
+          .doc = "This is the list of `t4 doctor`. It wakes no other database.",
+          .roles = ROLE_MONITOR, .scope = REST_SERVER_TOO,
+          .params = FIELDS(OPTIONAL("limit", INT,
+                                    "The most databases for each check and server.",
+                                    .min = 1, .max = DOCTOR_LIMIT_MAX, .preset = "5")),
+          .response = diagnosis_fields),
     ROUTE(GET, "/durability", get_durability, "Show how far the object store is behind",
           .doc = "Only the leader uploads, so other servers omit the optional members.",
           .access = REST_USER,

@@ -1,0 +1,224 @@
+/*
+ * database.c - the checks of one open database and its cluster.  None of them blocks.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <inttypes.h>
+
+#include "base/units.h"
+#include "doctor/doctor_int.h"
+#include "node/cluster.h"
+#include "node/standby.h"
+#include "service/member_health.h"
+#include "service/mirror.h"
+
+static int64_t
+gauge_of(const struct exam *e, enum metric id)
+{
+    return metric_get(node_metrics(service_node(e->service)), id);
+}
+
+static void
+examine_readiness(struct exam *e, const struct node_health *h,
+                  const struct node_cluster_view *v)
+{
+    if (service_mirror_is_behind(e->service))
+        finding_command(
+            finding_add(e, FOUND_MIRROR_BEHIND, "", "This mirror is not following etcd."),
+            "t4 mirror status");
+    else if (!h->is_ready)
+        finding_command(
+            finding_add(e, FOUND_NOT_READY, h->why, "This server cannot accept writes."),
+            "t4 status");
+    if (v->is_diverged)
+        finding_command(finding_add(e, FOUND_DIVERGED, v->why,
+                                    "This server's data differs from the cluster's."),
+                        "t4 member list");
+    if (gauge_of(e, METRIC_CHECK_UNDECIDED) != 0)
+        finding_command(
+            finding_add(e, FOUND_SERVERS_DIFFER, "",
+                        "The servers' data differs, and the wrong one is not known yet."),
+            "t4 status");
+    if (e->status.corrupt)
+        finding_command(
+            finding_add(e, FOUND_CORRUPT, "", "A corruption alarm is active."),
+            "t4 alarm disarm");
+}
+
+static void
+examine_space(struct exam *e)
+{
+    const struct node_status *s = &e->status;
+    struct t4_slice dir = slice_str(node_options_of(service_node(e->service))->data_dir);
+    json_t *f;
+
+    if (s->disk_full) {
+        f = finding_add(e, FOUND_DISK_FULL, "",
+                        "The disk is full. Only reads and deletes work.");
+        finding_host_command(f, "df -h ", dir);
+    } else if (s->nospace) {
+        f = finding_add(e, FOUND_QUOTA_FULL, "",
+                        "The quota alarm is active. Only reads and deletes work.");
+        finding_command(f, "t4 usage keys");
+    }
+    if (s->disk_lasts_s > 0 &&
+        (double)s->disk_lasts_s < health_checks[FOUND_DISK_FILLING].limit) {
+        f = finding_add(e, FOUND_DISK_FILLING, "",
+                        "Without the object store, the disk is full in about %" PRIu64
+                        " min.",
+                        s->disk_lasts_s / 60);
+        finding_host_command(finding_about(f, "", -(int64_t)s->disk_lasts_s), "df -h ",
+                             dir);
+    }
+}
+
+static void
+examine_store(struct exam *e, bool uses_store)
+{
+    const struct node_status *s = &e->status;
+    json_t *f;
+
+    if (s->loss.level == LOSS_OF_HISTORY) {
+        f = finding_add(
+            e, FOUND_HISTORY_LOST, s->loss.what,
+            "The object store has lost data that the past or a branch needs.");
+        finding_store_command(e, f, "verify");
+    }
+    if (s->n_damaged_guests > 0) {
+        f = finding_add(e, FOUND_HOSTED_DAMAGED, "",
+                        "Hosted databases or branches have lost objects.");
+        finding_store_command(e, f, "store repair --dry-run");
+    }
+    if (s->loss.level == LOSS_OF_RECOVERY) {
+        f = finding_add(e, FOUND_STORE_LOST, s->loss.what,
+                        "No server could start from the object store.");
+        finding_store_command(e, f, "store repair --dry-run");
+    } else if (uses_store && s->leadership.degraded) {
+        f = finding_add(e, FOUND_STORE_FAILING, s->leadership.why,
+                        "The object store is failing or slow.");
+        finding_command(f, "t4 status");
+    }
+    if (s->checkpoint.failing) {
+        f = finding_add(e, FOUND_CHECKPOINTS_FAILING, s->checkpoint.why,
+                        "Checkpoints are failing.");
+        finding_store_command(e, f, "verify");
+    }
+}
+
+static void
+examine_standby(struct exam *e)
+{
+    struct node *node = service_node(e->service);
+    struct standby_report v;
+    json_t *f = NULL;
+
+    if (!node_standby_look(node, &v))
+        return;
+    if (v.problem[0] != '\0' || v.lag_ms > node_options_of(node)->standby->max_lag_ms)
+        f = finding_add(e, FOUND_STANDBY_BEHIND, v.problem,
+                        "This standby is not keeping up with its primary: it is %" PRIu64
+                        " s behind.",
+                        v.lag_ms / 1000);
+    else if (!v.is_complete)
+        f = finding_add(e, FOUND_STANDBY_INCOMPLETE, "",
+                        "This standby's first copy is not complete.");
+    finding_store_command(e, f, "standby status");
+}
+
+/* What does not hinder requests yet. */
+static void
+examine_risks(struct exam *e, const struct node_health *h)
+{
+    const struct node_status *s = &e->status;
+    struct audit_file *audit = service_limits(e->service)->audit;
+    uint64_t lag_ns = h->leads ? s->leadership.waiting_ns : 0;
+    uint64_t allowed_ns =
+        (uint64_t)node_options_of(service_node(e->service))->lead.upload_age_ns;
+    double share =
+        s->quota_bytes > 0 ? (double)s->quota_used_bytes / (double)s->quota_bytes : 0;
+    json_t *f;
+
+    if (h->clock.problem != CLOCKS_AGREE) {
+        f = finding_add(e, FOUND_CLOCK, h->clock.why,
+                        "Clocks disagree, so writes may have wrong times.");
+        finding_host_command(f, "timedatectl status", slice_str(""));
+    }
+    if (audit != NULL && audit_file_is_failing(audit)) {
+        f = finding_add(e, FOUND_AUDIT_FAILING, "",
+                        "The server cannot write its audit log.");
+        finding_host_command(f, "df -h", slice_str(""));
+    }
+    if (gauge_of(e, METRIC_STANDBY_UNFENCED) != 0) {
+        f = finding_add(e, FOUND_NOT_FENCED, "",
+                        "The old primary is not fenced, and may still accept writes.");
+        finding_store_command(e, f, "standby status");
+    }
+    if (lag_ns > 2 * allowed_ns &&
+        (double)lag_ns / 1e9 > health_checks[FOUND_UPLOADS_BEHIND].limit) {
+        f = finding_add(e, FOUND_UPLOADS_BEHIND, "",
+                        "The object store is %" PRIu64 " s behind.", lag_ns / SECOND);
+        finding_command(f, "t4 status");
+    }
+    if ((double)s->checkpoint.recovery_ms / 1e3 >
+        health_checks[FOUND_RECOVERY_SLOW].limit) {
+        f = finding_add(e, FOUND_RECOVERY_SLOW, "",
+                        "A start on an empty disk would take %" PRIu64 " s.",
+                        s->checkpoint.recovery_ms / 1000);
+        finding_command(f, "t4 status");
+    }
+    if (!s->nospace && share > health_checks[FOUND_QUOTA_NEARLY_FULL].limit) {
+        int64_t percent = (int64_t)(100 * share);
+
+        f = finding_add(e, FOUND_QUOTA_NEARLY_FULL, "",
+                        "The database uses %" PRId64 " %% of its quota.", percent);
+        finding_command(finding_about(f, "", percent), "t4 usage keys");
+    }
+}
+
+/* /status has one alarm for all members. */
+static void
+examine_members(struct exam *e)
+{
+    struct cluster_health c;
+
+    service_cluster_health(e->service, &c);
+    for (const struct member_health *m = c.member; m < c.member + c.n; m++) {
+        enum check_id id = m->state == MEMBER_UNREACHABLE ? FOUND_MEMBER_UNREACHABLE
+                                                          : FOUND_MEMBER_UNHEALTHY;
+        json_t *f = NULL;
+
+        if (m->id == e->status.member_id || m->state == MEMBER_HEALTHY ||
+            m->state == MEMBER_UNKNOWN)
+            continue;
+        if (!e->only_alarms)
+            f = finding_add(e, id, m->reason, "The server %s is %s.", m->name,
+                            member_state_name(m->state));
+        else if (m == c.trouble)
+            f = finding_add(e, id, m->reason, "%s.", c.summary);
+        finding_command(finding_about(f, m->name, 0), "t4 member list");
+    }
+}
+
+void
+examine_database(struct exam *e)
+{
+    struct node *node = service_node(e->service);
+    struct node_cluster_view v;
+    struct node_health h;
+
+    ASSERT(json_array_size(e->findings) == 0);
+    service_health(e->service, &h);
+    node_cluster_look(node, &v);
+    examine_readiness(e, &h, &v);
+    examine_space(e);
+    examine_store(e, node_is_standby(node) ||
+                         (node_is_clustered(node) ? v.leader == e->status.member_id
+                                                  : node_leads(node)));
+    examine_standby(e);
+    /* Whatever /readyz reports must be listed, even if it has no check of its own. */
+    if (json_array_size(e->findings) == 0 && h.why[0] != '\0' && !h.blames_clock)
+        finding_command(finding_add(e, FOUND_DEGRADED, h.why, "This server is degraded."),
+                        "t4 status");
+    examine_risks(e, &h);
+    examine_members(e);
+}

@@ -1,0 +1,274 @@
+/*
+ * doctor.c - runs the checks for each of their users.  See doctor.h.
+ *
+ * For Diagnose, each server examines itself, and the one that was asked merges the lists.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "base/memory.h"
+#include "catalog/message.h"
+#include "doctor/doctor_int.h"
+#include "pb/t4pb/server.pb-c.h"
+#include "plugin/object/place.h"
+#include "service/catalog.h"
+#include "service/survey.h"
+
+#define LIMIT_DEFAULT 5
+#define QUEUED_MAX 64u /* guests get half */
+
+struct doctor {
+    struct doctor_options options; /* [const] */
+    struct service_catalog hook;   /* [const] */
+    struct workers *worker;
+    struct mutex lock; /* held around workers_submit() */
+    bool is_stopping;  /* [lock] */
+    _Atomic uint32_t n_queued;
+};
+
+struct consultation {
+    struct job job;
+    struct doctor *doctor;
+    struct service_request *request;
+};
+
+/* Without `o`, commands about a fleet's store would name only the catalog's. */
+static void
+begin_exam(struct exam *e, struct service *s, const struct doctor_options *o)
+{
+    *e = (struct exam){.service = s, .findings = json_array()};
+    node_status(service_node(s), &e->status);
+    if (service_limits(s)->is_guest)
+        return;
+    e->store = object_place(node_options_of(service_node(s))->store).main_url;
+    if (o != NULL && fleet_has_catalog(o->fleet) &&
+        e->store.len > strlen("/" FLEET_CATALOG))
+        e->store.len -= strlen("/" FLEET_CATALOG);
+}
+
+/* --- /status and /metrics ----------------------------------------------------------- */
+
+json_t *
+doctor_alarms(struct service *s)
+{
+    struct exam e;
+
+    begin_exam(&e, s, NULL);
+    e.only_alarms = true;
+    examine_database(&e);
+    for (size_t i = 0; i < json_array_size(e.findings); i++) {
+        const json_t *f = json_array_get(e.findings, i);
+        json_t *alarm = json_pack(
+            "{ss sO sO sO*}", "name", health_checks[finding_check(f)].alarm, "text",
+            json_object_get(f, "text"), "advice", json_object_get(f, "advice"), "reason",
+            json_object_get(f, "reason"));
+
+        CHECK(json_array_set_new(e.findings, i, alarm) == 0);
+    }
+    return e.findings;
+}
+
+/* The other databases have series of their own, with their names. */
+void
+doctor_render_metrics(void *doctor, struct buffer *page)
+{
+    const struct doctor_options *o = &((const struct doctor *)doctor)->options;
+    unsigned count[N_HEALTH_CHECKS + 1] = {0};
+    struct exam e;
+
+    begin_exam(&e, fleet_own_service(o->fleet), o);
+    examine_database(&e);
+    examine_host(&e, o, buffer_slice(page));
+    for (size_t i = 0; i < json_array_size(e.findings); i++)
+        count[finding_check(json_array_get(e.findings, i))]++;
+    metrics_head(page, "t4_doctor_findings", "gauge",
+                 "What this check of t4 doctor finds on this server");
+    for (enum check_id id = 0; id < N_HEALTH_CHECKS; id++)
+        if (health_checks[id].audience != FOR_FLEET && id != FOUND_NOT_CHECKED)
+            buffer_printf(page, "t4_doctor_findings{check=\"%s\"} %u\n",
+                          health_checks[id].name, count[id]);
+    json_decref(e.findings);
+}
+
+/* --- Diagnose ----------------------------------------------------------------------- */
+
+/* Takes over `response`. */
+static void
+append_diagnosis(struct service_request *r, json_t *response)
+{
+    struct owned *memory;
+    void *root = owned_new(1, &memory);
+    const ProtobufCMessage *m =
+        message_from_json(&t4__v1__diagnose_response__descriptor, response, memory);
+    uint8_t *bytes = owned_add(memory, protobuf_c_message_get_packed_size(m) + 1);
+
+    chain_append(&r->node.response, bytes, protobuf_c_message_pack(m, bytes));
+    owned_free(root);
+    json_decref(response);
+}
+
+/* Returns its t4.v1.DiagnosedServer. */
+static json_t *
+take_diagnosis(struct exam *e, const struct server_answer *a)
+{
+    T4__V1__DiagnoseResponse *m =
+        a->failure == NULL
+            ? t4__v1__diagnose_response__unpack(NULL, a->response.len, a->response.data)
+            : NULL;
+    json_t *server;
+
+    if (m != NULL && m->n_servers == 1) {
+        server = message_to_json(&m->servers[0]->base);
+        for (size_t i = 0; i < m->n_findings; i++)
+            CHECK(json_array_append_new(e->findings,
+                                        message_to_json(&m->findings[i]->base)) == 0);
+    } else {
+        server = json_pack(
+            "{so so}", "name", doctor_string(slice_str(a->name)), "error",
+            doctor_string(slice_str(a->failure != NULL ? a->failure
+                                                       : "its response is malformed")));
+    }
+    t4__v1__diagnose_response__free_unpacked(m, NULL);
+    return server;
+}
+
+/* A server's own findings replace what the others say of its health.  Silence is a finding. */
+static void
+account_for_server(struct exam *e, const json_t *server)
+{
+    const char *name = member_text(server, "name"), *error = member_text(server, "error");
+    bool is_unreachable = false;
+
+    for (size_t i = json_array_size(e->findings); i-- > 0;) {
+        const json_t *f = json_array_get(e->findings, i);
+
+        if (strcmp(member_text(f, "subject"), name) != 0)
+            continue;
+        is_unreachable |= finding_check(f) == FOUND_MEMBER_UNREACHABLE;
+        if (error[0] == '\0' && finding_check(f) == FOUND_MEMBER_UNHEALTHY)
+            json_array_remove(e->findings, i);
+    }
+    if (error[0] != '\0' && !is_unreachable) {
+        json_t *f = finding_add(e, FOUND_NOT_CHECKED, error,
+                                "The server %s could not be checked.", name);
+
+        finding_command(finding_about(f, name, 0), "t4 member list");
+    }
+}
+
+static void
+merge_diagnoses(struct service_request *r, const struct server_answer *answers, size_t n)
+{
+    struct exam e = {
+        .service = r->service, .status.name = answers[0].name, .findings = json_array()};
+    json_t *servers = json_array();
+
+    for (size_t i = 0; i < n; i++)
+        CHECK(json_array_append_new(servers, take_diagnosis(&e, &answers[i])) == 0);
+    for (size_t i = 0; i < n && n > 1; i++)
+        account_for_server(&e, json_array_get(servers, i));
+    append_diagnosis(r, json_pack("{so so}", "servers", servers, "findings",
+                                  findings_merge(e.findings)));
+    json_decref(e.findings);
+}
+
+static void
+diagnose(const struct doctor_options *o, struct service_request *r)
+{
+    const struct service_options *own = service_limits(r->service);
+    struct buffer metrics = {0};
+    json_t *server;
+    struct exam e;
+
+    begin_exam(&e, r->service, o);
+    examine_database(&e);
+    if (!own->is_guest) {
+        o->render_metrics(o->arg, &metrics);
+        examine_fleet(&e, o->fleet,
+                      r->usage.limit > 0 ? (size_t)r->usage.limit : LIMIT_DEFAULT);
+    }
+    examine_host(&e, o, buffer_slice(&metrics));
+    server = json_pack("{so ss sb}", "name", doctor_string(slice_str(e.status.name)),
+                       "version", T4_VERSION, "fleet",
+                       !own->is_guest && fleet_has_catalog(o->fleet));
+    if (r->usage.with_details)
+        details_add(server, r->service, o, &metrics);
+    buffer_free(&metrics);
+    append_diagnosis(r,
+                     json_pack("{s[o] so}", "servers", server, "findings", e.findings));
+    service_ask_others(r, merge_diagnoses);
+}
+
+static void
+run_consultation(struct job *job)
+{
+    struct consultation *c = container_of(job, struct consultation, job);
+
+    diagnose(&c->doctor->options, c->request);
+    c->doctor->n_queued--;
+    mem_free(c);
+}
+
+/* A look at thousands of databases must not hold up a network thread. */
+static void
+submit_diagnosis(void *doctor, struct service_request *r)
+{
+    struct doctor *d = doctor;
+    bool is_guest = service_limits(r->service)->is_guest;
+    enum etcd_error error = ETCD_OK;
+
+    if (is_guest && !r->usage.with_details) {
+        diagnose(&d->options, r);
+        return;
+    }
+    mutex_lock(&d->lock);
+    if (d->is_stopping) {
+        error = ETCD_STOPPED;
+    } else if (d->n_queued >= (is_guest ? QUEUED_MAX / 2 : QUEUED_MAX)) {
+        error = ETCD_TOO_MANY_REQUESTS;
+    } else {
+        struct consultation *c = mem_alloc(sizeof *c);
+
+        *c = (struct consultation){{.run = run_consultation}, d, r};
+        d->n_queued++;
+        workers_submit(d->worker, &c->job);
+    }
+    mutex_unlock(&d->lock);
+    if (error != ETCD_OK)
+        service_catalog_answer(r, error, slice_str(""));
+}
+
+/* --- start and stop ----------------------------------------------------------------- */
+
+struct doctor *
+doctor_start(const struct doctor_options *o)
+{
+    struct doctor *d = mem_zalloc(sizeof *d);
+
+    d->options = *o;
+    d->hook = (struct service_catalog){submit_diagnosis, d};
+    d->worker = workers_new("t4-doctor", 1);
+    mutex_init(&d->lock);
+    service_attach_doctor(fleet_own_service(o->fleet), &d->hook);
+    return d;
+}
+
+void
+doctor_stop(struct doctor *d)
+{
+    if (d == NULL)
+        return;
+    mutex_lock(&d->lock);
+    d->is_stopping = true;
+    mutex_unlock(&d->lock);
+    workers_drain(d->worker);
+}
+
+void
+doctor_free(struct doctor *d)
+{
+    if (d == NULL)
+        return;
+    workers_free(d->worker);
+    mutex_destroy(&d->lock);
+    mem_free(d);
+}

@@ -1,0 +1,45 @@
+/*
+ * doctor.h - runs the health checks, for t4.v1.Server/Diagnose, /status and /metrics.
+ *
+ * Any thread may call these functions.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef DOCTOR_DOCTOR_H
+#define DOCTOR_DOCTOR_H
+
+#include <jansson.h>
+
+#include "base/settings/shown.h"
+#include "fleet/fleet.h"
+
+#define DOCTOR_LIMIT_MAX 1000 /* of the databases that one check lists */
+
+struct doctor;
+
+/* Who can connect to a client address, if authentication is off.  Worst last. */
+enum exposure { EXPOSED_TO_NOBODY, EXPOSED_WITH_TLS, EXPOSED_WITHOUT_TLS };
+
+/* What they point to must work until doctor_stop() has returned. */
+struct doctor_options {
+    struct fleet *fleet;
+    struct settings_in_effect settings;
+    enum exposure exposure;
+    /* Appends the metrics of the process, its listeners and its certificates. */
+    void (*render_metrics)(void *arg, struct buffer *out);
+    void *arg;
+};
+
+/* Call it before the first request. */
+struct doctor *doctor_start(const struct doctor_options *o);
+/* Finishes the queued requests, and refuses further ones.  These two accept NULL. */
+void doctor_stop(struct doctor *d);
+void doctor_free(struct doctor *d);
+
+/* Appends t4_doctor_findings.  `page` must already have what render_metrics() appends. */
+void doctor_render_metrics(void *doctor, struct buffer *page);
+/* The alarms of the REST route /status, as a new array.  It does not block. */
+json_t *doctor_alarms(struct service *s);
+bool doctor_has_check(const char *name);
+
+#endif

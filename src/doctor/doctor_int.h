@@ -1,0 +1,73 @@
+/*
+ * doctor_int.h - what the files of this folder share.
+ *
+ * A finding is a JSON object with the members of t4.v1.Finding.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef DOCTOR_DOCTOR_INT_H
+#define DOCTOR_DOCTOR_INT_H
+
+#include "catalog/record.h"
+#include "doctor/doctor.h"
+
+enum check_id {
+#define CHECK_ROW(id, ...) FOUND_##id,
+#include "doctor/checks.tbl"
+#undef CHECK_ROW
+    N_HEALTH_CHECKS
+};
+
+enum check_audience { FOR_OWNER, FOR_AFFECTED, FOR_HOST, FOR_FLEET };
+
+struct health_check {
+    const char *name, *severity;
+    enum check_audience audience;
+    const char *alarm;
+    double limit;
+    const char *advice;
+};
+extern const struct health_check health_checks[N_HEALTH_CHECKS];
+
+/* One run of the checks, for one database on this server. */
+struct exam {
+    struct service *service;
+    bool only_alarms;
+    struct t4_slice store; /* the URL for commands, without secrets */
+    struct node_status status;
+    json_t *findings;
+};
+
+/* --- findings.c --------------------------------------------------------------------- */
+
+/* Returns NULL if the caller must not see it.  The next four then do nothing. */
+json_t *finding_add(struct exam *e, enum check_id id, const char *reason,
+                    const char *format, ...) __attribute__((format(printf, 4, 5)));
+/* Findings of one check and subject are the same.  The heaviest is the worst. */
+json_t *finding_about(json_t *f, const char *subject, int64_t weight);
+/* These set its command: for a client; for the server's machine; for the store. */
+void finding_command(json_t *f, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+void finding_host_command(json_t *f, const char *words, struct t4_slice argument);
+void finding_store_command(const struct exam *e, json_t *f, const char *words);
+
+/* N_HEALTH_CHECKS for a check of a newer version. */
+enum check_id finding_check(const json_t *f);
+/* A new array, worst first, in which what several servers have found appears once. */
+json_t *findings_merge(const json_t *all);
+/* A new string.  Bytes that are not UTF-8 become question marks. */
+json_t *doctor_string(struct t4_slice text);
+
+/* --- the checks --------------------------------------------------------------------- */
+
+void examine_database(struct exam *e);
+void examine_host(struct exam *e, const struct doctor_options *o,
+                  struct t4_slice metrics);
+/* Each check lists the worst `limit` databases. */
+void examine_fleet(struct exam *e, struct fleet *fleet, size_t limit);
+
+/* details.c: adds the settings and the metrics to a t4.v1.DiagnosedServer. */
+void details_add(json_t *server, struct service *s, const struct doctor_options *o,
+                 struct buffer *metrics);
+
+#endif
