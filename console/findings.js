@@ -21,7 +21,7 @@ function commandOf(f) {
   return [f.command, ...given.map(([name, value]) => `--${name}=${shellWord(value)}`)].join(" ");
 }
 
-function findingItem(f, checked, isLinked) {
+function findingItem(f, isFirst, checked, isLinked) {
   const text = plain(f.text);
   return h(
     "div.finding",
@@ -33,6 +33,7 @@ function findingItem(f, checked, isLinked) {
       f.servers.length < checked && h("small", {}, ` On ${plain(f.servers.join(", "))}.`),
     ),
     f.reason && h("p.minor", {}, plain(f.reason)),
+    isFirst && h("p.minor", {}, f.advice),
     h(
       "p.minor",
       {},
@@ -53,8 +54,7 @@ export function findingList({ findings, servers }, isLinked = true) {
       h(
         "div",
         {},
-        same.map(f => findingItem(f, checked, isLinked)),
-        h("p.minor", {}, same[0].advice),
+        same.map((f, i) => findingItem(f, i === 0, checked, isLinked)),
       ),
     );
   const groups = [...Map.groupBy(findings, f => f.check).values()];

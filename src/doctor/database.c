@@ -42,7 +42,7 @@ examine_readiness(struct exam *e, const struct node_health *h,
     if (e->status.corrupt)
         finding_command(
             finding_add(e, FOUND_CORRUPT, "", "A corruption alarm is active."),
-            "t4 alarm disarm");
+            "t4 alarm list");
 }
 
 static void

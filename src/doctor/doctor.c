@@ -5,12 +5,15 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdio.h>
+
 #include "base/memory.h"
 #include "catalog/message.h"
 #include "doctor/doctor_int.h"
 #include "pb/t4pb/server.pb-c.h"
 #include "plugin/object/place.h"
 #include "service/catalog.h"
+#include "service/conceal.h"
 #include "service/survey.h"
 
 #define LIMIT_DEFAULT 5
@@ -122,10 +125,11 @@ take_diagnosis(struct exam *e, const struct server_answer *a)
             CHECK(json_array_append_new(e->findings,
                                         message_to_json(&m->findings[i]->base)) == 0);
     } else {
-        server = json_pack(
-            "{so so}", "name", doctor_string(slice_str(a->name)), "error",
-            doctor_string(slice_str(a->failure != NULL ? a->failure
-                                                       : "its response is malformed")));
+        char why[256];
+
+        snprintf(why, sizeof why, "%s", a->failure != NULL ? a->failure : "its response is malformed");
+        service_conceal(e->service, why);
+        server = json_pack("{so so}", "name", doctor_string(slice_str(a->name)), "error", doctor_string(slice_str(why)));
     }
     t4__v1__diagnose_response__free_unpacked(m, NULL);
     return server;
