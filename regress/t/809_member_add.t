@@ -174,6 +174,12 @@ def lost_answer(cluster):
     leader.store.control()
 
 
+def failed_requests(cluster):
+    cluster.store.control("fail get addresses 1 before", "fail put servers 1 before")
+    server = cluster.add().start()
+    tap.ok(server.id() in listed(server), "a new server joins although the store fails a read and a write")
+
+
 def spellings(cluster):
     leader = cluster.settle()[0]
     for learner in [member for member, fields in listed(leader).items() if fields[3]]:
@@ -232,4 +238,6 @@ with Cluster("--election-timeout=60000", "--member-wait=forever") as three:
     emptied_learner(three)
     spellings(three)
     last_running(three)
+with Cluster() as one:
+    failed_requests(one)
 tap.done()

@@ -21,6 +21,7 @@
 #define SPACING_NS (200 * MILLISECOND) /* between reads, which any connection can cause */
 #define ATTEMPTS (2 * SERVERS_MAX)     /* all servers may start at once */
 #define UNKNOWN_ATTEMPTS 3
+#define NEW_SERVER_ATTEMPTS 3
 #define CHANGES_MAX 64 /* that wait; each costs a store request */
 
 struct change {
@@ -376,20 +377,29 @@ timeout_ns(const struct roster *r)
     return !r->started && r->list.n > 0 ? RETRY_NS : r->options.timeout_ns;
 }
 
+/* A new server has no copy of the list to go on with, so one failed request would end it. */
+static bool
+deserves_retry(struct roster *r, t4_status st)
+{
+    return (st == T4_E_TIMEOUT || st == T4_E_UNAVAILABLE) && !r->started &&
+           servers_find(&r->list, r->options.self.id) == NULL;
+}
+
 /* NOTFOUND leaves *info without a tag. */
 static t4_status
 get(struct roster *r, const char *key, struct buffer *text, struct t4_object_info *info,
     struct error *error)
 {
-    /* A new server would exit, and the cause may only be a pause of its own process. */
-    bool is_new = !r->started && servers_find(&r->list, r->options.self.id) == NULL;
-    t4_status st = T4_E_TIMEOUT;
+    t4_status st;
 
-    for (int tries = is_new ? 3 : 1; tries > 0 && st == T4_E_TIMEOUT; tries--) {
+    for (int attempt = 1;; attempt++) {
         buffer_clear(text);
         *info = (struct t4_object_info){.size = sizeof *info};
         st = object_get(r->options.store, slice_str(key), 0, T4_TO_THE_END,
                         SERVERS_TEXT_MAX, timeout_ns(r), text, info, error);
+        if (attempt == NEW_SERVER_ATTEMPTS || !deserves_retry(r, st))
+            break;
+        sleep_for(r, SPACING_NS);
     }
     if (st == T4_E_NOTFOUND)
         info->tag_length = 0;
@@ -452,7 +462,12 @@ swap(struct roster *r, const char *key, list_encoder *encode,
 
     encode(&text, list);
     put.body = buffer_slice(&text);
-    st = object_put(r->options.store, &put, timeout_ns(r), &info, error);
+    for (int attempt = 1;; attempt++) {
+        st = object_put(r->options.store, &put, timeout_ns(r), &info, error);
+        if (attempt == NEW_SERVER_ATTEMPTS || !deserves_retry(r, st))
+            break;
+        sleep_for(r, SPACING_NS);
+    }
     buffer_free(&text);
     return st;
 }
