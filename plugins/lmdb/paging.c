@@ -71,7 +71,8 @@ lock_pages(const struct view *v)
     if (end <= environment->locked_bytes || environment->engine->reading ||
         mdb_env_get_fd(environment->env, &fd) != 0 || fstat(fd, &st) != 0)
         return;
-    end = MIN(end, (size_t)st.st_size); /* its last pages may be free, and never written */
+    end =
+        MIN(end, (size_t)st.st_size); /* its last pages may be free, and never written */
     more = (struct t4_slice){environment->map + environment->locked_bytes,
                              end - environment->locked_bytes};
     environment->locked_bytes = end;
@@ -79,9 +80,10 @@ lock_pages(const struct view *v)
     if (mlock(more.data, more.len) == 0)
         return;
     environment->locked_bytes = SIZE_MAX;
-    store->host->log(store->host, T4_LOG_WARN,
-                     "cannot lock more of the engine's file in memory, so reads may wait for "
-                     "the disk: raise the limit (ulimit -l, LimitMEMLOCK=) to lmdb.lock_memory");
+    store->host->log(
+        store->host, T4_LOG_WARN,
+        "cannot lock more of the engine's file in memory, so reads may wait for "
+        "the disk: raise the limit (ulimit -l, LimitMEMLOCK=) to lmdb.lock_memory");
 }
 
 void

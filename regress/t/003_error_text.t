@@ -31,6 +31,8 @@ ALLOWED = {
     "src/api/client/login.c": (1, "etcd's text"),
     "src/api/core/library.c": (1, "gRPC's log"),
     "src/base/settings/settings.c": (1, "a setting's range, not an error"),
+    "src/cli/output.c": (1, "the unit in a report's label, not an error"),
+    "src/cli/script_call.c": (1, "prints the hint on a line of its own"),
     "src/cli/words.c": (1, "a flag's range, not an error"),
     "src/format/wire/etcd_error.c": (1, "etcd's texts"),
     "src/service/conceal.c": (1, "redacts log lines and the reports of peers, which are only text"),

@@ -14,7 +14,6 @@
 #include "base/encode.h"
 #include "base/env/when.h"
 #include "base/json_writer.h"
-#include "cli/output.h"
 #include "format/entry.h"
 
 struct line {
@@ -100,7 +99,7 @@ moment(struct line *l, uint64_t ms)
 {
     char text[WHEN_BYTES];
 
-    if (for_people() && !l->style->json)
+    if (l->style->local_time && !l->style->json)
         when_format(ms, text);
     else
         entry_time_text(ms, text);

@@ -11,8 +11,9 @@
 #include "format/entry.h"
 
 struct entry_style {
-    bool json;   /* an object per line; else name=value, the same names */
-    bool base64; /* all keys and values; else only those that are not UTF-8 */
+    bool json;       /* an object per line; else name=value, the same names */
+    bool base64;     /* all keys and values; else only those that are not UTF-8 */
+    bool local_time; /* else UTC, which JSON always has */
 };
 
 /*

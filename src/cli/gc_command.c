@@ -78,7 +78,7 @@ print_result(const struct gc_result *r, bool dry_run)
     printf("%s %" PRIu64 " objects, %s\n", dry_run ? "would delete" : "deleted",
            r->objects, size_or_number(r->bytes, " bytes").text);
     printf("left %" PRIu64 " objects, %s (checkpoints, runs, files and archives that are "
-                           "needed or too new to delete)\n",
+           "needed or too new to delete)\n",
            r->kept, size_or_number(r->kept_bytes, " bytes").text);
 }
 

@@ -24,6 +24,7 @@
 #include "cli/entry_lines.h"
 #include "cli/given_store.h"
 #include "cli/named_branch.h"
+#include "cli/output.h"
 #include "format/entry.h"
 #include "log/wal/wal.h"
 #include "server/progress.h"
@@ -275,9 +276,10 @@ static int
 print_entries(struct invocation *v)
 {
     const struct wal_flags *w = v->flags;
-    struct printing x = {
-        .v = v,
-        .style = {.json = w->format == 0 || wants_json(v), .base64 = w->keys == 1}};
+    struct printing x = {.v = v,
+                         .style = {.json = w->format == 0 || wants_json(v),
+                                   .base64 = w->keys == 1,
+                                   .local_time = for_people()}};
     struct error error = {0};
     t4_status status;
 

@@ -127,9 +127,11 @@ take_diagnosis(struct exam *e, const struct server_answer *a)
     } else {
         char why[256];
 
-        snprintf(why, sizeof why, "%s", a->failure != NULL ? a->failure : "its response is malformed");
+        snprintf(why, sizeof why, "%s",
+                 a->failure != NULL ? a->failure : "its response is malformed");
         service_conceal(e->service, why);
-        server = json_pack("{so so}", "name", doctor_string(slice_str(a->name)), "error", doctor_string(slice_str(why)));
+        server = json_pack("{so so}", "name", doctor_string(slice_str(a->name)), "error",
+                           doctor_string(slice_str(why)));
     }
     t4__v1__diagnose_response__free_unpacked(m, NULL);
     return server;
