@@ -44,6 +44,7 @@ def sources():
         (["--log-level=debug"], "error"), ([], "error"), ([], ""))], [("debug", "flag"), ("error", "env"), ("warn", "file")],
         "the order is flag, variable, file")
     TAP.ok("T4_LOG_LEVEL, overrides t4.yaml:2" in check(SAMPLE, T4_LOG_LEVEL="info").stdout, "--check shows what is overridden")
+    TAP.ok("data-dir in t4.yaml has no effect" in check("data-dir: a", "--data-dir=b").stdout, "another directory gets a warning")
     for name, text in t4test.saved_forms(SAMPLE):
         TAP.equal(values(text), plain, "a file with " + name)
 
@@ -77,13 +78,15 @@ def serving():
     with t4test.T4(environment={"T4_CONFIG": pki.path("t4.yaml")}).start() as server:
         at = "--endpoints=" + server.address, "--command-timeout=60s"
         TAP.equal([pki.t4("put", "greeting", value, *at).returncode for value in ("v", "v" * 2000)], [0, 1], "a server obeys T4_CONFIG")
-        TAP.equal({item["name"] for item in Rest(server).get("/settings")["items"] if item["source"] == "file"},
+        TAP.equal({item["name"] for item in Rest(server).get("/config")["items"] if item["source"] == "file"},
                   {"object-store", "max-request-bytes"}, "and reports the source")
         server.stop()
     for words, wanted in (("log", "greeting"), ("status", pki.path("store")), ("verify", ""), ("inspect list", "greeting"),
                           ("wal export", "greeting")):
         done = pki.t4(*words.split(), "--config=t4.yaml", T4_ENDPOINTS=t4test.CLOSED_PORT)
         TAP.ok(done.returncode == 0 and wanted in done.stdout, "t4 %s opens the file's store" % words, done.stdout)
+    TAP.equal(["T4_OBJECT_STORE overrides t4.yaml" in pki.t4("gc", "--dry-run", "--config=t4.yaml", T4_OBJECT_STORE="file://" + pki.path(name)).stdout
+               for name in ("store", "other")], [False, True], "a command warns if a variable redirects it")
 
 
 sources()

@@ -62,8 +62,10 @@ def layers(first):
     for words in ("help run --all", "run --help=all", "run --help --all", "run --all -h"):
         TAP.ok(on_terminal(*words.split()) == whole, "t4 %s prints what a pipe gets" % words)
     groups = re.findall(r"\w+", re.search(r"GROUP(.*?)t4 help", first, re.S)[1])
-    TAP.equal([flag for group in groups for flag in flags_in(on_terminal("help", "run", group))], flags_in(whole),
-              "the groups together have each flag once")
+    texts = {group: on_terminal("help", "run", group) for group in groups}
+    texts |= {word: on_terminal("help", "run", word) for word in re.findall(r"^  t4 help run (\w+)$", texts["store"], re.M)}
+    TAP.equal(set(flags_in("".join(texts.values()))), set(flags_in(whole)), "the groups lead to every flag")
+    TAP.equal([word for word, text in texts.items() if text.count("\n") > 50], [], "and each fits 50 lines")
     for words, flag in (("run listen", "--listen"), ("run --fleet", "--fleet"), ("run T4_DATA_DIR", "--data-dir"),
                         ("run cert-file", "--client-tls-cert"), ("get --cacert", "--cacert"), ("database set quota", "--quota")):
         TAP.equal(flags_in(pki.t4("help", *words.split()).stdout), [flag], "t4 help %s explains one flag" % words)

@@ -96,8 +96,14 @@ def tenants(fleet):
     undo = re.search(r"t4 (\w+ .*--context=blue)$", do("restore --undo=3"), re.M)[1]
     do("context use green", undo)
     TAP.equal(do("get k", "get k --context=blue"), "k\ngreen\n", "a printed command keeps its context")
-    do("context remove green")
-    TAP.equal([path.name.split(".")[0] for path in SECRETS.iterdir()], ["blue"], "remove deletes the saved password")
+    kept = re.search(r"password stays in (.*), because", do("context remove green"))
+    says(f"get k --context=admin --database=green --user=root --password-file={kept and kept[1]}", "k\ngreen",
+         "remove keeps the only copy of a password")
+    says("del k --context=blue", "T4_BRANCH selects trial, because the context blue names no branch\n"
+         "t4 del: using context blue (branch trial of blue at", "a branch from a variable is named", T4_BRANCH="trial")
+    do(f"context add down --endpoints={t4test.CLOSED_PORT} --use")
+    text = pki.t4("backup", "save", "file://" + pki.path("backup"), "--object-store=file://" + pki.path("none"), "--command-timeout=10ms").stdout
+    TAP.ok("cannot have the servers upload" in text, "a backup of a named store still asks the context's servers", text)
 
 
 def credentials(server):

@@ -7,6 +7,7 @@
 
 #include "cli/context_file.h"
 #include "cli/endpoints.h"
+#include "cli/named_branch.h"
 #include "cli/words.h"
 
 /* These name their context before they start.  A ? stands for a space. */
@@ -141,13 +142,13 @@ has_typed_kubeadm(const struct invocation *v)
                                            : client_flag_typed(v, "kubeadm-dir");
 }
 
-/* These need a server even if a store is named. */
+/* These ask a server even if a store is named. */
 static bool
 always_asks_server(const struct invocation *v)
 {
-    return flag_typed(v, "online") ||
-           (strcmp(v->name, "store reseed") == 0 && !flag_typed(v, "data-dir")) ||
-           (strcmp(v->name, "backup restore") == 0 && flag_typed(v, "only"));
+    return flag_typed(v, "online") || name_matches("backup?save", v->name) ||
+           (name_matches("store?reseed", v->name) && !flag_typed(v, "data-dir")) ||
+           (name_matches("backup?restore", v->name) && flag_typed(v, "only"));
 }
 
 static bool
@@ -308,11 +309,18 @@ static void
 fill_selector(struct invocation *v, enum context_field field, const char *variable)
 {
     const char *name = context_field_name[field], *value = v->context->value[field];
+    const char *other = environment_value(v->environment, variable);
 
-    if (value == NULL || client_flag_typed(v, name) || flag_typed(v, name) ||
-        (environment_value(v->environment, variable) != NULL &&
-         !client_flag_typed(v, "context")))
+    if (client_flag_typed(v, name) || flag_typed(v, name) ||
+        (other != NULL && !client_flag_typed(v, "context")))
         return;
+    if (value == NULL) {
+        /* Dropping the variable would send a write that was meant for a branch to main. */
+        if (other != NULL && !name_matches(v->command->unused, name))
+            command_warn(v, "%s selects %s, because the context %s names no %s", variable,
+                         other, v->context->name, name);
+        return;
+    }
     client_flag_set(v, name, words_set_variable(v, variable, value));
     v->from_context |= client_flag_bit(name);
 }
@@ -322,12 +330,19 @@ announce_context(const struct invocation *v)
 {
     const char *database =
         name_matches(v->command->unused, "database") ? NULL : v->client.database;
+    const char *branch =
+        name_matches(v->command->unused, "branch") ? NULL : named_branch(v);
+    const char *place = v->client.endpoints;
 
+    if (database != NULL)
+        place = pool_printf(v->pool, "%s at %s", database, place);
+    if (branch != NULL)
+        place = pool_printf(v->pool, "branch %s %s %s", branch,
+                            database != NULL ? "of" : "at", place);
     if (name_matches(destroying, v->name) || flag_typed(v, "replace") ||
         flag_typed(v, "remove"))
-        fprintf(stderr, "t4 %s: using context %s (%s%s%s)\n", v->name, v->context->name,
-                database != NULL ? database : "", database != NULL ? " at " : "",
-                v->client.endpoints);
+        fprintf(stderr, "t4 %s: using context %s (%s)\n", v->name, v->context->name,
+                place);
 }
 
 t4_status

@@ -278,14 +278,12 @@ remove_context(struct invocation *v)
         *contexts_link(&all, c->name) = c->next;
         if (was_current)
             all.current = NULL;
-        if (contexts_save(&all, &error) == T4_OK)
-            print_context_change(
-                v, &all, c,
-                pool_printf(v->pool, "removed%s%s",
-                            contexts_delete_files(&all, c) > 0
-                                ? ", with its saved credentials"
-                                : "",
-                            was_current ? "; no context is selected now" : ""));
+        if (contexts_save(&all, &error) == T4_OK) {
+            contexts_delete_files(&all, c);
+            print_context_change(v, &all, c,
+                                 was_current ? "removed; no context is selected now"
+                                             : "removed");
+        }
     }
     contexts_unlock(&all);
     return context_exit_status(v, &error);
@@ -328,7 +326,7 @@ const struct command context_command = {
         SUBCOMMAND(use_context, "use", "NAME\n--none", 0, 1, use_flags, "make it the default of all client commands"),
         SUBCOMMAND(list_contexts, "list", "", 0, 0, NULL, "list the contexts"),
         SUBCOMMAND(show_context, "show", "[NAME]", 0, 1, NULL, "show a context, or the current one"),
-        SUBCOMMAND(remove_context, "remove", "NAME", 1, 1, NULL, "remove it, and the credentials that t4 has saved for it"),
+        SUBCOMMAND(remove_context, "remove", "NAME", 1, 1, NULL, "remove it, and the certificates and keys that it imported"),
         NULL},
 };
 /* clang-format on */

@@ -373,15 +373,23 @@ is_path_used(const struct contexts *all, const char *path)
     return false;
 }
 
-int
+void
 contexts_delete_files(const struct contexts *all, const struct context *old)
 {
     const char *ours = pool_printf(all->pool, "%s.secrets", all->path);
-    int n = 0;
 
-    for (enum context_field i = 0; i < CONTEXT_FIELDS; i++)
-        if (old->value[i] != NULL && !is_path_used(all, old->value[i]) &&
-            strcmp(dirname(pool_printf(all->pool, "%s", old->value[i])), ours) == 0)
-            n += unlink(old->value[i]) == 0;
-    return n;
+    for (enum context_field i = 0; i < CONTEXT_FIELDS; i++) {
+        const char *path = old->value[i];
+
+        if (path == NULL || is_path_used(all, path) ||
+            strcmp(dirname(pool_printf(all->pool, "%s", path)), ours) != 0)
+            continue;
+        if (i != CONTEXT_PASSWORD_FILE)
+            unlink(path);
+        else if (access(path, F_OK) == 0)
+            fprintf(stderr,
+                    "The saved password stays in %s, because it may be the only copy\n"
+                    "  delete that file when you no longer need it\n",
+                    path);
+    }
 }

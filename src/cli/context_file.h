@@ -53,8 +53,8 @@ t4_status contexts_lock(const struct invocation *v, struct contexts *out,
 void contexts_unlock(struct contexts *all);
 /* Replaces the file atomically. */
 t4_status contexts_save(struct contexts *all, struct error *error);
-/* After that, deletes the private files of `old` that no context uses.  Returns how many. */
-int contexts_delete_files(const struct contexts *all, const struct context *old);
+/* After that, deletes the private files of `old` that no context uses, except a password. */
+void contexts_delete_files(const struct contexts *all, const struct context *old);
 
 /* The link that leads to this context, or the NULL at the end of the list. */
 struct context **contexts_link(struct contexts *all, const char *name);

@@ -162,7 +162,7 @@ help_brief_setting(FILE *out, const struct setting *s)
     struct flag f = {.name = s->name, .help = text};
 
     snprintf(text, sizeof text, "%.*s",
-             end != NULL ? (int)(end - s->help)
+             end != NULL ? (int)(end - s->help) + (end[-1] == '.')
                          : (int)strlen(s->help) - name_matches("*.", s->help),
              s->help);
     if (s->argument != NULL) {

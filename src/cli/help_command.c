@@ -153,6 +153,19 @@ is_in_group(const struct setting *s, size_t group)
     return s->group == group && (s->takers & SETTINGS_SERVER) != 0;
 }
 
+/* The flags of the store would fill two screens, so its first one leaves these to a search. */
+static const char *const store_topics[] = {
+    "s3", "gcs", "encryption", "standby", "upload", "checkpoint", "scrub", NULL};
+
+static bool
+has_own_topic(const struct setting *s)
+{
+    for (size_t i = 0; s->group == SETTINGS_STORE && store_topics[i] != NULL; i++)
+        if (has_all_words(s->name, store_topics[i]))
+            return true;
+    return false;
+}
+
 static bool
 explain_group(const struct invocation *about, const char *word)
 {
@@ -168,9 +181,13 @@ explain_group(const struct invocation *about, const char *word)
     is_brief = n > GROUP_IN_FULL_MAX && help_is_brief(stdout, about);
     puts(settings_group_title[group]);
     for (size_t i = 0; i < settings_count; i++)
-        if (is_in_group(&settings_table[i], group))
+        if (is_in_group(&settings_table[i], group) &&
+            !(is_brief && has_own_topic(&settings_table[i])))
             (is_brief ? help_brief_setting : run_options_explain)(stdout,
                                                                   &settings_table[i]);
+    for (size_t i = 0; is_brief && group == SETTINGS_STORE && store_topics[i] != NULL;
+         i++)
+        printf("%s  t4 help run %s\n", i == 0 ? "\nMore flags:\n" : "", store_topics[i]);
     if (is_brief)
         puts("\nFor the details, try t4 help run FLAG, or add --all.");
     return true;

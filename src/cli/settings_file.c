@@ -87,6 +87,21 @@ settings_file_read(struct pool *pool, const char *path, struct settings_file *ou
     return error_wrap(error, "%s", path);
 }
 
+/* Whoever types --config expects to work on that file's database. */
+static void
+warn_of_other_place(const struct invocation *v, const struct setting *s,
+                    const char *variable)
+{
+    const char *value = options_variable(v->environment, s);
+    const char *in_file = v->settings_file->setting[s - settings_table].value;
+
+    if (flag_typed(v, "config") && !command_is_server(v->command) &&
+        name_matches(PLACE_SETTINGS, s->name) && !flag_typed(v, s->name) &&
+        value != NULL && (in_file == NULL || strcmp(value, in_file) != 0))
+        command_warn(v, "%s overrides %s; unset it to work on that file's database",
+                     variable, v->settings_file->path);
+}
+
 t4_status
 settings_file_apply(struct invocation *v, struct error *error)
 {
@@ -103,6 +118,7 @@ settings_file_apply(struct invocation *v, struct error *error)
         char variable[SETTING_NAME_BYTES];
 
         setting_variable(settings_table[i].name, variable, sizeof variable);
+        warn_of_other_place(v, &settings_table[i], variable);
         if (f->value != NULL &&
             options_variable(v->environment, &settings_table[i]) == NULL)
             f->value = words_set_variable(v, variable, f->value);

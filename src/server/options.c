@@ -260,7 +260,8 @@ refuse_value(struct options_reader *r, const struct setting *s, const char *why)
         snprintf(where, sizeof where, "%s%s", f->source == FROM_FILE ? "" : "--",
                  s->name);
     setting_valid(s, valid, sizeof valid);
-    setting_show_text(s, text, &shown);
+    if (text != NULL && text[0] != '\0')
+        setting_show_text(s, text, &shown);
     buffer_append_u8(&shown, '\0');
     error_set(r->error, T4_E_INVALID, "%s: \"%.160s\" %s", where,
               (const char *)shown.data, why);

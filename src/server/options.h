@@ -66,6 +66,11 @@ struct settings_file {
     bool is_public;          /* every user of the machine can read it */
 };
 
+/* The settings that say where a database is, for name_matches(). */
+#define PLACE_SETTINGS                                                                   \
+    "data-dir object-store *-bucket s3-prefix gcs-prefix s3-endpoint gcs-endpoint "      \
+    "branch"
+
 /* The flags from the command line, in order, as parsed by cli/words.h. */
 struct given_setting {
     const struct setting *setting;

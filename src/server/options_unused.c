@@ -129,6 +129,12 @@ check_settings_file(struct options_reader *r)
 
         if (value == NULL)
             continue;
+        /* The flag may be out of sight, in a unit or an image. */
+        if (name_matches(PLACE_SETTINGS, s->name) && r->found[i].text != NULL &&
+            strcmp(r->found[i].text, value) != 0)
+            options_warn(r->out, "%s in %s has no effect, because a %s overrides it",
+                         s->name, r->file->path,
+                         r->found[i].source == FROM_FLAG ? "flag" : "variable");
         if (s->type == SETTING_SECRET && r->file->is_public)
             options_warn(r->out,
                          "every user can read %s in %s; run chmod o-r on that file",
