@@ -92,7 +92,8 @@ ELSEWHERE = {
         "save --full", "save --database-key-dir", "list --number", "verify --number", "verify --database-key-dir",
         "restore --number", "restore --above-revision", "restore --accept-loss", "restore --database-key-dir")},
     "backup save --tmp": None, "backup restore --tmp": None,  # only for a huge catalog
-    "doctor --limit": "943_doctor.t",
+    "doctor --limit": "943_doctor.t", "doctor --ignore": "943_doctor.t",
+    **{"database list --" + word: "563_forms.t" for word in ("label", "sort-by", "reverse")},
     "database list --urls": "../fleet/stores.t",
     **{"context add --" + word: "559_contexts.t" for word in (
         "endpoints", "database", "branch", "cacert", "insecure-skip-tls-verify", "cert", "key", "key-password-file", "user",
