@@ -6,6 +6,7 @@ SPDX-License-Identifier: Apache-2.0
 import functools
 import re
 import subprocess
+from collections import Counter
 
 import t4test
 from markup import code, table
@@ -57,6 +58,20 @@ def flag_row(row: list[str], only_for: list[str]) -> list[str]:
             (f"*{', '.join(only_for)}*: " if only_for else "") + code(text) + (facts and f" ({facts})")]
 
 
+@functools.cache
+def common_rows() -> list[tuple[str, ...]]:
+    """The flags that three commands describe alike. Of several meanings, only the most frequent one is common."""
+    counts: Counter[tuple[str, ...]] = Counter()
+    for name in sorted({name for name, _ in listed(help_of())} - {"help", "run"}):
+        forms = [[name, word] for word, _ in subcommands(name)] or [[name]]
+        counts.update(sorted({tuple(row) for form in forms for row in table_of(*form) if row[6] == "own"}))
+    return sorted({row[0]: row for row, count in reversed(counts.most_common()) if count >= 3}.values())
+
+
+def common_flags() -> str:
+    return table(["flag", "meaning"], [flag_row(list(row), []) for row in common_rows()])
+
+
 def flags(name: str) -> str:
     """A command's own flags, and which shared ones it takes. A row names its subcommands, unless all take it."""
     words = [word for word, _ in subcommands(name)] or [""]
@@ -71,10 +86,16 @@ def flags(name: str) -> str:
                            ("\nThe flags and variables", "the [store and plugin flags](t4-run.md#object-store) of `t4 run`")):
             if sign in help_of(*command):
                 shared.setdefault(link, []).append(word)
-    also = [link + ("" if takers == words else f" (*{', '.join(takers)}*)") for link, takers in shared.items()]
+
+    def only(takers: list[str]) -> str:
+        return "" if takers == words else f" (*{', '.join(takers)}*)"
+
+    common = [f"`{row[0]}`{only(rows.pop(row))}" for row in list(rows) if row in common_rows()]
+    also = [link + only(takers) for link, takers in shared.items()]
     return "\n\n".join(filter(None, [
         table(["flag", "meaning"], [flag_row(list(row), [] if takers == words else takers) for row, takers in rows.items()]),
-        also and ("It also takes " if rows else "It takes ") + " and ".join(also) + "."]))
+        common and f"[Common flags](README.md#common-flags): {', '.join(common)}.",
+        also and ("It also takes " if rows or common else "It takes ") + " and ".join(also) + "."]))
 
 
 def client_flags() -> str:

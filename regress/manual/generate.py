@@ -31,6 +31,7 @@ SECTIONS: dict[str, tuple[Callable[..., str], str]] = {
     "synopsis": (commands.synopsis, "src/cli"),
     "flags": (commands.flags, "src/cli"),
     "client-flags": (commands.client_flags, "src/cli"),
+    "common-flags": (commands.common_flags, "src/cli"),
     "commands": (commands.index, "src/cli"),
     "settings": (tables.settings, "settings.tbl"),
     "refused-flags": (tables.refused_flags, "settings.tbl"),

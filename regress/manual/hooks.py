@@ -97,7 +97,7 @@ def on_page_content(content: str, page: Page, **_: Any) -> str:
     def row(found: re.Match[str]) -> str:
         cells = found[1].replace("\\|", "|")  # GitHub drops this backslash in code too
         first = re.match(r"\n<td>(?:<code>-\w</code>, )?<code>([^<]*)</code></td>(.*)", cells, re.S)
-        if not first or not re.match(r"errors|metrics|ref/t4-|guide/client", page.file.src_uri):
+        if not first or not re.match(r"errors|metrics|ref/t4-|ref/README|guide/client", page.file.src_uri):
             return f"<tr>{cells}</tr>"
         anchor = re.sub(r"[^\w-]+", "-", re.sub(r"^(--[\w-]+)=.*", r"\1", html.unescape(first[1])))[:60]
         while anchor in ids:

@@ -44,6 +44,7 @@ nav:
       - Contents: README.md
       - guide/start.md
       - guide/install.md
+      - guide/production.md
       - guide/durability.md
       - guide/cluster.md
       - guide/operate.md
@@ -69,6 +70,7 @@ nav:
       - Settings (t4 run): ref/t4-run.md
       - errors.md
       - metrics.md
+      - ref/limits.md
       - Commands: [ref/t4-*.md]
       - gRPC: [ref/api/*.md]
       - REST: [ref/rest/*.md]

@@ -5,7 +5,9 @@ SPDX-License-Identifier: Apache-2.0
 
 import pathlib
 import re
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 from document import SRC_DIR, Json, element, operations, required
 
@@ -14,7 +16,8 @@ ACCESS = {"root": "Needs the role root{}.", "permission": "Needs permission for 
           "user": "Needs a login.", "public": "Needs no login."}
 EVERYWHERE = ("pretty", "T4-Durability")  # the guide describes them once
 INTRODUCTION = """The [guide](../../guide/rest.md) has examples and the rules that all routes share. See also the
-[types](types.md) and the [problems](problems.md). All paths start with `/t4/v1`."""
+[types](types.md) and the [problems](problems.md). All paths start with `/t4/v1`. A route returns 200 on success,
+unless it names another status."""
 SCALARS = """| type | form |
 |---|---|
 | text | a UTF-8 string |
@@ -25,7 +28,7 @@ SCALARS = """| type | form |
 | moment | a revision, or a time that is not a plain number |
 | any | any JSON |
 
-In all tables, a **bold** name is required in a request, and always present in a response."""
+On all these pages, a **bold** name is required in a request, and always present in a response."""
 
 
 def slug(title: str) -> str:
@@ -49,54 +52,129 @@ def type_of(schema: Json) -> str:
     return text + (f"; default `{schema['default']}`" if "default" in schema else "")
 
 
-def rows(name: str, schema: Json, text: str, is_required: bool, note: str = "") -> Iterator[str]:
+class Row(NamedTuple):
+    label: str
+    type: str
+    text: str
+
+
+def rows(name: str, schema: Json, text: str, is_required: bool, note: str = "") -> Iterator[Row]:
     inner = element(schema) or schema
     if "contentEncoding" not in inner:
-        label = f"**`{name}`**" if is_required else f"`{name}`"
-        yield "| %s | %s | %s |" % (label + note, type_of(schema), text.replace("|", "\\|"))
+        yield Row((f"**`{name}`**" if is_required else f"`{name}`") + note, type_of(schema), text.replace("|", "\\|"))
         yield from members(inner, name + ("." if inner is schema else "[]."))
 
 
-def members(schema: Json, prefix: str = "") -> Iterator[str]:
-    for name, member in schema.get("properties", {}).items():
-        yield from rows(prefix + name, member, member.get("description", ""), name in required(schema))
+def members(schema: Json, prefix: str = "") -> list[Row]:
+    return [row for name, member in schema.get("properties", {}).items()
+            for row in rows(prefix + name, member, member.get("description", ""), name in required(schema))]
 
 
-def table(heading: str, lines: Iterator[str]) -> str:
-    body = "\n".join(lines)
+def parameters(operation: Json) -> list[Row]:
+    return [row for p in operation["parameters"] if p["name"] not in EVERYWHERE
+            for row in rows(p["name"], p["schema"], p["description"], "required" in p, " (header)" * (p["in"] == "header"))]
+
+
+def common_parameters(document: Json) -> list[Row]:
+    """Those that three routes share. If a name has several meanings, only the most frequent one is common."""
+    counts = Counter(row for _, _, operation in operations(document) for row in parameters(operation))
+    found: dict[str, Row] = {}
+    for row, count in counts.most_common():
+        if count >= 3 and not row.label.startswith("**"):
+            found.setdefault(row.label.lower(), row)
+    return [found[name] for name in sorted(found)]
+
+
+def table(heading: str, fields: list[Row]) -> str:
+    body = "\n".join("| %s | %s | %s |" % row for row in fields)
     return body and f"| {heading} | type | meaning |\n|---|---|---|\n{body}"
 
 
-def describe(method: str, path: str, operation: Json) -> Iterator[str]:
+def names(fields: Iterable[Row]) -> str:
+    return ", ".join(row.label for row in fields)
+
+
+class Table(NamedTuple):
+    heading: str  # "member" for a named type
+    link: str
+    fields: list[Row]
+    written: list[Row]  # those that it does not take from elsewhere
+
+
+class Tables:
+    """Writes the tables of all pages. Rows that an earlier table has become a link to it."""
+
+    def __init__(self, common: list[Row]):
+        self.common = common
+        self.earlier: list[Table] = []
+
+    def borrow(self, heading: str, fields: list[Row]) -> tuple[str, list[Row]]:
+        """A phrase that stands for as many of these rows as possible, and those rows."""
+        choices: list[tuple[str, list[Row]]] = [("", [])]
+        for other in self.earlier:
+            if other.heading not in (heading, "member") or not other.written:
+                continue
+            if len(other.fields) >= 2 and set(other.fields) <= set(fields):
+                choices.append((f"as in {other.link}", other.fields))
+            elif len(shared := [row for row in fields if row in other.written]) >= 3:
+                choices.append((f"{names(shared)} as in {other.link}", shared))
+        return max(choices, key=lambda choice: len(choice[1]))
+
+    def write(self, heading: str, fields: list[Row], link: str) -> Iterator[str]:
+        common = [row for row in fields if row in self.common and heading == "parameter"]
+        phrase, borrowed = self.borrow(heading, [row for row in fields if row not in common])
+        own = [row for row in fields if row not in common + borrowed]
+        self.earlier.append(Table(heading, link, fields, own))
+        title = heading.capitalize()
+        if phrase:
+            yield f"{title}{'s' * (heading in ('parameter', 'member'))}: {phrase}{', and these:' if own else '.'}"
+        if len(own) == 1 and not phrase:
+            yield f"{title}: {own[0].label} ({own[0].type}). {own[0].text}".strip()
+        else:
+            yield table(heading, own)
+        if common:
+            yield f"[Common parameters](README.md#common-parameters): {names(common)}."
+
+
+def describe(method: str, path: str, operation: Json, tables: Tables, target: str) -> Iterator[str]:
     successes = {status: response for status, response in operation["responses"].items() if status < "4"}
+    link = f"[`{method} {path.removeprefix('/t4/v1')}`]({target})"
     yield "## " + operation["summary"]
     yield f"`{method} {path}`"
     roles = "".join(f" or `{role}`" for role in operation.get("x-t4-roles", []))
     yield " ".join([operation.get("description", ""), ACCESS[operation["x-t4-access"]].format(roles),
-                    f"Returns {' or '.join(successes)}."]).strip()
-    yield table("parameter", (
-        row for p in operation["parameters"] if p["name"] not in EVERYWHERE
-        for row in rows(p["name"], p["schema"], p["description"], "required" in p, " (header)" * (p["in"] == "header"))))
+                    "" if list(successes) == ["200"] else f"Returns {' or '.join(successes)}."]).strip()
+    yield from tables.write("parameter", parameters(operation), link)
     for body in operation.get("requestBody", {}).get("content", {}).values():
-        yield table("body", members(body["schema"])) or body["schema"].get("description", "")
+        if fields := members(body["schema"]):
+            yield from tables.write("body", fields, link)
+        else:
+            yield body["schema"].get("description", "")
     for body in next(iter(successes.values())).get("content", {}).values():
-        yield table("response", members(body["schema"])) or table("event", members(body["schema"].get("x-t4-event", {})))
+        if fields := members(body["schema"]):
+            yield from tables.write("response", fields, link)
+        else:
+            yield from tables.write("event", members(body["schema"].get("x-t4-event", {})), link)
 
 
 def pages(document: Json, problems: Json) -> dict[str, str]:
     """Maps file names to their text."""
-    index = ["| route | purpose |", "|---|---|"]
+    tables = Tables(common_parameters(document))
+    index: dict[str, list[str]] = {}
     blocks = {"types.md": ["# REST: types", SCALARS],
               "problems.md": ["# REST: problems", "Every error is a [Problem](types.md#problem) of one of these types."]}
-    for method, path, operation in operations(document):
-        chapter, summary = operation["tags"][0], operation["summary"]
-        name = slug(chapter) + ".md"
-        blocks.setdefault(name, ["# REST: " + chapter]).extend(describe(method, path, operation))
-        index.append(f"| `{method} {path.removeprefix('/t4/v1') or '/'}` | [{summary}]({name}#{slug(summary)}) |")
     for name, schema in sorted(document["components"]["schemas"].items()):
-        blocks["types.md"] += ["## " + name, table("member", members(schema))]
+        blocks["types.md"] += ["## " + name, *tables.write("member", members(schema), f"[{name}](types.md#{slug(name)})")]
+    for method, path, operation in operations(document):
+        chapter = operation["tags"][0]
+        name = slug(chapter) + ".md"
+        target = f"{name}#{slug(operation['summary'])}"
+        blocks.setdefault(name, ["# REST: " + chapter]).extend(describe(method, path, operation, tables, target))
+        index.setdefault(f"[{chapter}]({name})", []).append(f"[`{method} {path.removeprefix('/t4/v1') or '/'}`]({target})")
     for p in problems["items"]:
         blocks["problems.md"] += ["## " + p["type"].rpartition("/")[2], f"**{p['status']}: {p['title']}.** {p['detail']}"]
-    blocks["README.md"] = ["# REST reference", INTRODUCTION, "\n".join(index)]
+    routes = "| topic | routes |\n|---|---|" + "".join(f"\n| {topic} | {', '.join(links)} |" for topic, links in index.items())
+    blocks["README.md"] = ["# REST reference", INTRODUCTION, routes, "## Common parameters",
+                           "Each route lists those that it takes.", table("parameter", tables.common)]
     notice = "<!-- Generated by `make manual` from the routes in src/api/rest. -->\n"
     return {name: notice + "\n\n".join(filter(None, parts)) + "\n" for name, parts in blocks.items()}
