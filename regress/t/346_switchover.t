@@ -104,6 +104,19 @@ def late_fork():
         switch(b, "the registries agree again")
 
 
+def late_collector():
+    with Site(1) as a, Site(1) as b:
+        pair(a, b)
+        a.first.stop()
+        switch(b, "a stopped primary switches over")
+        objects, counter = Directory(a.url), int(a.line("manifest+/latest", "counter"))
+        text = objects.get("manifest/latest").rpartition(b"crc ")[0].replace(b"\ncounter %d\n" % counter, b"\ncounter %d\n" % (counter + 20))
+        objects.put("manifest/latest", text + b"crc %08x\n" % t4test.crc32c(text))
+        b.put(b"later")
+        a.first.start(wait=False)
+        TAP.ok(a.has(b"later"), "... and copies on, although its garbage collector has swapped the manifest afterwards")
+
+
 def moved():
     with Site(1) as a, Site(1) as b, storetest.DirStore() as new:
         a.first.options.append("--next-object-store=" + new.plain_url)
@@ -329,7 +342,7 @@ def sealed():
         TAP.ok(a.put(b"promoted") and b"primary" not in (a.path / "site").read_bytes(), "... and stay sealed")
 
 
-for case in planned, late_fork, moved, interrupted, clusters, forced, files_in_transit, lost_bucket, sealed:
+for case in planned, late_fork, late_collector, moved, interrupted, clusters, forced, files_in_transit, lost_bucket, sealed:
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

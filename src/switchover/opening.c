@@ -10,6 +10,8 @@
 #include "log/leadership/recovery.h"
 #include "switchover/switchover_int.h"
 
+#define LATE_SWAPS_MOST 1000
+
 static t4_status
 unmark(struct visit *v, struct objectlog *c, struct lock_object *next,
        struct error *error)
@@ -26,6 +28,27 @@ unmark(struct visit *v, struct objectlog *c, struct lock_object *next,
     return status == T4_OK ? objectlog_write_lock(c, next, error) : status;
 }
 
+/*
+ * The old primary's garbage collector may swap its manifest after the last comparison.  Ours
+ * must stay ahead, or that site's copier would take this store for one that was set back.
+ */
+static t4_status
+outrun_late_swaps(struct visit *v, struct objectlog *c, struct error *error)
+{
+    t4_status status = objectlog_refresh_manifest(c, error);
+    struct manifest_object next = *objectlog_manifest(c);
+
+    if (status == T4_E_CORRUPT) /* one damaged database must not keep the others closed */
+        return T4_OK;
+    if (status != T4_OK ||
+        next.term > objectlog_lock(c)->term) /* it has a leader already */
+        return status;
+    next.counter += LATE_SWAPS_MOST;
+    status = hold_check(v->pass->hold, error);
+    return status == T4_OK ? objectlog_write_manifest(c, next.term, &next, error)
+                           : status;
+}
+
 /* A released lock is written even without a mark, so that a late one fails (sites.pml: NOREWRITE). */
 static t4_status
 open_as_it_is(struct visit *v, struct error *error)
@@ -34,6 +57,8 @@ open_as_it_is(struct visit *v, struct error *error)
     t4_status status = need_lock(c, error);
     struct lock_object next = *objectlog_lock(c);
 
+    if (status == T4_OK && next.move == MOVE_STANDBY)
+        status = outrun_late_swaps(v, c, error);
     return status == T4_OK && (next.move == MOVE_STANDBY ||
                                (next.move == MOVE_NONE && next.released))
                ? unmark(v, c, &next, error)

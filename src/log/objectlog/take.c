@@ -107,7 +107,7 @@ swap_manifest(struct objectlog *c, const struct manifest_object *next,
     ONE_THREAD(&c->caller);
     /* What lies below the floor may be gone, and an older term's writes must stay void (I6). */
     CHECK(m.term >= c->manifest.term && m.floor.next_slot >= c->manifest.floor.next_slot);
-    m.counter = c->manifest.counter + 1;
+    m.counter = (m.counter > c->manifest.counter ? m.counter : c->manifest.counter) + 1;
     objectlog_new_put_id(c, m.put_id);
     manifest_encode(&c->scratch, &m);
     status =
