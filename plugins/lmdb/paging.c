@@ -36,8 +36,10 @@ void
 request_pages(const struct environment *environment, struct t4_slice bytes)
 {
     uintptr_t at = (uintptr_t)bytes.data, end = at + bytes.len;
+    /* The system's pages may be larger than the file's, as on some arm64 kernels. */
+    size_t page = MAX(environment->page_bytes, (size_t)getpagesize());
 
-    for (at -= at % environment->page_bytes; at < end; at += REQUEST_BYTES)
+    for (at -= at % page; at < end; at += REQUEST_BYTES)
         madvise((void *)at, MIN(end - at, REQUEST_BYTES), MADV_WILLNEED);
 }
 

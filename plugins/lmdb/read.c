@@ -197,6 +197,7 @@ store_snap_end(struct t4_snap *s)
     if (s->skips != NULL)
         skips_return(s->environment);
     s->skips = NULL;
+    MAP_FENCE(memory_order_release); /* LMDB gives up our pages with a plain store */
     mdb_txn_reset(s->txn);
     pthread_mutex_lock(&e->lock);
     pending_release(s->pending);

@@ -49,6 +49,13 @@
 #include "t4_plugin.h"
 #include "tree.h"
 
+/* Orders our reads of the map.  ThreadSanitizer knows neither fences nor the map's writer. */
+#ifdef __SANITIZE_THREAD__
+#define MAP_FENCE(order) atomic_signal_fence(order)
+#else
+#define MAP_FENCE(order) atomic_thread_fence(order)
+#endif
+
 #define PATH_BYTES 4200
 #define CHUNK 480             /* bytes of a key in one record */
 #define ID_SIZE 8             /* size of a layer id or pack id */

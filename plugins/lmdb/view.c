@@ -239,9 +239,10 @@ load_newest(struct environment *environment, struct view *v)
 {
     int rc;
 
-    do
+    do {
         rc = load(environment, newest_txn(environment), v);
-    while (v->txn != newest_txn(environment));
+        MAP_FENCE(memory_order_acquire); /* or the check could overtake those reads */
+    } while (v->txn != newest_txn(environment));
     return v->pages > environment->mapped_pages ? MDB_MAP_RESIZED : rc;
 }
 

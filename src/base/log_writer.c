@@ -149,7 +149,7 @@ log_writer_put(const char *line, size_t n)
 {
     bool fits;
 
-    if (!atomic_load_explicit(&queue.running, memory_order_relaxed)) {
+    if (!atomic_load_explicit(&queue.running, memory_order_acquire)) {
         write_whole(line, n);
         return;
     }

@@ -353,7 +353,7 @@ leadership_is_proven(struct leadership *l)
 {
     uint64_t now, until;
 
-    if (!atomic_load_explicit(&l->leads, memory_order_relaxed))
+    if (!atomic_load(&l->leads))
         return false;
     if (l->options.rule == RULE_LOCAL) /* only --take-over-now can depose us (I5) */
         return true;
