@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """fields.t - t4 decodes and encodes every field as Kubernetes does.  Run make check-kubernetes.
 
-Kubernetes publishes each kind in protobuf and in JSON, with all its fields set. This needs Go 1.27 to
+Kubernetes publishes each kind in protobuf and in JSON, with all its fields set. This needs Go to
 download them, for the oldest release that the plugin knows, the newest, and one between.
 
 SPDX-License-Identifier: Apache-2.0
@@ -12,6 +12,7 @@ import os
 import re
 import subprocess
 import sys
+import zipfile
 from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -29,10 +30,12 @@ RELEASES = re.findall(r"0\.\d+\.\d+", TABLE.partition("apimachinery")[0])
 with t4test.T4() as server:
     client = Client(server.start().address)
     for release in (RELEASES[0], RELEASES[len(RELEASES) // 3], RELEASES[-1]):
-        module = json.loads(subprocess.check_output(["go", "mod", "download", "-json", "k8s.io/api@v" + release], cwd="/"))
+        # An older Go downloads the archive too, though it then fails.
+        download = subprocess.run(["go", "mod", "download", "-json", "k8s.io/api@v" + release], cwd="/", capture_output=True, check=False)
+        folder = zipfile.Path(json.loads(download.stdout)["Zip"], "k8s.io/api@v%s/testdata/HEAD/" % release)
         stored = []
-        for path in Path(module["Dir"], "testdata/HEAD").glob("*.pb"):
-            served = json.loads(path.with_suffix(".json").read_text(), object_hook=lambda members: {
+        for path in (each for each in folder.iterdir() if each.suffix == ".pb"):
+            served = json.loads((folder / (path.stem + ".json")).read_text(), object_hook=lambda members: {
                 # Since 1.34, an API server leaves out this null.
                 name: value for name, value in members.items() if (name, value) != ("creationTimestamp", None)})
             if (served.get("kind"), served.get("apiVersion")) in KINDS:
