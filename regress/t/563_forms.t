@@ -100,7 +100,7 @@ def one_server(server):
         quota set prefix k --bytes=1536KiB; quota list => 1572864
         script lint m.lua => "ok": true; script test m_test.lua => "tests": 1; script load m.lua; script list
         script show m; script log m; script call m.f; script running; script kill --all; script explain put k v
-        log; activity; undo --since=here --prefix=m; restore list; status
+        log; activity; undo --since=here --prefix=m; restore list; status; doctor --ignore=same_disk => "findings"
         branch fork b; put n 1 --branch=b; branch list; branch diff b main; branch merge b --into=main
         branch reset b; branch unfork b; branch fork c
         inspect meta; inspect list; inspect get k; inspect count; inspect history k; inspect diff
@@ -140,8 +140,9 @@ def no_server(data_dir):
     walk(f"""snapshot restore snapshot --data-dir=restored
         import export {sealed}; store keys {sealed} => "state": "current"; cert => t4-certs/client.key
         store move {sealed} --to=seal+file://{os.getcwd()}/moved --dry-run => "bytes"
-        plugin list => "kind": "storage_engine"; plugin check seal => "failed": 0
+        plugin list => "kind": "storage_engine"; plugin check kubernetes => "failed": 0
         run --check => "source"; etcd --dry-run => "settings"; help get; completion bash; version => "etcd_api\"""")
+    walk("context add c --endpoints=unix:none; context list => /none; context show c; context use c; context remove c")
     styles("store keys " + sealed, r"SIZE\n.* KiB", r"BYTES\n.* \d+\n")
     TAP.equal(json.loads(piped("version -w json")), as_json("version")[0], "-w json is the same as --json")
 
@@ -195,6 +196,7 @@ def sites(first, second):
 
 
 with tempfile.TemporaryDirectory() as FOLDER, contextlib.chdir(FOLDER):
+    ENVIRONMENT["T4CONTEXTS"] = FOLDER + "/contexts"
     for NAME, TEXT in FILES.items():
         pathlib.Path(NAME).write_text(TEXT)
     with t4test.T4(["--bcrypt-cost=4"]) as SERVER:
