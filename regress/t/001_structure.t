@@ -11,8 +11,8 @@
 # 3. A plugin exports its entry point and nothing else; the server exports nothing; libt4.so and
 #    libt4.a export the functions that t4.h declares.
 # 4. Every header compiles alone, the public ones also as C99 and C++11, pedantically.
-# 5. Every folder in LAYERS, plugins and contrib has a README.md.  It names each of the folder's
-#    sources, and every file that it names exists.
+# 5. Every folder in LAYERS, plugins and contrib has a README.md.  Every file that it names exists.
+#    A source that it does not name begins with "name.c - what it does".
 # 6. In those READMEs and in sql-like-docs/internals, `file.c: function, function` names functions
 #    that the file defines, and `function()` names one that appears in some source.
 # Each rule is first tried on a small tree that breaks it.
@@ -221,7 +221,8 @@ sub readme_problems {
             $named{$1} = 1 if $name =~ m{([^/]+)$};
             push @problems, "$folder/README.md: there is no $name" unless path_of($root, $folder, $name);
         }
-        push @problems, map { "$folder/README.md does not name $_" } grep { !$named{$_} }
+        push @problems, map { "$folder/$_ does not say what it does, nor does the README" }
+            grep { !$named{$_} && join('', slurp_lines("$root/$folder/$_")) !~ m{\A/\*[\s*]+\Q$_\E - \S} }
             map { substr $_, length "$root/$folder/" } glob "$root/$folder/*.c";
     }
     return @problems;
@@ -398,10 +399,11 @@ subtest 'broken rules are detected' => sub {
     my %readme = map { ("$_/README.md" => "`x.h` is not here, `low/low.h: f` is\n") } qw(src/include
         src/low src/mid src/high plugins/p plugins/q_common);
     is_deeply([ readme_problems(toy_tree(%readme, 'src/high/x.h' => '', 'src/low/README.md' => "`low.c`\n",
-            'plugins/p/README.md' => "`t4_plugin.h`, `p.c`\n", 'src/include/README.md' => '')) ],
-        [ 'plugins/q_common/README.md: there is no x.h', 'src/high/README.md does not name high.c',
-            'src/mid/README.md: there is no x.h', 'src/mid/README.md does not name mid.c' ],
-        'a README that names a missing file or omits a source');
+            'plugins/p/README.md' => "`t4_plugin.h`, `p.c`\n", 'src/include/README.md' => '',
+            'src/mid/mid.c' => "/*\n * mid.c - a toy.\n */\n")) ],
+        [ 'plugins/q_common/README.md: there is no x.h', 'src/high/high.c does not say what it does, nor does the README',
+            'src/mid/README.md: there is no x.h' ],
+        'a README that names a missing file, and a source without a description');
     delete $readme{'src/mid/README.md'};
     like(join("\n", readme_problems(toy_tree(%readme))), qr/^src\/mid has no README/m, 'a folder without one');
     is_deeply([ function_problems(toy_tree('src/low/low.c' => "int\nlow_f(void)\n{\n    low_g();\n}\n",
@@ -428,7 +430,7 @@ subtest 'broken rules are detected' => sub {
 };
 
 none('the sources follow src/LAYERS', source_problems($src_dir));
-none('every folder has a README.md that lists its files', readme_problems($src_dir));
+none('every folder has a README.md, and every source a description', readme_problems($src_dir));
 none('no expression is one that gcc 14 gets wrong', miscompiled_lines($src_dir));
 none('the functions that pages name exist', function_problems($src_dir));
 
