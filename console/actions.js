@@ -103,13 +103,14 @@ export function offerUndo(message, target, revision, plan) {
 export function effectsOf(plan, target) {
   const effects = [
     plan.writes && `writes ${count(plan.writes, "value")}`,
-    plan.deletes && `deletes ${count(plan.deletes, "key")} that did not exist then`,
+    plan.deletes && `deletes ${count(plan.deletes, "key")}`,
   ];
   return [
     "In ",
     h("b", {}, where()),
     `, this ${effects.filter(Boolean).join(", and ") || "changes no key"}`,
     scopeOf(target),
+    plan.deletes > 0 && " that did not exist then",
     `. The current values stay in the history.${skippedNote(plan)}`,
   ];
 }

@@ -2,12 +2,19 @@
 // What needs attention: the list that t4 doctor prints.
 
 import { copyButton } from "./actions.js";
+import { get, Problem } from "./api.js";
 import { plain } from "./bytes.js";
 import { h } from "./dom.js";
 import { hasRole, me, server } from "./session.js";
-import { link } from "./ui.js";
+import { describe, link, words } from "./ui.js";
 
 export const shellWord = text => (/^[\w%+,./:=@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
+
+// A page stays usable if the checks fail, but it must not pass that off as health.
+export const readFindings = (query, signal) =>
+  get("/diagnosis", query, signal).catch(failure =>
+    failure instanceof Problem ? { findings: [], servers: [], failure } : Promise.reject(failure),
+  );
 
 // A pasted command must not reach another server or database.
 function commandOf(f) {
@@ -22,7 +29,7 @@ function commandOf(f) {
 }
 
 function findingItem(f, isFirst, checked, isLinked) {
-  const text = plain(f.text);
+  const text = plain(f.text).replace(" %", "\u00a0%");
   return h(
     "div.finding",
     {},
@@ -32,19 +39,20 @@ function findingItem(f, isFirst, checked, isLinked) {
       isLinked && f.database && hasRole("root") ? link(text, "databases", { d: f.database }) : text,
       f.servers.length < checked && h("small", {}, ` On ${plain(f.servers.join(", "))}.`),
     ),
-    f.reason && h("p.minor", {}, plain(f.reason)),
+    f.reason && h("p.minor", {}, `Reason: ${plain(f.reason)}`),
     isFirst && h("p.minor", {}, f.advice),
     h(
       "p.minor",
       {},
       f.on_host && "On the server: ",
-      h("code", {}, plain(f.command)),
+      h("code", {}, words(f.command)),
       copyButton(commandOf(f), f.command),
     ),
   );
 }
 
-export function findingList({ findings, servers }, isLinked = true) {
+export function findingList({ findings, servers, failure }, isLinked = true) {
+  if (failure) return h("p.bad", {}, "The health checks could not run. ", describe(failure));
   const checked = servers.filter(s => !s.error).length;
   const group = same =>
     h(

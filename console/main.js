@@ -12,15 +12,18 @@ import { help, pageKeys, setup } from "./shortcuts.js";
 import { button, errorBox, poll } from "./ui.js";
 
 const isCatalog = () => server.database === "catalog";
-// `primary` pages fit into a phone's bottom bar. `scoped` pages take a prefix.
+// The pages that fit into a phone's bottom bar.
+const PHONE_BAR = ["overview", "keys", "changes", "branches"];
+const FLEET_BAR = ["overview", "databases", "members", "log"];
+// `scoped` pages take a prefix.
 const page = (name, key, more) => ({ id: name.toLowerCase(), name, key, ...more });
 const GROUPS = [
-  [page("Overview", "o", { primary: true }), page("Databases", "f", { role: "root", shown: isCatalog })],
+  [page("Overview", "o"), page("Databases", "f", { role: "root", shown: isCatalog })],
   [
-    page("Keys", "k", { primary: true, scoped: true }),
-    page("Changes", "c", { primary: true, scoped: true }),
+    page("Keys", "k", { scoped: true }),
+    page("Changes", "c", { scoped: true }),
     page("Marks", "r"),
-    page("Branches", "b", { primary: true, role: "root" }),
+    page("Branches", "b", { role: "root" }),
     page("Watch", "w", { scoped: true }),
   ],
   [
@@ -53,9 +56,10 @@ function buildFrame() {
       .map(p => ({ ...p, q: { prefix: p.scoped && homePrefix() } })),
   );
   const search = () => find(groups.flat());
+  const bar = isCatalog() ? FLEET_BAR : PHONE_BAR;
   const item = p =>
     h(
-      p.primary ? "li.main" : "li",
+      bar.includes(p.id) ? "li.main" : "li",
       {},
       h("a", { href: href(p.id, p.q), "data-page": p.id }, h("span", {}, p.name), h("kbd", {}, p.key)),
     );

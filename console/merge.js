@@ -32,7 +32,7 @@ function changeItem(c, branch, decision, reread) {
 }
 
 function review(plan, branch, { merge, reread, print }) {
-  if (!plan.items.length) return [h("h2", {}, "There is nothing to merge"), h("p", {}, skippedNote(plan))];
+  if (!plan.items.length) return h("p", {}, "There is nothing to merge.", skippedNote(plan));
   const sides = [
     ["keep_target", branch.from],
     ["take_source", branch.name],
@@ -73,7 +73,6 @@ function review(plan, branch, { merge, reread, print }) {
 
   showProgress();
   return [
-    h("h2", {}, "What a merge would write"),
     h(
       "p",
       {},
@@ -134,5 +133,5 @@ export function mergeView(branch, path, reload, signal) {
     );
   }
   compare();
-  return h("div", {}, top, result);
+  return h("div", {}, h("h2", {}, "What a merge would write"), top, result);
 }

@@ -10,7 +10,7 @@ import { mergeView } from "./merge.js";
 import { href, set } from "./router.js";
 import { server } from "./session.js";
 import { openBranch } from "./switcher.js";
-import { ask, button, code, empty, facts, load, title, toast } from "./ui.js";
+import { ask, button, code, empty, facts, load, title, toast, words } from "./ui.js";
 
 const LANE = 40;
 const FIRST_PORT = 3479;
@@ -85,7 +85,7 @@ function startAdvice(b, port, settings) {
       secret.length > 0 && `Give it this server's ${secret.map(({ name }) => `--${name}`).join(", ")} too. `,
       button("Copy", () => copy(command), "link"),
     ),
-    h("pre", { tabindex: 0 }, plain(command)),
+    h("pre", { tabindex: 0 }, words(command)),
   ];
 }
 

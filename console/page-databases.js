@@ -6,7 +6,7 @@ import { get, post, request } from "./api.js";
 import { plain } from "./bytes.js";
 import { changes, labelText, settingFacts, settingFields } from "./database-settings.js";
 import { fill, h } from "./dom.js";
-import { findingList, shellWord } from "./findings.js";
+import { findingList, readFindings, shellWord } from "./findings.js";
 import { bytes, count, num, timeTag } from "./format.js";
 import { openPlace } from "./place.js";
 import { go, set } from "./router.js";
@@ -25,6 +25,7 @@ import {
   table,
   title,
   toast,
+  words,
 } from "./ui.js";
 
 const PAGE = 100;
@@ -32,7 +33,7 @@ const PIECE_BYTES = 512 * 1024; // fits with the smallest --max-request-bytes
 const pathOf = d => `/databases/${encodeURIComponent(d.name)}`;
 const dollars = cents => `$${((cents ?? 0) / 100).toFixed(2)}`;
 const stateOf = d => (d.state === "ready" ? d.run_state : d.state);
-const copyable = (text, what = text) => h("div", {}, h("code", {}, plain(text)), copyButton(text, what));
+const copyable = (text, what = text) => h("div", {}, h("code", {}, words(text)), copyButton(text, what));
 const openButton = (d, kind) =>
   d.state === "ready" && button("Open", () => openPlace(d.name), kind, { "aria-label": `Open ${d.name}` });
 
@@ -246,11 +247,11 @@ function tools(d, reload, config) {
 
 function quotaBar(d) {
   const percent = d.quota_used_percent ?? 0;
-  const isTight = d.findings.some(f => f.check.endsWith("_full"));
+  const tight = d.findings.find(f => f.check.endsWith("_full"));
   const text = `${percent} % of ${bytes(d.effective_quota_bytes)}`;
   return (
     d.effective_quota_bytes > 0 &&
-    h(isTight ? "span.share.bad" : "span.share", { vars: { share: `${percent}%` } }, text)
+    h(tight ? `span.share.is-${tight.severity}` : "span.share", { vars: { share: `${percent}%` } }, text)
   );
 }
 
@@ -260,9 +261,9 @@ const branchRow = (d, name) => [
   openButton({ ...d, name: `${d.name}/${name}` }, "link"),
 ];
 
-const detail = ({ items: [d], servers, config }, reload) => [
+const detail = ({ items: [d], servers, failure, config }, reload) => [
   title("h2", d.name, link("All databases", "databases"), tools(d, reload, config)),
-  findingList({ findings: d.findings, servers }, false),
+  findingList({ findings: d.findings, servers, failure }, false),
   d.problem && !d.findings.some(f => f.reason === d.problem) && h("p.bad", {}, plain(d.problem)),
   facts(
     ["State", stateOf(d)],
@@ -273,7 +274,7 @@ const detail = ({ items: [d], servers, config }, reload) => [
     d.branches > 0 && ["Branches", `${d.branches}, adding ${bytes(d.branch_bytes ?? 0)}`],
     d.uncounted_branches > 0 && ["Older branches", `${d.uncounted_branches}, not counted against the quota`],
     d.run_state === "awake" && ["Rate", `${count(d.requests_per_minute ?? 0, "request")} a minute`],
-    d.run_state === "awake" && ["Bucket requests", `${dollars(d.cost_cents_per_month)} a month at this rate`],
+    d.run_state === "awake" && ["Bucket cost at this rate", `${dollars(d.cost_cents_per_month)} a month`],
     d.leader && ["Leader", plain(d.leader)],
   ),
   h("div.stacked", {}, facts(["Endpoints", d.endpoints.map(url => copyable(url))], ["Stored at", copyable(d.url)])),
@@ -325,14 +326,15 @@ function sortedTable(items, q, cut) {
   );
 }
 
-function summary({ items, fleet, findings }, q) {
+function summary({ items, fleet, findings, failure }, q) {
   const awake = items.filter(d => d.run_state === "awake").length;
   const branches = items.reduce((n, d) => n + (d.branches ?? 0), 0);
   const own = findings.filter(f => !f.check.startsWith("database_") && f.severity !== "note");
   const problems = new Map(findings.filter(f => f.database).map(f => [problemOf(f), f.severity]));
+  const hasMore = problem => findings.some(f => !f.database && problemOf(f) === problem);
   const toggle = ([problem, severity]) =>
     button(
-      `${num(items.filter(d => problemsOf(d).includes(problem)).length)} ${problem}`,
+      `${num(items.filter(d => problemsOf(d).includes(problem)).length)}${hasMore(problem) ? "+" : ""} ${problem}`,
       () => set({ problem: q.problem !== problem && problem, page: null }),
       `is-${severity}`,
       { "aria-pressed": String(q.problem === problem) },
@@ -346,6 +348,7 @@ function summary({ items, fleet, findings }, q) {
       branches > 0 && `They have ${count(branches, "branch", "branches")}. `,
       `Their bucket requests cost ${dollars(fleet.cost_cents_per_month)} a month at S3's list prices.`,
     ),
+    failure && findingList({ failure }),
     own.map(f =>
       h("p", {}, h(`b.is-${f.severity}`, {}, f.severity), ` ${plain(f.text)} `, link("What to do", "overview")),
     ),
@@ -354,11 +357,11 @@ function summary({ items, fleet, findings }, q) {
 }
 
 function listing(state, q, reload) {
-  const words = (q.match ?? "").toLowerCase().split(" ");
+  const terms = (q.match ?? "").toLowerCase().split(" ");
   const items = state.items.filter(
     d =>
       d.name.startsWith(q.prefix ?? "") &&
-      words.every(word => `${d.name} ${labelText(d.labels, " ")}`.toLowerCase().includes(word)) &&
+      terms.every(word => `${d.name} ${labelText(d.labels, " ")}`.toLowerCase().includes(word)) &&
       (!q.problem || problemsOf(d).includes(q.problem)),
   );
   const pages = Math.ceil(items.length / PAGE);
@@ -389,9 +392,9 @@ async function readDatabases({ d, dropped }, signal) {
 }
 
 async function readFleet(q, signal) {
-  const [items, { findings, servers }, fleet, config] = await Promise.all([
+  const [items, { findings, servers, failure }, fleet, config] = await Promise.all([
     readDatabases(q, signal),
-    get("/diagnosis", { limit: 1000 }, signal),
+    readFindings({ limit: 1000 }, signal),
     !q.d && get("/fleet", {}, signal),
     q.d && get("/config", {}, signal),
   ]);
@@ -400,7 +403,7 @@ async function readFleet(q, signal) {
     d.findings = byDatabase.get(d.name) ?? [];
     d.urgency = d.findings.length && findings.length - findings.indexOf(d.findings[0]);
   }
-  return { items, findings, servers, fleet, config };
+  return { items, findings, servers, failure, fleet, config };
 }
 
 export default function start(main, q, signal) {

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Answers the four questions that an operator has during an incident.
 
-import { get, iso, optional } from "./api.js";
+import { get, iso } from "./api.js";
 import { plain } from "./bytes.js";
 import { fill, h } from "./dom.js";
-import { findingList } from "./findings.js";
+import { findingList, readFindings } from "./findings.js";
 import { bytes, clock, count, hms, num, when } from "./format.js";
 import { momentName, readDiff, readMoment, resolveOrOldest } from "./revisions.js";
 import { diskLoss } from "./risk.js";
@@ -15,7 +15,7 @@ import { readWrites, writeList } from "./writes.js";
 
 // Other users see only this server's alarms.
 const readHealth = signal =>
-  Promise.all([get("/status", {}, signal), hasRole("t4:monitor") && optional(get("/diagnosis", {}, signal))]);
+  Promise.all([get("/status", {}, signal), Boolean(hasRole("t4:monitor")) && readFindings({}, signal)]);
 
 function health([s, diagnosis]) {
   const alone = s.mirror ? "mirrors etcd" : "accepts writes";
@@ -23,18 +23,17 @@ function health([s, diagnosis]) {
   const role = s.state === "following" ? follows : s.clustered ? "leads the cluster" : alone;
   const { reachable, total } = s.members;
   const members = total > 1 ? ` ${reachable} of ${total} members are reachable.` : "";
-  const worst = diagnosis?.findings?.[0];
+  const worst = diagnosis.findings?.[0];
   const trouble = s.alarms.map(a => a.text).join(" ") || (worst?.severity === "critical" && worst.text);
-  const yes = worst?.severity === "warning" ? "Yes, with warnings." : "Yes.";
+  const yes = worst?.severity === "warning" ? "Yes, with warnings." : diagnosis.failure ? "Unknown." : "Yes.";
   const verdict = trouble
     ? [h("b.bad", {}, "No. "), plain(trouble)]
     : [h("b", {}, `${yes} ${plain(s.name)}`), ` ${role}, and has no alarms.${members}`];
   return [
     h("p.big", {}, verdict),
     s.branch !== "main" && h("p", {}, "This server serves the branch ", code(s.branch), ", not main."),
-    diagnosis
-      ? findingList(diagnosis)
-      : s.alarms.map(a => h("p", {}, a.advice, a.reason && [" ", h("code", {}, plain(a.reason))])),
+    diagnosis && findingList(diagnosis),
+    !worst && s.alarms.map(a => h("p", {}, a.advice, a.reason && [" ", h("code", {}, plain(a.reason))])),
     h(
       "p",
       {},

@@ -5,15 +5,21 @@ import { h } from "./dom.js";
 import { count, duration } from "./format.js";
 
 function siteLoss(s) {
-  if (!s.complete) return h("b.bad", {}, "Its first copy is not complete, so losing the primary would cost data.");
+  if (!s.complete) return h("b.bad", {}, "The first copy is not complete, so losing the primary would cost data.");
   const more = s.uploads_later ? ", and those that it has not uploaded yet" : "";
-  return h("b", {}, `Losing the primary would cost the last ${duration(s.lag_ms)} of writes${more}.`);
+  return h(
+    "b",
+    {},
+    `Losing the primary would cost the last `,
+    h("span.whole", {}, duration(s.lag_ms)),
+    ` of writes${more}.`,
+  );
 }
 
 // Returns a verdict and its reason for a response of /durability.
 export function diskLoss(d) {
   const nothing = h("b", {}, "Nothing.");
-  if (d.standby) return [nothing, " This server is a standby. ", siteLoss(d.standby)];
+  if (d.standby) return [siteLoss(d.standby), " This server is a standby, so its own disk can be replaced."];
   if (d.mirror) return [nothing, " This server is a mirror, so etcd has every write."];
   if (d.mode === "built-in")
     return [h("b.bad", {}, "Everything."), " The only copy is on this disk. Give the server a bucket."];

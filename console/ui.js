@@ -22,6 +22,8 @@ export function button(text, action, kind, more) {
 
 export const link = (text, page, q, kind) => h(withClass("a", kind), { href: href(page, q) }, text);
 export const code = key => h("code", {}, escaped(key));
+// Browsers would break a command's line after the dashes of a flag.
+export const words = text => text.split(" ").map((word, i) => [i > 0 && " ", h("span.whole", {}, plain(word))]);
 export const title = (level, text, note, ...tools) =>
   h("header.title", {}, h(level, {}, text), note && h("p.minor", {}, note), tools);
 export const facts = (...pairs) =>
@@ -224,6 +226,11 @@ export function ask({ heading, text, fields, action, danger, submit, cancel }) {
   const dialog = h("dialog", { "aria-label": heading, onclose: () => dialog.remove() }, form);
   document.body.append(dialog);
   dialog.showModal();
+  // The first control may be a danger's checkbox far below. Reading starts at the top.
+  if (dialog.scrollTop > 0) {
+    Object.assign(form.firstChild, { tabIndex: -1 }).focus();
+    dialog.scrollTop = 0;
+  }
 }
 
 let toastTimer;

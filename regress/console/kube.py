@@ -46,6 +46,7 @@ class Kube(LateServer):
     def live_through_an_hour(self):
         secrets = [BLOG_SECRET] + ["/registry/secrets/blog/" + name for name in ("mail", "oauth", "s3", "search", "tls")]
         self.wait_until(67)
+        put(self.api, "/registry/namespaces/blog", in_blog("/registry/namespaces/shop", "namespace"))
         for key in secrets:
             put(self.api, key, in_blog(SECRET, "secret"))
         put(self.api, BLOG, in_blog(WEB, "deploy"))

@@ -560,7 +560,12 @@ def bringing_back(tab, kube):
         tab.click("Bring back Namespace shop")
         tab.shows("Deployment 1", ".kinds")
         tab.shows("Service shop/web", ".warnings")
+        expect(tab.find("dialog h2")).to_be_in_viewport()
+        tab.click("Bring back")
+        danger = tab.page.get_by_label("Accept the danger address-taken")
+        expect(danger).to_be_focused()
         assert kube.value(WEB) is None
+        danger.check()
         tab.click("Bring back")
         tab.shows("keys of namespace shop", "#toast")
         assert "deletionTimestamp" not in kube.root.get(key_path("/registry/namespaces/shop"), decode="true")["decoded"]["metadata"]
@@ -568,6 +573,22 @@ def bringing_back(tab, kube):
         tab.click("Undo")
         tab.shows("Undone", "#toast")
         assert kube.root.items("/keys", namespace="shop") == []
+        tab.click("Close")
+
+
+def undoing(tab, kube, lost):
+    with tab.test("an undo with a danger waits until the user accepts it"):
+        deletion = int(kube.root.items("/history/" + lost)[0]["revision"])
+        tab.open("changes", to=deletion, **{"from": deletion - 1})
+        tab.find("main button", has_text="Undo").click()
+        danger = tab.page.get_by_label("Accept the danger missing-namespace")
+        tab.find("dialog .primary").click()
+        expect(danger).to_be_focused()
+        assert kube.value(lost) is None
+        danger.check()
+        tab.find("dialog .primary").click()
+        tab.shows("Undone", "#toast")
+        assert kube.value(lost)
         tab.click("Close")
 
 
@@ -633,6 +654,7 @@ def kubernetes(ui, _shop):
         look_at(tab, {"kube-danger": ("overview", {}, "Accept the danger", "Bring back ConfigMap gone/lost"),
                       "kube-merge-danger": ("branches", {"b": "upgrade"}, "Accept the danger"),
                       "kube-undo": ("changes", {"from": image, "namespace": "blog"}, "these managers", "Undo changes")})
+        undoing(tab, kube, lost)
         kube.grow()
         look_at(tab, {"kube-contents": ("contents", {"by": "kind,namespace", "period": "10m"}, "Pod in jobs")})
         contents(tab, kube)
@@ -666,6 +688,7 @@ def databases(ui, catalog):
         ui.click("Done")
     with ui.test("saving changes only the settings that were edited"):
         ui.click("Settings")
+        expect(ui.page.get_by_label("Most bytes in flight")).to_be_in_viewport(ratio=1)
         ui.fill("Quota, such as 8GiB", "5 MB")
         ui.fill("Most watchers", "7")
         checked(catalog.call("PATCH", "/databases/blue", {"labels": {"set": "meanwhile"}}))
@@ -685,6 +708,14 @@ def databases(ui, catalog):
         ui.shows("Ended the alarms", "#toast")
         assert not catalog.get("/databases/full").get("alarms")
         checked(catalog.post("/databases/full:detach"))
+    with ui.test("if the checks fail, the list still works, and no page claims health"):
+        checks = re.compile("/diagnosis")
+        ui.page.route(checks, lambda route: route.fulfill(status=429, json={}))
+        for page, text in (("overview", "Unknown."), ("databases", "team=<b>shop")):
+            ui.open(page)
+            ui.shows(text)
+            ui.shows("The health checks could not run")
+        ui.page.unroute(checks)
     with ui.test("a database sleeps and wakes"):
         checked(catalog.post("/databases/blue:wake"))
         ui.open("databases", d="blue")
