@@ -15,7 +15,7 @@ import { readWrites, writeList } from "./writes.js";
 
 // Other users see only this server's alarms.
 const readHealth = signal =>
-  Promise.all([get("/status", {}, signal), Boolean(hasRole("t4:monitor")) && readFindings({}, signal)]);
+  Promise.all([get("/status", {}, signal), hasRole("t4:monitor") && readFindings({}, signal)]);
 
 function health([s, diagnosis]) {
   const alone = s.mirror ? "mirrors etcd" : "accepts writes";

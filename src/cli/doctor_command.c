@@ -12,6 +12,8 @@
 #include "catalog/record.h"
 #include "cli/client_command.h"
 #include "cli/commands.h"
+#include "cli/help.h"
+#include "cli/output.h"
 #include "cli/target.h"
 #include "doctor/doctor.h"
 #include "server/run.h"
@@ -44,25 +46,40 @@ print_remedy(const struct target *t, const T4__V1__Finding *f, bool is_fleet)
 
     if (f->on_host || strncmp(f->command, "t4 ", 3) != 0)
         printf(INDENT "on the server: %s\n", f->command);
+    else if (strstr(f->command, " --branch=") != NULL)
+        printf(INDENT "run: %s%s\n", f->command, target_flags_without_branch(t));
     else
         printf(INDENT "run: %s%s\n", target_command(t, NULL, f->command + 3),
                needs_catalog ? " --database=" FLEET_CATALOG : "");
 }
 
 static void
+print_sentences(const char *start, const char *text)
+{
+    if (for_people())
+        help_print_after(stdout, start, text);
+    else
+        printf("%s%s\n", start, text);
+}
+
+static void
 print_finding(const T4__V1__Finding *f, size_t n_checked, bool is_first_of_check)
 {
+    struct buffer text = {0};
+
     if (is_first_of_check)
         printf("%-9s %s\n", f->severity, f->check);
-    printf(INDENT "%s", f->text);
+    buffer_append_text(&text, f->text);
     for (size_t i = 0; i < f->n_servers && f->n_servers < n_checked; i++)
-        printf("%s%s%s", i == 0 ? " (on " : ", ", f->servers[i],
-               i + 1 == f->n_servers ? ")" : "");
-    putchar('\n');
+        buffer_printf(&text, "%s%s%s", i == 0 ? " (on " : ", ", f->servers[i],
+                      i + 1 == f->n_servers ? ")" : "");
+    buffer_append_u8(&text, '\0');
+    print_sentences(INDENT, (const char *)text.data);
+    buffer_free(&text);
     if (f->reason[0] != '\0')
-        printf(INDENT "detail: %s\n", f->reason);
+        print_sentences(INDENT "reason: ", f->reason);
     if (is_first_of_check)
-        printf(INDENT "%s\n", f->advice);
+        print_sentences(INDENT, f->advice);
 }
 
 static void

@@ -36,6 +36,14 @@ print_wrapped(FILE *out, const char *text, int column, int indent)
     fputc('\n', out);
 }
 
+void
+help_print_after(FILE *out, const char *start, const char *text)
+{
+    int column = fprintf(out, "%s", start);
+
+    print_wrapped(out, text, column, column);
+}
+
 /* "(T4_ENDPOINTS; default 5s)", or nothing. */
 static void
 append_facts(const struct flag *f, char *out, size_t n)

@@ -185,6 +185,15 @@ target_command(const struct target *t, const char *branch, const char *words)
 }
 
 const char *
+target_flags_without_branch(const struct target *t)
+{
+    struct invocation v = *t->v;
+
+    v.branch_is_argument = true;
+    return client_flags_text(&v);
+}
+
+const char *
 target_restore_command(const struct target *t, const char *branch, const char *flag,
                        int64_t revision)
 {

@@ -39,6 +39,8 @@ const char *target_restore_command(const struct target *t, const char *branch,
                                    const char *flag, int64_t revision);
 /* The same for t4 undo, or any other words after "t4". */
 const char *target_command(const struct target *t, const char *branch, const char *words);
+/* The flags that reach its server, for a command that selects a branch itself. */
+const char *target_flags_without_branch(const struct target *t);
 
 /* Quotes a text for a shell, if it needs that. */
 const char *shell_word(const struct invocation *v, const char *text);

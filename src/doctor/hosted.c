@@ -188,9 +188,13 @@ examine_fleet(struct exam *e, struct fleet *fleet, size_t limit)
             json_t *f =
                 finding_add(e, id, "", "The same goes for %zu more.", count[id] - limit);
 
-            member_set_text(f, "advice", "List them with a higher limit.");
+            member_set_text(f, "advice", "List the others.");
             finding_about(f, "", (int64_t)(count[id] - limit));
-            finding_command(f, "t4 doctor --limit=%d", DOCTOR_LIMIT_MAX);
+            if (limit < DOCTOR_LIMIT_MAX)
+                finding_command(f, "t4 doctor --limit=%d", DOCTOR_LIMIT_MAX);
+            else
+                finding_command(f, "t4 %s list --json",
+                                all.has_catalog ? "database" : "branch");
         }
     buffer_free(&all.list);
 }
