@@ -37,7 +37,7 @@ function findingItem(f, isFirst, checked, isLinked) {
       "p",
       {},
       isLinked && f.database && hasRole("root") ? link(text, "databases", { d: f.database }) : text,
-      f.servers.length < checked && h("small", {}, ` On ${plain(f.servers.join(", "))}.`),
+      f.servers.length < checked && h("small", {}, ` Reported by ${plain(f.servers.join(", "))}.`),
     ),
     f.reason && h("p.minor", {}, `Reason: ${plain(f.reason)}`),
     isFirst && h("p.minor", {}, f.advice),

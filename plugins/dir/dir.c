@@ -94,7 +94,7 @@ dir_check_root(const struct t4_store *s, struct t4_call *call)
     if (st.st_nlink > 0)
         return T4_OK;
     return s->host->fail(call, T4_E_UNAVAILABLE, s->path, "the directory was removed",
-                         "restore it, then restart the server");
+                         "run t4 store reseed; or restore it, then restart the server");
 }
 
 int64_t

@@ -9,6 +9,7 @@ import os
 import pathlib
 import re
 import shlex
+import shutil
 import sys
 from concurrent import futures
 
@@ -104,11 +105,41 @@ def cluster():
             TAP.ok(wait_for("trouble", lambda: {"not_ready", "store_failing"} & set(findings(first))), "it needs no peer and no store")
 
 
+def dead_ends(primary, copy):
+    """The primary's bucket is gone. What a newcomer tries must lead to the right command."""
+    for line, wanted in (("recover --object-store=" + primary.url, "t4 store reseed"), ("standby status", "t4 status"),
+                         ("standby status --endpoints=" + copy.first.address, "takes --object-store"),
+                         ("standby switchover --object-store=" + copy.url, "t4 standby promote"),
+                         ("failover", "t4 help standby"), ("undo last --endpoints=" + copy.first.address, "t4 log")):
+        said = t4(*line.split()).stdout
+        TAP.ok(wanted in said, "t4 %s leads on: %s" % (line.split("=")[0], wanted), said)
+    put = ["put", "a", "b", "--command-timeout=1s", "--endpoints=" + primary.first.address]
+    TAP.ok(wait_for("a timeout", lambda: "t4 doctor" in t4(*put).stdout), "a write that hangs leads to t4 doctor")
+    TAP.ok(wait_for("the advice", lambda: "t4 store reseed" in doctor(primary.first).stdout), "and that leads to t4 store reseed")
+
+
+def branch_server():
+    with Site(1) as site:
+        site.launch().put(b"first")
+        site.ask("branch", "fork", "a")
+        with t4test.T4(["--object-store=" + site.url, "--branch=a", "--quota-backend-bytes=1MiB"]).start() as server:
+            name = Rest(server).post("/branches", {"name": "b"})["name"]
+            while Rest(server, database=name).put("/keys/a", bytes(900000)).status < 300:
+                pass
+            finding(server, "database_full " + name)
+            command = re.search("run: t4 (doctor.*)", doctor(server, "--branch=a").stdout)[1]
+            TAP.ok("quota_full" in t4(*command.split(), *PATIENT).stdout, "the command for a branch's branch reaches that one", command)
+
+
 def standby():
     with Site(1) as primary, Site(1, "--standby-max-lag=1s") as copy:
         pair(primary, copy, is_named=False)
+        TAP.ok("auth enable" not in doctor(copy.first).stdout, "a standby gets no command that it would refuse")
         copy.link.control("outage")
         TAP.ok(re.search(r"\d+ s behind", finding(copy.first, "standby_behind")["text"]), "a standby's lag")
+        deleted = primary.path.rename(primary.path.with_name("deleted"))
+        wait_for("the deletion", lambda: shutil.rmtree(deleted, ignore_errors=True) or not deleted.exists())
+        dead_ends(primary, copy)
 
 
 def fleet():
@@ -157,6 +188,6 @@ def older_server():
            "a server without the method does not pass for healthy", done.stdout)
 
 
-for part in (one_server, cluster, standby, fleet, older_server):
+for part in (one_server, cluster, branch_server, standby, fleet, older_server):
     part()
 TAP.done()

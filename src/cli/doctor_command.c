@@ -71,7 +71,7 @@ print_finding(const T4__V1__Finding *f, size_t n_checked, bool is_first_of_check
         printf("%-9s %s\n", f->severity, f->check);
     buffer_append_text(&text, f->text);
     for (size_t i = 0; i < f->n_servers && f->n_servers < n_checked; i++)
-        buffer_printf(&text, "%s%s%s", i == 0 ? " (on " : ", ", f->servers[i],
+        buffer_printf(&text, "%s%s%s", i == 0 ? " (reported by " : ", ", f->servers[i],
                       i + 1 == f->n_servers ? ")" : "");
     buffer_append_u8(&text, '\0');
     print_sentences(INDENT, (const char *)text.data);
@@ -179,6 +179,8 @@ explain_no_diagnosis(struct client_session *s, int code, struct error *error)
         error_hint(error,
                    "this needs the role root or t4:monitor; any user may run t4 status");
     } else if (code == GRPC_STATUS_UNAVAILABLE || code == CLIENT_TIMEOUT) {
+        if (code == CLIENT_TIMEOUT)
+            error_hint(error, "%s did not respond in time", client_endpoint(s->client));
         complain(s->v, error, EXIT_FAILED);
         error_hint(error, "if the server is starting, /readyz on its --metrics-addr says "
                           "what it waits for");
@@ -250,6 +252,6 @@ const struct command doctor_command = {
             "The exit status is 1 if it finds more than notes.\n",
     .flags = doctor_flags,
     .flags_bytes = sizeof(struct doctor_flags),
-    .takes = TAKES_CLIENT_FLAGS,
+    .takes = TAKES_CLIENT_FLAGS | HAS_OWN_FORMS,
     .ask = run_doctor,
 };

@@ -116,8 +116,10 @@ with_site(struct invocation *v, t4_status (*work)(struct site_job *j))
     t4_status status = given_settings(v, j.flags->to, &j.options, &j.error);
     int failure = EXIT_USAGE;
 
-    if (status == T4_OK && j.options.backends.place.object_store == NULL)
-        status = error_set(&j.error, T4_E_INVALID, "--object-store is missing");
+    if (status == T4_OK && j.options.backends.place.object_store == NULL) {
+        error_set(&j.error, T4_E_INVALID, "--object-store is missing");
+        status = error_hint(&j.error, "t4 status shows the store of a running server");
+    }
     if (status == T4_OK) {
         failure = EXIT_FAILED;
         umask(077);
@@ -189,7 +191,8 @@ next_step(const struct site_object *site)
     default:
         return site->must_fence
                    ? "the old primary is not fenced, and may accept writes; keep clients "
-                     "away from it"
+                     "away from it; if it will never return, run t4 standby promote "
+                     "--force --no-fence"
                    : NULL;
     }
 }
@@ -226,13 +229,33 @@ print_site(struct site_job *j)
 /* --- switchover --------------------------------------------------------------------- */
 
 static t4_status
+mention_promotion(struct error *error)
+{
+    const struct error before = *error;
+
+    return error_hint(error, "%s%sif the primary is lost, use t4 standby promote",
+                      before.hint, before.hint[0] != '\0' ? "; " : "");
+}
+
+/* The commands change only the stores, and the servers notice that a little later. */
+static void
+advise_clients(void)
+{
+    if (for_people())
+        puts("point clients at this site; its servers need a few seconds to accept "
+             "writes");
+}
+
+static t4_status
 switch_over(struct site_job *j)
 {
     const char *own = object_url(j->sites.own);
     t4_status status = need_pair(j);
 
-    if (status == T4_OK && site_follows(&j->site) && (status = need_other(j)) != T4_OK)
-        return error_wrap(&j->error, "a switchover needs the primary's store");
+    if (status == T4_OK && site_follows(&j->site) && (status = need_other(j)) != T4_OK) {
+        error_wrap(&j->error, "a switchover needs the primary's store");
+        return mention_promotion(&j->error);
+    }
     if (status != T4_OK)
         return status;
     progress_begin("standby switchover",
@@ -244,12 +267,15 @@ switch_over(struct site_job *j)
     if (status == (j->flags->abort ? T4_E_NOTFOUND : T4_E_EXISTS))
         puts(j->error.message);
     else if (status != T4_OK)
-        return status;
+        return j->flags->abort || !site_follows(&j->site) ? status
+                                                          : mention_promotion(&j->error);
     else if (j->flags->abort)
         printf("the switchover is aborted; %s stays the primary\n", j->site.other);
     else
         printf("%s is now the primary, and %s its standby\nno write was lost\n", own,
                j->site.other);
+    if (status == T4_OK && !j->flags->abort)
+        advise_clients();
     return T4_OK;
 }
 
@@ -297,6 +323,7 @@ print_jump(const struct site_job *j)
         objectlog_lock(root)->promoted_index != 0)
         printf("revisions continue at %" PRId64 "; watchers must list again\n",
                objectlog_lock(root)->released_revision);
+    advise_clients();
     fflush(stdout);
     objectlog_close(root);
 }

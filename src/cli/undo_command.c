@@ -62,7 +62,9 @@ read_revisions(struct invocation *v, struct travel_request *q)
 
     for (size_t i = 0; i < n; i += 2)
         if (!read_range(v, v->word[i / 2], &range[i]))
-            return misused(v, "write 12 or 12-15; for a time or a mark, use --since",
+            return misused(v,
+                           "write 12 or 12-15, as t4 log [KEY] lists them; for a time or "
+                           "a mark, use --since",
                            "\"%s\" is not the revision of a change", v->word[i / 2]);
     n = join_ranges(range, n);
     q->at.revision = range[n - 1];

@@ -429,6 +429,9 @@ refuse_flag(const struct reader *r, const char *word)
                ? "config"
                : nearest_flag(r, name + strspn(name, "-"));
     error_set(r->error, T4_E_INVALID, "\"%s\" is not a flag", name);
+    if (strcmp(name, "--endpoints") == 0 && flag_find(c->flags, "--object-store") != NULL)
+        return error_hint(r->error, "this command takes --object-store; t4 status shows "
+                                    "the store of a running server");
     return error_hint(r->error, "%s%s%st4 help %s lists the flags%s",
                       near != NULL ? "did you mean --" : "", near != NULL ? near : "",
                       near != NULL ? "?  " : "", r->v->name,

@@ -13,6 +13,7 @@
 #include "base/units.h"
 #include "doctor/doctor_int.h"
 #include "node/cluster.h"
+#include "node/standby.h"
 #include "plugin/object/place.h"
 #include "service/member_health.h"
 
@@ -102,7 +103,14 @@ examine_access(struct exam *e, const struct doctor_options *o)
         f = finding_add(
             e, FOUND_NO_AUTH, "",
             "Authentication is off, so every client that can connect has all rights.");
-    finding_command(f, "t4 auth enable");
+    if (f != NULL && node_is_standby(service_node(e->service))) {
+        member_set_text(
+            f, "advice",
+            "A standby copies its users. Turn authentication on at the primary.");
+        finding_command(f, "t4 status");
+    } else {
+        finding_command(f, "t4 auth enable");
+    }
 }
 
 static void

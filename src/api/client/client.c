@@ -285,9 +285,9 @@ failure(struct client *c, grpc_status_code code, grpc_slice details,
     else if (code == GRPC_STATUS_UNAVAILABLE)
         explain_unavailable(c, error);
     else if (code == GRPC_STATUS_DEADLINE_EXCEEDED)
-        error_hint(error,
-                   "%s did not respond in time; a write may still have been applied",
-                   c->endpoint);
+        error_hint(
+            error, "%s did not respond in time; a write may still have been applied%s",
+            c->endpoint, c->options.flag_prefix[0] == '\0' ? "; try t4 doctor" : "");
     else if (etcd_error_in(error->message, ETCD_USER_EMPTY))
         error_hint(error, "authentication is on: log in with --%suser",
                    c->options.flag_prefix);

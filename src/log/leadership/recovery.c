@@ -156,11 +156,14 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
     *out = (struct recovery){.lock = *objectlog_lock(chain)};
     out->is_needed = out->lock.n_members > 0 ||
                      (!out->lock.released && strcmp(out->lock.address, OWN_ADDRESS) == 0);
-    if (found != OBJECTLOG_COMPLETE)
-        status = error_set(error, T4_E_NOTFOUND, "there is no complete store in %s",
-                           object_url(o->store));
-    else if (out->is_needed)
+    if (found != OBJECTLOG_COMPLETE) {
+        error_set(error, T4_E_NOTFOUND, "there is no complete store in %s",
+                  object_url(o->store));
+        status = error_hint(error, "check the bucket and the prefix; if the store was "
+                                   "deleted, run t4 store reseed");
+    } else if (out->is_needed) {
         status = recovery_find_end(chain, out, error);
+    }
     if (status == T4_OK && o->is_alone && lock_has_votes(&out->lock))
         status = end_votes(o, chain, error);
     if (status == T4_OK && out->is_needed && !o->is_alone &&
