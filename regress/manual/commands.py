@@ -94,8 +94,8 @@ def flags(name: str) -> str:
     also = [link + only(takers) for link, takers in shared.items()]
     return "\n\n".join(filter(None, [
         table(["flag", "meaning"], [flag_row(list(row), [] if takers == words else takers) for row, takers in rows.items()]),
-        common and f"[Common flags](README.md#common-flags): {', '.join(common)}.",
-        also and ("It also takes " if rows or common else "It takes ") + " and ".join(also) + "."]))
+        f"[Common flags](README.md#common-flags): {', '.join(common)}." if common else "",
+        ("It also takes " if rows or common else "It takes ") + " and ".join(also) + "." if also else ""]))
 
 
 def client_flags() -> str:

@@ -405,6 +405,28 @@ def service():
                "the commands for systemd install what the unit starts", program, done.stdout)
 
 
+def production():
+    """Follows guide/production.md on loopback, with a folder as the bucket."""
+    text = page("guide/production.md")
+    certificates, users, settings, check, backup = re.findall(r"^```\w+\n(.*?)^```", text, re.M | re.S)
+    with tempfile.TemporaryDirectory() as root, contextlib.closing(
+            Shell(dict(os.environ, PATH=t4test.BUILD_DIR + ":" + os.environ["PATH"]), root)) as shell:
+        shell.run(certificates + "echo '%s' >t4-certs/users.json" % users)
+        settings = settings.replace("/etc/t4", "t4-certs").replace("s3://bucket", "file://" + root)
+        for name in ("db1", "db2", "db3"):
+            own = re.sub(r"=:\d+", lambda _: "=127.0.0.1:%d" % t4test.free_port(), settings).replace("/var/lib/t4/cluster", name)
+            check = check.replace(name + ":3379", re.search(r"T4_LISTEN=(.*)", own)[1])
+            shell.run("%s t4 run --name=%s --election-timeout=60000 >%s.log 2>&1 &" % (" ".join(own.split()), name, name))
+        shell.run(check)
+        for command, expected in (
+                ("until t4 endpoint health && t4 doctor --ignore=same_disk; do sleep 0.5; done >/dev/null 2>&1", []),
+                ("for key in /shop/a /b; do t4 get $key --count-only --consistency=s --command-timeout=50s "
+                 "--cert=t4-certs/shop.pem --key=t4-certs/shop.key 2>&1 | head -1; done", ["0", "...permission denied"]),
+                (backup.strip() + " 2>&1 | grep saved", ["Snapshot saved at ..."])):
+            lines = shell.run(command)
+            TAP.ok(matches(lines, expected), "production.md: " + command, *lines, read(root, "db1.log"))
+
+
 def matcher():
     """Tests matches() itself."""
     TAP.ok(matches(["a", "b 17 c ", ""], ["a", "b ... c"]), "the comparison accepts ...")
@@ -415,7 +437,7 @@ def matcher():
 
 def main():
     parts = [matcher, current, one_line, pages, bounds,
-             site, formats, service]
+             site, formats, service, production]
     runs = {part.__name__: part for part in parts}
     runs.update({name: functools.partial(run_examples, name) for name in PAGES if "```console" in read(name)})
     TAP.ok(len(runs) > 50, "pages with examples were found", *runs)
