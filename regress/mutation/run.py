@@ -71,6 +71,21 @@ def prepare(tree: Path, seed: int, count: int) -> list[changes.Change]:
     return [changes.Change(*row) for row in json.loads(plan.read_text())]
 
 
+def end_test(process: subprocess.Popen[bytes], switches: Path) -> None:
+    """Gives the test time to clean up. Its servers have their own process groups, but only they map its switches."""
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGINT)
+        for _ in range(10):
+            time.sleep(1)
+            process.poll()
+            os.killpg(process.pid, 0)
+        os.killpg(process.pid, signal.SIGKILL)
+    for folder in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if b" %s\n" % bytes(switches) in (folder / "maps").read_bytes():
+                os.kill(int(folder.name), signal.SIGKILL)
+
+
 class Runner:
     """Runs tests, and keeps each result until the test's own file changes."""
 
@@ -86,8 +101,7 @@ class Runner:
         while process.poll() is None and time.monotonic() - began < limit and not self.is_stopping:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(1)
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
+        end_test(process, switches)
         if self.is_stopping:
             raise InterruptedError
         return Result(process.wait() == 0, time.monotonic() - began, switches.read_text())
