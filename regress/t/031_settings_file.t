@@ -56,6 +56,8 @@ def refusals():
                          ("name: a\nnode-id: b", "line 2: node-id is given twice"), ("object-store:", "has no value"),
                          ("data-dir: [a, b]", "not a list"), ("data-dir: ~/a", "full path"), ("# nothing", "no settings"),
                          ("data-dir: \u201ca\u201d", "typographic"), ("config: a", "cannot include"),
+                         ("object-store: s3://b/${STAGE}", "contains a variable"), ("cors: *", "quote values"),
+                         ("fleet: no\nname:a\n\ncors: b", "begins on line 2"),
                          ("name: a\n---\nfleet: no", "second document"), ("T4_S3_SESSION_TOKEN=hush", "name: value"),
                          ("{s3-session-token=hush}", "not a setting"), ("plugin-option: hush", "line 1: plugin-option takes"),
                          ("standby-of: s3://a:hush@b/c", "needs --object-store"), ("client-tls-cert: hush", "cannot read")):

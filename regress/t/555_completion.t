@@ -33,11 +33,12 @@ TYPED = (("t4 snap", "t4 snapshot "), ("t4 lease gr", "t4 lease grant "), ("t4 g
          ("t4 context use p", "t4 context use prod "), ("t4 --context=p", "t4 --context=prod "),
          ("t4 help run clu", "t4 help run cluster "), ("t4 database drop b", "t4 database drop blue "),
          ("t4 get --context=prod --database=g", "t4 get --context=prod --database=green "),
+         ("t4 doc", "t4 doctor "), ("t4 run --config=FOLDER/a-f", "t4 run --config=FOLDER/a-file "),
          ("t4 snapshot save FOLDER/a-f", "t4 snapshot save FOLDER/a-file "))
 
 
 def said(*words):
-    return subprocess.run([t4test.T4.binary, *words], stdout=subprocess.PIPE, text=True, check=True).stdout
+    return subprocess.run([t4test.T4.binary, *words], capture_output=True, text=True, check=True).stdout
 
 
 def offered(*words):

@@ -71,7 +71,7 @@ def layers(first):
         TAP.equal(flags_in(pki.t4("help", *words.split()).stdout), [flag], "t4 help %s explains one flag" % words)
     for words, wanted in (("options", "--context=NAME"), ("run encrypt", "--object-store-encryption-key-file"),
                           ("deleted bucket", "t4 store reseed"), ("--search dead server", "t4 member remove"),
-                          ("store", "t4 store move"), ("key", "more: add a word"), ("restore list", "Usage: t4 restore"),
+                          ("start a cluster", "t4 run - "), ("store", "t4 store move"), ("key", "more: add a word"), ("restore list", "Usage: t4 restore"),
                           ("run clustr", "did you mean t4 help run cluster?"), ("snapsot", "did you mean t4 snapshot?")):
         text = on_terminal("help", *words.split())
         TAP.ok(wanted in text, "t4 help %s: %s" % (words, wanted), text)

@@ -59,12 +59,13 @@ def managing():
                           ("a --database=", "needs a value"), ("a --from=password", "did not get the JSON")):
         says("context add --endpoints=a:1 " + words, reason, "add refuses " + words)
     good, before = FILE.read_text(), shown()
-    for name, text in t4test.saved_forms(good):
+    for name, text in [*t4test.saved_forms(good), ("True", good.replace("true", "True").encode())]:
         FILE.write_bytes(text)
         TAP.equal(shown(), before, "a file with " + name)
     FILE.write_text(good.replace("endpoints", "endpoint"))
     says("context use --none", 'line 4: "endpoint" is not a field of a context\n  did you mean endpoints?', "a typo has its line")
     FILE.write_text(good)
+    says("context list", '"Null" does not exist', "list warns of a missing context", T4_CONTEXT="Null")
     with concurrent.futures.ThreadPoolExecutor(6) as pool:
         list(pool.map(do, [f"context add c{n} --endpoints=a:1" for n in range(6)]))
     do("context remove null")
@@ -83,6 +84,10 @@ def tenants(fleet):
     says("database drop missing", "using context admin", "a drop names its context")
     do("context use blue")
     says("get k", "blue", "the current context applies", ETCDCTL_USER="other:x")
+    says("database list", "this used the context blue", "and an error names it")
+    os.symlink("127.0.0.1", pki.path("db.invalid"))
+    says(f"database list --endpoints=db.invalid:{fleet.port}", "green", "the system resolves names, so /etc/hosts works without DNS",
+         HOSTS_DIR=pki.FOLDER, LD_PRELOAD=t4test.BUILD_DIR + "/regress/preload/hosts.so")
     says("get k", "green", "the variable overrides it", T4_CONTEXT="green")
     says("get k --context=blue", "k\nblue", "the flag overrides all variables", T4_CONTEXT="green", T4_DATABASE="green",
          T4_ENDPOINTS=t4test.CLOSED_PORT, T4_USER="other", T4_PASSWORD="x")

@@ -45,6 +45,8 @@ complain(const struct invocation *v, const struct error *error, int status)
     progress_hold(true);
     fprintf(stderr, "t4 %s: %s\n", v->name, error->message);
     print_hint(error);
+    if (status == EXIT_FAILED)
+        context_remind(v);
     progress_hold(false);
     return status;
 }

@@ -328,7 +328,9 @@ static const char fish[] =
     "    if test (count $found) -gt 0\n"
     "        printf '%s\\n' $found\n"
     "    else\n"
-    "        __fish_complete_path (commandline -ct)\n"
+    "        set -l flag (string match -r -- '^--[^=]*=' $typed[-1])\n"
+    "        set -l path (string replace -r -- '^--[^=]*=' '' $typed[-1])\n"
+    "        string join -- \\n \"$flag\"(__fish_complete_path \"$path\")\n"
     "    end\n"
     "end\n"
     "complete -c t4 -f -a '(__t4_words)'\n";

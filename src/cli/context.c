@@ -325,8 +325,8 @@ fill_selector(struct invocation *v, enum context_field field, const char *variab
     v->from_context |= client_flag_bit(name);
 }
 
-static void
-announce_context(const struct invocation *v)
+static const char *
+place_of_context(const struct invocation *v)
 {
     const char *database =
         name_matches(v->command->unused, "database") ? NULL : v->client.database;
@@ -339,10 +339,24 @@ announce_context(const struct invocation *v)
     if (branch != NULL)
         place = pool_printf(v->pool, "branch %s %s %s", branch,
                             database != NULL ? "of" : "at", place);
-    if (name_matches(destroying, v->name) || flag_typed(v, "replace") ||
-        flag_typed(v, "remove"))
-        fprintf(stderr, "t4 %s: using context %s (%s)\n", v->name, v->context->name,
-                place);
+    return place;
+}
+
+static bool
+destroys_data(const struct invocation *v)
+{
+    return name_matches(destroying, v->name) || flag_typed(v, "replace") ||
+           flag_typed(v, "remove");
+}
+
+void
+context_remind(const struct invocation *v)
+{
+    if (v->context != NULL && !client_flag_typed(v, "context") && !destroys_data(v))
+        fprintf(
+            stderr,
+            "  this used the context %s (%s); --context or --endpoints overrides it\n",
+            v->context->name, place_of_context(v));
 }
 
 t4_status
@@ -373,6 +387,8 @@ context_apply(struct invocation *v, struct error *error)
         *own = v->client.endpoints;
     if (is_typed) /* it chooses between a server and a store, as --endpoints does */
         v->client_typed |= client_flag_bit("endpoints");
-    announce_context(v);
+    if (destroys_data(v))
+        fprintf(stderr, "t4 %s: using context %s (%s)\n", v->name, v->context->name,
+                place_of_context(v));
     return T4_OK;
 }

@@ -12,6 +12,8 @@
 
 /* Sets v->context, or leaves the invocation as it is.  Call it after words_parse(). */
 t4_status context_apply(struct invocation *v, struct error *error);
+/* After an error, names a context that the user may have forgotten. */
+void context_remind(const struct invocation *v);
 /* For client_options: refuses an endpoint that must not get the invocation's credentials. */
 t4_status context_check_endpoint(const void *invocation, const char *endpoint,
                                  struct error *error);

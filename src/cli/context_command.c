@@ -101,17 +101,21 @@ list_contexts(struct invocation *v)
     struct error error = {0};
     struct cells cells = {0};
     struct contexts all;
+    const char *selected;
 
     if (contexts_read(v, &all, &error) != T4_OK)
         return context_exit_status(v, &error);
     warn_if_overridden(v, &all);
+    selected = selected_name(v, &all);
+    if (selected[0] != '\0' && *contexts_link(&all, selected) == NULL)
+        command_warn(v, "the selected context \"%.64s\" does not exist", selected);
     for (const struct context *c = all.first; c != NULL; c = c->next) {
         if (wants_json(v)) {
             print_context(v, &all, c);
             continue;
         }
         cells_add(&cells, "%s", c->name);
-        cells_add(&cells, "%s", strcmp(c->name, selected_name(v, &all)) == 0 ? "*" : "-");
+        cells_add(&cells, "%s", strcmp(c->name, selected) == 0 ? "*" : "-");
         for (enum context_field i = CONTEXT_ENDPOINTS; i <= CONTEXT_BRANCH; i++)
             cells_add(&cells, "%s", c->value[i] != NULL ? c->value[i] : "-");
         cells_add(&cells, "%s", login_of(c));

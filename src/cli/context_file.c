@@ -19,6 +19,7 @@
 #include "base/distance.h"
 #include "base/encode.h"
 #include "base/env/file.h"
+#include "base/parse.h"
 #include "server/config_file.h"
 #include "server/values.h"
 
@@ -58,7 +59,7 @@ check_field(enum context_field field, const char *value, struct error *error)
     else if ((field == CONTEXT_USER && strchr(value, ':') != NULL) ||
              (field == CONTEXT_ENDPOINTS && name_matches("*:*@*:[0-9]*", value)))
         why = "must not contain a password; use password-file";
-    else if (field == CONTEXT_SKIP_VERIFY && !name_matches("true false", value))
+    else if (field == CONTEXT_SKIP_VERIFY && !value_parse_bool(value, &(int64_t){0}))
         why = "must be true or false";
     return why != NULL
                ? error_set(error, T4_E_INVALID, "%s %s", context_field_name[field], why)
@@ -145,6 +146,7 @@ take_context_field(struct contexts *all, const struct config_entry *e,
     struct context *c = *contexts_link(all, e->section->name);
     struct nearest near = {.word = e->name};
     enum context_field i = 0;
+    int64_t is_on = 0;
 
     for (; i < CONTEXT_FIELDS && strcmp(e->name, context_field_name[i]) != 0; i++)
         nearest_offer(&near, context_field_name[i]);
@@ -156,7 +158,7 @@ take_context_field(struct contexts *all, const struct config_entry *e,
         return T4_E_INVALID;
     if (context_field_is_path(i) && e->value[0] != '/')
         c->value[i] = pool_printf(all->pool, "%s/%s", folder_of_contexts(all), e->value);
-    else if (i != CONTEXT_SKIP_VERIFY || strcmp(e->value, "true") == 0)
+    else if (i != CONTEXT_SKIP_VERIFY || (value_parse_bool(e->value, &is_on) && is_on))
         c->value[i] = pool_printf(all->pool, "%s", e->value);
     return T4_OK;
 }

@@ -11,6 +11,7 @@
 #include <jansson.h>
 #include <protobuf-c/protobuf-c.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "api/http/http.h"
@@ -23,6 +24,7 @@
 #include "include/t4_plugin.h"
 #include "node/node.h"
 #include "server/run.h"
+#include "server/values.h"
 
 extern char **environ;
 
@@ -178,6 +180,12 @@ main(int argc, char **argv)
         argv[0] = etcd_name;
         return close_output(command_run(&program, argc, argv, environ));
     }
+    /*
+     * gRPC's own resolver waits for DNS even if /etc/hosts has the name.  A server keeps it,
+     * because it can be interrupted.
+     */
+    if (argc > 1 && !name_matches("run etcd", argv[1]))
+        setenv("GRPC_DNS_RESOLVER", "native", 0);
     if (argc > 1 && strcmp(argv[1], "--version") == 0)
         argv[1] = version_name;
     else if (argc > 1 && (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0))

@@ -96,7 +96,8 @@ print_sources(const struct invocation *v, const struct run_options *o)
     }
     if (!wants_json(v)) {
         cells_print_columns(&cells, heading);
-        puts("The settings are valid. All others have their defaults.");
+        puts("The settings are valid. All others have their defaults.\n"
+             "The store and the plugins were not opened; t4 plugin check tests them.");
     }
 }
 

@@ -55,6 +55,12 @@ take_file_setting(void *arg, const struct config_entry *e, struct error *error)
         return T4_OK;
     if (config_check_value(e, f->value != NULL, takes_list, error) != T4_OK)
         return T4_E_INVALID;
+    /* Taken literally, it would name a new and empty database. */
+    if (name_matches(PLACE_SETTINGS, s->name) && name_matches("*$[{(A-Z]*", e->value))
+        return error_set(
+            error, T4_E_INVALID,
+            "%s contains a variable, which only a shell expands; write its value",
+            s->name);
     f->line = e->line;
     f->value = pool_printf(r->pool, "%s", e->value);
     f->item = pool_alloc(r->pool, (e->n_items + 1) * sizeof *f->item);

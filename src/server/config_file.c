@@ -164,6 +164,26 @@ read_mapping(struct config_reader *r, const yaml_node_t *node,
     return st;
 }
 
+static t4_status
+refuse_syntax(const yaml_parser_t *p, struct error *error)
+{
+    size_t line = p->problem_mark.line + 1, start = p->context_mark.line + 1;
+
+    if (p->problem == NULL)
+        return error_set(error, T4_E_NOMEM, "out of memory");
+    if (p->error == YAML_READER_ERROR)
+        return error_set(error, T4_E_INVALID, "byte %zu: %s", p->problem_offset,
+                         p->problem);
+    /* A missing colon or quote shows only on a later line. */
+    if (p->error == YAML_SCANNER_ERROR && start < line)
+        error_set(error, T4_E_INVALID, "line %zu: %s, in what begins on line %zu", line,
+                  p->problem, start);
+    else
+        error_set(error, T4_E_INVALID, "line %zu: %s", line, p->problem);
+    return error_hint(error, "write \"name: value\", indent with spaces, and quote "
+                             "values such as \"*\" and \"[::1]:3379\"");
+}
+
 /* NOTFOUND: the stream has ended. */
 static t4_status
 read_document(struct config_reader *r, yaml_parser_t *parser)
@@ -172,13 +192,7 @@ read_document(struct config_reader *r, yaml_parser_t *parser)
     t4_status st = T4_OK;
 
     if (!yaml_parser_load(parser, &r->document))
-        return parser->error == YAML_READER_ERROR
-                   ? error_set(r->error, T4_E_INVALID, "byte %zu: %s",
-                               parser->problem_offset, parser->problem)
-                   : error_set(r->error, T4_E_INVALID, "line %zu: %s",
-                               parser->problem_mark.line + 1,
-                               parser->problem != NULL ? parser->problem
-                                                       : "out of memory");
+        return refuse_syntax(parser, r->error);
     root = yaml_document_get_root_node(&r->document);
     if (root == NULL)
         st = T4_E_NOTFOUND;
