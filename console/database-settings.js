@@ -48,7 +48,7 @@ function size(name, label, none) {
 
 const GROUPS = {
   General: [
-    { ...list("labels", "Labels, one NAME=VALUE a line"), show: v => labelText(v, "\n"), read: labelsOf },
+    { ...list("labels", "Labels, as NAME=VALUE lines"), show: v => labelText(v, "\n"), read: labelsOf },
     options("sleep", "Sleep", { auto: "When idle", never: "Never" }, String),
     text("etcd_prefix", "Kubernetes prefix", { placeholder: "default: the server's" }),
   ],
@@ -56,7 +56,7 @@ const GROUPS = {
     { ...size("quota_bytes", "Quota, such as 8GiB", -1), serverFlag: "quota-backend-bytes", zero: "2GiB" },
     text("history_retention", "Keep history for"),
     text("upload_max_age", "Upload within"),
-    text("auto_compaction_mode", "Compaction, periodic or revision"),
+    text("auto_compaction_mode", "Compaction, periodic/revision"),
     { ...text("auto_compaction_retention", "Compaction keeps"), zero: "everything" },
   ],
   Access: [

@@ -2,7 +2,7 @@
 // Where the writes are, and what each failure would cost right now.
 
 import { branchButton } from "./actions.js";
-import { get, post } from "./api.js";
+import { auth, get, post } from "./api.js";
 import { plain } from "./bytes.js";
 import { fill, h, s } from "./dom.js";
 import { bytes, count, duration, timeTag, when } from "./format.js";
@@ -110,7 +110,7 @@ function checkpoints(items, reload) {
       "h2",
       "Checkpoints",
       "Each holds a complete state. The log has the moments between them.",
-      hasRole("t4:backup") && button("Checkpoint now", create),
+      hasRole("t4:backup") && !auth.isStandby && button("Checkpoint now", create),
       hasRole("t4:backup") && button("Verify the store", () => run("/verify", {}, verdict)),
       me.admin && button("Estimate cleanup", () => run("/gc", { dry_run: true }, garbage)),
     ),
