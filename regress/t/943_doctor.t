@@ -123,6 +123,8 @@ def branch_server():
         site.launch().put(b"first")
         site.ask("branch", "fork", "a")
         with t4test.T4(["--object-store=" + site.url, "--branch=a", "--quota-backend-bytes=1MiB"]).start() as server:
+            assert Rest(site.first, database="a").get("/keys").status >= 400
+            TAP.ok("database_failed a" not in findings(site.first), "a branch with a server of its own has not failed")
             name = Rest(server).post("/branches", {"name": "b"})["name"]
             while Rest(server, database=name).put("/keys/a", bytes(900000)).status < 300:
                 pass
@@ -178,6 +180,22 @@ def fleet():
         server.store.control()
 
 
+def failed_branch():
+    with Fleet() as server:
+        server.create("blue", no_auth=True)
+        server.rest("blue").post("/branches", {"name": "p"})
+        main = pathlib.Path(server.show("blue")["url"].split("://")[1], "cluster")
+        [identity] = [path for path in main.parent.rglob("cluster") if path != main]
+        intact = identity.read_bytes()
+        identity.write_text("garbage")
+        assert server.rest("blue/p").get("/keys").status >= 400
+        wait_for("its sleep", lambda: "t4_database_failed{" not in metrictest.page(server))
+        TAP.ok("database_failed blue/p" in findings(server), "a failed branch stays listed between two attempts")
+        identity.write_bytes(intact)
+        paste(server, "database wake")
+        TAP.ok("database_failed blue/p" not in findings(server), "until the suggested command has run")
+
+
 def older_server():
     old = grpc.server(futures.ThreadPoolExecutor(1))
     port = old.add_insecure_port("127.0.0.1:0")
@@ -188,6 +206,7 @@ def older_server():
            "a server without the method does not pass for healthy", done.stdout)
 
 
-for part in (one_server, cluster, branch_server, standby, fleet, older_server):
-    part()
+for part in (one_server, cluster, branch_server, standby, fleet, failed_branch, older_server):
+    if part.__name__ in sys.argv or len(sys.argv) == 1:
+        part()
 TAP.done()

@@ -72,13 +72,17 @@ examine_tenant(void *all, const char *name, const struct tenant_health *h)
 }
 
 static void
+add_failed_branch(void *all, const struct fleet_view *v)
+{
+    add_suspect(all, FOUND_DATABASE_FAILED, v->name, NULL);
+}
+
+static void
 examine_open(void *arg, const struct fleet_view *v)
 {
     struct suspects *all = arg;
     struct open_troubles t;
 
-    if (v->state == FLEET_FAILED && (!all->has_catalog || strchr(v->name, '/') != NULL))
-        add_suspect(all, FOUND_DATABASE_FAILED, v->name, NULL);
     if (v->service == NULL)
         return;
     t = fleet_troubles_of(service_node(v->service));
@@ -176,6 +180,7 @@ examine_fleet(struct exam *e, struct fleet *fleet, size_t limit)
     CHECK(!service_limits(e->service)->is_guest);
     fleet_list_health(fleet, examine_tenant, &all);
     fleet_list(fleet, examine_open, &all);
+    fleet_list_failed_branches(fleet, add_failed_branch, &all);
     list = (struct suspect *)(void *)all.list.data;
     n = all.list.len / sizeof *list;
     if (n > 1)

@@ -123,6 +123,17 @@ find_name(const struct branches *b, const char *name)
     return NULL;
 }
 
+bool
+branches_has(struct fleet *f, const char *name)
+{
+    bool has;
+
+    mutex_lock(&f->branches->lock);
+    has = find_name(f->branches, name) != NULL;
+    mutex_unlock(&f->branches->lock);
+    return has;
+}
+
 struct buffer
 fleet_family_names(struct fleet *f, const char *database)
 {

@@ -28,6 +28,7 @@ t4_status branches_open(struct fleet_database *d, struct object_store *database,
 void branches_add(struct fleet *f, const struct hosted_branch *branch);
 /* Returns its certificate names, or NULL if it is unknown.  Free them with mem_free(). */
 char *branches_certificate_names(struct fleet *f, uint64_t id);
+bool branches_has(struct fleet *f, const char *name);
 /* How many branches of a fleet's database this server knows. */
 size_t branches_count(struct fleet *f, const char *database);
 /* Looks soon whether the branches with this name, or below it, still exist. */

@@ -52,8 +52,10 @@ static void
 retry_failed(void *pardon, const struct fleet_view *view)
 {
     const struct pardon *p = pardon;
+    bool has_failed = view->state == FLEET_FAILED ||
+                      (view->state == FLEET_ASLEEP && view->last_failure != NULL);
 
-    if (view->state != FLEET_FAILED || !tenant_owns(p->database, view->name))
+    if (!has_failed || !tenant_owns(p->database, view->name))
         return;
     crashes_clear(p->fleet, view->name);
     /* The end of a hold also ends the delay after a failure. */
@@ -66,6 +68,7 @@ crashes_forget_here(struct fleet *f, const char *database)
 {
     crashes_clear(f, database);
     fleet_list(f, retry_failed, &(struct pardon){f, database});
+    fleet_list_failed_branches(f, retry_failed, &(struct pardon){f, database});
 }
 
 void

@@ -182,5 +182,7 @@ typedef void fleet_view_fn(void *arg, const struct fleet_view *view);
 void fleet_look(struct fleet *f, const char *name, fleet_view_fn *fn, void *arg);
 /* The same for each database that is not asleep, except the server's own. */
 void fleet_list(struct fleet *f, fleet_view_fn *fn, void *arg);
+/* The same for each branch that has a last_failure, even if it is asleep. */
+void fleet_list_failed_branches(struct fleet *f, fleet_view_fn *fn, void *arg);
 
 #endif

@@ -294,7 +294,9 @@ become_closed(struct fleet_database *d, bool is_marked)
             set_last_failure(d, NULL);
         } else {
             d->n_failures++;
-            if (d->is_known) /* anybody can send other names */
+            if (d->failure->status == T4_E_REFUSED && name_branch(f, d->name) != NULL)
+                set_last_failure(d, NULL); /* a branch may have a server of its own */
+            else if (d->is_known)          /* anybody can send other names */
                 set_last_failure(d, d->failure);
             meters_count(f->meters, FLEET_FAILURE);
             d->retry_ns = now + (delay < RETRY_MAX_NS ? delay : RETRY_MAX_NS);
@@ -397,7 +399,7 @@ run_wake(struct job *job)
     status = table_must_close(d) ? T4_E_CANCELLED : instance_open(d, &error);
     thread_release();
     if (status != T4_OK) {
-        bool is_marked, is_untouched = false;
+        bool is_marked, is_untouched = false, is_branch = branches_has(f, d->name);
 
         /* After these two failures, it is tried again every second. */
         if (status != T4_E_NOTFOUND && !table_must_close(d) &&
@@ -415,6 +417,7 @@ run_wake(struct job *job)
             mark_clear(f, d->name);
         is_marked = mark_is_set(f, d->name);
         mutex_lock(&f->lock);
+        d->is_known |= is_branch;
         if (!d->must_close)
             set_failure(d, &error);
         mutex_unlock(&f->lock);
@@ -1100,6 +1103,22 @@ fleet_list(struct fleet *f, fleet_view_fn *fn, void *arg)
         show(found[i], fn, arg);
     mutex_unlock(&f->lock);
     mem_free(found);
+}
+
+void
+fleet_list_failed_branches(struct fleet *f, fleet_view_fn *fn, void *arg)
+{
+    struct buffer names = {0};
+
+    mutex_lock(&f->lock);
+    for (size_t i = 0; i < f->n_slots; i++)
+        for (const struct fleet_database *d = f->table[i]; d != NULL; d = d->same_hash)
+            if (d->last_failure != NULL && name_branch(f, d->name) != NULL)
+                buffer_append(&names, d->name, strlen(d->name) + 1);
+    mutex_unlock(&f->lock);
+    for (size_t at = 0; at < names.len; at += strlen((char *)names.data + at) + 1)
+        fleet_look(f, (char *)names.data + at, fn, arg);
+    buffer_free(&names);
 }
 
 /* --- start and stop ----------------------------------------------------------------- */
