@@ -266,9 +266,11 @@ switch_over(struct site_job *j)
     progress_end();
     if (status == (j->flags->abort ? T4_E_NOTFOUND : T4_E_EXISTS))
         puts(j->error.message);
+    else if (status != T4_OK && !j->flags->abort && site_follows(&j->site) &&
+             (status == T4_E_TIMEOUT || j->error.cause == CAUSE_STORE))
+        return mention_promotion(&j->error);
     else if (status != T4_OK)
-        return j->flags->abort || !site_follows(&j->site) ? status
-                                                          : mention_promotion(&j->error);
+        return status;
     else if (j->flags->abort)
         printf("the switchover is aborted; %s stays the primary\n", j->site.other);
     else
