@@ -250,6 +250,7 @@ def scrub(site):
     site.launch(OFTEN)
     site.checkpoint()
     site.fork("fix")
+    wait_for("the branch's own checkpoint", lambda: "INFO checkpoint database=fix" in site.servers[0].log())
     site.stop()
     del site.written["fix"]
     with standby_of(site, "--scrub-interval=1s") as standby:

@@ -27,7 +27,7 @@ ANY_USER = {"get_traffic", "remove_marks", "whoami", "grant_lease", "get_moment"
             "list_marks", "add_mark", "list_members", "list_alarms", "get_status", "get_durability"}
 PREDEFINED = {
     "t4:monitor": {"list_settings", "list_plugins", "list_watches", "list_slow_calls", "list_calls", "list_checkpoints",
-                   "list_branches", "get_branch", "get_mirror", "list_usage", "list_quotas"},
+                   "list_branches", "get_branch", "get_mirror", "list_usage", "list_quotas", "get_diagnosis"},
     "t4:backup": {"get_snapshot", "get_hash", "list_checkpoints", "create_checkpoint", "verify_checkpoint", "verify_store",
                   "list_operations", "get_operation"},
     # The routes that name a module also need a permission for it.

@@ -45,7 +45,7 @@ OWN_ROUTES = set("""
     add_mark remove_marks undo restore_keys restore_database list_scripts load_scripts get_script put_script delete_script
     list_script_versions roll_back_script call_function list_calls kill_call list_triggers switch_trigger explain_triggers
     get_snapshot run_transaction list_checkpoints create_checkpoint verify_checkpoint verify_store collect_garbage compact
-    defragment get_hash list_usage disconnect_client revoke_tokens watch_keys""".split())
+    defragment get_hash get_diagnosis list_usage disconnect_client revoke_tokens watch_keys""".split())
 
 
 def methods(**services):
@@ -63,7 +63,7 @@ OWN_METHODS = methods(
         UserRevokeRole RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission""",
     Branch="""Read History Diff Window Restore List Fork Merge Reset Promote Unfork Revisions Activity Mark Checkpoint Verify
         Collect Undo Unmark Contents""",
-    Script="Call Load List Get Rollback Remove SetTrigger Explain Running Kill", Server="Describe",
+    Script="Call Load List Get Rollback Remove SetTrigger Explain Running Kill", Server="Describe Diagnose",
     Usage="List Disconnect RevokeTokens")
 # For methods that refuse an empty request before they look at the caller.
 FIELDS = {"key": b"a", "name": "a", "peerURLs": ["http://192.0.2.1:2380"], "TTL": 5}
