@@ -182,8 +182,21 @@ add_field(struct form *f, const char *name, const char *value)
 }
 
 static bool
-form_make(struct form *f, const struct t4_store *s, const struct request *r,
-          const struct credentials *c)
+hash_body(const struct t4_host *host, const struct t4_call *call, struct t4_slice body,
+          char hex[SIGN_HEX])
+{
+    const uint8_t *known =
+        T4_HAS(host, known_sha256) ? host->known_sha256(call, body) : NULL;
+
+    if (known == NULL)
+        return sign_hash(body, hex);
+    sign_hex(known, hex);
+    return true;
+}
+
+static bool
+form_make(struct form *f, const struct t4_store *s, const struct t4_call *call,
+          const struct request *r, const struct credentials *c)
 {
     const struct address *a = &s->address;
     struct sign_request sign = {
@@ -215,7 +228,7 @@ form_make(struct form *f, const struct t4_store *s, const struct request *r,
 
     text_amz_date(http_wall_ms(), f->date);
     if (f->path.failed || f->query.failed || f->url.failed || checksum == NULL ||
-        !sign_hash(r->body, f->hash))
+        !hash_body(s->host, call, r->body, f->hash))
         return false;
     add_field(f, "host", a->authority);
     add_field(f, "x-amz-content-sha256", f->hash);
@@ -294,7 +307,7 @@ request_run(struct t4_store *s, struct t4_call *call, const struct request *r,
     st = credentials_get(s->keeper, call, &c);
     if (st != T4_OK)
         return st;
-    if (form_make(&form, s, r, &c)) {
+    if (form_make(&form, s, call, r, &c)) {
         http.url = form.url.data;
         for (size_t i = 0; i < form.n_field; i++)
             http.headers[http.n_headers++] = form.line[i].data;

@@ -22,8 +22,8 @@
 
 #define HASH_SIZE 32
 
-static void
-to_hex(const uint8_t hash[HASH_SIZE], char hex[SIGN_HEX])
+void
+sign_hex(const uint8_t *hash, char hex[SIGN_HEX])
 {
     static const char digit[] = "0123456789abcdef";
 
@@ -42,7 +42,7 @@ sign_hash(struct t4_slice data, char hex[SIGN_HEX])
     if (EVP_Digest(data.len > 0 ? data.data : (const uint8_t *)"", data.len, hash, NULL,
                    EVP_sha256(), NULL) != 1)
         return false;
-    to_hex(hash, hex);
+    sign_hex(hash, hex);
     return true;
 }
 
@@ -169,7 +169,7 @@ sign_text(const struct sign_request *r, const struct str *text, char hex[SIGN_HE
          hmac(key, &length, "aws4_request", 12) &&
          hmac(key, &length, text->data, text->length);
     if (ok)
-        to_hex(key, hex);
+        sign_hex(key, hex);
     explicit_bzero(key, sizeof key);
     str_wipe(&secret);
     return ok;

@@ -275,6 +275,21 @@ def shorter_log():
         agree(instance, store, "a shorter log")
 
 
+def large_segments():
+    """Each fills an archive."""
+    import etcdclient
+    with DirStore() as store, server(store, "--max-request-bytes=5000000").start() as instance:
+        client = etcdclient.Client(instance.address)
+        before = len(store.requests())
+        for _ in range(4):
+            client.put(b"key", os.urandom(4200000))
+        assert until(lambda: metric(instance, "t4_checkpoint_archives_total") > 0)
+        requests = [line.split("/")[0] for line in store.requests()[before:]]
+        TAP.ok(requests[:requests.index("put log")].count("get wal") <= 2,
+               "an archive downloads only its own slots: here a fence and a segment", requests)
+        client.close()
+
+
 def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
@@ -284,6 +299,7 @@ def main():
     idle()
     by_hand()
     shorter_log()
+    large_segments()
     TAP.done()
 
 

@@ -26,7 +26,7 @@
  *        copied_records; the value format role: t4_format_ops and the structs that it
  *        uses; t4_script_host.decode() and t4_scan.object
  *   1.5  the engine's verify_with(), avoid_disk() and is_in_memory();
- *        t4_review.danger(), and a value format's functions
+ *        host->known_sha256(); t4_review.danger(), and a value format's functions
  *        from match() on
  *
  * Types in the ABI are fixed-width integers, size_t and pointers.  Bytes are passed as
@@ -135,6 +135,11 @@ struct t4_host {
      * that reports nothing counts as one request.  A success may move the deadline.
      */
     void (*count_request)(struct t4_call *, uint32_t kind, t4_status result);
+    /*
+     * Since 1.5: the 32 bytes of the SHA-256 of `body`, if the host has given this very slice to
+     * put() in this call, and had hashed it anyway.  Otherwise NULL.
+     */
+    const uint8_t *(*known_sha256)(const struct t4_call *, struct t4_slice body);
 };
 
 #define T4_OPTION_STRING 1u

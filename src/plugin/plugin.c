@@ -203,6 +203,15 @@ host_read_text(const struct t4_host *host, struct t4_call *call, const char *wha
     return status;
 }
 
+/* A wrapper may pass the call on with other bytes. */
+static const uint8_t *
+host_known_sha256(const struct t4_call *call, struct t4_slice body)
+{
+    return call != NULL && call->body.data == body.data && call->body.len == body.len
+               ? call->sha256
+               : NULL;
+}
+
 static const struct t4_host host_services = {
     .size = sizeof(struct t4_host),
     .abi_major = T4_ABI_MAJOR,
@@ -218,6 +227,7 @@ static const struct t4_host host_services = {
     .random = host_random,
     .read_text = host_read_text,
     .count_request = store_requests_count,
+    .known_sha256 = host_known_sha256,
 };
 
 /* Gives back what the plugin did not, and says so: it is the plugin's mistake. */

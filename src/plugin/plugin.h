@@ -100,6 +100,8 @@ struct t4_call {
     int number;                  /* errno when the plugin called fail() */
     _Atomic bool is_counted;     /* the plugin has called count_request() */
     struct store_counts *counts; /* of the database that the request is for; or NULL */
+    struct t4_slice body;        /* of a put */
+    const uint8_t *sha256;       /* of that body; or NULL */
 };
 
 #endif

@@ -20,12 +20,15 @@ t4_status
 uploads_put(const struct run_target *t, const char *key, struct t4_slice body,
             struct error *error)
 {
+    struct file_name name;
+    bool is_file = sst_key_parse(slice_str(key), name.sha256, &name.term, &name.index);
     bool found = false;
     t4_status status =
         t->resumes ? objectlog_walk(t->log, key, "", note_found, &found, error) : T4_OK;
 
     if (status == T4_OK && !found)
-        status = objectlog_create(t->log, key, body, error);
+        status = objectlog_create_hashed(t->log, key, body, is_file ? name.sha256 : NULL,
+                                         error);
     return status == T4_E_EXISTS ? objectlog_replace(t->log, key, body, error) : status;
 }
 

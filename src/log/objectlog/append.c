@@ -51,8 +51,8 @@ put_segment(struct objectlog *c, struct flight *f, struct error *error)
         t4_status status;
 
         slot_key(key, f->slot);
-        status = objectlog_put(c, key, buffer_slice(&f->body), NULL, objectlog_is_buffer,
-                               &f->body, SETTLE, &f->there, NULL, error);
+        status = objectlog_put_new(c, key, buffer_slice(&f->body), f->hash, SETTLE,
+                                   &f->there, error);
         if (status != T4_E_PRECONDITION)
             return status;
         status = segment_decode(buffer_slice(&f->there), &there);

@@ -228,7 +228,8 @@ struct making {
 
 /*
  * Fetches several slots at once that will probably fit.  One after the other would be
- * slower than a leader with several PUTs in flight fills them.
+ * slower than a leader with several PUTs in flight fills them.  The first segment comes
+ * alone, because it may fill the archive.
  */
 static void
 look_ahead(struct objectlog *c, const struct archive *a, struct making *m)
@@ -236,14 +237,16 @@ look_ahead(struct objectlog *c, const struct archive *a, struct making *m)
     uint64_t to = m->t.next_slot + AHEAD, mean, room;
     char key[SLOT_KEY_BYTES];
 
-    if (m->ahead_to > m->t.next_slot)
+    if (m->slots == 0 || m->ahead_to > m->t.next_slot)
         return;
-    mean = a->n > 0 ? m->bytes.len / a->n + 1 : ARCHIVE_TARGET / 4;
+    mean = m->bytes.len / a->n + 1;
     room = (ARCHIVE_TARGET - m->bytes.len) / mean + 1;
     if (to > m->t.next_slot + room)
         to = m->t.next_slot + room;
     if (to > m->newest)
         to = m->newest;
+    if (to == m->t.next_slot + 1) /* another thread would only add a copy */
+        return;
     for (m->ahead_to = m->t.next_slot; m->ahead_to < to; m->ahead_to++) {
         slot_key(key, m->ahead_to);
         object_ahead(c->options.store, slice_str(key), SEGMENT_OBJECT_MAX);

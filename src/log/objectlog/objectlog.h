@@ -311,6 +311,10 @@ t4_status objectlog_fetch_checkpoint(struct objectlog *c,
                                      struct checkpoint_object *out, struct error *error);
 t4_status objectlog_create(struct objectlog *c, const char *key, struct t4_slice body,
                            struct error *error);
+/* `hash` is the body's SHA-256, or NULL. */
+t4_status objectlog_create_hashed(struct objectlog *c, const char *key,
+                                  struct t4_slice body, const uint8_t *hash,
+                                  struct error *error);
 t4_status objectlog_replace(struct objectlog *c, const char *key, struct t4_slice body,
                             struct error *error);
 /*

@@ -121,6 +121,10 @@ t4_status objectlog_put(struct objectlog *c, const char *key, struct t4_slice bo
                         bool (*mine)(struct t4_slice object, void *arg), void *arg,
                         enum persistence how, struct buffer *current, struct tag *new_tag,
                         struct error *error);
+/* The same for a new object that its bytes identify.  `hash` is their SHA-256, or NULL. */
+t4_status objectlog_put_new(struct objectlog *c, const char *key, struct t4_slice body,
+                            const uint8_t *hash, enum persistence how,
+                            struct buffer *current, struct error *error);
 
 /* For objectlog_put(): return whether the object has this put id. */
 bool objectlog_is_my_lock(struct t4_slice object, void *put_id);

@@ -206,8 +206,8 @@ objectlog_get(struct objectlog *c, const char *key, size_t limit, struct buffer 
  * archive, checkpoint, retirement.  A store that throttles this gets one write a second.
  */
 static t4_status
-put_paced(struct objectlog *c, const struct t4_put *put, struct t4_object_info *info,
-          struct error *error)
+put_paced(struct objectlog *c, const struct t4_put *put, const uint8_t *hash,
+          struct t4_object_info *info, struct error *error)
 {
     bool is_manifest = slice_equal(put->key, slice_str(MANIFEST_KEY));
     t4_status status = T4_OK;
@@ -216,7 +216,8 @@ put_paced(struct objectlog *c, const struct t4_put *put, struct t4_object_info *
         env_now_ns(c->options.env) - c->manifest_throttled_ns < PACED_NS)
         status = wait_for_object(c, c->manifest_written_ns, error);
     if (status == T4_OK)
-        status = object_put(c->options.store, put, c->options.timeout_ns, info, error);
+        status = object_put_hashed(c->options.store, put, hash, c->options.timeout_ns,
+                                   info, error);
     if (is_manifest && status == T4_OK)
         c->manifest_written_ns = env_now_ns(c->options.env);
     if (is_manifest && status == T4_E_BUSY)
@@ -241,9 +242,10 @@ report_hidden(const char *key, struct error *error)
 
 static t4_status
 put_until_decided(struct objectlog *c, const char *key, struct t4_slice body,
-                  const struct tag *tag, bool (*mine)(struct t4_slice object, void *arg),
-                  void *arg, enum persistence how, struct buffer *current,
-                  struct tag *new_tag, unsigned *tries, struct error *error)
+                  const uint8_t *hash, const struct tag *tag,
+                  bool (*mine)(struct t4_slice object, void *arg), void *arg,
+                  enum persistence how, struct buffer *current, struct tag *new_tag,
+                  unsigned *tries, struct error *error)
 {
     struct t4_put put = {
         .size = sizeof put,
@@ -257,7 +259,7 @@ put_until_decided(struct objectlog *c, const char *key, struct t4_slice body,
 
     for (*tries = 1;; ++*tries) {
         struct t4_object_info info = {.size = sizeof info};
-        t4_status status = put_paced(c, &put, &info, error), next;
+        t4_status status = put_paced(c, &put, hash, &info, error), next;
 
         if (status == T4_OK) {
             keep_tag(new_tag, &info);
@@ -283,7 +285,7 @@ put_until_decided(struct objectlog *c, const char *key, struct t4_slice body,
                 return error_hint(error, GONE_HINT);
             }
             /* Every try was refused, and the caller can repeat it with the same bytes. */
-            if (tag == NULL && mine == is_same_body && ++gone == *tries &&
+            if (tag == NULL && how == TRY && mine == is_same_body && ++gone == *tries &&
                 gone >= HIDDEN_TRIES)
                 return report_hidden(key, error);
             /* The precondition failed, but the object is missing: ask again. */
@@ -311,9 +313,24 @@ objectlog_put(struct objectlog *c, const char *key, struct t4_slice body,
               struct tag *new_tag, struct error *error)
 {
     unsigned tries;
-    t4_status status = put_until_decided(c, key, body, tag, mine, arg, how, current,
+    t4_status status = put_until_decided(c, key, body, NULL, tag, mine, arg, how, current,
                                          new_tag, &tries, error);
 
+    note_end(c, tries, status == T4_OK || status == T4_E_PRECONDITION);
+    return status;
+}
+
+t4_status
+objectlog_put_new(struct objectlog *c, const char *key, struct t4_slice body,
+                  const uint8_t *hash, enum persistence how, struct buffer *current,
+                  struct error *error)
+{
+    unsigned tries;
+    t4_status status;
+
+    ASSERT(hash == NULL || sha256_is(body, hash));
+    status = put_until_decided(c, key, body, hash, NULL, is_same_body, &body, how,
+                               current, NULL, &tries, error);
     note_end(c, tries, status == T4_OK || status == T4_E_PRECONDITION);
     return status;
 }
@@ -377,9 +394,15 @@ t4_status
 objectlog_create(struct objectlog *c, const char *key, struct t4_slice body,
                  struct error *error)
 {
+    return objectlog_create_hashed(c, key, body, NULL, error);
+}
+
+t4_status
+objectlog_create_hashed(struct objectlog *c, const char *key, struct t4_slice body,
+                        const uint8_t *hash, struct error *error)
+{
     struct buffer there = {0}; /* not the handle's, since several threads may call this */
-    t4_status status =
-        objectlog_put(c, key, body, NULL, is_same_body, &body, TRY, &there, NULL, error);
+    t4_status status = objectlog_put_new(c, key, body, hash, TRY, &there, error);
 
     buffer_free(&there);
     /* CORRUPT: a sealed store does not return the bytes of a damaged object. */

@@ -239,6 +239,13 @@ t4_status
 object_put(struct object_store *s, const struct t4_put *put, uint64_t timeout_ns,
            struct t4_object_info *info, struct error *error)
 {
+    return object_put_hashed(s, put, NULL, timeout_ns, info, error);
+}
+
+t4_status
+object_put_hashed(struct object_store *s, const struct t4_put *put, const uint8_t *sha256,
+                  uint64_t timeout_ns, struct t4_object_info *info, struct error *error)
+{
     struct t4_call call = call_of(s, timeout_ns, error);
     struct layer *l = object_first_layer(s);
     uint64_t sent_ns = env_now_ns(s->env);
@@ -258,6 +265,8 @@ object_put(struct object_store *s, const struct t4_put *put, uint64_t timeout_ns
     if (st != T4_OK)
         return report(s, error, st, "put", put->key);
     placed.key = view_key(s->prefix, put->key, room);
+    call.body = put->body;
+    call.sha256 = sha256;
     info_init(&own);
     st = put_status(l->ops.put(l->handle, &call, &placed, &own));
     end_call(s, &call, T4_REQUEST_PUT, turn, st);

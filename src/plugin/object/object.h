@@ -90,6 +90,10 @@ t4_status object_set_ancestry(struct object_store *s, struct t4_slice text,
 t4_status object_put(struct object_store *s, const struct t4_put *put,
                      uint64_t timeout_ns, struct t4_object_info *info,
                      struct error *error);
+/* The same with the body's SHA-256 or NULL, which a store may need for its signature. */
+t4_status object_put_hashed(struct object_store *s, const struct t4_put *put,
+                            const uint8_t *sha256, uint64_t timeout_ns,
+                            struct t4_object_info *info, struct error *error);
 /* Appends the bytes to *out.  More than `limit` bytes are CORRUPT. */
 t4_status object_get(struct object_store *s, struct t4_slice key, uint64_t offset,
                      uint64_t length, size_t limit, uint64_t timeout_ns,
