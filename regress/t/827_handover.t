@@ -56,11 +56,14 @@ def store_is_lost(cluster):
     a, b, c = cluster.settle()
     b.store.control(NO_FENCE)
     move(a, b).result()
+    wait_for("the successor's fence", lambda: "holding a request for manifest/" in b.log())
+    tap.ok(b.status()["durable_revision"] > 1, "a successor knows what the store has before its fence")
     revision = c.client.put(b"unfenced").header.revision
     reseedtest.wipe(cluster.store.plain_url.removeprefix("file://"))
     b.store.control()
     reseedtest.reseed(reseedtest.endpoints([a, b, c]))
     tap.equal(put_durably(c).result().header.revision, revision + 1, "a successor without a fence can re-seed a lost store")
+    tap.ok("DIVERGED" not in b.log(), "and does not take its own newer writes there for another history")
 
 
 def stop(cluster):

@@ -992,6 +992,6 @@ lead_begin_unfenced(struct lead *l, const struct leadership_acquired *a,
 
     role_leave(l->role);
     l->scrubbing.end_slot = 0;
-    leadership_begin_unfenced(l->core->leadership, a->term, a->object_frontier);
+    leadership_begin_unfenced(l->core->leadership, a);
     return status;
 }

@@ -274,18 +274,26 @@ fence(struct leadership *l, uint64_t term, struct error *error)
     return status;
 }
 
+/* A re-seeded store may have all that is committed by now. */
+static void
+note_log_end(struct leadership *l)
+{
+    mutex_lock(&l->lock);
+    l->local_end = l->applied = l->synced;
+    mutex_unlock(&l->lock);
+}
+
 static t4_status
 attach_once(struct leadership *l, struct leadership_acquired *out, struct error *error)
 {
     t4_status status = open_chain(l, true, error);
 
-    mutex_lock(&l->lock); /* a re-seeded store may have all that is committed by now */
-    l->local_end = l->applied = l->synced;
-    mutex_unlock(&l->lock);
+    note_log_end(l);
     if (status == T4_E_CORRUPT && !leadership_store_is_lost(l))
         store_check_report(l, error->message);
     if (status == T4_OK)
         status = fence(l, l->unfenced_term, error);
+    note_log_end(l); /* the fence may have met a newer manifest */
     if (status == T4_OK)
         status = join_late(l, l->unfenced_term, out, error);
     return loss_pass_damage(l, status, false);
@@ -404,13 +412,14 @@ join_thread(struct leadership *l, bool wait)
 }
 
 void
-leadership_begin_unfenced(struct leadership *l, uint64_t term, uint64_t uploaded)
+leadership_begin_unfenced(struct leadership *l, const struct leadership_acquired *a)
 {
     uint64_t now = env_now_ns(l->options.env);
 
     mutex_lock(&l->lock);
-    l->term_shown = term;
-    l->object_index = uploaded;
+    l->term_shown = a->term;
+    l->object_index = a->object_frontier;
+    l->object_revision = a->object_revision;
     l->why = (struct error){0};
     l->waiting_since_ns = l->unsent_since_ns = now;
     l->waiting_bytes = l->unsent_bytes = l->hurry_to = 0;

@@ -1256,7 +1256,7 @@ not_in_log(uint64_t index, struct error *error)
 {
     return error_set(
         error, T4_E_EXISTS,
-        "the object store has an entry %" PRIu64 " that the voters' log lacks", index);
+        "the object store has an entry %" PRIu64 " that the leader's log lacks", index);
 }
 
 static t4_status

@@ -348,11 +348,11 @@ t4_status leadership_begin_term(struct leadership *l, uint64_t term, bool alone,
 void leadership_upload(struct leadership *l, uint64_t term);
 /*
  * After votes or a handover, these two replace the last three, and neither waits. The first
- * begins the term, with the chain known to reach `uploaded`. Voters then report only committed
+ * begins the term, with what is known of the chain. Voters then report only committed
  * entries as synced. Once the lock has its term, the second starts the store thread, which
  * fences the chain and uploads. That needs leadership_can_attach() and a reserved thread.
  */
-void leadership_begin_unfenced(struct leadership *l, uint64_t term, uint64_t uploaded);
+void leadership_begin_unfenced(struct leadership *l, const struct leadership_acquired *a);
 void leadership_attach(struct leadership *l, uint64_t committed);
 /* False while the store thread of an earlier term is still in a request. */
 bool leadership_can_attach(struct leadership *l);
