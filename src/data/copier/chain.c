@@ -107,28 +107,38 @@ contradicts(const struct chain_floor *a, const struct chain_floor *b)
     return a->next_slot == b->next_slot && !is_same_hash(a->hash, b->hash);
 }
 
-/* Its fences stay in their slots (I6).  It counts as checked only with them. */
+/* An archive's fences stay in their slots (I6).  It counts as checked only with them. */
+static t4_status
+copy_fences(const struct round *r, const struct archive *a, uint64_t below)
+{
+    struct round fences = *r;
+    t4_status status = T4_OK;
+
+    fences.body = (struct buffer){0};
+    for (size_t i = 0; status == T4_OK && i < a->n && a->slot[i].slot < below; i++) {
+        char slot[SLOT_KEY_BYTES];
+
+        slot_key(slot, a->slot[i].slot);
+        if (a->slot[i].skipped && round_presence(r, slot) == OBJECT_ABSENT)
+            status = copier_wait(r->copier, round_copy(&fences, slot), r->error);
+    }
+    buffer_free(&fences.body);
+    return status;
+}
+
 static t4_status
 copy_archive(struct round *r, const char *key, struct chain_floor *at)
 {
-    struct round fences = *r;
     struct archive a = {0};
     t4_status status = get_archive(r, key, &a);
 
-    fences.body = (struct buffer){0};
     if (status == T4_OK &&
         (contradicts(at, &a.begin) || contradicts(&a.end, &r->image->manifest.floor)))
         status = round_damaged(r, key);
-    for (size_t i = 0; status == T4_OK && i < a.n; i++) {
-        char slot[SLOT_KEY_BYTES];
-
-        slot_key(slot, a.slot[i].slot);
-        if (a.slot[i].skipped && round_presence(r, slot) == OBJECT_ABSENT)
-            status = copier_wait(r->copier, round_copy(&fences, slot), r->error);
-    }
+    if (status == T4_OK)
+        status = copy_fences(r, &a, UINT64_MAX);
     *at = a.end;
     archive_free(&a);
-    buffer_free(&fences.body);
     return status == T4_OK ? round_put(r, r->image->folder, key) : status;
 }
 
@@ -346,9 +356,11 @@ unpack(struct round *r, const char *key, const struct archive *a, uint64_t until
     if (status == T4_OK &&
         (contradicts(&d->end, &a->end) || contradicts(&a->end, &d->manifest.floor)))
         status = round_damaged(r, key);
-    return status == T4_OK && a->end.next_slot <= d->end.next_slot
-               ? round_put(r, d->folder, key)
-               : status;
+    if (status != T4_OK || a->end.next_slot > d->end.next_slot)
+        return status;
+    /* The history may begin inside it, and the target may have skipped to there. */
+    status = copy_fences(r, a, d->manifest.archive.next_slot);
+    return status == T4_OK ? round_put(r, d->folder, key) : status;
 }
 
 /* Reads the next archive's name.  False: there is none. */
