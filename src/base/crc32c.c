@@ -7,8 +7,7 @@
 
 #include <string.h>
 #if defined(__x86_64__)
-#include <nmmintrin.h>
-#include <wmmintrin.h>
+#include <immintrin.h>
 #elif defined(__AARCH64EL__)
 #include <arm_acle.h>
 #include <sys/auxv.h>
@@ -135,6 +134,32 @@ crc32c_sse(uint32_t seed, const void *data, size_t n)
         c = _mm_crc32_u8((uint32_t)c, *p++);
     return ~(uint32_t)c;
 }
+
+/* The same with four vectors of 512 bits, which fill a stride.  n is a stride at least. */
+#define WIDE_BYTES 256u
+
+static uint64_t wide_factors[2];
+
+__attribute__((target("sse4.2,pclmul,avx512f,vpclmulqdq"))) static uint32_t
+crc32c_wide(uint32_t seed, const uint8_t *p, size_t n)
+{
+    __m512i factors = _mm512_broadcast_i32x4(load(wide_factors)), v[4];
+    size_t at = WIDE_BYTES;
+
+#pragma GCC unroll 4
+    for (size_t i = 0; i < 4; i++)
+        v[i] = _mm512_loadu_si512(p + 64 * i);
+    v[0] ^= _mm512_maskz_set1_epi32(1, (int)~seed);
+    for (; at + WIDE_BYTES <= n; at += WIDE_BYTES) {
+#pragma GCC unroll 4
+        for (size_t i = 0; i < 4; i++)
+            v[i] = _mm512_clmulepi64_epi128(v[i], factors, 0x00) ^
+                   _mm512_clmulepi64_epi128(v[i], factors, 0x11) ^
+                   _mm512_loadu_si512(p + at + 64 * i);
+    }
+    _mm256_zeroupper();
+    return crc32c_sse(crc32c_sse(UINT32_MAX, v, sizeof v), p + at, n - at);
+}
 #elif defined(__AARCH64EL__)
 __attribute__((target("+crc"))) static uint32_t
 crc32c_arm(uint32_t seed, const void *data, size_t n)
@@ -159,6 +184,8 @@ fill_tables(void)
 #if defined(__x86_64__)
     stride_factors[0] = power_of_x(8 * STRIDE_BYTES + 31);
     stride_factors[1] = power_of_x(8 * STRIDE_BYTES - 33);
+    wide_factors[0] = power_of_x(8 * WIDE_BYTES + 31);
+    wide_factors[1] = power_of_x(8 * WIDE_BYTES - 33);
 #endif
 }
 
@@ -166,6 +193,9 @@ uint32_t
 crc32c(uint32_t seed, const void *data, size_t n)
 {
 #if defined(__x86_64__)
+    if (n >= 4 * WIDE_BYTES && __builtin_cpu_supports("vpclmulqdq") &&
+        __builtin_cpu_supports("avx512f"))
+        return crc32c_wide(seed, data, n);
     if (__builtin_cpu_supports("sse4.2"))
         return crc32c_sse(seed, data, n);
 #elif defined(__AARCH64EL__)
