@@ -55,7 +55,13 @@ file_is_large(const struct environment *environment)
 void
 request_value(const struct environment *environment, struct t4_slice value)
 {
-    if (value.len > SMALL_VALUE_MAX && file_is_large(environment))
+    size_t at = (uintptr_t)value.data - (uintptr_t)environment->map,
+           page = environment->page_bytes;
+
+    if (value.len <= SMALL_VALUE_MAX || at + value.len <= environment->locked_bytes)
+        return;
+    if (environment->is_scattered ? at % page + value.len > page
+                                  : file_is_large(environment))
         request_pages(environment, value);
 }
 
@@ -70,18 +76,20 @@ lock_pages(const struct view *v)
     struct stat st;
     int fd;
 
-    if (end <= environment->locked_bytes || environment->engine->reading ||
-        mdb_env_get_fd(environment->env, &fd) != 0 || fstat(fd, &st) != 0)
+    if (end <= environment->locked_bytes || environment->cannot_lock ||
+        environment->engine->reading || mdb_env_get_fd(environment->env, &fd) != 0 ||
+        fstat(fd, &st) != 0)
         return;
     end =
         MIN(end, (size_t)st.st_size); /* its last pages may be free, and never written */
     more = (struct t4_slice){environment->map + environment->locked_bytes,
                              end - environment->locked_bytes};
-    environment->locked_bytes = end;
     request_pages(environment, more);
-    if (mlock(more.data, more.len) == 0)
+    if (mlock(more.data, more.len) == 0) {
+        environment->locked_bytes = end;
         return;
-    environment->locked_bytes = SIZE_MAX;
+    }
+    environment->cannot_lock = true;
     store->host->log(
         store->host, T4_LOG_WARN,
         "cannot lock more of the engine's file in memory, so reads may wait for "
@@ -160,6 +168,8 @@ view_finds_in_memory(const struct view *v, const void *bytes, size_t n)
     size_t at = (uintptr_t)bytes - (uintptr_t)v->environment->map;
     int shift = __builtin_ctzl(v->environment->page_bytes);
 
+    if (at + n <= v->environment->locked_bytes)
+        return true;
     /* What lies outside the file is a copy on the heap. */
     for (size_t page = at >> shift; page < v->pages && page << shift < at + n; page++)
         if (!is_present(v, page))

@@ -34,12 +34,15 @@
 #define MAX_IDLE 64 /* ended snapshots to keep */
 /* An iterator asks for the table of skips.c after this many, so short scans never do. */
 #define SKIPS_PER_BORROW 8
-#define KNOWN_PACKS 256
+#define KNOWN_PACKS 1024
 
-/* A pack that a snapshot has looked up. */
+/*
+ * A pack that was looked up.  It has pages of its own, which LMDB never moves, and no id is used
+ * twice.  So this holds for all later snapshots of the file that still refer to it.
+ */
 struct known_pack {
-    uint64_t id, turn;
-    MDB_val bytes;
+    uint64_t id : 48, size : 16;
+    const uint8_t *bytes;
 };
 
 struct t4_iter {
@@ -72,9 +75,8 @@ struct t4_snap {
     struct pending *pending;         /* NULL without a journal */
     struct skips *skips;             /* borrowed, or NULL */
     struct t4_snap *next;            /* idle */
-    uint64_t turn;        /* counts the uses: the packs of an earlier one are not valid */
-    bool first_taken;     /* is `first` in use? */
-    struct t4_iter first; /* an iterator that needs no allocation */
+    bool first_taken;                /* is `first` in use? */
+    struct t4_iter first;            /* an iterator that needs no allocation */
     struct known_pack packs[KNOWN_PACKS];
 };
 
@@ -181,7 +183,6 @@ store_snap(struct t4_engine *e, struct t4_snap **out)
             snap_close(s);
         return store_status(begin_failure(e, rc));
     }
-    s->turn++;
     s->view.pending = s->pending;
     cursor_init(&s->in_packs, &s->view, TABLE_PACKS);
     cursor_init(&s->in_keys, &s->view, TABLE_KEYS);
@@ -242,18 +243,20 @@ resolve(struct t4_snap *s, const MDB_val *reference, struct t4_slice *value)
 {
     struct reference r = reference_load(reference->mv_data);
     struct known_pack *known = &s->packs[r.pack % KNOWN_PACKS];
+    MDB_val pack = {known->size, (void *)(uintptr_t)known->bytes};
 
-    if (known->id != r.pack || known->turn != s->turn) {
-        MDB_val bytes;
-        int rc = must_exist(pack_find(&s->in_packs, r.pack, &bytes));
+    if (known->id != r.pack || known->bytes == NULL) {
+        int rc = must_exist(pack_find(&s->in_packs, r.pack, &pack));
 
         if (rc != 0)
             return store_status(rc);
-        *known = (struct known_pack){r.pack, s->turn, bytes};
+        if (pack.mv_size > s->environment->page_bytes / 2 && pack.mv_size <= PACK_BYTES)
+            *known = (struct known_pack){r.pack & UINT64_MAX >> 16,
+                                         (uint16_t)pack.mv_size, pack.mv_data};
     }
-    if (r.offset + r.len > known->bytes.mv_size)
+    if (r.offset + r.len > pack.mv_size)
         return T4_E_CORRUPT;
-    *value = (struct t4_slice){(const uint8_t *)known->bytes.mv_data + r.offset, r.len};
+    *value = (struct t4_slice){(const uint8_t *)pack.mv_data + r.offset, r.len};
     return T4_OK;
 }
 

@@ -66,7 +66,7 @@
 #define MAX_DEPTH (MAX_KEY / CHUNK + 1) /* layers above a key's last record */
 
 #define PACK_BYTES (65536 - 16) /* whole pages, with LMDB's header */
-#define SMALL_VALUE_MAX 512     /* such a value stays in its leaf */
+#define SMALL_VALUE_MAX 384     /* such a value stays in its leaf */
 #define ENTRY_HEAD 4
 #define REFERENCE_SIZE 16
 #define REFERENCE_MAGIC "\377ref"
@@ -137,8 +137,9 @@ struct environment {
     pthread_mutex_t free_lock;        /* a leaf */
     uint8_t *free_pages;              /* [free_lock] a bit for each page, or NULL */
     size_t free_txn;                  /* [free_lock] of the view that they belong to */
-    size_t locked_bytes;              /* [writer] SIZE_MAX: the system has refused */
-    bool is_scattered;                /* [writer] a page fault reads only its own page */
+    bool cannot_lock;                 /* [writer] the system has refused */
+    _Atomic size_t locked_bytes;      /* in memory, from the start of the map */
+    _Atomic bool is_scattered;        /* a page fault reads only its own page */
     /*
      * [lock] changed by the writer.  The journal's index, or NULL.  While transaction `next_txn`
      * commits, snapshots that already see it take the other one.
@@ -200,6 +201,7 @@ struct writer {
         size_t gap;                   /* its unused bytes after that */
         bool knows_siblings;
     } table[TABLES];
+    uint8_t *verified; /* a bit for each leaf that `committed` has reached, or NULL */
     struct state state;
     unsigned append; /* MDB_APPEND: keys come in order, after all existing ones */
     bool avoid_packs;

@@ -81,14 +81,26 @@ find_page(const struct view *v, size_t number, unsigned height)
     return p;
 }
 
+/* Otherwise a page's head, its known checksum and its nodes would miss the cache in turn. */
+static inline __attribute__((always_inline)) void
+prefetch_page(const struct view *v, size_t number)
+{
+    size_t bytes = view_has_pages(v, number, 1) ? v->environment->page_bytes : 0;
+
+    for (size_t at = 0; at < bytes; at += 2 * STRIDE)
+        __builtin_prefetch(v->environment->map + number * bytes + at);
+}
+
 int
 page_verify(const struct cursor *c, size_t number, unsigned height,
             const struct page **out)
 {
     struct environment *environment = c->view->environment;
-    uint32_t known = sums_get(environment, number), sum;
+    uint32_t known, sum;
     int rc;
 
+    prefetch_page(c->view, number);
+    known = sums_get(environment, number);
     if (view_has_pages(c->view, number, 1) &&
         !view_may_touch(c->view, page_at(environment, number), 1))
         return NOT_IN_MEMORY;
@@ -118,6 +130,7 @@ page_verify(const struct cursor *c, size_t number, unsigned height,
  */
 struct difference {
     const struct view *after;
+    const uint8_t *verified;
     uint8_t *freed,
         *shared; /* a bit for each page; `shared` has the roots of those subtrees */
 };
@@ -134,12 +147,12 @@ verify_replaced(struct difference *d, struct cursor *c, unsigned depth)
     for (l->at = 0; rc == 0 && l->at < page_nodes(l->page); l->at++) {
         size_t child = page_child(l->page, l->at);
 
-        if (child >= d->after->pages)
+        if (child >= c->view->pages)
             rc = MDB_CORRUPTED;
-        else if (bit_is_set(d->freed, child))
-            rc = verify_replaced(d, c, depth + 1);
-        else
+        else if (!bit_is_set(d->freed, child))
             bit_set(d->shared, child);
+        else if (d->verified == NULL || !bit_is_set(d->verified, child))
+            rc = verify_replaced(d, c, depth + 1);
     }
     return rc;
 }
@@ -158,8 +171,10 @@ record_new(const struct difference *d, enum table table, size_t number, unsigned
     for (unsigned i = 0; rc == 0 && height > 0 && i < page_nodes(p); i++) {
         size_t child = page_child(p, i);
 
-        if (child >= d->after->pages || !bit_is_set(d->shared, child))
-            rc = record_new(d, table, child, height - 1);
+        if (child < d->after->pages && bit_is_set(d->shared, child))
+            continue;
+        prefetch_page(d->after, child);
+        rc = record_new(d, table, child, height - 1);
     }
     return rc;
 }
@@ -182,10 +197,10 @@ follow_table(struct difference *d, const struct view *before, enum table table)
 }
 
 int
-sums_follow(const struct view *before, const struct view *after)
+sums_follow(const struct view *before, const struct view *after, const uint8_t *verified)
 {
-    size_t bytes = howmany(after->pages, 8);
-    struct difference d = {after, calloc(2, bytes), NULL};
+    size_t bytes = howmany(MAX(before->pages, after->pages), 8);
+    struct difference d = {after, verified, calloc(2, bytes), NULL};
     int rc;
 
     if (d.freed == NULL) /* (2) */

@@ -16,6 +16,7 @@ static int
 verify_path(struct writer *w, enum table table, MDB_val key)
 {
     struct table_access *t = &w->table[table];
+    unsigned depth = w->view.tree[table].depth;
     MDB_val value;
     int rc = 0;
 
@@ -23,7 +24,15 @@ verify_path(struct writer *w, enum table table, MDB_val key)
         cursor_init(&t->committed, &w->view, table);
         rc = mdb_cursor_open(w->txn, w->environment->dbi[table], &t->cursor);
     }
-    return rc == 0 ? cursor_get(&t->committed, &key, &value, MDB_SET) : rc;
+    if (rc == 0)
+        rc = cursor_get(&t->committed, &key, &value, MDB_SET);
+    if (w->verified != NULL && depth > 0 && t->committed.verified == depth) {
+        const uint8_t *leaf = (const uint8_t *)t->committed.level[depth - 1].page;
+
+        bit_set(w->verified,
+                (size_t)(leaf - w->environment->map) / w->environment->page_bytes);
+    }
+    return rc;
 }
 
 /* LMDB merges a leaf with a sibling when it is less than a quarter full. */

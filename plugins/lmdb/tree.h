@@ -119,8 +119,12 @@ uint32_t hash_bytes(uint64_t seed, const void *data, size_t n);
 /* Returns the page, if it is intact and belongs at this height of the table.  Leaves have 0. */
 int page_verify(const struct cursor *c, size_t number, unsigned height,
                 const struct page **out);
-/* After a commit: verifies the pages that it replaced, and records the checksums of the new ones. */
-int sums_follow(const struct view *before, const struct view *after);
+/*
+ * After a commit: verifies the pages that it replaced, and records the checksums of the new ones.
+ * `verified` may be NULL, or has a bit for each leaf that the transaction itself has verified.
+ */
+int sums_follow(const struct view *before, const struct view *after,
+                const uint8_t *verified);
 
 /* sums_file.c */
 

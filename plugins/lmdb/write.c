@@ -369,7 +369,11 @@ writer_begin(struct writer *w, struct environment *environment, const struct sta
     rc = environment->is_damaged ? MDB_CORRUPTED : view_verify(&w->view);
     if (rc == 0) /* verifies the pages that state_save() will change */
         rc = state_load(&w->view, &stored);
-    return rc == 0 ? mdb_txn_begin(environment->env, NULL, 0, &w->txn) : rc;
+    if (rc == 0)
+        rc = mdb_txn_begin(environment->env, NULL, 0, &w->txn);
+    if (rc == 0)
+        w->verified = calloc(1, w->view.pages / 8 + 1);
+    return rc;
 }
 
 /* The commit cannot be undone, so a failure here makes the whole file unusable. */
@@ -384,7 +388,7 @@ verify_commit(struct writer *w)
     rc = view_take(environment, w->view.txn + 1, &after);
     pthread_mutex_unlock(&environment->engine->lock);
     if (rc == 0)
-        rc = sums_follow(&w->view, &after);
+        rc = sums_follow(&w->view, &after, w->verified);
     if (rc == 0)
         rc = view_hash_free_list(&after, &environment->free_list_hash);
     environment->is_damaged = rc != 0;
@@ -403,7 +407,11 @@ writer_commit(struct writer *w)
         return rc;
     }
     rc = mdb_txn_commit(w->txn);
-    return rc == 0 ? verify_commit(w) : rc;
+    if (rc == 0)
+        rc = verify_commit(w);
+    free(w->verified);
+    w->verified = NULL;
+    return rc;
 }
 
 void
@@ -413,7 +421,8 @@ writer_abort(struct writer *w)
         mdb_txn_abort(w->txn); /* also frees its cursors, as a commit does */
     w->txn = NULL;
     free(w->fresh.bytes);
-    w->fresh.bytes = NULL;
+    free(w->verified);
+    w->fresh.bytes = w->verified = NULL;
 }
 
 int

@@ -5,6 +5,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -61,6 +62,21 @@ def convert():
                        "the %s range skips to the newest versions" % attempt)
 
 
+def locked():
+    def locked_kib():
+        return int(Path("/proc/%d/status" % server.process.pid).read_text().split("VmLck:")[1].split()[0])
+
+    with t4test.T4(["--plugin-option=lmdb.lock_memory=65536"]) as server, connect(server.start()) as client:
+        for key in range(KEYS):
+            client.put(b"p/%02d" % key, value_of(key, 0))
+        defragment(server)
+        server.stop()
+        server.start()
+        if re.search("lib[at]san", Path("/proc/%d/maps" % server.process.pid).read_text()):
+            return  # a sanitizer ignores mlock()
+        TAP.equal(locked_kib(), 64, "a start locks as much of the file as lmdb.lock_memory allows")
+
+
 def stored_and_damaged():
     with t4test.T4() as server:
         expected = unpack(os.path.join(HERE, "..", "upgrade", "packs3.tar.xz"), server)
@@ -101,6 +117,7 @@ def begins_journal(data_format):
 
 TAP.equal((begins_journal(3), begins_journal(4)), (False, True), "a journal waits for data format 4")
 convert()
+locked()
 stored_and_damaged()
 stored_journal()
 TAP.done()

@@ -907,26 +907,34 @@ is_cached(struct model *m, __typeof__(mvcc_get) *get, const char *ikey, uint64_t
 
     seeks.calls = 0;
     assert_int_equal(mvcc_read_begin(m->mvcc, &r), T4_OK);
-    assert_int_equal(get(&r, slice_str(ikey), STAMP_NEWEST, &v),
+    assert_int_equal(get(&r, slice_str(ikey), (uint64_t)m->revision, &v),
                      revision > 0 ? T4_OK : T4_E_NOTFOUND);
     assert_true(revision == 0 || v.stamp == revision);
     mvcc_read_end(&r);
     return seeks.calls == 0;
 }
 
-static void
-test_recent_keys_are_cached(void **unused)
+static struct model *
+counting_model(void)
 {
     struct model *m = mem_zalloc(sizeof *m);
     struct mvcc_state state;
-    struct bed empty;
 
-    (void)unused;
     bed_init(&m->bed, "memory", NULL);
     seeks.seek = m->bed.ops.seek;
     m->bed.ops.seek = counted_seek;
     bed_open(&m->bed);
     model_open(m, &state);
+    return m;
+}
+
+static void
+test_recent_keys_are_cached(void **unused)
+{
+    struct model *m = counting_model();
+    struct bed empty;
+
+    (void)unused;
     flush_keys(m, 900, 909, 100);
     flush_keys(m, 905, 919, 2000);
     assert_true(is_cached(m, mvcc_get, "k900", 1));
@@ -950,6 +958,44 @@ test_recent_keys_are_cached(void **unused)
     mvcc_free(m->mvcc);
     bed_close(&empty);
     bed_destroy(&empty);
+    bed_close(&m->bed);
+    bed_destroy(&m->bed);
+    mem_free(m);
+}
+
+static t4_status
+get_for_write(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
+              struct version *v)
+{
+    mvcc_keep_previous(r, (int64_t)stamp);
+    return mvcc_get(r, ikey, stamp, v);
+}
+
+static void
+test_a_watch_gets_what_its_write_has_read(void **unused)
+{
+    struct model *m = counting_model();
+
+    (void)unused;
+    flush_keys(m, 0, 9, 2000);
+    assert_false(is_cached(m, mvcc_get_previous, "k000", 1));
+    m->revision++;
+    assert_false(is_cached(m, get_for_write, "k001", 1));
+    assert_true(is_cached(m, mvcc_get_previous, "k001", 1));
+
+    /* A copy serves no other key, no other revision, and no other history. */
+    m->revision++;
+    is_cached(m, get_for_write, "k002", 1);
+    assert_false(is_cached(m, mvcc_get_previous, "k003", 1));
+    m->revision++;
+    is_cached(m, get_for_write, "k004", 1);
+    m->revision += 1 << 20;
+    assert_false(is_cached(m, mvcc_get_previous, "k004", 1));
+    m->revision++;
+    is_cached(m, get_for_write, "k005", 1);
+    mvcc_roll_back(m->mvcc, 1, 1);
+    assert_false(is_cached(m, mvcc_get_previous, "k005", 1));
+    mvcc_free(m->mvcc);
     bed_close(&m->bed);
     bed_destroy(&m->bed);
     mem_free(m);
@@ -1069,6 +1115,7 @@ main(void)
         cmocka_unit_test(test_scan_merges_by_stamp),
         cmocka_unit_test(test_compaction_repeats_what_failed),
         cmocka_unit_test(test_recent_keys_are_cached),
+        cmocka_unit_test(test_a_watch_gets_what_its_write_has_read),
         cmocka_unit_test(test_compaction_visits_written_keys),
         cmocka_unit_test(test_a_walk_outlasts_a_step_without_memory),
         cmocka_unit_test(test_memory),

@@ -63,6 +63,7 @@ evaluate_keys(struct evaluation *e, struct node_request *r)
     }
     if (r->idempotency != NULL && scripts_replay_write(e, r))
         return;
+    mvcc_keep_previous(&e->reader, revision);
     error = rehearsal_evaluate(e, r, is_plain);
     if (error != ETCD_OK && rehearsal_takes_over(e, r, error)) {
         mvcc_read_end(&e->reader);

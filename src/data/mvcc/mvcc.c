@@ -215,6 +215,7 @@ mvcc_free(struct mvcc *m)
     written_reset(&m->written, -1);
     excerpts_clear(&m->excerpts);
     mutex_destroy(&m->excerpts.lock);
+    previous_free(&m->previous);
     counts_free(&m->counts);
     condition_destroy(&m->gate_changed);
     mutex_destroy(&m->view_lock);
@@ -405,6 +406,7 @@ mvcc_roll_back(struct mvcc *m, uint64_t index, int64_t revision)
     CHECK(index >= atomic_load(&m->committed));
     running_hash_restart(&m->running_hash, index);
     excerpts_clear(&m->excerpts);
+    previous_clear(&m->previous);
     mutex_lock(&m->view_lock);
     do
         gone[n] = m->view->table[n];
@@ -534,6 +536,8 @@ t4_status
 mvcc_record_decode(struct mvcc *m, struct t4_slice key, struct t4_slice value,
                    struct version *v)
 {
+    if (value.len > SMALL_VALUE) /* it is not in the leaf, and may span several pages */
+        prefetch(value.data, value.len < 4 * LARGE_VALUE ? value.len : 4 * LARGE_VALUE);
     if (record_verify(key, value) && record_value_decode(value, v))
         return T4_OK;
     return mvcc_note_damage(m, T4_E_CORRUPT);
@@ -568,7 +572,12 @@ engine_version(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
     if (!mvcc_may_touch(r, value))
         return T4_E_UNAVAILABLE;
     v->stamp = ~get_u64be(key.data + key.len - 8);
-    return mvcc_record_decode(r->mvcc, key, value, v);
+    status = mvcc_record_decode(r->mvcc, key, value, v);
+    if (status == T4_OK && r->keeps_previous && stamp == r->mvcc->previous.revision) {
+        r->keeps_previous = false;
+        previous_offer(&r->mvcc->previous, ikey, v, r->mvcc->options.memtable_bytes / 8);
+    }
+    return status;
 }
 
 static t4_status

@@ -166,6 +166,7 @@ struct mvcc_reader {
     bool avoids_disk;
     /* It reads uncommitted versions outside the commit role, so a rollback may overtake it. */
     bool is_provisional;
+    bool keeps_previous;
 };
 
 /* Begins a read.  End it soon: while it lasts, the engine cannot reuse space. */
@@ -191,6 +192,11 @@ t4_status mvcc_get(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
 /* The same without the value, which is cheaper if that is large. */
 t4_status mvcc_get_head(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
                         struct version *v);
+/* [commit role] A write will probably replace the first key that `r` gets at this revision. */
+void mvcc_keep_previous(struct mvcc_reader *r, int64_t revision);
+/* [the hub's turn] mvcc_get(), and faster for such a key.  The next call ends the value's life. */
+t4_status mvcc_get_previous(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
+                            struct version *v);
 
 /* Part of a walk; see read_ahead.c.  The sizes count bytes of values. */
 struct mvcc_read_ahead {

@@ -11,6 +11,7 @@
 #include "data/mvcc/engine_hash.h"
 #include "data/mvcc/excerpt.h"
 #include "data/mvcc/memtable.h"
+#include "data/mvcc/previous.h"
 #include "data/mvcc/recent.h"
 #include "data/mvcc/running_hash.h"
 #include "data/mvcc/written.h"
@@ -22,7 +23,7 @@
 #define MARK_KEY slice_of("\1hydration", 10) /* see install.c */
 
 #define COMPACT_TURN 20000u /* records that a compaction examines between two flushes */
-#define SMALL_VALUE 512u    /* LMDB keeps such a value beside its key */
+#define SMALL_VALUE 384u    /* LMDB keeps such a value beside its key */
 #define LARGE_VALUE 2048u   /* too large for a tombstone, and for a leaf page of LMDB */
 
 #define TABLES_MAX (MVCC_SOURCES_MAX - 1) /* active and frozen memtables of a view */
@@ -83,6 +84,7 @@ struct mvcc {
     struct hashing hashing;   /* [engine thread] */
     struct counts counts;
     struct excerpts excerpts;
+    struct previous_versions previous;
     struct running_hash running_hash; /* [commit role] */
 
     /* replace.c */

@@ -60,6 +60,7 @@ mvcc_reset(struct mvcc *m, struct engine *engine)
     hashing_reset(&m->hashing);
     running_hash_restart(&m->running_hash, 0);
     excerpts_clear(&m->excerpts);
+    previous_clear(&m->previous);
     if (m->job.flushing != NULL)
         memtable_unref(m->job.flushing);
     m->job.flushing = NULL;

@@ -219,6 +219,7 @@ flush_done(struct mvcc *m)
     atomic_store_explicit(&m->flushed_revision, t->last_revision, memory_order_release);
     atomic_store_explicit(&m->flushed, t->last_index, memory_order_release);
     mvcc_view_flushed(m, t);
+    previous_clear(&m->previous); /* or those of unwatched keys would use up the room */
     atomic_store(&m->headway, 0);
     atomic_fetch_add(&m->bytes_flushed, memtable_bytes(t));
     atomic_fetch_sub(&m->frozen_count, 1);

@@ -43,7 +43,7 @@ events_begin_slice(struct watch_hub *h, struct error *error)
 
 /* Reads the key's newest version at or below the revision. */
 static t4_status
-read_version(struct watch_hub *h, struct t4_slice key, int64_t revision,
+read_version(struct watch_hub *h, struct t4_slice key, int64_t revision, bool is_previous,
              struct version *v)
 {
     struct error error;
@@ -54,7 +54,8 @@ read_version(struct watch_hub *h, struct t4_slice key, int64_t revision,
     buffer_clear(&h->ikey);
     buffer_append_u8(&h->ikey, SPACE_KEYS);
     buffer_append_slice(&h->ikey, key);
-    return mvcc_get(&h->reader, buffer_slice(&h->ikey), (uint64_t)revision, v);
+    return (is_previous ? mvcc_get_previous : mvcc_get)(
+        &h->reader, buffer_slice(&h->ikey), (uint64_t)revision, v);
 }
 
 static void
@@ -83,7 +84,7 @@ previous(struct watch_hub *h, const struct key_value *kv, struct key_value *prev
         h->options.fetch(h->options.fetch_arg, kv->key, kv->mod_revision - 1);
     if (h->reading && !h->reads_all)
         events_end_slice(h); /* this reader began before the fetch */
-    status = read_version(h, kv->key, kv->mod_revision - 1, &v);
+    status = read_version(h, kv->key, kv->mod_revision - 1, true, &v);
     if (status != T4_OK)
         return status;
     if (kv->mod_revision - 1 < mvcc_compacted(h->options.mvcc) ||
@@ -103,7 +104,7 @@ read_value(struct event *e)
 {
     struct key_value *kv = &e->kv;
     struct version v;
-    t4_status status = read_version(e->hub, kv->key, kv->mod_revision, &v);
+    t4_status status = read_version(e->hub, kv->key, kv->mod_revision, false, &v);
 
     e->unread = false;
     if (status == T4_E_NOTFOUND ||
