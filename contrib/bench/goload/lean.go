@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	leanWindow  = 4 << 20 // grpc-go's grows from 64 KiB to 16 MiB
+	leanWindow  = 16 << 20 // grpc-go's grows to this under load
 	frameHeader = 9
 	grpcPrefix  = 5
 )

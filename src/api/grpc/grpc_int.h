@@ -348,7 +348,7 @@ void count_version(struct queue *q, bool is_stream, struct t4_slice version);
 
 /* A request's memory, freed all at once. The first block is inside the struct. */
 struct arena_block;
-#define ARENA_FIRST 1024
+#define ARENA_FIRST 2048 /* holds the compare-and-set of a Kubernetes lease */
 struct arena {
     ProtobufCAllocator allocator; /* for protobuf-c; frees nothing */
     struct arena_block *blocks;

@@ -96,7 +96,8 @@ hub_send(void *arg, struct chain *message, bool more)
     if (resume)
         w->paused = false;
     w->burst_bytes += sizeof(struct queued) + message->length;
-    w->hub_waits = !more || w->burst_bytes >= WATCH_STREAM_SHARE;
+    w->hub_waits =
+        !more || w->hub == NULL || w->burst_bytes >= watch_stream_burst(w->hub);
     is_busy = w->sending;
     w->sending = true;
     if (is_busy)

@@ -27,8 +27,9 @@
 
 #define BATCH_BYTES (64u * 1024) /* a batch of this size takes no further revision */
 #define FAST_FACTOR 8u           /* for that and the backlog, if the client reads fast */
+#define BURST_PART 8u            /* of what the client has read in WATCH_MEASURE_NS */
 #define BATCH_REVISIONS 1000
-#define COPY_BELOW 1024 /* events are copied if they are smaller than this on average */
+#define COPY_BELOW 2048 /* events are copied if they are smaller than this on average */
 #define COPY_MAX (64u * 1024 * 1024)
 #define EVENT_CHARGE 64 /* for a link and the heads of its block, besides the bytes */
 #define RETRY_NS 100000000u
@@ -144,6 +145,17 @@ scaled(const struct watch_stream *s, size_t bytes)
     if (h->backlog >= h->options.memory_bytes / 2)
         return bytes;
     return bytes * (factor < FAST_FACTOR ? factor : FAST_FACTOR);
+}
+
+size_t
+watch_stream_burst(const struct watch_stream *s)
+{
+    size_t bytes = s->read_bytes / BURST_PART,
+           most = 2 * s->hub->options.stream_backlog_bytes;
+
+    if (bytes > most)
+        bytes = most;
+    return bytes < WATCH_STREAM_SHARE || is_tight(s->hub) ? WATCH_STREAM_SHARE : bytes;
 }
 
 /*
@@ -487,8 +499,6 @@ send_next(struct watch_stream *s)
     events = h->n_sent - events;
     queues_tell(h); /* update the metrics before the client can compare them */
     s->sent_bytes += out.length;
-    if (out.length > BATCH_BYTES)
-        s->sending = out.length;
     s->transport->send(s->arg, &out, has_message(s));
     chain_free(&out);
     if (times == 0)
@@ -504,12 +514,12 @@ static void
 pump(struct watch_stream *s)
 {
     struct watch_hub *h = s->hub;
-    size_t room;
+    size_t room, before = s->sent_bytes;
 
     while (!s->ended && has_message(s) && transport_ready(s)) {
         atomic_store(&s->state, STREAM_BUSY);
-        s->sending = 0;
         send_next(s);
+        s->sending = s->sent_bytes - before > BATCH_BYTES ? s->sent_bytes - before : 0;
     }
     /*
      * The charge must end when the message is sent.  Asking before send() would let that

@@ -192,6 +192,8 @@ struct watch_stream *watch_stream_open(struct watch_hub *h,
                                        void *arg);
 /* The transport can take the next message.  send() itself may call this. */
 void watch_stream_sent(struct watch_stream *s);
+/* For send(): how many bytes the transport may queue before it makes the hub wait. */
+size_t watch_stream_burst(const struct watch_stream *s);
 /* The client or the connection is gone.  closed() follows. */
 void watch_stream_close(struct watch_stream *s);
 

@@ -182,7 +182,7 @@ struct watch_stream {
     struct batch *pieces;
     uint32_t piece; /* its next event */
     size_t backlog; /* bytes of events in queue and pieces, overhead included */
-    size_t sending; /* the message that the transport has, if it is large */
+    size_t sending; /* the messages that the transport has, if they are large */
     /* Taken by the transport since readers_measure(), and in the period before. */
     size_t sent_bytes, read_bytes;
     int64_t position; /* the revision that it had reached then; 0: unknown */
