@@ -90,6 +90,7 @@ checkpointer_mark(struct checkpointer *c, const struct checkpoint_mark *mark)
     c->known[mark->place.next_slot % KNOWN_SLOTS] = mark->place;
     c->bytes += mark->bytes;
     c->raw_bytes += mark->bytes;
+    c->marked_ns = now;
     if (c->first_ns == 0)
         c->first_ns = now;
     lag_update(c);

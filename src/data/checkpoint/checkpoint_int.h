@@ -309,6 +309,8 @@ struct fold {
     uint32_t span;                /* [lock] its inputs are the newest runs of `before` */
     bool is_cancelled, has_ended; /* [lock] */
     t4_status status;             /* [lock] once it has ended */
+    bool may_yield;               /* checkpoints do not wait for it */
+    uint64_t file_ns;             /* when its thread began the current file */
     struct error error;
     struct thread thread;
     struct fold *next;
@@ -371,6 +373,7 @@ struct checkpointer {
     struct condition shown;      /* the view has changed */
     struct checkpoint_lag lag;   /* [lock] */
     struct fold *folds;          /* newest first; take the lock to change the list */
+    uint64_t marked_ns;          /* [lock] when the log last grew */
     bool awaits_fold;            /* [lock] */
     /* [lock] the places of the latest marks, by next_slot modulo KNOWN_SLOTS */
     struct chain_floor known[KNOWN_SLOTS];

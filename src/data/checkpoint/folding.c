@@ -15,13 +15,29 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/memory.h"
+#include "base/scale.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "plugin/object/guest.h"
 
 #define FREE_RUNS_LEAST 8u /* folding fewer gains too little room for its cost */
 #define LOOK_NS (SECOND / 10)
+#define FILE_NS scaled(25 * MILLISECOND) /* 120 MiB a second */
+#define RUNS_HURRY 52u
 
 /* --- on the fold's thread ----------------------------------------------------------- */
+
+/* [lock] A fold would take a whole core from the clients, so it hurries only if it must. */
+static void
+yield_to_writers(struct fold *f)
+{
+    struct checkpointer *c = f->owner;
+    uint64_t now = checkpointer_now(c), due = f->file_ns + FILE_NS;
+    bool is_needed = c->awaits_fold || c->view.runs >= RUNS_HURRY;
+
+    if (!is_needed && now < c->marked_ns + SECOND && now < due)
+        condition_wait_for(&c->wake, &c->lock, due - now);
+    f->file_ns = checkpointer_now(c);
+}
 
 static t4_status
 between_files(void *arg, struct error *error)
@@ -31,6 +47,8 @@ between_files(void *arg, struct error *error)
     bool ends;
 
     mutex_lock(&c->lock);
+    if (f->may_yield)
+        yield_to_writers(f);
     ends = f->is_cancelled;
     if (c->awaits_fold) /* then this is the checkpoint's progress */
         lag_note_progress(c, c->lag.built);
@@ -265,6 +283,7 @@ folding_begin(struct checkpointer *c, uint32_t span, struct error *error)
     f->after = f->before;
     mutex_lock(&c->lock);
     c->folds = f;
+    f->may_yield = c->started && !folding_holds_checkpoints(c);
     mutex_unlock(&c->lock);
     spare(c);
     if (c->started)
