@@ -33,9 +33,9 @@ struct log_buffer {
     struct log_group group[2];
     struct log_group *filling; /* [lock] the other one is the sync thread's */
     uint64_t taken;            /* [lock] groups so far */
-    uint32_t writers;       /* [lock] entries in both groups when the last sync ended */
-    enum sync_state thread; /* [lock] */
-    bool lent;              /* [lock] another thread does the sync thread's work */
+    _Atomic uint32_t writers;  /* entries in both groups when the last sync ended */
+    enum sync_state thread;    /* [lock] */
+    bool lent;                 /* [lock] another thread does the sync thread's work */
     bool failed; /* [lock] it could not write its group, so no other may follow */
     bool hold;   /* [lock] test hook */
     bool stop;   /* [lock] */
