@@ -124,7 +124,7 @@ checkpointer_stop(struct checkpointer *c)
         objectlog_stop(c->log);
     folding_interrupt(c);
     lag_update(c);
-    condition_signal(&c->wake);
+    condition_broadcast(&c->wake);
     mutex_unlock(&c->lock);
 }
 
