@@ -21,6 +21,7 @@
 #define TURN_REQUESTS 256
 #define SHARED_TURN_REQUESTS 4 /* on a thread that also serves other databases */
 #define TURN_NS 1000000u
+#define SAMPLE_REQUESTS 4u /* see is_long_queue() */
 #define FROZEN_STALL 4u    /* evaluation stalls at this many full memtables */
 #define REQUEST_BYTES 512u /* memory overhead of a queued request */
 #define UNTIMED_NS 2000u   /* what a plain put is assumed to take */
@@ -421,6 +422,13 @@ intake_length(struct intake *in)
 
 static void submit(struct intake *in, struct node_request *r);
 
+/* The polling thread saturates first, so it leaves a queue that will take long to the worker. */
+static bool
+is_long_queue(struct intake *in, uint64_t sample_ns)
+{
+    return intake_length(in) * sample_ns / SAMPLE_REQUESTS > TURN_NS / 3;
+}
+
 /*
  * Evaluates requests for one turn. Returns true if the worker should take the rest. The
  * worker's turns are limited too, so that its entries reach the disk.
@@ -464,7 +472,8 @@ turn(struct intake *in, struct evaluation *e, bool worker)
         times = 1;
         if (i == 0)
             until = now + TURN_NS;
-        else if (now > until)
+        else if (now > until || (i == SAMPLE_REQUESTS && !worker &&
+                                 is_long_queue(in, now + TURN_NS - until)))
             return true;
     }
     return true;
