@@ -817,7 +817,7 @@ test_failed_hub_sleeps(void **unused)
     watch_bed_free(b);
 }
 
-static _Atomic uint64_t stepped_ns, paced_to;
+static _Atomic uint64_t stepped_ns, stepped_by = WATCH_MEASURE_NS, paced_to;
 
 static uint64_t
 stepped_clock(void *unused)
@@ -857,7 +857,7 @@ half_second(struct client *c, struct client *idle, uint64_t writes, uint64_t rea
         bed_wait(b, "a message", has_message, c);
     }
     client_barrier(idle);
-    stepped_ns += WATCH_MEASURE_NS;
+    stepped_ns += stepped_by;
     client_barrier(idle);
     return paced_to;
 }
@@ -891,6 +891,9 @@ test_paces_writers_for_a_reader(void **unused)
     half_second(c, idle, 3000, 4000);
     assert_in_range(half_second(c, idle, 3000, 4000), 2600, 3400);
     assert_int_equal(half_second(c, idle, 100, 5000), 0); /* it has caught up */
+    stepped_by =
+        WATCH_MEASURE_NS / 5; /* a burst is noticed before the next measurement */
+    assert_in_range(half_second(c, idle, 8000, 400), 3300, 4200);
     client_read(c);
     client_settle(c);
     client_close(c);

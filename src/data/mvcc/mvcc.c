@@ -575,7 +575,7 @@ engine_version(struct mvcc_reader *r, struct t4_slice ikey, uint64_t stamp,
     status = mvcc_record_decode(r->mvcc, key, value, v);
     if (status == T4_OK && r->keeps_previous && stamp == r->mvcc->previous.revision) {
         r->keeps_previous = false;
-        previous_offer(&r->mvcc->previous, ikey, v, r->mvcc->options.memtable_bytes / 8);
+        previous_offer(&r->mvcc->previous, ikey, v, r->mvcc->options.memtable_bytes / 4);
     }
     return status;
 }

@@ -7,7 +7,7 @@
 #include "base/prefetch.h"
 #include "data/mvcc/mvcc_int.h"
 
-#define SLOTS 4096u     /* revisions by which the watches may be behind */
+#define SLOTS 8192u     /* revisions by which the watches may be behind */
 #define COPY_MAX 16384u /* a larger copy costs more than a search */
 
 struct previous_copy {

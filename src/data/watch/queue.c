@@ -26,7 +26,7 @@
 #include "format/wire/fields.h"
 
 #define BATCH_BYTES (64u * 1024) /* a batch of this size takes no further revision */
-#define FAST_FACTOR 8u           /* for that and the backlog, if the client reads fast */
+#define FAST_FACTOR 16u          /* for that and the backlog, if the client reads fast */
 #define BURST_PART 8u            /* of what the client has read in WATCH_MEASURE_NS */
 #define BATCH_REVISIONS 1000
 #define COPY_BELOW 2048 /* events are copied if they are smaller than this on average */
@@ -142,7 +142,7 @@ scaled(const struct watch_stream *s, size_t bytes)
     const struct watch_hub *h = s->hub;
     size_t factor = 1 + 4 * s->read_bytes / h->options.stream_backlog_bytes;
 
-    if (h->backlog >= h->options.memory_bytes / 2)
+    if (h->backlog >= h->options.memory_bytes)
         return bytes;
     return bytes * (factor < FAST_FACTOR ? factor : FAST_FACTOR);
 }
@@ -499,6 +499,7 @@ send_next(struct watch_stream *s)
     events = h->n_sent - events;
     queues_tell(h); /* update the metrics before the client can compare them */
     s->sent_bytes += out.length;
+    s->has_sent = true;
     s->transport->send(s->arg, &out, has_message(s));
     chain_free(&out);
     if (times == 0)

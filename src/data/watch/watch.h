@@ -92,8 +92,8 @@ struct watch_hub_options {
     /* False if clients may have seen newer revisions elsewhere.  Takes no lock.  NULL: true. */
     bool (*has_newest)(void *arg);
     /*
-     * Says how many writes a second the watchers can follow; 0: any.  A busy hub calls it every
-     * WATCH_MEASURE_NS.  May be NULL.
+     * Says how many writes a second the watchers can follow; 0: any.  A busy hub calls it several
+     * times in WATCH_MEASURE_NS.  May be NULL.
      */
     void (*pace_writers)(void *arg, uint64_t per_second);
     void *failed_arg; /* for these three functions */

@@ -158,6 +158,11 @@ struct command {
     struct watch_create create; /* its key and range end follow this struct */
 };
 
+struct progress_rate {
+    int64_t position; /* the revision at the last measurement; 0: unknown */
+    uint64_t speed;   /* revisions per second, before that */
+};
+
 struct watch_stream {
     struct watch_hub *hub;
     struct watch_guard *guard; /* may be NULL */
@@ -185,7 +190,8 @@ struct watch_stream {
     size_t sending; /* the messages that the transport has, if they are large */
     /* Taken by the transport since readers_measure(), and in the period before. */
     size_t sent_bytes, read_bytes;
-    int64_t position; /* the revision that it had reached then; 0: unknown */
+    struct progress_rate progress;
+    bool has_sent; /* since the last look at its lag */
     size_t watcher_bytes;
     struct usage_holding held_watchers, held_memory, held_events; /* stream_settle() */
     /*
@@ -241,10 +247,12 @@ struct scan {
 
 /* As of the last readers_measure(). */
 struct readers {
-    uint64_t measured_ns;
-    int64_t newest, position; /* the published revision, and the hub's */
-    uint64_t unpaced;         /* revisions per second, before writers were paced */
-    uint64_t calm_ns;         /* that figure stays until then */
+    uint64_t measured_ns, looked_ns;
+    int64_t newest;           /* the published revision */
+    struct progress_rate own; /* the hub's */
+    bool are_behind;
+    uint64_t unpaced; /* revisions per second, before writers were paced */
+    uint64_t calm_ns; /* that figure stays until then */
 };
 
 struct watch_hub {
@@ -356,7 +364,7 @@ void watcher_compacted(struct watcher *w, int64_t compacted);
  */
 uint64_t streams_notify(struct watch_hub *h, uint64_t now_ns);
 
-/* readers.c: does nothing until WATCH_MEASURE_NS have passed. */
+/* readers.c: cheap enough for every turn. */
 void readers_measure(struct watch_hub *h);
 
 /* survey.c */
