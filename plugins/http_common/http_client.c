@@ -30,11 +30,13 @@
 #include <strings.h>
 #include <sys/stat.h>
 #include <time.h>
+#include <unistd.h>
 
 #define TICK_NS 50000000u /* how often to check deadline and cancellation */
 #define CONNECT_TIMEOUT_MS 10000L
 #define PROGRESS_BYTES 65536 /* of a body, after which the timeout starts again */
 #define UNSENT_BYTES 131072  /* that may wait in a socket */
+#define CORKED_BYTES 65536
 #define KEEP_DEFAULT 64
 #define MAX_AGENT 64
 #define MAX_PATH 4096
@@ -43,6 +45,7 @@ struct connection {
     struct connection *next; /* [client.lock] in the pool */
     CURL *easy;
     CURLM *multi;
+    curl_socket_t socket; /* the newest one, while it is open */
 };
 
 struct http_client {
@@ -112,8 +115,8 @@ connection_take(struct http_client *c)
     connection = c->host->alloc(c->host, sizeof *connection);
     if (connection == NULL)
         return NULL;
-    *connection =
-        (struct connection){.easy = curl_easy_init(), .multi = curl_multi_init()};
+    *connection = (struct connection){
+        .easy = curl_easy_init(), .multi = curl_multi_init(), .socket = CURL_SOCKET_BAD};
     if (connection->easy == NULL || connection->multi == NULL) {
         connection_close(c, connection);
         return NULL;
@@ -420,14 +423,26 @@ set_trust(CURL *easy, const struct http_client *c)
 static int
 on_socket(void *arg, curl_socket_t fd, curlsocktype purpose)
 {
-    (void)arg, (void)purpose;
+    (void)purpose;
+    ((struct connection *)arg)->socket = fd;
     setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_BYTES}, sizeof(int));
     return CURL_SOCKOPT_OK;
 }
 
-static void
-set_up(CURL *easy, struct transfer *t, struct curl_slist *headers)
+static int
+on_close(void *arg, curl_socket_t fd)
 {
+    struct connection *connection = arg;
+
+    if (connection->socket == fd)
+        connection->socket = CURL_SOCKET_BAD;
+    return close(fd);
+}
+
+static void
+set_up(struct connection *connection, struct transfer *t, struct curl_slist *headers)
+{
+    CURL *easy = connection->easy;
     const struct http_request *request = t->request;
     const struct http_client *c = t->client;
 
@@ -443,6 +458,9 @@ set_up(CURL *easy, struct transfer *t, struct curl_slist *headers)
     curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_TIMEOUT_MS);
     curl_easy_setopt(easy, CURLOPT_TCP_KEEPALIVE, 1L);
     curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, on_socket);
+    curl_easy_setopt(easy, CURLOPT_SOCKOPTDATA, connection);
+    curl_easy_setopt(easy, CURLOPT_CLOSESOCKETFUNCTION, on_close);
+    curl_easy_setopt(easy, CURLOPT_CLOSESOCKETDATA, connection);
     curl_easy_setopt(easy, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);
     curl_easy_setopt(easy, CURLOPT_UPLOAD_BUFFERSIZE, 262144L);
     curl_easy_setopt(easy, CURLOPT_BUFFERSIZE, 131072L);
@@ -519,6 +537,23 @@ status_of(CURLcode code)
     }
 }
 
+/* TLS writes 16 KiB at a time.  A corked socket passes them on in larger pieces, which is cheaper. */
+static CURLMcode
+advance(struct connection *connection, const struct transfer *t, int *running)
+{
+    curl_socket_t fd = connection->socket;
+    bool corks = fd != CURL_SOCKET_BAD &&
+                 (size_t)t->uploaded + CORKED_BYTES < body_length(t->request);
+    CURLMcode code;
+
+    if (corks)
+        setsockopt(fd, IPPROTO_TCP, TCP_CORK, &(int){1}, sizeof(int));
+    code = curl_multi_perform(connection->multi, running);
+    if (corks && connection->socket == fd)
+        setsockopt(fd, IPPROTO_TCP, TCP_CORK, &(int){0}, sizeof(int));
+    return code;
+}
+
 /*
  * Drives the transfer to its end.  *code is libcurl's result, unless deadline or caller
  * ended it.  Progress moves the deadline: on a slow link, a new try would get no further.
@@ -538,7 +573,7 @@ drive(struct connection *connection, struct transfer *t, struct t4_call *call,
     for (;;) {
         uint64_t now, step = TICK_NS;
 
-        if (curl_multi_perform(connection->multi, &running) != CURLM_OK)
+        if (advance(connection, t, &running) != CURLM_OK)
             return T4_E_NOMEM;
         if (running == 0)
             break;
@@ -657,7 +692,7 @@ http_perform(struct http_client *c, struct t4_call *call,
         curl_slist_free_all(headers);
         return give_reason(out, T4_E_NOMEM, "no memory");
     }
-    set_up(connection->easy, &t, headers);
+    set_up(connection, &t, headers);
     if (curl_multi_add_handle(connection->multi, connection->easy) == CURLM_OK) {
         st = drive(connection, &t, call, end, &code);
         curl_easy_getinfo(connection->easy, CURLINFO_REQUEST_SIZE, &sent);
