@@ -103,7 +103,7 @@ LOADS = REQUESTS | {
 # The least that etcd's figure may be over t4's.
 GOALS = {
     "control plane": {CPU: 3},
-    "API server": {CPU: 3},
+    "API server": {CPU: 4},
     "Go get 4 x 16": {CPU: 9},
     "Go put 4 x 16": {CPU: 6},
     "Go range of 1,000 4 x 16": {CPU: 10},
