@@ -22,7 +22,8 @@ queue_compact(struct byte_queue *q)
 {
     size_t n = queue_length(q);
 
-    if (q->start == 0 || q->start < n)
+    /* Moving the rest whenever half is gone would copy each large message once more. */
+    if (q->start == 0 || q->start < (q->start < KEEP_BYTES / 2 ? 8 * n : n))
         return;
     memmove(q->bytes.data, q->bytes.data + q->start, n);
     q->bytes.len = n;
