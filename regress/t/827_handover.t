@@ -54,6 +54,7 @@ def one_request(cluster):
 
 def store_is_lost(cluster):
     a, b, c = cluster.settle()
+    put_durably(a).result()
     b.store.control(NO_FENCE)
     move(a, b).result()
     wait_for("the successor's fence", lambda: "holding a request for manifest/" in b.log())
@@ -91,7 +92,7 @@ def majority(cluster):
         tap.equal(term_of_put(c), term + 1, "voters need one election, and no request to the store")
 
 
-for elections, parts in (("lock", (one_request, store_is_lost, stop)), ("majority", (majority,))):
+for elections, parts in (("lock", (one_request, stop)), ("lock", (store_is_lost,)), ("majority", (majority,))):
     with Cluster("--election-timeout=60000", "--log-level=debug", "--elections=" + elections) as three:
         three.start(3)
         for part in parts:
