@@ -222,6 +222,7 @@ test_small_bound(void **unused)
                                                 .no_put = chance_below(r, 8) == 0,
                                                 .no_delete = chance_below(r, 8) == 0});
         }
+        client_settle(c[k]); /* or its watchers might begin after the last step */
     }
     for (int i = 0; i < STEPS; i++) {
         struct client *one = c[chance_below(r, CLIENTS)];
