@@ -267,7 +267,8 @@ switch_over(struct site_job *j)
     if (status == (j->flags->abort ? T4_E_NOTFOUND : T4_E_EXISTS))
         puts(j->error.message);
     else if (status != T4_OK && !j->flags->abort && site_follows(&j->site) &&
-             (status == T4_E_TIMEOUT || j->error.cause == CAUSE_STORE))
+             (status == T4_E_TIMEOUT || status == T4_E_CORRUPT ||
+              j->error.cause == CAUSE_STORE))
         return mention_promotion(&j->error);
     else if (status != T4_OK)
         return status;
