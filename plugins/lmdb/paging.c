@@ -37,7 +37,7 @@ request_pages(const struct environment *environment, struct t4_slice bytes)
 {
     uintptr_t at = (uintptr_t)bytes.data, end = at + bytes.len;
     /* The system's pages may be larger than the file's, as on some arm64 kernels. */
-    size_t page = MAX(environment->page_bytes, (size_t)getpagesize());
+    size_t page = MAX(environment->page_bytes, (size_t)sysconf(_SC_PAGESIZE));
 
     for (at -= at % page; at < end; at += REQUEST_BYTES)
         madvise((void *)at, MIN(end - at, REQUEST_BYTES), MADV_WILLNEED);
@@ -131,7 +131,7 @@ ask_kernel(const struct environment *environment, size_t group)
 {
     size_t first = group * GROUP_PAGES, page = environment->page_bytes,
            n = MIN(GROUP_PAGES, environment->mapped_pages - first),
-           system_page = (size_t)getpagesize();
+           system_page = (size_t)sysconf(_SC_PAGESIZE);
     unsigned char state[GROUP_PAGES];
     uint32_t present = 0;
 

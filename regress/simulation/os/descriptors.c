@@ -270,6 +270,13 @@ SYS(int, madvise, void *address, size_t length, int advice)
     return 0;
 }
 
+SYS(int, mlock, const void *address, size_t length)
+{
+    (void)address;
+    (void)length;
+    return 0;
+}
+
 /* Every third page seems to be on the disk only, so that servers also read ahead. */
 SYS(int, mincore, void *address, size_t length, unsigned char *state)
 {
