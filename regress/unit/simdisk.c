@@ -196,7 +196,7 @@ resize(uint8_t **data, size_t *size, size_t to)
 }
 
 static void
-put(uint8_t **data, size_t *size, uint64_t offset, const uint8_t *from, size_t n)
+put_bytes(uint8_t **data, size_t *size, uint64_t offset, const uint8_t *from, size_t n)
 {
     if (n == 0)
         return;
@@ -370,7 +370,7 @@ write_to(struct simdisk *d, size_t inode, const void *data, size_t n, uint64_t o
     p->data = memcpy(mem_alloc(n), data, n);
     p->n = n;
     keep_synced(f);
-    put(&f->data, &f->size, offset, data, n);
+    put_bytes(&f->data, &f->size, offset, data, n);
 }
 
 /* Returns the file's newest name, even if it was opened under another. */
@@ -853,7 +853,8 @@ apply_write(struct inode *f, const struct pending *p, bool torn, uint64_t *rando
         if (next > end)
             next = end;
         if (!torn || next_random(random) & 1)
-            put(&f->data, &f->size, at, p->data + (at - p->offset), (size_t)(next - at));
+            put_bytes(&f->data, &f->size, at, p->data + (at - p->offset),
+                      (size_t)(next - at));
         at = next;
     }
 }
