@@ -90,7 +90,7 @@ struct review {
     json_t *doomed;  /* the same for the UIDs that go, if their objects may own claims */
     json_t *kinds;   /* maps the group of an owner to the definitions of its kinds */
     size_t listed;   /* owners and addresses */
-    bool is_cluster; /* without any namespace, there is no cluster to harm */
+    bool is_cluster; /* the database has at least one namespace */
     bool is_unchecked[RELATIONS][2]; /* reported as a warning, and as a danger */
     bool is_out_of_memory;
 };

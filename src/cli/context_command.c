@@ -123,7 +123,7 @@ list_contexts(struct invocation *v)
     if (!wants_json(v) && all.first != NULL)
         cells_print_columns(&cells, heading);
     else if (!wants_json(v))
-        fputs("There are no contexts; t4 context add creates one.\n", stderr);
+        fputs("No contexts yet. Create one with t4 context add.\n", stderr);
     return EXIT_OK;
 }
 

@@ -234,7 +234,7 @@ contexts_lock(const struct invocation *v, struct contexts *out, struct error *er
 
     *out = locate_contexts(v);
     if (out->path == NULL || (stat(out->path, &st) == 0 && !S_ISREG(st.st_mode))) {
-        error_set(error, T4_E_INVALID, "there is no place for the file of contexts");
+        error_set(error, T4_E_INVALID, "cannot determine where to store contexts");
         return error_hint(error, "set HOME, or set T4CONTEXTS to the path of a file");
     }
     folder = folder_of_contexts(out);

@@ -21,7 +21,7 @@
 #define SHOW_CERTIFICATE "openssl x509 -noout -issuer -enddate -in "
 #define SYNC_SET_ENOUGH 3u
 
-/* 0 if there is no such series.  Each line of `metrics` ends with a newline. */
+/* Returns 0 for a missing series.  Each line of `metrics` ends with a newline. */
 static int64_t
 series_value(struct t4_slice metrics, const char *prefix, const char *name)
 {

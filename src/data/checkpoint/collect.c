@@ -635,7 +635,7 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
 
     *result = (struct gc_result){0};
     if (status == T4_OK && found != OBJECTLOG_COMPLETE) {
-        error_set(error, T4_E_NOTFOUND, "there is no complete store in %s",
+        error_set(error, T4_E_NOTFOUND, "the store %s is empty or incomplete",
                   object_url(o->store));
         status = error_hint(error, "check the bucket and the prefix");
     }

@@ -157,7 +157,7 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
     out->is_needed = out->lock.n_members > 0 ||
                      (!out->lock.released && strcmp(out->lock.address, OWN_ADDRESS) == 0);
     if (found != OBJECTLOG_COMPLETE) {
-        error_set(error, T4_E_NOTFOUND, "there is no complete store in %s",
+        error_set(error, T4_E_NOTFOUND, "the store %s is empty or incomplete",
                   object_url(o->store));
         status = error_hint(error, "check the bucket and the prefix; if the store was "
                                    "deleted, run t4 store reseed");
