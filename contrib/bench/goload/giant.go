@@ -444,6 +444,11 @@ func runGiant() {
 	for _, k := range g.kinds {
 		g.fill(client.KV, k)
 	}
+	// The first compaction visits all that was filled in.  A running cluster has that behind it.
+	for pass := 0; pass < 2; pass++ { // each leaves its last flush to the next
+		g.revision = must(client.Put(ctx, "compact_rev_key", "")).Header.Revision
+		must(client.Compact(ctx, g.revision, clientv3.WithCompactPhysical()))
+	}
 	lease := must(client.Grant(ctx, 86400))
 	g.lease, g.revision = int64(lease.ID), lease.Revision
 	client.Close()
