@@ -6,6 +6,7 @@ pacing_test and watch_hub_test have the rates.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import itertools
 import os
 import signal
 import subprocess
@@ -15,10 +16,11 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import authtest
+import http2
 import http2client
 import t4test
 from clustertest import Cluster
-from etcdclient import api
+from etcdclient import Client, api
 from storetest import metric, until
 
 TAP = t4test.Tap()
@@ -55,6 +57,30 @@ def refusals():
         TAP.ok(all(call.result() for call in [put(heavy, b"k") for _ in range(PENDING)]), "then writes are taken again")
 
 
+def unread_writes():
+    """Under flow control, a client sends the headers of its calls, and holds their messages back."""
+    def begin(method="Put"):
+        stream = next(numbers)
+        connection.send(http2.frame(http2.HEADERS, http2.END_HEADERS, stream, http2.request("/etcdserverpb.KV/" + method)))
+        return stream
+
+    def succeeds(stream):
+        connection.send(http2.frame(http2.DATA, http2.END_STREAM, stream, http2.message(b"\n\1k")))
+        flags = next(flags for kind, flags, number, _ in iter(connection.next, None) if (kind, number) == (http2.HEADERS, stream))
+        return not flags & http2.END_STREAM
+
+    with t4test.T4(["--max-pending-writes=%d" % PENDING]) as server:
+        connection, numbers = http2.Connection(server.start().port), itertools.count(1, 2)
+        waiting = [begin() for _ in range(PENDING)]
+        TAP.ok(until(lambda: begin() and metric(server, "t4_writes_shed_total")) and not succeeds(begin()),
+               "writes that wait in their client count too")
+        TAP.ok(succeeds(begin("Range")) and Client(server.address).put(b"other"), "its reads go on, and so do other clients' writes")
+        TAP.ok(all(map(succeeds, waiting)), "those that have waited are applied")
+        connection.send(*(http2.frame(http2.RST_STREAM, 0, stream, bytes(4)) for stream in range(1, begin(), 2)))
+        TAP.ok(all(map(succeeds, [begin() for _ in range(PENDING - 1)])), "answered and cancelled ones no longer count")
+        connection.close()
+
+
 def pacing():
     def read_slowly():
         """Writes while it takes 2,000 old events a second."""
@@ -80,5 +106,6 @@ def pacing():
 
 
 refusals()
+unread_writes()
 pacing()
 TAP.done()

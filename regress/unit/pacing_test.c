@@ -10,10 +10,10 @@
 
 #include <cmocka.h>
 
+#include "base/usage/overload.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "node/pacing_int.h"
 #include "node/request_int.h"
-#include "service/overload.h"
 
 #define MB UINT64_C(1000000)
 #define LIMIT (1000 * MB)
@@ -239,7 +239,9 @@ test_overload_refuses_only_the_excess(void **unused)
         assert_int_equal(offer(&o, &now, 2000, 10, 20), 0);
         offer(&o, &now, 2000, 40, 20);
         assert_int_equal(offer(&o, &now, 1000, 40, 20), 20000);
-        assert_in_range(o.admitted - o.answered, 9900, 10000); /* half a second */
+        assert_in_range(o.admitted - o.answered, 4900, 5000);
+        offer(&o, &now, 2000, 160, 80);
+        assert_in_range(o.admitted - o.answered, 9900, 10000); /* an eighth of a second */
         offer(&o, &now, 6000, 4, 2);
         assert_in_range(o.admitted - o.answered, 4990, 5000);
         assert_false(overload_is_reached(&o, 0, now));

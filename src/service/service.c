@@ -26,9 +26,6 @@
 #include "service/slow.h"
 #include "service/traffic.h"
 
-#define LIGHT_CALLS                                                                      \
-    64u /* an account with no more in progress has not caused an overload */
-
 struct operation_rule {
     const char *name;
     void (*carry_out)(struct service_request *r);
@@ -650,7 +647,7 @@ is_shed(struct service *s, struct service_request *r)
         return false;
     if (overload_is_reached(&s->overload, s->options.set.max_pending_writes,
                             r->began_ns) &&
-        usage_held(r->node.account, USAGE_CALLS) > LIGHT_CALLS) {
+        usage_held(r->node.account, USAGE_CALLS) > OVERLOAD_LIGHT_CALLS) {
         metric_add(s->metrics, METRIC_WRITES_SHED, 1);
         r->node.refusal = usage_refuse(r->node.account, USAGE_BACKLOG, false);
         return true;

@@ -21,7 +21,7 @@
 #include "auth/tokens.h"
 #include "auth/trial.h"
 #include "base/env/thread.h"
-#include "service/overload.h"
+#include "base/usage/overload.h"
 #include "service/service.h"
 
 #define USER_HINTS 4096u

@@ -40,6 +40,7 @@ type leanCall struct {
 	message func([]byte)        // the bytes are valid until it returns
 	end     func(code codes.Code, text string)
 
+	id      uint32
 	partial []byte
 	unacked uint32
 }
@@ -49,7 +50,8 @@ type leanConn struct {
 	scheme, authority string
 	closed            bool
 	calls             map[uint32]*leanCall
-	waiting           []*leanCall // for the window, or for a free stream
+	waiting           []*leanCall // for a free stream
+	blocked           []*leanCall // for the window.  As in grpc-go, their headers go ahead
 	nextID, unacked   uint32
 	window, streams   int
 	out               []byte
@@ -143,16 +145,23 @@ func (c *leanConn) start(call *leanCall) {
 var leanScratch []byte
 
 func (c *leanConn) sendWaiting() {
-	for ; len(c.waiting) > 0 && c.window >= 16384 && len(c.calls) < c.streams; c.nextID += 2 {
-		call, flags := c.waiting[0], http2.FlagDataEndStream
-		if c.waiting = c.waiting[1:]; call.stream {
+	for ; len(c.waiting) > 0 && len(c.calls) < c.streams; c.nextID += 2 {
+		call := c.waiting[0]
+		c.waiting, c.blocked = c.waiting[1:], append(c.blocked, call)
+		call.id, c.calls[c.nextID] = c.nextID, call
+		c.frame(http2.FrameHeaders, http2.FlagHeadersEndHeaders, call.id, c.headerBlock(call.method))
+	}
+	for len(c.blocked) > 0 && c.window >= 16384 {
+		call, flags := c.blocked[0], http2.FlagDataEndStream
+		if c.blocked = c.blocked[1:]; call.stream {
 			flags = 0
 		}
+		if c.calls[call.id] == nil { // the server has refused it already
+			continue
+		}
 		leanScratch = call.request(leanScratch[:0])
-		c.frame(http2.FrameHeaders, http2.FlagHeadersEndHeaders, c.nextID, c.headerBlock(call.method))
-		c.frame(http2.FrameData, flags, c.nextID, leanScratch)
+		c.frame(http2.FrameData, flags, call.id, leanScratch)
 		c.window -= len(leanScratch)
-		c.calls[c.nextID] = call
 	}
 }
 

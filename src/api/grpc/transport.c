@@ -193,10 +193,19 @@ create_core(const struct grpc_api_options *o, uint32_t max_request_bytes)
 
 /* --- our own -------------------------------------------------------------------------------- */
 
-static grpc_server *
-create_own(const struct grpc_api_options *o, uint32_t max_request_bytes,
-           struct metrics *metrics, struct usage_account *clients)
+static bool
+may_write_keys(const char *path)
 {
+    return strcmp(path, "/etcdserverpb.KV/Put") == 0 ||
+           strcmp(path, "/etcdserverpb.KV/DeleteRange") == 0 ||
+           strcmp(path, "/etcdserverpb.KV/Txn") == 0;
+}
+
+static grpc_server *
+create_own(const struct grpc_api *api, uint32_t max_request_bytes)
+{
+    const struct grpc_api_options *o = &api->options;
+
     return h2_server_create(&(struct h2_options){
         .max_message_bytes = max_request_bytes + RECEIVE_OVERHEAD,
         .max_streams = streams_of_connection(o),
@@ -206,8 +215,11 @@ create_own(const struct grpc_api_options *o, uint32_t max_request_bytes,
         .keepalive_timeout_ms = o->set.keepalive_timeout_ns / MILLISECOND,
         .permit_without_stream = o->set.permit_without_stream,
         .keeps_host = o->selects_by_host,
-        .metrics = metrics,
-        .clients = clients,
+        .is_write = may_write_keys,
+        .overload_text = etcd_error_text(ETCD_TOO_MANY_REQUESTS),
+        .max_pending_writes = api->limits->set.max_pending_writes,
+        .metrics = api->metrics,
+        .clients = api->clients,
         .handle = queue_handle,
     });
 }
@@ -223,8 +235,8 @@ transport_begin(struct grpc_api *api)
     mutex_init(&core_peers.lock);
     api->credentials = grpc_insecure_server_credentials_create();
     api->transport = own ? &h2_transport : &core_transport;
-    api->core = own ? create_own(o, max_request_bytes, api->metrics, api->clients)
-                    : create_core(o, max_request_bytes);
+    api->core =
+        own ? create_own(api, max_request_bytes) : create_core(o, max_request_bytes);
 }
 
 void

@@ -18,6 +18,8 @@
 #include "base/prefetch.h"
 
 #define HALF_CLOSE_MS 250u
+#define UNREAD_SHARE                                                                     \
+    16u                /* a connection with a smaller part of the queue is not refused */
 #define SPARE_MAX 512u /* calls that a loop keeps for reuse */
 
 struct slot {
@@ -160,6 +162,42 @@ calls_free_spares(struct loop *l)
     }
 }
 
+/* --- writes that wait in the client -------------------------------------------- */
+
+/*
+ * When the loop cannot keep up, flow control holds messages back in the clients, where the
+ * service cannot count them.  Their headers still arrive, and a refusal costs least then.
+ */
+bool
+call_queue_write(struct grpc_call *c)
+{
+    struct loop *l = c->loop;
+    const struct h2_options *o = &l->server->options;
+    uint64_t own = c->connection->n_unread;
+
+    if (overload_is_reached(&l->unread, o->max_pending_writes, l->now * MILLISECOND) &&
+        own > OVERLOAD_LIGHT_CALLS &&
+        own * UNREAD_SHARE >= l->unread.admitted - l->unread.answered) {
+        metric_add(o->metrics, METRIC_WRITES_SHED, 1);
+        return false;
+    }
+    c->is_unread = true;
+    c->connection->n_unread++;
+    l->unread.admitted++;
+    return true;
+}
+
+static void
+dequeue_write(struct grpc_call *c)
+{
+    if (!c->is_unread)
+        return;
+    CHECK(c->connection->n_unread > 0);
+    c->is_unread = false;
+    c->connection->n_unread--;
+    c->loop->unread.answered++;
+}
+
 /* --- the end of a call --------------------------------------------------------- */
 
 static void
@@ -196,6 +234,7 @@ call_closed(struct grpc_call *c)
     struct connection *k = c->connection;
 
     call_detach(c);
+    dequeue_write(c);
     if (c->web != NULL)
         web_closed(c);
     if (c->next != NULL)
@@ -248,6 +287,7 @@ dispatch(struct grpc_call *c)
     struct matcher *m = &c->loop->matchers[c->route];
     struct slot *t = m->slots;
 
+    dequeue_write(c);
     c->dispatched = true;
     call_ref(c);
     if (t != NULL) {

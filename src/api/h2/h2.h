@@ -107,6 +107,10 @@ struct h2_options {
     uint64_t keepalive_timeout_ms;
     bool permit_without_stream;
     bool keeps_host; /* for host_of() */
+    /* The methods that an overload refuses, with status 8 and this text.  NULL: none. */
+    bool (*is_write)(const char *path);
+    const char *overload_text;
+    uint64_t max_pending_writes;
     struct metrics *metrics;
     /*
      * If set, the transport calls this for each event, and queue_next() returns none.

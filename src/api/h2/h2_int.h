@@ -20,6 +20,7 @@
 #include "base/env/defer.h"
 #include "base/env/pace.h"
 #include "base/env/thread.h"
+#include "base/usage/overload.h"
 #include "base/usage/usage.h"
 
 #define ROUTES_MAX 112
@@ -166,6 +167,7 @@ struct grpc_call {
 
     /* The request messages. */
     bool half_closed, discarding;
+    bool is_unread; /* it counts in loop.unread */
     uint8_t in_prefix[PREFIX_BYTES], n_in_prefix;
     struct incoming *part, *ready;
     struct incoming *backlog; /* unparsed bytes that follow `ready` */
@@ -199,6 +201,8 @@ struct grpc_call {
 };
 
 struct grpc_call *call_new(struct connection *k, int32_t id);
+/* For a write whose headers are complete.  False: too many are ahead of it. */
+bool call_queue_write(struct grpc_call *c);
 /* Copies header text into memory that lives as long as the call. */
 char *call_keep_text(struct grpc_call *c, const uint8_t *bytes, size_t n);
 /* Gives api/grpc the call or its next message, if either is due. */
@@ -343,6 +347,7 @@ struct connection {
     uint8_t *pending;       /* bytes that the socket did not take */
     size_t pending_at, pending_length;
     uint64_t served;        /* see share.c */
+    uint32_t n_unread;      /* its part of loop.unread */
     uint32_t message_bytes; /* of the last request message, or piece of a body */
 };
 
@@ -485,6 +490,7 @@ struct loop {
     } cache[CACHE_CLASSES]; /* free blocks: see allocator.c */
     struct grpc_call *spare;
     uint32_t n_spare;
+    struct overload unread; /* writes whose message has not arrived */
     struct slot *spare_slots;
     size_t unflushed; /* bytes of responses since the last flush */
     size_t out_length, n_holes;
@@ -526,6 +532,7 @@ struct route {
     const char *path;
     size_t length;
     bool unary; /* the call is dispatched with its only message */
+    bool is_write;
 };
 
 /* [const after start], except for the atomic members. */

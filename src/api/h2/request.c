@@ -277,6 +277,10 @@ request_complete(struct grpc_call *c)
     if (!c->has_type)
         refuse(c, HTTP_TYPE, GRPC_STATUS_INVALID_ARGUMENT,
                "invalid gRPC request content-type \"\"");
+    if (c->refusal == 0 && c->route != ROUTES_MAX &&
+        c->loop->server->routes[c->route].is_write && !call_queue_write(c))
+        refuse(c, 0, GRPC_STATUS_RESOURCE_EXHAUSTED,
+               c->loop->server->options.overload_text);
     if (c->refusal != 0)
         answer_refusal(c, c->refusal, c->refusal_text);
     else

@@ -75,6 +75,7 @@ register_method(grpc_server *s, const char *path, const char *host,
     r->path = path;
     r->length = strlen(path);
     r->unary = payload == GRPC_SRM_PAYLOAD_READ_INITIAL_BYTE_BUFFER;
+    r->is_write = s->options.is_write != NULL && s->options.is_write(path);
     return r;
 }
 

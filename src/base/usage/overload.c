@@ -3,7 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "service/overload.h"
+#include "base/usage/overload.h"
 
 bool
 overload_is_reached(struct overload *o, uint64_t assured, uint64_t now_ns)
@@ -20,11 +20,17 @@ overload_is_reached(struct overload *o, uint64_t assured, uint64_t now_ns)
         return false;
     }
     if (began == 0 || now_ns >= began + OVERLOAD_PERIOD_NS) {
-        o->limit = began == 0 ? UINT64_MAX
-                              : (answered - o->answered_before) * OVERLOAD_PERIOD_NS /
-                                    (now_ns - began);
+        uint64_t wait_ns = OVERLOAD_PERIOD_NS / (o->was_reached ? 4 : 1);
+
+        o->was_reached = false;
+        o->limit = began == 0
+                       ? UINT64_MAX
+                       : (answered - o->answered_before) * wait_ns / (now_ns - began);
         o->answered_before = answered;
         o->period_ns = now_ns;
     }
-    return pending >= o->limit;
+    if (pending < o->limit)
+        return false;
+    o->was_reached = true;
+    return true;
 }
