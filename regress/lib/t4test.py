@@ -54,6 +54,8 @@ if os.path.isdir(BUILD_DIR + "/go/bin"):
     os.environ["PATH"] = BUILD_DIR + "/go/bin" + os.pathsep + os.environ["PATH"]
 
 SPARSE_RESERVE = os.path.join(BUILD_DIR, "regress", "preload", "sparse_reserve.so")
+# A test that builds an environment from nothing adds these, or a sanitizer's report would be lost.
+SANITIZER_OPTIONS = {name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}
 START_SECONDS = 120
 STOP_SECONDS = 60
 

@@ -53,6 +53,17 @@ def failed_check(scratch):
     TAP.ok("# %s\n" % os.path.realpath(t4test.BUILD_DIR) in output, "a test finds its build without variables")
 
 
+def sanitizer_reports(scratch):
+    subprocess.run([*os.environ.get("CC", "cc").split(), "-fsanitize=address,undefined", "-xc", "-", "-o", scratch / "overflow"],
+                   input=b"int main(int n, char **words) { return n + 0x7fffffff; }", check=True)
+    for name, command in (("ignored", "./overflow 2>/dev/null"),
+                          ("killed", 'echo "==1==ERROR: AddressSanitizer: heap-use-after-free" >"${ASAN_OPTIONS##*=}.1"'),
+                          ("late", 'echo "WARNING: ThreadSanitizer: data race" >"${TSAN_OPTIONS##*=}-earlier.1"')):
+        (scratch / name).write_text(command + "; echo 1..1; echo ok")
+        status, output = run("prove", "--harness=T4::Harness", "--exec=sh", name, folder=scratch, PERL5LIB=LIB, T4_SANITIZER="address")
+        TAP.ok(status != 0 and any(scratch.glob(f"sanitizer-reports/{name}*")), f"a report fails the run, and is kept: {name}", output)
+
+
 def chosen_by_name():
     def plan(names):
         return run("make", "-n", "check", "T=" + names, folder=t4test.BUILD_DIR)
@@ -84,6 +95,7 @@ def all_targets(scratch):
 
 with tempfile.TemporaryDirectory() as folder:
     failed_check(Path(folder))
+    sanitizer_reports(Path(folder))
     chosen_by_name()
     all_targets(Path(folder))
 TAP.done()

@@ -397,7 +397,7 @@ def service():
                                t4test.BUILD_DIR).replace("/etc/", root + "/etc/")
         done = subprocess.run(["sh", "-e"], input=script, cwd=t4test.SRC_DIR, text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=300,
-                              env={"PATH": root + "/bin:" + os.environ["PATH"], "DESTDIR": root})
+                              env={"PATH": root + "/bin:" + os.environ["PATH"], "DESTDIR": root, **t4test.SANITIZER_OPTIONS})
         with open(os.path.join(root, "etc/systemd/system/t4.service")) as unit:
             program = re.search(r"^ExecStart=(\S+)", unit.read(), re.M).group(1)
         TAP.ok(done.returncode == 0 and os.access(root + program, os.X_OK)

@@ -91,7 +91,7 @@ def another_user(server):
                 [binary, "run", "--data-dir=" + data, "--metrics-addr=off",
                  "--listen=127.0.0.1:%d" % t4test.free_port()],
                 user=user, group=user, extra_groups=[], cwd="/", text=True,
-                env={"T4_PLUGIN_DIR": plugins, "PATH": os.environ["PATH"]},
+                env={"T4_PLUGIN_DIR": plugins, "PATH": os.environ["PATH"], **t4test.SANITIZER_OPTIONS},
                 stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
             said = ""
             for line in process.stderr:

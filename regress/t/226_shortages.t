@@ -274,7 +274,7 @@ def data_bytes(server):
 
 def real_limits():
     if os.environ.get("T4_SANITIZER"):
-        TAP.skip("a sanitizer needs memory and descriptors of its own")
+        TAP.skip("under a sanitizer, which needs memory and descriptors of its own")
         return
     with t4test.T4(["--segment-size=1MiB", "--memory-limit=4GiB"]).start() as server:
         client = Client(server.address)

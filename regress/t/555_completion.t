@@ -89,7 +89,8 @@ class Terminal:
 
 
 def at_terminal(name, argv, load, folder):
-    environment = {"PATH": t4test.BUILD_DIR + os.pathsep + os.environ["PATH"], "TERM": "dumb", "HOME": folder}
+    environment = {"PATH": t4test.BUILD_DIR + os.pathsep + os.environ["PATH"], "TERM": "dumb", "HOME": folder,
+                   **t4test.SANITIZER_OPTIONS}
     environment.update({key: os.environ[key] for key in ("LD_LIBRARY_PATH", "FPATH", "T4CONTEXTS", "ETCDCTL_COMMAND_TIMEOUT")
                         if key in os.environ})
     shell = Terminal(argv, environment)

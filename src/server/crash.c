@@ -80,6 +80,19 @@ on_fault(int number, siginfo_t *info, void *context)
         raise(number);
 }
 
+#ifdef __SANITIZE_ADDRESS__
+#include <sanitizer/common_interface_defs.h>
+
+__attribute__((visibility("default"))) void __ubsan_on_report(void);
+
+/* gcc's UndefinedBehaviorSanitizer prints its own stack trace to stderr, despite log_path. */
+void
+__ubsan_on_report(void)
+{
+    __sanitizer_print_stack_trace();
+}
+#endif
+
 void
 crash_guard(const char *data_dir, const char *own_dir)
 {

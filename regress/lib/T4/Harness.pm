@@ -39,7 +39,7 @@ sub make_parser {
         push @failures, $_[0]->as_string if $details;
     });
     $parser->callback(comment => sub { push @failures, $_[0]->as_string if $details-- > 0 });
-    $parser->callback(EOF => sub { $parser->_add_error($_) for T4::Sanitizers::reports_of($test) });
+    $parser->callback(EOF => sub { $parser->_add_error($_) for T4::Sanitizers::take_reports($test) });
     my $on_skip = sub {
         my ($result) = @_;
         return unless $result->has_skip;
