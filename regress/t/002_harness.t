@@ -92,6 +92,17 @@ def all_targets(scratch):
     TAP.ok("micromamba" in output and "no etcd" in output, "it says why it skips")
     TAP.ok("the reason" in (scratch / "check-logs/check-crash.log").read_text(), "and keeps the output")
 
+    def again(*words):
+        status, output = run(CHECK_ALL, *words, "check-http", "check-crash", folder=scratch, PATH=str(scratch))
+        return status, re.findall(r"^check-(\w+) +(\w+)", output, re.M)
+
+    (scratch / "Makefile").write_text("check-crash: ; true\ncheck-http: ; false\n")
+    TAP.equal(again(), (0, [("crash", "passed"), ("http", "passed")]), "a second run repeats only what has not passed")
+    record = scratch / "check-logs/check-http.json"
+    record.write_text(record.read_text().replace('"commit": "', '"commit": "old'))
+    TAP.equal(again("--minutes=0"), (1, [("http", "passed"), ("crash", "passed")]), "a pass on another commit is shown, but is not enough")
+    TAP.equal(again(), (1, [("http", "failed"), ("crash", "passed")]), "and its target runs again")
+
 
 with tempfile.TemporaryDirectory() as folder:
     failed_check(Path(folder))
