@@ -14,6 +14,7 @@ import os
 import random
 import re
 import signal
+import socket
 import stat
 import subprocess
 import sys
@@ -76,6 +77,11 @@ def endpoints(one):
            fr"t4 get: .*\n  is a server running at {CLOSED_PORT}\?")
     expect("none of several answers", run("get", "e", f"--endpoints={CLOSED_PORT},{other}"), 1,
            b"", f"running at {other}")
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        flags = "--endpoints=127.0.0.1:%d" % silent.getsockname()[1], "--command-timeout=100ms"
+        expect("a write that times out may have happened", run("put", "e", "1", *flags), 1, b"", "in time; a write may still")
+        for read in ("get e", "member list", "log"):
+            expect(read + " times out without talk of a write", run(*read.split(), *flags), 1, b"", "in time; try t4 doctor")
     for wrong in ("nonsense", "http://", "host:port", "127.0.0.1:", "http://a:1/path", "", "a:1,,b:1"):
         expect("no endpoint: %r" % wrong, run("get", "e", "--endpoints=" + wrong), 2, b"", "endpoint")
     expect("status of each", run("endpoint", "health", f"--endpoints={CLOSED_PORT}," + there), 1, None,

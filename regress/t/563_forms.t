@@ -37,8 +37,8 @@ FILES = {"password": "secret\n", "key": "ab" * 32 + "\n",
          "users.json": '{"users": {"root": {"roles": ["root"], "password_file": "password"}}}'}
 
 
-def start(line, stdout=subprocess.PIPE):
-    return subprocess.Popen([t4test.T4.binary, *shlex.split(line)], stdin=subprocess.PIPE, stdout=stdout, stderr=subprocess.PIPE,
+def start(line, stdout=subprocess.PIPE, stderr=subprocess.PIPE):
+    return subprocess.Popen([t4test.T4.binary, *shlex.split(line)], stdin=subprocess.PIPE, stdout=stdout, stderr=stderr,
                             text=True, env=ENVIRONMENT)
 
 
@@ -51,10 +51,10 @@ def piped(line):
     return out
 
 
-def on_terminal(line):
+def on_terminal(line, **streams):
     ours, theirs = pty.openpty()
     text = b""
-    with start(line, stdout=theirs), contextlib.suppress(OSError):  # the end is an error
+    with start(line, stdout=theirs, **streams), contextlib.suppress(OSError):  # the end is an error
         os.close(theirs)
         while piece := os.read(ours, 65536):
             text += piece
@@ -120,6 +120,7 @@ def one_server(server):
     styles("inspect list", r"\(2.9 KiB\)", r"\(3000 bytes\)")
     styles("status", r"engine, size +[\d.]+ .iB", r"engine, bytes +\d+\n")
     TAP.equal(on_terminal("log -w simple"), piped("log"), "-w simple gives a terminal what a pipe gets")
+    TAP.ok("To undo one of these: t4 undo REVISION" in on_terminal("log", stderr=subprocess.STDOUT), "t4 log points to t4 undo")
     TAP.ok("│" in on_terminal("member list -w table") and ", started, " in on_terminal("member list")
            and piped("defrag -w json").startswith("Finished"), "what copies etcdctl keeps its output")
 

@@ -53,6 +53,9 @@ def about_servers(fleet):
     commands = ("endpoint health", "endpoint health --cluster", "member list", "alarm list", "alarm disarm", "defrag", "usage list")
     TAP.equal([command for command in commands if fleet.t4(*command.split(), *PATIENT)[0] != 0], [],
               "commands about a fleet's servers need no database")
+    for flag in ("--database", "--branch"):
+        status, said = fleet.t4("database", "list", flag + "=green", *PATIENT)
+        TAP.ok(status == 0 and flag + " has no effect" in said, "t4 database warns of %s, and ignores it" % flag, said)
 
 
 def limits(fleet):

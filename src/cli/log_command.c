@@ -156,7 +156,7 @@ print_pages(struct travel_link *link, struct travel_request q)
 
         fflush(stdout);
         fprintf(stderr, "To undo one of these: %s\n",
-                target_restore_command(&t, NULL, "--undo", 0));
+                target_command(&t, NULL, "undo REVISION"));
     }
     /* A script that sets a limit, or asks for JSON, may read both streams as one list. */
     has_more &= notes_are_shown() || !(rows.json || flag_given(link->v, "limit"));

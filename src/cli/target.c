@@ -199,11 +199,7 @@ target_restore_command(const struct target *t, const char *branch, const char *f
 {
     struct buffer words = {0};
 
-    buffer_printf(&words, "restore %s=", flag);
-    if (revision > 0)
-        buffer_printf(&words, "%" PRId64, revision);
-    else
-        buffer_printf(&words, "REVISION");
+    buffer_printf(&words, "restore %s=%" PRId64, flag, revision);
     return target_command(t, branch, keep(t->v, &words));
 }
 

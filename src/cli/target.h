@@ -31,10 +31,7 @@ struct target target_of_store(const struct invocation *v, struct object_store *s
 
 /* "main at 127.0.0.1:3379", or "branch ci in s3://bucket/prod". */
 const char *target_name(const struct target *t, const char *branch);
-/*
- * A whole t4 restore command for a shell, without any secret.  `flag` takes the revision,
- * or a placeholder if that is 0.
- */
+/* A whole t4 restore command for a shell, without any secret.  `flag` takes the revision. */
 const char *target_restore_command(const struct target *t, const char *branch,
                                    const char *flag, int64_t revision);
 /* The same for t4 undo, or any other words after "t4". */

@@ -214,7 +214,7 @@ status_of(grpc_status_code code)
 }
 
 static void
-explain_unavailable(struct client *c, struct error *error)
+explain_unavailable(struct client *c, bool may_write, struct error *error)
 {
     bool is_from_t4 = failure_plain(c->wire_text) != c->wire_text;
 
@@ -222,8 +222,9 @@ explain_unavailable(struct client *c, struct error *error)
         return;
     /* t4 answers plain text on a TLS address with an HTTP/1.1 error; etcd just closes. */
     if (c->uses_tls)
-        error_hint(error, "%s was reached, so a write may still have been applied",
-                   c->endpoint);
+        error_hint(error, "%s was reached%s", c->endpoint,
+                   may_write ? ", so a write may still have been applied"
+                             : "; try again");
     else if (strstr(error->message, "http1.x") != NULL)
         needs_tls(c, error);
     else
@@ -262,7 +263,7 @@ client_wire_text(const struct client *c, const struct error *error)
 }
 
 int
-failure(struct client *c, grpc_status_code code, grpc_slice details,
+failure(struct client *c, bool may_write, grpc_status_code code, grpc_slice details,
         const grpc_metadata_array *trailers, struct error *error)
 {
     struct t4_slice text;
@@ -283,11 +284,11 @@ failure(struct client *c, grpc_status_code code, grpc_slice details,
     if (error->cause == CAUSE_UNKNOWN_FIELD)
         error_hint(error, "upgrade the server, or leave out the newer flags");
     else if (code == GRPC_STATUS_UNAVAILABLE)
-        explain_unavailable(c, error);
+        explain_unavailable(c, may_write, error);
     else if (code == GRPC_STATUS_DEADLINE_EXCEEDED)
-        error_hint(
-            error, "%s did not respond in time; a write may still have been applied%s",
-            c->endpoint, c->options.flag_prefix[0] == '\0' ? "; try t4 doctor" : "");
+        error_hint(error, "%s did not respond in time%s%s", c->endpoint,
+                   may_write ? "; a write may still have been applied" : "",
+                   c->options.flag_prefix[0] == '\0' ? "; try t4 doctor" : "");
     else if (etcd_error_in(error->message, ETCD_USER_EMPTY))
         error_hint(error, "authentication is on: log in with --%suser",
                    c->options.flag_prefix);
@@ -373,7 +374,8 @@ client_call_start(struct client *c, void *method, struct t4_slice message,
 int
 client_call_code(const struct client_call *call, struct error *error)
 {
-    return failure(call->client, call->status, call->details, &call->trailing, error);
+    return failure(call->client, true, call->status, call->details, &call->trailing,
+                   error);
 }
 
 bool
@@ -418,6 +420,29 @@ stops_unconnected(const struct client *c)
            grpc_channel_check_connectivity_state(c->channel, 0) != GRPC_CHANNEL_READY;
 }
 
+/* It only chooses a hint, so a method that is missing here counts as a write. */
+static bool
+method_only_reads(const char *method)
+{
+    static const char *const endings[] = {
+        "/Range",       "Get",           "List",
+        "Status",       "/Authenticate", "/LeaseTimeToLive",
+        "/LeaseLeases", "/Describe",     "/Diagnose",
+        "/Show",        "/Summary",      "/Running",
+        "/Explain",     "/Read",         "/History",
+        "/Diff",        "/Window",       "/Revisions",
+        "/Activity",    "/Contents"};
+    size_t length = strlen(method);
+
+    for (size_t i = 0; i < sizeof endings / sizeof *endings; i++) {
+        size_t n = strlen(endings[i]);
+
+        if (n <= length && strcmp(method + length - n, endings[i]) == 0)
+            return true;
+    }
+    return false;
+}
+
 int
 ask_once(struct client *c, const char *method, const void *request,
          const ProtobufCMessageDescriptor *answer, uint64_t timeout_ns, void *out,
@@ -438,7 +463,8 @@ ask_once(struct client *c, const char *method, const void *request,
         if (!call.done && stops_unconnected(c))
             client_call_cancel(&call);
     }
-    code = failure(c, call.status, call.details, &call.trailing, error);
+    code = failure(c, !method_only_reads(method), call.status, call.details,
+                   &call.trailing, error);
     if (code == 0 && (answer != NULL ? (message = unpack(call.answer, answer)) == NULL
                                      : !client_call_response(&call, out))) {
         code = GRPC_STATUS_INTERNAL;

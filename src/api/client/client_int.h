@@ -50,7 +50,7 @@ grpc_byte_buffer *pack(const void *message);
 /* NULL: the bytes are malformed. */
 void *unpack(grpc_byte_buffer *bytes, const ProtobufCMessageDescriptor *descriptor);
 /* Fills *error from a call's status, and returns the code. */
-int failure(struct client *c, grpc_status_code code, grpc_slice details,
+int failure(struct client *c, bool may_write, grpc_status_code code, grpc_slice details,
             const grpc_metadata_array *trailers, struct error *error);
 /* Makes *op send the client's headers.  `storage` must live as long as the call. */
 void send_headers(const struct client *c, grpc_op *op,

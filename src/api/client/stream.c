@@ -40,7 +40,8 @@ static int
 final_status(struct client_stream *s, struct error *error)
 {
     queue_wait(s->client->queue, &s->end, CLIENT_FOREVER);
-    return failure(s->client, s->status, s->details, &s->trailing, error);
+    /* No stream changes keys. */
+    return failure(s->client, false, s->status, s->details, &s->trailing, error);
 }
 
 int
