@@ -46,8 +46,7 @@ SECTIONS: dict[str, tuple[Callable[..., str], str]] = {
 def section(found: re.Match[str]) -> str:
     name, *arguments = words = found[1].split()
     write, source = SECTIONS[name]
-    return (f"<!-- generated: {' '.join(words)}. To change it, edit {source} and run `make manual`. -->\n\n"
-            f"{write(*arguments)}\n\n<!-- end of generated text -->")
+    return f"<!-- generated: {' '.join(words)}. Source: {source} -->\n\n{write(*arguments)}\n\n<!-- end of generated text -->"
 
 
 def stale() -> dict[pathlib.Path, str | None]:

@@ -83,8 +83,14 @@ def database_metrics() -> str:
         values = found.setdefault(name, (kind.split("_")[0], text, {}))[2]
         for label, word in re.findall(r'(\w+)="(.*?)"', labels):
             values.setdefault(label, {})[word] = None
+    first: dict[str, str] = {}
+
+    def meaning(name: str, text: str) -> str:
+        same = first.setdefault(text.removesuffix(", under etcd's name"), name)
+        return f"As `{same}`" if same != name and name.startswith("etcd_") else code(text)
+
     return table(["name", "kind", "meaning"], [
-        [f"`{name}`", kind, code(text) + "".join(f". `{label}`: {', '.join(words)}" for label, words in values.items())]
+        [f"`{name}`", kind, meaning(name, text) + "".join(f". `{label}`: {', '.join(words)}" for label, words in values.items())]
         for name, (kind, text, values) in found.items()])
 
 

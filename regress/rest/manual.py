@@ -57,6 +57,10 @@ class Row(NamedTuple):
     type: str
     text: str
 
+    def meaning(self) -> tuple[str, str, str]:
+        """The same for `items[].key` and `key`."""
+        return self.label.strip("*`").rpartition(".")[2], self.type, self.text
+
 
 def rows(name: str, schema: Json, text: str, is_required: bool, note: str = "") -> Iterator[Row]:
     inner = element(schema) or schema
@@ -114,16 +118,20 @@ class Tables:
         for other in self.earlier:
             if other.heading not in (heading, "member") or not other.written:
                 continue
+            meanings = {row.meaning() for row in other.written if "." not in row.label}
             if len(other.fields) >= 2 and set(other.fields) <= set(fields):
                 choices.append((f"as in {other.link}", other.fields))
-            elif len(shared := [row for row in fields if row in other.written]) >= 3:
+            elif len(shared := [row for row in fields if row in other.written or row.meaning() in meanings]) >= 3:
                 choices.append((f"{names(shared)} as in {other.link}", shared))
         return max(choices, key=lambda choice: len(choice[1]))
 
     def write(self, heading: str, fields: list[Row], link: str) -> Iterator[str]:
         common = [row for row in fields if row in self.common and heading == "parameter"]
-        phrase, borrowed = self.borrow(heading, [row for row in fields if row not in common])
-        own = [row for row in fields if row not in common + borrowed]
+        own = [row for row in fields if row not in common]
+        phrase = ""
+        while (found := self.borrow(heading, own))[1]:
+            phrase += ("; also " if phrase else "") + found[0]
+            own = [row for row in own if row not in found[1]]
         self.earlier.append(Table(heading, link, fields, own))
         title = heading.capitalize()
         if phrase:
