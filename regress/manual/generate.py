@@ -4,7 +4,7 @@
 A page asks for a section with a comment that names a function of SECTIONS and its arguments:
 
     <!-- generated: flags get -->
-    <!-- end of generated text -->
+    <!-- end generated -->
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -25,7 +25,7 @@ import tables
 from document import fetch
 
 DOCS = man_page.PAGE.parent
-SECTION = re.compile(r"^<!-- generated: ([\w -]+)[^\n]*-->\n.*?^<!-- end of generated text -->$", re.M | re.S)
+SECTION = re.compile(r"^<!-- generated: ([\w -]+)[^\n]*-->\n.*?^<!-- end generated -->$", re.M | re.S)
 # Each with the place to edit instead.
 SECTIONS: dict[str, tuple[Callable[..., str], str]] = {
     "synopsis": (commands.synopsis, "src/cli"),
@@ -46,7 +46,7 @@ SECTIONS: dict[str, tuple[Callable[..., str], str]] = {
 def section(found: re.Match[str]) -> str:
     name, *arguments = words = found[1].split()
     write, source = SECTIONS[name]
-    return f"<!-- generated: {' '.join(words)}. Source: {source} -->\n\n{write(*arguments)}\n\n<!-- end of generated text -->"
+    return f"<!-- generated: {' '.join(words)}. Source: {source} -->\n\n{write(*arguments)}\n\n<!-- end generated -->"
 
 
 def stale() -> dict[pathlib.Path, str | None]:
