@@ -138,6 +138,17 @@ def load(server, mode, **options):
 
 # ---- results --------------------------------------------------------------------------------------
 
+SAVED: dict[str, dict[str, list[dict]]] = {}
+
+
+def save(server: str, name: str, rounds: list[dict]) -> None:
+    """Adds a load's raw figures to the file that the variable JSON names, if any."""
+    SAVED.setdefault(server, {})[name] = rounds
+    if "JSON" in os.environ:
+        with open(os.environ["JSON"], "w") as out:
+            json.dump(SAVED, out, indent=1, skipkeys=True)
+
+
 def median(rounds, name):
     """The median of one figure over the rounds, or None if no round has it."""
     values = [figures[name] for figures in rounds if name in figures]

@@ -12,6 +12,8 @@ import os
 import runpy
 import subprocess
 import sys
+import tempfile
+from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -25,6 +27,7 @@ os.environ.update(SCALE="0.001", DATA="0.001", SERVERS="t4 etcd")
 import bench  # noqa: E402
 import loads  # noqa: E402
 import setups  # noqa: E402
+import tables  # noqa: E402
 
 TAP = t4test.Tap()
 
@@ -105,6 +108,27 @@ def verdicts():
         TAP.ok(row in text, "the report has: " + row, out.getvalue())
 
 
+def written_page():
+    results = {}
+    cells = [cell for rows in tables.TABLES.values() for row in rows for cell in row if not isinstance(cell, str)]
+    for cell in cells:
+        for server, values in ("t4", (9000, 1000, 2000)), ("etcd", (6000, 6000, 6000)):
+            rounds = results.setdefault(cell.part, {}).setdefault(server, {}).setdefault(cell.load, [{}, {}, {}])
+            for figures, value in zip(rounds, values):
+                figures[cell.figure] = value
+    texts = tables.texts(results, dict.fromkeys(["date", "t4", "etcd", "kubernetes", "machine"], ""))
+    place = "<!-- make figures: %s -->\nstale\n<!-- end of figures -->\n"
+    page = tables.fill('![CPU](cpu.svg "CPU, µs")\n\n' + place % "three servers" + "prose\n" + place % "failover", texts)
+    TAP.ok("| get | 2,000 / 6,000 | 2.00 / 6.00 |" in page and "| freezes | 2,000 / 6,000 | 9,000 / 6,000 |" in page,
+           "a written page has medians and maxima in their units, with t4's first", page)
+    TAP.ok("prose" in page and "stale" not in page and tables.fill(page, texts) == page, "only its marked places change", page)
+    TAP.ok(all(cell in cells for cell in tables.QUOTED), "the summary quotes only the tables")
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "page.md").write_text(page, "utf-8")
+        subprocess.run([os.path.join(BENCH, "charts"), folder + "/page.md"], check=True)
+        TAP.ok(">3.0×<" in Path(folder, "cpu.svg").read_text("utf-8"), "its chart shows the new ratio")
+
+
 def charts():
     done = subprocess.run([os.path.join(BENCH, "charts"), "--check"], capture_output=True, text=True)
     TAP.ok(done.returncode == 0, "the manual's charts match its tables", done.stderr)
@@ -117,6 +141,7 @@ else:
 requests()
 three_servers()
 verdicts()
+written_page()
 charts()
 if bench.HAS_GO:
     giant()
