@@ -119,6 +119,9 @@ def global_flags(one):
         expect("%s is taken" % flag, run("get", "e", at, flag), 0, b"e\n1\n")
     expect("--dial-timeout", run("get", "e", f"--endpoints={CLOSED_PORT}", "--dial-timeout=1s"), 1, b"",
            f"no connection to {CLOSED_PORT} could be made")
+    expect("a key of 16 KiB", run("put", "K" * 16384, "v", at), 0, b"OK\n")
+    expect("a longer key", run("put", "K" * 16385, "v", at), 1, b"", "key is too long")
+    run("del", "K" * 16384, at)
     run("put", "large", "v" * 10000, at)
     expect("--max-recv-bytes", run("get", "large", at, "--max-recv-bytes=5000"), 1, b"", "larger than max")
     expect("--max-request-bytes", run("put", "large", "v" * 10000, at, "--max-request-bytes=5000"), 1, b"",

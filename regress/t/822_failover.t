@@ -173,4 +173,11 @@ with Cluster() as three:
     leader_without_store(three)
     store_outage(three)
     no_leader(three)
+acknowledged.clear()
+with Cluster() as two:
+    first, second = two.start(2)
+    write(first)
+    first.kill()
+    write(second)
+    tap.ok(has_all(second), "one server of two takes over after a crash")
 tap.done()
