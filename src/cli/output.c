@@ -20,7 +20,7 @@
     "put get del txn watch lease* compact endpoint* member* move-leader defrag alarm* "  \
     "snapshot*save user* role* auth*enable auth*disable auth*status"
 
-static bool is_for_people, is_json;
+static bool is_for_people, json_was_chosen;
 static FILE *results; /* the real standard output, while GIVES_ADVICE diverts stdout */
 
 /* --- choosing ----------------------------------------------------------------------- */
@@ -49,15 +49,15 @@ output_begin(struct invocation *v)
         *form = ANSWER_JSON;
     else if (!is_typed && (c->takes & HAS_OWN_FORMS) != 0)
         *form = ANSWER_SIMPLE;
-    is_json = *json || (*form == ANSWER_JSON && !ignores_form);
+    json_was_chosen = *json || (*form == ANSWER_JSON && !ignores_form);
     if (!v->is_etcdctl && !name_matches(ETCDCTL_COMMANDS, v->name)) {
         is_for_people = *form == ANSWER_TABLE ||
                         (*form == ANSWER_SIMPLE && !is_typed && isatty(STDOUT_FILENO));
         if (is_for_people)
             *form = ANSWER_SIMPLE;
-        *json = is_json;
+        *json = json_was_chosen;
     }
-    if (is_json && (c->takes & GIVES_ADVICE) != 0) {
+    if (json_was_chosen && (c->takes & GIVES_ADVICE) != 0) {
         results = stdout;
         stdout = stderr;
     }
@@ -80,13 +80,13 @@ for_people(void)
 bool
 output_is_json(void)
 {
-    return is_json;
+    return json_was_chosen;
 }
 
 bool
 for_pipes(void)
 {
-    return !is_for_people && !is_json;
+    return !is_for_people && !json_was_chosen;
 }
 
 /* --- for people --------------------------------------------------------------------- */
@@ -181,9 +181,9 @@ void
 output_report(struct report *r)
 {
     report_end(r);
-    if (is_json)
+    if (json_was_chosen)
         fwrite(r->json.data, 1, r->json.len, json_stream());
-    if (!is_json || results != NULL)
+    if (!json_was_chosen || results != NULL)
         output_lines(buffer_slice(&r->lines));
 }
 
@@ -192,7 +192,7 @@ output_facts(const struct fact *facts)
 {
     struct buffer b = {0};
 
-    if (!is_json)
+    if (!json_was_chosen)
         return false;
     jw_object(&b, NULL);
     for (const struct fact *f = facts; f->name != NULL; f++) {

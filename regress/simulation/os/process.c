@@ -26,6 +26,7 @@ extern const char *volatile words_on_signal;
 extern _Atomic int log_level;
 extern struct timers *process_timers;
 extern struct guard *process_guard;
+extern bool json_was_chosen, is_for_people;
 
 /* Only the main thread takes signals. */
 struct signals {
@@ -43,6 +44,7 @@ struct signals {
     const char *words_on_signal;
     struct timers *timers;
     struct guard *guard;
+    bool json_was_chosen, is_for_people;
     struct shortages shortages;
 };
 
@@ -114,6 +116,8 @@ process_enter(struct sim_process *p)
         last->log_level = log_level;
         last->timers = process_timers;
         last->guard = process_guard;
+        last->json_was_chosen = json_was_chosen;
+        last->is_for_people = is_for_people;
         last->shortages = process_shortages;
     }
     last = p->signals;
@@ -122,6 +126,8 @@ process_enter(struct sim_process *p)
     words_on_signal = last->words_on_signal;
     process_timers = last->timers;
     process_guard = last->guard;
+    json_was_chosen = last->json_was_chosen;
+    is_for_people = last->is_for_people;
     process_shortages = last->shortages;
     __atomic_store_n((int *)&log_level, last->log_level, __ATOMIC_RELAXED);
 }
