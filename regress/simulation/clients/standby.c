@@ -14,7 +14,7 @@
 
 static struct site_server {
     struct spare spare;
-    const char *words[9];
+    const char *words[10];
 } site[2];
 static unsigned n_servers, n_disturbed;
 
@@ -122,7 +122,8 @@ standby_set_up(void)
             s->spare,
             {text_of("--data-dir=" FLEET_DIR "%s", path),
              text_of("--object-store=" STANDBY_URL "%s", path),
-             world.is_fleet ? "--fleet" : "--serve-branches", "--sleep-after=1s",
+             world.is_fleet ? "--fleet" : "--fleet=false", "--serve-branches",
+             "--sleep-after=1s",
              text_of("--standby-of=%s%s%s", settings_seal_prefix(), world.fleet_url,
                      path),
              text_of("--standby-interval=%s", interval),

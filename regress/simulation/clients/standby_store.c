@@ -7,11 +7,14 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <stdio.h>
+#include <sys/param.h>
 
 #include "clients/guests.h"
 #include "format/branches.h"
 #include "format/objects.h"
 #include "os/store.h"
+
+#define BUDGET_PAGES 100000
 
 static struct store_gate gate = {.url = STANDBY_URL "/"};
 
@@ -89,6 +92,18 @@ is_deleted_tenant(const char *path)
             trouble_since(TROUBLE_LISTING, 0));
 }
 
+/*
+ * Each verification reads the whole database, so their cost grows with the square of the writes.
+ * Each budget that a seed uses up halves the share of the states that are verified.
+ */
+static bool
+is_sampled(void)
+{
+    uint64_t budgets = gate.read_pages / BUDGET_PAGES;
+
+    return budgets == 0 || sim_below(UINT64_C(1) << MIN(budgets, 16)) == 0;
+}
+
 static void
 verify_state(void)
 {
@@ -99,6 +114,10 @@ verify_state(void)
 
     if (!has_had_manifest(path) || is_deleted_tenant(path))
         return;
+    if (!is_sampled()) {
+        sim_count("states of a standby that were not sampled");
+        return;
+    }
     if (strcmp(path, OWN_PATH) != 0)
         sim_count("verified states of a standby's tenant");
     if (affects_all || branch == NULL)

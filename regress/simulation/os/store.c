@@ -660,6 +660,8 @@ store_get(struct t4_store *s, struct t4_call *call, struct t4_slice key, uint64_
             buffer_append(&part, o->body.data + offset,
                           MIN(length, o->body.len - offset));
     }
+    if (is_reader_at_gate(r.machine))
+        store_gate->read_pages += 1 + part.len / 4096;
     status = answer(&r, o != NULL ? T4_OK : T4_E_NOTFOUND);
     if (status == T4_OK && sink != NULL && part.len > 0)
         status = sink(arg, buffer_slice(&part));

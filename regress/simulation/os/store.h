@@ -73,6 +73,7 @@ extern void (*store_observer)(const char *key, struct t4_slice body);
 struct store_gate {
     const char *url;
     struct machine *reader; /* its requests take no time, and no fault affects them */
+    uint64_t read_pages;    /* by the reader: 4 KiB, or a request */
     bool is_closed;
     struct waiters closed;
     bool is_removal;
