@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Makes random small wrong changes, and runs the tests that cover each. See README.md.
+"""Makes random small wrong changes, and finds out which ones the tests catch. See README.md.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -9,6 +9,7 @@ import contextlib
 import hashlib
 import json
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -26,7 +27,9 @@ import changes  # noqa: E402
 
 TOP = Path(__file__).resolve().parents[2]
 READS_SOURCES = ("_structure.t", "_harness.t", "_error_text.t", "_lint.t", "_configure.t")
+FAILED_CHECK = re.compile(rb"^not ok (?!.*# TODO).*\n", re.M)
 RULES = """
+WARN = -w
 LIBS += $(CURDIR)/switch.o
 LIBT4_LIBS += $(CURDIR)/switch.o
 $(plugins): switch.o
@@ -35,14 +38,14 @@ switch.o: $(srcdir)/regress/mutation/switch.c
 build.flags: | switch.o
 mutation-programs: $(call programs_for,$(chosen_tests))
 \t@$(call share_tools,../..)
-\t$(file >prove.txt,$(prove))$(file >tests.txt,$(chosen_tests))
+\t$(file >prove.txt,$(prove))$(file >tests.txt,$(chosen_tests))$(file >quick.txt,$(quick_tests))
 """
 
 
 class Result(NamedTuple):
     passed: bool
     seconds: float
-    marks: str  # see switch.c
+    reached: set[int]  # the changes that made a difference, or would have
 
 
 def copy_sources(tree: Path, folder: str) -> None:
@@ -63,9 +66,8 @@ def prepare(tree: Path, seed: int, count: int) -> list[changes.Change]:
         changes.insert(tree, chosen)
         with (tree / "Makefile.in").open("a") as makefile:
             makefile.write(RULES)
-            makefile.writelines(f"{change.path[:-2]}.o: private WARN = -w\n" for change in chosen)
         (tree / "build/runs").mkdir(parents=True)
-        subprocess.run(["../configure", "-q", "--enable-cassert", "--enable-werror"], cwd=tree / "build", check=True)
+        subprocess.run(["../configure", "-q", "--enable-cassert"], cwd=tree / "build", check=True)
         plan.write_text(json.dumps(chosen))
     copy_sources(tree, "regress")
     return [changes.Change(*row) for row in json.loads(plan.read_text())]
@@ -75,8 +77,8 @@ def end_test(process: subprocess.Popen[bytes], switches: Path) -> None:
     """Gives the test time to clean up. Its servers have their own process groups, but only they map its switches."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGINT)
-        for _ in range(10):
-            time.sleep(1)
+        for _ in range(50):
+            time.sleep(0.1)
             process.poll()
             os.killpg(process.pid, 0)
         os.killpg(process.pid, signal.SIGKILL)
@@ -87,59 +89,86 @@ def end_test(process: subprocess.Popen[bytes], switches: Path) -> None:
 
 
 class Runner:
-    """Runs tests, and keeps each result until the test's own file changes."""
+    """Keeps each catch for good, and what a test has missed until the test's own file changes."""
 
     def __init__(self, build: Path, count: int) -> None:
-        self.build, self.count, self.is_stopping = build, count, False
-        self.prove = ["env", *shlex.split((build / "prove.txt").read_text())]
+        self.build, self.runs, self.count, self.is_stopping = build, build / "runs", count, False
+        self.prove = ["env", *shlex.split((build / "prove.txt").read_text()), "-v"]
+        self.quick = (build / "quick.txt").read_text().split()
 
-    def execute(self, test: str, switches: Path, limit: float) -> Result:
-        began = time.monotonic()
-        with switches.with_suffix(".log").open("w") as log:
+    def catcher(self, number: int) -> Path:
+        return self.runs / f"{number}.caught"
+
+    def uncaught(self) -> set[int]:
+        return {number for number in range(self.count) if not self.catcher(number).exists()}
+
+    def run(self, test: str, active: set[int], limit: float) -> Result:
+        """Stops at the first failed check."""
+        switches, began = self.runs / Path(test).stem, time.monotonic()
+        switches.write_text("".join("!" if number in active else "." for number in range(self.count)))  # see switch.c
+        log = Path(f"{switches}-{'several' if len(active) > 1 else min(active, default='correct')}.log")
+        with log.open("w") as output:
             process = subprocess.Popen([*self.prove, test], cwd=self.build, env=dict(os.environ, MUTATION_FILE=str(switches)),
-                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0)
-        while process.poll() is None and time.monotonic() - began < limit and not self.is_stopping:
+                                       stdin=subprocess.DEVNULL, stdout=output, stderr=output, process_group=0)
+        while process.poll() is None and time.monotonic() - began < limit and not self.is_stopping and not FAILED_CHECK.search(log.read_bytes()):
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(1)
         end_test(process, switches)
         if self.is_stopping:
             raise InterruptedError
-        return Result(process.wait() == 0, time.monotonic() - began, switches.read_text())
+        return Result(process.wait() == 0, time.monotonic() - began, {i for i, mark in enumerate(switches.read_text()) if mark in "+*"})
 
-    def run(self, test: str, number: int | None, attempt: int, limit: float) -> Result:
+    def bisect(self, test: str, suspects: set[int], limit: float) -> None:
+        suspects = suspects & self.uncaught()
+        if not suspects or (result := self.run(test, suspects, limit)).passed:
+            return
+        if len(suspects) > 1:
+            # A change that the run did not reach has not made it fail.
+            likely = sorted(suspects & result.reached or suspects)
+            half = set(likely[:(len(likely) + 1) // 2])
+            self.bisect(test, half, limit)
+            self.bisect(test, suspects - half, limit)
+        # Neither a flaky test nor a machine that has become busy may catch anything.
+        elif self.run(test, set(), limit / 2).passed and not self.run(test, suspects, limit).passed:
+            self.catcher(min(suspects)).write_text(Path(test).name)
+
+    def examine(self, test: str) -> set[int] | None:
+        """Returns the changes that the test reaches, or None if it fails without them."""
         source = self.build / (test if test.endswith(".t") else f"../{test}.c")
-        digest = hashlib.sha256(source.read_bytes()).hexdigest()[:8]
-        switches = self.build / f"runs/{'correct' if number is None else number}-{source.stem}-{digest}-{attempt}"
-        saved = switches.with_suffix(".json")
+        saved = self.runs / f"{source.stem}-{hashlib.sha256(source.read_bytes()).hexdigest()[:8]}.json"
         with contextlib.suppress(FileNotFoundError, json.JSONDecodeError):
-            return Result(*json.loads(saved.read_text()))
-        switches.write_text("".join("!" if i == number else "." for i in range(self.count)))
-        result = self.execute(test, switches, limit)
-        saved.write_text(json.dumps(result))
-        return result
-
-    def confirmed(self, test: str, number: int | None = None, limit: float = 3600) -> Result:
-        """A test must fail twice, so that a flaky one catches nothing."""
-        first = self.run(test, number, 1, limit)
-        return first if first.passed else self.run(test, number, 2, limit)
-
-    def judge(self, number: int, correct: dict[str, Result]) -> tuple[str, str]:
-        covering = sorted((r.seconds, test) for test, r in correct.items() if r.passed and r.marks[number] == "+")
-        for seconds, test in covering:
-            if not self.confirmed(test, number, 60 + 5 * seconds).passed:
-                return "caught", " by " + Path(test).name
-        return ("survived", f" {len(covering)} of the tests") if covering else ("not covered", "")
+            return set(json.loads(saved.read_text()))
+        result = self.run(test, self.uncaught(), 60 if test in self.quick else 400)
+        if not result.passed:
+            result = self.run(test, set(), 3600)
+            if not result.passed:
+                return None
+            self.bisect(test, result.reached, 20 + 4 * result.seconds)
+        saved.write_text(json.dumps(sorted(result.reached)))
+        return result.reached
 
 
 def report(runner: Runner, pool: ThreadPoolExecutor, chosen: list[changes.Change]) -> bool:
     tests = [test for test in (runner.build / "tests.txt").read_text().split() if not test.endswith(READS_SOURCES)]
-    print(f"running {len(tests)} tests on the correct code; the logs are in {runner.build}/runs", flush=True)
-    correct = dict(zip(tests, pool.map(runner.confirmed, tests)))
-    if broken := [Path(test).name for test in tests if not correct[test].passed]:
-        print("left out, because they fail on the correct code:", *broken)
+    # A failure costs several runs, so the cheap tests get the first try. The Makefile lists the longest first.
+    tests = sorted(reversed(tests), key=lambda test: (test not in runner.quick, test.endswith(".t")))
+    print(f"running {len(tests)} tests; the logs are in {runner.runs}", flush=True)
+    reached, broken = Counter[int](), []
+    for done, (test, numbers) in enumerate(zip(tests, pool.map(runner.examine, tests)), 1):
+        reached.update(numbers)
+        if numbers is None:
+            broken.append(Path(test).name)
+        if done % 20 == 0:
+            print(f"after {done} tests, {len(runner.uncaught())} changes are left", flush=True)
+    if broken:
+        print("left out until the next run, because they failed on the correct code:", *broken)
     totals = Counter({"caught": 0, "survived": 0, "not covered": 0})
-    for number, (verdict, detail) in enumerate(pool.map(lambda n: runner.judge(n, correct), range(len(chosen)))):
-        print(f"{number:3} {verdict}{detail} ({chosen[number].area}): {chosen[number].description}", flush=True)
+    for number, change in enumerate(chosen):
+        if runner.catcher(number).exists():
+            verdict, detail = "caught", " by " + runner.catcher(number).read_text()
+        else:
+            verdict, detail = ("survived", f" {reached[number]} of the tests") if reached[number] else ("not covered", "")
+        print(f"{number:3} {verdict}{detail} ({change.area}): {change.description}")
         totals[verdict] += 1
     print(", ".join(f"{n} {verdict}" for verdict, n in totals.items()))
     return not broken
@@ -158,6 +187,7 @@ def main() -> int:
     chosen = prepare(tree, args.seed, args.count)
     subprocess.run(["make", "-s", f"-j{cores}", "mutation-programs", "T=" + " ".join(args.words)],
                    cwd=tree / "build", stdout=subprocess.DEVNULL, check=True)
+    os.environ.pop("CFLAGS", None)  # they were for configure, not for what the tests compile
     runner = Runner(tree / "build", len(chosen))
     with ThreadPoolExecutor(2 * cores) as pool:
         try:

@@ -2,8 +2,8 @@
  * switch.c - linked into every program and plugin.  See switch.h.
  *
  * All processes of a test map the file that MUTATION_FILE names, so a mark survives
- * kill -9.  It has a byte for each change: '!' turns it on, and we write '+' where it
- * would have made a difference.
+ * kill -9.  It has a byte for each change: '!' turns it on, and '.' off.  Where it
+ * makes a difference, or would, they become '*' and '+'.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -39,7 +39,8 @@ mutation_switch(int number, bool correct, bool wrong)
     if (switches == NULL || correct == wrong)
         return correct;
     if (switches[number] == '!')
-        return wrong;
-    switches[number] = '+';
-    return correct;
+        switches[number] = '*';
+    else if (switches[number] == '.')
+        switches[number] = '+';
+    return switches[number] == '*' ? wrong : correct;
 }
