@@ -1061,6 +1061,45 @@ test_compaction_visits_written_keys(void **unused)
     mem_free(m);
 }
 
+/* The engine is the bottleneck, so another flush is always due. */
+static void
+test_compaction_keeps_up_with_small_writes(void **unused)
+{
+    const int64_t rounds = 10, keys = 5000; /* of each flush */
+    struct model *m = mem_zalloc(sizeof *m);
+    struct mvcc_options o = {.memtable_bytes = 16 << 20, .flush_slice = 4000};
+    struct mvcc_state state;
+    struct error error;
+    char key[16];
+
+    (void)unused;
+    bed_init(&m->bed, "memory", NULL);
+    bed_open(&m->bed);
+    o.engine = m->bed.engine;
+    assert_int_equal(mvcc_open(&o, &m->mvcc, &state, &error), T4_OK);
+    while (m->revision < 6 * rounds) {
+        struct version v = {.stamp = (uint64_t)++m->revision, .version = 1};
+
+        for (int i = 0; i < keys; i++) {
+            snprintf(key, sizeof key, "k%04d", i);
+            mvcc_insert(m->mvcc, slice_str(key), &v);
+        }
+        mvcc_entry_done(m->mvcc, v.stamp, m->revision, 0);
+        mvcc_publish(m->mvcc, v.stamp, 0);
+        if (m->revision % rounds != 0)
+            continue;
+        mvcc_freeze(m->mvcc);
+        while (mvcc_flushed_index(m->mvcc) < v.stamp)
+            work(m, 1);
+        assert_true(mvcc_compacted_physically(m->mvcc) >= m->revision - 2 * rounds);
+        mvcc_compact(m->mvcc, m->revision);
+    }
+    mvcc_free(m->mvcc);
+    bed_close(&m->bed);
+    bed_destroy(&m->bed);
+    mem_free(m);
+}
+
 static bool next_starves;
 
 /* Like LMDB, it loses its place. */
@@ -1117,6 +1156,7 @@ main(void)
         cmocka_unit_test(test_recent_keys_are_cached),
         cmocka_unit_test(test_a_watch_gets_what_its_write_has_read),
         cmocka_unit_test(test_compaction_visits_written_keys),
+        cmocka_unit_test(test_compaction_keeps_up_with_small_writes),
         cmocka_unit_test(test_a_walk_outlasts_a_step_without_memory),
         cmocka_unit_test(test_memory),
         cmocka_unit_test(test_lmdb),

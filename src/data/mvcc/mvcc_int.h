@@ -22,7 +22,7 @@
 
 #define MARK_KEY slice_of("\1hydration", 10) /* see install.c */
 
-#define COMPACT_TURN 20000u /* records that a compaction examines between two flushes */
+#define COMPACT_TURN 20000u /* records that a compaction examines in one turn */
 #define SMALL_VALUE 384u    /* LMDB keeps such a value beside its key */
 #define LARGE_VALUE 2048u   /* too large for a tombstone, and for a leaf page of LMDB */
 
@@ -49,6 +49,8 @@ struct mvcc_job {
     bool compaction_next;       /* a flush has ended, and now compaction has its turn */
     bool only_written;          /* it visits the keys of written.h, not all */
     uint32_t turn_records;      /* examined in this turn */
+    uint64_t flush_records;     /* written by the latest flush */
+    uint32_t turns;             /* completed since then */
     size_t slice_deletes;       /* written in this slice */
     bool counts_next;           /* the same for the counts */
     size_t deletes_max;         /* per write; 0: a whole slice */

@@ -262,6 +262,7 @@ flush_slice(struct mvcc *m, struct error *error)
     struct t4_snap *snap;
     uint64_t flushed = mvcc_flushed_index(m);
     uint64_t keys_done = job->keys_done, quarter = m->options.memtable_bytes / 4;
+    size_t records;
     int64_t wanted;
     t4_status status = mvcc_note_damage(m, engine_snap(m->options.engine, &snap));
 
@@ -295,6 +296,7 @@ flush_slice(struct mvcc *m, struct error *error)
         buffer_free(&state);
         flushed = t->last_index;
     }
+    records = job->n_ops;
     status = mvcc_slice_write(m, flushed, error);
     job->flush_stuck = status == T4_E_NOSPACE;
     if (job->flush_stuck && compaction_is_due(m, &wanted)) {
@@ -311,6 +313,7 @@ flush_slice(struct mvcc *m, struct error *error)
         return status; /* job->next is still the first key of this slice */
     }
     job->next = k;
+    job->flush_records += records;
     if (k == NULL)
         return flush_done(m);
     job->keys_done = keys_done;
@@ -367,19 +370,26 @@ mvcc_has_work(struct mvcc *m)
            compaction_is_due(m, &wanted) || counts_are_due(m);
 }
 
-/* A turn may take several slices.  Together they count for up to a quarter of the headway. */
+/*
+ * A compaction must examine more records than the flushes add, or it falls ever further
+ * behind.  It also passes versions above its target, so it gets turns for twice as many.
+ * A turn may take several slices.  All of them count for up to a quarter of the headway.
+ */
 static t4_status
 compaction_turn(struct mvcc *m, struct error *error)
 {
     struct mvcc_job *job = &m->job;
     uint64_t quarter = m->options.memtable_bytes / 4;
-    uint64_t headway = atomic_load(&m->headway) + quarter / 8;
+    uint64_t turns = 1 + 2 * job->flush_records / COMPACT_TURN;
+    uint64_t headway = atomic_load(&m->headway) + quarter / 8 / turns;
     t4_status status = compact_slice(m, error);
-    bool goes_on = status == T4_OK && job->compacting && job->turn_records < COMPACT_TURN;
+    bool goes_on = status == T4_OK && job->compacting;
 
     atomic_store(&m->headway, headway < quarter ? headway : quarter);
-    if (!goes_on)
+    if (!goes_on || job->turn_records >= COMPACT_TURN) {
         job->turn_records = 0;
+        goes_on = ++job->turns < turns && goes_on;
+    }
     /* While a flush finds no space, finish the whole compaction first. */
     job->compaction_next = goes_on || (job->flush_stuck && status == T4_OK);
     return status;
@@ -414,7 +424,7 @@ mvcc_work(struct mvcc *m, uint64_t *pause_ns, struct error *error)
     compact = job->compacting || compaction_is_due(m, &wanted);
     /*
      * A running flush continues before anything else.  Compaction waits for its end, and
-     * gets one turn after each flush, so that steady writes do not starve it.
+     * gets its turns after each flush, so that steady writes do not starve it.
      */
     if (job->flushing == NULL && !(compact && job->compaction_next) && flush_is_due(m)) {
         const struct engine_hash *hash = &m->hashing.hash;
@@ -426,7 +436,8 @@ mvcc_work(struct mvcc *m, uint64_t *pause_ns, struct error *error)
         job->flushing = mvcc_oldest_frozen(m);
         atomic_store(&m->flush_reach, job->flushing->last_index);
         job->next = memtable_seek(job->flushing, slice_of("", 0));
-        job->keys_done = 0;
+        job->keys_done = job->flush_records = 0;
+        job->turns = 0;
         job->flush_began_ns = m->options.env->boot_ns(m->options.env->state);
     }
     if (job->flushing != NULL)
