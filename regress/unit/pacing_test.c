@@ -235,7 +235,11 @@ test_overload_refuses_only_the_excess(void **unused)
 
     (void)unused;
     for (int round = 0; round < 2; round++) {
-        assert_int_equal(offer(&o, &now, 1, 9000, 20), 0); /* a burst */
+        for (uint64_t pause_ms = 450; pause_ms < 2500; pause_ms += 250) { /* bursts */
+            assert_int_equal(offer(&o, &now, 1, 9000, 20), 0);
+            offer(&o, &now, pause_ms, 0, 20);
+        }
+        assert_int_equal(offer(&o, &now, 1, 9000, 20), 0);
         assert_int_equal(offer(&o, &now, 2000, 10, 20), 0);
         offer(&o, &now, 2000, 40, 20);
         assert_int_equal(offer(&o, &now, 1000, 40, 20), 20000);

@@ -14,8 +14,11 @@ overload_is_reached(struct overload *o, uint64_t assured, uint64_t now_ns)
     if (assured == 0)
         return false;
     if (pending < assured) {
-        /* Answers come in large groups, so one short queue does not end the overload. */
-        if (began != 0 && now_ns > began + 4 * OVERLOAD_PERIOD_NS)
+        /*
+         * Answers come in large groups, so one short queue does not end an overload.  But
+         * it ends a burst: the idle time after that says nothing about our speed.
+         */
+        if (began != 0 && now_ns >= began + (o->was_reached ? 4 : 1) * OVERLOAD_PERIOD_NS)
             o->period_ns = 0;
         return false;
     }
