@@ -18,7 +18,7 @@ from deploytest import CHART, Pod, Release, example, need, output, render
 
 TAP = t4test.Tap()
 need(TAP, "helm", "etcdctl")
-CONFIG = {"dataDir": "/srv/t4", "logLevel": "info", "logFormat": "text", "walSyncUpload": "true",
+CONFIG = {"dataDir": "/srv/t4", "logLevel": "info", "logFormat": "text", "walSyncUpload": "true", "elections": "lock",
           "followerWaitMode": "all", "readConsistency": "linearizable", "electionTimeout": 2000, "memberWait": "12s",
           "historyRetention": "48h", "autoCompactionMode": "revision", "autoCompactionRetention": 5000000,
           "quotaBackendBytes": 8 << 30, "dataFormat": 3, "segmentMaxSizeMb": 0, "segmentMaxAgeSec": 10,

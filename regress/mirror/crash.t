@@ -80,7 +80,7 @@ def one_crash(stage, crash, step):
             t4.reaches("promoted")
         else:
             pki.must(t4.command("mirror", "promote"))
-        got = [load.finish().missing(t4.client, b"direct"), content(t4.client), leases(t4.client), put(t4.client), put(OLD)]
+        got = [load.finish().missing(t4.client), content(t4.client), leases(t4.client), put(t4.client), put(OLD)]
         got += [t4.stop(), pki.t4("verify", "--deep", "--object-store=" + store.plain_url).returncode]
         TAP.equal(got, [[], content(OLD), leases(OLD), OK, FENCED, 0, 0], "%s, %s after write %d%s" % (
             stage.__name__, crash.__name__, step, ", etcd fenced" * was_fenced))
