@@ -299,8 +299,7 @@ MIRRORS = ["--prefix=m{side}", "--dest-prefix=copy/{side}/ --prefix=m{side}/",
            "--prefix=m{side} --rev=1 --max-txn-ops=1"]
 # Checks that take a minute each run only in `make check-etcdctl`.
 CHECKS = ["check datascale --auto-compact --auto-defrag --prefix=/d/"]
-if os.environ.get("T4_ETCDCTL_CHECKS"):
-    CHECKS += ["check perf --auto-compact --auto-defrag --prefix=/p/", "check datascale --load=m"]
+LONG_CHECKS = ["check perf --auto-compact --auto-defrag --prefix=/p/", "check datascale --load=m"]
 NO_SERVER = ("help", "completion", "migrate")
 SHORT = {"--listen": "-l", "--interactive": "-i"}
 # Flags that we skip: TLS and authentication (not set up), a stopped etcd's files, cluster restore.
@@ -606,6 +605,9 @@ def main():
         fast = ["--bcrypt-cost=4"]
         with t4test.reference(fast).start() as reference, t4test.subject(fast).start() as subject:
             comparison = AllCommands(TAP, version, binary, [reference, subject])
+            if os.environ.get("T4_ETCDCTL_CHECKS"):
+                comparison.checks(LONG_CHECKS)
+                continue
             comparison.lines(alike.WRITES)
             comparison.lines(alike.READS)
             comparison.lines(FORMS)

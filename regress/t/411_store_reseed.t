@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """411_store_reseed.t - the disks of running or stopped servers fill a lost store.
 
-Arguments select cases by name. T4_RESEED=all adds more variants.
+Arguments select cases by name. T4_RESEED=more runs the other variants.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -160,20 +160,25 @@ def dead_follower(cluster):
     assert state(leader) == state(from_store_alone(cluster))
 
 
-def damaged_engine(cluster):
-    """a copy with a flipped bit is passed over"""
+def damaged_engine(cluster, size):
+    """a flipped bit does not reach the store"""
     cluster.options += ("--checkpoint-interval=200ms",)
     servers = cluster.start(2)
+    for i in range(100 if size == "many pages" else 0):
+        for side in b"a", b"z":
+            retry(servers[0].client.put, side + b"%0200d" % i)
     durable_put(servers[0], b"precious" * 9)
     engine = pathlib.Path(servers[0].data_dir, "engine", "data.mdb")
     wait_for("the flush", lambda: b"precious" in engine.read_bytes())
-    durable_put(servers[0], b"precious" * 9)
+    durable_put(servers[0], b"other")
     before = state(servers[0])
     for server in servers:
         server.kill()
     engine.write_bytes(engine.read_bytes().replace(b"precious", b"prectous"))
     wipe(cluster.store.path)
-    assert "cannot use" in reseed(*directories(servers), target(cluster, "same"))
+    said = reseed(*directories(servers), target(cluster, "same"))
+    # With damage in its only page the engine does not open, and the same disk's log replaces it.
+    assert size == "one page" or "cannot use" in said, said
     assert state(from_store_alone(cluster)) == before
 
 
@@ -455,13 +460,13 @@ def run(case):
 
 CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader, "lost"), (killed_cluster, "all"),
          (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster")]
-if os.environ.get("T4_RESEED") == "all":
-    CASES += [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
-              (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
-              (handover,), (dead_follower,), (damaged_engine,), (branch_server,), (with_repairs,), (sealed_remains,),
-              (interrupted, "stopped"), (fleet, "running", "same", "cluster"), (fleet, "running", "same", "alone"),
-              (fleet, "stopped", "new", "cluster"), (fleet, "stopped", "same", "alone"), (returning_fleet,), (hidden_object,),
-              (read_branches, "running"), (read_branches, "stopped")]
+if os.environ.get("T4_RESEED") == "more":
+    CASES = [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
+             (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
+             (handover,), (dead_follower,), (branch_server,), (with_repairs,), (sealed_remains,),
+             (interrupted, "stopped"), (fleet, "running", "same", "cluster"), (fleet, "running", "same", "alone"),
+             (fleet, "stopped", "new", "cluster"), (fleet, "stopped", "same", "alone"), (returning_fleet,), (hidden_object,),
+             (read_branches, "running"), (read_branches, "stopped"), (damaged_engine, "one page"), (damaged_engine, "many pages")]
 CASES = [case for case in CASES if case[0].__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 with concurrent.futures.ThreadPoolExecutor(4) as pool:
