@@ -35,7 +35,8 @@ def refusals():
     with t4test.T4([authtest.FAST, "--max-pending-writes=%d" % PENDING], {"T4_TEST_HOLD_SYNC": "1"}) as server:
         heavy = authtest.enable(server.start())
         authtest.add_user(heavy, "light", (authtest.READWRITE, b"a", b"z"))
-        light = authtest.log_in(server, "light")
+        # On a shared connection, its calls would count for the first user.
+        light = Client(server.address, [("grpc.use_local_subchannel_pool", 1)], authtest.log_in(server, "light").token)
         light.put(b"light")
         server.process.send_signal(signal.SIGUSR1)
         assert until(lambda: "sync is held" in server.log())
