@@ -72,6 +72,15 @@ def copy_t4(program: Path, root: Path) -> None:
     (root / "usr/bin/plugins").symlink_to("../lib/t4")
 
 
+def copy_packaged_t4(unpacked: Path, triplet: str, root: Path) -> None:
+    """Takes t4 from its Debian packages. The plugins move to where every image has them."""
+    plugins = f"usr/lib/{triplet}/t4"
+    for source, target in (("usr/bin", "usr/bin"), ("usr/share/t4", "usr/share/t4"), (plugins, "usr/lib/t4")):
+        shutil.copytree(unpacked / source, root / target)
+    (root / plugins).parent.mkdir()
+    (root / plugins).symlink_to("../t4")
+
+
 def add_system_files(sysroot: Sysroot, root: Path) -> None:
     sysroot.copy_libraries([root / "usr/bin/t4", *root.glob("usr/lib/t4/*.so")], root)
     sysroot.copy(f"usr/lib/{sysroot.triplet}/ossl-modules/legacy.so", root)  # for old PKCS#12 files
@@ -100,7 +109,7 @@ def add_system_files(sysroot: Sysroot, root: Path) -> None:
     (root / "usr/lib/ssl/cert.pem").symlink_to("/etc/ssl/certs/ca-certificates.crt")
 
 
-def make_root(arch: str, root: Path | None = None, program: Path | None = None) -> Path:
+def make_root(arch: str, root: Path | None = None, program: Path | None = None, unpacked: Path | None = None) -> Path:
     work = Path.cwd() / "packaging" / f"image-{arch}"
     if root is None:
         root = work / "root"
@@ -110,6 +119,8 @@ def make_root(arch: str, root: Path | None = None, program: Path | None = None) 
     sysroot = Sysroot(work, arch, ["base-files", "ca-certificates", "libc6-dev", "tzdata", *libraries])
     if program:
         copy_t4(program, root)
+    elif unpacked:
+        copy_packaged_t4(unpacked, sysroot.triplet, root)
     else:
         install_t4(sysroot, work / "build", root)
     add_system_files(sysroot, root)
@@ -162,6 +173,7 @@ def main() -> None:
     mode.add_argument("--root", type=Path, help="write the files to this new folder instead; needs root")
     mode.add_argument("--operator", action="store_true", help="build the Kubernetes operator's image instead")
     mode.add_argument("--program", type=Path, help="for tests: pack this machine's build of t4, and compile nothing")
+    mode.add_argument("--unpacked", type=Path, help="take t4 from this folder of unpacked Debian packages, and compile nothing")
     args = parser.parse_args()
     if args.program and args.arch:
         parser.error("--program works only for this machine's architecture")
@@ -185,7 +197,7 @@ def main() -> None:
                 add_etcd_names(Path(f"{args.root}-etcd"))
         else:
             program = args.program and args.program.resolve()
-            root = make_root(arch, program=program)
+            root = make_root(arch, program=program, unpacked=args.unpacked)
             write_archive("t4", oci.layer(root, {DATA: UID}), CONFIG, arch, program)
             if args.etcd:
                 add_etcd_names(root)

@@ -3,13 +3,13 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
-import gzip
 import hashlib
 import io
 import json
 import os
 import tarfile
 import time
+import zlib
 from pathlib import Path
 from typing import Any
 
@@ -64,7 +64,8 @@ def write(path: Path, contents: bytes, settings: dict[str, Any], arch: str, tag:
 
     platform = {"architecture": arch, "os": "linux"}
     created = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(EPOCH))
-    packed = blob("layer.v1.tar+gzip", gzip.compress(contents, compresslevel=6, mtime=0))
+    gzip = zlib.compressobj(6, wbits=31)  # the header of gzip.compress() depends on Python's version
+    packed = blob("layer.v1.tar+gzip", gzip.compress(contents) + gzip.flush())
     config = blob("config.v1+json", encode({
         **platform, "created": created, "config": settings,
         "history": [{"created": created, "created_by": "mkimage.py"}],

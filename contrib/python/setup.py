@@ -2,6 +2,7 @@
 
 Inside t4's source tree, this compiles libt4 and its plugins into the package. With
 T4_SYSTEM_LIBRARY=1, or in a copy of this folder, the package uses an installed libt4 instead.
+T4_BUNDLE_FROM=.../usr/lib/TRIPLET takes the files of an unpacked libt4-0, and compiles nothing.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -29,6 +30,7 @@ import build_t4  # noqa: E402
 TOP = HERE.parent.parent
 IN_TREE = (TOP / "src/include/t4.h").exists()
 BUNDLE = IN_TREE and os.environ.get("T4_SYSTEM_LIBRARY") != "1"
+PREBUILT = os.environ.get("T4_BUNDLE_FROM")
 
 
 def version() -> str:
@@ -37,8 +39,19 @@ def version() -> str:
     return build_t4.pkg_config("--modversion")
 
 
-def bundle_library(target: Path) -> None:
+def copy_library(folder: Path, plugins: str, target: Path) -> None:
     """libt4 finds its plugins in the folder t4 beside itself."""
+    (target / "t4").mkdir(parents=True, exist_ok=True)
+    shutil.copy(folder / build_t4.SONAME, target)
+    shutil.copy(TOP / "LICENSE", target)
+    for plugin in (folder / plugins).glob("*.so"):
+        shutil.copy(plugin, target / "t4")
+
+
+def bundle_library(target: Path) -> None:
+    if PREBUILT:
+        copy_library(Path(PREBUILT), "t4", target)
+        return
     env = {"CFLAGS": "-O2", "LDFLAGS": "-s", **os.environ, "MAKEFLAGS": ""}
     with tempfile.TemporaryDirectory() as build:
         for command in ([TOP / "configure", "-q", "--disable-server", "--with-luajit"],
@@ -46,11 +59,7 @@ def bundle_library(target: Path) -> None:
             if not shutil.which(command[0]) or subprocess.call(command, cwd=build, env=env) != 0:
                 sys.exit("cannot compile libt4. Install gcc, make and any packages named above, "
                          "or set T4_SYSTEM_LIBRARY=1 to use an installed libt4")
-        (target / "t4").mkdir(parents=True, exist_ok=True)
-        shutil.copy(Path(build, "libt4.so"), target / build_t4.SONAME)
-        shutil.copy(TOP / "LICENSE", target)
-        for plugin in Path(build).glob("plugins/*.so"):
-            shutil.copy(plugin, target / "t4")
+        copy_library(Path(build), "plugins", target)
 
 
 class Build(build_py):
@@ -73,7 +82,8 @@ class Package(Distribution):
 class Wheel(bdist_wheel):
     def get_tag(self) -> tuple[str, str, str]:
         """libt4 does not use Python's C API, so one wheel serves all Python versions."""
-        return "py3", "none", super().get_tag()[2]
+        platform = "linux_" + Path(PREBUILT).name.split("-")[0] if PREBUILT else super().get_tag()[2]
+        return "py3", "none", platform
 
 
 # A reused build folder would leak the files of an earlier build into the wheel.

@@ -11,17 +11,19 @@ import subprocess
 import sys
 import tempfile
 import time
+from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "contrib", "release"))
 
+import bare_debian
 import t4test
 
 TAP = t4test.Tap()
 BUILD, SRC = t4test.BUILD_DIR, t4test.SRC_DIR
 ARCH, VERSION = os.environ.get("T4_ARCH"), os.environ.get("T4_VERSION")
 IMAGE = f"{BUILD}/t4-image-{VERSION}-{ARCH}.tar"
-CLEAN_ENV = ["env", "-i", "PATH=/usr/sbin:/usr/bin", "HOME=/root", "DEBIAN_FRONTEND=noninteractive"]
-APT = "apt-get -qq --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "
+APT, CLEAN_ENV = bare_debian.APT, bare_debian.CLEAN_ENV
 
 
 class Shell:
@@ -66,13 +68,6 @@ def need(*programs, root=True):
         sys.exit(f"this test needs {', '.join(missing)}: see regress/packages/README.md")
 
 
-# Makes the folder $0 the root of a new mount namespace. Below a mere chroot, tests could not mount.
-ENTER = """mount --bind "$0" "$0"; cd "$0"
-    mount -t proc proc proc; mount --rbind /sys sys; mount --rbind /dev dev
-    mount -t tmpfs -o size=75% tmpfs dev/shm
-    pivot_root . mnt; umount -l mnt; cd /; "$@" """
-
-
 @contextlib.contextmanager
 def fresh_debian(suite=None, packages=("systemd", "systemd-sysv", "dbus")):
     """Yields the folder of a minimal Debian, and a shell in it that shares our network.
@@ -80,17 +75,25 @@ def fresh_debian(suite=None, packages=("systemd", "systemd-sysv", "dbus")):
     The default release is this machine's, because packages built here need its libraries.
     """
     suite = suite or platform.freedesktop_os_release()["VERSION_CODENAME"]
-    base = f"{BUILD}/packaging/" + "+".join([suite, *packages])
-    if not os.path.exists(base):
-        include = "--include=" + ",".join(packages) if packages else ""
-        HOST.run(f"mkdir -p {BUILD}/packaging; rm -rf {base}.new\n"
-                 f"unshare --mount debootstrap --variant=minbase {include} {suite} {base}.new; mv {base}.new {base}")
+    os.makedirs(BUILD + "/packaging", exist_ok=True)
     with tempfile.TemporaryDirectory(dir=BUILD + "/packaging") as root:
-        # It reaches the network as this machine does: the same proxies, names and local CAs.
-        HOST.run(f"""cp -a {base}/. {root}; apt-config dump Acquire >{root}/etc/apt/apt.conf.d/host
-            echo force-unsafe-io >{root}/etc/dpkg/dpkg.cfg.d/disposable
-            cp /etc/hosts /etc/resolv.conf {root}/etc
-            [ ! -d /usr/local/share/ca-certificates ] || cp -rL /usr/local/share/ca-certificates {root}/usr/local/share""")
-        shell = Shell("unshare", "--pid", "--fork", "--kill-child", "--mount", "sh", "-ec", ENTER, root, *CLEAN_ENV)
+        bare_debian.create(Path(root), Path(BUILD, "packaging"), suite, packages)
+        shell = Shell(*bare_debian.enter(Path(root)))
         shell.run(APT + "update")
         yield root, shell
+
+
+def isolated(shell):
+    """The same shell with only a loopback of its own, where the default ports are free."""
+    return Shell("unshare", "--net", "sh", "-ec", 'ip link set lo up; exec "$@"', "-", *shell.prefix)
+
+
+def release_files():
+    """The folder that `make release` wrote. Without one, this builds an unsigned release."""
+    folder = Path(BUILD, "release")
+    if not folder.exists():
+        HOST.run(f"make -C {BUILD} release KEY=none")
+    commit = HOST.run(f"zcat {folder}/t4-{VERSION}.tar.gz | git get-tar-commit-id")
+    if commit != HOST.run(f"git -C {SRC} rev-parse HEAD"):
+        sys.exit(f"{folder} is from another commit: run make release again, or remove it")
+    return folder
