@@ -233,6 +233,23 @@ load(struct environment *environment, size_t txn, struct view *v)
     return rc == MDB_NOTFOUND ? 0 : rc;
 }
 
+/*
+ * pwrite() does not order its bytes, so on arm64 a meta page may show its new transaction before
+ * its new roots.  But Linux locks a page both to write it and to map it.
+ */
+static void
+await_meta_write(const struct environment *environment)
+{
+    size_t bytes = META_PAGES * environment->page_bytes;
+    void *map = MAP_FAILED;
+    int fd;
+
+    if (mdb_env_get_fd(environment->env, &fd) == 0)
+        map = mmap(NULL, bytes, PROT_READ, MAP_SHARED | MAP_POPULATE, fd, 0);
+    if (map != MAP_FAILED)
+        munmap(map, bytes);
+}
+
 /* No lock stops a writer in another process.  But a reader also protects all later commits. */
 static int
 load_newest(struct environment *environment, struct view *v)
@@ -240,7 +257,10 @@ load_newest(struct environment *environment, struct view *v)
     int rc;
 
     do {
-        rc = load(environment, newest_txn(environment), v);
+        size_t txn = newest_txn(environment);
+
+        await_meta_write(environment);
+        rc = load(environment, txn, v);
         MAP_FENCE(memory_order_acquire); /* or the check could overtake those reads */
     } while (v->txn != newest_txn(environment));
     return v->pages > environment->mapped_pages ? MDB_MAP_RESIZED : rc;
