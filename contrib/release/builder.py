@@ -33,7 +33,7 @@ class Builder:
                           "DEB_BUILD_OPTIONS=noautodbgsym " + os.environ.get("DEB_BUILD_OPTIONS", "")]
 
     def run(self, step: str, script: str) -> None:
-        print(f"{self.arch}: {step}", file=sys.stderr, flush=True)
+        sys.stderr.write(f"{self.arch}: {step}\n")
         with self.log.open("a") as log:
             status = subprocess.call([*bare_debian.enter(self.root), *self.variables, "bash", "-euc", "cd /srv/out\n" + script],
                                      stdin=subprocess.DEVNULL, stdout=log, stderr=log, umask=0o022)

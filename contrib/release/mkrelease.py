@@ -12,6 +12,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.dont_write_bytecode = True
@@ -55,6 +56,12 @@ def build_operator(builder: Builder) -> None:
                    cwd=builder.out, stdout=subprocess.DEVNULL, check=True)
 
 
+def build(builder: Builder) -> None:
+    builder.compile()
+    builder.repack()
+    build_operator(builder)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--key", default="", help=f"the GnuPG key that signs the checksums, or {UNSIGNED}")
@@ -71,9 +78,8 @@ def main() -> None:
     builders = [Builder(work, arch, commit) for arch in sorted(set(args.arch))]
     for builder in builders:
         builder.prepare()
-        builder.compile()
-        builder.repack()
-        build_operator(builder)
+    with ThreadPoolExecutor() as pool:  # most steps use only one core
+        list(pool.map(build, builders))
     pack_sources(builders[0], version)
 
     files = work / "release.new"
