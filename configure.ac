@@ -64,6 +64,7 @@ T4_LIBRARY([XML2],[libxml-2.0],[2.9],[-lxml2],[libxml2-dev])
 dnl Its headers are below a folder that only Cflags names.
 AS_IF([test -n "$XML2_LIBS"],[XML2_CFLAGS=`"$PKG_CONFIG" --cflags-only-I libxml-2.0`])
 T4_LIBRARY([JANSSON],[jansson],[2.13],[-ljansson],[libjansson-dev])
+T4_LIBRARY([ZLIB],[zlib],[1.2.13],[-lz],[zlib1g-dev])
 
 AC_ARG_ENABLE([server],[AS_HELP_STRING([--disable-server],[build only libt4 and the plugins])],
   [],[enable_server=yes])
@@ -76,7 +77,6 @@ T4_LIBRARY([PROTOBUF_C],[libprotobuf-c],[1.4],[-lprotobuf-c],[libprotobuf-c-dev]
 T4_LIBRARY([MICROHTTPD],[libmicrohttpd],[0.9.75],[-lmicrohttpd],[libmicrohttpd-dev])
 T4_LIBRARY([SSL],[libssl],[3.0],[-lssl],[libssl-dev])
 T4_LIBRARY([NGHTTP2],[libnghttp2],[1.52],[-lnghttp2],[libnghttp2-dev])
-T4_LIBRARY([ZLIB],[zlib],[1.2.13],[-lz],[zlib1g-dev])
 T4_LIBRARY([SNAPPY],[snappy],[1.1],[-lsnappy],[libsnappy-dev])
 T4_LIBRARY([YAML],[yaml-0.1],[0.2.5],[-lyaml],[libyaml-dev])
 dnl protobuf-c 1.5 deprecates protoc-c in favour of protoc with its plugin.

@@ -47,11 +47,15 @@ def check_licenses(files, parts):
         TAP.equal({"go" if part == "stdlib" else part for part in parts[name]} - licensed, set(), f"{name} has their licenses")
 
 
+def check_plugins(suite, debian):
+    debian.check(f"{suite}: its plugins find their libraries", """for plugin in /venv/lib/*/site-packages/t4/lib/t4/*.so; do
+        python3 -c "import ctypes; print(ctypes.CDLL('$plugin'))"; done""", "s3.so")
+
+
 def use_wheel(suite, debian):
     debian.run(f"{APT} install python3-venv ca-certificates; python3 -m venv /venv; /venv/bin/pip install /srv/{WHEEL}")
     debian.check(f"{suite}: the wheel serves a put and a get", PYTHON, "b'hello'")
-    debian.check(f"{suite}: its plugins find their libraries", """for plugin in /venv/lib/*/site-packages/t4/lib/t4/*.so; do
-        python3 -c "import ctypes; print(ctypes.CDLL('$plugin'))"; done""", "s3.so")
+    check_plugins(suite, debian)
 
 
 def use_image(suite, root, debian):
@@ -79,6 +83,7 @@ def use_git_url(suite, debian):
         git init -q; git add -Af; git -c user.name=test -c user.email= commit -qm release""")
     debian.check(f"{suite}: pip installs from a git URL",
                  f"CFLAGS=-O0 /venv/bin/pip install git+file:///opt/t4-{VERSION}#subdirectory=contrib/python\n{PYTHON}", "b'hello'")
+    check_plugins(suite, debian)
 
 
 def main():
