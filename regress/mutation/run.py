@@ -44,8 +44,8 @@ mutation-programs: $(call programs_for,$(chosen_tests))
 
 class Result(NamedTuple):
     passed: bool
-    seconds: float
-    reached: set[int]  # the changes that made a difference, or would have
+    silence: float  # the most seconds between two checks
+    reached: list[int]  # the changes that made a difference, or would have, the latest first
 
 
 def copy_sources(tree: Path, folder: str) -> None:
@@ -93,7 +93,8 @@ class Runner:
 
     def __init__(self, build: Path, count: int) -> None:
         self.build, self.runs, self.count, self.is_stopping = build, build / "runs", count, False
-        self.prove = ["env", *shlex.split((build / "prove.txt").read_text()), "-v"]
+        # The default formatter for files prints nothing until a test has ended.
+        self.prove = ["env", *shlex.split((build / "prove.txt").read_text()), "-v", "--formatter=TAP::Formatter::Console"]
         self.quick = (build / "quick.txt").read_text().split()
 
     def catcher(self, number: int) -> Path:
@@ -103,47 +104,53 @@ class Runner:
         return {number for number in range(self.count) if not self.catcher(number).exists()}
 
     def run(self, test: str, active: set[int], limit: float) -> Result:
-        """Stops at the first failed check."""
-        switches, began = self.runs / Path(test).stem, time.monotonic()
+        """Stops at the first failed check, or after `limit` seconds without a check."""
+        switches = self.runs / Path(test).stem
         switches.write_text("".join("!" if number in active else "." for number in range(self.count)))  # see switch.c
         log = Path(f"{switches}-{'several' if len(active) > 1 else min(active, default='correct')}.log")
         with log.open("w") as output:
             process = subprocess.Popen([*self.prove, test], cwd=self.build, env=dict(os.environ, MUTATION_FILE=str(switches)),
                                        stdin=subprocess.DEVNULL, stdout=output, stderr=output, process_group=0)
-        while process.poll() is None and time.monotonic() - began < limit and not self.is_stopping and not FAILED_CHECK.search(log.read_bytes()):
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(1)
+        reached, text, silence, last_check, has_ended = list[int](), b"", 0.0, time.monotonic(), False
+        with log.open("rb") as lines:
+            while not (has_ended or silence > limit or self.is_stopping or FAILED_CHECK.search(text)):
+                time.sleep(0.1)
+                has_ended, text = process.poll() is not None, lines.read()
+                reached[:0] = [i for i, mark in enumerate(switches.read_text()) if mark in "+*" and i not in reached]
+                silence = max(silence, time.monotonic() - last_check)
+                if re.search(rb"^ok ", text, re.M):
+                    last_check = time.monotonic()
         end_test(process, switches)
         if self.is_stopping:
             raise InterruptedError
-        return Result(process.wait() == 0, time.monotonic() - began, {i for i, mark in enumerate(switches.read_text()) if mark in "+*"})
+        return Result(process.wait() == 0, silence, reached)
 
     def bisect(self, test: str, suspects: set[int], limit: float) -> None:
         suspects = suspects & self.uncaught()
         if not suspects or (result := self.run(test, suspects, limit)).passed:
             return
         if len(suspects) > 1:
-            # A change that the run did not reach has not made it fail.
-            likely = sorted(suspects & result.reached or suspects)
-            half = set(likely[:(len(likely) + 1) // 2])
-            self.bisect(test, half, limit)
-            self.bisect(test, suspects - half, limit)
+            # The culprit was reached, and probably just before the failure.
+            likely = [number for number in result.reached if number in suspects] or sorted(suspects)
+            part = set(likely[:(len(likely) + 2) // 3])
+            self.bisect(test, part, limit)
+            self.bisect(test, suspects - part, limit)
         # Neither a flaky test nor a machine that has become busy may catch anything.
         elif self.run(test, set(), limit / 2).passed and not self.run(test, suspects, limit).passed:
             self.catcher(min(suspects)).write_text(Path(test).name)
 
-    def examine(self, test: str) -> set[int] | None:
+    def examine(self, test: str) -> list[int] | None:
         """Returns the changes that the test reaches, or None if it fails without them."""
         source = self.build / (test if test.endswith(".t") else f"../{test}.c")
         saved = self.runs / f"{source.stem}-{hashlib.sha256(source.read_bytes()).hexdigest()[:8]}.json"
         with contextlib.suppress(FileNotFoundError, json.JSONDecodeError):
-            return set(json.loads(saved.read_text()))
-        result = self.run(test, self.uncaught(), 60 if test in self.quick else 400)
+            return list(json.loads(saved.read_text()))
+        result = self.run(test, self.uncaught(), 20 if test in self.quick else 150)
         if not result.passed:
-            result = self.run(test, set(), 3600)
+            result = self.run(test, set(), 900)
             if not result.passed:
                 return None
-            self.bisect(test, result.reached, 20 + 4 * result.seconds)
+            self.bisect(test, set(result.reached), 15 + 4 * result.silence)
         saved.write_text(json.dumps(sorted(result.reached)))
         return result.reached
 
