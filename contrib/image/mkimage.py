@@ -152,8 +152,9 @@ def operator_layer(arch: str) -> bytes:
         for name, folder in (folders | {"go": go("env", "GOROOT").strip(), "t4": str(TOP)}).items():
             docs = Path(root, "usr/share/doc", name)
             docs.mkdir(parents=True, exist_ok=True)
-            for text in (*Path(folder).glob("LICENSE*"), *Path(folder).glob("NOTICE*")):
-                shutil.copyfile(text, docs / text.name)
+            for text in Path(folder).iterdir():
+                if text.is_file() and re.match("LICENSE|NOTICE", text.name, re.I):
+                    shutil.copyfile(text, docs / text.name)
         return oci.layer(Path(root), {})
 
 

@@ -43,7 +43,7 @@ def check_licenses(files, parts):
     for name in filter(parts.get, parts):
         listing = HOST.run(f"python3 -m zipfile -l {files / name}" if name.endswith(".whl") else
                            f"cd {files}; tar -xOf {name} $(tar -tf {name} | grep -m1 blobs) | tar -tz")
-        licensed = set(re.findall(r"/(?:doc|licenses)/(\S+)/(?:copyright|LICENSE)", listing))
+        licensed = set(re.findall(r"/(?:doc|licenses)/(\S+)/(?:copyright|license)", listing, re.I))
         TAP.equal({"go" if part == "stdlib" else part for part in parts[name]} - licensed, set(), f"{name} has their licenses")
 
 
