@@ -12,7 +12,6 @@
 #include "format/entry.h"
 
 #define QUEUE_MAX 128u
-#define INLINE_VALUE 384u /* an engine may keep a larger value far from its key */
 
 /* One key's versions that a compaction will delete, newest first. */
 struct doomed {
@@ -160,7 +159,7 @@ verify_if_needed(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
         verify(m, s, buffer_slice(&s->skipped_key), s->skipped_value, v) != T4_OK)
         return T4_E_CORRUPT;
     buffer_clear(&s->skipped_key);
-    if (superseded || s->doomed.has_tombstone || (value.len <= INLINE_VALUE && !is_newer))
+    if (superseded || s->doomed.has_tombstone || (value.len <= SMALL_VALUE && !is_newer))
         return verify(m, s, key, value, v);
     buffer_append_slice(&s->skipped_key, key);
     s->skipped_value = value;
