@@ -24,6 +24,10 @@ TARGET = "check T=" + shlex.quote(os.environ["T"]) if os.environ.get("T") else "
 # Since Linux 6.7 a user namespace has its own table of interpreters, so the machine's stays as it is.
 TESTS = f"""mount -t binfmt_misc none /mnt; cat /opt/binfmt >/mnt/register
     cd /srv/out/packaging/deb/t4; cp -an /srv/t4/. .; make -C build -j$(nproc) {TARGET}"""
+# Tests give files to other users, but unshare maps only one by itself.
+USER_NAMESPACE = """(while [ /proc/$$/ns/user -ef /proc/self/ns/user ]; do sleep 0.1; done
+     echo 0 0 65536 | tee /proc/$$/{gid,uid}_map >/dev/null) &
+    exec unshare --user --mount sh -c 'until grep -q . /proc/self/uid_map; do sleep 0.1; done; exec "$@"' - """
 
 need("debootstrap", "git", "ip")
 builder = Builder(WORK, "arm64", git("rev-parse", "HEAD"))
@@ -39,7 +43,7 @@ with tempfile.TemporaryDirectory(dir=WORK) as root:
             sed 's|:/usr/[^:]*:|:/opt/qemu-aarch64:|' $(find . -name qemu-aarch64.conf) >{root}/opt/binfmt""")
     debian = Shell(*bare_debian.enter(Path(root)), *builder.variables)
     debian.run(APT + "install python3-grpcio python3-hpack python3-protobuf")
-    worked, output = isolated(debian).attempt("unshare --map-root-user --mount bash -ec " + shlex.quote(TESTS))
+    worked, output = isolated(debian).attempt(USER_NAMESPACE + "bash -ec " + shlex.quote(TESTS))
     HOST.run(f"cp -au {root}/var/cache/ccache {builder.root}/var/cache")
 LOG.write_text(output)
 TAP.ok(worked and "Result: PASS" in output, f"make {TARGET} passes on arm64", f"see {LOG}", output[-4000:])
