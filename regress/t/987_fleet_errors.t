@@ -55,7 +55,9 @@ def about_servers(fleet):
               "commands about a fleet's servers need no database")
     for flag in ("--database", "--branch"):
         status, said = fleet.t4("database", "list", flag + "=green", *PATIENT)
-        TAP.ok(status == 0 and flag + " has no effect" in said, "t4 database warns of %s, and ignores it" % flag, said)
+        TAP.ok(status == 0 and flag + " has no effect" in said, "t4 database list warns of %s, and ignores it" % flag, said)
+        status, said = fleet.t4("database", "drop", "green", flag + "=green", *PATIENT)
+        TAP.ok(status != 0 and "green" in fleet.t4("database", "list", *PATIENT)[1], "but with %s, nothing is dropped" % flag, said)
 
 
 def limits(fleet):

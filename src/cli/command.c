@@ -145,11 +145,14 @@ run_words(struct invocation *v, int argc, char *const *argv)
         return complain(v, &error, EXIT_USAGE);
     warn_of_unused_flags(v);
     warn_of_unused_variables(v);
-    /* As the warning has said.  A context or a variable still confines the command. */
-    if (name_matches(v->command->unused, "database") && client_flag_typed(v, "database"))
-        v->client.database = NULL;
-    if (name_matches(v->command->unused, "branch") && client_flag_typed(v, "branch"))
-        v->client.branch = NULL;
+    /* Only a list may go on without them: "drop NAME --branch=B" must not drop NAME. */
+    if (strcmp(v->command->name, "list") == 0) {
+        if (name_matches(v->command->unused, "database") &&
+            client_flag_typed(v, "database"))
+            v->client.database = NULL;
+        if (name_matches(v->command->unused, "branch") && client_flag_typed(v, "branch"))
+            v->client.branch = NULL;
+    }
     if (kubeadm_fill_flags(v, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
     return v->command->run != NULL ? v->command->run(v) : client_session_run(v);
