@@ -412,7 +412,7 @@ def abuse(server):
 
     peers = [Peer(server), Peer(server)]
     for peer, calls in zip(peers, (20000, 12000)):
-        peer.send(*[peer.frames(PUT, end=False) for _ in range(calls)])
+        peer.send(*[peer.frames(RANGE, end=False) for _ in range(calls)])  # so many writes would be refused
         peer.sync()
     TAP.equal([peer.call(RANGE, get(b"a")).outcome() for peer in peers], [None, "0"],
               "when open calls use up the memory, the connection with the most is closed")
