@@ -526,6 +526,8 @@ def server(engine):
     # A watch cannot catch up on compacted history, so compactions come last.
     order = sorted(requests(), key=lambda request: request[0].startswith("compact"))
     lines = [try_one(bed, request) for request in order]
+    if not bed.server.running():
+        return [*lines, (False, "the server has ended: " + bed.said()[-2000:])]
     counts = [bed.client.range(p + b"/", p + b"0", count_only=True).count for p in (b"big", b"new")]
     lines.append((counts == [KEYS, KEYS], "every key survives"))
     lines.append((bed.server.stop() == 0, "and the server exits cleanly"))
@@ -542,6 +544,9 @@ def grpc():
     """Lines for TAP."""
     lines = []
     for objects in ("libgpr", "libstdc++"):
+        if objects == "libstdc++" and os.environ.get("T4_SANITIZER"):
+            TAP.skip("under a sanitizer, which replaces operator new")
+            continue
         bed = Bed("memory", objects, options=["--grpc-transport=core"])
         for request in (request for request in requests() if request[0] in GRPC):
             try:
@@ -653,8 +658,8 @@ def main():
     if not os.path.exists(t4test.T4.binary):
         TAP.skip_all("t4 was not built")
     if "thread" in os.environ.get("T4_SANITIZER", ""):
-        TAP.skip_all("the allocator stands between the gRPC library and ThreadSanitizer, which then reports "
-                     "the library's own accesses")
+        TAP.skip_all("under a sanitizer: the allocator stands between the gRPC library and ThreadSanitizer, "
+                     "which then reports the library's own accesses")
     engines = ("memory", "lmdb")
     with concurrent.futures.ThreadPoolExecutor(len(engines)) as side_by_side:
         for engine, lines in zip(engines, side_by_side.map(

@@ -82,7 +82,7 @@ if sys.argv[1:] == ["--record"]:
 
 replaced = {name[4:] for name in symbols("--defined-only", SIMULATION) if name.startswith("sys_")}
 from_libc = {name.split("@")[0] for name in symbols("-Du", SIMULATION) if "@GLIBC" in name}
-tap.ok({"pwrite", "pthread_create", "connect"} <= replaced and "memcpy" in from_libc, "nm lists the symbols")
+tap.ok({"pwrite", "pthread_create", "connect"} <= replaced and "__errno_location" in from_libc, "nm lists the symbols")
 tap.equal(sorted(name for name in from_libc - replaced if not PURE.fullmatch(name) and not OWN.fullmatch(name)), [],
           "every call that could reach the real machine has a replacement in regress/simulation/os")
 
