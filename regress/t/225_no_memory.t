@@ -525,9 +525,11 @@ def server(engine):
     fill(client, b"new/", lambda i: b"n" * 100)
     # A watch cannot catch up on compacted history, so compactions come last.
     order = sorted(requests(), key=lambda request: request[0].startswith("compact"))
-    lines = [try_one(bed, request) for request in order]
-    if not bed.server.running():
-        return [*lines, (False, "the server has ended: " + bed.said()[-2000:])]
+    lines = []
+    for request in order:
+        lines.append(try_one(bed, request))
+        if not bed.server.running():
+            return [*lines, (False, "the server has ended: " + bed.said()[-2000:])]
     counts = [bed.client.range(p + b"/", p + b"0", count_only=True).count for p in (b"big", b"new")]
     lines.append((counts == [KEYS, KEYS], "every key survives"))
     lines.append((bed.server.stop() == 0, "and the server exits cleanly"))
