@@ -42,6 +42,16 @@ ID, SECRET = "testid", "test+secret/0123456789"
 
 # ---- real servers ---------------------------------------------------------------------------
 
+def has_attributes(folder: str | None) -> bool:
+    """Before Linux 6.6, /dev/shm has no extended attributes."""
+    with tempfile.TemporaryFile(dir=folder) as file:
+        try:
+            os.setxattr(file.fileno(), "user.t4", b"")
+        except OSError:
+            return False
+    return True
+
+
 class Versitygw(gcs_servers.Process):
     """An S3 gateway over files; buckets are the folders of self.files."""
 
@@ -51,10 +61,8 @@ class Versitygw(gcs_servers.Process):
 
     def __init__(self, certificate=None, parent=None):
         super().__init__()
-        self.files = tempfile.mkdtemp(prefix="t4test-s3-", dir=parent)
-        # Metadata goes here, because not every file system has extended attributes.
-        self.sidecar = os.path.join(parent or self.directory, "sidecar")
-        os.mkdir(self.sidecar)
+        # Its --sidecar would work on any file system, but can pair old content with a new ETag.
+        self.files = tempfile.mkdtemp(prefix="t4test-s3-", dir=parent if has_attributes(parent) else "/var/tmp")
         self.certificate = certificate
         self.keys = (ID, SECRET)  # the accepted keys; a change applies at the next start
         self.scheme = "https" if certificate else "http"
@@ -64,8 +72,7 @@ class Versitygw(gcs_servers.Process):
         tls = ["--cert", self.certificate[0], "--key", self.certificate[1]] \
             if self.certificate else []
         return ["env", "ROOT_ACCESS_KEY=" + self.keys[0], "ROOT_SECRET_KEY=" + self.keys[1],
-                self.path, "--quiet", "--port", self.address] + tls + [
-                    "posix", "--sidecar", self.sidecar, self.files]
+                self.path, "--quiet", "--port", self.address] + tls + ["posix", self.files]
 
     def make_bucket(self, name):
         os.mkdir(os.path.join(self.files, name))
