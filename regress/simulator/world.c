@@ -171,12 +171,16 @@ client_step(int k)
                              .term = (uint64_t)k + 1});
 }
 
+/* The data of the event in progress. sim_begin() frees it after a longjmp(). */
+static void *handled_data;
+
 static void
 handle(struct event *e)
 {
     bool store = e->kind == E_READ_LOCK || e->kind == E_SWAP_LOCK || e->kind == E_TAKE ||
                  e->kind == E_PUT || e->kind == E_ATTACH;
 
+    handled_data = e->data;
     if (store) {
         at_store(e);
     } else if (e->kind == E_CHECKPOINT) {
@@ -187,11 +191,13 @@ handle(struct event *e)
         if (S.n[e->node].paused > S.now) {
             e->at = S.n[e->node].paused;
             event_add(*e);
-            return; /* keeps its data */
+            handled_data = NULL; /* the event keeps it */
+            return;
         }
         at_server(e);
     }
     free(e->data);
+    handled_data = NULL;
 }
 
 void
@@ -225,6 +231,8 @@ sim_until(bool (*done)(void), uint64_t limit)
 void
 sim_begin(uint64_t seed, int nodes)
 {
+    free(handled_data);
+    handled_data = NULL;
     while (heap_n > 0)
         free(heap[--heap_n].data);
     /* The large arrays are not cleared: nothing reads past what was written. */

@@ -124,8 +124,9 @@ def binding():
     if SANITIZER:
         library = {"address": "libasan.so", "thread": "libtsan.so"}[SANITIZER[0]]
         ENVIRONMENT["LD_PRELOAD"] = run([CC, "-print-file-name=" + library]).stdout.strip()
-        # The interpreter itself leaks by design.
-        ENVIRONMENT["ASAN_OPTIONS"] = os.environ.get("ASAN_OPTIONS", "") + ":detect_leaks=0"
+        # The interpreter itself leaks by design. It also ends daemon threads with pthread_exit(), which leaves
+        # their stacks poisoned, so the sanitizer would report its own last call of sigaltstack().
+        ENVIRONMENT["ASAN_OPTIONS"] = os.environ.get("ASAN_OPTIONS", "") + ":detect_leaks=0:use_sigaltstack=0"
     done = works(["make", "check"], "contrib/python passes its tests", cwd=PYTHON)
     TAP.ok(re.search(r"Ran 1\d tests", done.stdout), "all of them", done.stdout)
 

@@ -105,6 +105,7 @@ count_records(void **state)
     group_free(&group);
     buffer_free(&m.job.keys);
     mem_free(m.job.op);
+    mem_free(m.job.replaces);
 }
 
 int
