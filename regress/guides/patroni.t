@@ -38,7 +38,7 @@ def has_role(address, role):
     return guide.run("curl -fsS http://%s:8008/%s" % (address, role))
 
 
-with Guide(TAP, "integrations", "patroni", "initdb", "psql", section="Patroni") as guide:
+with Guide(TAP, "integrations", "patroni", "initdb", "pg_controldata", "psql", section="Patroni") as guide:
     TAP.diag(guide.run("patroni --version"))
     guide.run(guide.block("Patroni"))
     guide.start_t4(ADDRESSES)
@@ -54,6 +54,7 @@ with Guide(TAP, "integrations", "patroni", "initdb", "psql", section="Patroni") 
     guide.kill_t4_leader()
     # A demotion would end this session.  The lock's TTL is 30 seconds.
     TAP.equal(sql(a, "select pg_sleep(45); update t set n = 2"), "UPDATE 1", "the primary survives a t4 failover")
+    TAP.ok(eventually(lambda: guide.run(f"curl -fsS http://{b}:8008/cluster").count('"role": "leader"') == 1), "and holds the lock")
 
     guide.run("patronictl -c a.yaml switchover main --candidate b --force")
     assert eventually(lambda: has_role(b, "primary") and sql(b, "update t set n = 3"))

@@ -27,6 +27,7 @@ TAP = t4test.Tap()
 STREAMS = int(os.environ.get("T4_HTTP_STREAMS", "90"))
 # HTTP gets three quarters of all connections, and streams get three quarters of those.
 CONNECTIONS = -(-STREAMS // 9) * 16
+MEMORY_MIB = max(256, STREAMS // 16)  # the pool of streams grows with it
 PUT = b"POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\n"
 MIB = 1 << 20
 
@@ -155,7 +156,7 @@ def many_streams(t, kind, watch):
 
 def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    with t4test.T4(["--max-connections=%d" % CONNECTIONS, "--memory-limit=256MiB",
+    with t4test.T4(["--max-connections=%d" % CONNECTIONS, "--memory-limit=%dMiB" % MEMORY_MIB,
                     "--shutdown-grace=1s", "--grpc-keepalive-timeout=10m"]) as server:
         t = Target(server.start())
         for part in (malformed, slow_headers, huge_bodies, unread_responses):
