@@ -110,7 +110,8 @@ TABLES: dict[str, list[list[str | Cell]]] = {
         ["one, built-in store", "disk space for 10 GB after the updates, GB", large("on the disk after the updates, GB")]],
 }
 RUN = ("Measured on {date}: t4 {t4}, beside etcd {etcd}, with kube-apiserver {kubernetes}.\n"
-       "Servers and clients shared an otherwise idle machine with {machine}.")
+       "Servers and clients shared an otherwise idle machine with {machine}.\n"
+       "CPU steal was at most {stolen}% in each benchmark.")
 SUMMARY = ("Behind a Kubernetes API server, three t4 servers need {} µs of CPU time for a request, and three etcd servers {}.\n"
            "Of the 13,333 writes a second that 100,000 nodes send, one tuned t4 server completes {}, and etcd {}.\n"
            "At 10 GB, the first page of a list takes {} ms, and in etcd {}.")
