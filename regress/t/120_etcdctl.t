@@ -452,9 +452,8 @@ class AllCommands(Comparison):
             results = []
             for process in running:
                 out, _ = process.communicate(timeout=300)
-                text = re.sub(r"-?[\d.]+[a-zA-Z/]*", "N", out.split("\r")[-1].split("%")[-1])
-                results.append((process.returncode, sorted(set(re.findall(
-                    r"(?:PASS|FAIL)?:? *[A-Z][a-z]+ [a-z]+[^N\n]*", text)))))
+                # The progress bar may be drawn between two messages, or on the line of one.
+                results.append((process.returncode, sorted(set(re.findall(r"(?:PASS: |FAIL: )?[A-Z][a-z]+(?: [a-z]+)+", out)))))
             self.asked.append(name)
             self.same(name, results)
 
