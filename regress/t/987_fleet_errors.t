@@ -58,6 +58,10 @@ def about_servers(fleet):
         TAP.ok(status == 0 and flag + " has no effect" in said, "t4 database list warns of %s, and ignores it" % flag, said)
         status, said = fleet.t4("database", "drop", "green", flag + "=green", *PATIENT)
         TAP.ok(status != 0 and "green" in fleet.t4("database", "list", *PATIENT)[1], "but with %s, nothing is dropped" % flag, said)
+        TAP.ok(status == (2 if flag == "--branch" else 1) and "cannot take " + flag in said and "no effect" not in said,
+               "and only the refusal names it", said)
+    status, said = fleet.t4("database", "show", "green", "--database=catalog", "--branch=main", *PATIENT)
+    TAP.ok(status == 0, "flags that select the catalog itself are accepted", said)
 
 
 def limits(fleet):

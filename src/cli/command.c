@@ -9,10 +9,12 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "catalog/catalog.h"
 #include "cli/answer_print.h"
 #include "cli/client_command.h"
 #include "cli/context.h"
 #include "cli/kubeadm.h"
+#include "cli/named_branch.h"
 #include "cli/output.h"
 #include "cli/settings_file.h"
 #include "cli/unused.h"
@@ -123,11 +125,36 @@ command_find(struct invocation *v, const struct command *program, int argc,
 
 /* --- running ------------------------------------------------------------------------------- */
 
+/* Only a list may ignore these flags: "drop NAME --branch=B" must not drop NAME. */
+static int
+select_catalog(struct invocation *v, struct error *error)
+{
+    bool has_branch = client_flag_typed(v, "branch") && named_branch_header(v) != NULL;
+    bool has_database = client_flag_typed(v, "database") &&
+                        strcmp(v->client.database, FLEET_CATALOG) != 0;
+
+    if (strcmp(v->command->name, "list") == 0) {
+        if (has_database)
+            v->client.database = NULL;
+        if (has_branch)
+            v->client.branch = NULL;
+    } else if (has_database) {
+        error_set(error, T4_E_INVALID, "this command cannot take --database");
+        error_hint(error, "give the database's name only as the argument");
+        return complain(v, error, EXIT_FAILED); /* as when the server refuses it */
+    } else if (has_branch) {
+        return misused(v, "it works on a whole database; t4 branch manages branches",
+                       "this command cannot take --branch");
+    }
+    return EXIT_OK;
+}
+
 static int
 run_words(struct invocation *v, int argc, char *const *argv)
 {
     struct error error = {0};
     bool help = false;
+    int status;
 
     if ((v->command->takes & PARSES_ITSELF) != 0) {
         v->word = (const char **)(uintptr_t)argv;
@@ -143,16 +170,11 @@ run_words(struct invocation *v, int argc, char *const *argv)
     output_begin(v);
     if (settings_file_apply(v, &error) != T4_OK || context_apply(v, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
+    if ((v->command->takes & ASKS_CATALOG) != 0 &&
+        (status = select_catalog(v, &error)) != EXIT_OK)
+        return status;
     warn_of_unused_flags(v);
     warn_of_unused_variables(v);
-    /* Only a list may go on without them: "drop NAME --branch=B" must not drop NAME. */
-    if (strcmp(v->command->name, "list") == 0) {
-        if (name_matches(v->command->unused, "database") &&
-            client_flag_typed(v, "database"))
-            v->client.database = NULL;
-        if (name_matches(v->command->unused, "branch") && client_flag_typed(v, "branch"))
-            v->client.branch = NULL;
-    }
     if (kubeadm_fill_flags(v, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
     return v->command->run != NULL ? v->command->run(v) : client_session_run(v);

@@ -99,6 +99,7 @@ enum command_takes {
     PARSES_ITSELF = 512,    /* it gets all words as arguments, flags too */
     HAS_OWN_FORMS = 1 << 16, /* no fields or protobuf; ETCDCTL_WRITE_OUT does not apply */
     GIVES_ADVICE = 1 << 17,  /* with --json, its sentences go to standard error */
+    ASKS_CATALOG = 1 << 18,  /* of a fleet; an argument names the database */
     NAMES_FLAGS = 1024,      /* an unknown flag is an argument */
 };
 
