@@ -290,7 +290,7 @@ auth disable --user=root:pw
 get app/a --user=root:pw
 """
 
-T4_ONLY_36 = [("downgrade enable 3.6", "etcdctl make-mirror")]
+T4_ONLY_36 = [("downgrade enable 3.6", "snapshot")]
 
 
 
