@@ -83,7 +83,7 @@ add_file(const char *path, const struct stat *st, int kind)
     return 0;
 }
 
-/* Returns the current fault, and the free bytes in *left. */
+/* Returns the current fault, and the free bytes in *left. Call with the lock held. */
 static enum fault
 fault(int64_t *left)
 {
@@ -234,9 +234,7 @@ hang_if_zeros(int fd, const void *data, size_t n)
 static void
 kill_if_long(int fd, const void *data, size_t n, off64_t at)
 {
-    int64_t left;
-
-    if (n > 4096 && ours(fd) && fault(&left) == FAULT_KILL &&
+    if (n > 4096 && ours(fd) && fault_is(FAULT_KILL) &&
         REAL(pwrite64)(fd, data, (size_t)(4096 - at % 4096), at) > 0)
         raise(SIGKILL);
 }
@@ -421,10 +419,13 @@ int
 rename(const char *from, const char *to)
 {
     int result = is_readonly(to) ? -1 : REAL(rename)(from, to);
+    int64_t left;
 
-    if (result == 0 && fault_is(FAULT_RENAME) && strlen(to) >= strlen(renamed) &&
+    pthread_mutex_lock(&lock);
+    if (result == 0 && fault(&left) == FAULT_RENAME && strlen(to) >= strlen(renamed) &&
         strcmp(to + strlen(to) - strlen(renamed), renamed) == 0)
         raise(SIGKILL);
+    pthread_mutex_unlock(&lock);
     return result;
 }
 
