@@ -253,8 +253,9 @@ test_slow_client_costs_one_scan(void **unused)
     client_settle(c);
     client_stop_reading(c);
     w = client_watch(c, "k00 *", FROM(2));
-    while (w->events < 1500) {
+    for (uint64_t events = 0; events < 1500;) {
         bed_wait(b, "a message", holds_message, c);
+        events = w->events; /* the hub adds none until the report */
         client_report(c);
     }
     client_read(c);
