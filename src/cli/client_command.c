@@ -8,6 +8,7 @@
 #include "cli/client_command.h"
 
 #include <signal.h>
+#include <stdatomic.h>
 #include <string.h>
 #include <time.h>
 
@@ -365,13 +366,13 @@ client_free_answer(void *message)
 
 /* --- signals ------------------------------------------------------------------------------- */
 
-static volatile sig_atomic_t interrupted;
+static _Atomic bool interrupted; /* the handler may run on one of gRPC's threads */
 
 static void
 interrupt(int number)
 {
     (void)number;
-    interrupted = 1;
+    atomic_store(&interrupted, true);
 }
 
 void
@@ -386,5 +387,5 @@ client_catch_signals(void)
 bool
 client_interrupted(void)
 {
-    return interrupted != 0;
+    return atomic_load(&interrupted);
 }
