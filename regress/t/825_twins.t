@@ -22,8 +22,6 @@ import t4test
 from clustertest import Cluster, Member, retry, wait_for
 
 tap = t4test.Tap()
-# An outranked twin exits at once, without joining its threads.
-os.environ["TSAN_OPTIONS"] = os.environ.get("TSAN_OPTIONS", "") + ":report_thread_leaks=0"
 PATIENT = "--election-timeout=60000"
 
 

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/env/ending.h"
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -58,7 +59,7 @@ fatal(void *arg, const struct error *error)
     (void)arg;
     LOG_ERROR("stopped; the password may or may not have changed", "reason",
               error->message, "hint", error->hint, NULL);
-    _exit(EXIT_FAILED);
+    ending_now(EXIT_FAILED);
 }
 
 static t4_status

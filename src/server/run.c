@@ -49,6 +49,7 @@
 #include "api/rest/rest.h"
 #include "api/tls/tls.h"
 #include "auth/jwt.h"
+#include "base/env/ending.h"
 #include "base/env/env.h"
 #include "base/log.h"
 #include "base/log_writer.h"
@@ -181,7 +182,7 @@ exit_at_once(int number, siginfo_t *info, void *context)
         return;
     }
     log_writer_last_words(words_on_signal);
-    _exit(exit_status_on_signal);
+    ending_now(exit_status_on_signal);
 }
 
 /* The gRPC library aborts silently when malloc() fails. */
@@ -342,7 +343,7 @@ fatal(void *arg, const struct error *error)
     report(error);
     log_writer_flush();
     emptied_clean_up();
-    _exit(EXIT_FAILED);
+    ending_now(EXIT_FAILED);
 }
 
 /* "127.0.0.1:3379,unix:/path" */

@@ -14,6 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/env/ending.h"
 #include "base/memory.h"
 #include "message.h"
 
@@ -67,7 +68,7 @@ give_up(const char *format, ...)
     vfprintf(stderr, format, arguments);
     fprintf(stderr, "\n");
     va_end(arguments);
-    _exit(2); /* other threads still run, so skip the cleanup */
+    ending_now(2); /* other threads still run, so skip the cleanup */
 }
 
 void

@@ -55,10 +55,19 @@ core_connect(grpc_server *s, int fd, grpc_server_credentials *credentials,
         while (core_peers.n < n)
             core_peers.by_fd[core_peers.n++] = NULL;
     }
+    TAG_ARRIVED(&core_peers.by_fd);
     peer_unref(core_peers.by_fd[fd]);
     core_peers.by_fd[fd] = peer;
     mutex_unlock(&core_peers.lock);
     grpc_server_add_channel_from_fd(s, fd, credentials);
+}
+
+/* Tells ThreadSanitizer that a call's use of its peer precedes the descriptor's reuse. */
+static void
+core_call_unref(grpc_call *c)
+{
+    TAG_STARTS(&core_peers.by_fd);
+    grpc_call_unref(c);
 }
 
 static const struct peer *
@@ -107,7 +116,7 @@ static const struct transport core_transport = {
     .free_message = grpc_byte_buffer_destroy,
     .free_metadata = grpc_metadata_array_destroy,
     .call_ref = grpc_call_ref,
-    .call_unref = grpc_call_unref,
+    .call_unref = core_call_unref,
     .connection_of = core_connection_of,
     .peer_of = core_peer_of,
     .drop = core_drop,

@@ -12,6 +12,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -67,4 +68,14 @@ bool
 ending_is_here(void)
 {
     return atomic_load(&ends) && pthread_equal(ending, pthread_self());
+}
+
+void
+ending_now(int status)
+{
+#ifdef __SANITIZE_THREAD__
+    /* Its _exit() reports each finished thread that was not joined as a leak. */
+    syscall(SYS_exit_group, status);
+#endif
+    _exit(status);
 }

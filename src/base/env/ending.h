@@ -28,4 +28,7 @@ void ending_release(void);
 /* True if the calling thread runs exit(): our other threads would no longer answer it. */
 bool ending_is_here(void);
 
+/* Exits without exit handlers, and without joining threads.  Safe in a signal handler. */
+_Noreturn void ending_now(int status);
+
 #endif

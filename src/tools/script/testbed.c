@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/env/ending.h"
 #include "base/env/file.h"
 #include "base/env/tree.h"
 #include "base/log.h"
@@ -74,7 +75,7 @@ fatal(void *arg, const struct error *error)
 
     LOG_ERROR("the temporary database failed", "reason", error->message, NULL);
     env_remove_tree(t->dir);
-    _exit(EXIT_FAILURE);
+    ending_now(EXIT_FAILURE);
 }
 
 static t4_status
