@@ -21,6 +21,8 @@ sub events { return [ grep { /^ *\d+\.\d+ / } `$simulator seed $_[0]` ] }
 cmp_ok(scalar @{ events(7) }, '>', 5, 'a replay prints its events');
 is_deeply(events(7), events(7), 'a seed replays exactly');
 
-is(system("$ENV{T4_SRC_DIR}/regress/simulator/mutants.py", '--check'), 0, 'the mutants match the sources');
+# make mutation-report has rewritten the sources, and would leave this test out if it failed.
+is(system("$ENV{T4_SRC_DIR}/regress/simulator/mutants.py", '--check'), 0, 'the mutants match the sources')
+  unless $ENV{MUTATION_FILE};
 
 done_testing();
