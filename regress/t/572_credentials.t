@@ -172,6 +172,7 @@ def claims():
 def settings():
     with t4test.T4(jwt("ES256", "server.key")) as server:
         token = enable(server.start()).token
+        TAP.equal(tries(server, token + "AAAA"), BAD_TOKEN, "refused: a JWT with bytes after its signature")
         server.options = jwt("ES256", public="server.pem")
         server.restart(crash=False)
         TAP.equal(tries(server, token), OK, "a certificate is enough to verify tokens")

@@ -52,7 +52,7 @@ def decisions():
         anybody, log = Scripts(server.start().address), server.audit
         anybody.put(b'a"\n{', VALUE)
         anybody.put(b"\xff", VALUE)
-        anybody.load("m", "function peek(x) return kv.get('hidden') end")
+        anybody.load("m", "function peek(x) return kv.get('a/1'), kv.get('hidden') end")
         failure(anybody.ask, "SetTrigger", name="m/t", mode="OFF")
         authtest.add_user(anybody, "ann", (authtest.READWRITE, b"a/", b"a0"), (100, b"m.peek"))
         root, ann = authtest.enable(server), authtest.log_in(server, "ann")
@@ -67,6 +67,10 @@ def decisions():
         failure(anybody.run, "m.other")
         root.call("KV/DeleteRange", api.DeleteRangeRequest(key=b"quiet"), metadata=[("t4-skip-triggers", "1")])
         list(root.call("Maintenance/Snapshot", api.SnapshotRequest()))
+        authtest.auth(root, "RoleAdd", name="t4:deploy")
+        authtest.auth(root, "UserGrantRole", user="ann", role="t4:deploy")
+        authtest.grant(root, "ann", 100, b"own.", b"own/")
+        anybody.load("own", "function f() end", "keys=a/")
         watch = ann.watch_stream()
         watch.created(b"a/1")
         authtest.auth(root, "UserRevokeRole", name="ann", role="ann")
@@ -87,7 +91,7 @@ def decisions():
                  [("write", "a/2", "role"), ("write", "b", "none")]),
                 ("maintenance", dict(request="Compact", allowed=False), [("admin", None, "none")]),
                 ("no user", dict(error=authtest.NO_USER), [("read", "a/1", "none")]),
-                ("a call and its refused key", dict(name="m.peek", user="ann"),
+                ("a call and only its refused key", dict(name="m.peek", user="ann"),
                  [("call", "m.peek", "role"), ("read", "hidden", "none")]),
                 ("a refused call", dict(name="m.other"), [("call", "m.other", "none")]),
                 ("a write that skips triggers", dict(skip_triggers=True),
@@ -102,6 +106,7 @@ def decisions():
             TAP.equal(checks(log, **wanted), want, name)
         TAP.equal([(line.get("user"), line["allowed"]) for line in lines(log, request="Authenticate")],
                   [("root", True), ("ann", True), ("ann", False), (None, False)], "logins")
+        TAP.equal([line["allowed"] for line in lines(log, action="Load", user="ann")], [True], "a deployer's load shows no refusal")
         TAP.ok("secret" not in log.read_text() and ann.token not in log.read_text(),
                "no line has a value, a password or a token")
         TAP.equal(log.stat().st_mode & 0o777, 0o600, "only the owner can read the file")

@@ -6,6 +6,7 @@ PyJWT makes the tokens and key sets, so they come from an independent implementa
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import json
 import os
 import pathlib
@@ -150,6 +151,8 @@ def bad_tokens():
         "deep nesting": f"{head}.{base64url(b'[' * 4000)}.{signature}", "dots": "." * 20,
     }.items():
         TAP.equal(send(text), BAD_TOKEN, "refused: " + what)
+    TAP.ok(until(lambda: send(token(sub="")) == BAD_TOKEN and "name or a role is empty" in server.log(), 30),
+           "the log tells a bad name from a wrong audience")
     TAP.ok("refused a token" in server.log() and body not in server.log(), "the log has reasons, but no token")
 
 
@@ -242,7 +245,14 @@ def token_file():
         watch.terminate()
 
 
+def is_asleep(thread):
+    with contextlib.suppress(OSError):  # another thread has just ended
+        return any(f"({thread}) S " in path.read_text() for path in pathlib.Path(f"/proc/{server.process.pid}/task").glob("*/stat"))
+    return False
+
+
 def reloading():
+    TAP.ok(until(lambda: all(is_asleep("t4-auth-keys") for _ in range(10)), 30), "the server rests between two looks at the files")
     replace(plugin.keys, JWKS[:100])
     TAP.ok(until(lambda: "invalid JSON" in server.log(), 120), "a broken key file is logged")
     cached = token("RS256", sub="new")

@@ -87,6 +87,33 @@ a_branch_refuses_the_tokens_of_its_parent(void **state)
     tokens_free(parent);
 }
 
+/* Users can have the same password hash, for example from one file. */
+static void
+a_token_cannot_be_renamed(void **state)
+{
+    struct tokens *t = start_server("db");
+    struct accounts *a = accounts_with_ann();
+    struct auth_user twin = *accounts_user(a, accounts_find_user(a, ANN));
+    struct auth_records records = {0};
+    struct buffer token = {0}, bytes = {0};
+
+    (void)state;
+    twin.name = slice_str("bob");
+    auth_records_put_user(&records, &twin);
+    assert_true(accounts_apply(&a, records.at[0].key, &records.at[0].value));
+    tokens_issue(t, a, ANN, &token);
+    assert_true(base64url_decode(&bytes, buffer_slice(&token)));
+    memcpy(memmem(bytes.data, bytes.len, "ann", 3), twin.name.data, 3);
+    buffer_clear(&token);
+    base64url_append(&token, buffer_slice(&bytes));
+    assert_false(works(t, a, &token, true));
+    buffer_free(&bytes);
+    buffer_free(&token);
+    auth_records_free(&records);
+    accounts_unref(a);
+    tokens_free(t);
+}
+
 static void
 a_full_cache_keeps_the_tokens_in_use(void **state)
 {
@@ -281,6 +308,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(use_extends_a_token_until_it_has_expired),
         cmocka_unit_test(a_branch_refuses_the_tokens_of_its_parent),
+        cmocka_unit_test(a_token_cannot_be_renamed),
         cmocka_unit_test(a_full_cache_keeps_the_tokens_in_use),
         cmocka_unit_test(many_logins_end_only_their_own_sessions),
         cmocka_unit_test(tokens_may_be_any_bytes),
