@@ -217,6 +217,30 @@ frozen_follower(uint64_t seed)
         sim_fail("writes have paused for %lu ms", S.longest_gap / MS);
 }
 
+static bool
+watched_has_all(void)
+{
+    return S.n[watched].c.synced == S.n[leader()].c.log.last;
+}
+
+/* Its watchers must not wait for a heartbeat to see the last write. */
+static void
+voter_outrun(uint64_t seed)
+{
+    voters_of(seed, 3);
+    watched = other(leader());
+    S.n[watched].sync_cost = 15 * MS;
+    for (int i = 0; i < 10; i++) {
+        S.quiet = false;
+        expect_write_within(SEC);
+        S.quiet = true;
+        sim_until(watched_has_all, SEC);
+        sim_run(20 * MS);
+        if (S.n[watched].c.commit < S.last_committed)
+            sim_fail("a slow voter is not told of the last commit");
+    }
+}
+
 static void
 cold_start(uint64_t seed)
 {
@@ -793,6 +817,7 @@ const struct scenario MAJORITY_SCENARIOS[] = {
     {"votes-cold-start", cold_start},
     {"votes-alone-with-store", alone_with_store},
     {"votes-old-tail", old_tail_spreads},
+    {"voter-outrun", voter_outrun},
     {"voter-set-back", voter_set_back},
     {"voter-damaged", voter_damaged},
     {"voter-forgets-vote", voter_forgets_vote},

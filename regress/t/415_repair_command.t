@@ -71,6 +71,7 @@ def empty_disk(site):
     assert site.t4("restore", "--from=" + site.url, "--into=" + site.url + "2") == 0
     assert site.t4("inspect", "count", "--object-store=" + site.url + "2") == 0 and "2" in site.said.split()
     assert site.repair() == 0 and site.objects.get(LOCK).startswith(b"t4-lock 4\n")
+    assert "revisions will jump" in site.said
     site.lose_disks()
     site.start()
     site.check_writes()
@@ -228,6 +229,28 @@ def gap(site):
     assert not site.objects.path("catalog").exists()
 
 
+def unwritten(site):
+    """a database without any write has lost nothing"""
+    site.launch()
+    site.ask("GET", "/keys")
+    site.stop()
+    site.objects.delete(LOCK)
+    assert site.repair() == 0 and "breaks off" not in site.said
+    site.start()
+    site.put()
+
+
+def checkpoints(site):
+    """--force keeps the checkpoints; files that only a disk can rebuild are left to its server"""
+    site.launch(OFTEN)
+    site.checkpoint()
+    site.stop()
+    assert site.repair("--force") == 0 and site.manifest("revision") == site.revision
+    for key in site.objects.list("sst/") + site.objects.list("wal/")[:2]:
+        site.objects.delete(key)
+    assert site.repair() == 1 and "keep all data directories" in site.said
+
+
 def sealed(site):
     """a sealed store is repaired only with its key"""
     write_key(site)
@@ -299,7 +322,8 @@ def reseeded(site):
 
 
 CASES = [case for case in (cluster, built_in, empty_disk, running_async, lost_async, set_back, interrupted, restored, gap,
-                           earlier_term, cluster_set_back, sealed, fleet, own_key, reseeded) if case.__name__ in sys.argv or len(sys.argv) == 1]
+                           earlier_term, cluster_set_back, unwritten, checkpoints, sealed, fleet, own_key, reseeded)
+         if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 for case, failure in zip(CASES, side_by_side([(case, False) for case in CASES], 6), strict=True):
     TAP.ok(not failure, case.__doc__, failure)

@@ -223,6 +223,28 @@ def repair(site):
         assert standby.verifies()
 
 
+def other_history(site):
+    """a longer copy repairs nothing once the primary has given up its last writes"""
+    site.launch(RARELY)
+    site.put()
+    site.stop()
+    shutil.copytree(site.top + "/bucket", site.top + "/old")
+    site.start()
+    site.put(8)
+    site.stop()
+    with standby_of(site) as standby:
+        standby.stop()
+        shutil.rmtree(site.top + "/bucket")
+        os.rename(site.top + "/old", site.top + "/bucket")
+        site.lose_disks()
+        site.start()
+        site.ask("PUT", "/keys/other", b"")
+        site.stop()
+        slots = site.objects.list("wal/")
+        assert site.repair("--from-copy=" + standby.url) == 1 and "another history" in site.said
+        assert site.objects.list("wal/") == slots
+
+
 def repair_fleet(site):
     """the copy refills a fleet's emptied prefix, with branches and dropped databases"""
     site.launch("--fleet", RARELY)
@@ -265,7 +287,7 @@ def scrub(site):
         wait_for("the end of the loss", lambda: "complete again" in server.log())
 
 
-CASES = (one_copier, scrub, repair, repair_fleet, serving, slow_files, long_pause, unfork, damage)
+CASES = (one_copier, scrub, repair, other_history, repair_fleet, serving, slow_files, long_pause, unfork, damage)
 CASES = [case for case in CASES if case.__name__ in sys.argv or not sys.argv[1:]]
 TAP = t4test.Tap()
 for case, problem in zip(CASES, side_by_side([(case, False) for case in CASES], 3), strict=True):

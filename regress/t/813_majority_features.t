@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 import concurrent.futures
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 import traceback
@@ -111,13 +112,16 @@ def lone_survivor(cluster):
 
 
 def no_survivor(cluster):
-    """without any disk, t4 recover --accept-loss continues from the store"""
+    """without any disk, t4 recover --accept-loss continues from the store, and no repair brings the voters back"""
     kill(start(cluster))
     single = cluster.add("--take-over-now")
     single.peer = None
     single.start(wait=False)
     assert single.wait(60) == 1 and "--elections=lock" in single.log()
     assert "lost: all later writes" in on_store(cluster, "recover", "--accept-loss", "--take-over-now")
+    copy = shutil.copytree(cluster.store.path, cluster.store.path + "-copy", ignore=shutil.ignore_patterns("leader-lock"))
+    t4("store", "repair", "--object-store=file://" + copy, "--leadership-lease=1500ms")
+    assert not has_votes(copy)
     new = cluster.add().start()
     assert put(new, b"new") > 2 * JUMP and keys(new) == {b"stored", b"new"}
 

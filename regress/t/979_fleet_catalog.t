@@ -40,6 +40,10 @@ def edit_record(fleet, name, **members):
     fleet.rest("catalog").put("/keys/databases/" + name, json.dumps(record(fleet, name) | members).encode())
 
 
+def lock_counter(database):
+    return int(re.search(rb"counter\W+(\d+)", pathlib.Path(database["url"].split("://")[1], "leader-lock").read_bytes())[1])
+
+
 def empty_values(fleet):
     t4("cert", "--dir=" + fleet.directory + "/ca")
     ca = pathlib.Path(fleet.directory, "ca/ca.pem").read_text()
@@ -91,13 +95,17 @@ def namesakes(fleet):
         restart(fleet, "--drop-retention=" + retention)
         ids.append(fleet.create("twice", no_auth=True)["id"])
         fleet.admin.delete("/databases/twice")
-    reply = fleet.act("twice", "undrop")
-    TAP.ok(reply["id"] == ids[1] and "2 dropped databases" in reply.get("warning", ""), "undrop takes the last drop, and says so", reply)
-
     catalog, key = fleet.rest("catalog"), "/keys/dropped/twice." + ids[1]
+    assert catalog.put("/keys/dropped/twice.invalid", b"{}").status < 300
+    reply = fleet.act("twice", "undrop")
+    catalog.delete("/keys/dropped/twice.invalid")
+    TAP.ok(reply["id"] == ids[1] and "2 dropped databases" in reply.get("warning", ""), "undrop takes the last valid drop, and says so", reply)
+
     fleet.admin.delete("/databases/twice")
     dropped = json.loads(catalog.get(key)["value"])
-    counter = int(re.search(rb"counter\W+(\d+)", pathlib.Path(reply["url"].split("://")[1], "leader-lock").read_bytes())[1])
+    counter = lock_counter(reply)
+    catalog.put(key, json.dumps(dropped | {"deleting": True, "counter": counter - 1, "seal_key": "gone"}).encode())
+    TAP.ok("being deleted" in fleet.act("twice", "undrop").get("detail", ""), "undrop gives way to a deletion whose lock it cannot read")
     for seen, status, what in ((counter, 404, "can still"), (counter - 1, 200, "can no longer")):
         catalog.put(key, json.dumps(dropped | {"deleting": True, "counter": seen}).encode())
         TAP.equal(fleet.act("twice", "undrop").status, status, "undrop meets a deletion that %s mark the lock" % what)
@@ -118,6 +126,11 @@ def deletions(fleet):
         (shop / name).parent.mkdir(exist_ok=True)
         shutil.copy(shop / "cluster", shop / name)
     branch = next((stuck / "branches+").glob("*-*+")).name
+    begun = fleet.create("begun", no_auth=True)
+    wait_for("the drop", lambda: fleet.admin.delete("/databases/begun").status == 200)
+    catalog, key = fleet.rest("catalog"), "/keys/dropped/begun." + begun["id"]
+    deleting = {"deleting": True, "counter": lock_counter(begun), "locks": "changed", "delete_after": 1, "retention_ms": 0}
+    catalog.put(key, json.dumps(json.loads(catalog.get(key)["value"]) | deleting).encode())
     restart(fleet, "--drop-retention=1s", "--object-store-timeout=2s")
     fleet.store.control("fail put branches/%s/leader-lock 1000000 lost" % branch.rstrip("+"))
     for name in ("a-stuck", "shop"):
@@ -126,6 +139,8 @@ def deletions(fleet):
     TAP.ok(said("has not finished", "a-stuck"), "and the log names it")
     TAP.equal(files(shop), foreign | {"leader-lock"}, "a deletion leaves the objects of others")
     TAP.ok("objects=7" in said("kept objects", "shop"), "and logs them")
+    TAP.ok(said("(deleted|keeping the data of) a dropped database", "begun").startswith("deleted"),
+           "a deletion that can still mark the lock never promises to keep the data")
     fleet.store.control()
     said("deleted a dropped database", "a-stuck")
     TAP.equal(files(stuck), {"leader-lock", "branches+/%s/leader-lock" % branch}, "the delayed one finishes, with its branch")
