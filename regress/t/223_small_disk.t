@@ -7,6 +7,7 @@ recovers by itself once the keys are deleted and compacted.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import os
 import re
 import shutil
@@ -86,6 +87,32 @@ def small_volume(name, volume, options):
         client.close()
 
 
+@contextlib.contextmanager
+def low_disk(*options):
+    """Yields a server with 6 MB free and 10 MB of log that no checkpoint has yet, and its revision."""
+    with t4test.T4(["--checkpoint-interval=1h", "--segment-size=1MiB", *options]) as server:
+        disk = Disk(server)
+        with contextlib.closing(etcdclient.Client(server.start().address)) as client:
+            for i in range(10 * MB // VALUE):
+                revision = client.put(b"key-%d" % i, os.urandom(VALUE)).header.revision
+            client.call("KV/Compact", etcdclient.api.CompactionRequest(revision=revision, physical=True))  # flushes
+            assert until(lambda: metric(server, "t4_store_revision") >= revision)
+            disk.says("free %d" % (6 * MB))
+            error_of(lambda: client.put(b"key"))  # an idle server rarely looks at its disk
+            yield server, revision
+
+
+def room_for_checkpoint():
+    with low_disk("--upload-max-age=10ms") as (server, _):
+        until(lambda: "MiB needed" in server.log())
+        # The reserve and two segments make 66 MiB.
+        TAP.ok(re.search(r" 7\d\.\d MiB needed", server.log()), "the built-in store needs room for its next checkpoint", server.log_tail())
+    with DirStore() as store, low_disk(*store.options()) as (server, revision):
+        TAP.ok(until(lambda: metric(server, "t4_checkpoint_revision") >= revision) and "NOSPACE" not in server.log(),
+               "an object store needs none", server.log_tail())
+
+
+room_for_checkpoint()
 small_volume("built-in store", 80 * MB, [])
 with DirStore() as STORE:
     small_volume("object store", 24 * MB, STORE.options())

@@ -115,6 +115,10 @@ def deletions(fleet):
     def said(text, name):
         return wait_for(text, lambda: re.search("%s.*%s.*" % (text, name), fleet.log()), 60)[0]
 
+    def verdict(number):
+        pattern = "(deleted|keeping the data of) a dropped database.*name=begun"
+        return wait_for("a verdict", lambda: re.findall(pattern, fleet.log())[number:], 60)[0]
+
     def files(top):
         return {str(path.relative_to(top)) for path in top.rglob("[!.]*") if path.is_file() and "/." not in str(path)[len(str(top)):]}
 
@@ -129,8 +133,9 @@ def deletions(fleet):
     begun = fleet.create("begun", no_auth=True)
     wait_for("the drop", lambda: fleet.admin.delete("/databases/begun").status == 200)
     catalog, key = fleet.rest("catalog"), "/keys/dropped/begun." + begun["id"]
-    deleting = {"deleting": True, "counter": lock_counter(begun), "locks": "changed", "delete_after": 1, "retention_ms": 0}
-    catalog.put(key, json.dumps(json.loads(catalog.get(key)["value"]) | deleting).encode())
+    deleting = json.dumps(json.loads(catalog.get(key)["value"]) | {
+        "deleting": True, "counter": lock_counter(begun), "locks": "changed", "delete_after": 1, "retention_ms": 0}).encode()
+    catalog.put(key, deleting)
     restart(fleet, "--drop-retention=1s", "--object-store-timeout=2s")
     fleet.store.control("fail put branches/%s/leader-lock 1000000 lost" % branch.rstrip("+"))
     for name in ("a-stuck", "shop"):
@@ -139,8 +144,10 @@ def deletions(fleet):
     TAP.ok(said("has not finished", "a-stuck"), "and the log names it")
     TAP.equal(files(shop), foreign | {"leader-lock"}, "a deletion leaves the objects of others")
     TAP.ok("objects=7" in said("kept objects", "shop"), "and logs them")
-    TAP.ok(said("(deleted|keeping the data of) a dropped database", "begun").startswith("deleted"),
-           "a deletion that can still mark the lock never promises to keep the data")
+    TAP.equal(verdict(0), "deleted", "a deletion that can still mark the lock never promises to keep the data")
+    catalog.delete("/keys/deleted/" + begun["id"])
+    catalog.put(key, deleting)
+    TAP.equal(verdict(1), "deleted", "one that was interrupted after the mark finishes")
     fleet.store.control()
     said("deleted a dropped database", "a-stuck")
     TAP.equal(files(stuck), {"leader-lock", "branches+/%s/leader-lock" % branch}, "the delayed one finishes, with its branch")

@@ -889,6 +889,30 @@ test_pins_count(void **unused)
     log_model_free(&model);
 }
 
+/* It never had a branch, so its loss must not stop the removal for good. */
+static void
+test_an_unused_registry_may_be_lost(void **unused)
+{
+    struct log_model model = {.keys = 20, .value_bytes = 20};
+    struct t4_slice key = slice_str(REGISTRY_KEY);
+    struct chance c = {test_seed()};
+    struct error error = {0};
+    struct lead l;
+
+    (void)unused;
+    lead_init(&l, "unused-registry", NULL, &model, 5);
+    take(&l);
+    some_history(&l, &c, 6);
+    for (int i = 0; i < 3; i++)
+        lead_do(&l, WORK_COLLECT);
+    assert_int_equal(count_objects(l.store, REGISTRY_KEY), 1);
+    assert_int_equal(object_remove(l.store, &key, 1, 0, &error), T4_OK);
+    lead_do(&l, WORK_COLLECT);
+    assert_int_equal(l.checkpointer->collector.result.paused, GC_RUNS);
+    lead_free(&l);
+    log_model_free(&model);
+}
+
 /* Nothing is removed if a listing fails or we cannot read what is still needed (I8). */
 static void
 test_nothing_goes_on_half_an_answer(void **unused)
@@ -1265,6 +1289,7 @@ main(void)
         cmocka_unit_test(test_damage_does_not_stop_removal_for_good),
         cmocka_unit_test(test_leftovers_stay),
         cmocka_unit_test(test_pins_count),
+        cmocka_unit_test(test_an_unused_registry_may_be_lost),
         cmocka_unit_test(test_nothing_goes_on_half_an_answer),
         cmocka_unit_test(test_a_stalled_round_is_harmless),
         cmocka_unit_test(test_by_hand),
