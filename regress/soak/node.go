@@ -399,7 +399,7 @@ func (r *round) t4(who string, x *node, args ...string) (string, error) {
 	}
 	limit := 25 * time.Second
 	if who == "check" {
-		limit = 120 * time.Second
+		limit = 10 * time.Minute // only against a hang: Azurite takes minutes for a long log
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
@@ -411,6 +411,9 @@ func (r *round) t4(who string, x *node, args ...string) (string, error) {
 	r.say("< t4 %s %s: %v: %.400s", args[0], args[1], err, strings.ReplaceAll(out[max(0, len(out)-400):], "\n", " | "))
 	if ps := c.ProcessState; ps != nil && ps.ExitCode() < 0 && ctx.Err() == nil {
 		r.fail("command-crash", "t4 %v: %v: %s", args, ps, out)
+	}
+	if err != nil && ctx.Err() != nil {
+		out += fmt.Sprintf("\n(the soak killed this command after %v)", limit)
 	}
 	return out, err
 }
