@@ -25,6 +25,9 @@ TAP.equal(len({o["operationId"] for _, _, o in routes}), len(routes), "each has 
 TAP.equal([path for _, path, o in routes
            if set(re.findall(r"{(\w+)}", path)) != {p["name"] for p in o["parameters"] if p["in"] == "path"}],
           [], "and declares the parameters of its path")
+empty = {(method, p["name"]) for method, _, o in routes for p in o["parameters"] if p.get("allowEmptyValue")}
+TAP.ok(("GET", "pretty") in empty and {name for method, name in empty if method != "GET"} == {"dry_run"},
+       "and which flags may be empty", empty)
 
 # One correction: 0.4.0 took an empty id, CA or seal key for none, and so dropped or exposed a database.
 frozen = json.loads(changes.FROZEN.read_text())

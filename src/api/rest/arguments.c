@@ -62,9 +62,8 @@ read_parameters(struct rest_call *c, const struct rest_field *fields, json_t *pa
         const char *name = (const char *)p->name.data;
         const struct rest_field *f = field_find(fields, name);
 
-        /* ?force means true, but ?force=$UNSET must not. */
         if (f != NULL && f->type == REST_BOOL && p->value.len == 0 && !p->is_bare &&
-            strcmp(c->route->method, "GET") != 0 && strcmp(name, "dry_run") != 0)
+            !route_takes_empty_flag(c->route, f))
             return rest_fail(c, PROBLEM_INVALID,
                              "the parameter \"%s\" is empty; send true or false", name);
         if (f != NULL && f->list)

@@ -155,7 +155,7 @@ add_content(json_t *o, const char *media)
     return rest_object(rest_object(rest_object(o, "content"), media), "schema");
 }
 
-static void
+static json_t *
 add_parameter(struct side side, json_t *operation, const char *place,
               const struct rest_field *f, bool as_base64)
 {
@@ -170,6 +170,7 @@ add_parameter(struct side side, json_t *operation, const char *place,
     describe_field(side, rest_object(p, "schema"), f, as_base64);
     if (f->max > URL_BYTES) /* do not promise a length that cannot be sent */
         json_object_del(rest_object(p, "schema"), "maxLength");
+    return p;
 }
 
 static void
@@ -180,8 +181,11 @@ describe_request(struct side side, json_t *operation, const struct rest_route *r
 
     EACH_FIELD (w, inputs.params) {
         bool in_path = route_has_in_path(r, w.field->name);
+        json_t *p =
+            add_parameter(side, operation, in_path ? "path" : "query", w.field, false);
 
-        add_parameter(side, operation, in_path ? "path" : "query", w.field, false);
+        if (route_takes_empty_flag(r, w.field))
+            rest_set_bool(p, "allowEmptyValue", true);
         if (!in_path && w.field->type == REST_BYTES)
             add_parameter(side, operation, "query", w.field, true);
     }

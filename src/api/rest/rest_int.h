@@ -50,6 +50,7 @@ struct route_inputs {
 struct route_inputs route_inputs(const struct rest_route *r);
 unsigned route_status(const struct rest_route *r);
 bool route_has_in_path(const struct rest_route *r, const char *name);
+bool route_takes_empty_flag(const struct rest_route *r, const struct rest_field *f);
 /* The full path as OpenAPI writes it. */
 const char *route_template(struct rest_call *c, const struct rest_route *r);
 /* Returns NULL if no route fits.  *pattern is NULL if none has the path. */

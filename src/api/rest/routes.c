@@ -81,6 +81,14 @@ route_has_in_path(const struct rest_route *r, const char *name)
     return false;
 }
 
+/* ?force means true, but ?force=$UNSET must not. */
+bool
+route_takes_empty_flag(const struct rest_route *r, const struct rest_field *f)
+{
+    return f->type == REST_BOOL &&
+           (strcmp(r->method, "GET") == 0 || strcmp(f->name, "dry_run") == 0);
+}
+
 const char *
 route_template(struct rest_call *c, const struct rest_route *r)
 {
