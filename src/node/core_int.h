@@ -29,7 +29,8 @@
 #include "node/store_loss_int.h"
 
 struct identity {
-    uint64_t cluster_id, lineage, generation;
+    /* A new directory may get these with a peer's copy, while other threads read them. */
+    _Atomic uint64_t cluster_id, lineage, generation;
     uint64_t incarnation; /* of this data directory */
     uint64_t process;     /* see identity_record_catching_up(); 0: none */
     uint64_t member_id;
