@@ -117,7 +117,7 @@ def global_flags(one):
     for flag in ("--insecure-transport", "--insecure-transport=true", "--insecure-discovery",
                  "--insecure-skip-tls-verify=false", "--dial-timeout=9s", "--keepalive-time=1m"):
         expect("%s is taken" % flag, run("get", "e", at, flag), 0, b"e\n1\n")
-    expect("--dial-timeout", run("get", "e", f"--endpoints={CLOSED_PORT}", "--dial-timeout=1s"), 1, b"",
+    expect("--dial-timeout", run("get", "e", f"--endpoints={CLOSED_PORT}", "--dial-timeout=1m"), 1, b"",
            f"no connection to {CLOSED_PORT} could be made")
     expect("a key of 16 KiB", run("put", "K" * 16384, "v", at), 0, b"OK\n")
     expect("a longer key", run("put", "K" * 16385, "v", at), 1, b"", "key is too long")

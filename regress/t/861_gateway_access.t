@@ -157,6 +157,7 @@ def service_names(server):
 def main():
     with t4test.T4(["--bcrypt-cost=4", "--cors=http://other.test," + FRIEND,
                     "--host-whitelist=db.test", "--shutdown-grace=50s",
+                    "--grpc-keepalive-timeout=10m",  # framing() leaves a socket full while it writes
                     "--advertise-client-urls=http://my-t4-0.my-t4-headless.ns.svc.cluster.local:3379"]) as server:
         server.add_tls("--client-cert-auth", "--trusted-ca-file=ca.pem")
         server.start()
