@@ -107,6 +107,8 @@ def single_server():
         for name, damage, reason in [("a flip in a value", damage_value, "a sweep has found damage"),
                                      ("a write that the disk lost", lose_write, "it has lost records")]:
             flush(Client(one.address))
+            # Work that follows a rebuild also reads records, and must not find the damage first.
+            swept(one, metric(one, "t4_engine_sweeps_total") + 2)
             damage(one.data_dir)
             TAP.ok(one.wait() == 1 and reason in one.log() and has_data(Client(one.start().address)) and await_deletion(one),
                    "an idle single server finds %s, and rebuilds its engine" % name, one.log_tail())
