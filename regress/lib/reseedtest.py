@@ -30,7 +30,8 @@ def directories(servers):
 
 
 def reseed(*words, status=0):
-    return t4("store", "reseed", *words, status=status)
+    patient = ["--dial-timeout=1m"] if any(word.startswith("--endpoints") for word in words) else []
+    return t4("store", "reseed", *patient, *words, status=status)
 
 
 def wipe(path):
