@@ -458,9 +458,10 @@ def reads_during_replay():
         client, gets = client_of(reader), []
         client.status()
         store.control("hold get sst/")
-        while len(gets) < 900 and not any(get.done() for get in gets[-10:]):
+        # One connection may have 512 waiting reads.
+        while len(gets) < 500 and not any(get.done() for get in gets[-10:]):
             gets.append(client.begin("KV/Range", etcdclient.api.RangeRequest(key=b"k", serializable=True)))
-            time.sleep(0.003)
+            time.sleep(0.005)
         store.control()
         TAP.equal({get.result().count for get in gets}, {1}, "no get misses its key while the log is replayed")
 
