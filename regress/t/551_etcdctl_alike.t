@@ -108,8 +108,9 @@ class Side:
         self.leases = {}
         self.environment = {name: value for name, value in os.environ.items()
                             if not name.startswith(("ETCD", "T4_"))}
+        self.environment["ETCDCTL_COMMAND_TIMEOUT"] = "20s"
         if program != t4test.T4.binary:
-            self.environment.update(ETCDCTL_DIAL_TIMEOUT="20s", ETCDCTL_COMMAND_TIMEOUT="20s")
+            self.environment["ETCDCTL_DIAL_TIMEOUT"] = "20s"
 
     def command(self, line):
         words = [word.format(**self.leases) if "{" in word else word for word in shlex.split(line)]
