@@ -27,7 +27,6 @@ TAP = t4test.Tap()
 STREAMS = int(os.environ.get("T4_HTTP_STREAMS", "90"))
 # HTTP gets three quarters of all connections, and streams get three quarters of those.
 CONNECTIONS = -(-STREAMS // 9) * 16
-MEMORY_MIB = max(256, STREAMS // 16)  # the pool of streams grows with it
 PUT = b"POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\n"
 MIB = 1 << 20
 
@@ -156,11 +155,15 @@ def many_streams(t, kind, watch):
 
 def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    with t4test.T4(["--max-connections=%d" % CONNECTIONS, "--memory-limit=%dMiB" % MEMORY_MIB,
-                    "--shutdown-grace=1s", "--grpc-keepalive-timeout=10m"]) as server:
+    flags = ["--max-connections=%d" % CONNECTIONS, "--shutdown-grace=1s", "--grpc-keepalive-timeout=10m"]
+    with t4test.T4([*flags, "--memory-limit=256MiB"]) as server:
         t = Target(server.start())
         for part in (malformed, slow_headers, huge_bodies, unread_responses):
             part(t)
+        TAP.equal(server.stop(), 0, "the server stops cleanly")
+    # The pool of streams grows with the memory.
+    with t4test.T4([*flags, "--memory-limit=%dMiB" % max(256, STREAMS // 16)]) as server:
+        t = Target(server.start())
         many_streams(t, "gateway", Gateway.watch)
         many_streams(t, "REST", event_stream)
         with t.api.open("maintenance/snapshot"), t.raw(PUT + b"Content-Length: 9\r\n\r\n"):
