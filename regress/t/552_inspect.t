@@ -38,6 +38,8 @@ ENVIRONMENT = {name: value for name, value in os.environ.items()
 
 
 def start(*words):
+    if any(str(word).startswith("--endpoint") for word in words):
+        words += ("--command-timeout=%ds" % SECONDS,)
     return [t4test.T4.binary, "inspect", *words]
 
 
