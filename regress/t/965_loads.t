@@ -116,7 +116,7 @@ def written_page():
             rounds = results.setdefault(cell.part, {}).setdefault(server, {}).setdefault(cell.load, [{}, {}, {}])
             for figures, value in zip(rounds, values):
                 figures[cell.figure] = value
-    texts = tables.texts(results, dict.fromkeys(["date", "t4", "etcd", "kubernetes", "machine"], ""))
+    texts = tables.texts(results, dict.fromkeys(["date", "t4", "etcd", "kubernetes", "machine", "stolen"], ""))
     place = "<!-- make figures: %s -->\nstale\n<!-- end of figures -->\n"
     page = tables.fill('![CPU](cpu.svg "CPU, µs")\n\n' + place % "three servers" + "prose\n" + place % "failover", texts)
     TAP.ok("| get | 2,000 / 6,000 | 2.00 / 6.00 |" in page and "| freezes | 2,000 / 6,000 | 9,000 / 6,000 |" in page,
