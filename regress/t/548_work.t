@@ -19,7 +19,7 @@ import calltest
 import t4test
 from authtest import READWRITE, outcome, request
 from clustertest import Cluster, wait_for
-from etcdclient import api
+from etcdclient import Client, api
 from gatewaytest import Gateway, b64
 from resttest import Rest
 from storetest import until
@@ -62,7 +62,11 @@ def memory(server, ann):
     refuses(ann, MEMORY, "and sorted ones", success=[get(**BIG, sort_order=2)] * 3)
     copies = [put(b"ann/big/%d" % i, ignore_value=True) for i in range(12)]
     TAP.ok(MEMORY in outcome(ann, "KV/Txn", success=copies), "and puts that copy large values")
-    lists = [ann.begin("KV/Range", api.RangeRequest(**BIG)) for _ in range(4)]
+    # A connection that holds such a response takes no new request, so each list has its own.
+    clients = [Client(server.address, [("grpc.use_local_subchannel_pool", 1)], ann.token) for _ in range(4)]
+    for client in clients:
+        client.range(b"ann/x")
+    lists = [client.begin("KV/Range", api.RangeRequest(**BIG)) for client in clients]
     TAP.equal([len(call.result().kvs) for call in lists], [12] * 4, "lists that fit only one by one all succeed")
 
     reply = Rest(server, ann.token).post("/txn", {"then": [{"delete": {"prefix": "ann/big/"}}]})
