@@ -122,8 +122,8 @@ def saving():
     TAP.equal([FLEET.show(name)["run_state"] for name in ("sealed", "far")], ["asleep"] * 2, "it wakes no sleeper")
     sealed = [body for path, body in saved_files().items() if FLEET.show("sealed")["id"] in str(path) and body]
     TAP.ok(sealed and all(body.startswith(b"t4seal1") for body in sealed), "a sealed database stays sealed")
-    again = counts(save())
-    TAP.equal((again["unchanged"], again["objects"] < 5), (3, True), "the next one copies only what is new")
+    again = counts(save("--database=blue", "--branch=none"))
+    TAP.equal((again["unchanged"], again["objects"] < 5), (3, True), "the next one copies only what is new, and ignores --database")
     put("sealed", "second")
     sleep("sealed")
     t4("branch", "fork", "offline", "--object-store=file://" + folder("far"))
