@@ -31,8 +31,12 @@ def upload(server, key):
     return retry(server.client.call, "KV/Put", api.PutRequest(key=key), metadata=[("t4-durability", "object")]).header.revision
 
 
-def client(server, *words, program=ETCDCTL):
-    return pki.must(pki.run(program, *words, "--kubeadm-dir=" + server.pki, "--endpoints=" + server.url, "--command-timeout=60s"))
+def attempt(server, *words, program=ETCDCTL):
+    return pki.run(program, *words, "--kubeadm-dir=" + server.pki, "--endpoints=" + server.url, "--command-timeout=60s")
+
+
+def client(server, *words, **options):
+    return pki.must(attempt(server, *words, **options))
 
 
 def refuses(server, words, name):
@@ -147,10 +151,11 @@ def lose_all(cluster, a, b, c):
         wait_for("it to listen for peers", lambda: "waiting for a peer" in c.log())
         refuses(a.reset(), "add --adopt-store", "empty directory, new, a database, only another empty server answers: refused")
         c.kill()
-    a.options += ADOPT
+    a.options += [*ADOPT, "--member-wait=forever"]
     tap.equal(keys(a.start()), ["/a", "/b"], "--adopt-store continues with what the bucket has")
     tap.ok(re.search("WARN.*writes after this revision are lost.*revision=\\d", a.log()), "and says what is lost", a.log_tail())
     tap.ok(upload(a, b"/c") > last + 1 and list(retry(a.members)) == [a.peer_url], "revisions jump, and the old members are gone")
+    wait_for("the branch's election", lambda: attempt(a, "get", "/b", "--branch=awake").returncode == 0)
     tap.equal(client(a, "get", "/b", "--keys-only", "--branch=awake").split(), ["/b"], "a branch does not wait for them")
     b.start(wait=False).wait()
     tap.ok(list(retry(a.members)) == [a.peer_url], "an old member cannot return with its disk", b.log_tail())
