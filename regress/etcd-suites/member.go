@@ -56,9 +56,10 @@ type t4Server struct {
 }
 
 var (
-	t4Servers sync.Map // the latest *t4Server of each id
-	portsUsed atomic.Int32
-	idMetric  = regexp.MustCompile(`etcd_server_id\{server_id="(\w+)"`)
+	t4Servers  sync.Map // the latest *t4Server of each id
+	cutBuckets sync.Map // the buckets of the clusters that have had a partition
+	portsUsed  atomic.Int32
+	idMetric   = regexp.MustCompile(`etcd_server_id\{server_id="(\w+)"`)
 )
 
 // --- addresses: TCP instead of Unix sockets ---
@@ -297,7 +298,25 @@ func (s *t4Server) filter(id types.ID, verbs ...string) {
 	}
 }
 
-func (s *t4Server) CutPeer(id types.ID) { s.filter(id, "add") }
+// A follower can take over only once it is in the sync set, a second after its start. The tests expect that at once.
+func (s *t4Server) awaitSyncSet() {
+	voters := slices.DeleteFunc(s.cluster(), func(other *t4Server) bool { return other.member.Closed || other.member.IsLearner })
+	complete := regexp.MustCompile(fmt.Sprintf(`\nt4_cluster_sync_members [%d-9]`, min(len(voters), 3)))
+	leadsThem := func(other *t4Server) bool {
+		page := other.metrics()
+		return strings.Contains(page, "\netcd_server_is_leader 1") && complete.MatchString(page)
+	}
+	for len(voters) > 1 && !slices.ContainsFunc(voters, leadsThem) {
+		time.Sleep(pollInterval)
+	}
+}
+
+func (s *t4Server) CutPeer(id types.ID) {
+	if _, wasCut := cutBuckets.LoadOrStore(s.bucket, true); !wasCut {
+		s.awaitSyncSet()
+	}
+	s.filter(id, "add")
+}
 
 // nft deletes only what exists.
 func (s *t4Server) MendPeer(id types.ID) { s.filter(id, "add", "delete") }
