@@ -338,7 +338,7 @@ tasks_are_logged_every_ten_seconds(void **state)
     task_list_destroy(&list);
     log_set_sink(NULL);
     buffer_append_u8(&events, '\0');
-    assert_string_equal(events.data,
+    assert_string_equal((const char *)events.data,
                         "still working task=Snapshot step=\"sorting: 18 of 20 records, "
                         "90%\" seconds=10\n"
                         "still working task=Snapshot step=\"sorting: 38 of 38 records, "
