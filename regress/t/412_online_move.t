@@ -152,6 +152,8 @@ def interrupted(cluster, new):
         add(cluster, new, "--elections=majority")
     a, b, c = voters(cluster)
     written = {upload(a)}
+    for part, status in ("--database=blue", 1), ("--branch=fix", 2):
+        assert "cannot take" in t4(*words(a, new), part, status=status), "a move of one part must not move everything"
     # Only during the freeze does a move ask for the slot after the last.
     for server in a, b:
         server.store.control("hold put wal/")

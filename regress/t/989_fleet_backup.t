@@ -122,8 +122,8 @@ def saving():
     TAP.equal([FLEET.show(name)["run_state"] for name in ("sealed", "far")], ["asleep"] * 2, "it wakes no sleeper")
     sealed = [body for path, body in saved_files().items() if FLEET.show("sealed")["id"] in str(path) and body]
     TAP.ok(sealed and all(body.startswith(b"t4seal1") for body in sealed), "a sealed database stays sealed")
-    again = counts(save("--database=blue", "--branch=none"))
-    TAP.equal((again["unchanged"], again["objects"] < 5), (3, True), "the next one copies only what is new, and ignores --database")
+    again = counts(save())
+    TAP.equal((again["unchanged"], again["objects"] < 5), (3, True), "the next one copies only what is new")
     put("sealed", "second")
     sleep("sealed")
     t4("branch", "fork", "offline", "--object-store=file://" + folder("far"))
@@ -198,6 +198,9 @@ def one_database():
            "the backup of a fleet that was set back leaves the other history alone")
     ask("database", "set", "green", "--quota=2GiB", ADMIN)
     seen, replaced = put("green", "wrong"), FLEET.show("green")["id"]
+    for flag, status in ("--database=copy", 1), ("--branch=fix", 2):
+        TAP.ok("cannot take" in ask("backup", "restore", URL, "--only=green", flag, ADMIN, status=status) and value("green") == "wrong",
+               f"{flag} is refused, because it looks like another target")
     ask("backup", "restore", URL, "--only=green", "--number=1", ADMIN)
     TAP.equal((value("green"), value("green/fix"), int(FLEET.show("green")["quota_bytes"]), value("blue"), put("green", "x") > seen),
               ("first of green", "fixed", 2 << 30, "third", True), "an awake one keeps its settings, and its revisions go up")

@@ -19,7 +19,6 @@
 #include "cli/given_store.h"
 #include "cli/output.h"
 #include "cli/words.h"
-#include "fleet/fleet.h"
 #include "pb/t4pb/database.pb-c.h"
 #include "server/progress.h"
 #include "server/run.h"
@@ -199,12 +198,7 @@ ask_fleet(struct backup_job *j, const char *method, const void *request,
           const ProtobufCMessageDescriptor *type, void *response, struct error *error)
 {
     struct client_session *s = j->session;
-    struct client_flags *f = &s->v->client;
 
-    /* Only the catalog answers, and the user was warned that these have no effect. */
-    if (f->database != NULL && strcmp(f->database, FLEET_CATALOG) != 0)
-        f->database = NULL;
-    f->branch = NULL;
     if (s->client == NULL &&
         endpoints_connect(s->v, s->queue, &s->client, error) != T4_OK)
         return error->status;

@@ -129,7 +129,8 @@ command_find(struct invocation *v, const struct command *program, int argc,
 static int
 select_catalog(struct invocation *v, struct error *error)
 {
-    bool has_branch = client_flag_typed(v, "branch") && named_branch_header(v) != NULL;
+    bool has_branch = name_matches(v->command->unused, "branch") &&
+                      client_flag_typed(v, "branch") && named_branch_header(v) != NULL;
     bool has_database = client_flag_typed(v, "database") &&
                         strcmp(v->client.database, FLEET_CATALOG) != 0;
 
@@ -140,7 +141,10 @@ select_catalog(struct invocation *v, struct error *error)
             v->client.branch = NULL;
     } else if (has_database) {
         error_set(error, T4_E_INVALID, "this command cannot take --database");
-        error_hint(error, "give the database's name only as the argument");
+        error_hint(error, (v->command->takes & TAKES_SETTINGS) != 0
+                              ? "it works on the whole store; only t4 backup restore "
+                                "--only=NAME picks a database"
+                              : "give the database's name only as the argument");
         return complain(v, error, EXIT_FAILED); /* as when the server refuses it */
     } else if (has_branch) {
         return misused(v, "it works on a whole database; t4 branch manages branches",
@@ -170,7 +174,7 @@ run_words(struct invocation *v, int argc, char *const *argv)
     output_begin(v);
     if (settings_file_apply(v, &error) != T4_OK || context_apply(v, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
-    if ((v->command->takes & ASKS_CATALOG) != 0 &&
+    if (name_matches(v->command->unused, "database") &&
         (status = select_catalog(v, &error)) != EXIT_OK)
         return status;
     warn_of_unused_flags(v);

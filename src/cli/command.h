@@ -99,7 +99,6 @@ enum command_takes {
     PARSES_ITSELF = 512,    /* it gets all words as arguments, flags too */
     HAS_OWN_FORMS = 1 << 16, /* no fields or protobuf; ETCDCTL_WRITE_OUT does not apply */
     GIVES_ADVICE = 1 << 17,  /* with --json, its sentences go to standard error */
-    ASKS_CATALOG = 1 << 18,  /* of a fleet; an argument names the database */
     NAMES_FLAGS = 1024,      /* an unknown flag is an argument */
 };
 
@@ -121,6 +120,7 @@ struct command {
      * Names separated by spaces, in which * matches anything; or NULL. TAKES_SETTINGS reads
      * only the settings that open a store, the SHOWN_SETTINGs and `settings`. Any other
      * setting gets a warning, as does a flag of a shared table that `unused` lists.
+     * If it lists "database", that flag is refused instead, and so is a listed "branch".
      */
     const char *settings, *unused;
     int least, most; /* number of positional arguments */

@@ -558,7 +558,7 @@ static const struct flag plain_flags[] = {ID, JSON, FLAGS_END};
 #define SUBCOMMAND(function, name_, words, least_, most_, table, what_) \
     &(const struct command){.name = name_, .what = what_, .usage = "[--FLAG=VALUE]... " words, \
                             .least = least_, .most = most_, .flags = table, \
-                            .flags_bytes = sizeof(struct database_flags), .takes = TAKES_CLIENT_FLAGS | ASKS_CATALOG, \
+                            .flags_bytes = sizeof(struct database_flags), .takes = TAKES_CLIENT_FLAGS, \
                             .unused = "database branch", .ask = function}
 
 const struct command database_command = {

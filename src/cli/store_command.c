@@ -22,6 +22,7 @@
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
+#include "cli/named_branch.h"
 #include "cli/output.h"
 #include "cli/server_task.h"
 #include "cli/unused.h"
@@ -385,6 +386,9 @@ move(struct invocation *v)
     if (f->dry_run && f->online)
         return misused(v, "remove one of them",
                        "--dry-run and --online are mutually exclusive");
+    if (f->online && named_branch_header(v) != NULL)
+        return misused(v, "it moves the whole store, with all branches",
+                       "--online cannot take --branch");
     if (f->online)
         return client_session_run(v);
     if (client_flag_typed(v, "endpoints"))
