@@ -164,8 +164,13 @@ successor_without_store(uint64_t seed)
     a = leader();
     S.n[other(a)].store_out = true;
     node_leave(a);
-    if (S.nodes == 3)
-        expect_write_within(2 * SEC);
+    if (S.nodes == 3) {
+        /* The old leader still writes while it prepares its first choice. */
+        sim_run(2500 * MS);
+        if (leader() < 0 || leader() == a)
+            sim_fail("the other follower has not taken over");
+        expect_write_within(SEC);
+    }
     sim_run(8 * SEC);
     if (!S.n[a].left_at)
         sim_fail("the leaving server cannot exit");
