@@ -59,6 +59,7 @@ KNOWN = (
       for client in ("python*-old", "cpp", "ruby", "php")),
     ("*+haproxy", "node-*", "large", "rarely, the status is lost on the way through HAProxy 2.6"),
     ("core+haproxy", "*", "*", HAPROXY_CANCELS + ", and the C core responds early"),
+    ("etcd+haproxy", "csharp", "parallel", HAPROXY_CANCELS),
 )
 
 
