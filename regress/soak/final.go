@@ -50,13 +50,17 @@ func (r *round) serve(name string, flags []string, fn func(x *node, token string
 
 func (r *round) finalChecks() {
 	var left *pb.RangeResponse
+	var readErr error
+	first := r.primary.nodes[0]
 	for i := 0; i < 40; i++ { // no lease is longer than 4 seconds
-		if left, _ = r.get(r.primary.nodes[0], prefix("/l")); left != nil && left.Count == 0 {
+		if left, readErr = r.get(first, prefix("/l")); left != nil && left.Count == 0 {
 			break
 		}
 		time.Sleep(500 * time.Millisecond)
 	}
-	if left == nil || left.Count != 0 {
+	if left == nil {
+		r.fail("no-progress", "%s answers no read: %v: %s", first.name, readErr, first.tail(3))
+	} else if left.Count != 0 {
 		r.fail("lease-outlives", "%v", rowsOf(left.GetKvs()))
 	}
 	r.put(r.primary.nodes[0], "/probe", 0, 0)
