@@ -15,6 +15,7 @@
 #include "format/servers.h"
 #include "os/disk.h"
 #include "os/store.h"
+#include "world/world_int.h"
 
 #define ALIVE_MOST 4
 #define HEALING_NS (2 * MINUTE)
@@ -555,10 +556,40 @@ retire(struct guest *g, const char *method, enum standing standing)
     }
 }
 
+/* A follower has the tenant awake, and misses its drop.  It still reaches the store. */
+static void
+drop_behind_follower(struct guest *g, struct server *follower)
+{
+    struct reading all = {.span = span_of_prefix("/")};
+    Etcdserverpb__RangeRequest q = range_request(&all);
+
+    guest_ask_main(g, &(struct call){.server = follower}, "KV/Range", &q);
+    sim_note("%s is cut off during the drop of %s", follower->name, g->name);
+    trouble_begin(TROUBLE_ANY);
+    trouble_begin(TROUBLE_SILENCE);
+    network_cut(follower, ~0u, CUT_BOTH, 1);
+    nap(0, 5000); /* the others may or may not have noticed */
+    retire(g, "Database/Drop", DROPPED);
+    for (int i = 0; i < 3; i++, sim_sleep(world.election_ns))
+        guest_ask_main(g, &(struct call){.server = follower}, "KV/Range", &q);
+    network_cut(follower, ~0u, CUT_BOTH, -1);
+    trouble_end(TROUBLE_SILENCE);
+    trouble_end(TROUBLE_ANY);
+}
+
 static void
 drop(struct guest *g)
 {
-    retire(g, "Database/Drop", DROPPED);
+    static bool is_cut_off;
+    struct server *s = is_chosen("missed-drop", 0) ? server_any() : NULL;
+
+    if (s != NULL && !is_cut_off && s != server_leader()) {
+        is_cut_off = true;
+        drop_behind_follower(g, s);
+        is_cut_off = false;
+    } else {
+        retire(g, "Database/Drop", DROPPED);
+    }
 }
 
 static void

@@ -110,7 +110,7 @@ faults_know(const char *name)
     return lists_have(fault_lists, name) || lists_have(operation_lists, name) ||
            lists_have(loss_lists, name) || strcmp(name, "lasting") == 0 ||
            strcmp(name, "lasting-outage") == 0 || strcmp(name, "first-clock") == 0 ||
-           strcmp(name, "none") == 0;
+           strcmp(name, "missed-drop") == 0 || strcmp(name, "none") == 0;
 }
 
 bool
