@@ -199,7 +199,8 @@ SERVER_MUTANTS = {
     "clock-deletes-dropped-database": [("src/catalog/chores.c", "d->retention_ms == 0 ||", "true ||")],
     "clock-set-after-start": [("src/node/clock.c", "< wait_ms(c, t))", "< wait_ms(c, t) || true)")],
     "short-listing-loses-branch": [
-        ("src/data/checkpoint/pins.c", "(!had_branches && (*out)->counter == 0)", "(!had_branches && (*out = &none))")],
+        ("src/data/checkpoint/pins.c", "(!had_branches && (*out)->counter == 0)", "(!had_branches && (*out = &none))"),
+        ("src/data/checkpoint/collect.c", "status = pins_prove_none(g, error);", ";")],
     "bad-file-keeps-fleet-down": [
         ("src/fleet/instance.c", "if (status != T4_OK && damage_is_in_directory(d, error)) {",
          """if (status != T4_OK && error->op == FILE_OP_SYNC)
@@ -229,6 +230,9 @@ SERVER_MUTANTS = {
     "old-manifest-looks-healthy": [("src/log/objectlog/newest.c", "if (!version_is_older(found, known))", "if (true)")],
     "upload-counts-during-loss": [("src/node/publication.c", "if (waits_for_repair(p, r))", "if (false)")],
     "missed-segment-spoils-restore": [("src/data/history/find.c", "if ((slot >= known_end", "if (true || (true")],
+    "missed-fence-ends-server": [("src/log/objectlog/log.c", "&& denies_fence", "&& false")],
+    "missed-run-index-ends-server": [("src/log/leadership/joint.c", "l->is_clustered && j->had > 0", "false")],
+    "missed-object-denies-database": [("src/fleet/instance.c", "if (status != T4_E_NOTFOUND)", "if (true)")],
     "missed-registry-denies-branch": [("src/fleet/branches.c", "if (folder.id == 0)", "if (true)")],
     "missed-ancestry-denies-branch": [("src/fleet/branches.c", "read_ancestry(*out, name, error)",
                                        "object_ancestry(*out, &(const struct ancestry *){0}, error)")],
@@ -274,6 +278,7 @@ WISHES = {
     "zeroed-sector-reuses-revision": "--servers=1 --only=zeroed-sector",
     "fast-clock-deletes-history": "--servers=1 --only=clock-at-start,retention",
     "clock-deletes-dropped-database": "--servers=1 --fleet=1 --only=clock",
+    "cut-off-server-leads-dropped-tenant": "--servers=3 --fleet=1 --rate=1 --only=missed-drop",
     "restored-catalog-strands-tenants": "--servers=2 --fleet=1 --rate=2 --only=restore-catalog",
     "restored-catalog-deletes-tenant": "--servers=1 --fleet=1 --only=restore,restore-catalog",
     **dict.fromkeys(["dry-run-attaches", "template-ignores-moment", "creation-ignores-snapshot", "old-password-stays",
@@ -296,6 +301,9 @@ WISHES = {
     "old-lock-makes-two-leaders": "--servers=1 --rate=2 --only=released-lock",
     "old-manifest-looks-healthy": "--servers=1 --rate=2 --only=old-lock",
     "missed-segment-spoils-restore": "--servers=1 --rate=5 --only=missed-objects,restore,read-past",
+    **dict.fromkeys(["missed-fence-ends-server", "missed-run-index-ends-server"],
+                    "--servers=1 --rate=5 --only=missed-objects,restore"),
+    "missed-object-denies-database": "--servers=1 --rate=5 --guests=1 --only=missed-objects",
     "missed-ancestry-denies-branch": "--servers=2 --rate=5 --guests=1 --only=missed-objects",
     "missed-registry-denies-branch": "--servers=1 --rate=5 --guests=1 --only=missed-objects",
 }

@@ -61,7 +61,9 @@ catch_up(struct work *w)
 static enum etcd_error
 fail(struct work *w, t4_status status)
 {
-    bool may_pass = status == T4_E_BUSY || status == T4_E_CANCELLED;
+    /* A client would take the store's own 404 to mean that the database has gone. */
+    bool may_pass = status == T4_E_BUSY || status == T4_E_CANCELLED ||
+                    (status == T4_E_NOTFOUND && w->error.cause == CAUSE_STORE);
 
     if (status == T4_E_UNKNOWN)
         return ETCD_UNKNOWN_OUTCOME;

@@ -19,6 +19,20 @@
 
 #define CHECKPOINT_WAIT_NS (10 * SECOND)
 
+/*
+ * Only find() can tell that a database has gone.  A missing object does not prove it (I8), and
+ * NOTFOUND would also keep the database from waking to upload its last writes.
+ */
+static t4_status
+doubt_absence(t4_status status, struct error *error)
+{
+    if (status != T4_E_NOTFOUND)
+        return status;
+    if (error->op == FILE_OP_NONE)
+        error_hint(error, "if this lasts, run t4 store repair");
+    return error->status = T4_E_UNAVAILABLE;
+}
+
 /* --- the node's events -------------------------------------------------------------- */
 
 static void
@@ -33,6 +47,7 @@ on_fatal(void *arg, const struct error *error)
     if (damage_escapes_opening(d, error))
         d->has_bad_file = true;
     damage_adapt_hint(d, &shown); /* a slow store gives its verdict after the opening */
+    doubt_absence(shown.status, &shown);
     LOG_ERROR("the database has failed", "reason", shown.message, "hint", shown.hint,
               NULL);
     table_fail(d, &shown);
@@ -184,7 +199,7 @@ look_at_parent(struct fleet_database *d, struct error *error)
         i->tenant.no_auth)
         status = branch_has_auth(&parent, &has_auth, error);
     i->parent_has_auth = has_auth;
-    return status;
+    return doubt_absence(status, error);
 }
 
 /* A node that fails to open may have cancelled its store. */
@@ -279,7 +294,7 @@ instance_open(struct fleet_database *d, struct error *error)
         name_branch(d->fleet, d->name) != NULL)
         branches_doubt(d->fleet, d->name); /* it may have been removed or replaced */
     if (status != T4_OK)
-        return status;
+        return doubt_absence(status, error);
     node_resume_compaction(i->node);
     i->service_options.node = i->node;
     i->service = service_new(&i->service_options);

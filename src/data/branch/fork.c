@@ -63,6 +63,11 @@ open_parent(struct fork *f, struct error *error)
     const struct lock_object *lock = objectlog_lock(f->parent.log);
     enum move_state mark = lock->move;
 
+    if (status == T4_E_NOTFOUND &&
+        f->stored_index > 0) { /* its server knows better (I8) */
+        error->status = T4_E_UNAVAILABLE;
+        return error_hint(error, "if this lasts, run t4 store repair");
+    }
     if (lock->released && lock->released_index > f->stored_index)
         f->stored_index = lock->released_index;
     if (status != T4_OK || mark == MOVE_PROMOTING || mark == MOVE_PROMOTED)

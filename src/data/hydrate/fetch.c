@@ -84,7 +84,7 @@ struct run_read {
     struct error error;
 };
 
-/* One failure among many requests must not fail a start or a restore. */
+/* One failure among many requests must not fail a start or a restore, not even a 404. */
 static t4_status
 get_with_retries(struct hydration *h, const char *key, struct buffer *out,
                  struct error *error)
@@ -92,7 +92,9 @@ get_with_retries(struct hydration *h, const char *key, struct buffer *out,
     for (unsigned tries = 1;; tries++) {
         t4_status status = get(h, key, RUN_OBJECT_MAX, out, error);
 
-        if ((status != T4_E_UNAVAILABLE && status != T4_E_BUSY) || tries == RUN_TRIES)
+        if ((status != T4_E_UNAVAILABLE && status != T4_E_BUSY &&
+             status != T4_E_CORRUPT) ||
+            tries == RUN_TRIES)
             return status;
         mutex_lock(&h->lock);
         condition_wait_for(&h->came, &h->lock, tries * RUN_PAUSE_NS);

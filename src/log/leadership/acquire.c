@@ -441,6 +441,10 @@ acquire(struct leadership *l, struct leadership_acquired *out, struct error *err
                                                : acquire_attempt(l, out, error);
 
         status = loss_pass_damage(l, status, false);
+        /* A 404 may be wrong.  If it lasts, the next attempt refuses the store. */
+        if (status == T4_E_NOTFOUND && error->cause == CAUSE_STORE &&
+            !l->options.built_in)
+            status = error->status = T4_E_UNAVAILABLE;
         if (status != T4_E_PRECONDITION && !acquire_is_passing(status))
             return status;
         leadership_seek(l, status, error);

@@ -25,6 +25,8 @@
 #include "log/leadership/recovery.h"
 #include "log/replication/replication.h"
 
+#define RESTORED_TRIES 10u
+#define RESTORED_PAUSE_NS UINT64_C(1000000000)
 #define APPEND_BYTES (4u << 20)
 /* Beyond this many entries, a checkpoint is faster than the log. */
 #define FAR_BEHIND 200000u
@@ -830,6 +832,11 @@ begin_from_checkpoint(struct join *j, struct checkpoint_object *out, struct erro
 
     *out = m->newest;
     status = l->options.rebase(l->options.arg, out, error);
+    /* All members need a restore's checkpoint at once, so wrong 404s would end them all. */
+    if (l->is_clustered && j->had > 0 && checkpoint_is_restored(&m->checkpoint[0]))
+        for (unsigned i = 0; i < RESTORED_TRIES && status == T4_E_CORRUPT; i++)
+            if ((status = leadership_pause(l, RESTORED_PAUSE_NS, error)) == T4_OK)
+                status = l->options.rebase(l->options.arg, out, error);
     for (uint32_t i = 1; i < m->n_checkpoints && status == T4_E_CORRUPT; i++) {
         char revision[24];
 

@@ -138,21 +138,38 @@ is_tail(struct objectlog *c, uint64_t slot, bool *tail, struct error *error)
     return status;
 }
 
+static t4_status
+head_slot(struct objectlog *c, uint64_t slot)
+{
+    struct t4_object_info info = {.size = sizeof info};
+    char key[SLOT_KEY_BYTES];
+
+    slot_key(key, slot);
+    return object_head(c->options.store, slice_str(key), c->options.timeout_ns, &info,
+                       &(struct error){0});
+}
+
 /*
- * Reads a slot into c->object that was filled when we put our fence after it.  A store
- * that says once that it is missing is not believed.
+ * Reads a slot into c->object that was filled when we put our fence after it.  One 404 does not
+ * prove a loss.  Nor do many, while the store also denies the fence that it has just accepted.
  */
 static t4_status
 look_again(struct objectlog *c, const char *key, struct error *error)
 {
     t4_status status = T4_E_NOTFOUND;
+    bool denies_fence = false;
 
     for (unsigned i = 1; i < LOOKS && status == T4_E_NOTFOUND; i++) {
-        status = objectlog_pause(c, i, error);
-        if (status == T4_OK)
-            status =
-                objectlog_get(c, key, SEGMENT_OBJECT_MAX, &c->object, NULL, TRY, error);
+        if ((status = objectlog_pause(c, i, error)) != T4_OK)
+            return status;
+        denies_fence |= head_slot(c, c->fence_slot) == T4_E_NOTFOUND;
+        status = objectlog_get(c, key, SEGMENT_OBJECT_MAX, &c->object, NULL, TRY, error);
     }
+    if (status == T4_E_NOTFOUND && denies_fence)
+        return error_set(error, T4_E_UNAVAILABLE,
+                         "the object store does not show %s, or the fence that it has "
+                         "just accepted",
+                         key);
     return status == T4_E_NOTFOUND
                ? objectlog_broken(key, error, "it is missing below our own fence")
                : status;
@@ -190,14 +207,7 @@ look_ahead(struct objectlog *c, uint64_t slot, unsigned met)
 static uint64_t
 probe_for_end(struct objectlog *c, uint64_t slot)
 {
-    struct t4_object_info info = {.size = sizeof info};
-    char key[SLOT_KEY_BYTES];
-
-    slot_key(key, slot);
-    return object_head(c->options.store, slice_str(key), c->options.timeout_ns, &info,
-                       &(struct error){0}) == T4_E_NOTFOUND
-               ? slot
-               : UINT64_MAX;
+    return head_slot(c, slot) == T4_E_NOTFOUND ? slot : UINT64_MAX;
 }
 
 /*
