@@ -165,6 +165,18 @@ tidy_environment(void)
     }
 }
 
+/*
+ * gRPC's own resolver waits for DNS even if /etc/hosts has the name.  A server keeps it,
+ * because it can be interrupted.  This must precede the constructor in api/core/library.c,
+ * where gRPC may read all its variables.  glibc gives a constructor the arguments of main().
+ */
+__attribute__((constructor(101))) static void
+choose_resolver(int argc, char **argv)
+{
+    if (argc > 1 && !program_is_named("etcd") && !name_matches("run etcd", argv[1]))
+        setenv("GRPC_DNS_RESOLVER", "native", 0);
+}
+
 int
 main(int argc, char **argv)
 {
@@ -180,12 +192,6 @@ main(int argc, char **argv)
         argv[0] = etcd_name;
         return close_output(command_run(&program, argc, argv, environ));
     }
-    /*
-     * gRPC's own resolver waits for DNS even if /etc/hosts has the name.  A server keeps it,
-     * because it can be interrupted.
-     */
-    if (argc > 1 && !name_matches("run etcd", argv[1]))
-        setenv("GRPC_DNS_RESOLVER", "native", 0);
     if (argc > 1 && strcmp(argv[1], "--version") == 0)
         argv[1] = version_name;
     else if (argc > 1 && (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0))
