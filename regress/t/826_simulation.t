@@ -78,6 +78,7 @@ if not os.path.exists(SIMULATION):
     tap.skip_all("the simulation needs LuaJIT, liblmdb.a and libmicrohttpd.a")
 first = traces(simulate(*FEW))
 if sys.argv[1:] == ["--record"]:
+    assert len(first) == SEEDS, "the simulation did not finish its seeds"
     RECORD.write_text("\n".join([fingerprint(), *first, ""]))
     sys.exit()
 

@@ -98,6 +98,8 @@ GIVES(syscall, -1)
 GIVES(getifaddrs, -1)
 /* Lua's watchdog interrupts a script that computes for too long, and none does here. */
 GIVES(tgkill, 0)
+/* t4 chooses gRPC's resolver before the simulation begins, and gRPC is left out. */
+GIVES(setenv, 0)
 
 ABSENT(alarm)
 ABSENT(chdir)
@@ -114,7 +116,6 @@ ABSENT(select)
 ABSENT(sem_wait)
 ABSENT(sendfile)
 ABSENT(sendto)
-ABSENT(setenv)
 ABSENT(sigtimedwait)
 ABSENT(sigwait)
 ABSENT(socketpair)
