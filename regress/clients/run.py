@@ -53,6 +53,7 @@ HAPROXY_CANCELS = "HAProxy 2.6 resets a stream whose response ends before its re
 KNOWN = (
     ("etcd*", "*", "stopped", "etcd closes the connection without a status"),
     ("etcd*", "go-etcd-old", "resumed", "etcd closes the connection without a status"),
+    ("etcd*", "node-old", "compressed", "rarely, this client rejects etcd's compressed response"),
     ("*+haproxy", "*", "stopped", HAPROXY_CANCELS),
     ("*+haproxy", "*", "refused_early", HAPROXY_CANCELS),
     *(("*+haproxy", client, "cancelled", "gRPC 1.51 fails through HAProxy 2.6, with etcd too")
