@@ -411,8 +411,14 @@ grpc_api_drain(struct grpc_api *api, uint64_t grace_ns)
 bool
 grpc_api_hang_up(struct grpc_api *api, bool answered)
 {
-    if (api->transport->hang_up == NULL)
+    if (api->transport->hang_up == NULL) {
+        /*
+         * The C core hides its stream ids, so our caller's GOAWAY disowns all streams.  nginx
+         * discards a status that arrives together with that.
+         */
+        nanosleep(&(struct timespec){.tv_nsec = LAST_WORDS_NS}, NULL);
         return false;
+    }
     api->transport->hang_up(api->core, answered);
     return true;
 }
