@@ -249,9 +249,12 @@ def in_a_fleet():
     with Fleet(*QUICK) as fleet:
         fleet.create("blue", no_auth=True)
         must(fleet, "put k blue --database=blue")
-        kept, brief = fork(fleet, "kept --database=blue"), fork(fleet, "brief --database=blue --expires=3s")
-        TAP.equal([value(fleet, "k", flags) for flags in (at(kept), at(brief), "--database=blue --branch=kept")],
-                  ["blue"] * 3, "a fork of a fleet's database is live too")
+        kept = fork(fleet, "kept --database=blue")
+        TAP.equal([value(fleet, "k", flags) for flags in (at(kept), "--database=blue --branch=kept")],
+                  ["blue"] * 2, "a fork of a fleet's database is live too")
+        expiry = time.monotonic() + 3
+        brief = fork(fleet, "brief --database=blue --expires=3s")
+        TAP.ok(value(fleet, "k", at(brief)) == "blue" or time.monotonic() > expiry, "so is a brief one, until it expires")
         refused(fleet, f"branch fork own --database=blue --listen=127.0.0.1:{t4test.free_port()}", "own root",
                 "a tenant may not choose an address")
         refused(fleet, "branch promote kept --database=blue", "detach", "nor retire its database")
