@@ -173,7 +173,7 @@ def large():
     script = "import bench, runpy; bench.want = lambda *_: None; runpy.run_path('large', run_name='__main__')"
     done = subprocess.run(
         [sys.executable, "-B", "-c", script, t4test.BUILD_DIR], cwd=os.path.join(t4test.SRC_DIR, "contrib", "bench"),
-        env=dict(os.environ, SIZE="0.004", WAIT="0", LATENCY="1", OPTIONS="--segment-max-age-sec=1",
+        env=dict(os.environ, SIZE="0.004", WAIT="0", LATENCY="1", OPTIONS="--segment-max-age-sec=1", ETCDCTL_DIAL_TIMEOUT="20s",
                  PARTS="page empty updates gets restart snapshot restore defrag verify fork copy follower deep rewind"), capture_output=True, text=True, check=False)
     goals = [line for line in done.stdout.splitlines() if "at most" in line]
     TAP.ok(done.returncode == 0 and len(goals) == 7 and all("| met" in line or "missed" in line for line in goals),
