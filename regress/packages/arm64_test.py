@@ -42,7 +42,7 @@ with tempfile.TemporaryDirectory(dir=WORK) as root:
         HOST.run(f"""cd {newer}/srv; cp usr/bin/qemu-aarch64 {root}/opt
             sed 's|:/usr/[^:]*:|:/opt/qemu-aarch64:|' $(find . -name qemu-aarch64.conf) >{root}/opt/binfmt""")
     debian = Shell(*bare_debian.enter(Path(root)), *builder.variables)
-    debian.run(APT + "install python3-grpcio python3-hpack python3-protobuf")
+    debian.run(APT + "install python3-grpcio python3-hpack python3-protobuf libasan8:arm64 libubsan1:arm64")
     worked, output = isolated(debian).attempt(USER_NAMESPACE + "bash -ec " + shlex.quote(TESTS))
     HOST.run(f"cp -au {root}/var/cache/ccache {builder.root}/var/cache")
 LOG.write_text(output)

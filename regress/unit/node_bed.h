@@ -123,6 +123,7 @@ fatal_is_counted(void *arg, const struct error *error)
 static inline void
 place_init_sized(struct place *p, const char *kind, const char *map_size)
 {
+    alarm(300); /* a request without an answer must not hang the suite */
     *p = (struct place){0};
     bed_init(&p->bed, kind, map_size);
     p->ops = p->bed.ops;
@@ -411,7 +412,6 @@ static inline void
 node_bed_init(void)
 {
     log_configure((enum log_level)0, LOG_FORMAT_TEXT); /* alarms are expected here */
-    alarm(300); /* a request without an answer must not hang the suite */
     mutex_init(&engine_gate.lock);
     condition_init(&engine_gate.changed);
 }
