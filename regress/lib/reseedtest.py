@@ -5,11 +5,13 @@ SPDX-License-Identifier: Apache-2.0
 
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import tempfile
 
 import t4test
+from clustertest import wait_for
 
 T4 = os.path.join(t4test.BUILD_DIR, "t4")
 
@@ -32,6 +34,15 @@ def directories(servers):
 def reseed(*words, status=0):
     patient = ["--dial-timeout=1m"] if any(word.startswith("--endpoints") for word in words) else []
     return t4("store", "reseed", *patient, *words, status=status)
+
+
+def await_loading(servers):
+    """A branch answers while it still loads its checkpoint. Until that ends, its disk is no complete copy."""
+    def is_done(log):
+        last = {name: event for event, name in re.findall(r"(beginning from a|holds the whole) checkpoint( database=\S+)?", log)}
+        return "beginning from a" not in last.values()
+
+    wait_for("the checkpoints to load", lambda: all(is_done(server.log()) for server in servers))
 
 
 def wipe(path):

@@ -21,7 +21,7 @@ from clustertest import Cluster, retry, wait_for
 from etcdclient import api
 from fleettest import FleetMember
 from object_servers import Amazon
-from reseedtest import directories, endpoints, reseed, t4, wipe
+from reseedtest import await_loading, directories, endpoints, reseed, t4, wipe
 from s3test import settings
 
 ASYNC, SYNC = "--wal-sync-upload=false", "--wal-sync-upload=true"
@@ -190,6 +190,7 @@ def branch_server(cluster):
     own = single(cluster, "--branch=own")
     durable_put(own, b"own")
     before = state(own)
+    await_loading([own])
     wipe(cluster.store.path)
     for server in own, main:
         reseed(endpoints([server]))
@@ -329,6 +330,7 @@ def branches(cluster):
         t4("branch", "fork", name, *at)
     for name in "used", "unused/child":
         t4("put", "key", name, "--branch=" + name, *at)
+    await_loading([server])
     wipe(cluster.store.path)
     assert "cannot save unused:" in reseed(at[0], status=1)
     reseed(at[0], "--accept-loss")
@@ -362,6 +364,7 @@ def fleet(cluster, how, where, size):
     names = {"awake": ["--database=awake"], "sleeper": ["--database=sleeper"], "fix": ["--database=awake", "--branch=fix"]}
     for name, flags in names.items():
         t4("put", "key", name, *flags, *at)
+    await_loading(servers)
     first.act("sleeper", "sleep")
     for server in servers:
         server.wait_state("sleeper", "asleep")
@@ -403,6 +406,7 @@ def returning_fleet(cluster):
     t4("branch", "fork", "fix", "--database=saved", *at)
     t4("get", "a", "--database=saved", "--branch=fix", *at)
     away = pathlib.Path(str(old) + ".away")
+    await_loading([server])
     server.stop()
     old.rename(away)
     assert "not covered: dropped" in reseed(*directories([server]), target(cluster, "new"), "--accept-loss")
@@ -439,6 +443,7 @@ def read_branches(cluster, how):
     for name in names:
         t4("branch", "fork", name, *at)
         t4("get", "key", "--branch=" + name, *at)
+    await_loading([server])
     if how == "stopped":
         server.stop()
     wipe(cluster.store.path)

@@ -13,6 +13,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import t4test
 from buckettest import JUMP, LOCK, MANIFEST, REGISTRY, side_by_side
+from reseedtest import await_loading
 
 OFTEN, RARELY = "--checkpoint-interval=100ms", "--checkpoint-interval=1h"
 ASYNC = ("--wal-sync-upload=false", "--upload-max-age=1h")
@@ -307,6 +308,7 @@ def reseeded(site):
     site.launch()
     site.put()
     site.fork("side")
+    await_loading(site.servers)
     site.kill()
     for key in site.objects.list():
         site.objects.delete(key)
