@@ -7,6 +7,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -166,6 +167,31 @@ def loading():
             yield agree(a, c), "a server that was still loading a checkpoint gets the rest from a peer"
 
 
+def broken_off():
+    with Cluster(*SHORT_LOG, "--history-retention=0") as cluster:
+        a, _, c = voters(cluster)
+        outgrow_logs(cluster)
+        put(a, b"to be damaged")
+        wait_for("the entry", lambda: any(b"to be damaged" in path.read_bytes() for path in Path(c.data_dir, "wal").glob("0*")))
+        c.kill()
+        for path in Path(c.data_dir, "wal").glob("0*"):  # so it asks the bucket before it joins
+            path.write_bytes(path.read_bytes().replace(b"to be damaged", b"TO BE DAMAGED"))
+        index, manifest = retry(a.client.status).raftIndex, Path(cluster.store.path, "manifest+/latest")
+
+        def is_out_of_reach():
+            retry(a.client.compact, put(a, b"hot"))
+            return int(re.search(rb"archive-index (\d+)", manifest.read_bytes())[1]) > index
+
+        wait_for("the bucket's old log to go", is_out_of_reach)
+        with open(Path(c.data_dir, "engine/data.mdb")) as engine:
+            c.store.control("hold get run/")
+            c.start(wait=False)
+            wait_for("the engine to go", lambda: os.stat(engine.name).st_ino != os.fstat(engine.fileno()).st_ino)
+        with cluster.store_outage():
+            wait_for("a copy", lambda: SWITCHED in c.log() or not c.running())
+            yield c.running() and agree(a, c), "so does one that loses the bucket right after it has deleted its engine"
+
+
 def small_disk():
     with Cluster(*SHORT_LOG) as cluster:
         a, _, c = voters(cluster)
@@ -207,7 +233,7 @@ def catalog():
 
 def main():
     tap = t4test.Tap()
-    parts = [part for part in (behind, old_log, lost_engine, empty, loading, small_disk, catalog)
+    parts = [part for part in (behind, old_log, lost_engine, empty, loading, broken_off, small_disk, catalog)
              if part.__name__ in sys.argv[1:] or not sys.argv[1:]]
     with ThreadPoolExecutor(3) as pool:
         for checks in pool.map(lambda part: list(part()), parts):

@@ -223,8 +223,7 @@ leadership_prepare(struct leadership *l, uint32_t data_format, bool is_voter,
 
         if (may_start_without_store(l, data_format) &&
             !leadership_store_answers(l->options.store)) {
-            /* An attempt that broke off may have begun to replace the engine. */
-            l->is_clustered = can_follow_without_store(l) && l->begun.last_index == 0;
+            l->is_clustered = can_follow_without_store(l) && !l->tried_to_rebase;
             out->generation = l->ids.generation;
             return l->is_clustered ? T4_OK
                                    : error_set(error, T4_E_UNAVAILABLE,

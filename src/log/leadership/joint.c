@@ -831,6 +831,7 @@ begin_from_checkpoint(struct join *j, struct checkpoint_object *out, struct erro
     t4_status status;
 
     *out = m->newest;
+    l->tried_to_rebase = true;
     status = l->options.rebase(l->options.arg, out, error);
     /* All members need a restore's checkpoint at once, so wrong 404s would end them all. */
     if (l->is_clustered && j->had > 0 && checkpoint_is_restored(&m->checkpoint[0]))

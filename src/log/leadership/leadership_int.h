@@ -115,6 +115,7 @@ struct leadership {
     uint64_t recovered_term;  /* newest in the local log at start */
     uint64_t log_begins;      /* the log's first entry if the engine is lost, else 0 */
     struct chain_floor begun; /* place of the checkpoint that this process began from */
+    bool tried_to_rebase;     /* even a failed attempt may have deleted the engine */
     uint64_t base_term, base_index; /* of the checkpoint that the engine needs; 0: none */
     struct objectlog_loss loss;     /* [store thread] the store's loss, if accepted */
     uint64_t gap_end;    /* we pass a gap in the store's log below this slot; 0: none */
