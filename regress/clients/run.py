@@ -60,7 +60,8 @@ KNOWN = (
       for client in ("python*-old", "cpp", "ruby", "php")),
     ("*+haproxy", "node-*", "large", "rarely, the status is lost on the way through HAProxy 2.6"),
     ("core+haproxy", "*", "*", HAPROXY_CANCELS + ", and the C core responds early"),
-    ("etcd+haproxy", "csharp", "parallel", HAPROXY_CANCELS),
+    ("etcd+haproxy", "csharp", "*", HAPROXY_CANCELS),
+    ("core", "rust", "deadline", "any server on gRPC 1.51 may send two statuses at a deadline, and tonic then disconnects"),
 )
 
 

@@ -107,7 +107,7 @@ class Call : HttpContent
             return "0 " + Convert.ToHexString(prefix[0] == 0 ? message : Decompress(message));
         } catch (Exception error) {
             int code = DateTime.UtcNow >= deadline ? 4 : cancel.IsCancellationRequested ? 1 : 14;
-            return $"{code} {error.GetBaseException().Message}";
+            return $"{code} {error.GetBaseException().Message.ReplaceLineEndings(" ")}";
         }
     }
 
