@@ -13,6 +13,8 @@ import shutil
 import ssl
 import subprocess
 import tempfile
+import time
+import urllib.error
 import urllib.request
 
 import t4test
@@ -78,7 +80,15 @@ class ApiServer:
             headers={"Authorization": "Bearer " + self.token, "Content-Type": "application/json"})
         tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.certificate))
         direct = urllib.request.ProxyHandler({})
-        return urllib.request.build_opener(tls, direct).open(request, timeout=120)
+        opener = urllib.request.build_opener(tls, direct)
+        for _ in range(10):  # as client-go does: a new kind's cache is not ready at once
+            try:
+                return opener.open(request, timeout=120)
+            except urllib.error.HTTPError as error:
+                if error.code != 429 or "Retry-After" not in error.headers:
+                    raise
+                time.sleep(int(error.headers["Retry-After"]))
+        return opener.open(request, timeout=120)
 
     def call(self, method, path, body=None):
         with self.open(method, path, body) as response:
