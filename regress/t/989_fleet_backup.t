@@ -18,12 +18,14 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import storetest
 import t4test
 from backuptest import ENVIRONMENT, counts, destroy, key_file, listed, t4
+from buckettest import MANIFEST, Directory
 from clustertest import wait_for
 from fleettest import PATIENT, Fleet
 from resttest import Rest
 
 TAP = t4test.Tap()
 ADMIN = "--user=root:admin"
+ARCHIVE_SLOTS = 64
 
 
 def ask(*words, **more):
@@ -265,6 +267,28 @@ def two_urls():
             TAP.ok(write() > seen, "a restore continues above " + what)
 
 
+def archived_log():
+    """The last entry of each log is in an archive, and no checkpoint has it."""
+    with Fleet("--wal-sync-upload=true", "--checkpoint-interval=1h", "--sleep-after=1h") as fleet, storetest.DirStore() as backup:
+        at = ("--endpoints=" + fleet.address, *PATIENT)
+
+        def fill_archive(url, write):
+            objects = Directory(url)
+            while len(objects.list("wal/")) < ARCHIVE_SLOTS and not objects.list("log/"):
+                write(os.urandom(8).hex())
+            wait_for("an archive", lambda: b"\nfloor-slot 0\n" not in objects.get(MANIFEST))
+
+        fill_archive(fleet.create("red", no_auth=True)["url"], lambda name: fleet.rest("red").put("/keys/" + name, b""))
+        fill_archive(fleet.store.plain_url + "/catalog", lambda name: t4("role", "add", name, "--database=catalog", *at))
+        t4("backup", "save", backup.plain_url, *at)
+        TAP.equal(listed(backup.plain_url, 1)["red"], int(fleet.rest("red").get("/status")["revision"]),
+                  "a backup knows the revision of a log that ends in an archive")
+        destroy(fleet)
+        t4("backup", "restore", backup.plain_url, "--object-store=" + fleet.store.plain_url)
+        fleet.start()
+        TAP.equal(fleet.rest("red").put("/keys/a", b"").status, 200, "and the restored fleet starts")
+
+
 def tokens():
     old = client("blue")
     FLEET.stop()
@@ -290,4 +314,5 @@ with tempfile.TemporaryDirectory() as HOME, storetest.DirStore() as BACKUP:
         snapshots()
         tokens()
     two_urls()
+    archived_log()
 TAP.done()

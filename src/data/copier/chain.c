@@ -277,6 +277,36 @@ read_entries(struct database_image *d, const struct segment *s, uint32_t *data_f
     return good && !all.bad && index == s->last_index + 1;
 }
 
+t4_status
+round_read_archived_end(struct round *r)
+{
+    struct database_image *d = r->image;
+    const struct chain_floor *floor = &d->manifest.floor;
+    const struct archive_slot *last = NULL;
+    char key[ARCHIVE_KEY_BYTES];
+    struct archive a = {0};
+    struct segment s;
+    t4_status status;
+
+    if (d->end.last_index > floor->last_index ||
+        d->manifest.newest.index >= floor->last_index)
+        return T4_OK;
+    if (!find_archive(d, floor->next_slot - 1, key))
+        return moved_on(r);
+    status = get_archive(r, key, &a);
+    for (size_t i = 0; i < a.n && a.slot[i].slot < floor->next_slot; i++)
+        if (!a.slot[i].skipped)
+            last = &a.slot[i];
+    if (status == T4_OK &&
+        (last == NULL ||
+         segment_decode(slice_of(r->body.data + last->offset, last->length), &s) !=
+             T4_OK ||
+         !read_entries(d, &s, &(uint32_t){0})))
+        status = round_damaged(r, key);
+    archive_free(&a);
+    return status;
+}
+
 /* The slots before a bad one are good, so they are not dropped. */
 static t4_status
 confirm_slots(struct round *r, t4_status status)

@@ -96,6 +96,8 @@ t4_status round_plan_chain(struct round *r);
 t4_status round_copy_archives(struct round *r);
 t4_status round_copy_slots(struct round *r, uint64_t end);
 t4_status round_copy_tail(struct round *r);
+/* Finds the image's revision and time if only an archive has the last entry. */
+t4_status round_read_archived_end(struct round *r);
 
 /* chain.c, for a standby.  These continue at image->end. */
 t4_status round_check_end(struct round *r);

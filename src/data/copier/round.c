@@ -171,6 +171,8 @@ copy_log(struct round *r, struct published *p)
         status = publish(r, p, &d->manifest);
     if (status == T4_OK)
         status = round_copy_tail(r);
+    if (status == T4_OK)
+        status = round_read_archived_end(r);
     /* The data format may have been raised for something that we have copied (I15). */
     if (status == T4_OK && r->wanted == NULL && (status = read_lock(r, &now)) == T4_OK &&
         now.data_format > d->lock.data_format)
