@@ -169,13 +169,14 @@ before_followers_put(void *scene, struct error *error)
 
 /* Each interruption loses the follower, so the next one must find its place in the target. */
 static void
-follow_with_interruptions(struct scene *s)
+follow_with_interruptions(struct scene *s, uint64_t last)
 {
     struct follower_options o = {env_posix(), s->source->store,
                                  .target = s->target->store};
     struct site_object none = {0},
                        site = {.role = SITE_STANDBY, .other = "file:///primary"};
     struct follower_progress progress;
+    struct follower *f;
     struct buffer text = {0};
     struct error error = {0};
     t4_status status;
@@ -189,15 +190,19 @@ follow_with_interruptions(struct scene *s)
     stock_put(s->target, LOCK_KEY, buffer_slice(&text));
     object_guard_puts(o.target, before_followers_put, s);
     do {
-        struct follower *f = follower_new(&o);
-
+        f = follower_new(&o);
         s->fail_at = s->puts + 20;
         status = follower_round(f, false, &progress, &error);
         follower_free(f);
     } while (status == T4_E_DENIED);
     assert_string_equal(status == T4_OK ? "" : error.message, "");
     assert_true(progress.is_settled && progress.fresh_ns != 0);
-    assert_int_equal(verify_target(s, true), s->source->n_entries);
+    assert_int_equal(verify_target(s, true), last);
+    s->fail_at = 0;
+    f = follower_new(&o); /* it has nothing to copy */
+    assert_int_equal(follower_round(f, false, &progress, &error), T4_OK);
+    assert_int_equal(progress.revision, s->source->entry[last - 1].head.revision);
+    follower_free(f);
     assert_int_equal(s->problems, 0);
     buffer_free(&text);
     objectlog_close(o.site);
@@ -205,17 +210,38 @@ follow_with_interruptions(struct scene *s)
     stock_free(s->target);
 }
 
+/* Removes the source's checkpoints and newer slots.  Returns its last index. */
+static uint64_t
+keep_only_archives(struct scene *s)
+{
+    struct manifest_object *m = &s->source->manifest;
+    struct buffer unreleased = {0};
+    char key[SLOT_KEY_BYTES];
+
+    for (size_t i = m->floor.next_slot; i < s->source->n_slots; i++) {
+        slot_key(key, i);
+        stock_remove(s->source, key);
+    }
+    m->n_checkpoints = 0;
+    stock_put_manifest(s->source);
+    stock_get(s->target, LOCK_KEY, &unreleased);
+    stock_put(s->source, LOCK_KEY, buffer_slice(&unreleased));
+    buffer_free(&unreleased);
+    return m->floor.last_index;
+}
+
 static void
 test_follower(void **state)
 {
-    struct scene behind = scene_new(), first = scene_new();
+    struct scene behind = scene_new(), first = scene_new(), archived = scene_new();
 
     (void)state;
     mutex_init(&one_check);
-    follow_with_interruptions(&behind);
+    follow_with_interruptions(&behind, behind.source->n_entries);
     stock_remove(first.target, MANIFEST_KEY);
     stock_remove(first.target, CLUSTER_KEY);
-    follow_with_interruptions(&first);
+    follow_with_interruptions(&first, first.source->n_entries);
+    follow_with_interruptions(&archived, keep_only_archives(&archived));
     mutex_destroy(&one_check);
 }
 

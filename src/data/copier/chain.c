@@ -291,6 +291,9 @@ round_read_archived_end(struct round *r)
     if (d->end.last_index > floor->last_index ||
         d->manifest.newest.index >= floor->last_index)
         return T4_OK;
+    if (r->is_following &&
+        (status = list_newer_archives(r, floor->next_slot - 1)) != T4_OK)
+        return status;
     if (!find_archive(d, floor->next_slot - 1, key))
         return moved_on(r);
     status = get_archive(r, key, &a);
@@ -561,5 +564,9 @@ round_read_to_end(struct round *r)
 
     if (status == T4_OK)
         status = copy_until(r, UINT64_MAX, listed, &is_free);
-    return confirm_slots(r, is_free ? T4_OK : status);
+    if ((status = confirm_slots(r, is_free ? T4_OK : status)) != T4_OK)
+        return status;
+    /* A lost archive is for the scrub to report.  It must not stop the copying. */
+    status = round_read_archived_end(r);
+    return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }
