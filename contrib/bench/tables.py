@@ -113,7 +113,8 @@ RUN = ("Measured on {date}: t4 {t4}, beside etcd {etcd}, with kube-apiserver {ku
        "Servers and clients shared an otherwise idle machine with {machine}.\n"
        "CPU steal was at most {stolen}% in each benchmark.")
 SUMMARY = ("Behind a Kubernetes API server, three t4 servers need {} µs of CPU time for a request, and three etcd servers {}.\n"
-           "Of the 13,333 writes a second that 100,000 nodes send, one tuned t4 server completes {}, and etcd {}.\n"
+           "Of 13,333 writes a second from 100,000 simulated nodes, one tuned t4 server with asynchronous uploads "
+           "completes {}, and etcd {}.\n"
            "At 10 GB, the first page of a list takes {} ms, and in etcd {}.")
 QUOTED = [api(CPU), giant("writes_per_s"), large("first page, ms")]
 
