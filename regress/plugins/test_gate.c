@@ -10,7 +10,9 @@
  */
 #include "t4_plugin.h"
 
+#include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -18,16 +20,17 @@ static t4_status
 gate_load(const struct t4_host *host, struct t4_call *call,
           const struct t4_values *values, void **plugin)
 {
-    char path[1024], byte;
+    char path[1024];
     int fd;
 
     *plugin = NULL;
     snprintf(path, sizeof path, "%.*s", (int)values->value[0].text.len,
              (const char *)values->value[0].text.data);
-    fd = open(path, O_RDONLY | O_CLOEXEC);
+    fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     if (fd < 0)
         return host->fail(call, T4_E_IO, "the FIFO cannot be opened", path, NULL);
-    while (read(fd, &byte, 1) > 0)
+    /* The thread sanitizer would hold back signals during a blocking open() or read(). */
+    while (poll(&(struct pollfd){.fd = fd}, 1, -1) < 0 && errno == EINTR)
         ;
     close(fd);
     return host->fail(call, T4_E_UNAVAILABLE, "the gate was opened", NULL,

@@ -234,6 +234,7 @@ def health_while_starting():
                "with the plugin's message and hint", server.log())
     with t4test.T4() as server:
         gated(server)
+        until(lambda: "plugin" in get(server.metrics_address, "/readyz")[1], "the gate")
         TAP.equal(server.stop(), 0, "SIGTERM during the start ends it at once, status 0")
 
 

@@ -159,11 +159,14 @@ def free_full_bucket(kind, retention, *options):
         make_history(main)
         main.stop()
         main.options.pop()  # rounds of removal are now minutes apart
-        retry(put, start(main), b"small")
-        quota, history, last = used() + VALUE_BYTES // 2, checkpoints(), os.urandom(4 * VALUE_BYTES)
+        # Set while no upload is under way. One that ended above the quota would leave no room for the lock.
+        quota, last = used() + VALUE_BYTES // 2, os.urandom(4 * VALUE_BYTES)
         amazon.rule("PUT ", refuse, ALWAYS)
+        retry(put, start(main), b"small")
+        history = checkpoints()
         with concurrent.futures.ThreadPoolExecutor() as pool:
             pool.submit(put, main, b"k", last)
+            wait_for("its upload", lambda: any("/wal/" in r.path and len(r.body) > len(last) for r in list(amazon.requests)))
             wait_for("the hint", lambda: "shorter --history-retention" in main.log())
             main.kill()
         amazon.requests.clear()
