@@ -188,14 +188,15 @@ def through_api_server():
         return subprocess.run([server.binary, *words, "--show-secrets", "--endpoints", server.address], text=True,
                               stdout=subprocess.PIPE, check=True).stdout
 
-    def apply(manifests):
-        subprocess.run(["kubectl", "apply", "-f-"], input=manifests, text=True, env=kubectl.environment, check=True, stdout=sys.stderr)
+    def apply(manifests, *flags):
+        subprocess.run(["kubectl", "apply", "-f-", *flags], input=manifests, text=True, env=kubectl.environment,
+                       check=True, stdout=sys.stderr)
 
     apply(printed("restore", "--object=service/web", "-n", "shop", "--print=manifests"))
     TAP.ok(get(CORE + "services/web")["spec"]["clusterIP"] != "10.0.0.50", "through a manifest, a Service gets a new address")
     kubectl("create job once --image=none")
     moment = get(CORE + "secrets")["metadata"]["resourceVersion"]
-    apply(printed("restore", "-n", "shop", "--to=" + moment, "--print=manifests", "--into-namespace=copy"))
+    apply(printed("restore", "-n", "shop", "--to=" + moment, "--print=manifests", "--into-namespace=copy"), "--server-side")
     TAP.equal(get("/api/v1/namespaces/copy/secrets/db")["data"], get(CORE + "secrets/db")["data"], "a namespace is copied")
     for line in ("set image deployment/web2 main=bad", "label deployment/web2 example.com/bad=1", "create configmap bad", "delete secret db"):
         kubectl(line)
