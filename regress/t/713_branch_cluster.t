@@ -13,6 +13,7 @@ import socket
 import ssl
 import struct
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -154,7 +155,8 @@ def message(stream, body):
 
 def messages_of_a_peer():
     """The test takes the place of server c. src/fleet/README.md has the formats."""
-    branch.get(a, b"k")
+    watch = branch.on(a).watch_stream(metadata=[branch.header])  # keeps it awake: a sleeper would answer "opening"
+    watch.created(b"k")
     hello = frame(1, struct.pack("<BBQQ", 1, 0, c.id(), a.id())) + frame(2, b"")
     stream = next(int(name, 16) for name in os.listdir(a.data_dir + "/db") if name in branch.said(branch.leader(), "leading.*store=")[0])
     c.stop()
@@ -163,8 +165,8 @@ def messages_of_a_peer():
     context.load_cert_chain(c.data_dir + "/peer.key")
     with context.wrap_socket(socket.create_connection(tuple(a.peer.split(":")), 60)) as peer:
         def receives(expected):
-            received = b""
-            while expected not in received and (more := peer.recv(65536)):
+            received, deadline = b"", time.monotonic() + 60  # health reports keep the socket from timing out
+            while expected not in received and time.monotonic() < deadline and (more := peer.recv(65536)):
                 received += more
             return expected in received
 
