@@ -115,7 +115,7 @@ def deploy(name, machine, namespace="default"):
 
 def pods(machines):
     """{UID: container} of the Deployments' pods on these machines."""
-    return {pod["metadata"]["uid"]: pod["status"]["containerStatuses"][0].get("containerID") for pod in FIRST.get("pods")["items"]
+    return {pod["metadata"]["uid"]: pod["status"].get("containerStatuses", [{}])[0].get("containerID") for pod in FIRST.get("pods")["items"]
             if pod["spec"].get("nodeName") in [machine.name for machine in machines] and "deletionTimestamp" not in pod["metadata"]}
 
 
@@ -254,6 +254,7 @@ def cold_start():
 
 
 def reset():
+    before = pods([THIRD])
     with writing(), keeping_pods([FIRST, SECOND]):
         THIRD.run("kubeadm reset --force")
         FIRST.run("kubectl delete node " + THIRD.name)
@@ -261,6 +262,7 @@ def reset():
     give_credentials(THIRD)
     THIRD.join()
     check_cluster(ALL)
+    TAP.ok(eventually(lambda: len(set(pods([THIRD]).values()) - {None, *before.values()}) == len(before)), "its Deployment runs again")
 
 
 def restore():
