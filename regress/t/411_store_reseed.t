@@ -364,6 +364,8 @@ def fleet(cluster, how, where, size):
     names = {"awake": ["--database=awake"], "sleeper": ["--database=sleeper"], "fix": ["--database=awake", "--branch=fix"]}
     for name, flags in names.items():
         t4("put", "key", name, *flags, *at)
+    for server in servers:  # the write may have committed in the store, before a follower had joined
+        wait_for("its copy", lambda server=server: t4("get", "key", "--consistency=s", "--database=sleeper", endpoints([server]), PATIENT))
     await_loading(servers)
     first.act("sleeper", "sleep")
     for server in servers:
@@ -390,7 +392,7 @@ def fleet(cluster, how, where, size):
         t4("verify", "--deep", "--object-store=file://%s" % folder, key)
     at = (endpoints([single(cluster, kind=FleetMember)]), PATIENT)
     for name, flags in names.items():
-        assert t4("get", "", "--prefix", *flags, *at) == "key\n%s\nlater\nx\n" % name
+        assert (got := t4("get", "", "--prefix", *flags, *at)) == "key\n%s\nlater\nx\n" % name, (name, got)
     t4("get", "a", "--database=next", *at)
     t4("database", "drop", "unused", "--force", *at)
 
