@@ -235,8 +235,8 @@ def one_write_a_second():
         for _ in range(4):
             checkpoint(instance, client)
         client.close()
-        TAP.ok(len(limited.refused) <= 1, "... one refusal is enough to end bursts of writes",
-               limited.refused)
+        paced = [name for name in limited.refused if "/probe/ages-" not in name]  # ages.c only retries its writes
+        TAP.ok(len(paced) <= 1, "... one refusal is enough to end bursts of writes", limited.refused)
         TAP.ok("is not responding correctly" not in instance.log(),
                "... and nothing is wrong with the store", instance.log_tail())
     limited.close()
