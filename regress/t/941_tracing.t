@@ -244,6 +244,16 @@ def with_variables():
         tap.ok(SECRET not in server.log(), "the log shows neither the URL nor the headers")
 
 
+def stuck_resolver():
+    with t4test.T4(["--segment-size=1MiB", "--enable-distributed-tracing", "--distributed-tracing-address=collector.test:4318"]) as server:
+        preload = os.environ.get("LD_PRELOAD", "") + " " + t4test.BUILD_DIR + "/regress/preload/hosts.so"
+        server.environment = PROMPT | {"HOSTS_DIR": server.directory, "LD_PRELOAD": preload}
+        pathlib.Path(server.directory, "collector.test").symlink_to("silent")
+        call(Client(server.start().address), "KV/Range", key=KEY)
+        wait_for("a lookup", pathlib.Path(server.directory, "collector.test.asked").exists)
+        tap.equal(server.stop(), 0, "the server stops although the lookup of the collector's name hangs")
+
+
 def off():
     endpoint = {"OTEL_EXPORTER_OTLP_ENDPOINT": "http://" + t4test.CLOSED_PORT}
     for why, flags, variables in (("by default", [], {}),
@@ -278,6 +288,7 @@ def in_cluster():
 
 with_flags()
 with_variables()
+stuck_resolver()
 off()
 in_cluster()
 tap.done()
