@@ -182,6 +182,125 @@ def damaged_engine(cluster, size):
     assert state(from_store_alone(cluster)) == before
 
 
+def damage_log(server, old, new):
+    segment, = (path for path in pathlib.Path(server.data_dir, "wal").glob("0*") if old in path.read_bytes())
+    segment.write_bytes(segment.read_bytes().replace(old, new))
+
+
+def zero_log(server, start=None):
+    """From those bytes, or the first frame, to the end of the file. So no later frame vouches for a write."""
+    for path in pathlib.Path(server.data_dir, "wal").glob("0*"):
+        data = path.read_bytes()
+        path.write_bytes((data.partition(start)[0] if start else data[:4096]).ljust(len(data), b"\0"))
+
+
+def join_after_checkpoint(cluster):
+    first = cluster.add("--checkpoint-interval=200ms").start()
+    revision = durable_put(first, b"early")
+    wait_for("a checkpoint", lambda: first.status()["checkpoint_revision"] >= revision)
+    second = cluster.add().start()
+    cluster.settle()
+    await_loading([second])
+    return first, second
+
+
+def damaged_newest(cluster, damage):
+    """a stale copy does not pass for complete beside a newer one that is damaged"""
+    stale, newest = join_after_checkpoint(cluster)
+    stale.stop()
+    cluster.settle()
+    for key in (b"precious", b"more") if damage in ("middle", "set aside") else (b"precious",):
+        revision = retry(newest.client.put, key).header.revision
+    newest.kill()
+    wipe(cluster.store.path)
+    if damage == "engine":
+        shutil.rmtree(newest.data_dir + "/engine")
+    elif damage == "diverged":
+        os.rename(newest.data_dir + "/wal", newest.data_dir + "/wal-diverged-1")
+    else:
+        damage_log(newest, b"precious", b"prectous")
+    if damage in ("cut off", "set aside"):
+        newest.start(wait=False)
+        wait_for("the saved log", lambda: "shows what was saved" in newest.log())
+        newest.kill()
+    words = (*directories([stale, newest]), target(cluster, "same"))
+    assert "cannot save the writes" in reseed(*words, status=1)
+    reseed(*words, "--accept-loss")
+    found = retry(from_store_alone(cluster).client.range, b"early")
+    assert found.kvs and found.header.revision > revision + JUMP
+
+
+def damaged_twin(cluster, damage):
+    """damage costs no write that another disk has, but revisions jump because it may hide more"""
+    damaged, other = servers = cluster.start(2)
+    retry(damaged.client.put, b"key", b"precious" * 64)
+    before = state(damaged)
+    assert state(other) == before
+    other.kill()
+    if damage.startswith("blank"):  # a stop records how far the log went
+        damaged.stop()
+    else:
+        damaged.kill()
+    wipe(cluster.store.path)
+    if damage == "bytes":
+        damage_log(damaged, b"precious", b"prectous")
+    else:
+        zero_log(damaged, b"precious" if damage == "torn" else None)
+    if damage == "blank, started":
+        damaged.start(wait=False)
+        wait_for("its notice", lambda: "has lost entries" in damaged.log())
+        damaged.kill()
+    said = reseed(*directories(servers), target(cluster, "same"))
+    assert "revisions continue at" in said and damaged.data_dir + " is or was damaged" in said, said
+    assert state(from_store_alone(cluster)) == before
+
+
+def empty_log(cluster, log):
+    """a log that begins after a checkpoint is told from one that has turned into zeros"""
+    servers = join_after_checkpoint(cluster)
+    for server in reversed(servers):
+        server.kill()
+    wipe(cluster.store.path)
+    if log != "intact":
+        zero_log(servers[1])
+    said = reseed(*directories(servers), target(cluster, "same"))
+    assert ("with all its writes" in said) == (log == "intact"), said
+
+
+def hidden_jump(cluster):
+    """revisions jump above an earlier jump that was lost with its log"""
+    stale, newest = servers = cluster.start(2)
+    durable_put(stale, b"early")
+    for server in servers:
+        server.kill()
+    wipe(cluster.store.path)
+    reseed(*directories([newest]), target(cluster, "same"))
+    revision = durable_put(newest.start(), b"late")
+    newest.kill()
+    wipe(cluster.store.path)
+    shutil.rmtree(newest.data_dir + "/wal")
+    reseed(*directories(servers), target(cluster, "same"), "--accept-loss")
+    assert durable_put(from_store_alone(cluster), b"next") > revision + JUMP // 2
+
+
+def saved_directory(cluster):
+    """the writes in a fleet's directory that was set aside are not given up silently"""
+    cluster.options += ("--fleet",)
+    for _ in range(2):
+        cluster.add(kind=FleetMember).start(wait=False)
+    stale, newest = servers = cluster.settle()
+    stale.create("tenant", no_auth=True)
+    t4("put", "early", "x", "--database=tenant", endpoints([stale]), PATIENT)
+    await_loading(servers)
+    stale.stop()
+    wait_for("a write", lambda: newest.t4("put", "late", "x", "--database=tenant")[0] == 0)
+    newest.kill()
+    log, = pathlib.Path(newest.data_dir).glob("db/*/wal")
+    log.parent.rename(log.parent.with_suffix(".damaged"))
+    wipe(cluster.store.path)
+    assert "cannot save the writes to tenant" in reseed(*directories(servers), target(cluster, "same"), status=1)
+
+
 def branch_server(cluster):
     """a branch with a server of its own is saved beside main"""
     main = single(cluster)
@@ -466,14 +585,18 @@ def run(case):
 
 
 CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader, "lost"), (killed_cluster, "all"),
-         (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster")]
+         (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster"),
+         (damaged_newest, "middle"), (damaged_newest, "cut off"), (damaged_twin, "bytes")]
 if os.environ.get("T4_RESEED") == "more":
     CASES = [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
              (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
              (handover,), (dead_follower,), (branch_server,), (with_repairs,), (sealed_remains,),
              (interrupted, "stopped"), (fleet, "running", "same", "cluster"), (fleet, "running", "same", "alone"),
              (fleet, "stopped", "new", "cluster"), (fleet, "stopped", "same", "alone"), (returning_fleet,), (hidden_object,),
-             (read_branches, "running"), (read_branches, "stopped"), (damaged_engine, "one page"), (damaged_engine, "many pages")]
+             (read_branches, "running"), (read_branches, "stopped"), (damaged_engine, "one page"), (damaged_engine, "many pages"),
+             (damaged_newest, "end"), (damaged_newest, "set aside"), (damaged_newest, "engine"), (damaged_newest, "diverged"),
+             (damaged_twin, "torn"), (damaged_twin, "blank"), (damaged_twin, "blank, started"), (empty_log, "intact"),
+             (empty_log, "blank"), (hidden_jump,), (saved_directory,)]
 CASES = [case for case in CASES if case[0].__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 with concurrent.futures.ThreadPoolExecutor(4) as pool:

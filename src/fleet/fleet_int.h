@@ -18,8 +18,7 @@
 #include "fleet/tenant.h"
 
 #define TRANSPORTS_MAX 2
-#define DAMAGED_SUFFIX ".damaged" /* of a directory that was set aside */
-#define CLOSED_SUFFIX ".closed"   /* of the note beside a sleeper's; see cache.c */
+#define CLOSED_SUFFIX ".closed" /* of the note beside a sleeper's; see cache.c */
 
 /* What a database has only while it is waking, awake or closing. */
 struct instance {

@@ -8,6 +8,8 @@
 
 #include "fleet/fleet.h"
 
+#define DAMAGED_SUFFIX ".damaged" /* of a directory that was set aside */
+
 struct object_store *fleet_own_store(const struct fleet *f);
 /* The fleet's --object-store, or the URL that has replaced it.  That must outlive the fleet. */
 const char *fleet_store_url(const struct fleet *f);

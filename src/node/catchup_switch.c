@@ -144,12 +144,6 @@ keep_entry(void *arg, uint64_t index, struct t4_slice entry, struct error *error
     return T4_OK;
 }
 
-static void
-ignore_remark(void *arg, bool damage, const struct error *what)
-{
-    (void)arg, (void)damage, (void)what;
-}
-
 /* Invariant (3) of catchup_int.h. */
 static t4_status
 keep_tail(struct core *c, const struct copy_description *d, const char *old_dir,
@@ -160,8 +154,8 @@ keep_tail(struct core *c, const struct copy_description *d, const char *old_dir,
     t4_status status = staged_log_open(c, d, &t.log, error);
 
     if (status == T4_OK && core_has_file(c, "wal"))
-        status = wal_inspect_above(c->options.env, old_dir, d->last - 1, keep_entry,
-                                   ignore_remark, &t, &old, error);
+        status = wal_inspect_above(c->options.env, old_dir, d->last - 1, keep_entry, NULL,
+                                   &t, &old, error);
     if (status == T4_OK && old.damaged > 0) /* we may have acknowledged more */
         status = identity_renew(c, error);
     if (status == T4_OK)

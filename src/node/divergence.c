@@ -237,7 +237,7 @@ set_log_aside(struct core *c, uint64_t found_ms, struct error *error)
     struct env_stat st;
     t4_status status = T4_OK;
 
-    snprintf(name, sizeof name, "wal-diverged-%" PRIu64, found_ms);
+    snprintf(name, sizeof name, WAL_DIVERGED_PREFIX "%" PRIu64, found_ms);
     to = env_path(c->data_dir, name);
     if (env->stat(env->state, to, &st, NULL) !=
         T4_OK) /* else we crashed after this step */

@@ -24,7 +24,6 @@
 #include "node/core_int.h"
 
 #define PLACE_FORMAT 1
-#define INCOMPLETE "log-incomplete"
 #define FILE_MAX 1024
 #define VERSION_BYTES 64
 #define HOUR_NS UINT64_C(3600000000000)
@@ -220,7 +219,7 @@ incomplete_text(void *arg, const struct env_stat *st, struct buffer *out)
 t4_status
 identity_renew(struct core *c, struct error *error)
 {
-    t4_status status = env_replace_file(c->options.env, c->data_dir, INCOMPLETE,
+    t4_status status = env_replace_file(c->options.env, c->data_dir, WAL_INCOMPLETE,
                                         incomplete_text, NULL, error);
 
     LOG_WARN("the data directory has lost entries that it once held; rejoining the "
@@ -234,7 +233,7 @@ bool
 identity_has_lost_entries(struct core *c)
 {
     struct env *env = c->options.env;
-    char *path = env_path(c->data_dir, INCOMPLETE);
+    char *path = env_path(c->data_dir, WAL_INCOMPLETE);
     struct env_stat st;
     bool exists = env->stat(env->state, path, &st, NULL) == T4_OK;
 
@@ -246,7 +245,7 @@ void
 identity_record_catching_up(struct core *c, uint64_t incarnation)
 {
     struct env *env = c->options.env;
-    char *path = env_path(c->data_dir, INCOMPLETE);
+    char *path = env_path(c->data_dir, WAL_INCOMPLETE);
 
     /* If a power failure brought the file back, a whole log would count as a second bad one. */
     if (env->unlink(env->state, path, NULL) == T4_OK)

@@ -11,19 +11,13 @@
 #include "node/cluster.h"
 #include "reseed/donor_int.h"
 
-static void
-ignore_remark(void *arg, bool damage, const struct error *what)
-{
-    (void)arg, (void)damage, (void)what;
-}
-
 t4_status
 copy_read_log(const struct subject *s, uint64_t after, wal_replay_fn *take, void *arg,
               struct wal_inspection *found, struct error *error)
 {
     char *dir = env_path(s->dir, "wal");
-    t4_status status = wal_inspect_above(s->donor->env, dir, after, take, ignore_remark,
-                                         arg, found, error);
+    t4_status status =
+        wal_inspect_above(s->donor->env, dir, after, take, NULL, arg, found, error);
 
     mem_free(dir);
     return status;

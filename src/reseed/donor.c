@@ -331,6 +331,7 @@ examine_copy(struct subject *s, const struct target_state *found, struct buffer 
     char lack[200] = "";
     struct copy c;
     t4_status status = copy_open(s, false, &c, error);
+    struct log_extent extent = extent_of(s, &c);
 
     if (status != T4_OK)
         r.defect = error->message;
@@ -350,6 +351,12 @@ examine_copy(struct subject *s, const struct target_state *found, struct buffer 
     r.last_index = c.last_index;
     r.last_term = c.last_term;
     r.revision = c.last_revision;
+    r.seen_index = extent.index;
+    r.seen_term = extent.term;
+    r.seen_revision = extent.revision;
+    r.generation =
+        c.generation > s->identity.generation ? c.generation : s->identity.generation;
+    r.is_uncertain = extent.is_uncertain;
     append_response(out, &r);
     copy_close(&c);
     /* These say nothing about the copy, so nobody may give it up because of them. */

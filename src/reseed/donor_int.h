@@ -127,6 +127,15 @@ t4_status copy_read_log(const struct subject *s, uint64_t after, wal_replay_fn *
                         void *arg, struct wal_inspection *found, struct error *error);
 void copy_close(struct copy *c);
 
+/* extent.c: the newest entry of which a directory has a trace. */
+struct log_extent {
+    uint64_t term, index;
+    int64_t revision;  /* the highest that can be read */
+    bool is_uncertain; /* damage may hide later entries */
+};
+/* Also after copy_open() has failed. */
+struct log_extent extent_of(const struct subject *subject, const struct copy *c);
+
 /* seed.c */
 t4_status seed_write(struct subject *s, int64_t *revision, struct error *error);
 t4_status seed_bury(struct subject *s, struct error *error);

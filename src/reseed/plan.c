@@ -12,9 +12,11 @@
 #include <stdlib.h>
 
 #include "base/memory.h"
+#include "format/entry.h"
 #include "reseed/reseed.h"
 
 #define NOBODY SIZE_MAX
+#define HIDDEN_JUMPS_MAX 1024u /* keeps revisions far from overflowing */
 
 typedef T4__V1__ReseedResponse report;
 
@@ -201,11 +203,20 @@ has_seen_all_members(const struct plan *p)
         for (size_t k = 0; k < p->own[i]->n_members; k++) {
             size_t donor = donor_of(p, p->own[i]->members[k]);
 
-            if (donor == NOBODY || !is_usable(p, donor) || p->copy[donor]->is_copied)
+            if (donor == NOBODY || !is_usable(p, donor) || p->copy[donor]->is_copied ||
+                p->copy[donor]->is_uncertain)
                 return false;
         }
     }
     return true;
+}
+
+static bool
+has_seen_more(const report *a, const report *b)
+{
+    report seen = {.last_index = a->seen_index, .last_term = a->seen_term};
+
+    return is_ahead(&seen, b);
 }
 
 /* Returns why the chosen copy is known to lack writes, or NULL. */
@@ -217,7 +228,12 @@ known_lack(const struct plan *p, size_t best)
     for (size_t i = 0; i < p->options->n_donors; i++)
         if (is_ahead(p->copy[i], p->copy[best]))
             return "the copies that have them cannot be used";
-    return p->copy[best]->lack[0] != '\0' ? p->copy[best]->lack : NULL;
+    if (p->copy[best]->lack[0] != '\0')
+        return p->copy[best]->lack;
+    for (size_t i = 0; i < p->options->n_donors; i++)
+        if (has_seen_more(p->copy[i], p->copy[best]))
+            return "a server has seen them, but its copy is damaged or incomplete";
+    return NULL;
 }
 
 /* Another copy would lose what the leader commits meanwhile. */
@@ -415,6 +431,9 @@ survey(struct plan *p, struct database *d, struct error *error)
         if (!is_usable(p, i) && p->copy[i]->lineage != 0)
             say(p, "cannot use %s on %s: %s", name_of(d), p->options->names[i],
                 p->copy[i]->defect);
+        else if (is_usable(p, i) && p->copy[i]->is_uncertain && find_leader(p) == NOBODY)
+            say(p, "the log of %s on %s is or was damaged, and may have lost writes",
+                name_of(d), p->options->names[i]);
     if (best == NOBODY) {
         say(p, "cannot save %s: %s", name_of(d),
             d->is_missing ? "none of these servers has a complete copy" : obstacle(p));
@@ -477,6 +496,28 @@ survey_all(struct plan *p, struct error *error)
 
 /* --- writing ------------------------------------------------------------------------ */
 
+/* Each generation began with a jump.  Damage may hide those, even the chosen copy's last one. */
+static int64_t
+highest_revision(const struct plan *p, size_t best)
+{
+    uint64_t generation = p->copy[best]->generation, hidden = 0;
+    int64_t highest = 0;
+
+    for (size_t i = 0; i < p->options->n_donors; i++) {
+        const report *c = p->copy[i];
+
+        highest = c->revision > highest ? c->revision : highest;
+        highest = c->seen_revision > highest ? c->seen_revision : highest;
+        if ((c->is_uncertain || !is_usable(p, i)) && c->generation > 1 &&
+            c->generation >= generation + hidden)
+            hidden = c->generation - generation + 1;
+    }
+    if (highest > INT64_MAX / 2) /* the donor refuses that */
+        return highest;
+    hidden = hidden < HIDDEN_JUMPS_MAX ? hidden : HIDDEN_JUMPS_MAX;
+    return highest + (int64_t)hidden * (VOTERS_REVISION_GAP + REVISION_GAP);
+}
+
 static t4_status
 seed_from(struct plan *p, struct database *d, size_t best, struct error *error)
 {
@@ -493,9 +534,10 @@ seed_from(struct plan *p, struct database *d, size_t best, struct error *error)
         const report *c = p->copy[i];
 
         q.term = c->term > q.term ? c->term : q.term;
+        q.term = c->seen_term > q.term ? c->seen_term : q.term;
         q.epoch = c->epoch > q.epoch ? c->epoch : q.epoch;
-        q.jump_above = jumps && c->revision > q.jump_above ? c->revision : q.jump_above;
     }
+    q.jump_above = jumps ? highest_revision(p, best) : 0;
     if (check_no_other_leader(p, d, best, error) != T4_OK ||
         ask(p, best, q, &r, error) != T4_OK)
         return error->status;

@@ -143,7 +143,7 @@ make_folder(struct env *env, const char *parent, uint64_t id, char **folder, cha
     char name[32];
     t4_status status;
 
-    snprintf(name, sizeof name, "damaged-%016" PRIx64, id);
+    snprintf(name, sizeof name, WAL_DAMAGED_PREFIX "%016" PRIx64, id);
     *folder = env_path(parent, name);
     *log = env_path(*folder, "wal");
     status = env->mkdir(env->state, *folder, error);

@@ -70,7 +70,8 @@ say(struct inspect *s, bool damage, const struct error *what)
 {
     if (damage)
         s->found->damaged++;
-    s->remark(s->arg, damage, what);
+    if (s->remark != NULL)
+        s->remark(s->arg, damage, what);
 }
 
 /* --- the files ---------------------------------------------------------------------- */
@@ -179,6 +180,12 @@ arrive(struct inspect *s, size_t position, uint64_t offset, uint64_t index)
     s->open = SIZE_MAX;
 }
 
+static uint64_t
+last_hidden(const struct inspect *s, const struct place *p)
+{
+    return p->until != 0 ? p->until : s->synced > p->index ? s->synced : p->index;
+}
+
 static void
 remark_place(struct inspect *s, const struct place *p, bool torn)
 {
@@ -206,10 +213,7 @@ remark_place(struct inspect *s, const struct place *p, bool torn)
         error_set(&what, T4_E_CORRUPT,
                   "segment %s of the log is damaged at offset %" PRIu64
                   ": entries %" PRIu64 " to %" PRIu64 " cannot be read",
-                  path, p->offset, p->index,
-                  p->until != 0          ? p->until
-                  : s->synced > p->index ? s->synced
-                                         : p->index);
+                  path, p->offset, p->index, last_hidden(s, p));
     say(s, !torn, &what);
 }
 
@@ -224,8 +228,12 @@ settle(struct inspect *s)
 
         if (torn)
             s->end = p->index - 1;
+        else
+            s->found->last_damaged = last_hidden(s, p);
+        s->found->is_torn = torn;
         remark_place(s, p, torn);
     }
+    s->found->end = s->found->is_torn ? s->end : s->next - (s->next > 0);
     if (s->found->last_index > s->end)
         s->found->last_index = s->end;
     if (s->found->last_index < s->found->first_index)

@@ -105,6 +105,12 @@ t4_status wal_open(const struct wal_options *options, uint64_t flushed,
                    wal_replay_fn *replay, void *arg, struct wal **out,
                    struct wal_recovered *recovered, struct error *error);
 
+/* The names of folders with a saved log begin with these. */
+#define WAL_DAMAGED_PREFIX "damaged-"
+#define WAL_DIVERGED_PREFIX "wal-diverged-"
+/* This file beside a member's log says that it has lost entries. */
+#define WAL_INCOMPLETE "log-incomplete"
+
 /*
  * These two save a damaged log as `wal` in a new folder below `parent`, where wal_inspect()
  * can read it.  Both return that folder's path even if they fail; free it with mem_free().
@@ -309,13 +315,16 @@ void wal_reader_close(struct wal_reader *r);
 
 /*
  * Receives remarks about the log.  damage: something that was durable cannot be read.
- * Otherwise it is a torn tail, or entries that never were in this log.
+ * Otherwise it is a torn tail, or entries that never were in this log.  May be NULL.
  */
 typedef void wal_remark_fn(void *arg, bool damage, const struct error *what);
 
 struct wal_inspection {
     uint64_t first_index, last_index; /* of the entries that can be read; 0: none */
     uint64_t damaged;                 /* the number of remarks with `damage` */
+    uint64_t last_damaged;            /* the last entry that damage is known to hide */
+    uint64_t end;                     /* its last index, even if it began after that */
+    bool is_torn;                     /* the log ends in an incomplete frame */
     uint64_t segments, bytes;         /* files, and their total size */
     uint64_t object_frontier;         /* the highest in any frame that was read */
     uint64_t generation, term;        /* of the newest start frame that was read */
