@@ -40,6 +40,11 @@ def durable_put(server, key):
                  metadata=(("t4-durability", "object"),)).header.revision
 
 
+def checkpointed_put(server, key):
+    revision = durable_put(server, key)
+    wait_for("a checkpoint", lambda: server.status()["checkpoint_revision"] >= revision)
+
+
 def state(server):
     return list(retry(server.client.range, b"\0", b"\0").kvs)
 
@@ -196,8 +201,7 @@ def zero_log(server, start=None):
 
 def join_after_checkpoint(cluster):
     first = cluster.add("--checkpoint-interval=200ms").start()
-    revision = durable_put(first, b"early")
-    wait_for("a checkpoint", lambda: first.status()["checkpoint_revision"] >= revision)
+    checkpointed_put(first, b"early")
     second = cluster.add().start()
     cluster.settle()
     await_loading([second])
@@ -281,6 +285,95 @@ def hidden_jump(cluster):
     shutil.rmtree(newest.data_dir + "/wal")
     reseed(*directories(servers), target(cluster, "same"), "--accept-loss")
     assert durable_put(from_store_alone(cluster), b"next") > revision + JUMP // 2
+
+
+def has_on_disk(server, files, text):
+    return any(text in path.read_bytes() for path in pathlib.Path(server.data_dir).glob(files))
+
+
+def flushed_put(server, key):
+    checkpointed_put(server, key)
+    wait_for("the flush", lambda: has_on_disk(server, "engine/data.mdb", key))
+
+
+def join_and_kill_all(cluster):
+    """Returns the new member, whose log is empty."""
+    fresh = cluster.add().start()
+    await_loading(cluster.settle())
+    for server in reversed(cluster.running()):
+        server.kill()
+    return fresh
+
+
+def keys_after_reseed(cluster, servers, *flags):
+    wipe(cluster.store.path)
+    reseed(*directories(servers), target(cluster, "same"), *flags)
+    server = from_store_alone(cluster)
+    keys = [kv.key for kv in state(server)]
+    server.kill()
+    return keys
+
+
+def assert_doubt(cluster, chosen, other):
+    wipe(cluster.store.path)
+    said = reseed(*directories([other, chosen]), target(cluster, "same"), status=1)
+    assert "cannot be compared" in said and "takes the copy on " + chosen.data_dir in said, said
+
+
+def uncommitted_tail(cluster, length):
+    """an old leader's uncommitted writes never replace acknowledged ones, whichever disk is named first"""
+    cluster.options += ("--checkpoint-interval=200ms",)
+    old, new = cluster.start(2)
+    checkpointed_put(old, b"early")
+    old.store.control("outage")
+    new.pause()
+    calls = [old.client.begin("KV/Put", api.PutRequest(key=b"unanswered%d" % i)) for i in range(int(length))]
+    wait_for("the tail", lambda: all(has_on_disk(old, "wal/0*", b"unanswered%d" % i) for i in range(len(calls))))
+    old.kill()
+    new.kill()
+    # Revisions would jump if the server stayed away. So it returns without its tail, and a copy keeps that.
+    returning, old = old, cluster.add()
+    shutil.copytree(returning.data_dir, old.data_dir)
+    zero_log(returning, b"unanswered")
+    for server in new, returning:
+        server.start(wait=False)
+    cluster.settle()
+    returning.stop()
+    cluster.settle()
+    flushed_put(new, b"precious")
+    fresh = join_and_kill_all(cluster)
+    for servers in (old, new), (fresh, new, old), (old, fresh, new):
+        assert keys_after_reseed(cluster, servers) == [b"early", b"precious"]
+    assert keys_after_reseed(cluster, (old, fresh), "--accept-loss") == [b"early", b"precious"]
+    if length == "8":
+        assert_doubt(cluster, chosen=fresh, other=old)
+        zero_log(fresh)
+        assert_doubt(cluster, chosen=old, other=fresh)
+
+
+def earlier_generation(cluster):
+    """a longer log that an earlier re-seed gave up does not replace the writes since then"""
+    cluster.options += ("--checkpoint-interval=200ms",)
+    kept, given_up = cluster.start(2)
+    durable_put(kept, b"early")
+    kept.stop()
+    cluster.settle()
+    for _ in range(20):
+        retry(given_up.client.put, b"given up")
+    flushed_put(given_up, b"committed")
+    given_up.stop()
+    wipe(cluster.store.path)
+    reseed(*directories([kept]), target(cluster, "same"))
+    leader, stale = cluster.add().start(), cluster.add().start()
+    await_loading(cluster.settle())
+    retry(leader.client.put, b"early", b"again")
+    wait_for("the entry", lambda: has_on_disk(stale, "wal/0*", b"again"))
+    stale.stop()
+    checkpointed_put(leader, b"precious")
+    fresh = join_and_kill_all(cluster)
+    for servers in (given_up, leader), (leader, given_up), (given_up, fresh, stale):
+        assert keys_after_reseed(cluster, servers) == [b"early", b"precious"]
+    assert_doubt(cluster, chosen=given_up, other=fresh)
 
 
 def saved_directory(cluster):
@@ -586,7 +679,7 @@ def run(case):
 
 CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader, "lost"), (killed_cluster, "all"),
          (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster"),
-         (damaged_newest, "middle"), (damaged_newest, "cut off"), (damaged_twin, "bytes")]
+         (damaged_newest, "middle"), (damaged_newest, "cut off"), (damaged_twin, "bytes"), (uncommitted_tail, "8")]
 if os.environ.get("T4_RESEED") == "more":
     CASES = [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
              (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
@@ -596,7 +689,8 @@ if os.environ.get("T4_RESEED") == "more":
              (read_branches, "running"), (read_branches, "stopped"), (damaged_engine, "one page"), (damaged_engine, "many pages"),
              (damaged_newest, "end"), (damaged_newest, "set aside"), (damaged_newest, "engine"), (damaged_newest, "diverged"),
              (damaged_twin, "torn"), (damaged_twin, "blank"), (damaged_twin, "blank, started"), (empty_log, "intact"),
-             (empty_log, "blank"), (hidden_jump,), (saved_directory,)]
+             (empty_log, "blank"), (hidden_jump,), (saved_directory,), (earlier_generation,),
+             (uncommitted_tail, "2")]  # as long as the new leader's log
 CASES = [case for case in CASES if case[0].__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 with concurrent.futures.ThreadPoolExecutor(4) as pool:

@@ -147,15 +147,32 @@ check_donors(const struct plan *p, struct error *error)
 
 /* --- choosing a copy ---------------------------------------------------------------- */
 
-/* Raft's rule.  A log that began from a checkpoint may not know its last term. */
+/* A log that began from a checkpoint may have no entry.  Then this is an upper bound. */
+static uint64_t
+last_term(const report *r)
+{
+    return r->last_term == 0 && !r->is_uncertain ? r->term : r->last_term;
+}
+
+/* A recovery gives up even committed entries, and uses their indexes again. */
+static bool
+is_later_generation(const report *a, const report *b)
+{
+    return a->generation > b->generation && a->last_term > last_term(b);
+}
+
+/* Raft's rule, unless a committed state decides. */
 static bool
 is_ahead(const report *a, const report *b)
 {
-    if (a->last_index <= b->committed)
+    if (is_later_generation(a, b))
+        return true;
+    if (is_later_generation(b, a) || a->last_index <= b->committed)
         return false;
-    if (b->last_index <= a->committed || a->last_term == b->last_term)
-        return a->last_index > b->last_index;
-    return a->last_term > b->last_term;
+    if (b->last_index <= a->committed && a->last_index > b->last_index)
+        return true;
+    return last_term(a) == last_term(b) ? a->last_index > b->last_index
+                                        : last_term(a) > last_term(b);
 }
 
 static bool
@@ -177,6 +194,22 @@ find_leader(const struct plan *p)
     return p->copy[best]->leads ? best : NOBODY;
 }
 
+/* Empty logs make is_ahead() circular, so copies that add nothing are left out first. */
+static bool
+is_obsolete(const struct plan *p, const report *r)
+{
+    for (size_t i = 0; i < p->options->n_donors; i++) {
+        const report *c = p->copy[i];
+        bool contains = c->generation >= r->generation && c->committed >= r->last_index &&
+                        c->lack[0] == '\0';
+
+        if (is_usable(p, i) && c->last_term != 0 &&
+            (is_later_generation(c, r) || (r->last_term == 0 && contains)))
+            return true;
+    }
+    return false;
+}
+
 static size_t
 choose(const struct plan *p)
 {
@@ -186,7 +219,7 @@ choose(const struct plan *p)
         return best;
     best = NOBODY;
     for (size_t i = 0; i < p->options->n_donors; i++)
-        if (is_usable(p, i) &&
+        if (is_usable(p, i) && !is_obsolete(p, p->copy[i]) &&
             (best == NOBODY || is_ahead(p->copy[i], p->copy[best]) ||
              (!is_ahead(p->copy[best], p->copy[i]) && p->copy[best]->lack[0] != '\0')))
             best = i;
@@ -211,28 +244,60 @@ has_seen_all_members(const struct plan *p)
     return true;
 }
 
-static bool
-has_seen_more(const report *a, const report *b)
+static report
+seen_by(const report *r)
 {
-    report seen = {.last_index = a->seen_index, .last_term = a->seen_term};
-
-    return is_ahead(&seen, b);
+    return (report){.generation = r->generation,
+                    .last_index = r->seen_index,
+                    .last_term = r->seen_term};
 }
 
-/* Returns why the chosen copy is known to lack writes, or NULL. */
+static bool
+is_superseded(const struct plan *p, const report *r)
+{
+    for (size_t i = 0; i < p->options->n_donors; i++)
+        if (p->copy[i]->last_term > last_term(r) && is_ahead(p->copy[i], r))
+            return true;
+    return false;
+}
+
+/* Without an entry, nothing shows whether another log continues a copy or contradicts it. */
+static bool
+is_in_doubt(const struct plan *p, const report *chosen, const report *other)
+{
+    report seen = seen_by(other);
+
+    if (other->generation > chosen->generation && other->term > chosen->last_term)
+        return true;
+    if (last_term(other) == 0 && other->committed > chosen->committed &&
+        other->term > last_term(chosen))
+        return true;
+    return chosen->last_term == 0 && seen.last_index > chosen->last_index &&
+           !is_superseded(p, &seen);
+}
+
+/* Returns why the chosen copy seems to lack writes, or NULL. */
 static const char *
 known_lack(const struct plan *p, size_t best)
 {
     if (best == find_leader(p))
         return NULL;
     for (size_t i = 0; i < p->options->n_donors; i++)
-        if (is_ahead(p->copy[i], p->copy[best]))
+        if (is_ahead(p->copy[i], p->copy[best]) && !is_obsolete(p, p->copy[i]))
             return "the copies that have them cannot be used";
     if (p->copy[best]->lack[0] != '\0')
         return p->copy[best]->lack;
-    for (size_t i = 0; i < p->options->n_donors; i++)
-        if (has_seen_more(p->copy[i], p->copy[best]))
+    for (size_t i = 0; i < p->options->n_donors; i++) {
+        report seen = seen_by(p->copy[i]);
+
+        if (is_obsolete(p, p->copy[i]) && is_obsolete(p, &seen))
+            continue;
+        if (is_ahead(&seen, p->copy[best]))
             return "a server has seen them, but its copy is damaged or incomplete";
+        if (is_in_doubt(p, p->copy[best], p->copy[i]))
+            return "another copy may be newer, but an empty log cannot be compared; "
+                   "name more servers, or only the one that you trust";
+    }
     return NULL;
 }
 
@@ -443,6 +508,7 @@ survey(struct plan *p, struct database *d, struct error *error)
     if (known_lack(p, best) != NULL) {
         say(p, "cannot save the writes to %s after revision %" PRId64 ": %s", name_of(d),
             p->copy[best]->revision, known_lack(p, best));
+        say(p, "--accept-loss takes the copy on %s", p->options->names[best]);
         p->n_losses++;
     }
     d->has_copy = true;
