@@ -131,6 +131,29 @@ def handover(cluster):
     assert state(new) == state(from_store_alone(cluster))
 
 
+def late_upload(cluster):
+    """an upload that ends as the re-seed begins does not make it fail"""
+    server = single(cluster, SYNC, "--leadership-lease=1s")
+    store = pathlib.Path(cluster.store.path)
+    durable_put(server, b"early")
+    slots = set(store.glob("wal+/0*"))
+    server.store.control("hold-answer put wal/")
+    write = server.client.begin("KV/Put", api.PutRequest(key=b"late"))
+    wait_for("the upload", lambda: set(store.glob("wal+/0*")) - slots)
+    # The missing lock keeps the server busy, so that it learns of both events at once.
+    server.store.control("hold-answer put wal/", "hold put leader-lock")
+    wipe(cluster.store.path)
+    wait_for("its notice", lambda: "has no lock" in server.log())
+    server.store.control("hold put leader-lock")
+    with concurrent.futures.ThreadPoolExecutor(1) as background:
+        command = background.submit(reseed, endpoints([server]))
+        wait_for("its first object", (store / "cluster").exists)
+        server.store.control()
+        assert "with all its writes" in command.result()
+    write.exception()  # waits for its answer, which may be a timeout
+    assert [kv.key for kv in state(from_store_alone(cluster))] == [b"early", b"late"]
+
+
 def dead_leader(cluster, disk):
     """followers re-seed after their leader has died, and jump unless they get its disk"""
     leader, *others = cluster.start(3)
@@ -679,7 +702,8 @@ def run(case):
 
 CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader, "lost"), (killed_cluster, "all"),
          (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster"),
-         (damaged_newest, "middle"), (damaged_newest, "cut off"), (damaged_twin, "bytes"), (uncommitted_tail, "8")]
+         (damaged_newest, "middle"), (damaged_newest, "cut off"), (damaged_twin, "bytes"), (uncommitted_tail, "8"),
+         (late_upload,)]
 if os.environ.get("T4_RESEED") == "more":
     CASES = [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
              (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),

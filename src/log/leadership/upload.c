@@ -741,6 +741,8 @@ do_work(struct leadership *l, unsigned work, struct error *error)
         return status;
     if (work & WORK_ERRAND)
         errand_run(l);
+    if (l->check.findings != 0) /* the errand may have paused the uploads */
+        work &= ~(unsigned)(WORK_DECIDED | WORK_UPLOAD);
     if (work & WORK_DECIDED) {
         status = collect_and_tell(l, error);
         if (status == T4_OK)
