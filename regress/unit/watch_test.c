@@ -652,7 +652,7 @@ step(struct watch_bed *b, struct client *c, uint64_t *unique)
 struct revisions {
     uint32_t backlog, fragment, scan_bytes, scan_records;
     size_t memory; /* for all streams; 0: ample */
-    int steps;
+    int steps;      /* at least; more until has_covered_enough() */
     int lose_every; /* steps between losses of the log; 0: never */
     /* results */
     uint64_t events, fragments, compacted, answered;
@@ -702,6 +702,21 @@ lose_log(struct watch_bed *b, struct revisions *h, struct client **c, uint64_t *
     }
 }
 
+/*
+ * How much a history exercises depends on scheduling: a hub that gets little CPU time has
+ * mostly unsynced watchers, and rightly ignores their progress requests.
+ */
+static bool
+has_covered_enough(struct watch_bed *b, const struct revisions *h)
+{
+    bool saw_unsynced;
+
+    mutex_lock(&b->lock);
+    saw_unsynced = b->saw_unsynced;
+    mutex_unlock(&b->lock);
+    return saw_unsynced && h->events > 10000 && h->answered > 10;
+}
+
 static void
 history(struct revisions h)
 {
@@ -720,7 +735,7 @@ history(struct revisions h)
     watch_bed_start(b);
     for (int i = 0; i < CLIENTS; i++)
         c[i] = client_open(b, true);
-    for (int i = 0; i < h.steps; i++) {
+    for (int i = 0; i < h.steps * (has_covered_enough(b, &h) ? 1 : 10); i++) {
         int left = (int)chance_below(&b->chance, CLIENTS);
 
         step(b, c[chance_below(&b->chance, CLIENTS)], &unique);
@@ -754,7 +769,7 @@ history(struct revisions h)
         (long long)metric_get(&b->metrics, METRIC_WATCH_SCANS),
         (long long)metric_get(&b->metrics, METRIC_WATCH_SCANNED));
     assert_true(b->most_backlog <= CLIENTS * (h.backlog + b->largest));
-    assert_true(b->saw_unsynced && h.events > 10000 && h.answered > 10);
+    assert_true(has_covered_enough(b, &h));
     assert_int_equal(metric_get(&b->metrics, METRIC_WATCH_SCANS) > 0, h.lose_every > 0);
     watch_bed_free(b);
 }
