@@ -11,17 +11,20 @@ import itertools
 import os
 import pathlib
 import shutil
+import subprocess
 import sys
 import traceback
+import types
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import t4test
+import upgrade
 from clustertest import Cluster, retry, wait_for
 from etcdclient import api
 from fleettest import FleetMember
 from object_servers import Amazon
-from reseedtest import await_loading, directories, endpoints, reseed, t4, wipe
+from reseedtest import T4, await_loading, directories, endpoints, reseed, t4, wipe
 from s3test import settings
 
 ASYNC, SYNC = "--wal-sync-upload=false", "--wal-sync-upload=true"
@@ -343,6 +346,11 @@ def assert_doubt(cluster, chosen, other):
     assert "cannot be compared" in said and "takes the copy on " + chosen.data_dir in said, said
 
 
+def write_unanswered(server, count):
+    calls = [server.client.begin("KV/Put", api.PutRequest(key=b"unanswered%d" % i)) for i in range(count)]
+    wait_for("the tail", lambda: all(has_on_disk(server, "wal/0*", b"unanswered%d" % i) for i in range(len(calls))))
+
+
 def uncommitted_tail(cluster, length):
     """an old leader's uncommitted writes never replace acknowledged ones, whichever disk is named first"""
     cluster.options += ("--checkpoint-interval=200ms",)
@@ -350,8 +358,7 @@ def uncommitted_tail(cluster, length):
     checkpointed_put(old, b"early")
     old.store.control("outage")
     new.pause()
-    calls = [old.client.begin("KV/Put", api.PutRequest(key=b"unanswered%d" % i)) for i in range(int(length))]
-    wait_for("the tail", lambda: all(has_on_disk(old, "wal/0*", b"unanswered%d" % i) for i in range(len(calls))))
+    write_unanswered(old, int(length))
     old.kill()
     new.kill()
     # Revisions would jump if the server stayed away. So it returns without its tail, and a copy keeps that.
@@ -397,6 +404,76 @@ def earlier_generation(cluster):
     for servers in (given_up, leader), (leader, given_up), (given_up, fresh, stale):
         assert keys_after_reseed(cluster, servers) == [b"early", b"precious"]
     assert_doubt(cluster, chosen=given_up, other=fresh)
+
+
+def voted_leader(cluster, followers):
+    """the writes of a leader that was elected without the store win over its predecessor's disk"""
+    cluster.options += ("--elections=majority",)
+    old, *others = servers = cluster.start(3)
+    wait_for("the votes", lambda: b" votes\n" in pathlib.Path(cluster.store.path, "leader-lock").read_bytes())
+    durable_put(old, b"early")
+    assert all(state(server) for server in servers)
+    wipe(cluster.store.path)
+    if followers == "restarted":  # which leaves the old leader with the longest log
+        for server in others:
+            server.pause()
+        write_unanswered(old, 8)
+    old.kill()
+    for server in others if followers == "restarted" else ():
+        server.kill()
+        server.start(wait=False)
+    revision = retry(others[0].client.put, b"precious").header.revision
+    before = state(others[0])
+    for server in others:
+        server.kill()
+    for named in (old, others[0]), (others[0], old), servers:
+        wipe(cluster.store.path)
+        said = reseed(*directories(named), target(cluster, "same"))
+        assert old.data_dir not in said and ("with all its writes" in said) == (named is servers), said
+    for server in servers:
+        server.start(wait=False)
+    assert all(state(server) == before for server in servers)
+    assert revision < durable_put(old, b"next") < revision + JUMP
+    t4("verify", "--deep", "--object-store=" + cluster.store.plain_url)
+
+
+def promoted_branch(cluster):
+    """a promoted branch wins over its own disk from before the promotion"""
+    main = single(cluster)
+    durable_put(main, b"early")
+    t4("branch", "fork", "heir", endpoints([main]), PATIENT)
+    main.stop()
+    cluster.options += ("--branch=heir",)
+    stale = single(cluster)
+    durable_put(stale, b"early")
+    await_loading([stale])
+    stale.stop()
+    t4("branch", "promote", "heir", "--object-store=" + cluster.store.plain_url)
+    heir = single(cluster)
+    revision = durable_put(heir, b"precious")
+    await_loading([heir])
+    heir.kill()
+    for servers in (stale, heir), (heir, stale):
+        wipe(cluster.store.path)
+        reseed(*directories(servers), target(cluster, "same"), "--branch=heir")
+        fresh = from_store_alone(cluster, "--branch=heir")
+        assert [kv.key for kv in state(fresh)] == [b"early", b"precious"] and durable_put(fresh, b"next") > revision
+        fresh.kill()
+
+
+def earlier_release(cluster):
+    """the disks of a killed cluster of 0.4.0 count as intact, and keep each write at its revision"""
+    folder = pathlib.Path(cluster.store.path).with_name("cluster")
+    subprocess.run(["tar", "-xf", t4test.SRC_DIR + "/regress/compat/0.4.0/cluster.tar.xz", "-C", folder.parent], check=True)
+    shutil.rmtree(folder / "store")
+    upgrade.settle(types.SimpleNamespace(data_dir=folder))
+    # The disks remember a store below the working directory, and the command tries to fence it.
+    said = subprocess.check_output([T4, "store", "reseed", *("--data-dir=" + name for name in "abc"), target(cluster, "same")],
+                                   cwd=folder, text=True, timeout=600)
+    assert "with all its writes" in said, said
+    events = upgrade.everything(from_store_alone(cluster).client)["events"]
+    seen = [line for line in (folder / "seen.txt").read_text().splitlines() if line.startswith("event ")]
+    assert ["event %d %d %s" % (kv[2], kind, kv[0]) for kind, kv, _ in events] == seen, (events, seen)
 
 
 def saved_directory(cluster):
@@ -714,6 +791,7 @@ if os.environ.get("T4_RESEED") == "more":
              (damaged_newest, "end"), (damaged_newest, "set aside"), (damaged_newest, "engine"), (damaged_newest, "diverged"),
              (damaged_twin, "torn"), (damaged_twin, "blank"), (damaged_twin, "blank, started"), (empty_log, "intact"),
              (empty_log, "blank"), (hidden_jump,), (saved_directory,), (earlier_generation,),
+             (voted_leader, "running"), (voted_leader, "restarted"), (promoted_branch,), (earlier_release,),
              (uncommitted_tail, "2")]  # as long as the new leader's log
 CASES = [case for case in CASES if case[0].__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
