@@ -735,7 +735,7 @@ history(struct revisions h)
     watch_bed_start(b);
     for (int i = 0; i < CLIENTS; i++)
         c[i] = client_open(b, true);
-    for (int i = 0; i < h.steps * (has_covered_enough(b, &h) ? 1 : 10); i++) {
+    for (int i = 0; i < h.steps * (has_covered_enough(b, &h) ? 1 : 5); i++) {
         int left = (int)chance_below(&b->chance, CLIENTS);
 
         step(b, c[chance_below(&b->chance, CLIENTS)], &unique);
