@@ -494,6 +494,59 @@ def saved_directory(cluster):
     assert "cannot save the writes to tenant" in reseed(*directories(servers), target(cluster, "same"), status=1)
 
 
+def outgrown_host(cluster, promotes):
+    """Returns main, which has stopped with an old copy of the branch up, and that branch's own server."""
+    main = single(cluster)
+    durable_put(main, b"early")
+    for name in "up", "other":
+        t4("branch", "fork", name, endpoints([main]), PATIENT)
+        t4("put", "hosted", "x", "--branch=" + name, endpoints([main]), PATIENT)
+    await_loading([main])
+    main.stop()
+    if promotes:
+        t4("branch", "promote", "up", "--object-store=" + cluster.store.plain_url)
+    own = single(cluster, "--branch=up")
+    durable_put(own, b"precious")
+    await_loading([own])
+    return main, own
+
+
+def stale_host(cluster, how):
+    """a host's old copy of a branch does not silently replace that of the branch's own server"""
+    main, own = outgrown_host(cluster, how == "promoted")
+    before, to = state(own), target(cluster, "same")
+    words = [*directories([own]), to, "--branch=up"]
+    if how != "running":
+        own.stop()
+    wipe(cluster.store.path)
+    reseed(*directories([main]), to)
+    if how == "running":
+        assert "a copy that lacks them" in reseed(endpoints([own]), status=1)
+        own.kill()
+    assert "from this --data-dir first" in reseed(*words, status=1)
+    wipe(cluster.store.path)
+    reseed(*words)
+    reseed(*directories([main]), to)
+    assert "nothing to re-seed" in reseed(*words)
+    assert state(own.start()) == before
+    own.stop()
+    assert state(single(cluster, "--branch=up")) == before
+
+
+def sleeping_branch(cluster):
+    """even all members of a cluster cannot vouch for a branch that they do not lead"""
+    servers = cluster.start(2)
+    t4("branch", "fork", "up", endpoints(servers), PATIENT)
+    for server in servers:
+        t4("put", "hosted", "x", "--branch=up", endpoints([server]), PATIENT)
+    await_loading(servers)
+    for server in servers:
+        server.stop()
+    wipe(cluster.store.path)
+    reseed(*directories(servers), target(cluster, "same"))
+    assert durable_put(single(cluster, "--branch=up"), b"next") > JUMP
+
+
 def branch_server(cluster):
     """a branch with a server of its own is saved beside main"""
     main = single(cluster)
@@ -780,7 +833,7 @@ def run(case):
 CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader, "lost"), (killed_cluster, "all"),
          (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster"),
          (damaged_newest, "middle"), (damaged_newest, "cut off"), (damaged_twin, "bytes"), (uncommitted_tail, "8"),
-         (late_upload,)]
+         (late_upload,), (stale_host, "stopped")]
 if os.environ.get("T4_RESEED") == "more":
     CASES = [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
              (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
@@ -792,6 +845,7 @@ if os.environ.get("T4_RESEED") == "more":
              (damaged_twin, "torn"), (damaged_twin, "blank"), (damaged_twin, "blank, started"), (empty_log, "intact"),
              (empty_log, "blank"), (hidden_jump,), (saved_directory,), (earlier_generation,),
              (voted_leader, "running"), (voted_leader, "restarted"), (promoted_branch,), (earlier_release,),
+             (stale_host, "running"), (stale_host, "promoted"), (sleeping_branch,),
              (uncommitted_tail, "2")]  # as long as the new leader's log
 CASES = [case for case in CASES if case[0].__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()

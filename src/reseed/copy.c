@@ -8,6 +8,7 @@
 #include "base/env/file.h"
 #include "base/memory.h"
 #include "format/entry.h"
+#include "format/epoch.h"
 #include "node/cluster.h"
 #include "reseed/donor_int.h"
 
@@ -201,4 +202,83 @@ copy_close(struct copy *c)
     inspection_close(c->inspection);
     c->reader = NULL;
     c->inspection = NULL;
+}
+
+/* --- comparing it with a re-seeded target ------------------------------------------- */
+
+struct match {
+    const struct copy *copy;
+    bool is_decided, is_found;
+};
+
+/* Logs that have the same term at one index agree up to there. */
+static t4_status
+match_entry(void *arg, uint64_t index, struct t4_slice bytes,
+            const struct segment *segment, struct error *error)
+{
+    struct byte_reader r = reader_of(bytes);
+    struct match *m = arg;
+    const struct copy *c = m->copy;
+    struct entry e;
+
+    (void)segment;
+    if (index < c->last_index)
+        return T4_OK;
+    m->is_decided = true;
+    m->is_found = index == c->last_index && entry_decode_head(&r, &e) &&
+                  e.revision == c->last_revision &&
+                  (c->last_term == 0 || e.term == c->last_term);
+    return error_set(error, T4_E_CANCELLED, "the rest of the log is not needed");
+}
+
+static t4_status
+compare_with(struct objectlog *log, const struct copy *c, uint64_t followed_epoch,
+             const char **lack, struct error *error)
+{
+    const struct lock_object *lock = objectlog_lock(log);
+    /* Until history is removed, this has the seed's base and the last term of its log. */
+    struct chain_floor first = objectlog_manifest(log)->archive;
+    struct match m = {.copy = c};
+    struct objectlog_tail tail;
+
+    if (followed_epoch >= epoch_of(lock->counter) ||
+        (c->last_term != 0 ? c->last_term : c->term) == lock->term)
+        return T4_OK;
+    if (first.next_slot != epoch_start(epoch_of(first.next_slot))) {
+        if (followed_epoch < epoch_of(first.next_slot))
+            *lack = "the store was re-seeded too long ago to show that it has them";
+        return T4_OK;
+    }
+    if (c->last_term != 0 && c->last_term < first.term) /* the seed has superseded it */
+        return T4_OK;
+    if (c->last_index <= first.last_index) {
+        m.is_found = c->last_term <= first.term;
+    } else {
+        objectlog_begin_at(log, &first);
+        if (objectlog_read(log, match_entry, &m, &tail, error) != T4_OK && !m.is_decided)
+            return error->status;
+    }
+    if (!m.is_found)
+        *lack = "the store was re-seeded from a copy that lacks them";
+    return T4_OK;
+}
+
+t4_status
+copy_compare(const struct subject *s, const struct copy *c, const char **lack,
+             struct error *error)
+{
+    struct objectlog_options options = *objectlog_options(s->log);
+    enum objectlog_found found;
+    struct objectlog *log;
+    t4_status status;
+
+    options.accept_moved = true;
+    status = objectlog_open(&options, &log, &found, error);
+    if (status != T4_OK)
+        return status;
+    /* Not the counters: a directory notes those even if it then cannot join the chain. */
+    status =
+        compare_with(log, c, epoch_of(s->identity.memory.place.next_slot), lack, error);
+    objectlog_close(log);
+    return status;
 }

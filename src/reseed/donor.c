@@ -328,18 +328,21 @@ examine_copy(struct subject *s, const struct target_state *found, struct buffer 
     uint64_t known = memory->place.next_slot > memory->lock_counter
                          ? memory->place.next_slot
                          : memory->lock_counter;
-    char lack[200] = "";
+    const char *lack = "";
     struct copy c;
-    t4_status status = copy_open(s, false, &c, error);
+    t4_status status = copy_open(s, false, &c, error), compared = T4_OK;
     struct log_extent extent = extent_of(s, &c);
 
     if (status != T4_OK)
         r.defect = error->message;
-    if (c.is_damaged || c.last_index < memory->place.last_index)
-        snprintf(lack, sizeof lack, "its log is damaged after that");
+    if (status == T4_OK && found->was_reseeded)
+        compared = copy_compare(s, &c, &lack, error);
+    else if (!found->is_stored &&
+             (c.is_damaged || c.last_index < memory->place.last_index))
+        lack = "its log is damaged after that";
     else if (found->last_index > c.last_index || found->term > c.term)
-        snprintf(lack, sizeof lack, "the store shows that another server got further");
-    r.lack = lack;
+        lack = "the store shows that another server got further";
+    r.lack = (char *)(uintptr_t)lack;
     r.lineage = s->identity.lineage;
     r.leads = c.leads && found->term <= c.term;
     r.follows = s->node != NULL && !c.leads && node_cluster_leader(s->node) != 0;
@@ -362,7 +365,7 @@ examine_copy(struct subject *s, const struct target_state *found, struct buffer 
     /* These say nothing about the copy, so nobody may give it up because of them. */
     return status == T4_E_TIMEOUT || status == T4_E_NOMEM || status == T4_E_DENIED
                ? status
-               : T4_OK;
+               : compared;
 }
 
 static t4_status
@@ -381,7 +384,9 @@ examine(struct subject *s, struct buffer *out, struct error *error)
     append_response(out, &r);
     if (is_own(s))
         examine_own(s, out);
-    return !found.is_stored || is_own(s) ? examine_copy(s, &found, out, error) : T4_OK;
+    return !found.is_stored || found.was_reseeded || is_own(s)
+               ? examine_copy(s, &found, out, error)
+               : T4_OK;
 }
 
 /* Files that have survived need the old key of their names.  Without it, a new one is made. */

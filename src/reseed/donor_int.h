@@ -95,6 +95,7 @@ t4_status moved_fence(const struct donor *d, struct object_store *old,
 /* target.c */
 struct target_state {
     bool is_stored;
+    bool was_reseeded;        /* it is stored, and may have come from another copy */
     struct buffer unfinished; /* the manifest of an interrupted attempt; free it */
     uint64_t epoch;
     uint64_t term, last_index; /* of the newest upload that has survived */
@@ -126,6 +127,9 @@ t4_status copy_open(struct subject *s, bool applies_log, struct copy *out,
 t4_status copy_read_log(const struct subject *s, uint64_t after, wal_replay_fn *take,
                         void *arg, struct wal_inspection *found, struct error *error);
 void copy_close(struct copy *c);
+/* For a re-seeded target: sets *lack if its history may not contain the copy's writes. */
+t4_status copy_compare(const struct subject *s, const struct copy *c, const char **lack,
+                       struct error *error);
 
 /* extent.c: the newest entry of which a directory has a trace. */
 struct log_extent {

@@ -38,6 +38,7 @@ struct plan {
     bool is_bad[DONORS_MAX];  /* that copy has failed its verification */
     struct database *database;
     size_t n, n_losses, n_saved;
+    bool has_stale_target; /* it was re-seeded without writes that a donor has */
 };
 
 static void __attribute__((format(printf, 2, 3)))
@@ -482,14 +483,33 @@ obstacle(const struct plan *p)
     return NULL;
 }
 
+/* Only the best copy counts: the others may end in entries that were never committed. */
+static void
+survey_stored(struct plan *p, const struct database *d)
+{
+    size_t best = choose(p);
+
+    if (best == NOBODY || !p->copy[best]->is_stored || p->copy[best]->lack[0] == '\0')
+        return;
+    say(p, "cannot save the last writes to %s on %s, up to revision %" PRId64 ": %s",
+        name_of(d), p->options->names[best], p->copy[best]->revision,
+        p->copy[best]->lack);
+    p->has_stale_target = true;
+    p->n_losses++;
+}
+
 static t4_status
 survey(struct plan *p, struct database *d, struct error *error)
 {
     t4_status status = ask_all(p, d, STEP(EXAMINE), p->copy, error);
     size_t best;
 
-    if (status != T4_OK || (obstacle(p) == NULL && is_stored(p)))
+    if (status != T4_OK)
         return status;
+    if (obstacle(p) == NULL && is_stored(p)) {
+        survey_stored(p, d);
+        return T4_OK;
+    }
     d->is_missing = obstacle(p) == NULL;
     best = d->is_missing ? choose(p) : NOBODY;
     for (size_t i = 0; i < p->options->n_donors; i++)
@@ -519,9 +539,13 @@ survey(struct plan *p, struct database *d, struct error *error)
 }
 
 static t4_status
-refuse_loss(struct error *error)
+refuse_loss(const struct plan *p, struct error *error)
 {
     error_set(error, T4_E_PRECONDITION, "not everything can be saved");
+    if (p->has_stale_target)
+        return error_hint(
+            error, "stop all servers, move the store's objects away, and re-seed from "
+                   "this --data-dir first; --accept-loss keeps the store's version");
     return error_hint(error,
                       "name more servers or data directories, or add --accept-loss");
 }
@@ -556,7 +580,7 @@ survey_all(struct plan *p, struct error *error)
     for (size_t i = 1; i < p->n && status == T4_OK; i++)
         status = survey(p, &p->database[i], error);
     return status == T4_OK && p->n_losses > 0 && !p->options->accept_loss
-               ? refuse_loss(error)
+               ? refuse_loss(p, error)
                : status;
 }
 
@@ -591,11 +615,13 @@ seed_from(struct plan *p, struct database *d, size_t best, struct error *error)
     int64_t kept = p->copy[best]->revision;
     const char *name = p->options->names[best];
     report *r = NULL;
-    bool jumps;
+    bool jumps, is_hosted_branch = d->id != 0 && d != p->database;
 
     q.keeps_leading = best == find_leader(p);
     q.last_index = p->copy[best]->last_index;
-    jumps = !q.keeps_leading && (known_lack(p, best) != NULL || !has_seen_all_members(p));
+    /* A host cannot know whether its sleeping branch has since had a server of its own. */
+    jumps = !q.keeps_leading &&
+            (is_hosted_branch || known_lack(p, best) != NULL || !has_seen_all_members(p));
     for (size_t i = 0; i < p->options->n_donors; i++) {
         const report *c = p->copy[i];
 
@@ -642,7 +668,7 @@ seed(struct plan *p, struct database *d, struct error *error)
             return error_set(error, T4_E_CORRUPT,
                              "every copy is damaged; restore a backup");
         if (!p->options->accept_loss && (best == NOBODY || known_lack(p, best) != NULL))
-            return refuse_loss(error);
+            return refuse_loss(p, error);
         if (best == NOBODY)
             break;
         status = seed_from(p, d, best, error);

@@ -120,6 +120,7 @@ target_examine(const struct subject *s, struct target_state *out, struct error *
 {
     struct buffer text = {0}, *manifest = &out->unfinished;
     struct cluster_object cluster;
+    struct lock_object lock;
     t4_status status = fetch(s, CLUSTER_KEY, &text, error);
 
     *out = (struct target_state){0};
@@ -131,6 +132,9 @@ target_examine(const struct subject *s, struct target_state *out, struct error *
         status = fetch(s, MANIFEST_KEY, manifest, error);
     out->is_stored =
         status == T4_OK && is_current(s, buffer_slice(&text), buffer_slice(manifest));
+    out->was_reseeded = out->is_stored &&
+                        lock_decode(buffer_slice(&text), &lock) == T4_OK &&
+                        epoch_of(lock.counter) > 0;
     if (status == T4_OK && !out->is_stored &&
         (text.len > 0 ||
          (manifest->len > 0 && !is_unfinished(buffer_slice(manifest), &out->epoch)))) {
