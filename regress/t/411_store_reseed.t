@@ -455,7 +455,7 @@ def promoted_branch(cluster):
     heir.kill()
     for servers in (stale, heir), (heir, stale):
         wipe(cluster.store.path)
-        reseed(*directories(servers), target(cluster, "same"), "--branch=heir")
+        reseed(*directories(servers), target(cluster, "same"), "--branch=heir", "--promoted=heir")
         fresh = from_store_alone(cluster, "--branch=heir")
         assert [kv.key for kv in state(fresh)] == [b"early", b"precious"] and durable_put(fresh, b"next") > revision
         fresh.kill()
@@ -516,6 +516,7 @@ def stale_host(cluster, how):
     main, own = outgrown_host(cluster, how == "promoted")
     before, to = state(own), target(cluster, "same")
     words = [*directories([own]), to, "--branch=up"]
+    words += ["--promoted=up"] if how == "promoted" else []
     if how != "running":
         own.stop()
     wipe(cluster.store.path)
@@ -531,6 +532,61 @@ def stale_host(cluster, how):
     assert state(own.start()) == before
     own.stop()
     assert state(single(cluster, "--branch=up")) == before
+
+
+def kept_promotion(cluster, how):
+    """a promoted branch stays protected, and its parent stays retired"""
+    main, own = outgrown_host(cluster, True)
+    before, to, store = state(own), target(cluster, "same"), "--object-store=" + cluster.store.plain_url
+    words = [endpoints([own])] if how == "running" else [*directories([own]), to, "--branch=up"]
+    if how != "running":
+        own.stop()
+    wipe(cluster.store.path)
+    assert "add --promoted=up" in reseed(*words, status=1)
+    assert "no branch typo" in reseed(*words, "--promoted=typo", status=1)
+    if how in ("denied", "revived"):
+        reseed(*words, "--none-promoted")
+    if how == "revived":
+        reseed(*directories([main]), to)
+        assert "t4 branch promote up --with-users" in reseed(*words, "--promoted=up", status=1)
+        t4("branch", "promote", "up", "--with-users", store)
+    reseed(*words, "--promoted=up")
+    assert "replaced" in t4("branch", "list", store)
+    assert "nothing to repair" in t4("store", "repair", store)
+    assert "the branch up has replaced" in reseed(*directories([main]), to)
+    main.start(wait=False)
+    assert main.wait(60) != 0 and "the branch up has replaced" in main.log()
+    if how == "running":
+        own.stop()
+    assert "has replaced its parent" in t4("branch", "unfork", "up", store, status=1)
+    for name in "main", "up", "other":
+        t4("verify", "--deep", store, "--branch=" + name)
+    assert state(single(cluster, "--branch=up")) == before
+
+
+def nested_promotion(cluster, how):
+    """a branch that has replaced another branch stays promoted"""
+    server = single(cluster)
+    at, store = (endpoints([server]), PATIENT), "--object-store=" + cluster.store.plain_url
+    promoted = ["a/b"] if how == "hosted" else ["a", "a/b"]
+    for name in "a", "a/b":
+        t4("branch", "fork", name, *at)
+    if how == "hosted":
+        t4("branch", "promote", "a/b", *at)
+    else:
+        server.stop()
+        for name in promoted:
+            t4("branch", "promote", name, store)
+        server = single(cluster, "--branch=a/b")
+    t4("put", "precious", "x", "--branch=a/b", endpoints([server]), PATIENT)
+    await_loading([server])
+    wipe(cluster.store.path)
+    assert "add --promoted=a/b" in reseed(endpoints([server]), status=1)
+    reseed(endpoints([server]), *("--promoted=" + name for name in promoted))
+    server.stop()
+    assert t4("branch", "list", store).count("replaced") == len(promoted)
+    assert "has replaced its parent" in t4("branch", "unfork", "a/b", store, status=1)
+    assert [kv.key for kv in state(single(cluster, "--branch=a/b"))] == [b"precious"]
 
 
 def sleeping_branch(cluster):
@@ -833,7 +889,7 @@ def run(case):
 CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader, "lost"), (killed_cluster, "all"),
          (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster"),
          (damaged_newest, "middle"), (damaged_newest, "cut off"), (damaged_twin, "bytes"), (uncommitted_tail, "8"),
-         (late_upload,), (stale_host, "stopped")]
+         (late_upload,), (stale_host, "stopped"), (kept_promotion, "stopped")]
 if os.environ.get("T4_RESEED") == "more":
     CASES = [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
              (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
@@ -845,7 +901,8 @@ if os.environ.get("T4_RESEED") == "more":
              (damaged_twin, "torn"), (damaged_twin, "blank"), (damaged_twin, "blank, started"), (empty_log, "intact"),
              (empty_log, "blank"), (hidden_jump,), (saved_directory,), (earlier_generation,),
              (voted_leader, "running"), (voted_leader, "restarted"), (promoted_branch,), (earlier_release,),
-             (stale_host, "running"), (stale_host, "promoted"), (sleeping_branch,),
+             (stale_host, "running"), (stale_host, "promoted"), (sleeping_branch,), (kept_promotion, "running"),
+             (kept_promotion, "denied"), (kept_promotion, "revived"), (nested_promotion, "hosted"), (nested_promotion, "twice"),
              (uncommitted_tail, "2")]  # as long as the new leader's log
 CASES = [case for case in CASES if case[0].__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()

@@ -118,6 +118,7 @@ ELSEWHERE = {
     **{"standby %s --standby-plugin-option" % word: "../lib/sitetest.py" for word in ("switchover", "promote", "rejoin")},
     "store move --online": "412_online_move.t",
     "store reseed --accept-loss": "411_store_reseed.t", "gc --retire": "324_store_trouble.t",
+    "store reseed --promoted": "411_store_reseed.t", "store reseed --none-promoted": "411_store_reseed.t",
     "store keys --reseal": "840_seal.t", "verify --parallel": "420_verify.t",
     "user add --interactive": "562_auth_commands.t", "user passwd --interactive": "562_auth_commands.t",
     # Every client takes these. They are tried with t4 get.

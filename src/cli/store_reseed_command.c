@@ -24,8 +24,8 @@
 
 struct reseed_flags {
     const char *to;
-    struct text_list data_dir;
-    bool accept_loss;
+    struct text_list data_dir, promoted;
+    bool accept_loss, none_promoted;
 };
 
 /* The running servers come first. */
@@ -182,6 +182,9 @@ name_donors(struct donors *d, struct error *error)
 
     if (f->to != NULL && !backends_is_url(f->to))
         return error_set(error, T4_E_INVALID, "--to is not a URL of at most 1000 bytes");
+    if (f->promoted.n > 0 && f->none_promoted)
+        return error_set(error, T4_E_INVALID,
+                         "give either --promoted or --none-promoted");
     if ((f->data_dir.n == 0 || client_flag_typed(v, "endpoints")) &&
         endpoints_each(v->client.endpoints, v->environment, add_name, d, error) != T4_OK)
         return error->status;
@@ -208,8 +211,9 @@ reseed(struct client_session *s)
 
     umask(077);
     if (name_donors(&d, &error) == T4_OK) {
-        struct reseed_options options = {d.n, d.name, f->to, f->accept_loss,
-                                         &d,  ask,    say};
+        struct reseed_options options = {
+            d.n, d.name,           f->to,         f->accept_loss,  &d, ask,
+            say, f->promoted.text, f->promoted.n, f->none_promoted};
 
         progress_begin("store reseed", INTERRUPTED, NULL);
         result = open_donors(&d, &error) == T4_OK && reseed_run(&options, &error) == T4_OK
@@ -233,6 +237,10 @@ static const struct flag reseed_flags[] = {
          "the data directory of a stopped server; repeat it for each"),
     SWITCH(reseed_flags, accept_loss, "accept-loss",
            "go on without the databases and writes that cannot be saved"),
+    FLAG(reseed_flags, promoted, "promoted", LIST, "BRANCH",
+         "a branch that had replaced its parent; repeat it for each"),
+    SWITCH(reseed_flags, none_promoted, "none-promoted",
+           "none of these servers' branches had replaced its parent"),
     FLAGS_END,
 };
 

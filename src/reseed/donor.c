@@ -381,6 +381,7 @@ examine(struct subject *s, struct buffer *out, struct error *error)
     if (status != T4_OK)
         return status;
     r.is_stored = found.is_stored;
+    r.successor = found.successor;
     append_response(out, &r);
     if (is_own(s))
         examine_own(s, out);
@@ -521,6 +522,8 @@ carry_out(struct subject *s, T4__V1__ReseedResponse *r, struct buffer *out,
         return seed_write(s, &r->revision, error);
     if (step == STEP(BURY) && s->ancestry.n > 0 && !s->request->keeps_leading)
         return seed_bury(s, error);
+    if (step == STEP(RETIRE_PARENT) && s->ancestry.n > 0)
+        return seed_retire_parent(s, error);
     if (step != STEP(FENCE) || !is_own(s))
         return error_set(error, T4_E_INVALID,
                          "that step does not apply to this database");

@@ -97,6 +97,7 @@ struct target_state {
     bool is_stored;
     bool was_reseeded;        /* it is stored, and may have come from another copy */
     struct buffer unfinished; /* the manifest of an interrupted attempt; free it */
+    char successor[LOCATION_BYTES]; /* the branch that has replaced it, or empty */
     uint64_t epoch;
     uint64_t term, last_index; /* of the newest upload that has survived */
 };
@@ -143,6 +144,7 @@ struct log_extent extent_of(const struct subject *subject, const struct copy *c)
 /* seed.c */
 t4_status seed_write(struct subject *s, int64_t *revision, struct error *error);
 t4_status seed_bury(struct subject *s, struct error *error);
+t4_status seed_retire_parent(struct subject *s, struct error *error);
 
 /* list.c */
 void append_response(struct buffer *out, const T4__V1__ReseedResponse *r);

@@ -28,7 +28,9 @@ struct database {
     size_t family, parent; /* indexes; a parent comes before its children */
     size_t next;           /* of the same family; 0: none */
     bool is_missing, has_copy, is_awake;
-    bool has_heir; /* a branch below it has a copy */
+    bool has_heir;   /* a branch below it has a copy */
+    bool has_jumped; /* its revisions, as they do at a promotion */
+    bool is_promoted, is_replaced;
 };
 
 struct plan {
@@ -37,6 +39,7 @@ struct plan {
     report *copy[DONORS_MAX]; /* of the database in hand */
     bool is_bad[DONORS_MAX];  /* that copy has failed its verification */
     struct database *database;
+    const char *own_branch; /* the name of the first one, if that is a branch */
     size_t n, n_losses, n_saved;
     bool has_stale_target; /* it was re-seeded without writes that a donor has */
 };
@@ -428,6 +431,8 @@ add_branch(struct plan *p, const T4__V1__ReseedDatabase *b)
         return;
     }
     d = b->name[0] != '\0' ? add(p, slice_str(b->name), family) : p->database;
+    if (d == p->database)
+        p->own_branch = b->branch;
     d->parent = parent;
     d->until_ms = b->until_ms;
     set_ancestry(d, b->parent != 0 ? &p->database[parent] : NULL,
@@ -466,6 +471,71 @@ list_all(struct plan *p, size_t best, struct error *error)
     return T4_OK;
 }
 
+/* --- promotions --------------------------------------------------------------------- */
+
+static const char *
+branch_name(const struct plan *p, const struct database *d)
+{
+    CHECK(d->id != 0);
+    return d == p->database ? p->own_branch : d->name;
+}
+
+static t4_status
+note_promotion(struct plan *p, const char *name, struct error *error)
+{
+    for (struct database *d = p->database; d < p->database + p->n; d++)
+        if (d->id != 0 && strcmp(branch_name(p, d), name) == 0) {
+            d->is_promoted = true;
+            if (d->parent != d->family)
+                p->database[d->parent].is_replaced = true;
+            return T4_OK;
+        }
+    error_set(error, T4_E_NOTFOUND, "these servers know no branch %s", name);
+    return error_hint(error, "give --promoted the branch's full name");
+}
+
+/*
+ * On a disk, a promotion looks like a restore.  A wrong guess would either revive a retired
+ * parent or retire a live one.  But a host that still has the parent has not seen it replaced.
+ */
+static t4_status
+check_none_promoted(const struct plan *p, struct error *error)
+{
+    for (const struct database *d = p->database; d < p->database + p->n; d++) {
+        const struct database *parent = &p->database[d->parent];
+
+        if (d->id != 0 && d->has_jumped &&
+            (d == p->database ||
+             (parent->id != 0 && parent->is_missing && !parent->has_copy))) {
+            error_set(error, T4_E_PRECONDITION,
+                      "the branch %s may have replaced its parent, which only the store "
+                      "recorded",
+                      branch_name(p, d));
+            return error_hint(
+                error,
+                "if it was promoted, add --promoted=%s; otherwise add --none-promoted",
+                branch_name(p, d));
+        }
+    }
+    return T4_OK;
+}
+
+/* A branch needs its lock first, so children precede parents: the own one, then backwards. */
+static t4_status
+retire_parents(struct plan *p, struct error *error)
+{
+    for (size_t i = p->n; i > 0; i--) {
+        struct database *d = &p->database[i % p->n];
+
+        if (!d->is_promoted)
+            continue;
+        if (ask(p, 0, request_for(p, d, STEP(RETIRE_PARENT)), p->copy, error) != T4_OK)
+            return error->status;
+        say(p, "%s has replaced its parent", branch_name(p, d));
+    }
+    return T4_OK;
+}
+
 /* --- looking ------------------------------------------------------------------------ */
 
 static bool
@@ -489,6 +559,9 @@ survey_stored(struct plan *p, const struct database *d)
 {
     size_t best = choose(p);
 
+    if (best != NOBODY && p->copy[best]->successor[0] != '\0')
+        say(p, "not covered: %s, which the branch %s has replaced", name_of(d),
+            p->copy[best]->successor);
     if (best == NOBODY || !p->copy[best]->is_stored || p->copy[best]->lack[0] == '\0')
         return;
     say(p, "cannot save the last writes to %s on %s, up to revision %" PRId64 ": %s",
@@ -519,6 +592,8 @@ survey(struct plan *p, struct database *d, struct error *error)
         else if (is_usable(p, i) && p->copy[i]->is_uncertain && find_leader(p) == NOBODY)
             say(p, "the log of %s on %s is or was damaged, and may have lost writes",
                 name_of(d), p->options->names[i]);
+    if (best == NOBODY && d->is_replaced)
+        return T4_OK;
     if (best == NOBODY) {
         say(p, "cannot save %s: %s", name_of(d),
             d->is_missing ? "none of these servers has a complete copy" : obstacle(p));
@@ -532,6 +607,7 @@ survey(struct plan *p, struct database *d, struct error *error)
         p->n_losses++;
     }
     d->has_copy = true;
+    d->has_jumped = p->copy[best]->generation > 1;
     p->database[d->family].is_awake |= p->copy[best]->leads;
     for (size_t i = d->parent; i != d->family; i = p->database[i].parent)
         p->database[i].has_heir = true;
@@ -577,8 +653,12 @@ survey_all(struct plan *p, struct error *error)
             break;
         }
     status = list_all(p, choose(p), error);
+    for (size_t i = 0; i < p->options->n_promoted && status == T4_OK; i++)
+        status = note_promotion(p, p->options->promoted[i], error);
     for (size_t i = 1; i < p->n && status == T4_OK; i++)
         status = survey(p, &p->database[i], error);
+    if (status == T4_OK && p->options->n_promoted == 0 && !p->options->none_promoted)
+        status = check_none_promoted(p, error);
     return status == T4_OK && p->n_losses > 0 && !p->options->accept_loss
                ? refuse_loss(p, error)
                : status;
@@ -683,7 +763,8 @@ prepare(struct plan *p, struct database *d, struct error *error)
                            ? ask_all(p, d, STEP(SWITCH), p->copy, error)
                            : T4_OK;
 
-    if (status != T4_OK || !d->is_missing || (d->id != 0 && !d->has_copy && !d->has_heir))
+    if (status != T4_OK || !d->is_missing ||
+        (d->id != 0 && !d->has_copy && !d->has_heir && !d->is_replaced))
         return status;
     return ask(p, 0, request_for(p, d, STEP(REGISTER)), p->copy, error);
 }
@@ -693,7 +774,7 @@ store(struct plan *p, struct database *d, struct error *error)
 {
     if (d->has_copy)
         return seed(p, d, error);
-    return d->is_missing && d->has_heir
+    return d->is_missing && d->has_heir && !d->is_replaced
                ? ask(p, 0, request_for(p, d, STEP(BURY)), p->copy, error)
                : T4_OK;
 }
@@ -723,6 +804,11 @@ conclude(const struct plan *p, const report *fenced)
     else
         say(p, "re-seeded %s; earlier checkpoints and compacted history are not in it",
             target);
+    if (p->own_branch != NULL && p->database->has_copy && !p->database->is_promoted)
+        say(p,
+            "the parent of %s needs a command of its own; if %s had replaced it, repeat "
+            "this one with --promoted=%s instead",
+            p->own_branch, p->own_branch, p->own_branch);
     if (fenced->previous[0] == '\0')
         return;
     say(p, "%s %s", fenced->previous,
@@ -746,7 +832,7 @@ write_all(struct plan *p, struct error *error)
         status = ask(p, 0, request_for(p, p->database, STEP(FENCE)), p->copy, error);
     if (status == T4_OK)
         conclude(p, p->copy[0]);
-    return status;
+    return status == T4_OK ? retire_parents(p, error) : status;
 }
 
 t4_status

@@ -63,6 +63,10 @@ struct reseed_options {
     t4_status (*ask)(void *arg, size_t donor, const T4__V1__ReseedRequest *q,
                      T4__V1__ReseedResponse **out, struct error *error);
     void (*say)(void *arg, const char *line);
+    /* Only the lost store recorded promotions, so the user names those branches. */
+    const char *const *promoted;
+    size_t n_promoted;
+    bool none_promoted;
 };
 
 t4_status reseed_run(const struct reseed_options *o, struct error *error);

@@ -447,3 +447,73 @@ seed_bury(struct subject *s, struct error *error)
     end(z);
     return status == T4_E_NOTFOUND ? T4_OK : status; /* main is lost too */
 }
+
+/* The parent gets no data, only the lock that keeps its servers out. */
+static t4_status
+write_retired(struct subject *parent, struct error *error)
+{
+    struct seed *z = mem_zalloc(sizeof *z);
+    t4_status status = begin(z, parent, error);
+
+    if (status == T4_OK)
+        status = publish(z, MOVE_PROMOTED, error);
+    end(z);
+    if (status != T4_E_EXISTS)
+        return status;
+    error_set(error, status,
+              "%s is saved, but not as promoted: the store has objects of its parent",
+              parent->request->name);
+    return error_hint(error, "re-seed or repair the parent, and repeat this command");
+}
+
+/* A parent that could be served may have issued revisions, which takes a real promotion (I10). */
+static t4_status
+check_retired(const struct lock_object *parent, const char *name, struct error *error)
+{
+    if (!lock_is_retired(parent)) {
+        error_set(error, T4_E_PRECONDITION,
+                  "%s is saved, but not as promoted: its parent is in the store, and can "
+                  "be served",
+                  name);
+        return error_hint(
+            error, "stop the servers of both, and run t4 branch promote %s --with-users",
+            name);
+    }
+    if (parent->move == MOVE_REMOVED || strcmp(parent->moved, name) == 0)
+        return T4_OK;
+    error_set(error, T4_E_PRECONDITION, "%s is saved, but %s has replaced its parent",
+              name, parent->moved);
+    return error_hint(error, "leave out --promoted=%s", name);
+}
+
+t4_status
+seed_retire_parent(struct subject *s, struct error *error)
+{
+    const struct ancestry *a = &s->ancestry;
+    struct branch_folder folder = ancestry_owner(a, ancestry_inherited(a));
+    struct objectlog_options options = *objectlog_options(s->log);
+    T4__V1__ReseedRequest q = T4__V1__RESEED_REQUEST__INIT;
+    struct subject parent = {.donor = s->donor, .request = &q};
+    t4_status status = objectlog_look_at_lock(s->log, error);
+    const struct lock_object *own = objectlog_lock(s->log);
+
+    CHECK(a->n > 0);
+    if (status != T4_OK)
+        return status;
+    q.name = s->ancestry.name;
+    /* Main's lineage is lost.  Its substitute must be the same in every attempt. */
+    parent.identity = (struct node_directory_view){
+        .cluster_id = own->cluster_id,
+        .lineage = folder.id != 0 ? folder.id : own->cluster_id,
+        .data_format = own->data_format};
+    parent.store = options.store = object_view(s->store, folder);
+    parent.log = objectlog_new(&options);
+    status = objectlog_look_at_lock(parent.log, error);
+    if (status == T4_OK)
+        status = check_retired(objectlog_lock(parent.log), a->name, error);
+    else if (status == T4_E_NOTFOUND)
+        status = write_retired(&parent, error);
+    objectlog_close(parent.log);
+    object_close(parent.store);
+    return status == T4_OK ? target_register(s, BRANCH_PROMOTED, error) : status;
+}

@@ -115,26 +115,43 @@ is_unfinished(struct t4_slice text, uint64_t *epoch)
     return m.counter == epoch_start(*epoch);
 }
 
+static t4_status
+check_cluster(const struct subject *s, struct error *error)
+{
+    struct buffer text = {0};
+    struct cluster_object cluster;
+    t4_status status = fetch(s, CLUSTER_KEY, &text, error);
+
+    if (status == T4_OK && cluster_decode(buffer_slice(&text), &cluster) == T4_OK)
+        status = check_ids(s, cluster.cluster_id, cluster.lineage, error);
+    buffer_free(&text);
+    return status;
+}
+
 t4_status
 target_examine(const struct subject *s, struct target_state *out, struct error *error)
 {
     struct buffer text = {0}, *manifest = &out->unfinished;
-    struct cluster_object cluster;
     struct lock_object lock;
-    t4_status status = fetch(s, CLUSTER_KEY, &text, error);
+    t4_status status = fetch(s, LOCK_KEY, &text, error);
+    bool has_lock = status == T4_OK && lock_decode(buffer_slice(&text), &lock) == T4_OK;
 
     *out = (struct target_state){0};
-    if (status == T4_OK && cluster_decode(buffer_slice(&text), &cluster) == T4_OK)
-        status = check_ids(s, cluster.cluster_id, cluster.lineage, error);
+    /* seed_retire_parent() knows neither the counters nor main's lineage. */
+    if (has_lock && lock.move == MOVE_PROMOTED &&
+        lock.cluster_id == s->identity.cluster_id) {
+        out->is_stored = true;
+        memcpy(out->successor, lock.moved, sizeof out->successor);
+        buffer_free(&text);
+        return T4_OK;
+    }
     if (status == T4_OK)
-        status = fetch(s, LOCK_KEY, &text, error);
+        status = check_cluster(s, error);
     if (status == T4_OK)
         status = fetch(s, MANIFEST_KEY, manifest, error);
     out->is_stored =
         status == T4_OK && is_current(s, buffer_slice(&text), buffer_slice(manifest));
-    out->was_reseeded = out->is_stored &&
-                        lock_decode(buffer_slice(&text), &lock) == T4_OK &&
-                        epoch_of(lock.counter) > 0;
+    out->was_reseeded = has_lock && out->is_stored && epoch_of(lock.counter) > 0;
     if (status == T4_OK && !out->is_stored &&
         (text.len > 0 ||
          (manifest->len > 0 && !is_unfinished(buffer_slice(manifest), &out->epoch)))) {
@@ -187,7 +204,7 @@ add_line(void *arg, struct registry *r, struct error *error)
     }
     if (there == NULL)
         registry_add(r, line);
-    else if (line->state == BRANCH_REMOVING)
+    else if (line->state != BRANCH_READY && branch_is_ready(there))
         there->state = line->state;
     return T4_OK;
 }
