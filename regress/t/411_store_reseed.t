@@ -534,6 +534,19 @@ def stale_host(cluster, how):
     assert state(single(cluster, "--branch=up")) == before
 
 
+def branch_first(cluster, *flags):
+    """main follows a branch's own server to a new prefix"""
+    key = seal(cluster) if not flags else None
+    main, own = outgrown_host(cluster, bool(flags))
+    before = state(own)
+    own.stop()
+    wipe(cluster.store.path)
+    to = [target(cluster, "new"), *([key] if key else [])]
+    reseed(*directories([own]), *to, "--branch=up", *flags)
+    assert "saved other" in reseed(*directories([main]), *to)
+    assert state(single(cluster, "--branch=up")) == before
+
+
 def kept_promotion(cluster, how):
     """a promoted branch stays protected, and its parent stays retired"""
     main, own = outgrown_host(cluster, True)
@@ -903,6 +916,7 @@ if os.environ.get("T4_RESEED") == "more":
              (voted_leader, "running"), (voted_leader, "restarted"), (promoted_branch,), (earlier_release,),
              (stale_host, "running"), (stale_host, "promoted"), (sleeping_branch,), (kept_promotion, "running"),
              (kept_promotion, "denied"), (kept_promotion, "revived"), (nested_promotion, "hosted"), (nested_promotion, "twice"),
+             (branch_first,), (branch_first, "--promoted=up"),
              (uncommitted_tail, "2")]  # as long as the new leader's log
 CASES = [case for case in CASES if case[0].__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()

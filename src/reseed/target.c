@@ -167,11 +167,12 @@ static t4_status
 note_object(void *found, struct t4_slice key, const struct t4_object_info *info)
 {
     (void)info;
-    *(bool *)found |= !slice_has_prefix(key, slice_str(PROBE_PREFIX));
-    return T4_OK;
+    *(bool *)found |= !slice_has_prefix(key, slice_str(PROBE_PREFIX)) &&
+                      !slice_has_prefix(key, slice_str(BRANCHES_PREFIX));
+    return *(bool *)found ? T4_E_EXISTS : T4_OK;
 }
 
-/* With `cluster`, target_examine() knows whose the objects are. */
+/* With `cluster`, target_examine() knows whose the objects are.  Branches may come first. */
 t4_status
 target_check_empty(const struct subject *s, struct error *error)
 {
@@ -182,8 +183,8 @@ target_check_empty(const struct subject *s, struct error *error)
 
     buffer_free(&text);
     if (status == T4_E_NOTFOUND)
-        status = objectlog_list(s->log, "", "", note_object, &has_objects, error);
-    if (status != T4_OK || !has_objects)
+        status = objectlog_walk(s->log, "", "", note_object, &has_objects, error);
+    if (!has_objects)
         return status;
     error_set(error, T4_E_EXISTS, "%s is not empty", object_url(s->store));
     return error_hint(error, "use an empty prefix");
