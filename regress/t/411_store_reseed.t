@@ -313,6 +313,57 @@ def hidden_jump(cluster):
     assert durable_put(from_store_alone(cluster), b"next") > revision + JUMP // 2
 
 
+def stale_disks(cluster, history):
+    """Without a jump, they pass for the intact disks of a whole cluster."""
+    servers = cluster.start(2) if history == "no jump" else [single(cluster)]
+    durable_put(servers[0], b"early")
+    for server in servers:
+        state(server)
+    for server in servers:
+        server.stop()
+    if history == "lost jump":
+        single(cluster, ASYNC).kill()
+    return servers
+
+
+def write_history(server, key, writes):
+    for _ in range(writes):
+        durable_put(server, key)
+    for _ in range(3):  # the store always keeps two checkpoints, and their log
+        checkpointed_put(server, key)
+
+
+def left_out_disk(cluster, kind, log, history, seed):
+    """a newer disk that was left out does not mix its data with the re-seeded history"""
+    def start(*options):
+        return single(cluster, *options) if kind == "single" else cluster.add(*options).start()
+
+    writes = 70 if seed == "collected" else 0  # only archives are collected, and 64 segments make one
+    stale = stale_disks(cluster, history)
+    writer = single(cluster, "--checkpoint-interval=200ms", "--take-over-now")
+    write_history(writer, b"lost", writes + 5)
+    writer.stop()
+    newer = start()  # its log begins after the last checkpoint
+    await_loading([newer])
+    revision = durable_put(newer, b"last") if log == "entries" else state(newer)[-1].mod_revision
+    newer.stop()
+    wipe(cluster.store.path)
+    reseed(*directories(stale), target(cluster, "same"))
+    leader = start("--checkpoint-interval=200ms", "--history-retention=" + ("0s" if writes else "1h"))
+    write_history(leader, b"new", writes)
+    before = state(leader)
+    assert before[-1].mod_revision < revision if history == "no jump" else before[-1].create_revision > revision
+    if kind == "single":
+        leader.stop()
+    for attempt in 1, 2:
+        newer.start(wait=False)
+        wait_for("its decision", lambda: not newer.running() or newer.is_ready())
+        assert not newer.running() and newer.wait(10) == 1
+        assert newer.log().count(f"ERROR the disk of {newer.data_dir} holds acknowledged writes") == attempt
+    assert "lost" in t4("inspect", "get", "lost", *directories([newer]))
+    assert state(from_store_alone(cluster)) == before
+
+
 def has_on_disk(server, files, text):
     return any(text in path.read_bytes() for path in pathlib.Path(server.data_dir).glob(files))
 
@@ -902,7 +953,8 @@ def run(case):
 CASES = [(running_server, SYNC, "same"), (running_cluster, "new"), (dead_leader, "lost"), (killed_cluster, "all"),
          (killed_server, ASYNC), (refusals,), (interrupted, "running"), (branches,), (fleet, "running", "new", "cluster"),
          (damaged_newest, "middle"), (damaged_newest, "cut off"), (damaged_twin, "bytes"), (uncommitted_tail, "8"),
-         (late_upload,), (stale_host, "stopped"), (kept_promotion, "stopped")]
+         (late_upload,), (stale_host, "stopped"), (kept_promotion, "stopped"),
+         (left_out_disk, "member", "empty", "lost jump", "kept")]
 if os.environ.get("T4_RESEED") == "more":
     CASES = [(running_server, ASYNC, "new"), (running_cluster, "same"), (dead_leader, "kept"), (killed_cluster, "one"),
              (killed_server, SYNC), (killed_server, "--data-format=4"), (killed_server, "--storage-engine=memory"),
@@ -918,6 +970,8 @@ if os.environ.get("T4_RESEED") == "more":
              (kept_promotion, "denied"), (kept_promotion, "revived"), (nested_promotion, "hosted"), (nested_promotion, "twice"),
              (branch_first,), (branch_first, "--promoted=up"),
              (uncommitted_tail, "2")]  # as long as the new leader's log
+    CASES += itertools.product([left_out_disk], ("single", "member"), ("empty", "entries"), ("plain", "no jump"),
+                               ("kept", "collected"))
 CASES = [case for case in CASES if case[0].__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 with concurrent.futures.ThreadPoolExecutor(4) as pool:

@@ -24,6 +24,8 @@
 
 /* Above any term that a server we have not seen may have.  Keys have ten digits for it. */
 #define SKIPPED_TERMS 1000000u
+/* Such a server may also have jumped.  Its generation and revisions must not recur. */
+#define SKIPPED_JUMPS 64
 #define TERM_MAX UINT64_C(9000000000)
 #define EPOCH_MAX (1u << 28)
 #define SEGMENT_BYTES (4u << 20)
@@ -187,17 +189,18 @@ static t4_status
 add_reset(struct seed *z, struct error *error)
 {
     const struct copy *c = &z->copy;
+    uint64_t generation = c->generation + SKIPPED_JUMPS + 1;
+    int64_t known = z->request->jump_above + SKIPPED_JUMPS * REVISION_GAP;
     struct entry e = {.term = z->term,
                       .time_ms = c->last_time_ms,
-                      .reset = {c->generation + 1, c->last_index, c->last_revision}};
+                      .reset = {generation, c->last_index, c->last_revision}};
     struct buffer entry = {0};
     t4_status status;
 
     if (z->subject->identity.data_format >= DATA_FORMAT_ORIGINS)
         e.origin = origin_of_task(ALONE_TASK);
     join_encode_reset(object_checked_time_ms(z->subject->store), &e,
-                      z->request->jump_above + (has_voters(z) ? VOTERS_REVISION_GAP : 0),
-                      &entry);
+                      known + (has_voters(z) ? VOTERS_REVISION_GAP : 0), &entry);
     z->revision = e.revision;
     status = add_entry(z, buffer_slice(&entry), error);
     buffer_free(&entry);

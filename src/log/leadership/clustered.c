@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "format/epoch.h"
 #include "log/leadership/leadership_int.h"
 
 #define SETUP_LOOKS 50u /* at a store that another server is setting up */
@@ -158,6 +159,9 @@ glance_at_lock(struct leadership *l, struct error *error)
         lock_is_hosted(&lock) != (l->options.hand_over != NULL))
         status = T4_E_PRECONDITION;
     if (status == T4_OK && lock_is_repaired(&lock) && !lock_suits_cluster(&lock))
+        status = T4_E_PRECONDITION;
+    /* Only the chain can tell whether a re-seed has kept what this disk holds. */
+    if (status == T4_OK && epoch_of(lock.counter) > epoch_of(l->memory.lock_counter))
         status = T4_E_PRECONDITION;
     buffer_free(&text);
     if (status != T4_OK || lock.counter == 0)

@@ -45,6 +45,8 @@ struct join {
     uint64_t had; /* the local log's end before the join */
     uint64_t term, generation;
     struct wal_reader *local; /* at the next entry to compare; NULL: not opened */
+    bool knows_last_term;
+    uint64_t last_term; /* cached for check_below_log() */
     bool wal_started;
     struct wal_group group;
     uint64_t appended;
@@ -72,6 +74,36 @@ static bool
 is_member(const struct leadership *l)
 {
     return l->is_clustered && l->memory.rule == RULE_OBJECT;
+}
+
+struct newest {
+    int64_t revision;
+    uint64_t time_ms, term;
+};
+
+static t4_status
+note_newest(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
+{
+    struct newest *newest = arg;
+    struct byte_reader r = reader_of(bytes);
+    struct entry e;
+
+    if (!entry_decode_head(&r, &e))
+        return error_set(error, T4_E_CORRUPT, "entry %" PRIu64 " cannot be decoded",
+                         index);
+    *newest = (struct newest){e.revision, e.time_ms, e.term};
+    return T4_OK;
+}
+
+/* The term of the local log's last entry, or 0 if it has none. */
+static uint64_t
+last_term(const struct leadership *l)
+{
+    struct newest last = {0};
+
+    wal_replay(l->wal, l->local_end - 1, l->local_end, note_newest, &last,
+               &(struct error){0});
+    return last.term;
 }
 
 static t4_status
@@ -289,6 +321,44 @@ diverge(struct join *j, uint64_t keep, struct error *error)
 
 /* --- reading the chain ---------------------------------------------------------------------------- */
 
+/* For writes that we cannot find in the log, and so can neither save nor cut off. */
+static t4_status
+refuse_state(const struct leadership *l, struct error *error)
+{
+    error_set(error, T4_E_INVALID,
+              "the disk of %s holds acknowledged writes that the history in %s does not "
+              "contain",
+              l->data_dir, object_url(l->options.store));
+    error_cause(error, CAUSE_DIVERGENT_TAIL);
+    return error_hint(error,
+                      "the store went on from an older copy.  Use an empty --data-dir "
+                      "to continue with the store's history; t4 inspect can still read "
+                      "this one");
+}
+
+/*
+ * An entry below the local log cannot be compared. But terms never fall, so it is not
+ * ours if its term is above that of a later point in our history.
+ */
+static t4_status
+check_below_log(struct join *j, uint64_t index, struct t4_slice entry,
+                struct error *error)
+{
+    const struct leadership *l = j->l;
+    struct newest theirs = {0};
+    t4_status status = note_newest(&theirs, index, entry, error);
+    uint64_t term;
+
+    CHECK(index <= l->local_end);
+    if (!j->knows_last_term)
+        j->last_term = last_term(l);
+    j->knows_last_term = true;
+    term = j->last_term;
+    if (term == 0 && index <= l->memory.place.last_index)
+        term = l->memory.place.term;
+    return term != 0 && theirs.term > term ? refuse_state(l, error) : status;
+}
+
 /* Is this the entry that the local log has at this index? */
 static t4_status
 compare(struct join *j, uint64_t index, struct t4_slice entry, bool *same,
@@ -302,7 +372,7 @@ compare(struct join *j, uint64_t index, struct t4_slice entry, bool *same,
     if (j->local == NULL) {
         status = wal_reader_open_at(j->l->wal, index, &j->local, error);
         if (status == T4_E_NOTFOUND)
-            return T4_OK; /* below what is kept here; later ones decide */
+            return check_below_log(j, index, entry, error);
     }
     if (status == T4_OK)
         status = wal_reader_next(j->local, index, &at, &own, error);
@@ -406,25 +476,6 @@ on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment 
     if (l->is_clustered && segment->term > j->term)
         j->term = segment->term;
     return index > l->local_end ? append(j, index, e.revision, entry, error) : T4_OK;
-}
-
-struct newest {
-    int64_t revision;
-    uint64_t time_ms, term;
-};
-
-static t4_status
-note_newest(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
-{
-    struct newest *newest = arg;
-    struct byte_reader r = reader_of(bytes);
-    struct entry e;
-
-    if (!entry_decode_head(&r, &e))
-        return error_set(error, T4_E_CORRUPT, "entry %" PRIu64 " cannot be decoded",
-                         index);
-    *newest = (struct newest){e.revision, e.time_ms, e.term};
-    return T4_OK;
 }
 
 /* The state after entry `index`, of the newest checkpoint or of the local log. */
@@ -572,6 +623,40 @@ settle(struct leadership *l, const struct previous_lock *joint, struct error *er
     return settle_rule(l, joint, error);
 }
 
+static bool
+is_seed(const struct chain_floor *place)
+{
+    return place->next_slot == epoch_start(epoch_of(place->next_slot));
+}
+
+/*
+ * True if we read the lost chain further than a checkpoint of the re-seeded one reaches,
+ * and the entries that would show where they part have been collected.
+ */
+static bool
+has_outrun_new_chain(const struct leadership *l)
+{
+    const struct manifest_object *m = objectlog_manifest(l->chain);
+
+    return epoch_of(l->memory.place.next_slot) < epoch_of(m->archive.next_slot) &&
+           !is_seed(&m->archive) && l->memory.place.last_index > m->newest.index &&
+           l->local_end > m->newest.index;
+}
+
+/* True if the store was re-seeded since we last read it, from a state that our log contains. */
+static bool
+contains_seed(const struct leadership *l)
+{
+    const struct chain_floor *first = &objectlog_manifest(l->chain)->archive;
+
+    if (!is_seed(first) || first->next_slot <= l->memory.place.next_slot ||
+        first->last_index > l->local_end)
+        return false;
+    if (first->last_index <= l->applied)
+        return l->recovered_term >= first->term;
+    return last_term(l) >= first->term;
+}
+
 /*
  * True if the local log contains the chain up to the newest checkpoint, and remembers no
  * better place. The leader of that checkpoint had this part, and so had all later ones.
@@ -584,18 +669,18 @@ contains_checkpoint(const struct leadership *l)
     /* A log that has lost its end no longer reaches the place that we remember. */
     bool knows_better = l->memory.place.next_slot >= c->place.next_slot &&
                         l->memory.place.last_index <= l->local_end;
-    struct newest last = {0};
 
     if (m->n_checkpoints == 0 || knows_better || c->index > l->local_end ||
-        c->generation > l->ids.generation ||
+        c->generation > l->ids.generation || has_outrun_new_chain(l) ||
         (l->is_clustered && c->generation < l->ids.generation))
         return false;
     /* A repaired log may begin right after the checkpoint, and have no entry to ask. */
-    if (c->index <= l->applied || (!l->is_clustered && l->log_begins == c->index + 1))
+    if (!l->is_clustered && l->log_begins == c->index + 1)
         return true;
-    wal_replay(l->wal, l->local_end - 1, l->local_end, note_newest, &last,
-               &(struct error){0});
-    return last.term >= c->term;
+    /* A re-seed from an older copy gives up applied entries, even within a generation. */
+    if (c->index <= l->applied && !contains_seed(l))
+        return true;
+    return last_term(l) >= c->term;
 }
 
 /* True if the log once agreed with this chain beyond its present end. */
@@ -605,23 +690,6 @@ has_lost_its_end(const struct leadership *l)
     return l->memory.cluster_id == l->ids.cluster_id &&
            l->memory.lineage == l->ids.lineage &&
            l->memory.place.last_index > l->local_end;
-}
-
-/* True if the store was re-seeded since we last read it, from a state that our log contains. */
-static bool
-contains_seed(const struct leadership *l)
-{
-    const struct chain_floor *first = &objectlog_manifest(l->chain)->archive;
-    struct newest last = {0};
-
-    if (first->next_slot != epoch_start(epoch_of(first->next_slot)) ||
-        first->next_slot <= l->memory.place.next_slot || first->last_index > l->local_end)
-        return false;
-    if (first->last_index <= l->applied)
-        return l->recovered_term >= first->term;
-    wal_replay(l->wal, l->local_end - 1, l->local_end, note_newest, &last,
-               &(struct error){0});
-    return last.term >= first->term;
 }
 
 /* The last place where our log and the chain are known to agree, or zeros. */
@@ -801,6 +869,8 @@ check_tail(struct leadership *l, struct error *error)
     struct objectlog_tail tail;
     t4_status status;
 
+    if (has_outrun_new_chain(l))
+        return refuse_state(l, error);
     if (l->memory.rule == RULE_OBJECT || l->options.set.discard_divergent_tail ||
         l->local_end == 0)
         return T4_OK;
@@ -916,6 +986,8 @@ begin_reading(struct join *j, struct error *error)
     enum beginning beginning = choose_beginning(l, &place);
     t4_status status = T4_OK;
 
+    if (has_outrun_new_chain(l))
+        return refuse_state(l, error);
     switch (beginning) {
     case BEGIN_BY_LOG: objectlog_begin_at(l->chain, &place); return T4_OK;
     case BEGIN_RESTORED: status = check_before_restore(j, &place, diverge, error); break;
@@ -1277,7 +1349,9 @@ expect_entry(void *arg, uint64_t index, struct t4_slice entry,
         index <= j->l->local_end ? compare(j, index, entry, &same, error) : T4_OK;
 
     (void)segment;
-    return status == T4_OK && !same ? not_in_log(index, error) : status;
+    if (status == T4_OK ? !same : error->cause == CAUSE_DIVERGENT_TAIL)
+        return not_in_log(index, error);
+    return status;
 }
 
 /* A checkpoint may cover entries that a jump has given up. Ours there have a later term. */
