@@ -364,6 +364,66 @@ def left_out_disk(cluster, kind, log, history, seed):
     assert state(from_store_alone(cluster)) == before
 
 
+def same_seed_twice(cluster):
+    """a directory that followed one seed does not mistake a second one from the same copy for it"""
+    def seed_slot():
+        wipe(cluster.store.path)
+        reseed(*directories(stale), target(cluster, "same"))
+        return min(pathlib.Path(cluster.store.path).glob("wal+/0*"))
+
+    stale = stale_disks(cluster, "plain")
+    first, follower = seed_slot(), single(cluster)
+    durable_put(follower, b"first")
+    await_loading([follower])
+    follower.stop()
+    assert seed_slot() != first or seed_slot() != first  # one draw of 4,096 repeats it
+    other = single(cluster)
+    durable_put(other, b"second")
+    other.stop()
+    follower.start(wait=False)
+    wait_for("its decision", lambda: not follower.running() or follower.is_ready())
+    assert not follower.running() and follower.wait(10) == 1
+    assert [kv.key for kv in state(from_store_alone(cluster))] == [b"early", b"second"]
+
+
+def foreign_family(cluster, first):
+    """a branch and the main of another database never share a prefix"""
+    _, own = outgrown_host(cluster, False)
+    with Cluster() as other:
+        commands = [[*directories([own]), "--branch=up"], directories(stale_disks(other, "plain"))]
+        own.stop()
+        wipe(cluster.store.path)
+        wipe(other.store.path)
+        to = target(cluster, "new")
+        reseed(*commands.pop(first == "main"), to)
+        assert "holds another database" in reseed(*commands.pop(), to, status=1)
+
+
+def repaired_store(cluster):
+    """a repair does not pass for a re-seed that has lost writes"""
+    server = single(cluster, ASYNC)
+    durable_put(server, b"early")
+    server.store.control("outage")
+    server.client.put(b"tail")
+    server.kill()
+    os.unlink(cluster.store.path + "/leader-lock")
+    t4("store", "repair", "--object-store=" + cluster.store.plain_url)
+    assert "nothing to re-seed" in reseed(*directories([server]), target(cluster, "same"))
+
+
+def restarted_follower(cluster):
+    """a follower that has seen a re-seed can still restart without the manifest"""
+    leader, _, follower = servers = cluster.start(3)
+    durable_put(leader, b"early")
+    wipe(cluster.store.path)
+    reseed(endpoints(servers))
+    durable_put(leader, b"late")
+    before = state(follower)
+    follower.stop()
+    follower.store.control("fail get manifest/ 100000 before")
+    assert state(follower.start()) == before
+
+
 def has_on_disk(server, files, text):
     return any(text in path.read_bytes() for path in pathlib.Path(server.data_dir).glob(files))
 
@@ -968,7 +1028,8 @@ if os.environ.get("T4_RESEED") == "more":
              (voted_leader, "running"), (voted_leader, "restarted"), (promoted_branch,), (earlier_release,),
              (stale_host, "running"), (stale_host, "promoted"), (sleeping_branch,), (kept_promotion, "running"),
              (kept_promotion, "denied"), (kept_promotion, "revived"), (nested_promotion, "hosted"), (nested_promotion, "twice"),
-             (branch_first,), (branch_first, "--promoted=up"),
+             (branch_first,), (branch_first, "--promoted=up"), (same_seed_twice,), (foreign_family, "main"),
+             (foreign_family, "branch"), (repaired_store,), (restarted_follower,),
              (uncommitted_tail, "2")]  # as long as the new leader's log
     CASES += itertools.product([left_out_disk], ("single", "member"), ("empty", "entries"), ("plain", "no jump"),
                                ("kept", "collected"))

@@ -241,12 +241,12 @@ compare_with(struct objectlog *log, const struct copy *c, uint64_t followed_epoc
     struct match m = {.copy = c};
     struct objectlog_tail tail;
 
-    if (followed_epoch >= epoch_of(lock->counter) ||
+    /* Not the lock's counter, which a repair raises too. */
+    if (followed_epoch >= epoch_of(first.next_slot) ||
         (c->last_term != 0 ? c->last_term : c->term) == lock->term)
         return T4_OK;
-    if (first.next_slot != epoch_start(epoch_of(first.next_slot))) {
-        if (followed_epoch < epoch_of(first.next_slot))
-            *lack = "the store was re-seeded too long ago to show that it has them";
+    if (!epoch_begins_at(first.next_slot)) {
+        *lack = "the store was re-seeded too long ago to show that it has them";
         return T4_OK;
     }
     if (c->last_term != 0 && c->last_term < first.term) /* the seed has superseded it */

@@ -378,6 +378,8 @@ examine(struct subject *s, struct buffer *out, struct error *error)
     buffer_free(&found.unfinished);
     if (status == T4_OK && is_own(s) && moves(s->donor))
         status = target_check_empty(s, error);
+    if (status == T4_OK && is_own(s) && moves(s->donor))
+        status = target_check_family(s, error);
     if (status != T4_OK)
         return status;
     r.is_stored = found.is_stored;

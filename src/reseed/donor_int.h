@@ -104,6 +104,7 @@ struct target_state {
 /* EXISTS: the target holds something that we must not replace. */
 t4_status target_examine(const struct subject *s, struct target_state *out,
                          struct error *error);
+t4_status target_check_family(const struct subject *s, struct error *error);
 t4_status target_check_empty(const struct subject *s, struct error *error);
 /* True if the store answers with a lock and a manifest that our server would accept. */
 bool target_is_usable(const struct subject *s, struct object_store *store);

@@ -620,8 +620,10 @@ refuse_loss(const struct plan *p, struct error *error)
     error_set(error, T4_E_PRECONDITION, "not everything can be saved");
     if (p->has_stale_target)
         return error_hint(
-            error, "stop all servers, move the store's objects away, and re-seed from "
-                   "this --data-dir first; --accept-loss keeps the store's version");
+            error,
+            "--accept-loss keeps the store's version; to give up all its later writes "
+            "instead, stop all servers, move its objects away, and re-seed from "
+            "this --data-dir first");
     return error_hint(error,
                       "name more servers or data directories, or add --accept-loss");
 }

@@ -24,8 +24,13 @@
 
 /* Above any term that a server we have not seen may have.  Keys have ten digits for it. */
 #define SKIPPED_TERMS 1000000u
-/* Such a server may also have jumped.  Its generation and revisions must not recur. */
-#define SKIPPED_JUMPS 64
+/*
+ * Such a server may also have jumped, and its generation and revisions must not recur.
+ * More would outrun the room that promotions and restores of backups leave for us.
+ */
+#define SKIPPED_JUMPS 4
+#define RANDOM_EPOCHS 4096u
+#define TERMS_PER_EPOCH 256u
 #define TERM_MAX UINT64_C(9000000000)
 #define EPOCH_MAX (1u << 28)
 #define SEGMENT_BYTES (4u << 20)
@@ -368,6 +373,22 @@ end(struct seed *z)
     mem_free(z);
 }
 
+/*
+ * The same copy may have been a seed before, and other directories may have followed that
+ * chain.  They refuse a lower epoch, and compare their logs with a higher one.
+ */
+static void
+skip_random_epochs(struct seed *z)
+{
+    struct env *env = z->subject->donor->env;
+    uint64_t skipped;
+
+    env->random(env->state, &skipped, sizeof skipped);
+    skipped %= RANDOM_EPOCHS;
+    z->start += epoch_start(skipped);
+    z->term += skipped * TERMS_PER_EPOCH;
+}
+
 static t4_status
 write_data(struct seed *z, struct error *error)
 {
@@ -382,6 +403,8 @@ write_data(struct seed *z, struct error *error)
         return has_changed(error);
     if (z->start <= copy->voters.epoch) /* voters would take the lock for an old one */
         z->start = epoch_start(epoch_of(copy->voters.epoch) + 1);
+    if (!z->request->keeps_leading)
+        skip_random_epochs(z);
     c->generation = copy->generation;
     /* Every log with an entry of this term contains the base. */
     c->term = copy->last_term != 0 ? copy->last_term : copy->term;

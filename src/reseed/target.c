@@ -172,6 +172,44 @@ note_object(void *found, struct t4_slice key, const struct t4_object_info *info)
     return *(bool *)found ? T4_E_EXISTS : T4_OK;
 }
 
+static t4_status
+note_cluster_key(void *out, struct t4_slice key, const struct t4_object_info *info)
+{
+    (void)info;
+    if (!slice_equal(branch_relative_key(key), slice_str(CLUSTER_KEY)))
+        return T4_OK;
+    buffer_append_slice(out, key);
+    buffer_append(out, "", 1);
+    return T4_E_EXISTS;
+}
+
+/* Main and its branches share a cluster id, and any of them may have come first. */
+t4_status
+target_check_family(const struct subject *s, struct error *error)
+{
+    struct objectlog_options options = *objectlog_options(s->log);
+    struct buffer key = {0}, text = {0};
+    struct cluster_object cluster;
+    struct subject root = {0};
+    t4_status status;
+
+    options.store = object_view(s->store, (struct branch_folder){0, 0});
+    root.log = objectlog_new(&options);
+    status = fetch(&root, CLUSTER_KEY, &text, error);
+    if (status == T4_OK && text.len == 0)
+        status =
+            objectlog_walk(root.log, BRANCHES_PREFIX, "", note_cluster_key, &key, error);
+    if (key.len > 0)
+        status = fetch(&root, (const char *)key.data, &text, error);
+    if (status == T4_OK && cluster_decode(buffer_slice(&text), &cluster) == T4_OK)
+        status = check_ids(s, cluster.cluster_id, s->identity.lineage, error);
+    objectlog_close(root.log);
+    object_close(options.store);
+    buffer_free(&key);
+    buffer_free(&text);
+    return status;
+}
+
 /* With `cluster`, target_examine() knows whose the objects are.  Branches may come first. */
 t4_status
 target_check_empty(const struct subject *s, struct error *error)

@@ -137,6 +137,27 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
 }
 
 /*
+ * A repair changes the lock's epoch too, but only a re-seed changes that of the slots.
+ * A second one from the same copy may draw a lower epoch than the first.
+ */
+static bool
+has_missed_seed(const struct leadership *l, const struct lock_object *lock)
+{
+    uint64_t followed = epoch_of(l->memory.place.next_slot);
+    struct manifest_object manifest;
+    struct buffer text = {0};
+    bool has_missed =
+        epoch_of(lock->counter) != 0 && epoch_of(lock->counter) != followed &&
+        object_get(l->options.store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END,
+                   OBJECT_TEXT_MAX, GLANCE_NS, &text, NULL, NULL) == T4_OK &&
+        manifest_decode(buffer_slice(&text), &manifest) == T4_OK &&
+        epoch_of(manifest.archive.next_slot) != followed;
+
+    buffer_free(&text);
+    return has_missed;
+}
+
+/*
  * Fails only if the store answers that it was moved, removed or replaced by a branch, or if
  * it fails the probe.
  * PRECONDITION: we cannot join without the store.
@@ -161,7 +182,7 @@ glance_at_lock(struct leadership *l, struct error *error)
     if (status == T4_OK && lock_is_repaired(&lock) && !lock_suits_cluster(&lock))
         status = T4_E_PRECONDITION;
     /* Only the chain can tell whether a re-seed has kept what this disk holds. */
-    if (status == T4_OK && epoch_of(lock.counter) > epoch_of(l->memory.lock_counter))
+    if (status == T4_OK && has_missed_seed(l, &lock))
         status = T4_E_PRECONDITION;
     buffer_free(&text);
     if (status != T4_OK || lock.counter == 0)

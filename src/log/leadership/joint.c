@@ -623,12 +623,6 @@ settle(struct leadership *l, const struct previous_lock *joint, struct error *er
     return settle_rule(l, joint, error);
 }
 
-static bool
-is_seed(const struct chain_floor *place)
-{
-    return place->next_slot == epoch_start(epoch_of(place->next_slot));
-}
-
 /*
  * True if we read the lost chain further than a checkpoint of the re-seeded one reaches,
  * and the entries that would show where they part have been collected.
@@ -639,8 +633,8 @@ has_outrun_new_chain(const struct leadership *l)
     const struct manifest_object *m = objectlog_manifest(l->chain);
 
     return epoch_of(l->memory.place.next_slot) < epoch_of(m->archive.next_slot) &&
-           !is_seed(&m->archive) && l->memory.place.last_index > m->newest.index &&
-           l->local_end > m->newest.index;
+           !epoch_begins_at(m->archive.next_slot) &&
+           l->memory.place.last_index > m->newest.index && l->local_end > m->newest.index;
 }
 
 /* True if the store was re-seeded since we last read it, from a state that our log contains. */
@@ -649,8 +643,8 @@ contains_seed(const struct leadership *l)
 {
     const struct chain_floor *first = &objectlog_manifest(l->chain)->archive;
 
-    if (!is_seed(first) || first->next_slot <= l->memory.place.next_slot ||
-        first->last_index > l->local_end)
+    if (!epoch_begins_at(first->next_slot) ||
+        first->next_slot <= l->memory.place.next_slot || first->last_index > l->local_end)
         return false;
     if (first->last_index <= l->applied)
         return l->recovered_term >= first->term;
