@@ -651,7 +651,7 @@ step(struct watch_bed *b, struct client *c, uint64_t *unique)
 
 struct revisions {
     uint32_t backlog, fragment, scan_bytes, scan_records;
-    size_t memory; /* for all streams; 0: ample */
+    size_t memory;  /* for all streams; 0: ample */
     int steps;      /* at least; more until has_covered_enough() */
     int lose_every; /* steps between losses of the log; 0: never */
     /* results */
