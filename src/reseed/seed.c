@@ -195,7 +195,7 @@ add_reset(struct seed *z, struct error *error)
 {
     const struct copy *c = &z->copy;
     uint64_t generation = c->generation + SKIPPED_JUMPS + 1;
-    int64_t known = z->request->jump_above + SKIPPED_JUMPS * REVISION_GAP;
+    int64_t known = z->request->jump_above + SKIPPED_JUMPS * (REVISION_GAP + 2);
     struct entry e = {.term = z->term,
                       .time_ms = c->last_time_ms,
                       .reset = {generation, c->last_index, c->last_revision}};
