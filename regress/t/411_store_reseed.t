@@ -399,6 +399,25 @@ def foreign_family(cluster, first):
         assert "holds another database" in reseed(*commands.pop(), to, status=1)
 
 
+def attached_database(cluster):
+    """a database that was attached without seal+ in its URL follows a sealed fleet to a new prefix"""
+    seal(cluster)
+    server = single(cluster, "--fleet", kind=FleetMember)
+    at = (endpoints([server]), PATIENT)
+    server.create("shop", no_auth=True)
+    t4("database", "detach", "shop", *at)
+    (folder,) = pathlib.Path(cluster.store.path).glob("db/shop.*")
+    for _ in range(2):  # as after a lost answer
+        t4("database", "attach", "shop", f"fault+file://{folder}", "--no-auth", *at)
+    t4("put", "key", "value", "--database=shop", *at)
+    await_loading([server])
+    wipe(cluster.store.path)
+    reseed(at[0], target(cluster, "new"))
+    server.stop()
+    wipe(cluster.store.path)
+    assert t4("get", "key", "--database=shop", endpoints([single(cluster, "--fleet", kind=FleetMember)]), PATIENT) == "key\nvalue\n"
+
+
 def repaired_store(cluster):
     """a repair does not pass for a re-seed that has lost writes"""
     server = single(cluster, ASYNC)
@@ -1029,7 +1048,7 @@ if os.environ.get("T4_RESEED") == "more":
              (stale_host, "running"), (stale_host, "promoted"), (sleeping_branch,), (kept_promotion, "running"),
              (kept_promotion, "denied"), (kept_promotion, "revived"), (nested_promotion, "hosted"), (nested_promotion, "twice"),
              (branch_first,), (branch_first, "--promoted=up"), (same_seed_twice,), (foreign_family, "main"),
-             (foreign_family, "branch"), (repaired_store,), (restarted_follower,),
+             (foreign_family, "branch"), (repaired_store,), (restarted_follower,), (attached_database,),
              (uncommitted_tail, "2")]  # as long as the new leader's log
     CASES += itertools.product([left_out_disk], ("single", "member"), ("empty", "entries"), ("plain", "no jump"),
                                ("kept", "collected"))

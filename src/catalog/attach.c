@@ -359,9 +359,7 @@ attach_database(struct work *w)
         place_set_url(c, &r, url);
         status = adopt(w, NULL, &r, url);
     } else if (status == T4_OK) {
-        char *its = place_url(c, &there);
-
-        if (strcmp(its, url) == 0 && there.state == RECORD_READY) {
+        if (place_is_at(c, &there, url) && there.state == RECORD_READY) {
             status = adopt_again(w, &there);
         } else if (w->in.attach->replace && there.state == RECORD_READY) {
             create_inherit(&r, &there);
@@ -371,7 +369,6 @@ attach_database(struct work *w)
             status = error_set(&w->error, T4_E_EXISTS,
                                "database %s already exists, with another URL", r.name);
         }
-        mem_free(its);
     }
     record_free(&r);
     record_free(&there);

@@ -195,6 +195,7 @@ t4_status keys_create_plain(struct work *w, const char *key, struct t4_slice val
 char *place_url(const struct catalog *c, const struct record *r); /* free it */
 /* `url` has passed place_check_url(). */
 void place_set_url(const struct catalog *c, struct record *r, const char *url);
+bool place_is_at(const struct catalog *c, const struct record *r, const char *url);
 /* False: it lies where a creation puts it. */
 bool place_is_chosen(const struct record *r);
 /* INVALID unless this fleet may serve a database there.  It makes no request. */

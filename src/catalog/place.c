@@ -55,22 +55,30 @@ is_below(struct t4_slice path, struct t4_slice top)
     return path.len > top.len && slice_has_prefix(path, top) && path.data[top.len] == '/';
 }
 
+/* Keys imply seal+, so users may leave it out. */
+bool
+place_is_at(const struct catalog *c, const struct record *r, const char *url)
+{
+    char *its = place_url(c, r);
+    bool is_same = strcmp(its, url) == 0 || strcmp(without_seal(its), url) == 0;
+
+    mem_free(its);
+    return is_same;
+}
+
 /* A copy of the fleet must not lead back to the original's databases. */
 void
 place_set_url(const struct catalog *c, struct record *r, const char *url)
 {
     struct t4_slice own = place_path(fleet_store_url(c->fleet)), path = place_path(url);
-    char *same;
 
     member_set(r->json, "url", NULL);
     member_set_text(r->json, "path",
                     is_below(path, own) ? (const char *)path.data + own.len + 1 : "");
-    same = place_url(c, r);
-    if (!is_below(path, own) || strcmp(same, url) != 0) {
+    if (!is_below(path, own) || !place_is_at(c, r, url)) {
         member_set(r->json, "path", NULL);
         member_set_text(r->json, "url", url);
     }
-    mem_free(same);
 }
 
 bool
