@@ -687,7 +687,7 @@ highest_revision(const struct plan *p, size_t best)
     if (highest > INT64_MAX / 2) /* the donor refuses that */
         return highest;
     hidden = hidden < HIDDEN_JUMPS_MAX ? hidden : HIDDEN_JUMPS_MAX;
-    return highest + (int64_t)hidden * (VOTERS_REVISION_GAP + REVISION_GAP);
+    return highest + (int64_t)hidden * (VOTERS_REVISION_GAP + REVISION_GAP + 2);
 }
 
 static t4_status

@@ -52,10 +52,11 @@ SYS(t4_status, client_connect, struct client *c, uint64_t timeout_ns, struct err
     struct call login = {c->server, .patience_ns = MINUTE};
 
     (void)timeout_ns;
-    return !clients.has_auth || log_in_by(login, "root", PASSWORD, c->token)
-               ? T4_OK
-               : error_set(error, T4_E_UNAVAILABLE, "cannot log in to %s",
-                           c->server->name);
+    /* t4 store reseed repeats a request, and so its login, while the leader is missing. */
+    for (unsigned tries = 0; tries < 3; tries++)
+        if (!clients.has_auth || log_in_by(login, "root", PASSWORD, c->token))
+            return T4_OK;
+    return error_set(error, T4_E_UNAVAILABLE, "cannot log in to %s", c->server->name);
 }
 
 SYS(int, client_ask, struct client *c, const char *method, const void *request,
