@@ -1312,7 +1312,7 @@ test_a_marked_lock_is_not_taken(void **unused)
     assert_int_equal(objectlog_take_over(p.b.chain, &term, &p.error), T4_E_INVALID);
     assert_non_null(strstr(p.error.message, "is being moved to s3://elsewhere/prefix"));
     assert_int_equal(objectlog_open(&p.b.options, &c, &found, &p.error), T4_E_INVALID);
-    p.b.options.accept_moved = true;
+    p.b.options.use = USE_EXAMINE;
     assert_int_equal(objectlog_open(&p.b.options, &c, &found, &p.error), T4_OK);
     assert_int_equal(objectlog_lock(c)->move, MOVE_BEGUN);
     objectlog_close(c);

@@ -170,7 +170,6 @@ check_database(struct work *w, const struct record *r, struct family *f, t4_stat
 {
     bool is_lenient = w->in.attach->dry_run || w->in.attach->force;
     t4_status status = place_open(w->catalog, r, &f->place, &w->error);
-    const struct lock_object *lock;
 
     if (status == T4_OK)
         status = place_check_complete(&f->place, &w->error);
@@ -182,10 +181,8 @@ check_database(struct work *w, const struct record *r, struct family *f, t4_stat
         status = family_open(w->catalog, r, false, f, &w->error);
     if (status != T4_OK)
         return status;
-    lock = objectlog_lock(f->at[0].log);
     /* After a promotion, its branches are still worth serving. */
-    if (lock->move != MOVE_PROMOTED &&
-        objectlog_refuse_marked(f->at[0].log, &w->error) != T4_OK)
+    if (objectlog_check_role(f->at[0].log, USE_HAND_OFF, &w->error) != T4_OK)
         return w->error.status = T4_E_PRECONDITION;
     if (!is_lenient && family_check_idle(f, &w->error) != T4_OK)
         return error_hint(&w->error,

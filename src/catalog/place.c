@@ -248,7 +248,7 @@ place_log_options(const struct place *p, struct object_store *store)
                                   .store = store,
                                   .address = LOCK_ADDRESS,
                                   .timeout_ns = p->catalog->set->lead.timeout_ns,
-                                  .accept_moved = true};
+                                  .use = USE_EXAMINE};
 
     o.incarnation = catalog_random_id(p->catalog);
     return o;

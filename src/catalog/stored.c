@@ -25,7 +25,7 @@ reading(const struct settings *set, struct object_store *store)
                                       .store = store,
                                       .address = "",
                                       .timeout_ns = set->lead.timeout_ns,
-                                      .accept_moved = true,
+                                      .use = USE_EXAMINE,
                                       .needs_no_lock = true};
 }
 

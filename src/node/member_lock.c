@@ -206,8 +206,9 @@ member_lock_turn(void *worker)
     }
     /* The database lives on elsewhere, so our state would grow stale for ever. */
     if (status == T4_OK &&
-        objectlog_refuse_lock(&v.body, object_url(m->core->options.store), &error) !=
-            T4_OK &&
+        store_role_check(&(struct role_facts){.url = object_url(m->core->options.store),
+                                              .lock = &v.body},
+                         USE_WRITE, &error) != T4_OK &&
         (v.body.move != MOVE_STANDBY || !expects_mark))
         core_fatal(m->core, &error);
     mutex_lock(&m->lock);

@@ -272,7 +272,7 @@ copy_compare(const struct subject *s, const struct copy *c, const char **lack,
     struct objectlog *log;
     t4_status status;
 
-    options.accept_moved = true;
+    options.use = USE_EXAMINE;
     status = objectlog_open(&options, &log, &found, error);
     if (status != T4_OK)
         return status;

@@ -17,10 +17,12 @@ static t4_status
 check_ids(const struct subject *s, uint64_t cluster_id, uint64_t lineage,
           struct error *error)
 {
-    if (s->identity.lineage == 0 ||
-        (cluster_id == s->identity.cluster_id && lineage == s->identity.lineage))
+    if (store_role_check(&(struct role_facts){.url = object_url(s->store),
+                                              .wanted = IDS_OF(&s->identity),
+                                              .found = {cluster_id, lineage}},
+                         USE_EXAMINE, error) == T4_OK)
         return T4_OK;
-    error_set(error, T4_E_EXISTS, "%s holds another database", object_url(s->store));
+    error->status = T4_E_EXISTS;
     return error_hint(error, "use an empty prefix");
 }
 

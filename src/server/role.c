@@ -183,15 +183,14 @@ is_outdated(const struct site_watch *w)
 }
 
 static t4_status
-refuse_fenced(const struct site_watch *w, const struct site_object *site,
-              struct error *error)
+check_may_serve(const struct site_watch *w, const struct site_object *site,
+                struct error *error)
 {
-    struct lock_object mark = {.move = MOVE_FENCED};
     struct site_object own = {0};
 
-    site_set_other(&own, w->url);
-    memcpy(mark.moved, site->other, sizeof mark.moved);
-    return objectlog_refuse_lock(&mark, own.other, error);
+    site_set_other(&own, w->url != NULL ? w->url : "");
+    return store_role_check(&(struct role_facts){.url = own.other, .site = site},
+                            USE_SERVE, error);
 }
 
 static void
@@ -222,7 +221,7 @@ adopt_site(struct site_watch *w, struct site_object *site)
         metric_set(w->metrics, METRIC_STANDBY_UNFENCED, site->must_fence);
     condition_broadcast(&w->looked);
     mutex_unlock(&w->lock);
-    if (was_open && site->role == SITE_FENCED && refuse_fenced(w, site, &error) != T4_OK)
+    if (was_open && check_may_serve(w, site, &error) != T4_OK)
         w->events.fenced(w->events.arg, &error);
     else if (must_reopen)
         w->events.outdated(w->events.arg);
@@ -454,8 +453,8 @@ judge_site(const struct site_watch *w, bool is_new, struct error *error)
                    ? (*error = w->error).status
                    : error_set(error, T4_E_BUSY, "reading the role of this site%s%.400s",
                                failure != T4_OK ? ": " : "", w->error.message);
-    if (w->site.role == SITE_FENCED)
-        return refuse_fenced(w, &w->site, error);
+    if (check_may_serve(w, &w->site, error) != T4_OK)
+        return T4_E_INVALID;
     if (w->site.role == SITE_YIELDING)
         return error_set(error, T4_E_BUSY, "waiting for the switchover to %.400s",
                          w->site.other);

@@ -177,9 +177,9 @@ run_round(struct standby *s, const struct site_object *site, struct error *error
     if (status != T4_OK)
         return status;
     status = follower_round(s->follower, is_switching, &p, error);
-    /* Such a source would look idle, while the writes go elsewhere. */
     if (status == T4_OK && !is_switching &&
-        (p.lock.move == MOVE_DONE || lock_is_read_only(&p.lock))) {
+        store_role_check(&(struct role_facts){.url = s->primary, .lock = &p.lock},
+                         USE_COPY, error) != T4_OK) {
         error_set(error, T4_E_INVALID, "%s is no longer the primary's store", s->primary);
         return error_hint(error, "restart with --standby-of=%.*s%s",
                           (int)(object_url_inner(s->primary) - s->primary), s->primary,

@@ -82,8 +82,8 @@ fence_database(struct visit *v, struct error *error)
     if (status != T4_OK || lock_is_retired(&next) ||
         (next.move == MOVE_FENCED && next.released))
         return status;
-    if (next.move == MOVE_DONE)
-        return objectlog_refuse_marked(v->other, error);
+    if (objectlog_check_role(v->other, USE_FENCE, error) != T4_OK)
+        return T4_E_INVALID;
     next.term += next.move == MOVE_FENCED ? 0 : FENCE_TERMS;
     next.move = MOVE_FENCED;
     memcpy(next.moved, old->other, sizeof next.moved);
@@ -110,10 +110,12 @@ check_is_old_site(const struct site_hold *own, const struct site_hold *old,
     if (status != T4_OK)
         return status;
     status = objectlog_look_at_lock(old->root, error);
-    if (status == T4_OK &&
-        objectlog_lock(old->root)->lineage != objectlog_lock(own->root)->lineage)
-        return error_set(error, T4_E_INVALID, "%s now holds another database",
-                         url_of_log(old->root));
+    if (status == T4_OK)
+        return store_role_check(
+            &(struct role_facts){.url = url_of_log(old->root),
+                                 .wanted = IDS_OF(objectlog_lock(own->root)),
+                                 .lock = objectlog_lock(old->root)},
+            USE_EXAMINE, error);
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }
 

@@ -19,7 +19,7 @@ options_for(const struct sites *s, struct object_store *store)
                                       .store = store,
                                       .address = SWITCH_ADDRESS,
                                       .timeout_ns = s->timeout_ns,
-                                      .accept_moved = true};
+                                      .use = USE_EXAMINE};
 }
 
 struct objectlog *

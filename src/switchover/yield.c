@@ -166,8 +166,8 @@ mark_lock(struct visit *v, struct error *error)
     struct lock_object next = *objectlog_lock(v->other);
     t4_status status;
 
-    if (next.move != MOVE_NONE)
-        return objectlog_refuse_marked(v->other, error);
+    if (objectlog_check_role(v->other, USE_WRITE, error) != T4_OK)
+        return T4_E_INVALID;
     /* A repaired lock does not vouch for the end of the log. */
     if (!next.released || lock_is_repaired(&next))
         return ask_holder(v, error);
@@ -211,10 +211,12 @@ find_copied_end(struct visit *v, struct chain_end *e, struct error *error)
 {
     t4_status status = find_chain_end(v->own, e, error);
 
-    if (status == T4_OK &&
-        objectlog_manifest(v->own)->lineage != objectlog_lock(v->other)->lineage)
-        return error_set(error, T4_E_INVALID, "%s is not a copy of %s",
-                         url_of_log(v->own), url_of_log(v->other));
+    if (status == T4_OK)
+        return store_role_check(
+            &(struct role_facts){.url = url_of_log(v->other),
+                                 .wanted = IDS_OF(objectlog_manifest(v->own)),
+                                 .lock = objectlog_lock(v->other)},
+            USE_EXAMINE, error);
     return status == T4_E_CORRUPT ? not_copied(v, error) : status;
 }
 
@@ -226,7 +228,7 @@ check_can_yield(struct objectlog *c, bool is_tenant, struct error *error)
     if (lock->data_format >= DATA_FORMAT_STANDBY ||
         ((is_tenant || object_folder(objectlog_options(c)->store).id != 0) &&
          (lock->released || lock_is_hosted(lock))))
-        return objectlog_refuse_marked(c, error);
+        return objectlog_check_role(c, USE_WRITE, error);
     error_set(error, T4_E_INVALID, "a switchover needs data format %u, and %s has %u",
               DATA_FORMAT_STANDBY, url_of_log(c), lock->data_format);
     return error_hint(error, "restart its servers with --data-format=%u",

@@ -132,12 +132,7 @@ travel_open(const struct travel_context *c, const char *name, struct past_databa
         status = travel_open_log(c, d, error);
     if (status == T4_OK)
         status = flush_hosted(c, name, d, error);
-    /* A parent that a branch has replaced is still readable.  A moved store is stale. */
-    if (status == T4_OK && objectlog_lock(d->log)->move != MOVE_PROMOTING &&
-        objectlog_lock(d->log)->move != MOVE_PROMOTED &&
-        !lock_is_read_only(objectlog_lock(d->log)))
-        status = objectlog_refuse_marked(d->log, error);
-    return status;
+    return status == T4_OK ? objectlog_check_role(d->log, USE_READ_PAST, error) : status;
 }
 
 t4_status
@@ -147,7 +142,7 @@ travel_open_log(const struct travel_context *c, struct past_database *d,
     struct objectlog_options o = {.env = c->env,
                                   .store = d->store,
                                   .address = "",
-                                  .accept_moved = true,
+                                  .use = USE_EXAMINE,
                                   .needs_no_lock = c->needs_no_lock,
                                   .timeout_ns = c->timeout_ns};
     enum objectlog_found found;

@@ -108,7 +108,7 @@ database_at(const struct branch_options *o, struct branch_folder folder,
                                         .incarnation = branch_random_id(o),
                                         .address = "t4 branch",
                                         .timeout_ns = o->timeout_ns,
-                                        .accept_moved = true};
+                                        .use = USE_EXAMINE};
 
     *d = (struct database){o, options.store, objectlog_new(&options), NULL};
 }

@@ -61,7 +61,6 @@ open_parent(struct fork *f, struct error *error)
 {
     t4_status status = database_read_unordered(&f->parent, error);
     const struct lock_object *lock = objectlog_lock(f->parent.log);
-    enum move_state mark = lock->move;
 
     if (status == T4_E_NOTFOUND &&
         f->stored_index > 0) { /* its server knows better (I8) */
@@ -70,9 +69,8 @@ open_parent(struct fork *f, struct error *error)
     }
     if (lock->released && lock->released_index > f->stored_index)
         f->stored_index = lock->released_index;
-    if (status != T4_OK || mark == MOVE_PROMOTING || mark == MOVE_PROMOTED)
-        return status;
-    return objectlog_refuse_marked(f->parent.log, error);
+    return status == T4_OK ? objectlog_check_role(f->parent.log, USE_FORK, error)
+                           : status;
 }
 
 /* A fork of the past gets today's users, or it would bring back revoked rights. */

@@ -86,9 +86,10 @@ database_refuse_standby(const struct database *d, struct error *error)
     struct lock_object lock;
     t4_status status = objectlog_fetch(d->log, LOCK_KEY, OBJECT_TEXT_MAX, &text, error);
 
-    if (status == T4_OK && lock_decode(buffer_slice(&text), &lock) == T4_OK &&
-        lock.move == MOVE_STANDBY)
-        status = objectlog_refuse_lock(&lock, object_url(d->store), error);
+    if (status == T4_OK && lock_decode(buffer_slice(&text), &lock) == T4_OK)
+        status = store_role_check(
+            &(struct role_facts){.url = object_url(d->store), .lock = &lock}, USE_HOLD,
+            error);
     buffer_free(&text);
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }

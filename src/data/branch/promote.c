@@ -143,7 +143,7 @@ retire_parent(struct promotion *p, struct error *error)
         return error->status;
     status = database_read(&p->parent, error);
     if (status == T4_OK && !has_mark(p, MOVE_PROMOTING))
-        status = objectlog_refuse_marked(p->parent.log, error);
+        status = objectlog_check_role(p->parent.log, USE_WRITE, error);
     if (status == T4_OK && !p->request->force)
         status = database_check_idle(&p->parent, error);
     if (status == T4_OK)
@@ -175,7 +175,8 @@ await_parent(struct promotion *p, struct error *error)
     t4_status status = objectlog_await_voters(p->parent.log, p->request->waiting,
                                               p->request->arg, error);
 
-    return status == T4_OK ? objectlog_refuse_marked(p->parent.log, error) : status;
+    return status == T4_OK ? objectlog_check_role(p->parent.log, USE_WRITE, error)
+                           : status;
 }
 
 static t4_status
@@ -186,7 +187,7 @@ promote(struct promotion *p, struct error *error)
     if (has_mark(p, MOVE_PROMOTED))
         return T4_OK;
     if (!has_mark(p, MOVE_PROMOTING))
-        status = objectlog_refuse_marked(p->parent.log, error);
+        status = objectlog_check_role(p->parent.log, USE_WRITE, error);
     if (status == T4_OK)
         status = database_check_detached(&p->parent, error);
     if (status == T4_OK)
@@ -210,7 +211,7 @@ abort_promotion(struct promotion *p, struct error *error)
 {
     t4_status status = has_mark(p, MOVE_PROMOTING)
                            ? database_mark(&p->parent, MOVE_NONE, "", error)
-                           : objectlog_refuse_marked(p->parent.log, error);
+                           : objectlog_check_role(p->parent.log, USE_WRITE, error);
 
     return status == T4_OK ? objectlog_edit_registry(p->parent.log, set_state, p, error)
                            : status;

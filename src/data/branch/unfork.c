@@ -213,8 +213,8 @@ check_unneeded(struct database *d, const struct branch_line *line,
         status = database_check_detached(d, error);
     if (status != T4_OK)
         return status;
-    if (mark != MOVE_NONE && mark != MOVE_PROMOTED)
-        return objectlog_refuse_marked(d->log, error);
+    if (objectlog_check_role(d->log, USE_HAND_OFF, error) != T4_OK)
+        return T4_E_INVALID;
     if (r->counter == 0 && line->id != 0)
         return branch_registry_lost(d, error);
     if (children > 0 && !u->keep_branches) {
@@ -300,7 +300,7 @@ remove_database(struct database *parent, struct branch_line *line, struct databa
     /* Without the branch, the parent's mark could be neither finished nor aborted. */
     if (parent != NULL && objectlog_look_at_lock(parent->log, error) == T4_OK &&
         objectlog_lock(parent->log)->move == MOVE_PROMOTING)
-        return objectlog_refuse_marked(parent->log, error);
+        return objectlog_check_role(parent->log, USE_WRITE, error);
     if (objectlog_lock(d->log)->move != MOVE_REMOVED)
         status =
             u->only_resume ? T4_E_PRECONDITION : mark_removed(parent, line, d, u, error);

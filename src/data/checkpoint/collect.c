@@ -628,7 +628,7 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
                                         .store = o->store,
                                         .address = "",
                                         .timeout_ns = o->timeout_ns,
-                                        .accept_moved = true};
+                                        .use = USE_MAINTAIN};
     struct collector g = {.dry_run = o->dry_run, .arg = o->arg, .removing = o->removing};
     enum objectlog_found found;
     t4_status status = objectlog_open(&options, &g.log, &found, error);
@@ -639,10 +639,6 @@ checkpoint_gc(const struct gc_options *o, struct gc_result *result, struct error
                   object_url(o->store));
         status = error_hint(error, "check the bucket and the prefix");
     }
-    /* A removed or replaced database still has garbage, but a move must find no change. */
-    if (status == T4_OK && (objectlog_lock(g.log)->move <= MOVE_DONE ||
-                            lock_is_read_only(objectlog_lock(g.log))))
-        status = objectlog_refuse_marked(g.log, error);
     if (status == T4_OK) {
         const struct lock_object *lock = objectlog_lock(g.log);
 
@@ -678,7 +674,7 @@ checkpoint_gc_standby(const struct gc_options *o, const struct manifest_object *
         objectlog_open(&(struct objectlog_options){.env = o->env,
                                                    .store = o->store,
                                                    .timeout_ns = o->timeout_ns,
-                                                   .accept_moved = true},
+                                                   .use = USE_EXAMINE},
                        &g.log, &(enum objectlog_found){0}, error);
 
     if (status != T4_OK)

@@ -123,7 +123,7 @@ acquire_open(struct leadership *l, struct error *error)
             l->options.rule == RULE_OBJECT ? l->options.set.lease_ns / MILLISECOND : 0,
         .timeout_ns = l->options.set.timeout_ns,
         .window = l->options.set.window,
-        .accept_moved = l->options.follow_ns != 0,
+        .use = l->options.follow_ns != 0 ? USE_FOLLOW : USE_WRITE,
         /* Otherwise the probe, which runs beside these reads, may take longer anyway. */
         .overlaps_reads = l->is_elected || l->options.is_probed,
         .arg = l,
@@ -233,6 +233,17 @@ doubt_place(struct leadership *l, struct error *error)
 }
 
 t4_status
+acquire_check_role(const struct leadership *l, const struct lock_object *lock,
+                   enum store_use use, struct error *error)
+{
+    return store_role_check(&(struct role_facts){.url = object_url(l->options.store),
+                                                 .data_dir = l->data_dir,
+                                                 .wanted = IDS_OF(&l->ids),
+                                                 .lock = lock},
+                            use, error);
+}
+
+t4_status
 acquire_check_store(struct leadership *l, struct error *error)
 {
     const struct lock_object *lock = objectlog_lock(l->chain);
@@ -247,21 +258,8 @@ acquire_check_store(struct leadership *l, struct error *error)
         return set_back(l, "the lock's counter", m->lock_counter, 0, error);
     if (l->found == OBJECTLOG_EMPTY)
         return T4_OK;
-    if (lock->cluster_id != l->ids.cluster_id || lock->lineage != l->ids.lineage) {
-        error_set(error, T4_E_INVALID,
-                  "the data directory %s belongs to cluster %016" PRIx64
-                  " (lineage %016" PRIx64 "), the store %s to cluster %016" PRIx64
-                  " (lineage %016" PRIx64 ")",
-                  l->data_dir, l->ids.cluster_id, l->ids.lineage,
-                  object_url(l->options.store), lock->cluster_id, lock->lineage);
-        error_cause(error, CAUSE_WRONG_DIRECTORY);
-        if (lock->cluster_id == l->ids.cluster_id)
-            return error_hint(error, "the directory belongs to another branch: check "
-                                     "--branch, or use an empty --data-dir");
-        return error_hint(error,
-                          "use a directory and a store that belong together, or "
-                          "an empty --data-dir to begin with what the store holds");
-    }
+    if (acquire_check_role(l, lock, USE_EXAMINE, error) != T4_OK)
+        return T4_E_INVALID;
     if (known && lock->counter < m->lock_counter)
         return set_back(l, "the lock's counter", m->lock_counter, lock->counter, error);
     if (known && l->found == OBJECTLOG_COMPLETE &&

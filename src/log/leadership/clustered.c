@@ -158,8 +158,7 @@ has_missed_seed(const struct leadership *l, const struct lock_object *lock)
 }
 
 /*
- * Fails only if the store answers that it was moved, removed or replaced by a branch, or if
- * it fails the probe.
+ * Fails only if the store answers that no server of ours may lead it, or if it fails the probe.
  * PRECONDITION: we cannot join without the store.
  */
 static t4_status
@@ -174,7 +173,7 @@ glance_at_lock(struct leadership *l, struct error *error)
     if (object_get(store, slice_str(LOCK_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
                    GLANCE_NS, &text, &info, &(struct error){0}) == T4_OK &&
         lock_decode(buffer_slice(&text), &lock) == T4_OK)
-        status = objectlog_refuse_lock(&lock, object_url(store), error);
+        status = acquire_check_role(l, &lock, USE_WRITE, error);
     /* A host and a server of the database's own must meet before either joins. */
     if (status == T4_OK && lock.counter > 0 && !lock.released &&
         lock_is_hosted(&lock) != (l->options.hand_over != NULL))
@@ -538,14 +537,10 @@ simplify(t4_status status)
 static bool
 may_await_repair(const struct leadership *l, bool leads, const struct error *why)
 {
-    const struct lock_object *lock;
-
-    if (why->cause != CAUSE_WRONG_DIRECTORY)
-        return false;
-    lock = objectlog_lock(l->chain);
-    return l->found == OBJECTLOG_EMPTY ||
-           (!leads && lock->cluster_id == l->ids.cluster_id &&
-            lock->lineage == l->ids.lineage);
+    return why->cause == CAUSE_WRONG_DIRECTORY &&
+           (l->found == OBJECTLOG_EMPTY ||
+            (!leads && acquire_check_role(l, objectlog_lock(l->chain), USE_EXAMINE,
+                                          &(struct error){0}) == T4_OK));
 }
 
 t4_status

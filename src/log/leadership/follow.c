@@ -13,8 +13,6 @@ join_anew(struct leadership *l, struct leadership_acquired *a, struct error *err
     if (status == T4_OK && l->found != OBJECTLOG_COMPLETE)
         status = error_set(error, T4_E_UNAVAILABLE, "the copy in %s is incomplete",
                            object_url(l->options.store));
-    if (status == T4_OK && objectlog_lock(l->chain)->move == MOVE_REMOVED)
-        status = objectlog_refuse_marked(l->chain, error);
     l->memory.lock_counter =
         0; /* a copier makes a lost lock anew, and nothing rests on it */
     if (status == T4_OK)

@@ -212,6 +212,8 @@ t4_status acquire_open(struct leadership *l, struct error *error);
 /* Sleeps ns, or until stopped (then CANCELLED). */
 t4_status leadership_pause(struct leadership *l, uint64_t ns, struct error *error);
 /* Is this the store that the directory knows? */
+t4_status acquire_check_role(const struct leadership *l, const struct lock_object *lock,
+                             enum store_use use, struct error *error);
 t4_status acquire_check_store(struct leadership *l, struct error *error);
 /* Writes down what the store showed: its counters, and that it is this directory's. */
 t4_status acquire_note_counters(struct leadership *l, struct error *error);

@@ -248,7 +248,7 @@ meet_host(struct leadership *l, struct turn *t, struct error *error)
     status = objectlog_await_handover(l->chain, &t->since, error);
     if (t->since != 0)
         t->counter = lock->counter;
-    return status == T4_OK ? objectlog_refuse_marked(l->chain, error) : status;
+    return status == T4_OK ? objectlog_check_role(l->chain, USE_WRITE, error) : status;
 }
 
 t4_status

@@ -84,8 +84,10 @@ objectlog_ancestry(struct objectlog *c, const struct ancestry **out, struct erro
 t4_status
 objectlog_refuse_removed(const char *url, struct error *error)
 {
-    error_set(error, T4_E_INVALID, "the branch at %s was removed", url);
-    return error_hint(error, "t4 branch list shows the branches that exist");
+    const struct lock_object removed = {.move = MOVE_REMOVED};
+
+    return store_role_check(&(struct role_facts){.url = url, .lock = &removed}, USE_READ,
+                            error);
 }
 
 t4_status

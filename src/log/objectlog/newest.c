@@ -8,6 +8,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "log/objectlog/store_role.h"
 
 bool
 version_is_older(struct object_version a, struct object_version b)
@@ -19,8 +20,8 @@ t4_status
 version_check(const char *key, struct object_version found, struct object_version known,
               struct error *error)
 {
-    if (known.cluster_id != 0 &&
-        (found.cluster_id != known.cluster_id || found.lineage != known.lineage))
+    if (store_role_of(&(struct role_facts){.wanted = IDS_OF(&known),
+                                           .found = IDS_OF(&found)}) == STORE_IS_FOREIGN)
         return error_set(error, T4_E_INVALID, "%s belongs to another database", key);
     if (!version_is_older(found, known))
         return T4_OK;

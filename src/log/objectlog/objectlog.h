@@ -37,6 +37,7 @@
 
 #include "base/env/env.h"
 #include "format/segment.h"
+#include "log/objectlog/store_role.h"
 #include "plugin/object/object.h"
 
 struct objectlog;
@@ -45,13 +46,14 @@ struct newest_manifest;
 struct objectlog_options {
     struct env *env;
     struct object_store *store; /* belongs to the caller */
-    uint64_t incarnation;       /* of this data directory; 0 may read a standby */
+    uint64_t incarnation;       /* of this data directory; 0: it takes no lock */
     const char *address;        /* where clients reach this server */
     /* Leadership lease to take the lock with, under OBJECT; 0: none. */
     uint64_t lease_ms;
     uint64_t timeout_ns;     /* for one request */
     uint64_t first_pause_ns; /* before the second try, then doubled; 0: 50 ms */
-    bool accept_moved;       /* also open a store that is marked as moving or moved */
+    /* objectlog_open() checks the role for it.  With an incarnation, reading counts as writing. */
+    enum store_use use;
     /* Also open one with a mark `restoring`: it is the caller's own. */
     bool restoring;
     /*
@@ -89,9 +91,9 @@ enum objectlog_found {
 /*
  * Reads `cluster`, the lock and the manifest.  CORRUPT: the prefix can be neither empty
  * nor ours, because it has `cluster` without lock or manifest, objects without a lock, or
- * damaged objects; the error names them.  INVALID: the store was moved or is being moved
- * (the error says where to), or an unfinished move or restore is writing to this prefix
- * (the error says from where).
+ * damaged objects; the error names them.  INVALID: the store's role forbids
+ * options.use, or an unfinished move or restore is writing to this prefix (the error says
+ * from where).
  */
 t4_status objectlog_open(const struct objectlog_options *options, struct objectlog **out,
                          enum objectlog_found *found, struct error *error);
@@ -358,11 +360,9 @@ t4_status objectlog_edit_registry(struct objectlog *c, registry_edit_fn *edit, v
 /* object_ancestry(), with retries. */
 t4_status objectlog_ancestry(struct objectlog *c, const struct ancestry **out,
                              struct error *error);
-/* INVALID if the lock is marked, so that no server may take it.  The error says why. */
-t4_status objectlog_refuse_marked(struct objectlog *c, struct error *error);
-/* The same for a lock that the caller has read from the store at `url`. */
-t4_status objectlog_refuse_lock(const struct lock_object *lock, const char *url,
-                                struct error *error);
+/* store_role_check() for the lock that was read last. */
+t4_status objectlog_check_role(const struct objectlog *c, enum store_use use,
+                               struct error *error);
 
 /*
  * The holder looks at its lock, and its lease counts from that moment.  It reads, and

@@ -10,7 +10,6 @@
  */
 #include "base/env/pages.h"
 #include "base/memory.h"
-#include "format/transit.h"
 #include "log/objectlog/objectlog_int.h"
 
 t4_status
@@ -136,54 +135,18 @@ check_is_empty(struct objectlog *c, struct error *error)
 }
 
 t4_status
-objectlog_refuse_lock(const struct lock_object *lock, const char *url,
-                      struct error *error)
+objectlog_check_role(const struct objectlog *c, enum store_use use, struct error *error)
 {
-    if (lock->move == MOVE_NONE)
-        return T4_OK;
-    if (lock->move == MOVE_REMOVED)
-        return objectlog_refuse_removed(url, error);
-    if (lock->move == MOVE_STANDBY) {
-        error_set(error, T4_E_INVALID, "the store %s is a standby of %s", url,
-                  lock->moved);
-        return error_hint(error, "use the primary, or run t4 standby switchover");
-    }
-    if (lock->move == MOVE_FENCED) {
-        error_set(error, T4_E_INVALID,
-                  "the store %s is fenced: its standby %s was promoted", url,
-                  lock->moved);
-        return error_hint(error, "keep the data directories, and run t4 standby rejoin");
-    }
-    if (lock->move == MOVE_PROMOTED) {
-        error_set(error, T4_E_INVALID, "the branch %s has replaced the database in %s",
-                  lock->moved, url);
-        return error_hint(error,
-                          "start with --branch=%s and that branch's data "
-                          "directory, or an empty one",
-                          lock->moved);
-    }
-    if (lock->move == MOVE_PROMOTING) {
-        error_set(error, T4_E_INVALID, "the branch %s is replacing the database in %s",
-                  lock->moved, url);
-        return error_hint(error, "repeat t4 branch promote to finish, or add --abort");
-    }
-    if (lock->move == MOVE_DONE) {
-        error_set(error, T4_E_INVALID, "the store %s was moved to %s", url, lock->moved);
-        return error_hint(error, "start with --object-store=%s", lock->moved);
-    }
-    error_set(error, T4_E_INVALID, "the store %s is being moved to %s", url, lock->moved);
-    if (transit_has_mark(lock))
-        return error_hint(error, "add --next-object-store with that URL; t4 store move "
-                                 "--online finishes or aborts the move");
-    return error_hint(error,
-                      "repeat the command t4 store move to finish it, or run it with "
-                      "--abort to undo it");
+    return store_role_check(
+        &(struct role_facts){.url = object_url(c->options.store), .lock = &c->leader},
+        use, error);
 }
 
-t4_status
-objectlog_refuse_marked(struct objectlog *c, struct error *error)
+static enum store_use
+use_of(const struct objectlog *c)
 {
-    return objectlog_refuse_lock(&c->leader, object_url(c->options.store), error);
+    return c->options.use == USE_READ && c->options.incarnation != 0 ? USE_WRITE
+                                                                     : c->options.use;
 }
 
 /* A raise precedes what needs it (I15), so a later read of the lock covers earlier reads. */
@@ -262,7 +225,7 @@ check_complete(struct objectlog *c, struct error *error)
 
     if (missing != NULL && (c->leader.move == MOVE_DONE ||
                             c->leader.move == MOVE_FENCED)) /* lives elsewhere */
-        return objectlog_refuse_marked(c, error);
+        return objectlog_check_role(c, USE_WRITE, error);
     if (missing != NULL) {
         error_set(error, T4_E_CORRUPT, "the store %s has %s but no %s",
                   object_url(c->options.store), CLUSTER_KEY, missing);
@@ -276,9 +239,7 @@ check_complete(struct objectlog *c, struct error *error)
                          "%s, %s and %s in %s do not belong to one cluster and lineage",
                          CLUSTER_KEY, LOCK_KEY, MANIFEST_KEY,
                          object_url(c->options.store));
-    if (c->options.incarnation == 0 && lock_is_read_only(&c->leader))
-        return T4_OK;
-    return c->options.accept_moved ? T4_OK : objectlog_refuse_marked(c, error);
+    return objectlog_check_role(c, use_of(c), error);
 }
 
 /* An empty listing saves four reads.  A bootstrap checks again, once it has the lock. */
@@ -334,8 +295,11 @@ look(struct objectlog *c, enum objectlog_found *found, struct error *error)
     }
     if (object_folder(c->options.store).id != 0) /* only a fork creates a branch */
         return objectlog_refuse_removed(object_url(c->options.store), error);
-    if (c->has_leader && lock_is_read_only(&c->leader) && !c->options.accept_moved)
-        return objectlog_refuse_marked(c, error); /* its first copy is not complete */
+    /* Its first copy is not complete, so there is nothing to read either. */
+    if (c->has_leader && lock_is_read_only(&c->leader) &&
+        (status = objectlog_check_role(c, use_of(c) == USE_READ ? USE_WRITE : use_of(c),
+                                       error)) != T4_OK)
+        return status;
     status = refuse_claimed(c, error);
     if (status == T4_OK && !c->has_leader && !c->options.restoring)
         status = check_is_empty(c, error);

@@ -168,9 +168,11 @@ mirror_once(struct objectlog *root, struct objectlog *c, const struct lock_objec
     if (next.move != MOVE_STANDBY && !lock_is_retired(&next))
         return error_set(error, T4_E_CANCELLED, "the database in %s is not a standby",
                          object_url(c->options.store));
-    if (next.cluster_id != source->cluster_id || next.lineage != source->lineage)
-        return error_set(error, T4_E_INVALID, "%s is a copy of another database",
-                         object_url(c->options.store));
+    if (store_role_check(&(struct role_facts){.url = object_url(c->options.store),
+                                              .wanted = IDS_OF(source),
+                                              .lock = &next},
+                         USE_EXAMINE, error) != T4_OK)
+        return T4_E_INVALID;
     if (!follow_lock(&next, source, is_complete) && status == T4_OK)
         return T4_OK;
     if ((status = read_standby(root, &site, error)) != T4_OK)

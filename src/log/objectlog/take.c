@@ -432,7 +432,7 @@ objectlog_take_over(struct objectlog *c, uint64_t *term, struct error *error)
     ONE_THREAD(&c->caller);
     c->positioned = false;
     /* A move may have marked it since the open. */
-    status = objectlog_refuse_marked(c, error);
+    status = objectlog_check_role(c, USE_WRITE, error);
     if (status == T4_OK)
         status = objectlog_refuse_old_lock(c, error);
     if (status == T4_OK)

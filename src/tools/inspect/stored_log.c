@@ -58,12 +58,16 @@ stored_log_read(const struct stored_log *s, wal_replay_fn *take, void *arg,
 
     if (status != T4_OK)
         return status;
-    if (found != OBJECTLOG_COMPLETE ||
-        (s->cluster_id != 0 && s->cluster_id != objectlog_lock(log)->cluster_id)) {
-        error_set(error, T4_E_INVALID, "the store %s holds %s database",
-                  object_url(s->store), found == OBJECTLOG_COMPLETE ? "another" : "no");
-        status =
-            error_hint(error, "use the --object-store that the server was started with");
+    if (found != OBJECTLOG_COMPLETE)
+        status = error_set(error, T4_E_INVALID, "the store %s holds no database",
+                           object_url(s->store));
+    else
+        status = store_role_check(&(struct role_facts){.url = object_url(s->store),
+                                                       .wanted = {s->cluster_id, 0},
+                                                       .lock = objectlog_lock(log)},
+                                  USE_READ, error);
+    if (status != T4_OK) {
+        error_hint(error, "use the --object-store that the server was started with");
     } else {
         seek(log, s);
         status = objectlog_read(log, deliver, &d, &tail, error);

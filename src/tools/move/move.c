@@ -16,7 +16,6 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "format/entry.h"
-#include "format/transit.h"
 #include "log/objectlog/hosted.h"
 #include "tools/move/move_int.h"
 
@@ -71,7 +70,7 @@ move_open_source(struct move *m, struct error *error)
                                         .store = m->options.source,
                                         .address = "",
                                         .timeout_ns = m->options.timeout_ns,
-                                        .accept_moved = true,
+                                        .use = USE_EXAMINE,
                                         .arg = m,
                                         .degraded = on_degraded};
     enum objectlog_found found;
@@ -107,8 +106,8 @@ move_check_mark(const struct move *m, struct error *error)
 {
     const struct lock_object *lock = lock_of(m);
 
-    if (lock->move > MOVE_DONE || transit_has_mark(lock))
-        return objectlog_refuse_marked(m->chain, error);
+    if (objectlog_check_role(m->chain, USE_MOVE, error) != T4_OK)
+        return T4_E_INVALID;
     if (lock->move == MOVE_NONE || strcmp(lock->moved, m->location) == 0)
         return T4_OK;
     error_set(error, T4_E_INVALID, "the store %s %s to %s", source_url(m),

@@ -199,11 +199,12 @@ repair_pair(struct pair *p, struct buffer *queue, struct error *error)
     uint64_t id = object_folder(p->own->store).id;
     const struct registry *registry;
     t4_status status = repair_read_roots(p->own, error);
-    enum move_state mark = p->own->lock.move;
+    const struct role_facts facts = repair_role_facts(p->own);
 
     if (status == T4_OK)
         status = repair_read_roots(p->copy, error);
-    if (status != T4_OK || mark == MOVE_BEGUN || mark == MOVE_DONE || mark == MOVE_FENCED)
+    if (status != T4_OK ||
+        store_role_check(&facts, USE_PUT_BACK, &(struct error){0}) != T4_OK)
         return status;
     if (p->copy->manifest_at.state != STORED_INTACT)
         repair_tell(p->own, REPAIR_NOTE, "there is no copy of it in %s",

@@ -21,7 +21,7 @@ repair_new(struct repair_run *run, struct object_store *store,
         &(struct objectlog_options){.env = r->options->env,
                                     .store = r->store,
                                     .address = REPAIR_ADDRESS,
-                                    .accept_moved = true,
+                                    .use = USE_EXAMINE,
                                     .timeout_ns = r->options->set->lead.timeout_ns});
     return r;
 }
@@ -142,6 +142,12 @@ repair_counter(const struct repair *r, uint64_t known)
     if (known < r->least_counter)
         known = r->least_counter;
     return known < now ? now : known + UINT32_MAX;
+}
+
+struct role_facts
+repair_role_facts(const struct repair *r)
+{
+    return (struct role_facts){.url = object_url(r->store), .lock = &r->lock};
 }
 
 /* Without any other witness, the first intact object says whose store this is. */

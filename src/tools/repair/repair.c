@@ -106,17 +106,16 @@ repair_once(struct family *f, struct repair *r, struct registry *children,
     struct stored servers;
     t4_status status = repair_read_roots(r, error);
     bool has_claim = is_main && f->claim != NULL, had_roots = r->ids.cluster_id != 0;
+    const struct role_facts facts = repair_role_facts(r);
 
-    /* A standby takes no repair but from its primary. */
-    if (status == T4_OK && r->lock.move == MOVE_STANDBY) {
-        if (f->copy != NULL)
-            return T4_OK;
-        objectlog_refuse_lock(&r->lock, object_url(r->store), error);
-        return error_hint(error, "add --from-copy with the primary's URL");
+    if (status == T4_OK && store_role_check(&facts, USE_MAINTAIN, error) != T4_OK) {
+        if (store_role_of(&facts) != STORE_IS_STANDBY)
+            return T4_E_INVALID;
+        /* A standby takes no repair but from its primary. */
+        return f->copy != NULL
+                   ? T4_OK
+                   : error_hint(error, "add --from-copy with the primary's URL");
     }
-    if (status == T4_OK && (r->lock.move == MOVE_BEGUN || r->lock.move == MOVE_DONE ||
-                            lock_is_read_only(&r->lock)))
-        return objectlog_refuse_lock(&r->lock, object_url(r->store), error);
     if (status == T4_OK && has_claim && had_roots)
         status = check_claim(r, f->claim, error);
     if (status == T4_OK)

@@ -94,6 +94,8 @@ t4_status repair_write(struct repair *r, const struct stored *old, struct t4_sli
 t4_status repair_remove(struct repair *r, const char *key, const char *why,
                         struct error *error);
 struct fault *repair_fault(const struct repair *r, const char *key); /* or NULL */
+/* After repair_read_roots().  It points into *r. */
+struct role_facts repair_role_facts(const struct repair *r);
 bool repair_is_ours(struct repair *r, uint64_t cluster_id, uint64_t lineage);
 /* For an object that replaces one whose counter may have been much higher than `known`. */
 uint64_t repair_counter(const struct repair *r, uint64_t known);
