@@ -317,7 +317,7 @@ sub exported {
 sub compile_problem {
     my ($root, $header, $compiler, $language, $standard) = @_;
     my @pb = defined $build_dir ? ("-I$build_dir/src", '-iquote', "$build_dir/src/pb") : ();
-    my @command = ($compiler, '-x', $language, "-std=$standard", '-fsyntax-only', '-Wall', ($standard eq 'gnu11' ? () : ('-pedantic', '-Werror')),
+    my @command = (split(' ', $compiler), '-x', $language, "-std=$standard", '-fsyntax-only', '-Wall', ($standard eq 'gnu11' ? () : ('-pedantic', '-Werror')),
         '-Wno-pragma-once-outside-header', '-D_GNU_SOURCE', "-I$root/src", @pb, $header);
     my $pid = open my $out, '-|';
     if (!$pid) {
