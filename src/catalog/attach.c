@@ -9,6 +9,7 @@
 #include "catalog/catalog_int.h"
 #include "fleet/crashes.h"
 #include "format/entry.h"
+#include "format/jump.h"
 #include "log/route/route.h"
 #include "node/cluster.h"
 
@@ -227,7 +228,7 @@ check_revision(struct work *w, struct record *r, const struct lock_object *lock)
     t4_status status = revisions_find_last(w, r->name, &last);
 
     member_set_id(r->json, "first_revision", (uint64_t)lock->released_revision);
-    if (status != T4_OK || lock->released_revision - REVISION_GAP > last)
+    if (status != T4_OK || jump_lies_between(last, lock->released_revision))
         return status;
     error_set(&w->error, T4_E_PRECONDITION,
               "its revisions are not above those that clients of %s have seen", r->name);

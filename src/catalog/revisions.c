@@ -5,7 +5,7 @@
  */
 #include "catalog/catalog_int.h"
 #include "catalog/stored.h"
-#include "format/entry.h"
+#include "format/jump.h"
 #include "log/leadership/recovery.h"
 
 #define JUMP_ADDRESS "t4 database undrop" /* a deletion must not take it for its own */
@@ -61,7 +61,7 @@ revisions_find_last(struct work *w, const char *name, int64_t *revision)
     t4_status status = find_namesakes(&n);
 
     *revision = n.revision > n.catalog_revision ? n.revision : n.catalog_revision;
-    if (n.n == 0 && n.catalog_revision < REVISION_GAP)
+    if (n.n == 0 && !jump_lies_between(0, n.catalog_revision))
         *revision = 0;
     return status;
 }
@@ -79,7 +79,7 @@ must_jump(const struct lock_object *lock, int64_t last)
 {
     return lock->move == MOVE_NONE &&
            (is_mid_jump(lock) ||
-            (last > 1 && lock->released_revision - REVISION_GAP <= last));
+            (last > 1 && !jump_lies_between(last, lock->released_revision)));
 }
 
 static t4_status
@@ -99,14 +99,17 @@ jump(struct work *w, struct objectlog *log, int64_t above)
     if (end.index < lock->released_index)
         return error_set(&w->error, T4_E_CORRUPT, "the end of its log is missing");
     objectlog_want_format(log, DATA_FORMAT_ORIGINS);
-    if ((status = stored_pass_revision(catalog_now_ms(w->catalog), &above, &w->error)) ==
-        T4_OK)
+    status = stored_reserve_revision((struct jump){JUMP_REUSED_NAME, .above = above,
+                                                   .now_ms = catalog_now_ms(w->catalog)},
+                                     &above, &w->error);
+    if (status == T4_OK)
         status = objectlog_take_over(log, &term, &w->error);
     if (status == T4_OK)
         status = recovery_find_end(log, &end, &w->error);
     if (status == T4_OK)
-        status =
-            recovery_append_reset(log, "undrop", above - end.revision, &end, &w->error);
+        status = recovery_append_reset(log, "undrop",
+                                       (struct jump){JUMP_LOST_TAIL, .above = above},
+                                       &end, &w->error);
     if (status == T4_OK)
         status = objectlog_release(log, end.index + 1, end.new_revision, &w->error);
     w->has_lost_race = status == T4_E_PRECONDITION;

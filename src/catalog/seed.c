@@ -16,6 +16,7 @@
 #include "data/checkpoint/copy.h"
 #include "data/script/request.h"
 #include "data/snapshot/restore.h"
+#include "format/jump.h"
 #include "node/clock.h"
 
 #define FIRST_FLEET_FORMAT 4u /* every release that has fleets reads it */
@@ -253,9 +254,11 @@ raise_revisions(struct seeding *s, struct snapshot_file *snapshot)
         return T4_OK;
     }
     if (status == T4_OK)
-        status = stored_pass_revision(first_time_ms(s->work->catalog), &least,
-                                      &s->work->error);
-    snapshot_bump_to(snapshot, least);
+        status = stored_reserve_revision(
+            (struct jump){JUMP_REUSED_NAME, .above = least,
+                          .now_ms = first_time_ms(s->work->catalog)},
+            &least, &s->work->error);
+    snapshot_continue_above(snapshot, least);
     return status;
 }
 

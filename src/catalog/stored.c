@@ -13,11 +13,6 @@
 #include "format/servers.h"
 #include "plugin/object/guest.h"
 
-#define UNKNOWN_JUMPS 128 /* that a lost database may have made; voters make 64 at once */
-/* If nothing else is left of it, the clock has still counted faster than its revisions. */
-#define CLOCK_START_MS UINT64_C(1735689600000) /* 2025 */
-#define REVISIONS_PER_MS 1000
-
 static struct objectlog_options
 reading(const struct settings *set, struct object_store *store)
 {
@@ -342,22 +337,12 @@ stored_note_revision(const struct settings *set, const struct record *r,
     return status;
 }
 
-int64_t
-stored_clock_revision(uint64_t now_ms)
-{
-    return now_ms > CLOCK_START_MS ? (int64_t)(now_ms - CLOCK_START_MS) * REVISIONS_PER_MS
-                                   : 0;
-}
-
 t4_status
-stored_pass_revision(uint64_t now_ms, int64_t *revision, struct error *error)
+stored_reserve_revision(struct jump j, int64_t *revision, struct error *error)
 {
-    int64_t by_clock = stored_clock_revision(now_ms);
-
-    if (*revision > INT64_MAX / 4)
-        return error_set(error, T4_E_INVALID, "too few revisions are left above %lld",
-                         (long long)*revision);
-    *revision =
-        (by_clock > *revision ? by_clock : *revision) + UNKNOWN_JUMPS * REVISION_GAP;
-    return T4_OK;
+    *revision = jump_revision(j);
+    return *revision <= REVISION_HIGHEST / 2
+               ? T4_OK
+               : error_set(error, T4_E_INVALID, "too few revisions are left above %lld",
+                           (long long)jump_highest_known(j));
 }

@@ -9,6 +9,7 @@
 #define CATALOG_STORED_H
 
 #include "catalog/record.h"
+#include "format/jump.h"
 #include "plugin/object/object.h"
 
 struct stored_record {
@@ -62,9 +63,7 @@ t4_status stored_claim(const struct settings *set, struct object_store *catalog,
 t4_status stored_note_revision(const struct settings *set, const struct record *r,
                                struct object_store *store, int64_t *revision,
                                struct error *error);
-/* A count that grows faster than any database's revisions, apart from their jumps. */
-int64_t stored_clock_revision(uint64_t now_ms);
-/* Turns the highest known revision into one that no client of the name can have seen (I10). */
-t4_status stored_pass_revision(uint64_t now_ms, int64_t *revision, struct error *error);
+/* Sets *revision to jump_revision(j).  INVALID: that leaves too little room. */
+t4_status stored_reserve_revision(struct jump j, int64_t *revision, struct error *error);
 
 #endif

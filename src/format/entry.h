@@ -40,13 +40,9 @@
 /*
  * ENTRY_RESET: the log continues where the tail of a predecessor may have been lost.  The
  * revision and the compacted revision jump above every revision that was possibly given
- * out (I10).
+ * out (I10, jump.h).
  */
 enum entry_kind { ENTRY_NORMAL = 1, ENTRY_COMPACTION = 2, ENTRY_RESET = 3 };
-
-#define REVISION_GAP (INT64_C(1) << 36) /* more than a lost tail can have issued */
-/* Voters jump without the store, so their lost tail may have jumps of its own. */
-#define VOTERS_REVISION_GAP (64 * REVISION_GAP)
 
 struct entry_reset {
     uint64_t generation; /* of the log from here on */

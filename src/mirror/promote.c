@@ -14,6 +14,7 @@
 #include <stdio.h>
 
 #include "base/log.h"
+#include "format/jump.h"
 #include "mirror/mirror_int.h"
 #include "node/restore.h"
 
@@ -174,10 +175,11 @@ static t4_status
 force(struct mirror *m, const struct service_request *r, struct error *error)
 {
     struct mirror_record record = {MIRROR_FORCED, .cluster_id = m->etcd};
-    struct node_restore_request bump = {.min_revision =
-                                            m->applied + r->mirror.bump_revision,
-                                        .origin = origin_of_task("mirror"),
-                                        .mirror = &record};
+    struct node_restore_request bump = {
+        .min_revision = jump_revision((struct jump){JUMP_BUMP, .known = m->applied,
+                                                    .size = r->mirror.bump_revision}),
+        .origin = origin_of_task("mirror"),
+        .mirror = &record};
     t4_status status =
         r->mirror.bump_revision > 0
             ? node_restore(m->node, &bump, &(struct node_restored){0}, error)

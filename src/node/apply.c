@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "base/units.h"
 #include "base/usage/guests.h"
+#include "format/jump.h"
 #include "log/leadership/leadership.h"
 #include "node/evaluation_int.h"
 #include "node/request_int.h"
@@ -260,9 +261,10 @@ apply_voters(struct evaluation *e, const struct voters_record *list, bool jumps)
 {
     struct mutation record[] = {{.space = SPACE_SYSTEM, .key = slice_str(VOTERS_KEY)},
                                 {.space = SPACE_SYSTEM, .key = slice_str(COMPACTED_KEY)}};
+    struct jump jump = {JUMP_LOST_TAIL, .known = e->now.revision};
     struct effects f = {.extra = record,
                         .n_extra = jumps ? 2 : 1,
-                        .compact_to = jumps ? e->now.revision + REVISION_GAP + 2 : 0,
+                        .compact_to = jumps ? jump_revision(jump) : 0,
                         .jumps = jumps,
                         .urgent = true};
     struct buffer voters = {0}, compacted = {0};

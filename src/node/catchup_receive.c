@@ -13,6 +13,7 @@
 #include "base/memory.h"
 #include "data/mvcc/sweep.h"
 #include "format/entry.h"
+#include "format/jump.h"
 #include "format/segment.h"
 #include "node/disk_int.h"
 #include "node/intake_int.h"
@@ -211,9 +212,8 @@ static bool
 has_missed_jump(const struct reception *r)
 {
     return wal_last_index(r->core->wal) > 0 &&
-           r->log.last_revision -
-                   publication_now(r->core->member->publication).revision >=
-               REVISION_GAP;
+           jump_lies_between(publication_now(r->core->member->publication).revision,
+                             r->log.last_revision);
 }
 
 t4_status

@@ -5,10 +5,9 @@
  */
 #include "base/log.h"
 #include "data/txn/notes.h"
+#include "format/jump.h"
 #include "format/wire/fields.h"
 #include "node/evaluation_int.h"
-
-#define STORE_BEHIND_MAX (INT64_C(1) << 36) /* revisions */
 
 void
 evaluation_init(struct evaluation *e)
@@ -140,7 +139,7 @@ evaluate_store_is_behind(const struct evaluation *e)
     /* Voters go on without the store, even after a jump. */
     if (e->voters.is_open && e->voters.term == e->core->term && e->core->member != NULL)
         return false;
-    return e->core->leadership != NULL && (e->now.revision - stored >= STORE_BEHIND_MAX ||
+    return e->core->leadership != NULL && (jump_lies_between(stored, e->now.revision) ||
                                            leadership_is_stuck(e->core->leadership));
 }
 

@@ -13,6 +13,7 @@
 #include "base/memory.h"
 #include "base/shortage.h"
 #include "base/units.h"
+#include "format/jump.h"
 #include "log/leadership/reseed.h"
 #include "node/evaluation_int.h"
 #include "node/intake_int.h"
@@ -326,7 +327,8 @@ log_own_entry(struct member *m, struct evaluation *e, const char *task)
     mutex_unlock(&m->lock);
     e->origin = origin_of_task(jumps ? ALONE_TASK : task);
     snprintf(kept, sizeof kept, "%" PRId64, e->now.revision);
-    snprintf(next, sizeof next, "%" PRId64, e->now.revision + REVISION_GAP + 2);
+    snprintf(next, sizeof next, "%" PRId64,
+             jump_revision((struct jump){JUMP_LOST_TAIL, .known = e->now.revision}));
     if (jumps)
         LOG_WARN(
             "going on without a quorum of voters that kept running: nothing is lost "

@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "format/jump.h"
 #include "node/disk_int.h"
 #include "node/member_int.h"
 #include "node/node_int.h"
@@ -448,7 +449,8 @@ describe_checkpoint(struct restore *r, struct evaluation *e)
     c->generation = (generation > id->generation ? generation : id->generation) + 1;
     c->term = r->term;
     c->index = ++c->place.last_index;
-    c->revision = e->now.revision + RESTORE_REVISION_STEP;
+    c->revision =
+        jump_revision((struct jump){JUMP_REPLACED_STATE, .known = e->now.revision});
     if (c->revision < r->request->min_revision)
         c->revision = r->request->min_revision;
     c->compacted = c->revision;

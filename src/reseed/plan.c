@@ -13,10 +13,10 @@
 
 #include "base/memory.h"
 #include "format/entry.h"
+#include "format/jump.h"
 #include "reseed/reseed.h"
 
 #define NOBODY SIZE_MAX
-#define HIDDEN_JUMPS_MAX 1024u /* keeps revisions far from overflowing */
 
 typedef T4__V1__ReseedResponse report;
 
@@ -684,10 +684,7 @@ highest_revision(const struct plan *p, size_t best)
             c->generation >= generation + hidden)
             hidden = c->generation - generation + 1;
     }
-    if (highest > INT64_MAX / 2) /* the donor refuses that */
-        return highest;
-    hidden = hidden < HIDDEN_JUMPS_MAX ? hidden : HIDDEN_JUMPS_MAX;
-    return highest + (int64_t)hidden * (VOTERS_REVISION_GAP + REVISION_GAP + 2);
+    return jump_highest_known((struct jump){.known = highest, .hidden = hidden});
 }
 
 static t4_status

@@ -17,6 +17,7 @@
 #include "format/codec/codec.h"
 #include "format/entry.h"
 #include "format/epoch.h"
+#include "format/jump.h"
 #include "log/replication/replication.h"
 #include "node/cluster.h"
 #include "plugin/object/clock.h"
@@ -24,11 +25,6 @@
 
 /* Above any term that a server we have not seen may have.  Keys have ten digits for it. */
 #define SKIPPED_TERMS 1000000u
-/*
- * Such a server may also have jumped, and its generation and revisions must not recur.
- * More would outrun the room that promotions and restores of backups leave for us.
- */
-#define SKIPPED_JUMPS 4
 #define RANDOM_EPOCHS 4096u
 #define TERMS_PER_EPOCH 256u
 #define TERM_MAX UINT64_C(9000000000)
@@ -194,8 +190,9 @@ static t4_status
 add_reset(struct seed *z, struct error *error)
 {
     const struct copy *c = &z->copy;
-    uint64_t generation = c->generation + SKIPPED_JUMPS + 1;
-    int64_t known = z->request->jump_above + SKIPPED_JUMPS * (REVISION_GAP + 2);
+    uint64_t generation = c->generation + jump_generations(JUMP_RESEED);
+    struct jump jump = {JUMP_RESEED, .known = c->last_revision,
+                        .above = z->request->jump_above, .had_voters = has_voters(z)};
     struct entry e = {.term = z->term,
                       .time_ms = c->last_time_ms,
                       .reset = {generation, c->last_index, c->last_revision}};
@@ -204,8 +201,8 @@ add_reset(struct seed *z, struct error *error)
 
     if (z->subject->identity.data_format >= DATA_FORMAT_ORIGINS)
         e.origin = origin_of_task(ALONE_TASK);
-    join_encode_reset(object_checked_time_ms(z->subject->store), &e,
-                      known + (has_voters(z) ? VOTERS_REVISION_GAP : 0), &entry);
+    join_encode_reset(object_checked_time_ms(z->subject->store), &e, jump_revision(jump),
+                      &entry);
     z->revision = e.revision;
     status = add_entry(z, buffer_slice(&entry), error);
     buffer_free(&entry);

@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "format/jump.h"
 #include "switchover/switchover_int.h"
 
 /* Above the voters' terms, but below ours: a late copier may bring this fence into our chain. */
@@ -27,17 +28,13 @@ check_has_copy(const struct site_hold *h, struct error *error)
                            url_of_log(h->root));
 }
 
-/*
- * During a switchover, the other site may already be a standby, and be promoted as well.  It then
- * jumps further, and wins (sites.pml: SAMEJUMP).
- */
 static t4_status
 decide_promotion(const struct sites *s, struct site_hold *h, struct error *error)
 {
     struct site_object next = h->site;
     t4_status status = check_has_copy(h, error);
 
-    next.jump = next.role == SITE_TAKING ? PROMOTION_JUMP / 2 : PROMOTION_JUMP;
+    next.jump = jump_promotion_size(next.role == SITE_TAKING);
     next.role = SITE_OPENING;
     next.change = sites_new_id(s);
     next.must_fence = true;

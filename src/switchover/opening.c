@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "format/entry.h"
+#include "format/jump.h"
 #include "log/leadership/recovery.h"
 #include "switchover/switchover_int.h"
 
@@ -90,8 +91,9 @@ jump(struct visit *v, struct objectlog *c, struct error *error)
         status = announce_late_slots(c, error);
     if (status == T4_OK &&
         end.writer != site->change) { /* or an earlier run has jumped */
-        status = recovery_append_reset(c, PROMOTION_TASK, site->jump - REVISION_GAP, &end,
-                                       error);
+        status = recovery_append_reset(c, PROMOTION_TASK,
+                                       (struct jump){JUMP_PROMOTION, .size = site->jump},
+                                       &end, error);
         end.index++;
         end.revision = end.new_revision;
     }

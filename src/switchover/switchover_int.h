@@ -11,8 +11,6 @@
 
 /* Above what the old site can reach, even with two runs of t4 recover.  Keys have ten digits. */
 #define PROMOTION_TERMS 30000000u
-/* 256 ordinary jumps.  The old site may go on, and t4 recover takes 65 (I10). */
-#define PROMOTION_JUMP (INT64_C(1) << 44)
 
 /* A store, and the version of its `site` that allows the work. */
 struct site_hold {

@@ -10,6 +10,7 @@
 #include "data/branch/branch_int.h"
 #include "data/script/record.h"
 #include "format/entry.h"
+#include "format/jump.h"
 #include "log/objectlog/hosted.h"
 
 struct promotion {
@@ -82,12 +83,10 @@ plan(struct promotion *p, struct error *error)
     p->takes_scripts = after.enabled && !p->request->with_users;
     system_records_delete_prefix(&p->users, SCRIPT_PREFIX);
     records_copy(&p->users, &parent.system, SCRIPT_PREFIX);
-    /* A client that saw the last revision watches from the next, which must be compacted. */
-    p->min_revision =
-        2 + (parent.point.revision > lock->released_revision ? parent.point.revision
-                                                             : lock->released_revision);
-    if (lock->rule == RULE_LOCAL) /* its disk may have writes that the store lacks */
-        p->min_revision += REVISION_GAP;
+    /* Under the rule LOCAL, the parent's disk may have writes that the store lacks. */
+    p->min_revision = jump_revision(
+        (struct jump){lock->rule == RULE_LOCAL ? JUMP_LOST_TAIL : JUMP_REPLACED_STATE,
+                      .known = parent.point.revision, .above = lock->released_revision});
     moment_close(&parent);
     moment_close(&branch);
     return status;

@@ -16,6 +16,7 @@
 #include "data/checkpoint/copy.h"
 #include "data/checkpoint/moment.h"
 #include "format/entry.h"
+#include "format/jump.h"
 #include "format/merges.h"
 
 struct copy {
@@ -82,7 +83,7 @@ plan(struct copy *c, struct error *error)
     /* The source may go on writing before its clients move to the copy. */
     if (!c->q->keep_revisions)
         c->seed.revision = c->seed.compacted =
-            now->revision + REVISION_GAP + RESTORE_REVISION_STEP;
+            jump_revision((struct jump){JUMP_COPY, .known = now->revision});
     status = system_records_carry_over(&c->past.system, &c->present.system,
                                        c->q->with_users, &c->system, error);
     if (status == T4_OK && c->q->review != NULL && !c->present_is_damaged)

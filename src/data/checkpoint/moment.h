@@ -75,12 +75,6 @@ void moment_system_changes(struct moment *m, struct system_records *system,
 
 /* --- restoring in place ------------------------------------------------------------- */
 
-/*
- * A client that saw revision v watches from v + 1, and only a watch below the compacted
- * revision is cancelled.  So a restored database continues at v + 2 or above.
- */
-#define RESTORE_REVISION_STEP 2
-
 /* Checks that the leader of `term` can add a restore to the manifest. */
 t4_status moment_check_restore(struct objectlog *log, uint64_t term, struct error *error);
 /* Swaps the manifest.  After any error but UNKNOWN, the swap has not happened. */

@@ -8,8 +8,7 @@
 
 #include "data/snapshot/restore.h"
 #include "data/snapshot/snapshot.h"
-
-#define REVISION_HIGHEST (INT64_C(1) << 62)
+#include "format/jump.h"
 
 struct snapshot_content {
     int64_t revision, compacted; /* compacted: -1 never */

@@ -134,15 +134,14 @@ snapshot_bump(struct snapshot_file *f, int64_t by)
     memcpy(both, f->sha256, SHA256_BYTES);
     put_u64be(both + SHA256_BYTES, (uint64_t)by);
     sha256(slice_of(both, sizeof both), f->sha256);
-    f->bump = by;
+    f->jump = (struct jump){JUMP_BUMP, .size = by};
 }
 
 void
-snapshot_bump_to(struct snapshot_file *f, int64_t least)
+snapshot_continue_above(struct snapshot_file *f, int64_t reserved)
 {
-    snapshot_bump(f, least); /* for the hash */
-    f->bump = REVISION_GAP;
-    f->least_revision = least;
+    snapshot_bump(f, reserved); /* for the hash */
+    f->jump = (struct jump){JUMP_LOST_TAIL, .above = reserved};
 }
 
 const uint8_t *

@@ -312,17 +312,19 @@ read_keys(struct load *l, struct error *error)
 static t4_status
 bump(struct load *l, struct error *error)
 {
-    if (l->f->bump == 0)
+    struct jump j = l->f->jump;
+    int64_t next;
+
+    if (j.size == 0 && j.above == 0)
         return T4_OK;
-    if (l->revision > REVISION_HIGHEST - l->f->bump)
+    j.known = l->revision;
+    next = jump_revision(j);
+    if (next > REVISION_HIGHEST)
         return error_set(error, T4_E_INVALID,
                          "its revision %" PRId64 " cannot be bumped by %" PRId64
                          ": revisions end at %" PRId64,
-                         l->revision, l->f->bump, REVISION_HIGHEST);
-    l->revision += l->f->bump;
-    if (l->revision < l->f->least_revision)
-        l->revision = l->f->least_revision;
-    l->compacted = l->revision;
+                         l->revision, next - l->revision, REVISION_HIGHEST);
+    l->revision = l->compacted = next;
     return T4_OK;
 }
 

@@ -32,8 +32,8 @@ void snapshot_close(struct snapshot_file *f); /* NULL is allowed */
  * and miss nothing new.
  */
 void snapshot_bump(struct snapshot_file *f, int64_t by);
-/* The same by 2^36, and at least up to this revision. */
-void snapshot_bump_to(struct snapshot_file *f, int64_t least);
+/* The same by a jump above both the snapshot's revision and this one. */
+void snapshot_continue_above(struct snapshot_file *f, int64_t reserved);
 /*
  * SHA-256 of the database without its hash.  With a bump it covers both, so it names
  * another state.

@@ -9,6 +9,7 @@
 #include "data/accounts/record.h"
 #include "data/snapshot/content.h"
 #include "format/bolt/bolt.h"
+#include "format/jump.h"
 #include "format/sst/sst.h"
 #include "format/wire/encode.h"
 
@@ -18,7 +19,7 @@ struct snapshot_file {
     bool has_hash;
     uint64_t bytes; /* of the database */
     uint8_t sha256[SHA256_BYTES];
-    int64_t bump, least_revision;
+    struct jump jump; /* without a size and a bound: none */
     struct bolt_reader *reader;
     struct load *content; /* from snapshot_read(); or NULL */
 };

@@ -26,6 +26,7 @@
  */
 #include "data/watch/watch_int.h"
 #include "format/entry.h"
+#include "format/jump.h"
 #include "format/wire/etcd_error.h"
 
 #define SLICE_ENTRIES 256
@@ -237,7 +238,7 @@ read_slice(struct watch_hub *h, struct wal_reader *r, struct watch_index *ix,
 static bool
 jump_is_ahead(const struct watch_hub *h)
 {
-    return h->compacted - h->done > REVISION_GAP;
+    return jump_lies_between(h->done, h->compacted);
 }
 
 void

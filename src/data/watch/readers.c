@@ -18,6 +18,7 @@
  */
 #include "base/units.h"
 #include "data/watch/watch_int.h"
+#include "format/jump.h"
 
 #define SPEED_MIN 1000u /* revisions per second */
 #define SLOWER_MAX 4u   /* times slower than the writers */
@@ -49,7 +50,7 @@ position_of(const struct watch_stream *s)
 static uint64_t
 per_second(int64_t from, int64_t to, uint64_t ns)
 {
-    return to > from && to - from < REVISION_GAP
+    return to > from && !jump_lies_between(from, to)
                ? (uint64_t)(to - from) * 1000 / (ns / MILLISECOND)
                : 0;
 }

@@ -21,6 +21,7 @@
 #include "base/memory.h"
 #include "format/entry.h"
 #include "format/epoch.h"
+#include "format/jump.h"
 #include "log/leadership/leadership_int.h"
 #include "log/leadership/recovery.h"
 #include "log/replication/replication.h"
@@ -496,16 +497,15 @@ newest_at(struct leadership *l, uint64_t index, struct newest *newest,
 /* --- reset -------------------------------------------------------------------------------------------- */
 
 void
-join_encode_reset(uint64_t now_ms, struct entry *e, int64_t known, struct buffer *out)
+join_encode_reset(uint64_t now_ms, struct entry *e, int64_t revision, struct buffer *out)
 {
     struct mutation m = {.space = SPACE_SYSTEM, .key = slice_str(COMPACTED_KEY)};
     struct buffer value = {0};
 
-    if (known < e->reset.base_revision)
-        known = e->reset.base_revision;
+    CHECK(jump_lies_between(e->reset.base_revision, revision));
     e->kind = ENTRY_RESET;
     e->index = e->reset.base_index + 1;
-    e->revision = e->compact_revision = known + REVISION_GAP + 2;
+    e->revision = e->compact_revision = revision;
     e->time_ms = now_ms > e->time_ms ? now_ms : e->time_ms;
     e->mutations = 1;
     buffer_append_varint(&value, (uint64_t)e->revision);
@@ -542,7 +542,7 @@ append_reset(struct join *j, uint64_t tail_end, struct error *error)
     struct newest base = {l->revision, l->time_ms, 0}; /* of the chain's end ... */
     struct buffer entry = {0};
     struct entry e = {.term = j->term};
-    int64_t known = l->loss.revision;
+    struct jump jump = {JUMP_LOST_TAIL, .above = l->loss.revision};
     t4_status status = T4_OK;
 
     if (l->local_end > tail_end) /* ... or of our own tail above it */
@@ -555,9 +555,9 @@ append_reset(struct join *j, uint64_t tail_end, struct error *error)
     e.reset.base_revision = base.revision;
     if (l->ids.data_format >= DATA_FORMAT_ORIGINS)
         e.origin = origin_of_task(j->is_alone ? ALONE_TASK : "reset");
-    if (lock_has_former_voters(objectlog_lock(l->chain)))
-        known = (known > base.revision ? known : base.revision) + VOTERS_REVISION_GAP;
-    join_encode_reset(l->options.now_ms(l->options.arg), &e, known, &entry);
+    jump.known = base.revision;
+    jump.had_voters = lock_has_former_voters(objectlog_lock(l->chain));
+    join_encode_reset(l->options.now_ms(l->options.arg), &e, jump_revision(jump), &entry);
     /*
      * In a member's log alone, the entry would make that log the best one after a crash. The
      * others would then give up their tails without a word.
@@ -1123,7 +1123,7 @@ upload_tail(struct leadership *l, struct error *error)
     if (l->options.built_in && l->local_end > l->uploaded)
         status = newest_at(l, l->local_end, &end, error);
     if (status != T4_OK || (l->options.built_in && !l->loss_accepted &&
-                            end.revision - l->revision < REVISION_GAP))
+                            !jump_lies_between(l->revision, end.revision)))
         return status;
     if (l->options.built_in)
         status = built_in_take(l, error);

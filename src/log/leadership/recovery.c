@@ -85,7 +85,7 @@ may_have_had_votes(const struct lock_object *l)
 }
 
 t4_status
-recovery_append_reset(struct objectlog *chain, const char *task, int64_t extra,
+recovery_append_reset(struct objectlog *chain, const char *task, struct jump jump,
                       struct recovery *r, struct error *error)
 {
     struct entry e = {.term = objectlog_lock(chain)->term,
@@ -95,8 +95,9 @@ recovery_append_reset(struct objectlog *chain, const char *task, int64_t extra,
     struct buffer entry = {0}, raw = {0};
     t4_status status;
 
+    jump.known = r->revision;
     join_encode_reset(object_checked_time_ms(objectlog_options(chain)->store), &e,
-                      r->revision + extra, &entry);
+                      jump_revision(jump), &entry);
     segment_entry_append(&raw, buffer_slice(&entry));
     status =
         objectlog_append(chain, e.index, e.index, r->index, buffer_slice(&raw), error);
@@ -121,7 +122,8 @@ accept_loss(const struct recovery_options *o, struct objectlog *chain, struct re
         status = recovery_find_end(chain, r, error);
     if (status == T4_OK)
         status = recovery_append_reset(
-            chain, "recover", may_have_had_votes(&r->lock) ? VOTERS_REVISION_GAP : 0, r,
+            chain, "recover",
+            (struct jump){JUMP_LOST_TAIL, .had_voters = may_have_had_votes(&r->lock)}, r,
             error);
     return status == T4_OK
                ? objectlog_release(chain, r->index + 1, r->new_revision, error)

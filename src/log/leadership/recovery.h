@@ -7,6 +7,7 @@
 #define LEADERSHIP_RECOVERY_H
 
 #include "base/env/env.h"
+#include "format/jump.h"
 #include "format/objects.h"
 #include "plugin/object/object.h"
 
@@ -39,8 +40,9 @@ struct objectlog;
 /* Reads the chain, and describes its newest entry in *r, which starts as zeros. */
 t4_status recovery_find_end(struct objectlog *chain, struct recovery *r,
                             struct error *error);
-/* Then the lock's holder jumps the revisions, by `extra` more than usual.  Sets new_revision. */
-t4_status recovery_append_reset(struct objectlog *chain, const char *task, int64_t extra,
-                                struct recovery *r, struct error *error);
+/* Then the lock's holder jumps the revisions, from that entry on.  Sets new_revision. */
+t4_status recovery_append_reset(struct objectlog *chain, const char *task,
+                                struct jump jump, struct recovery *r,
+                                struct error *error);
 
 #endif

@@ -8,40 +8,36 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "format/jump.h"
 #include "format/servers.h"
 #include "tools/backup/backup_int.h"
 
 #define RESTORES_PREFIX "restores/" /* REVISION, or REVISION.NAME */
-/* After its last backup, a fleet may have replaced a database or promoted a standby. */
-#define UNSAVED_JUMPS (INT64_C(1) << 45)
 
 struct restoration {
     struct backup *backup;
     const char *name; /* NULL: the whole fleet */
-    int64_t served;   /* the highest revision that is known to have been used */
+    struct jump
+        jump; /* known: by the backups; above: by earlier restores, the fleet or a flag */
     struct restoring_object mark;
 };
 
 /* --- the first revision ------------------------------------------------------------- */
 
 static void
-note_served(struct restoration *z, const char *name, int64_t revision)
+note_served(const struct restoration *z, const char *name, int64_t revision,
+            int64_t *highest)
 {
     if ((z->name == NULL || name == NULL || strcmp(name, z->name) == 0) &&
-        revision > z->served)
-        z->served = revision;
+        revision > *highest)
+        *highest = revision;
 }
 
-/* A running fleet knows its own jumps.  The clock puts a restore above one from another URL. */
 static void
 note_index(struct restoration *z, const struct backup_index *x)
 {
-    int64_t margin =
-        z->name == NULL ? UNSAVED_JUMPS + stored_clock_revision(z->mark.time_ms) : 0;
-
     for (size_t i = 0; i < x->n; i++)
-        note_served(z, x->at[i].name,
-                    (int64_t)((uint64_t)x->at[i].highest_revision + (uint64_t)margin));
+        note_served(z, x->at[i].name, x->at[i].highest_revision, &z->jump.known);
 }
 
 static t4_status
@@ -58,7 +54,7 @@ note_restores(struct restoration *z, struct error *error)
 
         snprintf(key, sizeof key, "%.*s", (int)l.key.len, (const char *)l.key.data);
         revision = strtoll(key + strlen(RESTORES_PREFIX), &rest, 10);
-        note_served(z, *rest == '.' ? rest + 1 : NULL, revision);
+        note_served(z, *rest == '.' ? rest + 1 : NULL, revision, &z->jump.above);
     }
     copier_list_free(&l);
     return status;
@@ -71,17 +67,20 @@ reserve_revisions(struct restoration *z, struct error *error)
     struct backup *b = z->backup;
     struct backup_index newest = {0};
     t4_status status = backup_read_newest(b, &newest, &(uint64_t){0}, error);
+    int64_t reserved;
     char key[128];
 
-    note_served(z, NULL, b->options.above_revision);
+    /* A running fleet knows its own jumps. */
+    z->jump.cause = z->name != NULL ? JUMP_REUSED_NAME : JUMP_LOST_FLEET;
+    z->jump.now_ms = z->mark.time_ms;
     note_index(z, &b->index);
     note_index(z, &newest);
     backup_index_free(&newest);
     if (status != T4_OK || (status = note_restores(z, error)) != T4_OK ||
-        (status = stored_pass_revision(z->mark.time_ms, &z->served, error)) != T4_OK)
+        (status = stored_reserve_revision(z->jump, &reserved, error)) != T4_OK)
         return status;
-    z->mark.holder = (uint64_t)z->served;
-    snprintf(key, sizeof key, RESTORES_PREFIX "%020" PRId64 "%s%s", z->served,
+    z->mark.holder = (uint64_t)reserved;
+    snprintf(key, sizeof key, RESTORES_PREFIX "%020" PRId64 "%s%s", reserved,
              z->name != NULL ? "." : "", z->name != NULL ? z->name : "");
     if (copier_create(b->requests, slice_str(key), slice_str("\n"), false, error) ==
             T4_OK ||
@@ -147,7 +146,7 @@ reserve_prefix(struct restoration *z, struct backup_pair *p, struct error *error
     status = copier_get(p->copier, p->live, key, OBJECT_TEXT_MAX, &text, error);
     if (status == T4_OK && (restoring_decode(buffer_slice(&text), &z->mark) != T4_OK ||
                             memcmp(z->mark.sha256, hash, HASH_BYTES) != 0 ||
-                            (int64_t)z->mark.holder <= z->served)) {
+                            (int64_t)z->mark.holder <= z->jump.above)) {
         error_set(error, T4_E_EXISTS, "%s holds an unfinished restore of %.200s",
                   object_url(p->live), z->mark.source);
         status = error_hint(
@@ -249,7 +248,7 @@ restore_entry(void *restoration, struct backup_entry *e, struct error *error)
 t4_status
 backup_restore(struct backup *b, struct error *error)
 {
-    struct restoration z = {.backup = b, .served = b->options.above_revision};
+    struct restoration z = {.backup = b, .jump.above = b->options.above_revision};
     struct backup_pair catalog = {.backup = b, .live = b->catalog};
     t4_status status = backup_load(b, error);
 
@@ -307,7 +306,7 @@ note_namesakes(struct restoration *z, const struct stored_records *now,
 {
     t4_status status = T4_OK;
 
-    note_served(z, NULL, now->revision);
+    note_served(z, NULL, now->revision, &z->jump.above);
     for (size_t i = 0; status == T4_OK && i < now->n; i++) {
         const struct record *r = &now->at[i].record;
         const char *key = member_text(r->json, "seal_key");
@@ -326,8 +325,8 @@ note_namesakes(struct restoration *z, const struct stored_records *now,
             member_set_text(next->json, "seal_key", key);
         if (stored_has_data(&now->at[i]) || r->state == RECORD_DETACHED)
             pair_open_live(&p, r, error);
-        status =
-            stored_note_revision(z->backup->options.set, r, p.live, &z->served, error);
+        status = stored_note_revision(z->backup->options.set, r, p.live, &z->jump.above,
+                                      error);
         pair_close(&p);
     }
     return status;
@@ -361,7 +360,7 @@ backup_restore_one(struct backup *b, const char *name, backup_attach_fn *attach,
                    struct error *error)
 {
     struct restoration z = {
-        .backup = b, .name = name, .served = b->options.above_revision};
+        .backup = b, .name = name, .jump.above = b->options.above_revision};
     struct backup_pair p = {.backup = b};
     const struct backup_entry *e;
     struct stored_records now = {0};

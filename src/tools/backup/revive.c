@@ -7,6 +7,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "format/entry.h"
+#include "format/jump.h"
 #include "log/leadership/reseed.h"
 #include "log/objectlog/objectlog.h"
 #include "tools/backup/backup_int.h"
@@ -124,7 +125,10 @@ extend_log(struct revival *v, const struct restoring_object *mark,
                                                                    : RECORDS_PER_ENTRY);
     e = next_head(d);
     e.reset = (struct entry_reset){d->generation + 1, d->end.last_index, d->revision};
-    join_encode_reset(d->time_ms + 1, &e, (int64_t)mark->holder, &v->entry);
+    join_encode_reset(d->time_ms + 1, &e,
+                      jump_revision((struct jump){JUMP_LOST_TAIL, .known = d->revision,
+                                                  .above = (int64_t)mark->holder}),
+                      &v->entry);
     d->revision = e.revision;
     return status == T4_OK ? append_slot(v) : status;
 }

@@ -1,0 +1,160 @@
+/*
+ * jump_test.c - the two sides of a fork never use the same revisions (I10).
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "format/jump.h"
+
+#define COUNT(a) (sizeof(a) / sizeof *(a))
+#define POWER(n) (INT64_C(1) << (n))
+#define GAP POWER(36) /* the revisions that a server may give out without an upload */
+#define YEAR(n) ((uint64_t)((n)-1970) * 31556952000)
+
+/* The higher the rank, the later an operator turns to it, so it must get above all lower ones. */
+static const struct side {
+    const char *name;
+    int rank;
+    struct jump jump;
+    bool was_taking_over;
+} sides[] = {
+    {"a restore in place", 0, .jump = {JUMP_REPLACED_STATE}},
+    {"a take-over", 1, .jump = {JUMP_LOST_TAIL}},
+    {"a re-seed", 2, .jump = {JUMP_RESEED}},
+    {"t4 recover of voters", 3, .jump = {JUMP_LOST_TAIL, .had_voters = true}},
+    {"a re-seed of voters", 4, .jump = {JUMP_RESEED, .had_voters = true}},
+    {"a promotion during a switchover", 5, .jump = {JUMP_PROMOTION},
+     .was_taking_over = true},
+    {"a reused name", 6, .jump = {JUMP_REUSED_NAME}},
+    {"a promotion", 6, .jump = {JUMP_PROMOTION}},
+    {"a restored fleet", 7, .jump = {JUMP_LOST_FLEET}},
+};
+
+static const int64_t forks[] = {1, 1000000, GAP + 7, POWER(44), POWER(47), POWER(60)};
+static const uint64_t clocks[] = {0, YEAR(2026), YEAR(2030), YEAR(2100)};
+
+/* The revision at which a database serves again, as its writers compute it. */
+static int64_t
+continued(const struct side *s, int64_t known, uint64_t now_ms)
+{
+    struct jump j = s->jump;
+
+    j.known = known;
+    j.now_ms = now_ms;
+    if (j.cause == JUMP_PROMOTION)
+        j.size = jump_promotion_size(s->was_taking_over);
+    if (j.cause == JUMP_REUSED_NAME || j.cause == JUMP_LOST_FLEET)
+        j = (struct jump){JUMP_LOST_TAIL, .known = known, .above = jump_revision(j)};
+    return jump_revision(j);
+}
+
+static void
+check_pair(const struct side *a, const struct side *b, int64_t fork, uint64_t now_ms)
+{
+    int64_t x = continued(a, fork, now_ms), y = continued(b, fork, now_ms);
+
+    if (y - x < GAP && (a->rank < b->rank || x - y < GAP))
+        fail_msg("after revision %lld, %s continues at %lld, and %s at %lld",
+                 (long long)fork, a->name, (long long)x, b->name, (long long)y);
+}
+
+static void
+different_causes_do_not_collide(void **state)
+{
+    (void)state;
+    for (size_t f = 0; f < COUNT(forks); f++)
+        for (size_t c = 0; c < COUNT(clocks); c++)
+            for (size_t a = 0; a < COUNT(sides); a++)
+                for (size_t b = a + 1; b < COUNT(sides); b++)
+                    check_pair(&sides[a], &sides[b], forks[f], clocks[c]);
+}
+
+static int64_t
+after_lost_tails(int64_t revision, int n)
+{
+    while (n-- > 0)
+        revision = jump_revision((struct jump){JUMP_LOST_TAIL, .known = revision});
+    return revision;
+}
+
+/* The numbers are those of I10. */
+static void
+the_other_side_has_room_to_jump(void **state)
+{
+    struct jump recover = {JUMP_LOST_TAIL, .known = 5, .had_voters = true};
+    struct jump promotion = {JUMP_PROMOTION, .known = 5,
+                             .size = jump_promotion_size(true)};
+    struct jump reseed = {JUMP_RESEED, .known = 5};
+
+    (void)state;
+    assert_true(jump_lies_between(after_lost_tails(5, 63), jump_revision(recover)));
+    assert_true(jump_lies_between(after_lost_tails(5, 4), jump_revision(reseed)));
+    assert_true(after_lost_tails(jump_revision(recover), 62) < jump_revision(promotion));
+    reseed.hidden = 1;
+    assert_true(jump_lies_between(jump_revision(recover), jump_revision(reseed)));
+}
+
+/* Servers of release 0.5.0 recognize a jump by this size, and finish each other's promotions. */
+static void
+the_sizes_stay(void **state)
+{
+    (void)state;
+    assert_int_equal(after_lost_tails(5, 1), 5 + GAP + 2);
+    assert_int_equal(jump_promotion_size(false), POWER(44));
+    assert_int_equal(jump_promotion_size(true), POWER(43));
+    assert_int_equal(jump_revision((struct jump){JUMP_BUMP, .known = 5, .size = 10}), 15);
+    assert_false(jump_lies_between(5, continued(&sides[0], 5, 0)));
+    for (size_t i = 1; i < COUNT(sides); i++)
+        assert_true(jump_lies_between(5, continued(&sides[i], 5, 0)));
+    assert_false(jump_lies_between(5, 5 + GAP - 1));
+    assert_false(jump_lies_between(5 + GAP, 5));
+    assert_true(jump_lies_between(-1, INT64_MAX));
+}
+
+static void
+a_bound_is_passed(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < COUNT(sides); i++) {
+        struct side s = sides[i];
+
+        s.jump.above = POWER(55);
+        assert_true(continued(&s, 5, YEAR(2030)) >= POWER(55) + 2);
+    }
+}
+
+static void
+nothing_overflows(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < COUNT(sides); i++) {
+        struct side s = sides[i];
+
+        /* Lua and JavaScript count exactly up to there. */
+        assert_in_range(continued(&s, POWER(50), YEAR(2100)), POWER(50), POWER(53));
+        s.jump.hidden = UINT64_MAX;
+        assert_in_range(continued(&s, REVISION_HIGHEST, UINT64_MAX), REVISION_HIGHEST + 2,
+                        INT64_MAX - POWER(60));
+        assert_int_equal(continued(&s, INT64_MAX - 1, UINT64_MAX), INT64_MAX);
+    }
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(different_causes_do_not_collide),
+        cmocka_unit_test(the_other_side_has_room_to_jump),
+        cmocka_unit_test(the_sizes_stay),
+        cmocka_unit_test(a_bound_is_passed),
+        cmocka_unit_test(nothing_overflows),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,108 @@
+/*
+ * jump.c - see jump.h.
+ *
+ * Where a history forks, the side that takes over must get above all that the other side can
+ * still reach.  So each size leaves room for the smaller ones:
+ *
+ *   cause        gaps                    leaves room for
+ *   lost tail    1, or 65 with voters    writes that were not uploaded; the voters' own jumps
+ *   re-seed      5, or 69 with voters    a few lost tails
+ *   promotion    256, or 128             a re-seed or t4 recover, and many lost tails
+ *   reused name  128 above the clock     the same, and whatever nothing records any more
+ *   lost fleet   640 plus the clock      promotions, reused names, and an earlier restore
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "format/jump.h"
+
+/* A leader refuses writes once this many revisions are not uploaded. */
+#define GAP (INT64_C(1) << 36)
+/* A client that saw the last revision watches from the next, which must be compacted too. */
+#define STEP 2
+#define ONE_JUMP (GAP + STEP)
+
+#define VOTERS_ROOM (64 * GAP)
+/* More would outrun the room that promotions and restores of backups leave for a re-seed. */
+#define RESEED_SKIPPED_JUMPS 4
+#define PROMOTION_ROOM (256 * GAP)
+#define NAME_ROOM (128 * GAP)
+#define FLEET_ROOM (512 * GAP)
+
+#define HIDDEN_JUMPS_MAX 1024u /* a damaged disk may report any generation */
+
+/* Apart from their jumps, revisions count more slowly than the microseconds since 2025. */
+#define CLOCK_START_MS UINT64_C(1735689600000)
+#define REVISIONS_PER_MS 1000
+#define CLOCK_MAX_MS                                                                     \
+    (UINT64_C(1) << 50) /* after that start; even a wrong clock leaves room */
+
+static int64_t
+higher(int64_t a, int64_t b)
+{
+    return a > b ? a : b;
+}
+
+static int64_t
+add(int64_t revision, int64_t more)
+{
+    return revision > INT64_MAX - more ? INT64_MAX : revision + more;
+}
+
+static int64_t
+clock_revision(uint64_t now_ms)
+{
+    uint64_t ms = now_ms > CLOCK_START_MS ? now_ms - CLOCK_START_MS : 0;
+
+    return (int64_t)(ms < CLOCK_MAX_MS ? ms : CLOCK_MAX_MS) * REVISIONS_PER_MS;
+}
+
+int64_t
+jump_highest_known(struct jump j)
+{
+    uint64_t hidden = j.hidden < HIDDEN_JUMPS_MAX ? j.hidden : HIDDEN_JUMPS_MAX;
+
+    return higher(add(j.known, (int64_t)hidden * (VOTERS_ROOM + ONE_JUMP)), j.above);
+}
+
+int64_t
+jump_revision(struct jump j)
+{
+    int64_t known = jump_highest_known(j), clock = clock_revision(j.now_ms);
+    int64_t lost_tail = (j.had_voters ? VOTERS_ROOM : 0) + ONE_JUMP;
+
+    switch (j.cause) {
+    case JUMP_REPLACED_STATE: return add(known, STEP);
+    case JUMP_LOST_TAIL:
+    case JUMP_COPY: return add(known, lost_tail);
+    case JUMP_RESEED: return add(known, RESEED_SKIPPED_JUMPS * ONE_JUMP + lost_tail);
+    case JUMP_PROMOTION: return add(add(known, higher(j.size, GAP)), STEP);
+    case JUMP_BUMP: return add(known, higher(j.size, 0));
+    case JUMP_REUSED_NAME: return add(higher(known, clock), NAME_ROOM);
+    case JUMP_LOST_FLEET: break;
+    }
+    /* Adding the clock puts this restore above an earlier one from the same state. */
+    return add(higher(known, add(j.known, FLEET_ROOM + clock)), NAME_ROOM);
+}
+
+/*
+ * During a switchover, the other site may already be a standby, and be promoted as well.  It then
+ * jumps further, and wins (sites.pml: SAMEJUMP).
+ */
+int64_t
+jump_promotion_size(bool was_taking_over)
+{
+    return was_taking_over ? PROMOTION_ROOM / 2 : PROMOTION_ROOM;
+}
+
+/* A disk that a re-seed has not seen may have jumped, and its generation must not recur. */
+uint64_t
+jump_generations(enum jump_cause cause)
+{
+    return cause == JUMP_RESEED ? RESEED_SKIPPED_JUMPS + 1 : 1;
+}
+
+bool
+jump_lies_between(int64_t from, int64_t to)
+{
+    return to > from && (uint64_t)to - (uint64_t)from >= (uint64_t)GAP;
+}
