@@ -14,7 +14,7 @@ from services import Client
 LEFT_OUT = re.compile(r"requests_per_minute|cost_cents|(?<!show )(?<!Upload )(?<!Show \.database)\.(size_bytes|leader|(?<!header\.)revision)")
 SETTINGS = ("--label=team=shop --quota=1GiB --history-retention=2h --auto-compaction-mode=revision --auto-compaction-retention=100 "
             "--upload-max-age=1s --sleep=auto --lua --no-auth --max-connections=100 --max-watchers=100 "
-            "--max-requests-per-second=1000 --max-bytes-in-flight=64MiB --certificate-names=t4-bound-blue")
+            "--max-requests-per-second=1000 --max-bytes-in-flight=64MiB --certificate-names=t4-bound-blue --etcd-prefix=/blue")
 
 
 def commands(run):
@@ -22,6 +22,9 @@ def commands(run):
              "put k v --database=green", "snapshot save green.db --database=green", "database show green --json",
              "database create red --from-snapshot=green.db --no-auth", "database list --json", "database sleep green --json",
              "database wake green --json", "database drop red --json", "database list --dropped --json", "database undrop red --as=pink --json")
+    run.each("database create green --from-snapshot=green.db --replace", "database set green --disarm",
+             "database list --label=team=shop --sort-by=size --reverse", "database create white --save-context=white",
+             "put k v --context=white")
     run("database attach moved %s --no-auth --json" % run("database detach pink --json")["url"])
     run("get k --database=moved", prints="k\nv\n")
     run.each("database create green", "database show nothing", "database undrop nothing", "get k --database=nothing", status=1)
@@ -39,6 +42,9 @@ def service(call, snapshot):
     call("Database/Show of nothing", name="nothing")
     call("Database/Drop", name="one")
     call("Database/Summary")
+    call("Database/Flush")
+    call("Store/Reseed to list", step="LIST")
+    call("Store/Reseed to examine", step="EXAMINE")
     for method in ("Undrop", "Wake", "Sleep"):
         call("Database/" + method, name="one")
     call("Database/Attach", database=one, url=call("Database/Detach", name="one").database.url)

@@ -36,11 +36,11 @@ def members(place, *options):
         yield servers
 
 
-def start(servers):
-    """Returns the leader, once all three sync its writes."""
+def start(servers, role="sync_members"):
+    """Returns the leader, once its /status counts all three in that role."""
     def leaders():
         return [server for server in servers if page(server.metrics_address, "/healthz/leader")[0] == 200
-                and server.status()["sync_members"] == 3]
+                and server.status().get(role) == 3]
 
     for server in servers:
         server.start(wait=False)
@@ -52,7 +52,7 @@ def start(servers):
 
 def kill(servers, place):
     """Kills all at once, and moves their directories to the place."""
-    for server in servers:
+    for server in filter(Server.running, servers):
         server.pause()
     for name, server in zip(PEERS, servers):
         server.kill()
@@ -75,6 +75,31 @@ def roster(server):
     return "cluster %x, member %x" % (answer["cluster_id"], answer["member_id"])
 
 
+def write_and_kill(leader, servers, place):
+    second_part(leader)
+    write_lines(place / "seen.txt", seen(leader) + [roster(server) for server in servers])
+    assert metric(leader, "t4_store_lag_entries") > 0
+    kill(servers, place)
+
+
+def have_each_write(tap, servers, place, what):
+    ids = [roster(server) for server in servers]
+    for name, server in zip(PEERS, servers):
+        tap.equal(seen(server) + ids, read_lines(place / "seen.txt"),
+                  "%s: member %s of %s has each write at its revision" % (place.parent.name, name, what))
+
+
+def new_fields(servers, leader, *lists):
+    """Those of their pages that these lists lack. Each server takes a write first."""
+    assert until(lambda: all(map(sees_all_healthy, servers)))  # until then, /status has other fields
+    found = set()
+    for server in servers:
+        role = "leader" if server is leader else "follower"
+        server.must("put", "new", role)
+        found |= {role + " " + line if line.startswith("/status") else line for line in fields(server)}
+    return found - {line for name in lists for path in frozen(name) for line in read_lines(path)}
+
+
 def freeze(release, folder):
     place = folder / "cluster"
     (place / "store").mkdir(parents=True)
@@ -82,10 +107,7 @@ def freeze(release, folder):
         leader = start(servers)
         first_part(leader)
         leader.must("restore", "list")  # uploads the log so far
-        second_part(leader)
-        write_lines(place / "seen.txt", seen(leader) + [roster(server) for server in servers])
-        assert metric(leader, "t4_store_lag_entries") > 0
-        kill(servers, place)
+        write_and_kill(leader, servers, place)
     pack(release, "cluster", folder)
 
 
@@ -95,17 +117,8 @@ def check(tap, folder):
         with members(place) as servers:
             move_in(servers, place)
             leader = start(servers)
-            ids = [roster(server) for server in servers]
-            for name, server in zip(PEERS, servers):
-                tap.equal(seen(server) + ids, read_lines(place / "seen.txt"),
-                          "%s: member %s of a killed cluster has each write at its revision" % (archive.parent.name, name))
-            assert until(lambda: all(map(sees_all_healthy, servers)))  # until then, /status has other fields
-            found = set()
-            for server in servers:
-                role = "leader" if server is leader else "follower"
-                server.must("put", "new", role)
-                found |= {role + " " + line if line.startswith("/status") else line for line in fields(server)}
+            have_each_write(tap, servers, place, "a killed cluster")
+            found = new_fields(servers, leader, "pages.txt")
             tap.equal([server.stop() for server in servers], [0, 0, 0], "they take writes, and stop")
         whole(tap, "--object-store=file://%s/store" % place, "their store")
-    compare(tap, "members.txt", found - {line for path in frozen("pages.txt") for line in read_lines(path)},
-            "metrics and status of cluster members")
+    compare(tap, "members.txt", found, "metrics and status of cluster members")

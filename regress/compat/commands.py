@@ -22,6 +22,7 @@ trigger {name = "upper", before = "put", prefix = "t/", call = function(ev)
   ev.new.value = ev.new.value:upper()
 end}
 """
+IN_OTHER_PARTS = ("run", "mirror", "database", "backup", "standby", "store reseed")
 
 
 def listed(text):
@@ -64,7 +65,7 @@ class Session:
         self.ran.add(command)
         got, out, error = t4(*words, stdin=stdin, cwd=self.folder, environment={
             "ETCDCTL_ENDPOINTS": self.server.address if self.server else CLOSED_PORT,
-            "ETCDCTL_COMMAND_TIMEOUT": PATIENT})
+            "ETCDCTL_COMMAND_TIMEOUT": PATIENT, "T4CONTEXTS": str(self.folder / "contexts.yaml")})
         if got != status or prints not in (None, out):
             self.wrong.append("t4 %s: status %d, not %d\n%s%s" % (line, got, status, out, error))
         rows = [out] if out.startswith("{\n") else out.splitlines()
@@ -79,6 +80,10 @@ class Session:
     def report(self, tap, what):
         tap.ok(not self.wrong, "exit statuses of the commands " + what, *self.wrong)
         self.wrong = []
+
+    def ran_all(self, tap):
+        if installed_t4.RECORD:
+            tap.equal(set(self.commands) - self.ran, set(), "every command ran")
 
 
 def for_keys(run):
@@ -114,7 +119,7 @@ def for_files(run):
     for line in ("inspect meta --json", "inspect list --json", "inspect get a --json",
                  "inspect history a --json", "inspect history gone --json", "inspect diff --json",
                  "inspect history a --origin --json", "inspect count --json", "status --json",
-                 "verify --json", "verify --deep --json", "wal export", "gc --dry-run"):
+                 "verify --json", "verify --deep --json", "wal export", "gc --dry-run", "gc --retire --dry-run"):
         run(f"{line} --data-dir={server.data_dir}")
     run("inspect list --json --endpoint=" + server.address, label="inspect list --endpoint")
     run("status --json --endpoint=" + server.metrics_address, label="status --endpoint")
@@ -207,15 +212,44 @@ def for_objects(run):
     run(f"get {key} --at=port80", 2)
 
 
+def for_undo(run):
+    first, second = (run("put price %d -w json" % price)["header"]["revision"] for price in (1, 2))
+    run(f"undo {first} --json", 1, label="undo with a conflict")
+    run.each(f"undo {first} --on-conflict=keep", f"undo --since={first} --prefix=price --dry-run", f"undo {second} --json")
+    run("get price", prints="price\n1\n")
+    run.each("undo", f"undo {second} --on-conflict=nonsense", status=2)
+
+
+def for_contexts(run):
+    """People write this file by hand too."""
+    (run.folder / "contexts.yaml").write_text("contexts:\n  written:\n    endpoints: %s\n" % run.server.address)
+    run("get price --context=written", prints="price\n1\n")
+    run.each("context add added --endpoints=" + run.server.address, "context add added --update --branch=main", "context use added",
+             "context list", "context show added", "get price --context=added", "context use --none", "context remove added")
+    run("context use added", 1)
+    (run.folder / "contexts.yaml").write_text("nonsense: 1\n")
+    run("context list", 2)
+    (run.folder / "contexts.yaml").unlink()
+
+
 def for_members(run):
     with Server("--object-store=file://%s/members" % run.folder, "--peer-listen=127.0.0.1:%d" % free_port()) as run.server:
         run.server.start()
-        run("member list -w json")
+        run("move-leader %x" % run("member list -w json")["members"][0]["ID"])
+        run("move-leader 1", 1)
         urls = ["--peer-urls=http://127.0.0.1:%d" % free_port() for _ in range(2)]
         new = "%x" % run(f"member add new --learner {urls[0]} -w json")["member"]["ID"]
         run(f"member promote {new}", 1)  # it has not started
         run.each(f"member update {new} {urls[1]} -w json", f"member remove {new} -w json")
         run(f"member remove {new}", 1)
+
+
+def for_the_doctor(run):
+    """A full quota is a finding on every machine."""
+    with Server("--quota-backend-bytes=1") as run.server:
+        run.server.start()
+        run.each("put k v", "doctor --json --report=report.json", status=1)
+        run("doctor --limit=0", 2)
 
 
 def without_a_server(run):
@@ -237,7 +271,9 @@ def without_a_server(run):
     run.server = None
     sealed = f"seal+file://{run.folder}/sealed --object-store-encryption-key-file=keys"
     run.each(f"gc {store}", f"recover {store} --take-over-now", f"restore {store} --into={sealed}",
-             f"store keys --object-store={sealed}", "cert", "plugin list", "plugin check rbac --rounds=1",
+             f"store keys --object-store={sealed}", f"store repair {store} --dry-run", f"store repair {store}",
+             "etcd --version", "etcd --name=a --data-dir=etcd --snapshot-count=10000 --dry-run",
+             "cert", "plugin list", "plugin check rbac --rounds=1",
              "completion bash", "version", "version --short", "help")
     run.each("get a --command-timeout=200ms", "endpoint health --command-timeout=200ms",
              f"recover --object-store=file://{run.folder}/none", status=1)
@@ -250,17 +286,17 @@ def check(tap, folder):
     run = Session(folder, commands)
     with Server("--checkpoint-interval=200ms", "--upload-max-age=100ms", "--bcrypt-cost=4") as run.server:
         run.server.start()
-        for part in (for_keys, for_files, for_scripts, for_users, for_objects):
+        for part in (for_keys, for_files, for_scripts, for_users, for_objects, for_undo, for_contexts):
             part(run)
             run.report(tap, part.__name__.replace("_", " "))
         run("compact 3 -w json")
         run("get a --rev=2", 1)
-    for part in (for_the_past, for_members, without_a_server):
+    for part in (for_the_past, for_members, for_the_doctor, without_a_server):
         part(run)
         run.report(tap, part.__name__.replace("_", " "))
     # An account lists only the pools that it happens to have used.
     found = {line for line in run.found if not re.search(r"accounts\[\]\.pools\.(?!requests)", line)}
     compare(tap, "commands.txt", found, "fields of the commands' JSON")
     if installed_t4.RECORD:
-        tap.equal([name for name in commands if name not in run.ran and not name.startswith(("run", "mirror", "database"))],
-                  [], "every command ran, except those of flags.py, mirror.py and catalog.py")
+        tap.equal([name for name in commands if name not in run.ran and not name.startswith(IN_OTHER_PARTS)],
+                  [], "every command ran, except those of other parts")

@@ -1,10 +1,11 @@
-"""flags.py - flags of `t4 run` and T4_* variables are accepted, and keep their visible effects.
+"""flags.py - flags of `t4 run`, T4_* variables and the settings file are accepted, and keep their visible effects.
 
 SPDX-License-Identifier: Apache-2.0
 """
 
 import json
 import re
+from pathlib import Path
 
 from installed_t4 import Server, choices, compare, page, t4
 from t4test import CLOSED_PORT
@@ -21,6 +22,7 @@ max-connections=64 max-request-memory=64MiB watch-progress-notify-interval=1s th
 grpc-keepalive-min-time=1s grpc-keepalive-interval=1h grpc-keepalive-timeout=5s
 grpc-keepalive-permit-without-stream=false log-level=debug log-format=json metrics-addr=METRICS
 metrics=extensive auto-compaction-mode=revision auto-compaction-retention=1000 shutdown-grace=1s
+scrub-interval=1d engine-check-interval=1h check-cpu-percent=5
 """
 WITH_A_STORE = """
 data-dir=DATA listen=LISTEN metrics-addr=METRICS object-store=file://STORE wal-sync-upload=false
@@ -52,7 +54,7 @@ def as_variables(settings):
 
 
 class Configured(Server):
-    """A server that is configured only by flags, or only by variables."""
+    """A server that is configured only by flags, only by variables, or only by a file."""
 
     def __init__(self, settings, by):
         super().__init__()
@@ -61,6 +63,9 @@ class Configured(Server):
             settings = settings.replace(word, value)
         if by == "flags":
             self.options = as_flags(settings)
+        elif by == "a file":
+            Path(self.directory, "t4.yaml").write_text("".join("%s: %s\n" % tuple(one.split("=", 1)) for one in settings.split()))
+            self.options = ["--config=t4.yaml"]
         else:
             self.environment.update(as_variables(settings))
 
@@ -97,7 +102,7 @@ def listed():
 
 def check(tap, _folder):
     compare(tap, "flags.txt", listed(), "flags and variables of t4 run")
-    for by in ("flags", "variables"):
+    for by in ("flags", "variables", "a file"):
         with Configured(BUILT_IN, by) as server:
             server.start()
             effects(tap, server, by)

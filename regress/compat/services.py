@@ -139,11 +139,14 @@ def maintenance(call):
         call("Cluster/" + method)
     for action in ("ACTIVATE", "GET", "DEACTIVATE"):
         call("Maintenance/Alarm", action=action, memberID=member, alarm="NOSPACE")
+        if action == "GET":  # the alarm is a finding
+            call("Server/Diagnose", details=True)
     for method in ("Status", "Defragment", "Hash", "HashKV", "Snapshot", "Downgrade"):
         call("Maintenance/" + method)
     call("Maintenance/MoveLeader", targetID=member)
     for method in ("Health/Check", "Health/List", "Health/Watch", "Mirror/Status", "Mirror/Promote", "Server/Describe"):
         call(method)
+    call("Store/Reseed of the built-in store")
 
 
 def scripts(call):
@@ -201,6 +204,7 @@ def objects(call):
     call("Branch/Revisions of an object", with_changes=True, **web)
     call("Branch/Restore of an object", mark="whole", dry_run=True, **web)
     call("Branch/Undo", revision=deleted)
+    call("Branch/Undo of a period", after_mark="whole", revision=deleted, strategy="OURS", dry_run=True)
     call("Branch/Unmark", text="whole")
 
 

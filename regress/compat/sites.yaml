@@ -77,3 +77,13 @@ fleet:
   azure: {account: myaccount, container: mycontainer, existingSecret: myazure}
   tls: {enabled: true, secretName: mytls, clientCertAuth: true}
   auth: {enabled: true, existingSecret: mypasswords, clientSecretName: myclient, podLabels: {job: myjob}, podAnnotations: {job: myjob}}
+voters:
+  replicaCount: 3
+  config: {elections: majority, memberWait: 77s}
+  settings: {history-retention: 77d}
+  s3: {bucket: mybucket}
+  nextStore: {url: "s3://mynext/prefix", existingSecret: mynext}
+standby:
+  s3: {bucket: mybucket}
+  standby: {of: "s3://myprimary/prefix", existingSecret: myprimary, applyUsers: true}
+  auth: {enabled: true, existingSecret: mypasswords}

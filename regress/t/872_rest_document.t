@@ -29,15 +29,7 @@ empty = {(method, p["name"]) for method, _, o in routes for p in o["parameters"]
 TAP.ok(("GET", "pretty") in empty and {name for method, name in empty if method != "GET"} == {"dry_run"},
        "and which flags may be empty", empty)
 
-# One correction: 0.4.0 took an empty id, CA or seal key for none, and so dropped or exposed a database.
-frozen = json.loads(changes.FROZEN.read_text())
-for _, path, operation in changes.operations(frozen):
-    if path.startswith("/t4/v1/databases"):
-        body = operation.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
-        guards = [schema for name, schema in body.get("properties", {}).items() if name in ("client_ca", "seal_key")]
-        for schema in guards + [p["schema"] for p in operation["parameters"] if (p["in"], p["name"]) == ("query", "id")]:
-            schema["minLength"] = 1
-TAP.equal(list(changes.breaking(frozen, document)), [], "nothing was removed or narrowed")
+TAP.equal(list(changes.breaking(json.loads(changes.FROZEN.read_text()), document)), [], "nothing was removed or narrowed")
 for what, old, new in (("a removed path", '"/t4/v1/txn"', '"/t4/v1/transaction"'),
                        ("a removed parameter", '"name": "delimiter"', '"name": "separator"'),
                        ("a removed nested member", '"keep_lease": {', '"same_lease": {'),
