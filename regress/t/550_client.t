@@ -191,6 +191,18 @@ def transactions(one):
                 b"\nput cut 1\n\nput cut 2", b"version(\"x\") = \"0\""):
         result = run("txn", at, stdin=cut)
         expect("cut off: %r" % cut, result, 2, b"", "the input ended within")
+    for rest in (b"put cut 2\n\n", b" \n\nput cut 2"):
+        for flags in ((), ("-i", "--json")):
+            expect("text after the third part: %r %s" % (rest, flags), run("txn", at, *flags, stdin=b"\nput cut 1\n\n\n" + rest),
+                   2, b"", "comes after the third part: put cut 2")
+    for request in (b'put cut {"x": 1}', b"get a b c", b"del a b c"):
+        expect("surplus words: %r" % request, run("txn", at, stdin=b"\nput cut 1\n%s\n\n\n" % request), 2, b"", "put quotes around")
+    expect("more empty lines are harmless", run("txn", at, stdin=b"\n\n\n\n \r\n\t"), 0, b"SUCCESS\n")
+    for rest, status in ((b"", 0), (b"put cut 2\n", 2)):
+        with subprocess.Popen([one.binary, "txn", at], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL,
+                              stderr=subprocess.DEVNULL, bufsize=0) as waiting:
+            waiting.stdin.write(b"\n\n\n" + rest)
+            TAP.equal(waiting.wait(timeout=120), status, "a writer need not close its pipe: %r" % rest)
     expect("nothing was done", run("get", "c", "--prefix", at), 0, b"")
     expect("keys of any bytes but zero",
            run("txn", at, stdin=b'value("q\\x01\\"") = ""\n\n\nput "q\\xff\\"" \'a "b" c\'\n\n'), 0,

@@ -3,13 +3,17 @@
  *
  * The syntax is etcdctl's: conditions, success requests and failure requests, each ended
  * by an empty line.  Nothing is sent until all three are read, so truncated input is safe.
+ * Unlike etcdctl, we refuse input of which a part would be dropped.
  *
  * Runs on: the main thread.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <fcntl.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/buffer.h"
 #include "base/env/text.h"
@@ -25,6 +29,8 @@
 #include "server/run.h"
 
 #define MAX_LINE ((size_t)64 << 20)
+#define BLANKS " \t\r\v\f"
+#define SILENCE_MS 1000 /* after the third part, if the writer leaves its pipe open */
 
 struct txn_flags {
     bool interactive;
@@ -161,6 +167,8 @@ read_words(struct invocation *v, int argc, char *const *argv, struct error *erro
     bool help = false;
     t4_status status = words_parse(v, argc, argv, &help, error);
 
+    if (status != T4_OK && v->n > v->command->most)
+        return error_hint(error, "put quotes around text with spaces; nothing was done");
     if (status != T4_OK)
         return status;
     if (help)
@@ -238,6 +246,7 @@ read_request(struct transaction *t, int part, const char *line, struct error *er
             continue;
         command.takes &=
             ~(unsigned)TAKES_CLIENT_FLAGS; /* those belong on the command line */
+        command.takes &= ~(unsigned)DROPS_ARGUMENTS;
         command.unused = "stream print-value-only";
         snprintf(v.name, sizeof v.name, "%s", command.name);
         status = read_words(&v, argc - 1, argv + 1, error);
@@ -289,9 +298,9 @@ next_line(struct text_reader *in, int part, struct buffer *line, char **text,
     buffer_append_u8(line, 0);
     *text = (char *)line->data;
     end = *text + line->len - 1;
-    while (end > *text && strchr(" \t\r\v\f", end[-1]) != NULL)
+    while (end > *text && strchr(BLANKS, end[-1]) != NULL)
         *--end = '\0';
-    *text += strspn(*text, " \t\r\v\f");
+    *text += strspn(*text, BLANKS);
     return T4_OK;
 }
 
@@ -317,6 +326,50 @@ read_part(struct transaction *t, struct text_reader *in, int part, struct error 
     }
     buffer_free(&line);
     return status;
+}
+
+/*
+ * A person or a program may keep the input open while it waits for the response, so we cannot
+ * wait for its end.  poll() alone would miss what the stream has buffered.
+ */
+static bool
+has_more(FILE *in)
+{
+    struct pollfd input = {.fd = fileno(in), .events = POLLIN};
+    int flags = fcntl(input.fd, F_GETFL), c;
+
+    if (flags < 0 || fcntl(input.fd, F_SETFL, flags | O_NONBLOCK) != 0)
+        return false;
+    c = getc(in);
+    fcntl(input.fd, F_SETFL, flags);
+    if (c != EOF)
+        return ungetc(c, in) != EOF;
+    if (feof(in))
+        return false;
+    clearerr(in);
+    return poll(&input, 1, isatty(input.fd) ? 0 : SILENCE_MS) > 0;
+}
+
+/* One empty line too many moves requests into the wrong part, and the last ones to here. */
+static t4_status
+refuse_rest(struct text_reader *in, struct error *error)
+{
+    struct buffer line = {0};
+    t4_status status = T4_OK;
+
+    while (status == T4_OK && has_more(in->in)) {
+        buffer_clear(&line);
+        status = text_next(in, &line, error);
+        buffer_append_u8(&line, 0);
+        if (status != T4_OK || strspn((char *)line.data, BLANKS) == line.len - 1)
+            continue;
+        error_set(error, T4_E_INVALID, "line %u comes after the third part: %.200s",
+                  in->line, (char *)line.data);
+        status = error_hint(error, "each empty line ends a part, so look for one too "
+                                   "many; nothing was done");
+    }
+    buffer_free(&line);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
 static int
@@ -358,6 +411,8 @@ transact(struct client_session *s)
 
     for (int part = 0; part < 3 && status == T4_OK; part++)
         status = read_part(&t, &in, part, &error);
+    if (status == T4_OK)
+        status = refuse_rest(&in, &error);
     code = status == T4_OK ? send(&t) : complain(s->v, &error, EXIT_USAGE);
     mem_free(t.compare);
     mem_free(t.part[0]);
