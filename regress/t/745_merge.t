@@ -4,9 +4,11 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import collections
 import itertools
 import json
 import os
+import pathlib
 import random
 import sys
 
@@ -32,6 +34,9 @@ trigger{name = "check", before = "put", prefix = "t/", call = function(ev)
 end}
 trigger{name = "note", after = "put", prefix = "t/", call = function(ev) kv.put("last", ev.key) end}
 return {}
+"""
+QUOTA = b"""#!t4 lua name=space
+require("quota").enforce {name = "q", prefix = "q/in/", usage = "q/used/", per_child = true, max_keys = 4}
 """
 
 
@@ -162,11 +167,56 @@ def triggers(main, a):
         TAP.ok("bad value" in got and not below(main.client, b"t/"), "a trigger refuses the whole merge", got)
     TAP.equal(sides(call(main.client, "Merge", branch="a", key=b"t/1", dry_run=True).changes),
               [(b"last", b"none", b"t/1"), (b"t/1", None, b"GOOD")], "a dry run shows what triggers do")
-    then = call(main.client, "Merge", branch="a", key=b"t/1").revision
+    report = call(main.client, "Merge", branch="a", key=b"t/1")
+    then = report.revision
     TAP.equal(below(main.client, b"t/"), {b"t/1": b"GOOD"}, "the merge runs them")
+    TAP.equal(sides(report.changes), [(b"t/1", None, b"GOOD")], "and reports what was stored")
     write(main.client, {b"t/1": None, b"last": None})
     call(main.client, "Restore", revision=then, key=b"t/", range_end=b"t0")
     TAP.equal(below(main.client, b"last"), {b"last": b"t/1"}, "so does a restore of a prefix")
+
+
+def counters(main, a):
+    def keys(child, *names, value=b""):
+        return {b"q/in/%s/%d" % (child, name): value for name in names}
+
+    def miscounted():
+        real = collections.Counter(key.split(b"/")[2] for key in below(main.client, b"q/in/"))
+        counted = {key.split(b"/")[2]: json.loads(value)["keys"] for key, value in below(main.client, b"q/used/").items()}
+        return real.items() ^ counted.items()
+
+    def merge(**fields):
+        return call(main.client, "Merge", branch="a", **span, **fields)
+
+    span = {"key": b"q/", "range_end": b"q0"}
+    sources = [pathlib.Path(t4test.SRC_DIR, "lua", name).read_bytes() for name in ("t4lib.lua", "quota.lua")] + [QUOTA]
+    for server in (main, a):
+        server.client.call("Script/Load", authtest.request("Script/Load", sources=sources))
+    write(a.client, keys(b"ann", 1, 2) | keys(b"full", 1, 2, 3, 4) | keys(b"both", 1))
+    write(main.client, keys(b"both", 2, 3))
+    planned, report = merge(dry_run=True), merge()
+    TAP.equal((report.conflicting, len(below(main.client, b"q/in/")), miscounted()), (0, 9, set()),
+              "a merge counts each key once, up to the limit, and a counter is no conflict")
+    TAP.equal(sides(report.changes), sides(planned.changes), "the dry run has shown the same")
+    TAP.equal([(key, after) for key, _, after in sides(report.changes) if key.startswith(b"q/used/")],
+              sorted(below(main.client, b"q/used/").items()), "and the report has the stored counters")
+    full = report.revision
+    write(a.client, keys(b"full", 1, 2, value=None))
+    TAP.equal((merge().deleted, miscounted()), (2, set()), "so are deletions")
+    lease = a.client.lease_grant(3600).ID
+    a.client.put(b"q/in/leased/1", b"", lease=lease)
+    TAP.equal((merge().skipped, miscounted()), (1, set()), "a skipped key is not counted")
+    write(a.client, keys(b"both", 4, 5))
+    got = refusal(main.client, "Merge", branch="a", **span)
+    TAP.ok("would exceed its quota" in got and not miscounted(), "the quota still refuses a merge", got)
+    write(a.client, keys(b"both", 4, 5, value=None))
+
+    write(main.client, keys(b"ann", 1, value=None) | keys(b"both", 2, value=None) | keys(b"later", 1))
+    call(main.client, "Restore", revision=full, **span)
+    TAP.equal((len(below(main.client, b"q/in/")), miscounted()), (9, set()), "a restore of a prefix counts each key once")
+    for first in range(0, 400, 25):
+        write(a.client, {key: b"" for child in range(first, first + 25) for key in keys(b"many%d" % child, 1, 2, 3)})
+    TAP.equal((merge().created, miscounted()), (1600, set()), "so does a merge with more keys than a dry run has steps")
 
 
 def idle(family, main, a):
@@ -215,6 +265,7 @@ def run():
         before_the_log(main, a)
         if HAS_LUA:
             triggers(main, a)
+            counters(main, a)
         else:
             TAP.skip("the Lua plugin was not built")
         idle(family, main, a)

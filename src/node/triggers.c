@@ -3,6 +3,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "node/triggers.h"
+
 #include "node/evaluation_int.h"
 
 static bool
@@ -42,6 +44,12 @@ triggers_may_fire(const struct evaluation *e, const struct node_request *r)
     case NODE_LEASE_KEEPALIVE: return c->events & T4_ON_EXPIRE; /* it may end the lease */
     default: return false;
     }
+}
+
+bool
+node_evaluated_has_trigger(const struct evaluation *e, struct t4_slice key)
+{
+    return are_enabled(e, NULL) && catalog_covers(e->catalog, key);
 }
 
 bool

@@ -16,12 +16,12 @@
 #include "format/merges.h"
 #include "format/wire/decode.h"
 #include "format/wire/fields.h"
+#include "node/triggers.h"
 #include "travel/plan_int.h"
 
 /* A segment holds 64 MiB.  The rest is for triggers. */
 #define ENTRY_MAX (UINT64_C(48) << 20)
 #define KEY_OVERHEAD 128u /* also bounds the number of keys */
-#define PROBE_ROUNDS_MAX 8u
 #define TALLIES_MAX 1000u
 #define TALLY_BYTES                                                                      \
     400u /* of a kind and its group, so that the report fits in a message */
@@ -453,6 +453,7 @@ settle(struct plan *p, struct target *t, struct error *error)
     if (p->step != NULL)
         changes.bytes = p->step->earlier_bytes;
     forget_changes(p);
+    p->triggers.may_fire = false;
     for (size_t i = 0; i < n; i++) {
         const t4_kv *wanted = &item[i].wanted;
         t4_difference d = {.key = wanted->key};
@@ -479,12 +480,19 @@ settle(struct plan *p, struct target *t, struct error *error)
         item[i].has_successor = is_successor(p, &now, wanted);
         if (plan_spares(p, &now, wanted))
             continue;
-        if (lease == NULL && !can_have_lease(p, t, &now, wanted->lease)) {
+        item[i].is_covered =
+            t->evaluation != NULL && node_evaluated_has_trigger(t->evaluation, d.key);
+        p->triggers.may_fire |= item[i].is_covered;
+        if (p->triggers.writes_withheld) {
+            item[i].lease = 0;
+        } else if (lease == NULL && !can_have_lease(p, t, &now, wanted->lease)) {
+            item[i].is_withheld = true;
             r->skipped++;
             continue;
-        }
-        if (!resolve(&conflicts, &item[i], &now))
+        } else if (!resolve(&conflicts, &item[i], &now)) {
+            item[i].is_withheld = true;
             continue;
+        }
         note_change(p, &changes, &item[i], &d);
         if (lease != NULL) {
             r->leases += !lease->is_needed;
@@ -521,6 +529,15 @@ sort_items(struct plan *p)
 
     if (n > 1)
         qsort(item, n, sizeof *item, compare_items);
+}
+
+struct item *
+plan_find(const struct plan *p, struct t4_slice key)
+{
+    size_t n;
+    struct item *all = items(p, &n);
+
+    return bsearch(&(struct item){.wanted.key = key}, all, n, sizeof *all, compare_items);
 }
 
 /* Plans to undo the writes to the scan's key after `since`, unless it is planned already. */
@@ -623,18 +640,6 @@ plan_set_operations(struct node_request *r, const struct buffer *operations)
         .n_success = (uint32_t)(operations->len / sizeof(struct operation))};
 }
 
-static struct wire_field
-field_of(struct t4_slice message, uint32_t number)
-{
-    struct byte_reader r = reader_of(message);
-    struct wire_field f;
-
-    while (wire_next_field(&r, &f))
-        if (f.number == number)
-            return f;
-    return (struct wire_field){.bytes = slice_of("", 0)};
-}
-
 int64_t
 plan_take_response(struct node_request *r, struct buffer *copy)
 {
@@ -690,14 +695,18 @@ admit(struct node_request *r, struct evaluation *e)
         return refusal;
     r->record = NULL;
     /* A dry run would show what triggers read and write with their own rights. */
-    r->no_triggers = r->dry_run && !p->is_probing && travel_is_limited(p->context);
+    r->no_triggers =
+        r->dry_run && !p->triggers.is_probing && travel_is_limited(p->context);
     if (!p->lists_effects && !p->context->progress->has_begun)
         p->report->target_revision = revision;
-    if (restores_range(p) && !p->lists_effects)
+    if (restores_range(p) && !p->lists_effects && !p->triggers.is_probing)
         status = catch_up(p, &t, revision, compacted, &p->failure);
     if (status == T4_OK)
         status = settle(p, &t, &p->failure);
-    if (status == T4_OK && p->write_record != NULL && !r->dry_run)
+    p->triggers.needs_probes = status == T4_OK && plan_needs_probes(p);
+    if (p->triggers.needs_probes)
+        buffer_clear(&p->operations);
+    else if (status == T4_OK && p->write_record != NULL && !r->dry_run)
         status = move_base(p, &t, revision, &p->failure);
     mvcc_read_end(&t.reader);
     buffer_free(&t.ikey);
@@ -745,7 +754,7 @@ send_write(struct plan *p, struct buffer *response, struct error *error)
  * its disk lacks.  One comparison covers a range, which gets the request a worker.
  */
 static t4_status
-submit(struct plan *p, struct buffer *response, struct error *error)
+submit_once(struct plan *p, struct buffer *response, struct error *error)
 {
     const struct travel_request *q = p->request;
     struct node_request *r = &p->write.request;
@@ -767,9 +776,20 @@ submit(struct plan *p, struct buffer *response, struct error *error)
     return status;
 }
 
-/* A dry run that the caller does not see. */
+/* Only a plan that meets triggers pays for the probes. */
 static t4_status
-submit_unseen(struct plan *p, struct buffer *response, struct error *error)
+submit(struct plan *p, struct buffer *response, struct error *error)
+{
+    t4_status status = submit_once(p, response, error);
+
+    while (status == T4_OK && p->triggers.needs_probes &&
+           (status = plan_leave_to_triggers(p, error)) == T4_OK)
+        status = submit_once(p, response, error);
+    return status;
+}
+
+t4_status
+plan_submit_unseen(struct plan *p, struct buffer *response, struct error *error)
 {
     const struct travel_request *request = p->request;
     struct travel_request dry = *request;
@@ -837,195 +857,6 @@ list_effects(struct plan *p, struct buffer *response, struct error *error)
     return submit(p, response, error);
 }
 
-/*
- * An undone revision includes what its triggers wrote, and they run again for the undo.  A
- * counter would thus go back twice.  So we leave out the keys that triggers write on their
- * own.  Only one thing proves that: a dry run changes the key although the plan did not.
- */
-struct probes {
-    struct plan *plan;
-    struct buffer response; /* the last one */
-    bool is_refused;        /* the last one */
-    size_t left_out;
-};
-
-struct item *
-plan_find(const struct plan *p, struct t4_slice key)
-{
-    size_t n;
-    struct item *all = items(p, &n);
-
-    return bsearch(&(struct item){.wanted.key = key}, all, n, sizeof *all, compare_items);
-}
-
-static void
-note_effect(struct probes *s, struct t4_slice effect)
-{
-    struct item *item = plan_find(s->plan, field_of(effect, PB_EFFECT_KEY).bytes);
-
-    if (item == NULL)
-        return;
-    item->has_effect = true;
-    item->is_altered =
-        item->is_written &&
-        ((item->wanted.version > 0) != (field_of(effect, PB_EFFECT_DELETED).v == 0) ||
-         !slice_equal(item->wanted.value, field_of(effect, PB_EFFECT_VALUE).bytes));
-    if (!item->is_written && !item->is_left_out) {
-        item->is_left_out = item->is_held_back = true;
-        s->left_out++;
-    }
-}
-
-static t4_status
-probe(struct probes *s, struct error *error)
-{
-    struct plan *p = s->plan;
-    size_t n;
-    struct item *item = items(p, &n);
-    struct byte_reader r;
-    struct wire_field f;
-    t4_status status;
-
-    p->is_probing = true;
-    status = submit_unseen(p, &s->response, error);
-    p->is_probing = s->is_refused = false;
-    for (size_t i = 0; i < n; i++) {
-        item[i].is_held_back = item[i].is_left_out;
-        item[i].has_effect = item[i].is_altered = false;
-    }
-    r = reader_of(buffer_slice(&s->response));
-    while (status == T4_OK && wire_next_field(&r, &f)) {
-        s->is_refused |= f.number == PB_CALL_RESPONSE_FAILURE;
-        if (f.number == PB_CALL_RESPONSE_EFFECTS)
-            note_effect(s, f.bytes);
-    }
-    return status;
-}
-
-static t4_status
-cannot_tell(struct error *error)
-{
-    error_set(error, T4_E_REFUSED,
-              "cannot tell which keys of this revision were written by triggers");
-    return error_hint(error,
-                      "nothing was written; name the keys with --prefix or --only");
-}
-
-/*
- * A restored counter may itself cause a refusal, by exceeding a limit.  So we try again
- * with only the keys that fired triggers.  If that finds nothing, the refusal stands.
- */
-static t4_status
-probe_refusal(struct probes *s, struct error *error)
-{
-    struct t4_slice message = buffer_slice(&s->response);
-    struct t4_slice failure = field_of(message, PB_CALL_RESPONSE_FAILURE).bytes;
-    struct byte_reader r = reader_of(message);
-    size_t n, had = s->left_out;
-    struct item *item = items(s->plan, &n), *fired;
-    struct error refusal = {0};
-    struct wire_field f;
-    t4_status status;
-
-    /* A dry run's message may name keys that a user must not see. */
-    if (travel_is_limited(s->plan->context))
-        error_set(&refusal, T4_E_REFUSED, "a trigger or a quota refused the undo");
-    else
-        error_set(&refusal, T4_E_REFUSED, "%.*s",
-                  SLICE_ARGS(field_of(failure, PB_FAILURE_MESSAGE).bytes));
-    for (size_t i = 0; i < n; i++)
-        item[i].is_held_back = true;
-    while (wire_next_field(&r, &f))
-        if (f.number == PB_CALL_RESPONSE_STEPS &&
-            field_of(f.bytes, PB_STEP_DEPTH).v == 1 &&
-            (fired = plan_find(s->plan, field_of(f.bytes, PB_STEP_KEY).bytes)) != NULL)
-            fired->is_held_back = false;
-    status = probe(s, error);
-    if (status != T4_OK || s->left_out > had)
-        return status;
-    *error = refusal;
-    return error_hint(error,
-                      "nothing was written; to undo a part, name the keys with --prefix "
-                      "or --only");
-}
-
-/*
- * An altered key is either a counter, or a key that its own trigger rewrites.  Holding all
- * of them back finds most counters, but not those that another altered key drives.  For
- * these we hold back half of them, by each bit of their index.  So for any two keys, some
- * probe writes the first and not the second.
- */
-static t4_status
-probe_altered(struct probes *s, struct error *error)
-{
-    size_t n, m = 0, had = s->left_out;
-    struct item *item = items(s->plan, &n);
-    size_t *altered = mem_zalloc(n * sizeof *altered);
-    bool is_refused, must_split;
-    t4_status status;
-
-    for (size_t i = 0; i < n; i++)
-        if (item[i].is_altered) {
-            item[i].is_held_back = true;
-            altered[m++] = i;
-        }
-    status = m > 0 ? probe(s, error) : T4_OK;
-    is_refused = s->is_refused;
-    must_split = s->left_out == had;
-    for (size_t bit = 1; must_split && bit < m; bit *= 2)
-        for (int side = 0; side < 2 && status == T4_OK; side++) {
-            for (size_t i = 0; i < m; i++)
-                item[altered[i]].is_held_back |= ((i & bit) != 0) == side;
-            status = probe(s, error);
-            is_refused |= s->is_refused;
-        }
-    mem_free(altered);
-    if (status == T4_OK && is_refused && s->left_out == had)
-        return cannot_tell(error);
-    return status;
-}
-
-/* Tries the plan as it is now, and looks for more keys to leave out.  DONE: there are none. */
-static t4_status
-probe_round(struct probes *s, struct error *error)
-{
-    t4_status status = probe(s, error);
-    size_t n, had = s->left_out;
-    struct item *item = items(s->plan, &n);
-
-    if (status != T4_OK)
-        return status;
-    if (had == 0 &&
-        field_of(buffer_slice(&s->response), PB_CALL_RESPONSE_STEPS).number == 0)
-        return T4_DONE;
-    if (s->is_refused)
-        return probe_refusal(s, error);
-    /* Keys whose triggers write each other have all been left out. */
-    for (size_t i = 0; i < n; i++)
-        if (item[i].is_left_out && !item[i].has_effect)
-            return cannot_tell(error);
-    status = probe_altered(s, error);
-    /* A trigger that writes the planned value alters nothing, so also try the reverse. */
-    if (status == T4_OK && s->left_out == had && had > 0) {
-        for (size_t i = 0; i < n; i++)
-            item[i].is_held_back = !item[i].is_left_out;
-        status = probe(s, error);
-    }
-    return status == T4_OK && s->left_out == had ? T4_DONE : status;
-}
-
-static t4_status
-leave_to_triggers(struct plan *p, struct error *error)
-{
-    struct probes s = {.plan = p};
-    t4_status status = p->items.len > sizeof(struct item) ? T4_OK : T4_DONE;
-
-    for (unsigned round = 0; status == T4_OK; round++)
-        status = round < PROBE_ROUNDS_MAX ? probe_round(&s, error) : cannot_tell(error);
-    buffer_free(&s.response);
-    return status == T4_DONE ? T4_OK : status;
-}
-
 /* If the transaction then fails, these leases have no keys, and expire. */
 static t4_status
 grant_leases(struct plan *p, struct error *error)
@@ -1052,6 +883,76 @@ grant_leases(struct plan *p, struct error *error)
     return status;
 }
 
+/* Lists what the plan's only transaction did to the key. */
+static t4_status
+note_stored(struct plan *p, struct target *t, struct travel_page *changes,
+            struct item *item)
+{
+    uint64_t revision = (uint64_t)p->report->revision;
+    struct t4_slice key = item->wanted.key;
+    struct error ignored = {0};
+    struct buffer old = {0};
+    t4_kv before, after;
+    t4_status status = plan_read(t, key, revision - 1, &before, &ignored);
+
+    if (status != T4_OK)
+        return status;
+    buffer_append_slice(&old, before.value); /* the next read would end it */
+    before.value = buffer_slice(&old);
+    status = plan_read(t, key, revision, &after, &ignored);
+    if (status == T4_OK && (item->is_written || !past_same(&before, &after)) &&
+        (before.version > 0 || after.version > 0))
+        note_change(p, changes, item,
+                    &(t4_difference){.key = key,
+                                     .before = past_existing(&before),
+                                     .after = past_existing(&after)});
+    buffer_free(&old);
+    return status;
+}
+
+/* [commit role] Replaces the planned changes in the report with the stored ones. */
+static enum etcd_error
+admit_stored(struct node_request *r, struct evaluation *e)
+{
+    struct plan *p = container_of(r, struct plan, write.request);
+    struct travel_page changes = {p->request, p->report, p->context->budget, 0};
+    struct target t = {.evaluation = e};
+    int64_t revision, compacted;
+    enum etcd_error refusal = node_evaluated_read(e, &t.reader, &revision, &compacted);
+    size_t n;
+    struct item *item = items(p, &n);
+
+    if (refusal != ETCD_OK)
+        return refusal;
+    if (compacted < p->report->revision)
+        forget_changes(p);
+    else
+        refusal = ETCD_FAILURE;
+    for (size_t i = 0; i < n && refusal == ETCD_OK; i++)
+        if ((item[i].is_written || item[i].is_left_out) &&
+            note_stored(p, &t, &changes, &item[i]) != T4_OK)
+            refusal = ETCD_FAILURE;
+    mvcc_read_end(&t.reader);
+    buffer_free(&t.ikey);
+    return refusal;
+}
+
+/* Triggers may have changed the values.  The keys are written, so this must not fail. */
+static void
+list_stored(struct plan *p)
+{
+    p->write.request = plan_request(p);
+    p->write.request.dry_run = true;
+    p->write.request.admit = admit_stored;
+    if (travel_submit(p->context, p->node, &p->write, &(struct error){0}) != T4_OK)
+        travel_warn(p->report, slice_of("", 0),
+                    "the keys were written, but could not be read back; t4 log shows "
+                    "what triggers have made of them");
+    if (p->context->refusal != NULL)
+        *p->context->refusal = ETCD_OK;
+    chain_free(&p->write.request.response);
+}
+
 static t4_status
 transact(struct plan *p, struct error *error)
 {
@@ -1064,6 +965,9 @@ transact(struct plan *p, struct error *error)
         status = list_effects(p, &response, error);
     else if (status == T4_OK && p->operations.len > 0)
         status = parts_write(p, p->answered_at, error);
+    if (status == T4_OK && p->triggers.may_fire && p->report->revision > 0 &&
+        p->turns.len == 0 && p->step == NULL)
+        list_stored(p);
     if (status == T4_OK && p->turns.len > 0 && p->write_record != NULL) {
         buffer_clear(&p->operations);
         p->write.request = plan_request(p);
@@ -1122,7 +1026,7 @@ rehearse_objects(struct plan *p, const struct past_database *target, struct erro
         objects += item[i].turn.is_object;
     if (objects == 0)
         return T4_OK;
-    status = submit_unseen(p, &response, error);
+    status = plan_submit_unseen(p, &response, error);
     if (status == T4_OK && objects > 1 && !p->request->change.one_revision)
         status = check_dry_run(buffer_slice(&response), error);
     buffer_free(&response);
@@ -1144,8 +1048,6 @@ apply_through_node(struct plan *p, const char *name, const struct past_database 
         object_folder(leader.store).id != object_folder(target->store).id)
         status =
             error_set(error, T4_E_BUSY, "the branch %s was replaced meanwhile", name);
-    if (status == T4_OK && p->request->op == TRAVEL_UNDO)
-        status = leave_to_triggers(p, error);
     if (status == T4_OK && p->step == NULL && !p->request->dry_run)
         status = rehearse_objects(p, target, error);
     if (status == T4_OK)
@@ -1259,6 +1161,10 @@ complete_report(struct plan *p)
     size_t n;
     const struct item *item = items(p, &n);
 
+    if (p->triggers.is_unsure)
+        travel_warn(p->report, slice_of("", 0),
+                    "keys that triggers maintain could not all be told from the others, "
+                    "so a counter may count this change twice; check such keys");
     for (size_t i = 0; i < n; i++) {
         t4_tally *t = item[i].tally;
 

@@ -1,11 +1,12 @@
 /*
- * plan_int.h - what plan.c and parts.c share.
+ * plan_int.h - what plan.c, parts.c and triggers.c share.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #ifndef TRAVEL_PLAN_INT_H
 #define TRAVEL_PLAN_INT_H
 
+#include "format/wire/decode.h"
 #include "travel/travel_int.h"
 
 struct item {
@@ -27,7 +28,11 @@ struct item {
     bool is_new;          /* the target lacks the key */
     bool has_successor;   /* the target has created it again, so it is not written */
 
-    /* For the probes of an undo. */
+    /* For the probes of triggers.c. */
+    bool is_probed;  /* it was in the plan when they ran */
+    bool is_covered; /* writing it may fire a trigger */
+    bool
+        is_withheld; /* a comparison has skipped it, or found a conflict that it did not win */
     bool is_held_back; /* from the next run; after a probe, same as is_left_out */
     bool is_written;   /* by the plan itself */
     bool has_effect;   /* written by the plan or by a trigger */
@@ -57,6 +62,18 @@ revision_if_exists(const t4_kv *kv)
     return kv->version > 0 ? kv->mod_revision : 0;
 }
 
+static inline struct wire_field
+field_of(struct t4_slice message, uint32_t number)
+{
+    struct byte_reader r = reader_of(message);
+    struct wire_field f;
+
+    while (wire_next_field(&r, &f))
+        if (f.number == number)
+            return f;
+    return (struct wire_field){.bytes = slice_of("", 0)};
+}
+
 /* --- plan.c ------------------------------------------------------------------------- */
 
 struct item *plan_find(const struct plan *p, struct t4_slice key);
@@ -72,6 +89,15 @@ struct node_request plan_request(const struct plan *p);
 void plan_set_operations(struct node_request *r, const struct buffer *operations);
 /* Frees the response, and returns the revision in its header. */
 int64_t plan_take_response(struct node_request *r, struct buffer *copy);
+/* A dry run that the caller does not see. */
+t4_status plan_submit_unseen(struct plan *p, struct buffer *response,
+                             struct error *error);
+
+/* --- triggers.c --------------------------------------------------------------------- */
+
+/* [commit role] After a comparison: must plan_leave_to_triggers() come before any write? */
+bool plan_needs_probes(struct plan *p);
+t4_status plan_leave_to_triggers(struct plan *p, struct error *error);
 
 /* --- parts.c ------------------------------------------------------------------------ */
 

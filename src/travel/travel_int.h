@@ -352,7 +352,14 @@ struct plan {
     /* If only some keys come back, the old holder must not believe that it has them all. */
     bool needs_new_ids;
     bool has_granted;
-    bool is_probing;              /* a dry run whose result the caller does not see */
+    struct {
+        bool may_fire;        /* for a key that the last comparison wrote or withheld */
+        bool needs_probes;    /* so the last transaction was left empty */
+        bool is_probing;      /* a dry run whose result the caller does not see */
+        bool writes_withheld; /* that dry run ignores conflicts and leases */
+        bool is_unsure;       /* a key that they maintain may have stayed in the plan */
+        unsigned searches;    /* for such keys */
+    } triggers;
     plan_revise_fn *revise;       /* may be NULL */
     plan_record_fn *write_record; /* may be NULL */
     struct buffer record;

@@ -1,0 +1,263 @@
+/*
+ * triggers.c - leaves out of a plan the keys that the target's triggers maintain.
+ *
+ * The state that a merge, a restore or an undo brings includes what triggers wrote, and they
+ * run again for the plan's own writes.  A counter would thus count twice.  Only one thing
+ * proves that triggers write a key on their own: a dry run, or probe, changes the key although
+ * the plan did not.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "base/memory.h"
+#include "format/wire/fields.h"
+#include "travel/plan_int.h"
+
+#define PROBE_ROUNDS_MAX 8u
+#define SEARCHES_MAX 3u /* for one plan; clients may add keys to a restore for ever */
+
+struct probes {
+    struct plan *plan;
+    struct buffer response; /* the last one */
+    bool is_refused;        /* the last one */
+    size_t left_out;
+};
+
+static void
+note_effect(struct probes *s, struct t4_slice effect)
+{
+    struct item *item = plan_find(s->plan, field_of(effect, PB_EFFECT_KEY).bytes);
+
+    if (item == NULL)
+        return;
+    item->has_effect = true;
+    item->is_altered =
+        item->is_written &&
+        ((item->wanted.version > 0) != (field_of(effect, PB_EFFECT_DELETED).v == 0) ||
+         !slice_equal(item->wanted.value, field_of(effect, PB_EFFECT_VALUE).bytes));
+    if (!item->is_written && !item->is_left_out) {
+        item->is_left_out = item->is_held_back = true;
+        s->left_out++;
+    }
+}
+
+static t4_status
+probe(struct probes *s, struct error *error)
+{
+    struct plan *p = s->plan;
+    size_t n;
+    struct item *item = items(p, &n);
+    struct byte_reader r;
+    struct wire_field f;
+    t4_status status;
+
+    p->triggers.is_probing = true;
+    status = plan_submit_unseen(p, &s->response, error);
+    p->triggers.is_probing = s->is_refused = false;
+    for (size_t i = 0; i < n; i++) {
+        item[i].is_held_back = item[i].is_left_out;
+        item[i].has_effect = item[i].is_altered = false;
+    }
+    r = reader_of(buffer_slice(&s->response));
+    while (status == T4_OK && wire_next_field(&r, &f)) {
+        s->is_refused |= f.number == PB_CALL_RESPONSE_FAILURE;
+        if (f.number == PB_CALL_RESPONSE_EFFECTS)
+            note_effect(s, f.bytes);
+    }
+    return status;
+}
+
+static t4_status
+cannot_tell(const struct plan *p, struct error *error)
+{
+    error_set(error, T4_E_REFUSED,
+              "cannot tell which keys of this %s were written by triggers",
+              p->request->op == TRAVEL_UNDO ? "revision"
+                                            : travel_operations[p->request->op].origin);
+    return error_hint(error, "nothing was written; name the keys with --prefix%s",
+                      p->request->op == TRAVEL_MERGE ? "" : " or --only");
+}
+
+/*
+ * A restored counter may itself cause a refusal, by exceeding a limit.  So we try again
+ * with only the keys that fired triggers, and then with all that may, because the list of
+ * steps has a limit.  If that finds nothing, the refusal stands.
+ */
+static t4_status
+probe_refusal(struct probes *s, struct error *error)
+{
+    struct t4_slice message = buffer_slice(&s->response);
+    struct t4_slice failure = field_of(message, PB_CALL_RESPONSE_FAILURE).bytes;
+    struct byte_reader r = reader_of(message);
+    size_t n, had = s->left_out;
+    struct item *item = items(s->plan, &n), *fired;
+    struct error refusal = {0};
+    struct wire_field f;
+    t4_status status;
+
+    /* A dry run's message may name keys that a user must not see. */
+    if (travel_is_limited(s->plan->context))
+        error_set(&refusal, T4_E_REFUSED, "a trigger or a quota refused the undo");
+    else
+        error_set(&refusal, T4_E_REFUSED, "%.*s",
+                  SLICE_ARGS(field_of(failure, PB_FAILURE_MESSAGE).bytes));
+    for (size_t i = 0; i < n; i++)
+        item[i].is_held_back = true;
+    while (wire_next_field(&r, &f))
+        if (f.number == PB_CALL_RESPONSE_STEPS &&
+            field_of(f.bytes, PB_STEP_DEPTH).v == 1 &&
+            (fired = plan_find(s->plan, field_of(f.bytes, PB_STEP_KEY).bytes)) != NULL)
+            fired->is_held_back = false;
+    status = probe(s, error);
+    if (status == T4_OK && s->left_out == had) {
+        for (size_t i = 0; i < n; i++)
+            item[i].is_held_back |= !item[i].is_covered;
+        status = probe(s, error);
+    }
+    if (status != T4_OK || s->left_out > had)
+        return status;
+    /* The transaction itself then reports its conflicts, or the refusal as this caller may see it. */
+    if (s->plan->request->op != TRAVEL_UNDO)
+        return T4_DONE;
+    *error = refusal;
+    return error_hint(error,
+                      "nothing was written; to undo a part, name the keys with --prefix "
+                      "or --only");
+}
+
+/*
+ * An altered key is either a counter, or a key that its own trigger rewrites.  Holding all
+ * of them back finds most counters, but not those that another altered key drives.  For
+ * these we hold back half of them, by each bit of their index.  So for any two keys, some
+ * probe writes the first and not the second.
+ */
+static t4_status
+probe_altered(struct probes *s, struct error *error)
+{
+    size_t n, m = 0, had = s->left_out;
+    struct item *item = items(s->plan, &n);
+    size_t *altered = mem_zalloc(n * sizeof *altered);
+    bool is_refused, must_split;
+    t4_status status;
+
+    for (size_t i = 0; i < n; i++)
+        if (item[i].is_altered) {
+            item[i].is_held_back = true;
+            altered[m++] = i;
+        }
+    status = m > 0 ? probe(s, error) : T4_OK;
+    is_refused = s->is_refused;
+    must_split = s->left_out == had;
+    for (size_t bit = 1; must_split && bit < m; bit *= 2)
+        for (int side = 0; side < 2 && status == T4_OK; side++) {
+            for (size_t i = 0; i < m; i++)
+                item[altered[i]].is_held_back |= ((i & bit) != 0) == side;
+            status = probe(s, error);
+            is_refused |= s->is_refused;
+        }
+    mem_free(altered);
+    if (status != T4_OK || !is_refused || s->left_out > had)
+        return status;
+    if (s->plan->request->op == TRAVEL_UNDO)
+        return cannot_tell(s->plan, error);
+    /* Triggers that stamp keys and check their references would rule out every merge. */
+    s->plan->triggers.is_unsure = true;
+    return T4_OK;
+}
+
+/* Tries the plan as it is now, and looks for more keys to leave out.  DONE: there are none. */
+static t4_status
+probe_round(struct probes *s, struct error *error)
+{
+    t4_status status = probe(s, error);
+    size_t n, had = s->left_out;
+    struct item *item = items(s->plan, &n);
+
+    if (status != T4_OK)
+        return status;
+    if (had == 0 &&
+        field_of(buffer_slice(&s->response), PB_CALL_RESPONSE_STEPS).number == 0)
+        return T4_DONE;
+    if (s->is_refused)
+        return probe_refusal(s, error);
+    /* Keys whose triggers write each other have all been left out. */
+    for (size_t i = 0; i < n; i++)
+        if (item[i].is_left_out && !item[i].has_effect)
+            return cannot_tell(s->plan, error);
+    status = probe_altered(s, error);
+    /* A trigger that writes the planned value alters nothing, so also try the reverse. */
+    if (status == T4_OK && s->left_out == had && had > 0) {
+        for (size_t i = 0; i < n; i++)
+            item[i].is_held_back = !item[i].is_left_out;
+        status = probe(s, error);
+    }
+    return status == T4_OK && s->left_out == had ? T4_DONE : status;
+}
+
+/*
+ * A key that is skipped, or loses a conflict, fires no trigger.  The counter that includes it
+ * must stay behind too, so we find out what the triggers would write for such keys.
+ */
+static t4_status
+probe_withheld(struct probes *s, struct error *error)
+{
+    size_t n, m = 0;
+    struct item *item = items(s->plan, &n);
+    t4_status status;
+
+    for (size_t i = 0; i < n; i++)
+        m += item[i].is_withheld && item[i].is_covered && !item[i].is_left_out;
+    if (m == 0)
+        return T4_OK;
+    for (size_t i = 0; i < n; i++)
+        item[i].is_held_back |= !item[i].is_withheld || !item[i].is_covered;
+    s->plan->triggers.writes_withheld = true;
+    status = probe(s, error);
+    s->plan->triggers.writes_withheld = false;
+    return status;
+}
+
+t4_status
+plan_leave_to_triggers(struct plan *p, struct error *error)
+{
+    struct probes s = {.plan = p};
+    size_t n;
+    struct item *item = items(p, &n);
+    t4_status status = T4_OK;
+
+    p->triggers.searches++;
+    /* No dry run of that size is made.  Triggers rarely maintain objects. */
+    p->triggers.is_unsure = p->bytes > p->max_bytes && p->bytes > p->object_bytes;
+    for (size_t i = 0; i < n; i++) {
+        item[i].is_probed = true;
+        item[i].is_left_out = item[i].is_held_back = false;
+    }
+    for (unsigned round = 0; status == T4_OK; round++)
+        status =
+            round < PROBE_ROUNDS_MAX ? probe_round(&s, error) : cannot_tell(p, error);
+    if (status == T4_DONE)
+        status = probe_withheld(&s, error);
+    buffer_free(&s.response);
+    return status;
+}
+
+/* A restore also takes in the keys that clients, and thus triggers, have written since the probes. */
+bool
+plan_needs_probes(struct plan *p)
+{
+    size_t n;
+    const struct item *item = items(p, &n);
+    bool has_new = false, may_be_maintained = false, has_left_out = false;
+
+    if (!p->triggers.may_fire || p->triggers.is_probing || n < 2)
+        return false;
+    for (size_t i = 0; i < n; i++) {
+        has_new |= !item[i].is_probed;
+        may_be_maintained |=
+            !item[i].is_probed && item[i].is_written && !item[i].is_covered;
+        has_left_out |= item[i].is_left_out;
+    }
+    if (p->triggers.searches < SEARCHES_MAX)
+        return has_new;
+    p->triggers.is_unsure |= may_be_maintained && has_left_out;
+    return false;
+}
