@@ -26,6 +26,7 @@ import authtest  # noqa: E402
 from branchtest import EAGER, Family, ask, begin, end, everything, must, start  # noqa: E402
 from clocktest import HOUR, Clock  # noqa: E402
 from etcdclient import Client, api  # noqa: E402
+from resttest import Rest  # noqa: E402
 from storetest import S3Store, metric, until  # noqa: E402
 
 CHANCE = random.Random(1)
@@ -102,12 +103,19 @@ def sharing():
                "after --force its server acknowledges nothing")
         a.kill()
         does_not_start(family.server("a"), "was removed", "a removed branch does not start")
+        remove_main = "branch", "unfork", "main", "--force", "--keep-branches"
+        TAP.equal(Rest(main).delete("/branches/main", force="true", keep_branches="true").status, 409, "REST does not remove main")
+        refused(ask(main, *remove_main), "no branch has replaced it", "nor does the command")
+        refused(family.run(*remove_main), "no branch has replaced it", "even on the store")
+        TAP.equal(authtest.outcome(main.client, "KV/Put", key=b"still"), authtest.OK, "main still takes writes")
         main.stop()
+        refused(family.run(*remove_main), "no branch has replaced it", "a stopped main stays too")
         refused(family.run("store", "move", "--to=file://" + family.store.folder + "/moved"),
                 "has branches: a", "a move names the branches")
         out = must(family.run("verify", "--deep"))
         TAP.ok("its branches: a" in out and "not an object" not in out, "verify names them", out)
-        must(family.run("branch", "unfork", "main", "--keep-branches"))
+        for words in ("fork heir", "promote heir", "unfork main --keep-branches", "unfork heir --force"):
+            must(family.run("branch", *words.split()))
         b = family.start("a/b")
         TAP.equal(everything(b.client), nested, "a branch outlives all its ancestors")
         b.stop()

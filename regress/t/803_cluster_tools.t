@@ -63,8 +63,7 @@ with Cluster("--election-timeout=60000", "--upload-max-age=1h") as two:
 
     move = ("store", "move", store, "--to=" + url + "-moved")
     restore = ("restore", "--in-place", store, "--to-revision=%d" % revision)
-    for command in (move, restore, ("branch", "promote", store, "--force", "side"),
-                    ("branch", "unfork", store, "--keep-branches", "main")):
+    for command in (move, restore, ("branch", "promote", store, "--force", "side")):
         status, said = t4(*command)
         tap.ok(status == 1 and leader.address in said,
                "t4 %s %s refuses the store of a crashed cluster" % command[:2], said)

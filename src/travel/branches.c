@@ -262,17 +262,13 @@ travel_unfork(const struct travel_context *c, const struct travel_request *q,
     struct branch_options o = travel_branch_options(c);
     struct branch_unfork unfork = {
         .name = name_of(q), .force = q->force, .keep_branches = q->keep_files};
-    struct node_directory held = {0};
     t4_status status = check_retirement(c, unfork.name, error);
 
     (void)report;
     if (status == T4_OK)
-        status = hold_if_built_in(c, unfork.name, &held, error);
-    if (status == T4_OK)
         status = branch_unfork(&o, &unfork, error);
     if (status == T4_OK && c->host != NULL)
         c->host->retired(c->host->branches.arg, unfork.name);
-    node_directory_release(&held);
     return status;
 }
 

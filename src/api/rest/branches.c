@@ -206,6 +206,7 @@ const struct rest_route rest_branch_routes[] = {
     ROUTE(GET, "/branches/{name}", get_branch, "Describe a branch", .roles = ROLE_MONITOR,
           .params = name_fields, .response = branch_fields),
     ROUTE(DELETE, "/branches/{name}", delete_branch, "Remove a branch", .may_take_long = true,
+          .doc = "It refuses `main`, unless a promoted branch has replaced it.",
           .params = FIELDS(INCLUDE(name_fields),
               OPTIONAL("force", BOOL, "Even if a server is using it."),
               OPTIONAL("keep_branches", BOOL, "Even if it has branches. They keep working."))),

@@ -217,6 +217,13 @@ check_unneeded(struct database *d, const struct branch_line *line,
         return T4_E_INVALID;
     if (r->counter == 0 && line->id != 0)
         return branch_registry_lost(d, error);
+    /* No flag lifts this: a script that cleans up after a git branch passes them all. */
+    if (children > 0 && line->id == 0 && mark != MOVE_PROMOTED) {
+        error_set(error, T4_E_PRECONDITION,
+                  "main cannot be removed, because no branch has replaced it");
+        return error_hint(error,
+                          "nothing was changed; only t4 branch promote retires main");
+    }
     if (children > 0 && !u->keep_branches) {
         error_set(error, T4_E_PRECONDITION, "%s has branches: %s", d->name, names);
         return error_hint(error, "unfork them first, or add --keep-branches");
