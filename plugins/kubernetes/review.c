@@ -22,6 +22,7 @@
     "also deletes the data of its volume, unless the reclaim policy is Retain, and no "  \
     "undo brings that back"
 #define UID_BYTES 64
+#define VERSION_BYTES 64
 #define TEXT_BYTES 1024
 #define STAGES_MAX 8   /* ends a cycle of owners */
 #define NAME_BYTES 253 /* no valid group, kind or name is longer */
@@ -34,6 +35,10 @@
 struct object {
     struct kube_key key;
     char uid[UID_BYTES];
+    char version[VERSION_BYTES]; /* in which it is stored; empty: unknown */
+    json_t *versions;            /* of a definition: see list_versions() */
+    bool
+        drops_stored_version; /* of a definition: objects may be stored in one that goes */
     bool is_deleting;
     bool is_opaque;                /* its value is encrypted, or cannot be decoded */
     bool is_unchecked;             /* a check for a danger has failed */
@@ -55,6 +60,7 @@ enum relation {
     KEY,
     CONTENTS,
     CLAIMS,
+    VERSIONS,
     RELATIONS
 };
 
@@ -87,10 +93,12 @@ struct review {
     size_t n_references, capacity;
     /* These map a UID, or a Service's address or node port, to a row. */
     json_t *uids, *addresses;
-    json_t *doomed;  /* the same for the UIDs that go, if their objects may own claims */
-    json_t *kinds;   /* maps the group of an owner to the definitions of its kinds */
-    size_t listed;   /* owners and addresses */
-    bool is_cluster; /* the database has at least one namespace */
+    json_t *doomed; /* the same for the UIDs that go, if their objects may own claims */
+    json_t *kinds;  /* maps the group of an owner to the definitions of its kinds */
+    json_t *
+        narrowed; /* maps the directory of a kind to its definition's row, if that may lack a version */
+    size_t listed;                   /* owners and addresses */
+    bool is_cluster;                 /* the database has at least one namespace */
     bool is_unchecked[RELATIONS][2]; /* reported as a warning, and as a danger */
     bool is_out_of_memory;
 };
@@ -151,6 +159,7 @@ may_hide_danger(const struct review *r, size_t row, enum relation relation, t4_s
     case KEY:
     case CONTENTS: return true;
     case CLAIMS: return why != T4_E_DENIED || r->objects[row].key.resource != NULL;
+    case VERSIONS: return r->objects[row].drops_stored_version;
     case SELF:
         return why != T4_E_CORRUPT ||
                (removes(r, row) && is_kind(&r->objects[row], "PersistentVolumeClaim"));
@@ -172,7 +181,8 @@ warn_unchecked(struct review *r, size_t row, enum relation relation, t4_status w
         [ADDRESS] = "Service addresses and node ports",
         [KEY] = "encryption keys",
         [CONTENTS] = "the objects that it holds",
-        [CLAIMS] = "the claims that go with it"};
+        [CLAIMS] = "the claims that go with it",
+        [VERSIONS] = "the versions of its objects"};
     bool is_danger = r->is_cluster && may_hide_danger(r, row, relation, why);
     bool *has_told = is_danger && removes(r, row) ? &r->objects[row].is_unchecked
                                                   : &r->is_unchecked[relation][is_danger];
@@ -258,6 +268,14 @@ static void
 put(struct review *r, json_t *map, const char *name, json_t *value)
 {
     r->is_out_of_memory |= json_object_set_new_nocheck(map, name, value) != 0;
+}
+
+static const char *
+version_of(const json_t *object)
+{
+    const char *slash = strchr(text_at(object, "apiVersion"), '/');
+
+    return slash != NULL && !is_encrypted(object) ? slash + 1 : "";
 }
 
 /* --- what the rows refer to --------------------------------------------------------- */
@@ -431,6 +449,7 @@ note_value(struct review *r, size_t row, const json_t *value)
     snprintf(o->uid, sizeof o->uid, "%s", text_of(member(value, "metadata", "uid")));
     if (o->uid[0] != '\0')
         put(r, r->uids, o->uid, json_integer((json_int_t)row));
+    snprintf(o->version, sizeof o->version, "%s", version_of(value));
     o->is_deleting = is_deleting(value);
     o->owners = json_array_size(owners);
     for (size_t i = 0; i < o->owners && has_room(r, row, OWNER); i++)
@@ -623,6 +642,53 @@ check_removal(struct review *r, size_t row, const json_t *now)
             json_integer((json_int_t)row));
 }
 
+/* Returns the names in spec.versions, as the members of an object. */
+static json_t *
+list_versions(struct review *r, const json_t *definition)
+{
+    const json_t *versions = member(definition, "spec", "versions");
+    json_t *names = json_object();
+
+    for (size_t i = 0; i < json_array_size(versions); i++)
+        put(r, names, text_at(json_array_get(versions, i), "name"), json_null());
+    return names;
+}
+
+/* A valid definition has a version, so an empty list is one that we cannot read. */
+static bool
+lacks_version(const json_t *names, const char *version)
+{
+    return json_object_size(names) > 0 && version[0] != '\0' &&
+           json_object_get(names, version) == NULL;
+}
+
+/* Notes a definition whose present objects check_stored_version() must read. */
+static void
+check_definition(struct review *r, size_t row, const json_t *now)
+{
+    const json_t *had = member(now, "spec", "versions");
+    const json_t *stored = member(now, "status", "storedVersions");
+    struct object *o = &r->objects[row];
+    struct t4_slice group = o->key.name, plural;
+    bool may_lack = now == NULL; /* objects can outlive their definition */
+    char directory[TEXT_BYTES];
+    json_t *wanted;
+
+    o->is_opaque |= decode(r, &r->rows[row], true, &wanted) != T4_OK;
+    o->versions = list_versions(r, wanted);
+    json_decref(wanted);
+    o->drops_stored_version = now != NULL && (o->is_opaque || is_encrypted(now));
+    for (size_t i = 0; i < json_array_size(stored); i++)
+        o->drops_stored_version |=
+            lacks_version(o->versions, text_of(json_array_get(stored, i)));
+    for (size_t i = 0; i < json_array_size(had); i++)
+        may_lack |= lacks_version(o->versions, text_at(json_array_get(had, i), "name"));
+    if ((may_lack || o->drops_stored_version) && kube_cut(&group, '.', &plural)) {
+        snprintf(directory, sizeof directory, "%.*s/%.*s/", SHOWN(group), SHOWN(plural));
+        put(r, r->narrowed, directory, json_integer((json_int_t)row));
+    }
+}
+
 static void
 check_self(struct review *r, size_t row, const json_t *now)
 {
@@ -639,6 +705,8 @@ check_self(struct review *r, size_t row, const json_t *now)
                  : "its deletion had already begun at that moment, and will continue");
     if (now != NULL && (removes(r, row) || (!o->exists && !o->is_opaque)))
         check_removal(r, row, now);
+    if (is_kind(o, "CustomResourceDefinition") && !removes(r, row))
+        check_definition(r, row, now);
     if (is_kind(o, "Service") && o->is_opaque && o->is_gone)
         warn_unchecked(r, row, ADDRESS,
                        kube_is_encrypted(r->rows[row].value) ? T4_E_UNSUPPORTED
@@ -705,9 +773,28 @@ check_owner(struct review *r, struct reference *to, const json_t *now)
     r->objects[to->row].lost_owners += to->loss != NULL;
 }
 
+/* Neighbouring rows have the same kind, so one warning covers those of a version. */
+static void
+check_own_version(struct review *r, size_t row, const json_t *definition)
+{
+    const struct object *o = &r->objects[row];
+    json_t *names = list_versions(r, definition);
+
+    if (lacks_version(names, o->version) &&
+        (row == 0 || strcmp(o[-1].version, o->version) != 0 ||
+         kube_compare(o[-1].key.directory, o->key.directory) != 0))
+        tell(r, row, "retired-version",
+             "it is stored in version %s, which its CustomResourceDefinition lacks, so "
+             "every list of %.*s will fail",
+             o->version, SHOWN(o->key.plural));
+    json_decref(names);
+}
+
 static void
 check_place(struct review *r, struct reference *to, const json_t *now)
 {
+    if (to->relation == DEFINITION)
+        check_own_version(r, to->row, now);
     if (is_deleting(now))
         to->loss = "is being deleted, so its objects will be deleted again";
     else if (now == NULL && to->relation == NAMESPACE)
@@ -740,10 +827,12 @@ take_value(void *arg, const struct t4_row *row)
 static t4_status
 look_up(const struct review *r, const struct reference *to, json_t **out)
 {
+    const struct object *o = &r->objects[to->row];
     struct lookup l = {
         r,
-        to->relation == VOLUME ||
-            (to->relation == SELF && is_kind(&r->objects[to->row], "Service")),
+        to->relation == VOLUME || to->relation == DEFINITION ||
+            (to->relation == SELF &&
+             (is_kind(o, "Service") || is_kind(o, "CustomResourceDefinition"))),
         NULL};
     struct t4_slice key = kube_slice(to->key);
     const struct t4_row *row = to->relation != SELF ? find_row(r, key) : NULL;
@@ -1001,7 +1090,8 @@ note_leftover(void *arg, const struct t4_row *row)
 
 /* `children` maps directories below `parent` to rows.  Their order differs from that of the rows. */
 static void
-look_for_leftovers(struct review *r, const char *parent, json_t *children)
+scan_children(struct review *r, const char *parent, json_t *children,
+              enum relation relation, t4_row_fn *visit)
 {
     const char **sorted = sorted_names(children);
     char directory[TEXT_BYTES];
@@ -1012,11 +1102,39 @@ look_for_leftovers(struct review *r, const char *parent, json_t *children)
         t4_status status;
 
         snprintf(directory, sizeof directory, "%s%s", parent, sorted[i]);
-        status = scan_directory(r, directory, note_leftover, &(struct leftovers){r, row});
+        status = scan_directory(r, directory, visit, &(struct leftovers){r, row});
         if (status != T4_OK && status != T4_E_CANCELLED)
-            warn_unchecked(r, row, CONTENTS, status);
+            warn_unchecked(r, row, relation, status);
     }
     free(sorted);
+}
+
+/* The API server must convert every stored object for a list, and fails at the first that it cannot. */
+static t4_status
+check_stored_version(void *arg, const struct t4_row *row)
+{
+    const struct leftovers *l = arg;
+    struct review *r = l->review;
+    const struct object *o = &r->objects[l->row];
+    t4_status status;
+    json_t *value;
+
+    if (find_row(r, row->key) != NULL) /* check_own_version() has seen it */
+        return T4_OK;
+    if (kube_is_encrypted(row->value) || kube_is_encrypted(r->rows[l->row].value))
+        return T4_E_UNSUPPORTED;
+    if (o->is_opaque)
+        return T4_E_CORRUPT;
+    status = decode(r, row, false, &value);
+    if (status == T4_OK && lacks_version(o->versions, version_of(value))) {
+        tell(r, l->row, "retired-version",
+             "it would lack the version %s, in which objects such as %s are stored, so "
+             "every list of them will fail; first store them in a version that stays",
+             version_of(value), text_of(member(value, "metadata", "name")));
+        status = T4_E_CANCELLED;
+    }
+    json_decref(value);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
 struct directories {
@@ -1059,7 +1177,7 @@ check_namespaces(struct review *r, json_t *namespaces)
     }
     r->is_out_of_memory |= (sorted = sorted_names(d.names)) == NULL;
     for (size_t k = 0; sorted != NULL && k < json_object_size(d.names); k++)
-        look_for_leftovers(r, sorted[k], namespaces);
+        scan_children(r, sorted[k], namespaces, CONTENTS, note_leftover);
     free(sorted);
     json_decref(d.names);
 }
@@ -1090,7 +1208,7 @@ check_contents(struct review *r)
             WARN(r, i,
                  "to remove what stays in it, create it again with kubectl, and delete "
                  "it");
-    look_for_leftovers(r, "", kinds);
+    scan_children(r, "", kinds, CONTENTS, note_leftover);
     json_decref(namespaces);
     json_decref(kinds);
 }
@@ -1280,8 +1398,9 @@ review_cluster(struct review *r)
     r->addresses = json_object();
     r->kinds = json_object();
     r->doomed = json_object();
+    r->narrowed = json_object();
     r->is_out_of_memory = r->objects == NULL || r->uids == NULL || r->addresses == NULL ||
-                          r->kinds == NULL || r->doomed == NULL;
+                          r->kinds == NULL || r->doomed == NULL || r->narrowed == NULL;
     r->is_cluster = scan_directory(r, "namespaces/", stop_at_first, NULL) != T4_OK;
     if (!r->is_out_of_memory)
         note_rows(r);
@@ -1295,6 +1414,7 @@ review_cluster(struct review *r)
         check_encryption(r);
         check_owned_claims(r);
         check_contents(r);
+        scan_children(r, "", r->narrowed, VERSIONS, check_stored_version);
         if (r->order != NULL)
             order_writes(r);
         else
@@ -1304,12 +1424,15 @@ review_cluster(struct review *r)
         free(r->references[i].key);
         free(r->references[i].owner);
     }
+    for (size_t i = 0; r->objects != NULL && i < r->n; i++)
+        json_decref(r->objects[i].versions);
     free(r->references);
     free(r->objects);
     json_decref(r->uids);
     json_decref(r->addresses);
     json_decref(r->kinds);
     json_decref(r->doomed);
+    json_decref(r->narrowed);
     return !r->is_out_of_memory;
 }
 

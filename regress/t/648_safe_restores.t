@@ -158,6 +158,41 @@ def hidden_dangers(server, c):
     write(c, dict.fromkeys(claims))
 
 
+def versions(server, c):
+    def definition(*names):
+        o = Object("CustomResourceDefinition", "gadgets.example.com", spec={"versions": [{"name": name} for name in names]},
+                   status={"storedVersions": names})
+        return o.key, o.encode(uid="gadgets")
+
+    def dangers_of(operation, **fields):
+        return call(c, operation, dry_run=True, **fields).dangers
+
+    key, first = definition("v1")
+    old, new = Object("Gadget", "default/old"), Object("Gadget", "default/new", apiVersion="example.com/v2")
+    before = write(c, {key: first} | stored(old))
+    upgrade = c.put(*definition("v1", "v2")).header.revision
+    TAP.equal(dangers_of("Undo", revision=upgrade), [], "a version without objects can go")
+    call(c, "Fork", branch="downgrade")
+    call(c, "Restore", branch="downgrade", keys=[key], revision=before)
+    last = create(c, new)
+    for words in (["undo", str(upgrade)], ["restore", "--in-place", "--object=crd/gadgets.example.com", "--to=%d" % before],
+                  ["restore", "--in-place", "--only=" + key.decode(), "--to=%d" % before], ["branch", "merge", "downgrade", "--into=main"]):
+        status, out = t4(*words, at(server))
+        TAP.ok((status, revision(c)) == (1, last) and "version v2" in out and "--accept=retired-version" in out,
+               "t4 %s does not take away a version that an object is stored in" % words[0], out)
+    TAP.equal(dangers_of("Undo", revisions=[upgrade, last]), [], "unless that object goes too")
+    c.put(new.key, b"k8s:enc:aescbc:v1:key2:x")
+    TAP.equal(dangers_of("Undo", revision=upgrade), ["unchecked"], "an encrypted object may be stored in it")
+    create(c, new)
+    deleted = delete(c, old)
+    migrated = c.put(*definition("v2")).header.revision
+    TAP.equal([dangers_of("Undo", revisions=undone) for undone in ([deleted], [deleted, migrated])], [["retired-version"], []],
+              "an object of a removed version comes back only together with that version")
+    c.delete(key)
+    TAP.equal(dangers_of("Restore", keys=[key], revision=before), ["retired-version"], "objects that outlived their definition count too")
+    delete(c, new)
+
+
 def series(server, c):
     maps, plain = stored(*(Object("ConfigMap", "default/m%d" % i) for i in range(70))), {b"/x/1": b"1", b"/x/2": b"2"}
     moment = write(c, maps | plain)
@@ -343,7 +378,7 @@ def main():
     with t4test.T4([authtest.FAST]) as server:
         c = Client(server.start().address)
         create(c, Object("Namespace", "default"))
-        for part in (dependents, dangers, hidden_dangers, series, printing, encodings):
+        for part in (dependents, dangers, hidden_dangers, versions, series, printing, encodings):
             part(server, c)
         crashes(server)
         rights(server)
