@@ -340,9 +340,39 @@ def sealed():
         a.has(b"sealed")
         says(a.command("promote", "--force"), 0, "is fenced", "... and are promoted")
         TAP.ok(a.put(b"promoted") and b"primary" not in (a.path / "site").read_bytes(), "... and stay sealed")
+        done = b.command("rejoin", "--to=file://%s-2" % b.path, "--save-to=%s-lost" % b.path)
+        says(done, 1, "--standby-unsealed", "rejoin makes no plain standby of a sealed store")
 
 
-for case in planned, late_fork, late_collector, moved, interrupted, clusters, forced, files_in_transit, lost_bucket, sealed:
+def unsealed():
+    with Site(1) as a, Site(1) as b:
+        key = a.path.parent / "key"
+        key.write_text("1:" + os.urandom(32).hex())
+        key.chmod(0o600)
+        a.seal(key)
+        a.launch().put(b"first")
+        server = b.first
+        server.options.append("--standby-plugin-option=seal.key_file=%s" % key)
+        b.launch(a)
+        wait_for("its decision", lambda: not server.running() or server.is_ready())
+        TAP.ok(not server.running() and "--standby-unsealed" in server.log_tail(1) and not any(b.path.glob("[!.]*")),
+               "a standby of a sealed store refuses a plain prefix, and leaves it empty", server.log_tail())
+        server.kill()
+        server.options.append("--standby-unsealed")
+        server.start(wait=False)
+        TAP.ok(b.has(b"first") and "not encrypted" in server.log(), "... unless a flag asks for that")
+        server.stop()
+        server.options.remove("--standby-unsealed")
+        a.put(b"second")
+        server.start(wait=False)
+        wait_for("a round", lambda: "cannot copy" in server.log() or server.client.range(b"second", serializable=True).kvs)
+        TAP.ok(b.has(b"first") and not server.client.range(b"second", serializable=True).kvs,
+               "without the flag, an existing plain standby serves what it has, and copies no more")
+        TAP.ok(wait_for("the report", lambda: "is sealed, but" in t4("standby", "status", "--object-store=" + b.url).stdout),
+               "... and its status says why")
+
+
+for case in planned, late_fork, late_collector, moved, interrupted, clusters, forced, files_in_transit, lost_bucket, sealed, unsealed:
     if case.__name__ in sys.argv or len(sys.argv) == 1:
         case()
 TAP.done()

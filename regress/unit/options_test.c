@@ -328,6 +328,7 @@ static const struct {
     {"standby-interval", "5s", {"0", "2m"}},
     {"standby-max-lag", "30s", {"0", "soon"}},
     {"standby-keep-deleted", "0", {"-1s", "long"}},
+    {"standby-unsealed", "true", {"maybe"}},
     {"mirror", NULL, {""}},
     {"mirror-cacert", NULL, {""}},
     {"mirror-cert", NULL, {""}},

@@ -474,6 +474,9 @@ rejoin_site(struct site_job *j)
          stores_overlap(j->flags->to, j->sites.own_url)))
         return error_set(&j->error, T4_E_INVALID,
                          "--to must lie outside the old store and the primary's");
+    if (status == T4_OK && j->flags->to != NULL)
+        status = standby_check_seal(&j->options.set, promoted.own_url, j->flags->to,
+                                    &j->error);
     if (status == T4_OK)
         status = fence_before_rescue(j, &promoted);
     if (status == T4_OK)
@@ -599,6 +602,8 @@ static const struct flag rejoin_flags[] = {
     FLAG(standby_flags, save_to, "save-to", PATH, "DIR",
          "the folder for the saved writes", .default_text = "."),
     FLAG(standby_flags, to, "to", TEXT, "URL", "make this empty prefix the new standby"),
+    SHOWN_SETTING("standby-unsealed", NULL,
+                  "allow a prefix that is not sealed, although the primary's store is"),
     FLAGS_END,
 };
 

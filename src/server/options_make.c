@@ -431,6 +431,13 @@ make_standby(struct options_reader *r)
         if (!options_is_default(r, other_sources[i]))
             return options_refuse(r, other_sources[i],
                                   "cannot be combined with --standby-of");
+    /* Only the store knows whether this site is the standby, so the refusal comes later. */
+    if (object_url_names(source, "seal", 4) && !object_url_names(own, "seal", 4))
+        options_warn(r->out,
+                     "the other site's store is sealed, but this site's is not; %s",
+                     r->out->set.standby.unsealed
+                         ? "a copy here is not encrypted"
+                         : "as a standby, it copies nothing without --standby-unsealed");
     return make_other_site(r);
 }
 

@@ -18,6 +18,7 @@
 #include "log/leadership/leadership.h"
 #include "reseed/reseed.h"
 #include "server/site_tenants.h"
+#include "standby/standby.h"
 
 #define HURRIED_LOOK_NS (200 * MILLISECOND) /* during a switchover */
 #define GLANCE_NS (2 * SECOND)              /* how long a silent store delays a restart */
@@ -249,6 +250,25 @@ follow_own_store(struct site_watch *w)
     mutex_unlock(&w->lock);
 }
 
+/* A refusal leaves the prefix empty, so that a sealed standby can use it. */
+static t4_status
+create_standby(struct site_watch *w, struct objectlog *root, struct site_object *out,
+               struct error *error)
+{
+    const struct settings *set = &w->options->set;
+    struct t4_object_info info = {.size = sizeof info};
+    struct error refusal = {0};
+    t4_status status;
+
+    if (standby_check_seal(set, set->standby.source, w->url, &refusal) == T4_OK)
+        return site_create(root, set->standby.source, out, error);
+    status = site_read(root, out, error);
+    if (status == T4_OK && out->counter == 0)
+        status = object_head(w->sites.own, slice_str(CLUSTER_KEY), w->sites.timeout_ns,
+                             &info, error);
+    return status == T4_E_NOTFOUND ? (*error = refusal).status : status;
+}
+
 static t4_status
 read_site(struct site_watch *w, struct site_object *out, struct error *error)
 {
@@ -267,7 +287,7 @@ read_site(struct site_watch *w, struct site_object *out, struct error *error)
     /* A primary whose store was emptied must not become a standby. */
     status = !w->is_known && o->set.standby.source != NULL &&
                      (site_follows(&w->site) || !directory_has(o->own_dir, "identity"))
-                 ? site_create(root, o->set.standby.source, out, error)
+                 ? create_standby(w, root, out, error)
                  : site_read(root, out, error);
     if (status == T4_OK && (!w->is_known || site_follows(&w->site)))
         status = site_restore(root, out, error);

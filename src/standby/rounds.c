@@ -48,9 +48,10 @@ make_follower(struct standby *s, struct error *error)
 {
     const struct standby_options *o = &s->options;
     struct follower_options options;
-    t4_status status = T4_OK;
+    t4_status status =
+        standby_check_seal(o->set, o->source_url, object_url(o->store), error);
 
-    if (s->source == NULL)
+    if (status == T4_OK && s->source == NULL)
         status = o->open_source(o->arg, o->source_url, &s->source, error);
     options = (struct follower_options){.env = o->env,
                                         .source = s->source,
