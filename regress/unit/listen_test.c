@@ -113,7 +113,7 @@ start(void **state)
                                      .greeting_ns = UINT64_C(1000000000) * SECONDS,
                                      .silence_ns = UINT64_C(1000000000),
                                      .unix_mode = 0600};
-    struct listen_address a = {where.sun_path, "", -1, false, false};
+    struct listen_address a = {where.sun_path, "", -1, false, false, false};
 
     (void)state;
     atomic_store(&taken, 0);

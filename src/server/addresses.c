@@ -227,8 +227,8 @@ open_socket(void *arg, const char *name, const char *url, void **socket,
     t4_status status = T4_OK;
 
     CHECK(address_parse(url, &parsed) == NULL);
-    at =
-        (struct listen_address){parsed.host, parsed.port, -1, parsed.https, parsed.https};
+    at = (struct listen_address){parsed.host,  parsed.port,  -1,
+                                 parsed.https, parsed.https, false};
     if (parsed.is_unix && is_in_own_folder(a, parsed.host)) {
         status = make_folder(a, error);
         mode = 0600;

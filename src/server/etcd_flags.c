@@ -466,8 +466,12 @@ add_defaults(struct translation *t)
     const char *name = setting_or_default(t, "node-id", "default");
     const char *urls = setting_or_default(t, "listen", "http://localhost:2379");
     const char *http_urls = pair_value(t, "listen-client-http-urls");
+    const char *gateway = setting_text(t, "enable-grpc-gateway");
 
-    if (http_urls[0] != '\0')
+    /* Without the gateway, etcd serves no keys there, so operators leave them unguarded. */
+    if (http_urls[0] != '\0' && gateway != NULL && is_off(gateway))
+        t->out->page_urls = http_urls;
+    else if (http_urls[0] != '\0')
         replace_setting(t->out, "listen", kept_text(t, "%s,%s", urls, http_urls));
     setting_or_default(t, "data-dir", kept_text(t, "%s.etcd", name));
     setting_or_default(t, "metrics-addr", "off");

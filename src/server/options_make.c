@@ -16,6 +16,7 @@
 #include "format/data_format.h"
 #include "node/cluster.h"
 #include "reseed/reseed.h"
+#include "server/etcd_flags.h"
 #include "server/options_int.h"
 #include "server/systemd.h"
 
@@ -154,6 +155,28 @@ make_listen(struct options_reader *r)
     if (!o->metrics_off && (o->n_metrics == 0 || !options_is_default(r, "metrics-addr")))
         why = make_addresses(metrics, o->metrics, &o->n_metrics);
     return why != NULL ? options_refuse(r, "metrics-addr", why) : T4_OK;
+}
+
+/* They join the addresses for probes. */
+static t4_status
+make_etcd_pages(struct options_reader *r)
+{
+    struct run_options *o = r->out;
+    size_t first = o->n_metrics;
+    const char *why;
+
+    if (o->etcd == NULL || o->etcd->page_urls == NULL)
+        return T4_OK;
+    why = make_addresses(o->etcd->page_urls, o->metrics, &o->n_metrics);
+    for (size_t i = first; i < o->n_metrics && why == NULL; i++) {
+        o->metrics[i].is_guarded = true;
+        if (o->metrics[i].https && o->set.tls.cert_file == NULL)
+            why = "has https://, which needs --cert-file";
+    }
+    return why != NULL ? error_set(r->error, T4_E_INVALID,
+                                   "--listen-client-http-urls: \"%.200s\" %s",
+                                   o->etcd->page_urls, why)
+                       : T4_OK;
 }
 
 static const char *
@@ -599,6 +622,8 @@ options_make(struct options_reader *r)
         st = check_mirror(r);
     if (st == T4_OK)
         st = make_listen(r);
+    if (st == T4_OK)
+        st = make_etcd_pages(r);
     if (st == T4_OK)
         st = check_tls(r);
     if (st == T4_OK)

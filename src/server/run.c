@@ -520,7 +520,8 @@ take_tls(void *arg, enum listen_for which, int fd)
 {
     struct server *s = arg;
 
-    tls_accept(s->tls, which == LISTEN_FOR_PROBES, fd, listen_database(s->listen, fd));
+    tls_accept(s->tls, which == LISTEN_FOR_PROBES, listen_is_guarded(s->listen, fd), fd,
+               listen_database(s->listen, fd));
 }
 
 /* On the thread of TLS, as the next one. */
@@ -547,9 +548,12 @@ open_addresses(struct server *s, enum listen_for which, const struct address *ad
     t4_status st = T4_OK;
 
     for (size_t i = 0; i < n && st == T4_OK; i++) {
-        const struct listen_address a = {addresses[i].host, addresses[i].port,
-                                         addresses[i].fd, addresses[i].https,
-                                         addresses[i].https && !addresses[i].http};
+        const struct listen_address a = {addresses[i].host,
+                                         addresses[i].port,
+                                         addresses[i].fd,
+                                         addresses[i].https,
+                                         addresses[i].https && !addresses[i].http,
+                                         addresses[i].is_guarded};
 
         st = listen_open(s->listen, which, &a, flag, error);
     }

@@ -66,7 +66,7 @@ struct listen_socket {
 /* Which protocols an address accepts. */
 struct policy {
     enum listen_for which;
-    bool tls, tls_only;
+    bool tls, tls_only, is_guarded;
     const struct listen_socket *own; /* or NULL; not valid after the hand-over */
 };
 
@@ -694,6 +694,13 @@ listen_database(const struct listen *l, int fd)
     return own != NULL ? own->database : NULL;
 }
 
+bool
+listen_is_guarded(const struct listen *l, int fd)
+{
+    ASSERT(mutex_is_held(&l->lock));
+    return l->slots[fd].policy.is_guarded;
+}
+
 t4_status
 listen_open(struct listen *l, enum listen_for which, const struct listen_address *a,
             const char *flag, struct error *error)
@@ -724,7 +731,8 @@ watch_listener(struct listen *l, struct opened *o, enum listen_for which,
 
     o->listens = true;
     s->state = SLOT_LISTENS;
-    s->policy = (struct policy){which, o->address.tls, o->address.tls_only, own};
+    s->policy = (struct policy){which, o->address.tls, o->address.tls_only,
+                                o->address.is_guarded, own};
     epoll_ctl(l->epoll, EPOLL_CTL_ADD, o->fd, &event);
 }
 

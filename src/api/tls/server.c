@@ -56,7 +56,7 @@ static const uint64_t timeout_ms[STATES] = {[HANDSHAKING] = 10000,
 struct link {
     TAILQ_ENTRY(link) queue;
     enum state state;
-    bool probes;
+    bool probes, is_guarded;
     char *listener; /* until it has a session */
     struct relay relay;
     uint32_t watched, watched_plain; /* epoll events */
@@ -226,7 +226,7 @@ hand_over(struct lane *l, struct link *k)
 {
     struct relay *r = &k->relay;
 
-    /* A probe has shown no certificate, so it must never reach the API. */
+    /* A probe may have shown no certificate, so it must never reach the API. */
     if (k->probes || r->out.pending.len > 0)
         return false;
     session_keep_input(r->session);
@@ -334,8 +334,9 @@ begin(struct lane *l, struct link *k)
     if (s == NULL || !watch_link(l, k)) {
         mem_free(k->listener);
         drop(l, k);
-    } else if (k->probes) { /* kubelet and load balancers have no certificate */
-        SSL_set_verify(s->ssl, SSL_VERIFY_NONE, NULL);
+    } else if (k->probes) {
+        if (!k->is_guarded) /* kubelet and load balancers have no certificate */
+            SSL_set_verify(s->ssl, SSL_VERIFY_NONE, NULL);
         s->is_probe = true;
     } else {
         s->fd = k->relay.fd;
@@ -548,12 +549,13 @@ tls_is_busy(void *t)
 }
 
 void
-tls_accept(struct tls *t, bool probes, int fd, const char *listener)
+tls_accept(struct tls *t, bool probes, bool is_guarded, int fd, const char *listener)
 {
     struct link *k = mem_alloc(sizeof *k);
     struct lane *l = choose_lane(t);
 
-    *k = (struct link){.probes = probes, .relay = {.fd = fd, .plain = -1}};
+    *k = (struct link){
+        .probes = probes, .is_guarded = is_guarded, .relay = {.fd = fd, .plain = -1}};
     k->listener = listener != NULL ? mem_strdup(listener) : NULL;
     if (!l->is_started && thread_reserve(1, NULL) == T4_OK)
         lane_start(l);

@@ -39,10 +39,11 @@ t4_status tls_start(const struct tls_settings *set, uint32_t client_relays,
 /* From now on take() gets the HTTP/2 connections.  With NULL, they are closed. */
 void tls_serve_http2(struct tls *t, tls_take *take, void *arg);
 /*
- * Takes over an unread connection.  `probes` need no certificate.  `listener` is as in
- * struct peer_origin.  One thread at a time.
+ * Takes over an unread connection.  `probes` need no certificate, unless `is_guarded`.
+ * `listener` is as in struct peer_origin.  One thread at a time.
  */
-void tls_accept(struct tls *t, bool probes, int fd, const char *listener);
+void tls_accept(struct tls *t, bool probes, bool is_guarded, int fd,
+                const char *listener);
 /* True while more connections wait than the threads can shake hands with soon. */
 bool tls_is_busy(void *t);
 
