@@ -421,6 +421,8 @@ def restart_in_outage(store):
                   "... of what was committed")
         TAP.equal(status_of(lambda: put(client, b"x"))[0], "UNAVAILABLE", "... and no writes")
         TAP.equal(readyz(instance)[0], 503, "... and is not ready")
+        TAP.equal(status_of(lambda: next(client.method("Maintenance/Snapshot")(api().api.SnapshotRequest())))[0],
+                  "FAILED_PRECONDITION", "... and no snapshot, which would lack the last acknowledged write")
         store.control()
         TAP.ok(until(lambda: status_of(lambda: put(client, b"x"))[0] == "OK"),
                "... and leads by itself when the store is back", instance.log_tail())

@@ -75,7 +75,7 @@ def on_store(cluster, *words, **expected):
 
 
 def lone_survivor(cluster):
-    """t4 recover --alone keeps the survivor's log, and voters that went on elsewhere give way"""
+    """t4 recover --alone keeps the survivor's log, no snapshot lacks that, and voters that went on elsewhere give way"""
     a, b, c = start(cluster)
     for server in (a, b, c):
         server.store.control("outage")
@@ -91,10 +91,14 @@ def lone_survivor(cluster):
     with a.frozen(), b.frozen():
         c.store.control()
         restart([c], "--member-wait=1s")
+        wait_for("its old state", lambda: c.client.range(b"stored", serializable=True))
+        save = ["snapshot", "save", c.directory + "/snapshot", endpoints([c]), PATIENT]
+        assert "t4 recover --alone" in t4(*save, status=1) and not os.path.exists(save[2])
         assert "add --alone" in on_store(cluster, "recover") and has_votes(cluster.store.path)
         on_store(cluster, "recover", "--alone", "--accept-loss", status=2)
         assert "may be lost: acknowledged writes" in on_store(cluster, "recover", "--alone", "--take-over-now")
         assert put(c, b"alone") > lost + JUMP
+        t4(*save)
     wait_for("the new term", lambda: all(os.path.exists(disk.path + ".hung") for disk in disks))
     with c.frozen():  # a restart makes them forget it, and they elect each other in a still higher term
         kill([a, b])

@@ -232,6 +232,17 @@ node_cluster_leader(const struct node *n)
 }
 
 bool
+member_may_lack_writes(struct member *m, bool is_behind)
+{
+    bool may;
+
+    mutex_lock(&m->lock);
+    may = (is_behind || m->machine.o.lost_entries) && !m->must_record && !m->is_recorded;
+    mutex_unlock(&m->lock);
+    return may;
+}
+
+bool
 node_is_diverged(const struct node *n)
 {
     return atomic_load_explicit(&n->core.divergence.is_raised, memory_order_relaxed);

@@ -266,6 +266,8 @@ void member_free_tasks(struct log_task *list);
 
 /* member.c */
 struct member *member_new(struct node *n);
+/* Has it never caught up with a leader, although it `is_behind` its log or has lost entries? */
+bool member_may_lack_writes(struct member *m, bool is_behind);
 void member_stop(struct member *m);
 void member_free(struct member *m);
 

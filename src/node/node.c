@@ -338,6 +338,8 @@ node_open(const struct node_options *o, struct node **out, struct error *error)
     t4_status status = open_state(n, &recovered, error);
 
     *out = NULL;
+    n->whole_state.acknowledged_to =
+        recovered.log_was_short ? UINT64_MAX : recovered.log.last_index;
     if (status == T4_OK)
         status = take_lead(n, &recovered, error);
     /*

@@ -27,6 +27,8 @@ struct whole_state {
     struct mutex lock;      /* a REST handler can still submit while the node stops */
     struct workers *worker; /* [lock] NULL after node_stop() */
     char *temporary_dir;
+    /* [const] Entries up to here may have been acknowledged before the start. */
+    uint64_t acknowledged_to;
 };
 
 /* restore.c */

@@ -17,6 +17,7 @@
 #include "base/usage/usage.h"
 #include "data/snapshot/snapshot.h"
 #include "data/sort/sort.h"
+#include "node/member_int.h"
 #include "node/node_int.h"
 
 /* etcd requires a peer URL in a snapshot. This is its default; a restore replaces it. */
@@ -455,13 +456,30 @@ use_for_snapshot(const struct work *w, struct revisions *h,
     return T4_OK;
 }
 
+/*
+ * A start applies only what it knows to be committed, which can be far less than it has served.
+ * A stale read passes, but a snapshot may become all that is left of the database.
+ */
+static bool
+may_lack_writes(struct node *n)
+{
+    bool is_behind =
+        publication_now(&n->publication).index < n->whole_state.acknowledged_to;
+
+    if (n->core.member != NULL)
+        return member_may_lack_writes(n->core.member, is_behind);
+    return is_behind && n->core.options.standby == NULL && !atomic_load(&n->core.leading);
+}
+
 enum etcd_error
 node_snapshot(struct node *n, struct node_state_job *job, struct env_file **file,
               uint64_t *size)
 {
     struct snapshot_result result = {NULL, 0};
-    enum etcd_error e = with_everything(n, job, 2, "Snapshot", "a snapshot failed",
-                                        use_for_snapshot, &result);
+    enum etcd_error e = may_lack_writes(n)
+                            ? ETCD_SNAPSHOT_BEHIND
+                            : with_everything(n, job, 2, "Snapshot", "a snapshot failed",
+                                              use_for_snapshot, &result);
 
     *file = result.file;
     *size = result.size;
