@@ -35,8 +35,8 @@ void
 emptied_clean_up(void)
 {
     /* A running server rewrites these.  None holds data, or means anything without the log. */
-    static const char *const notes[] = {"store-memory", "store-loss", "place",
-                                        SERVERS_KEY, ADDRESSES_KEY};
+    static const char *const notes[] = {"store-memory", "store-loss", "store-slots",
+                                        "place",        SERVERS_KEY,  ADDRESSES_KEY};
     struct env *env = env_posix();
     const char *dir = watched;
 

@@ -72,9 +72,9 @@ t4_status
 owner_check(const char *data_dir, struct error *error)
 {
     /* Check only our own files. Users and file systems may keep others here. */
-    static const char *const ours[] = {"lock",         "identity",   "place",
-                                       "store-memory", "store-loss", "restored",
-                                       "wal",          "engine",     "store"};
+    static const char *const ours[] = {
+        "lock",        "identity", "place", "store-memory", "store-loss",
+        "store-slots", "restored", "wal",   "engine",       "store"};
     enum { N = sizeof ours / sizeof ours[0] };
     char *path[N + 1] = {NULL};
     t4_status status = T4_OK;

@@ -129,6 +129,7 @@ acquire_open(struct leadership *l, struct error *error)
         .arg = l,
         .degraded = on_degraded,
         .decided = leadership_wake,
+        .note_slot = own_slots_note,
     };
     struct objectlog *old, *chain;
     bool degraded;

@@ -128,6 +128,8 @@ prepare_once(struct leadership *l, struct leadership_acquired *out, struct error
         status = convert(l, error);
     l->is_clustered = true;
     if (status == T4_OK)
+        status = loss_skip_damaged_end(l, error);
+    if (status == T4_OK)
         status = join_clustered(l, l->memory.led_term, out, error);
     if (status != T4_OK)
         return status;
@@ -226,6 +228,7 @@ leadership_prepare(struct leadership *l, uint32_t data_format, bool is_voter,
 {
     *out = (struct leadership_acquired){.term = l->recovered_term,
                                         .generation = l->ids.generation};
+    own_slots_begin_check(l);
     l->is_clustered = is_voter && l->log_is_whole && can_follow_without_store(l) &&
                       may_start_without_store(l, data_format);
     if (l->is_clustered)

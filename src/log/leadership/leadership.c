@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/env/boot.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/shortage.h"
@@ -32,6 +33,7 @@ leadership_new(const struct leadership_options *options, struct leadership **out
     l->probed = options->is_probed;
     l->options.set.lease_ns -=
         options->set.lease_ns % MILLISECOND; /* the lock stores milliseconds */
+    l->boot_id = env_boot_id(options->env);
     l->data_dir = mem_strdup(options->data_dir);
     l->address = mem_strdup(options->address);
     mutex_init(&l->lock);
@@ -53,6 +55,7 @@ leadership_free(struct leadership *l)
     if (l == NULL)
         return;
     probing_end(l);
+    own_slots_end_check(l);
     wal_reader_close(l->reader);
     objectlog_close(l->chain);
     buffer_free(&l->raw);

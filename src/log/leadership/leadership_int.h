@@ -8,6 +8,7 @@
  * built_in.c      the same for the store in the data directory
  * clustered.c     the same for one of several servers
  * loss.c          is the store's log as long as it is known to have been?
+ * own_slots.c     notes what we put into slots, and restores those that get damaged
  * heal.c          replaces a damaged local log
  * joint.c         the local log and the chain become one; reset entry
  * upload.c        the leader's loop: segments, rule, lease, watch over the lock, release
@@ -28,6 +29,7 @@
 #include "log/leadership/lag.h"
 #include "log/leadership/leadership.h"
 #include "log/leadership/reseed.h"
+#include "log/objectlog/damage.h"
 #include "log/objectlog/newest.h"
 #include "log/objectlog/objectlog.h"
 
@@ -77,6 +79,23 @@ struct probing {
     struct error error;
 };
 
+/* The thread of own_slots_begin_check(). */
+struct own_check {
+    struct object_store *store; /* its view; NULL: it was not begun */
+    struct thread thread;
+    bool runs;
+    bool must_end; /* [leadership.lock] */
+};
+
+/* [store thread] A damaged slot that we can neither restore nor pass. */
+struct damaged_end {
+    bool is_suspected; /* so check_loss() must survey the end */
+    bool is_refused;   /* by the last check_loss() */
+    uint64_t met_end;  /* that slot plus 1, or 0 */
+    uint64_t since_ns; /* when we first saw it */
+    uint64_t term;     /* of the manifest then */
+};
+
 struct store_check {
     struct newest_manifest manifest;
     _Atomic bool is_lost;
@@ -121,6 +140,9 @@ struct leadership {
     uint64_t gap_end;    /* we pass a gap in the store's log below this slot; 0: none */
     uint64_t damage_end; /* the same for what a join could not read */
     uint64_t chain_term; /* the last one that may have written segments; 0: unknown */
+    struct damaged_end damaged;
+    struct own_check own_check;
+    uint64_t boot_id;
     bool loss_accepted;
     bool log_is_short; /* the loss includes the newest entries */
     bool probed;       /* [store thread, or before it starts] in this process */
@@ -230,6 +252,20 @@ t4_status check_loss(struct leadership *l, struct error *error);
  * the store's log, or if we follow a leader, which will repair it.
  */
 t4_status loss_pass_damage(struct leadership *l, t4_status status, bool follows);
+/* Lets a read without a fence stop before a damaged end, which the next leader deals with. */
+t4_status loss_skip_damaged_end(struct leadership *l, struct error *error);
+
+/* own_slots.c: objectlog_options.note_slot.  Any thread. */
+void own_slots_note(void *leadership, uint64_t slot, const struct segment *head,
+                    const uint8_t hash[HASH_BYTES], bool is_stored);
+/* Restores the damaged ones among our newest slots, as far as our log has their entries. */
+t4_status own_slots_restore(const struct leadership *l, struct objectlog *chain,
+                            bool *has_restored, struct error *error);
+/* True if the notes prove that this disk went back to before it filled that slot. */
+bool own_slots_are_older(const struct leadership *l, uint64_t slot);
+/* Restores them in the background, because another member may win the election. */
+void own_slots_begin_check(struct leadership *l);
+void own_slots_end_check(struct leadership *l);
 
 /* probing.c.  A repeated probe begins only once the store answers. */
 void probing_begin(struct leadership *l, bool store_answers);

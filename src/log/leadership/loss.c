@@ -15,6 +15,10 @@
  * The checkpointer then repairs it (data/checkpoint/repair.c). A single server that led last
  * simply uploads a lost end again.
  *
+ * A damaged slot at the end may have held any entries.  Only the directory that filled it can
+ * prove which (own_slots.c).  Failing that, a leader whose log may well have them gives up those
+ * slots and uploads its log again, with a jump unless its election proves that it has everything.
+ *
  * With --accept-loss we continue from the newest checkpoint if it is above the hole, and
  * otherwise from before the hole. We upload whatever our own log still has. If that is
  * not enough, a reset entry (joint.c) skips past every revision that was issued.
@@ -33,6 +37,7 @@
 #define BEHIND_MAX 64u /* slots to examine after the gap */
 #define LOOKS 3u       /* reads of a slot before we call it lost */
 #define LOOK_NS (SECOND / 2)
+#define RESTORE_WAIT_NS (10 * SECOND) /* for another member to restore its slots */
 
 /* The raw slots from some place on, and what they hold. */
 struct findings {
@@ -348,14 +353,14 @@ refuse(struct leadership *l, const struct findings *f, struct error *error)
 
 /* If our remembered place is in the lost part, falls back to an earlier one. */
 static void
-step_back(struct leadership *l, const struct findings *f)
+step_back(struct leadership *l, uint64_t first_lost)
 {
     const struct manifest_object *m = objectlog_manifest(l->chain);
     struct chain_floor *place = &l->memory.place;
 
-    if (place->next_slot <= f->free)
+    if (place->next_slot <= first_lost)
         return;
-    if (m->n_checkpoints > 0 && m->newest.place.next_slot <= f->free &&
+    if (m->n_checkpoints > 0 && m->newest.place.next_slot <= first_lost &&
         m->newest.index <= place->last_index)
         *place = m->newest.place;
     else
@@ -381,7 +386,7 @@ accept_loss(struct leadership *l, const struct findings *f, struct chain_floor b
     l->loss_accepted = true;
     l->log_is_short = f->lost_to > 0;
     objectlog_accept_loss(l->chain, &loss);
-    step_back(l, f);
+    step_back(l, f->free);
 }
 
 /* --- gaps that cost no write -------------------------------------------------------- */
@@ -585,6 +590,237 @@ pass_gaps(struct leadership *l, const struct findings *first, struct error *erro
     return status;
 }
 
+/* --- a damaged end ------------------------------------------------------------------ */
+
+/* The lowest slot to give up even if intact segments follow it. */
+static uint64_t
+accepted_damage(const struct leadership *l)
+{
+    return l->options.set.accept_loss ? l->damaged.met_end - 1 : UINT64_MAX;
+}
+
+static void
+note_damage(struct leadership *l, uint64_t slot)
+{
+    if (l->damaged.met_end == slot + 1)
+        return;
+    l->damaged.met_end = slot + 1;
+    l->damaged.since_ns = env_now_ns(l->options.env);
+    l->damaged.term = objectlog_manifest(l->chain)->term;
+}
+
+static bool
+awaits_members(const struct leadership *l)
+{
+    return l->is_clustered &&
+           env_now_ns(l->options.env) - l->damaged.since_ns < RESTORE_WAIT_NS;
+}
+
+/* True if votes or a handover have shown that our log has all that the chain ever had. */
+static bool
+leads_without_fence(const struct leadership *l)
+{
+    return l->is_clustered && l->unfenced_term == objectlog_lock(l->chain)->term;
+}
+
+struct own_tail {
+    uint64_t term;    /* of the last leader */
+    uint64_t entries; /* of that term and earlier ones */
+    bool has_term;    /* an entry has that term, or a later one */
+};
+
+static t4_status
+count_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
+{
+    struct own_tail *t = arg;
+    struct byte_reader r = reader_of(bytes);
+    struct entry e;
+
+    (void)index, (void)error;
+    if (!entry_decode_head(&r, &e))
+        return T4_E_CORRUPT;
+    t->entries += e.term <= t->term;
+    t->has_term |= e.term >= t->term;
+    return T4_OK;
+}
+
+/* False if anything shows that our log lacks entries of the damaged slots. */
+static bool
+may_have_end(const struct leadership *l, const struct chain_end *e, uint64_t known)
+{
+    uint64_t end = l->is_clustered ? wal_last_index(l->wal) : l->local_end;
+    struct own_tail own = {.term = l->damaged.term};
+    /* A term has a fence and perhaps a barrier.  Any other slot has at least one entry. */
+    uint64_t fences = own.term > e->intact.term ? 2 * (own.term - e->intact.term) : 0;
+
+    if (l->is_clustered ? !has_entries_to(l, known) : !may_upload_again(l, known))
+        return false;
+    if (e->is_marked) /* an interrupted leader has decided that */
+        return true;
+    if (end <= e->intact.last_index)
+        own.has_term = false;
+    else if (wal_replay(l->wal, e->intact.last_index, end, count_entry, &own,
+                        &(struct error){0}) != T4_OK)
+        return false;
+    if (own.entries + fences < e->n_damaged)
+        return false;
+    if (l->is_clustered)
+        return own.has_term;
+    return l->memory.joining || !own_slots_are_older(l, e->last_damaged);
+}
+
+static void
+name_end(const struct chain_end *e, char *text, size_t size)
+{
+    char first[SLOT_KEY_BYTES], last[SLOT_KEY_BYTES];
+
+    slot_key(first, e->first);
+    slot_key(last, e->n_damaged > 0 ? e->last_damaged : e->last);
+    if (strcmp(first, last) == 0)
+        snprintf(text, size, "%s", first);
+    else
+        snprintf(text, size, "%s to %s", first, last);
+}
+
+static t4_status
+refuse_end(struct leadership *l, const char *slots, struct error *error)
+{
+    l->damaged.is_refused = true;
+    error_set(
+        error, T4_E_CORRUPT,
+        "the store %s has lost a part of the log: its end is damaged (%s), and this "
+        "data directory cannot show that it has those writes",
+        object_url(l->options.store), slots);
+    error_cause(error, CAUSE_LOG_LOST);
+    return error_hint(error,
+                      "delete nothing: start the server that led last on its own data "
+                      "directory, or restore those objects from a backup; if no copy is "
+                      "left, %sstart with --accept-loss, which gives up their writes",
+                      lock_has_votes(objectlog_lock(l->chain))
+                          ? "stop the servers, run t4 recover --alone, and "
+                          : "");
+}
+
+/* Prepares a take-over that swaps the damaged slots for fences, and continues before them. */
+static t4_status
+give_up_end(struct leadership *l, const struct chain_end *e, struct error *error)
+{
+    const struct lock_object *lock = objectlog_lock(l->chain);
+    bool is_proven = leads_without_fence(l), may_have;
+    bool is_accepted = l->options.set.accept_loss && !is_proven; /* it could not jump */
+    uint64_t known =
+        e->known_index > lock->released_index ? e->known_index : lock->released_index;
+    char slots[2 * SLOT_KEY_BYTES + 8];
+
+    name_end(e, slots, sizeof slots);
+    if (!e->is_marked && !is_accepted && awaits_members(l))
+        return error_set(error, T4_E_UNAVAILABLE,
+                         "the end of the store's log is damaged (%s); waiting for the "
+                         "server that wrote it",
+                         slots);
+    if (remembers_place(l) && l->memory.place.last_index > known)
+        known = l->memory.place.last_index;
+    may_have = may_have_end(l, e, known);
+    if (!may_have && !is_accepted)
+        return refuse_end(l, slots, error);
+    l->loss = (struct objectlog_loss){
+        .gap_end = l->gap_end,
+        .last_slot = e->last,
+        .index = may_have ? l->local_end : known,
+        .revision = may_have ? lock->released_revision
+                             : jump_highest_known(objectlog_end_jump(l->chain, e)),
+        .has_damaged_end = true,
+        .damaged_from = e->first};
+    objectlog_accept_loss(l->chain, &l->loss);
+    l->loss.index = UINT64_MAX; /* for the join, no log is long enough to need no jump */
+    l->loss_accepted = true;
+    l->log_is_short = !is_proven;
+    step_back(l, e->first);
+    LOG_WARN(is_proven ? "the end of the store's log is damaged; uploading it again"
+             : may_have
+                 ? "the end of the store's log is damaged; uploading it again, with "
+                   "a jump, because this disk cannot prove that it has every write"
+                 : "the end of the store's log is damaged; continuing without it "
+                   "because of --accept-loss",
+             "objects", slots, NULL);
+    return T4_OK;
+}
+
+/* Sets l->loss_accepted if it gives up the end. */
+static t4_status
+check_end(struct leadership *l, struct error *error)
+{
+    const struct chain_floor *own = &l->memory.place;
+    struct chain_end e;
+    t4_status status = own_slots_restore(l, l->chain, &(bool){false}, error);
+
+    if (status == T4_OK)
+        status = objectlog_survey_end(l->chain, accepted_damage(l), &e, error);
+    if (status != T4_OK || !chain_end_is_lost(&e))
+        return status;
+    /* We know the hash after those slots, so the chain can go on, as after any other gap. */
+    if (!e.is_marked && remembers_place(l) && own->next_slot > e.last_damaged &&
+        has_entries_to(l, own->last_index)) {
+        l->gap_end = l->damage_end = own->next_slot;
+        l->loss.gap_end = l->gap_end;
+        objectlog_accept_loss(l->chain, &l->loss);
+        return T4_OK;
+    }
+    note_damage(l, e.first);
+    return give_up_end(l, &e, error);
+}
+
+/* A start that remembers the end would not read it otherwise, and would build on it. */
+static t4_status
+glance_at_end(struct leadership *l, const struct findings *f, struct error *error)
+{
+    const uint64_t ends[] = {f->free, f->last + 1};
+    uint64_t covered = objectlog_manifest(l->chain)->newest.place.next_slot;
+    t4_status status = T4_OK;
+
+    for (unsigned i = 0; i <= (f->last > 0) && status == T4_OK; i++) {
+        enum slot_state state = SLOT_FREE;
+
+        if (ends[i] > covered)
+            status = objectlog_read_slot(l->chain, ends[i] - 1, &state, error);
+        l->damaged.is_suspected |= state == SLOT_DAMAGED || state == SLOT_MARKED;
+    }
+    return status;
+}
+
+/* Like look(), but first deals with a damaged end. */
+static t4_status
+look_past_damage(struct leadership *l, struct findings *f, struct error *error)
+{
+    t4_status status = look(l, f, error);
+
+    if (status == T4_OK)
+        status = glance_at_end(l, f, error);
+    if (status != T4_E_CORRUPT && (status != T4_OK || !l->damaged.is_suspected))
+        return status;
+    status = check_end(l, error);
+    if (status != T4_OK || l->loss_accepted)
+        return status;
+    l->damaged.is_suspected = false;
+    return look(l, f, error);
+}
+
+t4_status
+loss_skip_damaged_end(struct leadership *l, struct error *error)
+{
+    struct chain_end e;
+    t4_status status;
+
+    if (!l->damaged.is_suspected || (l->local_end == 0 && !l->options.set.accept_loss))
+        return T4_OK;
+    status = objectlog_survey_end(l->chain, accepted_damage(l), &e, error);
+    if (status == T4_OK && e.n_damaged > 0)
+        objectlog_accept_loss(
+            l->chain,
+            &(struct objectlog_loss){.has_damaged_end = true, .damaged_from = e.first});
+    return status;
+}
+
 t4_status
 check_loss(struct leadership *l, struct error *error)
 {
@@ -594,7 +830,7 @@ check_loss(struct leadership *l, struct error *error)
     t4_status status;
 
     l->loss = (struct objectlog_loss){0}; /* forget any earlier attempt */
-    l->loss_accepted = l->log_is_short = false;
+    l->loss_accepted = l->log_is_short = l->damaged.is_refused = false;
     l->gap_end = l->damage_end;
     if (l->found != OBJECTLOG_COMPLETE)
         return T4_OK;
@@ -604,8 +840,8 @@ check_loss(struct leadership *l, struct error *error)
     if (l->memory.place.next_slot < m->archive.next_slot) /* a command has cut the log */
         remember_checkpoint(l);
     first.from = m->floor;
-    status = look(l, &first, error);
-    if (status != T4_OK || first.lost_to == 0)
+    status = look_past_damage(l, &first, error);
+    if (status != T4_OK || l->loss_accepted || first.lost_to == 0)
         return status;
     if (!l->options.set.accept_loss) {
         status = pass_gaps(l, &first, error);
@@ -632,7 +868,7 @@ check_loss(struct leadership *l, struct error *error)
 
 /* Reads the raw slots from f->from on.  True: f->free is damaged, and f->tail ends there. */
 static bool
-find_damage(struct leadership *l, struct findings *f, bool *is_last)
+find_damage(struct leadership *l, struct findings *f)
 {
     struct buffer object = {0};
     struct error error = {0};
@@ -650,17 +886,29 @@ find_damage(struct leadership *l, struct findings *f, bool *is_last)
     }
     f->tail.next_slot = f->free;
     found = status == T4_E_CORRUPT;
-    *is_last = true;
     for (uint64_t slot = f->free + 1; found && f->n_behind < BEHIND_MAX; slot++) {
         status = read_slot(l, slot, &object, &s, &error);
         if (status != T4_OK && status != T4_E_CORRUPT)
             break;
-        *is_last &= status == T4_OK && s.fence;
         f->behind[f->n_behind++] = slot;
     }
-    *is_last &= status == T4_E_NOTFOUND;
     buffer_free(&object);
     return found;
+}
+
+/* True if the next attempt may restore this damaged slot, or give it up. */
+static bool
+leave_to_check(struct leadership *l, uint64_t slot)
+{
+    bool is_new = l->damaged.met_end != slot + 1 || !l->damaged.is_suspected;
+    struct chain_end e;
+
+    note_damage(l, slot);
+    if (objectlog_survey_end(l->chain, accepted_damage(l), &e, &(struct error){0}) !=
+        T4_OK)
+        return true;
+    l->damaged.is_suspected = chain_end_is_lost(&e) && e.first <= slot;
+    return (is_new && l->damaged.is_suspected) || awaits_members(l);
 }
 
 /* True if the next attempt will not meet the damage that follows this place. */
@@ -670,7 +918,6 @@ pass_damage(struct leadership *l, struct chain_floor from)
     const struct manifest_object *m = objectlog_manifest(l->chain);
     struct findings f = {.from = from};
     struct error error = {0};
-    bool is_last;
 
     if (f.from.next_slot < m->newest.place.next_slot) {
         remember_checkpoint(l);
@@ -687,19 +934,24 @@ pass_damage(struct leadership *l, struct chain_floor from)
         l->gap_end = m->floor.next_slot;
         return true;
     }
-    if (!find_damage(l, &f, &is_last))
+    if (!find_damage(l, &f))
         return false;
-    /* As a fence, the slot no longer hides that our log is ahead of the chain. */
-    if (is_last && may_upload_again(l, l->local_end) &&
-        objectlog_lock(l->chain)->released_index <= l->local_end)
-        return put_fence(l, f.free,
-                         &(struct segment){.cluster_id = m->cluster_id,
-                                           .lineage = m->lineage,
-                                           .generation = m->generation,
-                                           .term = m->term,
-                                           .writer = l->options.incarnation},
-                         &error) == T4_OK;
-    return find_successor(l, &f, &error) == T4_OK;
+    return find_successor(l, &f, &error) == T4_OK || leave_to_check(l, f.free);
+}
+
+/* Our place may lie in an end that a later leader has given up.  Its marks then surround it. */
+static bool
+forget_lost_place(struct leadership *l)
+{
+    uint64_t next = l->memory.place.next_slot;
+    uint64_t covered = objectlog_manifest(l->chain)->newest.place.next_slot;
+    enum slot_state state = SLOT_FREE;
+
+    for (uint64_t i = 0; i < 2 && next > covered && state != SLOT_MARKED; i++)
+        objectlog_read_slot(l->chain, next - i, &state, &(struct error){0});
+    if (state == SLOT_MARKED)
+        step_back(l, next - 1);
+    return state == SLOT_MARKED;
 }
 
 t4_status
@@ -707,9 +959,10 @@ loss_pass_damage(struct leadership *l, t4_status status, bool follows)
 {
     struct findings f = {.from = l->memory.place};
     const struct manifest_object *m;
+    bool has_restored;
 
     if (status != T4_E_CORRUPT || l->chain == NULL || l->found != OBJECTLOG_COMPLETE ||
-        objectlog_term_was_used(l->chain))
+        l->damaged.is_refused || objectlog_term_was_used(l->chain))
         return status;
     m = objectlog_manifest(l->chain);
     if (f.from.last_index > l->local_end || f.from.next_slot < m->archive.next_slot)
@@ -720,6 +973,10 @@ loss_pass_damage(struct leadership *l, t4_status status, bool follows)
     if (objectlog_read(l->chain, note_revision, &f, &f.tail, &(struct error){0}) !=
         T4_E_CORRUPT)
         return status; /* the damage is elsewhere */
+    if (acquire_is_passing(
+            own_slots_restore(l, l->chain, &has_restored, &(struct error){0})) ||
+        has_restored || forget_lost_place(l))
+        return T4_E_UNAVAILABLE;
     if (!pass_damage(l, f.from))
         return follows ? T4_E_UNAVAILABLE : status;
     l->damage_end = l->gap_end;

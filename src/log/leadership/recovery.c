@@ -107,24 +107,38 @@ recovery_append_reset(struct objectlog *chain, const char *task, struct jump jum
     return status;
 }
 
+/* Lets the chain end before any damaged slots at its end. */
 static t4_status
-accept_loss(const struct recovery_options *o, struct objectlog *chain, struct recovery *r,
-            struct error *error)
+survey_end(struct objectlog *chain, struct chain_end *end, struct error *error)
 {
+    t4_status status = objectlog_survey_end(chain, UINT64_MAX, end, error);
+
+    if (status == T4_OK && chain_end_is_lost(end))
+        objectlog_accept_loss(chain,
+                              &(struct objectlog_loss){.last_slot = end->last,
+                                                       .has_damaged_end = true,
+                                                       .damaged_from = end->first});
+    return status;
+}
+
+static t4_status
+accept_loss(const struct recovery_options *o, struct objectlog *chain,
+            const struct chain_end *end, struct recovery *r, struct error *error)
+{
+    struct jump jump = chain_end_is_lost(end) ? objectlog_end_jump(chain, end)
+                                              : (struct jump){.cause = JUMP_LOST_TAIL};
     t4_status status = o->wait_second != NULL && r->lock.n_members > 0
                            ? check_is_dead(o, chain, error)
                            : T4_OK;
     uint64_t term = 0;
 
+    jump.had_voters = may_have_had_votes(&r->lock);
     if (status == T4_OK)
         status = objectlog_take_from_members(chain, &term, error);
     if (status == T4_OK) /* a late upload may have arrived before the fence */
         status = recovery_find_end(chain, r, error);
     if (status == T4_OK)
-        status = recovery_append_reset(
-            chain, "recover",
-            (struct jump){JUMP_LOST_TAIL, .had_voters = may_have_had_votes(&r->lock)}, r,
-            error);
+        status = recovery_append_reset(chain, "recover", jump, r, error);
     return status == T4_OK
                ? objectlog_release(chain, r->index + 1, r->new_revision, error)
                : status;
@@ -146,6 +160,7 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
                                         .store = o->store,
                                         .address = OWN_ADDRESS,
                                         .timeout_ns = o->timeout_ns};
+    struct chain_end end = {0};
     enum objectlog_found found;
     struct objectlog *chain;
     t4_status status;
@@ -163,19 +178,19 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
                   object_url(o->store));
         status = error_hint(error, "check the bucket and the prefix; if the store was "
                                    "deleted, run t4 store reseed");
-    } else if (out->is_needed) {
+    } else if (out->is_needed && (status = survey_end(chain, &end, error)) == T4_OK) {
         status = recovery_find_end(chain, out, error);
     }
     if (status == T4_OK && o->is_alone && lock_has_votes(&out->lock))
         status = end_votes(o, chain, error);
-    if (status == T4_OK && out->is_needed && !o->is_alone &&
+    if (status == T4_OK && out->is_needed && !o->is_alone && !chain_end_is_lost(&end) &&
         out->revision < out->lock.released_revision)
         status = error_set(error, T4_E_CORRUPT,
                            "the store %s has lost a part of the log; restore the missing "
                            "objects below wal/ first",
                            object_url(o->store));
     if (status == T4_OK && out->is_needed && o->accept_loss)
-        status = accept_loss(o, chain, out, error);
+        status = accept_loss(o, chain, &end, out, error);
     else if (status == T4_OK && o->accept_loss && o->checks_any_holder &&
              o->wait_second != NULL && !out->lock.released)
         status = check_is_dead(o, chain, error);

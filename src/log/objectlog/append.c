@@ -37,6 +37,24 @@ move_to_next_slot(struct objectlog *c, struct flight *f)
     return is_newest;
 }
 
+void
+objectlog_note_slot(struct objectlog *c, uint64_t slot, const struct segment *head,
+                    struct t4_slice object)
+{
+    uint8_t hash[HASH_BYTES];
+
+    sha256(object, hash);
+    if (c->options.note_slot != NULL)
+        c->options.note_slot(c->options.arg, slot, head, hash, true);
+}
+
+static void
+note_flight(struct objectlog *c, const struct flight *f, bool is_stored)
+{
+    if (c->options.note_slot != NULL)
+        c->options.note_slot(c->options.arg, f->slot, &f->head, f->hash, is_stored);
+}
+
 /*
  * Puts the same bytes into the slot, or into the next one that no lower term holds.
  * (chain.pml: what has become of the oldest)
@@ -51,8 +69,11 @@ put_segment(struct objectlog *c, struct flight *f, struct error *error)
         t4_status status;
 
         slot_key(key, f->slot);
+        note_flight(c, f, false);
         status = objectlog_put_new(c, key, buffer_slice(&f->body), f->hash, SETTLE,
                                    &f->there, error);
+        if (status == T4_OK)
+            note_flight(c, f, true);
         if (status != T4_E_PRECONDITION)
             return status;
         status = segment_decode(buffer_slice(&f->there), &there);
@@ -64,6 +85,7 @@ put_segment(struct objectlog *c, struct flight *f, struct error *error)
         /* The barrier is ours: see put_barrier() in take.c. */
         if (there.term == c->term && !barrier)
             return objectlog_broken(key, error, "another server writes with our term");
+        objectlog_note_slot(c, f->slot, &there, buffer_slice(&f->there));
         if (!move_to_next_slot(c, f))
             return objectlog_broken(
                 key, error,
@@ -166,9 +188,10 @@ encode(struct objectlog *c, struct flight *f, struct segment *s, struct t4_slice
     s->payload = buffer_slice(&c->raw);
     objectlog_encode_segment(&f->body, s);
     sha256(buffer_slice(&f->body), f->hash);
-    f->last = s->last_index;
+    f->head = *s;
+    f->head.payload = (struct t4_slice){0};
     memcpy(c->end.hash, f->hash, HASH_BYTES);
-    c->end.last_index = f->last;
+    c->end.last_index = f->head.last_index;
 }
 
 /* Returns the first free place in the ring, or NULL. */
@@ -258,11 +281,11 @@ objectlog_append_wait(struct objectlog *c, uint64_t *last, struct error *error)
         condition_wait(&c->decision, &c->lock);
     status = f->status;
     if (status == T4_OK) {
-        CHECK(f->slot >= c->place.next_slot && f->last > c->place.last_index);
+        CHECK(f->slot >= c->place.next_slot && f->head.last_index > c->place.last_index);
         c->place.next_slot = f->slot + 1;
-        c->place.last_index = f->last;
+        c->place.last_index = f->head.last_index;
         memcpy(c->place.hash, f->hash, HASH_BYTES);
-        *last = f->last;
+        *last = f->head.last_index;
         /* Segments that go one by one then need only the first thread. */
         c->oldest = --c->n_flights > 0 ? (c->oldest + 1) % WINDOW_MAX : 0;
     }

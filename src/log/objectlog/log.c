@@ -227,6 +227,9 @@ read_slots(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
             *tail = true; /* after our own fence, only what we put there counts */
             return T4_OK;
         }
+        if (c->term == 0 && c->loss.has_damaged_end)
+            end =
+                c->loss.damaged_from > t->next_slot ? c->loss.damaged_from : t->next_slot;
         if (t->next_slot == end)
             return is_tail(c, end, tail, error);
         look_ahead(c, t->next_slot, met);

@@ -79,6 +79,12 @@ struct objectlog_options {
      * held.
      */
     void (*decided)(void *arg);
+    /*
+     * Called once we know what a slot holds, and before a segment is sent to it; may be NULL.
+     * `head` has no payload, and `hash` is that of the whole object.
+     */
+    void (*note_slot)(void *arg, uint64_t slot, const struct segment *head,
+                      const uint8_t hash[HASH_BYTES], bool is_stored);
 };
 
 /* What the store holds. */
@@ -137,6 +143,9 @@ struct objectlog_loss {
     uint64_t gap_end; /* free slots below this one are lost, and get no fence */
     uint64_t last_slot, index;
     int64_t revision;
+    /* The chain ends before damaged_from, and a take-over gives up the rest (damage.h). */
+    bool has_damaged_end;
+    uint64_t damaged_from;
 };
 void objectlog_accept_loss(struct objectlog *c, const struct objectlog_loss *loss);
 /*

@@ -7,6 +7,7 @@
  * log.c     reads the chain
  * append.c  appends to it, several segments in flight
  * archive.c reads and makes archives
+ * damage.c  finds and replaces damaged slots
  *
  * Locks: objectlog.lock is a leaf.  note_lock is held while the callback `degraded` runs,
  * and no other lock of this folder is taken under it.
@@ -39,7 +40,7 @@ struct flight {
     bool is_queued;            /* [lock] the thread has yet to take it */
     bool is_decided;           /* [lock] status and error are set */
     uint64_t slot;             /* [lock] */
-    uint64_t last;             /* its last index */
+    struct segment head;       /* without its payload */
     uint8_t hash[HASH_BYTES];
     struct buffer body, there; /* there: the object that was found in a slot instead */
     t4_status status;
@@ -175,6 +176,14 @@ t4_status objectlog_read_archives(struct objectlog *c, objectlog_entry_fn *fn, v
 t4_status objectlog_damaged(const char *key, t4_status status, struct error *error);
 t4_status objectlog_broken(const char *key, struct error *error, const char *what);
 t4_status objectlog_led_by(const char *key, uint64_t term, struct error *error);
+/* damage.c.  The put id is marked if this take-over gives up a damaged end. */
+void objectlog_new_fence_id(struct objectlog *c, uint8_t id[PUT_ID_BYTES]);
+/* After the take-over's fence: swaps the damaged slots of c->loss for fences like it. */
+t4_status objectlog_give_up_end(struct objectlog *c, struct segment *fence,
+                                struct error *error);
+/* append.c: tells options.note_slot that the slot holds this object. */
+void objectlog_note_slot(struct objectlog *c, uint64_t slot, const struct segment *head,
+                         struct t4_slice object);
 /* append.c: ends the threads, and waits for their requests in progress. */
 void objectlog_end_flights(struct objectlog *c);
 

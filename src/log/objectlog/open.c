@@ -24,6 +24,11 @@ objectlog_damaged(const char *key, t4_status status, struct error *error)
     if (strcmp(key, LOCK_KEY) == 0 || strcmp(key, MANIFEST_KEY) == 0 ||
         strcmp(key, CLUSTER_KEY) == 0 || strcmp(key, REGISTRY_KEY) == 0)
         return error_hint(error, REPAIR_HINT);
+    if (slot_key_parse(slice_str(key), &(uint64_t){0}))
+        return error_hint(
+            error, "do not delete it: start the servers that wrote it on their own "
+                   "data directories, or restore it from a backup; if no copy is "
+                   "left, start a server with --accept-loss");
     return error_hint(
         error, "do not delete it: run t4 store repair, or restore it from a backup");
 }

@@ -252,13 +252,15 @@ put_fence_at(struct objectlog *c, struct segment *fence, uint64_t slot, uint64_t
     struct segment there;
     t4_status status;
 
-    objectlog_new_put_id(c, fence->put_id);
+    objectlog_new_fence_id(c, fence->put_id);
     buffer_clear(&c->scratch);
     segment_encode(&c->scratch, fence);
     slot_key(key, slot);
     status =
         objectlog_put(c, key, buffer_slice(&c->scratch), NULL, objectlog_is_my_segment,
                       fence->put_id, TRY, &c->object, NULL, error);
+    if (status == T4_OK)
+        objectlog_note_slot(c, slot, fence, buffer_slice(&c->scratch));
     if (status != T4_E_PRECONDITION)
         return status;
     status = segment_decode(buffer_slice(&c->object), &there);
@@ -322,6 +324,8 @@ put_fence(struct objectlog *c, uint64_t slot, struct error *error)
 
         if (status == T4_OK)
             c->fence_slot = slot;
+        if (status == T4_OK && c->loss.has_damaged_end)
+            return objectlog_give_up_end(c, &fence, error);
         if (status != T4_E_PRECONDITION)
             return status;
         if (higher != 0)

@@ -1,0 +1,254 @@
+#!/usr/bin/python3
+"""331_damaged_end.t - a power cut has damaged the newest objects of the store's log.
+
+Names of cases on the command line select them.
+
+SPDX-License-Identifier: Apache-2.0
+"""
+
+import itertools
+import os
+import shutil
+import sys
+from pathlib import Path
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+
+import t4test
+from buckettest import JUMP, LOCK, side_by_side
+from clustertest import wait_for
+from standbytest import standby_of
+
+ASYNC = ("--wal-sync-upload=false", "--upload-max-age=1h")
+HARMS = (lambda body: bytes(len(body)), lambda body: b"", lambda body: body[:len(body) // 2])
+
+
+def damage(site, n):
+    """Zeroes, empties or truncates the last n slots. Returns their former bytes."""
+    former = {key: site.objects.get(key) for key in site.objects.list("wal/")[-n:]}
+    damaged = [harm(body) for body, harm in zip(former.values(), itertools.cycle(HARMS))]
+    for key, body in zip(former, damaged, strict=True):
+        site.objects.put(key, body)
+    site.damaged = damaged
+    return former
+
+
+def check_copies(site):
+    kept = [site.objects.get(key) for key in site.objects.list("probe/damaged-slot-")]
+    assert all(body in kept for body in site.damaged), "a damaged object was not kept"
+
+
+def check_restored(site, former):
+    site.start()
+    site.check_writes()
+    wait_for("the former bytes", lambda: all(site.objects.get(key) == body for key, body in former.items()))
+    site.put()
+    assert site.revision < JUMP
+    check_copies(site)
+
+
+def check_refusal(site):
+    before = site.copy()
+    site.start()
+    server = site.servers[0]
+    assert server.wait(120) == 1 and "its end is damaged" in server.log_tail(3) and "--accept-loss" in server.log_tail(3)
+    assert all(body == before.get(key) for key, body in site.copy().items() if key != LOCK and "probe/" not in key)
+
+
+def forget_slots(site):
+    """A power cut takes these notes from the disks, too."""
+    for server in site.servers:
+        Path(server.data_dir, "store-slots").unlink(missing_ok=True)
+
+
+def set_aside(server):
+    """Returns a function that puts the present files back in place, as a volume's snapshot does."""
+    files = {path: path.read_bytes() for path in Path(server.data_dir).rglob("*") if path.is_file()}
+
+    def put_back():
+        for path in Path(server.data_dir).rglob("*"):
+            if path.is_file() and path not in files:
+                path.unlink()
+        for path, content in files.items():
+            path.write_bytes(content)
+
+    return put_back
+
+
+def single(site, *options):
+    """a single server restores segments and fences, after a kill and after a clean stop"""
+    site.launch(*options)
+    for end, n in (site.kill, 4), (site.stop, 9):
+        site.put(2, durable=False)
+        site.put(4)
+        end()
+        check_restored(site, damage(site, n))
+    site.check_bucket()
+
+
+def asynchronous(site):
+    """a server with asynchronous upload restores them"""
+    single(site, *ASYNC)
+
+
+def hosted(site):
+    """a fleet's database restores them"""
+    single(site, "--fleet")
+
+
+def standby(site):
+    """a standby that has copied the lost objects goes on"""
+    site.launch()
+    site.put(4)
+    with standby_of(site) as other:
+        site.kill()
+        check_restored(site, damage(site, 3))
+        other.await_writes()
+
+
+def launch_cluster(site, elections):
+    site.launch("--elections=" + elections, "--election-timeout=1000", servers=3)
+    site.await_members()
+    if elections == "majority":
+        wait_for("the votes", lambda: b"\nrule votes\n" in site.objects.get(LOCK))
+    site.put(4)
+
+
+def cluster(site, elections="lock"):
+    """members restore what each of them wrote, whoever wins the election"""
+    launch_cluster(site, elections)
+    site.kill()
+    check_restored(site, damage(site, 3))
+    site.await_members()
+    site.put(3)
+    site.stop()
+    check_restored(site, damage(site, 6))
+    assert site.verifies()
+
+
+def voters(site):
+    """voters restore what each of them wrote"""
+    cluster(site, "majority")
+
+
+def unproven(site):
+    """a disk that cannot prove that it has every write uploads its log, and jumps"""
+    site.launch()
+    site.put(4)
+    site.kill()
+    damage(site, 3)
+    forget_slots(site)
+    site.start()
+    site.check_writes()
+    site.put()
+    assert site.revision > JUMP and "cannot prove that it has every write" in site.servers[0].log()
+    check_copies(site)
+    site.check_bucket()
+
+
+def unproven_cluster(site, elections="lock"):
+    """a cluster that cannot prove that it has every write uploads its log, and jumps"""
+    launch_cluster(site, elections)
+    site.put(durable=False)
+    site.kill()
+    damage(site, 3)
+    forget_slots(site)
+    site.start()
+    site.put()
+    assert (site.revision > JUMP) == (elections == "lock")
+    check_copies(site)
+    site.stop()
+    assert site.verifies()
+    shutil.rmtree(site.servers[0].data_dir)
+    site.start()
+    site.check_writes()
+
+
+def elected(site):
+    """an election by majority is proof enough, so voters do not jump"""
+    unproven_cluster(site, "majority")
+
+
+def old_disk(site):
+    """a disk that is older than the damaged segments is refused, and jumps with --accept-loss"""
+    site.launch(*ASYNC)
+    site.put()
+    site.put(5, durable=False)  # enough to have filled those slots
+    server, kept = site.servers[0], dict(site.written[None])
+    server.pause()
+    put_back = set_aside(server)
+    server.resume()
+    site.put(3)
+    site.kill()
+    damage(site, 3)
+    put_back()
+    check_refusal(site)
+    site.written[None] = kept
+    site.start("--accept-loss")
+    site.check_bucket()
+    assert site.revision > JUMP
+
+
+def deposed(site):
+    """the disk of an earlier leader is refused, and the jump clears one that the damage hides"""
+    site.launch(*ASYNC)
+    site.put(2)
+    kept = dict(site.written[None])
+    site.kill()
+    old = site.servers.pop()
+    site.launch(*ASYNC, "--take-over-now")
+    site.put(2)
+    assert site.revision > JUMP
+    site.kill()
+    site.servers.pop().close()
+    site.servers.append(old)
+    damage(site, 4)
+    old.options.append("--take-over-now")
+    check_refusal(site)
+    site.written[None] = kept
+    site.start("--accept-loss")
+    site.check_bucket()
+    check_copies(site)
+
+
+def no_disk(site):
+    """an empty disk is refused, and --accept-loss also gives up intact segments after the damage"""
+    site.launch()
+    site.put(2)
+    kept = dict(site.written[None])
+    site.put(4)
+    site.kill()
+    site.lose_disks()
+    key, body = list(damage(site, 4).items())[1]
+    site.objects.put(key, body)
+    check_refusal(site)
+    site.written[None] = kept
+    site.start("--accept-loss")
+    site.check_bucket()
+    assert site.revision > JUMP
+
+
+def recovered(site):
+    """t4 recover gives up the damaged end of a cluster that has lost all disks"""
+    launch_cluster(site, "lock")
+    kept = dict(site.written[None])
+    site.put(2)
+    site.kill()
+    site.lose_disks()
+    damage(site, 2)
+    site.written[None] = kept
+    assert site.t4("recover", "--object-store=" + site.url, "--accept-loss", "--take-over-now") == 0 and site.verifies()
+    for server in site.servers[1:]:
+        server.close()
+    del site.servers[1:]
+    site.start()
+    site.check_writes()
+    site.put()
+
+
+CASES = [case for case in (unproven_cluster, elected, cluster, voters, recovered, single, asynchronous, hosted, standby,
+                           unproven, old_disk, deposed, no_disk) if case.__name__ in sys.argv or len(sys.argv) == 1]
+TAP = t4test.Tap()
+for case, failure in zip(CASES, side_by_side([(case, False) for case in CASES], 5), strict=True):
+    TAP.ok(not failure, case.__doc__, failure)
+TAP.done()

@@ -1,0 +1,230 @@
+/*
+ * damage.c - finds and replaces damaged slots.  See damage.h.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#include "log/objectlog/damage.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/crc32c.h"
+#include "base/log.h"
+#include "format/entry.h"
+#include "log/objectlog/objectlog_int.h"
+
+#define MARK "lost-end" /* the first half of a marked fence's put id */
+#define MARK_BYTES (sizeof MARK - 1)
+
+/* --- one slot ----------------------------------------------------------------------- */
+
+void
+objectlog_new_fence_id(struct objectlog *c, uint8_t id[PUT_ID_BYTES])
+{
+    objectlog_new_put_id(c, id);
+    if (c->loss.has_damaged_end)
+        memcpy(id, MARK, MARK_BYTES);
+}
+
+/* *s points into c->object. */
+static t4_status
+read_slot(struct objectlog *c, uint64_t slot, enum slot_state *state, struct segment *s,
+          struct error *error)
+{
+    char key[SLOT_KEY_BYTES];
+    t4_status status;
+
+    slot_key(key, slot);
+    status = objectlog_get(c, key, SEGMENT_OBJECT_MAX, &c->object, NULL, TRY, error);
+    if (status == T4_OK &&
+        (status = segment_decode(buffer_slice(&c->object), s)) != T4_OK)
+        objectlog_damaged(key, status, error);
+    if (status == T4_OK)
+        *state = !s->fence                                  ? SLOT_SEGMENT
+                 : memcmp(s->put_id, MARK, MARK_BYTES) == 0 ? SLOT_MARKED
+                                                            : SLOT_FENCE;
+    else
+        *state = status == T4_E_CORRUPT ? SLOT_DAMAGED : SLOT_FREE;
+    /* A newer format is for the reader to refuse, if it needs that slot. */
+    if (status == T4_E_UNSUPPORTED)
+        *state = SLOT_FENCE;
+    return status == T4_E_CORRUPT || status == T4_E_NOTFOUND || status == T4_E_UNSUPPORTED
+               ? T4_OK
+               : status;
+}
+
+t4_status
+objectlog_read_slot(struct objectlog *c, uint64_t slot, enum slot_state *state,
+                    struct error *error)
+{
+    t4_status status = read_slot(c, slot, state, &(struct segment){0}, error);
+
+    buffer_free(&c->object);
+    return status;
+}
+
+static t4_status
+keep_copy(struct objectlog *c, uint64_t slot, struct t4_slice bytes, struct error *error)
+{
+    char key[sizeof DAMAGED_SLOT_PREFIX + 32];
+    t4_status status;
+
+    snprintf(key, sizeof key, DAMAGED_SLOT_PREFIX "%020" PRIu64 "-%08" PRIx32, slot,
+             crc32c(0, bytes.data, bytes.len));
+    status = objectlog_create(c, key, bytes, error);
+    return status == T4_E_EXISTS ? objectlog_replace(c, key, bytes, error) : status;
+}
+
+/* A new leader writes the manifest first, so what we saw before `term` there is not its object. */
+t4_status
+objectlog_mend_slot(struct objectlog *c, uint64_t term, uint64_t slot,
+                    struct t4_slice body, bool *is_swapped, struct error *error)
+{
+    struct t4_object_info version;
+    struct buffer old = {0};
+    char key[SLOT_KEY_BYTES];
+    t4_status status;
+    bool has_bytes; /* a plugin with checksums of its own returns none */
+
+    *is_swapped = false;
+    slot_key(key, slot);
+    status = objectlog_fetch_version(c, key, SEGMENT_OBJECT_MAX, &old, &version, error);
+    has_bytes = status == T4_OK;
+    if (has_bytes)
+        status = segment_decode(buffer_slice(&old), &(struct segment){0});
+    if (status != T4_E_CORRUPT) {
+        buffer_free(&old);
+        return has_bytes || status == T4_E_NOTFOUND ? T4_OK : status;
+    }
+    status = has_bytes ? keep_copy(c, slot, buffer_slice(&old), error) : T4_OK;
+    buffer_free(&old);
+    if (status == T4_OK)
+        status = objectlog_check_term(c, term, error);
+    if (status != T4_OK)
+        return status;
+    status = objectlog_replace_version(c, key, &version, body, error);
+    *is_swapped = status == T4_OK;
+    return status == T4_E_PRECONDITION || status == T4_E_CORRUPT
+               ? (error->status = T4_E_UNAVAILABLE)
+               : status;
+}
+
+/*
+ * From the last slot down.  A member that restores slots meanwhile goes upwards, so what it has
+ * restored lies before all marks.
+ */
+t4_status
+objectlog_give_up_end(struct objectlog *c, struct segment *fence, struct error *error)
+{
+    struct buffer object = {0};
+    t4_status status = T4_OK;
+
+    CHECK(c->loss.has_damaged_end && fence->fence && fence->term == c->term);
+    for (uint64_t slot = c->loss.last_slot + 1;
+         status == T4_OK && slot-- > c->loss.damaged_from;) {
+        bool is_swapped;
+
+        objectlog_new_fence_id(c, fence->put_id);
+        buffer_clear(&object);
+        segment_encode(&object, fence);
+        status = objectlog_mend_slot(c, c->term, slot, buffer_slice(&object), &is_swapped,
+                                     error);
+        if (is_swapped)
+            objectlog_note_slot(c, slot, fence, buffer_slice(&object));
+    }
+    buffer_free(&object);
+    return status;
+}
+
+/* --- the end of the chain ----------------------------------------------------------- */
+
+static t4_status
+note_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct chain_end *e = arg;
+    uint64_t slot;
+
+    (void)info;
+    if (slot_key_parse(key, &slot)) {
+        e->first += slot == e->first;
+        e->last = slot;
+    }
+    return T4_OK;
+}
+
+static int64_t
+last_revision(const struct segment *s)
+{
+    struct buffer raw = {0};
+    struct t4_slice entry;
+    struct byte_reader all;
+    struct entry e = {0};
+
+    decompress_append(&raw, s->payload, s->raw_bytes);
+    for (all = reader_of(buffer_slice(&raw)); segment_entry_next(&all, &entry);) {
+        struct byte_reader head = reader_of(entry);
+
+        entry_decode_head(&head, &e);
+    }
+    buffer_free(&raw);
+    return e.revision;
+}
+
+t4_status
+objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
+                     struct error *error)
+{
+    const struct manifest_object *m = &c->manifest;
+    char after[SLOT_KEY_BYTES] = "wal/";
+    uint64_t marked_term = 0;
+    t4_status status;
+
+    *e = (struct chain_end){.intact = m->floor, .revision = 1};
+    if (m->n_checkpoints > 0) {
+        e->intact = m->newest.place;
+        e->revision = m->newest.revision;
+    }
+    e->first = e->intact.next_slot;
+    if (e->first > 0)
+        slot_key(after, e->first - 1);
+    status = objectlog_walk(c, "wal/", after, note_listed, e, error);
+    for (uint64_t slot = e->last + 1; status == T4_OK && slot-- > e->intact.next_slot;) {
+        enum slot_state state;
+        struct segment s;
+
+        status = read_slot(c, slot, &state, &s, error);
+        if (status == T4_OK && state == SLOT_SEGMENT && s.last_index > e->known_index)
+            e->known_index = s.last_index;
+        if (status == T4_OK && state == SLOT_SEGMENT && slot < e->first &&
+            slot < down_to) {
+            e->intact = (struct chain_floor){
+                .next_slot = slot + 1, .term = s.term, .last_index = s.last_index};
+            e->revision = last_revision(&s);
+        }
+        if (status != T4_OK || (state != SLOT_DAMAGED && state != SLOT_MARKED))
+            continue;
+        if (state == SLOT_MARKED && s.term > marked_term)
+            marked_term = s.term;
+        if (state == SLOT_DAMAGED && e->n_damaged++ == 0)
+            e->last_damaged = slot;
+        if (slot < e->first)
+            e->first = slot;
+    }
+    /* The leader that put the marks may have gone on in a free slot below them. */
+    e->is_marked = marked_term > e->intact.term;
+    buffer_free(&c->object);
+    return status;
+}
+
+/* The end may hide jumps.  Each takes a slot, and a term has one at most. */
+struct jump
+objectlog_end_jump(const struct objectlog *c, const struct chain_end *e)
+{
+    uint64_t slots = e->last + 1 - e->first,
+             terms = c->manifest.term - e->intact.term + 1;
+
+    return (struct jump){.cause = JUMP_LOST_TAIL,
+                         .known = e->revision,
+                         .above = c->leader.released_revision,
+                         .hidden = slots < terms ? slots : terms};
+}

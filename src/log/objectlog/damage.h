@@ -1,0 +1,56 @@
+/*
+ * damage.h - slots whose bytes are damaged, as a power cut leaves them on some stores.
+ *
+ * Such a slot is never deleted, so no late request can fill it (I6).  It is swapped: either for
+ * the very bytes that it had, or, when a new leader gives up the damaged end of the chain, for a
+ * *marked* fence.  That leader's own fence is marked too, so until a segment follows, the last
+ * slot shows that the chain was once longer.  Older releases see ordinary fences.
+ *
+ * SPDX-License-Identifier: Apache-2.0
+ */
+#ifndef OBJECTLOG_DAMAGE_H
+#define OBJECTLOG_DAMAGE_H
+
+#include "format/jump.h"
+#include "log/objectlog/objectlog.h"
+
+#define DAMAGED_SLOT_PREFIX PROBE_PREFIX "damaged-slot-"
+
+enum slot_state { SLOT_FREE, SLOT_DAMAGED, SLOT_FENCE, SLOT_MARKED, SLOT_SEGMENT };
+
+t4_status objectlog_read_slot(struct objectlog *c, uint64_t slot, enum slot_state *state,
+                              struct error *error);
+/*
+ * Saves a damaged slot under DAMAGED_SLOT_PREFIX, and swaps it for `body`.  An intact or free
+ * slot stays as it is.  PRECONDITION: the manifest does not have this term.
+ */
+t4_status objectlog_mend_slot(struct objectlog *c, uint64_t term, uint64_t slot,
+                              struct t4_slice body, bool *is_swapped,
+                              struct error *error);
+
+/* The slots after the last intact segment, or after the newest checkpoint. */
+struct chain_end {
+    uint64_t first; /* the lowest that is damaged, marked or free */
+    uint64_t last;  /* the highest that is filled */
+    uint64_t n_damaged;
+    uint64_t last_damaged;
+    bool is_marked; /* some were given up, and no segment has followed yet */
+    /* The chain before them.  Its hash is not set. */
+    struct chain_floor intact;
+    int64_t revision;
+    uint64_t known_index; /* the newest entry of any intact segment */
+};
+
+static inline bool
+chain_end_is_lost(const struct chain_end *e)
+{
+    return e->n_damaged > 0 || e->is_marked;
+}
+
+/* Intact segments above the slot `down_to` count as a part of the end.  UINT64_MAX: none do. */
+t4_status objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
+                               struct error *error);
+/* The jump of a leader that continues without that end, and has no log that tells of it. */
+struct jump objectlog_end_jump(const struct objectlog *c, const struct chain_end *e);
+
+#endif
