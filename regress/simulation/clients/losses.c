@@ -26,6 +26,7 @@ struct loss {
     const char *database; /* its URL */
     const char *object;   /* its URL; of many, the lock's */
     bool stops_elections;
+    bool keeps_disks;      /* the keeper's may not be enough */
     bool is_rollback;      /* of the whole prefix, which only the disks can tell */
     bool meets_new_server; /* at once */
     bool is_served;        /* again, but its history may still have a gap */
@@ -312,10 +313,11 @@ heal(struct loss *l)
         expect_notice(l);
     if (l->is_alone && l->place != NULL && !l->is_rollback)
         spare_expect_refusal(l->database);
-    if (!l->is_rollback && sim_percent(50))
+    if (!l->is_rollback && !l->keeps_disks && sim_percent(50))
         strike_again();
     if (!l->is_rollback &&
-        heals_within(l, l->stops_elections ? sim_below(20 * SECOND) : SELF_REPAIR_NS))
+        heals_within(l, l->stops_elections && !l->keeps_disks ? sim_below(20 * SECOND)
+                                                              : SELF_REPAIR_NS))
         sim_count("losses that the servers repaired");
     else
         call_operator(l);
@@ -419,6 +421,59 @@ lost_lock(void)
     return harm(SIM_PICK(const char *, LOCK_KEY, LOCK_KEY, MANIFEST_KEY, MANIFEST_KEY,
                          CLUSTER_KEY, "branches/latest"),
                 true);
+}
+
+/* --- the end of the log -------------------------------------------------------------- */
+
+/* Damages up to n of the last slots.  Returns the URL of the last one, or NULL. */
+static const char *
+damage_last_slots(const char *database, size_t n)
+{
+    const char *slots = text_of("%s/wal", database), *url = NULL;
+    size_t end = 0;
+    uint64_t at;
+
+    while (store_key_below(slots, end, &at) != NULL)
+        end++;
+    for (size_t i = end > n ? end - n : 0; i < end; i++) {
+        url = text_of("%s/%s", slots, store_key_below(slots, i, &at));
+        sim_note("the bucket damages %s", url);
+        store_wreck(url);
+    }
+    return url;
+}
+
+/* The bucket loses power, and all servers end with it.  Every disk counts, so none is harmed. */
+static bool
+damaged_end(void)
+{
+    struct loss l = {.is_alone = true,
+                     .keeps_disks = true,
+                     .stops_elections = true,
+                     .command = repair};
+    bool loses_power = sim_percent(30), may_jump, has_struck;
+    int signal = SIM_PICK(int, SIGKILL, SIGKILL, SIGTERM);
+
+    if (!begin(&l))
+        return false;
+    if (!servers_take())
+        return end(false);
+    l.database = sim_percent(30) ? some_branch(some_database()) : some_database();
+    for (unsigned i = 0; i < world.n_servers; i++)
+        if (loses_power)
+            server_lose_power(world.servers[i]);
+        else
+            server_end(world.servers[i], signal);
+    l.object = damage_last_slots(l.database, SIM_PICK(size_t, 1, 2, 3, 5, 12));
+    /* A server that has lost its notes cannot prove what those slots held. */
+    may_jump = loses_power || world.is_cluster || world.torn_at != 0;
+    if (may_jump)
+        trouble_begin(TROUBLE_JUMP);
+    servers_release();
+    has_struck = l.object != NULL ? heal(&l) : end(false);
+    if (may_jump)
+        trouble_end(TROUBLE_JUMP);
+    return has_struck;
 }
 
 /* --- older versions ------------------------------------------------------------------ */
@@ -577,13 +632,9 @@ missed_objects(void)
 }
 
 const struct action losses[] = {
-    {"missed-objects", 3, missed_objects},
-    {"lost-segment", 3, lost_segment},
-    {"lost-file", 3, lost_file},
-    {"lost-lock", 3, lost_lock},
-    {"old-lock", 2, old_lock},
-    {"released-lock", 1, released_lock},
-    {"old-bucket", 1, old_bucket},
-    {"emptied-bucket", 3, emptied_bucket},
-    {NULL, 0, NULL},
+    {"missed-objects", 3, missed_objects}, {"lost-segment", 3, lost_segment},
+    {"damaged-end", 3, damaged_end},       {"lost-file", 3, lost_file},
+    {"lost-lock", 3, lost_lock},           {"old-lock", 2, old_lock},
+    {"released-lock", 1, released_lock},   {"old-bucket", 1, old_bucket},
+    {"emptied-bucket", 3, emptied_bucket}, {NULL, 0, NULL},
 };

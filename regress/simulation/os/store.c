@@ -294,6 +294,22 @@ store_damage(const char *url)
     }
 }
 
+void
+store_wreck(const char *url)
+{
+    struct object *o = object_at(key_of(url));
+    struct buffer body = o->body;
+
+    if (sim_percent(50))
+        memset(body.data, 0, body.len);
+    else
+        body.len = sim_percent(50) && body.len > 0 ? sim_below(body.len) : 0;
+    if (body.len < o->body.len || sim_percent(50)) {
+        o->body = (struct buffer){0};
+        set_object(o->key, &body, o->written_at);
+    }
+}
+
 uint64_t
 store_written_at(const char *url)
 {

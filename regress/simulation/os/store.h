@@ -63,6 +63,8 @@ void store_put_back(struct store_image *image);
 void store_free_image(struct store_image *image);
 /* Flips a bit of the object, or cuts it short. */
 void store_damage(const char *url);
+/* Leaves it as a power cut may: zeros, empty or cut short.  It may keep its tag. */
+void store_wreck(const char *url);
 /* When did a request last write the object?  0: it is missing. */
 uint64_t store_written_at(const char *url);
 
