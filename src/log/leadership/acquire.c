@@ -64,6 +64,7 @@ leadership_pause(struct leadership *l, uint64_t ns, struct error *error)
     bool stop;
 
     mutex_lock(&l->lock);
+    leadership_check_locked(l);
     if (!l->stopping && !l->finish)
         condition_wait_for(&l->wake, &l->lock, ns);
     stop = l->stopping || l->finish;

@@ -371,6 +371,7 @@ upload_main(void *arg)
     mutex_lock(&l->lock);
     l->state = LEADERSHIP_SEEKING;
     l->synced = 0;
+    leadership_check_locked(l);
     condition_broadcast(&l->changed);
     abandoned = l->stopping; /* the log may have been truncated under us */
     mutex_unlock(&l->lock);
@@ -568,6 +569,7 @@ leadership_fetch(struct leadership *l, uint64_t term, bool leads,
         status = fence(l, term, error);
     if (status == T4_OK)
         status = join_clustered(l, term, out, error);
+    leadership_check(l);
     if (status == T4_OK) /* a full disk must not prevent an election */
         acquire_note_counters(l, NULL);
     if (status == T4_E_NOTFOUND && error->op == FILE_OP_NONE) /* a 404 may be wrong */

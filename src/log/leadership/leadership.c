@@ -118,6 +118,7 @@ set_state(struct leadership *l, enum leadership_state state, const struct error 
     l->state = state;
     l->why = why != NULL ? *why : (struct error){0};
     condition_broadcast(&l->changed);
+    leadership_check_locked(l);
     mutex_unlock(&l->lock);
     if (l->options.changed != NULL)
         l->options.changed(l->options.arg);

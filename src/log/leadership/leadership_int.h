@@ -13,6 +13,7 @@
  * joint.c         the local log and the chain become one; reset entry
  * upload.c        the leader's loop: segments, rule, lease, watch over the lock, release
  * store_check.c   does the store still have our lock and manifest?
+ * state.c         what must hold between two steps
  * leadership.c    the handle: threads, waits, views
  *
  * Lock: leadership.lock is a leaf; nothing is called with it held.
@@ -217,6 +218,15 @@ struct leadership {
     struct buffer raw;
     struct wal_reader *reader; /* positioned after `sent` */
 };
+
+/* state.c: for the store thread between two steps, or for its owner while none runs. */
+#ifdef T4_ASSERTIONS
+void leadership_check(struct leadership *l);
+void leadership_check_locked(const struct leadership *l);
+#else
+#define leadership_check(l) ((void)(l))
+#define leadership_check_locked(l) ((void)(l))
+#endif
 
 /* store_memory.c */
 t4_status store_memory_read(struct leadership *l, struct error *error);

@@ -120,7 +120,7 @@ due(const struct leadership *l, uint64_t now, uint64_t *sleep_ns)
     uint64_t next = look_at(l) < check_at ? look_at(l) : check_at;
     bool uploads = l->check.findings == 0;
 
-    ASSERT(mutex_is_held(&l->lock));
+    leadership_check_locked(l);
     if (l->stopping || l->finish)
         return WORK_STOP;
     if (l->errand != NULL)
@@ -460,6 +460,7 @@ upload_all(struct leadership *l, uint64_t last, struct error *error)
     struct batch b;
 
     while (status == T4_OK && l->uploaded < last) {
+        leadership_check(l);
         if (l->sent < last && objectlog_append_fits(l->chain)) {
             status = send(l, last, error);
             continue;
@@ -553,10 +554,12 @@ drain(struct leadership *l, struct error *error)
     uint64_t last = synced_now(l);
     t4_status status = T4_OK;
 
-    while (status == T4_OK && l->uploaded < last)
+    while (status == T4_OK && l->uploaded < last) {
+        leadership_check(l);
         status = l->sent < last && objectlog_append_fits(l->chain)
                      ? upload(l, error)
                      : collect_and_tell(l, error);
+    }
     return status;
 }
 
