@@ -592,11 +592,14 @@ pass_gaps(struct leadership *l, const struct findings *first, struct error *erro
 
 /* --- a damaged end ------------------------------------------------------------------ */
 
-/* The lowest slot to give up even if intact segments follow it. */
-static uint64_t
-accepted_damage(const struct leadership *l)
+/* A damaged slot that we could not pass belongs to the end, even if intact segments follow it. */
+static t4_status
+survey_end(struct leadership *l, struct chain_end *e, struct error *error)
 {
-    return l->options.set.accept_loss ? l->damaged.met_end - 1 : UINT64_MAX;
+    uint64_t met_end = l->damaged.met_end;
+
+    return objectlog_survey_end(l->chain, met_end != 0 ? met_end - 1 : UINT64_MAX, e,
+                                error);
 }
 
 static void
@@ -649,7 +652,7 @@ static bool
 may_have_end(const struct leadership *l, const struct chain_end *e, uint64_t known)
 {
     uint64_t end = l->is_clustered ? wal_last_index(l->wal) : l->local_end;
-    struct own_tail own = {.term = l->damaged.term};
+    struct own_tail own = {.term = e->last_term != 0 ? e->last_term : l->damaged.term};
     /* A term has a fence and perhaps a barrier.  Any other slot has at least one entry. */
     uint64_t fences = own.term > e->intact.term ? 2 * (own.term - e->intact.term) : 0;
 
@@ -755,7 +758,7 @@ check_end(struct leadership *l, struct error *error)
     t4_status status = own_slots_restore(l, l->chain, &(bool){false}, error);
 
     if (status == T4_OK)
-        status = objectlog_survey_end(l->chain, accepted_damage(l), &e, error);
+        status = survey_end(l, &e, error);
     if (status != T4_OK || !chain_end_is_lost(&e))
         return status;
     /* We know the hash after those slots, so the chain can go on, as after any other gap. */
@@ -813,7 +816,7 @@ loss_skip_damaged_end(struct leadership *l, struct error *error)
 
     if (!l->damaged.is_suspected || (l->local_end == 0 && !l->options.set.accept_loss))
         return T4_OK;
-    status = objectlog_survey_end(l->chain, accepted_damage(l), &e, error);
+    status = survey_end(l, &e, error);
     if (status == T4_OK && e.n_damaged > 0)
         objectlog_accept_loss(
             l->chain,
@@ -834,8 +837,8 @@ check_loss(struct leadership *l, struct error *error)
     l->gap_end = l->damage_end;
     if (l->found != OBJECTLOG_COMPLETE)
         return T4_OK;
-    if (m->term !=
-        l->memory.term) /* else an earlier attempt of ours may have raised it */
+    /* An earlier attempt of ours may have raised the manifest's term. */
+    if (m->term != l->memory.term || l->chain_term == 0)
         l->chain_term = m->term;
     if (l->memory.place.next_slot < m->archive.next_slot) /* a command has cut the log */
         remember_checkpoint(l);
@@ -904,8 +907,7 @@ leave_to_check(struct leadership *l, uint64_t slot)
     struct chain_end e;
 
     note_damage(l, slot);
-    if (objectlog_survey_end(l->chain, accepted_damage(l), &e, &(struct error){0}) !=
-        T4_OK)
+    if (survey_end(l, &e, &(struct error){0}) != T4_OK)
         return true;
     l->damaged.is_suspected = chain_end_is_lost(&e) && e.first <= slot;
     return (is_new && l->damaged.is_suspected) || awaits_members(l);

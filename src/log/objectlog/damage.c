@@ -195,6 +195,9 @@ objectlog_survey_end(struct objectlog *c, uint64_t down_to, struct chain_end *e,
         status = read_slot(c, slot, &state, &s, error);
         if (status == T4_OK && state == SLOT_SEGMENT && s.last_index > e->known_index)
             e->known_index = s.last_index;
+        if (status == T4_OK && state == SLOT_SEGMENT && slot >= down_to &&
+            e->n_damaged == 0 && s.term > e->last_term)
+            e->last_term = s.term;
         if (status == T4_OK && state == SLOT_SEGMENT && slot < e->first &&
             slot < down_to) {
             e->intact = (struct chain_floor){
