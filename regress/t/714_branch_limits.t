@@ -221,7 +221,7 @@ if "T4_RELEASE" not in os.environ:
             part(FLEET)
     three_servers()
     raised_format()
-elif Release(os.environ["T4_RELEASE"]).data_format < 4:
-    TAP.skip_all("that release has no fleets")
+elif Release(os.environ["T4_RELEASE"]).data_format != 4:
+    TAP.skip_all("only the fleets of 0.4.0 have branches without these limits")
 older_branches()
 TAP.done()

@@ -20,19 +20,26 @@ MODULE = b"#!t4 lua name=m\nfunction put(_, key) kv.put(key, key) end"
 
 
 class Load(contextlib.AbstractContextManager):
-    """A writer that starts at each server and moves on after an error, and a watcher that stays."""
+    """A writer that starts at each server and moves on after an error, and a watcher that stays.
 
-    def __init__(self, servers, headers=()):
-        self.clients = [Selecting(server.address, headers=headers) for server in servers]
+    The servers of a standby get watchers too, and the writers move on to them.  After a switchover, call switch().
+    """
+
+    def __init__(self, servers, headers=(), standby=()):
+        self.primary, self.standby = ([Selecting(server.address, headers=headers) for server in site] for site in (servers, standby))
+        self.clients = self.primary + self.standby
         self.acked = []  # (time, key, revision)
-        self.events = [[] for _ in servers]  # (revision, key, type)
+        self.events = [[] for _ in self.clients]  # (revision, key, type)
         self.problems = []
         self.writing = self.watching = True
         self.clients[0].call("Script/Load", api.LoadRequest(sources=[MODULE]))
         self.clients[0].lease_grant(KEPT_TTL, KEPT_LEASE)
         self.first = self.clients[0].put(b"kept", lease=KEPT_LEASE).header.revision + 1
         self.writers = [self.begin(self.write, n) for n in range(len(servers))] + [self.begin(self.renew)]
-        self.watchers = [self.begin(self.watch, n) for n in range(len(servers))]
+        self.watchers = [self.begin(self.watch, n) for n in range(len(self.clients))]
+
+    def switch(self):
+        self.primary, self.standby = self.standby, self.primary
 
     def begin(self, work, *arguments):
         def guarded():
@@ -113,19 +120,20 @@ class Load(contextlib.AbstractContextManager):
             ("revisions jumped or repeated", [event[0] for event in seen[0]] != list(range(self.first, self.first + len(seen[0])))),
             ("a watch missed a write", any((revision, key) not in puts for _, key, revision in acked)),
             ("a server lost a write", any(
-                not kept <= {(kv.mod_revision, kv.key) for kv in retry(client.prefix, b"key/", keys_only=True).kvs}
+                not kept <= {(kv.mod_revision, kv.key) for kv in retry(
+                    client.prefix, b"key/", keys_only=True, serializable=client in self.standby).kvs}
                 for client in self.clients)),
-            ("there is an alarm", retry(self.clients[0].call, "Maintenance/Alarm", api.AlarmRequest()).alarms),
+            ("there is an alarm", retry(self.primary[0].call, "Maintenance/Alarm", api.AlarmRequest()).alarms),
         ) if happened]
         if not tap.ok(not failed, "%s (longest stall %.1f s)" % (what, stall), *failed):
             raise AssertionError("later steps would only repeat this")
-        retry(self.clients[0].compact, newest)
+        retry(self.primary[0].compact, newest)
 
     def finish(self, tap):
         self.writing = False
         for thread in self.writers:
             thread.join()
-        client = self.clients[0]
+        client = self.primary[0]
         tap.equal(retry(client.range, b"kept").count, 1, "the renewed lease lives")
         tap.ok(wait_for("leases to expire", lambda: client.prefix(b"abandoned/").count == 0), "the others expire")
         tap.diag("%d writes were acknowledged" % len(self.acked))

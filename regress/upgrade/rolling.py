@@ -169,7 +169,8 @@ def main():
             load.finish(TAP)
 
 
-if OLD.data_format < 3:
-    TAP.skip_all("%s has no clusters" % OLD)
-main()
-TAP.done()
+if __name__ == "__main__":
+    if OLD.data_format < 3:
+        TAP.skip_all("%s has no clusters" % OLD)
+    main()
+    TAP.done()
