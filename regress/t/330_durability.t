@@ -500,10 +500,11 @@ def failed_take_over(store):
     with server(store, "--wal-sync-upload=false", "--upload-max-age=50ms") as lost:
         lost.start()
         client = api().Client(lost.address)
-        revision = put(client, b"a").header.revision
+        for key in b"a", b"b":  # damage in the last slot would be noticed before the swap
+            revision = put(client, key).header.revision
+            TAP.ok(until(lambda revision=revision: metric(lost, "t4_store_revision") >= revision),
+                   "%s is uploaded" % key.decode())
         client.close()
-        TAP.ok(until(lambda: metric(lost, "t4_store_revision") >= revision),
-               "the first is uploaded")
         lost.kill()
     damaged = os.path.join(store.path, "wal+", "%020d" % 1)
     with open(damaged, "rb") as file:
