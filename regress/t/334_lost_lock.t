@@ -185,11 +185,38 @@ def faster_server(cluster, kind):
         retry(new.client.put, b"new")  # being dialed proves nothing
     assert new.wait(60) == 1 and "running servers still have the database" in new.log()
     refuses(new, "running servers still have the database")
-    # Two checks refuse this second start, and either may come first.
-    assert "do not belong to one cluster" in new.log() or new.log().count("running servers still have the database") == 2
+    # Three checks refuse this second start, and any may come first.
+    assert ("do not belong to one cluster" in new.log() or "holds another database" in new.log() or
+            new.log().count("running servers still have the database") == 2)
     for server in old:
         says(server, "another database")
         assert [kv.key for kv in server.client.range(b"a", range_end=b"z", serializable=True).kvs] == [b"before"]
+
+
+def restored_prefix(cluster, state):
+    """voters leave a prefix to a restored database, and write nothing there"""
+    for _ in range(3):
+        cluster.add("--elections=majority").start(wait=False)
+    old = cluster.running()
+    wait_for("the voters", lambda: any(server.status().get("voters") == 3 for server in old))
+    retry(old[0].client.put, b"before")
+    new, snapshot = single(cluster), os.path.join(old[0].directory, "snapshot.db")
+    t4("snapshot", "save", snapshot, "--endpoints=" + old[0].address)
+    with cluster.store_outage(old):
+        for server in old if state == "stopped" else ():
+            server.kill()
+        empty(cluster)
+        t4("snapshot", "restore", snapshot, "--data-dir=" + new.data_dir, "--object-store=" + cluster.store.plain_url)
+    if state == "stopped":
+        for server in old:
+            server.start(wait=False)
+    else:
+        old.pop().kill()  # the others now read the list of servers, which they do only once a minute
+    for server in old:
+        assert server.wait(300) == 1 and "holds another database" in server.log()
+    assert not path(cluster, "servers").exists()
+    new.start()
+    retry(new.client.put, b"restored")
 
 
 def outage(cluster):
@@ -202,7 +229,8 @@ def outage(cluster):
     write.result()
 
 
-CASES = [*((is_rewritten, LOCK, fault, mode) for fault in WORDS for mode in (ASYNC, SHORT_LEASE)),
+CASES = [(restored_prefix, "running"), (restored_prefix, "stopped"),
+         *((is_rewritten, LOCK, fault, mode) for fault in WORDS for mode in (ASYNC, SHORT_LEASE)),
          *((is_rewritten, MANIFEST, fault, SHORT_LEASE) for fault in WORDS),
          (old_lock,), (prefix_set_back,), (snapshot_without_store,), (deleted_prefix,), (old_lock_in_cluster,),
          (replaced_server, "leader"), (replaced_server, "follower"), (outage,), (idle,),

@@ -168,7 +168,7 @@ member_lock_turn(void *worker)
 {
     struct lock_worker *w = worker;
     struct member *m = w->member;
-    bool swaps = w == &m->swapper, is_due, must_ask, must_mark, is_unattached;
+    bool swaps = w == &m->swapper, is_due, must_ask, must_mark, is_unattached, is_lost;
     bool expects_mark; /* of a switchover */
     uint64_t timeout_ns = w->timeout_ns != 0 ? w->timeout_ns : FIRST_TIMEOUT_NS;
     struct cluster_event event = {.kind = swaps ? EV_LOCK_SWAP : EV_LOCK_READ};
@@ -194,9 +194,10 @@ member_lock_turn(void *worker)
         return UNTIL_WOKEN;
     status = swaps ? put_lock(m->core, timeout_ns, &v, &error)
                    : get_lock(m->core, timeout_ns, known, &v, &error);
+    is_lost = status == T4_E_NOTFOUND || status == T4_E_CORRUPT || status == T4_E_INVALID;
     if (status == T4_OK)
         leadership_saw_lock(m->core->leadership, &v.body);
-    else if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT || status == T4_E_INVALID)
+    else if (is_lost)
         leadership_saw_lock(m->core->leadership, NULL);
     if (status == T4_OK || status == T4_E_PRECONDITION) {
         error = (struct error){0};
@@ -218,7 +219,7 @@ member_lock_turn(void *worker)
     mutex_unlock(&m->lock);
     if (is_unattached && error.status != T4_OK) /* no store thread would notice */
         leadership_note_degraded(m->core->leadership, &error);
-    w->n_misses = status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? w->n_misses + 1 : 0;
+    w->n_misses = is_lost ? w->n_misses + 1 : 0;
     if (is_unattached && w->n_misses >= MISSES_FOR_LOSS)
         leadership_lacks_lock(m->core->leadership, &error);
     if ((status == T4_E_NOTFOUND || status == T4_E_INVALID) &&

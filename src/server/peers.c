@@ -124,9 +124,9 @@ term_with_leader(void *arg)
     return view.leader != 0 ? view.term : 0;
 }
 
-/* An orderly stop would hand over the lead or leave the sync set in the twin's name. */
+/* An orderly stop would hand over the lead or leave the sync set in another's name. */
 static void
-on_outranked(void *arg, const struct error *why)
+end_at_once(void *arg, const struct error *why)
 {
     struct peers *p = arg;
 
@@ -296,15 +296,20 @@ on_roster_changed(void *arg)
     }
 }
 
-/* Such a leader's one read a minute goes to the lock. Its followers watch the list. */
+/*
+ * Such a leader's one read a minute goes to the lock. Its followers watch the list.  After a
+ * loss it reads too, because the store may hold another database.
+ */
 static bool
 leads_followers(void *arg)
 {
     struct peers *p = arg;
     struct node_cluster_view view;
+    struct node_status status;
 
     node_cluster_look(p->node, &view);
-    return view.leader == p->self.id && view.n_members > 0;
+    node_status(p->node, &status);
+    return view.leader == p->self.id && view.n_members > 0 && !status.leadership.is_lost;
 }
 
 static bool
@@ -348,20 +353,21 @@ open_roster(struct peers *p, struct error *error)
     if (!mutual_has_ca(p->tls))
         st = mutual_use_own_key(p->tls, p->options->own_dir, p->self.fingerprint, error);
     if (st == T4_OK)
-        st = roster_open(
-            &(struct roster_options){.env = env_posix(),
-                                     .store = p->parts.store,
-                                     .data_dir = p->options->own_dir,
-                                     .timeout_ns = set->lead.timeout_ns,
-                                     .self = p->self,
-                                     .starts_from_copy =
-                                         set->peers.elections == NODE_ELECTIONS_MAJORITY,
-                                     .changed = on_roster_changed,
-                                     .may_skip_read = leads_followers,
-                                     .has_leader = has_leader,
-                                     .is_own_address = is_own_address,
-                                     .arg = p},
-            &p->roster, error);
+        st = roster_open(&(struct roster_options){.env = env_posix(),
+                                                  .store = p->parts.store,
+                                                  .data_dir = p->options->own_dir,
+                                                  .timeout_ns = set->lead.timeout_ns,
+                                                  .self = p->self,
+                                                  .cluster_id = header.cluster_id,
+                                                  .refused = end_at_once,
+                                                  .is_voter = set->peers.elections ==
+                                                              NODE_ELECTIONS_MAJORITY,
+                                                  .changed = on_roster_changed,
+                                                  .may_skip_read = leads_followers,
+                                                  .has_leader = has_leader,
+                                                  .is_own_address = is_own_address,
+                                                  .arg = p},
+                         &p->roster, error);
     return st;
 }
 
@@ -386,7 +392,7 @@ new_network(struct peers *p)
         .stream_message = on_stream_message,
         .stream_receiving = on_stream_receiving,
         .term = term_with_leader,
-        .outranked = on_outranked,
+        .outranked = end_at_once,
         .refused = on_refused,
         .welcomes = p->options->set.peers.elections == NODE_ELECTIONS_MAJORITY,
         .cluster_id = header.cluster_id,

@@ -15,11 +15,13 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
+#include "log/objectlog/store_role.h"
 
 #define IDLE_NS (60000 * MILLISECOND) /* between reads while nothing happens */
 #define RETRY_NS (2000 * MILLISECOND)
 #define SPACING_NS (200 * MILLISECOND) /* between reads, which any connection can cause */
-#define ATTEMPTS (2 * SERVERS_MAX)     /* all servers may start at once */
+#define GIVE_WAY_NS (60 * SECOND)  /* a database that was created by mistake needs 20 s */
+#define ATTEMPTS (2 * SERVERS_MAX) /* all servers may start at once */
 #define UNKNOWN_ATTEMPTS 3
 #define NEW_SERVER_ATTEMPTS 3
 #define CHANGES_MAX 64 /* that wait; each costs a store request */
@@ -44,6 +46,7 @@ struct roster {
     bool is_registered; /* this process has had its own entry */
     bool is_displaced;  /* and now the entry is another's */
     uint64_t restore_at_ns;
+    uint64_t foreign_since_ns; /* 0: the store is not known to hold another database */
     struct server_list addresses;
     struct t4_object_info addresses_info;
     bool has_addresses;    /* those of list.version */
@@ -335,7 +338,7 @@ load_copy(struct roster *r)
     const struct listed_server *self = &r->options.self, *listed;
 
     read_copy(r, SERVERS_KEY, servers_decode, &r->list);
-    if (!r->options.starts_from_copy)
+    if (!r->options.is_voter)
         return false;
     read_copy(r, ADDRESSES_KEY, addresses_decode, &r->addresses);
     add_numeric_addresses(r, &r->list);
@@ -361,7 +364,7 @@ publish(struct roster *r, struct server_list *list)
         r->options.changed(r->options.arg);
     }
     if (roster_save_copy(r->options.env, r->options.data_dir, list, &error) != T4_OK ||
-        (r->options.starts_from_copy &&
+        (r->options.is_voter &&
          env_replace_file(r->options.env, r->options.data_dir, ADDRESSES_KEY,
                           fill_addresses, list, &error) != T4_OK))
         LOG_WARN("cannot save a copy of the list of servers", "reason", error.message,
@@ -446,6 +449,44 @@ fetch(struct roster *r, struct server_list *list, struct t4_object_info *info,
     return st == T4_OK ? fetch_addresses(r, list, error) : st;
 }
 
+/*
+ * Call it after reading `servers`, so that the swap fails if the prefix changes hands later.
+ *
+ * A server that has come to the wrong store ends.  One that has lost its prefix to another
+ * database may have the only good copy, so it stays.  But voters would go on accepting writes
+ * beside that database, so they only wait for it to give way (prefix_guard.c).
+ */
+static t4_status
+check_owner(struct roster *r, struct error *error)
+{
+    uint64_t now = env_now_ns(r->options.env);
+    struct cluster_object owner = {0};
+    struct t4_object_info info;
+    struct buffer text = {0};
+    t4_status st = get(r, CLUSTER_KEY, &text, &info, error);
+
+    if (st == T4_OK && cluster_decode(buffer_slice(&text), &owner) != T4_OK)
+        owner = (struct cluster_object){0};
+    buffer_free(&text);
+    if (st != T4_OK && st != T4_E_NOTFOUND && st != T4_E_CORRUPT)
+        return st;
+    if (store_role_check(&(struct role_facts){.url = object_url(r->options.store),
+                                              .wanted = {r->options.cluster_id, 0},
+                                              .found = IDS_OF(&owner)},
+                         USE_EXAMINE, error) == T4_OK) {
+        r->foreign_since_ns = 0;
+        return T4_OK;
+    }
+    error_hint(error, "to keep this server's database, run t4 store reseed with an empty "
+                      "prefix; to join the store's, use an empty --data-dir");
+    if (r->foreign_since_ns == 0)
+        r->foreign_since_ns = now;
+    if (r->started && (!r->is_registered ||
+                       (r->options.is_voter && now - r->foreign_since_ns >= GIVE_WAY_NS)))
+        r->options.refused(r->options.arg, error);
+    return T4_E_INVALID;
+}
+
 static t4_status
 swap(struct roster *r, const char *key, list_encoder *encode,
      const struct server_list *list, const struct t4_object_info *old,
@@ -517,6 +558,10 @@ try_update(struct roster *r, struct change *change, struct error *error)
     t4_status st = fetch(r, &stored, &info, error);
     bool yields = false;
 
+    /* While the list is the one that we know, the store is, and we write nothing. */
+    if (st == T4_OK && (!r->is_registered || r->owes_new_version || r->is_displaced ||
+                        change != NULL || !lists_equal(&stored, &r->list)))
+        st = check_owner(r, error);
     if (st != T4_OK)
         return st;
     wanted = stored;

@@ -19,7 +19,12 @@ struct roster_options {
     const char *data_dir;
     uint64_t timeout_ns; /* of one store request */
     struct listed_server self;
-    bool starts_from_copy; /* if that lists `self` as it is, the start asks no store */
+    uint64_t
+        cluster_id; /* the list in another database's store is never used or changed */
+    /* It serves without the store.  If the copy lists `self` as it is, the start asks none. */
+    bool is_voter;
+    /* The store holds another database, and this server must end. */
+    void (*refused)(void *arg, const struct error *why);
     /* The list changed. This server is missing from it only if it was removed. */
     void (*changed)(void *arg);
     bool (*may_skip_read)(void *arg);    /* asked before each periodic read */
@@ -45,7 +50,8 @@ t4_status roster_open(const struct roster_options *o, struct roster **out,
                       struct error *error);
 /*
  * Adds this server to the list, or replaces its entry. If the store is down, a listed
- * server leaves that to the thread. INVALID: this server was removed, or the list is full.
+ * server leaves that to the thread. INVALID: this server was removed, the list is full, or the
+ * store holds another database.
  */
 t4_status roster_register(struct roster *r, struct error *error);
 /* Starts the thread. */
