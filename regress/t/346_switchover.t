@@ -242,8 +242,8 @@ def forced():
         put_in_store(b"copied")
         b.has(b"copied")
         wait_for("the branch's copy", lambda: b"side" in (b.path / "branches+/latest").read_bytes())
-        b.link.control("outage")
-        b.far.control("outage")
+        for link in a.link, b.link, b.far:
+            link.control("outage")
         for key in b"in-store-1", b"in-store-2", b"in-store-3", b"in-store-4", b"in-store-5", b"in-store-6":
             put_in_store(key)
         says(b.command("promote"), 1, "would lose", "without --force, a promotion only says what it would lose")

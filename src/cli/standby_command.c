@@ -414,9 +414,15 @@ fence_before_rescue(struct site_job *j, const struct sites *promoted)
         (status = promotion_fence(promoted, &j->error)) != T4_OK &&
         status != T4_E_INVALID && status != T4_E_NOTFOUND && status != T4_E_CORRUPT)
         return status;
-    if ((status = read_role(j, j->sites.own, &j->site)) != T4_OK ||
-        j->site.role == SITE_FENCED)
+    if ((status = read_role(j, j->sites.own, &j->site)) != T4_OK)
         return status;
+    if (j->site.role ==
+        SITE_FENCED) { /* a server that fences its own store may end too soon */
+        status = promotion_fence_own(&j->sites, &j->site, j->site.other, &j->error);
+        return status == T4_E_INVALID || status == T4_E_NOTFOUND || status == T4_E_CORRUPT
+                   ? T4_OK
+                   : status;
+    }
     error_set(&j->error, T4_E_INVALID, "no promotion has fenced %s: its role is %s",
               object_url(j->sites.own), site_role_name(j->site.role));
     return error_hint(&j->error, "--object-store must name the old primary");

@@ -14,6 +14,7 @@
 #include "base/memory.h"
 #include "format/epoch.h"
 #include "format/servers.h"
+#include "log/objectlog/site.h"
 #include "log/route/route.h"
 #include "node/cluster.h"
 #include "reseed/donor_int.h"
@@ -299,22 +300,42 @@ open_previous(const struct subject *own, const char *from, struct object_store *
     return status;
 }
 
+/* The directory may have stopped before its store got another role. */
+static t4_status
+examine_previous(const struct subject *own, bool *is_usable, struct error *error)
+{
+    const struct donor *d = own->donor;
+    struct object_store *old = NULL;
+    struct error ignored = {0};
+    struct lock_object lock;
+    t4_status status = T4_OK;
+
+    *is_usable = false;
+    if (own->node != NULL || d->from[0] == '\0')
+        return T4_OK;
+    if (open_previous(own, d->from, &old, &ignored) == T4_OK &&
+        moved_get_lock(old, &lock, NULL, &ignored) == T4_OK) {
+        status = store_role_check(&(struct role_facts){.url = d->from,
+                                                       .wanted = IDS_OF(&own->identity),
+                                                       .lock = &lock},
+                                  USE_RESEED, error);
+        *is_usable = moves(d) && target_is_usable(own, old);
+    }
+    object_close(old);
+    return status;
+}
+
 static void
-examine_own(const struct subject *own, struct buffer *out)
+examine_own(const struct subject *own, bool previous_is_usable, struct buffer *out)
 {
     T4__V1__ReseedResponse r = T4__V1__RESEED_RESPONSE__INIT;
     struct donor *d = own->donor;
-    struct object_store *old = NULL;
 
     r.member_id = own->identity.member_id;
     r.target = d->to;
     if (moves(d))
         r.previous = d->from;
-    r.previous_is_usable =
-        moves(d) && own->node == NULL &&
-        open_previous(own, d->from, &old, &(struct error){0}) == T4_OK &&
-        target_is_usable(own, old);
-    object_close(old);
+    r.previous_is_usable = previous_is_usable;
     append_response(out, &r);
     list_servers(own, out);
 }
@@ -373,8 +394,13 @@ examine(struct subject *s, struct buffer *out, struct error *error)
 {
     T4__V1__ReseedResponse r = T4__V1__RESEED_RESPONSE__INIT;
     struct target_state found;
-    t4_status status = target_examine(s, &found, error);
+    bool previous_is_usable = false;
+    t4_status status =
+        is_own(s) ? examine_previous(s, &previous_is_usable, error) : T4_OK;
 
+    if (status != T4_OK)
+        return status;
+    status = target_examine(s, &found, error);
     buffer_free(&found.unfinished);
     if (status == T4_OK && is_own(s) && moves(s->donor))
         status = target_check_empty(s, error);
@@ -386,7 +412,7 @@ examine(struct subject *s, struct buffer *out, struct error *error)
     r.successor = found.successor;
     append_response(out, &r);
     if (is_own(s))
-        examine_own(s, out);
+        examine_own(s, previous_is_usable, out);
     return !found.is_stored || found.was_reseeded || is_own(s)
                ? examine_copy(s, &found, out, error)
                : T4_OK;
@@ -496,8 +522,9 @@ fence(const struct subject *own, struct buffer *out)
     if (!moved_from(d, d->to, from))
         return;
     r.previous = from;
-    r.previous_is_usable = open_previous(own, from, &old, &error) != T4_OK ||
-                           moved_fence(d, old, own->store, d->to, true, &error) != T4_OK;
+    r.previous_is_usable =
+        open_previous(own, from, &old, &error) != T4_OK ||
+        moved_fence(d, old, own->store, d->to, true, NULL, &error) != T4_OK;
     object_close(old);
     append_response(out, &r);
 }
@@ -563,6 +590,7 @@ donor_open(const struct donor_options *o, struct donor **out, struct error *erro
 {
     struct donor *d = *out = mem_zalloc(sizeof *d);
     struct node_directory_view view;
+    struct site_object site;
     t4_status status;
 
     d->options = *o;
@@ -581,6 +609,12 @@ donor_open(const struct donor_options *o, struct donor **out, struct error *erro
     status = node_directory_look(d->env, d->own_dir, &view, error);
     if (status == T4_OK)
         status = node_directory_lock(d->env, d->own_dir, &d->lock_file, error);
+    if (status == T4_OK)
+        status = site_read_copy(d->env, o->data_dir, &site, error);
+    if (status == T4_OK)
+        status =
+            store_role_check(&(struct role_facts){.data_dir = o->data_dir, .site = &site},
+                             USE_RESEED, error);
     return status == T4_E_BUSY
                ? error_hint(error, "name a running server with --endpoints")
                : status;

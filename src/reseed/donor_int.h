@@ -87,10 +87,12 @@ bool moved_from(const struct donor *d, const char *to, char from[LOCATION_BYTES]
 /* Opens a store without creating its folder. */
 t4_status moved_open(const struct donor *d, const char *url, struct object_store **out,
                      struct error *error);
-/* Marks the lock of `old`.  With `creates`, also if there is none. */
+t4_status moved_get_lock(struct object_store *store, struct lock_object *lock,
+                         struct t4_object_info *info, struct error *error);
+/* Marks the lock of `old`.  With `creates`, also if there is none.  `found` may be NULL. */
 t4_status moved_fence(const struct donor *d, struct object_store *old,
                       struct object_store *current, const char *to, bool creates,
-                      struct error *error);
+                      struct lock_object *found, struct error *error);
 
 /* target.c */
 struct target_state {

@@ -187,9 +187,9 @@ moved_open(const struct donor *d, const char *url, struct object_store **out,
                : object_open(url, &d->plugins, out, error);
 }
 
-static t4_status
-get_lock(struct object_store *store, struct lock_object *lock,
-         struct t4_object_info *info, struct error *error)
+t4_status
+moved_get_lock(struct object_store *store, struct lock_object *lock,
+               struct t4_object_info *info, struct error *error)
 {
     struct buffer text = {0};
     t4_status status = object_get(store, slice_str(LOCK_KEY), 0, T4_TO_THE_END,
@@ -233,7 +233,7 @@ put_mark(const struct donor *d, struct object_store *old, const struct lock_obje
                                             .released = true,
                                             .move = MOVE_DONE};
     struct buffer text = {0};
-    t4_status status = get_lock(old, &there, &info, error);
+    t4_status status = moved_get_lock(old, &there, &info, error);
 
     if (status != T4_OK && status != T4_E_NOTFOUND)
         return status;
@@ -252,20 +252,22 @@ put_mark(const struct donor *d, struct object_store *old, const struct lock_obje
 
 t4_status
 moved_fence(const struct donor *d, struct object_store *old, struct object_store *current,
-            const char *to, bool creates, struct error *error)
+            const char *to, bool creates, struct lock_object *found, struct error *error)
 {
     struct lock_object there = {0}, ours = {0};
-    t4_status status = get_lock(old, &there, NULL, error);
+    t4_status status = moved_get_lock(old, &there, NULL, error);
     bool has_lock = status == T4_OK;
 
+    if (has_lock && found != NULL)
+        *found = there;
     if (has_lock ? there.move != MOVE_NONE : status != T4_E_NOTFOUND || !creates)
         return status;
-    status = get_lock(current, &ours, NULL, error);
+    status = moved_get_lock(current, &ours, NULL, error);
     /* The prefix may have been given to another database, or to this one again. */
     if (status != T4_OK ||
-        (has_lock &&
-         (there.cluster_id != ours.cluster_id || there.lineage != ours.lineage ||
-          epoch_of(there.counter) >= epoch_of(ours.counter))))
+        (has_lock && (store_role_of(&(struct role_facts){
+                          .wanted = IDS_OF(&ours), .lock = &there}) == STORE_IS_FOREIGN ||
+                      epoch_of(there.counter) >= epoch_of(ours.counter))))
         return status;
     if (has_lock) {
         LOG_WARN("the previous object store has a lock again; marking it as moved",

@@ -26,9 +26,15 @@ struct donor_options {
     struct fleet *fleet;     /* NULL: the server has stopped */
     struct catalog *catalog; /* of a running fleet */
     bool has_followed;       /* the URL in `set` comes from reseed_follow() */
+    /* Of a running server: the other site has marked the store that a re-seed has replaced. */
+    void (*saw_former_lock)(void *arg, const struct lock_object *lock);
+    void *arg;
 };
 
-/* Locks the directory of a stopped server.  Close the donor after a failure too. */
+/*
+ * Locks the directory of a stopped server, and refuses one that is not a primary's.  Close the
+ * donor after a failure too.
+ */
 t4_status donor_open(const struct donor_options *o, struct donor **out,
                      struct error *error);
 /* Appends an encoded ReseedResponse.  One thread at a time; it blocks. */

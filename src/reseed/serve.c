@@ -111,7 +111,7 @@ fence_hosted(struct reseeder *r, const T4__V1__ReseedDatabase *h, const char *fr
         url_address(object_url(current), false, address);
         old = object_view(old, folder);
         current = object_view(current, folder);
-        moved_fence(d, old, current, address, false, &(struct error){0});
+        moved_fence(d, old, current, address, false, NULL, &(struct error){0});
         object_close(old);
         object_close(current);
     }
@@ -144,6 +144,7 @@ watch_previous(void *arg)
     struct object_store *own = d->options.backends->store, *old;
     const char *used = object_url(own);
     char from[LOCATION_BYTES], to[LOCATION_BYTES], *url;
+    struct lock_object lock = {0};
     struct error ignored = {0};
 
     url_address(used, d->is_fleet, to);
@@ -155,8 +156,12 @@ watch_previous(void *arg)
         donor_set_store(d, &r->old, old);
     }
     mem_free(url);
-    if (r->old != NULL && moved_fence(d, r->old, own, to, false, &ignored) == T4_OK)
+    if (r->old != NULL &&
+        moved_fence(d, r->old, own, to, false, &lock, &ignored) == T4_OK) {
+        if (lock_is_read_only(&lock))
+            d->options.saw_former_lock(d->options.arg, &lock);
         fence_next_hosted(r, from, to);
+    }
     return WATCH_NS;
 }
 

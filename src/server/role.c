@@ -1,7 +1,7 @@
 /*
  * role.c - keeps a server in the role that its store has.  See role.h.
  *
- * Safety depends on none of this: the marks in the locks keep a server from leading a standby.
+ * The marks in the locks keep a server from leading a standby, so that depends on none of this.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -24,23 +24,33 @@
 #define GLANCE_NS (2 * SECOND)              /* how long a silent store delays a restart */
 #define FENCE_AGAIN_NS (2 * SECOND)
 #define FENCE_REFUSED_NS (30 * SECOND) /* the old store answers, but is not what it was */
+#define OTHER_LOOK_NS (5 * SECOND)
+
+/* What other stores say about a promotion.  A lock with term 0 was not read. */
+struct promotion_signs {
+    struct site_object other_site;
+    struct lock_object other_lock, former_lock;
+};
 
 struct site_watch {
     const struct run_options *options;
     struct role_events events;
-    struct lazy_thread thread;
+    struct lazy_thread thread, other_thread;
     struct mutex lock;
     struct condition looked;
     /* [thread] The own store, and --next-object-store.  `url` is set under the lock. */
     char *url, *next_url;
     struct object_options objects;
-    struct sites sites;        /* [thread] its stores are set under the lock */
-    struct site_object site;   /* [lock] */
-    struct site_object opened; /* [lock] what role_settle() has returned */
-    struct metrics *metrics;   /* [lock] or NULL */
-    bool must_reopen;          /* [lock] until role_settle() */
-    struct error error;        /* [lock] of the last look */
-    uint64_t n_begun, n_ended; /* [lock] looks */
+    struct sites sites;           /* [thread] its stores are set under the lock */
+    struct site_object site;      /* [lock] */
+    struct site_object opened;    /* [lock] what role_settle() has returned */
+    struct metrics *metrics;      /* [lock] or NULL */
+    bool must_reopen;             /* [lock] until role_settle() */
+    struct error error;           /* [lock] of the last look */
+    uint64_t n_begun, n_ended;    /* [lock] looks */
+    struct object_store *other;   /* [lock to set] for other_thread */
+    struct promotion_signs signs; /* [lock] until the next look takes them */
+    bool has_seen_other;          /* [lock] or has failed to */
     _Atomic uint64_t doubted_ns;
     bool is_known;                        /* [lock] the store has shown us `site` */
     bool is_open, is_stopping;            /* [lock] */
@@ -141,6 +151,8 @@ cancel_if_stopping(struct site_watch *w)
         object_cancel(w->sites.own);
     if (w->is_stopping && w->sites.other != NULL)
         object_cancel(w->sites.other);
+    if (w->is_stopping && w->other != NULL)
+        object_cancel(w->other);
 }
 
 static void
@@ -161,6 +173,146 @@ set_other(struct site_watch *w, struct object_store *store)
     next.other = store;
     set_sites(w, &next);
     object_close(old);
+}
+
+/* --- a promotion that has not fenced us ---------------------------------------------- */
+
+static void
+set_watched(struct site_watch *w, struct object_store *store)
+{
+    struct object_store *old = w->other;
+
+    mutex_lock(&w->lock);
+    w->other = store;
+    cancel_if_stopping(w);
+    mutex_unlock(&w->lock);
+    object_close(old);
+}
+
+/* NOTFOUND: it has no `site`.  The lock is read only after a promotion. */
+static t4_status
+read_other(struct site_watch *w, const struct site_object *own,
+           struct promotion_signs *out)
+{
+    const struct run_options *o = w->options;
+    const struct sites timing = {.env = o->other_site.env, .timeout_ns = OTHER_LOOK_NS};
+    struct object_store *store;
+    struct error error = {0};
+    struct objectlog *root;
+    const char *url;
+    t4_status status;
+
+    if (w->other == NULL) {
+        if ((status = role_other_url(o, own, &url, &error)) != T4_OK ||
+            (status = role_open_other(o, url, &store, &error)) != T4_OK)
+            return status;
+        set_watched(w, store);
+    }
+    root = sites_handle(&timing, w->other);
+    status = site_read(root, &out->other_site, &error);
+    if (status == T4_OK && out->other_site.jump > 0 &&
+        (status = objectlog_look_at_lock(root, &error)) == T4_OK)
+        out->other_lock = *objectlog_lock(root);
+    objectlog_close(root);
+    return status == T4_OK && out->other_site.counter == 0 ? T4_E_NOTFOUND : status;
+}
+
+/* It has its own thread, because a standby that hangs must not delay the looks at our store. */
+static uint64_t
+look_at_other(void *watch)
+{
+    struct site_watch *w = watch;
+    struct promotion_signs signs = {0};
+    struct site_object own;
+
+    mutex_lock(&w->lock);
+    own = w->site;
+    mutex_unlock(&w->lock);
+    if (own.role != SITE_PRIMARY || own.must_fence ||
+        read_other(w, &own, &signs) != T4_OK)
+        set_watched(w, NULL);
+    mutex_lock(&w->lock);
+    w->signs.other_site = signs.other_site;
+    w->signs.other_lock = signs.other_lock;
+    w->has_seen_other = true;
+    condition_broadcast(&w->looked);
+    mutex_unlock(&w->lock);
+    return OTHER_LOOK_NS;
+}
+
+void
+role_note_former_lock(void *watch, const struct lock_object *lock)
+{
+    struct site_watch *w = watch;
+
+    mutex_lock(&w->lock);
+    w->signs.former_lock = *lock;
+    mutex_unlock(&w->lock);
+    lazy_wake(&w->thread);
+}
+
+/* False: the store does not answer, so *out has only what the directory remembers. */
+static bool
+read_own_lock(struct site_watch *w, struct lock_object *out)
+{
+    struct objectlog *root =
+        w->sites.own != NULL ? sites_handle(&w->sites, w->sites.own) : NULL;
+    struct node_directory_view directory;
+    struct error ignored = {0};
+    bool is_read = root != NULL && objectlog_look_at_lock(root, &ignored) == T4_OK;
+
+    *out = is_read ? *objectlog_lock(root) : (struct lock_object){0};
+    objectlog_close(root);
+    if (!is_read && node_directory_look(env_posix(), w->options->own_dir, &directory,
+                                        &ignored) == T4_OK)
+        *out = (struct lock_object){.cluster_id = directory.cluster_id,
+                                    .lineage = directory.lineage,
+                                    .term = directory.memory.place.term};
+    return is_read;
+}
+
+/*
+ * Turns *site into a fenced one if the signs show a promotion, and returns whether they do.
+ * Voters serve without their store, so they must also stop without it.
+ */
+static bool
+heed_promotion(struct site_watch *w, const struct promotion_signs *signs,
+               struct site_object *site)
+{
+    struct site_object own = {0}, named = {0},
+                       fenced = {.role = SITE_FENCED, .counter = 1};
+    struct lock_object lock;
+    struct role_facts facts = {.url = own.other,
+                               .lock = &lock,
+                               .site = site,
+                               .other_lock = &signs->other_lock,
+                               .other_url = named.other};
+    struct error error = {0};
+    const char *url;
+    bool has_store;
+
+    if (signs->former_lock.term > 0)
+        facts.former_lock = &signs->former_lock;
+    if (signs->other_lock.term > 0 &&
+        role_other_url(w->options, site, &url, &error) == T4_OK) {
+        facts.other_site = &signs->other_site;
+        site_set_other(&named, url);
+    }
+    if (site->role != SITE_PRIMARY ||
+        (facts.former_lock == NULL && facts.other_site == NULL))
+        return false;
+    site_set_other(&own, w->url);
+    has_store = read_own_lock(w, &lock);
+    if (lock.term == 0 || store_role_of(&facts) != STORE_IS_FENCED)
+        return false;
+    site_set_other(&fenced, store_role_successor(&facts));
+    /* The fence stops the servers that cannot see these signs, and every later start. */
+    if (has_store &&
+        promotion_fence_own(&w->sites, site, fenced.other, &error) == T4_E_PRECONDITION)
+        return true; /* *site is the newer version, and the signs will come again */
+    if (site->role != SITE_FENCED)
+        *site = fenced;
+    return true;
 }
 
 /* --- the thread --------------------------------------------------------------------- */
@@ -198,7 +350,7 @@ static void
 adopt_site(struct site_watch *w, struct site_object *site)
 {
     const char *dir = w->options->set.place.data_dir;
-    struct env *env = w->sites.env;
+    struct env *env = w->objects.env;
     bool is_news = !site_is_same(site, &w->site), was_open, must_reopen;
     struct error error = {0};
 
@@ -364,6 +516,7 @@ static uint64_t
 look_at_site(void *watch)
 {
     struct site_watch *w = watch;
+    struct promotion_signs signs;
     struct site_object site;
     struct error error = {0};
     t4_status status;
@@ -371,8 +524,12 @@ look_at_site(void *watch)
 
     mutex_lock(&w->lock);
     w->n_begun++;
+    signs = w->signs;
+    w->signs = (struct promotion_signs){0};
     mutex_unlock(&w->lock);
-    if ((status = read_site(w, &site, &error)) == T4_OK)
+    if ((status = read_site(w, &site, &error)) != T4_OK)
+        site = w->site;
+    if (heed_promotion(w, &signs, &site) || status == T4_OK)
         adopt_site(w, &site);
     mutex_lock(&w->lock);
     w->error = error;
@@ -406,7 +563,6 @@ role_new(const struct run_options *o, const struct role_events *events)
 {
     struct site_watch *w = mem_zalloc(sizeof *w);
     const char *next = o->backends.next_store;
-    struct buffer text = {0};
 
     w->options = o;
     w->events = *events;
@@ -416,17 +572,15 @@ role_new(const struct run_options *o, const struct role_events *events)
     if (next != NULL)
         w->next_url = o->set.fleet.enabled ? catalog_url_below(next, FLEET_CATALOG)
                                            : mem_strdup(next);
-    if (!has_store(w) ||
-        env_read_file(env_posix(), o->set.place.data_dir, SITE_KEY, OBJECT_TEXT_MAX,
-                      &text, NULL) != T4_OK ||
-        site_decode(buffer_slice(&text), &w->site) != T4_OK)
-        w->site = (struct site_object){0};
-    buffer_free(&text);
+    if (has_store(w))
+        site_read_copy(env_posix(), o->set.place.data_dir, &w->site, NULL);
     mutex_init(&w->lock);
     condition_init(&w->looked);
     lazy_init(&w->thread);
     if (has_store(w))
         lazy_start(&w->thread, "t4-site", look_at_site, w);
+    lazy_init(&w->other_thread);
+    lazy_start(&w->other_thread, "t4-other-site", look_at_other, w);
     return w;
 }
 
@@ -438,7 +592,9 @@ role_free(struct site_watch *w)
     w->is_open = false;
     cancel_if_stopping(w);
     mutex_unlock(&w->lock);
+    lazy_destroy(&w->other_thread);
     lazy_destroy(&w->thread);
+    object_close(w->other);
     role_close_sites(&w->sites);
     condition_destroy(&w->looked);
     mutex_destroy(&w->lock);
@@ -457,6 +613,19 @@ glance(struct site_watch *w)
     lazy_wake(&w->thread);
     mutex_lock(&w->lock);
     for (; w->n_ended <= n && now < until; now = posix_now_ns())
+        condition_wait_for(&w->looked, &w->lock, until - now);
+}
+
+/* [lock] Begins the looks at the other site, and waits for the first, or for GLANCE_NS. */
+static void
+glance_at_other(struct site_watch *w)
+{
+    uint64_t now = posix_now_ns(), until = now + GLANCE_NS;
+
+    mutex_unlock(&w->lock);
+    lazy_wake(&w->other_thread);
+    mutex_lock(&w->lock);
+    for (; !w->has_seen_other && now < until; now = posix_now_ns())
         condition_wait_for(&w->looked, &w->lock, until - now);
 }
 
@@ -492,6 +661,8 @@ role_settle(struct site_watch *w, struct site_object *out, struct error *error)
 
     mutex_lock(&w->lock);
     w->must_reopen = false;
+    if (is_named && !w->has_seen_other)
+        glance_at_other(w);
     if (!w->is_known && (is_named || w->site.counter > 0))
         glance(w);
     while ((status = judge_site(w, is_new, error)) == T4_E_BUSY) {

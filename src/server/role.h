@@ -3,7 +3,8 @@
  *
  * A server that knows of no other site sends no request for this, and has no thread.  Otherwise the
  * thread "t4-site" reads the object `site` every second, and DATA/site keeps a copy for a start
- * without the store.  The main thread calls these, except where noted.
+ * without the store.  On a primary with --standby-of, "t4-other-site" looks for a promotion there,
+ * which may never fence this store: after a re-seed, it knows only the old URL.  The main thread calls these, except where noted.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -39,6 +40,8 @@ bool role_is_outdated(struct site_watch *w, struct site_object *out);
 bool role_explains_failure(struct site_watch *w);
 /* The role may have changed.  Any thread; it does not block. */
 void role_doubt(struct site_watch *w);
+/* Passes on the marked lock of the store that a re-seed has replaced.  Any thread. */
+void role_note_former_lock(void *watch, const struct lock_object *lock);
 
 /* --- also for commands -------------------------------------------------------------- */
 

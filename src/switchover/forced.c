@@ -117,12 +117,31 @@ check_is_old_site(const struct site_hold *own, const struct site_hold *old,
 }
 
 static t4_status
+fence_databases(const struct sites *s, struct site_hold *old, struct error *error)
+{
+    _Atomic uint64_t n_damaged = 0;
+    t4_status status =
+        pass_run(&(struct pass){.sites = s,
+                                .n_damaged = &n_damaged,
+                                .hold = old,
+                                .side = SIDE_OTHER,
+                                .visit = fence_database,
+                                .deadline_ns = env_now_ns(s->env) + 60 * SECOND},
+                 error);
+
+    return status != T4_OK || n_damaged == 0
+               ? status
+               : error_set(error, T4_E_CORRUPT,
+                           "%s has damaged databases, which cannot be fenced",
+                           url_of_log(old->root));
+}
+
+static t4_status
 fence_site(const struct sites *s, const struct site_hold *own, struct site_hold *old,
            struct error *error)
 {
     struct site_object next = {.role = SITE_FENCED, .change = own->site.change};
     t4_status status = check_is_old_site(own, old, error);
-    _Atomic uint64_t n_damaged = 0;
 
     site_set_other(&next, s->own_url);
     while (status == T4_OK && old->site.role != SITE_FENCED) {
@@ -133,19 +152,28 @@ fence_site(const struct sites *s, const struct site_hold *own, struct site_hold 
                 T4_E_PRECONDITION)
             status = check_is_old_site(own, old, error);
     }
+    return status == T4_OK ? fence_databases(s, old, error) : status;
+}
+
+t4_status
+promotion_fence_own(const struct sites *s, struct site_object *site, const char *promoted,
+                    struct error *error)
+{
+    struct site_object next = {.role = SITE_FENCED, .change = sites_new_id(s)};
+    struct site_hold own = {.root = sites_handle(s, s->own), .site = *site};
+    struct sites both = *s;
+    t4_status status = T4_OK;
+
+    both.other = s->own;
+    site_set_other(&next, promoted);
+    next.has_parameters = true; /* a mark does not tell whether its URL is complete */
+    if (own.site.role != SITE_FENCED)
+        status = site_swap(own.root, &own.site, &next, error);
+    *site = own.site;
     if (status == T4_OK)
-        status = pass_run(&(struct pass){.sites = s,
-                                         .n_damaged = &n_damaged,
-                                         .hold = old,
-                                         .side = SIDE_OTHER,
-                                         .visit = fence_database,
-                                         .deadline_ns = env_now_ns(s->env) + 60 * SECOND},
-                          error);
-    return status != T4_OK || n_damaged == 0
-               ? status
-               : error_set(error, T4_E_CORRUPT,
-                           "%s has damaged databases, which cannot be fenced",
-                           url_of_log(old->root));
+        status = fence_databases(&both, &own, error);
+    objectlog_close(own.root);
+    return status;
 }
 
 static t4_status

@@ -52,7 +52,13 @@ t4_status switchover_abort(const struct sites *s, struct error *error);
 t4_status promotion_run(const struct sites *s, struct error *error);
 /* Fences the site that a promotion has replaced, unless that is done. */
 t4_status promotion_fence(const struct sites *s, struct error *error);
-/* Gives that up, for a site that will never return. */
+/*
+ * Fences `own`, which has found out that the store `promoted` has replaced it, or finishes such
+ * a fence.  *site was read from `own`, and is updated.  PRECONDITION: it has changed since then.
+ */
+t4_status promotion_fence_own(const struct sites *s, struct site_object *site,
+                              const char *promoted, struct error *error);
+/* Gives up promotion_fence(), for a site that will never return. */
 t4_status promotion_forget(const struct sites *s, struct error *error);
 
 /*

@@ -77,8 +77,9 @@ t4_status branch_check_name(const char *name, struct error *error);
 const char *branch_last_word(const char *name);
 t4_status branch_missing(const char *name, struct error *error);
 t4_status branch_registry_lost(const struct database *d, struct error *error);
-/* Only its copier may edit a standby's registry. */
-t4_status database_refuse_standby(const struct database *d, struct error *error);
+/* Reads the lock anew, before an edit of the registry.  A lost lock forbids nothing. */
+t4_status database_check_role(const struct database *d, enum store_use use,
+                              struct error *error);
 uint64_t branch_now_ms(const struct branch_options *o);
 uint64_t branch_random_id(const struct branch_options *o);
 

@@ -80,7 +80,7 @@ check_first_use(struct database *d, struct error *error)
 }
 
 t4_status
-database_refuse_standby(const struct database *d, struct error *error)
+database_check_role(const struct database *d, enum store_use use, struct error *error)
 {
     struct buffer text = {0};
     struct lock_object lock;
@@ -88,8 +88,7 @@ database_refuse_standby(const struct database *d, struct error *error)
 
     if (status == T4_OK && lock_decode(buffer_slice(&text), &lock) == T4_OK)
         status = store_role_check(
-            &(struct role_facts){.url = object_url(d->store), .lock = &lock}, USE_HOLD,
-            error);
+            &(struct role_facts){.url = object_url(d->store), .lock = &lock}, use, error);
     buffer_free(&text);
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }
@@ -103,7 +102,7 @@ add_hold(void *arg, struct registry *r, struct error *error)
     if (registry_find(r, h->id) != NULL)
         return T4_OK;
     /* The swap that we have lost may have been a copier's, after a switchover. */
-    if (h->id != 0 && database_refuse_standby(&h->database, error) != T4_OK)
+    if (h->id != 0 && database_check_role(&h->database, USE_FORK, error) != T4_OK)
         return error->status;
     if (r->n >= REGISTRY_LINES_MAX) {
         error_set(error, T4_E_NOSPACE, "%s has reached the limit of %u branches",
@@ -141,7 +140,7 @@ hold_begin(const struct branch_options *o, const char *name, struct branch_hold 
         status = objectlog_read_registry(h->database.log, &r, error);
     }
     if (status == T4_OK)
-        status = database_refuse_standby(&h->database, error);
+        status = database_check_role(&h->database, USE_FORK, error);
     if (status == T4_OK && r->counter == 0)
         status = check_first_use(&h->database, error);
     if (status == T4_OK)

@@ -123,7 +123,7 @@ read_without_holds(struct database *d, struct registry *expired,
         status = database_find_expired(d, *r, expired, error);
     if (status != T4_OK || count_holds(*r, expired) == 0)
         return status;
-    status = database_refuse_standby(d, error);
+    status = database_check_role(d, USE_DROP_HOLDS, error);
     return status == T4_OK ? objectlog_edit_registry(d->log, drop_holds, expired, error)
                            : status;
 }

@@ -5,6 +5,7 @@
  */
 #include "log/objectlog/site.h"
 
+#include "base/env/file.h"
 #include "log/objectlog/objectlog_int.h"
 
 #define MIRROR_TRIES 8u
@@ -35,6 +36,21 @@ t4_status
 site_read(struct objectlog *root, struct site_object *out, struct error *error)
 {
     return read_version(root, out, NULL, error);
+}
+
+t4_status
+site_read_copy(struct env *env, const char *data_dir, struct site_object *out,
+               struct error *error)
+{
+    struct buffer text = {0};
+    t4_status status =
+        env_read_file(env, data_dir, SITE_KEY, OBJECT_TEXT_MAX, &text, error);
+
+    /* A server that finds no object in its store saves a copy with counter 0. */
+    if (status != T4_OK || site_decode(buffer_slice(&text), out) != T4_OK)
+        *out = (struct site_object){0};
+    buffer_free(&text);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
 t4_status

@@ -17,6 +17,9 @@
 
 /* A missing object reads as a primary with counter 0. */
 t4_status site_read(struct objectlog *root, struct site_object *out, struct error *error);
+/* The same for a data directory's copy, which only servers that know of two sites have. */
+t4_status site_read_copy(struct env *env, const char *data_dir, struct site_object *out,
+                         struct error *error);
 /*
  * Replaces *site, as it was read, by *next, whose counter and put id are filled in.
  * PRECONDITION: another writer was faster.  *site is then that version, and otherwise ours.

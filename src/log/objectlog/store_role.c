@@ -26,11 +26,12 @@ static const unsigned allowed[STORE_USES] = {
     /* A parent that a branch has replaced is still readable.  A moved store is stale. */
     [USE_READ_PAST] = ANY_OWN & ~(IS(MOVING) | IS(MOVED) | IS(REMOVED)),
     /* A standby's registry must never get ahead of its primary's. */
-    [USE_HOLD] = ANY_OWN & ~IS(STANDBY),
+    [USE_DROP_HOLDS] = ANY_OWN & ~(IS(STANDBY) | IS(FENCED)),
     [USE_FORK] = IS(PRIMARY) | IS(RETIRING) | IS(REPLACED),
     [USE_HAND_OFF] = IS(PRIMARY) | IS(REPLACED),
     /* A removed or replaced database still has garbage, but a move must find no change. */
-    [USE_MAINTAIN] = IS(PRIMARY) | IS(RETIRING) | IS(REPLACED) | IS(REMOVED),
+    [USE_MAINTAIN] =
+        IS(PRIMARY) | IS(SWITCHING) | IS(RETIRING) | IS(REPLACED) | IS(REMOVED),
     [USE_PUT_BACK] = ANY_OWN & ~(IS(MOVING) | IS(MOVED) | IS(FENCED)),
     [USE_MOVE] = IS(PRIMARY) | IS(MOVING) | IS(MOVED),
     /* Its writers are at the new URL. */

@@ -30,14 +30,14 @@ enum store_role {
 };
 
 enum store_use {
-    USE_READ,      /* its present state */
-    USE_WRITE,     /* lead it, or change it in a leader's place */
-    USE_EXAMINE,   /* anything that needs only the right database */
-    USE_SERVE,     /* run a server in whichever role the site has */
-    USE_FOLLOW,    /* as a standby's server */
-    USE_COPY,      /* as the source of a standby */
-    USE_READ_PAST, /* restores, diffs and logs */
-    USE_HOLD,      /* edit the holds in its registry */
+    USE_READ,       /* its present state */
+    USE_WRITE,      /* lead it, or change it in a leader's place */
+    USE_EXAMINE,    /* anything that needs only the right database */
+    USE_SERVE,      /* run a server in whichever role the site has */
+    USE_FOLLOW,     /* as a standby's server */
+    USE_COPY,       /* as the source of a standby */
+    USE_READ_PAST,  /* restores, diffs and logs */
+    USE_DROP_HOLDS, /* of unfinished forks, in its registry */
     USE_FORK,
     USE_HAND_OFF, /* attach it to a fleet, or remove it */
     USE_MAINTAIN, /* collect garbage, or repair it */

@@ -172,9 +172,20 @@ put_back_all(struct pair *p, struct error *error)
     bool was_empty = own->ids.cluster_id == 0;
     t4_status status;
 
-    if (!repair_is_ours(own, copy->ids.cluster_id, copy->ids.lineage))
-        return error_set(error, T4_E_INVALID, "%s is a copy of another database",
-                         object_url(copy->store));
+    if (store_role_check(&(struct role_facts){.url = object_url(copy->store),
+                                              .wanted = IDS_OF(&own->ids),
+                                              .found = IDS_OF(&copy->ids)},
+                         USE_EXAMINE, error) != T4_OK)
+        return T4_E_INVALID;
+    own->ids = copy->ids;
+    /* A primary's other site is a standby, even if it has lost every sign of that. */
+    if (own->lock_at.state != STORED_INTACT && copy->lock_at.state == STORED_INTACT &&
+        copy->lock.move == MOVE_NONE && own->run->site.counter == 0) {
+        own->run->site.role = SITE_STANDBY;
+        site_set_other(&own->run->site, object_url(copy->store));
+    }
+    if (own->lock_at.state != STORED_INTACT && site_follows(&own->run->site))
+        return T4_OK; /* repair_once() says what to do */
     if (is_standby == (copy->lock.move == MOVE_STANDBY) && !lock_is_retired(&copy->lock))
         return error_set(error, T4_E_INVALID,
                          "%s is neither this store's standby nor its primary",

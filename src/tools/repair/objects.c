@@ -147,7 +147,10 @@ repair_counter(const struct repair *r, uint64_t known)
 struct role_facts
 repair_role_facts(const struct repair *r)
 {
-    return (struct role_facts){.url = object_url(r->store), .lock = &r->lock};
+    return (struct role_facts){.url = object_url(r->store),
+                               .lock =
+                                   r->lock_at.state == STORED_INTACT ? &r->lock : NULL,
+                               .site = &r->run->site};
 }
 
 /* Without any other witness, the first intact object says whose store this is. */

@@ -111,6 +111,10 @@ repair_once(struct family *f, struct repair *r, struct registry *children,
     if (status == T4_OK && store_role_check(&facts, USE_MAINTAIN, error) != T4_OK) {
         if (store_role_of(&facts) != STORE_IS_STANDBY)
             return T4_E_INVALID;
+        if (facts.lock == NULL) /* a new one would make it a second primary */
+            return error_hint(error,
+                              "restart the standby's servers, which copy what is "
+                              "missing; first delete " LOCK_KEY " if it is damaged");
         /* A standby takes no repair but from its primary. */
         return f->copy != NULL
                    ? T4_OK
@@ -370,6 +374,17 @@ open_catalog(struct repair_run *run, const char *fleet_url,
     return status;
 }
 
+/* If `site` is damaged, the locks tell the role. */
+static t4_status
+read_site(struct repair_run *run, struct object_store *store, struct error *error)
+{
+    struct repair *r = repair_new(run, store, (struct branch_folder){0});
+    t4_status status = site_read(r->log, &run->site, error);
+
+    repair_free(r);
+    return status == T4_E_CORRUPT ? T4_OK : status;
+}
+
 /* A fleet's database has the catalog's servers, and only the fleet's URL leads to those. */
 static t4_status
 find_fleet_of(struct repair *r, struct server_list *servers, struct error *error)
@@ -393,8 +408,9 @@ find_fleet_of(struct repair *r, struct server_list *servers, struct error *error
                             : T4_OK;
     if (status == T4_OK && catalog != NULL &&
         (servers->n > 0 || !object_url_names(own, "seal", 4))) {
+        status = read_site(r->run, catalog, error);
         object_close(catalog);
-        return T4_OK;
+        return status;
     }
     object_close(catalog);
     error_set(error, T4_E_INVALID, "the database %s belongs to a fleet", own);
@@ -445,6 +461,8 @@ repair_all(struct repair_run *run, struct object_store *store, struct error *err
         f.fleet = &fleet;
     }
     repair_free(r);
+    if (status == T4_OK && f.fleet == NULL)
+        status = read_site(run, catalog != NULL ? catalog : store, error);
     if (status == T4_OK && run->options->copy_url != NULL && !run->only_releases)
         status = open_copy(&f, exists, &catalog, error);
     if (status == T4_OK && catalog != NULL) {

@@ -15,6 +15,7 @@
 #include "catalog/stored.h"
 #include "format/servers.h"
 #include "log/objectlog/objectlog.h"
+#include "log/objectlog/site.h"
 #include "tools/repair/repair.h"
 
 /* Loops over a buffer that holds an array. */
@@ -23,8 +24,8 @@
          (p) != NULL && (const uint8_t *)(p) < (buffer).data + (buffer).len; (p)++)
 
 #define RESEED_HINT                                                                      \
-    "if a server or its data directory is left, run t4 store reseed; otherwise restore " \
-    "a backup"
+    "for a standby, restart its servers; for a primary, run t4 store reseed if a data "  \
+    "directory is left, or restore a backup"
 
 struct lock_seen {
     uint64_t lineage, term;
@@ -37,7 +38,9 @@ struct repair_run {
     struct repair_result *result;
     struct stored_records records; /* of a catalog */
     struct buffer unreleased; /* struct lock_seen: locks that wait for a lease to end */
-    bool only_releases;       /* that wait is over */
+    struct site_object
+        site;           /* it gives the role of databases that have lost their lock */
+    bool only_releases; /* that wait is over */
 };
 
 enum stored_state { STORED_MISSING, STORED_DAMAGED, STORED_INTACT };
