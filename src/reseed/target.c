@@ -32,10 +32,14 @@ is_current(const struct subject *s, struct t4_slice lock_text,
 {
     struct manifest_object manifest;
     struct lock_object lock;
+    enum store_role role;
 
-    return lock_decode(lock_text, &lock) == T4_OK && lock.move != MOVE_DONE &&
+    if (lock_decode(lock_text, &lock) != T4_OK)
+        return false;
+    role = store_role_of(
+        &(struct role_facts){.wanted = IDS_OF(&s->identity), .lock = &lock});
+    return role != STORE_IS_FOREIGN && role != STORE_IS_MOVED &&
            manifest_decode(manifest_text, &manifest) == T4_OK &&
-           check_ids(s, lock.cluster_id, lock.lineage, &(struct error){0}) == T4_OK &&
            lock.counter >= s->identity.memory.lock_counter &&
            manifest.counter >= s->identity.memory.manifest_counter;
 }
