@@ -210,8 +210,9 @@ def restored_prefix(cluster, state):
     if state == "stopped":
         for server in old:
             server.start(wait=False)
-    else:
-        old.pop().kill()  # the others now read the list of servers, which they do only once a minute
+    else:  # a change of members makes the leader look now; each server also does once a minute
+        old = [wait_for("a leader", lambda: next((server for server in old if server.leads()), None))]
+        assert "added" not in old[0].etcdctl("member", "add", "d", "--peer-urls=http://" + old[0].metrics_address)
     for server in old:
         assert server.wait(300) == 1 and "holds another database" in server.log()
     assert not path(cluster, "servers").exists()
