@@ -206,6 +206,28 @@ def static_cluster(cluster):
     tap.equal([keys(c.start()), keys(b)], [["/a"]] * 2, "and joins them without an announcement")
 
 
+def different_stores(cluster):
+    a, b, c = (cluster.add(kind=Machine) for _ in range(3))
+    for server in cluster.servers:
+        server.others = [other for other in cluster.servers if other is not server]
+    c.store.plain_url += "-typo"
+    upload(c.start(), b"/c")  # as if they started together: neither finds the other running
+    c.stop()
+    upload(a.start(), b"/a")
+    with a.frozen():
+        c.start(wait=False)
+        wait_for("its start", lambda: c.log().count("joining the cluster") == 2)
+    stopped = wait_for("an exit", lambda: [server for server in (a, c) if not server.running()], 60)[0]
+    tap.ok(stopped.wait() == 1 and "belongs to another database" in stopped.log_tail(1),
+           "of two members that have each created a database, one stops", stopped.log_tail())
+    a.kill()
+    c.kill()
+    a.start()
+    upload(b.start(), b"/b")
+    wait_for("the end of the checks", lambda: not any(os.path.exists(server.data_dir + "/forming") for server in (a, b)))
+    tap.ok(c.start(wait=False).wait() == 1 and keys(a) == keys(b) == ["/a", "/b"], "a majority goes on, and the other stops at each start")
+
+
 def without_bucket(cluster):
     a, b = cluster.add("--data-format=4", kind=Machine), cluster.add(kind=Machine)
     a.has_bucket = b.has_bucket = False
@@ -248,6 +270,15 @@ def without_bucket(cluster):
     a.has_bucket = False
     refuses(a, cluster.store.path, "if the flag is lost again, the stale built-in store is not served")
     pki.must(pki.run(ETCDUTL, "--data-dir", b.reset().data_dir, "snapshot", "restore", "snapshot"))
+    b.has_bucket, b.others = False, [a]
+    refuses(b, "each restored member", "members that etcd's recovery has restored do not become separate databases")
+    c = cluster.add("--from-snapshot=" + pki.path("snapshot"), kind=Machine)
+    c.has_bucket, c.others = False, [a]
+    refuses(c, "each restored member", "nor do members with --from-snapshot")
+    c.others = []
+    c.start().others = [a]
+    tap.ok(keys(c.restart()) == ["/a"] and "shares no data" in c.log(), "one that has served before only warns")
+    b.has_bucket, b.others = True, []
     refuses(b, "is already a store", "a directory from etcdutl snapshot restore is not dropped for the bucket's database")
     b.store.plain_url += "2"
     tap.equal(keys(b.start()), ["/a"], "and moves to a new prefix")
@@ -290,7 +321,8 @@ def promoted_mirror(cluster):
     refuses(a.reset(), "remove --mirror", "with that flag and an empty directory, it leaves the cluster's store alone")
 
 
-for part in (life_of_a_cluster, unreachable_leader, static_cluster, without_bucket, young_database, reset_while_running, promoted_mirror):
+for part in (life_of_a_cluster, unreachable_leader, static_cluster, different_stores, without_bucket, young_database, reset_while_running,
+             promoted_mirror):
     if part.__name__ in (sys.argv[1:] or [part.__name__]):
         with Cluster() as machines:
             part(machines)

@@ -17,6 +17,7 @@
 #include "base/units.h"
 #include "server/adopt.h"
 #include "server/etcd_flags.h"
+#include "server/initial_members.h"
 
 #define NOTE "first-start"
 #define NOTE_MAX 4096
@@ -181,30 +182,43 @@ admit_without_store(const struct run_options *o, struct error *error)
     return error_hint(error, "give all members the same --object-store");
 }
 
+/* etcd's recovery restores one snapshot on every member, and expects them to form a cluster. */
+static t4_status
+admit_data_without_store(const struct run_options *o, struct error *error)
+{
+    static const char remedy[] =
+        "for a cluster, give one member this data and all members the same "
+        "--object-store, and start the others with empty directories; for a single "
+        "server, remove the others from --initial-cluster";
+
+    if (!etcd_flags_list_others(o->etcd, o->set.clients.node_id))
+        return T4_OK;
+    if (directory_has(o->own_dir, "identity")) { /* its clients depend on it by now */
+        LOG_WARN("without --object-store, this server shares no data with the other "
+                 "members of --initial-cluster",
+                 "hint", remedy, NULL);
+        return T4_OK;
+    }
+    error_set(error, T4_E_INVALID,
+              "--initial-cluster with other members needs --object-store; without it, "
+              "each restored member would be a database of its own");
+    return error_hint(error, "%s", remedy);
+}
+
 /* A running member would have created the database, so it must be using another store. */
 static t4_status
 check_initial_members(const struct first_start *f, struct error *error)
 {
     const char *rest = f->options->etcd->initial_cluster;
-    struct t4_slice name, url;
+    struct listed_server other;
 
-    while (etcd_flags_next_member(&rest, &name, &url)) {
-        struct listed_server other = {0};
-        char text[2 * ADDRESS_TEXT_BYTES];
-        struct address a;
-
-        snprintf(text, sizeof text, "%.*s", (int)url.len, (const char *)url.data);
-        if (slice_equal(name, slice_str(f->options->set.clients.node_id)) ||
-            address_parse(text, &a) != NULL || a.is_unix)
-            continue;
-        snprintf(other.host, sizeof other.host, "%.255s", a.host);
-        snprintf(other.port, sizeof other.port, "%s", a.port);
+    while (initial_members_next(f->options, &rest, &other))
         if (peers_probe(f->peers, &other) != T4_E_UNAVAILABLE)
-            return error_set(error, T4_E_BUSY,
-                             "the member at %.100s is running, but %s has no database; "
-                             "give all members the same --object-store",
-                             text, object_url(f->store));
-    }
+            return error_set(
+                error, T4_E_BUSY,
+                "the member %.64s (%.100s port %s) is running, but %s has no "
+                "database; give all members the same --object-store",
+                other.name, other.host, other.port, object_url(f->store));
     return T4_OK;
 }
 
@@ -359,7 +373,7 @@ first_start_admit(const struct first_start *f, struct error *error)
                  NULL);
         set->begin.from_snapshot = NULL;
     }
-    /* A restore makes its own checks. */
+    /* A restore makes its own checks of the store. */
     if (!has_t4_data(o) && set->begin.from_snapshot == NULL &&
         set->mirror.endpoints == NULL)
         st = f->peers != NULL ? wait_for_admission(f, error)
@@ -367,6 +381,8 @@ first_start_admit(const struct first_start *f, struct error *error)
     else if (!has_t4_data(o) && set->mirror.endpoints != NULL &&
              set->peers.listen != NULL)
         st = admit_mirror(f, error);
+    else if (f->peers == NULL && set->mirror.endpoints == NULL)
+        st = admit_data_without_store(o, error);
     if (o->etcd->adopt_word != NULL)
         set->lead.take_over_now = false;
     return st;

@@ -16,6 +16,7 @@
 #include "fleet/cluster.h"
 #include "node/cluster.h"
 #include "server/empty_disk.h"
+#include "server/initial_members.h"
 #include "server/own_address.h"
 #include "service/forward.h"
 
@@ -39,6 +40,7 @@ struct peers {
     struct mutual_tls *tls;
     struct roster *roster;
     struct network *network;
+    struct initial_members *initial_members;
     uint64_t welcomed_cluster, welcomed_member; /* the ids that a peer has sent, or 0 */
     bool has_joined; /* the protocol and the threads have started */
     _Atomic bool leads, leaving;
@@ -421,8 +423,10 @@ warn_of_shared_key(struct peers *p)
 static t4_status
 register_self(struct peers *p, struct error *error)
 {
-    t4_status st = open_roster(p, error);
+    t4_status st = initial_members_note(p->options, error);
 
+    if (st == T4_OK)
+        st = open_roster(p, error);
     if (st == T4_OK) {
         p->network = new_network(p);
         st = network_look_for_twin(p->network, error);
@@ -563,7 +567,11 @@ peers_start(struct peers *p, const struct peers_parts *parts, struct error *erro
     roster_start(p->roster);
     network_start(p->network);
     listen_serve_tls(p->listen, on_accept, p);
-    return listen_begin(p->listen, LISTEN_FOR_CLIENTS, error);
+    st = listen_begin(p->listen, LISTEN_FOR_CLIENTS, error);
+    if (st == T4_OK) /* after that, so that of two members at least one finds the other */
+        p->initial_members = initial_members_watch(&(struct initial_members_options){
+            p->options, p->roster, p->network, parts->fatal, parts->arg});
+    return st;
 }
 
 bool
@@ -627,6 +635,7 @@ peers_leave_together(struct peers *p)
 void
 peers_close(struct peers *p)
 {
+    initial_members_free(p->initial_members);
     listen_stop(p->listen);
     if (p->has_joined) {
         roster_stop(p->roster);

@@ -2,7 +2,7 @@
  * hello.c - finds out which server is at the other end of a new connection.
  *
  * The dialer sends its hello first. The other side answers only if it accepts the dialer, so
- * a stranger learns nothing about the cluster.
+ * a stranger learns nothing about the cluster, except that it is not the stranger's own.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -12,6 +12,7 @@
 #include "api/peer/network_int.h"
 
 #define PROTOCOL_VERSION 1
+#define ANYBODY 0 /* as the receiver's id: the dialer only asks about the database */
 #define REFRESH_NS UINT64_C(3000000000)
 
 /* Later versions may append fields. */
@@ -42,6 +43,39 @@ describe_listed(const struct listed_server *s, struct process_info *out)
 }
 
 static t4_status
+refuse_foreign(struct peer_connection *c, bool has_asked, struct error *error)
+{
+    struct frame end;
+
+    if (has_asked) {
+        peer_connection_send(c, FRAME_FOREIGN, slice_str(""));
+        peer_connection_receive(c, &end); /* sends it */
+    }
+    return error_set(error, T4_E_DENIED, "the peer belongs to another database");
+}
+
+bool
+network_is_foreign(struct network *n, const struct listed_server *server)
+{
+    struct peer_connection *c = peer_connection_new(n, -1);
+    struct error ignored = {0};
+    bool is_foreign = false;
+    struct frame f;
+
+    if (c == NULL)
+        return false;
+    c->to = *server;
+    c->peer = ANYBODY;
+    if (peer_connection_dial(c, &ignored) == T4_OK &&
+        peer_connection_secure(c, &ignored) == T4_OK) {
+        send_hello(c);
+        is_foreign = peer_connection_receive(c, &f) && f.kind == FRAME_FOREIGN;
+    }
+    peer_connection_free(c);
+    return is_foreign;
+}
+
+static t4_status
 receive_hello(struct peer_connection *c, struct error *error)
 {
     const struct network *n = c->network;
@@ -64,7 +98,9 @@ receive_hello(struct peer_connection *c, struct error *error)
         channel >= CHANNELS || (reader_left(&r) > 0 && !process_decode(&r, &c->process)))
         return error_set(error, T4_E_DENIED, "the peer uses an unknown protocol");
     if (reader_left(&r) >= 8 && reader_u64(&r) != n->options.cluster_id)
-        return error_set(error, T4_E_DENIED, "the peer belongs to another database");
+        return refuse_foreign(c, to == ANYBODY, error);
+    if (to == ANYBODY)
+        return error_set(error, T4_E_NOTFOUND, "it has only asked about the database");
     if (from == to && (to != n->options.self.id || c->process.id == n->process.id))
         return error_set(error, T4_E_NOTFOUND, "no twin is here");
     if (c->process.id == n->process.id)

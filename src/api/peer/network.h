@@ -74,6 +74,11 @@ struct welcome {
  * the peer that has dialed it, and closes the connection.  Blocks for a handshake at most.
  */
 bool network_ask_for_welcome(struct network *n, int fd, struct welcome *out);
+/*
+ * Asks whoever listens at that address.  True only if it says that it belongs to another
+ * database, which version 0.5.0 never does.  Blocks for a dial and a handshake.
+ */
+bool network_is_foreign(struct network *n, const struct listed_server *server);
 /* Starts to dial the listed servers. */
 void network_start(struct network *n);
 /* Takes over an incoming connection. */

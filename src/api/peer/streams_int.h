@@ -28,7 +28,8 @@ enum frame_kind {
     FRAME_NOTICE,
     FRAME_PIECE,
     FRAME_LOST,
-    FRAME_WELCOME
+    FRAME_WELCOME,
+    FRAME_FOREIGN
 };
 
 /* A buffer that is consumed from the front. */
