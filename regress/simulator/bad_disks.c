@@ -175,6 +175,50 @@ members_stay_silent(uint64_t seed)
         sim_fail("the revisions have jumped %lu times", S.chain.generation);
 }
 
+/* The wait is finite, but does not end for a server that knows of its loss. */
+static void
+damaged_disk_alone(uint64_t seed)
+{
+    int i;
+
+    S.member_wait = 12 * SEC;
+    cluster_of(seed, 3);
+    i = (int)random_below(3);
+    run_past_snapshot(i);
+    cut_all_power();
+    node_damage(i, 1 + random_below(3));
+    S.n[i].sees_damage = true;
+    node_start(i);
+    expect_no_writes(40 * SEC);
+    node_start(other(i));
+    if (seed % 2 == 0) /* the third stays silent, and one intact log is enough */
+        expect_write_within(18 * SEC);
+    finish();
+    if (S.lost != 0)
+        sim_fail("%lu committed entries were given up", S.lost);
+    if (seed % 2 != 0)
+        expect_no_jump();
+}
+
+/* A damaged winner must not keep the lock from an intact member that it cannot reach. */
+static void
+damaged_disk_apart(uint64_t seed)
+{
+    cluster_of(seed, 2);
+    run_past_snapshot(0);
+    cut_all_power();
+    node_damage(0, 1);
+    S.n[0].sees_damage = true;
+    node_isolate(0, true);
+    node_start(1);
+    sim_run(3 * SEC);
+    node_start(0);
+    expect_write_within(40 * SEC);
+    finish();
+    if (S.lost != 0)
+        sim_fail("%lu committed entries were given up", S.lost);
+}
+
 static void
 all_disks_damaged(uint64_t seed)
 {
@@ -385,6 +429,8 @@ const struct scenario BAD_DISK_SCENARIOS[] = {
     {"longer-older-log", longer_older_log},
     {"leader-restarts", leader_restarts},
     {"members-stay-silent", members_stay_silent},
+    {"damaged-disk-alone", damaged_disk_alone},
+    {"damaged-disk-apart", damaged_disk_apart},
     {"all-disks-damaged", all_disks_damaged},
     {"restart-on-slow-store", restart_on_slow_store},
     {"restart-apart", restart_apart},

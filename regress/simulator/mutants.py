@@ -72,6 +72,8 @@ MUTANTS = {
     "a-heartbeat-is-the-question": ("compare.c", "m->matched && m->index >= from", "m->matched"),
     "do-not-wait": ("compare.c", "c->now - c->compare.since >= c->o.member_wait", "source == CLUSTER_MAX"),
     "go-on-without-a-jump": ("compare.c", "is_awaited || !has_whole_log", "false"),
+    "go-on-with-a-damaged-log": ("compare.c", "if (c->compare.is_blocked)", "if (false)"),
+    "a-damaged-winner-keeps-the-lock": ("lock.c", "!cluster_awaits_whole_log(c)", "true"),
     "believe-damaged-logs": ("compare.c", "leader_begin(c, !has_whole_log)", "leader_begin(c, false)"),
     "wait-for-an-old-version": ("compare.c", "a->is_given && !a->can_send && is_ahead(c, a)", "false"),
     "a-winner-ignores-the-lock": ("lock.c", "c->role != CLUSTER_LEADER &&", "c->role == CLUSTER_COMPARING &&"),

@@ -211,6 +211,32 @@ def all_disks_damaged(cluster):
     tap.ok(revision(cluster.settle()[0]) > seen + JUMP, "if every disk is damaged, the revisions jump")
 
 
+def damaged_survivor(cluster):
+    def survivor_of(value):
+        a, b, c = cluster.settle()
+        expected = write_past_snapshot(cluster, value)
+        crash(a, b, c)
+        flip_bit(b, value)
+        before = len(b.log())
+        start(b, "--member-wait=1s")
+        # That line comes two seconds after the start of the comparison.
+        wait_for("its decision", lambda: re.search(ALONE + "|cannot serve.*t4 recover --alone", b.log()[before:]))
+        return a, b, c, expected
+
+    a, b, c, expected = survivor_of(b"on two disks")
+    tap.ok(not b.is_ready(), "a server that has lost entries waits beyond --member-wait, and names t4 recover", b.log_tail())
+    start(a)
+    tap.equal(keys(b), expected, "one intact member then brings the acknowledged write back")
+    start(c)
+    a, b, c, expected = survivor_of(b"given up")
+    done = pki.t4("recover", "--alone", "--take-over-now", "--object-store=" + cluster.store.plain_url)
+    del expected[b"given up"]
+    tap.ok("may be lost" in done.stdout and keys(b) == expected, "after t4 recover --alone, it goes on with what it has", done.stdout)
+    start(a)
+    start(c)
+    tap.ok(all(keys(server) == expected for server in cluster.settle()), "and the others can still rejoin")
+
+
 def moved_directory(cluster):
     a, b, c = cluster.settle()
     expected = write_past_snapshot(cluster, b"rescued")
@@ -226,6 +252,6 @@ def moved_directory(cluster):
 with Cluster("--upload-max-age=1h", "--member-wait=forever", "--election-timeout=2000") as three:
     three.start(3)
     for part in (old_disk_starts_first, damaged_disk_wins, follower_checks_leader, latecomers,
-                 latecomer_after_restore, all_disks_damaged, moved_directory):
+                 latecomer_after_restore, all_disks_damaged, damaged_survivor, moved_directory):
         part(three)
 tap.done()

@@ -72,8 +72,9 @@ print_loss(const struct target *t, const struct recovery *r, bool is_accepted)
         puts("nothing was changed; start the surviving members to keep their writes, or "
              "add --accept-loss");
     else
-        puts("nothing was changed; start any member to keep all writes, or add "
-             "--accept-loss");
+        puts("nothing was changed; start any member to keep all writes, add --alone if "
+             "the "
+             "only survivors have damaged logs, or add --accept-loss if none survives");
 }
 
 static int
@@ -112,7 +113,7 @@ recover_store(const struct invocation *v, const struct run_options *o,
                 NUMBER_FACT("kept_revision", r.revision),
                 NUMBER_FACT("kept_time_ms", r.time_ms),
                 NUMBER_FACT("new_revision", r.new_revision));
-    if (flags->alone && (lock_has_votes(&r.lock) || lock_has_former_voters(&r.lock)))
+    if (flags->alone && r.lock.n_members > 0)
         print_alone(&target, &r);
     else if (r.is_needed)
         print_loss(&target, &r, set->accept_loss);
@@ -133,7 +134,7 @@ run(struct invocation *v)
 static const struct flag recover_flags[] = {
     SHOWN_SETTING("object-store", "URL", "the store"),
     SWITCH(recover_flags, alone, "alone",
-           "let the surviving voters continue without a majority"),
+           "let the survivors continue without a majority, or with damaged logs"),
     SHOWN_SETTING("accept-loss", NULL, "give up the writes that the store lacks"),
     SHOWN_SETTING("take-over-now", NULL,
                   "skip the 75-second check that no leader is alive"),

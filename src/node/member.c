@@ -76,7 +76,10 @@ explain_comparing(const struct member *m, char *out, size_t size)
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (cluster_awaits(c, i))
             buffer_printf(&text, "; waiting for member %" PRIx64, m->peer[i].id);
-    if (c->o.member_wait == CLUSTER_FOREVER)
+    if (cluster_awaits_whole_log(c))
+        buffer_printf(&text, "; this server's log has lost entries, so if the others are "
+                             "gone for good, run t4 recover --alone");
+    else if (c->o.member_wait == CLUSTER_FOREVER)
         buffer_printf(&text, "; if its disk is lost, restart with --member-wait=1s");
     else
         buffer_printf(&text, "; it goes on alone after %" PRIu64 " s (--member-wait)",

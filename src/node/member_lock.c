@@ -76,6 +76,8 @@ lease_of(const struct member *m, const struct lock_object *l)
     return l->lease_ms > 0 ? l->lease_ms * 1000 : LOCK_LOOK_NS / 1000;
 }
 
+_Static_assert(FORMER_VOTER == CLUSTER_GIVEN_UP, "the protocol recognizes such a member");
+
 /* [lock] Returns false if we have no number left for one of its members. */
 static bool
 translate(struct member *m, const struct lock_object *l, struct cluster_lock *out)

@@ -2,7 +2,8 @@
  * recovery.c - frees a store that has lost all its members, or most of its voters.
  *
  * Surviving voters only need a lock that names them as members.  They then compare their logs
- * and jump the revisions, as after a crash of all servers.
+ * and jump the revisions, as after a crash of all servers.  The same lock lets a member whose log
+ * is damaged go on without the others.
  *
  * Without survivors, we take the lock under the rule LOCAL, which says that writes may be missing.
  * If we are interrupted, the next run goes on.  So does --take-over-now, which also jumps.
@@ -181,7 +182,8 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
     } else if (out->is_needed && (status = survey_end(chain, &end, error)) == T4_OK) {
         status = recovery_find_end(chain, out, error);
     }
-    if (status == T4_OK && o->is_alone && lock_has_votes(&out->lock))
+    if (status == T4_OK && o->is_alone && out->lock.n_members > 0 &&
+        !lock_has_former_voters(&out->lock))
         status = end_votes(o, chain, error);
     if (status == T4_OK && out->is_needed && !o->is_alone && !chain_end_is_lost(&end) &&
         out->revision < out->lock.released_revision)

@@ -466,7 +466,7 @@ objectlog_end_votes(struct objectlog *c, struct error *error)
 {
     struct lock_object next = c->leader;
 
-    CHECK(lock_has_votes(&next));
+    CHECK(next.n_members > 0);
     next.term += VOTERS_TERMS;
     next.epoch = next.claimant = 0;
     for (uint32_t i = 0; i < next.n_members; i++)

@@ -21,6 +21,7 @@ compare_start(struct cluster *c)
     c->compare.seq = c->ids + 1;
     c->compare.since = c->now;
     c->compare.source = 0;
+    c->compare.is_blocked = false;
     for (uint32_t i = 0; i < c->o.nodes; i++)
         if (i != c->o.node)
             leader_send(c, i);
@@ -85,6 +86,12 @@ cluster_awaits(const struct cluster *c, uint32_t peer)
 {
     return c->role == CLUSTER_COMPARING && peer != c->o.node && c->set.inc[peer] != 0 &&
            !is_covered(c, peer);
+}
+
+bool
+cluster_awaits_whole_log(const struct cluster *c)
+{
+    return c->role == CLUSTER_COMPARING && c->compare.is_blocked;
 }
 
 static uint32_t
@@ -161,6 +168,11 @@ compare_progress(struct cluster *c)
         is_vouched |= c->set.inc[i] == p->inc;
         has_whole_log |= !p->answer.lost_entries;
     }
+    /* To go on would give up writes that a silent member most likely has. */
+    c->compare.is_blocked = c->o.lost_entries && !has_whole_log && is_awaited &&
+                            c->set.inc[c->o.node] != CLUSTER_GIVEN_UP;
+    if (c->compare.is_blocked)
+        c->compare.since = c->now;
     if (is_vouched)
         leader_begin(c, false);
     else if (!is_awaited && source == CLUSTER_MAX)

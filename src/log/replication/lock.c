@@ -220,13 +220,17 @@ claim(struct cluster *c)
     lock_swap(c, &want);
 }
 
-/* A leader that is of no use to most servers lets the claim run out. */
+/*
+ * A leader that is of no use to most servers lets the claim run out.  So does a winner that may
+ * wait for ever, because the claim may come from an intact member or from `t4 recover`.
+ */
 static void
 answer_claim(struct cluster *c)
 {
     c->is_outvoted |=
         !c->by_votes && c->lock.for_majority && c->o.majority == MAJORITY_UNREACHABLE;
-    if (!c->is_outvoted && c->now - c->working_at < c->o.stuck)
+    if (!c->is_outvoted && !cluster_awaits_whole_log(c) &&
+        c->now - c->working_at < c->o.stuck)
         lock_swap(c, &c->lock);
 }
 
