@@ -35,6 +35,10 @@ void step_role(struct cluster *c, enum cluster_role role);
 void step_restart_timer(struct cluster *c);
 void step_follow(struct cluster *c, uint64_t term, uint32_t leader);
 
+/* invariants.c */
+/* Asserts what must hold between any two steps. */
+void cluster_check_state(const struct cluster *c);
+
 /* follower.c */
 /* Every leader that we may follow has our log up to here. */
 uint64_t follower_permanent(const struct cluster *c);

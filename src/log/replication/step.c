@@ -360,8 +360,8 @@ cluster_step(struct cluster *c, const struct cluster_event *ev,
         dispatch(c, ev);
     else if (ev->kind == EV_LEAVE)
         step_action(c, ACT_LEFT)->alone = true;
-    ASSERT(c->commit <= c->log.last && c->synced <= c->log.last);     /* (2) */
-    ASSERT(c->role == CLUSTER_FOLLOWER || c->term == c->promise);     /* (1) */
-    ASSERT(c->role != CLUSTER_LEADER || c->chain_match <= c->synced); /* (4) */
+#ifdef T4_ASSERTIONS
+    cluster_check_state(c);
+#endif
     c->out = NULL;
 }
