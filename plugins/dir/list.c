@@ -191,6 +191,17 @@ read_folder(struct walk *w, size_t key_length, struct folder *out)
 
 /* --- the walk ----------------------------------------------------------------------- */
 
+/* True for the name of an object of t4's log, which is no stranger's file even if it is damaged. */
+static bool
+is_log_object(struct t4_slice key)
+{
+    size_t n = key.len;
+
+    while (n > 0 && key.data[n - 1] >= '0' && key.data[n - 1] <= '9')
+        n--;
+    return key.len - n == 20 && n >= 4 && memcmp(key.data + n - 4, "wal/", 4) == 0;
+}
+
 static t4_status
 give(struct walk *w, size_t key_length)
 {
@@ -206,7 +217,8 @@ give(struct walk *w, size_t key_length)
         return dir_fail(w->store, w->call, errno, T4_E_IO, "open", key);
     st = dir_read_info(w->store, w->call, fd, key, &info);
     close(fd);
-    if (st != T4_OK)
+    /* A server must find such an object to replace it.  It has no length and no tag. */
+    if (st != T4_OK && (st != T4_E_CORRUPT || !is_log_object(key)))
         return st;
     w->left--;
     return w->fn(w->arg, key, &info);

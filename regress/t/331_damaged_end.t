@@ -146,6 +146,23 @@ def unproven(site):
     site.check_bucket()
 
 
+def whole_files(site):
+    """the files of a directory store may have lost their trailers, too"""
+    site.launch()
+    for has_notes in True, False:
+        site.put(4)
+        site.kill()
+        for key in site.objects.list("wal/")[-3:]:
+            path = site.objects.path(key)
+            path.write_bytes(bytes(path.stat().st_size))
+        if not has_notes:
+            forget_slots(site)
+        site.start()
+        site.put()
+        assert (site.revision < JUMP) == has_notes
+    site.check_bucket()
+
+
 def unproven_cluster(site, elections="lock"):
     """a cluster that cannot prove that it has every write uploads its log, and jumps"""
     launch_cluster(site, elections)
@@ -247,7 +264,8 @@ def recovered(site):
 
 
 CASES = [case for case in (unproven_cluster, elected, cluster, voters, recovered, single, asynchronous, hosted, standby,
-                           unproven, old_disk, deposed, no_disk) if case.__name__ in sys.argv or len(sys.argv) == 1]
+                           unproven, whole_files, old_disk, deposed, no_disk)
+         if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 for case, failure in zip(CASES, side_by_side([(case, False) for case in CASES], 5), strict=True):
     TAP.ok(not failure, case.__doc__, failure)
