@@ -519,7 +519,7 @@ static const char *
 why_reset(const struct join *j)
 {
     if (j->l->log_is_short)
-        return "the writes in the missing part of the store's log are lost; revisions "
+        return "any writes that only the store's lost objects had are gone; revisions "
                "continue above all that may have been issued";
     if (j->is_alone)
         return "going on alone, because no member could vouch for its log: writes that "
