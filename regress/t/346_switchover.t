@@ -340,8 +340,9 @@ def sealed():
         a.has(b"sealed")
         says(a.command("promote", "--force"), 0, "is fenced", "... and are promoted")
         TAP.ok(a.put(b"promoted") and b"primary" not in (a.path / "site").read_bytes(), "... and stay sealed")
-        done = b.command("rejoin", "--to=file://%s-2" % b.path, "--save-to=%s-lost" % b.path)
-        says(done, 1, "--standby-unsealed", "rejoin makes no plain standby of a sealed store")
+        rejoin = ["rejoin", "--to=file://%s-2" % b.path, "--save-to=%s-lost" % b.path]
+        says(b.command(*rejoin), 1, "is sealed, but", "rejoin makes no plain standby of a sealed store")
+        says(b.command(*rejoin, "--standby-unsealed"), 0, "start this site's servers", "... unless a flag asks for that")
 
 
 def unsealed():

@@ -113,7 +113,7 @@ ELSEWHERE = {
     "store repair --leadership-lease": "../lib/buckettest.py", "store repair --tmp": None,  # only for a huge catalog
     **{"standby " + words: "346_switchover.t" for words in (
         "switchover --timeout", "switchover --abort", "switchover --standby-of", "promote --force", "promote --standby-of",
-        "rejoin --data-dir", "rejoin --save-to", "rejoin --to")},
+        "rejoin --data-dir", "rejoin --save-to", "rejoin --to", "rejoin --standby-unsealed")},
     **{"standby %s --database-key-dir" % word: "985_fleet_standby.t" for word in ("switchover", "promote", "rejoin")},
     **{"standby %s --standby-plugin-option" % word: "../lib/sitetest.py" for word in ("switchover", "promote", "rejoin")},
     "store move --online": "412_online_move.t",
