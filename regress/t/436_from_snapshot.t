@@ -13,6 +13,7 @@ SPDX-License-Identifier: Apache-2.0
 
 import gzip
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -183,7 +184,8 @@ def older(directory):
         for number in range(6):
             seen = client.put(b"pod/2", b"%d" % number).header.revision
     for flags, wanted in ((["--bump-revision=5"], "needs --mark-compacted"),
-                          (["--mark-compacted"], "needs --bump-revision")):
+                          (["--mark-compacted"], "needs --bump-revision"),
+                          (["--above-revision=5", "--bump-revision=5"], "excludes --bump-revision")):
         refused("refused: " + flags[0], wanted, "--from-snapshot", path, *flags)
     refused("refused: a bump without a snapshot", "needs --from-snapshot", "--bump-revision=5",
             "--mark-compacted")
@@ -220,9 +222,18 @@ def older(directory):
         client.put(b"pod/1", b"new")
         TAP.equal([event.kv.value for _, event in watch.events(1)], [b"new"],
                   "and then hears of new writes")
+        advice = re.search(r"too small.*--above-revision=(\d+)", instance.log())
+        TAP.ok(advice and int(advice[1]) > seen + 2**45, "a bump that a jump would outrun gets a warning", instance.log_tail())
         instance.stop()
         TAP.equal(instance.start().stop(), 0, "and the flags may stay")
         instance.close()
+    with t4test.T4(["--from-snapshot", path, "--above-revision=%d" % 2**50]) as copy:
+        first = etcdclient.Client(copy.start().address).range(b"pod/1").header.revision
+        copy.restart()
+        watch = etcdclient.Client(copy.address).watch_stream()
+        watch.created(b"pod/", b"pod0", start_revision=2**50 + 2**36)
+        TAP.ok(watch.next().compact_revision == first and "restore again" not in copy.log(),
+               "--above-revision continues above that, and the same command starts it again", copy.log_tail())
 
 
 # For each object that a restore creates: the request, and the name that shows its effect.

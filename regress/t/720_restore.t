@@ -79,8 +79,15 @@ def copies(db, good, before):
     with t4test.T4(SMALL) as copy:
         restore("--from", db.data_dir, "--data-dir", copy.data_dir)
         TAP.equal(state(copy.start()), state(db), "a new directory runs by itself")
-        TAP.ok(put(copy, b"x") > newest, "its revisions are above the source's")
+        TAP.ok(put(copy, b"x") > newest + 2**45, "its revisions are above all that the source's jumps can reach")
         refused("already holds a database", "--from", db.data_dir, "--data-dir", copy.data_dir)
+        earlier = put(copy, b"x")
+    with DirStore() as store, server(store) as copy:
+        words = ["--from", db.data_dir, "--into", store.plain_url]
+        TAP.ok(restore(*words, "--dry-run")["revision"] > earlier, "a later copy continues above an earlier one")
+        refused("excludes --keep-revisions", *words, "--keep-revisions", "--above-revision=5")
+        restore(*words, "--above-revision=%d" % 2**52)
+        TAP.ok(put(copy.start(), b"x") > 2**52 + 2**36, "and above --above-revision")
     with DirStore() as store, server(store) as copy:
         words = ["--from", db.data_dir, "--into", store.plain_url, "--to-revision=%d" % good]
         restore(*words, "--dry-run")

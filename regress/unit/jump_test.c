@@ -16,6 +16,7 @@
 #define POWER(n) (INT64_C(1) << (n))
 #define GAP POWER(36) /* the revisions that a server may give out without an upload */
 #define YEAR(n) ((uint64_t)((n)-1970) * 31556952000)
+#define BY_CLOCK 7 /* of two with this rank, the later one is higher */
 
 /* The higher the rank, the later an operator turns to it, so it must get above all lower ones. */
 static const struct side {
@@ -33,7 +34,8 @@ static const struct side {
      .was_taking_over = true},
     {"a reused name", 6, .jump = {JUMP_REUSED_NAME}},
     {"a promotion", 6, .jump = {JUMP_PROMOTION}},
-    {"a restored fleet", 7, .jump = {JUMP_LOST_FLEET}},
+    {"a restored fleet", BY_CLOCK, .jump = {JUMP_LOST_FLEET}},
+    {"a copy", BY_CLOCK, .jump = {JUMP_COPY}},
 };
 
 static const int64_t forks[] = {1, 1000000, GAP + 7, POWER(44), POWER(47), POWER(60)};
@@ -59,7 +61,10 @@ check_pair(const struct side *a, const struct side *b, int64_t fork, uint64_t no
 {
     int64_t x = continued(a, fork, now_ms), y = continued(b, fork, now_ms);
 
-    if (y - x < GAP && (a->rank < b->rank || x - y < GAP))
+    if (a->rank == BY_CLOCK) { /* a second later, above a million writes */
+        assert_true(continued(a, fork, now_ms + 1000) >= y + (now_ms > 0 ? 1000000 : 0));
+        assert_true(continued(b, fork, now_ms + 1000) >= x + (now_ms > 0 ? 1000000 : 0));
+    } else if (y - x < GAP && (a->rank < b->rank || x - y < GAP))
         fail_msg("after revision %lld, %s continues at %lld, and %s at %lld",
                  (long long)fork, a->name, (long long)x, b->name, (long long)y);
 }

@@ -320,6 +320,7 @@ static const struct {
     {"from-snapshot", "/backup/etcd.db", {""}},
     {"skip-hash-check", "true", {"maybe"}},
     {"bump-revision", NULL, {"-1", "x"}}, /* needs other flags */
+    {"above-revision", NULL, {"-1", "x"}},
     {"mark-compacted", NULL, {"maybe"}},
     {"next-object-store", NULL, {"", "bucket", "s3://without/own-store"}},
     {"next-plugin-option", "s3.region=eu-west-1", {"", "region=x", "s3.region"}},

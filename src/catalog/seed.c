@@ -175,6 +175,7 @@ copy_from(struct seeding *s, struct place *source, struct object_store *store)
     struct copy_request q = {.source = {.env = c->env, .tmp = s->tmp},
                              .target = s->place->store,
                              .timeout_ns = options.timeout_ns,
+                             .jump = {JUMP_TEMPLATE},
                              .review = choose_records,
                              .review_arg = s};
     enum objectlog_found found;

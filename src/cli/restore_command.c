@@ -26,6 +26,7 @@ struct restore_flags {
     int64_t undo, if_revision;
     struct text_list keys;
     const char *from, *into, *prefix, *branch;
+    int64_t above_revision;
     bool in_place, deleted_only, with_users, keep_scripts, keep_revisions, dry_run, json;
     struct decode_flags decode;
     struct change_flags change;
@@ -550,7 +551,8 @@ copy_to_url(struct travel_link *l, const struct travel_request *q, const char *u
 
     l->context.needs_no_lock = true;
     if (status == T4_OK)
-        status = travel_copy(&l->context, q, target, f->keep_revisions, r, error);
+        status = travel_copy(&l->context, q, target, f->keep_revisions, f->above_revision,
+                             r, error);
     travel_warn_of_clock(l, r);
     if (target != NULL)
         object_close(target);
@@ -663,8 +665,8 @@ conflict(const struct restore_flags *f, bool is_list, bool has_directory, bool o
 {
     int moments = moment_flags_given(&f->to);
     int copies = has_directory + (f->into != NULL), targets = copies + f->in_place;
-    bool has_options =
-        f->with_users || f->keep_scripts || f->keep_revisions || f->if_revision > 0;
+    bool has_options = f->with_users || f->keep_scripts || f->keep_revisions ||
+                       f->above_revision > 0 || f->if_revision > 0;
     const char *wrong = conflict_of_keys(f, copies);
 
     if (is_list && (moments + targets > 0 || f->undo > 0))
@@ -691,6 +693,9 @@ conflict(const struct restore_flags *f, bool is_list, bool has_directory, bool o
         return "name one target: --in-place, --data-dir=NEW or --into=URL";
     if (f->keep_revisions && copies == 0)
         return "--keep-revisions needs --data-dir=NEW or --into=URL";
+    if (f->above_revision > 0 && (copies == 0 || f->keep_revisions))
+        return "--above-revision needs --data-dir=NEW or --into=URL, and excludes "
+               "--keep-revisions";
     return f->into != NULL && !backends_is_url(f->into)
                ? "--into needs a URL; for a directory, use --data-dir"
                : NULL;
@@ -794,6 +799,9 @@ static const struct flag restore_flags[] = {
            "keep today's modules and triggers"),
     SWITCH(restore_flags, keep_revisions, "keep-revisions",
            "let a new database continue at the restored revision"),
+    FLAG(restore_flags, above_revision, "above-revision", NUMBER, "REVISION",
+         "let a new database continue above this revision too",
+         .valid = "1 to 1000000000000000000"),
     SWITCH(restore_flags, dry_run, "dry-run", "only show what would change"),
     DECODE_FLAGS(restore_flags, decode, "name the objects, and show changes by field"),
     SWITCH(restore_flags, json, "json", "print JSON"),

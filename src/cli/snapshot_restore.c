@@ -98,6 +98,9 @@ static const struct flag restore_flags[] = {
         "continue N revisions above the snapshot, if clients have seen later ones"),
     SHOWN_SETTING("mark-compacted", NULL,
                   "required with --bump-revision: makes watchers read the keys again"),
+    SHOWN_SETTING(
+        "above-revision", "REVISION",
+        "instead of these two: continue far above this revision and the snapshot's"),
     FLAG(restore_flags, name, "name", TEXT, "NAME", ETCDUTL),
     FLAG(restore_flags, cluster, "initial-cluster", TEXT, "LIST", ETCDUTL),
     FLAG(restore_flags, token, "initial-cluster-token", TEXT, "TOKEN", ETCDUTL),

@@ -10,6 +10,7 @@
  *   promotion    256, or 128             a re-seed or t4 recover, and many lost tails
  *   reused name  128 above the clock     the same, and whatever nothing records any more
  *   lost fleet   640 plus the clock      promotions, reused names, and an earlier restore
+ *   copy         the same                the same
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -69,19 +70,22 @@ jump_revision(struct jump j)
 {
     int64_t known = jump_highest_known(j), clock = clock_revision(j.now_ms);
     int64_t lost_tail = (j.had_voters ? VOTERS_ROOM : 0) + ONE_JUMP;
+    /* Adding the clock puts a restore above an earlier one from the same state. */
+    int64_t above_all = add(higher(known, add(j.known, FLEET_ROOM + clock)), NAME_ROOM);
 
     switch (j.cause) {
     case JUMP_REPLACED_STATE: return add(known, STEP);
     case JUMP_LOST_TAIL:
-    case JUMP_COPY: return add(known, lost_tail);
+    case JUMP_TEMPLATE: return add(known, lost_tail);
     case JUMP_RESEED: return add(known, RESEED_SKIPPED_JUMPS * ONE_JUMP + lost_tail);
     case JUMP_PROMOTION: return add(add(known, higher(j.size, GAP)), STEP);
     case JUMP_BUMP: return add(known, higher(j.size, 0));
     case JUMP_REUSED_NAME: return add(higher(known, clock), NAME_ROOM);
+    case JUMP_COPY: /* where a restored fleet ends up, so that only the clock orders them */
+        return add(above_all, ONE_JUMP);
     case JUMP_LOST_FLEET: break;
     }
-    /* Adding the clock puts this restore above an earlier one from the same state. */
-    return add(higher(known, add(j.known, FLEET_ROOM + clock)), NAME_ROOM);
+    return above_all;
 }
 
 /*

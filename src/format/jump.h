@@ -26,6 +26,8 @@ enum jump_cause {
     JUMP_PROMOTION,
     /* t4 restore made a new database, and its source may go on. */
     JUMP_COPY,
+    /* A copy under another name in a fleet, which has clients of its own. */
+    JUMP_TEMPLATE,
     /* The operator chose the size, with --bump-revision. */
     JUMP_BUMP,
     /*

@@ -19,8 +19,10 @@
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "data/snapshot/restore.h"
 #include "data/sort/sort.h"
+#include "format/jump.h"
 #include "format/text.h"
 #include "node/node.h"
 
@@ -131,13 +133,40 @@ begun_from_another(const struct beginning *b, struct error *error)
 {
     error_set(error, T4_E_INVALID,
               "the data directory %s was restored from another snapshot, not %s, or with "
-              "another --bump-revision",
+              "another --bump-revision or --above-revision",
               b->options->set.place.data_dir, b->options->set.begin.from_snapshot);
     return error_hint(error, "to keep its data, leave out --from-snapshot; to restore "
                              "this snapshot, give another --data-dir");
 }
 
 /* --- the restore --------------------------------------------------------------------------- */
+
+/* etcd's usual bump covers the writes since the snapshot, but none of t4's jumps (I10). */
+static void
+warn_of_reuse(int64_t bump, int64_t revision, const char *shown)
+{
+    struct env *env = env_posix();
+    struct jump safe = {JUMP_COPY, .known = revision,
+                        .now_ms = env->wall_ns(env->state) / MILLISECOND};
+    char hint[256];
+
+    snprintf(
+        hint, sizeof hint, "%s --above-revision=%" PRId64,
+        bump == 0
+            ? "this is fine if the old database took no writes after the snapshot; "
+              "otherwise restore again with " BUMP ", or if it was a t4 database, with"
+            : "this is fine if it was etcd, or if no client has seen a higher revision; "
+              "otherwise restore again with only",
+        jump_revision(safe));
+    if (bump == 0 && revision > 1)
+        LOG_WARN("clients that have seen revisions after the snapshot's would miss new "
+                 "changes",
+                 "revision", shown, "hint", hint, NULL);
+    else if (bump > 0 && !jump_lies_between(0, bump))
+        LOG_WARN("--bump-revision is too small if the old database's revisions have "
+                 "jumped since the snapshot",
+                 "revision", shown, "hint", hint, NULL);
+}
 
 static void
 say_restored(const struct run_options *o, const struct snapshot_restored *r)
@@ -157,13 +186,8 @@ say_restored(const struct run_options *o, const struct snapshot_restored *r)
         LOG_INFO("restored the snapshot", "snapshot", o->set.begin.from_snapshot,
                  "revision", revision, "compacted_revision", compacted, "records",
                  records, "leases", leases, NULL);
-    if (!r->was_stored && o->set.begin.bump_revision == 0 && r->revision > 1)
-        LOG_WARN("clients that have seen revisions after the snapshot's would miss new "
-                 "changes",
-                 "revision", revision, "hint",
-                 "this is fine if the old database took no writes after the snapshot; "
-                 "otherwise restore again with " BUMP,
-                 NULL);
+    if (!r->was_stored && o->set.begin.above_revision == 0)
+        warn_of_reuse(o->set.begin.bump_revision, r->revision, revision);
     if (r->users + r->roles > 0)
         LOG_INFO("restored users and roles", "users", users, "roles", roles,
                  "authentication", r->auth_enabled ? "enabled" : "disabled", NULL);
@@ -246,6 +270,11 @@ from_snapshot(const struct run_options *o, struct object_store *store,
 
     if (opened == T4_OK && o->set.begin.bump_revision > 0)
         snapshot_bump(f, o->set.begin.bump_revision);
+    /* No clock counts here, because a repetition must arrive at the same revision. */
+    if (opened == T4_OK && o->set.begin.above_revision > 0)
+        snapshot_continue_above(
+            f, jump_revision((struct jump){JUMP_REUSED_NAME,
+                                           .above = o->set.begin.above_revision}));
     if (opened != T4_OK)
         error_wrap(&why, "the snapshot %s", o->set.begin.from_snapshot);
     if (status == T4_OK) {

@@ -519,9 +519,12 @@ make_bump(struct options_reader *r)
             "is too old for --from-snapshot; restore with t4 0.1.0 instead");
     if (s->bump_revision > 0 && s->from_snapshot == NULL)
         return options_refuse(r, "bump-revision", "needs --from-snapshot");
+    if (s->above_revision > 0 && (s->from_snapshot == NULL || s->bump_revision > 0))
+        return options_refuse(r, "above-revision",
+                              "needs --from-snapshot, and excludes --bump-revision");
     if (s->bump_revision > 0 && !s->mark_compacted)
         return options_refuse(r, "bump-revision", "needs --mark-compacted, too");
-    if (s->mark_compacted && s->bump_revision == 0)
+    if (s->mark_compacted && s->bump_revision == 0 && s->above_revision == 0)
         return options_refuse(r, "mark-compacted", "needs --bump-revision");
     return T4_OK;
 }

@@ -8,8 +8,8 @@
 
 t4_status
 travel_copy(const struct travel_context *c, const struct travel_request *asked,
-            struct object_store *target, bool keep_revisions, t4_report *report,
-            struct error *error)
+            struct object_store *target, bool keep_revisions, int64_t above_revision,
+            t4_report *report, struct error *error)
 {
     struct travel_request resolved = *asked, *q = &resolved;
     struct copy_result done = {0};
@@ -28,6 +28,7 @@ travel_copy(const struct travel_context *c, const struct travel_request *asked,
                                        .timeout_ns = c->timeout_ns,
                                        .with_users = q->with_users,
                                        .keep_revisions = keep_revisions,
+                                       .jump = {JUMP_COPY, .above = above_revision},
                                        .review = travel_choose_scripts,
                                        .review_arg = &scripts,
                                        .keep_scripts = q->keep_scripts};

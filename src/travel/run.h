@@ -88,8 +88,8 @@ void travel_finish(const struct travel_context *c);
  * run.  Only the command offers this: a client must not choose where a server writes.
  */
 t4_status travel_copy(const struct travel_context *c, const struct travel_request *q,
-                      struct object_store *target, bool keep_revisions, t4_report *report,
-                      struct error *error);
+                      struct object_store *target, bool keep_revisions,
+                      int64_t above_revision, t4_report *report, struct error *error);
 
 /*
  * A server merges from its parent or a sibling only for a caller that could read that

@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "base/log.h"
+#include "base/units.h"
 #include "data/accounts/record.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "data/checkpoint/claim.h"
@@ -80,10 +81,6 @@ plan(struct copy *c, struct error *error)
     status = objectlog_data_format(c->q->source.log, &c->seed.data_format, error);
     if (status != T4_OK)
         return status;
-    /* The source may go on writing before its clients move to the copy. */
-    if (!c->q->keep_revisions)
-        c->seed.revision = c->seed.compacted =
-            jump_revision((struct jump){JUMP_COPY, .known = now->revision});
     status = system_records_carry_over(&c->past.system, &c->present.system,
                                        c->q->with_users, &c->system, error);
     if (status == T4_OK && c->q->review != NULL && !c->present_is_damaged)
@@ -91,20 +88,35 @@ plan(struct copy *c, struct error *error)
     return status;
 }
 
+/* The source may go on writing, and may jump, before its clients move to the copy (I10). */
+static void
+choose_revision(struct copy *c, uint64_t now_ms)
+{
+    struct jump jump = c->q->jump;
+
+    jump.known = c->present.point.revision;
+    jump.now_ms = now_ms;
+    if (!c->q->keep_revisions)
+        c->seed.revision = c->seed.compacted = jump_revision(jump);
+}
+
 static t4_status
 claim_target(struct copy *c, struct error *error)
 {
     const struct copy_request *q = c->q;
     struct restoring_object *mark = &c->claim.mark;
+    char above[40] = "";
     t4_status status;
 
     c->claim.options = (struct objectlog_options){.env = q->source.env,
                                                   .store = q->target,
                                                   .address = "",
                                                   .timeout_ns = q->timeout_ns};
+    if (q->jump.above > 0)
+        snprintf(above, sizeof above, " --above-revision=%" PRId64, q->jump.above);
     snprintf(mark->source, sizeof mark->source, "%.900s --to-revision=%" PRId64 "%s%s%s",
              q->source_name, c->past.point.revision, q->with_users ? " --with-users" : "",
-             q->keep_revisions ? " --keep-revisions" : "",
+             q->keep_revisions ? " --keep-revisions" : above,
              q->keep_scripts ? " --keep-scripts" : "");
     sha256(slice_str(mark->source), mark->sha256);
     c->claim.now_ms = q->now_ms;
@@ -155,6 +167,7 @@ write_target(struct copy *c, struct error *error)
     c->seed.lineage = c->claim.mark.lineage;
     c->seed.holder = c->claim.mark.holder;
     c->seed.time_ms = c->claim.mark.time_ms;
+    choose_revision(c, c->claim.mark.time_ms); /* a repetition has the same mark */
     replace_token_key(c);
     system_records_put(&c->system, slice_str(MERGES_KEY), NULL); /* it has no relatives */
     moment_system_changes(&c->past, &c->system, c->seed.index, c->seed.compacted,
@@ -176,6 +189,8 @@ checkpoint_copy(const struct copy_request *q, struct copy_result *out,
     struct copy c = {.q = q};
     t4_status status = plan(&c, error);
 
+    if (status == T4_OK && q->target == NULL)
+        choose_revision(&c, q->source.env->wall_ns(q->source.env->state) / MILLISECOND);
     *out = (struct copy_result){c.past.point, c.seed.revision};
     if (status == T4_OK && q->target != NULL) {
         status = claim_target(&c, error);

@@ -8,6 +8,7 @@
 
 #include "data/checkpoint/system_records.h"
 #include "data/history/history.h"
+#include "format/jump.h"
 
 struct copy_request {
     struct history_options source;
@@ -19,6 +20,7 @@ struct copy_request {
     uint64_t now_ms; /* the copy's first time; 0: read the clocks */
     bool with_users;
     bool keep_revisions; /* continue at the moment's revision, with its history */
+    struct jump jump;    /* otherwise: its cause, and `above` */
     /* Changes the records that the copy gets.  Not called if the newest state is damaged. */
     void (*review)(void *arg, struct system_records *present,
                    struct system_records *next);

@@ -60,9 +60,10 @@ another(const struct restore *r, struct error *error)
               "the restore of another snapshot or --bump-revision (%s) into %s is not "
               "finished",
               r->claim.mark.source, url_of(r));
-    return error_hint(
-        error, "repeat it with that file and the same --bump-revision; or delete all "
-               "objects of the prefix, because nothing was served from there yet");
+    return error_hint(error,
+                      "repeat it with that file and the same --bump-revision or "
+                      "--above-revision; or delete all "
+                      "objects of the prefix, because nothing was served from there yet");
 }
 
 /* --- the mark ----------------------------------------------------------------------- */
