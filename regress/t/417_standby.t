@@ -16,6 +16,7 @@ import t4test
 from buckettest import LOCK, MANIFEST, REGISTRY, side_by_side
 from clustertest import wait_for
 from etcdclient import Client
+from reseedtest import await_loading, wipe
 from resttest import Rest
 from standbytest import faults, standby_of
 from storetest import metric
@@ -267,6 +268,59 @@ def repair_fleet(site):
         standby.await_writes()
 
 
+def switch_to(standby):
+    assert standby.t4("standby", "switchover", "--object-store=" + standby.url, "--timeout=60s") == 0
+
+
+def reseeded(site):
+    """it follows a re-seed with and without saved branches, keeps the lost one for a while, and takes over"""
+    site.launch(OFTEN)
+    site.checkpoint()
+    with standby_of(site) as standby:
+        for lost, saved in ("first", None), ("second", "fix"):
+            assert ask(site, "branch", "fork", lost) == 0
+            kept = dict(site.written[None])
+            if saved:
+                site.fork(saved)
+            standby.await_writes()
+            await_loading(site.servers)
+            wait_for("the copy", lambda lost=lost: lost.encode() in standby.copy().get(REGISTRY, b""))
+            standby.stop()
+            wipe(site.top + "/bucket")
+            assert ask(site, "store", "reseed", "--accept-loss") == 0 and "cannot save " + lost in site.said
+            site.put()
+            if saved:
+                site.written[saved]["k"] = "later"
+                site.ask("PUT", "/keys/k", b"later", database=saved)
+            standby.start()
+            standby.await_writes()
+            wait_for("the lost branch", lambda lost=lost, kept=kept: standby.keys(standby.servers[0], lost) == kept)
+        assert standby.verifies()
+        switch_to(standby)
+        standby.check_bucket()
+
+
+def reseeded_fleet(site):
+    """backups and standbys of a re-seeded fleet leave out a dropped database, as after a later drop --force"""
+    def save():
+        return site.t4("backup", "save", f"file://{site.top}/backup", "--object-store=" + site.url) == 0
+
+    site.launch("--fleet", RARELY)
+    site.put()
+    assert ask(site, "database", "create", "old", "--no-auth") == 0 and ask(site, "database", "drop", "old") == 0
+    wipe(site.top + "/bucket")
+    assert ask(site, "store", "reseed") == 0 and "not covered: old" in site.said
+    wait_for("the record", lambda: "no data of a dropped database" in site.servers[0].log())
+    site.database = None
+    url = site.ask("POST", "/databases", {"name": "later", "no_auth": True})["url"]
+    assert ask(site, "database", "drop", "later") == 0 and save()
+    wipe(url.removeprefix("file://"))
+    assert not save() and ask(site, "database", "drop", "later", "--force") == 0 and save()
+    with standby_of(site, "--fleet") as standby:
+        switch_to(standby)
+        standby.check_writes()
+
+
 def scrub(site):
     """the copier finds damage in its own bucket, also in a sleeping branch"""
     site.launch(OFTEN)
@@ -287,7 +341,7 @@ def scrub(site):
         wait_for("the end of the loss", lambda: "complete again" in server.log())
 
 
-CASES = (one_copier, scrub, repair, other_history, repair_fleet, serving, slow_files, long_pause, unfork, damage)
+CASES = (one_copier, reseeded, reseeded_fleet, scrub, repair, other_history, repair_fleet, serving, slow_files, long_pause, unfork, damage)
 CASES = [case for case in CASES if case.__name__ in sys.argv or not sys.argv[1:]]
 TAP = t4test.Tap()
 for case, problem in zip(CASES, side_by_side([(case, False) for case in CASES], 3), strict=True):

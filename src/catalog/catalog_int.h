@@ -101,10 +101,11 @@ struct catalog {
     struct creation *creations; /* [lock] in progress on this server */
     struct upload uploads[UPLOADS_MAX]; /* [lock] */
     struct chore chores[N_CHORES];
-    bool must_prune;    /* [lock] a database has gone */
-    uint64_t prune_ns;  /* [its chore] when to prune again; 0: never */
-    bool has_searched;  /* [its chore] see losses_search() */
-    uint64_t looked_ms; /* [its chore] */
+    bool must_prune;                    /* [lock] a database has gone */
+    uint64_t prune_ns;                  /* [its chore] when to prune again; 0: never */
+    bool has_searched;                  /* [its chore] see losses_search() */
+    uint64_t seed_epoch, seed_retry_ns; /* [its chore] see losses_follow_reseed() */
+    uint64_t looked_ms;                 /* [its chore] */
     uint64_t forget_ns; /* [its chore] when to look for expired records again */
 
     bool is_standby;      /* [const] */
@@ -356,6 +357,8 @@ t4_status drop_database(struct work *w);
 /* Unless `heir` is NULL, it takes the name in the same transaction, even if there is damage. */
 t4_status drop_record(struct work *w, const struct record *old, struct record *heir,
                       int64_t unchanged_since);
+/* Marks a dropped database as forced, if its prefix is empty. */
+t4_status drop_force_if_empty(struct work *w, const struct record *r);
 t4_status drop_undo(struct work *w);
 /* Deletes the data and the record, or notes in the record why it may not. */
 t4_status drop_purge(struct work *w, const struct record *r);
@@ -386,6 +389,7 @@ json_t *losses_find(struct catalog *c);
 void alarms_watch(struct catalog *c);
 void alarms_save(struct catalog *c);
 void losses_search(struct catalog *c);
+void losses_follow_reseed(struct catalog *c);
 void losses_save(struct catalog *c);
 
 /* --- awake.c and copy_prune.c: for a standby ---------------------------------------- */

@@ -422,6 +422,7 @@ watch_tenants(struct catalog *c)
         return;
     alarms_watch(c);
     losses_search(c);
+    losses_follow_reseed(c);
 }
 
 /* --- the disk ----------------------------------------------------------------------- */

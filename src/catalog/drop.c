@@ -14,6 +14,8 @@
 #include <stdlib.h>
 
 #include "catalog/catalog_int.h"
+#include "catalog/stored.h"
+#include "plugin/object/guest.h"
 
 #define MARK "a dropped database" /* tells our mark from that of t4 branch unfork */
 
@@ -161,6 +163,69 @@ drop_record(struct work *w, const struct record *old, struct record *heir,
     return status;
 }
 
+/* Its data was lost after the drop.  The new digests let the deletion take what is left. */
+static t4_status
+force_later(struct work *w, const struct record *old, const struct family *f,
+            struct record *next)
+{
+    record_copy(next, old);
+    member_set(next->json, "forced", json_true());
+    if (f->n > 0) { /* otherwise not even its folder exists */
+        member_set_text(next->json, "locks", f->digest);
+        member_set_text(next->json, "ends", f->ends);
+        member_set(next->json, "problem", NULL);
+    }
+    return keys_replace(w, old, next, 0);
+}
+
+t4_status
+drop_force_if_empty(struct work *w, const struct record *r)
+{
+    struct record next = {0};
+    struct family f = {0};
+    t4_status status = family_open(w->catalog, r, false, &f, &w->error);
+    bool is_empty = status != T4_OK && f.n == 0 && object_lacks_folder(&w->error);
+
+    if (status == T4_E_CORRUPT && f.n > 0) {
+        status = f.n == 1 ? place_check_complete(&f.place, &w->error) : T4_OK;
+        is_empty = status == T4_E_NOTFOUND;
+    }
+    if (is_empty && (status = force_later(w, r, &f, &next)) == T4_OK)
+        LOG_WARN("the re-seeded store has no data of a dropped database; backups and "
+                 "standbys now leave it out",
+                 "name", r->name, NULL);
+    family_close(&f);
+    record_free(&next);
+    return status;
+}
+
+/* With --force, it has the effect that it would have had the first time. */
+static t4_status
+repeat_drop(struct work *w, const struct record *old)
+{
+    struct record next = {0};
+    struct family f = {0};
+    t4_status status = T4_OK;
+
+    if (w->in.named->force && stored_is_at_both_sites(old)) {
+        bool is_lost;
+
+        status = family_open(w->catalog, old, false, &f, &w->error);
+        is_lost = status == T4_OK ? has_lost_data(old, &f)
+                  : f.n > 0       ? status == T4_E_CORRUPT
+                                  : object_lacks_folder(&w->error);
+        if (is_lost)
+            status = f.n > 0 ? check_owner(w, &f, true) : T4_OK;
+        if (is_lost && status == T4_OK)
+            status = force_later(w, old, &f, &next);
+    }
+    family_close(&f);
+    if (status == T4_OK)
+        show_answer(w, next.json != NULL ? &next : old, true);
+    record_free(&next);
+    return status;
+}
+
 t4_status
 drop_database(struct work *w)
 {
@@ -170,7 +235,7 @@ drop_database(struct work *w)
     if (status == T4_OK)
         status = drop_record(w, &old, NULL, 0);
     else if (status == T4_E_NOTFOUND && (status = find_dropped(w, &old)) == T4_OK)
-        show_answer(w, &old, true);
+        status = repeat_drop(w, &old);
     record_free(&old);
     return status;
 }

@@ -4,6 +4,7 @@
  * The scrub finds losses, but only once a day for a sleeper, and remembers them in memory.  So
  * the member `lost` of a record makes each server check that database at once.  And a catalog
  * with a new directory may have been restored without its databases, so it looks for each.
+ * A re-seeded one looks for its dropped databases, of which no disk had a copy.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -11,7 +12,10 @@
 
 #include "base/env/file.h"
 #include "catalog/catalog_int.h"
+#include "catalog/stored.h"
 #include "fleet/sleepers.h"
+#include "format/epoch.h"
+#include "log/leadership/leadership.h"
 #include "plugin/object/guest.h"
 
 #define SEARCHED "databases-checked" /* an empty file in the catalog's directory */
@@ -152,4 +156,56 @@ losses_search(struct catalog *c)
             env->close(env->state, file);
     }
     mem_free(path);
+}
+
+/* --- after a re-seed ---------------------------------------------------------------- */
+
+static bool
+add_dropped(void *records, struct t4_slice key, struct record *r, const struct error *why)
+{
+    (void)key;
+    if (why == NULL && stored_is_at_both_sites(r)) {
+        buffer_append(records, r, sizeof *r);
+        *r = (struct record){0};
+    }
+    return true;
+}
+
+static bool
+check_dropped(struct catalog *c)
+{
+    struct buffer records = {0};
+    bool is_done = keys_scan(c, DROPPED_PREFIX, slice_str(""), add_dropped, &records,
+                             NULL, &(struct error){0}) == T4_OK;
+
+    for (size_t i = 0; i < records.len / sizeof(struct record); i++) {
+        struct record *r = (struct record *)(void *)records.data + i;
+        struct work w = {.catalog = c};
+
+        is_done &= !c->is_stopping && drop_force_if_empty(&w, r) == T4_OK;
+        record_free(r);
+    }
+    buffer_free(&records);
+    return is_done;
+}
+
+/* The command cannot do this, because no server may be running then. */
+void
+losses_follow_reseed(struct catalog *c)
+{
+    struct leadership_recollection memory;
+    char *dir;
+
+    if (!node_leads(service_node(c->service)) || !service_is_ready(c->service) ||
+        env_now_ns(c->env) < c->seed_retry_ns)
+        return;
+    dir = env_path(c->set->place.data_dir, FLEET_CATALOG);
+    if (leadership_recall(c->env, dir, &memory, &(struct error){0}) == T4_OK &&
+        epoch_of(memory.place.next_slot) != c->seed_epoch) {
+        if (check_dropped(c))
+            c->seed_epoch = epoch_of(memory.place.next_slot);
+        else
+            c->seed_retry_ns = env_now_ns(c->env) + 10 * SECOND;
+    }
+    mem_free(dir);
 }

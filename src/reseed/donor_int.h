@@ -110,6 +110,9 @@ t4_status target_check_family(const struct subject *s, struct error *error);
 t4_status target_check_empty(const struct subject *s, struct error *error);
 /* True if the store answers with a lock and a manifest that our server would accept. */
 bool target_is_usable(const struct subject *s, struct object_store *store);
+/* Raises the counter of its registry into the epoch that begins at `start`. */
+t4_status target_raise_registry(const struct subject *s, uint64_t start,
+                                struct error *error);
 t4_status target_register(const struct subject *s, enum branch_state state,
                           struct error *error);
 

@@ -306,6 +306,8 @@ publish(struct seed *z, enum move_state mark, struct error *error)
     struct lock_object *lock = &z->lock;
     t4_status status = write_manifest(z, error);
 
+    if (status == T4_OK) /* after the manifest, which tells the next attempt this epoch */
+        status = target_raise_registry(z->subject, z->start, error);
     if (z->request->keeps_leading) {
         if (z->leader.lock.data_format < lock->data_format)
             z->leader.lock.data_format = lock->data_format;

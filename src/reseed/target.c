@@ -307,3 +307,32 @@ target_register(const struct subject *s, enum branch_state state, struct error *
                                    error)
                : T4_OK;
 }
+
+static t4_status
+raise_counter(void *start, struct registry *r, struct error *error)
+{
+    (void)error;
+    if (r->counter < *(uint64_t *)start)
+        r->counter = *(uint64_t *)start;
+    return T4_OK;
+}
+
+/*
+ * A standby has the lost registry, and would take a lower counter, or no registry, for damage.
+ * With a higher one, the branches that were not saved count as removed there.
+ */
+t4_status
+target_raise_registry(const struct subject *s, uint64_t start, struct error *error)
+{
+    struct buffer empty = {0};
+    t4_status status;
+
+    if (s->identity.data_format < DATA_FORMAT_BRANCHES && s->ancestry.n == 0)
+        return T4_OK;
+    registry_encode(&empty, &(struct registry){.counter = start});
+    status = objectlog_create(s->log, REGISTRY_KEY, buffer_slice(&empty), error);
+    buffer_free(&empty);
+    return status == T4_E_EXISTS
+               ? objectlog_edit_registry(s->log, raise_counter, &start, error)
+               : status;
+}

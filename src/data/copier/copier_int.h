@@ -44,6 +44,8 @@ struct round {
     /* For a standby: several slots are in flight, and none is newer than its manifest or lock. */
     bool is_following;
     unsigned n_in_flight;
+    /* Optional.  Gets the checkpoint of a re-seed instead of the target, if that has its key. */
+    struct buffer *seed;
     struct buffer body; /* from round_get() */
     struct error *error;
 };

@@ -7,12 +7,44 @@
 
 #define RETRY_NS (2 * SECOND)
 
+/*
+ * A re-seed writes its state with other files, often under the key of the lost store's last
+ * checkpoint.  This comes last, because the target's manifest needs the old object until then.
+ */
+static t4_status
+replace_with_seed(struct follower *f, struct round *r)
+{
+    struct checkpoint_object *c = mem_alloc(2 * sizeof *c), *old = c + 1;
+    char key[CHECKPOINT_KEY_BYTES], room[IMAGE_KEY_BYTES];
+    struct t4_slice seed = buffer_slice(r->seed), path;
+    struct t4_object_info version;
+    t4_status status;
+
+    CHECK(checkpoint_decode(seed, c) == T4_OK);
+    checkpoint_key(key, c->term, c->revision, c->index);
+    path = image_key(room, r->image->folder, key);
+    status = copier_get_version(f->files, path, &r->body, &version, r->error);
+    if (status == T4_OK && !slice_equal(buffer_slice(&r->body), seed)) {
+        if (checkpoint_decode(buffer_slice(&r->body), old) == T4_OK &&
+            old->place.next_slot >= c->place.next_slot)
+            status = round_diverged(r);
+        else if ((status = site_check_follows(f->options.site, r->error)) == T4_OK)
+            status = copier_swap(f->files, path, seed, &version, r->error);
+    }
+    mem_free(c);
+    return status;
+}
+
 static t4_status
 copy_files(struct follower *f, struct error *error)
 {
     struct follower_job *j = &f->job;
-    struct round r = {
-        .copier = f->files, .image = j->wanted, .previous = j->had, .error = error};
+    struct buffer seed = {0};
+    struct round r = {.copier = f->files,
+                      .image = j->wanted,
+                      .previous = j->had,
+                      .seed = &seed,
+                      .error = error};
     struct registry registry = {0};
     t4_status status = known_list(f->files, error);
 
@@ -20,7 +52,10 @@ copy_files(struct follower *f, struct error *error)
         CHECK(registry_decode(buffer_slice(&j->wanted->registry), &registry) == T4_OK);
     if (status == T4_OK)
         status = round_copy_checkpoints(&r, &registry);
+    if (status == T4_OK && seed.len > 0)
+        status = replace_with_seed(f, &r);
     copier_rest(f->files);
+    buffer_free(&seed);
     registry_free(&registry);
     buffer_free(&r.body);
     return status;

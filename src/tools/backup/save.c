@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "plugin/object/guest.h"
 #include "tools/backup/backup_int.h"
 
 #define COPIES_TRIED 4
@@ -148,7 +149,8 @@ save_entry(void *saving, struct backup_entry *entry, struct error *error)
     if (status == T4_OK)
         status = save_pair(&p, &e, error);
     pair_close(&p);
-    if (status == T4_E_CORRUPT && member_bool(r->json, "forced"))
+    if (status != T4_OK && (status == T4_E_CORRUPT || object_lacks_folder(error)) &&
+        member_bool(r->json, "forced"))
         return T4_OK; /* it was dropped because of that damage */
     if (status != T4_OK)
         return status;
