@@ -127,6 +127,7 @@ void
 guest_note_promotion(struct guest *g, struct guest *parent)
 {
     guest_set_standing(parent, DELETED);
+    g->has_replaced_parent = true;
     if (g->revision <= parent->revision) {
         g->revision = parent->revision + 1;
         g->revision_seen_at = parent->revision_seen_at;

@@ -45,6 +45,7 @@ struct guest {
     unsigned n_calls; /* by its name, that are under way */
 
     bool is_taken; /* by a reset or a promotion */
+    bool has_replaced_parent;
     /* A reset may have undone its own writes that began earlier. */
     uint64_t reset_until;
 

@@ -540,12 +540,26 @@ stop_and_mount(struct server *s)
                : NULL;
 }
 
+/* Only the store knew them.  Appends the flags that tell the truth. */
+static void
+name_promotions(const char **words)
+{
+    size_t n = 0;
+
+    EACH_GUEST (g)
+        if (g->has_replaced_parent && g->standing != DELETED && g->standing != FORSAKEN)
+            words[n++] = text_of("--promoted=%s", g->branch);
+    sim_count(n > 0 ? "re-seeds with --promoted" : "re-seeds with --none-promoted");
+    if (n == 0)
+        words[0] = "--none-promoted";
+}
+
 /* No disk has a fork that was never served, so this needs --accept-loss. */
 static bool
 reseed(struct loss *l)
 {
-    const char *words[6 + SERVERS_MOST] = {"store", "reseed", "--accept-loss",
-                                           text_of("--to=%s", store_at(l->place))};
+    const char *words[6 + SERVERS_MOST + GUESTS_MOST] = {
+        "store", "reseed", "--accept-loss", text_of("--to=%s", store_at(l->place))};
     const char *endpoints = NULL;
     bool stops_all = sim_percent(40);
     const struct sim_process *p;
@@ -567,9 +581,14 @@ reseed(struct loss *l)
         }
     }
     words[n] = endpoints;
+    n += endpoints != NULL;
     p = command_finish(workstation(), words);
     if (p->exit_status != 0 && process_said(p, "empty the prefix again")) {
         store_lose(text_of("%s/", l->place));
+        p = command_finish(workstation(), words);
+    }
+    if (p->exit_status != 0 && process_said(p, "--none-promoted")) {
+        name_promotions(&words[n]);
         p = command_finish(workstation(), words);
     }
     if (p->exit_status == 0) {
@@ -583,6 +602,21 @@ reseed(struct loss *l)
     return p->exit_status == 0;
 }
 
+/* Servers forget a replaced branch, and a re-seed infers only one that lay right below main. */
+static bool
+has_unknown_ancestor(const struct guest *g)
+{
+    EACH_GUEST (a) {
+        size_t n = strlen(a->branch);
+
+        if (a->root == g->root && (a->standing == DELETED || a->standing == FORSAKEN) &&
+            strchr(a->branch, '/') != NULL && strncmp(a->branch, g->branch, n) == 0 &&
+            g->branch[n] == '/')
+            return true;
+    }
+    return false;
+}
+
 static bool
 lose_everything(struct loss *l)
 {
@@ -591,7 +625,8 @@ lose_everything(struct loss *l)
     l->object = text_of("%s/" LOCK_KEY, l->database);
     l->place = sim_percent(50) ? world.fleet_url : settings_new_place();
     EACH_GUEST (g) /* no server keeps a copy of these */
-        if (g->standing == DROPPED || g->standing == DETACHED || g->standing == DELETED)
+        if (g->standing == DROPPED || g->standing == DETACHED || g->standing == DELETED ||
+            has_unknown_ancestor(g))
             guest_set_standing(g, FORSAKEN);
     sim_note("the bucket loses everything");
     store_lose(text_of("%s/", world.fleet_url));
