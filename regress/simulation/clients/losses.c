@@ -609,7 +609,7 @@ has_unknown_ancestor(const struct guest *g)
     EACH_GUEST (a) {
         size_t n = strlen(a->branch);
 
-        if (a->root == g->root && (a->standing == DELETED || a->standing == FORSAKEN) &&
+        if (!world.is_fleet && (a->standing == DELETED || a->standing == FORSAKEN) &&
             strchr(a->branch, '/') != NULL && strncmp(a->branch, g->branch, n) == 0 &&
             g->branch[n] == '/')
             return true;
