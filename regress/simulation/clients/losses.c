@@ -583,12 +583,13 @@ reseed(struct loss *l)
     words[n] = endpoints;
     n += endpoints != NULL;
     p = command_finish(workstation(), words);
-    if (p->exit_status != 0 && process_said(p, "empty the prefix again")) {
-        store_lose(text_of("%s/", l->place));
-        p = command_finish(workstation(), words);
-    }
-    if (p->exit_status != 0 && process_said(p, "--none-promoted")) {
-        name_promotions(&words[n]);
+    for (int hints = 0; hints < 2 && p->exit_status != 0; hints++) { /* in either order */
+        if (process_said(p, "empty the prefix again"))
+            store_lose(text_of("%s/", l->place));
+        else if (process_said(p, "--none-promoted"))
+            name_promotions(&words[n]);
+        else
+            break;
         p = command_finish(workstation(), words);
     }
     if (p->exit_status == 0) {
