@@ -38,6 +38,18 @@ return {}
 QUOTA = b"""#!t4 lua name=space
 require("quota").enforce {name = "q", prefix = "q/in/", usage = "q/used/", per_child = true, max_keys = 4}
 """
+SHARED = b"""#!t4 lua name=shared
+require("quota").enforce {name = "b", prefix = "b/full/in/", usage = "b/used", max_keys = 3}
+trigger{name = "open", after = "put", prefix = "b/", call = function(ev)
+  local account = ev.key:match("^(b/%a+/)in/")
+  if account and not kv.get(account .. "sum") then kv.put(account .. "sum", "0") end
+end}
+trigger{name = "items", after = "put", prefix = "o/item/", call = function()
+  local address, items = kv.value("o/order"):match("(%a+) (%d+)")
+  kv.put("o/order", address .. " " .. items + 1)
+end}
+trigger{name = "newest", after = "put", prefix = "o/item/", call = function(ev) kv.put("o/newest", ev.key) end}
+"""
 
 
 def key_of(prefix, case):
@@ -219,6 +231,57 @@ def counters(main, a):
     TAP.equal((merge().created, miscounted()), (1600, set()), "so does a merge with more keys than a dry run has steps")
 
 
+def shared_keys(main, a):
+    """Clients and triggers write the same keys."""
+    def account(report):
+        got = below(main.client, b"b/")
+        return got[b"b/full/sum"], json.loads(got[b"b/used"])["keys"], [w.key for w in report.warnings]
+
+    def merge(**fields):
+        report = call(main.client, "Merge", branch="a", key=b"o/", range_end=b"o0", **fields)
+        return ([d.key for d in report.conflicts], b"o/order" in [w.key for w in report.warnings],
+                below(main.client, b"o/order")[b"o/order"])
+
+    for server in (main, a):
+        server.client.call("Script/Load", authtest.request("Script/Load", sources=[SHARED]))
+    main.client.lease_grant(3600, 77)
+    main.client.put(b"b/lease/in/session", b"", lease=77)
+    kept = {b"b/lease/sum": b"100", b"b/lease/other": b""}
+    then = write(main.client, kept)
+    main.client.lease_revoke(77)
+    write(main.client, dict.fromkeys(kept))
+    report = call(main.client, "Restore", revision=then, key=b"b/", range_end=b"b0")
+    TAP.equal((report.skipped, below(main.client, b"b/")), (1, kept),
+              "a restore brings back a key that a skipped key's trigger would only create")
+
+    full = {b"b/full/in/1": b"", b"b/full/in/2": b""}
+    write(a.client, full)
+    a.client.put(b"b/full/sum", b"100")
+    report = call(main.client, "Merge", branch="a", key=b"b/", range_end=b"b0")
+    TAP.equal(account(report), (b"100", 2, []), "so does a merge whose counter would exceed a quota if it counted twice")
+    write(main.client, dict.fromkeys([*full, b"b/full/sum"]))
+    main.client.put(b"b/used", b'{"bytes":5,"keys":0}')
+    report = call(main.client, "Restore", revision=report.revision, key=b"b/", range_end=b"b0")
+    TAP.equal(account(report), (b"100", 2, [b"b/used"]), "also if the counter misses its value, which gets a warning")
+
+    a.client.put(b"o/order", b"old 0")
+    merge()
+    a.client.put(b"o/item/2", b"")
+    a.client.put(b"o/item/1", b"")
+    TAP.equal(merge(), ([], False, b"old 2"), "keys that only triggers have changed are no conflict, in any order")
+    a.client.put(b"o/item/3", b"")
+    then = a.client.put(b"o/order", b"new 3").header.revision
+    TAP.equal([merge(dry_run=True), merge(), merge()], [([b"o/order"], True, b"old 2")] * 3,
+              "a client's change to a key that a trigger edits is a conflict")
+    TAP.equal(merge(theirs=[b"o/order"]), ([b"o/order"], True, b"new 4"), "the trigger runs on top of the chosen side")
+    a.client.put(b"o/item/4", b"")
+    a.client.put(b"o/order", b"newer 4")
+    TAP.equal(merge(), ([], True, b"new 5"), "if both sides have changed it, the merge names it in a warning")
+    write(a.client, {b"o/item/3": None})
+    report = call(a.client, "Restore", revision=then, key=b"o/", range_end=b"o0")
+    TAP.equal([w.key for w in report.warnings], [b"o/order"], "a restore does too")
+
+
 def idle(family, main, a):
     a.client.put(b"t/3", b"idle")
     main.stop()
@@ -266,6 +329,7 @@ def run():
         if HAS_LUA:
             triggers(main, a)
             counters(main, a)
+            shared_keys(main, a)
         else:
             TAP.skip("the Lua plugin was not built")
         idle(family, main, a)

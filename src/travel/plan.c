@@ -387,8 +387,7 @@ resolve(struct travel_page *conflicts, struct item *item, const t4_kv *now)
 {
     const struct travel_request *q = conflicts->request;
     int64_t strategy = item->strategy != T4_MERGE_FAIL ? item->strategy : q->strategy;
-    bool diverged =
-        q->op == TRAVEL_MERGE && (item->is_doubtful || !past_same(now, &item->base));
+    bool diverged = item->has_diverged || item->is_disputed;
     bool is_newer = q->if_revision > 0 && item->seen != revision_if_exists(now);
     t4_difference d = {.key = item->wanted.key,
                        .before = past_existing(now),
@@ -470,6 +469,9 @@ settle(struct plan *p, struct target *t, struct error *error)
         item[i].lease = wanted->lease;
         item[i].found = revision_if_exists(&now);
         item[i].is_written = item[i].is_reviewed = item[i].has_successor = false;
+        item[i].differs = !past_same(&now, wanted) && !plan_spares(p, &now, wanted);
+        item[i].has_diverged = q->op == TRAVEL_MERGE &&
+                               (item[i].is_doubtful || !past_same(&now, &item[i].base));
         if (past_same(&now, wanted) || item[i].is_held_back)
             continue;
         d.before = past_existing(&now);
@@ -929,7 +931,7 @@ admit_stored(struct node_request *r, struct evaluation *e)
     else
         refusal = ETCD_FAILURE;
     for (size_t i = 0; i < n && refusal == ETCD_OK; i++)
-        if ((item[i].is_written || item[i].is_left_out) &&
+        if ((item[i].is_written || item[i].is_left_out || item[i].is_disputed) &&
             note_stored(p, &t, &changes, &item[i]) != T4_OK)
             refusal = ETCD_FAILURE;
     mvcc_read_end(&t.reader);
@@ -961,6 +963,8 @@ transact(struct plan *p, struct error *error)
 
     if (status == T4_OK && must_grant(p) && (status = grant_leases(p, error)) == T4_OK)
         status = submit(p, &response, error);
+    if (status == T4_OK)
+        plan_warn_of_triggers(p);
     if (status == T4_OK && p->request->dry_run)
         status = list_effects(p, &response, error);
     else if (status == T4_OK && p->operations.len > 0)
@@ -1161,10 +1165,6 @@ complete_report(struct plan *p)
     size_t n;
     const struct item *item = items(p, &n);
 
-    if (p->triggers.is_unsure)
-        travel_warn(p->report, slice_of("", 0),
-                    "keys that triggers maintain could not all be told from the others, "
-                    "so a counter may count this change twice; check such keys");
     for (size_t i = 0; i < n; i++) {
         t4_tally *t = item[i].tally;
 

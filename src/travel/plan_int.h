@@ -27,16 +27,20 @@ struct item {
     bool lacks_lease;     /* which ended in that time */
     bool is_new;          /* the target lacks the key */
     bool has_successor;   /* the target has created it again, so it is not written */
+    bool differs;         /* from the target's, which the plan may replace */
+    bool has_diverged;    /* the target of a merge has changed it too */
 
     /* For the probes of triggers.c. */
     bool is_probed;  /* it was in the plan when they ran */
     bool is_covered; /* writing it may fire a trigger */
     bool
         is_withheld; /* a comparison has skipped it, or found a conflict that it did not win */
-    bool is_held_back; /* from the next run; after a probe, same as is_left_out */
-    bool is_written;   /* by the plan itself */
-    bool has_effect;   /* written by the plan or by a trigger */
-    bool is_altered;   /* written by the plan, but it ended up with another value */
+    bool is_held_back;      /* from the next run; after a probe, same as is_left_out */
+    bool is_written;        /* by the plan itself */
+    bool is_altered;        /* written by the plan, but it ended up with another value */
+    bool is_missed;         /* the triggers alone do not give it the wanted value */
+    bool is_disputed;       /* a client may have written it too, so it is a conflict */
+    struct t4_slice effect; /* in the last probe's response; empty if it has none */
 };
 
 /* The state that a plan meets: a node's newest one, or a view of the store. */
@@ -98,6 +102,7 @@ t4_status plan_submit_unseen(struct plan *p, struct buffer *response,
 /* [commit role] After a comparison: must plan_leave_to_triggers() come before any write? */
 bool plan_needs_probes(struct plan *p);
 t4_status plan_leave_to_triggers(struct plan *p, struct error *error);
+void plan_warn_of_triggers(const struct plan *p);
 
 /* --- parts.c ------------------------------------------------------------------------ */
 

@@ -4,7 +4,8 @@
  * The state that a merge, a restore or an undo brings includes what triggers wrote, and they
  * run again for the plan's own writes.  A counter would thus count twice.  Only one thing
  * proves that triggers write a key on their own: a dry run, or probe, changes the key although
- * the plan did not.
+ * the plan did not.  But clients may write the same key.  So if the triggers do not arrive at the
+ * wanted value, the key returns to the plan, becomes a conflict, or at least gets a warning.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -14,13 +15,36 @@
 
 #define PROBE_ROUNDS_MAX 8u
 #define SEARCHES_MAX 3u /* for one plan; clients may add keys to a restore for ever */
+#define SINGLE_PROBES_MAX 8u /* in a round; other writes wait for each */
 
 struct probes {
     struct plan *plan;
     struct buffer response; /* the last one */
     bool is_refused;        /* the last one */
+    bool is_checking;       /* the search is over, so no more keys are left out */
     size_t left_out;
 };
+
+/* A key that is left out, although the triggers do not explain its wanted value. */
+struct suspect {
+    struct item *item;
+    struct t4_slice effect; /* of the triggers alone */
+};
+
+static bool
+has_effect(const struct item *item)
+{
+    return item->effect.len > 0;
+}
+
+static bool
+has_wanted_effect(const struct item *item)
+{
+    return has_effect(item) &&
+           (item->wanted.version > 0) ==
+               (field_of(item->effect, PB_EFFECT_DELETED).v == 0) &&
+           slice_equal(item->wanted.value, field_of(item->effect, PB_EFFECT_VALUE).bytes);
+}
 
 static void
 note_effect(struct probes *s, struct t4_slice effect)
@@ -29,12 +53,9 @@ note_effect(struct probes *s, struct t4_slice effect)
 
     if (item == NULL)
         return;
-    item->has_effect = true;
-    item->is_altered =
-        item->is_written &&
-        ((item->wanted.version > 0) != (field_of(effect, PB_EFFECT_DELETED).v == 0) ||
-         !slice_equal(item->wanted.value, field_of(effect, PB_EFFECT_VALUE).bytes));
-    if (!item->is_written && !item->is_left_out) {
+    item->effect = effect;
+    item->is_altered = item->is_written && !has_wanted_effect(item);
+    if (!item->is_written && !item->is_left_out && !s->is_checking) {
         item->is_left_out = item->is_held_back = true;
         s->left_out++;
     }
@@ -55,7 +76,8 @@ probe(struct probes *s, struct error *error)
     p->triggers.is_probing = s->is_refused = false;
     for (size_t i = 0; i < n; i++) {
         item[i].is_held_back = item[i].is_left_out;
-        item[i].has_effect = item[i].is_altered = false;
+        item[i].is_altered = false;
+        item[i].effect = slice_of("", 0);
     }
     r = reader_of(buffer_slice(&s->response));
     while (status == T4_OK && wire_next_field(&r, &f)) {
@@ -63,6 +85,18 @@ probe(struct probes *s, struct error *error)
         if (f.number == PB_CALL_RESPONSE_EFFECTS)
             note_effect(s, f.bytes);
     }
+    return status;
+}
+
+/* The wanted values include what triggers wrote for the keys that are withheld. */
+static t4_status
+probe_with_withheld(struct probes *s, struct error *error)
+{
+    t4_status status;
+
+    s->plan->triggers.writes_withheld = true;
+    status = probe(s, error);
+    s->plan->triggers.writes_withheld = false;
     return status;
 }
 
@@ -181,7 +215,7 @@ probe_round(struct probes *s, struct error *error)
         return probe_refusal(s, error);
     /* Keys whose triggers write each other have all been left out. */
     for (size_t i = 0; i < n; i++)
-        if (item[i].is_left_out && !item[i].has_effect)
+        if (item[i].is_left_out && !has_effect(&item[i]))
             return cannot_tell(s->plan, error);
     status = probe_altered(s, error);
     /* A trigger that writes the planned value alters nothing, so also try the reverse. */
@@ -202,7 +236,6 @@ probe_withheld(struct probes *s, struct error *error)
 {
     size_t n, m = 0;
     struct item *item = items(s->plan, &n);
-    t4_status status;
 
     for (size_t i = 0; i < n; i++)
         m += item[i].is_withheld && item[i].is_covered && !item[i].is_left_out;
@@ -210,10 +243,102 @@ probe_withheld(struct probes *s, struct error *error)
         return T4_OK;
     for (size_t i = 0; i < n; i++)
         item[i].is_held_back |= !item[i].is_withheld || !item[i].is_covered;
-    s->plan->triggers.writes_withheld = true;
-    status = probe(s, error);
-    s->plan->triggers.writes_withheld = false;
+    return probe_with_withheld(s, error);
+}
+
+/*
+ * Writes the suspects, and takes back those that the triggers then leave alone, such as a key
+ * that only gets a default.  A deletion proves nothing: a counter at zero is deleted again.
+ */
+static t4_status
+probe_suspects(struct probes *s, const struct suspect *suspect, size_t n,
+               struct error *error)
+{
+    t4_status status;
+
+    for (size_t i = 0; i < n; i++)
+        suspect[i].item->is_held_back = false;
+    status = probe_with_withheld(s, error);
+    for (size_t i = 0; i < n && status == T4_OK && !s->is_refused; i++) {
+        struct item *item = suspect[i].item;
+
+        if (!has_effect(item) ||
+            (item->is_written && !item->is_altered &&
+             (item->wanted.version > 0 || suspect[i].effect.len == 0))) {
+            item->is_left_out = item->is_held_back = false;
+            item->is_missed = item->is_disputed = false;
+            s->left_out--;
+        } else if (slice_equal(item->effect, suspect[i].effect)) {
+            /* The triggers overwrite it whatever it holds, so there is nothing to decide. */
+            item->is_disputed = false;
+        }
+    }
     return status;
+}
+
+/* Finds the keys that are left out and miss their wanted value.  DONE: none of them came back. */
+static t4_status
+check_round(struct probes *s, struct error *error)
+{
+    size_t n, m = 0, had = s->left_out;
+    struct item *item = items(s->plan, &n);
+    struct suspect *suspect;
+    struct buffer effects;
+    bool has_missed = false;
+    t4_status status;
+
+    for (size_t i = 0; i < n; i++) {
+        item[i].wanted = item[i].planned;
+        item[i].is_disputed = false;
+    }
+    status = probe(s, error);
+    for (size_t i = 0; i < n; i++) {
+        item[i].is_missed =
+            item[i].is_left_out && item[i].differs && !has_wanted_effect(&item[i]);
+        has_missed |= item[i].is_missed;
+    }
+    if (status == T4_OK)
+        status = has_missed && !s->is_refused ? probe_with_withheld(s, error) : T4_DONE;
+    if (status != T4_OK)
+        return status;
+    effects = s->response; /* the suspects point into it */
+    s->response = (struct buffer){0};
+    suspect = mem_alloc(n * sizeof *suspect);
+    for (size_t i = 0; i < n; i++)
+        if (item[i].is_missed && !has_wanted_effect(&item[i])) {
+            suspect[m++] = (struct suspect){&item[i], item[i].effect};
+            /* A counter that both sides have changed rightly ends up with a third value. */
+            item[i].is_disputed =
+                s->plan->request->op == TRAVEL_MERGE &&
+                (!item[i].has_diverged || item[i].strategy == T4_MERGE_THEIRS);
+        }
+    if (m > 0)
+        status = probe_suspects(s, suspect, m, error);
+    /* A counter among them may have exceeded its limit. */
+    if (m > 1 && s->is_refused)
+        for (size_t i = 0; i < m && i < SINGLE_PROBES_MAX && status == T4_OK; i++)
+            status = probe_suspects(s, &suspect[i], 1, error);
+    mem_free(suspect);
+    buffer_free(&effects);
+    return status == T4_OK && s->left_out == had ? T4_DONE : status;
+}
+
+/* A key that comes back may change what the triggers write to the others, so this repeats. */
+static t4_status
+check_left_out(struct probes *s, struct error *error)
+{
+    size_t n;
+    struct item *item = items(s->plan, &n);
+    t4_status status = T4_OK;
+
+    s->is_checking = true;
+    for (unsigned round = 0; status == T4_OK && s->left_out > 0; round++)
+        status = round < PROBE_ROUNDS_MAX ? check_round(s, error)
+                                          : cannot_tell(s->plan, error);
+    for (size_t i = 0; i < n; i++)
+        if (item[i].is_disputed)
+            item[i].is_left_out = item[i].is_held_back = false;
+    return status == T4_DONE ? T4_OK : status;
 }
 
 t4_status
@@ -230,14 +355,39 @@ plan_leave_to_triggers(struct plan *p, struct error *error)
     for (size_t i = 0; i < n; i++) {
         item[i].is_probed = true;
         item[i].is_left_out = item[i].is_held_back = false;
+        item[i].is_missed = item[i].is_disputed = false;
     }
     for (unsigned round = 0; status == T4_OK; round++)
         status =
             round < PROBE_ROUNDS_MAX ? probe_round(&s, error) : cannot_tell(p, error);
     if (status == T4_DONE)
         status = probe_withheld(&s, error);
+    if (status == T4_OK)
+        status = check_left_out(&s, error);
     buffer_free(&s.response);
     return status;
+}
+
+void
+plan_warn_of_triggers(const struct plan *p)
+{
+    size_t n;
+    const struct item *item = items(p, &n);
+
+    if (p->triggers.is_unsure)
+        travel_warn(p->report, slice_of("", 0),
+                    "keys that triggers maintain could not all be told from the others, "
+                    "so a counter may count this change twice; check such keys");
+    for (size_t i = 0; i < n; i++)
+        if (item[i].is_disputed)
+            travel_warn(
+                p->report, item[i].wanted.key,
+                "triggers write it too, and do not arrive at the source's value; "
+                "they run on top of the side that you choose, so check the result");
+        else if (item[i].is_missed)
+            travel_warn(p->report, item[i].wanted.key,
+                        "it is left to the triggers that write it, and does not get the "
+                        "wanted value; if clients write it too, repeat their change");
 }
 
 /* A restore also takes in the keys that clients, and thus triggers, have written since the probes. */
