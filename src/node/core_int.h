@@ -65,6 +65,8 @@ struct core {
 
     /* [const] It has no state to start from, so it only copies a peer's, and then reopens. */
     bool awaits_copy;
+    /* [const] The store may lack even uploaded entries, so none is applied before a join. */
+    bool awaits_fork;
 
     _Atomic uint64_t term;
     _Atomic bool follows;  /* a standby has joined its store, and started its log */
@@ -214,6 +216,10 @@ void core_explain_engine_aside(const struct core *c, struct error *error);
 uint64_t core_hash_epoch(struct core *c);
 /* Makes the next start empty the engine. False: that could not be recorded. */
 bool core_doom_engine(struct core *c);
+/* The same for a latecomer, whose next start must also leave its log unapplied. */
+bool core_doom_history(struct core *c);
+/* True once after that. */
+bool core_history_was_doomed(struct core *c);
 /* As engine_stats(), from any thread, even while the engine is being replaced. */
 t4_status core_engine_stats(struct core *c, struct t4_engine_stats *stats);
 /*

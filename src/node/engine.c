@@ -22,6 +22,7 @@
 
 #define ASIDE_NAME "set-aside"
 #define INCOMING_NAME "incoming"
+#define LATECOMER "latecomer"
 #define UNFINISHED_ASIDE ENGINE_ASIDE ".new"
 #define DELETED_ASIDE ENGINE_ASIDE ".deleted"
 
@@ -46,16 +47,35 @@ core_doom_engine(struct core *c)
 }
 
 /* An empty file needs no block of a full disk. */
-static void
-doom_without_text(struct core *c)
+static bool
+create_empty_file(struct core *c, const char *name)
 {
-    char *path = env_path(c->data_dir, NODE_ENGINE_DOOMED);
+    char *path = env_path(c->data_dir, name);
     struct env *env = c->options.env;
     struct env_file *file;
+    bool exists = env->open(env->state, path, ENV_CREATE, &file, NULL) == T4_OK;
 
-    if (env->open(env->state, path, ENV_CREATE, &file, NULL) == T4_OK)
+    if (exists)
         env->close(env->state, file);
     mem_free(path);
+    return exists;
+}
+
+bool
+core_doom_history(struct core *c)
+{
+    return create_empty_file(c, LATECOMER) && core_doom_engine(c);
+}
+
+/* After a crash, the next join finds the fork again. */
+bool
+core_history_was_doomed(struct core *c)
+{
+    bool was_doomed = core_has_file(c, LATECOMER);
+
+    if (was_doomed)
+        core_remove_file(c, LATECOMER);
+    return was_doomed;
 }
 
 /* Discarding the whole engine is cheap: the next start does it in about a second. */
@@ -66,7 +86,7 @@ core_engine_damaged(void *arg)
     struct error error = {0};
 
     if (!core_doom_engine(c))
-        doom_without_text(c);
+        create_empty_file(c, NODE_ENGINE_DOOMED);
     error_set(&error, T4_E_CORRUPT, "a record of the storage engine in %s is damaged",
               c->data_dir);
     error_at(&error, FILE_OP_READ, c->data_dir);

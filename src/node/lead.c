@@ -835,7 +835,7 @@ lead_start(struct lead *l, const struct recovered *r, struct error *error)
     struct error why = {0};
     /* Reads of an older state are harmless, but not with an older set of permissions. */
     bool needs_store = l->was_fresh || r->needs_base || r->log_was_healed ||
-                       r->accounts_in_doubt || r->history_in_doubt;
+                       r->accounts_in_doubt || r->history_in_doubt || l->core->awaits_fork;
     uint64_t wait_ns = needs_store ? UINT64_MAX / 4 : l->core->options.store_grace_ns;
 
     if (r->accounts_in_doubt)

@@ -531,7 +531,7 @@ start_over_as_latecomer(struct member *m)
         "the cluster went on without entries that this server has applied; rebuilding "
         "its storage engine",
         NULL);
-    for (bool is_first = true; !core_doom_engine(m->core); is_first = false) {
+    for (bool is_first = true; !core_doom_history(m->core); is_first = false) {
         if (is_first)
             LOG_ERROR("cannot write to the data directory; make room on its disk",
                       "data_dir", m->core->data_dir, NULL);
@@ -709,7 +709,7 @@ member_open(struct member *m, const struct recovered *r, struct error *error)
     m->own.data_format = m->core->identity.format;
     m->may_serve =
         !m->lead->was_fresh && !r->needs_base && !r->accounts_in_doubt &&
-        !r->history_in_doubt && a.object_frontier <= m->applied &&
+        !r->history_in_doubt && !m->core->awaits_fork && a.object_frontier <= m->applied &&
         !(m->core->options.wants_majority && identity_has_lost_entries(m->core));
     begin_terms(m, log, m->applied);
     return read_terms(m, log, error);

@@ -256,8 +256,10 @@ open_state(struct node *n, struct recovered *recovered, struct error *error)
     else if (n->core.identity.fresh)
         status = identity_write(&n->core, error);
     /* Discard the engine if it may hold entries that the surviving history lacks. */
-    is_suspect = o->store != NULL &&
-                 (o->lead.discard_divergent_tail || n->core.identity.copied || is_wrong);
+    n->core.awaits_fork =
+        core_history_was_doomed(&n->core) || o->lead.discard_divergent_tail;
+    is_suspect =
+        o->store != NULL && (n->core.awaits_fork || n->core.identity.copied || is_wrong);
     if (status == T4_OK)
         status = core_open_engine(
             &n->core, is_suspect ? OLD_ENGINE_SET_ASIDE : OLD_ENGINE_KEEP, error);

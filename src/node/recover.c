@@ -618,8 +618,10 @@ committed_here(const struct evaluation *e, const struct wal_recovered *recovered
     const struct core *c = e->core;
     uint64_t known = recovered->object_frontier;
 
-    if (!c->identity.copied && !c->options.lead.discard_divergent_tail &&
-        leadership_last_rule(c->leadership) != RULE_OBJECT)
+    /* The store that this log was uploaded to may not be the one that we are about to join. */
+    if (c->awaits_fork)
+        return e->now.index;
+    if (!c->identity.copied && leadership_last_rule(c->leadership) != RULE_OBJECT)
         known = recovered->last_index;
     if (known > recovered->last_index)
         known = recovered->last_index;

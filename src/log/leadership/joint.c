@@ -298,6 +298,7 @@ cut_tail(struct join *j, uint64_t keep, bool acknowledged, struct error *error)
     j->local = NULL;
     if (acknowledged && !l->options.set.discard_divergent_tail)
         return refuse_tail(j, keep, error);
+    CHECK(!acknowledged || keep >= l->applied); /* that flag keeps the log unapplied */
     status = save_aside(j, keep, error);
     if (status != T4_OK)
         return status;
